@@ -112,8 +112,7 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
 
 /* --- both ------------------------------------------------------------------------------------- */
 
-/* The start itself reports a directory that cannot be read. */
-static bool is_new_member(const struct config *c)
+bool is_new_member(const struct config *c)
 {
     const struct wal_opts opts = {.disk = os_disk(), .alloc = &os_heap};
     struct datadir dir;

@@ -5,6 +5,10 @@
 #include "base/log.h"
 #include "config/config.h"
 
+/* Returns whether the member has no WAL. The start itself reports a directory that cannot be
+ * read. */
+bool is_new_member(const struct config *c);
+
 /* If `c` asks for discovery and the member has no WAL, or `rejoins`, finds the first members and
  * sets --initial-cluster and the settings that go with it. May block until the other members start.
  * Errors: those of discovery_peers_find() and discovery_registry_join(). */

@@ -2,13 +2,17 @@
 #include "member.h"
 
 #include "discover.h"
+#include "own_values.h"
 
 int run_member(struct config *c, const struct log *log, struct server_end *end, struct errmsg *em)
 {
-    int rc = 0;
+    const bool is_new = is_new_member(c);
+    int rc = check_own_values(c, is_new, log, em);
+    if (rc < 0) return rc;
     do {
         *em = (struct errmsg){""};
         rc = discover_cluster(c, end->rejoins, log, em);
+        if (rc == 0 && is_new && !end->rejoins) rc = check_founders(c, em);
         if (rc < 0) return rc;
         rc = server_run(c, log, end, em);
     } while (end->rejoins);

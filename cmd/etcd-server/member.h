@@ -5,7 +5,7 @@
 #include "server/server.h"
 
 /* Discovers the cluster and runs the member, and does both again if it must rejoin. `end` is zeroed
- * at first. Errors: those of discover_cluster() and server_run(). */
+ * at first. Errors: those of own_values.h, discover_cluster() and server_run(). */
 int run_member(struct config *c, const struct log *log, struct server_end *end, struct errmsg *em);
 
 #endif

@@ -242,6 +242,7 @@ static int restore(struct utl *u, const struct utl_restore_values *v, const char
         rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
                                   &cluster, em);
     }
+    if (rc == 0) rc = config_cluster_check_new(&cluster, em);
     if (rc < 0) return rc;
     rc = v->all ? targets_all(u, v, &cluster, targets, &count)
                 : target_one(u, v, &cluster, targets, em);

@@ -126,3 +126,15 @@ int config_cluster_parse(const char *text, const char *token, struct arena *aren
     if (rc == 0) *out = c;
     return rc;
 }
+
+int config_cluster_check_new(const struct config_cluster *c, struct errmsg *em)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        struct member m = c->members[i];
+        m.name = BYTES_EMPTY; /* it is written as JSON, which replaces what is not UTF-8 */
+        if (member_check_new(&m, em) == 0) continue;
+        errmsg_advise(em, E_CONFIG, "correct it in --initial-cluster");
+        return E_CONFIG;
+    }
+    return 0;
+}

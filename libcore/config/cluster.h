@@ -21,6 +21,10 @@ struct config_cluster {
 int config_cluster_parse(const char *text, const char *token, struct arena *arena,
                          struct config_cluster *out, struct errmsg *em);
 
+/* Checks the URLs of a cluster that is about to be founded or restored, by member_check_new().
+ * Errors: E_CONFIG, with the cause and the next step in `em`. */
+int config_cluster_check_new(const struct config_cluster *c, struct errmsg *em);
+
 /* Returns the member called `name`, or NULL. */
 const struct member *config_cluster_named(const struct config_cluster *c, struct bytes name);
 

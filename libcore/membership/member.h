@@ -38,8 +38,21 @@ struct member_context {
     uint64_t learners_max;
 };
 
-/* Bounds of what is read back: more than any real cluster has. */
-enum { MEMBER_URLS_MAX = 1024 };
+/* The name and URLs of a new member together. With this limit, the members of the largest cluster
+ * fit in a .snap file even if JSON escapes every byte. */
+enum { MEMBER_TEXT_BYTES_MAX = 16 * 1024 };
+
+/* Checks a name and URLs that are about to be proposed: they are UTF-8, within the limit, and
+ * upstream can parse the URLs. Never for what is stored or committed already.
+ * Errors: E_INVAL, with the value and its fault in `em`. */
+int member_check_new(const struct member *m, struct errmsg *em);
+
+/* Returns whether `m` has a peer URL at which an upstream member panics. */
+bool member_has_bad_peer_url(const struct member *m);
+
+/* Returns a zero-terminated copy in `arena` with U+FFFD for each byte that is not UTF-8, which is
+ * how a member's JSON has the text. Its data is NULL without memory. */
+struct bytes member_valid_text(struct arena *arena, struct bytes text);
 
 /* Appends the JSON. Errors as buf_reserve(). */
 int member_put_json(const struct member *m, struct buf *out);

@@ -77,7 +77,7 @@ static int count_elements(struct decoder *d, size_t *count)
         if (rc < 0) return rc;
         if (t.kind == JSON_ARRAY_END) return 0;
         if (t.kind != JSON_STRING && t.kind != JSON_NULL) return E_INVAL;
-        if (++*count > MEMBER_URLS_MAX) return E_INVAL;
+        ++*count;
     }
 }
 

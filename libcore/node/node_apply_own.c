@@ -59,11 +59,8 @@ uint64_t node__propose_as_leader(struct node_apply *n, request_msg *req)
 static char *text_copy(struct arena *a, struct bytes s)
 {
     ASSERT(s.len < MAX_REQUEST_BYTES_DEFAULT);
-    char *t = arena_new(a, s.len + 1);
-    if (t == NULL) return NULL;
-    if (s.len > 0) memcpy(t, s.data, s.len);
-    t[s.len] = '\0';
-    return t;
+    /* Upstream panics at an entry with a string that is not UTF-8. */
+    return (char *)(uintptr_t)member_valid_text(a, s).data;
 }
 
 static int fill_attributes(const struct node_apply *n, struct arena *a,

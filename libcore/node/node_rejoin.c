@@ -24,7 +24,7 @@ bool node_rejoin_share_a_url(const struct member *a, const struct member *b)
 {
     for (size_t i = 0; i < a->peer_url_count; i++) {
         for (size_t k = 0; k < b->peer_url_count; k++) {
-            if (bytes_eq(a->peer_urls[i], b->peer_urls[k])) return true;
+            if (url_same(a->peer_urls[i], b->peer_urls[k])) return true;
         }
     }
     return false;
@@ -117,7 +117,8 @@ static int read_member(struct bytes json, struct arena *arena, struct member *ou
     if (urls == NULL) return E_NOMEM;
     memcpy(urls, context.member.peer_urls, count * sizeof *urls);
     *out = (struct member){.name = context.member.name, .peer_urls = urls, .peer_url_count = count};
-    return url_list_clean(arena, urls, count, NULL);
+    rc = member_check_new(out, NULL);
+    return rc < 0 ? rc : url_list_clean(arena, urls, count, NULL);
 }
 
 int node_rejoin_question_decode(struct bytes wire, struct arena *arena,

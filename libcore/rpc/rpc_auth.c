@@ -7,8 +7,10 @@
 #include <sodium.h>
 
 #include "base/assert.h"
+#include "bbolt/bbolt.h"
 #include "pb/describe.h"
 #include "pb/login.h"
+#include "pb/unpack.h"
 
 /* Fields of InternalRaftRequest. */
 enum {
@@ -160,15 +162,79 @@ PLAIN(disable, RAFT_DISABLE)
 PLAIN(status, RAFT_STATUS)
 PLAIN(user_get, RAFT_USER_GET)
 PLAIN(user_list, RAFT_USER_LIST)
-PLAIN(user_delete, RAFT_USER_DELETE)
 PLAIN(user_grant_role, RAFT_USER_GRANT_ROLE)
-PLAIN(user_revoke_role, RAFT_USER_REVOKE_ROLE)
-PLAIN(role_add, RAFT_ROLE_ADD)
 PLAIN(role_get, RAFT_ROLE_GET)
 PLAIN(role_list, RAFT_ROLE_LIST)
-PLAIN(role_delete, RAFT_ROLE_DELETE)
 PLAIN(role_grant_permission, RAFT_ROLE_GRANT_PERMISSION)
-PLAIN(role_revoke_permission, RAFT_ROLE_REVOKE_PERMISSION)
+
+/* A name is the key of a row. Upstream exits at one that bbolt cannot store, and no snapshot of
+ * ours could hold it. On false, the call has failed. */
+static bool accepts_new_name(struct rpc_call *c, const char *name)
+{
+    _Static_assert(BBOLT_KEY_BYTES_MAX == 32768, "the message names the limit");
+    if (strlen(name) <= BBOLT_KEY_BYTES_MAX) return true;
+    rpc__fail_text(c, GRPC_INVALID_ARGUMENT,
+                   "etcdserver: the name of a user or role exceeds 32768 bytes");
+    return false;
+}
+
+void rpc__auth_role_add(struct rpc_call *c, struct bytes msg)
+{
+    const Etcdserverpb__AuthRoleAddRequest *q =
+        rpc__unpack(c, &etcdserverpb__auth_role_add_request__descriptor, msg);
+    if (q != NULL && accepts_new_name(c, q->name))
+        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_ROLE_ADD, &q->base, applied);
+}
+
+/* ---- removals ---- */
+
+/* Encodes a request that has only strings and bytes, as pb_pack() would but with the whole of each
+ * string. Errors: E_PROTO a string is not UTF-8; those of buf_reserve(). */
+static int put_removal(const ProtobufCMessage *q, struct buf *out)
+{
+    int rc = 0;
+    for (unsigned i = 0; i < q->descriptor->n_fields && rc == 0; i++) {
+        const ProtobufCFieldDescriptor *f = &q->descriptor->fields[i];
+        const void *at = (const char *)q + f->offset;
+        const ProtobufCBinaryData *binary = at;
+        const bool is_text = f->type == PROTOBUF_C_TYPE_STRING;
+        ASSERT(is_text || f->type == PROTOBUF_C_TYPE_BYTES);
+        const struct bytes value = is_text ? pb_string(*(char *const *)at)
+                                           : bytes_of(binary->data, binary->len);
+        if (is_text && !pb_utf8_valid(value)) return E_PROTO;
+        if (value.len > 0) rc = pb_put_bytes(out, f->id, value);
+    }
+    return rc;
+}
+
+/* Upstream stores names that contain NUL. Other requests refuse them, but they can be removed. */
+static void propose_removal(struct rpc_call *c, const ProtobufCMessageDescriptor *d, uint32_t field,
+                            struct bytes msg)
+{
+    struct pb_bounds bounds = pb_bounds_default;
+    bounds.raw_strings = true;
+    const struct pb_unpack_opts opts = {.bounds = &bounds, .alias = true};
+    ProtobufCMessage *q = NULL;
+    buf_reset(&c->t->out);
+    int rc = pb_unpack_opts(d, msg, &opts, &c->t->scratch, &q, NULL);
+    if (rc == 0) rc = put_removal(q, &c->t->out);
+    if (rc == 0) {
+        rpc__propose_encoded(c, field, buf_bytes(&c->t->out), applied);
+    } else if (rpc__unpack(c, d, msg) != NULL) { /* which reports a malformed request */
+        rpc__fail(c, rc);
+    }
+}
+
+#define REMOVAL(name, field)                                                                       \
+    void rpc__auth_##name(struct rpc_call *c, struct bytes msg)                                    \
+    {                                                                                              \
+        propose_removal(c, &etcdserverpb__auth_##name##_request__descriptor, (field), msg);        \
+    }
+
+REMOVAL(user_delete, RAFT_USER_DELETE)
+REMOVAL(user_revoke_role, RAFT_USER_REVOKE_ROLE)
+REMOVAL(role_delete, RAFT_ROLE_DELETE)
+REMOVAL(role_revoke_permission, RAFT_ROLE_REVOKE_PERMISSION)
 
 /* ---- work for the login pool ---- */
 
@@ -273,7 +339,7 @@ void rpc__auth_user_add(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__AuthUserAddRequest *q =
         job_begin(c, &etcdserverpb__auth_user_add_request__descriptor, msg);
-    if (q == NULL) return;
+    if (q == NULL || !accepts_new_name(c, q->name)) return;
     if (q->options == NULL || !q->options->no_password) {
         job_submit(c, hashed);
         return;

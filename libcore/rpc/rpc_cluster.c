@@ -114,12 +114,13 @@ static void propose_change(struct rpc_call *c, enum pb_conf_change_type type,
 /* Upstream's members stop at a peer URL that they cannot parse, so none may be proposed. */
 static int take_urls(struct rpc_call *c, char **texts, size_t count, struct member *out)
 {
-    if (count == 0 || count > MEMBER_URLS_MAX) return E_MEMBER_BAD_URLS;
+    if (count == 0) return E_MEMBER_BAD_URLS;
     struct bytes *urls = arena_new(&c->t->scratch, count * sizeof *urls);
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < count; i++)
         urls[i] = pb_string(texts[i]);
-    int rc = url_list_clean(&c->t->scratch, urls, count, NULL);
+    int rc = member_check_new(&(struct member){.peer_urls = urls, .peer_url_count = count}, NULL);
+    if (rc == 0) rc = url_list_clean(&c->t->scratch, urls, count, NULL);
     if (rc < 0) return rc == E_NOMEM ? rc : E_MEMBER_BAD_URLS;
     out->peer_urls = urls;
     out->peer_url_count = count;

@@ -192,6 +192,9 @@ void rpc__kept_leases_free(struct rpc_call *c);
 /* Proposes `request` in the caller's name and continues with `resume` once it was applied. */
 void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                   const ProtobufCMessage *request, void (*resume)(struct rpc_call *c));
+/* The same for a request that is encoded already, which it borrows. */
+void rpc__propose_encoded(struct rpc_call *c, uint32_t field, struct bytes request,
+                          void (*resume)(struct rpc_call *c));
 /* Proposes `request` as this field of an InternalRaftRequest and answers with what was applied. */
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request);

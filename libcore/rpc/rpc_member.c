@@ -18,11 +18,17 @@ static char *text_of(struct arena *a, struct bytes s)
     return (char *)(uintptr_t)arena_copy(a, s).data;
 }
 
+/* Clients cannot decode a string that is not UTF-8, which etcd 3.6 can publish. */
+static char *member_text_of(struct arena *a, struct bytes s)
+{
+    return (char *)(uintptr_t)member_valid_text(a, s).data;
+}
+
 static char **texts_of(struct arena *a, const struct bytes *list, size_t count)
 {
     char **out = arena_new(a, (count + 1) * sizeof *out);
     for (size_t i = 0; out != NULL && i < count; i++) {
-        out[i] = text_of(a, list[i]);
+        out[i] = member_text_of(a, list[i]);
         if (out[i] == NULL) return NULL;
     }
     return out;
@@ -34,7 +40,7 @@ static Etcdserverpb__Member *member_message(struct arena *a, const struct member
     if (out == NULL) return NULL;
     etcdserverpb__member__init(out);
     out->id = m->id;
-    out->name = text_of(a, m->name);
+    out->name = member_text_of(a, m->name);
     out->n_peerurls = m->peer_url_count;
     out->peerurls = texts_of(a, m->peer_urls, m->peer_url_count);
     out->n_clienturls = m->client_url_count;

@@ -80,7 +80,7 @@ static uint8_t *header_write(uint8_t *at, uint64_t id, const struct auth_caller 
 }
 
 /* Gives the entry of an encoded request, its fields in ascending order.
- * Errors: those of rpc__identify(), E_REQUEST_TOO_LARGE, E_NOMEM. */
+ * Errors: those of rpc__identify(), E_PERMISSION_DENIED, E_REQUEST_TOO_LARGE, E_NOMEM. */
 static int entry_new(struct rpc_call *c, uint32_t field, struct bytes request, uint64_t id,
                      struct rcbuf **out)
 {
@@ -88,6 +88,8 @@ static int entry_new(struct rpc_call *c, uint32_t field, struct bytes request, u
     if (rc < 0) return rc;
     const struct auth_caller *who =
         c->method->rule == RPC_RULE_ANYONE ? &(struct auth_caller){.revision = 0} : &c->id.who;
+    /* etcd 3.6 can add such a user and log it in, but 3.7 panics at an entry with its name. */
+    if (!pb_utf8_valid(who->user)) return E_PERMISSION_DENIED;
     size_t bytes = pb_len_size(field, request.len) + pb_len_size(RAFT_HEADER, header_size(id, who));
     rc = apply_check_size(bytes, c->t->member->request_bytes_max);
     if (rc < 0) return rc;
@@ -117,16 +119,11 @@ static void check_alarm(struct rpc_call *c)
     }
 }
 
-static void propose_as(struct rpc_call *c, uint64_t id, enum rpc_ask ask, uint32_t field,
-                       const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
+static void propose_encoded(struct rpc_call *c, uint64_t id, enum rpc_ask ask, uint32_t field,
+                            struct bytes request, void (*resume)(struct rpc_call *c))
 {
     struct rcbuf *entry = NULL;
-    struct buf *out = &c->t->out;
-    buf_reset(out);
-    int rc = field == RAFT_TXN
-                 ? apply_txn_pack((const Etcdserverpb__TxnRequest *)request, c->t->alloc, out)
-                 : pb_pack(request, out);
-    if (rc == 0) rc = entry_new(c, field, buf_bytes(out), id, &entry);
+    int rc = entry_new(c, field, request, id, &entry);
     if (rc < 0) {
         rpc__fail(c, rc);
         return;
@@ -142,6 +139,28 @@ static void propose_as(struct rpc_call *c, uint64_t id, enum rpc_ask ask, uint32
     c->alarmed.request_id = id;
     c->alarmed.resume = resume;
     rpc__ask(c, RPC_ASK_READ, NULL, c->t->member->next_request_id(c->t->member->arg), check_alarm);
+}
+
+static void propose_as(struct rpc_call *c, uint64_t id, enum rpc_ask ask, uint32_t field,
+                       const ProtobufCMessage *request, void (*resume)(struct rpc_call *c))
+{
+    struct buf *out = &c->t->out;
+    buf_reset(out);
+    int rc = field == RAFT_TXN
+                 ? apply_txn_pack((const Etcdserverpb__TxnRequest *)request, c->t->alloc, out)
+                 : pb_pack(request, out);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        propose_encoded(c, id, ask, field, buf_bytes(out), resume);
+    }
+}
+
+void rpc__propose_encoded(struct rpc_call *c, uint32_t field, struct bytes request,
+                          void (*resume)(struct rpc_call *c))
+{
+    const struct rpc_member *m = c->t->member;
+    propose_encoded(c, m->next_request_id(m->arg), RPC_ASK_PROPOSE, field, request, resume);
 }
 
 void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,

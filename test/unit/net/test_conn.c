@@ -29,6 +29,11 @@ static void urls_become_addresses(void **state)
     assert_int_equal(net_address_parse(&a, "unixs://m1:2380", NULL), 0);
     assert_true(a.tls && a.unix_socket);
     assert_int_equal(net_address_parse(&a, "ftp://a:1", NULL), E_INVAL);
+    assert_int_equal(net_address_parse(&a, " HTTPS://[fe80::1%25lo]:1\n", NULL), 0);
+    assert_string_equal(a.place, "[fe80::1%lo]:1");
+    assert_true(a.tls);
+    assert_int_equal(net_address_parse(&a, "http://[fe80::1%25]:1", NULL), 0);
+    assert_string_equal(a.place, "[fe80::1%25]:1");
 }
 
 static void a_name_is_resolved_and_bytes_travel(void **state)

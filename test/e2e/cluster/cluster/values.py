@@ -1,0 +1,234 @@
+"""Names, URLs and sizes that upstream cannot take, and those that only upstream proposes. In the
+short form the test forwards an entry to the leader as a member of another program would."""
+import json
+import os
+import random
+import subprocess
+
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from harness import BIN, expect, expect_in, until
+from peer_port import ask
+from raw import CLUSTER, Raw, all_of, message, one
+from recovery import LAX
+from rows import rows_of
+
+AUTH = "/etcdserverpb.Auth/"
+OK = (0, "")
+BAD_URLS = (3, "etcdserver: given member URLs are invalid")
+LATIN_1, SUBSTITUTE = os.fsdecode(b"m\xfcller"), "m\ufffdller"
+WARNING = "upstream etcd cannot use this member's name or one of its URLs"
+NAME_BYTES_MAX = 32768
+MSG_PROP, ENTRY_CONF_CHANGE, UPDATE_NODE = 2, 1, 2
+HEADER, USER_ADD, USER_GRANT_ROLE, ROLE_ADD, GRANT_PERMISSION, ATTRIBUTES = (
+    100, 1100, 1104, 1200, 1203, 1301)
+
+
+def call(member, path, *fields, **metadata):
+    with Raw(member.endpoint) as raw:
+        return raw.call(path, message(*fields), **metadata)
+
+
+def listed(member, of):
+    members = json.loads(member.insist("member", "list", "-w", "json"))["members"]
+    return next(m for m in members if m["ID"] == of.id)
+
+
+def bracketed(member):
+    return f"http://[127.0.0.1]:{member.peer_port}"
+
+
+def forward(cluster, entry, applied):
+    """Proposes `entry` until `applied` returns true."""
+    def attempt():
+        leader = cluster.leader()
+        sender = cluster.others(leader)[0]
+        headers = {"X-Etcd-Cluster-ID": f"{leader.status()['header']['cluster_id']:x}",
+                   "X-Server-Version": "3.7.1", "X-Min-Cluster-Version": "3.0.0",
+                   "X-Server-From": sender.hex_id}
+        body = message((1, MSG_PROP), (2, leader.id), (3, sender.id), (7, entry))
+        expect(ask(leader, "POST", "/raft", body, headers), (204, b""))
+        leader.insist("put", "after", "the proposal")
+        return applied()
+    until(attempt, "the forwarded entry is applied")
+
+
+def request(field, *fields):
+    return message((4, message((HEADER, message((1, 1))), (field, message(*fields)))))
+
+
+def store_urls(cluster, member, urls):
+    context = json.dumps({"id": member.id, "peerURLs": urls})
+    change = message((1, 1), (2, UPDATE_NODE), (3, member.id), (4, context))
+    forward(cluster, message((1, ENTRY_CONF_CHANGE), (4, change)),
+            lambda: listed(cluster[0], member)["peerURLs"] == urls)
+
+
+def store_name(cluster, member):
+    attributes = message((1, os.fsencode(LATIN_1)), (2, f"http://{member.endpoint}"))
+    forward(cluster, request(ATTRIBUTES, (1, member.id), (2, attributes)),
+            lambda: listed(cluster[0], member)["name"] == SUBSTITUTE)
+
+
+def names(member, method):
+    return [name.decode() for name in all_of(call(member, AUTH + method).body, 2)]
+
+
+def store_role(cluster, name):
+    forward(cluster, request(ROLE_ADD, (1, name)), lambda: name in names(cluster[0], "RoleList"))
+
+
+# --- new values -----------------------------------------------------------------------------------
+
+
+def a_new_member_with_a_bad_value_does_not_start(folder):
+    member = Cluster(folder, size=1)[0]
+    url = bracketed(member)
+    for flags, saying in (
+            ([f"--name={LATIN_1}", f"--initial-cluster={LATIN_1}={member.peer_url}"],
+             'is not valid UTF-8","advice":"correct it in --name'),
+            ([f"--advertise-client-urls=http://{LATIN_1}:1"], "is not valid UTF-8"),
+            ([f"--initial-advertise-peer-urls={url}", f"--initial-cluster=m1={url}"], "brackets"),
+            ([f"--initial-cluster=m1={member.peer_url},m2=http://[127.0.0.1]:{member.port}"],
+             'brackets","advice":"correct it in --initial-cluster'),
+            ([f"--name={'n' * 20000}"], "exceed 16384 bytes")):
+        member.flags = flags
+        status, log = member.fails()
+        expect(status, 1)
+        expect_in(saying, log)
+        expect(os.path.exists(os.path.join(member.data, "member")), False)
+
+
+def requests_with_bad_values_are_refused(folder):
+    member = Cluster(folder, "--bcrypt-cost=4", size=1).start()[0]
+    for url in (bracketed(member), "http:localhost:1", "http://localhost:1?" + "q" * 20000):
+        expect(call(member, CLUSTER + "MemberAdd", (1, url), (2, True)).status, BAD_URLS)
+        expect(call(member, CLUSTER + "MemberUpdate", (1, member.id), (2, url)).status, BAD_URLS)
+    for method in ("UserAdd", "RoleAdd"):
+        expect(call(member, AUTH + method, (1, "n" * (NAME_BYTES_MAX + 1))).status,
+               (3, "etcdserver: the name of a user or role exceeds 32768 bytes"))
+        expect(call(member, AUTH + method, (1, "n" * NAME_BYTES_MAX)).status, OK)
+    rows = rows_of(member)
+    expect([len(name) for name in (*rows["authUsers"], *rows["authRoles"])], [NAME_BYTES_MAX] * 2)
+    done = subprocess.run([os.path.join(BIN, "etcd-utl"), "snapshot", "restore", "rows.db",
+                           f"--initial-cluster=default={bracketed(member)}",
+                           f"--initial-advertise-peer-urls={bracketed(member)}"],
+                          cwd=member.folder, capture_output=True, text=True, check=False)
+    expect(done.returncode, 1)
+    expect_in("brackets; correct it in --initial-cluster", done.stderr)
+
+
+def generated_urls(folder):
+    """Both clusters have their one learner, so that no URL is ever stored or dialled."""
+    servers = [Cluster(os.path.join(folder, name), LAX, "--unsafe-no-fsync", programs=[program])
+               for name, program in (("ours", None), ("theirs", upstream()))]
+    for cluster in servers:
+        cluster.start().add(learner=True)
+    draw = random.Random(os.environ.get("SEED", "1"))
+    bases = ["http://a:1", "https://u:p@h.x:2380?q#f", "http://[::1]:2", "http://[fe80::1%25e]:2",
+             "http://[1:2:3:4:5:6:7:8]:1", "http://[::ffff:1.2.3.4]:1", "unix://a:1", "unixs:///a"]
+    pieces = [*":/@[]%#?. \t01af,<|\x7f", "::", "%25", "%20", "%41", "%c3", "//", "256", *[""] * 8]
+    refused = 0
+    with Raw(servers[0][0].endpoint) as ours, Raw(servers[1][0].endpoint) as theirs:
+        for _ in range(3000):
+            url = draw.choice(bases)
+            for _ in range(draw.randint(1, 2)):
+                at = draw.randint(0, len(url))
+                url = url[:at] + draw.choice(pieces) + url[at + draw.randint(0, 1):]
+            seen = [raw.call(CLUSTER + "MemberAdd", message((1, url), (2, True))).status
+                    for raw in (ours, theirs)]
+            expect(seen[0], seen[1], repr(url))
+            refused += seen[0] == BAD_URLS
+    expect(300 < refused < 2700, True, f"{refused} were refused")
+
+
+# --- stored values --------------------------------------------------------------------------------
+
+
+def a_member_that_has_run_starts_with_bad_values(folder):
+    member = Cluster(folder, size=1).start()[0]
+    before = member.id
+    expect(WARNING in member.log(), False)
+    member.stop()
+    member.flags = (f"--name={LATIN_1}", f"--initial-advertise-peer-urls={bracketed(member)}")
+    expect_in(WARNING, member.start().log())
+    expect(member.status()["header"]["member_id"], before)
+    expect(listed(member, member)["name"], SUBSTITUTE)
+    member.stop()
+    wal = os.path.join(member.data, "member/wal")
+    with open(os.path.join(wal, min(os.listdir(wal))), "rb") as segment:
+        written = segment.read(1 << 16)
+    expect((SUBSTITUTE.encode() in written, os.fsencode(LATIN_1) in written), (True, False))
+
+
+def spellings(member):
+    return [f" {member.peer_url}\n", member.peer_url.upper(),
+            f"http://a,b@127.0.0.1:00{member.peer_port}?" + "q" * 2000]
+
+
+def urls_are_dialled_however_they_are_spelled(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, LAX).start()
+    for number, member in enumerate(cluster.members):
+        store_urls(cluster, member, [spellings(member)[number]] * (1100 if number == 0 else 1))
+    for member in cluster.members:
+        member.kill()
+    cluster.start()
+    for member in cluster.members:
+        until(lambda m=member: m.metric("etcd_network_active_peers") == 2, f"the peers of {member}")
+    cluster.add(learner=True).start().insist("get", "after", "--consistency=s")
+
+
+def upstream_stores_spellings_and_the_members_move(folder, variable):
+    cluster = Cluster(folder, programs=[upstream(variable)] * 3).start()
+    for number, member in enumerate(cluster.members):
+        url = spellings(member)[number % 2]
+        expect(call(cluster[0], CLUSTER + "MemberUpdate", (1, member.id), (2, url)).status, OK)
+    for member in cluster.members:
+        member.stop()
+        member.program = os.path.join(BIN, "etcd-server")
+        member.start().insist("put", "moved", member.name)
+    cluster.expect_equal_hashes()
+
+
+def names_with_nul_can_be_removed(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    member, user, role = cluster[0], "u\0ser", "r\0ole"
+
+    def row(table, name):
+        return rows_of(member)[table].get(name.encode(), b"")
+    store_role(cluster, role)
+    forward(cluster, request(USER_ADD, (1, user)), lambda: row("authUsers", user))
+    forward(cluster, request(USER_GRANT_ROLE, (1, user), (2, role)),
+            lambda: role.encode() in row("authUsers", user))
+    forward(cluster, request(GRANT_PERMISSION, (1, role), (2, message((2, "key")))),
+            lambda: b"key" in row("authRoles", role))
+    for method, *fields in (("RoleRevokePermission", role, "key"), ("UserRevokeRole", user, role),
+                            ("RoleDelete", role), ("UserDelete", user)):
+        expect(call(member, AUTH + method, *enumerate(fields, 1)).status, OK, method)
+    expect(names(member, "UserList") + names(member, "RoleList"), [])
+    expect_in("invalid UTF-8", call(member, AUTH + "UserDelete", (1, b"\xfc")).text)
+
+
+def a_user_of_36_whose_name_is_not_utf_8(folder):
+    theirs, ours = Cluster(folder, "--bcrypt-cost=4",
+                           programs=[upstream("ETCD_36"), None]).start().members
+    for user in (b"root", os.fsencode(LATIN_1)):
+        expect(call(theirs, AUTH + "UserAdd", (1, user), (2, "secret")).status, OK)
+        expect(call(theirs, AUTH + "UserGrantRole", (1, user), (2, "root")).status, OK)
+    theirs.ctl("auth", "enable")
+    login = call(theirs, AUTH + "Authenticate", (1, os.fsencode(LATIN_1)), (2, "secret"))
+    with Raw(ours.endpoint) as raw:
+        expect(raw.put("a", token=one(login.body, 2).decode()).status,
+               (7, "etcdserver: permission denied"))
+
+
+def register(tap):
+    for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
+                 a_member_that_has_run_starts_with_bad_values,
+                 urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed):
+        tap.case("values: " + case.__name__.replace("_", " "), case)
+    tap.long_case("values: generated URLs get upstream's verdict", generated_urls)
+    tap.long_case("values: a user of 3.6 whose name is not UTF-8",
+                  a_user_of_36_whose_name_is_not_utf_8)
+    for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
+        tap.long_case(f"values: {version} stores odd spellings, and the members move",
+                      upstream_stores_spellings_and_the_members_move, variable)
