@@ -309,7 +309,10 @@ static int entry_start(struct apply *a)
     }
     int rc = apply__request_decode(a->entry.data, &a->arena, &a->request, &a->em);
     /* Members publish their attributes and the cluster version again, as v3 requests. */
-    if (rc == 0 && a->request.v2 == APPLY__V2_CLUSTER) return 0;
+    if (rc == 0 && a->request.v2 == APPLY__V2_CLUSTER) {
+        a->out->force_snapshot = true;
+        return 0;
+    }
     if (rc == 0) rc = normal_admit(a);
     if (rc < 0) return rc;
     return normal_has_steps(a) ? 1 : 0;

@@ -104,7 +104,7 @@ struct apply_output {
     bool empty;                  /* a new leader's no-op: leases may be promoted */
     bool raise_nospace;   /* over the quota: propose {ACTIVATE, own id, NOSPACE}, then answer */
     uint64_t nospace_of;  /* the entry activates this member's NOSPACE, maybe again; 0: none */
-    bool force_snapshot;  /* the cluster version went down: take a disk snapshot after this batch */
+    bool force_snapshot;  /* a hazard (apply/hazard.h) ends here: snapshot, send nothing older */
     bool members_changed; /* a new apply_members(): members, cluster version or downgrade info */
     bool alarms_changed;  /* a new apply_alarms() */
     bool compacted; /* a compaction is scheduled: commit at once, then run it (mvcc/compact.h) */

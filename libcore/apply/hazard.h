@@ -1,6 +1,7 @@
 /* Entries that this server applies, but on which upstream's panics whenever it reads them: in its
- * own WAL at a start, or from a leader. A member takes a snapshot after such an entry, and no longer
- * sends it (doc/decisions/catch-up.md).
+ * own WAL at a start, or from a leader. Once the state no longer has the hazard, a member takes a
+ * snapshot and stops sending such an entry (doc/decisions/catch-up.md). While it runs,
+ * `force_snapshot` of apply.h causes that; a start finds the entries with the function below.
  *
  * Thread: any. */
 #ifndef APPLY_HAZARD_H
@@ -13,11 +14,11 @@
 
 struct apply_hazard {
     bool always;          /* a v2 request */
-    struct bytes version; /* the cluster version that it sets, which older servers refuse; or empty */
+    struct bytes version; /* that it sets for the cluster, and older servers refuse; or empty */
 };
 
-/* Looks only at the outer fields of `e`, into whose data the result points. An entry that does not
- * parse is not a hazard: apply reports it. */
+/* Returns the hazard of `e`, into whose data the result points. An entry that does not parse has
+ * none: apply reports it. */
 struct apply_hazard apply_hazard_of(const struct pb_entry *e);
 
 #endif

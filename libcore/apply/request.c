@@ -4,11 +4,13 @@
  * 100} without a copy and without a message tree. Whatever is not exactly that shape goes through
  * pb_unpack(). Both give the same for the same bytes (a test compares them). */
 #include "apply/apply_int.h"
+#include "apply/hazard.h"
 #include "pb/unpack.h"
 #include "pb/wire.h"
 
 /* Fields of an InternalRaftRequest that are looked at by number. */
 enum { FIELD_ID = 1, FIELD_V2 = 2, FIELD_PUT = 4, FIELD_HEADER = 100 };
+enum { FIELD_VERSION_SET = 1300, VERSION_SET_TEXT = 1 };
 /* Fields of a v2 Request. */
 enum { V2_METHOD = 2, V2_PATH = 3 };
 
@@ -135,6 +137,20 @@ static enum apply__v2 v2_kind(struct bytes data)
     bool is_put = bytes_eq(field_of(request, V2_METHOD), bytes_str("PUT"));
     return is_put && is_cluster_path(field_of(request, V2_PATH)) ? APPLY__V2_CLUSTER
                                                                  : APPLY__V2_KEYS;
+}
+
+struct apply_hazard apply_hazard_of(const struct pb_entry *e)
+{
+    struct apply_hazard hazard = {.always = false};
+    if (e->type != PB_ENTRY_NORMAL) return hazard;
+    struct pb_reader r = pb_reader_of(e->data);
+    struct pb_field f;
+    while (pb_next(&r, &f) == 1) {
+        if (f.wire != PB_WIRE_LEN) continue;
+        if (f.number == FIELD_V2) hazard.always = true;
+        if (f.number == FIELD_VERSION_SET) hazard.version = field_of(f.data, VERSION_SET_TEXT);
+    }
+    return hazard;
 }
 
 static const void *message_at(const Etcdserverpb__InternalRaftRequest *m, size_t offset)

@@ -129,7 +129,8 @@ enum node_to_raft_kind {
     NODE_CONFIRM,     /* is this member still the leader? answer READ_OK with confirm */
     NODE_DAMAGED,     /* apply has halted, and needs a store at `index` or later */
     NODE_REPAIRED,    /* and has got one, or has compacted the damage away */
-    NODE_COMPACT_LOG  /* members that need entries up to `index` may be sent a snapshot instead */
+    NODE_COMPACT_LOG, /* members that need entries up to `index` may be sent a snapshot instead */
+    NODE_BARRIER      /* and here they must be */
 };
 
 struct node_to_raft {

@@ -55,6 +55,7 @@ struct node_apply_opts {
     raft_index snapshot_index;    /* of the newest snapshot record in the WAL */
     raft_index replay_index;      /* entries handed out begin behind this */
     node_version storage_version; /* of the store; 0: it has none */
+    bool has_hazard;   /* the WAL has an applied entry that would harm upstream (apply/hazard.h) */
     bool auto_disarm;  /* as the leader, it clears a NOSPACE alarm that names no member */
     bool damaged;      /* as if node_apply_damaged() had been called */
     bool ready;        /* answer from the start: no publishing (tests) */

@@ -14,6 +14,9 @@
  * whereas faulting in more is a fifth of the cost of large puts. */
 enum { EARLY_COMMIT_BYTES = 3 * 1024 * 1024 };
 
+/* Upstream shortens its log after this many entries, with or without a snapshot on disk. */
+enum { UPSTREAM_COMPACTION_ENTRIES = 100 };
+
 static size_t early_commit_bytes(const struct node_apply *n)
 {
     ASSERT(n->mvcc != NULL);
@@ -46,7 +49,7 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
         FAILPOINT("compactBeforeCommitScheduledCompact");
         n->commit.wanted = true;
     }
-    if (out->force_snapshot) n->snapshot_forced = true;
+    if (out->force_snapshot) node__raise_barrier(n);
     if (n->opts.commit_limit != 0 && n->commit.entries >= n->opts.commit_limit)
         n->commit.wanted = true;
     if (mvcc_active_bytes(n->mvcc) >= early_commit_bytes(n)) n->commit.wanted = true;
@@ -231,6 +234,12 @@ void node_apply_no_space(struct node_apply *n)
 
 /* --- snapshots ----------------------------------------------------------------------------------- */
 
+void node__raise_barrier(struct node_apply *n)
+{
+    ASSERT(n->applied > 0);
+    n->snapshot_owed = n->barrier_due = n->applied;
+}
+
 static bool snapshot_due(const struct node_apply *n)
 {
     ASSERT(n->snapshot.index <= n->applied);
@@ -239,7 +248,8 @@ static bool snapshot_due(const struct node_apply *n)
     if (n->stopping || n->snapshot.index != 0) return false;
     uint64_t since = n->applied - n->snapshot_last;
     bool wanted = n->snapshot_last < n->snapshot_wanted && n->snapshot_wanted <= n->applied;
-    bool early = n->snapshot_forced || wanted || n->snapshot_bytes > NODE__SNAPSHOT_BYTES;
+    bool owed = n->snapshot_owed != 0 && n->snapshot_owed <= n->applied;
+    bool early = owed || wanted || n->snapshot_bytes > NODE__SNAPSHOT_BYTES;
     return since > n->opts.snapshot_count || (early && since > 0);
 }
 
@@ -258,7 +268,6 @@ static void begin_snapshot(struct node_apply *n)
                                           .term = apply_term(n->core),
                                           .conf = conf,
                                           .members = membership_ref(members)};
-    n->snapshot_forced = false;
     n->snapshot_bytes = 0;
     if (n->durable < n->applied) n->commit.wanted = true;
 }
@@ -292,7 +301,9 @@ void node_apply_snapshot_done(struct node_apply *n, raft_index index, bool ok)
 {
     ASSERT(n->snapshot.handed_out && n->snapshot.index == index);
     n->snapshot = (struct node__snapshot){0};
-    /* After a failure the next one is tried when as many entries have come again. */
+    if (ok && index >= n->snapshot_owed) n->snapshot_owed = 0;
+    /* After a failure the next one is tried when as many entries have come again; one that is owed,
+     * with the next entry. */
     n->floor_due = ok;
     if (ok)
         n->snapshot_last = index;
@@ -307,13 +318,27 @@ void node_conf_free(struct raft_conf_state *conf, const struct alloc *alloc)
     alloc_free(alloc, conf, sizeof *conf);
 }
 
-/* Followers are sent entries down to --snapshot-catchup-entries below the newest snapshot. */
+/* Followers are sent entries down to --snapshot-catchup-entries below the newest snapshot. Returns
+ * the index that raft has yet to be told, or 0. */
+static raft_index floor_due(const struct node_apply *n)
+{
+    const uint64_t kept = n->opts.catchup_entries;
+    if (n->snapshot_last > kept) return n->floor_due ? n->snapshot_last - kept : 0;
+    /* An empty log gets the store as early as from upstream, even before the first snapshot. */
+    const bool long_log = n->applied > kept && n->applied - kept > UPSTREAM_COMPACTION_ENTRIES;
+    return long_log && !n->start_dropped ? 1 : 0;
+}
+
 void node__compact_log_step(struct node_apply *n)
 {
     ASSERT(n->applied_told <= n->applied);
-    if (!n->floor_due || node__apply_reserve(n, 1) < 0) return;
+    if (n->barrier_due != 0 && node__apply_reserve(n, 1) == 0) {
+        node__apply_note(n, (struct node_to_raft){.kind = NODE_BARRIER, .index = n->barrier_due});
+        n->barrier_due = 0;
+    }
+    const raft_index floor = floor_due(n);
+    if (floor == 0 || node__apply_reserve(n, 1) < 0) return;
     n->floor_due = false;
-    if (n->snapshot_last <= n->opts.catchup_entries) return;
-    node__apply_note(n, (struct node_to_raft){.kind = NODE_COMPACT_LOG,
-                                              .index = n->snapshot_last - n->opts.catchup_entries});
+    n->start_dropped = true;
+    node__apply_note(n, (struct node_to_raft){.kind = NODE_COMPACT_LOG, .index = floor});
 }

@@ -36,7 +36,6 @@ static void drop_old_work(struct node_apply *n)
     node_conf_free(n->snapshot.conf, n->alloc);
     membership_unref(n->snapshot.members);
     n->snapshot = (struct node__snapshot){0};
-    n->snapshot_forced = false;
     n->commit.wanted = false;
     n->commit.dirty_since_ns = -1;
     n->commit.entries = 0;
@@ -61,6 +60,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     const bool beside_log = n->damage.store_index != 0; /* see node/node_repair.h */
     ASSERT(index == (beside_log ? n->applied : n->spans[n->span_at.head].snapshot_index));
     ASSERT(beside_log || index > n->applied);
+    const node_version version = node__cluster_version(n);
     int rc = node__apply_reserve(n, NODE__OUTPUTS_PER_STEP);
     if (rc == 0) rc = apply_restart(n->core, &store->start);
     if (rc < 0) return rc;
@@ -73,6 +73,9 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     if (!beside_log) {
         node__drop_first(&n->span_at);
         n->snapshot_last = index;
+        n->snapshot_owed = 0;
+    } else if (node__cluster_version(n) < version) {
+        node__raise_barrier(n); /* the downgrade is among the entries that were skipped */
     }
     node__repaired(n);
     node__store_move(n, NODE__STORE_IN_USE);

@@ -143,11 +143,13 @@ struct node_apply {
 
     /* Snapshots. */
     raft_index snapshot_last;
-    bool snapshot_forced;
+    raft_index snapshot_owed; /* one at this index or later is not on disk yet; 0: none */
     raft_index snapshot_wanted;
     uint64_t snapshot_bytes; /* of the entries applied since the last one */
     struct node__snapshot snapshot;
-    bool floor_due; /* raft has not been told of `snapshot_last` */
+    bool floor_due;         /* raft has not been told of `snapshot_last` */
+    bool start_dropped;     /* it has been told to send an empty log the store */
+    raft_index barrier_due; /* it has not been told of this barrier; 0: none */
 
     /* The member's own requests. */
     uint64_t publish_id;
@@ -245,6 +247,9 @@ bool node__background_step(struct node_apply *n); /* true: more to do now */
 /* Abandons the job and its portion, and moves to IDLE or STUCK. */
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to);
 void node__snapshot_step(struct node_apply *n);
+/* Keeps the entries up to `applied` from upstream: they are no longer sent, and a snapshot follows,
+ * after which a start replays. */
+void node__raise_barrier(struct node_apply *n);
 void node__compact_log_step(struct node_apply *n);
 void node__install_step(struct node_apply *n);
 void node__store_waits_step(struct node_apply *n);
@@ -269,6 +274,7 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out);
  * its own. Returns the request's ID, or 0 without memory. */
 uint64_t node__propose_as_leader(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
 void node__upkeep_step(struct node_apply *n);
+node_version node__cluster_version(const struct node_apply *n); /* 0: not decided */
 void node__storage_version_step(struct node_apply *n);
 /* Proposes {ACTIVATE, own id, NOSPACE}; returns its request id, 0 without memory. */
 uint64_t node__raise_nospace(struct node_apply *n);

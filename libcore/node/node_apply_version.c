@@ -13,6 +13,12 @@ static node_version own_version(const struct node_apply *n)
     return own;
 }
 
+node_version node__cluster_version(const struct node_apply *n)
+{
+    ASSERT(n->core != NULL);
+    return node_version_parse(membership_version(apply_members(n->core)));
+}
+
 static void propose_version(struct node_apply *n, node_version version)
 {
     char text[NODE_VERSION_TEXT_BYTES];
@@ -124,8 +130,8 @@ void node__storage_version_step(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
     if (!n->storage_version_due || n->stopping || node__is_installing(n->store)) return;
-    node_version wanted = node_version_parse(membership_version(apply_members(n->core)));
-    if (wanted < n->storage_version && (n->snapshot_forced || n->snapshot.index != 0)) return;
+    node_version wanted = node__cluster_version(n);
+    if (wanted < n->storage_version && n->snapshot_owed != 0) return;
     if (node__apply_reserve(n, 1) < 0) return;
     n->storage_version_due = false;
     if (wanted < NODE_VERSION_STORED_MIN || wanted == n->storage_version) return;

@@ -612,6 +612,7 @@ int node_raft_note(struct node_raft *n, struct node_to_raft *note)
         n->floor_wanted = note->index;
         node__log_step(n);
         return 0;
+    case NODE_BARRIER: node__log_barrier(n, note->index); return 0;
     }
     return 0;
 }

@@ -25,7 +25,7 @@ struct node_raft_opts {
     uint32_t appends_max;               /* unacknowledged ones to a follower; 0: 4,096 */
     uint64_t memory_limit;              /* for node_buffer_bytes() */
     raft_index floor_wanted;            /* as if a COMPACT_LOG had named it */
-    raft_index refused_index;           /* of the last addition of a learner that was refused */
+    raft_index barrier_index;           /* entries up to it are never sent */
     const struct node_log_sizes *sizes; /* of the WAL's entries; copied; may be NULL */
     uint64_t seed;
     struct node_ids *ids; /* borrowed for life; shared */

@@ -139,7 +139,7 @@ struct node_raft {
     size_t kept_bytes;
     size_t backlog_bound; /* bytes waiting for apply when last summed, plus all received since */
     raft_index floor_wanted;
-    raft_index refused_index; /* as in the options */
+    raft_index barrier_index; /* as in the options */
     uint64_t store_bytes;
     struct node_log_sizes sizes;
     raft_index offered_index; /* of the snapshot that raft knows of */
@@ -220,6 +220,8 @@ void node__log_applied(struct node_raft *n);
 /* Counts the entries of the append `m`. False if apply is so far behind that it must be dropped. */
 bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note);
+/* Sends no entry up to `index` from the time that it is applied and synced. */
+void node__log_barrier(struct node_raft *n, raft_index index);
 void node__log_step(struct node_raft *n);
 
 /* Early appends. Keeps a copy of `m` if the log does not reach it. */

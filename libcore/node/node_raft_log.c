@@ -4,9 +4,9 @@
  *      floor ...... read from the WAL ...... first .... in memory .... applied .... last
  *
  * The floor only rises. It is never below a restored, converted or installed snapshot
- * (storage/history.h), nor below the addition of a learner that was refused. Otherwise it follows
- * COMPACT_LOG, and with `floor_by_size` only as far as the entries outweigh the store. See
- * doc/decisions/catch-up.md. */
+ * (storage/history.h), nor below a barrier: the addition of a learner that was refused, or an entry
+ * that would harm upstream. Otherwise it follows COMPACT_LOG, and with `floor_by_size` only as far
+ * as the entries outweigh the store. See doc/decisions/catch-up.md. */
 #include "node/node_admit.h"
 #include "node/node_raft_int.h"
 #include "node/node_space.h"
@@ -25,7 +25,7 @@ void node__log_init(struct node_raft *n, const struct raft_restored *restored)
     ASSERT(n->opts.floor_wanted <= restored->snapshot.index);
     n->kept_index = restored->snapshot.index;
     n->floor_wanted = n->opts.floor_wanted;
-    n->refused_index = n->opts.refused_index;
+    n->barrier_index = n->opts.barrier_index;
     n->store_bytes = UINT64_MAX;
     if (n->opts.sizes != NULL) n->sizes = *n->opts.sizes;
     n->opts.sizes = NULL;
@@ -112,7 +112,7 @@ void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note)
 {
     ASSERT(note->kind == NODE_CONF_CHANGE);
     if (note->conf.type == RAFT_CONF_ADD_LEARNER && note->conf.node_id == 0)
-        n->refused_index = note->index;
+        n->barrier_index = note->index;
 }
 
 static raft_index higher(raft_index a, raft_index b)
@@ -125,6 +125,13 @@ static raft_index lower(raft_index a, raft_index b)
     return a < b ? a : b;
 }
 
+void node__log_barrier(struct node_raft *n, raft_index index)
+{
+    ASSERT(index > 0);
+    n->barrier_index = higher(n->barrier_index, index);
+    node__log_step(n);
+}
+
 /* A member with an empty log gets the store as soon as upstream would send it: that member would
  * judge every old change of members by its own flags. */
 static void raise_floor(struct node_raft *n, const struct raft_status *st, raft_index reach)
@@ -133,7 +140,7 @@ static void raise_floor(struct node_raft *n, const struct raft_status *st, raft_
     raft_index floor = n->opts.floor_by_size ? lower(wanted, higher(reach, 1)) : wanted;
     ASSERT(st->floor < st->first);
     if (floor > st->floor && st->state == RAFT_LEADER && floor_held(n, floor)) wanted = floor = 0;
-    if (n->refused_index <= n->kept_index) floor = higher(floor, n->refused_index);
+    if (n->barrier_index <= n->kept_index) floor = higher(floor, n->barrier_index);
     evict(n, higher(wanted, floor));
     if (floor > st->floor) raft_compact(n->core, floor);
     node_log_sizes_drop(&n->sizes, floor);

@@ -224,7 +224,7 @@ int node__repair_synced(struct node_raft *n, struct errmsg *em)
     ASSERT(r->syncing);
     int rc = raft_replace_conf(n->core, &r->conf, em);
     if (rc < 0) return rc;
-    if (skips_conf_change(n)) n->refused_index = n->shared_index = r->store_index;
+    if (skips_conf_change(n)) n->barrier_index = n->shared_index = r->store_index;
     node__out_note(n, (struct node_to_apply){.kind = NODE_REPAIR, .index = r->store_index});
     return 0;
 }

@@ -32,6 +32,7 @@ struct storage_history {
     bool has_request;                     /* a normal entry with data was met */
     struct storage_history_rows terms;    /* where each begins */
     struct storage_history_rows learners; /* the IDs that entries add */
+    struct storage_history_rows hazards;  /* the version that a reader of each must have */
     struct node_log_sizes sizes;
 };
 
@@ -47,5 +48,10 @@ void storage_history_open(struct storage_history *h, const struct storage *s, ra
 /* Returns the last entry up to `applied` that adds a learner whom `members` has never had, or 0. */
 raft_index storage_history_refusal(const struct storage_history *h,
                                    const struct membership *members, raft_index applied);
+
+/* Returns the last entry up to `applied` on which upstream would panic, at the cluster version of
+ * `members` (apply/hazard.h), or 0. */
+raft_index storage_history_hazard(const struct storage_history *h, const struct membership *members,
+                                  raft_index applied);
 
 #endif

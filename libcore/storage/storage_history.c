@@ -4,13 +4,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "apply/hazard.h"
 #include "base/assert.h"
 #include "base/text.h"
+#include "node/node_version.h"
 #include "pb/raftpb.h"
 #include "snap/marker.h"
 
 /* The file holds the index in decimal, padded so that a torn write shows, and a newline. */
 enum { FLOOR_DIGITS = 20 };
+
+#define NO_VERSION_READS UINT64_MAX
 
 static void raise_floor(struct storage_history *h, raft_index index)
 {
@@ -45,6 +49,16 @@ static raft_term term_at(const struct storage_history *h, raft_index index)
     return 0;
 }
 
+static void note_hazard(struct storage_history *h, const struct pb_entry *e)
+{
+    const struct apply_hazard hazard = apply_hazard_of(e);
+    rows_cut(&h->hazards, e->index);
+    if (hazard.always)
+        rows_add(&h->hazards, e->index, NO_VERSION_READS);
+    else if (hazard.version.len > 0)
+        rows_add(&h->hazards, e->index, node_version_parse(hazard.version));
+}
+
 static void on_entry(void *arg, const struct pb_entry *e)
 {
     struct storage_history *h = arg;
@@ -56,6 +70,7 @@ static void on_entry(void *arg, const struct pb_entry *e)
     if (e->type == PB_ENTRY_CONF_CHANGE && pb_conf_change_decode(e->data, &cc) == 0 &&
         cc.type == PB_ADD_LEARNER_NODE)
         rows_add(&h->learners, e->index, cc.node_id);
+    note_hazard(h, e);
     h->has_request |= e->type == PB_ENTRY_NORMAL && e->data.len > 0;
     h->last = e->index;
     node_log_sizes_add(&h->sizes, e->index, e->data.len);
@@ -90,6 +105,18 @@ raft_index storage_history_refusal(const struct storage_history *h,
         raft_id id = r->v[i - 1].value;
         bool known = membership_find(members, id) != NULL || membership_is_removed(members, id);
         if (!known && r->v[i - 1].index <= applied) return r->v[i - 1].index;
+    }
+    return r->dropped < applied ? r->dropped : applied;
+}
+
+raft_index storage_history_hazard(const struct storage_history *h, const struct membership *members,
+                                  raft_index applied)
+{
+    const struct storage_history_rows *r = &h->hazards;
+    const node_version version = node_version_parse(membership_version(members));
+    const uint64_t readable = version != 0 ? version : NO_VERSION_READS - 1;
+    for (size_t i = r->count; i > 0; i--) {
+        if (r->v[i - 1].value > readable && r->v[i - 1].index <= applied) return r->v[i - 1].index;
     }
     return r->dropped < applied ? r->dropped : applied;
 }

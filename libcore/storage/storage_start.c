@@ -169,6 +169,19 @@ bool storage_is_fresh(const struct storage_start *st, const struct storage_state
     return node_never_started(&disk);
 }
 
+static raft_index last_hazard(const struct storage_start *st, const struct storage_state *state)
+{
+    return storage_history_hazard(&st->history, state->members, state->consistent_index);
+}
+
+static raft_index barrier(const struct storage_start *st, const struct storage_state *state)
+{
+    const raft_index hazard = last_hazard(st, state);
+    const raft_index refusal =
+        storage_history_refusal(&st->history, state->members, state->consistent_index);
+    return hazard > refusal ? hazard : refusal;
+}
+
 /* A member that joins has no first entries: it gets the whole raft log, or a snapshot. */
 static int bootstrap(const struct storage_raft_opts *o, struct node_raft **out, struct errmsg *em)
 {
@@ -239,8 +252,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (node.floor_by_size && st->history.floor < st->floor) restored.floor = st->history.floor;
     node.stand_in = st->awaits_repair && !st->damaged;
     node.floor_wanted = st->floor;
-    node.refused_index =
-        storage_history_refusal(&st->history, state->members, state->consistent_index);
+    node.barrier_index = barrier(st, state);
     node.sizes = &st->history.sizes;
     if (opts->force_new_cluster)
         rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
@@ -267,5 +279,6 @@ int storage_new_apply(const struct storage_start *st, const struct storage_state
     o.damaged = st->awaits_repair || st->damaged;
     o.replay_index = st->snapshot.index;
     o.storage_version = storage_version(state);
+    o.has_hazard = last_hazard(st, state) != 0;
     return node_apply_new(&o, &start, out, em);
 }

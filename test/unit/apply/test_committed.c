@@ -222,6 +222,7 @@ static void test_v2_requests_of_old_logs(void **state)
     assert_true(w.out.replayed);
     assert_int_equal(feed_bytes(&w, v2_put(&w, "/0/members/a1/attributes")), APPLY_DONE);
     assert_int_equal(feed_bytes(&w, entry_of(&w, 2, v2_put(&w, "/0/version"))), APPLY_DONE);
+    assert_true(w.out.force_snapshot);
     assert_int_equal(mvcc_applied_index(w.m), 4);
     assert_int_equal(mvcc_revision(w.m), 1);
     assert_int_equal(feed_bytes(&w, v2_put(&w, "/1/key")), APPLY_FATAL);

@@ -74,6 +74,71 @@ static void an_empty_log_gets_the_store_after_the_first_snapshot(void **state)
     cluster_end();
 }
 
+static void and_without_a_snapshot_once_upstream_would_send_it(void **state)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        peers[i].w.catchup_entries = 5;
+        peers[i].w.floor_by_size = true;
+    }
+    struct peer *first = cluster_start();
+    put_many(first, 80);
+    assert_int_equal(floor_of(first), 0);
+    put_many(first, 30);
+    assert_int_equal(floor_of(first), 1);
+    assert_int_equal(first->w.snapshot_index, 0);
+    cluster_end();
+}
+
+static void set_version(struct peer *p, const char *version)
+{
+    Membershippb__ClusterVersionSetRequest set = MEMBERSHIPPB__CLUSTER_VERSION_SET_REQUEST__INIT;
+    Etcdserverpb__InternalRaftRequest req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
+    set.ver = (char *)(uintptr_t)version;
+    req.cluster_version_set = &set;
+    (void)propose(p, &req);
+    settle();
+}
+
+static void nothing_from_before_a_downgrade_is_sent(void **state)
+{
+    struct peer *first = begin(LARGE_STORE_BYTES);
+    set_version(first, "3.7.0");
+    assert_int_equal(floor_of(first), 0);
+    set_version(first, "3.6.0");
+    const raft_index lowered = atomic_load(&first->w.status.applied);
+    for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+        assert_int_equal(floor_of(&peers[i]), lowered);
+        assert_int_equal(peers[i].w.snapshot_index, lowered);
+    }
+    assert_int_equal(first->snapshots_sent, 0);
+    cluster_end();
+}
+
+static bool fail_snapshots(struct member_world *w, struct node_apply_output *o)
+{
+    if (o->kind != NODE_APPLY_SNAPSHOT) return cluster_apply_hook(w, o);
+    node_conf_free(o->u.snapshot.conf, &w->heap.alloc);
+    membership_unref(o->u.snapshot.members);
+    node_apply_snapshot_done(w->apply, o->u.snapshot.index, false);
+    return true;
+}
+
+static void the_storage_version_waits_for_a_snapshot_that_succeeds(void **state)
+{
+    struct peer *first = begin(LARGE_STORE_BYTES);
+    set_version(first, "3.7.0");
+    first->w.apply_hook = fail_snapshots;
+    set_version(first, "3.6.0");
+    put_many(first, 1);
+    assert_int_equal(first->storage_version, NODE_VERSION(3, 7));
+    first->w.apply_hook = cluster_apply_hook;
+    put_many(first, 1);
+    assert_int_equal(first->w.snapshot_index, atomic_load(&first->w.status.applied));
+    assert_int_equal(first->storage_version, NODE_VERSION(3, 6));
+    cluster_end();
+}
+
 static void sizes_are_close_and_never_too_small(void **state)
 {
     static struct node_log_sizes s;
@@ -94,6 +159,9 @@ int main(void)
         cmocka_unit_test(entries_are_kept_and_sent_while_they_are_fewer_bytes),
         cmocka_unit_test(otherwise_nothing_is_kept_and_the_store_is_sent),
         cmocka_unit_test(an_empty_log_gets_the_store_after_the_first_snapshot),
+        cmocka_unit_test(and_without_a_snapshot_once_upstream_would_send_it),
+        cmocka_unit_test(nothing_from_before_a_downgrade_is_sent),
+        cmocka_unit_test(the_storage_version_waits_for_a_snapshot_that_succeeds),
         cmocka_unit_test(sizes_are_close_and_never_too_small),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

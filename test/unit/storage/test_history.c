@@ -99,6 +99,50 @@ static void a_learner_that_never_was_a_member_was_refused(void **state)
     test_heap_check_empty(&heap);
 }
 
+static void request(raft_index index, const char *data)
+{
+    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_str(data)});
+}
+
+static raft_index hazard_at(const char *version, raft_index applied)
+{
+    struct test_heap heap;
+    struct membership *members = NULL;
+    test_heap_init(&heap);
+    const struct membership_content content = {.version = bytes_str(version)};
+    assert_int_equal(membership_new(&heap.alloc, &content, &members), 0);
+    const raft_index index = storage_history_hazard(&history, members, applied);
+    membership_unref(members);
+    return index;
+}
+
+#define SETS_VERSION(text) "\xa2\x51\x07\x0a\x05" text
+#define V2_PUT             "\x08\x01\x12\x03PUT"
+#define V3_PUT             "\x22\x06\x0a\x01k\x12\x01v"
+
+static void an_entry_that_sets_a_higher_version_is_a_hazard(void **state)
+{
+    request(1, SETS_VERSION("3.6.0"));
+    request(2, SETS_VERSION("3.7.0"));
+    request(3, V3_PUT);
+    request(4, SETS_VERSION("3.6.0"));
+    request(5, SETS_VERSION("3.7.0"));
+    assert_int_equal(hazard_at("3.6.0", 4), 2);
+    assert_int_equal(hazard_at("3.7.0", 5), 0);
+    assert_int_equal(hazard_at("", 5), 0);
+}
+
+static void so_is_a_v2_request_unless_it_was_overwritten(void **state)
+{
+    request(1, V2_PUT);
+    request(2, V3_PUT);
+    request(3, V2_PUT);
+    assert_int_equal(hazard_at("3.7.0", 3), 3);
+    assert_int_equal(hazard_at("", 2), 1);
+    request(3, V3_PUT);
+    assert_int_equal(hazard_at("3.7.0", 3), 1);
+}
+
 static raft_index floor_at_start(struct simdisk *disk, raft_index newest, bool created)
 {
     static struct datadir dir;
@@ -132,6 +176,8 @@ int main(void)
         cmocka_unit_test_setup(so_was_one_with_another_term_than_its_entry, begin),
         cmocka_unit_test_setup(one_before_any_request_was_restored, begin),
         cmocka_unit_test_setup(a_learner_that_never_was_a_member_was_refused, begin),
+        cmocka_unit_test_setup(an_entry_that_sets_a_higher_version_is_a_hazard, begin),
+        cmocka_unit_test_setup(so_is_a_v2_request_unless_it_was_overwritten, begin),
         cmocka_unit_test_setup(the_file_keeps_the_snapshot_of_the_first_start, begin),
     };
     return cmocka_run_group_tests_name("storage history", tests, NULL, NULL);

@@ -1,0 +1,127 @@
+"""What a test does after a hand-over between upstream and us, in either direction.
+
+Equal data right after the start proves little: a file can be harmless until the first compaction,
+and a log until the next member joins.
+
+    go_on(cluster, joiner=upstream())    # or go_on(alone(member)) for a harness.Member
+"""
+import json
+import os
+
+from cluster import Cluster
+from harness import BIN, expect, until
+from rows import rows_of
+
+OURS = os.path.join(BIN, "etcd-server")
+ROOT = "--user=root:root"
+
+
+def alone(member):
+    """Restarts a running harness.Member as the only member of a Cluster, which is returned."""
+    member.stop()
+    folder = os.path.join(member.folder, f"cluster-{os.urandom(4).hex()}")
+    cluster = Cluster(folder, "--bcrypt-cost=4", programs=[member.program])
+    first = cluster[0]
+    first.data, first.name, first.flags = member.data, member.name, (*first.flags, *member.flags)
+    first.start().insist("member", "update", first.hex_id, f"--peer-urls={first.peer_url}")
+    return cluster
+
+
+def change(member, command, done):
+    """Repeats a command that is not idempotent. `done` is in the error of a repetition."""
+    def attempt():
+        result = member.ctl("--command-timeout=30s", *command.split(), check=False)
+        return result.returncode == 0 or done in result.stderr
+    until(attempt, f"etcd-ctl {command} at {member}")
+
+
+def compact_and_defragment(cluster):
+    """Compacts before any further write, so that the rows go from the pages as they were written."""
+    read = json.loads(cluster[0].insist("get", "no-key", "-w", "json"))
+    change(cluster[0], f"compaction --physical {read['header']['revision']}", "has been compacted")
+    for member in cluster.members:
+        member.insist("get", "no-key")
+        member.insist("defrag")
+
+
+def use_authentication(cluster):
+    first = cluster[0]
+    change(first, "user add root:root", "already exists")
+    first.insist("user", "grant-role", "root", "root")
+    first.insist(ROOT, "auth", "enable")
+    revisions = {}
+    for member in cluster.members:
+        member.insist(ROOT, "put", f"with-auth/{member.name}", "1")
+        status = json.loads(member.insist(ROOT, "auth", "status", "-w", "json"))
+        revisions[member] = status["authRevision"]
+    expect(len(set(revisions.values())), 1, f"auth revisions: {revisions}")
+    first.insist(ROOT, "auth", "disable")
+
+
+def tables_of(member):
+    """The index and term in meta are left out, since upstream does not commit them for every entry.
+    After a start, upstream 3.7 lists the IDs of confState in any order."""
+    member.insist("get", "no-key")
+    tables = rows_of(member)
+    for position in (b"consistent_index", b"term"):
+        del tables["meta"][position]
+    conf = json.loads(tables["meta"][b"confState"])
+    tables["meta"][b"confState"] = repr({k: sorted(v) if isinstance(v, list) else v
+                                         for k, v in conf.items()})
+    return tables
+
+
+def expect_equal_tables(cluster):
+    """The cluster must be idle. Compactions and storage versions are committed a little later."""
+    different = {}
+
+    def equal():
+        first, *others = (tables_of(member) for member in cluster.members)
+        different.clear()
+        for member, tables in zip(cluster.members[1:], others):
+            for table in {*first, *tables}:
+                rows = set(first.get(table, {}).items()) ^ set(tables.get(table, {}).items())
+                if rows or (table in first) != (table in tables):
+                    different[member, table] = sorted(rows)[:6]
+        return not different
+    try:
+        until(equal, "equal tables", pause_s=0.2)
+    except AssertionError as error:
+        raise AssertionError(f"rows that differ from {cluster[0]}'s: {different}") from error
+
+
+def join(cluster, program):
+    """Adds a member, and returns it when it is a voter."""
+    member = cluster.add(learner=True, program=program).start()
+    change(cluster[0], f"member promote {member.hex_id}", "can only promote a learner member")
+    return member
+
+
+def leave(cluster, member):
+    stays = cluster.others(member)[0]
+    cluster.make_leader(stays)
+    change(stays, f"member remove {member.hex_id}", "member not found")
+    member.kill()
+    cluster.members.remove(member)
+
+
+def restart(cluster):
+    """Kills each member in turn, so that it replays its WAL."""
+    for member in cluster.members:
+        member.kill()
+        member.start()
+
+
+def go_on(cluster, joiner=None):
+    """Uses the cluster as its owner will, and compares every table. `joiner` is the program of a
+    member that joins for that time; by default it is ours."""
+    compact_and_defragment(cluster)
+    joined = join(cluster, joiner)
+    use_authentication(cluster)
+    restart(cluster)
+    for member in cluster.members:
+        cluster.make_leader(member)
+        member.insist("put", "leader", member.name)
+    compact_and_defragment(cluster)
+    expect_equal_tables(cluster)
+    leave(cluster, joined)
