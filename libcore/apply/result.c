@@ -51,6 +51,22 @@ void apply__result_clear(struct apply_result *r)
     r->view_open = false;
 }
 
+static void suspend(struct mvcc_view *v, int64_t *lowest)
+{
+    mvcc_view_suspend(v);
+    if (v->pin_rev < *lowest) *lowest = v->pin_rev;
+}
+
+int64_t apply_result_suspend(struct apply_result *r)
+{
+    int64_t lowest = INT64_MAX;
+    if (r->view_open) suspend(&r->view, &lowest);
+    for (size_t i = 0; i < r->op_count; i++) {
+        if (r->ops[i].view_owned) suspend(r->ops[i].view, &lowest);
+    }
+    return lowest;
+}
+
 void apply_result_free(struct apply_result *r)
 {
     if (r == NULL) return;

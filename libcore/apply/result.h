@@ -16,7 +16,7 @@
  *      }
  *      apply_result_free(r);
  *
- * To wait for a socket in between: mvcc_view_suspend(op->view), later mvcc_view_resume(). Rows are
+ * To wait for a socket in between: apply_result_suspend(), later mvcc_view_resume(). Rows are
  * final: filtered, sorted and cut as the request says. A put without prev_kv is one block of memory
  * and no view. A result has one owner at a time, who may be any thread. */
 #ifndef APPLY_RESULT_H
@@ -96,6 +96,9 @@ struct apply_result {
     struct mvcc_view view; /* of the newest revision; ops share it */
     bool view_open;
 };
+
+/* Suspends all its views. Returns the lowest revision that they pin, or INT64_MAX. */
+int64_t apply_result_suspend(struct apply_result *r);
 
 /* Any thread. NULL is allowed. */
 void apply_result_free(struct apply_result *r);

@@ -29,7 +29,6 @@ enum { PINS_PER_BLOCK = 64 };
 
 struct mvcc_pin {
     _Atomic int64_t value; /* PIN_FREE, PIN_CLAIMED, PIN_BROKEN, or the revision + PIN_BIAS */
-    _Atomic int64_t born_ms; /* INT64_MAX: it does not age */
 };
 
 struct mvcc_pin_block {
@@ -42,8 +41,8 @@ struct mvcc_pin *mvcc__pin_take(struct mvcc *m, int64_t rev);
 void mvcc__pin_move(struct mvcc_pin *p, int64_t rev);
 void mvcc__pin_drop(struct mvcc_pin *p);
 bool mvcc__pin_broken(const struct mvcc_pin *p);
-/* Returns whether a pin below `rev` is left after those that are too old were broken. All are too
- * old once the compaction, which has waited since `since_ms`, is. */
+/* Returns true if a pin is below `rev`. Breaks those instead if the compaction, which has waited
+ * since `since_ms`, is overdue. */
 bool mvcc__pins_below(struct mvcc *m, int64_t rev, int64_t since_ms);
 /* Returns true if any pin is taken, broken ones included. */
 bool mvcc__pins_taken(struct mvcc *m);

@@ -3,8 +3,8 @@
  * A pin is a slot in a list of blocks that only grows; taking one is a compare-and-swap, no lock. A reader first
  * takes its pin and then looks at the compacted revision under the index lock; a compaction first sets that
  * revision under the lock and then looks at the pins. So either the reader finds itself too late, or the
- * compaction finds the pin. A pin older than READ_PIN_MAX_MS is broken by the compaction: from then on its
- * view answers E_INTR, which it checks before it believes anything that it has read. */
+ * compaction finds the pin. A compaction that has waited for READ_PIN_MAX_MS breaks the pin: from
+ * then on its view answers E_INTR, which it checks before it believes anything that it has read. */
 #include "mvcc/mvcc_int.h"
 
 enum { PIN_BROKEN = -2, PIN_CLAIMED = -1, PIN_FREE = 0, PIN_BIAS = 2 };
@@ -45,7 +45,6 @@ struct mvcc_pin *mvcc__pin_take(struct mvcc *m, int64_t rev)
         if (p == NULL) b = block_next(m, b);
     }
     if (p == NULL) return NULL;
-    atomic_store(&p->born_ms, atomic_load_explicit(&m->now_ms, memory_order_relaxed));
     atomic_store(&p->value, rev + PIN_BIAS);
     return p;
 }
@@ -70,14 +69,14 @@ bool mvcc__pin_broken(const struct mvcc_pin *p)
     return atomic_load(&p->value) == PIN_BROKEN;
 }
 
-/* Whether this pin holds back a compaction at `rev`; breaks it when it is too old. */
-static bool pin_blocks(struct mvcc_pin *p, int64_t rev, int64_t now_ms, bool overdue)
+/* Whether this pin holds back a compaction at `rev`; breaks it if that is overdue. */
+static bool pin_blocks(struct mvcc_pin *p, int64_t rev, bool overdue)
 {
     int64_t v = atomic_load(&p->value);
     if (v == PIN_FREE || v == PIN_BROKEN) return false;
     if (v == PIN_CLAIMED) return true; /* it is being taken: its revision is not known yet */
     if (v - PIN_BIAS >= rev) return false;
-    if (!overdue && now_ms - atomic_load(&p->born_ms) <= READ_PIN_MAX_MS) return true;
+    if (!overdue) return true;
     return !atomic_compare_exchange_strong(&p->value, &v, PIN_BROKEN);
 }
 
@@ -88,7 +87,7 @@ bool mvcc__pins_below(struct mvcc *m, int64_t rev, int64_t since_ms)
     bool blocked = false;
     for (struct mvcc_pin_block *b = &m->pins; b != NULL; b = atomic_load(&b->next)) {
         for (size_t i = 0; i < PINS_PER_BLOCK; i++) {
-            if (pin_blocks(&b->pins[i], rev, now_ms, overdue)) blocked = true;
+            if (pin_blocks(&b->pins[i], rev, overdue)) blocked = true;
         }
     }
     return blocked;

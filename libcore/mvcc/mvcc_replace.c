@@ -66,7 +66,6 @@ int mvcc_hold_keep(struct mvcc *m, int64_t rev, struct mvcc_hold *h)
         mvcc_hold_close(h);
         int rc = mvcc_hold_open(m, h);
         if (rc < 0) return rc;
-        atomic_store(&h->pin->born_ms, INT64_MAX);
     }
     mvcc__pin_move(h->pin, rev);
     return 0;

@@ -210,6 +210,7 @@ struct node_status {
     _Atomic int64_t others_compacted; /* see node_watcher_may_move() */
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
     _Atomic bool damaged, compaction_stuck;
+    _Atomic bool compaction_awaited; /* a request waits for a compaction to end */
     _Atomic bool disk_alarm; /* its NOSPACE alarm is active, and was raised only for its disk */
     _Atomic bool others_disk_alarms; /* likewise all of the other members, and there is one */
     struct node_peer_status peers[2 * RAFT_MEMBERS_MAX];

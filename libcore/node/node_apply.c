@@ -437,7 +437,7 @@ static void stop_step(struct node_apply *n)
 
 bool node_apply_run(struct node_apply *n, int64_t now_ns, uint32_t budget)
 {
-    /* A sole voter serves before its first tick, and those reads must not seem old then. */
+    /* A sole voter serves before its first tick, and its compactions must not seem overdue then. */
     if (n->now_ns == 0) mvcc_tick(n->mvcc, now_ns / 1000000);
     if (now_ns > n->now_ns) n->now_ns = now_ns;
     ASSERT(budget > 0);

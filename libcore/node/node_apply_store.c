@@ -115,6 +115,15 @@ static void yield_to_requests(struct node_apply *n)
     }
 }
 
+/* Responses that hold the compaction back then release their pins (rpc/rpc_spool.h). */
+static void publish_waiting(struct node_apply *n)
+{
+    _Atomic bool *shown = &n->opts.status->compaction_awaited;
+    const bool waits = !list_empty(&n->defrag.waiting) || !list_empty(&n->compacting);
+    const bool awaited = waits && mvcc_compact_pending(n->mvcc);
+    if (awaited != atomic_load(shown)) atomic_store(shown, awaited);
+}
+
 void node__store_waits_step(struct node_apply *n)
 {
     struct node__defrag *d = &n->defrag;
@@ -123,4 +132,5 @@ void node__store_waits_step(struct node_apply *n)
     yield_to_requests(n);
     if (d->ended) end_defragment(n);
     if (d->running == NULL && !list_empty(&d->waiting)) begin_defragment(n);
+    publish_waiting(n);
 }

@@ -157,6 +157,8 @@ struct rpc_member {
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
     _Atomic uint64_t *streamed;  /* counts the bytes of RangeStream's chunks; may be NULL */
+    _Atomic uint64_t *spooled_bytes; /* rpc/rpc_spool.h; NULL: no response is copied */
+    uint64_t spooled_bytes_max;
     const _Atomic bool *learner; /* NULL: never */
     uint64_t learners_max;       /* --max-learners */
     bool strict_reconfig;        /* --strict-reconfig-check */

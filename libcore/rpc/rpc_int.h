@@ -16,6 +16,7 @@
 #include "rpc/rpc_clients.h"
 #include "rpc/rpc_count_int.h"
 #include "rpc/rpc_failover_int.h"
+#include "rpc/rpc_spool.h"
 #include "rpc/rpc_transport.h"
 
 struct rpc_method {
@@ -101,6 +102,7 @@ struct rpc_thread {
         struct list waiting;
         unsigned idle_ticks;
     } rests; /* rpc_rests.c */
+    struct rpc_spools spools;
     struct {
         uint64_t count, counted_ns;
         unsigned cold_gets; /* that have yet to find their rows cached */
@@ -144,8 +146,8 @@ const struct rpc_method *rpc__find(struct bytes service, struct bytes name, bool
 
 /* Sends `msg` and OK. */
 void rpc__reply(struct rpc_call *c, struct bytes msg);
-/* Sends a message from a source (takes what it owns) and OK. */
-void rpc__reply_source(struct rpc_call *c, const struct grpc_source *source);
+/* Sends a message from a source that pins `revision` (takes what it owns), and OK. */
+void rpc__reply_source(struct rpc_call *c, const struct grpc_source *source, int64_t revision);
 /* Sends a protobuf-c message and OK. */
 void rpc__reply_pb(struct rpc_call *c, const ProtobufCMessage *msg);
 /* Ends with an error of the table, or with OK for 0. A read whose pin was broken (E_INTR) is reset: it can be

@@ -336,7 +336,7 @@ static int send_source(struct rpc_call *c, struct rpc_range *r)
     if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
     mvcc_view_suspend(&r->view);
     if (r->emit.copied_rows == r->range.row_count) close_view(r);
-    int rc = rpc__send_source(c, &source);
+    int rc = r->begun ? rpc__send_pinned(c, &source, r->view.rev) : rpc__send_source(c, &source);
     return rc < 0 ? rc : 1;
 }
 

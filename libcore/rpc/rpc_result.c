@@ -312,26 +312,17 @@ static void source_release(void *arg)
     rpc__answer_free(arg);
 }
 
-/* Ops may share a view. */
-static void suspend_views(const struct apply_result *r)
-{
-    for (size_t i = 0; i < r->op_count; i++) {
-        struct mvcc_view *v = r->ops[i].view;
-        if (v != NULL && !v->suspended) mvcc_view_suspend(v);
-    }
-}
-
 static void send_answer(struct rpc_call *c)
 {
     struct rpc_answer *a = c->answer;
     a->owned = c->job.wait.result;
     c->job.wait.result = NULL;
     c->answer = NULL;
-    suspend_views(a->owned);
+    const int64_t pinned = apply_result_suspend(a->owned);
     rpc__fetch_for_source(&a->place.fetch, c);
     struct grpc_source source = {
         .len = a->e.body[0], .pull = source_pull, .release = source_release, .arg = a};
-    rpc__reply_source(c, &source);
+    rpc__reply_source(c, &source, pinned);
 }
 
 static void send_large(struct rpc_call *c)

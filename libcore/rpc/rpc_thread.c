@@ -249,10 +249,10 @@ void rpc__reply(struct rpc_call *c, struct bytes msg)
     rpc__finish(c, rc);
 }
 
-void rpc__reply_source(struct rpc_call *c, const struct grpc_source *source)
+void rpc__reply_source(struct rpc_call *c, const struct grpc_source *source, int64_t revision)
 {
     rpc__output(c);
-    int rc = rpc__send_source(c, source);
+    int rc = rpc__send_pinned(c, source, revision);
     if (rc == 0) rpc__count_sent(c, source->len);
     c->timed.bytes = source->len;
     rpc__finish(c, rc);
@@ -520,6 +520,7 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     rpc__http_init(t);
     int rc = rpc__watch_init(t);
     if (rc == 0) rc = rpc__failover_init(t);
+    if (rc == 0) rc = rpc__spools_init(t);
     if (rc < 0) {
         rpc_thread_free(t);
         return rc;
@@ -534,6 +535,7 @@ void rpc_thread_free(struct rpc_thread *t)
     ASSERT(rpc_thread_pending(t) == 0);
     rpc__watch_deinit(t);
     rpc__failover_deinit(t);
+    rpc__spools_deinit(t);
     rpc__auth_deinit(t);
     arena_deinit(&t->scratch);
     buf_deinit(&t->out);

@@ -10,6 +10,7 @@
 #include "os/log.h"
 #include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
+#include "rpc/rpc_spool.h"
 #include "server/role.h"
 
 #define WARN_UNARY_NS_DEFAULT (300 * INT64_C(1000000))
@@ -173,6 +174,8 @@ void server__face_init(struct server *s)
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,
                                          .streamed = &s->pressure.streamed,
+                                         .spooled_bytes = &s->pressure.spooled_bytes,
+                                         .spooled_bytes_max = rpc_spool_limit(c->memory_limit),
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
                                          .pprof = serves_pprof,

@@ -30,6 +30,7 @@ struct pressure {
     _Atomic int quota_warning;           /* 0, 80, 90; the store thread sets it */
     _Atomic int shed;                    /* enum rpc_shed; the control loop sets it */
     _Atomic uint64_t refused;            /* for it */
+    _Atomic uint64_t spooled_bytes;      /* rpc/rpc_spool.h */
     struct loop_timer *timer;            /* NULL: there is no limit */
     uint64_t trimmed_ns;                 /* control loop: when freed memory last went back */
     _Atomic uint64_t streamed;           /* bytes of RangeStream; the I/O threads add */

@@ -170,6 +170,19 @@ static void a_defragmentation_waits_for_an_earlier_compaction(void **state)
     member_defragmented(&w, 0);
 }
 
+static void readers_learn_that_a_compaction_is_awaited(void **state)
+{
+    struct mvcc_view view;
+    assert_int_equal(mvcc_view_open(w.mvcc, 2, &view), 0);
+    struct member_client *compaction = member_compaction(&w, mvcc_revision(w.mvcc));
+    member_settle(&w);
+    assert_true(atomic_load(&w.status.compaction_awaited));
+    mvcc_view_close(&view);
+    member_settle(&w);
+    assert_int_equal(compaction->state, CLIENT_DONE);
+    assert_false(atomic_load(&w.status.compaction_awaited));
+}
+
 static void on_a_full_disk_it_begins_at_once(void **state)
 {
     (void)defragment_after_a_compaction();
@@ -212,6 +225,7 @@ int main(void)
         TEST(a_request_cancels_an_automatic_defragmentation),
         TEST(an_automatic_one_does_not_begin_beside_a_request),
         TEST(a_defragmentation_waits_for_an_earlier_compaction),
+        TEST(readers_learn_that_a_compaction_is_awaited),
         TEST(on_a_full_disk_it_begins_at_once),
         TEST(with_little_space_it_waits_for_a_local_snapshot),
         TEST(a_stop_ends_the_waits_even_if_the_store_is_stuck),

@@ -6,6 +6,7 @@
 #include "os/clock.h"
 #include "pb/wire.h"
 #include "rpc/rpc_local.h"
+#include "rpc/rpc_spool.h"
 #include "wire.h"
 
 enum {
@@ -57,11 +58,19 @@ static void fill_store(struct world *w)
     assert_int_equal(b->commit(tx, NULL), 0);
 }
 
-/* A compaction above what a reader from before looks at, after longer than a reader may take. */
-static void overtake_readers(struct world *w)
+/* Returns true if no reader holds the compaction back. */
+static bool compaction_begins(struct world *w)
+{
+    struct mvcc_compact *job = NULL;
+    assert_int_equal(mvcc_compact_begin(w->mvcc, &job), 0);
+    mvcc_compact_abandon(job);
+    return job != NULL;
+}
+
+/* A compaction above what a reader from before looks at. */
+static void compact_above_readers(struct world *w)
 {
     struct mvcc_run *run = NULL;
-    struct mvcc_compact *job = NULL;
     mvcc_entry_begin(w->mvcc);
     assert_int_equal(mvcc_write_put(w->mvcc, bytes_str("000000"), bytes_str("new"), 0, NULL), 0);
     mvcc_entry_seal(w->mvcc, 1, 2);
@@ -70,12 +79,15 @@ static void overtake_readers(struct world *w)
     mvcc_entry_seal(w->mvcc, 2, 2);
     assert_int_equal(mvcc_run_swap(w->mvcc, &run), 0);
     mvcc_run_retire(w->mvcc, run);
-    assert_int_equal(mvcc_compact_begin(w->mvcc, &job), 0);
-    assert_null(job);
+    assert_false(compaction_begins(w));
+}
+
+/* The same, after longer than a reader may take. */
+static void overtake_readers(struct world *w)
+{
+    compact_above_readers(w);
     mvcc_tick(w->mvcc, READ_PIN_MAX_MS + 1);
-    assert_int_equal(mvcc_compact_begin(w->mvcc, &job), 0);
-    assert_non_null(job);
-    mvcc_compact_abandon(job);
+    assert_true(compaction_begins(w));
 }
 
 /* --- the wire ---------------------------------------------------------------------------------------------- */
@@ -408,6 +420,134 @@ static void a_long_sort_is_given_up_when_memory_gets_short(void **state)
     end(&w);
 }
 
+/* --- responses that hold a compaction back ---------------------------------------------------- */
+
+static struct node_status node;
+static _Atomic uint64_t spooled_bytes;
+static uint64_t clock_ms;
+static unsigned clock_reads;
+
+static uint64_t stepped_ns(void *arg)
+{
+    clock_reads++;
+    return clock_ms * 1000000;
+}
+
+/* Sets the clock ahead, and runs the loop until the responses have been checked. */
+static void pass_ms(struct world *w, uint64_t ms)
+{
+    clock_ms += ms;
+    for (const unsigned before = clock_reads; clock_reads == before;)
+        loop_run_once(w->wire.loop);
+}
+
+static void begin_stalled(struct world *w, void (*request)(struct world *w), uint64_t bytes_max)
+{
+    static struct clock stepped;
+    stepped = os_clock;
+    stepped.mono_ns = stepped_ns;
+    clock_ms = 1;
+    begin(w);
+    w->member.clock = &stepped;
+    request(w);
+    client_speaks(w);
+    server_speaks(w);
+    node.compaction_awaited = false;
+    w->member.node = &node;
+    w->member.spooled_bytes = &spooled_bytes;
+    w->member.spooled_bytes_max = bytes_max;
+    compact_above_readers(w);
+    pass_ms(w, 0);
+    assert_int_equal(spooled_bytes, 0);
+}
+
+static void await_compaction(struct world *w)
+{
+    while (!compaction_begins(w))
+        pass_ms(w, 0);
+}
+
+static void end_whole_range(struct world *w)
+{
+    exchange(w);
+    assert_int_equal(w->code, GRPC_OK);
+    Etcdserverpb__RangeResponse *r =
+        etcdserverpb__range_response__unpack(NULL, w->answer_bytes, w->answer);
+    check_rows(r, ROWS, VALUE_BYTES);
+    etcdserverpb__range_response__free_unpacked(r, NULL);
+    assert_int_equal(spooled_bytes, 0);
+    end(w);
+}
+
+static void end_reset(struct world *w)
+{
+    assert_int_equal(spooled_bytes, 0);
+    exchange(w);
+    assert_int_equal(w->code, GRPC_INTERNAL);
+    end(w);
+}
+
+static void an_awaited_compaction_passes_a_range_that_stays_whole(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, UINT64_MAX);
+    node.compaction_awaited = true;
+    pass_ms(&w, 0);
+    client_speaks(&w); /* it reads during the copy */
+    server_speaks(&w);
+    await_compaction(&w);
+    end_whole_range(&w);
+}
+
+static void an_awaited_compaction_passes_a_txn_that_stays_whole(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_txn, UINT64_MAX);
+    node.compaction_awaited = true;
+    await_compaction(&w);
+    exchange(&w);
+    Etcdserverpb__TxnResponse *r = txn_answer(&w);
+    for (size_t i = 0; i < RANGES; i++)
+        check_rows(r->responses[i]->response_range, ROWS, VALUE_BYTES);
+    etcdserverpb__txn_response__free_unpacked(r, NULL);
+    end(&w);
+}
+
+static void a_slow_reader_is_copied_before_its_pin_is_broken(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, UINT64_MAX);
+    pass_ms(&w, READ_PIN_MAX_MS / 2);
+    assert_int_equal(spooled_bytes, 0);
+    client_speaks(&w);
+    server_speaks(&w);
+    await_compaction(&w);
+    end_whole_range(&w);
+}
+
+static void a_copy_that_nobody_reads_is_freed(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, UINT64_MAX);
+    node.compaction_awaited = true;
+    await_compaction(&w);
+    assert_true(spooled_bytes > 0);
+    pass_ms(&w, READ_PIN_MAX_MS + 1);
+    end_reset(&w);
+}
+
+static void beyond_the_limit_a_stalled_response_is_reset(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, VALUE_BYTES);
+    node.compaction_awaited = true;
+    pass_ms(&w, RPC_SPOOL_STALLED_MS);
+    assert_false(compaction_begins(&w));
+    pass_ms(&w, 1);
+    assert_true(compaction_begins(&w));
+    end_reset(&w);
+}
+
 /* --- in-process calls ------------------------------------------------------------------------- */
 
 static void count_ready(void *arg)
@@ -480,6 +620,11 @@ int main(void)
         cmocka_unit_test(many_rows_are_found_again),
         cmocka_unit_test(an_answer_whose_rows_went_is_reset),
         cmocka_unit_test(a_client_that_goes_leaves_nothing),
+        cmocka_unit_test(an_awaited_compaction_passes_a_range_that_stays_whole),
+        cmocka_unit_test(an_awaited_compaction_passes_a_txn_that_stays_whole),
+        cmocka_unit_test(a_slow_reader_is_copied_before_its_pin_is_broken),
+        cmocka_unit_test(a_copy_that_nobody_reads_is_freed),
+        cmocka_unit_test(beyond_the_limit_a_stalled_response_is_reset),
         cmocka_unit_test(an_in_process_call_gets_the_same_response),
         cmocka_unit_test(an_in_process_response_whose_rows_went_fails),
     };

@@ -4,12 +4,13 @@ import glob
 import os
 import re
 
-from h2 import ask
+from h2 import DATA, END_STREAM, HEADERS, WINDOW_UPDATE, ask, frame, frames
 from harness import Member, expect, until
 from metrics import samples
-from raw import Raw, message, op_range
+from raw import Raw, kvs, message, op_range
 
 MIB = 1 << 20
+RST_STREAM = 3
 
 
 def memory_mib(m):
@@ -94,7 +95,33 @@ def the_old_store_goes_with_its_last_reader(folder):
     until(lambda: "db (deleted)" not in deleted_files(m), "the old file is let go")
 
 
+def read_response(link):
+    """Gives the call of `link` all the room that it wants, and returns its message."""
+    more = (1 << 30).to_bytes(4, "big")
+    link.sendall(frame(WINDOW_UPDATE, 0, 0, more) + frame(WINDOW_UPDATE, 0, 1, more))
+    parts = []
+    for kind, flags, _, payload in frames(link.makefile("rb")):
+        if kind == DATA:
+            parts.append(payload)
+        if kind == RST_STREAM or (kind == HEADERS and flags & END_STREAM):
+            break
+    return b"".join(parts)[5:]
+
+
+def a_defragmentation_passes_an_unread_list(folder):
+    m = filled(folder, 2000, 4000, "--store-compression", "none")
+    with ask(m, "KV/Range", message((1, "k"), (2, "l"))) as link, Raw(m.endpoint) as raw:
+        until(lambda: samples(m)["etcd_network_client_grpc_sent_bytes_total"] > MIB, "the list")
+        raw.compact(raw.delete("k", "l").header[3])
+        expect(raw.call("/etcdserverpb.Maintenance/Defragment").code, 0)
+        expect(samples(m)["etcd_mvcc_db_total_size_in_bytes"] < MIB, True, "the space is free")
+        rows = [row[:2] for row in kvs(read_response(link))]
+        expect(rows == [(f"k{i:07d}", "v" * 4000) for i in range(2000)], True, f"{len(rows)} rows")
+
+
 def add(tap):
+    tap.case("stalled: a defragmentation passes an unread list, which stays whole",
+             a_defragmentation_passes_an_unread_list)
     tap.case("stalled: RangeStreams hold no chunks", streams_hold_no_chunks)
     tap.long_case("stalled: a list leaves no memory behind", a_list_leaves_no_memory_behind)
     tap.case("stalled: watchers share previous values", watchers_share_previous_values, False)

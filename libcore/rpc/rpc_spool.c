@@ -1,0 +1,224 @@
+/* A source around a pinning source, which can copy what the client has not read; see rpc_spool.h. */
+#include "rpc/rpc_spool.h"
+
+#include "base/assert.h"
+#include "base/limits.h"
+#include "rpc/rpc_int.h"
+
+enum {
+    CHECK_MS = 100,
+    COPY_MS = 1,              /* between two chunks of a thread */
+    CHUNK_BYTES = 512 * 1024, /* takes about half of that */
+    SLOW_MS = READ_PIN_MAX_MS / 2
+};
+
+struct chunk {
+    struct list link;
+    size_t at, len, cap;
+    uint8_t data[];
+};
+
+struct spool {
+    struct list link;
+    struct rpc_thread *t;
+    const struct rpc_transport *transport;
+    void *call;               /* the transport's */
+    struct grpc_source inner; /* `pull` is NULL once it is released */
+    int64_t revision;
+    uint64_t unmade_bytes;   /* that `inner` has yet to give */
+    uint64_t reserved_bytes; /* of the member's limit; not 0: it is being copied, or has been */
+    struct list chunks;
+    int error;
+    bool pulled;       /* since the last check */
+    int64_t pulled_ms; /* when that was last so */
+    int64_t passed_ms; /* since when it is below the compacted revision; -1: it is not */
+};
+
+static struct chunk *chunk_of(struct list *link)
+{
+    return LIST_OBJECT(link, struct chunk, link);
+}
+
+static void free_first_chunk(struct spool *s)
+{
+    struct chunk *c = chunk_of(list_pop_front(&s->chunks));
+    alloc_free(s->t->alloc, c, sizeof *c + c->cap);
+}
+
+static void release_inner(struct spool *s)
+{
+    if (s->inner.pull != NULL) s->inner.release(s->inner.arg);
+    s->inner.pull = NULL;
+}
+
+/* Frees all but `s` itself. */
+static void empty(struct spool *s)
+{
+    release_inner(s);
+    while (!list_empty(&s->chunks))
+        free_first_chunk(s);
+    if (s->reserved_bytes > 0) atomic_fetch_sub(s->t->member->spooled_bytes, s->reserved_bytes);
+    s->reserved_bytes = 0;
+    list_remove(&s->link);
+}
+
+/* The call may be waiting for the inner source, which will not wake it any more. */
+static void fail(struct spool *s, int error)
+{
+    empty(s);
+    s->error = error;
+    s->transport->wake_source(s->t, s->call);
+}
+
+/* --- the source --- */
+
+static int pull_inner(struct spool *s, uint8_t *out, size_t cap)
+{
+    ASSERT(cap <= s->unmade_bytes);
+    int rc = s->inner.pull(s->inner.arg, out, cap);
+    if (rc > 0) s->unmade_bytes -= (uint64_t)rc;
+    if (s->unmade_bytes == 0) release_inner(s);
+    return rc;
+}
+
+static int pull(void *arg, uint8_t *out, size_t cap)
+{
+    struct spool *s = arg;
+    s->pulled = true;
+    if (s->error < 0) return s->error;
+    while (!list_empty(&s->chunks)) {
+        struct chunk *c = chunk_of(s->chunks.next);
+        const size_t n = c->len - c->at < cap ? c->len - c->at : cap;
+        memcpy(out, c->data + c->at, n);
+        c->at += n;
+        if (c->at == c->len) free_first_chunk(s);
+        if (n > 0) return (int)n;
+    }
+    return pull_inner(s, out, cap < s->unmade_bytes ? cap : (size_t)s->unmade_bytes);
+}
+
+static void release(void *arg)
+{
+    struct spool *s = arg;
+    empty(s);
+    grpc_pool_put(s->t->pool, s, sizeof *s);
+}
+
+/* --- copying --- */
+
+static bool reserve(struct spool *s)
+{
+    const struct rpc_member *m = s->t->member;
+    if (m->spooled_bytes == NULL) return false;
+    if (m->shed != NULL && atomic_load(m->shed) != RPC_SHED_NOTHING) return false;
+    const uint64_t bytes = s->unmade_bytes;
+    if (atomic_fetch_add(m->spooled_bytes, bytes) + bytes <= m->spooled_bytes_max) {
+        s->reserved_bytes = bytes;
+        return true;
+    }
+    atomic_fetch_sub(m->spooled_bytes, bytes);
+    return false;
+}
+
+/* Returns the chunk that is being filled, or NULL without memory. */
+static struct chunk *open_chunk(struct spool *s)
+{
+    struct chunk *c = list_empty(&s->chunks) ? NULL : chunk_of(s->chunks.prev);
+    if (c != NULL && c->len < c->cap) return c;
+    const size_t cap = s->unmade_bytes < CHUNK_BYTES ? (size_t)s->unmade_bytes : CHUNK_BYTES;
+    c = alloc_new(s->t->alloc, sizeof *c + cap);
+    if (c == NULL) return NULL;
+    *c = (struct chunk){.cap = cap};
+    list_push_back(&s->chunks, &c->link);
+    return c;
+}
+
+/* An inner source that has to wait wakes the call later, so nobody needs waking here. */
+static void copy_chunk(struct spool *s)
+{
+    struct chunk *c = open_chunk(s);
+    int rc = c == NULL ? E_AGAIN : 1;
+    while (rc > 0 && c->len < c->cap) {
+        rc = pull_inner(s, c->data + c->len, c->cap - c->len);
+        if (rc > 0) c->len += (size_t)rc;
+    }
+    if (rc <= 0 && rc != E_AGAIN) fail(s, rc == 0 ? E_IO : rc);
+}
+
+/* --- checking --- */
+
+/* Returns true if the response is being copied. */
+static bool check(struct spool *s, int64_t now_ms)
+{
+    const struct rpc_member *m = s->t->member;
+    if (s->pulled) s->pulled_ms = now_ms;
+    s->pulled = false;
+    if (s->revision >= mvcc_compacted(m->mvcc)) return false;
+    if (s->passed_ms < 0) s->passed_ms = now_ms;
+    const bool awaited = m->node != NULL && atomic_load(&m->node->compaction_awaited);
+    const bool slow = now_ms - s->passed_ms >= SLOW_MS && s->pulled_ms > s->passed_ms;
+    const bool pins = s->inner.pull != NULL;
+    const bool copies = pins && (s->reserved_bytes > 0 || ((awaited || slow) && reserve(s)));
+    const int64_t idle_ms_max = awaited && pins && !copies ? RPC_SPOOL_STALLED_MS : READ_PIN_MAX_MS;
+    if (now_ms - s->pulled_ms <= idle_ms_max) return copies;
+    fail(s, E_INTR);
+    return false;
+}
+
+static void on_tick(void *arg)
+{
+    struct rpc_thread *t = arg;
+    struct spool *copied = NULL;
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    t->now_ns = 0;
+    const int64_t now_ms = rpc__now(t) / 1000000;
+    LIST_EACH_SAFE(&t->spools.all, at, spare)
+    {
+        struct spool *s = LIST_OBJECT(at, struct spool, link);
+        if (check(s, now_ms) && copied == NULL) copied = s;
+    }
+    if (copied != NULL) copy_chunk(copied);
+    t->spools.ticking = !list_empty(&t->spools.all);
+    if (t->spools.ticking)
+        loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : CHECK_MS, 0);
+}
+
+int rpc__send_pinned(struct rpc_call *c, const struct grpc_source *source, int64_t revision)
+{
+    struct rpc_thread *t = c->t;
+    struct spool *s = grpc_pool_get(t->pool, sizeof *s);
+    if (s == NULL) return E_NOMEM;
+    *s = (struct spool){.t = t,
+                        .transport = c->transport,
+                        .call = c->call,
+                        .inner = *source,
+                        .revision = revision,
+                        .unmade_bytes = source->len,
+                        .pulled = true,
+                        .passed_ms = -1};
+    list_init(&s->chunks);
+    list_push_back(&t->spools.all, &s->link);
+    int rc = rpc__send_source(c, &(struct grpc_source){source->len, pull, release, s});
+    if (rc < 0) {
+        s->inner.pull = NULL;
+        release(s);
+        return rc;
+    }
+    if (!t->spools.ticking) loop_timer_start(t->spools.timer, CHECK_MS, 0);
+    t->spools.ticking = true;
+    return 0;
+}
+
+int rpc__spools_init(struct rpc_thread *t)
+{
+    list_init(&t->spools.all);
+    return loop_timer_open(t->loop, on_tick, t, &t->spools.timer);
+}
+
+void rpc__spools_deinit(struct rpc_thread *t)
+{
+    if (t->spools.timer == NULL) return;
+    ASSERT(list_empty(&t->spools.all));
+    loop_timer_close(t->spools.timer);
+}
