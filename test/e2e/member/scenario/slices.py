@@ -1,0 +1,78 @@
+"""Long requests of many clients, between whose slices commits, compactions and other writes come."""
+
+import random
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import Member, Tap, expect
+from raw import Raw, all_of, message, op_delete, op_put
+
+LEASE = "/etcdserverpb.Lease/"
+LEASE_ID = 7
+KEYS = 5000
+
+
+def filled(folder: str, *flags: str) -> Member:
+    """Returns a member whose keys all have one lease."""
+    m = Member(folder, *flags).start()
+    with Raw(m.endpoint) as raw:
+        expect(raw.call(LEASE + "LeaseGrant", message((1, 3600), (2, LEASE_ID))).code, 0)
+        for first in range(0, KEYS, 125):
+            puts = [op_put(f"k{i}", "v", (3, LEASE_ID)) for i in range(first, first + 125)]
+            expect(raw.txn(success=puts).code, 0)
+    return m
+
+
+def together(m: Member, *clients: Callable[[Raw], None]) -> None:
+    def run(client: Callable[[Raw], None]) -> None:
+        with Raw(m.endpoint) as raw:
+            client(raw)
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        list(pool.map(run, clients))
+
+
+def txns_keep_values_and_leases_beside_commits(folder: str) -> None:
+    m = filled(folder, "--backend-batch-interval", "1ms", "--max-txn-ops", "2000")
+    ops = [op_put(f"k{i}", "", (5 + i % 2, True)) for i in range(KEYS)]
+    seeds = iter(range(8))
+
+    def write(raw: Raw) -> None:
+        draw = random.Random(next(seeds))
+        for _ in range(10):
+            expect(raw.txn(success=draw.sample(ops, 1000)).status, (0, ""))
+
+    together(m, *[write] * 8)
+    expect("damaged" in m.log(), False)
+
+
+def the_keys_of_a_lease_are_listed_at_one_moment(folder: str) -> None:
+    m = filled(folder)
+    m.ctl("put", "z", "", "--lease", str(LEASE_ID))
+    asked = []
+
+    def rename(raw: Raw) -> None:
+        while not asked:
+            for old, new in ("za", "az"):
+                expect(raw.txn(success=[op_delete(old), op_put(new, "", (3, LEASE_ID))]).code, 0)
+
+    def ask(raw: Raw) -> None:
+        try:
+            for _ in range(100):
+                body = raw.call(LEASE + "LeaseTimeToLive", message((1, LEASE_ID), (2, True))).body
+                expect(len(all_of(body, 5)), KEYS + 1)
+        finally:
+            asked.append(True)
+
+    together(m, rename, ask)
+
+
+def add(tap: Tap) -> None:
+    tap.case(
+        "slices: txns keep values and leases beside commits",
+        txns_keep_values_and_leases_beside_commits,
+    )
+    tap.case(
+        "slices: the keys of a lease are listed at one moment",
+        the_keys_of_a_lease_are_listed_at_one_moment,
+    )
