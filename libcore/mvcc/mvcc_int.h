@@ -163,7 +163,8 @@ static inline bool mvcc__beyond(const struct mvcc_bounds *b, struct bytes key)
     return !b->to_last && bytes_cmp(key, b->end) >= 0;
 }
 
-/* The row from a read transaction. Errors: E_CORRUPT it is not there, with words; of the backend. */
+/* The row from a read transaction. Errors: E_INTR only a newer transaction has it; E_CORRUPT that
+ * lacks it too; of the backend. */
 int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
                      struct bytes *kv, struct errmsg *em);
 int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,

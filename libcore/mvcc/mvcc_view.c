@@ -208,10 +208,32 @@ int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em)
     return 0;
 }
 
+/* Returns E_CORRUPT if a new transaction lacks the row too, and E_INTR if it has it. */
+static int look_again(const struct backend *b, const struct mvcc_row *row, struct errmsg *em)
+{
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    struct backend_read *fresh = NULL;
+    struct backend_brief brief;
+    int rc = b->read_begin(b->arg, &fresh, em);
+    if (rc < 0) return rc;
+    rc = backend_get_brief(b, fresh, mvcc__rev_key(row->mod, row->sub, false, key),
+                           BACKEND_NEED_FIELDS, &brief);
+    if (rc == E_NOTFOUND) rc = E_CORRUPT;
+    if (rc < 0) (void)backend_read_failed(b, fresh, rc, em);
+    b->read_end(fresh);
+    if (rc < 0) return rc;
+    errmsg_set(em, "revision %lld,%u was read in an outdated transaction; the store is intact",
+               (long long)row->mod, row->sub);
+    return E_INTR;
+}
+
+/* A missing row may be the reader's fault, and calling the store damaged halts the member. */
 static int row_failed(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
                       int rc, struct errmsg *em)
 {
     if (rc != E_NOTFOUND) return backend_read_failed(b, r, rc, em);
+    rc = look_again(b, row, em);
+    if (rc != E_CORRUPT) return rc;
     struct errmsg what;
     errmsg_set(&what, "revision %lld,%u is in the index but missing from the store",
                (long long)row->mod, row->sub);

@@ -211,11 +211,9 @@ int mvcc_write_get(const struct mvcc *m, struct bytes key, struct mvcc_row *out)
     return 0;
 }
 
-int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
-                  struct errmsg *em)
+static int stored_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
+                     struct errmsg *em)
 {
-    ASSERT(m->in_entry);
-    if (mvcc__pair_find(m->pair, row->mod, row->sub, kv)) return 0;
     if (m->read == NULL) {
         struct backend_read *r;
         int rc = m->backend->read_begin(m->backend->arg, &r, em);
@@ -227,6 +225,18 @@ int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct
     int rc = mvcc__backend_brief(m->backend, m->read, row, BACKEND_NEED_FIELDS, &brief, em);
     if (rc == 0) *kv = brief.bytes;
     return rc;
+}
+
+int mvcc_write_kv(struct mvcc *m, const struct mvcc_row *row, bool value, struct bytes *kv,
+                  struct errmsg *em)
+{
+    ASSERT(m->in_entry);
+    if (mvcc__pair_find(m->pair, row->mod, row->sub, kv)) return 0;
+    int rc = stored_kv(m, row, value, kv, em);
+    if (rc != E_INTR) return rc;
+    if (em != NULL) em->text[0] = '\0';
+    mvcc_write_rest(m);
+    return stored_kv(m, row, value, kv, em);
 }
 
 static int table_op(struct mvcc *m, enum table t, bool del, struct bytes key, struct bytes value)

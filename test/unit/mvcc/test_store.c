@@ -469,6 +469,34 @@ static void a_pin_that_is_too_old_is_broken(void **state)
     mvcc_view_close(&waiting);
 }
 
+static unsigned damage_reports;
+
+static void count_damage(struct backend_read *r, const char *what)
+{
+    damage_reports++;
+}
+
+/* The writer keeps its transaction across a retirement, as it must not. */
+static void a_row_is_read_again_before_the_store_is_called_damaged(void **state)
+{
+    struct kit *k = *state;
+    struct bytes kv;
+    k->backend.face.damaged = count_damage;
+    const struct mvcc_row stored = kit_put(k, "a", "1");
+    kit_commit(k);
+    const struct mvcc_row frozen = kit_put(k, "b", "2");
+    kit_swap(k);
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_write_kv(k->m, &stored, true, &kv, &k->em), 0);
+    kit_commit(k);
+    assert_int_equal(mvcc_write_kv(k->m, &frozen, true, &kv, &k->em), 0);
+    assert_int_equal(damage_reports, 0);
+    const struct mvcc_row missing = {.mod = frozen.mod, .sub = 1};
+    assert_int_equal(mvcc_write_kv(k->m, &missing, true, &kv, &k->em), E_CORRUPT);
+    assert_int_equal(damage_reports, 1);
+    kit_seal(k);
+}
+
 static void many_views_pin_at_once(void **state)
 {
     struct kit *k = *state;
@@ -544,6 +572,7 @@ int main(void)
         T(apply_pauses_when_both_runs_are_full),
         T(a_view_survives_suspension),
         T(a_pin_that_is_too_old_is_broken),
+        T(a_row_is_read_again_before_the_store_is_called_damaged),
         T(many_views_pin_at_once),
         T(history_joins_backend_and_runs),
     };
