@@ -139,6 +139,7 @@ struct node_to_raft {
     bool ack;                     /* APPLIED: answer with NOTED */
     uint64_t id;                  /* REPEAT */
     struct rcbuf *data;           /* PROPOSE, REPEAT: given */
+    bool abandoned;               /* DAMAGED: it has halted inside an entry */
     bool unusable;                /* DAMAGED: it cannot go on with this store */
     struct raft_conf_single conf; /* CONF_CHANGE: as raft must see it */
     raft_term

@@ -6,6 +6,7 @@
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
 #include "node/node_history_int.h"
+#include "node/node_repair.h"
 
 /* --- outputs ------------------------------------------------------------------------------------- */
 
@@ -153,10 +154,11 @@ int node_apply_note(struct node_apply *n, struct node_to_apply *note)
 
 /* --- entries ------------------------------------------------------------------------------------- */
 
-static void be_fatal(struct node_apply *n, const char *why)
+static void be_fatal(struct node_apply *n, const struct apply_output *out)
 {
-    ASSERT(why != NULL);
-    if (n->fatal.text[0] == '\0') errmsg_set(&n->fatal, "%s", why);
+    ASSERT(out->fatal != NULL);
+    if (n->fatal.text[0] != '\0') return;
+    errmsg_set(&n->fatal, "%s%s", out->fatal, out->damaged ? "; " NODE_RESTART_ADVICE : "");
 }
 
 /* Keeps the answer for what must come first, or gives it. */
@@ -373,7 +375,7 @@ static bool step_entry(struct node_apply *n, uint32_t *budget)
     case APPLY_CONF: ask_conf_change(n, &out); return false;
     case APPLY_FATAL:
         n->damage.found |= out.damaged;
-        if (!out.damaged || !node__halt(n)) be_fatal(n, out.fatal);
+        if (!out.damaged || !node__halt(n)) be_fatal(n, &out);
         return false;
     }
     return false;

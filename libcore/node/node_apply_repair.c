@@ -86,8 +86,10 @@ static void report_halt(struct node_apply *n)
     raft_index index = apply_index(n->core);
     if (index < n->snapshot_last) index = n->snapshot_last;
     n->damage.reported = true;
-    node__apply_note(n, (struct node_to_raft){
-                            .kind = NODE_DAMAGED, .index = index, .unusable = n->damage.unusable});
+    node__apply_note(n, (struct node_to_raft){.kind = NODE_DAMAGED,
+                                              .index = index,
+                                              .unusable = n->damage.unusable,
+                                              .abandoned = n->damage.abandoned});
 }
 
 bool node__halt(struct node_apply *n)
@@ -97,7 +99,7 @@ bool node__halt(struct node_apply *n)
     if (node__apply_reserve(n, 1) < 0) return false;
     if (node__in_entry(n)) {
         apply_abandon(n->core);
-        n->damage.unusable = true;
+        n->damage.unusable = n->damage.abandoned = true;
         node__entry_move(n, NODE__ENTRY_NONE);
     }
     node__store_move(n, NODE__STORE_HALTED);

@@ -76,6 +76,7 @@ struct node__damage {
     bool found;
     bool reported;          /* to the raft half */
     bool unusable;          /* an entry was abandoned, or a commit has failed */
+    bool abandoned;         /* the former */
     bool tolerated;         /* only an entry or a commit that meets the damage halts the member */
     raft_index store_index; /* of the donor's store that is ready; 0: none */
 };

@@ -65,7 +65,7 @@ struct node__repair {
     raft_index needed_index; /* no older store will do */
     int64_t since_ns;
     bool said_no_donor;
-    bool unusable; /* as in NODE_DAMAGED */
+    bool unusable, abandoned; /* as in NODE_DAMAGED */
     bool forced;   /* it has yet to apply the removals of --force-new-cluster */
     /* The last request. */
     raft_id donor; /* 0: none */

@@ -5,6 +5,13 @@
 enum { DONOR_AWAITED_FOR = 3 /* election timeouts; every member reports within two */ };
 enum { PAUSE_TIMEOUTS_MAX = 16 /* between two requests, in request timeouts */ };
 
+static const char NO_DONOR_ADVICE[] =
+    "start a healthy member of this release; if a majority serves without this one, replace it "
+    "with `etcd-ctl member remove` and `member add`; if all are damaged, empty or "
+    "outdated, " NODE_RESCUE_ADVICE;
+static const char HALTED_ADVICE[] =
+    "it has halted inside an entry; start any member that is down, or else " NODE_RESTART_ADVICE;
+
 static bool is_damaged(const struct node_raft *n)
 {
     return node_has_reason(n->condition.now, NODE_STORE_DAMAGED);
@@ -18,6 +25,8 @@ void node__repair_begin(struct node_raft *n, const struct node_to_raft *note)
     if (!is_damaged(n)) *r = (struct node__repair){.since_ns = n->now_ns, .forced = r->forced};
     if (note->index > r->needed_index) r->needed_index = note->index;
     r->unusable |= note->unusable;
+    if (note->abandoned && !r->abandoned) r->said_no_donor = false; /* the advice changes */
+    r->abandoned |= note->abandoned;
     n->condition.now.goes_on = false;
     node__condition_set(n, NODE_STORE_DAMAGED, true);
 }
@@ -81,9 +90,7 @@ static void judge_donors(struct node_raft *n)
     if (r->said_no_donor) return;
     r->said_no_donor = true;
     LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
-        LOGF_STR("advice", "start a healthy member of this release; if a majority serves without "
-                           "this one, replace it with `etcd-ctl member remove` and `member add`; "
-                           "if all are damaged, empty or outdated, " NODE_RESCUE_ADVICE));
+        LOGF_STR("advice", r->abandoned ? HALTED_ADVICE : NO_DONOR_ADVICE));
 }
 
 /* Returns true if waiting for a repair would stop the whole cluster for good. */

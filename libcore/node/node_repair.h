@@ -22,6 +22,10 @@
 #define NODE_RESCUE_ADVICE                                                                         \
     "keep the data directory, and restore a backup, or what `etcd-utl snapshot save "              \
     "--skip-damaged` can rescue"
+/* For a member that has given up an entry: a start reads everything again. */
+#define NODE_RESTART_ADVICE                                                                        \
+    "restart the member; if it stops at that entry again, run `etcd-utl check` on its data "       \
+    "directory, and only if that finds damage, " NODE_RESCUE_ADVICE
 #define NODE_SOLE_DAMAGE_ADVICE                                                                    \
     "put or delete that key if the row is its newest, then compact; if the damage "                \
     "remains, " NODE_RESCUE_ADVICE

@@ -34,6 +34,26 @@ static void a_txn_finds_the_rows_of_a_run_that_is_retired_meanwhile(void **state
     finish(c);
 }
 
+static int lose_rows(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    return E_NOTFOUND;
+}
+
+static void a_sole_voter_that_gives_up_an_entry_advises_a_restart_first(void **state)
+{
+    open_member();
+    put_keys(0, 1, LEASE_NONE);
+    begin_commit();
+    member_commit(&w);
+    w.store.face.get = lose_rows;
+    (void)submit(RAFT_REQUEST(.txn = keeping_puts(0, 1)));
+    step();
+    assert_non_null(strstr(w.fatal, "missing from the store; restart the member;"));
+    assert_non_null(strstr(w.fatal, "only if that finds damage"));
+    arena_deinit(&requests);
+    member_world_deinit(&w);
+}
+
 /* --- a backlog --- */
 
 enum { BACKLOG_KEYS = 40, BACKLOG_STEPS = 300 };
@@ -247,6 +267,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_txn_finds_the_rows_of_a_run_that_is_retired_meanwhile),
+        cmocka_unit_test(a_sole_voter_that_gives_up_an_entry_advises_a_restart_first),
         TEST(a_compaction_ends_under_a_backlog),
         TEST(a_snapshot_is_taken_under_a_backlog),
         TEST(a_deletion_continues_after_a_key_that_is_pruned),

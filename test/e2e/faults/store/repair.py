@@ -171,6 +171,7 @@ def a_damaged_cluster_goes_on_and_a_compaction_heals_it(folder):
     until(lambda: lease not in cluster[0].insist("lease", "list"), "the lease expires")
     cluster[1].insist("put", "--ignore-value", "/noise/0")
     until(lambda: "data_integrity" in cluster[0].http("/readyz")[2], "the entry halts the first")
+    until(lambda: "or else restart the member" in cluster[0].log(), "it advises a restart")
     revision = str(cluster[1].status()["header"]["revision"])
     until(lambda: "been compacted" in cluster[1].ctl("compaction", revision, check=False).stderr,
           "a compaction")
