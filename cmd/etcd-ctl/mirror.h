@@ -29,7 +29,6 @@ struct mirror {
 
     struct buf txn; /* the TxnRequest being filled */
     int64_t ops;
-    size_t lone_put_bytes; /* its end is a PutRequest of this size, if that is its only operation */
     uint64_t written, reported_ns;
 };
 
@@ -38,7 +37,7 @@ struct mirror {
 /* Adds a put of `*value`, or without one a deletion, for the key that has `suffix` after the
  * prefix. Sends the transaction first if it has --max-txn-ops operations. */
 int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value);
-/* Sends the transaction, unless it is empty. */
+/* Sends the transaction, unless it is empty; in parts if it is refused for its size. */
 int mirror_flush(struct mirror *m);
 /* Prints the number of keys written, if that is due. */
 void mirror_report(struct mirror *m);

@@ -43,23 +43,67 @@ void mirror_report(struct mirror *m)
     mirror_print_count(m);
 }
 
+/* Some operations of the transaction, which form a TxnRequest themselves. */
+struct part {
+    struct bytes txn;
+    uint64_t ops;
+    struct pb_field first; /* the request of the first operation */
+};
+
+/* Returns the first operations that fit into `bytes_max`; at least one. */
+static struct part part_of(struct bytes txn, size_t bytes_max)
+{
+    struct part part = {.txn = bytes_of(txn.data, 0)};
+    struct pb_reader r = pb_reader_of(txn);
+    struct pb_field op;
+    while (pb_next(&r, &op) > 0 && (part.ops == 0 || (size_t)(r.at - txn.data) <= bytes_max)) {
+        struct pb_reader inner = pb_reader_of(op.data);
+        if (part.ops++ == 0) (void)pb_next(&inner, &part.first);
+        part.txn.len = (size_t)(r.at - txn.data);
+    }
+    return part;
+}
+
+static int send_part(struct mirror *m, const struct part *part, struct client_status *st)
+{
+    const bool lone_put = part->ops == 1 && part->first.number == OP_PUT;
+    const struct client_request request = {.path = lone_put ? "/etcdserverpb.KV/Put"
+                                                            : "/etcdserverpb.KV/Txn",
+                                           .body = lone_put ? part->first.data : part->txn,
+                                           .timeout_ns = m->timeout_ns};
+    struct buf response;
+    buf_init(&response, &os_heap, INT32_MAX);
+    int rc = client_unary(m->dest, &request, &response, st);
+    buf_deinit(&response);
+    return rc;
+}
+
+/* The limit is the server's for a request, or that of a gRPC message at either end. */
+static bool is_too_large(int rc, const struct client_status *st)
+{
+    return rc == E_REQUEST_TOO_LARGE ||
+           (st->code == GRPC_RESOURCE_EXHAUSTED && rc != E_QUOTA && rc != E_MEMORY_LIMIT);
+}
+
+/* The destination's limit is unknown, and a transaction that it accepts must stay whole. */
 int mirror_flush(struct mirror *m)
 {
-    struct client_request request = {
-        .path = "/etcdserverpb.KV/Txn", .body = buf_bytes(&m->txn), .timeout_ns = m->timeout_ns};
-    struct client_status st = {GRPC_OK, ""};
-    struct buf response;
+    struct bytes rest = buf_bytes(&m->txn);
     if (m->ops == 0) return 0;
-    if (m->lone_put_bytes > 0) {
-        request.path = "/etcdserverpb.KV/Put";
-        request.body = bytes_of(m->txn.data + m->txn.len - m->lone_put_bytes, m->lone_put_bytes);
+    for (size_t bytes_max = rest.len; rest.len > 0;) {
+        const struct part part = part_of(rest, bytes_max);
+        struct client_status st = {GRPC_OK, ""};
+        int rc = send_part(m, &part, &st);
+        if (rc == 0) {
+            m->written += part.ops;
+            rest = bytes_of(rest.data + part.txn.len, rest.len - part.txn.len);
+        } else if (part.ops > 1 && is_too_large(rc, &st)) {
+            bytes_max = part.txn.len / 2;
+        } else {
+            (void)ctl_fail(m->ctl, rc, &st, m->em);
+            return rc;
+        }
     }
-    buf_init(&response, &os_heap, INT32_MAX);
-    int rc = client_unary(m->dest, &request, &response, &st);
-    buf_deinit(&response);
-    if (rc < 0) (void)ctl_fail(m->ctl, rc, &st, m->em);
-    if (rc < 0) return rc;
-    m->written += (uint64_t)m->ops;
     m->ops = 0;
     buf_reset(&m->txn);
     mirror_report(m);
@@ -78,7 +122,7 @@ int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value)
     pb_add_raw(&w, suffix);
     pb_end(&w, key);
     if (value != NULL) pb_add_bytes(&w, VALUE, *value);
-    m->lone_put_bytes = ++m->ops == 1 && value != NULL ? w.buf.len - request : 0;
+    m->ops++;
     pb_end(&w, request);
     pb_end(&w, op);
     return pb_writer_give(&w, &m->txn);

@@ -7,6 +7,7 @@ from cluster import upstream
 from harness import DEADLINE_S, expect, expect_in, until
 from keys import fill
 from ports import free_port
+from raw import Raw, op_put
 from tool_runs import Background, member, pairs, put, refused, run, values
 
 
@@ -91,6 +92,21 @@ def a_checkpoint_resumes(folder, program=None):
     expect(p.once(*flags), 0)
     put(p.dest, "p/c", "changed by another client")
     refused(1, "differs from revision", *p.command("--once", *flags))
+
+
+def a_revision_is_split_only_if_it_is_too_large(folder):
+    """A transaction that keeps the values is small, but its events are not."""
+    p = Pair(folder)
+    fill(p.source, {b"%02d" % i: f"{i:<100000}" for i in range(30)})
+    p.once(p.checkpoint)
+    with Raw(p.source.endpoint) as raw:
+        # Below the limit of a request, above it, and above that of a gRPC message.
+        for count, transactions in ((12, 1), (20, 2), (30, 2)):
+            touch = [op_put(f"{i:02}", "", (5, True)) for i in range(count)]
+            expect(raw.txn([], touch).status, (0, ""))
+            expect(p.once(p.checkpoint), count)
+            written = pairs(p.dest.ctl("export"))[:count]
+            expect(len({kv["mod_revision"] for kv in written}), transactions)
 
 
 def an_interrupted_copy_sees_later_deletions(folder):
@@ -200,7 +216,8 @@ def logs_in_at_the_destination(folder):
 def add(tap):
     for case in (follows_revision_by_revision, once_writes_only_what_differs, a_checkpoint_resumes,
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
-                 a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination):
+                 a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
+                 a_revision_is_split_only_if_it_is_too_large):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
