@@ -1,9 +1,8 @@
 /* elect: campaigns in an election, or follows its leader. */
+#include "client/watch.h"
 #include "contend.h"
 #include "hangup.h"
-#include "pb/pack.h"
-#include "pb/wire.h"
-#include "v3electionpb.pb-c.h"
+#include "os/heap.h"
 
 struct elect_values {
     bool listen;
@@ -11,93 +10,130 @@ struct elect_values {
 };
 
 enum {
-    RANGE_KEY = 1, /* the number of the field */
-    TTL_S = 60,    /* as upstream */
+    TTL_S = 60, /* as upstream */
     MEMORY_BYTES_MAX = INT32_MAX
 };
 
+#define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
+#define REREAD_PAUSE_NS      (100 * UINT64_C(1000000))
+
+/* It reads and watches the election's keys: a proxy's namespace does not apply to Observe. */
 struct observer {
     struct ctl *ctl;
-    struct bytes name;
-    struct buf request;
-    int64_t shown_revision; /* the mod revision of the key that was printed last */
+    struct lock_claim claim;       /* only its range is used */
+    struct client_watcher watcher; /* of that range */
+    struct buf leader_key;         /* empty without a leader */
+    int64_t leader_revision;       /* the mod revision that was printed last */
 };
 
-/* Prints a leader's key, unless it is the one that a new stream repeats. Returns an exit code. */
-static int show(struct observer *o, V3electionpb__LeaderResponse *leader, bool first,
+static bool is_leader_key(const struct observer *o, const Mvccpb__KeyValue *kv)
+{
+    return bytes_eq(buf_bytes(&o->leader_key), bytes_of(kv->key.data, kv->key.len));
+}
+
+/* Prints a leader's key, unless that has been done. Returns an exit code. */
+static int show(struct observer *o, Etcdserverpb__ResponseHeader *header, Mvccpb__KeyValue *kv,
                 struct errmsg *em)
 {
-    if (leader->kv == NULL || (first && leader->kv->mod_revision == o->shown_revision)) {
-        return CLI_OK;
-    }
+    if (is_leader_key(o, kv) && kv->mod_revision == o->leader_revision) return CLI_OK;
     Etcdserverpb__RangeResponse range = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    range.header = leader->header;
-    range.kvs = &leader->kv;
+    range.header = header;
+    range.kvs = &kv;
     range.n_kvs = 1;
-    o->shown_revision = leader->kv->mod_revision;
+    o->leader_revision = kv->mod_revision;
+    buf_reset(&o->leader_key);
     int status = cli_print_range(&o->ctl->printer, &range, em);
-    int rc = cli_out_flush(&o->ctl->out);
+    int rc = buf_put(&o->leader_key, kv->key.data, kv->key.len);
+    if (rc == 0) rc = cli_out_flush(&o->ctl->out);
     return status == CLI_OK && rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : status;
 }
 
-/* Upstream ends the stream without an error whether it stops or refuses the caller. A read of the
- * key NAME/ finds out which, and logs in again if need be. */
-static int why_ended(struct observer *o, struct client_status *st)
+/* Shows the present leader, and has the watch begin after that. Returns an exit code. */
+static int read_leader(struct observer *o, struct errmsg *em)
 {
-    struct buf body;
-    buf_init(&body, o->ctl->arena.alloc, MEMORY_BYTES_MAX);
-    struct buf ignored = body;
-    int rc = pb_put_len(&body, RANGE_KEY, o->name.len + 1);
-    if (rc == 0) rc = buf_printf(&body, "%s/", cli_text(o->name));
-    const struct client_request req = {.path = ctl_rpc_range.path,
-                                       .body = buf_bytes(&body),
-                                       .timeout_ns = (uint64_t)o->ctl->globals.command_timeout_ns};
-    if (rc == 0) rc = client_unary(o->ctl->client, &req, &ignored, st);
-    buf_deinit(&body);
-    buf_deinit(&ignored);
-    return rc < 0 ? rc : E_EOF;
+    struct ctl_rpc rpc = ctl_rpc_range;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    struct buf request;
+    rpc.needs_leader = rpc.persists = true;
+    arena_init(&arena, &os_heap, MEMORY_BYTES_MAX);
+    buf_init(&request, &os_heap, MEMORY_BYTES_MAX);
+    int rc = lock_put_owner(&o->claim, &request);
+    int status = rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc))
+                        : ctl_call_packed(o->ctl, o->ctl->client, &rpc, buf_bytes(&request), &arena,
+                                          &response, em, NULL);
+    if (rc == 0 && status == CLI_OK) {
+        const Etcdserverpb__RangeResponse *r = (const void *)response;
+        o->watcher.next = r->header != NULL ? r->header->revision + 1 : 0;
+        if (r->n_kvs == 0) buf_reset(&o->leader_key);
+        if (r->n_kvs > 0) status = show(o, r->header, r->kvs[0], em);
+    }
+    buf_deinit(&request);
+    arena_deinit(&arena);
+    return status;
+}
+
+/* Shows the leader's changes. Sets `*ended` if the leader must be read again. */
+static int take_response(struct observer *o, const Etcdserverpb__WatchResponse *r, bool *ended,
+                         struct errmsg *em)
+{
+    int status = CLI_OK;
+    /* The member lags, or the cluster was restored; a linearizable read finds out which. */
+    *ended = r->created && r->header->revision > 0 && r->header->revision < o->watcher.next - 1;
+    if (*ended) thread_pause(REREAD_PAUSE_NS);
+    for (size_t i = 0; i < r->n_events && status == CLI_OK && !*ended; i++) {
+        const Mvccpb__Event *event = r->events[i];
+        const bool vacant = o->leader_key.len == 0;
+        if (!vacant && !is_leader_key(o, event->kv)) continue;
+        Etcdserverpb__ResponseHeader header = *r->header;
+        if (vacant) header.revision = event->kv->mod_revision;
+        *ended = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+        if (!*ended) status = show(o, &header, event->kv, em);
+    }
+    return status;
+}
+
+/* Returns an exit code, which is CLI_OK when the leader must be read again. */
+static int follow(struct observer *o, struct errmsg *em)
+{
+    struct client_watch watch;
+    struct client_status st;
+    int status = CLI_OK;
+    int rc = 0;
+    client_watch_init(&watch, o->ctl->client);
+    watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
+    client_watch_add(&watch, &o->watcher);
+    for (bool ended = false; rc == 0 && status == CLI_OK && !ended;) {
+        rc = client_watch_next(&watch, 0, &st);
+        if (rc == 0 && watch.response->canceled) rc = client_status_error(&st);
+        if (rc == 0) status = take_response(o, watch.response, &ended, em);
+    }
+    client_watch_deinit(&watch);
+    return rc < 0 && rc != E_COMPACTED ? ctl_fail(o->ctl, rc, &st, em) : status;
 }
 
 /* A job: follows the leader, on another member if one fails. */
 static int observe(struct session *s, void *arg, struct errmsg *em)
 {
     struct observer *o = arg;
-    const struct client_request req = {.path = "/v3electionpb.Election/Observe",
-                                       .body = buf_bytes(&o->request),
-                                       .require_leader = true};
-    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
-    struct client_status st = {GRPC_OK, ""};
     int status = session_reach(s, em);
-    int rc = 0;
-    while (status == CLI_OK && rc == 0) {
-        struct client_stream *stream = NULL;
-        ProtobufCMessage *message = NULL;
-        rc = client_stream_open(o->ctl->client, &req, true, &stream, &st);
-        for (bool first = true; rc == 0 && status == CLI_OK; first = false) {
-            rc = client_stream_receive(stream, &v3electionpb__leader_response__descriptor, 0,
-                                       &message, &st);
-            if (rc == 0) retry = (struct client_retry){.repeat = CLIENT_REPEAT_ALWAYS};
-            if (rc == 0) status = show(o, (void *)message, first, em);
-        }
-        client_stream_close(stream);
-        if (rc == E_EOF) rc = why_ended(o, &st);
-        if (rc < 0) rc = client_retry(o->ctl->client, &retry, rc, &st);
-    }
     if (status != CLI_OK) return status;
-    status = ctl_fail(o->ctl, rc, &st, em);
-    errmsg_prefix(em, "elect: observer lost");
+    while (status == CLI_OK) {
+        status = read_leader(o, em);
+        if (status == CLI_OK) status = follow(o, em);
+    }
+    if (o->ctl->out.rc == 0) errmsg_prefix(em, "elect: observer lost");
     return status;
 }
 
 static int listen_to(struct session *s, struct bytes name, struct errmsg *em)
 {
-    struct observer o = {.ctl = s->ctl, .name = name};
+    struct observer o = {.ctl = s->ctl};
     struct alloc alloc = arena_alloc(&s->ctl->arena);
-    V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
-    request.name = (ProtobufCBinaryData){name.len, (uint8_t *)(uintptr_t)name.data};
-    buf_init(&o.request, &alloc, MEMORY_BYTES_MAX);
-    int rc = pb_pack(&request.base, &o.request);
+    int rc = lock_claim_init(&o.claim, name, 0, &s->ctl->arena);
     if (rc < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+    o.watcher = (struct client_watcher){.key = o.claim.prefix, .end = o.claim.prefix_end};
+    buf_init(&o.leader_key, &alloc, MEMORY_BYTES_MAX);
     struct hangup hangup;
     hangup_start(&hangup, s->ctl->client);
     const bool ended = session_run(s, observe, &o, SESSION_NEVER, em) == SESSION_DONE;

@@ -6,7 +6,7 @@ import socket
 import subprocess
 
 from cluster import Cluster
-from harness import DEADLINE_S, expect, expect_in, free_ports, until
+from harness import BIN, DEADLINE_S, expect, expect_in, free_ports, until
 from proxied import (BUILD, CLIENTS, DELETE, Proxy, Stream, Watch, cached, client, member, metric,
                      pairs, paused, setup, three)
 from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
@@ -87,6 +87,29 @@ def a_namespace_covers_every_key(folder):
     for _ in range(200):
         deep = message((2, message((4, deep))))
     expect_in("nested too deeply", through.call(KV + "Txn", deep).text)
+
+
+def elect_listens_inside_the_namespace(folder):
+    _, proxy, direct, _ = setup(folder, "--namespace=ns/")
+    direct.put("e/1", "outside")
+    direct.put("ns/e/2", "first")
+    command = [f"{BIN}/etcd-ctl", f"--endpoints={proxy.endpoint}",
+               f"--command-timeout={DEADLINE_S}s", "elect", "--listen", "e"]
+    listener = CLIENTS.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+    CLIENTS.callback(listener.kill)
+
+    def expect_leader(key, value):
+        expect([listener.stdout.readline() for _ in range(2)], [key + "\n", value + "\n"])
+
+    expect_leader("e/2", "first")
+    direct.put("ns/e/1", "second")
+    direct.put("ns/e/2", "proclaimed")
+    expect_leader("e/2", "proclaimed")
+    direct.delete("ns/e/2")
+    expect_leader("e/1", "second")
+    direct.delete("ns/e/1")
+    direct.put("ns/e/3", "third")
+    expect_leader("e/3", "third")
 
 
 def an_empty_key_is_refused_in_a_namespace(folder):
@@ -348,7 +371,7 @@ def many_cancellations_do_not_cost_the_shared_connection(folder):
 
 SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          a_learner_is_promoted_through_the_proxy, locks_and_elections_pass_through,
-         an_empty_key_is_refused_in_a_namespace,
+         an_empty_key_is_refused_in_a_namespace, elect_listens_inside_the_namespace,
          a_namespace_covers_every_key, message_limits_apply, calls_wait_for_an_endpoint,
          endpoints_follow_the_members, proxies_register_and_list_each_other,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
