@@ -76,12 +76,12 @@ static int add_batch(struct feed *f, struct bytes response)
     struct watches *hub = f->group->hub;
     struct batch made = {.feed = f, .header = proxy__header_parse(response)};
     made.events = copy_events(hub->p->opts.alloc, response, &made);
-    struct batch *b = made.events != NULL ? alloc_new(hub->p->alloc, sizeof *b) : NULL;
-    if (b == NULL || made.last < f->next || made.last == INT64_MAX ||
-        buf_put(&f->batches, &b, sizeof(struct batch *)) < 0) {
+    const bool valid = made.last >= f->next && made.last < INT64_MAX;
+    struct batch *b = valid && made.events != NULL ? alloc_new(hub->p->alloc, sizeof *b) : NULL;
+    if (b == NULL || buf_put(&f->batches, &b, sizeof(struct batch *)) < 0) {
         alloc_free(hub->p->alloc, b, sizeof *b);
         rcbuf_unref(made.events);
-        return E_NOMEM;
+        return valid ? E_NOMEM : E_PROTO;
     }
     *b = made;
     list_push_back(&hub->batches, &b->link);
@@ -158,8 +158,11 @@ void proxy__watcher_serve(struct watcher *w)
     if (count > 0 && proxy__stream_writable(s)) {
         size_t n = batches_for_response(batches, count);
         proxy__watcher_send(w, batches, n);
+        batches += n;
         count -= n;
     }
+    /* If the batch is dropped, the revisions before it are not needed, and may be compacted. */
+    if (count > 0 && w->next < batches[0]->first) w->next = batches[0]->first;
     list_remove(&w->link);
     list_push_back(count > 0 ? &f->behind : &f->current, &w->link);
     if (count > 0) {
@@ -238,9 +241,11 @@ void proxy__feed_broken(struct feed *f, const struct outcome *fatal)
 {
     struct list watchers;
     struct list *at = NULL;
+    /* A watcher that is ahead of a catch-up feed may not need the response that has failed. */
+    const int64_t failed = f->start != 0 ? f->next : INT64_MAX;
     feed_dissolve(f, &watchers);
     while ((at = list_pop_front(&watchers)) != NULL) {
-        if (fatal != NULL) {
+        if (fatal != NULL && watcher_at(at)->next <= failed) {
             proxy__watcher_fail(watcher_at(at), fatal);
         } else {
             proxy__watcher_break(watcher_at(at));
@@ -306,7 +311,18 @@ static void pass_progress(struct feed *f, struct bytes response)
     }
 }
 
-static int pass_events(struct feed *f, struct bytes response)
+/* The watchers of a live feed get one more try. After a catch-up feed, which would only fetch the
+ * same response again, they are canceled. */
+static void lose_events(struct feed *f, int rc)
+{
+    const struct outcome o = {.code = GRPC_RESOURCE_EXHAUSTED,
+                              .text = bytes_str(PROXY_SHORT_OF_MEMORY)};
+    const bool too_large = rc != E_PROTO;
+    if (too_large) proxy__warn(f->group->hub->p, "cannot keep the events of a watch", &o);
+    proxy__feed_broken(f, too_large && f->start != 0 ? &o : NULL);
+}
+
+static void pass_events(struct feed *f, struct bytes response)
 {
     struct proxy *p = f->group->hub->p;
     struct pb_writer stripped = proxy__writer(p->alloc);
@@ -316,7 +332,10 @@ static int pass_events(struct feed *f, struct bytes response)
     }
     int rc = stripped.rc < 0 ? stripped.rc : add_batch(f, response);
     buf_deinit(&stripped.buf);
-    if (rc < 0) return rc;
+    if (rc < 0) {
+        lose_events(f, rc);
+        return;
+    }
     if (f->watcher_count > 1) f->group->hub->events_shared += f->watcher_count - 1;
     struct list due;
     list_init(&due);
@@ -324,7 +343,6 @@ static int pass_events(struct feed *f, struct bytes response)
     while (!list_empty(&due))
         proxy__watcher_serve(watcher_at(due.next));
     defer_group(f->group);
-    return 0;
 }
 
 void proxy__feed_response(struct feed *f, struct bytes response)
@@ -333,8 +351,8 @@ void proxy__feed_response(struct feed *f, struct bytes response)
         feed_canceled(f, proxy__number(response, WATCHED_COMPACTED));
     } else if (proxy__field(response, WATCHED_EVENTS).data == NULL) {
         pass_progress(f, response);
-    } else if (pass_events(f, response) < 0) {
-        proxy__feed_broken(f, NULL);
+    } else {
+        pass_events(f, response);
     }
 }
 

@@ -1,7 +1,7 @@
 """The proxy's memory limit, against clients that ask for much and read nothing."""
 import h2
-from harness import expect, until
-from proxied import CLIENTS, SETTINGS, Proxy, client, member, pairs, setup
+from harness import expect, expect_in, until
+from proxied import CLIENTS, SETTINGS, Proxy, Watch, client, member, metric, pairs, setup
 from raw import KV, message
 
 MIB = 1 << 20
@@ -45,6 +45,21 @@ def a_response_beyond_the_limit_fails_alone(folder):
     expect("lost the connection" in proxy.log(), False)
 
 
+def events_beyond_the_limit_cancel_their_watcher(folder):
+    """The proxy can receive these 36 MB, but has no memory for a copy."""
+    m, proxy, direct, _ = setup(folder, "--memory-limit=64MiB")
+    m.ctl("import", "--stdin0", "--batch=1",
+          input="".join(f"k{i}\0{'v' * 1_000_000}\0" for i in range(36)))
+    watch = Watch(proxy).create("k", end="l", prev_kv=True).create("k0")
+    direct.delete("k", "l")
+    other, large = sorted((watch.next(), watch.next()), key=lambda r: r.canceled)
+    expect((large.id, large.canceled, other.id, len(other.events)), (0, True, 1, 1))
+    expect_in("the memory limit is reached", large.reason)
+    expect(metric(m, "etcd_network_client_grpc_sent_bytes_total") < 3 * 36_000_000, True)
+    direct.put("k0", "later")
+    expect(watch.values(1), ["later"])
+
+
 def unread_streams_stay_below_the_default_limit(folder):
     _, proxy, through = filled(folder, MIB)
     ask_without_reading(proxy, 200)
@@ -63,5 +78,6 @@ def the_limit_is_checked(folder):
     expect(proxy.metric("etcd_grpc_proxy_memory_limit_bytes"), 1 << 30)
 
 
-SHORT = [unread_streams_are_counted_and_cancelled, the_limit_is_checked]
+SHORT = [unread_streams_are_counted_and_cancelled, the_limit_is_checked,
+         events_beyond_the_limit_cancel_their_watcher]
 LONG = [a_response_beyond_the_limit_fails_alone, unread_streams_stay_below_the_default_limit]

@@ -146,6 +146,25 @@ def an_idle_watcher_resumes_after_a_compaction(folder):
     expect(watch.values(1), ["v"])
 
 
+def a_quiet_watcher_that_falls_behind_needs_no_older_revision(folder):
+    m, proxy, direct, _ = setup(folder)
+    slow = Watch(proxy).create("quiet").create("busy", end="busz")
+    fast = Watch(proxy).create("quiet")
+    direct.put("other")
+    direct.compact(revision(direct.put("other")), physical=True)
+
+    def pass_by(count):
+        m.ctl("import", "--stdin0", "--batch=1",
+              input="".join(f"busy{i}\0{'v' * 1_000_000}\0" for i in range(count)))
+        direct.put("quiet", str(count))
+        expect(fast.values(1), [str(count)])
+
+    pass_by(4)
+    pass_by(10)
+    events = slow.events(16)
+    expect(([e.value for e in events[0]], len(events[1])), (["4", "10"], 14))
+
+
 def clients_that_do_not_read_keep_few_watches(folder):
     m, proxy, _, _ = setup(folder)
     for i in range(30):
@@ -280,7 +299,8 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          large_responses_are_fragmented_on_request, watchers_resume_when_the_member_restarts,
          watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
          many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream,
-         clients_that_do_not_read_keep_no_other_out]
+         clients_that_do_not_read_keep_no_other_out,
+         a_quiet_watcher_that_falls_behind_needs_no_older_revision]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
         a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
         an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches]
