@@ -33,8 +33,9 @@ struct anonymous {
     struct loop_timer *tick;
 };
 
-static bool is_silent(const struct anonymous *a)
+bool proxy__cluster_is_silent(struct proxy *p)
 {
+    const struct anonymous *a = p->anonymous;
     if (!proxy__connected(a->p)) return true;
     return a->failures >= proxy__endpoint_count(a->p) && a->timeout_ms == TIMEOUT_MS_MAX;
 }
@@ -98,7 +99,7 @@ static void on_job(struct job *job)
 {
     struct anonymous *a = LIST_OBJECT(job, struct anonymous, job);
     if (list_empty(&a->waiting)) return;
-    if (a->auth_on || is_silent(a)) {
+    if (a->auth_on || proxy__cluster_is_silent(a->p)) {
         resume(&a->waiting, false);
     } else if (a->check == NULL) {
         list_splice_back(&a->covered, &a->waiting);
@@ -124,7 +125,7 @@ enum verdict proxy__judge_anonymous(struct call *c)
 {
     struct anonymous *a = c->p->anonymous;
     if (a->auth_on) return VERDICT_UNKNOWN;
-    if (c->checked || is_silent(a)) return VERDICT_SERVE;
+    if (c->checked || proxy__cluster_is_silent(a->p)) return VERDICT_SERVE;
     list_push_back(&a->waiting, &c->check_link);
     proxy__defer(c->p, &a->job);
     return VERDICT_WAITS;

@@ -24,25 +24,42 @@ static void note_revision(struct proxy *p, const struct outcome *o)
 
 /* --- permissions ------------------------------------------------------------------------------ */
 
+static void put_probe(struct pb_writer *w, uint32_t branch, struct key_range range,
+                      bool linearizable, int64_t revision)
+{
+    size_t mark = pb_begin(w, branch);
+    size_t op = pb_begin(w, OP_RANGE);
+    proxy__put_range(w, range);
+    if (revision != 0) {
+        pb_add_number(w, RANGE_REVISION, revision);
+        pb_add_number(w, RANGE_COUNT_ONLY, 1);
+    }
+    pb_add_number(w, RANGE_SERIALIZABLE, !linearizable);
+    pb_end(w, op);
+    pb_end(w, mark);
+}
+
+/* Takes `w`. */
+static int send_probe(struct proxy *p, struct pb_writer *w, struct forward_opts *opts,
+                      struct forward **slot)
+{
+    opts->path = PATH_TXN;
+    opts->kind = GRPC_UNARY;
+    opts->request = buf_bytes(&w->buf);
+    opts->read = true;
+    int rc = w->rc < 0 ? w->rc : proxy__forward(p, opts, slot);
+    buf_deinit(&w->buf);
+    return rc;
+}
+
 /* A server checks the permissions of both branches of a transaction. The range is in the branch
  * that is never taken, so the cost does not depend on the number of keys. */
 int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
                  struct forward_opts *opts, struct forward **slot)
 {
     struct pb_writer w = proxy__writer(p->alloc);
-    size_t branch = pb_begin(&w, TXN_FAILURE);
-    size_t op = pb_begin(&w, OP_RANGE);
-    proxy__put_range(&w, range);
-    pb_add_number(&w, RANGE_SERIALIZABLE, !linearizable);
-    pb_end(&w, op);
-    pb_end(&w, branch);
-    opts->path = PATH_TXN;
-    opts->kind = GRPC_UNARY;
-    opts->request = buf_bytes(&w.buf);
-    opts->read = true;
-    int rc = w.rc < 0 ? w.rc : proxy__forward(p, opts, slot);
-    buf_deinit(&w.buf);
-    return rc;
+    put_probe(&w, TXN_FAILURE, range, linearizable, 0);
+    return send_probe(p, &w, opts, slot);
 }
 
 void proxy__probed(void *call, const struct outcome *o)
@@ -58,12 +75,22 @@ void proxy__probed(void *call, const struct outcome *o)
     c->method->handler->message(c, buf_bytes(&c->request));
 }
 
-void proxy__ask_permission(struct call *c, struct key_range range)
+/* With a `revision`, the check also fails if that is compacted. */
+static void ask(struct call *c, struct key_range range, int64_t revision)
 {
     static const struct forward_events EVENTS = {.end = proxy__probed};
     struct forward_opts opts = proxy__forward_opts(c, BYTES_EMPTY, &EVENTS);
-    int rc = proxy__probe(c->p, range, false, &opts, &c->forward);
+    struct pb_writer w = proxy__writer(c->p->alloc);
+    if (revision != 0)
+        put_probe(&w, TXN_SUCCESS, (struct key_range){.key = range.key}, false, revision);
+    put_probe(&w, TXN_FAILURE, range, false, 0);
+    int rc = send_probe(c->p, &w, &opts, &c->forward);
     if (rc < 0) proxy__fail(c, rc);
+}
+
+void proxy__ask_permission(struct call *c, struct key_range range)
+{
+    ask(c, range, 0);
 }
 
 bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous)
@@ -116,6 +143,12 @@ static bool read_cache(struct call *c, const struct range_request *q)
     if (e == NULL || (p->opts.ordering && proxy__revision(e->response) < p->highest_revision)) {
         p->cache_misses++;
         return false;
+    }
+    /* The client may ask for the next page at this page's revision. */
+    if (!c->permitted && (int64_t)q->numbers[RANGE_REVISION] <= 0 && q->numbers[RANGE_LIMIT] != 0 &&
+        proxy__number(e->response, RANGE_MORE) != 0 && !proxy__cluster_is_silent(p)) {
+        ask(c, q->range, proxy__revision(e->response));
+        return true;
     }
     if (!proxy__may_serve(c, q->range, e->response, e->anonymous)) return true;
     p->cache_hits++;

@@ -9,8 +9,9 @@
 
 enum { HEADER_FIELD = 1, HEADER_REVISION = 3 }; /* of every response */
 enum { KEY_FIELD = 1, END_FIELD = 2 };          /* of Range, DeleteRange and WatchCreate */
-enum { RANGE_REVISION = 4, RANGE_SERIALIZABLE = 7, RANGE_KEYS_ONLY = 8, RANGE_FIELDS = 14 };
-enum { RANGE_KVS = 2 }; /* of the response */
+enum { RANGE_LIMIT = 3, RANGE_REVISION = 4, RANGE_SERIALIZABLE = 7, RANGE_KEYS_ONLY = 8 };
+enum { RANGE_COUNT_ONLY = 9, RANGE_FIELDS = 14 };
+enum { RANGE_KVS = 2, RANGE_MORE = 3 }; /* of the response */
 enum { PUT_VALUE = 2, PUT_LEASE = 3, PUT_PREV_KV = 4, PUT_IGNORE_LEASE = 6 };
 enum { DELETE_PREV_KV = 3 };
 enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };

@@ -53,14 +53,32 @@ def compaction_ends_cached_reads_of_old_revisions(folder):
            (11, "etcdserver: mvcc: required revision has been compacted"))
 
 
+def a_first_page_is_not_served_from_a_compacted_revision(folder):
+    m, proxy, direct, _ = setup(folder)
+    for i in range(20):
+        direct.put(f"k{i:02}", "v")
+    get = ("get", "--prefix", "k", "--consistency=s")
+    keys = m.ctl(*get)
+    expect(proxy.ctl(*get), keys)
+    latest = revision(direct.put("other"))
+    expect(proxy.ctl(*get), keys)
+    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
+    direct.compact(latest)
+    expect([proxy.ctl(*get) for _ in range(2)], [keys] * 2)
+    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 2, "the page was replaced")
+
+
 def the_cache_serves_while_the_cluster_is_down(folder):
     m, proxy, _, through = setup(folder)
     through.put("k", "v")
+    through.put("l", "v")
     through.range("k")
+    through.range("k", "m", (3, 1))
     m.kill()
     proxy.wait_for("lost the connection")
     expect(proxy.http("/health")[0], 503)
     expect(pairs(cached(through, "k")), [("k", "v")])
+    expect(pairs(cached(through, "k", "m", (3, 1))), [("k", "v")], "a first page")
 
 
 def ordering_never_returns_a_lower_revision(folder):
@@ -94,5 +112,6 @@ def ordering_waits_for_the_cluster(folder):
 SHORT = [writes_through_the_proxy_invalidate_what_they_touch,
          requests_that_differ_have_their_own_entries, the_reads_of_a_transaction_are_cached,
          compaction_ends_cached_reads_of_old_revisions, the_cache_serves_while_the_cluster_is_down,
+         a_first_page_is_not_served_from_a_compacted_revision,
          ordering_never_returns_a_lower_revision]
 LONG = [ordering_waits_for_the_cluster]
