@@ -301,12 +301,14 @@ static int dump_db(struct dump *d, const char *path, enum cli_format format, str
     struct offline_db *db;
     struct offline_status status;
     struct buf conf;
+    d->t->tool.opts.keeps_kind = true;
     int rc = offline_db_open_current(&d->t->tool.opts, path, &db, em);
     if (rc < 0) return rc;
     buf_init(&conf, &os_heap, SIZE_MAX / 2);
     rc = offline_db_status(db, &status, em);
     cli_bar_end(&d->t->bar);
     if (rc == 0) rc = read_tables(d, db, &conf, em);
+    rc = offline_db_outcome(db, rc, em);
     if (rc == 0) {
         d->conf_json = buf_bytes(&conf);
         add_store(d, offline_db_info(db), &status);
@@ -324,18 +326,15 @@ static int dump_file(struct snap_tool *t, struct bytes file, bool null, enum cli
                      struct errmsg *em)
 {
     struct dump d = {.t = t, .file = cli_text(file), .null = null};
-    enum offline_file_kind kind;
-    char real[DATADIR_PATH_BYTES_MAX];
+    bool is_snap = false;
+    struct disk_stat st;
     const char *path;
     if (snap_path_of(t, file, &path, em) != CLI_OK) return E_IO;
-    /* A data directory stands for its store. */
-    int rc = offline_db_path(os_disk(), path, real, em);
-    if (rc == 0) rc = offline_file_kind(os_disk(), real, &kind, em);
+    int rc = snap_is_snap_file(path, &is_snap, em);
     if (rc < 0) return rc;
-    rc = kind == OFFLINE_FILE_SNAP ? dump_snap(&d, real, format, em)
-                                   : dump_db(&d, path, format, em);
+    rc = is_snap ? dump_snap(&d, path, format, em) : dump_db(&d, path, format, em);
     /* The file as it was given is said by the caller. */
-    if (rc < 0 && strcmp(path, real) == 0) {
+    if (rc < 0 && os_disk()->stat(os_disk()->arg, path, &st) == 0 && !st.is_dir) {
         struct errmsg why = *em;
         errmsg_set(em, "%s", snap_words(path, why.text));
     }

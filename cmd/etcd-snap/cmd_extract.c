@@ -14,7 +14,6 @@
 #include "os/sha256.h"
 #include "os/temp_guard.h"
 #include "snap.h"
-#include "snap/datadir.h"
 #include "wal/wal_fs.h"
 
 enum { PIECE_BYTES = 1 << 18 };
@@ -24,6 +23,7 @@ struct payload {
     struct disk_file *file; /* NULL: `bytes` */
     uint64_t size_bytes;
     struct bytes bytes;
+    struct offline_db *db; /* whose file it is */
 };
 
 typedef int (*piece_fn)(void *arg, struct bytes piece);
@@ -40,6 +40,7 @@ static int each_piece(const struct payload *p, piece_fn fn, void *arg)
         size_t want = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
         rc = d->read(d->arg, p->file, at, piece, want, &got);
         if (rc == 0 && got < want) rc = E_EOF;
+        rc = offline_db_outcome(p->db, rc, NULL);
         if (rc == 0) rc = fn(arg, bytes_of(piece, got));
         at += got;
     }
@@ -109,13 +110,15 @@ static int extract_db(struct snap_tool *t, const char *path, const struct snap_e
 {
     struct offline_db *db;
     offline_use_source(&t->tool, &v->source);
+    t->tool.opts.keeps_kind = true;
     int rc = offline_db_open_current(&t->tool.opts, path, &db, em);
     if (rc < 0) return rc;
     const struct offline_db_info *info = offline_db_info(db);
-    struct payload p = {.file = offline_db_handle(db)};
+    struct payload p = {.file = offline_db_handle(db), .db = db};
     p.size_bytes = info->file_bytes - (info->has_trailer ? SHA256_BYTES : 0);
     rc = offline_db_check_digest(db, em);
     if (rc == 0) rc = give(&p, v, em);
+    if (rc < 0) rc = offline_db_outcome(db, rc, em);
     offline_db_close(db);
     return rc;
 }
@@ -123,14 +126,12 @@ static int extract_db(struct snap_tool *t, const char *path, const struct snap_e
 static int extract(struct snap_tool *t, struct bytes file, const struct snap_extract_values *v,
                    struct errmsg *em)
 {
-    char real[DATADIR_PATH_BYTES_MAX];
-    enum offline_file_kind kind;
+    bool is_snap = false;
     const char *path;
     if (snap_path_of(t, file, &path, em) != CLI_OK) return E_IO;
-    int rc = offline_db_path(os_disk(), path, real, em);
-    if (rc == 0) rc = offline_file_kind(os_disk(), real, &kind, em);
+    int rc = snap_is_snap_file(path, &is_snap, em);
     if (rc != 0) return rc;
-    return kind == OFFLINE_FILE_SNAP ? extract_snap(real, v, em) : extract_db(t, path, v, em);
+    return is_snap ? extract_snap(path, v, em) : extract_db(t, path, v, em);
 }
 
 int snap_extract_command(void *arg, struct cli_call *call, struct errmsg *em)

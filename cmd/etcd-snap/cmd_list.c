@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "offline/wal_store.h"
+#include "offline/dir.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "snap.h"
@@ -74,9 +74,13 @@ static void look_at_db(const struct lister *l, const char *path, struct shown *o
     out->state = rc == E_LOCKED ? "in use" : snap_words(path, out->why.text);
     if (rc < 0) return;
     bool lmdb = offline_db_info(db)->kind == OFFLINE_LMDB;
-    offline_db_close(db);
     out->kind = lmdb ? "lmdb" : "bbolt";
-    rc = offline_store_applied(o, path, &out->index, &out->term, &out->why);
+    struct storage_state state = {.members = NULL};
+    rc = offline_dir_read_state(db, &state, &out->why);
+    out->index = state.consistent_index;
+    out->term = state.consistent_term;
+    storage_state_deinit(&state);
+    offline_db_close(db);
     out->state = rc < 0 ? snap_words(path, out->why.text) : "ok";
 }
 

@@ -70,4 +70,8 @@ int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em);
 int snap_verify_command(void *arg, struct cli_call *call, struct errmsg *em);
 int snap_extract_command(void *arg, struct cli_call *call, struct errmsg *em);
 
+/* Finds out whether `path` is a .snap file, and not a store or a data directory.
+ * Errors: as offline_file_kind(). */
+int snap_is_snap_file(const char *path, bool *out, struct errmsg *em);
+
 #endif

@@ -4,7 +4,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "os/disk.h"
 #include "snap.h"
+#include "snap/datadir.h"
 
 static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
@@ -46,4 +48,18 @@ int snap_path_of(struct snap_tool *t, struct bytes file, const char **out, struc
     if (offline_spool_stdin(&t->tool.opts, &t->tool.input, em) < 0) return CLI_ERROR;
     *out = t->tool.input.path;
     return CLI_OK;
+}
+
+int snap_is_snap_file(const char *path, bool *out, struct errmsg *em)
+{
+    const struct disk *d = os_disk();
+    char real[DATADIR_PATH_BYTES_MAX];
+    enum offline_file_kind kind;
+    struct disk_stat st;
+    *out = false;
+    if (d->stat(d->arg, path, &st) == 0 && st.is_dir) return 0;
+    int rc = offline_db_path(d, path, real, em);
+    if (rc == 0) rc = offline_file_kind(d, real, &kind, em);
+    if (rc == 0) *out = kind == OFFLINE_FILE_SNAP;
+    return rc;
 }

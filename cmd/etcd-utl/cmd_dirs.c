@@ -14,7 +14,6 @@
 #include "offline/downgrade.h"
 #include "offline/save.h"
 #include "os/crew.h"
-#include "os/filelock.h"
 #include "os/heap.h"
 #include "print/rows.h"
 #include "snap/datadir.h"
@@ -44,12 +43,14 @@ const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
      "with --to-storage bbolt: warn if the result exceeds this quota; 0 means 2 GiB", NULL},
     {"force", CLI_BOOL, 0, DIRS(force), NULL,
-     "continue despite newer WAL entries, or passwords that upstream cannot check", NULL},
+     "continue despite WAL entries, divergence, or passwords that upstream cannot check", NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
      "with --to-storage: run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_compact_rows[UTL_COMPACT_ROWS] = {
     {"rev", CLI_INT, 0, DIRS(revision), NULL, "revision to compact to (required)", NULL},
+    {"wal-dir", CLI_STRING, 0, DIRS(source.wal_dir), NULL,
+     "WAL directory, if it is not member/wal in the data directory", NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
      "report how much would be removed but write nothing", NULL}};
 
@@ -167,6 +168,7 @@ int utl_compact(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = offline_format(&u->tool, CLI_ROW_FORMATS, &format, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
+    offline_use_source(&u->tool, &v->source);
     int rc = offline_compact(&u->tool.opts, cli_text(call->args.items[0]), v->revision, v->dry_run,
                              &r, em);
     if (utl_job_end(u, rc, em) != CLI_OK) return CLI_ERROR;
@@ -318,28 +320,6 @@ static int convert_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes
     return 0;
 }
 
-/* What a directory looks like to the converter; "stat" in upstream's words when there is no store. */
-static int find_dir(struct utl *u, const struct utl_dir_values *v, struct datadir *dir,
-                    struct errmsg *em)
-{
-    const struct disk *d = u->tool.opts.disk;
-    struct disk_stat st;
-    char upstream[DATADIR_PATH_BYTES_MAX + 16];
-    int rc = datadir_init(dir, cli_text(v->data_dir), cli_text(v->wal_dir));
-    if (rc < 0) {
-        errmsg_set(em, "the path is too long: %s", cli_text(v->wal_dir));
-        return rc;
-    }
-    rc = d->stat(d->arg, dir->db, &st);
-    /* A conversion that was cut short may have left only the old store, under its other name. */
-    (void)snprintf(upstream, sizeof upstream, "%s.upstream", dir->db);
-    if (rc == E_NOENT && d->stat(d->arg, upstream, &st) == 0) rc = 0;
-    if (rc < 0) errmsg_set(em, "stat %s: %s", dir->db, err_text(rc));
-    if (rc == 0) rc = filelock_wait(dir->db, u->tool.opts.lock_wait_ns);
-    if (rc == E_LOCKED) errmsg_set(em, "%s is in use by a running server: stop it first", dir->db);
-    return rc;
-}
-
 /* As the server does before its conversion. Unapplied v2 requests are left to its start. */
 static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct errmsg *em)
 {
@@ -384,6 +364,8 @@ static int to_storage(struct utl *u, const struct utl_dir_values *v,
     if (rc == 0 && !bbolt) rc = convert_dir_to_lmdb(o, &changed, NULL, em);
     utl_progress_end(u);
     bool trial = o->dry_run && !v->dry_run; /* the real step follows */
+    if (bbolt && o->current != NULL && o->current->plain_bytes > result.bytes)
+        result.bytes = o->current->plain_bytes;
     if (rc == 0 && !trial) warn_of_quota(u, v, result.bytes);
     if (rc == 0 && !changed && !o->dry_run) cli_put(&u->err, "nothing to convert\n");
     return rc;
@@ -421,48 +403,68 @@ static void log_version(struct utl *u, struct convert_version target,
     }
 }
 
-static int migrate(struct utl *u, const struct utl_dir_values *v, const struct convert_dir_opts *o,
-                   struct convert_version target, struct errmsg *em)
+static int change_store(struct utl *u, const struct utl_dir_values *v,
+                        const struct convert_dir_opts *o, struct convert_version target,
+                        struct errmsg *em)
 {
     struct convert_version_result result;
-    bool to_upstream = bytes_eq(v->storage, bytes_str("bbolt"));
-    int rc = 0;
-    if (target.major > 0 && to_upstream)
-        rc = offline_downgrade(&u->tool.opts, o->dir, target, o->dry_run, em);
-    if (rc == 0 && target.major > 0) rc = convert_set_version(o, target, &result, em);
+    int rc = target.major > 0 ? convert_set_version(o, target, &result, em) : 0;
     if (rc == 0 && target.major > 0 && !o->dry_run && v->storage.len == 0)
         log_version(u, target, &result);
     return rc == 0 && v->storage.len > 0 ? to_storage(u, v, o, em) : rc;
+}
+
+static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline_dir *d,
+                   const struct offline_migration *m, struct errmsg *em)
+{
+    struct convert_dir_opts o = {.base = {.disk = &u->disk,
+                                          .alloc = &os_heap,
+                                          .crew = &os_crew,
+                                          .progress = convert_progress,
+                                          .arg = u},
+                                 .dir = &d->paths,
+                                 .user = name_user,
+                                 .user_arg = u,
+                                 .force = v->force,
+                                 .dry_run = v->dry_run};
+    int rc = offline_migration_check(d, m, em);
+    if (d->current != NULL && (d->current != d->store.db || d->work == OFFLINE_DIR_INSTALLING))
+        o.current = offline_db_source(d->current);
+    if (rc == 0 && m->target.major > 0 && !v->dry_run) {
+        /* Several steps: each has its say before the first one writes. */
+        struct convert_dir_opts trial = o;
+        trial.dry_run = true;
+        rc = change_store(u, v, &trial, m->target, em);
+        if (rc == 0) rc = offline_downgrade(d, m, em);
+        o.user = NULL;
+    }
+    offline_dir_unlock(d);
+    return rc < 0 ? rc : change_store(u, v, &o, m->target, em);
 }
 
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
     const struct utl_dir_values *v = call->values;
-    struct convert_version target = {0, 0};
-    struct datadir dir;
-    int status = check_migrate(v, call, &target, em);
+    struct offline_migration m = {.to_upstream = bytes_eq(v->storage, bytes_str("bbolt")),
+                                  .force = v->force};
+    struct offline_dir d;
+    int status = check_migrate(v, call, &m.target, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
-    struct convert_dir_opts o = {.base = {.disk = &u->disk,
-                                          .alloc = &os_heap,
-                                          .crew = &os_crew,
-                                          .progress = convert_progress,
-                                          .arg = u},
-                                 .dir = &dir,
-                                 .user = name_user,
-                                 .user_arg = u,
-                                 .force = v->force,
-                                 .dry_run = v->dry_run};
-    int rc = find_dir(u, v, &dir, em);
-    if (rc == 0 && target.major > 0 && v->storage.len > 0 && !v->dry_run) {
-        /* Several steps: each has its say before the first one writes. */
-        struct convert_dir_opts trial = o;
-        trial.dry_run = true;
-        rc = migrate(u, v, &trial, target, em);
-        o.user = NULL;
+    offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
+    const bool plain = m.target.major == 0;
+    enum offline_dir_use use = plain || v->dry_run ? OFFLINE_DIR_READ : OFFLINE_DIR_WRITE;
+    if (plain && !m.to_upstream) use = OFFLINE_DIR_STORE;
+    int rc =
+        offline_dir_open(&d, &u->tool.opts, cli_text(v->data_dir), cli_text(v->wal_dir), use, em);
+    /* With two stores of upstream's, there is nothing to convert for it. */
+    if (rc == E_EXIST && plain) {
+        em->text[0] = '\0';
+        rc = 0;
     }
-    if (rc == 0) rc = migrate(u, v, &o, target, em);
+    if (rc == 0) rc = migrate(u, v, &d, &m, em);
+    offline_dir_close(&d);
     return utl_job_end(u, rc, em);
 }

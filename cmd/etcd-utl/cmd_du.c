@@ -12,6 +12,7 @@ static int measure(struct utl *u, struct bytes file, struct offline_du *du, stru
     struct offline_db *db = NULL;
     int rc = offline_tool_open(&u->tool, file, &db, em);
     if (rc == 0) rc = offline_keys_rows(db, du->prefix, offline_du_add, du, em);
+    if (db != NULL) rc = offline_db_outcome(db, rc, em);
     offline_db_close(db);
     utl_progress_end(u);
     if (rc == 0) rc = offline_du_print(du, &u->out);

@@ -43,6 +43,7 @@ int utl_import_v2(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_ERROR, "the path is too long: %s", cli_text(v->data_dir));
     }
     utl_begin_job(u, call);
+    offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
     const struct offline_import what = {&dir, v->output.len > 0 ? cli_text(v->output) : NULL,
                                         v->force};
     struct offline_imported result;

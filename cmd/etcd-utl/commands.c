@@ -107,8 +107,8 @@ static const char DU_DETAILS[] =
 
 static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
-    "pages, rows, key history, leases, every WAL record, the .snap files, and that the store "
-    "matches the WAL.\n\n"
+    "pages, rows, key history, leases, every WAL record, the .snap files, and that the server "
+    "would start. A member that is marked as diverged has a fault.\n\n"
     "Each finding is an info, a warning or a fault. The exit status is 3 if there is a fault, and "
     "0 otherwise.\n\n"
     "Examples:\n"
@@ -117,7 +117,7 @@ static const char CHECK_DETAILS[] =
 static const char COMPACT_DETAILS[] =
     "Discard the key history before a revision, in a snapshot or in the data directory of a "
     "stopped single-member cluster. A member of a larger cluster is rejected, because its store "
-    "would differ from the others.\n\n"
+    "would differ from the others. Writes that only the WAL holds are applied first.\n\n"
     "Prints these fields, separated by commas: revision, rows, rows dropped, bytes before, bytes "
     "after.\n\n"
     "Examples:\n"

@@ -7,6 +7,7 @@
 #include "os/disk.h"
 #include "os/heap.h"
 #include "print/print.h"
+#include "storage/tables.h"
 #include "wal.h"
 
 enum { COLUMNS = 11, CELL_BYTES_MAX = 64 };
@@ -171,10 +172,12 @@ static int check(struct wal_tool *tool, struct cli_call *call, bool figures, str
     struct offline_wal_report report;
     struct wal_path dir;
     const char *given;
-    uint64_t committed = 0;
+    struct storage_state store = {.members = NULL};
     int status = wal_format_get(tool, ALL_FORMATS, &l.format, em);
     if (status == CLI_OK) status = wal_one_argument(call, &given, em);
-    if (status == CLI_OK) status = wal_dir_of(tool, given, &dir, &committed, em);
+    if (status == CLI_OK) status = wal_dir_of(tool, given, &dir, &store, em);
+    const uint64_t committed = store.consistent_index;
+    storage_state_deinit(&store);
     if (status != CLI_OK) return status;
     buf_init(&l.cells, &os_heap, SIZE_MAX / 2);
     const struct wal_opts o = {.disk = os_disk(), .alloc = &os_heap};

@@ -7,6 +7,7 @@
 #include "offline/wal_fix.h"
 #include "os/disk.h"
 #include "os/heap.h"
+#include "storage/tables.h"
 #include "wal.h"
 
 /* Names what goes, for people. */
@@ -79,19 +80,21 @@ int wal_repair_command(void *arg, struct cli_call *call, struct errmsg *em)
     enum wal_format format;
     struct wal_path dir;
     const char *given;
-    uint64_t committed = 0;
+    struct storage_state store = {.members = NULL};
     char kept[OFFLINE_WAL_NAME_BYTES];
     int status = wal_format_get(tool, 1u << WAL_SIMPLE | 1u << WAL_JSON, &format, em);
     if (status == CLI_OK) status = wal_one_argument(call, &given, em);
-    if (status == CLI_OK) status = wal_dir_of(tool, given, &dir, &committed, em);
+    if (status == CLI_OK) status = wal_dir_of(tool, given, &dir, &store, em);
     if (status != CLI_OK) return status;
     const struct wal_opts o = {.disk = os_disk(), .alloc = &os_heap};
     const struct offline_wal_fix f = {.wal = &o,
                                       .dir = dir.text,
-                                      .committed = committed,
+                                      .committed = store.consistent_index,
+                                      .members = store.members,
                                       .dry_run = v->dry_run,
                                       .force = v->force};
     int rc = offline_wal_repair(&f, &r, &done, kept, em);
+    storage_state_deinit(&store);
     if (rc < 0) offline_advise(rc, em);
     if (rc < 0) return WAL_EXIT_TROUBLE;
     if (done == OFFLINE_WAL_CUT) tell_lost(tool, &r);

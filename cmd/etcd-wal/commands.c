@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "offline/dir.h"
 #include "offline/wal_dump.h"
-#include "offline/wal_store.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "wal.h"
@@ -244,28 +244,46 @@ static int trouble(struct errmsg *em, const char *what, const char *path, const 
     return WAL_EXIT_TROUBLE;
 }
 
+static int read_store(const struct offline_opts *o, const char *store, const char *wal_dir,
+                      struct storage_state *out, struct errmsg *em)
+{
+    char root[DATADIR_PATH_BYTES_MAX];
+    struct offline_db *db = NULL;
+    struct offline_dir dir;
+    int rc = 0;
+    if (offline_dir_of(o->disk, store, root)) {
+        rc = offline_dir_open(&dir, o, root, wal_dir, OFFLINE_DIR_STORE, em);
+        if (rc == 0) db = offline_dir_take(&dir);
+        offline_dir_close(&dir);
+    } else {
+        rc = offline_db_open(o, store, &db, em);
+    }
+    if (rc == 0) rc = offline_dir_read_state(db, out, em);
+    offline_db_close(db);
+    return rc;
+}
+
 /* A running server knows best what is in its store, so that one is not asked. */
-static uint64_t look_at_store(struct wal_tool *tool, const char *beside)
+static void look_at_store(struct wal_tool *tool, const char *beside, const char *wal_dir,
+                          struct storage_state *out)
 {
     const struct offline_opts o = {.disk = os_disk(), .alloc = &os_heap};
     struct errmsg why = {""};
-    uint64_t index = 0;
     struct disk_stat st;
     const char *store = tool->globals.store.len > 0 ? cli_text(tool->globals.store) : beside;
     if (o.disk->stat(o.disk->arg, store, &st) == E_NOENT)
         cli_put(&tool->err,
                 "no store found, so only the WAL is checked: give its path with --store\n");
-    int rc = offline_store_applied(&o, store, &index, NULL, &why);
-    if (rc < 0 && rc != E_LOCKED) {
+    int rc = read_store(&o, store, wal_dir, out, &why);
+    if (rc < 0 && rc != E_LOCKED && rc != E_NOENT) {
         cli_put(&tool->err, "the store cannot be read, so only the WAL is checked: ");
         cli_put_visible(&tool->err, bytes_str(why.text));
         cli_put(&tool->err, "\n");
     }
-    return index;
 }
 
-int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out, uint64_t *committed,
-               struct errmsg *em)
+int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
+               struct storage_state *store, struct errmsg *em)
 {
     const struct disk *d = os_disk();
     const struct wal_opts o = {.disk = d, .alloc = &os_heap};
@@ -276,13 +294,13 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out, uin
     if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
     if (wal_fs_join(dir, "member/wal", out, em) < 0) return WAL_EXIT_TROUBLE;
     if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
-        if (committed != NULL) *committed = look_at_store(tool, dir);
+        if (store != NULL) look_at_store(tool, dir, out->text, store);
         return CLI_OK;
     }
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
     if (!here) return trouble(em, "no WAL found in", dir, " or in its member/wal");
     if (wal_fs_join(dir, "../snap/db", out, em) < 0) return WAL_EXIT_TROUBLE;
-    if (committed != NULL) *committed = look_at_store(tool, out->text);
+    if (store != NULL) look_at_store(tool, out->text, dir, store);
     memcpy(out->text, dir, len + 1);
     return CLI_OK;
 }

@@ -72,11 +72,13 @@ void wal_words(const struct wal_tool *tool, int rc, struct errmsg *em);
 /* What ends a line: a newline, or with -0 a zero byte. */
 char wal_line_end(const struct wal_tool *tool);
 
-/* The folder of segments that `dir` means: its member/wal, else itself when it holds some; and what the store beside it shows
- * to be committed (0: nothing). A store that cannot be read is told on standard error. `committed` may be NULL. Returns an
- * exit code. */
-int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out, uint64_t *committed,
-               struct errmsg *em);
+struct storage_state;
+
+/* Finds the WAL that `dir` means: its member/wal, or itself if it holds segments. Unless `store` is
+ * NULL, it also reads the store beside it, as offline_dir_read_state() does; one that cannot be
+ * read is reported on standard error. Returns an exit code. */
+int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
+               struct storage_state *store, struct errmsg *em);
 
 /* The one argument of a call, a folder. Returns an exit code. */
 int wal_one_argument(struct cli_call *call, const char **out, struct errmsg *em);

@@ -62,6 +62,11 @@ int convert_replace(const struct convert_copy *c, const char *path, const char *
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "delete", temp);
     rc = convert_copy(&copy, temp, result, em);
     if (rc < 0) return rc;
+    rc = c->ready != NULL ? c->ready(c->ready_arg, em) : 0;
+    if (rc < 0) {
+        (void)d->unlink(d->arg, temp);
+        return rc;
+    }
     rc = d->rename(d->arg, temp, path);
     if (rc == 0) return convert__sync_folder(d, path, em);
     (void)d->unlink(d->arg, temp);

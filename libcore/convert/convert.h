@@ -74,11 +74,15 @@ int convert_to_bbolt(const struct convert_opts *o, const char *from, const char 
 /* Users whose password upstream cannot check: told once each, before anything is written. */
 typedef void (*convert_user_fn)(void *arg, struct bytes name);
 
+struct convert_source;
+
 struct convert_dir_opts {
     struct convert_opts base;
     const struct datadir *dir;
     convert_user_fn user; /* may be NULL */
     void *user_arg;
+    /* Unless NULL, users and version are those of this store, which includes the WAL's entries. */
+    struct convert_source *current;
     bool force;   /* to bbolt: go on in spite of such users */
     bool dry_run; /* check all, change nothing */
 };
@@ -94,6 +98,11 @@ struct convert_dir_opts {
  *         The directory is then as before, or in one of the states above, from which the next call goes on. */
 int convert_dir_to_lmdb(const struct convert_dir_opts *o, bool *changed,
                         struct convert_result *result, struct errmsg *em);
+
+/* Returns 1 if a conversion was cut short so that convert_dir_to_lmdb() would take db.upstream for
+ * the store, and 0 if it would take db. Locks and changes nothing.
+ * Errors: E_EXIST both are upstream's; those of the disk. */
+int convert_dir_takes_leftover(const struct convert_dir_opts *o, struct errmsg *em);
 
 /* Makes it one that upstream starts from: db and any INDEX.snap.db become bbolt, our own db-lock
  * and ballast go. A file that is bbolt already is validated, and written again if it has a branch
@@ -131,6 +140,10 @@ struct convert_peek {
 };
 int convert_peek(const struct convert_opts *o, const char *path, struct convert_peek *out,
                  struct errmsg *em);
+/* Reads the consistent index of a store: 0 if there is none, and UINT64_MAX if it is damaged.
+ * Errors: of the disk. */
+int convert_applied(const struct convert_opts *o, const char *path, uint64_t *out,
+                    struct errmsg *em);
 /* Counts the members that a store of either kind lists, and the voters among them. Errors: as
  * convert_peek(). */
 int convert_count_members(const struct convert_opts *o, const char *path, size_t *count,

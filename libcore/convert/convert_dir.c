@@ -76,8 +76,8 @@ static int remove_file(struct job *j, const char *path)
     return rc == 0 || rc == E_NOENT ? 0 : wal_fs_fail(j->em, rc, "delete", path);
 }
 
-static int open_job(struct job *j, const struct convert_dir_opts *o, struct convert_result *result,
-                    struct errmsg *em)
+static void init_job(struct job *j, const struct convert_dir_opts *o, struct convert_result *result,
+                     struct errmsg *em)
 {
     *j = (struct job){.o = o,
                       .base = &o->base,
@@ -87,9 +87,20 @@ static int open_job(struct job *j, const struct convert_dir_opts *o, struct conv
                       .em = em};
     snprintf(j->temp, sizeof j->temp, "%s.tmp.convert", j->db);
     snprintf(j->upstream, sizeof j->upstream, "%s.upstream", j->db);
+}
+
+static int read_kinds(struct job *j)
+{
+    int rc = convert_kind(j->disk, j->db, &j->db_kind, j->em);
+    return rc < 0 ? rc : convert_kind(j->disk, j->upstream, &j->upstream_kind, j->em);
+}
+
+static int open_job(struct job *j, const struct convert_dir_opts *o, struct convert_result *result,
+                    struct errmsg *em)
+{
+    init_job(j, o, result, em);
     int rc = take_lock(j);
-    if (rc == 0) rc = convert_kind(j->disk, j->db, &j->db_kind, em);
-    if (rc == 0) rc = convert_kind(j->disk, j->upstream, &j->upstream_kind, em);
+    if (rc == 0) rc = read_kinds(j);
     /* What an earlier try left. */
     return rc == 0 && !o->dry_run ? remove_file(j, j->temp) : rc;
 }
@@ -111,6 +122,13 @@ static int no_store(struct job *j)
 static int db_is_whole(struct job *j, bool *whole)
 {
     *whole = false;
+    if (j->db_kind == CONVERT_BBOLT) {
+        errmsg_set(
+            j->em,
+            "%s and %s are both upstream etcd stores; move away the one that you do not want",
+            j->db, j->upstream);
+        return E_EXIST;
+    }
     if (j->db_kind != CONVERT_LMDB) return 0;
     int rc = backend_walk(j->disk, j->db, j->base->alloc, NULL, NULL, j->em);
     *whole = rc == 0;
@@ -165,13 +183,6 @@ static int try_source(struct job *j, const char *from)
 static int from_leftovers(struct job *j, bool *changed)
 {
     bool whole = false;
-    if (j->db_kind == CONVERT_BBOLT) {
-        errmsg_set(
-            j->em,
-            "%s and %s are both upstream etcd stores; move away the one that you do not want",
-            j->db, j->upstream);
-        return E_EXIST;
-    }
     int rc = db_is_whole(j, &whole);
     if (rc < 0 || (whole && j->o->dry_run)) return rc;
     if (whole) return finish_to_lmdb(j);
@@ -202,6 +213,16 @@ int convert_dir_to_lmdb(const struct convert_dir_opts *o, bool *changed,
     close_job(&j);
     if (rc == 0) *changed = did;
     return rc;
+}
+
+int convert_dir_takes_leftover(const struct convert_dir_opts *o, struct errmsg *em)
+{
+    struct job j;
+    bool whole = true;
+    init_job(&j, o, NULL, em);
+    int rc = read_kinds(&j);
+    if (rc == 0 && j.upstream_kind == CONVERT_BBOLT) rc = db_is_whole(&j, &whole);
+    return rc < 0 ? rc : !whole;
 }
 
 /* --- users --------------------------------------------------------------------------------------------------- */
@@ -253,7 +274,7 @@ static int check_users(struct job *j)
     size_t bad = 0;
     int rc = convert_source_open(&s, j->em);
     if (rc < 0) return rc;
-    rc = look_at_users(j, &s, &bad);
+    rc = look_at_users(j, j->o->current != NULL ? j->o->current : &s, &bad);
     convert_source_close(&s);
     if (rc < 0) return wal_fs_fail(j->em, rc, "read", j->db);
     if (bad == 0 || j->o->force) return 0;

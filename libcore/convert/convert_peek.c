@@ -61,6 +61,23 @@ int convert_peek(const struct convert_opts *o, const char *path, struct convert_
     return 0;
 }
 
+int convert_applied(const struct convert_opts *o, const char *path, uint64_t *out,
+                    struct errmsg *em)
+{
+    enum convert_kind kind = CONVERT_OTHER;
+    struct convert_peek peek = {.consistent_index = 0};
+    int rc = convert_kind(o->disk, path, &kind, em);
+    *out = 0;
+    if (rc < 0 || kind == CONVERT_ABSENT || kind == CONVERT_EMPTY) return rc;
+    rc = convert_peek(o, path, &peek, em);
+    if (rc == E_CORRUPT || rc == E_EOF || rc == E_UNSUPPORTED) {
+        *out = UINT64_MAX;
+        return 0;
+    }
+    *out = peek.consistent_index;
+    return rc;
+}
+
 int convert_count_members(const struct convert_opts *o, const char *path, size_t *count,
                           size_t *voters, struct errmsg *em)
 {

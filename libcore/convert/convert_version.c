@@ -85,9 +85,10 @@ static int detect(const struct convert_dir_opts *o, enum convert_kind *kind,
     int rc = convert_source_open(&s, em);
     if (rc < 0) return rc;
     *kind = s.kind;
-    rc = s.face.read_begin(s.face.arg, &r, em);
-    if (rc == 0) rc = read_version(&s.face, r, out, em);
-    if (r != NULL) s.face.read_end(r);
+    const struct backend *b = o->current != NULL ? &o->current->face : &s.face;
+    rc = b->read_begin(b->arg, &r, em);
+    if (rc == 0) rc = read_version(b, r, out, em);
+    if (r != NULL) b->read_end(r);
     convert_source_close(&s);
     return rc;
 }

@@ -27,6 +27,10 @@ struct convert_copy {
     const uint8_t *drop;
     uint64_t drop_rows;
     const char *like; /* the file whose owner and mode the copy gets; NULL: 0600 less the umask */
+    /* convert_replace() only: called when the copy is durable, before it gets its name. An error
+     * leaves the old store. May be NULL. */
+    int (*ready)(void *arg, struct errmsg *em);
+    void *ready_arg;
 };
 
 /* Creates `path` and syncs it, but not its directory. After an error it is deleted again. `result`

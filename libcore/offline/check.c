@@ -7,7 +7,7 @@
 
 #include "base/err.h"
 #include "offline/check_int.h"
-#include "snap/datadir.h"
+#include "offline/dir_int.h"
 
 void offline__check_say(struct offline__check *c, enum offline_finding kind, const char *part,
                         const char *format, ...)
@@ -18,28 +18,93 @@ void offline__check_say(struct offline__check *c, enum offline_finding kind, con
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     c->faults += kind == OFFLINE_FAULT;
+    if (c->watched != NULL && offline_db_outcome(c->watched, 0, NULL) < 0) return;
     c->c->finding(c->c->arg, kind, part, text);
 }
 
-/* What store and log say of each other (disk-format.md 2.8). */
-static void check_together(struct offline__check *c)
+/* --- a data directory ------------------------------------------------------------------------- */
+
+static void check_marks(struct offline__check *c, const struct offline_dir *d)
 {
-    if (!c->has_index || !c->has_log) return;
-    if (c->consistent_index > c->log_last) {
-        offline__check_say(c, OFFLINE_FAULT, "together",
-                           "the store has applied entry %" PRIu64 ", but the WAL ends at %" PRIu64,
-                           c->consistent_index, c->log_last);
-    } else if (c->consistent_index < c->log_snapshot) {
-        offline__check_say(c, OFFLINE_FAULT, "together",
-                           "the store has applied entry %" PRIu64
-                           ", but the newest snapshot is at entry %" PRIu64,
-                           c->consistent_index, c->log_snapshot);
-    } else {
-        offline__check_say(c, OFFLINE_SOUND, "together",
-                           "consistent index %" PRIu64 ", %" PRIu64
-                           " entries to apply at the next start",
-                           c->consistent_index, c->log_last - c->consistent_index);
+    if (d->diverged) {
+        offline__check_say(c, OFFLINE_FAULT, "member",
+                           OFFLINE__DIVERGED
+                           "; replace it, or see the file %s/diverged and its log",
+                           d->paths.member);
     }
+    if (d->rejoining) offline__check_say(c, OFFLINE_WARNING, "member", OFFLINE__REJOINING);
+    if (d->work != OFFLINE_DIR_SETTLED) {
+        offline__check_say(c, OFFLINE_WARNING, "member", "%s; the next start finishes that",
+                           offline_dir_work_text(d));
+    }
+}
+
+/* An entry that cannot be applied ends the server. */
+static int check_together(struct offline__check *c, struct offline_dir *d, struct errmsg *em)
+{
+    struct errmsg why = d->refusal.em;
+    int rc = d->refusal.rc;
+    if (rc == 0) rc = offline_dir_catch_up(d, (struct offline_catch_up){.skips_v2 = false}, &why);
+    if (rc == E_NOMEM || rc == E_IO || rc == E_LOCKED) {
+        *em = why;
+        return rc;
+    }
+    if (d->refusal.rc < 0 || rc == E_CORRUPT) {
+        offline__check_say(c, OFFLINE_FAULT, "together", "the server does not start: %s", why.text);
+        return 0;
+    }
+    if (rc < 0) offline__check_say(c, OFFLINE_WARNING, "together", "%s", why.text);
+    offline__check_say(c, OFFLINE_SOUND, "together",
+                       "consistent index %" PRIu64 ", %zu entries to apply at the next start",
+                       d->stored.index, d->tail_count);
+    return 0;
+}
+
+static int check_without_wal(struct offline__check *c, const struct offline_dir *d,
+                             struct errmsg *em)
+{
+    if (d->refusal.rc < 0) {
+        *em = d->refusal.em;
+        return d->refusal.rc;
+    }
+    offline__check_say(c, OFFLINE_WARNING, "wal",
+                       "there is no WAL in %s and the store is empty; the next start creates one",
+                       d->paths.wal);
+    return 0;
+}
+
+static int check_open_dir(struct offline__check *c, struct offline_dir *d, struct errmsg *em)
+{
+    const bool opened = d->store.db != NULL;
+    check_marks(c, d);
+    const unsigned before = c->faults;
+    int rc = opened || d->work != OFFLINE_DIR_REBUILDING ? offline__check_db(c, d->store_path, em)
+                                                         : 0;
+    const bool intact = opened && c->faults == before;
+    if (rc < 0) return rc;
+    if (opened && !d->has_wal) return check_without_wal(c, d, em);
+    rc = offline__check_log(c, d->paths.wal, d->paths.snap, em);
+    return rc == 0 && intact && c->has_log ? check_together(c, d, em) : rc;
+}
+
+static int check_dir(struct offline__check *c, struct errmsg *em)
+{
+    struct offline_dir d;
+    struct errmsg why = {""};
+    int rc = offline_dir_open(&d, c->c->opts, c->c->path, c->c->wal_dir, OFFLINE_DIR_READ, &why);
+    c->watched = d.store.db;
+    if (rc == E_EXIST) {
+        offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
+        rc = 0;
+    } else if (rc == 0 || offline__check_is_damage(rc) || d.work == OFFLINE_DIR_REBUILDING) {
+        rc = check_open_dir(c, &d, em);
+    } else {
+        *em = why;
+    }
+    if (d.store.db != NULL) rc = offline_db_outcome(d.store.db, rc, em);
+    c->watched = NULL;
+    offline_dir_close(&d);
+    return rc;
 }
 
 int offline_check(const struct offline_check *o, unsigned *faults, struct errmsg *em)
@@ -47,21 +112,12 @@ int offline_check(const struct offline_check *o, unsigned *faults, struct errmsg
     struct offline__check c = {.c = o};
     const struct disk *d = o->opts->disk;
     struct disk_stat st;
-    struct datadir dir;
     int rc = d->stat(d->arg, o->path, &st);
     if (rc < 0) {
         errmsg_set(em, "stat %s: %s", o->path, err_text(rc));
         return rc;
     }
-    rc = offline__check_db(&c, o->path, em);
-    if (rc == 0 && st.is_dir) {
-        rc = datadir_init(&dir, o->path, o->wal_dir);
-        if (rc < 0)
-            errmsg_set(em, "the path is too long: %s", o->path);
-        else
-            rc = offline__check_log(&c, dir.wal, dir.snap, em);
-        if (rc == 0) check_together(&c);
-    }
+    rc = st.is_dir ? check_dir(&c, em) : offline__check_db(&c, o->path, em);
     *faults = c.faults;
     return rc;
 }

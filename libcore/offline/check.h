@@ -3,7 +3,7 @@
  * Store: pages; the order of revisions; each row a KeyValue whose revisions and version continue those of its key's row before;
  * leases and members in a form that a server reads, the leases of keys there; marks of compactions. Log: the chain of
  * crcs, the sequence of segments and entries, terms, metadata. Snapshots: each .snap file readable, and named by a record.
- * Together: the store's consistent index lies within the log and not below its newest snapshot. */
+ * Together: the server starts on the directory (dir.h), and can apply the committed entries. */
 #ifndef OFFLINE_CHECK_H
 #define OFFLINE_CHECK_H
 

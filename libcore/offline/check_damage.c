@@ -1,7 +1,6 @@
 /* Lists all damage in a store, where the walk stops at the first. */
 #include "backend/file.h"
 #include "offline/check_int.h"
-#include "snap/datadir.h"
 
 struct listing {
     struct offline__check *check;
@@ -17,10 +16,6 @@ static void say(void *arg, const char *what)
 bool offline__check_list_damage(struct offline__check *c, const char *path)
 {
     const struct disk *d = c->c->opts->disk;
-    struct disk_stat st;
-    struct datadir dir;
-    if (d->stat(d->arg, path, &st) < 0) return false;
-    if (st.is_dir && datadir_init(&dir, path, NULL) == 0) path = dir.db;
     const struct backend_file_opts o = {.alloc = c->c->opts->alloc,
                                         .disk = d,
                                         .path = path,

@@ -19,6 +19,7 @@ struct db_check {
     struct offline_sort *rows;
     uint64_t row_count[TABLE_COUNT];
     int64_t last;
+    uint64_t consistent_index;
     unsigned row_faults;
     struct errmsg *em;
 };
@@ -175,11 +176,11 @@ static int check_histories(struct db_check *d)
 static int check_meta(struct db_check *d)
 {
     struct offline__marks marks;
+    uint64_t term = 0;
     struct errmsg why = {{0}};
     int rc = offline__marks_read(d->db, &marks, &why);
-    if (rc == 0) rc = offline__meta_u64(d->db, "consistent_index", &d->c->consistent_index, &why);
-    if (rc == 0) rc = offline__meta_u64(d->db, "term", &d->c->consistent_term, &why);
-    d->c->has_index = rc == 0;
+    if (rc == 0) rc = offline__meta_u64(d->db, "consistent_index", &d->consistent_index, &why);
+    if (rc == 0) rc = offline__meta_u64(d->db, "term", &term, &why);
     if (rc == E_CORRUPT) bad(d, why.text);
     if (rc < 0) return rc == E_CORRUPT ? 0 : rc;
     if (marks.scheduled > marks.finished) {
@@ -209,7 +210,7 @@ static void sum_up(struct db_check *d)
                        "checked: revision %" PRId64 ", %" PRIu64 " key revisions, %" PRIu64
                        " leases, %" PRIu64 " members, consistent index %" PRIu64,
                        d->last, d->row_count[TABLE_KEY], d->row_count[TABLE_LEASE],
-                       d->row_count[TABLE_MEMBERS], d->c->consistent_index);
+                       d->row_count[TABLE_MEMBERS], d->consistent_index);
 }
 
 static int check_open(struct db_check *d)
@@ -240,7 +241,7 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
     struct errmsg why = {{0}};
     int rc = offline_db_open(c->c->opts, path, &d.db, &why);
     if (rc == E_CORRUPT && offline__check_list_damage(c, path)) return 0;
-    if (rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_UNSUPPORTED || rc == E_EOF) {
+    if (offline__check_is_damage(rc)) {
         offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
         return 0;
     }
@@ -248,6 +249,7 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
         *em = why;
         return rc;
     }
+    if (c->watched == NULL) c->watched = d.db;
     rc = offline_db_check_digest(d.db, &why);
     if (rc == E_CORRUPT) offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
     if (rc == 0 || rc == E_CORRUPT) {
@@ -255,6 +257,8 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
     } else {
         errmsg_set(em, "%s", why.text);
     }
+    rc = offline_db_outcome(d.db, rc, em);
+    if (c->watched == d.db) c->watched = NULL;
     offline_db_close(d.db);
     return rc;
 }

@@ -2,16 +2,21 @@
 #ifndef OFFLINE_CHECK_INT_H
 #define OFFLINE_CHECK_INT_H
 
+#include "base/err.h"
 #include "offline/check.h"
 
 struct offline__check {
     const struct offline_check *c;
     unsigned faults;
-    /* What the parts found, for the questions between them. */
-    bool has_index, has_log;
-    uint64_t consistent_index, consistent_term;
-    uint64_t log_last, log_snapshot; /* last index, newest usable snapshot */
+    struct offline_db *watched; /* findings are dropped once a server has opened it; may be NULL */
+    bool has_log;               /* the WAL can be read to its end */
 };
+
+/* Returns true for the errors of offline_db_open() that are faults of the file. */
+static inline bool offline__check_is_damage(int rc)
+{
+    return rc == E_CORRUPT || rc == E_FILE_TYPE || rc == E_UNSUPPORTED || rc == E_EOF;
+}
 
 void offline__check_say(struct offline__check *c, enum offline_finding kind, const char *part,
                         const char *format, ...) __attribute__((format(printf, 4, 5)));

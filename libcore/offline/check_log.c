@@ -72,7 +72,6 @@ static void sum_up(struct offline__check *c, const struct offline_wal_report *r)
                        r->all.records, r->all.first_index, r->last_index, r->state.term,
                        r->state.commit);
     c->has_log = torn || r->fault == OFFLINE_WAL_SOUND;
-    c->log_last = r->last_index;
 }
 
 int offline__check_log(struct offline__check *c, const char *wal_dir, const char *snap_dir,
@@ -84,9 +83,6 @@ int offline__check_log(struct offline__check *c, const char *wal_dir, const char
     if (rc < 0) return rc;
     sum_up(c, &report);
     if (c->has_log) rc = wal_snapshots(&l.o, wal_dir, &l.snapshots, &l.snapshot_count, em);
-    for (size_t i = 0; i < l.snapshot_count; i++) {
-        if (l.snapshots[i].index > c->log_snapshot) c->log_snapshot = l.snapshots[i].index;
-    }
     if (rc == 0) rc = check_snap_files(&l, snap_dir, em);
     wal_snapshots_free(&l.o, l.snapshots, l.snapshot_count);
     return rc;

@@ -8,10 +8,12 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "offline/db_replace.h"
 #include "offline/db_rows.h"
+#include "offline/dir.h"
+#include "v2/legacy.h"
 
 struct compact {
+    struct offline_dir *dir; /* NULL: the file is no member's store */
     int64_t revision, last;
     uint64_t rows, old_rows; /* old: at or below the revision, which come first */
     uint8_t *drop;
@@ -61,35 +63,52 @@ static int mark_rows(struct compact *c, const struct alloc *a)
 
 /* --- whether it may be done ---------------------------------------------------------------------------------- */
 
-static int count_members(struct offline_db *db, unsigned *out, struct errmsg *em)
+static int check_alone(const char *path, size_t members, struct errmsg *em)
 {
-    const struct backend *b = offline_db_face(db);
-    struct backend_read *r = NULL;
-    struct backend_cursor *c = NULL;
-    int rc = b->read_begin(b->arg, &r, em);
-    if (rc < 0) return rc;
-    rc = b->cursor_open(r, TABLE_MEMBERS, &c);
-    if (rc == 0) {
-        rc = b->seek(c, BYTES_EMPTY, NULL, NULL);
-        for (*out = 0; rc == 0; ++*out)
-            rc = b->next(c, NULL, NULL);
-        b->cursor_close(c);
-    }
-    b->read_end(r);
-    return rc == E_NOTFOUND ? 0 : rc;
+    if (members <= 1) return 0;
+    errmsg_set(em,
+               "%s belongs to a cluster of %zu members, and compacting one store would make them "
+               "differ; compact the running cluster (etcdctl compaction)",
+               path, members);
+    return E_UNSUPPORTED;
 }
 
-static int check_alone(struct offline__target *t, struct errmsg *em)
+static int check_file(struct offline__target *t, struct errmsg *em)
 {
-    unsigned members = 0;
+    struct storage_state state = {.members = NULL};
     if (offline_db_info(t->db)->has_trailer) return 0; /* a snapshot, nobody's store */
-    int rc = count_members(t->db, &members, em);
-    if (rc < 0 || members <= 1) return rc;
-    errmsg_set(em,
-               "%s belongs to a cluster of %u members, and compacting one store would make them "
-               "differ; compact the running cluster (etcdctl compaction)",
-               t->path, members);
+    int rc = offline_dir_read_state(t->db, &state, em);
+    if (rc == 0) rc = check_alone(t->path, membership_count(state.members), em);
+    storage_state_deinit(&state);
+    return rc;
+}
+
+/* The keys of etcd 3.5 and older live in the .snap files, and the new one would lack them. */
+static int check_v2_keys(const struct offline_dir *d, struct errmsg *em)
+{
+    const struct v2_legacy_dir dir = {d->o->disk, d->o->alloc, &d->paths};
+    struct v2_legacy old;
+    struct errmsg text = {""};
+    if (offline_db_info(d->store.db)->kind != OFFLINE_BBOLT) return 0;
+    int rc = v2_legacy_scan(&dir, d->state.storage_version[0] == '\0', &old, &text);
+    const bool any = rc == 0 && old.node_count > 0;
+    v2_legacy_deinit(&old);
+    if (!any) return 0;
+    v2_legacy_command(&dir, &text);
+    errmsg_set(em, "%s holds v2 keys; compact the running member, or run `%s` first", d->paths.root,
+               text.text);
     return E_UNSUPPORTED;
+}
+
+static int check_dir(struct offline_dir *d, struct errmsg *em)
+{
+    int rc = d->has_wal ? check_v2_keys(d, em) : 0;
+    if (rc == 0) rc = offline_dir_prepare(d, (struct offline_catch_up){.skips_v2 = false}, em);
+    if (rc == E_INTR || d->members == NULL) return rc;
+    /* No other step would help a member of a cluster. */
+    if (check_alone(d->store.path, offline_dir_member_count(d), em) < 0) return E_UNSUPPORTED;
+    if (rc == 0) offline_dir_warn_of_marks(d);
+    return rc;
 }
 
 static int check_revision(struct offline__target *t, int64_t revision, struct errmsg *em)
@@ -118,12 +137,15 @@ static int write_compacted(struct offline__target *t, const struct compact *c, u
         {TABLE_META, bytes_str("finishedCompactRev"), mark},
         {TABLE_META, bytes_str("scheduledCompactRev"), mark},
     };
-    struct convert_copy copy = offline__target_copy(t);
+    struct convert_copy copy = offline__target_copy(c->dir != NULL ? &c->dir->store : t);
+    copy.from = offline_db_source(t->db);
     copy.overlay = marks;
     copy.overlay_count = 2;
     copy.drop = c->drop;
     copy.drop_rows = c->old_rows;
-    return offline__target_replace(t, &copy, "compact", bytes, em);
+    if (c->dir == NULL) return offline__target_replace(t, &copy, "compact", bytes, em);
+    const struct offline_change change = {copy, c->dir->members, "compact"};
+    return offline_dir_change(c->dir, &change, bytes, em);
 }
 
 static int run(struct offline__target *t, struct compact *c, bool dry_run,
@@ -131,8 +153,8 @@ static int run(struct offline__target *t, struct compact *c, bool dry_run,
 {
     const struct offline_opts *o = offline_db_opts(t->db);
     const struct convert_scan scan = {.row = note_row, .arg = c, .tables = 1U << TABLE_KEY};
-    int rc = check_alone(t, em);
-    if (rc == 0) rc = check_revision(t, c->revision, em);
+    struct offline_db *before = c->dir != NULL ? c->dir->store.db : t->db;
+    int rc = check_revision(t, c->revision, em);
     if (rc == 0) rc = offline__newest_init(&c->newest, o, em);
     if (rc == 0) rc = offline__target_check(t, &scan, em);
     if (rc == 0 && c->revision > (c->last > 1 ? c->last : 1)) {
@@ -145,9 +167,36 @@ static int run(struct offline__target *t, struct compact *c, bool dry_run,
     *out = (struct offline_compact_result){.revision = c->revision,
                                            .rows = c->rows,
                                            .dropped_rows = c->dropped,
-                                           .before_bytes = offline_db_info(t->db)->file_bytes};
+                                           .before_bytes = offline_db_info(before)->file_bytes};
     out->after_bytes = out->before_bytes;
     return dry_run ? 0 : write_compacted(t, c, &out->after_bytes, em);
+}
+
+static int compact_file(const struct offline_opts *o, const char *file, struct compact *c,
+                        bool dry_run, struct offline_compact_result *out)
+{
+    struct offline__target t;
+    int rc = offline__target_open(o, file, &t, c->em);
+    if (rc == 0) rc = check_file(&t, c->em);
+    if (rc == 0) rc = run(&t, c, dry_run, out, c->em);
+    offline__target_close(&t);
+    return rc;
+}
+
+static int compact_dir(const struct offline_opts *o, const char *root, struct compact *c,
+                       bool dry_run, struct offline_compact_result *out)
+{
+    struct offline_dir d;
+    int rc = offline_dir_open(&d, o, root, o->wal_dir, OFFLINE_DIR_WRITE, c->em);
+    if (rc == 0) rc = check_dir(&d, c->em);
+    if (rc == 0) {
+        struct offline__target current = {.db = d.current, .path = d.store.path};
+        c->dir = &d;
+        rc = run(&current, c, dry_run, out, c->em);
+        c->dir = NULL;
+    }
+    offline_dir_close(&d);
+    return rc;
 }
 
 int offline_compact(const struct offline_opts *o, const char *file, int64_t revision, bool dry_run,
@@ -155,11 +204,10 @@ int offline_compact(const struct offline_opts *o, const char *file, int64_t revi
 {
     struct compact c = {.revision = revision, .em = em};
     struct offline_compact_result r;
-    struct offline__target t;
-    int rc = offline__target_open(o, file, &t, em);
-    if (rc == 0) rc = run(&t, &c, dry_run, &r, em);
+    char root[DATADIR_PATH_BYTES_MAX];
+    int rc = offline_dir_of(o->disk, file, root) ? compact_dir(o, root, &c, dry_run, &r)
+                                                 : compact_file(o, file, &c, dry_run, &r);
     alloc_free(o->alloc, c.drop, c.drop_bytes);
-    offline__target_close(&t);
     if (rc == 0) *out = r;
     return rc;
 }

@@ -9,12 +9,12 @@
 #include "offline/db_file.h"
 
 /* Opens FILE as offline_db_open() does. For a data directory, unless `o->store_only`, the result
- * includes the committed tail of the WAL in `o->wal_dir` or member/wal. A WAL that is not found,
- * and entries that are not known to be committed, are reported to `o->warn`.
+ * includes the committed tail of the WAL in `o->wal_dir` or member/wal (dir.h). These are reported
+ * to `o->warn`: a missing member/wal, entries that are not known to be committed, a member that has
+ * diverged, and a directory that the server refuses.
  *
  * Owner:   borrows `o` until offline_db_close(); gives `*out`.
- * Errors:  those of offline_db_open(); E_CORRUPT or an error of the WAL reader when the WAL cannot
- *          be read or does not continue the store; E_NOSPACE and others for the temporary copy. */
+ * Errors:  those of offline_dir_open() and offline_dir_catch_up(). */
 int offline_db_open_current(const struct offline_opts *o, const char *path, struct offline_db **out,
                             struct errmsg *em);
 

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/crc32c.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
@@ -18,6 +19,8 @@ struct offline_db {
     const char *name;           /* in messages */
     struct offline_spool plain; /* of a compressed file */
     struct disk_file *file;
+    uint32_t metas_crc; /* when it was opened */
+    bool locked;        /* by this process */
     struct offline_db_info info;
     struct convert_opts reading;
     struct convert_source source;
@@ -108,27 +111,67 @@ static int open_kind(struct offline_db *db, struct errmsg *em)
 
 /* --- opening and closing ---------------------------------------------------------------------------- */
 
+int offline_db_wait(const struct offline_opts *o, const char *path, struct errmsg *em)
+{
+    if (filelock_wait(path, o->lock_wait_ns) != E_LOCKED) return 0;
+    errmsg_set(em, "%s is in use by a running server: use etcd-ctl, or stop the server first",
+               path);
+    return E_LOCKED;
+}
+
+/* Every commit, in both kinds of store, rewrites the start of page 0 or 1, whatever their size. */
+static int read_metas_crc(const struct offline_db *db, uint32_t *out)
+{
+    enum { META_BYTES = 512, PAGE_BYTES_MIN = 1024, PAGE_BYTES_MAX = 65536 };
+    const struct disk *d = db->o->disk;
+    uint8_t meta[META_BYTES];
+    int rc = 0;
+    *out = 0;
+    for (uint64_t at = 0; at <= PAGE_BYTES_MAX && rc == 0; at = at == 0 ? PAGE_BYTES_MIN : 2 * at) {
+        size_t got = 0;
+        rc = d->read(d->arg, db->file, at, meta, sizeof meta, &got);
+        if (rc == 0) *out = crc32c_update(*out, meta, got);
+    }
+    return rc;
+}
+
+int offline_db_outcome(struct offline_db *db, int rc, struct errmsg *em)
+{
+    uint32_t crc = 0;
+    if (db->info.compressed) return rc;
+    bool changed = read_metas_crc(db, &crc) == 0 && crc != db->metas_crc;
+    if (!changed && (db->locked || filelock_test(db->path) != E_LOCKED)) return rc;
+    errmsg_set(em,
+               "a server opened %s while it was being read; use etcd-ctl, or stop the server and "
+               "repeat the command",
+               db->path);
+    return E_LOCKED;
+}
+
+void offline_db_locked(struct offline_db *db)
+{
+    db->locked = true;
+}
+
 static int open_file(struct offline_db *db, struct errmsg *em)
 {
     const struct disk *d = db->o->disk;
     struct disk_stat st;
-    int rc = filelock_wait(db->path, db->o->lock_wait_ns);
-    if (rc == E_LOCKED) {
-        errmsg_set(em, "%s is in use by a running server: use etcd-ctl, or stop the server first",
-                   db->path);
-        return rc;
-    }
+    int rc = offline_db_wait(db->o, db->path, em);
+    if (rc < 0) return rc;
     rc = offline_spool_unpack(db->o, db->path, db->name, &db->plain, em);
     if (rc < 0) return rc;
     db->info.compressed = rc > 0;
     rc = d->open(d->arg, content_path(db), DISK_READ, 0, &db->file);
     if (rc == 0) rc = d->file_stat(d->arg, db->file, &st);
+    if (rc == 0) rc = read_metas_crc(db, &db->metas_crc);
     if (rc < 0) {
         errmsg_set(em, "open %s: %s", db->path, err_text(rc));
         return rc;
     }
     db->info.file_bytes = st.size_bytes;
-    return open_kind(db, em);
+    rc = open_kind(db, em);
+    return rc < 0 ? offline_db_outcome(db, rc, em) : 0;
 }
 
 int offline_db_open(const struct offline_opts *o, const char *path, struct offline_db **out,
@@ -203,5 +246,5 @@ int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 
 int offline_db_scan(struct offline_db *db, const struct convert_scan *s, struct errmsg *em)
 {
-    return convert_scan(&db->source, s, em);
+    return offline_db_outcome(db, convert_scan(&db->source, s, em), em);
 }

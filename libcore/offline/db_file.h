@@ -36,8 +36,9 @@ struct offline_opts {
      * `warn` of them. */
     bool skips_damaged;
     /* For offline_db_open_current(): */
-    const char *wal_dir;                       /* NULL or "": member/wal of the data directory */
-    bool store_only;                           /* the WAL is not read */
+    const char *wal_dir; /* NULL or "": member/wal of the data directory */
+    bool store_only;     /* the WAL is not read */
+    bool keeps_kind;     /* a copy with the WAL's entries has the store's kind and format */
     void (*warn)(void *arg, const char *text); /* may be NULL */
     void *warn_arg;
 };
@@ -69,6 +70,16 @@ int offline_db_open(const struct offline_opts *o, const char *path, struct offli
 int offline_db_open_as(const struct offline_opts *o, const char *path, const char *name,
                        struct offline_db **out, struct errmsg *em);
 
+/* Waits, as long as `o` allows, until no server has the store `path` open. Errors: E_LOCKED. */
+int offline_db_wait(const struct offline_opts *o, const char *path, struct errmsg *em);
+
+/* Readers take no lock, so a server can start at any time. Returns `rc`, the result of reading the
+ * store so far, or E_LOCKED if a server has opened it since offline_db_open(). */
+int offline_db_outcome(struct offline_db *db, int rc, struct errmsg *em);
+
+/* Notes that the caller holds the store's lock, so that it is not taken for a server's. */
+void offline_db_locked(struct offline_db *db);
+
 /* A NULL `db` is allowed. */
 void offline_db_close(struct offline_db *db);
 
@@ -84,7 +95,7 @@ const struct backend *offline_db_face(const struct offline_db *db);
 /* The source of a copy (convert/copy.h), valid until the file is closed. */
 struct convert_source *offline_db_source(struct offline_db *db);
 
-/* As convert_scan(). */
+/* As convert_scan(), followed by offline_db_outcome(). */
 int offline_db_scan(struct offline_db *db, const struct convert_scan *s, struct errmsg *em);
 
 /* That the SHA-256 behind the file, if it has one, is that of its content. Errors: E_CORRUPT it is not; E_NOMEM, of the disk. */

@@ -26,7 +26,9 @@ int offline__target_open(const struct offline_opts *o, const char *file,
         errmsg_set(em, "%s is in use by a running server: stop it first", out->path);
     else if (rc < 0)
         errmsg_set(em, "open %s: %s", out->path, err_text(rc));
-    return rc;
+    if (rc < 0) return rc;
+    offline_db_locked(out->db);
+    return offline_db_outcome(out->db, 0, em);
 }
 
 void offline__target_close(struct offline__target *t)

@@ -263,11 +263,28 @@ static int name_copy(const struct offline_opts *o, char out[DATADIR_PATH_BYTES_M
     return E_TOOBIG;
 }
 
+/* Replaces the open copy `*db` by one in upstream's format, which is written as `path`. */
+static int to_bbolt(struct offline_db **db, const char *path, struct errmsg *em)
+{
+    struct offline_db *lmdb = *db;
+    const struct offline_opts *o = offline_db_opts(lmdb);
+    const struct convert_copy copy = {.from = offline_db_source(lmdb), .to_bbolt = true};
+    int rc = o->disk->unlink(o->disk->arg, path);
+    if (rc == 0) rc = convert_copy(&copy, path, NULL, em);
+    if (rc == 0) rc = offline_db_open(o, path, db, em);
+    offline_db_close(lmdb);
+    return rc;
+}
+
 int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_opts *o = offline_db_opts(store);
-    const struct convert_copy copy = {.from = offline_db_source(store)};
+    const struct offline_db_info *info = offline_db_info(store);
+    const struct convert_copy copy = {
+        .from = offline_db_source(store),
+        .encoding = r->keeps_kind ? backend_encoding_in(info->format, BACKEND_ZSTD) : BACKEND_ZSTD};
+    struct offline_db *result = NULL;
     char path[DATADIR_PATH_BYTES_MAX];
     char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
     const char *const files[] = {path, lock};
@@ -276,13 +293,15 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     if (rc < 0) return rc;
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
     temp_guard_begin(files, sizeof files / sizeof files[0]);
-    rc = convert_copy(&copy, path, NULL, em);
+    rc = offline_db_outcome(store, convert_copy(&copy, path, NULL, em), em);
     done->copied = rc == 0;
     if (rc == 0) rc = replay_file(o, path, r, done, em);
-    if (rc == 0) rc = offline_db_open(o, path, out, em);
+    if (rc == 0) rc = offline_db_open(o, path, &result, em);
+    if (rc == 0 && r->keeps_kind && info->kind == OFFLINE_BBOLT) rc = to_bbolt(&result, path, em);
     (void)o->disk->unlink(o->disk->arg, path);
     (void)o->disk->unlink(o->disk->arg, lock);
     temp_guard_end();
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    if (rc == 0) *out = result;
     return rc;
 }

@@ -11,7 +11,6 @@
 #include "offline/db_status.h"
 #include "offline/key_diff.h"
 #include "print/print.h"
-#include "snap/datadir.h"
 
 enum { FAULTS_SHOWN_MAX = 1000 };
 
@@ -63,9 +62,10 @@ static int open_db(struct offline_tool *t, struct bytes file, const struct offli
 /* That FILE is there, before formats are looked at, as upstream does it. */
 static int check_file(const struct offline_tool *t, struct bytes file, struct errmsg *em)
 {
-    char path[DATADIR_PATH_BYTES_MAX];
-    if (bytes_eq(file, bytes_str("-"))) return CLI_OK;
-    return offline_db_path(t->opts.disk, cli_text(file), path, em) < 0 ? CLI_ERROR : CLI_OK;
+    const struct disk *d = t->opts.disk;
+    struct disk_stat st;
+    int rc = bytes_eq(file, bytes_str("-")) ? 0 : d->stat(d->arg, cli_text(file), &st);
+    return rc == 0 ? CLI_OK : cli_fail(em, CLI_ERROR, "stat %s: %s", cli_text(file), err_text(rc));
 }
 
 int offline_wrong_count(struct cli_call *call, size_t wanted, struct errmsg *em)
@@ -104,7 +104,7 @@ static int say_faults(struct offline_tool *t, struct offline_db *db, struct errm
     const struct convert_scan scan = {.fault = note_fault, .arg = &f};
     cli_out_init(&f.text, t->opts.alloc, -1);
     int rc = offline_db_scan(db, &scan, &why);
-    if (f.count == 0) {
+    if (f.count == 0 || rc == E_LOCKED) {
         cli_out_deinit(&f.text);
         return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", why.text) : CLI_OK;
     }
@@ -182,7 +182,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
     t->opts.unnamed = true;
     if (status == CLI_OK) status = open_db(t, call->args.items[0], call->values, &db, em);
     if (status != CLI_OK) return status;
-    int rc = offline_db_status(db, &s, em);
+    int rc = offline_db_outcome(db, offline_db_status(db, &s, em), em);
     if (rc == 0) print_status(t->out, format, &s);
     if (rc < 0) {
         struct errmsg first = *em;
@@ -255,7 +255,7 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
     if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
-    int rc = offline_db_hashkv(db, v->revision, &h, em);
+    int rc = offline_db_outcome(db, offline_db_hashkv(db, v->revision, &h, em), em);
     if (rc == 0) print_hashkv(t->out, format, &h);
     offline_db_close(db);
     return rc < 0 ? CLI_ERROR : CLI_OK;
@@ -418,6 +418,7 @@ int offline_run_get(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = offline_format(t, KEY_FORMATS, &format, em);
     if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status == CLI_OK) status = show_range(t, v, format, db, &o, em);
+    if (db != NULL && offline_db_outcome(db, 0, em) < 0) status = CLI_ERROR;
     offline_db_close(db);
     buf_deinit(&end);
     return status;
@@ -474,6 +475,7 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
         cli_json_end(t->out, &w);
     }
     if (rc == 0) rc = put_keys(t, v->null ? CLI_SIMPLE : CLI_JSONL, &lines, k, em);
+    rc = offline_db_outcome(db, rc, em);
     offline_keys_close(k);
     offline_db_close(db);
     return rc < 0 ? CLI_ERROR : CLI_OK;
@@ -507,6 +509,7 @@ static int diff_files(struct offline_tool *t, const struct cli_call *call,
     const struct offline_key_stream sides[2] = {{next_key, k[0]}, {next_key, k[1]}};
     if (rc == 0) rc = offline_diff(sides, v->value_only, offline_put_difference, d, em);
     for (unsigned i = 0; i < 2; i++) {
+        if (db[i] != NULL) rc = offline_db_outcome(db[i], rc, em);
         offline_keys_close(k[i]);
         offline_db_close(db[i]);
     }

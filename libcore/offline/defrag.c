@@ -5,8 +5,7 @@
 
 #include "base/err.h"
 #include "convert/convert.h"
-#include "offline/db_replace.h"
-#include "snap/datadir.h"
+#include "offline/dir.h"
 #include "wal/wal_fs.h"
 
 static const struct convert_scan all = {.row = NULL};
@@ -44,38 +43,37 @@ static int convert_all_received(const struct offline_opts *o, const char *snap,
     return rc;
 }
 
+static int defrag(struct offline_dir *d, struct offline_defrag_how how,
+                  struct offline_defrag_result *out, struct errmsg *em)
+{
+    struct offline__target *t = &d->store;
+    if (how.converts && offline_db_info(t->db)->kind != OFFLINE_LMDB) {
+        errmsg_set(em, "%s is upstream's store; run `etcd-utl migrate --to-storage lmdb` first",
+                   t->path);
+        return E_UNSUPPORTED;
+    }
+    /* The copy validates the store, unless there is none or other files change before it. */
+    int rc = how.dry_run || how.converts ? offline__target_check(t, &all, em)
+                                         : offline_db_check_digest(t->db, em);
+    if (rc == 0 && how.converts && !how.dry_run)
+        rc = convert_all_received(d->o, d->paths.snap, how.encoding, em);
+    if (rc < 0) return rc;
+    struct convert_copy c = offline__target_copy(t);
+    c.encoding = how.converts ? how.encoding : backend_encoding_in(c.from->format, how.encoding);
+    struct offline_defrag_result r = {.before_bytes = offline_db_info(t->db)->file_bytes};
+    r.after_bytes = r.before_bytes;
+    if (!how.dry_run) rc = offline__target_replace(t, &c, "defrag", &r.after_bytes, em);
+    if (rc == 0) *out = r;
+    return rc;
+}
+
 int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    struct offline_defrag_how how, struct offline_defrag_result *out,
                    struct errmsg *em)
 {
-    struct offline__target t;
-    struct datadir dir;
-    if (datadir_init(&dir, data_dir, NULL) < 0) {
-        errmsg_set(em, "the path is too long: %s", data_dir);
-        return E_TOOBIG;
-    }
-    int rc = offline__target_open(o, dir.db, &t, em);
-    if (rc == 0 && how.converts && offline_db_info(t.db)->kind != OFFLINE_LMDB) {
-        errmsg_set(em, "%s is upstream's store; run `etcd-utl migrate --to-storage lmdb` first",
-                   dir.db);
-        rc = E_UNSUPPORTED;
-    }
-    /* The copy validates the store, unless there is none or other files change before it. */
-    if (rc == 0) {
-        rc = how.dry_run || how.converts ? offline__target_check(&t, &all, em)
-                                         : offline_db_check_digest(t.db, em);
-    }
-    if (rc == 0 && how.converts && !how.dry_run)
-        rc = convert_all_received(o, dir.snap, how.encoding, em);
-    if (rc == 0) {
-        struct convert_copy c = offline__target_copy(&t);
-        c.encoding = how.converts ? how.encoding
-                                  : backend_encoding_in(c.from->format, how.encoding);
-        struct offline_defrag_result r = {.before_bytes = offline_db_info(t.db)->file_bytes};
-        r.after_bytes = r.before_bytes;
-        if (!how.dry_run) rc = offline__target_replace(&t, &c, "defrag", &r.after_bytes, em);
-        if (rc == 0) *out = r;
-    }
-    offline__target_close(&t);
+    struct offline_dir d;
+    int rc = offline_dir_open(&d, o, data_dir, NULL, OFFLINE_DIR_REWRITE, em);
+    if (rc == 0) rc = defrag(&d, how, out, em);
+    offline_dir_close(&d);
     return rc;
 }

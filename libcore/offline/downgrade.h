@@ -1,27 +1,28 @@
-/* Takes a cluster of one member down to an older version, so that an older server of upstream starts from its directory.
+/* What `migrate` does to a data directory before its store is converted or gets another version.
  *
- * Such a server refuses a cluster version above its own, in the store and in any entry that it replays (walkthroughs.md 9). So the
- * member gets a snapshot at its consistent index, behind which the replay begins, and then the store gets the lower version. A crash
- * in between leaves the old version and one snapshot more. A newer server raises the version again by itself. */
+ * An older server judges some requests differently, so the store first gets the committed entries.
+ * Such a server also refuses a cluster version above its own, in the store and in any entry that it
+ * replays (doc/spec/walkthroughs.md, 9), so a lower one is a change outside the log (dir.h). A
+ * newer server raises the version again by itself. Thread: one at a time. */
 #ifndef OFFLINE_DOWNGRADE_H
 #define OFFLINE_DOWNGRADE_H
 
-#include "convert/convert.h"
-#include "offline/db_file.h"
+#include "offline/dir.h"
 
-/* Lowers the cluster version of the stopped member in `dir` to `to`; one that is no higher is left alone. Borrows all.
- *
- * Errors: E_UNSUPPORTED the cluster has more members, or the log sets a version that the store does not have yet: nothing was
- *         changed; those of offline_db_open(), offline_db_scan(), wal_open() and of the disk. */
-int offline_downgrade(const struct offline_opts *o, const struct datadir *dir,
-                      struct convert_version to, bool dry_run, struct errmsg *em);
+struct offline_migration {
+    struct convert_version target; /* all zero: the version stays */
+    bool to_upstream;              /* the store becomes bbolt, and the cluster gets the version */
+    bool force;                    /* what would be refused is a warning */
+};
 
-/* Writes a raft snapshot at `applied`, the store's consistent index: the .snap file and its record
- * in the WAL. Errors: E_CORRUPT the WAL ends before that index; those of wal_open() and the
- * disk. */
-struct membership;
-int offline_raft_snapshot(const struct offline_opts *opts, const struct datadir *dir,
-                          const struct membership *members, struct wal_snapshot applied,
-                          struct errmsg *em);
+/* Checks that the open directory can be migrated, and catches up (dir.h) if that matters and is
+ * possible. Changes nothing. Errors: E_UNSUPPORTED the member has diverged, a start has work to
+ * finish, or the cluster has several members; those of offline_dir_prepare(). */
+int offline_migration_check(struct offline_dir *d, const struct offline_migration *m,
+                            struct errmsg *em);
+
+/* After that check: if the version falls, applies the committed entries and lowers the cluster
+ * version. `d` is open for writing. Errors: as offline_dir_change(). */
+int offline_downgrade(struct offline_dir *d, const struct offline_migration *m, struct errmsg *em);
 
 #endif

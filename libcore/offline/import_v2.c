@@ -1,8 +1,8 @@
 /* The import of v2 keys; see import_v2.h.
  *
  * A temporary copy of the store gets the tail of the WAL, without its v2 requests, and then one txn
- * per node. Those txns are in no log, so the consistent index is set back, and a raft snapshot
- * makes sure that a new member gets the store and not the log. */
+ * per node. Those txns are in no log, so the consistent index is set back, and the result is a
+ * change outside the log (dir.h). */
 #include "offline/import_v2.h"
 
 #include <inttypes.h>
@@ -12,15 +12,13 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "membership/membership.h"
-#include "offline/db_replace.h"
 #include "offline/db_replay.h"
-#include "offline/db_rows.h"
-#include "offline/downgrade.h"
+#include "offline/dir.h"
 #include "offline/snap_digest.h"
+#include "pb/kv.h"
 #include "pb/wire.h"
 #include "v2/legacy.h"
 #include "v2/txn.h"
-#include "wal/wal_read.h"
 
 /* Fields of InternalRaftRequest and RequestHeader. */
 enum { RAFT_TXN = 6, RAFT_HEADER = 100, HEADER_ID = 1, HEADER_USER = 2, HEADER_AUTH_REVISION = 3 };
@@ -31,16 +29,11 @@ struct import {
     const struct offline_import *what;
     struct v2_legacy_dir dir;
     struct v2_legacy old;
-    struct offline__target store;
-    struct wal_contents wal;
-    struct wal_snapshot applied; /* the last entry of the WAL that the copy has */
-    size_t tail_count;           /* committed entries that the store lacks */
-    size_t at;                   /* the next entry or txn */
+    struct offline_dir member;
+    size_t at; /* the next txn */
     struct buf txn;
     struct buf entry;
-    struct offline_db *current; /* with the tail */
-    struct offline_db *result;  /* with the keys too */
-    struct membership *members;
+    struct offline_db *result; /* with the tail and the keys */
 };
 
 /* --- checks ----------------------------------------------------------------------------------- */
@@ -65,18 +58,16 @@ static int check_paths(const struct import *m, struct errmsg *em)
     return 0;
 }
 
-/* Loads the members of `db`. Under an alarm, apply would refuse the txns. */
-static int check_cluster(struct import *m, struct offline_db *db, struct errmsg *em)
+/* Under an alarm, apply would refuse the txns. */
+static int check_cluster(struct import *m, struct errmsg *em)
 {
-    const struct backend *b = offline_db_face(db);
+    const struct backend *b = offline_db_face(m->member.current);
+    const size_t members = offline_dir_member_count(&m->member);
     struct backend_read *read = NULL;
     struct alarms *alarms = NULL;
     int rc = b->read_begin(b->arg, &read, em);
     if (rc < 0) return rc;
-    membership_unref(m->members);
-    m->members = NULL;
-    rc = membership_load(m->o->alloc, b, read, &m->members, em);
-    if (rc == 0) rc = alarm_load(m->o->alloc, b, read, &alarms, em);
+    rc = alarm_load(m->o->alloc, b, read, &alarms, em);
     b->read_end(read);
     bool alarmed = rc == 0 && alarm_count(alarms) > 0;
     alarm_unref(alarms);
@@ -84,59 +75,12 @@ static int check_cluster(struct import *m, struct offline_db *db, struct errmsg 
         errmsg_set(em, "the cluster has an alarm; start it and run `etcd-ctl alarm disarm` first");
         return E_UNSUPPORTED;
     }
-    if (rc < 0 || m->what->output != NULL || membership_count(m->members) <= 1) return rc;
+    if (rc < 0 || m->what->output != NULL || members <= 1) return rc;
     errmsg_set(em,
                "%s belongs to a cluster of %zu members, whose stores must stay equal; add --output "
                "FILE, and restore every member from that snapshot",
-               m->what->dir->root, membership_count(m->members));
+               m->what->dir->root, members);
     return E_UNSUPPORTED;
-}
-
-/* --- the tail of the WAL ---------------------------------------------------------------------- */
-
-static int read_tail(struct import *m, struct errmsg *em)
-{
-    const struct wal_opts o = {.disk = m->o->disk, .alloc = m->o->alloc};
-    int rc = offline__meta_u64(m->store.db, "consistent_index", &m->applied.index, em);
-    if (rc == 0) rc = offline__meta_u64(m->store.db, "term", &m->applied.term, em);
-    if (rc < 0) return rc;
-    /* Stores of etcd 3.4 have no term, and a wrong one would not match a snapshot at the index. */
-    struct wal_snapshot start = m->applied;
-    struct wal_snapshot *snapshots = NULL;
-    size_t count = 0;
-    rc = wal_snapshots(&o, m->what->dir->wal, &snapshots, &count, em);
-    if (rc < 0) return rc;
-    for (size_t i = 0; i < count; i++) {
-        if (snapshots[i].index >= start.index) start = snapshots[i];
-    }
-    wal_snapshots_free(&o, snapshots, count);
-    if (start.index > m->applied.index) {
-        errmsg_set(em, "%s is older than the newest snapshot; start and stop the old etcd once",
-                   m->store.path);
-        return E_CORRUPT;
-    }
-    rc = wal_read(&o, m->what->dir->wal, start, &m->wal, em);
-    if (rc < 0 && rc != E_WAL_SNAPSHOT_NOT_FOUND) return rc;
-    m->applied.term = m->wal.start_term != 0 ? m->wal.start_term : start.term;
-    /* The commit index is not synced, but a sole member commits whatever it writes. */
-    for (; m->tail_count < m->wal.entry_count; m->tail_count++) {
-        const struct raft_entry *e = &m->wal.entries[m->tail_count];
-        if (e->index > m->wal.hard_state.commit && membership_count(m->members) > 1) break;
-        m->applied = (struct wal_snapshot){e->index, e->term};
-    }
-    return 0;
-}
-
-static int next_of_tail(void *arg, struct apply_entry *out, struct errmsg *em)
-{
-    struct import *m = arg;
-    if (m->at == m->tail_count) return E_NOTFOUND;
-    const struct raft_entry *e = &m->wal.entries[m->at++];
-    *out = (struct apply_entry){e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
-    if (e->type == RAFT_ENTRY_NORMAL && v2_legacy_request(out->data).len > 0) {
-        out->data = BYTES_EMPTY;
-    }
-    return 0;
 }
 
 /* --- the txns --------------------------------------------------------------------------------- */
@@ -188,7 +132,8 @@ static int next_txn(void *arg, struct apply_entry *out, struct errmsg *em)
     int rc = t.rc < 0 ? t.rc : pb_put_bytes(&m->entry, RAFT_TXN, buf_bytes(&m->txn));
     if (rc == 0)
         rc = pb_put_bytes(&m->entry, RAFT_HEADER, bytes_of(header, (size_t)(end - header)));
-    *out = (struct apply_entry){m->applied.index + 1 + at, m->applied.term, RAFT_ENTRY_NORMAL,
+    const struct wal_snapshot applied = m->member.applied;
+    *out = (struct apply_entry){applied.index + 1 + at, applied.term, RAFT_ENTRY_NORMAL,
                                 buf_bytes(&m->entry)};
     return rc;
 }
@@ -206,15 +151,12 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
 {
     size_t before = 0;
     struct convert_scan scan = {.row = count_node, .arg = &before, .tables = 1U << TABLE_KEY};
-    struct offline__replay replay = {.next = next_of_tail, .arg = m, .commit = UINT64_MAX};
+    const struct offline__replay replay = {.next = next_txn, .arg = m, .commit = UINT64_MAX};
     struct offline__replayed done;
-    int rc = offline__replay(m->store.db, &replay, &done, &m->current, em);
-    if (rc == 0) rc = offline_db_scan(m->current, &scan, em);
-    if (rc == 0) rc = check_cluster(m, m->current, em);
-    m->at = 0;
-    replay.next = next_txn;
+    int rc = offline__target_check(&m->member.store, &(struct convert_scan){.row = NULL}, em);
+    if (rc == 0) rc = offline_db_scan(m->member.current, &scan, em);
     scan.arg = carried;
-    if (rc == 0) rc = offline__replay(m->current, &replay, &done, &m->result, em);
+    if (rc == 0) rc = offline__replay(m->member.current, &replay, &done, &m->result, em);
     if (rc == 0) rc = offline_db_scan(m->result, &scan, em);
     if (rc == 0) *carried -= before;
     return rc;
@@ -225,18 +167,16 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
 /* The keys are saved first, since the raft snapshot hides the old ones from a second run. */
 static int replace_store(struct import *m, struct convert_copy *copy, struct errmsg *em)
 {
-    const struct datadir *dir = m->what->dir;
+    const struct offline_change change = {*copy, m->member.members, "import"};
     int rc = v2_legacy_save(&m->dir, &m->old, em);
-    if (rc == 0) rc = offline__target_replace(&m->store, copy, "import", NULL, em);
-    if (rc < 0) return rc;
-    rc = offline_raft_snapshot(m->o, dir, m->members, m->applied, em);
+    if (rc == 0) rc = offline_dir_change(&m->member, &change, NULL, em);
     return rc < 0 ? rc : v2_legacy_retire(&m->dir, em);
 }
 
 static int write_result(struct import *m, struct errmsg *em)
 {
-    uint8_t index[sizeof m->applied.index];
-    endian_store_be64(index, m->applied.index);
+    uint8_t index[sizeof m->member.applied.index];
+    endian_store_be64(index, m->member.applied.index);
     const struct bbolt_overlay row = {TABLE_META, bytes_str("consistent_index"),
                                       bytes_of(index, sizeof index)};
     struct convert_copy copy = {
@@ -249,15 +189,17 @@ static int write_result(struct import *m, struct errmsg *em)
 
 static int run(struct import *m, struct offline_imported *out, struct errmsg *em)
 {
-    int rc = offline__target_open(m->o, m->what->dir->db, &m->store, em);
+    const struct datadir *dir = m->what->dir;
+    int rc = offline_dir_open(&m->member, m->o, dir->root, dir->wal, OFFLINE_DIR_WRITE, em);
     if (rc == 0) rc = v2_legacy_load(&m->dir, &m->old, em);
     if (rc < 0) return rc;
     *out = (struct offline_imported){.found = m->old.node_count, .had_users = m->old.has_users};
     if (out->found == 0 && m->old.last_request == 0 && m->what->output == NULL) return 0;
     rc = check_paths(m, em);
-    if (rc == 0) rc = offline__target_check(&m->store, &(struct convert_scan){.row = NULL}, em);
-    if (rc == 0) rc = check_cluster(m, m->store.db, em);
-    if (rc == 0) rc = read_tail(m, em);
+    if (rc == 0)
+        rc = offline_dir_prepare(&m->member, (struct offline_catch_up){.skips_v2 = true}, em);
+    if (rc == 0) rc = check_cluster(m, em);
+    if (rc == 0) offline_dir_warn_of_marks(&m->member);
     if (rc == 0) rc = build(m, &out->carried, em);
     return rc < 0 ? rc : write_result(m, em);
 }
@@ -271,12 +213,9 @@ int offline_import_v2(const struct offline_opts *o, const struct offline_import 
     int rc = run(&m, out, em);
     if (rc == E_NOMEM) errmsg_set(em, "%s", err_text(rc));
     offline_db_close(m.result);
-    offline_db_close(m.current);
-    membership_unref(m.members);
-    wal_contents_deinit(&m.wal);
     v2_legacy_deinit(&m.old);
     buf_deinit(&m.txn);
     buf_deinit(&m.entry);
-    offline__target_close(&m.store);
+    offline_dir_close(&m.member);
     return rc;
 }

@@ -23,7 +23,7 @@ struct offline_imported {
  * import again.
  *
  * Errors: E_UNSUPPORTED the cluster has several members or an alarm, or a key exceeds a limit;
- *         those of offline_db_open(), v2_legacy_load() and the disk. */
+ *         those of offline_dir_prepare(), v2_legacy_load() and the disk. */
 int offline_import_v2(const struct offline_opts *o, const struct offline_import *what,
                       struct offline_imported *out, struct errmsg *em);
 

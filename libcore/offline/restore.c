@@ -471,6 +471,7 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
     rc = hash_end(&hash, rc, em);
+    if (db != NULL) rc = offline_db_outcome(db, rc, em);
     if (rc == 0) rc = place_all(r, dirs, count, em);
     if (rc == 0) warn_of_alarms(r->opts, db);
     offline_db_close(db);

@@ -14,15 +14,30 @@ static int append(void *arg, struct bytes piece)
     return part_file_append(arg, piece);
 }
 
+struct output {
+    struct offline_db *db;
+    convert_put_fn put;
+    void *arg;
+};
+
+/* The SHA-256 at the end must not vouch for a store that changed while it was read. */
+static int put_if_undisturbed(void *arg, struct bytes piece)
+{
+    const struct output *out = arg;
+    int rc = offline_db_outcome(out->db, 0, NULL);
+    return rc < 0 ? rc : out->put(out->arg, piece);
+}
+
 static int write_backup(struct offline_db *db, convert_put_fn put, void *arg, uint64_t *bytes,
                         struct errmsg *em)
 {
     const struct convert_copy c = {
         .from = offline_db_source(db), .to_bbolt = true, .trailer = &offline_snap_trailer};
+    struct output out = {db, put, arg};
     struct convert_result result;
-    int rc = convert_copy_out(&c, &result, em, put, arg);
+    int rc = convert_copy_out(&c, &result, em, put_if_undisturbed, &out);
     if (rc == 0) *bytes = result.bytes;
-    return rc;
+    return rc < 0 ? offline_db_outcome(db, rc, em) : 0;
 }
 
 static int write_file(struct offline_db *db, const char *to, uint64_t *bytes, struct errmsg *em)

@@ -32,6 +32,8 @@ struct search {
     struct arena arena;
     struct offline_wal_report *out;
     size_t tries;
+    offline__record_fn each; /* may be NULL */
+    void *arg;
 };
 
 /* `len` bytes at `at`, all of them in the file. */
@@ -121,6 +123,7 @@ static int follow(struct search *s, uint64_t at, uint64_t *end)
         int rc = record_at(s, *end, &r, &next);
         if (n == 1 && rc == E_NOTFOUND) note_lone(s, &r);
         if (rc < 0) return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
+        if (s->each != NULL) s->each(s->arg, r.type, r.data);
         bool fits = r.type == WAL_CRC ? r.crc == crc
                                       : crc32c_update(crc, r.data.data, r.data.len) == r.crc;
         /* The first one's own crc cannot be checked; a state or snapshot that is believed must have its crc confirmed by the
@@ -182,10 +185,10 @@ static int measure(struct search *s, uint64_t from)
     return 0;
 }
 
-int offline__behind(const struct wal_opts *o, const char *dir, const char *name, uint64_t from,
-                    struct offline_wal_report *out, struct errmsg *em)
+static int search_file(struct search s, const struct wal_opts *o, const char *dir, const char *name,
+                       uint64_t from, struct errmsg *em)
 {
-    struct search s = {.disk = o->disk, .out = out};
+    struct offline_wal_report *out = s.out;
     struct wal_path path;
     struct disk_stat st;
     int rc = wal_fs_join(dir, name, &path, em);
@@ -207,4 +210,18 @@ int offline__behind(const struct wal_opts *o, const char *dir, const char *name,
     arena_deinit(&s.arena);
     o->disk->close(o->disk->arg, s.file);
     return rc < 0 ? wal_fs_fail(em, rc, "read", path.text) : 0;
+}
+
+int offline__behind(const struct wal_opts *o, const char *dir, const char *name, uint64_t from,
+                    struct offline_wal_report *out, struct errmsg *em)
+{
+    return search_file((struct search){.disk = o->disk, .out = out}, o, dir, name, from, em);
+}
+
+int offline__behind_each(const struct wal_opts *o, const char *dir, const char *name, uint64_t from,
+                         offline__record_fn each, void *arg, struct errmsg *em)
+{
+    struct offline_wal_report ignored = {.fault = OFFLINE_WAL_SOUND};
+    const struct search s = {.disk = o->disk, .out = &ignored, .each = each, .arg = arg};
+    return search_file(s, o, dir, name, from, em);
 }

@@ -35,6 +35,13 @@ int offline__rules_end(struct offline__rules *r);
 int offline__fault(struct offline_wal_report *out, enum offline_wal_fault f, const char *format,
                    ...) __attribute__((format(printf, 3, 4)));
 
+typedef void (*offline__record_fn)(void *arg, int64_t type, struct bytes data);
+
+/* Hands out every record that parses in a segment from `from` on, whether or not its crc fits.
+ * Errors: of the disk; E_NOMEM. */
+int offline__behind_each(const struct wal_opts *o, const char *dir, const char *name, uint64_t from,
+                         offline__record_fn each, void *arg, struct errmsg *em);
+
 /* Looks behind the good part of a file for records that can still be read, and for what they show to be committed (wal_behind.c).
  * Fills behind_* and raises committed_index. Errors: of the disk; E_NOMEM. */
 int offline__behind(const struct wal_opts *o, const char *dir, const char *name, uint64_t from,

@@ -127,7 +127,7 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
     /* A voter that forgets what it has acknowledged can make the whole cluster lose it. */
     size_t voters = 0;
     if (rc == 0 && *done == OFFLINE_WAL_CUT && report->fault != OFFLINE_WAL_TORN)
-        rc = offline_wal_voters(f->wal, f->dir, &voters, em);
+        rc = offline_wal_voters(f, report, &voters, em);
     if (voters > 1) *done = OFFLINE_WAL_SHARED;
     if (rc == 0 && *done == OFFLINE_WAL_CUT) {
         (void)snprintf(kept, OFFLINE_WAL_NAME_BYTES, "%.*s.broken", OFFLINE_WAL_NAME_BYTES - 8,

@@ -5,13 +5,15 @@
 #ifndef OFFLINE_WAL_FIX_H
 #define OFFLINE_WAL_FIX_H
 
+#include "membership/membership.h"
 #include "offline/wal_check.h"
 
 struct offline_wal_fix {
     const struct wal_opts *wal;
     const char *dir;
-    uint64_t committed; /* what a store shows to be committed, or 0 */
-    bool dry_run;       /* only judge; nothing is locked then */
+    uint64_t committed;               /* what a store shows to be committed, or 0 */
+    const struct membership *members; /* of that store, or NULL */
+    bool dry_run;                     /* only judge; nothing is locked then */
     bool force;
 };
 

@@ -2,6 +2,7 @@
  * the records does not matter. */
 #include "offline/wal_voters.h"
 
+#include "offline/wal_check_int.h"
 #include "pb/raftpb.h"
 #include "wal/wal_read.h"
 
@@ -13,6 +14,7 @@ struct voters {
         bool removed;
     } seen[IDS_MAX];
     size_t count;
+    struct arena arena;
 };
 
 static void note(struct voters *v, uint64_t id, bool removed)
@@ -25,40 +27,52 @@ static void note(struct voters *v, uint64_t id, bool removed)
     v->seen[at].removed |= removed;
 }
 
-static void read_record(struct voters *v, const struct wal_view *record, struct arena *arena)
+static void read_record(void *arg, int64_t type, struct bytes data)
 {
+    struct voters *v = arg;
+    struct arena *arena = &v->arena;
     struct pb_wal_snapshot snapshot;
     struct pb_entry entry;
     struct pb_conf_change change;
-    if (record->type == WAL_SNAPSHOT &&
-        pb_wal_snapshot_decode(record->data, arena, &snapshot) == 0) {
+    if (type == WAL_SNAPSHOT && pb_wal_snapshot_decode(data, arena, &snapshot) == 0) {
         for (size_t i = 0; i < snapshot.conf_state.voters.count; i++)
             note(v, snapshot.conf_state.voters.data[i], false);
         arena_reset(arena);
     }
-    if (record->type != WAL_ENTRY || pb_entry_decode(record->data, &entry) < 0) return;
+    if (type != WAL_ENTRY || pb_entry_decode(data, &entry) < 0) return;
     if (entry.type != PB_ENTRY_CONF_CHANGE || pb_conf_change_decode(entry.data, &change) < 0)
         return;
     if (change.type == PB_ADD_NODE || change.type == PB_REMOVE_NODE)
         note(v, change.node_id, change.type == PB_REMOVE_NODE);
 }
 
-int offline_wal_voters(const struct wal_opts *o, const char *dir, size_t *count, struct errmsg *em)
+static void read_members(struct voters *v, const struct membership *members)
+{
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (!m->is_learner) note(v, m->id, false);
+    }
+}
+
+int offline_wal_voters(const struct offline_wal_fix *f, const struct offline_wal_report *damage,
+                       size_t *count, struct errmsg *em)
 {
     struct voters voters = {.count = 0};
     struct wal_reader *reader = NULL;
     struct wal_view record;
-    struct errmsg damage = {""};
-    struct arena arena;
-    int rc = wal_reader_open_all(o, dir, &reader, em);
+    struct errmsg ignored = {""};
+    int rc = wal_reader_open_all(f->wal, f->dir, &reader, em);
     if (rc < 0) return rc;
-    arena_init(&arena, o->alloc, CONF_BYTES_MAX);
-    while (wal_reader_next(reader, &record, &damage) == 0)
-        read_record(&voters, &record, &arena);
-    arena_deinit(&arena);
+    arena_init(&voters.arena, f->wal->alloc, CONF_BYTES_MAX);
+    if (f->members != NULL) read_members(&voters, f->members);
+    while (wal_reader_next(reader, &record, &ignored) == 0)
+        read_record(&voters, record.type, record.data);
     wal_reader_close(reader);
+    rc = offline__behind_each(f->wal, f->dir, damage->file, damage->offset, read_record, &voters,
+                              em);
+    arena_deinit(&voters.arena);
     *count = 0;
     for (size_t i = 0; i < voters.count; i++)
         *count += !voters.seen[i].removed;
-    return 0;
+    return rc;
 }

@@ -2,11 +2,12 @@
 #ifndef OFFLINE_WAL_VOTERS_H
 #define OFFLINE_WAL_VOTERS_H
 
-#include "wal/wal.h"
+#include "offline/wal_fix.h"
 
-/* Counts the voters in the snapshot records and configuration changes of the WAL in `dir`, up to
- * its first damaged record. A change that was refused counts too, so the result may be too high.
- * Errors: those of wal_reader_open_all(). */
-int offline_wal_voters(const struct wal_opts *o, const char *dir, size_t *count, struct errmsg *em);
+/* Counts the voters of the store, and those in the WAL's snapshot records and configuration
+ * changes, also after the damage. A change that was refused counts too, so the result may be too
+ * high. Errors: those of wal_reader_open_all() and of the disk. */
+int offline_wal_voters(const struct offline_wal_fix *f, const struct offline_wal_report *damage,
+                       size_t *count, struct errmsg *em);
 
 #endif

@@ -58,8 +58,7 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
         .open_damaged = open_damaged,
         .open_stand_in = s->config->force_new_cluster ? NULL : open_stand_in,
         .arg = &opener,
-        .state = &st->store.state,
-        .mvcc = &s->mvcc};
+        .state = &st->store.state};
     server__undo_note(s, &st->undo);
     int rc = storage_open(&st->files, &o, em);
     s->wal.writer.wal = st->files.wal;

@@ -117,16 +117,5 @@ int server__convert_applied(void *server, raft_index *out, struct errmsg *em)
 {
     struct server *s = server;
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
-    enum convert_kind kind = CONVERT_OTHER;
-    struct convert_peek peek = {.consistent_index = 0};
-    int rc = convert_kind(s->disk, s->dir.db, &kind, em);
-    *out = 0;
-    if (rc < 0 || kind == CONVERT_ABSENT || kind == CONVERT_EMPTY) return rc;
-    rc = convert_peek(&o, s->dir.db, &peek, em);
-    if (rc == E_CORRUPT || rc == E_EOF || rc == E_UNSUPPORTED) {
-        *out = UINT64_MAX;
-        return 0;
-    }
-    *out = peek.consistent_index;
-    return rc;
+    return convert_applied(&o, s->dir.db, out, em);
 }

@@ -5,6 +5,9 @@
  * member/log-floor names the index after which this program has written the WAL; without that file,
  * nothing below the newest snapshot is sent. See doc/decisions/catch-up.md.
  *
+ * A tool that changes the store records its snapshot twice. That mark is in the WAL, so it outlasts
+ * a move to upstream and back. Entries are neither sent nor replayed for a rebuild across it.
+ *
  * Thread: the one that starts the member. */
 #ifndef STORAGE_HISTORY_H
 #define STORAGE_HISTORY_H
@@ -29,6 +32,7 @@ struct storage_history_rows {
 struct storage_history {
     raft_index floor; /* entries up to it are never sent */
     raft_index last;
+    raft_index snapshot;                  /* of the last snapshot record */
     bool has_request;                     /* a normal entry with data was met */
     struct storage_history_rows terms;    /* where each begins */
     struct storage_history_rows learners; /* the IDs that entries add */
@@ -44,6 +48,12 @@ struct wal_observer storage_history_observer(struct storage_history *h);
  * that could have been sent, and is ignored. */
 void storage_history_open(struct storage_history *h, const struct storage *s, raft_index snapshot,
                           bool created);
+
+/* For a tool that is about to put a changed store in place: writes the .snap file of `snap`, which
+ * is at the store's consistent index, marks it in the WAL, and syncs both.
+ * Errors: those of snap_write(), of the WAL and of the disk. */
+int storage_history_cut(const struct storage *s, struct storage_writer *w,
+                        const struct storage_snapshot *snap, struct errmsg *em);
 
 /* Returns the last entry up to `applied` that adds a learner whom `members` has never had, or 0. */
 raft_index storage_history_refusal(const struct storage_history *h,

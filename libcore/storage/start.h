@@ -17,6 +17,8 @@
 /* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
 struct storage_start {
     struct storage storage;
+    bool read_only;     /* set by storage_inspect(): nothing is locked or written */
+    bool foreign;       /* the start is refused because the WAL is not this store's */
     bool unreadable;    /* the survey of the WAL has failed */
     bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
     bool awaits_repair; /* or nothing is applied until another member has sent one */
@@ -40,7 +42,7 @@ struct storage_open_opts {
     bool wal_exists;
     uint64_t member_id; /* for a new WAL */
     uint64_t cluster_id;
-    /* Opens and loads the store (storage/tables.h), which sets `*state` and `*mvcc`. With `create`
+    /* Opens and loads the store (storage/tables.h), which sets `*state`. With `create`
      * it makes an empty one if there is none. It may call `walked`, unless that is NULL, once the
      * consistent index is loaded, so that the WAL is read while another thread builds the index.
      * Errors: E_NOENT, E_EOF or E_CORRUPT the store is lost; any other ends the start. */
@@ -53,13 +55,29 @@ struct storage_open_opts {
     int (*open_damaged)(void *arg, struct errmsg *em);
     void *arg;
     struct storage_state *state;
-    struct mvcc *const *mvcc;
 };
 
 /* Prepares the directory, and opens or creates the store and the WAL. `em` is required.
  * Errors: E_EXIST a store with data has no WAL; E_CORRUPT a lost store cannot be rebuilt; those of
  * `open_store`, of storage_state_check(), and of the steps below, which this function calls. */
 int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em);
+
+/* For tools: returns what storage_open() and storage_new_raft() would for an intact store with
+ * `state`, but locks and changes nothing. On success `st` is as after a start, without `wal`. */
+int storage_inspect(struct storage_start *st, const struct storage_state *state, bool wal_exists,
+                    struct errmsg *em);
+
+/* With the WAL surveyed: checks that a store which a restore has just written is not
+ * about to be combined with another WAL than its own. Errors: E_CONFIG it is. */
+int storage_check_restored(struct storage_start *st, const struct storage_state *state,
+                           struct errmsg *em);
+
+/* Explains why a store with data cannot start without a WAL. Returns E_EXIST. */
+int storage_refuse_without_wal(const struct storage *s, struct errmsg *em);
+
+/* With the WAL open: checks that its entries lead to the store. Errors: as node_restore(). */
+int storage_check_entries(struct storage_start *st, const struct storage_state *state,
+                          struct errmsg *em);
 
 /* Reads an existing WAL, changing nothing, and picks the newest committed snapshot record. May be
  * repeated. Errors: as wal_survey(). */
@@ -75,7 +93,8 @@ int storage_check_reach(const char *path, raft_index consistent_index, raft_inde
                         raft_index snapshot, struct errmsg *em);
 
 /* Opens the surveyed WAL for writing if it continues the store, repairs a torn end, and makes what
- * it has found durable. Errors: as storage_check_reach(), wal_survey_open() and wal_sync(). */
+ * it has found durable; with `read_only` it only reads it.
+ * Errors: as storage_check_reach(), wal_survey_open() and wal_sync(). */
 int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em);
 
 /* Creates the WAL of a new member. Errors: as wal_create(). */

@@ -83,7 +83,9 @@ static void on_snapshot(void *arg, struct wal_snapshot s)
     struct storage_history *h = arg;
     raft_term term = term_at(h, s.index);
     bool installed = s.index > h->last || (term != 0 && term != s.term);
-    if (installed || term == 0 || !h->has_request) raise_floor(h, s.index);
+    bool changed = s.index == h->snapshot;
+    h->snapshot = s.index;
+    if (installed || changed || term == 0 || !h->has_request) raise_floor(h, s.index);
     if (!installed) return;
     h->terms.count = 0;
     h->last = s.index;
@@ -151,4 +153,16 @@ void storage_history_open(struct storage_history *h, const struct storage *s, ra
         write_floor(s, floor);
     }
     raise_floor(h, floor);
+}
+
+/* Version 0.3.0 knows only the file, and without it takes the newest snapshot for the floor. */
+int storage_history_cut(const struct storage *s, struct storage_writer *w,
+                        const struct storage_snapshot *snap, struct errmsg *em)
+{
+    int rc = storage_write_snap_file(w, snap, s->opts->alloc, em);
+    for (int i = 0; i < 2 && rc == 0; i++)
+        rc = storage_write_snap_record(w, snap, em);
+    if (rc == 0) rc = storage_sync(w, em);
+    if (rc < 0) return rc;
+    return snap_marker_remove(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, em);
 }

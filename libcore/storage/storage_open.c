@@ -2,7 +2,8 @@
  *
  * Everything that can refuse a start is checked before anything is changed. A lost or damaged store
  * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, no snapshot before
- * the first normal entry, as in a restored or joined directory, and none that a leader has sent.
+ * the first normal entry, as in a restored or joined directory, none that a leader has sent, and
+ * no change that a tool has made to the store (storage/history.h).
  * Otherwise a member of a cluster starts without it, and gets another (node/node_repair.h). */
 #include "base/arena.h"
 #include "base/buf.h"
@@ -27,6 +28,7 @@ struct whole {
     struct buf runs;    /* of the log so far, in order */
     uint64_t next;      /* the highest index that the next entry may have */
     uint64_t installed; /* the index of a snapshot that the entries do not lead to, or 0 */
+    uint64_t snapshot;  /* the index of the last snapshot record */
     bool normal;        /* a normal entry was met */
 };
 
@@ -49,6 +51,8 @@ static bool take_snapshot(struct whole *w, struct bytes record)
     uint64_t term = 0;
     if (pb_wal_snapshot_decode(record, &w->arena, &snap) < 0) return false;
     if (snap.index == 0) return true;
+    if (snap.index == w->snapshot && w->installed == 0) return false;
+    w->snapshot = snap.index;
     (void)runs_up_to(w, snap.index, &term);
     if (w->installed == 0 && (snap.index >= w->next || term != snap.term))
         w->installed = snap.index;
@@ -62,7 +66,8 @@ static bool take_entry(struct whole *w, struct bytes record)
     if (pb_entry_decode(record, &e) < 0 || e.index == 0 || e.index > w->next) return false;
     w->next = e.index + 1;
     w->normal |= e.type == PB_ENTRY_NORMAL && e.data.len > 0;
-    if (e.index <= w->installed) w->installed = 0; /* a crash had cut the installation short */
+    /* A crash had cut the installation short. */
+    if (e.index <= w->installed) w->installed = w->snapshot = 0;
     w->runs.len = runs_up_to(w, e.index - 1, &term);
     const struct term_run run = {e.index, e.term};
     return term == e.term || buf_put(&w->runs, &run, sizeof run) == 0;
@@ -206,14 +211,14 @@ static int rebuild_store(struct storage_start *st, const struct storage_open_opt
 
 /* A rebuild that was cut short has left its mark, and maybe a store that is older than the newest
  * snapshot. Without the mark, nothing shows that such a store belongs to this WAL. */
-static int resume_rebuild(struct storage_start *st, const struct storage_open_opts *o,
+static int resume_rebuild(struct storage_start *st, const struct storage_state *state,
                           struct errmsg *em)
 {
     const struct storage *s = &st->storage;
     bool marked = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_REBUILDING);
     bool whole = false;
     if (marked) st->rebuilt_at = st->survey.last_index + 1;
-    if (o->state->consistent_index >= st->snapshot.index) return 0;
+    if (state->consistent_index >= st->snapshot.index) return 0;
     int rc = wal_is_whole(s, &whole, em);
     if (rc < 0 || !whole) return rc;
     if (!marked) {
@@ -239,18 +244,27 @@ static int prepare_directory(const struct storage *s, struct errmsg *em)
 }
 
 /* A store without a WAL may be used only if it is empty, as after a crash in the first start. */
+static int accept_new_store(const struct storage *s, const struct storage_state *state,
+                            struct errmsg *em)
+{
+    bool used = state->consistent_index > 0 || state->has_keys ||
+                membership_count(state->members) > 0;
+    return used ? storage_refuse_without_wal(s, em) : 0;
+}
+
+static int accept_old_store(struct storage_start *st, const struct storage_state *state,
+                            struct errmsg *em)
+{
+    int rc = storage_check_restored(st, state, em);
+    return rc < 0 ? rc : resume_rebuild(st, state, em);
+}
+
 static int open_new_store(const struct storage *s, const struct storage_open_opts *o,
                           struct errmsg *em)
 {
     int rc = prepare_directory(s, em);
     if (rc == 0) rc = o->open_store(o->arg, true, NULL, NULL, em);
-    if (rc < 0) return rc;
-    bool used = o->state->consistent_index > 0 || mvcc_revision(*o->mvcc) > 1 ||
-                membership_count(o->state->members) > 0;
-    if (!used) return 0;
-    errmsg_set(em, "%s contains data, but there is no WAL in %s; check --wal-dir and its volume",
-               s->dir->db, s->dir->wal);
-    return E_EXIST;
+    return rc < 0 ? rc : accept_new_store(s, o->state, em);
 }
 
 /* The survey of the WAL, which is done once whatever becomes of the store. */
@@ -286,7 +300,7 @@ static int open_old_store(struct storage_start *st, const struct storage_open_op
     const struct errmsg why = *em;
     rc = prepare_directory(&st->storage, em);
     if (rc < 0) return rc;
-    return lost ? rebuild_store(st, o, why.text, em) : resume_rebuild(st, o, em);
+    return lost ? rebuild_store(st, o, why.text, em) : accept_old_store(st, o->state, em);
 }
 
 int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em)
@@ -299,4 +313,17 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
     if (rc < 0) return rc;
     storage_history_open(&st->history, &st->storage, st->newest_snapshot, !o->wal_exists);
     return 0;
+}
+
+int storage_inspect(struct storage_start *st, const struct storage_state *state, bool wal_exists,
+                    struct errmsg *em)
+{
+    st->read_only = true;
+    int rc = wal_exists ? storage_survey(st, state->consistent_index, em)
+                        : accept_new_store(&st->storage, state, em);
+    if (rc == 0 && wal_exists) rc = accept_old_store(st, state, em);
+    if (rc == 0) rc = storage_state_check(state, em);
+    if (rc < 0 || !wal_exists) return rc;
+    rc = storage_open_wal(st, state->consistent_index, em);
+    return rc < 0 ? rc : storage_check_entries(st, state, em);
 }

@@ -41,7 +41,7 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
     const struct wal_observer observer = storage_history_observer(&st->history);
     opts.observer = &observer;
     wal_survey_deinit(survey);
-    int rc = wal_survey(&opts, s->dir->wal, &guess, survey, em);
+    int rc = wal_survey(&opts, s->dir->wal, st->read_only ? NULL : &guess, survey, em);
     st->unreadable = rc < 0;
     if (rc < 0) {
         errmsg_prefix(em, "cannot read the WAL in %s", s->dir->wal);
@@ -109,12 +109,23 @@ static int read_ids(struct storage_start *st, struct errmsg *em)
     return 0;
 }
 
+/* As for a start, the snapshot's record may be in a segment that is not read. */
+static int read_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
+{
+    struct wal_opts opts = *st->storage.opts;
+    opts.applied = consistent_index;
+    int rc = wal_read(&opts, st->storage.dir->wal, st->snapshot, &st->contents, em);
+    return rc == E_WAL_SNAPSHOT_NOT_FOUND ? 0 : rc;
+}
+
 int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
 {
     const struct datadir *dir = st->storage.dir;
     int rc = storage_check_reach(dir->db, consistent_index, st->survey.last_index,
                                  st->snapshot.index, em);
-    if (rc == 0) rc = wal_survey_open(&st->survey, st->snapshot, &st->contents, &st->wal, em);
+    if (rc < 0) return rc;
+    rc = st->read_only ? read_wal(st, consistent_index, em)
+                       : wal_survey_open(&st->survey, st->snapshot, &st->contents, &st->wal, em);
     if (rc == E_LOCKED) {
         errmsg_set(em, "%s is in use by another process; stop it, or use another --data-dir",
                    dir->wal);
@@ -125,7 +136,7 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
     st->floor = st->snapshot.index;
     if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
     rc = read_ids(st, em);
-    return rc < 0 ? rc : sync_found(st, em);
+    return rc < 0 || st->read_only ? rc : sync_found(st, em);
 }
 
 int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
@@ -180,6 +191,19 @@ static raft_index barrier(const struct storage_start *st, const struct storage_s
     const raft_index refusal =
         storage_history_refusal(&st->history, state->members, state->consistent_index);
     return hazard > refusal ? hazard : refusal;
+}
+
+int storage_check_entries(struct storage_start *st, const struct storage_state *state,
+                          struct errmsg *em)
+{
+    struct raft_conf_state conf;
+    struct raft_restored restored;
+    struct node_disk_state disk = disk_state(st, state);
+    disk.conf = &conf;
+    int rc = node_conf_of_members(state->members, &conf);
+    if (rc == 0) rc = node_restore(&disk, &restored, em);
+    st->foreign = rc == E_CORRUPT;
+    return rc;
 }
 
 /* A member that joins has no first entries: it gets the whole raft log, or a snapshot. */

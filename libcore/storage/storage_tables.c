@@ -106,6 +106,7 @@ int storage_load_end(struct storage_load *l, struct errmsg *em)
                                    .term = buf_bytes(&l->term)};
     int rc = mvcc_load_end(l->mvcc, &meta, em);
     if (rc == 0) rc = l->attach_rc;
+    if (rc == 0) l->state->has_keys = mvcc_revision(l->mvcc) > 1;
     return rc < 0 ? rc : load_small_tables(l, em);
 }
 

@@ -237,12 +237,31 @@ static void drop_left_over(const struct storage *s, raft_index applied)
     if (!damaged && d->sync_dir(d->arg, s->dir->snap) == 0) storage_drop_received(s, applied + 1);
 }
 
+/* Without the body, storage_open_wal() refuses the start. */
+static int find_body(const struct storage *s, raft_index wanted, char body[STORAGE_PATH_BYTES_MAX])
+{
+    const struct disk *d = s->opts->disk;
+    struct disk_stat st;
+    int rc = snap_db_path(s->dir->snap, wanted, body, STORAGE_PATH_BYTES_MAX);
+    if (rc == 0) rc = d->stat(d->arg, body, &st);
+    if (rc == 0) return 1;
+    return rc == E_NOENT ? 0 : rc;
+}
+
+int storage_find_received(const struct storage *s, raft_index applied,
+                          char body[STORAGE_PATH_BYTES_MAX], struct errmsg *em)
+{
+    raft_index wanted = 0;
+    bool any = false;
+    int rc = storage_has_received(s, &any);
+    if (any) rc = newest_snapshot(s, &wanted, em);
+    return rc < 0 || wanted <= applied ? rc : find_body(s, wanted, body);
+}
+
 int storage_finish_install(const struct storage *s, const struct storage_format *format,
                            struct errmsg *em)
 {
-    const struct disk *d = s->opts->disk;
     char body[STORAGE_PATH_BYTES_MAX];
-    struct disk_stat st;
     raft_index applied = 0;
     raft_index wanted = 0;
     bool any = false;
@@ -255,10 +274,9 @@ int storage_finish_install(const struct storage *s, const struct storage_format 
         drop_left_over(s, applied);
         return 0;
     }
-    rc = snap_db_path(s->dir->snap, wanted, body, sizeof body);
-    if (rc == 0) rc = d->stat(d->arg, body, &st);
-    if (rc == E_NOENT) return 0; /* storage_open_wal() then refuses the start */
-    if (rc == 0) rc = sync_wal(s, em);
+    rc = find_body(s, wanted, body);
+    if (rc == 0) return 0;
+    if (rc > 0) rc = sync_wal(s, em);
     if (rc == 0) {
         LOG(s->opts->log, LOG_INFO, "Recovering from snapshot backend",
             LOGF_UINT("snapshot-index", wanted));

@@ -26,6 +26,7 @@
 struct storage_state {
     uint64_t consistent_index;
     uint64_t consistent_term;
+    bool has_keys; /* a key was ever written */
     struct membership *members;
     struct alarms *alarms;
     struct auth *auth;

@@ -81,6 +81,11 @@ struct storage_format {
 /* Finds out whether there is any INDEX.snap.db. Errors: of the disk. */
 int storage_has_received(const struct storage *s, bool *out);
 
+/* Names in `body` the INDEX.snap.db that a start puts in the place of a store at index `applied`.
+ * Changes nothing. Returns 1 if there is one, else 0. Errors: of the disk and of wal_survey(). */
+int storage_find_received(const struct storage *s, raft_index applied,
+                          char body[STORAGE_PATH_BYTES_MAX], struct errmsg *em);
+
 /* Before the store is opened: replaces it by INDEX.snap.db if the WAL begins after it, and
  * deletes those that are not newer than the store.
  * Errors: those of `format`, of the disk and of wal_survey(). */

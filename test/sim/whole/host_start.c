@@ -108,8 +108,7 @@ static int open_files(struct host *h, struct storage_start *st, struct errmsg *e
                                   .open_store = open_store,
                                   .open_stand_in = open_stand_in,
                                   .arg = &opener,
-                                  .state = &opener.state,
-                                  .mvcc = &h->p->mvcc};
+                                  .state = &opener.state};
     int rc = wal_exists(&h->p->wal_opts, h->dir.wal, &o.wal_exists, em);
     if (rc == 0 && o.wal_exists) rc = host_finish_install(h, em);
     if (rc == 0) rc = storage_open(st, &o, em);

@@ -125,7 +125,7 @@ def an_old_member_is_converted(folder):
     restore_without_the_third(cluster, path)
     old = cluster[2]
     old.stop()
-    utl("migrate", "--to-storage=bbolt", f"--data-dir={old.data}")
+    utl("migrate", "--to-storage=bbolt", "--force", f"--data-dir={old.data}")
     expect_aside(old.spawn(), "history")
     until(lambda: "it had another history than its peers" in old.log(), "the cause")
 

@@ -1,0 +1,182 @@
+"""Commands that change a member's store outside its log."""
+
+import glob
+import os
+import shutil
+
+from cluster import Cluster, upstream
+from harness import expect, expect_in, tree
+from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
+from tool_runs import overwrite, refused, run, segments
+
+OUT_OF_RANGE = 11
+
+
+def compact_keeps_an_acknowledged_put(folder):
+    member = single(folder)
+    for number, (path, options) in enumerate(
+        ((member.data, {}), ("db", {"cwd": os.path.dirname(db(member))}))
+    ):
+        expect(put_after_reading(member, 6 + 2 * number, f"put{number}"), 0)
+        member.kill()
+        utl("compact", path, "--rev", 8 + 2 * number, **options)
+        expect(member.start().ctl("get", f"put{number}"), f"put{number}\nv\n")
+    member.kill()
+    utl("compact", member.data, "--rev", 13)
+
+
+def compact_needs_the_wal(folder):
+    wal = f"{folder}/wal"
+    member = single(folder, "--wal-dir", wal)
+    put_after_reading(member, 3, "put")
+    member.kill()
+    before = tree(folder)
+    refused(1, "--wal-dir", "etcd-utl", "compact", member.data, "--rev", 8)
+    utl("compact", member.data, "--rev", 12, "--wal-dir", wal, "--dry-run")
+    expect(tree(folder), before)
+    utl("compact", member.data, "--rev", 12, "--wal-dir", wal)
+    expect(member.start().ctl("get", "put"), "put\nv\n")
+
+
+def compact_counts_a_member_that_only_the_wal_has(folder):
+    member = single(folder)
+    member.cluster.add(learner=True)
+    member.kill()
+    refused(1, "start and stop the member once", "etcd-utl", "compact", member.data, "--rev", 8)
+    member.start().stop()
+    refused(1, "a cluster of 2 members", "etcd-utl", "compact", member.data, "--rev", 8)
+
+
+def joiners_get_the_compaction(folder, program=None):
+    member = single(folder)
+    member.stop()
+    utl("compact", member.data, "--rev", 8)
+    if program:
+        utl("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+        member.program = program()
+    cluster = member.start().cluster
+    cluster.add().start()
+    expect(put_after_reading(member, 3, "refused"), OUT_OF_RANGE)
+    expect(put_after_reading(cluster[1], 3, "refused"), OUT_OF_RANGE)
+    cluster.expect_equal_hashes()
+
+
+def a_rebuild_does_not_undo_a_compaction(folder):
+    member = single(folder)
+    member.stop()
+    utl("compact", member.data, "--rev", 8)
+    expect(put_after_reading(member.start(), 3, "refused"), OUT_OF_RANGE)
+    member.stop()
+    for storage in ("bbolt", "lmdb"):
+        utl("migrate", "--data-dir", member.data, "--to-storage", storage)
+    os.unlink(db(member))
+    expect_in("not complete enough to rebuild", member.fails()[1])
+
+
+def lowering_the_version_applies_the_wal(folder, program=None):
+    member = single(folder)
+    expect(put_after_reading(member, 99, "refused"), OUT_OF_RANGE)
+    member.ctl("put", "last", "1")
+    member.kill()
+    whole, copy = exported(member.data), f"{folder}/copy"
+    shutil.copytree(member.data, copy)
+    utl("migrate", "--data-dir", copy, "--target-version=3.6")
+    utl("migrate", "--data-dir", member.data, "--target-version=3.6", "--to-storage=bbolt")
+    for data in (copy, member.data):
+        expect(exported(data, "--store-only"), whole)
+    member.program = program() if program else member.program
+    expect(member.start().ctl("get", "", "--prefix", "--keys-only").split(), ["last", "old"])
+
+
+def migrate_sees_a_password_in_the_wal(folder):
+    member = single(folder, "--auth-password-hash=argon2id")
+    member.ctl("user", "add", "late:secret")
+    member.kill()
+    words = ("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    before = tree(member.data)
+    refused(1, 'user "late" has a password', "etcd-utl", *words)
+    expect(tree(member.data), before)
+    member.start().stop()
+    member.start().ctl("user", "delete", "late")
+    member.kill()
+    utl(*words)
+
+
+def some_commands_work_without_the_entries(folder):
+    member = single(folder)
+    member.ctl("put", "last", "1")
+    member.kill()
+    place, no_room = ("--data-dir", member.data), {**os.environ, "TMPDIR": f"{folder}/absent"}
+    lower = ("migrate", *place, "--to-storage=bbolt", "--target-version=3.6")
+    before = tree(member.data)
+    for words in (lower, ("compact", member.data, "--rev", 8)):
+        refused(1, "set TMPDIR", "etcd-utl", *words, env=no_room)
+    expect(tree(member.data), before)
+    utl("defrag", *place, env=no_room)
+    expect_in("warning:", utl("migrate", *place, "--to-storage=bbolt", env=no_room).stderr)
+    expect_in("warning:", utl(*lower, "--force", env=no_room).stderr)
+    expect((keys(db(member)), keys(member.data)), (["old"], ["last", "old"]))
+
+
+def a_diverged_member_is_not_handed_over(folder):
+    member = single(folder)
+    member.stop()
+    with open(f"{member.data}/member/diverged", "w") as mark:
+        mark.write("data\n")
+    expect_in("marked as diverged", utl("check", member.data, status=3).stdout)
+    saved = utl("snapshot", "save", f"{folder}/s.db", "--data-dir", member.data)
+    expect_in("marked as diverged", saved.stderr)
+    expect(keys(f"{folder}/s.db"), ["old"])
+    words = ("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    refused(1, "marked as diverged", "etcd-utl", *words)
+    expect(is_bbolt(db(member)), False)
+    expect_in("marked as diverged", utl(*words, "--force").stderr)
+    expect(is_bbolt(db(member)), True)
+
+
+def repair_knows_the_voters_after_the_damage(folder):
+    cluster = Cluster(folder, *FLAGS).start()
+    cluster[0].insist("put", "a", "1")
+    cluster[0].stop()
+    data, segment = cluster[0].data, segments(cluster[0].data)[0]
+    with open(segment, "rb") as file:
+        first_member = file.read(4096).index(b"peerURLs")
+    overwrite(segment, first_member, b"PEER")
+    os.rename(db(cluster[0]), f"{folder}/db")
+    refused(3, "other voters", "etcd-wal", "repair", "--force", data)
+    os.rename(f"{folder}/db", db(cluster[0]))
+    overwrite(segment, first_member, bytes(4096))
+    refused(3, "other voters", "etcd-wal", "repair", "--force", data)
+    expect(glob.glob(f"{segment}.broken"), [])
+
+
+def extract_keeps_the_kind_of_the_store(folder):
+    member = single(folder)
+    member.ctl("put", "last", "1")
+    member.kill()
+    utl("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    run("etcd-snap", "extract", member.data, "-o", f"{folder}/out")
+    expect((is_bbolt(f"{folder}/out"), keys(f"{folder}/out")), (True, ["last", "old"]))
+
+
+def add(tap):
+    add_cases(
+        tap.case,
+        compact_keeps_an_acknowledged_put,
+        compact_needs_the_wal,
+        compact_counts_a_member_that_only_the_wal_has,
+        joiners_get_the_compaction,
+        a_rebuild_does_not_undo_a_compaction,
+        lowering_the_version_applies_the_wal,
+        migrate_sees_a_password_in_the_wal,
+        some_commands_work_without_the_entries,
+        a_diverged_member_is_not_handed_over,
+        repair_knows_the_voters_after_the_damage,
+        extract_keeps_the_kind_of_the_store,
+    )
+    tap.long_case("upstream's joiners get the compaction", joiners_get_the_compaction, upstream)
+    tap.long_case(
+        "upstream 3.6 does not apply what we have refused",
+        lowering_the_version_applies_the_wal,
+        lambda: upstream("ETCD_36"),
+    )

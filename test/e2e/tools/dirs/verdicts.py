@@ -1,0 +1,167 @@
+"""What the readers and `check` make of directories that are unfinished, mixed up or in use."""
+
+import glob
+import json
+import os
+import shutil
+import subprocess
+
+from harness import BIN, DEADLINE_S, expect, expect_in, tree
+from kit import add_cases, db, exported, keys, single, utl
+from raw import Raw
+from tool_runs import refused, run
+
+
+def a_wal_dir_without_a_wal_is_an_error(folder):
+    member = single(folder)
+    member.kill()
+    words = ("snapshot", "save", f"{folder}/s.db", "--data-dir", member.data)
+    for wal in (f"{folder}/absent", folder):
+        refused(1, "no WAL found", "etcd-utl", *words, "--wal-dir", wal)
+    expect(os.path.exists(f"{folder}/s.db"), False)
+
+
+def restore(member, backup, data, *flags):
+    names = (f"--name={member.name}", f"--initial-cluster={member.cluster.initial_cluster()}")
+    url = f"--initial-advertise-peer-urls={member.peer_url}"
+    utl("snapshot", "restore", backup, "--data-dir", data, *names, url, *flags)
+
+
+def with_a_backup(folder, *flags):
+    """Returns a stopped member and its backup, which lacks the key "mistake"."""
+    member, backup = single(folder, *flags), f"{folder}/backup.db"
+    member.ctl("snapshot", "save", backup)
+    member.ctl("put", "mistake", "1")
+    member.stop()
+    return member, backup
+
+
+def a_restored_store_is_refused_beside_the_old_wal(folder, *flags):
+    member, backup = with_a_backup(folder, *flags)
+    restore(member, backup, f"{folder}/new")
+    shutil.copy(f"{folder}/new/member/snap/db", db(member))
+    cause = "is not that of the restore"
+    expect_in(cause, utl("check", member.data, status=3).stdout)
+    refused(1, cause, "etcd-utl", "export", member.data)
+    expect(keys(member.data, "--store-only"), ["old"])
+    expect_in(cause, member.fails()[1])
+
+
+def a_restored_wal_competes_with_the_old_one(folder):
+    wal = f"{folder}/wal"
+    member, backup = with_a_backup(folder, "--wal-dir", wal)
+    own = f"{member.data}/member/wal"
+    for _ in ("beside the first WAL", "beside that of the same restore"):
+        shutil.rmtree(member.data)
+        restore(member, backup, member.data)
+        both = f"restored with the WAL in {own}, but --wal-dir {wal} has another"
+        expect_in(both, member.fails()[1])
+        expect_in(both, utl("check", member.data, "--wal-dir", wal, status=3).stdout)
+        shutil.rmtree(wal)
+        expect_in(own, member.fails()[1])
+        shutil.copytree(own, wal, dirs_exist_ok=True)
+        expect(member.start().ctl("get", "mistake"), "")
+        member.ctl("put", "mistake", "2")
+        member.kill()
+        expect(member.start().ctl("get", "mistake"), "mistake\n2\n", "a leftover is harmless")
+        member.stop()
+
+
+def a_later_version_is_reported(folder):
+    member = single(folder)
+    member.stop()
+    utl("migrate", "--data-dir", member.data, "--target-version=3.8", "--force")
+    expect_in('version "3.8.0" is not supported', utl("check", member.data, status=3).stdout)
+    expect(keys(member.data), ["old"])
+
+
+def expect_unfinished(member, cause, content):
+    before = tree(member.data)
+    expect_in(f"warning: member: {cause}", utl("check", member.data).stdout)
+    expect(exported(member.data), content)
+    utl("hashkv", member.data)
+    run("etcd-snap", "dump", member.data)
+    run("etcd-wal", "verify", member.data)
+    refused(1, "start and stop the member once", "etcd-utl", "compact", member.data, "--rev", 9)
+    expect(tree(member.data), before)
+    member.start().stop()
+    expect(exported(db(member)), content)
+
+
+def an_interrupted_conversion_is_read(folder):
+    member = single(folder)
+    member.kill()
+    content = exported(member.data)
+    utl("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    os.rename(db(member), db(member) + ".upstream")
+    expect_unfinished(member, "the conversion", content)
+
+
+def a_store_that_waits_for_its_installation_is_read(folder):
+    member = single(folder)
+    shutil.copy(db(member), f"{folder}/old")
+    member.ctl("put", "new", "1")
+    member.stop()
+    utl("compact", member.data, "--rev", 8)
+    content = exported(member.data)
+    index = max(glob.glob(f"{member.data}/member/snap/*.snap"))[-len(".snap") - 16 :]
+    os.rename(db(member), f"{member.data}/member/snap/{index}.db")
+    shutil.copy(f"{folder}/old", db(member))
+    expect_unfinished(member, "a store from the leader", content)
+
+
+def an_interrupted_rebuild_is_read(folder):
+    member = single(folder, "--snapshot-count=5")
+    member.stop()
+    shutil.copy(db(member), f"{folder}/old")
+    for number in range(12):
+        (member if number else member.start()).ctl("put", "new", str(number))
+    member.stop()
+    content = exported(member.data)
+    shutil.copy(f"{folder}/old", db(member))
+    expect_in("older than the newest snapshot", utl("check", member.data, status=3).stdout)
+    expect(exported(member.data), content)
+    open(f"{member.data}/member/rebuilding", "w").close()
+    refused(1, "rebuild", "etcd-utl", "migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    expect_unfinished(member, "the rebuild", content)
+
+
+def a_reader_notices_a_server(folder):
+    member = single(folder)
+    with Raw(member.endpoint) as client:
+        for number in range(40):
+            client.put(f"large{number}", os.urandom(100_000))
+    member.stop()
+    for program, *words in (
+        ("etcd-utl", "snapshot", "save", "-", "--data-dir", member.data),
+        ("etcd-utl", "export", member.data),
+        ("etcd-snap", "extract", db(member)),
+    ):
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        with subprocess.Popen([f"{BIN}/{program}", *words], **pipes) as reader:
+            reader.stdout.read(1)
+            revision = json.loads(member.start().ctl("put", "a", "1", "-w", "json"))
+            member.ctl("compaction", str(revision["header"]["revision"]), "--physical")
+            member.stop()
+            said = reader.communicate(timeout=DEADLINE_S)[1].decode()
+        expect(reader.returncode > 0, True, words)
+        expect_in("while it was being read", said)
+
+
+def add(tap):
+    add_cases(
+        tap.case,
+        a_wal_dir_without_a_wal_is_an_error,
+        a_restored_store_is_refused_beside_the_old_wal,
+        a_restored_wal_competes_with_the_old_one,
+        a_later_version_is_reported,
+        an_interrupted_conversion_is_read,
+        a_store_that_waits_for_its_installation_is_read,
+        an_interrupted_rebuild_is_read,
+        a_reader_notices_a_server,
+    )
+    tap.case(
+        "a restored store is refused beside an old WAL with snapshots",
+        a_restored_store_is_refused_beside_the_old_wal,
+        "--snapshot-count=5",
+    )
