@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "apply/apply_int.h"
+#include "apply/bad_value.h"
 #include "env/failpoint.h"
 
 /* ---- birth ----------------------------------------------------------------------------------- */
@@ -250,6 +251,7 @@ static int normal_admit(struct apply *a)
                             "it contains a request that this version does not know: start a newer "
                             "etcd-server on this data directory");
     }
+    if (k->op == APPLY_OP_OTHER && apply_has_bad_text(a->entry.data)) a->out->force_snapshot = true;
     int rc = result_begin(a);
     if (rc < 0) return rc;
     if (k->read && a->result == NULL) return 0;

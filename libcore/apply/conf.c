@@ -74,7 +74,10 @@ static int conf_state_store(struct apply *a)
 int apply__conf_finish(struct apply *a)
 {
     if (a->change.next != NULL) {
-        bool was_member = membership_find(a->members, a->conf.node_id) != NULL;
+        const struct member *old = membership_find(a->members, a->conf.node_id);
+        bool was_member = old != NULL;
+        /* The change may correct the URL, but older entries and snapshots still have it. */
+        if (was_member && member_has_bad_peer_url(old)) a->out->force_snapshot = true;
         struct membership_change c = a->change;
         a->change.next = NULL;
         int rc = apply__install_members(a, &c);

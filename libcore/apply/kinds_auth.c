@@ -35,6 +35,10 @@ static int change(struct apply *a, const struct auth_change *c)
     auth_unref(a->auth);
     a->auth = next;
     if (rc < 0) return rc;
+    const bool deletes = c->kind == AUTH_USER_DELETE || c->kind == AUTH_ROLE_DELETE;
+    /* See apply/bad_value.h. */
+    if (deletes && (c->user.len > AUTH_NAME_BYTES_MAX || c->role.len > AUTH_NAME_BYTES_MAX))
+        a->out->force_snapshot = true;
     struct auth_live *live = a->config.auth_live;
     if (live != NULL) auth_live_publish(live, next);
     /* Also when the hash is the same as before. */

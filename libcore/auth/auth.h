@@ -24,6 +24,9 @@
 /* The name of the user, and of the role, that have every right. */
 #define AUTH_ROOT bytes_str("root")
 
+/* The longest name of a user or role that bbolt can store. Apply takes longer ones. */
+#define AUTH_NAME_BYTES_MAX 32768
+
 /* The numbers of authpb.Permission.Type. Other numbers are stored and grant nothing. */
 enum auth_right { AUTH_READ = 0, AUTH_WRITE = 1, AUTH_READWRITE = 2 };
 

@@ -102,7 +102,8 @@ static int scan_string(struct scan *s, const ProtobufCFieldDescriptor *fd, struc
         return malformed(s, "a string contains invalid UTF-8");
     }
     /* In C it would end there: a name that goes on behind must not pass for the shorter one. */
-    if (checked && text.len > 0 && memchr(text.data, 0, text.len) != NULL) {
+    if (checked && !s->bounds->zero_bytes && text.len > 0 &&
+        memchr(text.data, 0, text.len) != NULL) {
         return malformed(s, "a string contains a zero byte");
     }
     return charge(s, 0, block_bytes(sizeof text.len + (uint64_t)text.len + 1));

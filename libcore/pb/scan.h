@@ -25,6 +25,7 @@ struct pb_bounds {
     uint32_t count_max;  /* messages and elements of repeated fields, all together */
     uint64_t memory_max; /* bytes that unpacking takes from the arena */
     bool raw_strings;    /* strings may hold any bytes: the caller reads them with pb_string() */
+    bool zero_bytes;     /* likewise, but they must be UTF-8, as in Go */
 };
 
 /* Nesting of a request from outside. It is less than PB_DEPTH_MAX, because an entry wraps it and its answer has a

@@ -171,8 +171,8 @@ PLAIN(role_grant_permission, RAFT_ROLE_GRANT_PERMISSION)
  * ours could hold it. On false, the call has failed. */
 static bool accepts_new_name(struct rpc_call *c, const char *name)
 {
-    _Static_assert(BBOLT_KEY_BYTES_MAX == 32768, "the message names the limit");
-    if (strlen(name) <= BBOLT_KEY_BYTES_MAX) return true;
+    _Static_assert(AUTH_NAME_BYTES_MAX == BBOLT_KEY_BYTES_MAX, "the message names it too");
+    if (strlen(name) <= AUTH_NAME_BYTES_MAX) return true;
     rpc__fail_text(c, GRPC_INVALID_ARGUMENT,
                    "etcdserver: the name of a user or role exceeds 32768 bytes");
     return false;
@@ -189,7 +189,7 @@ void rpc__auth_role_add(struct rpc_call *c, struct bytes msg)
 /* ---- removals ---- */
 
 /* Encodes a request that has only strings and bytes, as pb_pack() would but with the whole of each
- * string. Errors: E_PROTO a string is not UTF-8; those of buf_reserve(). */
+ * string. Errors: those of buf_reserve(). */
 static int put_removal(const ProtobufCMessage *q, struct buf *out)
 {
     int rc = 0;
@@ -201,7 +201,6 @@ static int put_removal(const ProtobufCMessage *q, struct buf *out)
         ASSERT(is_text || f->type == PROTOBUF_C_TYPE_BYTES);
         const struct bytes value = is_text ? pb_string(*(char *const *)at)
                                            : bytes_of(binary->data, binary->len);
-        if (is_text && !pb_utf8_valid(value)) return E_PROTO;
         if (value.len > 0) rc = pb_put_bytes(out, f->id, value);
     }
     return rc;
@@ -212,7 +211,7 @@ static void propose_removal(struct rpc_call *c, const ProtobufCMessageDescriptor
                             struct bytes msg)
 {
     struct pb_bounds bounds = pb_bounds_default;
-    bounds.raw_strings = true;
+    bounds.zero_bytes = true;
     const struct pb_unpack_opts opts = {.bounds = &bounds, .alias = true};
     ProtobufCMessage *q = NULL;
     buf_reset(&c->t->out);

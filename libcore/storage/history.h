@@ -30,6 +30,7 @@ struct storage_history_rows {
 
 /* Begins zeroed, and owns nothing. */
 struct storage_history {
+    const struct alloc *alloc;
     raft_index floor; /* entries up to it are never sent */
     raft_index last;
     raft_index snapshot;                  /* of the last snapshot record */
@@ -40,8 +41,8 @@ struct storage_history {
     struct node_log_sizes sizes;
 };
 
-/* Empties `h`, and returns what fills it during wal_survey(). */
-struct wal_observer storage_history_observer(struct storage_history *h);
+/* Empties `h`, and returns what fills it during wal_survey(). Borrows `alloc` until that ends. */
+struct wal_observer storage_history_observer(struct storage_history *h, const struct alloc *alloc);
 
 /* With the WAL open: raises `h->floor` to what member/log-floor says. If that file is missing or
  * damaged, or the WAL is `created`, it is written to say `snapshot`. An error only costs entries

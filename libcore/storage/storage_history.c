@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "apply/bad_value.h"
 #include "apply/hazard.h"
 #include "base/assert.h"
 #include "base/text.h"
@@ -53,7 +54,7 @@ static void note_hazard(struct storage_history *h, const struct pb_entry *e)
 {
     const struct apply_hazard hazard = apply_hazard_of(e);
     rows_cut(&h->hazards, e->index);
-    if (hazard.always)
+    if (hazard.always || apply_has_bad_value(e, h->alloc))
         rows_add(&h->hazards, e->index, NO_VERSION_READS);
     else if (hazard.version.len > 0)
         rows_add(&h->hazards, e->index, node_version_parse(hazard.version));
@@ -93,9 +94,10 @@ static void on_snapshot(void *arg, struct wal_snapshot s)
     node_log_sizes_reset(&h->sizes, s.index);
 }
 
-struct wal_observer storage_history_observer(struct storage_history *h)
+struct wal_observer storage_history_observer(struct storage_history *h, const struct alloc *alloc)
 {
     memset(h, 0, sizeof *h);
+    h->alloc = alloc;
     return (struct wal_observer){.entry = on_entry, .snapshot = on_snapshot, .arg = h};
 }
 

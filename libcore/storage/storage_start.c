@@ -38,7 +38,8 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
     struct wal_survey *survey = &st->survey;
     struct wal_opts opts = *s->opts;
     opts.applied = st->rebuilds ? 0 : consistent_index;
-    const struct wal_observer observer = storage_history_observer(&st->history);
+    const struct wal_observer observer =
+        storage_history_observer(&st->history, st->storage.opts->alloc);
     opts.observer = &observer;
     wal_survey_deinit(survey);
     int rc = wal_survey(&opts, s->dir->wal, st->read_only ? NULL : &guess, survey, em);

@@ -6,7 +6,9 @@
 /* cmocka needs those first. */
 #include <cmocka.h>
 
+#include "auth/auth.h"
 #include "pb/raftpb.h"
+#include "pb/wire.h"
 #include "simdisk.h"
 #include "storage/history.h"
 #include "test_heap.h"
@@ -16,7 +18,9 @@ static struct wal_observer wal;
 
 static int begin(void **state)
 {
-    wal = storage_history_observer(&history);
+    static struct test_heap heap;
+    test_heap_init(&heap);
+    wal = storage_history_observer(&history, &heap.alloc);
     return 0;
 }
 
@@ -143,6 +147,42 @@ static void so_is_a_v2_request_unless_it_was_overwritten(void **state)
     assert_int_equal(hazard_at("3.7.0", 3), 1);
 }
 
+/* Feeds a request whose first field is `length` times `letter`. */
+static void named(raft_index index, uint32_t field, uint8_t letter, size_t length)
+{
+    static uint8_t name[AUTH_NAME_BYTES_MAX + 1];
+    static uint8_t data[sizeof name + 16];
+    memset(name, letter, length);
+    uint8_t *end = pb_write_len(data, field, pb_len_size(1, length));
+    end = pb_write_bytes(end, 1, bytes_of(name, length));
+    wal.entry(wal.arg,
+              &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, (size_t)(end - data))});
+}
+
+static void update(raft_index index, const char *json)
+{
+    const struct pb_conf_change cc = {.type = PB_UPDATE_NODE, .context = bytes_str(json)};
+    uint8_t data[128];
+    size_t len = (size_t)(pb_conf_change_write(&cc, data) - data);
+    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
+}
+
+static void so_are_names_and_urls_that_upstream_cannot_use(void **state)
+{
+    enum { PUT = 4, USER_DELETE = 1101, ROLE_ADD = 1200, ROLE_DELETE = 1201 };
+    update(1, "{\"peerURLs\":[\" HTTP://a:1\\n\"]}");
+    named(2, PUT, 0xfc, 1);
+    named(3, ROLE_DELETE, 0, AUTH_NAME_BYTES_MAX);
+    named(4, ROLE_ADD, 'a', AUTH_NAME_BYTES_MAX + 1);
+    assert_int_equal(hazard_at("3.7.0", 4), 0);
+    named(5, ROLE_DELETE, 'a', AUTH_NAME_BYTES_MAX + 1);
+    named(6, USER_DELETE, 'a', AUTH_NAME_BYTES_MAX + 1);
+    named(7, ROLE_ADD, 0xfc, 1);
+    update(8, "{\"peerURLs\":[\"http://a:1\",\"http://[127.0.0.1]:1\"]}");
+    for (raft_index index = 5; index <= 8; index++)
+        assert_int_equal(hazard_at("3.7.0", index), index);
+}
+
 static raft_index floor_at_start(struct simdisk *disk, raft_index newest, bool created)
 {
     static struct datadir dir;
@@ -178,6 +218,7 @@ int main(void)
         cmocka_unit_test_setup(a_learner_that_never_was_a_member_was_refused, begin),
         cmocka_unit_test_setup(an_entry_that_sets_a_higher_version_is_a_hazard, begin),
         cmocka_unit_test_setup(so_is_a_v2_request_unless_it_was_overwritten, begin),
+        cmocka_unit_test_setup(so_are_names_and_urls_that_upstream_cannot_use, begin),
         cmocka_unit_test_setup(the_file_keeps_the_snapshot_of_the_first_start, begin),
     };
     return cmocka_run_group_tests_name("storage history", tests, NULL, NULL);

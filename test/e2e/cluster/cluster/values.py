@@ -1,12 +1,14 @@
 """Names, URLs and sizes that upstream cannot take, and those that only upstream proposes. In the
 short form the test forwards an entry to the leader as a member of another program would."""
+import itertools
 import json
 import os
 import random
+import socket
 import subprocess
 
-from cluster import QUICK_ELECTIONS, Cluster, upstream
-from harness import BIN, expect, expect_in, until
+from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from harness import BIN, DEADLINE_S, expect, expect_in, until
 from peer_port import ask
 from raw import CLUSTER, Raw, all_of, message, one
 from recovery import LAX
@@ -18,6 +20,7 @@ BAD_URLS = (3, "etcdserver: given member URLs are invalid")
 LATIN_1, SUBSTITUTE = os.fsdecode(b"m\xfcller"), "m\ufffdller"
 WARNING = "upstream etcd cannot use this member's name or one of its URLs"
 NAME_BYTES_MAX = 32768
+STEADY = "--election-timeout=3000"  # for requests that cannot be repeated
 MSG_PROP, ENTRY_CONF_CHANGE, UPDATE_NODE = 2, 1, 2
 HEADER, USER_ADD, USER_GRANT_ROLE, ROLE_ADD, GRANT_PERMISSION, ATTRIBUTES = (
     100, 1100, 1104, 1200, 1203, 1301)
@@ -42,7 +45,8 @@ def forward(cluster, entry, applied):
     def attempt():
         leader = cluster.leader()
         sender = cluster.others(leader)[0]
-        headers = {"X-Etcd-Cluster-ID": f"{leader.status()['header']['cluster_id']:x}",
+        cluster_id = until(leader.status, "the leader's status")["header"]["cluster_id"]
+        headers = {"X-Etcd-Cluster-ID": f"{cluster_id:x}",
                    "X-Server-Version": "3.7.1", "X-Min-Cluster-Version": "3.0.0",
                    "X-Server-From": sender.hex_id}
         body = message((1, MSG_PROP), (2, leader.id), (3, sender.id), (7, entry))
@@ -151,13 +155,30 @@ def a_member_that_has_run_starts_with_bad_values(folder):
     member.stop()
     member.flags = (f"--name={LATIN_1}", f"--initial-advertise-peer-urls={bracketed(member)}")
     expect_in(WARNING, member.start().log())
-    expect(member.status()["header"]["member_id"], before)
+    expect(until(member.status, "a status")["header"]["member_id"], before)
     expect(listed(member, member)["name"], SUBSTITUTE)
     member.stop()
     wal = os.path.join(member.data, "member/wal")
     with open(os.path.join(wal, min(os.listdir(wal))), "rb") as segment:
         written = segment.read(1 << 16)
     expect((SUBSTITUTE.encode() in written, os.fsencode(LATIN_1) in written), (True, False))
+
+
+def a_bad_url_is_not_announced_to_peers(folder):
+    """Upstream parses the URLs in the header of a request from a member that it does not know."""
+    member, other = Cluster(folder, *QUICK_ELECTIONS, size=2).start().members
+    member.kill()
+    other.kill()
+    member.flags += (f"--initial-advertise-peer-urls={member.peer_url},{bracketed(member)}",)
+    with socket.create_server(("127.0.0.1", other.peer_port)) as listener:
+        listener.settimeout(DEADLINE_S)
+        member.spawn()
+
+        def announced():
+            with listener.accept()[0] as connection, connection.makefile("rb") as lines:
+                head = itertools.takewhile(bytes.strip, lines)
+                return [line.split()[1] for line in head if line.startswith(b"X-PeerURLs:")]
+        expect(until(announced, "a request with the header"), [member.peer_url.encode()])
 
 
 def spellings(member):
@@ -190,7 +211,7 @@ def upstream_stores_spellings_and_the_members_move(folder, variable):
 
 
 def names_with_nul_can_be_removed(folder):
-    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    cluster = Cluster(folder, STEADY, size=2).start()
     member, user, role = cluster[0], "u\0ser", "r\0ole"
 
     def row(table, name):
@@ -221,9 +242,82 @@ def a_user_of_36_whose_name_is_not_utf_8(folder):
                (7, "etcdserver: permission denied"))
 
 
+# --- corrected values -----------------------------------------------------------------------------
+
+LONG_NAME = "n" * (NAME_BYTES_MAX + 1)
+
+
+def snapshots(member):
+    return [name for name in os.listdir(os.path.join(member.data, "member/snap"))
+            if name.endswith(".snap")]
+
+
+def correct(cluster, kind):
+    if kind == "URL":
+        cluster[0].insist("member", "update", cluster[1].hex_id,
+                          f"--peer-urls={cluster[1].peer_url}")
+    if kind == "role":
+        cluster[0].insist("role", "delete", LONG_NAME)
+
+
+def a_joiner_gets_the_store(folder, kind):
+    cluster = Cluster(folder, STEADY, LAX, size=2).start()
+    if kind == "URL":
+        store_urls(cluster, cluster[1], [bracketed(cluster[1])])
+    elif kind == "name":
+        store_name(cluster, cluster[1])
+    else:
+        store_role(cluster, LONG_NAME)
+    correct(cluster, kind)
+    until(lambda: all(snapshots(member) for member in cluster.members), "a snapshot on each disk")
+    joiner = cluster.add(learner=True).start()
+    until(lambda: "applied snapshot" in joiner.log(), "the joiner's snapshot")
+
+
+def what_0_3_0_stored_never_reaches_upstream(folder, kind, corrects_early):
+    cluster = Cluster(folder, LAX, programs=[release("0.3.0")] * 2)
+    first, second = cluster.members
+    if kind == "name":
+        second.name = LATIN_1
+    cluster.start()
+    if kind == "URL":
+        first.insist("member", "update", second.hex_id, f"--peer-urls={bracketed(second)}")
+    if kind == "role":
+        first.insist("role", "add", LONG_NAME)
+    if corrects_early:
+        correct(cluster, kind)
+    for member in cluster.members:
+        before = member.id
+        member.stop()
+        member.program = os.path.join(BIN, "etcd-server")
+        expect(member.start().status()["header"]["member_id"], before)
+    if not corrects_early:
+        correct(cluster, kind)
+    second.name = "m2"  # for the settings of the others, and its own next start
+    joiner = cluster.add(program=upstream()).start()
+    joiner.insist("put", "from", "upstream")
+    for member in (first, second):
+        member.stop()
+        subprocess.run([os.path.join(BIN, "etcd-utl"), "migrate", "--to-storage=bbolt",
+                        f"--data-dir={member.data}"], check=True, capture_output=True)
+        member.program = upstream()
+        member.start().insist("put", "back", member.name)
+    joiner.kill()
+    joiner.start()
+    cluster.expect_equal_hashes()
+
+
 def register(tap):
+    for kind in ("URL", "name", "role"):
+        tap.case(f"values: after a bad {kind}, a joiner gets the store", a_joiner_gets_the_store,
+                 kind)
+    for kind, early in (("URL", False), ("URL", True), ("name", False), ("role", False),
+                        ("role", True)):
+        tap.long_case(f"values: a bad {kind} of 0.3.0, corrected {'before' if early else 'after'} "
+                      "the upgrade, never reaches upstream",
+                      what_0_3_0_stored_never_reaches_upstream, kind, early)
     for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
-                 a_member_that_has_run_starts_with_bad_values,
+                 a_member_that_has_run_starts_with_bad_values, a_bad_url_is_not_announced_to_peers,
                  urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed):
         tap.case("values: " + case.__name__.replace("_", " "), case)
     tap.long_case("values: generated URLs get upstream's verdict", generated_urls)
