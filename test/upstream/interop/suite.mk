@@ -9,9 +9,11 @@ upstream-robustness_COMMAND = test/upstream/interop/robustness.py
 upstream-robustness_NEEDS = failpoints-server
 lockstep_COMMAND = test/upstream/interop/lockstep/run
 
-.PHONY: watch-model lockstep
+.PHONY: watch-model lockstep lockstep-concurrent
 watch-model: export EVENTS ?= 1000000
 watch-model: all
 	@CASE="watch model" LONG=1 $(SUITE_ENV) test/upstream/interop/run
 lockstep: all
 	@SEED=$(SEED) SEEDS=$(SEEDS) N=$(N) $(SUITE_ENV) $(lockstep_COMMAND) big
+lockstep-concurrent: all
+	@$(SUITE_ENV) $(lockstep_COMMAND) concurrent

@@ -20,6 +20,8 @@ import (
 
 const authService = "/etcdserverpb.Auth/"
 
+const signingKey = "shared" // of the JWTs
+
 func init() {
 	methods := pb.File_rpc_proto.Services().ByName("Auth").Methods()
 	for i := range methods.Len() {
@@ -40,7 +42,7 @@ func authFlags(seed uint64, folder string) ([]string, error) {
 	}
 	key := filepath.Join(folder, fmt.Sprintf("key-%d", seed))
 	flags = append(flags, "--auth-token=jwt,sign-method=HS256,ttl=24h,priv-key="+key)
-	return flags, os.WriteFile(key, []byte("shared"), 0o600)
+	return flags, os.WriteFile(key, []byte(signingKey), 0o600)
 }
 
 // identify makes the side's calls carry the last token of `user`, if it has one, until the returned

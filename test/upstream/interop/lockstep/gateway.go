@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -44,7 +45,10 @@ type gateway struct {
 }
 
 func gatewayOptions(address string) []grpc.DialOption {
-	transport := &http.Transport{MaxIdleConnsPerHost: readsAtOnce}
+	return gatewayOptionsOver(address, &http.Transport{MaxIdleConnsPerHost: readsAtOnce})
+}
+
+func gatewayOptionsOver(address string, transport *http.Transport) []grpc.DialOption {
 	g := gateway{"http://" + address + "/v3/", &http.Client{Transport: transport}}
 	return []grpc.DialOption{
 		grpc.WithUnaryInterceptor(g.unary),
@@ -61,6 +65,9 @@ func (g gateway) post(ctx context.Context, route string, body io.Reader) (*http.
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, g.url+route, body)
 	if err != nil {
 		return nil, err
+	}
+	if sent, _ := metadata.FromOutgoingContext(ctx); len(sent["token"]) != 0 {
+		request.Header.Set("Authorization", sent["token"][0])
 	}
 	return g.client.Do(request)
 }

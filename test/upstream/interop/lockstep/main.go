@@ -42,12 +42,22 @@ func main() {
 	flag.Int64Var(&s.least, "least", -1, "how often each kind of request and each error must have come (100 when there are 500,000 requests)")
 	flag.BoolVar(&s.users, "auth", false, "requests about users and roles, and random callers")
 	flag.BoolVar(&s.gateway, "gateway", false, "call our member through its JSON gateway")
+	var c concurrent
+	flag.DurationVar(&c.duration, "concurrent", 0, "run the concurrent form for so long")
+	flag.IntVar(&c.members, "members", 3, "members of ours in the concurrent form")
+	flag.StringVar(&c.via, "via", viaGRPC, "the way of its clients: grpc, gateway, proxy or namespace")
+	flag.StringVar(&c.ports, "ports", "", "its source of ports: test/lib/ports.py")
 	flag.Parse()
 	if s.ours == "" || s.peer == "" || flag.NArg() != 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if err := s.run(); err != nil {
+	run := s.run
+	if c.duration > 0 {
+		c.ours, c.peer, c.folder, c.seed, c.users = s.ours, s.peer, s.folder, s.seed, s.users
+		run = c.run
+	}
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "lockstep:", err)
 		os.Exit(1)
 	}

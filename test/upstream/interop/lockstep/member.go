@@ -68,17 +68,20 @@ func (m *member) address() string { return "127.0.0.1:" + strconv.Itoa(m.client)
 func (m *member) logPath() string { return filepath.Join(m.folder, "log") }
 
 func (m *member) spawn() error {
+	return m.spawnWith(append([]string{"--name=m", "--data-dir=" + filepath.Join(m.folder, "data"),
+		"--listen-client-urls=http://" + m.address(), "--advertise-client-urls=" + advertisedClient,
+		fmt.Sprintf("--listen-peer-urls=http://127.0.0.1:%d", m.peer), "--initial-advertise-peer-urls=" + advertisedPeer,
+		"--initial-cluster=m=" + advertisedPeer, "--log-level=warn", "--unsafe-no-fsync", "--snapshot-count=1000",
+		fmt.Sprintf("--quota-backend-bytes=%d", m.quota), "--watch-progress-notify-interval=500ms"}, m.flags...))
+}
+
+func (m *member) spawnWith(arguments []string) error {
 	log, err := os.OpenFile(m.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	m.child = exec.Command(m.program, "--name=m", "--data-dir="+filepath.Join(m.folder, "data"),
-		"--listen-client-urls=http://"+m.address(), "--advertise-client-urls="+advertisedClient,
-		fmt.Sprintf("--listen-peer-urls=http://127.0.0.1:%d", m.peer), "--initial-advertise-peer-urls="+advertisedPeer,
-		"--initial-cluster=m="+advertisedPeer, "--log-level=warn", "--unsafe-no-fsync", "--snapshot-count=1000",
-		fmt.Sprintf("--quota-backend-bytes=%d", m.quota), "--watch-progress-notify-interval=500ms")
-	m.child.Args = append(m.child.Args, m.flags...)
+	m.child = exec.Command(m.program, arguments...)
 	m.child.Stdout, m.child.Stderr = log, log
 	m.child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := m.child.Start(); err != nil {

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// Every field of every message that the clients send is set at some time.
+func TestConcurrentFields(t *testing.T) {
+	d := &drawer{Rand: rand.New(rand.NewPCG(1, 1)), shared: &keyspace{}}
+	d.shared.revision.Store(1000)
+	set := map[protoreflect.FullName]bool{}
+	note := func(request proto.Message) {
+		eachMessage(request.ProtoReflect(), func(m protoreflect.Message) {
+			for i := range m.Descriptor().Fields().Len() {
+				f := m.Descriptor().Fields().Get(i)
+				set[f.FullName()] = set[f.FullName()] || m.Has(f)
+			}
+		})
+	}
+	for range 1000 {
+		_, request := d.request(mix{})
+		note(request)
+		note(d.watchRequest(1))
+	}
+	for name, was := range set {
+		if !was {
+			t.Errorf("%s is never set", name)
+		}
+	}
+}
+
+// change alters the first successful call that `fits`.
+func change(calls []*record, fits func(*record) bool, alter func(*record)) {
+	i := slices.IndexFunc(calls, func(c *record) bool { return c.code == codes.OK && fits(c) })
+	alter(calls[i])
+}
+
+// A cluster of ours agrees with a member of ours, until something in its record is changed.
+func TestConcurrentPlanted(t *testing.T) {
+	plants := map[string]func(*round){
+		"": func(*round) {},
+		"header.revision is": func(r *round) {
+			r.marker.response = encode(&pb.PutResponse{Header: &pb.ResponseHeader{Revision: 1}})
+		},
+		"has no place": func(r *round) {
+			change(r.reads, func(c *record) bool { return c.path == rangePath }, func(c *record) {
+				m := c.decode(c.outcome).msgs[0].(*pb.RangeResponse)
+				m.Count++
+				c.response = encode(m)
+			})
+		},
+		"lacks an acknowledged write": func(r *round) {
+			r.writes["lost"] = &record{path: putPath, request: &pb.PutRequest{}}
+		},
+		"the watcher": func(r *round) {
+			i := slices.IndexFunc(r.watchers, func(w *watchRecord) bool { return w.current })
+			r.watchers[i].events = r.watchers[i].events[1:]
+		},
+		"the hash of member 0": func(r *round) { r.hashes[0].Hash++ },
+	}
+	for expected, plant := range plants {
+		s := &concurrent{ours: ours(t), peer: ours(t), folder: t.TempDir(), seed: 3, members: 1,
+			ports: "../../../lib/ports.py", via: viaGRPC, tamper: plant}
+		err := s.play(&counts{of: map[string]int{}})
+		if (err == nil) != (expected == "") || err != nil && !strings.Contains(err.Error(), expected) {
+			t.Errorf("expected %q, seen %v", expected, err)
+		}
+	}
+}
+
+func TestConcurrentWatcher(t *testing.T) {
+	put := func(revision int64) *mvccpb.Event {
+		return &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: revision}}
+	}
+	batch := func(events ...*mvccpb.Event) *pb.WatchResponse { return &pb.WatchResponse{Events: events} }
+	notice := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: 6}}
+	for name, responses := range map[string][]*pb.WatchResponse{
+		"right":                    {batch(put(5)), batch(put(6)), notice},
+		"a gap":                    {batch(put(6))},
+		"a repeat":                 {batch(put(5)), batch(put(5), put(6))},
+		"an early notice":          {batch(put(5)), notice},
+		"an event too many":        {batch(put(5), put(6), put(7))},
+		"a harmless compaction":    {batch(put(5)), {Canceled: true, CompactRevision: 6}},
+		"an unknown compaction":    {{Canceled: true, CompactRevision: 9}},
+		"an unexplained canceling": {{Canceled: true}},
+	} {
+		w := &watchRecord{request: &pb.WatchCreateRequest{Key: []byte("k")}, start: 5, through: 4}
+		taken := !slices.ContainsFunc(responses, func(m *pb.WatchResponse) bool { return !w.take(m, 8) })
+		_, err := w.compare([]*mvccpb.Event{put(4), put(5), put(6)}, 8)
+		if (taken && err == nil) != (name == "right") {
+			t.Errorf("%s: taken %v, %v", name, taken, err)
+		}
+	}
+}
+
+func TestConcurrentEnough(t *testing.T) {
+	c := &counts{of: map[string]int{"compared events": 10, "compared reads": 10}}
+	if err := c.enough(); err != nil {
+		t.Error(err)
+	}
+	if c.add(failedCalls, 10); c.enough() == nil {
+		t.Error("a cluster that refuses its clients passes")
+	}
+}
