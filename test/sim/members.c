@@ -14,6 +14,6 @@ int main(int argc, char **argv)
     /* Returning memory to the kernel after each seed would cost more than the seed. */
     (void)mallopt(M_TRIM_THRESHOLD, 256 << 20);
     (void)mallopt(M_MMAP_THRESHOLD, 32 << 20);
-    const struct runner_sim sim = {"members", sim_run, COUNTER_COUNT, sim_counter_name};
+    const struct runner_sim sim = {"members", sim_run, coverage_init(), coverage_name};
     return runner_main(&sim, argc, argv);
 }

@@ -23,7 +23,7 @@ struct runner_sim {
     const char *(*counter_name)(size_t i);
 };
 
-enum { RUNNER_COUNTERS_MAX = 96 };
+enum { RUNNER_COUNTERS_MAX = 320 };
 
 /* Returns the exit code: 0; 1 a seed failed or a requirement was not met; 2 a wrong argument. */
 int runner_main(const struct runner_sim *sim, int argc, char **argv);

@@ -30,7 +30,8 @@ struct call {
     struct apply_read *read;
     struct ref_answer expected;
 
-    /* Of a renewal. */
+    /* Of a renewal or a list. */
+    raft_index asked_at; /* what the member had applied then */
     struct node_lease_question question;
     struct node_renewal renewal;
 };
@@ -161,7 +162,10 @@ void call_propose(struct client *c, uint32_t field, struct bytes message, client
     (void)pb_put_len(&entry, field, message.len);
     (void)buf_put_bytes(&entry, message);
     Etcdserverpb__RequestHeader header = ETCDSERVERPB__REQUEST_HEADER__INIT;
-    header.id = call->id;
+    if (world_chance(&c->sim->world, 3)) /* as in etcd 3.0 */
+        (void)pb_put_uint(&entry, FIELD_ID, call->id);
+    else
+        header.id = call->id;
     header.auth_revision = who.revision;
     if (who.user.len > 0) header.username = (char *)(uintptr_t)who.user.data;
     (void)pb_put_bytes(&entry, FIELD_HEADER, client_encode(c, &header.base));
@@ -351,13 +355,15 @@ static void call_replied(struct host *h, const struct node_reply *reply)
     call_end(h, call, reply->error, reply->result);
 }
 
-/* --- renewals --------------------------------------------------------------------------------- */
+/* --- questions about leases ------------------------------------------------------------------- */
 
 static void step_ask(struct host *h, struct job *job)
 {
     struct call *call = job->u.object;
     call->question.arg = call;
     call->question.renewals = &call->renewal;
+    call->asked_at = host_index(h);
+    buf_init(&call->question.list, &h->region.alloc, MESSAGE_BYTES_MAX);
     node_apply_ask(h->p->apply, &call->question);
 }
 
@@ -370,6 +376,15 @@ void call_renew(struct client *c, client_done_fn done)
     host_post(c->host, LANE_APPLY, step_ask)->u.object = call;
 }
 
+void call_list(struct client *c, int64_t lease)
+{
+    struct call *call = call_new(c->host, c, NULL);
+    call->question = (struct node_lease_question){
+        .ask = lease != 0 ? NODE_LEASE_LEFT : NODE_LEASE_LIST, .id = lease, .keys = true};
+    world_note(&c->sim->world, "lists", c->host->id, call->id & UINT32_MAX, (uint64_t)lease);
+    host_post(c->host, LANE_APPLY, step_ask)->u.object = call;
+}
+
 /* The call moves to the leader, which responds to the client directly. */
 static void forward(struct host *h, struct call *call)
 {
@@ -379,6 +394,7 @@ static void forward(struct host *h, struct call *call)
         host_wake(h, LANE_APPLY);
         return;
     }
+    buf_deinit(&call->question.list);
     struct call *moved = host_wait_new(leader, sizeof *moved, call_replied);
     *moved = *call;
     host_wait_free(h, call, sizeof *call);
@@ -400,14 +416,10 @@ static void check_expiry(struct sim *s, int64_t lease, int64_t promised_us)
                leader->id, lease);
 }
 
-void call_renewed(struct host *h, struct node_lease_question *q)
+static void end_renewal(struct host *h, struct call *call)
 {
     struct sim *s = h->sim;
-    struct call *call = q->arg;
-    if (q->leader != 0) {
-        forward(h, call);
-        return;
-    }
+    const struct node_lease_question *q = &call->question;
     int error = q->error == 0 && call->renewal.ttl_s == 0 ? E_LEASE_NOT_FOUND : q->error;
     if (error == E_LEASE_NOT_FOUND && ref_lease_exists(&s->ref, call->renewal.id, s->ref.index)) {
         world_fail(&s->world, "lease: member %" PRIu64 " reports lease %" PRId64 " as gone", h->id,
@@ -421,4 +433,29 @@ void call_renewed(struct host *h, struct node_lease_question *q)
         s->counts[COUNT_CUT_OFF_RENEWALS] += sim_leader(s) != h;
     }
     call_end(h, call, error, NULL);
+}
+
+/* A list must show the model's state after one of the entries that were applied meanwhile. */
+static void end_list(struct host *h, struct call *call)
+{
+    struct node_lease_question *q = &call->question;
+    bool fits = q->error < 0;
+    for (raft_index index = call->asked_at; !fits && index <= host_index(h); index++)
+        fits = ref_list_is(&h->sim->ref, index, q->id, buf_bytes(&q->list));
+    if (!fits)
+        world_fail(&h->sim->world, "lease: member %" PRIu64 " gives a list that was never true",
+                   h->id);
+    h->sim->counts[COUNT_LISTED_KEYS] += q->id != 0 && q->list.len > 0;
+    buf_deinit(&q->list);
+    call_end(h, call, q->error, NULL);
+}
+
+void call_answered(struct host *h, struct node_lease_question *q)
+{
+    if (q->leader != 0)
+        forward(h, q->arg);
+    else if (q->ask == NODE_LEASE_RENEW)
+        end_renewal(h, q->arg);
+    else
+        end_list(h, q->arg);
 }

@@ -1,6 +1,6 @@
 /* The rule `catch-up`: a leader has the entries for a member that lacks clearly fewer bytes than a
- * snapshot. It is not applied across a start, an install or a change of members, each of which may
- * be one of its exceptions. */
+ * snapshot. It is not applied across a start, an install, a change of members or a downgrade, each
+ * of which may be one of its exceptions. */
 #include <inttypes.h>
 
 #include "sim.h"
@@ -33,6 +33,7 @@ static raft_index owed_from(const struct host *h)
         struct raft_progress_status pr;
         if (id == h->id || raft_progress(core, id, &pr) < 0) continue;
         if (pr.match <= h->p->log_from || pr.match <= s->changed_at) continue;
+        if (pr.match < s->ref.lowered_at) continue;
         uint64_t lacks = bytes_up_to(s, UINT64_MAX) - bytes_up_to(s, pr.match);
         if (2 * lacks < s->plan.transfer_bytes && (lowest == 0 || pr.match < lowest))
             lowest = pr.match;

@@ -2,8 +2,6 @@
 #include "pb/pack.h"
 #include "sim.h"
 
-enum { KEYS_PER_AREA = 6 };
-
 bool client_is_connected(const struct client *c)
 {
     return c->host != NULL && c->host->p != NULL && c->host->life == c->life;
@@ -28,19 +26,24 @@ bool client_connect(struct client *c)
     return client_connect_to(c, world_chance(&c->sim->world, 25) ? sim_leader(c->sim) : h);
 }
 
-struct bytes client_key(struct world *w, int area)
+struct bytes client_key(struct sim *s, int area)
 {
-    static const char names[] = "a0a1a2a3a4a5b0b1b2b3b4b5";
-    return bytes_of(names + 2 * ((uint64_t)area * KEYS_PER_AREA + world_below(w, KEYS_PER_AREA)),
-                    2);
+#define ROW(a, z) a "0" z a "1" z a "2" z a "3" z a "4" z a "5" z
+#define AREA(a)                                                                                    \
+    ROW(a, " ")                                                                                    \
+    ROW(a, "a") ROW(a, "b") ROW(a, "c") ROW(a, "d") ROW(a, "e") ROW(a, "f") ROW(a, "g") ROW(a, "h")
+    static const char names[2][3 * CLIENT_KEYS_MAX + 1] = {AREA("a"), AREA("b")};
+    const uint64_t n = world_below(&s->world, s->plan.keys_per_area);
+    return bytes_of(names[area] + 3 * n, n < CLIENT_KEYS_FEW ? 2 : 3);
 }
 
-void client_range(struct world *w, struct bytes *key, struct bytes *end)
+void client_range(struct sim *s, struct bytes *key, struct bytes *end)
 {
     static const char *const ranges[][2] = {
         {"a", "b"}, {"b", "c"}, {"a", "c"}, {"a2", "a5"}, {"a4", "b2"}};
+    struct world *w = &s->world;
     size_t pick = world_below(w, 8);
-    *key = pick < 5 ? bytes_str(ranges[pick][0]) : client_key(w, (int)world_below(w, 2));
+    *key = pick < 5 ? bytes_str(ranges[pick][0]) : client_key(s, (int)world_below(w, 2));
     *end = pick < 5 ? bytes_str(ranges[pick][1]) : BYTES_EMPTY;
 }
 

@@ -1,4 +1,5 @@
-/* The operator: compacts, disarms alarms, and changes permissions and members. */
+/* The operator: compacts, disarms alarms, and changes permissions, members and versions. */
+#include "draw.h"
 #include "pb/wire.h"
 #include "sim.h"
 
@@ -93,6 +94,23 @@ static void change_auth(struct client *c)
     c->done = continue_setup;
 }
 
+/* Sends any request about users and roles, with the names of those that no client depends on. */
+static void send_for_guest(struct client *c)
+{
+    const ProtobufCMessageDescriptor *all = &etcdserverpb__internal_raft_request__descriptor;
+    uint32_t field = 0;
+    while (field < FIELD_AUTHENTICATE || field > FIELD_ROLE_REVOKE_PERMISSION)
+        field = all->fields[world_below(&c->sim->world, all->n_fields)].id;
+    call_propose(c, field, draw_request(c, field), NULL);
+}
+
+static void downgrade(struct client *c)
+{
+    const uint32_t field = world_chance(&c->sim->world, 80) ? FIELD_DOWNGRADE_INFO_SET
+                                                            : FIELD_DOWNGRADE_VERSION_TEST;
+    call_propose(c, field, draw_request(c, field), NULL);
+}
+
 /* --- members ---------------------------------------------------------------------------------- */
 
 static raft_id pick_member(struct world *w, uint32_t set)
@@ -140,4 +158,8 @@ void operator_step(struct client *c)
         change_members(c);
     else if (s->plan.auth && pick >= 60)
         change_auth(c);
+    else if (s->plan.auth && pick >= 25)
+        send_for_guest(c);
+    else if (s->plan.reconfigures && pick >= 97)
+        downgrade(c);
 }

@@ -84,6 +84,8 @@ static int on_events(void *arg, struct watch_watcher *w, const struct watch_out 
     s->counts[COUNT_EVENTS] += out->count;
     if (!s->healing && world_chance(&s->world, 5)) {
         c->blocked = true;
+        for (size_t i = 0; i < CLIENT_WATCHES; i++)
+            c->watches[i].current_in = NULL;
         s->counts[COUNT_BLOCKED_STREAMS]++;
     }
     return 0;
@@ -115,6 +117,9 @@ static int on_overtaken(void *arg, struct watch_watcher *w, int64_t compacted)
     struct client_watch *cw = (struct client_watch *)w;
     if (compacted <= cw->next || compacted > s->ref.now.compacted)
         violate(client_of(w->stream), "wrongly cancels a watch as compacted at", compacted);
+    if (cw->current_in == client_of(w->stream)->host->p->tables)
+        violate(client_of(w->stream), "cancels a watch that has kept up, as compacted at",
+                compacted);
     cw->next = compacted;
     cw->canceled = true;
     s->counts[COUNT_COMPACTED_WATCHES]++;
@@ -150,7 +155,7 @@ static void draw_watch(struct sim *s, struct client_watch *cw)
 {
     struct world *w = &s->world;
     *cw = (struct client_watch){.next = world_chance(w, 70) ? client_revision(s) : 0};
-    client_range(w, &cw->watcher.key, &cw->watcher.end);
+    client_range(s, &cw->watcher.key, &cw->watcher.end);
     if (world_chance(w, 30)) {
         cw->watcher.key = bytes_str("a");
         cw->watcher.end = bytes_str("d");
@@ -185,6 +190,7 @@ static void remove_watch(struct client *c, struct client_watch *cw)
 {
     if (cw->added && client_is_connected(c)) watch_remove(&cw->watcher);
     cw->added = cw->canceled = false;
+    cw->current_in = NULL;
 }
 
 /* Moves the stream to `h`, or to any host if that is NULL. */
@@ -206,6 +212,10 @@ static void tend_watch(struct client *c, struct client_watch *cw)
     if (replaces) draw_watch(c->sim, cw);
     bool adds = !cw->added;
     if (adds) add_watch(c, cw);
+    const struct process *p = c->host->p;
+    if (cw->added && !c->blocked && watch_is_current(&cw->watcher) &&
+        watch_shard_position(p->shard) == mvcc_revision(p->mvcc))
+        cw->current_in = p->tables;
     /* The periodic notice of a single watch, which may be due as soon as it is added. */
     if (cw->added && watch_is_current(&cw->watcher) && world_chance(w, adds ? 80 : 20))
         take_progress(c, cw, watch_shard_position(c->host->p->shard));

@@ -8,10 +8,12 @@
 #include "host.h"
 #include "lock/lock.h"
 
-enum { CLIENT_WATCHES = 2 };
+enum { CLIENT_WATCHES = 2, CLIENT_KEYS_FEW = 6, CLIENT_KEYS_MAX = 54 };
 
 /* Fields of InternalRaftRequest. */
 enum {
+    FIELD_ID = 1,
+    FIELD_RANGE = 3,
     FIELD_PUT = 4,
     FIELD_DELETE_RANGE = 5,
     FIELD_TXN = 6,
@@ -22,17 +24,21 @@ enum {
     FIELD_HEADER = 100,
     FIELD_AUTH_ENABLE = 1000,
     FIELD_AUTH_DISABLE = 1011,
+    FIELD_AUTHENTICATE = 1012,
     FIELD_USER_ADD = 1100,
     FIELD_USER_GRANT_ROLE = 1104,
     FIELD_USER_REVOKE_ROLE = 1105,
     FIELD_ROLE_ADD = 1200,
     FIELD_ROLE_GRANT_PERMISSION = 1203,
-    FIELD_ROLE_REVOKE_PERMISSION = 1204
+    FIELD_ROLE_REVOKE_PERMISSION = 1204,
+    FIELD_DOWNGRADE_INFO_SET = 1302,
+    FIELD_DOWNGRADE_VERSION_TEST = 9900
 };
 
 struct client_watch {
-    struct watch_watcher watcher; /* first */
-    int64_t next;                 /* every event before this revision has arrived */
+    struct watch_watcher watcher;    /* first */
+    int64_t next;                    /* every event before this revision has arrived */
+    const struct tables *current_in; /* it has kept up with this store; NULL: it may be behind */
     bool added;
     bool canceled; /* by a compaction */
 };
@@ -84,9 +90,9 @@ bool client_connect(struct client *c);
 bool client_connect_to(struct client *c, struct host *h);
 bool client_is_connected(const struct client *c);
 /* Returns a random key, in static storage. */
-struct bytes client_key(struct world *w, int area);
+struct bytes client_key(struct sim *s, int area);
 /* Returns a random range of keys in the areas a and b, in static storage. */
-void client_range(struct world *w, struct bytes *key, struct bytes *end);
+void client_range(struct sim *s, struct bytes *key, struct bytes *end);
 /* Returns a random revision: mostly a recent one, sometimes a compacted or a future one. */
 int64_t client_revision(struct sim *s);
 ProtobufCBinaryData client_binary(struct bytes s);
@@ -104,13 +110,15 @@ void call_change_members(struct client *c, enum pb_conf_change_type type, raft_i
 void call_read(struct client *c, struct bytes txn, bool serializable, client_done_fn done);
 /* Renews the client's lease; `done` gets E_LEASE_NOT_FOUND if it is gone. */
 void call_renew(struct client *c, client_done_fn done);
+/* Lists the keys of a lease, or with 0 all leases. */
+void call_list(struct client *c, int64_t lease);
 /* Gives the call up; it may still take effect. */
 void call_cancel(struct client *c);
 /* Checks that the host may propose the request again. */
 void call_repeated(struct host *h, uint64_t request_id);
 void call_move_leader(struct host *h, raft_id to);
 /* Takes a question that the host's node has answered. */
-void call_renewed(struct host *h, struct node_lease_question *q);
+void call_answered(struct host *h, struct node_lease_question *q);
 
 /* --- the kinds of clients --- */
 

@@ -113,8 +113,9 @@ struct process {
     struct host_stream streams[NET_HOSTS];
     raft_index log_from; /* the WAL's end at the start, or the last snapshot received */
     struct wal_places places;
-    uint64_t ticks;       /* of the raft actor */
-    uint64_t comparisons; /* that were counted */
+    raft_index last_snapshot; /* the newest that it has taken itself */
+    uint64_t ticks;           /* of the raft actor */
+    uint64_t comparisons;     /* that were counted */
     struct storage_incoming incoming;
     struct tables *received;
     struct tables *tables;

@@ -1,5 +1,6 @@
 /* The apply actor of a host, and the I/O thread that serves its watches. */
 #include "alarm/alarm.h"
+#include "node/node_pause.h"
 #include "sim.h"
 
 enum { BATCH_EVENTS_MAX = 16, WATCH_STEPS_MAX = 6 };
@@ -138,11 +139,12 @@ void host_apply_flush(struct host *h)
     struct node_lease_question *q;
     node_apply_space(apply, disk_space(h));
     if (node_apply_run(apply, host_now_ns(h), h->budget)) host_wake(h, LANE_APPLY);
+    coverage_pauses(h->sim->counts, node_apply_pauses(apply));
     while (!h->dying && node_apply_take(apply, &o) > 0)
         carry_out(h, &o);
     watch_publish(&h->p->publisher);
     while ((q = node_apply_answered(apply)) != NULL)
-        call_renewed(h, q);
+        call_answered(h, q);
     if (host_index(h) > h->applied) h->applied = host_index(h);
 }
 

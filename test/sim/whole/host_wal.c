@@ -37,6 +37,7 @@ static void purge(struct host *h, struct job *job)
     catch_up_purge(h);
     storage_drop_received(&h->p->storage, job->u.output.u.snapshot.index);
     h->sim->counts[COUNT_SNAPSHOTS]++;
+    h->p->last_snapshot = job->u.output.u.snapshot.index;
     struct job *done = host_post(h, LANE_APPLY, step_snapshot_done);
     done->u = job->u;
     done->ok = true;

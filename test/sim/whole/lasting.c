@@ -75,6 +75,7 @@ void lasting_plan(struct plan *p, struct world *w)
     p->checkpoint_us = 0;
     p->delay_us[LANE_STORE] = world_scale(w, WORLD_MS, 20 * WORLD_MS);
     p->delay_us[LANE_WORKER] = world_scale(w, WORLD_MS, 20 * WORLD_MS);
+    p->keys_per_area = CLIENT_KEYS_FEW;
     p->writers = 1;
     p->think_us = 400 * WORLD_MS;
     p->watchers = (uint32_t)world_below(w, 2);
@@ -221,7 +222,7 @@ static void send_write(struct client *c)
         return;
     }
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    put.key = put.value = client_binary(client_key(&s->world, 0));
+    put.key = put.value = client_binary(client_key(s, 0));
     call_propose(c, FIELD_PUT, client_encode(c, &put.base), written);
 }
 

@@ -33,8 +33,7 @@ static int64_t lasted_us(const struct sim *s)
     return s->world.now_us - s->lasting.phase_us;
 }
 
-/* Returns a client that does not wait for its responses, or NULL. */
-static struct client *offender_at(struct sim *s, struct host *h)
+struct client *overload_offender(struct sim *s, struct host *h)
 {
     struct client *c = &s->clients[SIM_CLIENTS_MAX - 2]; /* no plan has so many */
     *c = (struct client){.sim = s, .user = AUTH_ROOT};
@@ -58,7 +57,7 @@ static bool in_second_half(const struct host *h)
 bool overload_put_in_vain(struct host *h, size_t bytes)
 {
     static uint8_t value[MEMORY_BYTES / 2];
-    struct client *c = offender_at(h->sim, h);
+    struct client *c = overload_offender(h->sim, h);
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     ASSERT(c != NULL && bytes <= sizeof value);
     put.key = client_binary(bytes_str(NEW_KEY));
@@ -120,7 +119,7 @@ static void set_limits(struct host *h, uint64_t reserve_bytes, uint64_t memory_b
 static void send_burst(struct sim *s, bool settled)
 {
     static const uint8_t value[VALUE_BYTES];
-    struct client *c = lasted_us(s) < GREED_US ? offender_at(s, sim_any_host(s)) : NULL;
+    struct client *c = lasted_us(s) < GREED_US ? overload_offender(s, sim_any_host(s)) : NULL;
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     put.key = client_binary(bytes_str(GREEDY_KEY));
     put.value = client_binary(bytes_of(value, sizeof value));
@@ -213,7 +212,7 @@ static void plan_leases(struct plan *p, struct world *w)
 
 static uint32_t abandon_leases(struct sim *s, struct host *victim)
 {
-    struct client *c = offender_at(s, victim);
+    struct client *c = overload_offender(s, victim);
     Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     ASSERT(c != NULL && s->last_lease == 0);
     grant.ttl = LEASE_TTL_S;

@@ -110,7 +110,7 @@ static uint32_t remove_leader(struct sim *s, struct host *victim)
     s->lasting.aimed_at = down->id % 4 + 1;
     call_change_members(c, PB_REMOVE_NODE, leader->id, false);
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    put.key = put.value = client_binary(client_key(&s->world, 0));
+    put.key = put.value = client_binary(client_key(s, 0));
     call_propose(c, FIELD_PUT, client_encode(c, &put.base), NULL);
     return lasting_dead.begin(s, down) | model_bit(leader->id);
 }

@@ -16,5 +16,7 @@ uint64_t overload_in_use_bytes(const struct sim *s);
 /* Sends a put of `bytes` through `h`, and returns false if it is refused at once. Its key is new,
  * and its lease unknown, so it changes nothing. */
 bool overload_put_in_vain(struct host *h, size_t bytes);
+/* Returns a client at `h` that does not wait for its responses, or NULL if `h` does not serve. */
+struct client *overload_offender(struct sim *s, struct host *h);
 
 #endif

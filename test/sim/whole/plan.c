@@ -38,6 +38,8 @@ static void draw_load(struct plan *p, struct world *w)
     p->writers = 1 + (uint32_t)world_below(w, 4);
     p->think_us = p->writers * world_scale(w, 30 * WORLD_MS, 200 * WORLD_MS);
     p->patience_us = WORLD_S;
+    p->keys_per_area = world_chance(w, 15) ? CLIENT_KEYS_MAX : CLIENT_KEYS_FEW;
+    p->txn_ops_max = 8;
     p->watchers = (uint32_t)world_below(w, 3);
     p->lessees = (uint32_t)world_below(w, 4);
     p->locks = world_chance(w, 60);
@@ -159,6 +161,31 @@ static void focus_on_repeats(struct plan *p, struct world *w)
     p->fault_lasts_us = 2 * WORLD_S;
 }
 
+/* Large requests on many keys, in tiny slices, while runs are retired and history is compacted. */
+static void focus_on_slices(struct plan *p, struct world *w)
+{
+    p->founders = world_chance(w, 50) ? 1 : 3;
+    p->duration_us = 3 * WORLD_S;
+    p->tick_us = 100 * WORLD_MS;
+    p->election_ticks = 5;
+    p->budget = (uint32_t)world_scale(w, 1, 8);
+    p->delay_us[LANE_APPLY] = world_scale(w, 100, 400) * p->budget;
+    p->delay_us[LANE_WAL] = world_scale(w, 200, 2 * WORLD_MS);
+    p->delay_us[LANE_STORE] = world_scale(w, 2 * WORLD_MS, 20 * WORLD_MS);
+    p->commit_interval_us = world_scale(w, 10 * WORLD_MS, 80 * WORLD_MS);
+    p->checkpoint_us = world_chance(w, 50) ? WORLD_S : 0;
+    p->keys_per_area = (uint32_t)world_between(w, 12, CLIENT_KEYS_MAX);
+    p->txn_ops_max = 48;
+    p->writers = 5;
+    p->think_us = 20 * WORLD_MS;
+    p->watchers = 2;
+    p->lessees = 1 + (uint32_t)world_below(w, 2);
+    p->fault_every_us = 2 * WORLD_S;
+    p->auth = false;
+    p->compacts = true;
+    p->reconfigures = false;
+}
+
 void plan_draw(struct plan *p, struct world *w)
 {
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
@@ -166,7 +193,7 @@ void plan_draw(struct plan *p, struct world *w)
         focus_on_resets,  focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
         focus_on_birth,   focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
         lasting_plan,     lasting_plan,     rejoin_plan,     focus_on_damage,    lasting_plan,
-        focus_on_repeats, focus_on_repeats};
+        focus_on_repeats, focus_on_repeats, focus_on_slices};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);
@@ -177,7 +204,7 @@ void plan_draw(struct plan *p, struct world *w)
     if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
     p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
-    uint64_t theme = world_below(w, 21);
+    uint64_t theme = world_below(w, 22);
     if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
     if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);

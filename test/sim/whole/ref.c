@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
+#include "pb/wire.h"
 #include "sim.h"
 
 enum { SCRATCH_BYTES_MAX = 1 << 20 };
@@ -72,17 +73,43 @@ static int revoke_lease(struct ref *r, const struct auth_caller *who, int64_t id
     return 0;
 }
 
-/* --- requests --------------------------------------------------------------------------------- */
-
-static bool has_put(Etcdserverpb__RequestOp **ops, size_t count)
+static bool leases_are(const struct ref *r, raft_index index, struct bytes list)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (ops[i]->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) return true;
+    bool listed[REF_LEASES_MAX] = {false};
+    for (size_t at = 0; at < list.len; at += sizeof(struct node_lease_item)) {
+        struct node_lease_item item;
+        memcpy(&item, list.data + at, sizeof item);
+        if (listed[item.id]) return false;
+        listed[item.id] = true;
     }
-    return false;
+    for (int64_t id = 0; id < REF_LEASES_MAX; id++) {
+        if (listed[id] != ref_lease_exists(r, id, index)) return false;
+    }
+    return true;
 }
 
-/* A put or a delete is executed as a transaction of one operation. */
+bool ref_list_is(const struct ref *r, raft_index index, int64_t lease, struct bytes list)
+{
+    struct pb_reader reader = pb_reader_of(list);
+    struct pb_field f;
+    if (lease == 0) return leases_are(r, index, list);
+    for (size_t i = 0; i < r->key_count; i++) {
+        const struct ref_change *c = ref_get(r, r->sorted[i], r->states[index].revision);
+        if (c == NULL || c->lease != lease) continue;
+        if (pb_next(&reader, &f) != 1 || !ref_key_in(c->key, f.data, BYTES_EMPTY)) return false;
+    }
+    return pb_next(&reader, &f) == 0;
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static bool is_no_put(const void *arg, const Etcdserverpb__Compare *c,
+                      const Etcdserverpb__RequestOp *op)
+{
+    return op == NULL || op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+}
+
+/* A put, a range or a delete is executed as a transaction of one operation. */
 static struct ref_answer change_keys(struct ref *r, const struct auth_caller *who,
                                      const request_msg *req)
 {
@@ -94,13 +121,16 @@ static struct ref_answer change_keys(struct ref *r, const struct auth_caller *wh
     if (req->put != NULL) {
         op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
         op.request_put = req->put;
+    } else if (req->range != NULL) {
+        op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+        op.request_range = req->range;
     } else {
         op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
         op.request_delete_range = req->delete_range;
     }
     const Etcdserverpb__TxnRequest *txn = req->txn != NULL ? req->txn : &single;
-    bool grows = has_put(txn->success, txn->n_success) || has_put(txn->failure, txn->n_failure);
-    if (grows && r->now.nospace != 0) return (struct ref_answer){.error = E_QUOTA};
+    if (r->now.nospace != 0 && !ref__every_part(txn, is_no_put, NULL))
+        return (struct ref_answer){.error = E_QUOTA};
     if (!ref_may_txn(r, &r->now.auth, who, txn))
         return (struct ref_answer){.error = E_PERMISSION_DENIED};
     return ref__txn(r, &r->now, txn, req->txn == NULL);
@@ -128,13 +158,18 @@ static int set_alarm(struct ref *r, const Etcdserverpb__AlarmRequest *q)
 static struct ref_answer execute(struct ref *r, const request_msg *req)
 {
     const struct auth_caller who = {pb_string(req->header->username), req->header->auth_revision};
-    if (req->put != NULL || req->delete_range != NULL || req->txn != NULL)
+    if (req->put != NULL || req->range != NULL || req->delete_range != NULL || req->txn != NULL)
         return change_keys(r, &who, req);
     int rc = req->compaction != NULL     ? compact(r, req->compaction->revision)
              : req->lease_grant != NULL  ? grant(r, req->lease_grant->id)
              : req->lease_revoke != NULL ? revoke_lease(r, &who, req->lease_revoke->id)
              : req->alarm != NULL        ? set_alarm(r, req->alarm)
                                          : ref__change_auth(r, &who, req);
+    if (req->cluster_version_set != NULL &&
+        strcmp(req->cluster_version_set->ver, REF_DOWNGRADE) == 0) {
+        r->lowered_at = r->index;
+        r->counts[COUNT_DOWNGRADES]++;
+    }
     r->counts[COUNT_CHECKPOINTS] += req->lease_checkpoint != NULL;
     return (struct ref_answer){.error = rc, .digest = world_mix(0, (uint64_t)r->now.revision)};
 }
@@ -159,8 +194,10 @@ static void apply_request(struct ref *r, struct bytes data)
                        &message, NULL);
     ASSERT(rc == 0);
     const request_msg *req = (const request_msg *)message;
+    coverage_fields(r->counts, req);
     /* A member publishes its attributes under one ID until that succeeds. */
-    if (req->cluster_member_attr_set == NULL) keep_answer(r, req->header->id, execute(r, req));
+    if (req->cluster_member_attr_set == NULL)
+        keep_answer(r, req->id != 0 ? req->id : req->header->id, execute(r, req));
 }
 
 /* --- members ---------------------------------------------------------------------------------- */

@@ -3,7 +3,7 @@
  * It executes each entry when the first member learns that it is committed, and keeps every past
  * state. A response is correct if it equals the model's at some index, and the history is
  * linearizable if those indexes agree with real time (check_write(), check_read()). Responses are
- * compared as digests. The model covers only the requests that the simulated clients send. */
+ * compared as digests. Of users and roles, the model knows only those that the clients name. */
 #ifndef TEST_SIM_REF_H
 #define TEST_SIM_REF_H
 
@@ -16,7 +16,7 @@
 #include "world.h"
 
 enum {
-    REF_KEYS_MAX = 256,
+    REF_KEYS_MAX = 512,
     REF_KEY_BYTES_MAX = 8,
     REF_LEASES_MAX = 200, /* IDs are below this */
     REF_AREAS = 3,        /* keys begin with a, b or c; permissions cover whole areas */
@@ -26,6 +26,10 @@ enum {
 /* The user without the role root, and that user's role. */
 #define REF_USER "alice"
 #define REF_ROLE "staff"
+/* A user and a role that no client uses, so that any request may name them. */
+#define REF_GUEST "guest"
+/* The target of every downgrade. */
+#define REF_DOWNGRADE "3.6.0"
 
 struct ref_key {
     uint8_t name[REF_KEY_BYTES_MAX];
@@ -42,7 +46,8 @@ struct ref_change {
     int64_t create;
     int64_t version; /* 0: a deletion */
     int64_t lease;
-    uint64_t value; /* ref_hash() */
+    struct bytes value;
+    uint64_t digest; /* of the key and of the fields above */
 };
 
 struct ref_auth {
@@ -50,6 +55,9 @@ struct ref_auth {
     bool enabled;
     bool has_root, root_has_role, has_user, has_role, user_has_role;
     uint8_t rights[REF_AREAS]; /* of the role: bits 1 << AUTH_READ and 1 << AUTH_WRITE */
+    struct ref_guest {
+        bool has_user, no_password, has_role, user_has_role, role_has_right;
+    } guest;
 };
 
 /* All but keys and leases, after one entry. */
@@ -95,6 +103,7 @@ struct ref {
     struct map_u64 refused;          /* the IDs of requests that their clients may repeat */
     struct map_u64 answers;          /* by request ID */
     bool nospace_raised;             /* ever */
+    raft_index lowered_at;           /* the last entry that sets an older cluster version */
     raft_index removed_at[32];       /* by member ID */
     struct model_conf previous_conf; /* before the last change */
 };
@@ -108,12 +117,16 @@ void ref_apply(struct ref *r, const struct raft_entry *e);
 /* Returns the answer to a read-only transaction in the state at `index`, ignoring permissions. */
 struct ref_answer ref_read(struct ref *r, raft_index index, const Etcdserverpb__TxnRequest *txn);
 
+/* Returns true if `list`, as node_lease_question has it, holds the keys of the lease at `index`, or
+ * with a `lease` of 0 all leases. */
+bool ref_list_is(const struct ref *r, raft_index index, int64_t lease, struct bytes list);
+
 /* Records that a client was told that the lease lives until `until_us`. */
 void ref_promise(struct ref *r, int64_t lease, int64_t until_us);
 
 /* --- keys (ref_kv.c) --- */
 
-uint64_t ref_hash(struct bytes s);
+bool ref_has_key(const struct ref *r, struct bytes key);
 bool ref_key_in(const struct ref_key *k, struct bytes key, struct bytes end);
 /* Returns the key's last put up to `revision`, or NULL if it does not exist then. */
 const struct ref_change *ref_get(const struct ref *r, const struct ref_key *k, int64_t revision);
@@ -140,6 +153,12 @@ static inline struct bytes ref_bytes(ProtobufCBinaryData d)
     return bytes_of(d.data, d.len);
 }
 
+/* Returns true if `test` holds for each compare and each operation of both branches, at any depth;
+ * it gets one of the two, and NULL for the other. */
+typedef bool (*ref_part_fn)(const void *arg, const Etcdserverpb__Compare *c,
+                            const Etcdserverpb__RequestOp *op);
+bool ref__every_part(const Etcdserverpb__TxnRequest *txn, ref_part_fn test, const void *arg);
+
 /* --- permissions (ref_auth.c) --- */
 
 bool ref_may(const struct ref_auth *a, const struct auth_caller *who, enum auth_right right,
@@ -147,7 +166,7 @@ bool ref_may(const struct ref_auth *a, const struct auth_caller *who, enum auth_
 bool ref_may_txn(const struct ref *r, const struct ref_auth *a, const struct auth_caller *who,
                  const Etcdserverpb__TxnRequest *txn);
 bool ref__may_lease(const struct ref *r, const struct auth_caller *who, int64_t lease);
-/* Executes a request of the Auth service. Returns 0 or E_INVAL; E_NOTFOUND for other requests. */
+/* Executes a request of the Auth service. Returns 0 or E_INVAL; 0 for other requests. */
 int ref__change_auth(struct ref *r, const struct auth_caller *who,
                      const Etcdserverpb__InternalRaftRequest *req);
 

@@ -1,4 +1,4 @@
-/* The model's permissions: root, and one user with one role. */
+/* The model's permissions: root, one user with one role, and a guest who sends nothing. */
 #include "ref.h"
 #include "sim.h"
 
@@ -13,6 +13,7 @@ bool ref_may(const struct ref_auth *a, const struct auth_caller *who, enum auth_
     if (!a->enabled) return true;
     if (who->revision < a->revision) return false;
     if (is_root(who)) return true;
+    if (end.len == 1 && end.data[0] == 0) return false; /* from a key on */
     int last = end.len == 0 ? key.data[0] : end.data[0] - (end.len == 1);
     bool may = a->user_has_role;
     for (int area = key.data[0]; area <= last; area++)
@@ -39,9 +40,19 @@ static bool may_change(const struct ref_auth *a, const struct auth_caller *who, 
            (!prev_kv || ref_may(a, who, AUTH_READ, key, end));
 }
 
-static bool may_op(const struct ref *r, const struct ref_auth *a, const struct auth_caller *who,
-                   const Etcdserverpb__RequestOp *op)
+struct request {
+    const struct ref *r;
+    const struct ref_auth *a;
+    const struct auth_caller *who;
+};
+
+static bool may_part(const void *arg, const Etcdserverpb__Compare *c,
+                     const Etcdserverpb__RequestOp *op)
 {
+    const struct ref *r = ((const struct request *)arg)->r;
+    const struct ref_auth *a = ((const struct request *)arg)->a;
+    const struct auth_caller *who = ((const struct request *)arg)->who;
+    if (c != NULL) return ref_may(a, who, AUTH_READ, ref_bytes(c->key), ref_bytes(c->range_end));
     if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
         const Etcdserverpb__PutRequest *p = op->request_put;
         return may_change(a, who, ref_bytes(p->key), BYTES_EMPTY, p->prev_kv) &&
@@ -58,15 +69,7 @@ static bool may_op(const struct ref *r, const struct ref_auth *a, const struct a
 bool ref_may_txn(const struct ref *r, const struct ref_auth *a, const struct auth_caller *who,
                  const Etcdserverpb__TxnRequest *txn)
 {
-    bool may = true;
-    if (!a->enabled) return true;
-    for (size_t i = 0; i < txn->n_compare; i++)
-        may &= ref_may(a, who, AUTH_READ, ref_bytes(txn->compare[i]->key), BYTES_EMPTY);
-    for (size_t i = 0; i < txn->n_success; i++)
-        may &= may_op(r, a, who, txn->success[i]);
-    for (size_t i = 0; i < txn->n_failure; i++)
-        may &= may_op(r, a, who, txn->failure[i]);
-    return may;
+    return !a->enabled || ref__every_part(txn, may_part, &(struct request){r, a, who});
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
@@ -119,12 +122,77 @@ static int change(struct ref *r, const Etcdserverpb__InternalRaftRequest *req)
     return set_rights(r, p->key, (uint8_t)(p->permtype + 1));
 }
 
+/* --- the guest -------------------------------------------------------------------------------- */
+
+/* A change that succeeds is a new revision, even if nothing differs afterwards. */
+static int touch(struct ref_auth *a)
+{
+    a->revision++;
+    return 0;
+}
+
+static int change_guest_user(struct ref_auth *a, const Etcdserverpb__InternalRaftRequest *req)
+{
+    struct ref_guest *g = &a->guest;
+    if (req->auth_user_add != NULL) {
+        const Authpb__UserAddOptions *o = req->auth_user_add->options;
+        if (!g->has_user) g->no_password = o != NULL && o->no_password;
+        return set(a, &g->has_user, true, E_INVAL);
+    }
+    if (!g->has_user) return E_INVAL;
+    if (req->authenticate != NULL) return a->enabled && !g->no_password ? 0 : E_INVAL;
+    if (req->auth_user_change_password != NULL) return touch(a);
+    if (req->auth_user_grant_role != NULL)
+        return g->has_role ? set(a, &g->user_has_role, true, 0) : E_INVAL;
+    if (req->auth_user_revoke_role != NULL) return set(a, &g->user_has_role, false, E_INVAL);
+    if (req->auth_user_get != NULL) return 0;
+    g->has_user = g->user_has_role = false;
+    return touch(a);
+}
+
+static int change_guest_role(struct ref_auth *a, const Etcdserverpb__InternalRaftRequest *req)
+{
+    struct ref_guest *g = &a->guest;
+    const Etcdserverpb__AuthRoleRevokePermissionRequest *revoke = req->auth_role_revoke_permission;
+    if (req->auth_role_add != NULL) return set(a, &g->has_role, true, E_INVAL);
+    if (!g->has_role) return E_INVAL;
+    if (req->auth_role_get != NULL) return 0;
+    if (revoke != NULL) {
+        const bool matches = bytes_eq(ref_bytes(revoke->key), bytes_str("a")) &&
+                             bytes_eq(ref_bytes(revoke->range_end), bytes_str("b"));
+        return matches ? set(a, &g->role_has_right, false, E_INVAL) : E_INVAL;
+    }
+    g->role_has_right = req->auth_role_grant_permission != NULL;
+    if (req->auth_role_delete != NULL) g->has_role = g->user_has_role = false;
+    return touch(a);
+}
+
+/* Returns the request of the Auth service, and its field; NULL if there is none. */
+static const ProtobufCMessage *auth_request(const Etcdserverpb__InternalRaftRequest *req,
+                                            uint32_t *field)
+{
+    const ProtobufCMessageDescriptor *all = req->base.descriptor;
+    for (const ProtobufCFieldDescriptor *f = all->fields; f < all->fields + all->n_fields; f++) {
+        if (f->id < FIELD_AUTH_ENABLE || f->id > FIELD_ROLE_REVOKE_PERMISSION) continue;
+        const ProtobufCMessage *m = *(ProtobufCMessage *const *)((const uint8_t *)req + f->offset);
+        *field = f->id;
+        if (m != NULL) return m;
+    }
+    return NULL;
+}
+
+/* The first field of each request, if it has one, is the name of a user or of a role. */
 int ref__change_auth(struct ref *r, const struct auth_caller *who,
                      const Etcdserverpb__InternalRaftRequest *req)
 {
-    bool ours = req->auth_user_add || req->auth_role_add || req->auth_user_grant_role ||
-                req->auth_user_revoke_role || req->auth_disable || req->auth_enable ||
-                req->auth_role_revoke_permission || req->auth_role_grant_permission;
-    if (!ours) return E_NOTFOUND;
-    return r->now.auth.enabled && !is_root(who) ? E_INVAL : change(r, req);
+    uint32_t field = 0;
+    const ProtobufCMessage *m = auth_request(req, &field);
+    if (m == NULL || req->auth_status != NULL) return 0;
+    if (r->now.auth.enabled && !is_root(who) && req->authenticate == NULL) return E_INVAL;
+    if (req->auth_user_list != NULL || req->auth_role_list != NULL) return 0;
+    if (m->descriptor->n_fields == 0) return change(r, req);
+    const char *name = *(char *const *)((const uint8_t *)m + m->descriptor->fields[0].offset);
+    if (strcmp(name, REF_GUEST) != 0) return change(r, req);
+    return field < FIELD_ROLE_ADD ? change_guest_user(&r->now.auth, req)
+                                  : change_guest_role(&r->now.auth, req);
 }

@@ -7,16 +7,6 @@
 
 enum { HEAL_US = 90 * WORLD_S, POLL_US = 250 * WORLD_MS, BYTES_MAX = 1 << 20 };
 
-const char *sim_counter_name(size_t i)
-{
-    static const char *const names[] = {
-#define COUNTER(id, name) name,
-#include "counters.def"
-#undef COUNTER
-    };
-    return names[i];
-}
-
 struct bytes sim_peer_url(raft_id id)
 {
     static const char urls[NET_HOSTS][12] = {

@@ -4,19 +4,13 @@
 
 #include "check.h"
 #include "clients.h"
+#include "coverage.h"
 #include "host.h"
 #include "lasting.h"
 #include "node/node_isolation.h"
 #include "ref.h"
 #include "rejoin.h"
 #include "runner.h"
-
-enum counter_id {
-#define COUNTER(id, name) COUNT_##id,
-#include "counters.def"
-#undef COUNTER
-    COUNTER_COUNT
-};
 
 enum fault_kind {
     FAULT_CRASH,
@@ -74,6 +68,8 @@ struct plan {
 
     /* Clients. */
     uint32_t writers, watchers, lessees;
+    uint32_t keys_per_area; /* from CLIENT_KEYS_FEW to CLIENT_KEYS_MAX */
+    uint32_t txn_ops_max;
     int64_t think_us;    /* at most, between two steps of a writer */
     int64_t patience_us; /* after which a client may cancel its call */
     bool locks, auth, compacts, reconfigures;
@@ -116,7 +112,6 @@ struct sim {
 };
 
 void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_outcome *out);
-const char *sim_counter_name(size_t i);
 
 /* Returns a random host that runs, or NULL. */
 struct host *sim_any_host(struct sim *s);
