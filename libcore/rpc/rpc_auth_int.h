@@ -64,7 +64,7 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg);
 int rpc__permit_root(struct rpc_call *c);
 int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_end);
 int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn);
-/* Returns what apply would decide with this member's permissions, leaving out the keys of leases. */
+/* Returns what apply would decide with this member's permissions, but for the keys of leases. */
 int rpc__permit_write_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn);
 
 /* Returns 1 if the caller is a user whose rights on keys must be checked, 0 if everything is

@@ -451,10 +451,12 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
     return 0;
 }
 
-/* Appends the keys whose leases the txn keeps to the thread's `out`. */
-static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
+/* Leaves the keys whose leases the txn keeps in the thread's `out`. */
+static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial)
 {
     struct apply_probe probe;
+    buf_reset(&c->t->out);
+    if (denial < 0) return 0;
     int rc = check_ranges_for_36(c, q);
     if (rc == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
     return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
@@ -467,13 +469,16 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     if (q == NULL) return;
     bool reads = apply_txn_is_readonly(q);
     uint64_t cost = 0;
-    int rc = reads ? 0 : apply_cost_txn(q, c->t->alloc, &cost);
-    const int denial = reads ? 0 : rpc__permit_write_txn(c, q);
+    int rc = 0;
+    int denial = 0;
+    if (!reads) {
+        rc = apply_cost_txn(q, c->t->alloc, &cost);
+        denial = rpc__permit_write_txn(c, q);
+    }
     if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
-    buf_reset(&c->t->out);
-    if (rc == 0 && !reads && denial == 0) rc = check_writing_txn(c, q);
+    if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (reads) {
