@@ -3,10 +3,15 @@
 #include "base/assert.h"
 
 #include <stdio.h>
-#include <stdlib.h>
+
+#include "os/fault.h"
+
+enum { LINE_BYTES_MAX = 1024 };
 
 _Noreturn void assert_failed(const char *file, int line, const char *condition)
 {
-    (void)fprintf(stderr, "%s:%d: assertion failed: %s\n", file, line, condition);
-    abort();
+    char text[LINE_BYTES_MAX];
+    (void)snprintf(text, sizeof text, "%.200s:%d: assertion failed: %.700s\n", file, line,
+                   condition);
+    fault_abort(text);
 }

@@ -10,6 +10,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "os/backtrace.h"
@@ -20,7 +21,8 @@ enum {
     STORE_PATH_BYTES_MAX = 4096,
     REPORT_BYTES_MAX = 16 * 1024,
     STACK_BYTES = 64 * 1024,
-    REPORT_S_MAX = 5 /* standard error may be a pipe that nobody reads */
+    THREADS_MAX = 2048, /* further ones go on running while the report is written */
+    REPORT_S_MAX = 5    /* standard error may be a pipe that nobody reads */
 };
 
 static const struct fatal {
@@ -35,10 +37,13 @@ static struct {
     const char *program, *version;
     atomic_int thread; /* the first that crashed, which owns the report */
     atomic_int signum;
+    atomic_int running[THREADS_MAX]; /* the IDs of the threads; 0: a free place */
     size_t len;
     char store[STORE_PATH_BYTES_MAX];
     char report[REPORT_BYTES_MAX];
 } crash;
+
+static _Thread_local const char *last_words; /* of fault_abort() */
 
 /* --- the text --------------------------------------------------------------------------------- */
 
@@ -62,6 +67,7 @@ static void put_number(const char *before, uint64_t number, unsigned base)
 
 static void put_signal(const siginfo_t *info)
 {
+    if (last_words != NULL) put(last_words);
     put("fatal signal: ");
     for (size_t i = 0; i < FATAL_COUNT; i++) {
         if (FATAL[i].signum == info->si_signo) put(FATAL[i].name);
@@ -150,6 +156,17 @@ static void set_deadline(void)
     (void)alarm(REPORT_S_MAX);
 }
 
+/* The report may wait for its reader, and a broken process must not serve meanwhile. The other
+ * threads enter on_fatal() too, and stay there. This follows the walk of the stack, which may need
+ * a lock that one of them holds. */
+static void stop_other_threads(void)
+{
+    for (size_t i = 0; i < THREADS_MAX; i++) {
+        const int id = crash.running[i];
+        if (id != 0 && id != gettid()) (void)syscall(SYS_tgkill, getpid(), id, crash.signum);
+    }
+}
+
 /* The walk of a damaged stack may fault too. That second call writes what the first has got. */
 static void on_fatal(int signum, siginfo_t *info, void *context)
 {
@@ -164,6 +181,7 @@ static void on_fatal(int signum, siginfo_t *info, void *context)
     }
     while (crash.thread != gettid())
         (void)pause();
+    stop_other_threads();
     put_advice();
     write_report();
     die(0);
@@ -187,17 +205,39 @@ void fault_report_crashes(const char *program, const char *version)
     }
 }
 
+void fault_abort(const char *line)
+{
+    struct sigaction action;
+    if (sigaction(SIGABRT, NULL, &action) == 0 && action.sa_sigaction == on_fatal) {
+        last_words = line;
+    } else {
+        (void)fputs(line, stderr);
+    }
+    abort();
+}
+
 void fault_explain(const char *path)
 {
     (void)snprintf(crash.store, sizeof crash.store, "%s", path);
 }
 
-/* --- stacks ----------------------------------------------------------------------------------- */
+/* --- threads ---------------------------------------------------------------------------------- */
+
+static void replace_running(int old_id, int new_id)
+{
+    for (size_t i = 0; i < THREADS_MAX; i++) {
+        int seen = old_id;
+        if (atomic_compare_exchange_strong(&crash.running[i], &seen, new_id)) return;
+    }
+}
 
 /* Mapped, so that it takes no memory before a crash. */
 void *fault_stack_new(void)
 {
     stack_t stack;
+    replace_running(0, gettid());
+    while (crash.thread != 0)
+        (void)pause();
     if (sigaltstack(NULL, &stack) != 0 || (stack.ss_flags & SS_DISABLE) == 0) return NULL;
     void *memory = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
@@ -208,6 +248,7 @@ void *fault_stack_new(void)
 
 void fault_stack_free(void *stack)
 {
+    replace_running(gettid(), 0);
     if (stack != NULL && sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL) == 0)
         (void)munmap(stack, STACK_BYTES);
 }

@@ -1,15 +1,14 @@
 /* Crashes in the way that its argument names, in a thread called "victim". crashes.py looks for the
- * marked lines in the report. */
+ * marked lines in the report. With a second argument, standard error is a full pipe. */
 #include <fcntl.h>
 #include <signal.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "os/fault.h"
 #include "os/thread.h"
 
-enum { UNMAPPED = 0x10 };
+enum { UNMAPPED = 0x10, OUTLIVES_S = 2 };
 
 static void (*volatile function)(void);
 static volatile char *volatile nowhere;
@@ -43,10 +42,9 @@ static void crash(void *arg)
     const char *way = arg;
     if (strcmp(way, "overflow") == 0) function = recurse;
     if (strcmp(way, "smash") == 0) function = smash;
-    if (strcmp(way, "blocked") == 0) block_standard_error();
-    if (strcmp(way, "write") == 0) nowhere[UNMAPPED] = 1; /* write */
-    ASSERT(strcmp(way, "assertion") != 0);                /* assertion */
-    function();                                           /* call */
+    if (strcmp(way, "write") == 0) nowhere[UNMAPPED] = 1;          /* write */
+    if (strcmp(way, "assertion") == 0) fault_abort("it failed\n"); /* assertion */
+    function();                                                    /* call */
     calls++;
 }
 
@@ -54,7 +52,9 @@ int main(int argc, char **argv)
 {
     struct thread thread;
     fault_report_crashes("etcd-crasher", "1.2.3");
-    if (argc == 2 && thread_start(&thread, "victim", crash, argv[1], NULL) == 0)
-        thread_join(&thread);
+    if (argc == 3) block_standard_error();
+    if (argc < 2 || thread_start(&thread, "victim", crash, argv[1], NULL) < 0) return 1;
+    if (argc == 2) thread_join(&thread);
+    (void)sleep(OUTLIVES_S); /* less than the report waits for its reader */
     return 1;
 }

@@ -41,8 +41,8 @@ def line_of(path, pattern):
     return text.count("\n", 0, re.search(pattern, text, re.M).end()) + 1
 
 
-def crash(way):
-    return subprocess.run([*NO_CORE, f"{BUILD}/{CRASHER}", way], capture_output=True, text=True,
+def crash(*ways):
+    return subprocess.run([*NO_CORE, f"{BUILD}/{CRASHER}", *ways], capture_output=True, text=True,
                           timeout=DEADLINE_S, check=False)
 
 
@@ -52,7 +52,7 @@ def each_kind_names_its_line(folder):
                               ("call", signal.SIGSEGV, "backtrace:\n    unknown\n"),
                               ("overflow", signal.SIGSEGV, "program: etcd-crasher 1.2.3\n"),
                               ("smash", signal.SIGSEGV, "\nTo report this"),
-                              ("assertion", signal.SIGABRT, "fatal signal: SIGABRT\n")):
+                              ("assertion", signal.SIGABRT, "failed\nfatal signal: SIGABRT\n")):
         done = crash(way)
         expect(done.returncode, -signum, way)
         expect_in(text, done.stderr, way)
@@ -62,7 +62,9 @@ def each_kind_names_its_line(folder):
 
 
 def a_blocked_report_is_given_up(_folder):
-    expect(crash("blocked").returncode, -signal.SIGSEGV)
+    """If another thread went on meanwhile, it would exit with 1."""
+    expect(crash("write", "blocked").returncode, -signal.SIGSEGV)
+    expect(crash("assertion", "blocked").returncode, -signal.SIGABRT)
 
 
 def each_tool_reports(folder):
