@@ -157,6 +157,9 @@ size_t grpc_conn_unfinished_bytes(const struct grpc_conn *c);
 /* Whatever the owner wants to hang on a connection; NULL at first. */
 void grpc_conn_set_data(struct grpc_conn *c, void *data);
 void *grpc_conn_data(const struct grpc_conn *c);
+/* Record and return whether the client has tried to log in on this connection. */
+void grpc_conn_note_login(struct grpc_conn *c);
+bool grpc_conn_has_logged_in(const struct grpc_conn *c);
 
 /* ---- one call -------------------------------------------------------------------------------- */
 

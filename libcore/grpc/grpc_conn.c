@@ -416,6 +416,16 @@ size_t grpc_conn_queued_bytes(const struct grpc_conn *c)
     return c->queued_bytes;
 }
 
+void grpc_conn_note_login(struct grpc_conn *c)
+{
+    c->logged_in = true;
+}
+
+bool grpc_conn_has_logged_in(const struct grpc_conn *c)
+{
+    return c->logged_in;
+}
+
 void grpc_conn_set_data(struct grpc_conn *c, void *data)
 {
     c->data = data;

@@ -128,6 +128,7 @@ struct grpc_conn {
     bool sent_since_ping; /* data or headers: clears the strikes */
     bool ready;           /* the client's SETTINGS have come */
     bool first_out;       /* the SETTINGS frame has not left yet */
+    bool logged_in;       /* see grpc_conn_note_login() */
     bool draining;
     bool drained;  /* the second GOAWAY is queued */
     bool dead;     /* nothing more goes either way */

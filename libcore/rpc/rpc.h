@@ -198,6 +198,7 @@ struct rpc_metadata {
     struct bytes api_version; /* "client-api-version" */
     struct bytes traceparent; /* W3C Trace Context */
     bool wants_leader;        /* "hasleader" is "true" */
+    bool logged_in;           /* its connection has had an Authenticate, with any outcome */
     enum grpc_failover failover;
 };
 

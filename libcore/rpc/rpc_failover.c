@@ -52,13 +52,18 @@ static bool is_administrative(const struct rpc_method *m)
                                        strcmp(m->service, "etcdserverpb.Cluster") == 0);
 }
 
+/* While authentication is off, a client with a password logs in too, but gets no token. */
+static bool logs_in(const struct rpc_metadata *md)
+{
+    return md->failover == GRPC_FAILOVER_GO && (md->token.len > 0 || md->logged_in);
+}
+
 /* Go's client does not repeat a server stream. It logs in before it reopens a watch stream, and
  * gives the watches up if that times out, as it would at its only endpoint. */
 enum grpc_failover rpc__failover_client(const struct rpc_method *m, const struct rpc_metadata *md)
 {
     if (md->failover == GRPC_FAILOVER_NONE || is_administrative(m)) return GRPC_FAILOVER_NONE;
-    const bool fragile = m->kind == GRPC_SERVER_STREAM ||
-                         (m->handle == rpc__watch && md->token.len > 0);
+    const bool fragile = m->kind == GRPC_SERVER_STREAM || (m->handle == rpc__watch && logs_in(md));
     return md->failover == GRPC_FAILOVER_GO && fragile ? GRPC_FAILOVER_NONE : md->failover;
 }
 
@@ -82,6 +87,7 @@ static bool is_watched(const struct rpc_call *c)
 void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
 {
     c->failover.client = rpc__failover_client(c->method, md);
+    c->failover.logs_in = c->method->kind == GRPC_BIDI && logs_in(md);
     list_init(&c->failover.link);
     if (!is_watched(c)) return;
     list_push_back(&c->t->failover.watched, &c->failover.link);
@@ -185,13 +191,13 @@ static bool waits_in_vain(struct rpc_call *c, int64_t now_ns)
 {
     const struct rpc_thread *t = c->t;
     if (c->resume == NULL || !asks_leader(&c->job.wait)) return false;
-    /* Go's client would have to log in again, which it cannot do here. */
-    const bool logs_in = c->failover.client == GRPC_FAILOVER_GO && c->token.len > 0 &&
-                         c->method->kind == GRPC_BIDI;
+    /* The client would have to log in again. Without a leader anywhere, all such clients would do
+     * so at once after the election, and their leases would run out while passwords are hashed. */
+    if (c->failover.logs_in && !rpc__isolation(t).others_led) return false;
     /* An isolated leader lacks the quick round that it needs for its own clients' renewals. */
     const bool answered = now_ns < t->failover.answered_until_ns &&
                           !atomic_load(&t->member->node->leader);
-    if ((logs_in || answered) && rpc__has_leader(t)) return false;
+    if ((c->failover.logs_in || answered) && rpc__has_leader(t)) return false;
     if (c->failover.since_ns == 0) c->failover.since_ns = now_ns;
     return now_ns - c->failover.since_ns >= hold_ns(t);
 }

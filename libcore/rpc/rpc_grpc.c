@@ -113,6 +113,8 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
         return GRPC_UNARY;
     }
     struct rpc_metadata metadata = read_metadata(head);
+    if (method->handle == rpc__auth_authenticate) grpc_conn_note_login(grpc_call_conn(call));
+    metadata.logged_in = grpc_conn_has_logged_in(grpc_call_conn(call));
     if (t->member->tracer != NULL) metadata.traceparent = grpc_head_get(head, "traceparent");
     struct rpc_call *c = NULL;
     int rc = rpc__call_begin(t, method, &metadata, &c);

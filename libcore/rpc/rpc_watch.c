@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "rpc/rpc_watch_int.h"
 
-enum { INVALID_ID = -1 };
+enum { INVALID_ID = -1, EARLY_CHANGES_MAX = 256 /* a larger revision counts as having an event */ };
 
 #define PROGRESS_PERIOD_DEFAULT_NS (600 * UINT64_C(1000000000))
 #define PROGRESS_PERIOD_MIN_NS     (100 * UINT64_C(1000000))
@@ -82,6 +82,45 @@ bool rpc__watch_has_watchers(const struct rpc_call *c)
     return s != NULL && s->ids.count > 0;
 }
 
+static bool covers(const struct watch_watcher *w, struct bytes key)
+{
+    if (w->end.len == 0) return bytes_eq(key, w->key);
+    const bool open = w->end.len == 1 && w->end.data[0] == 0;
+    return bytes_cmp(key, w->key) >= 0 && (open || bytes_cmp(key, w->end) < 0);
+}
+
+/* Returns false if the revision is known to change none of the watcher's keys. */
+static bool may_have_event(struct mvcc *m, const struct watch_watcher *w, int64_t revision)
+{
+    struct mvcc_view view;
+    struct mvcc_history history;
+    struct mvcc_change change;
+    int rc = mvcc_view_open_history(m, revision, &view);
+    if (rc < 0) return true;
+    mvcc_history_init(&history, &view, revision, revision);
+    history.mode = MVCC_HISTORY_BRIEF;
+    for (int i = 0; i < EARLY_CHANGES_MAX; i++) {
+        rc = mvcc_history_next(&history, &change, NULL);
+        if (rc < 0) break;
+        struct pb_reader fields = pb_reader_of(change.kv);
+        struct pb_field key; /* the first field of a KeyValue */
+        if (pb_next(&fields, &key) != 1 || covers(w, key.data)) break;
+    }
+    mvcc_history_deinit(&history);
+    mvcc_view_close(&view);
+    return rc != E_NOTFOUND;
+}
+
+/* Until a watcher from "now" has had a response, Go's client resumes it at the revision of its
+ * creation, which is one too early. The history is read once for each watcher. */
+static bool would_get_early_event(const struct rpc_call *c, struct rpc_watcher *w, int64_t resume)
+{
+    if (c->failover.client != GRPC_FAILOVER_GO || resume != w->early) return false;
+    w->early_event = w->early_event || may_have_event(c->t->member->mvcc, &w->w, w->early);
+    if (!w->early_event) w->early = 0;
+    return w->early_event;
+}
+
 bool rpc__watch_may_move(const struct rpc_call *c)
 {
     const struct watch_call *s = c->state;
@@ -90,10 +129,11 @@ bool rpc__watch_may_move(const struct rpc_call *c)
     void *value = NULL;
     if (!list_empty(&s->rests)) return false; /* their events count as sent */
     while (map_u64_next(&s->ids, &at, &key, &value)) {
-        const struct rpc_watcher *w = value;
+        struct rpc_watcher *w = value;
         const bool told = w->serial < s->progressed.serial && s->progressed.resume > w->resume;
-        if (!node_watcher_may_move(c->t->member->node, told ? s->progressed.resume : w->resume))
-            return false;
+        const int64_t resume = told ? s->progressed.resume : w->resume;
+        if (!node_watcher_may_move(c->t->member->node, resume)) return false;
+        if (would_get_early_event(c, w, resume)) return false;
     }
     return true;
 }
@@ -172,6 +212,7 @@ static int add(struct watch_call *s, struct rpc_watcher *w)
     rc = watch_add(&w->w, &s->stream, &current);
     if (rc < 0) return rc;
     w->resume = w->w.start > 0 ? w->w.start : current;
+    w->early = w->w.start > 0 ? 0 : current;
     watch_interest_add(&rw->interest, w->w.key, w->w.end);
     /* A progress response waits until the shard has reached both. */
     rpc__watch_await(rw, w->w.start > current ? w->w.start : current);

@@ -91,9 +91,11 @@ struct watch_call {
 struct rpc_watcher {
     struct watch_watcher w; /* first */
     int64_t id;
-    uint64_t serial; /* of the stream's `progressed` when it was created */
-    int64_t resume;  /* the revision at which Go's client would create it again */
-    size_t bytes;    /* of this block; key and end stand behind it */
+    uint64_t serial;  /* of the stream's `progressed` when it was created */
+    int64_t resume;   /* the revision at which Go's client would create it again */
+    int64_t early;    /* the revision before its start, if it may have an event for it; or 0 */
+    size_t bytes;     /* of this block; key and end stand behind it */
+    bool early_event; /* it has one */
     bool progress;
     bool silent; /* nothing was sent since the last tick */
 };

@@ -278,16 +278,81 @@ static void renewals_with_a_token_stay_while_a_leader_is_known(void **state)
     answer(0);
 }
 
+/* The outcome does not matter, and this member has no users. */
+static void log_in(void)
+{
+    assert_string_not_equal(start("/etcdserverpb.Auth/Authenticate", GO, "\n")->text, "");
+}
+
+static void renewals_after_a_login_move_only_to_a_known_leader(void **state)
+{
+    log_in();
+    const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER, LEASE);
+    w.leaderless = true;
+    isolate(ISOLATED);
+    pass_ms(E_MS);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, "");
+    isolate((struct node_isolation){.isolated = true, .others_led = true});
+    pass_ms(E_MS);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    answer(0);
+}
+
+static void other_renewals_move_without_any_leader(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER, LEASE);
+    w.leaderless = true;
+    isolate(ISOLATED);
+    pass_ms(E_MS);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    answer(E_NO_LEADER);
+}
+
+static void a_watch_stays_after_a_login_that_gave_no_token(void **state)
+{
+    log_in();
+    const struct call *c = start(WATCH, GO, WATCH_KEY);
+    isolate(LEFT_OUT);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, "");
+}
+
+static void put_key(raft_index index)
+{
+    mvcc_entry_begin(w.member.mvcc);
+    assert_int_equal(mvcc_write_put(w.member.mvcc, bytes_str("k"), bytes_str("v"), 0, NULL), 0);
+    mvcc_entry_seal(w.member.mvcc, index, 2);
+    rpc_hub_publish(w.member.hub, &(struct loop_batch){0});
+}
+
+static void a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start(void **state)
+{
+    put_key(1);
+    const struct call *stay[] = {start(WATCH, GO, WATCH_KEY), start(WATCH, GO, "\n\6\n\1a\22\1l")};
+    const struct call *move[] = {start(WATCH, GO, WATCH_QUIET_KEY),
+                                 start(WATCH, GO, "\n\6\n\1a\22\1k")};
+    isolate(LEFT_OUT);
+    pass_ms(E_MS);
+    for (size_t i = 0; i < 2; i++) {
+        assert_string_equal(stay[i]->text, "");
+        assert_string_equal(move[i]->text, err_text(E_STEPPED_ASIDE));
+    }
+    put_key(2);
+    say(stay[0], WATCH_QUIET_KEY); /* lets the thread deliver the event */
+    pass_ms(E_MS);
+    assert_string_equal(stay[0]->text, err_text(E_STEPPED_ASIDE));
+}
+
 static void a_plain_watch_moves_only_if_it_can_resume(void **state)
 {
     const struct call *busy = start(WATCH, GO, WATCH_KEY);
     const struct call *quiet = start(WATCH, GO, WATCH_KEY);
     const struct call *others[] = {start(WATCH, 0, WATCH_KEY), start(WATCH, GO | TOKEN, WATCH_KEY)};
     say(quiet, WATCH_QUIET_KEY);
-    mvcc_entry_begin(w.member.mvcc);
-    assert_int_equal(mvcc_write_put(w.member.mvcc, bytes_str("k"), bytes_str("v"), 0, NULL), 0);
-    mvcc_entry_seal(w.member.mvcc, 1, 2);
-    rpc_hub_publish(w.member.hub, &(struct loop_batch){0});
+    put_key(1);
     atomic_store(&w.node.others_compacted, 2);
     isolate(STARVED);
     pass_ms(E_MS);
@@ -317,6 +382,10 @@ int main(void)
         CASE(every_stream_that_requires_a_leader_ends_without_one),
         CASE(renewals_move_unless_the_leader_answers_them),
         CASE(renewals_with_a_token_stay_while_a_leader_is_known),
+        CASE(renewals_after_a_login_move_only_to_a_known_leader),
+        CASE(other_renewals_move_without_any_leader),
+        CASE(a_watch_stays_after_a_login_that_gave_no_token),
+        CASE(a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start),
         CASE(a_plain_watch_moves_only_if_it_can_resume),
     };
     return cmocka_run_group_tests_name("rpc/failover", tests, NULL, NULL);
