@@ -161,7 +161,7 @@ static void on_resolved(void *arg, const void *job)
     k->lookup_ms = net__connector_lookup_ms(k);
     sock_lookup_close(k->lookup);
     k->lookup = NULL;
-    loop_timer_start(k->deadline, k->timeout_ms, 0);
+    loop_timer_start_awake(k->deadline, k->timeout_ms);
     proceed(k);
 }
 
@@ -201,6 +201,6 @@ int net__connector_start(struct net_connector *k, const struct net_address *addr
     } else {
         (void)resolve(r);
     }
-    loop_timer_start(k->deadline, k->timeout_ms, 0);
+    loop_timer_start_awake(k->deadline, k->timeout_ms);
     return try_next(k);
 }

@@ -106,7 +106,7 @@ static void on_connected(void *arg, int result, const char *why)
         return;
     }
     loop_watch_set(t->watch, LOOP_WRITABLE);
-    loop_timer_start(t->timer, t->timeout_ms, 0);
+    loop_timer_start_awake(t->timer, t->timeout_ms);
 }
 
 static int make_request(struct net_tunnel *t, const char *place)

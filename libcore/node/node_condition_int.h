@@ -37,8 +37,6 @@ struct node__condition {
     struct node_disks disks;
     struct node__reporter others[2 * RAFT_MEMBERS_MAX];
     size_t other_count;
-    int64_t ticked_ns;
-    int64_t resumed_ns; /* the process has been running since then */
 
     /* Slow and hung. */
     struct node__pace wal, store;

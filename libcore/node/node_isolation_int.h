@@ -12,7 +12,6 @@ struct node__probe {
     uint64_t ticks;   /* since it began */
 };
 
-/* Times are in ticks, so a member that was frozen itself does not blame the network. */
 struct node__isolation {
     struct node_isolation now;
     struct node__probe probe;

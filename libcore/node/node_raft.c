@@ -368,10 +368,11 @@ static void write_commit_at_rest(struct node_raft *n)
 
 int node_raft_tick(struct node_raft *n, int64_t now_ns)
 {
-    ASSERT(now_ns >= n->now_ns);
+    ASSERT(now_ns >= n->real_ns);
     bool first = n->now_ns == 0;
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
-    n->now_ns = now_ns;
+    n->real_ns = now_ns;
+    n->now_ns = first ? now_ns : n->now_ns + n->opts.tick_ns;
     node__condition_tick(n);
     node__yield_tick(n);
     node__history_tick(n);

@@ -47,7 +47,8 @@ void node_raft_free(struct node_raft *n);
 
 /* --- inputs: 0 means taken, an answer follows --------------------------------------------------------- */
 
-/* To be called every `tick_ns`; `now_ns` is monotonic. */
+/* To be called every `tick_ns`; `now_ns` is monotonic. Ticks that a pause has made impossible are
+ * not made up for. */
 int node_raft_tick(struct node_raft *n, int64_t now_ns);
 
 enum node_request_kind {

@@ -51,9 +51,10 @@ static void set_reason(struct node_raft *n, enum node_reason reason, bool presen
 
 /* --- slow and hung ---------------------------------------------------------------------------- */
 
-/* No call counts for longer than `awake_ns`: a pause of the process is not the disk's fault. */
-static void pace_tick(struct node__pace *p, const struct node_disk_calls *calls, int64_t awake_ns)
+/* The driver measures in real time. In awake time, a call gets one tick older at each tick. */
+static void pace_tick(struct node__pace *p, const struct node_disk_calls *calls, int64_t tick_ns)
 {
+    const int64_t awake_ns = p->running_ns + tick_ns;
     ASSERT(calls->count >= p->seen.count);
     int64_t count = (int64_t)(calls->count - p->seen.count);
     p->running_ns = least(calls->running_ns, awake_ns);
@@ -103,12 +104,8 @@ static bool is_hung(const struct node_raft *n, const struct node__pace *p, enum 
 static void judge_pace(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
-    int64_t gap_ns = n->now_ns - c->ticked_ns;
-    if (c->ticked_ns == 0 || gap_ns > most(3 * n->opts.tick_ns, node__raft_election_ns(n) / 2))
-        c->resumed_ns = n->now_ns;
-    c->ticked_ns = n->now_ns;
-    pace_tick(&c->wal, &c->disks.wal, n->now_ns - c->resumed_ns);
-    pace_tick(&c->store, &c->disks.store, n->now_ns - c->resumed_ns);
+    pace_tick(&c->wal, &c->disks.wal, n->opts.tick_ns);
+    pace_tick(&c->store, &c->disks.store, n->opts.tick_ns);
     set_reason(n, NODE_DISK_SLOW, is_slow(n));
     set_reason(n, NODE_WAL_HUNG, is_hung(n, &c->wal, NODE_WAL_HUNG));
     set_reason(n, NODE_STORE_HUNG, is_hung(n, &c->store, NODE_STORE_HUNG));

@@ -114,7 +114,10 @@ struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
     struct raft *core;
+    /* Both as of the last tick. Awake time (doc/decisions/awake-time.md) advances by `tick_ns` at
+     * each, so counts of ticks are on that clock too. Real time is for deadlines and contacts. */
     int64_t now_ns;
+    int64_t real_ns;
     int64_t timeout_ns;
 
     /* Queues, each with its place in the vector. */

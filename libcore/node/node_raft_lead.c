@@ -64,7 +64,7 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
     if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     int rc = raft_transfer_leader(n->core, to);
     if (rc < 0) return rc;
-    waiter->start_ns = n->now_ns;
+    waiter->start_ns = n->real_ns;
     waiter->transferee = to;
     list_push_back(&n->moves, &waiter->link);
     n->move_count++;
@@ -78,7 +78,7 @@ static void answer_moves(struct node_raft *n, raft_id lead)
     for (struct list *at = n->moves.next; at != &n->moves;) {
         struct node_waiter *w = node__waiter_of(at);
         at = at->next;
-        bool late = n->now_ns - w->start_ns >= n->timeout_ns;
+        bool late = n->real_ns - w->start_ns >= n->timeout_ns;
         if (w->transferee != lead && !late && !n->stopping) continue;
         list_remove(&w->link);
         n->move_count--;

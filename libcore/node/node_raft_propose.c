@@ -15,7 +15,7 @@ static int enqueue(struct node_raft *n, struct node__waiting w)
     int rc = node__reserve(n->alloc, &v, &n->waiting_at, 1, sizeof *n->waiting);
     n->waiting = v;
     if (rc < 0) return rc;
-    w.start_ns = n->now_ns;
+    w.start_ns = n->real_ns;
     n->waiting[n->waiting_at.end++] = w;
     n->waiting_bytes += rcbuf_bytes(w.data).len;
     (void)rcbuf_ref(w.data);
@@ -52,7 +52,7 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
         rc = enqueue(
             n, (struct node__waiting){.type = type, .data = req->data, .waiter = req->waiter});
     if (rc < 0) return rc;
-    req->waiter->start_ns = n->now_ns;
+    req->waiter->start_ns = n->real_ns;
     req->waiter->read = false;
     req->waiter->held = NULL;
     return 0;
@@ -233,7 +233,7 @@ static int end_of_wait(const struct node_raft *n, const struct node__waiting *w)
 {
     if (w->waiter != NULL && w->waiter->moves && n->isolation.now.isolated) return E_STEPPED_ASIDE;
     if (w->waiter != NULL && n->lead_told == 0 && node__is_unwanted(w->waiter)) return E_CANCELED;
-    return n->now_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;
+    return n->real_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;
 }
 
 void node__waiting_tick(struct node_raft *n, bool first)
@@ -243,8 +243,8 @@ void node__waiting_tick(struct node_raft *n, bool first)
     for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
         struct node__waiting *w = &n->waiting[i];
         /* What came before the first tick has waited since now. */
-        if (first) w->start_ns = n->now_ns;
-        if (first && w->waiter != NULL) w->waiter->start_ns = n->now_ns;
+        if (first) w->start_ns = n->real_ns;
+        if (first && w->waiter != NULL) w->waiter->start_ns = n->real_ns;
         const int error = end_of_wait(n, w);
         if (error == 0 || node__out_reserve(n, 1) < 0) {
             n->waiting[kept++] = *w;

@@ -23,7 +23,7 @@ int node_raft_read(struct node_raft *n, struct node_waiter *waiter)
     if (n->stopping) return E_STOPPED;
     if (n->condition.now.refuses || node__isolation_refuses(n, waiter)) return E_STEPPED_ASIDE;
     if (n->read_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
-    waiter->start_ns = n->now_ns;
+    waiter->start_ns = n->real_ns;
     waiter->read = true;
     waiter->held = NULL;
     list_push_back(&n->next_round, &waiter->link);
@@ -35,7 +35,7 @@ int node_raft_read(struct node_raft *n, struct node_waiter *waiter)
 static void send_round(struct node_raft *n)
 {
     ASSERT(n->round_id != 0);
-    n->round_sent_ns = n->now_ns;
+    n->round_sent_ns = n->real_ns;
     struct rcbuf *context = rcbuf_new(n->alloc, 8);
     if (context == NULL) return;
     put_be64(context->data, n->round_id);
@@ -50,7 +50,7 @@ static void begin_round(struct node_raft *n)
     n->round_confirm = n->confirm_wanted;
     n->confirm_wanted = false;
     n->round_id = node_ids_next(n->opts.ids);
-    n->round_start_ns = n->now_ns;
+    n->round_start_ns = n->real_ns;
     n->round_resend = false;
     send_round(n);
 }
@@ -107,12 +107,12 @@ void node__reads_tick(struct node_raft *n)
 {
     ASSERT(n->timeout_ns > 0);
     if (n->round_id == 0) return;
-    if (n->now_ns - n->round_start_ns >= n->timeout_ns) {
+    if (n->real_ns - n->round_start_ns >= n->timeout_ns) {
         if (node__out_reserve(n, n->read_count) < 0) return;
         node__reads_fail_list(n, &n->round, E_TIMEOUT);
         if (n->round_confirm) n->confirm_wanted = true;
         end_round(n);
-    } else if (n->now_ns - n->round_sent_ns >= NODE__READ_RESEND_NS) {
+    } else if (n->real_ns - n->round_sent_ns >= NODE__READ_RESEND_NS) {
         n->round_resend = true;
     }
 }

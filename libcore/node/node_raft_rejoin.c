@@ -19,7 +19,9 @@ static struct node__tenure *tenure_of(struct node_raft *n, raft_id id)
 void node__rejoin_hear(struct node_raft *n, raft_id from)
 {
     struct node__tenure *t = tenure_of(n, from);
-    if (t != NULL) t->heard_ns = n->now_ns;
+    if (t == NULL) return;
+    t->heard_ns = n->real_ns;
+    t->quiet_ns = n->now_ns;
 }
 
 raft_index node__rejoin_applied(const struct node_raft *n, raft_id to)
@@ -41,7 +43,7 @@ static void make_room(struct node__rejoin *r, const struct membership *members)
 static void begin_tenure(struct node_raft *n, const struct node_rejoin_view *v, raft_id id)
 {
     struct node__rejoin *r = &n->rejoin;
-    struct node__tenure t = {.id = id, .since_ns = v->now_ns};
+    struct node__tenure t = {.id = id, .since_ns = v->now_ns, .quiet_ns = n->now_ns};
     const struct node__tenure *old = tenure_of(n, id - v->voter_step);
     if (old == NULL) old = tenure_of(n, id - NODE_REJOIN_LEARNER_STEP);
     if (old != NULL && membership_is_removed(v->members, old->id)) {
@@ -65,7 +67,7 @@ static bool follow(struct node_raft *n, const struct node_rejoin_view *v)
     struct node__rejoin *r = &n->rejoin;
     struct raft_status st;
     raft_status(n->core, &st);
-    ASSERT(v->now_ns >= n->now_ns);
+    ASSERT(v->now_ns >= n->real_ns);
     for (size_t i = 0; i < membership_count(v->members); i++) {
         raft_id id = membership_at(v->members, i)->id;
         if (tenure_of(n, id) == NULL) begin_tenure(n, v, id);
@@ -74,7 +76,7 @@ static bool follow(struct node_raft *n, const struct node_rejoin_view *v)
     if (!leads || r->term != st.hard_state.term) forget_addition(r);
     if (leads && r->term != st.hard_state.term) {
         r->term = st.hard_state.term;
-        r->led_ns = v->now_ns;
+        r->led_ns = n->now_ns;
         r->mark_ns = 0;
     }
     return leads;
@@ -118,14 +120,13 @@ static bool has_majority(struct node_raft *n, const struct node_rejoin_view *v, 
 }
 
 /* Followers send only to the leader, so silence counts from its election on. */
-static bool is_silent(struct node_raft *n, const struct node_rejoin_view *v, raft_id id)
+static bool is_silent(struct node_raft *n, raft_id id)
 {
     const struct node__tenure *t = tenure_of(n, id);
     ASSERT(t != NULL);
-    int64_t since_ns = t->heard_ns > t->since_ns ? t->heard_ns : t->since_ns;
-    if (since_ns < n->rejoin.led_ns) since_ns = n->rejoin.led_ns;
+    const int64_t since_ns = t->quiet_ns > n->rejoin.led_ns ? t->quiet_ns : n->rejoin.led_ns;
     return id != n->opts.id &&
-           v->now_ns - since_ns >= NODE_REJOIN_SILENCE * node__raft_election_ns(n);
+           n->now_ns - since_ns >= NODE_REJOIN_SILENCE * node__raft_election_ns(n);
 }
 
 /* Returns how long the member must still wait for its next replacement, or at most 0. */
@@ -323,7 +324,7 @@ static enum node_rejoin_verdict judge_listed(struct node_raft *n, const struct n
     if (!a->ran && !a->named) return NODE_REJOIN_JOIN; /* the quorum may need it */
     if (!a->ran && m->is_learner)
         return has_majority(n, v, 0) ? NODE_REJOIN_JOIN : NODE_REJOIN_UNHEALTHY;
-    if (!is_silent(n, v, m->id)) return NODE_REJOIN_ALIVE;
+    if (!is_silent(n, m->id)) return NODE_REJOIN_ALIVE;
     enum node_rejoin_verdict verdict = check_addition(n, v, a->listed, m);
     if (verdict != NODE_REJOIN_TICKET) return verdict;
     int64_t wait_ns = back_off_ns(n, v, m->id);

@@ -140,7 +140,7 @@ static void ask_tick(struct node_raft *n, const struct raft_status *st)
     if (r->donor == 0) return;
     r->turn++;
     r->term = st->hard_state.term;
-    r->serial = (uint64_t)n->now_ns;
+    r->serial = (uint64_t)n->real_ns;
     r->ask_ns = n->now_ns +
                 n->timeout_ns * (r->turn < PAUSE_TIMEOUTS_MAX ? r->turn : PAUSE_TIMEOUTS_MAX);
     LOG(n->opts.log, LOG_INFO, "asking a member for its store",

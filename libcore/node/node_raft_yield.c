@@ -220,8 +220,7 @@ void node__yield_tick(struct node_raft *n)
         tell_heir(n, &st);
         return;
     }
-    if (t->term != st.hard_state.term || n->condition.resumed_ns == n->now_ns)
-        *t = (struct node__slowness){.term = st.hard_state.term};
+    if (t->term != st.hard_state.term) *t = (struct node__slowness){.term = st.hard_state.term};
     watch_disk(n);
     watch_commit(n, &st);
     t->heir = t->count > 0 ? choose_heir(n) : 0;

@@ -9,6 +9,7 @@ struct node__tenure {
     raft_id id;
     int64_t since_ns; /* when the ID was first seen in the member table */
     int64_t heard_ns; /* its last message; 0: there was none */
+    int64_t quiet_ns; /* the later of these two, in awake time */
     uint32_t strikes; /* replacements in quick succession that led to this ID */
 };
 
@@ -19,7 +20,7 @@ struct node__rejoin {
 
     /* Of the leader. */
     raft_term term;
-    int64_t led_ns;         /* since when it has led `term` */
+    int64_t led_ns;         /* since when it has led `term`, in awake time */
     raft_id removed_id;     /* whose removal it has proposed, */
     struct rcbuf *addition; /* and the entry that is to follow; NULL: none */
     raft_index mark;        /* the commit index at `mark_ns` */

@@ -1,5 +1,4 @@
-/* Snapshot transfers (node/node_transfer.h). Silence is counted in ticks, so a member that was
- * frozen itself does not blame the other end. */
+/* Snapshot transfers (node/node_transfer.h). */
 #include "node/node_raft_int.h"
 
 enum { PAUSE_FIRST_TICKS = 4, PAUSE_ELECTIONS_MAX = 16, NS_PER_MS = 1000 * 1000 };

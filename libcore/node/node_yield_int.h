@@ -6,7 +6,7 @@
 
 enum { NODE__LOG_ENDS = 32 };
 
-/* What a leader has seen since its term began, or since its process was last paused. */
+/* What a leader has seen since its term began. */
 struct node__slowness {
     raft_term term;
     int64_t slow_ns; /* for which its syncs were slow, since its disk became so */

@@ -62,6 +62,7 @@ struct loop_timer {
     uv_timer_t timer;
     loop_timer_fn fn;
     void *arg;
+    uint64_t left_ms; /* of loop_timer_start_awake(), after the step that runs */
 };
 
 static int from_uv(int uv_rc)
@@ -354,6 +355,10 @@ static void on_timer(uv_timer_t *timer)
 {
     struct loop_timer *t = timer->data;
     struct loop *l = t->loop;
+    if (t->left_ms > 0) {
+        loop_timer_start_awake(t, t->left_ms);
+        return;
+    }
     stall_enter(&l->stall);
     t->fn(t->arg);
     stall_leave(&l->stall);
@@ -376,6 +381,14 @@ void loop_timer_start(struct loop_timer *t, uint64_t delay_ms, uint64_t repeat_m
 {
     int uv_rc = uv_timer_start(&t->timer, on_timer, delay_ms, repeat_ms);
     ASSERT(uv_rc == 0);
+    t->left_ms = 0;
+}
+
+void loop_timer_start_awake(struct loop_timer *t, uint64_t delay_ms)
+{
+    const uint64_t step_ms = delay_ms < LOOP_AWAKE_STEP_MS ? delay_ms : LOOP_AWAKE_STEP_MS;
+    loop_timer_start(t, step_ms, 0);
+    t->left_ms = delay_ms - step_ms;
 }
 
 void loop_timer_stop(struct loop_timer *t)

@@ -117,6 +117,12 @@ int loop_timer_open(struct loop *l, loop_timer_fn fn, void *arg, struct loop_tim
 /* Calls `fn` after `delay_ms`, and then every `repeat_ms` when that is not 0. Replaces an earlier
  * setting. */
 void loop_timer_start(struct loop_timer *t, uint64_t delay_ms, uint64_t repeat_ms);
+
+/* Calls `fn` once, after `delay_ms` of awake time (doc/decisions/awake-time.md): a pause of the
+ * process or the loop counts for one step at most. Replaces an earlier setting. */
+enum { LOOP_AWAKE_STEP_MS = 500 };
+void loop_timer_start_awake(struct loop_timer *t, uint64_t delay_ms);
+
 void loop_timer_stop(struct loop_timer *t);
 void loop_timer_close(struct loop_timer *t);
 

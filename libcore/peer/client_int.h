@@ -49,7 +49,8 @@ void peer__link_close(struct peer_link *l);
 int peer__link_request(struct peer_link *l, struct http1_request_head head);
 struct net_conn *peer__link_net(const struct peer_link *l);
 
-/* Fails the link with E_DEADLINE_EXCEEDED after `ms`, unless this is called again; 0: never. */
+/* Fails the link with E_DEADLINE_EXCEEDED after `ms` of awake time, unless this is called again;
+ * 0: never. */
 void peer__link_deadline(struct peer_link *l, uint64_t ms);
 
 /* Returns whether any byte has arrived since the last request. */

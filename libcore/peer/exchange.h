@@ -34,6 +34,7 @@ struct peer_request {
     struct bytes body;
     uint64_t timeout_ms;            /* for everything, from the call to the end of the response */
     const struct sock_addr *source; /* for peer_request_blocking(): as in struct peer_opts */
+    bool for_client;                /* a client waits, so a pause of this process counts too */
 };
 
 struct peer_response {

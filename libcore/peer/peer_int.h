@@ -29,16 +29,28 @@ enum {
 #define PEER_PROMISE_HEADER "X-Etcd-C-Proposals"
 #define PEER_PROMISE        "in-term"
 
+/* One connection of a reader. */
+struct peer_inlet {
+    struct peer_reader *reader;
+    struct peer_link *link;   /* NULL: unused */
+    struct loop_timer *timer; /* the read timeout, or the next check while reading is paused */
+    struct peer_decoder decoder;
+    bool streaming;
+    bool paused;
+};
+
 /* The stream on which this member reads from a peer. The reader dials. */
 struct peer_reader {
     struct peer_member *member;
     enum peer_stream kind;
-    struct loop_timer *timer; /* the next dial, or the next check while reading is paused */
-    struct peer_link *link;   /* NULL between dials */
-    struct peer_decoder decoder;
+    struct loop_timer *timer; /* the next dial */
+    struct peer_inlet inlets[2];
+    struct peer_inlet *current; /* has no link between dials */
+    /* A stream that fell silent. A peer that was only paused writes to it until it has seen the new
+     * dial, so it is read until the peer ends it, or it is silent beside a working successor. */
+    struct peer_inlet *former;
     struct backoff pauses; /* between dials */
     size_t url_index;
-    bool streaming;
     unsigned reset_dials; /* dials left in which a refusal means that the peer has died */
     int logged_status;    /* of the last refusal, so that it is logged once */
 };
@@ -50,8 +62,8 @@ struct peer_writer {
     bool promised;          /* its request had PEER_PROMISE_HEADER */
     struct peer_encoder encoder;
     uint64_t put_bytes;  /* given to the connection */
-    uint64_t left_bytes; /* of these, how many had left at `progress_ns` */
-    uint64_t progress_ns;
+    uint64_t left_bytes; /* of these, how many had left at the last tick */
+    uint64_t stuck_ms;   /* awake time in which none has left */
 };
 
 /* Counted by the peer thread, read by any. */
@@ -198,6 +210,8 @@ void peer__inbox_flush(struct peer_transport *t);
 
 /* Errors: E_NOMEM; stop may be called all the same. */
 int peer__reader_start(struct peer_member *m, enum peer_stream kind);
+/* Returns whether the stream is established, and has not fallen silent. */
+bool peer__reader_is_up(const struct peer_reader *r);
 /* Ends the pause before the next dial, because the peer has shown that it is up. */
 void peer__reader_hurry(struct peer_reader *r);
 void peer__reader_stop(struct peer_reader *r);
@@ -210,6 +224,8 @@ void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct pe
 void peer__writer_end(struct peer_writer *w);
 /* The connection has failed and is about to be freed. */
 void peer__writer_lost(struct peer_writer *w, const char *why);
+/* Returns the interval of peer__writer_tick(). */
+uint64_t peer__writer_tick_ms(const struct peer_transport *t);
 /* Sends a link heartbeat; returns false if nothing has left for the write timeout. */
 bool peer__writer_tick(struct peer_writer *w);
 

@@ -183,7 +183,7 @@ void peer__link_deadline(struct peer_link *l, uint64_t ms)
     if (ms == 0) {
         loop_timer_stop(l->timer);
     } else {
-        loop_timer_start(l->timer, ms, 0);
+        loop_timer_start_awake(l->timer, ms);
     }
 }
 

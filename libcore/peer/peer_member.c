@@ -137,7 +137,7 @@ bool peer__post_succeeded(struct peer_member *m, const struct peer_response *res
     peer__refusal(m, resp, 403, em);
     /* A post from before the streams came back says nothing about the present, and no later event
      * would make the peer active again. */
-    bool streams_up = m->readers[PEER_STREAM_MESSAGE].streaming &&
+    bool streams_up = peer__reader_is_up(&m->readers[PEER_STREAM_MESSAGE]) &&
                       m->writers[PEER_STREAM_MESSAGE].conn != NULL;
     if (!streams_up) peer__deactivate(m, "post", em->text);
     return false;

@@ -266,7 +266,11 @@ void peer__pool_start(struct peer_pool *p, struct peer_call *c)
         call_fail(p, c, rc, p->closed ? "the peer transport has stopped" : err_text(rc));
         return;
     }
-    loop_timer_start(c->timer, c->request.timeout_ms, 0);
+    if (c->request.for_client) {
+        loop_timer_start(c->timer, c->request.timeout_ms, 0);
+    } else {
+        loop_timer_start_awake(c->timer, c->request.timeout_ms);
+    }
     list_push_back(&c->host->waiting, &c->link);
     dispatch(c->host);
 }

@@ -129,12 +129,17 @@ static void log_reader(const struct peer_reader *r, enum log_level level, const 
              &(struct log_event){level, __FILE__, __LINE__, text, fields, why == NULL ? 3 : 4});
 }
 
-static void hang_up(struct peer_reader *r)
+static void hang_up(struct peer_inlet *in)
 {
-    peer__link_close(r->link);
-    r->link = NULL;
-    if (r->streaming) peer_decoder_deinit(&r->decoder);
-    r->streaming = false;
+    peer__link_close(in->link);
+    if (in->timer != NULL) loop_timer_stop(in->timer);
+    if (in->streaming) peer_decoder_deinit(&in->decoder);
+    *in = (struct peer_inlet){.reader = in->reader, .timer = in->timer};
+}
+
+bool peer__reader_is_up(const struct peer_reader *r)
+{
+    return r->current != NULL && r->current->streaming;
 }
 
 static bool is_reset(int rc)
@@ -142,17 +147,53 @@ static bool is_reset(int rc)
     return rc == E_EOF || rc == E_CLOSED;
 }
 
-static void stream_lost(struct peer_reader *r, int rc, const char *why)
+static void dial_again(struct peer_reader *r, int rc, const char *why)
 {
     struct peer_member *m = r->member;
-    peer__inbox_flush(m->t);
     log_reader(r, LOG_WARN, "lost TCP streaming connection with remote peer", why);
     if (rc == E_PROTO || rc == E_TOOBIG) counter_add_own(&m->counts.received_failures, 1);
     /* After an orderly end, the next dial shows whether the peer is still there. */
     if (rc != E_EOF) peer__deactivate(m, "read", why);
-    hang_up(r);
     r->reset_dials = is_reset(rc) ? RESET_DIALS : 0;
     loop_timer_start(r->timer, is_reset(rc) ? RESET_REDIAL_MS : backoff_next_ms(&r->pauses), 0);
+}
+
+static void stream_lost(struct peer_inlet *in, int rc, const char *why)
+{
+    struct peer_reader *r = in->reader;
+    peer__inbox_flush(r->member->t);
+    if (in == r->current) dial_again(r, rc, why);
+    hang_up(in);
+}
+
+static void stream_silent(struct peer_inlet *in)
+{
+    struct peer_reader *r = in->reader;
+    if (in == r->current) {
+        hang_up(r->former);
+        r->current = r->former;
+        r->former = in;
+        dial_again(r, E_DEADLINE_EXCEEDED, "i/o timeout");
+    } else if (r->current->streaming) {
+        hang_up(in);
+    }
+}
+
+/* Pauses reading while the owner is behind, and otherwise restarts the read timeout. */
+static void regulate(struct peer_inlet *in)
+{
+    struct peer_transport *t = in->reader->member->t;
+    const bool appends = in->reader->kind == PEER_STREAM_MSGAPP;
+    in->paused = atomic_load(&t->held_bytes) >
+                 (appends ? PEER_HELD_APPEND_BYTES_MAX : PEER_HELD_BYTES_MAX);
+    net_set_reading(peer__link_net(in->link), !in->paused);
+    loop_timer_start_awake(in->timer, in->paused ? PAUSE_POLL_MS : t->opts.read_timeout_ms);
+}
+
+static void on_inlet_timer(void *arg)
+{
+    struct peer_inlet *in = arg;
+    (in->paused ? regulate : stream_silent)(in);
 }
 
 /* Decides after a failed dial whether the peer's process has ended. */
@@ -165,7 +206,7 @@ static void check_death(struct peer_reader *r, int rc)
     /* Either stream may have been the only one, because their dials back off separately. */
     struct peer_reader *other =
         &m->readers[r->kind == PEER_STREAM_MESSAGE ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE];
-    if (!refused || other->streaming) return;
+    if (!refused || peer__reader_is_up(other)) return;
     r->reset_dials = other->reset_dials = 0;
     m->refuses = true;
     peer__check_gone(m);
@@ -174,7 +215,7 @@ static void check_death(struct peer_reader *r, int rc)
 static void dial_failed(struct peer_reader *r, int rc, const char *why)
 {
     peer__deactivate(r->member, "dial", why);
-    hang_up(r);
+    hang_up(r->current);
     check_death(r, rc);
     if (r->reset_dials == 0) r->url_index++;
     /* A member that starts empty listens for its peers only briefly, and a refusal costs little. */
@@ -227,9 +268,10 @@ static void log_refusal(struct peer_reader *r, const struct peer_response *resp,
 
 static void on_done(void *arg, const struct peer_response *resp)
 {
-    struct peer_reader *r = arg;
-    if (r->streaming) {
-        stream_lost(r, resp->rc < 0 ? resp->rc : E_EOF, resp->rc < 0 ? resp->error : "EOF");
+    struct peer_inlet *in = arg;
+    struct peer_reader *r = in->reader;
+    if (in->streaming) {
+        stream_lost(in, resp->rc < 0 ? resp->rc : E_EOF, resp->rc < 0 ? resp->error : "EOF");
         return;
     }
     struct errmsg em;
@@ -243,12 +285,15 @@ static void on_done(void *arg, const struct peer_response *resp)
 
 static void on_streaming(void *arg)
 {
-    struct peer_reader *r = arg;
+    struct peer_inlet *in = arg;
+    struct peer_reader *r = in->reader;
     struct peer_member *m = r->member;
-    peer_decoder_init(&r->decoder, m->t->opts.alloc, r->kind);
-    r->decoder.from = m->id;
-    r->decoder.to = m->t->opts.id;
-    r->streaming = true;
+    peer_decoder_init(&in->decoder, m->t->opts.alloc, r->kind);
+    in->decoder.from = m->id;
+    in->decoder.to = m->t->opts.id;
+    in->streaming = true;
+    peer__link_deadline(in->link, 0);
+    if (r->former->streaming) regulate(r->former);
     r->reset_dials = 0;
     r->logged_status = 0;
     m->refuses = false;
@@ -260,12 +305,13 @@ static void on_streaming(void *arg)
 
 static void on_piece(void *arg, struct bytes piece)
 {
-    struct peer_reader *r = arg;
+    struct peer_inlet *in = arg;
+    struct peer_reader *r = in->reader;
     struct peer_transport *t = r->member->t;
     counter_add_own(&r->member->counts.received_bytes, piece.len);
     struct raft_message m;
     int rc;
-    while ((rc = peer_decode(&r->decoder, &piece, &m)) > 0) {
+    while ((rc = peer_decode(&in->decoder, &piece, &m)) > 0) {
         const char *why = peer__forbidden(t, &m);
         if (why != NULL) log_reader(r, LOG_WARN, "failed to process Raft message", why);
         if (why != NULL || FAILPOINT_TEXT("raftDropHeartbeat") != NULL) {
@@ -274,25 +320,14 @@ static void on_piece(void *arg, struct bytes piece)
             peer__inbox_add(t, &m);
         }
     }
-    if (rc < 0) stream_lost(r, rc, err_text(rc));
-}
-
-/* Pauses reading while the owner is behind, and otherwise restarts the read timeout. */
-static void regulate(struct peer_reader *r)
-{
-    struct peer_transport *t = r->member->t;
-    size_t limit = r->kind == PEER_STREAM_MSGAPP ? PEER_HELD_APPEND_BYTES_MAX : PEER_HELD_BYTES_MAX;
-    bool paused = atomic_load(&t->held_bytes) > limit;
-    net_set_reading(peer__link_net(r->link), !paused);
-    peer__link_deadline(r->link, paused ? 0 : t->opts.read_timeout_ms);
-    if (paused) loop_timer_start(r->timer, PAUSE_POLL_MS, 0);
+    if (rc < 0) stream_lost(in, rc, err_text(rc));
 }
 
 static void on_read_done(void *arg)
 {
-    struct peer_reader *r = arg;
-    peer__inbox_flush(r->member->t);
-    if (r->streaming) regulate(r);
+    struct peer_inlet *in = arg;
+    peer__inbox_flush(in->reader->member->t);
+    if (in->streaming) regulate(in);
 }
 
 static int dial(struct peer_reader *r, struct errmsg *em)
@@ -302,7 +337,7 @@ static int dial(struct peer_reader *r, struct errmsg *em)
     struct peer_transport *t = r->member->t;
     char url[PEER_URL_BYTES_MAX];
     peer__member_url(r->member, r->url_index, url);
-    int rc = peer__link_open(&t->dialer, url, &EVENTS, r, &r->link, em);
+    int rc = peer__link_open(&t->dialer, url, &EVENTS, r->current, &r->current->link, em);
     if (rc < 0) return rc;
     char path[PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "/raft/stream/%s/%s",
@@ -317,18 +352,14 @@ static int dial(struct peer_reader *r, struct errmsg *em)
     }
     const struct http1_request_head head = {
         .method = "GET", .target = path, .fields = fields, .field_count = count};
-    peer__link_deadline(r->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
-    return peer__link_request(r->link, head);
+    peer__link_deadline(r->current->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
+    return peer__link_request(r->current->link, head);
 }
 
 static void on_timer(void *arg)
 {
     struct peer_reader *r = arg;
-    if (r->streaming) {
-        regulate(r);
-        return;
-    }
-    ASSERT(r->link == NULL);
+    ASSERT(r->current->link == NULL);
     struct errmsg em;
     int rc = dial(r, &em);
     if (rc < 0) dial_failed(r, rc, em.text);
@@ -337,23 +368,35 @@ static void on_timer(void *arg)
 int peer__reader_start(struct peer_member *m, enum peer_stream kind)
 {
     struct peer_reader *r = &m->readers[kind];
-    *r = (struct peer_reader){.member = m, .kind = kind};
+    *r = (struct peer_reader){
+        .member = m, .kind = kind, .current = &r->inlets[0], .former = &r->inlets[1]};
     backoff_init(&r->pauses, REDIAL_MS, REDIAL_MS_MAX, os_seed());
     int rc = loop_timer_open(m->t->dialer.loop, on_timer, r, &r->timer);
-    if (rc == 0) loop_timer_start(r->timer, 0, 0);
+    for (struct peer_inlet *in = r->inlets; rc == 0 && in < r->inlets + 2; in++) {
+        in->reader = r;
+        rc = loop_timer_open(m->t->dialer.loop, on_inlet_timer, in, &in->timer);
+    }
+    if (rc < 0) {
+        peer__reader_stop(r);
+    } else {
+        loop_timer_start(r->timer, 0, 0);
+    }
     return rc;
 }
 
 void peer__reader_hurry(struct peer_reader *r)
 {
     backoff_reset(&r->pauses);
-    if (r->timer != NULL && r->link == NULL) loop_timer_start(r->timer, 0, 0);
+    if (r->timer != NULL && r->current->link == NULL) loop_timer_start(r->timer, 0, 0);
 }
 
 void peer__reader_stop(struct peer_reader *r)
 {
     if (r->timer == NULL) return;
-    hang_up(r);
+    for (struct peer_inlet *in = r->inlets; in < r->inlets + 2; in++) {
+        hang_up(in);
+        loop_timer_close(in->timer);
+    }
     loop_timer_close(r->timer);
     r->timer = NULL;
 }

@@ -81,11 +81,10 @@ void peer__writer_end(struct peer_writer *w)
 void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct peer_conn *c)
 {
     struct peer_writer *w = &m->writers[kind];
-    /* The peer has given up the old connection, and with it whatever was still on its way. */
+    /* What is still on its way on the old connection may never arrive. */
     if (w->conn != NULL) report_unreachable(m);
     peer__writer_end(w);
-    *w = (struct peer_writer){
-        .member = m, .conn = c, .encoder.kind = kind, .progress_ns = peer__mono_ns()};
+    *w = (struct peer_writer){.member = m, .conn = c, .encoder.kind = kind};
     c->writer = w;
     const struct bytes promise = http1_request_get(c->req, PEER_PROMISE_HEADER);
     set_promised(w, kind == PEER_STREAM_MESSAGE && bytes_eq(promise, bytes_str(PEER_PROMISE)));
@@ -104,19 +103,24 @@ void peer__writer_lost(struct peer_writer *w, const char *why)
     peer__check_gone(w->member);
 }
 
+uint64_t peer__writer_tick_ms(const struct peer_transport *t)
+{
+    return t->opts.read_timeout_ms / 3;
+}
+
 bool peer__writer_tick(struct peer_writer *w)
 {
-    uint64_t now_ns = peer__mono_ns();
     size_t queued = net_queued(w->conn->net);
+    w->stuck_ms += peer__writer_tick_ms(w->member->t);
     if (queued == 0 || w->put_bytes - queued != w->left_bytes) {
         w->left_bytes = w->put_bytes - queued;
-        w->progress_ns = now_ns;
+        w->stuck_ms = 0;
     }
     struct bytes beat = peer_link_heartbeat(w->encoder.kind);
     chunk_begin(w, beat.len);
     put(w, NULL, beat);
     chunk_end(w);
-    return now_ns - w->progress_ns < w->member->t->opts.write_timeout_ms * 1000000;
+    return w->stuck_ms < w->member->t->opts.write_timeout_ms;
 }
 
 static bool stream_send(struct peer_writer *w, const struct raft_message *m)

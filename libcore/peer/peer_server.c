@@ -57,13 +57,13 @@ void peer__conn_retire(struct peer_conn *c)
 {
     c->closing = true;
     net_set_reading(c->net, !c->eof);
-    loop_timer_start(c->timer, may_close(c) ? 0 : c->t->opts.write_timeout_ms, 0);
+    loop_timer_start_awake(c->timer, may_close(c) ? 0 : c->t->opts.write_timeout_ms);
 }
 
 static void set_timer(struct peer_conn *c, uint64_t now_ns, uint64_t due_ns)
 {
     if (c->writer != NULL) {
-        loop_timer_start(c->timer, c->t->opts.read_timeout_ms / 3, 0);
+        loop_timer_start(c->timer, peer__writer_tick_ms(c->t), 0);
         return;
     }
     if (c->in_body && !c->paused) due_ns = c->read_ns + IDLE_NS;

@@ -86,7 +86,7 @@ static void tell_disks(struct server *s)
     node_raft_disks(s->raft.node, &disks);
 }
 
-/* Time is counted in ticks, so that a pause of the whole process is no stall. */
+/* A look at each tick gives awake time (doc/decisions/awake-time.md). */
 void server__stall_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));

@@ -71,8 +71,11 @@ static int ask_leader(struct server *s, const struct rpc_wait *w)
     int rc = E_NO_LEADER;
     (void)snprintf(path, sizeof path, PATH "%" PRIu64, w->member);
     if (leader != NULL) {
-        const struct peer_request req = {
-            .method = "POST", .path = path, .fields = &token, .field_count = w->token.len > 0};
+        const struct peer_request req = {.method = "POST",
+                                         .path = path,
+                                         .fields = &token,
+                                         .field_count = w->token.len > 0,
+                                         .for_client = true};
         struct peer_reply reply = server__peer_call(s, leader, req);
         rc = outcome_of(&reply);
         buf_deinit(&reply.body);

@@ -16,11 +16,12 @@ def program():
 
 
 class SteadyClient:
-    """Makes `rate` calls a second. Each of the `holders` is a client with a lease and a watch."""
+    """Makes `rate` calls a second. Each of the `holders` is a client with a lease and a watch.
+    The `user` has their name as the password."""
 
-    def __init__(self, members, rate=10, holders=1, deadline_s=5):
+    def __init__(self, members, rate=10, holders=1, deadline_s=5, user=""):
         settings = {"RATE": str(rate), "HOLDERS": str(holders), "DEADLINE_S": str(deadline_s),
-                    "ETCD_CLIENT_DEBUG": "error", "GOMAXPROCS": "1"}
+                    "LOGIN": user, "ETCD_CLIENT_DEBUG": "error", "GOMAXPROCS": "1"}
         self.child = subprocess.Popen([program(), ",".join(m.endpoint for m in members), "steady"],
                                       stdout=subprocess.PIPE, text=True, env=os.environ | settings)
         harness.RUNNING.append(self)

@@ -49,7 +49,9 @@ func orExit[T any](value T, err error) T {
 }
 
 func dial(endpoints string) *clientv3.Client {
-	return orExit(clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoints, ",")}))
+	user := os.Getenv("LOGIN")
+	return orExit(clientv3.New(clientv3.Config{
+		Endpoints: strings.Split(endpoints, ","), Username: user, Password: user}))
 }
 
 func unixNow() float64 {

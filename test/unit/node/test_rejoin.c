@@ -141,6 +141,14 @@ static void nothing_changes_before_the_silence_or_without_a_ticket(void **state)
     assert_int_equal(atomic_load(&lead->w.status.last), last);
 }
 
+static void a_pause_of_the_leader_is_not_the_silence_of_a_member(void **state)
+{
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.now_ns += SILENCE * MEMBER_TICK_NS;
+    pass(2);
+    assert_int_equal(ask(), NODE_REJOIN_ALIVE);
+}
+
 static void the_other_voters_must_be_a_healthy_majority(void **state)
 {
     struct node_report report = {
@@ -311,6 +319,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(a_voter_is_removed_added_and_promoted_once_it_has_applied),
         CASE(nothing_changes_before_the_silence_or_without_a_ticket),
+        CASE(a_pause_of_the_leader_is_not_the_silence_of_a_member),
         CASE(the_other_voters_must_be_a_healthy_majority),
         CASE(a_leader_without_sound_data_promises_no_progress),
         CASE(the_learner_limit_is_checked_before_the_removal),

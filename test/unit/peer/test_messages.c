@@ -1,6 +1,7 @@
 /* Raft messages between two transports over loopback. */
 #include "member.h"
 #include "os/thread.h"
+#include "peer/codec.h"
 
 /* Sends one message, with one entry if `data` is not NULL. */
 static void send_one(struct member *from, raft_id to, enum raft_message_type type, raft_index index,
@@ -206,6 +207,68 @@ static void a_silent_stream_is_dropped_and_dialled_again(void **state)
     EVENTUALLY(member_has_metric(&p->a, "received_bytes_total{From=\"2\"}"));
 }
 
+/* Returns the next connection that asks for the stream of messages, and closes the others. */
+static int accept_stream(int listener)
+{
+    for (;;) {
+        char head[1024] = "";
+        size_t len = 0;
+        int fd = -1;
+        EVENTUALLY(sock_accept(listener, &fd, &(struct sock_addr){0}) == 0);
+        EVENTUALLY(sock_read(fd, head, sizeof head - 1, &len) != E_AGAIN);
+        if (strstr(head, "GET /raft/stream/message/") != NULL) return fd;
+        sock_close(fd);
+    }
+}
+
+static void write_whole(int fd, struct bytes data)
+{
+    size_t len = 0;
+    assert_int_equal(sock_write(fd, data, &len), 0);
+    assert_int_equal(len, data.len);
+}
+
+static void write_message(int fd)
+{
+    const struct raft_message m = {.type = RAFT_MSG_HEARTBEAT, .from = 1, .to = 2};
+    struct peer_encoder encoder = {.kind = PEER_STREAM_MESSAGE};
+    struct buf frame;
+    buf_init(&frame, &os_heap, 1024);
+    assert_int_equal(buf_reserve(&frame, peer_encoded_size(&encoder, &m)), 0);
+    const struct peer_sink sink = peer_sink_of_buf(&frame);
+    peer_encode(&encoder, &m, &sink);
+    write_whole(fd, buf_bytes(&frame));
+    buf_deinit(&frame);
+}
+
+/* The test is member 1. */
+static void a_silent_stream_is_read_until_its_successor_is_up(void **state)
+{
+    const struct bytes ok = bytes_str("HTTP/1.1 200 OK\r\n\r\n");
+    struct pair *p = *state;
+    struct member paused = {.id = 1, .url = "http://"};
+    int listener = -1;
+    uint8_t byte = 0;
+    assert_int_equal(sock_listen_tcp("127.0.0.1:0", &(struct sock_listen_opts){0}, &listener, NULL),
+                     0);
+    sock_local_text(listener, paused.url + strlen(paused.url));
+    peer_transport_free(p->b.t);
+    member_start(&p->b, 2, 50);
+    member_knows(&p->b, &paused);
+    const int former = accept_stream(listener);
+    write_whole(former, ok);
+    const int successor = accept_stream(listener);
+    write_message(former);
+    EVENTUALLY(p->b.messages == 1);
+    write_whole(successor, ok);
+    EVENTUALLY(sock_peek(former, &byte) != E_AGAIN);
+    write_message(successor);
+    EVENTUALLY(p->b.messages == 2);
+    sock_close(former);
+    sock_close(successor);
+    sock_close(listener);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -221,6 +284,7 @@ int main(void)
         PAIR_CASE(a_receiver_that_keeps_its_batches_bounds_both_sides),
         PAIR_CASE(small_messages_that_fill_the_socket_arrive_in_order),
         PAIR_CASE(a_silent_stream_is_dropped_and_dialled_again),
+        PAIR_CASE(a_silent_stream_is_read_until_its_successor_is_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
