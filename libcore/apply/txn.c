@@ -1,5 +1,6 @@
 /* The program of a request: its phases, and the face for reads beside raft. */
 #include "apply/apply_int.h"
+#include "mvcc/replace.h"
 
 bool apply__spend(uint32_t *budget, uint32_t steps)
 {
@@ -143,6 +144,7 @@ struct apply_read {
     struct arena arena;
     struct apply_result *result;
     struct apply_txn txn;
+    struct mvcc_hold history; /* which a range may name; the view of each is opened later */
 };
 
 int apply_read_new(const struct alloc *alloc, struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
@@ -159,6 +161,7 @@ int apply_read_new(const struct alloc *alloc, struct mvcc *m, const Etcdserverpb
         apply__txn_init(&r->txn, m, NULL, alloc, &r->arena, r->result);
         rc = apply__txn_set(&r->txn, txn);
     }
+    if (rc == 0) rc = mvcc_hold_keep(m, mvcc_compacted(m), &r->history);
     if (rc == 0) rc = apply__txn_base(&r->txn);
     if (rc < 0) {
         apply_read_free(r);
@@ -192,6 +195,7 @@ struct apply_result *apply_read_take(struct apply_read *r)
     struct apply_result *result = r->result;
     r->result = NULL;
     r->txn.base = NULL;
+    mvcc_hold_close(&r->history);
     return result;
 }
 
@@ -199,6 +203,7 @@ void apply_read_free(struct apply_read *r)
 {
     if (r == NULL) return;
     apply__txn_deinit(&r->txn);
+    mvcc_hold_close(&r->history);
     apply_result_free(r->result);
     arena_deinit(&r->arena);
     alloc_free(r->alloc, r, sizeof *r);

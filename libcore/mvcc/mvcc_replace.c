@@ -61,7 +61,7 @@ int mvcc_hold_open(struct mvcc *m, struct mvcc_hold *out)
 
 int mvcc_hold_keep(struct mvcc *m, int64_t rev, struct mvcc_hold *h)
 {
-    ASSERT(rev >= 0);
+    ASSERT(rev >= -1);
     if (h->pin == NULL || h->store != mvcc__newest(m) || mvcc__pin_broken(h->pin)) {
         mvcc_hold_close(h);
         int rc = mvcc_hold_open(m, h);
