@@ -389,11 +389,13 @@ static void measure(struct rpc_call *c)
 {
     struct rpc_range *r = c->state;
     if (r->emit.sort_rc >= 0 && sorts_values(r)) {
+        ASSERT(mvcc_view_rests(&r->view));
         rpc__work(c, work_sort, measure);
         return;
     }
     int rc = r->emit.sort_rc < 0 ? r->emit.sort_rc : rpc__range_measure(c, r);
     if (rc > 0) {
+        ASSERT(mvcc_view_rests(&r->view));
         rpc__fetch_yield(&r->emit.place.fetch, c, measure);
         return;
     }

@@ -330,6 +330,7 @@ static void send_large(struct rpc_call *c)
     struct rpc_answer *a = c->answer;
     int rc = answer_measure(a, rpc__source_may_repeat(c));
     if (rc > 0) {
+        ASSERT(mvcc_view_rests(a->e.result->ops[a->op - 1].view));
         rpc__fetch_yield(&a->place.fetch, c, send_large);
         return;
     }

@@ -166,6 +166,7 @@ int watch_shard_step(struct watch_shard *s)
     if (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0) watch__sweep_step(s);
     answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
+    ASSERT(s->prev_rev == 0); /* only a slice that is being read keeps a view across steps */
     if (s->starved) return E_NOMEM;
     return has_work(s) ? 1 : 0;
 }

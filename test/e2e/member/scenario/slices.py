@@ -1,11 +1,14 @@
 """Long requests of many clients, between whose slices commits, compactions and other writes come."""
 
+import itertools
 import random
-from collections.abc import Callable
+import socket
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import h2
 from harness import Member, Tap, expect
-from raw import Raw, all_of, message, op_delete, op_put
+from raw import KV, Raw, all_of, message, one, op_delete, op_put
 
 LEASE = "/etcdserverpb.Lease/"
 LEASE_ID = 7
@@ -30,6 +33,15 @@ def together(m: Member, *clients: Callable[[Raw], None]) -> None:
 
     with ThreadPoolExecutor(len(clients)) as pool:
         list(pool.map(run, clients))
+
+
+def watch_responses(link: socket.socket) -> Iterator[bytes]:
+    data = b""
+    for kind, _, _, payload in h2.frames(link.makefile("rb")):
+        data += payload if kind == h2.DATA else b""
+        while len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
+            yield data[5:end]
+            data = data[end:]
 
 
 def txns_keep_values_and_leases_beside_commits(folder: str) -> None:
@@ -67,6 +79,24 @@ def the_keys_of_a_lease_are_listed_at_one_moment(folder: str) -> None:
     together(m, rename, ask)
 
 
+def an_up_to_date_watcher_is_not_compacted(folder: str) -> None:
+    """Requests that arrive together are applied in one slice."""
+    m = Member(folder).start()
+    streams = itertools.count(1, 2)
+    put = message((1, "k"), (2, "v"))
+    with (
+        h2.ask(m, "Watch/Watch", message((1, message((1, "k")))), ends=False) as watch,
+        h2.connect(m, h2.PREFACE + h2.frame(h2.SETTINGS)) as writer,
+    ):
+        responses = watch_responses(watch)
+        expect(one(next(responses), 3), 1, "created")
+        for revision in range(4, 35, 3):
+            calls = [(KV + "Put", put)] * 3 + [(KV + "Compact", message((1, revision)))]
+            writer.sendall(b"".join(h2.call(*call, next(streams)) for call in calls))
+            for _ in range(3):
+                expect(len(all_of(next(responses), 11)), 1, f"an event up to {revision}")
+
+
 def add(tap: Tap) -> None:
     tap.case(
         "slices: txns keep values and leases beside commits",
@@ -75,4 +105,7 @@ def add(tap: Tap) -> None:
     tap.case(
         "slices: the keys of a lease are listed at one moment",
         the_keys_of_a_lease_are_listed_at_one_moment,
+    )
+    tap.case(
+        "slices: an up-to-date watcher is not compacted", an_up_to_date_watcher_is_not_compacted
     )
