@@ -11,9 +11,9 @@
 struct mvcc_compact; /* the job */
 struct mvcc_portion; /* rows to delete, owned by one thread at a time */
 
-/* Gives a job when a mark waits whose run is retired, no job is open, and no pin below the mark is left (they are
- * broken when the mark is older than READ_PIN_MAX_MS);
- * else `*out` is NULL: ask again after a retirement, the end of a read, or a tick. Apply actor.
+/* Gives a job when a mark waits whose run is retired, no job is open, and no pin below the mark is
+ * left. Pins are broken once the mark is older than READ_PIN_MAX_MS. Otherwise `*out` is NULL: call
+ * again after a retirement, the end of a read, or a tick. An entry may be paused. Apply actor.
  * Errors: E_NOMEM. */
 int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out);
 /* True while a mark has not been worked off (a job may be open). Apply actor. */

@@ -113,7 +113,8 @@ uint64_t
 mvcc_key_count(const struct mvcc *m); /* keys the index knows, deleted but uncompacted ones too */
 uint64_t mvcc_live_count(const struct mvcc *m); /* keys that are there now */
 
-/* Coarse time for how long a compaction has waited (READ_PIN_MAX_MS); any clock that does not go back. Any one thread. */
+/* Coarse time for how long a compaction has waited (READ_PIN_MAX_MS); any clock that does not go
+ * back. Any one thread. */
 void mvcc_tick(struct mvcc *m, int64_t now_ms);
 
 /* --- the writer: the apply actor only --- */

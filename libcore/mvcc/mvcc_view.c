@@ -3,8 +3,8 @@
  * The order of opening is the whole point. Pin first, or compaction may take what is about to be read. Test under the
  * index lock, here and nowhere later. Then the pair of runs, only then the backend's transaction: a run that retires in
  * between is then either in the pair or in what the transaction sees. The transaction is begun when the first row
- * is wanted that no run has: reads of what was just written never touch the backend. A pin that was broken is
- * noticed after the transaction has begun, or under the index lock, before anything read is believed. */
+ * is wanted that no run has: reads of what was just written never touch the backend. A broken pin
+ * is noticed after the transaction has begun, or under the index lock, before a row is trusted. */
 #include "mvcc/mvcc_int.h"
 #include "mvcc/replace.h"
 #include "pb/wire.h"

@@ -56,7 +56,8 @@ static inline bool mvcc_view_rests(const struct mvcc_view *v)
 }
 
 /* Across a wait: ends the backend's read transaction and lets the runs go; the pin stays. Spans from mvcc_view_kv() are no longer valid.
- * Errors of resume: E_INTR a compaction has waited for READ_PIN_MAX_MS and broken the pin: the answer is to be reset. */
+ * Errors of resume: E_INTR a compaction has waited for READ_PIN_MAX_MS and broken the pin, so the
+ * response is to be reset. */
 void mvcc_view_suspend(struct mvcc_view *v);
 int mvcc_view_resume(struct mvcc_view *v);
 

@@ -1,4 +1,4 @@
-/* A source around a pinning source, which can copy what the client has not read; see rpc_spool.h. */
+/* A source around a pinning source, which can copy what is not read yet; see rpc_spool.h. */
 #include "rpc/rpc_spool.h"
 
 #include "base/assert.h"

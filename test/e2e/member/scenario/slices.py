@@ -1,4 +1,4 @@
-"""Long requests of many clients, between whose slices commits, compactions and other writes come."""
+"""Long requests, with commits, compactions and other writes between their slices."""
 
 import itertools
 import random
