@@ -23,7 +23,7 @@ enum {
 static void plan_backlog(struct plan *p, struct world *w)
 {
     p->occasion = LASTING_AT_REST;
-    p->founders = world_chance(w, 50) ? 1 : 3;
+    p->founders = world_chance(w, 70) ? 1 : 3;
     p->budget = BUDGET;
     p->snapshot_count = 8 + world_below(w, 8);
     p->commit_interval_us = 100 * WORLD_MS;
