@@ -88,8 +88,7 @@ static int split_urls(struct ctl *ctl, struct bytes text, char ***urls, size_t *
     memcpy(at, text.data, text.len);
     for (*count = 0; at != NULL;) {
         char *item = strsep(&at, ",");
-        struct url url;
-        if (url_parse(&url, bytes_str(item), em) < 0) return CLI_ERROR;
+        if (url_check(bytes_str(item), em) < 0) return CLI_ERROR;
         (*urls)[(*count)++] = item;
     }
     return CLI_OK;

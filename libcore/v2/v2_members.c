@@ -175,9 +175,8 @@ static int put_peer_urls(struct v2_exchange *x, uint32_t number, struct buf *out
         return E_INVAL;
     }
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        struct url url;
         const struct bytes text = url_clean(&x->arena, body.member.peer_urls[i]);
-        rc = text.data == NULL ? E_NOMEM : url_parse(&url, text, em);
+        rc = text.data == NULL ? E_NOMEM : url_check(text, em);
         if (rc == 0) rc = pb_put_bytes(out, number, text);
     }
     return rc;

@@ -4,6 +4,7 @@ import os
 import subprocess
 
 from cluster import Cluster, upstream
+from handover import expect_equal_tables
 from harness import BIN, expect, until
 from raw import KV, MAINTENANCE, Raw, message, one, op_delete, op_put, txn
 from recovery import LAX
@@ -15,14 +16,6 @@ ACTIVATE, UNKNOWN_ALARM = 1, 7
 def call(member, path, body=b""):
     with Raw(member.endpoint) as raw:
         return raw.call(path, body).body
-
-
-def comparable_rows(member):
-    """The index and term of the last commit are the only rows that depend on the moment."""
-    tables = rows_of(member)
-    for key in (b"consistent_index", b"term"):
-        del tables["meta"][key]
-    return tables
 
 
 def every_table_and_the_whole_hash_are_equal(folder):
@@ -45,16 +38,7 @@ def every_table_and_the_whole_hash_are_equal(folder):
         cluster.members.remove(learner)
         member.insist("member", "remove", learner.hex_id)
         member.insist("compaction", "--physical", str(member.status()["header"]["revision"]))
-    seen = []
-
-    def equal():
-        seen[:] = [comparable_rows(member) for member in cluster.members]
-        return seen[0] == seen[1]
-    try:
-        until(equal, "equal tables")
-    finally:
-        for table in seen[0].keys() | seen[1].keys():
-            expect(seen[1].get(table), seen[0].get(table), table)
+    expect_equal_tables(cluster)
     theirs, ours = (one(call(member, MAINTENANCE + "Hash"), 2) for member in cluster.members)
     expect(ours, theirs, "Hash")
 
