@@ -275,7 +275,13 @@ static int check_row(struct bbolt_writer *w, struct bytes key, struct bytes valu
                      struct errmsg *em)
 {
     if (key.len == 0) return wrong(em, "a key is empty");
-    if (key.len > BBOLT_KEY_BYTES_MAX) return wrong(em, "a key is too long");
+    if (key.len > BBOLT_KEY_BYTES_MAX) { /* only names can be that long, and it is not damage */
+        errmsg_set(em,
+                   "the name of a user or role, \"%.32s...\", has %zu bytes, and a snapshot can "
+                   "hold at most %d; delete that user or role",
+                   key.data, key.len, BBOLT_KEY_BYTES_MAX);
+        return E_TOOBIG;
+    }
     if (value.len > VALUE_BYTES_MAX) return wrong(em, "a value is too long");
     if (w->rows > 0 && bytes_cmp(buf_bytes(&w->last_key), key) >= 0)
         return wrong(em, "keys are out of order");

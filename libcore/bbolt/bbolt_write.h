@@ -87,7 +87,7 @@ void bbolt_writer_free(struct bbolt_writer *w); /* NULL is allowed */
 void bbolt_writer_list_contents(struct bbolt_writer *w);
 
 /* Plans on over at most `rows_max` rows. 1 while there is more, 0 at the end. Errors: of the source; E_CORRUPT its keys do
- * not rise, or are empty or too long; E_NOMEM. */
+ * not rise, or are empty; E_TOOBIG one is too long; E_NOMEM. */
 int bbolt_writer_plan(struct bbolt_writer *w, size_t rows_max, struct errmsg *em);
 
 /* Size of the file; the plan is done. */

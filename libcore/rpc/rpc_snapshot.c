@@ -37,7 +37,8 @@ struct snapshot {
     size_t at;
     uint64_t sent_bytes;
     uint64_t start_ns;
-    int rc; /* of the last job */
+    int rc;           /* of the last job */
+    struct errmsg em; /* of the plan */
 
     struct rpc_call *call;
     struct loop_timer *timer;
@@ -87,9 +88,8 @@ static void work_plan(struct rpc_job *job)
 {
     struct rpc_call *c = (struct rpc_call *)job;
     struct snapshot *s = c->state;
-    struct errmsg em = {""};
     s->rc = s->image.writer != NULL ? 0 : open_store(s, c->t->member, c->t->alloc);
-    if (s->rc == 0) s->rc = bbolt_writer_plan(s->image.writer, PLAN_ROWS, &em);
+    if (s->rc == 0) s->rc = bbolt_writer_plan(s->image.writer, PLAN_ROWS, &s->em);
     if (s->rc == 0) s->total_bytes = bbolt_writer_bytes(s->image.writer);
 }
 
@@ -231,6 +231,10 @@ static void planned_some(struct rpc_call *c)
     int rc = s->rc;
     if (rc > 0) {
         rpc__work(c, work_plan, planned_some);
+        return;
+    }
+    if (rc == E_TOOBIG && s->em.text[0] != '\0') {
+        rpc__fail_text(c, GRPC_FAILED_PRECONDITION, s->em.text);
         return;
     }
     s->planned = rc == 0;

@@ -107,6 +107,9 @@ def requests_with_bad_values_are_refused(folder):
     for url in (bracketed(member), "http:localhost:1", "http://localhost:1?" + "q" * 20000):
         expect(call(member, CLUSTER + "MemberAdd", (1, url), (2, True)).status, BAD_URLS)
         expect(call(member, CLUSTER + "MemberUpdate", (1, member.id), (2, url)).status, BAD_URLS)
+    expect_in("only an IPv6 address may be in brackets",
+              member.ctl("member", "add", "a", f"--peer-urls={bracketed(member)}",
+                         check=False).stderr)
     for method in ("UserAdd", "RoleAdd"):
         expect(call(member, AUTH + method, (1, "n" * (NAME_BYTES_MAX + 1))).status,
                (3, "etcdserver: the name of a user or role exceeds 32768 bytes"))
@@ -268,6 +271,10 @@ def a_joiner_gets_the_store(folder, kind):
         store_name(cluster, cluster[1])
     else:
         store_role(cluster, LONG_NAME)
+        failed = cluster[0].ctl("--command-timeout=60s", "snapshot", "save", f"{folder}/backup.db",
+                                check=False)
+        expect_in("at most 32768; delete that user or role", failed.stderr)
+        cluster[0].insist("defrag")
     correct(cluster, kind)
     until(lambda: all(snapshots(member) for member in cluster.members), "a snapshot on each disk")
     joiner = cluster.add(learner=True).start()
@@ -281,7 +288,8 @@ def what_0_3_0_stored_never_reaches_upstream(folder, kind, corrects_early):
         second.name = LATIN_1
     cluster.start()
     if kind == "URL":
-        first.insist("member", "update", second.hex_id, f"--peer-urls={bracketed(second)}")
+        expect(call(first, CLUSTER + "MemberUpdate", (1, second.id), (2, bracketed(second))).status,
+               OK)
     if kind == "role":
         first.insist("role", "add", LONG_NAME)
     if corrects_early:
