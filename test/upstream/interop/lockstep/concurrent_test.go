@@ -2,6 +2,7 @@ package main
 
 import (
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
+
+const portsProgram = "../../../lib/ports.py"
 
 // Every field of every message that the clients send is set at some time.
 func TestConcurrentFields(t *testing.T) {
@@ -69,7 +72,7 @@ func TestConcurrentPlanted(t *testing.T) {
 	}
 	for expected, plant := range plants {
 		s := &concurrent{ours: ours(t), peer: ours(t), folder: t.TempDir(), seed: 3, members: 1,
-			ports: "../../../lib/ports.py", via: viaGRPC, tamper: plant}
+			ports: portsProgram, via: viaGRPC, tamper: plant}
 		err := s.play(&counts{of: map[string]int{}})
 		if (err == nil) != (expected == "") || err != nil && !strings.Contains(err.Error(), expected) {
 			t.Errorf("expected %q, seen %v", expected, err)
@@ -109,5 +112,31 @@ func TestConcurrentEnough(t *testing.T) {
 	}
 	if c.add(failedCalls, 10); c.enough() == nil {
 		t.Error("a cluster that refuses its clients passes")
+	}
+}
+
+// The log is read in several calls, and across the end of a WAL segment of 64 MB.
+func TestConcurrentLog(t *testing.T) {
+	c := &ourCluster{settings: &concurrent{ours: ours(t), folder: t.TempDir(), members: 1, ports: portsProgram}}
+	defer c.stop()
+	if err := c.start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const puts = 25
+	log := newRaftLog(c.members)
+	for call := range 3 {
+		var put *pb.PutRequest
+		for i := range puts {
+			put = &pb.PutRequest{Key: numberedKey(call*puts + i), Value: make([]byte, 1<<20)}
+			if _, err := c.direct[0].invoke(t.Context(), putPath, put); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if entries, err := log.through(put); err != nil || len(entries) != puts {
+			t.Fatalf("%d entries of %d: %v", len(entries), puts, err)
+		}
+	}
+	if segment := filepath.Base(log.readers[0].segment); !strings.HasPrefix(segment, "0000000000000001-") {
+		t.Errorf("the last segment is %s", segment)
 	}
 }
