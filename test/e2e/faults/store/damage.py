@@ -291,7 +291,13 @@ class Sweep:
             self.run(command, 0, b"")[1] for command in offline(self.member.data, self.out)
         ]
 
+    def restore(self):
+        shutil.rmtree(self.member.data)
+        shutil.copytree(self.saved, self.member.data)
+
     def reset(self, at, data):
+        if any(name.endswith(".snap") for name in os.listdir(os.path.dirname(db(self.member)))):
+            self.restore()  # an offline compaction has also recorded a snapshot in the WAL
         with open(db(self.member), "wb") as file:
             file.write(self.good)
         patch(db(self.member), at, data)
@@ -351,8 +357,7 @@ class Sweep:
             return
         expect((get_all(m), m.hash_kv()), (self.pairs, self.hash), about)
         m.kill()
-        shutil.rmtree(m.data)
-        shutil.copytree(self.saved, m.data)
+        self.restore()
 
 
 def flipped(sweep):
