@@ -8,6 +8,7 @@
 #include "key_call.h"
 #include "os/heap.h"
 #include "os/seed.h"
+#include "os/signal.h"
 #include "supervise.h"
 
 enum { PAUSE_MS = 50, PAUSE_MS_MAX = 2000 /* before each attempt to get a new lease */ };
@@ -21,10 +22,12 @@ struct registration {
     struct bytes key, value;
     int64_t ttl_s;
     bool announced; /* the key has been put with the present lease */
+    bool unleased;  /* another client has put it without a lease */
+    struct cli_out *warnings;
     struct errmsg error;
 };
 
-static int put_key(struct session *s, const struct registration *r, struct errmsg *em)
+static int put_key(struct session *s, struct registration *r, struct errmsg *em)
 {
     static const struct ctl_rpc PUT = {.path = "/etcdserverpb.KV/Put",
                                        .answer = &etcdserverpb__put_response__descriptor,
@@ -36,6 +39,7 @@ static int put_key(struct session *s, const struct registration *r, struct errms
     request.key = key_data(r->key);
     request.value = key_data(r->value);
     request.lease = s->lease;
+    r->unleased = false;
     arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
     int status = ctl_call(s->ctl, s->ctl->client, &PUT, &request.base, &arena, &response, em, NULL);
     arena_deinit(&arena);
@@ -52,12 +56,23 @@ static int announce(struct session *s, void *arg, struct errmsg *em)
     return status;
 }
 
+static void check_lease(void *arg, const Mvccpb__KeyValue *kv)
+{
+    struct registration *r = arg;
+    if (kv->lease == 0 && !r->unleased) {
+        cli_put(r->warnings, "Warning: another client has put the key without a lease, so it will "
+                             "outlive the command; delete the key to have it registered again\n");
+        (void)cli_out_flush(r->warnings);
+    }
+    r->unleased = kv->lease == 0;
+}
+
 /* A job: puts the key again whenever it is gone, and fails when that fails. If the key cannot be
  * watched, as without read permission, it ends with CLI_OK; renewals still notice a lost lease. */
 static int maintain(struct session *s, void *arg, struct errmsg *em)
 {
     struct registration *r = arg;
-    struct key_goal gone = {.key = r->key, .absent = true};
+    struct key_goal gone = {.key = r->key, .absent = true, .observe = check_lease, .arg = r};
     int status = r->announced ? CLI_OK : announce(s, r, em);
     while (status == CLI_OK && key_await(s->ctl, &gone, em) == CLI_OK)
         status = put_key(s, r, em);
@@ -138,8 +153,10 @@ static int ctl_register(void *arg, struct cli_call *call, struct errmsg *em)
     const struct cli_words command = {words + 2, call->args.count - 2};
     struct registration r = {.key = words[0], .value = words[1], .ttl_s = v->ttl_s};
     struct session s;
+    signals_ignore_pipe(); /* a warning that nobody reads must not end the registration */
     int status = session_open(&s, arg, call, em);
     if (status != CLI_OK) return status;
+    r.warnings = &s.ctl->err;
     enum session_event event = SESSION_LOST;
     while ((event = session_run(&s, announce, &r, SESSION_NEVER, em)) == SESSION_LOST)
         session_abandon(&s);

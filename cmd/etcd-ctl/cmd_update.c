@@ -163,7 +163,7 @@ const struct cli_command ctl_update_command = {
                "whose outcome is unknown is reported, and never repeated.\n\n"
                "Examples:\n"
                "  etcd-ctl update /app/config -- jq '.replicas = 3'\n"
-               "  etcd-ctl update /counter --trim -- awk '{n = $1} END {print n + 1}'",
+               "  etcd-ctl update /counter --trim -- sh -c 'read -r n; echo $((n + 1))'",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -23,6 +23,12 @@ static bool is_goal(const struct key_goal *goal, const Mvccpb__KeyValue *kv)
     return goal->value == NULL || bytes_eq(*goal->value, bytes_of(kv->value.data, kv->value.len));
 }
 
+static void take_state(struct awaiting *a, const Mvccpb__KeyValue *kv)
+{
+    if (!a->reached && kv != NULL && a->goal->observe != NULL) a->goal->observe(a->goal->arg, kv);
+    a->reached |= is_goal(a->goal, kv);
+}
+
 static int read_key(struct awaiting *a, struct errmsg *em)
 {
     struct ctl_rpc rpc = ctl_rpc_range;
@@ -31,14 +37,15 @@ static int read_key(struct awaiting *a, struct errmsg *em)
     struct arena arena;
     rpc.needs_leader = rpc.persists = true;
     request.key = key_data(a->goal->key);
-    request.keys_only = a->goal->value == NULL;
+    /* Upstream omits the lease with keys_only. */
+    request.keys_only = a->goal->value == NULL && a->goal->observe == NULL;
     arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
     int status = ctl_call(a->ctl, a->ctl->client, &rpc, &request.base, &arena, &response, em, NULL);
     if (status == CLI_OK) {
         const Etcdserverpb__RangeResponse *r = (const void *)response;
         const int64_t next = r->header != NULL ? r->header->revision + 1 : 0;
         a->goal->was_read = true;
-        a->reached = is_goal(a->goal, r->n_kvs > 0 ? r->kvs[0] : NULL);
+        take_state(a, r->n_kvs > 0 ? r->kvs[0] : NULL);
         if (a->watcher.next == 0 || a->watcher.next > next) a->watcher.next = next;
     }
     arena_deinit(&arena);
@@ -50,7 +57,7 @@ static bool take_response(struct awaiting *a, const Etcdserverpb__WatchResponse 
 {
     for (size_t i = 0; i < r->n_events; i++) {
         const Mvccpb__Event *e = r->events[i];
-        a->reached |= is_goal(a->goal, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE ? NULL : e->kv);
+        take_state(a, e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE ? NULL : e->kv);
     }
     /* The member lags, or the cluster was restored; a linearizable read finds out which. */
     const int64_t revision = r->header->revision;

@@ -9,7 +9,10 @@ struct key_goal {
     bool absent;
     const struct bytes *value; /* NULL: any */
     struct cli_out *warnings;  /* for changes that a compaction may have hidden; may be NULL */
-    bool was_read;             /* set once the cluster has responded */
+    /* Is shown the key at each read and each put, before the goal is reached. May be NULL. */
+    void (*observe)(void *arg, const Mvccpb__KeyValue *kv);
+    void *arg;
+    bool was_read; /* set once the cluster has responded */
 };
 
 /* Returns CLI_OK as soon as the key is in the state or has been since the call, however briefly.

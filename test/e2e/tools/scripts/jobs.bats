@@ -146,6 +146,28 @@ END
     assert_equal "$(pairs svc)" ""
 }
 
+@test "register: a put without a lease is reported and stays, and nobody need read that" {
+    background sh -c 'exec etcd-ctl register taken up --ttl 600 -- sleep 600 2>log'
+    etcd-ctl wait taken --wait-timeout 60s
+    fill taken=theirs
+    eventually grep -q "without a lease" log
+    stop "$PID"
+    assert_equal "$(pairs taken)" taken=theirs
+
+    mkfifo pipe
+    background sh -c 'exec etcd-ctl register deaf up --ttl 600 -- sleep 600 2>pipe'
+    : <pipe
+    etcd-ctl wait deaf --wait-timeout 60s
+    etcd-ctl lease revoke "$(field deaf l)"
+    etcd-ctl wait deaf --wait-timeout 60s
+}
+
+@test "update: the counter of the help counts beyond 32 bits" {
+    fill /counter=4294967296
+    eval "$(etcd-ctl update --help | grep 'update /counter')"
+    assert_equal "$(field /counter v)" 4294967297
+}
+
 @test "register: passes on the less common signals too" {
     for name in WINCH ALRM PWR; do
         run -5 etcd-ctl register svc up --ttl 600 -- \
