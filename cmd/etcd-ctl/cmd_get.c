@@ -388,6 +388,8 @@ static int get(struct ctl *ctl, const struct cli_get_values *v,
     int status = print_range(ctl, v, request, arena, &count, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
+    if (status != CLI_OK && count > 0 && ctl->printer.format == CLI_JSONL)
+        cli_put(&ctl->out, CLI_JSONL_INCOMPLETE);
     if (status != CLI_OK || count > 0 || !(v->must_exist || v->raw)) return status;
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }

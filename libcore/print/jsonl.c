@@ -92,6 +92,7 @@ struct object {
     bool unfamiliar; /* any other member */
     bool has_count;
     int64_t count;
+    bool incomplete; /* the line is CLI_JSONL_INCOMPLETE */
 };
 
 /* Upstream prints a lease in decimal: as a number, or in the JSON gateway as a string. */
@@ -174,6 +175,8 @@ static int take_other(struct object *o, struct json_reader *r, const struct json
     if (named(name, "create_revision")) o->j->value_is_last = (o->seen & 3) == 1;
     if (named(name, "create_revision")) (void)take_number(value, &o->pair.create_revision);
     if (named(name, "version")) (void)take_number(value, &o->pair.version);
+    if (named(name, "flags")) o->j->has_flags = true;
+    if (named(name, "incomplete")) o->incomplete = true;
     if (named(name, "count")) o->has_count = take_number(value, &o->count);
     if (named(name, "mod_revision"))
         o->pair.has_mod_revision = take_number(value, &o->pair.mod_revision);
@@ -189,7 +192,7 @@ static int take_members(struct object *o, struct json_reader *r, struct errmsg *
     struct json_token name;
     struct json_token value;
     buf_reset(&o->j->scratch);
-    o->j->value_is_last = false;
+    o->j->value_is_last = o->j->has_flags = false;
     int rc = json_next(r, &name);
     while (rc == 0 && name.kind == JSON_KEY) {
         enum member m = member_of(name.text);
@@ -219,6 +222,8 @@ static int finish_line(const struct object *o, struct cli_pair *out, struct errm
         o->j->has_count = true;
         o->j->count = o->count;
     }
+    if (o->seen == 0 && o->incomplete)
+        return bad(em, "the export failed here, so the input is incomplete; export again");
     if (o->seen == 0 && o->list) return CLI_JSONL_LIST;
     if (o->seen == 0 && o->summary && !o->unfamiliar) return CLI_JSONL_NOTHING;
     return finish_pair(o, out, em);
@@ -247,7 +252,8 @@ int cli_jsonl_line(struct cli_jsonl *j, struct bytes line, struct cli_pair *out,
     rc = json_next(&r, &t);
     if (rc == 0 && t.kind != JSON_OBJECT) {
         return bad(em, t.kind == JSON_ARRAY
-                           ? "an array; `jq -c '.[]'` prints its objects one per line"
+                           ? "an array; `jq -c '.[]'` prints its objects one per line; for `consul "
+                             "kv export`, whose values are base64, use " CLI_JSONL_CONSUL_FILTER
                            : "not a JSON object");
     }
     if (rc == 0) rc = take_members(&o, &r, em);
@@ -292,4 +298,11 @@ bool cli_jsonl_looks_base64(const struct cli_jsonl *j, const struct cli_pair *pa
     if (!is_base64(j, pair->value, &printable) || !is_base64(j, pair->key, &printable))
         return false;
     return printable || (pair->has_value && j->value_is_last);
+}
+
+bool cli_jsonl_looks_consul(const struct cli_jsonl *j, const struct cli_pair *pair)
+{
+    bool printable = false;
+    return !j->base64 && j->has_flags && pair->value.len > 0 &&
+           is_base64(j, pair->value, &printable);
 }

@@ -26,6 +26,7 @@ struct cli_jsonl {
     struct json_reader list; /* inside the array of the last CLI_JSONL_LIST */
     bool list_has_values;    /* some pair of that array has a value */
     bool value_is_last;      /* the last pair has its members in upstream's order */
+    bool has_flags;          /* the last pair has "flags", as those of `consul kv export` do */
     bool has_count;
     int64_t count; /* the last "count" of a header or a list */
 };
@@ -49,6 +50,15 @@ int cli_jsonl_listed(struct cli_jsonl *j, struct cli_pair *out, struct errmsg *e
 
 /* Returns whether `pair`, the last one of cli_jsonl_line(), is probably undecoded base64. */
 bool cli_jsonl_looks_base64(const struct cli_jsonl *j, const struct cli_pair *pair);
+
+/* Returns whether that pair is probably one of `consul kv export`, whose value alone is base64. */
+bool cli_jsonl_looks_consul(const struct cli_jsonl *j, const struct cli_pair *pair);
+
+/* The filter that turns the output of `consul kv export` into lines. */
+#define CLI_JSONL_CONSUL_FILTER "`jq -c '.[] | {key, value_b64: .value}'`"
+
+/* Ends the lines of an export that has failed. Every release rejects it, since it has no key. */
+#define CLI_JSONL_INCOMPLETE "{\"incomplete\":true}\n"
 
 /* Parses a line of `get --escape`, which is not empty (escaped.c). The pair points into `scratch`,
  * whose content is replaced; a line without a tab has no value. Errors: as cli_jsonl_line(). */

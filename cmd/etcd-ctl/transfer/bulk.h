@@ -37,6 +37,7 @@ struct bulk_opts {
     bool no_leases, ignore_lease;
     enum bulk_condition condition;
     int64_t revision;
+    bool takes_new;       /* for BULK_IF_UNCHANGED, a record without a revision has 0 */
     bool lists_conflicts; /* a false condition is reported; otherwise its key is just skipped */
     const struct bulk_rule *rules; /* of --prefix-map */
     size_t rule_count;
@@ -45,6 +46,7 @@ struct bulk_opts {
     int64_t lease;       /* of every pair; 0: that of its line */
     size_t batch;
     uint64_t skip;
+    const char *file; /* that warnings name; may be NULL */
 };
 
 struct bulk_result {
@@ -67,6 +69,7 @@ struct bulk_in {
     uint64_t continued; /* further lines of the last record */
     bool listing;       /* inside such a list */
     bool had_list, had_pair, warned, had_unmapped;
+    unsigned warning_count;
 };
 
 /* Borrows `o` and `warnings` until bulk_in_deinit(). */
@@ -80,7 +83,11 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
 /* Returns what `number` counts, for messages: "line", "pair", ... */
 const char *bulk_record_name(const struct bulk_in *in);
 
-/* Prints a warning about the current line, unless there has been one. */
+enum { BULK_WARNINGS_MAX = 20 /* for one input */ };
+
+/* Prints a warning about the current line. */
+void bulk_warn(struct bulk_in *in, const char *text);
+/* The same, but only the first call counts. */
 void bulk_warn_once(struct bulk_in *in, const char *text);
 
 /* Sets the rules of `o` from the values of --prefix-map, in the run's arena. Returns an exit

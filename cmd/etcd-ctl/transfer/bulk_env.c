@@ -10,6 +10,7 @@ struct parser {
     struct bytes rest; /* of the current line */
     struct buf *out;   /* the key, and then the value */
     struct errmsg *em;
+    const char *doubt; /* the first place that other readers take differently; NULL: none */
 };
 
 enum { END = -1 };
@@ -80,11 +81,42 @@ static int take_name(struct parser *p)
     return rc < 0 ? rc : buf_put_bytes(p->out, name);
 }
 
+static void note_doubt(struct parser *p, const char *text)
+{
+    if (p->doubt == NULL) p->doubt = text;
+}
+
+static bool begins_assignment(const struct parser *p)
+{
+    size_t len = 0;
+    while (isalnum(peek(p, len)) || peek(p, len) == '_')
+        len++;
+    return len > 0 && !isdigit(peek(p, 0)) && peek(p, len) == '=';
+}
+
+/* Checks the next character of a value without quotes. C:\dir is common, and meant as it is. */
+static void check_bare(struct parser *p, bool after_blank)
+{
+    if (peek(p, 0) == '\\' && peek(p, 1) == END) {
+        note_doubt(p, "the final \\ is stored, and does not continue the line; put the value in "
+                      "double quotes to join the lines, or in single quotes to keep the \\");
+    } else if (peek(p, 0) == '\\' && is_one_of(peek(p, 1), " \t\\'\"`$#&;|<>()!*?")) {
+        note_doubt(p, "\\ is stored as it is, and escapes nothing; put the value in single quotes, "
+                      "without the \\ if it is not wanted");
+    } else if (after_blank && begins_assignment(p)) {
+        note_doubt(p, "a second NAME=VALUE is stored as part of the first value; give it a line of "
+                      "its own, or put the whole value in quotes");
+    }
+}
+
 /* Copies a character in a place where other readers would expand variables. */
 static int take_unexpanded(struct parser *p)
 {
     if (peek(p, 0) == '$' && (is_one_of(peek(p, 1), "{(") || isupper(peek(p, 1))))
         bulk_warn_once(p->in, "$ is stored as it is, not expanded; single quotes confirm that");
+    if (peek(p, 0) == '`')
+        note_doubt(p, "backticks are stored as they are, and neither quote nor run anything; "
+                      "single quotes around the value confirm that");
     return buf_put_bytes(p->out, take(p, 1));
 }
 
@@ -95,6 +127,7 @@ static int take_bare(struct parser *p)
         const size_t blanks = (size_t)(p->rest.data - from);
         if (memchr(from, '\r', blanks) != NULL)
             return invalid(p, "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
+        check_bare(p, blanks > 0);
         rc = buf_put(p->out, from, blanks);
         if (rc == 0) rc = take_unexpanded(p);
     }
@@ -155,6 +188,15 @@ static int take_quoted(struct parser *p)
     return rc;
 }
 
+static int take_value(struct parser *p)
+{
+    const bool apart = is_one_of(peek(p, 0), " \t");
+    if (at_end(p)) return 0;
+    if (is_one_of(peek(p, 0), "'\"")) return take_quoted(p);
+    check_bare(p, apart);
+    return take_bare(p);
+}
+
 int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     struct parser p = {.in = in, .rest = line, .out = &in->json.scratch, .em = em};
@@ -163,9 +205,9 @@ int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, s
     buf_reset(p.out);
     rc = take_name(&p);
     const size_t key_len = p.out->len;
-    if (rc == 0 && !at_end(&p))
-        rc = is_one_of(peek(&p, 0), "'\"") ? take_quoted(&p) : take_bare(&p);
+    if (rc == 0) rc = take_value(&p);
     if (rc < 0) return rc;
+    if (p.doubt != NULL) bulk_warn(in, p.doubt);
     *out = (struct cli_pair){.key = bytes_of(p.out->data, key_len),
                              .value = bytes_of(p.out->data + key_len, p.out->len - key_len),
                              .has_value = true};

@@ -33,12 +33,20 @@ static int invalid(struct errmsg *em, const char *cause)
     return E_INVAL;
 }
 
+void bulk_warn(struct bulk_in *in, const char *text)
+{
+    const char *file = in->o->file;
+    if (in->warning_count > BULK_WARNINGS_MAX) return;
+    if (in->warning_count++ == BULK_WARNINGS_MAX) text = "further warnings are not shown";
+    cli_printf_visible(in->warnings, "Warning: %s%sline %llu: %s\n", file != NULL ? file : "",
+                       file != NULL ? ": " : "", (unsigned long long)in->number, text);
+    (void)cli_out_flush(in->warnings);
+}
+
 void bulk_warn_once(struct bulk_in *in, const char *text)
 {
-    if (in->warned) return;
+    if (!in->warned) bulk_warn(in, text);
     in->warned = true;
-    cli_printf(in->warnings, "Warning: line %llu: %s\n", (unsigned long long)in->number, text);
-    (void)cli_out_flush(in->warnings);
 }
 
 /* Each of the take functions returns 1 for a record, 0 for input that holds none, or an error. */
@@ -68,6 +76,10 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
         bulk_warn_once(in,
                        "the keys look like the base64 of `get -w json`, and are used as they are; "
                        "add --base64 to decode them");
+    if (!in->o->keys_only && cli_jsonl_looks_consul(&in->json, out))
+        bulk_warn_once(
+            in, "the values look like the base64 of `consul kv export`, and are stored as they "
+                "are; to decode them, convert the export with " CLI_JSONL_CONSUL_FILTER);
     in->had_pair |= !skipped;
     return 1;
 }
@@ -99,8 +111,12 @@ static int take_sorted(struct bulk_in *in, struct cli_pair *out, struct errmsg *
     struct pb_kv kv;
     int rc = key_sort_next(in->o->sorted, &kv, em);
     if (rc < 0) return rc == E_NOTFOUND ? E_EOF : rc;
-    *out =
-        (struct cli_pair){.key = kv.key, .value = kv.value, .has_value = true, .lease = kv.lease};
+    *out = (struct cli_pair){.key = kv.key,
+                             .value = kv.value,
+                             .has_value = true,
+                             .lease = kv.lease,
+                             .mod_revision = kv.mod_revision,
+                             .has_mod_revision = true};
     return 1;
 }
 
@@ -210,7 +226,7 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
         rc = take_next(in, out, em);
     if (rc < 0) return rc == E_EOF ? 0 : rc;
     if (!in->o->keys_only && !out->has_value) return invalid(em, "no \"value\"");
-    if (in->o->condition == BULK_IF_UNCHANGED && !out->has_mod_revision)
+    if (in->o->condition == BULK_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
         return invalid(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
     rc = map_prefix(in, &out->key, em);
     if (rc < 0) return rc;

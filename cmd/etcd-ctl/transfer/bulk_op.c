@@ -150,6 +150,15 @@ struct client_request bulk_op_request(const struct ctl *ctl, const struct bulk_o
                                    .timeout_ns = (uint64_t)ctl->globals.command_timeout_ns};
 }
 
+void bulk_op_conflict(struct ctl *ctl, struct bytes key, struct bulk_result *result)
+{
+    result->conflicts++;
+    cli_put(&ctl->err, "conflict: ");
+    cli_put_plain(&ctl->err, key);
+    cli_put(&ctl->err, "\n");
+    (void)cli_out_flush(&ctl->err);
+}
+
 static void count_one(struct ctl *ctl, const struct bulk_opts *o, struct bytes op,
                       struct bytes response, struct bulk_result *result)
 {
@@ -158,11 +167,7 @@ static void count_one(struct ctl *ctl, const struct bulk_opts *o, struct bytes o
         if (guarded) response = field(field(response, RESPONSES).data, OP_DELETE).data;
         result->changed += o->keys_only ? field(response, DELETED).value : 1;
     } else if (o->lists_conflicts) {
-        result->conflicts++;
-        cli_put(&ctl->err, "conflict: ");
-        cli_put_plain(&ctl->err, bulk_op_key(o, op));
-        cli_put(&ctl->err, "\n");
-        (void)cli_out_flush(&ctl->err);
+        bulk_op_conflict(ctl, bulk_op_key(o, op), result);
     }
 }
 

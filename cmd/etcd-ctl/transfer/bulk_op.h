@@ -22,6 +22,9 @@ struct bytes bulk_op_key(const struct bulk_opts *o, struct bytes ops);
 struct client_request bulk_op_request(const struct ctl *ctl, const struct bulk_opts *o,
                                       struct bytes ops);
 
+/* Counts `key` in `result` as a conflict, and lists it on `ctl->err`. */
+void bulk_op_conflict(struct ctl *ctl, struct bytes key, struct bulk_result *result);
+
 /* Adds the response to that call to `result`, and lists conflicts on `ctl->err`. */
 void bulk_op_count(struct ctl *ctl, const struct bulk_opts *o, struct bytes ops,
                    struct bytes response, struct bulk_result *result);

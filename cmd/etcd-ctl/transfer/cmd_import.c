@@ -13,7 +13,7 @@ static bool reads_whole(const struct import_values *v)
     return has_names(v) || v->sync || v->atomic;
 }
 
-/* These two return what is wrong with the flags, or NULL. */
+/* These return what is wrong with the flags, or NULL. */
 static const char *check_input(const struct import_values *v, struct cli_call *call)
 {
     if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
@@ -26,6 +26,39 @@ static const char *check_input(const struct import_values *v, struct cli_call *c
         return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
     if (v->refuse_unmapped && v->prefix_map.count == 0)
         return "`--refuse-unmapped` needs `--prefix-map`";
+    return NULL;
+}
+
+static const char *check_filter(const struct import_values *v)
+{
+    if (v->filter.excluded.count > 0 && !has_names(v))
+        return "`--exclude` needs `--dir` or `--env`";
+    if (v->filter.skips_invalid && (v->dir.len == 0 || !v->sync))
+        return "`--skip-invalid` needs `--dir` and `--sync`";
+    return NULL;
+}
+
+static const char *check_guards(const struct import_values *v, struct cli_call *call)
+{
+    const bool limited = ctl_flag_given(call, "max-deletes");
+    uint64_t limit = 0;
+    if ((limited || v->keep_leased) && !v->sync)
+        return "`--max-deletes` and `--keep-leased` need `--sync`";
+    if (limited && import_delete_limit(v->max_deletes, 0, &limit) < 0)
+        return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
+    if (ctl_flag_given(call, "rev") && (v->revision <= 0 || !v->sync || !v->bulk.if_unchanged))
+        return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
+    return NULL;
+}
+
+static const char *check_condition(const struct import_values *v)
+{
+    if (!v->bulk.if_unchanged) return NULL;
+    if (v->bulk.if_absent) return "`--if-unchanged` cannot be combined with `--if-absent`";
+    if (v->dry_run && !v->sync)
+        return "`--dry-run` shows the conflicts of `--if-unchanged` only with `--sync`";
+    if (has_names(v) || v->bulk.stdin0 || v->bulk.escape)
+        return "`--if-unchanged` needs JSON input, since no other format has revisions";
     return NULL;
 }
 
@@ -44,13 +77,24 @@ static const char *check_mode(const struct import_values *v)
     return NULL;
 }
 
+static const char *check_flags(const struct import_values *v, struct cli_call *call)
+{
+    const char *problem = check_input(v, call);
+    if (problem == NULL) problem = check_mode(v);
+    if (problem == NULL) problem = check_filter(v);
+    if (problem == NULL) problem = check_guards(v, call);
+    return problem != NULL ? problem : check_condition(v);
+}
+
 static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct import_values *v = call->values;
-    struct bulk_opts o = {.prefix = v->prefix, .refuses_unmapped = v->refuse_unmapped};
-    const char *problem = check_input(v, call);
-    if (problem == NULL) problem = check_mode(v);
+    struct bulk_opts o = {.prefix = v->prefix,
+                          .refuses_unmapped = v->refuse_unmapped,
+                          .takes_new = true,
+                          .lists_conflicts = v->bulk.if_unchanged};
+    const char *problem = check_flags(v, call);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     int status = bulk_opts_of(&v->bulk, &call->args, "import", false, &o, em);
     if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
@@ -81,8 +125,16 @@ static const struct cli_flag ROWS[] = {
      NULL},
     {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
      "read the output of get --escape instead of JSON", NULL},
+    {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
+     "neither write nor delete names that match, such as .git or '*.bak'", NULL},
     {"if-absent", CLI_BOOL, 0, AT(bulk.if_absent), NULL,
      "keep the keys that exist; of a repeated key the first value counts", NULL},
+    {"if-unchanged", CLI_BOOL, 0, AT(bulk.if_unchanged), NULL,
+     "keep the keys that have changed since the export, and exit with 9", NULL},
+    {"keep-leased", CLI_BOOL, 0, AT(keep_leased), NULL, "let --sync delete no key that has a lease",
+     NULL},
+    {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
+     "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL, "ignore the leases in the input", NULL},
     {"prefix", CLI_STRING, 0, AT(prefix), NULL,
      "goes before the names of --dir and --env; other input must have it", NULL},
@@ -90,7 +142,11 @@ static const struct cli_flag ROWS[] = {
      "OLD=NEW: replace a prefix; the first match counts; \\= is a literal =", NULL},
     {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
      "fail at a key that no --prefix-map matches", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "revision of the export, for --sync --if-unchanged",
+     NULL},
     {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs", NULL},
+    {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
+     "let --dir --sync keep the keys that cannot be files", NULL},
     {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,
@@ -100,18 +156,15 @@ const struct cli_command ctl_import_command = {
     .name = "import",
     .usage = "[options]",
     .brief = "Write keys and values from standard input or a directory",
-    .details = "Put keys and values in batches, and print the number of keys changed.\n\n"
-               "Standard input is JSON lines, as the export commands print them, or the output of "
-               "get -w json. Of a repeated key the last value counts; the earlier ones may not "
-               "get revisions of their own. If the import ends early, it reports how many keys "
-               "were written and how to continue.\n\n"
-               "With --dir, --env, --sync or --atomic, nothing is written until all input has been "
-               "read. --sync does not delete a key that is written meanwhile, but lists it and "
-               "exits with 9.\n\n"
-               "Examples:\n"
-               "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
-               "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "
-               "--refuse-unmapped",
+    .details =
+        "Put keys and values in batches, and print the number of keys changed. Standard input "
+        "is the output of export or get -w json; of a repeated key the last value counts. With "
+        "--dir, --env, --sync or --atomic, nothing is written until all input has been read. "
+        "--sync does not delete a key that is written meanwhile, but lists it and exits with 9.\n\n"
+        "Examples:\n"
+        "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
+        "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "
+        "--refuse-unmapped",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -1,12 +1,15 @@
 /* import --dir: the files of a tree as keys. Links are not followed, so that nothing outside the
- * tree is published. They are not skipped either, since --sync would then delete their keys. */
+ * tree is published. They are not skipped either, since --sync would then delete their keys.
+ *
+ * The exception is a ConfigMap or Secret that the kubelet has mounted. There `..data` links to a
+ * directory beside it, such as `..2026_01_02`, and each NAME links to `..data/NAME`. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "export.h"
 #include "import.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -15,20 +18,64 @@ struct walk {
     struct level {
         DIR *dir;
         size_t key_len; /* of what precedes the names in it */
-    } levels[EXPORT_DEPTH_MAX];
+        int data;       /* what its ..data links to; -1: it is not a mounted volume */
+    } levels[NAMES_DEPTH_MAX];
     size_t depth;
     struct buf key, value;
+    size_t prefix_len;
+    const struct name_filter *filter;
+    struct cli_out *warnings; /* NULL once .git has been reported */
     import_take_fn take;
     void *arg;
     struct errmsg *em;
 };
+
+static const char DATA[] = "..data";
+
+/* Reads the link `name`, and returns whether its target is `start` and one part of a path. */
+static bool links_to(int parent, const char *name, const char *start, char target[PATH_MAX])
+{
+    const ssize_t len = readlinkat(parent, name, target, PATH_MAX - 1);
+    target[len > 0 ? len : 0] = '\0';
+    if (strncmp(target, start, strlen(start)) != 0) return false;
+    const char *part = target + strlen(start);
+    return strchr(part, '/') == NULL && names_check_path(bytes_str(part), NULL) == 0;
+}
+
+/* Returns the directory that holds the files of a mounted volume, or -1. */
+static int open_data(int dir)
+{
+    char target[PATH_MAX];
+    if (!links_to(dir, DATA, "..", target)) return -1;
+    return openat(dir, target, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* The kubelet empties the old directory after an update, so files may have been missed. */
+static int check_volume(const struct level *level, struct errmsg *em)
+{
+    struct stat before;
+    struct stat now;
+    if (level->data < 0) return 0;
+    if (fstat(level->data, &before) == 0 && fstatat(dirfd(level->dir), DATA, &now, 0) == 0 &&
+        before.st_ino == now.st_ino)
+        return 0;
+    errmsg_set(em, "the volume was updated while it was read; run the import again");
+    return E_INVAL;
+}
+
+static void ascend(struct walk *w)
+{
+    const struct level *level = &w->levels[--w->depth];
+    if (level->data >= 0) (void)close(level->data);
+    (void)closedir(level->dir);
+}
 
 /* Takes `fd`, the result of open(). */
 static int descend(struct walk *w, int fd)
 {
     DIR *dir = fd < 0 ? NULL : fdopendir(fd);
     if (dir != NULL) {
-        w->levels[w->depth++] = (struct level){dir, w->key.len};
+        w->levels[w->depth++] = (struct level){dir, w->key.len, open_data(fd)};
         return 0;
     }
     int rc = err_from_errno(errno);
@@ -52,23 +99,37 @@ static int read_file(struct walk *w, int parent, const char *name)
 static int visit(struct walk *w, int parent, const char *name)
 {
     struct stat st;
-    int rc = buf_put_str(&w->key, name);
-    if (rc < 0) return rc;
     if (fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) < 0) return err_from_errno(errno);
     if (S_ISREG(st.st_mode)) return read_file(w, parent, name);
     if (!S_ISDIR(st.st_mode)) {
         errmsg_set(w->em, S_ISLNK(st.st_mode)
-                              ? "symbolic links are not followed; import a copy made with `cp -rL`"
-                              : "neither a regular file nor a directory");
+                              ? "symbolic links are not followed; skip it with --exclude, or "
+                                "import a copy made with `cp -rL`"
+                              : "neither a regular file nor a directory; skip it with --exclude");
         return E_INVAL;
     }
-    if (w->depth == EXPORT_DEPTH_MAX) {
-        errmsg_set(w->em, "more than %d levels of directories", EXPORT_DEPTH_MAX);
+    if (w->depth == NAMES_DEPTH_MAX) {
+        errmsg_set(w->em, "more than %d levels of directories", NAMES_DEPTH_MAX);
         return E_TOOBIG;
     }
-    rc = buf_put_u8(&w->key, '/');
+    int rc = buf_put_u8(&w->key, '/');
     if (rc < 0) return rc;
     return descend(w, openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+}
+
+static int take_entry(struct walk *w, const struct level *level, const char *name)
+{
+    char target[PATH_MAX];
+    const bool mounted = level->data >= 0;
+    if (names_is_reserved(bytes_str(name)) || (mounted && strncmp(name, "..", 2) == 0)) return 0;
+    int rc = buf_put_str(&w->key, name);
+    if (rc < 0) return rc;
+    const struct bytes path = bytes_of(w->key.data + w->prefix_len, w->key.len - w->prefix_len);
+    if (names_excluded(w->filter, path)) return 0;
+    names_warn_of_git(&w->warnings, path);
+    if (mounted && links_to(dirfd(level->dir), name, "..data/", target))
+        return visit(w, level->data, target + sizeof DATA);
+    return visit(w, dirfd(level->dir), name);
 }
 
 static int step(struct walk *w)
@@ -79,17 +140,24 @@ static int step(struct walk *w)
     const struct dirent *entry = readdir(level->dir);
     if (entry == NULL && errno != 0) return err_from_errno(errno);
     if (entry == NULL) {
-        (void)closedir(w->levels[--w->depth].dir);
-        return 0;
+        int rc = check_volume(level, w->em);
+        ascend(w);
+        return rc;
     }
     if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0) return 0;
-    return visit(w, dirfd(level->dir), entry->d_name);
+    return take_entry(w, level, entry->d_name);
 }
 
-int import_dir(const char *dir, struct bytes prefix, struct errmsg *em, import_take_fn take,
-               void *arg)
+int import_dir(const struct import_values *v, struct bytes prefix, struct cli_out *warnings,
+               struct errmsg *em, import_take_fn take, void *arg)
 {
-    struct walk w = {.take = take, .arg = arg, .em = em};
+    const char *dir = cli_text(v->dir);
+    struct walk w = {.prefix_len = prefix.len,
+                     .filter = &v->filter,
+                     .warnings = warnings,
+                     .take = take,
+                     .arg = arg,
+                     .em = em};
     buf_init(&w.key, &os_heap, INPUT_REQUEST_BYTES_MAX);
     buf_init(&w.value, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int rc = buf_put_bytes(&w.key, prefix);
@@ -104,7 +172,7 @@ int import_dir(const char *dir, struct bytes prefix, struct errmsg *em, import_t
         errmsg_prefix(em, "%s", dir);
     }
     while (w.depth > 0)
-        (void)closedir(w.levels[--w.depth].dir);
+        ascend(&w);
     buf_deinit(&w.key);
     buf_deinit(&w.value);
     return rc;

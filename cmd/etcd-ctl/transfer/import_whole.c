@@ -5,11 +5,18 @@
  * 3. The puts are sent, and after they have all succeeded, the deletions.
  *
  * A deletion requires that its key is not newer than the start of phase 1: whatever produces the
- * input cannot have known of a later write. */
+ * input cannot have known of a later write.
+ *
+ * With --if-unchanged, a put requires the modification revision of its line, and a deletion that
+ * its key is not newer than the export. An export does not state its revision, so without --rev the
+ * newest revision in the input stands for it. That errs only towards a conflict. */
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "../key_call.h"
 #include "../key_pager.h"
+#include "base/text.h"
 #include "bulk_op.h"
 #include "import.h"
 #include "offline/key_diff.h"
@@ -20,6 +27,7 @@
 
 enum {
     PROBED_BYTES_MIN = 512 * 1024, /* a server accepts smaller puts unless its limit was lowered */
+    NO_REVISION = -1,              /* of an input key that has none, while it is compared */
     TXN_FAILURE = 3                /* field number */
 };
 
@@ -32,7 +40,13 @@ struct import {
     const struct bulk_opts *o;
     struct errmsg *em;
     int64_t start_revision; /* with --sync */
-    bool has_sibling;       /* in the input; see is_sibling() */
+    int64_t input_revision; /* the highest modification revision in the input */
+    int64_t
+        kept_revision; /* the highest of a key that is missing from the input and newer than it */
+    uint64_t leased;   /* deletions of keys that have a lease */
+    struct errmsg first_leased;
+    struct bytes lock_key; /* of the lock under which this command runs, or empty */
+    bool has_sibling;      /* in the input; see is_sibling() */
     struct key_sort input, puts, deletions;
     struct buf largest; /* the largest put, as an operation, if it is worth a probe */
     struct bulk_result written, deleted;
@@ -48,6 +62,28 @@ static int status_of(int rc, struct errmsg *em)
 static bool is_sibling(struct bytes prefix, struct bytes key)
 {
     return key_ends_in_name(prefix) && key.len > prefix.len && key.data[prefix.len] != '/';
+}
+
+/* Returns whether `kv` is the holder of our lock, or waits for it: NAME/LEASE with that lease. */
+static bool is_of_own_lock(const struct import *m, const struct pb_kv *kv)
+{
+    char id[sizeof "ffffffffffffffff"];
+    const uint8_t *slash = memrchr(m->lock_key.data, '/', m->lock_key.len);
+    if (slash == NULL) return false;
+    const struct bytes name = bytes_of(m->lock_key.data, (size_t)(slash - m->lock_key.data) + 1);
+    if (!key_has_prefix(kv->key, name)) return false;
+    (void)snprintf(id, sizeof id, "%" PRIx64, (uint64_t)kv->lease);
+    return bytes_eq(kv->key, m->lock_key) ||
+           (kv->lease != 0 && bytes_eq(names_after(name, kv->key), bytes_str(id)));
+}
+
+/* Returns whether a key of the prefix is neither written nor deleted. */
+static bool is_left_alone(const struct import *m, const struct pb_kv *kv)
+{
+    const struct name_filter *filter = &m->v->filter;
+    const struct bytes name = names_after(m->o->prefix, kv->key);
+    return (m->v->sync && is_of_own_lock(m, kv)) || names_excluded(filter, name) ||
+           (filter->skips_invalid && names_check_path(name, NULL) < 0);
 }
 
 static int add_put(struct import *m, const struct pb_kv *kv)
@@ -71,7 +107,10 @@ static int take_input(void *arg, const struct pb_kv *kv, struct errmsg *em)
         return E_INVAL;
     }
     m->has_sibling |= is_sibling(m->o->prefix, kv->key);
-    wanted.mod_revision = -1; /* makes offline_diff() report every key, so leases are compared */
+    if (kv->mod_revision > m->input_revision) m->input_revision = kv->mod_revision;
+    if (is_left_alone(m, kv)) return 0;
+    /* offline_diff() then reports every key, so that plan_put() compares the leases. */
+    if (m->v->sync && wanted.mod_revision == 0) wanted.mod_revision = NO_REVISION;
     if (m->o->no_leases) wanted.lease = 0;
     return m->v->sync ? key_sort_put(&m->input, &wanted, em) : add_put(m, &wanted);
 }
@@ -82,7 +121,10 @@ static int read_records(struct import *m, struct bulk_in *in)
     uint64_t count = 0;
     int rc = 0;
     for (; rc == 0 && (rc = bulk_next(in, &pair, m->em)) > 0; count++) {
-        const struct pb_kv kv = {.key = pair.key, .value = pair.value, .lease = pair.lease};
+        const struct pb_kv kv = {.key = pair.key,
+                                 .value = pair.value,
+                                 .lease = pair.lease,
+                                 .mod_revision = pair.mod_revision};
         rc = take_input(m, &kv, m->em);
         if (rc < 0 && rc != E_INVAL) return status_of(rc, m->em);
     }
@@ -101,8 +143,7 @@ static int read_input(struct import *m)
 {
     struct bulk_in in;
     if (m->v->dir.len > 0)
-        return status_of(import_dir(cli_text(m->v->dir), m->o->prefix, m->em, take_input, m),
-                         m->em);
+        return status_of(import_dir(m->v, m->o->prefix, &m->ctl->err, m->em, take_input, m), m->em);
     bulk_in_init(&in, m->o, &m->ctl->err);
     int status = read_records(m, &in);
     bulk_in_deinit(&in);
@@ -135,22 +176,87 @@ static int show_change(struct import *m, const struct pb_kv *stored, const struc
     return offline_put_difference(&out, stored, wanted != NULL ? &shown : NULL);
 }
 
-static int plan_key(void *arg, const struct pb_kv *stored, const struct pb_kv *wanted)
+static int plan_put(struct import *m, const struct pb_kv *stored, const struct pb_kv *wanted)
 {
-    struct import *m = arg;
-    if (stored != NULL && wanted != NULL && stored->lease == wanted->lease &&
-        bytes_eq(stored->value, wanted->value))
+    if (stored != NULL && stored->lease == wanted->lease && bytes_eq(stored->value, wanted->value))
         return 0;
-    ASSERT(stored != NULL || wanted != NULL);
-    if (wanted == NULL && !m->has_sibling && is_sibling(m->o->prefix, stored->key)) {
+    struct pb_kv put = *wanted;
+    if (put.mod_revision == NO_REVISION) put.mod_revision = 0;
+    if (m->v->bulk.if_unchanged &&
+        put.mod_revision != (stored != NULL ? stored->mod_revision : 0)) {
+        bulk_op_conflict(m->ctl, wanted->key, &m->written);
+        return 0;
+    }
+    return m->v->dry_run ? show_change(m, stored, wanted) : add_put(m, &put);
+}
+
+static int plan_deletion(struct import *m, const struct pb_kv *stored)
+{
+    const int64_t exported = m->v->revision > 0 ? m->v->revision : m->input_revision;
+    if (stored->lease != 0 && m->v->keep_leased) return 0;
+    if (!m->has_sibling && is_sibling(m->o->prefix, stored->key)) {
         errmsg_set(m->em, "it would be deleted too, because --prefix does not end with a slash; "
                           "add the slash, or delete the key first");
         key_blame(m->em, stored->key);
         return E_INVAL;
     }
-    if (m->v->dry_run) return show_change(m, stored, wanted);
-    if (wanted != NULL) return add_put(m, wanted);
+    if (m->v->bulk.if_unchanged && stored->mod_revision > exported) {
+        if (stored->mod_revision > m->kept_revision) m->kept_revision = stored->mod_revision;
+        bulk_op_conflict(m->ctl, stored->key, &m->deleted);
+        return 0;
+    }
+    if (stored->lease != 0 && m->leased++ == 0) {
+        errmsg_set(&m->first_leased, "it has a lease, and may be a lock or a registration");
+        key_blame(&m->first_leased, stored->key);
+    }
+    if (m->v->dry_run) return show_change(m, stored, NULL);
     return key_sort_put(&m->deletions, &(struct pb_kv){.key = stored->key}, m->em);
+}
+
+static int plan_key(void *arg, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    struct import *m = arg;
+    if (stored != NULL && is_left_alone(m, stored)) return 0;
+    ASSERT(stored != NULL || wanted != NULL);
+    return wanted != NULL ? plan_put(m, stored, wanted) : plan_deletion(m, stored);
+}
+
+int import_delete_limit(struct bytes text, uint64_t keys, uint64_t *out)
+{
+    const bool percent = text.len > 0 && text.data[text.len - 1] == '%';
+    uint64_t number = 0;
+    text.len -= percent;
+    if (text_parse_uint(text, 10, &number, NULL) < 0 || (percent && number > 100)) return E_INVAL;
+    *out = percent ? keys * number / 100 : number;
+    return 0;
+}
+
+/* Decides whether the planned changes may be made, and warns of doubtful ones. */
+static int check_plan(struct import *m, uint64_t total)
+{
+    const uint64_t count = m->v->dry_run ? m->deleted.changed : m->deletions.count;
+    const uint64_t conflicts = m->written.conflicts + m->deleted.conflicts;
+    struct cli_out *err = &m->ctl->err;
+    uint64_t limit = 0;
+    if (import_delete_limit(m->v->max_deletes, total, &limit) == 0 && count > limit)
+        return cli_fail(m->em, CLI_CONDITION_FALSE,
+                        "%" PRIu64 " of %" PRIu64
+                        " key(s) would be deleted, which is more than --max-deletes %s; nothing "
+                        "was changed; check the input and --prefix",
+                        count, total, cli_text(m->v->max_deletes));
+    if (m->kept_revision > 0 && m->v->revision == 0)
+        cli_printf(err,
+                   "Warning: keys that the input lacks are newer than all its lines; if they were "
+                   "in the export and you removed them, add --rev %" PRId64 "\n",
+                   m->kept_revision);
+    if (m->leased > 0)
+        cli_printf(err,
+                   "Warning: --sync deletes %s; --keep-leased spares all %" PRIu64 " such key(s)\n",
+                   m->first_leased.text, m->leased);
+    (void)cli_out_flush(err);
+    if (conflicts == 0 || !(m->v->atomic || m->v->dry_run)) return CLI_OK;
+    return cli_fail(m->em, CLI_CONDITION_FALSE,
+                    "%" PRIu64 " key(s) had a conflict; nothing was changed", conflicts);
 }
 
 static int plan(struct import *m)
@@ -166,7 +272,7 @@ static int plan(struct import *m)
     if (rc == 0) rc = offline_diff(sides, false, plan_key, m, m->em);
     key_pager_close(&keys);
     key_sort_deinit(&m->input);
-    return status_of(rc, m->em);
+    return rc < 0 ? status_of(rc, m->em) : check_plan(m, (uint64_t)keys.total);
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */
@@ -188,8 +294,10 @@ static int probe_largest(struct import *m)
 
 static struct bulk_opts opts_of_puts(struct import *m)
 {
-    return (struct bulk_opts){
-        .sorted = &m->puts, .condition = m->o->condition, .batch = m->o->batch};
+    return (struct bulk_opts){.sorted = &m->puts,
+                              .condition = m->o->condition,
+                              .lists_conflicts = m->o->lists_conflicts,
+                              .batch = m->o->batch};
 }
 
 static int write_in_batches(struct import *m)
@@ -207,18 +315,23 @@ static int write_in_batches(struct import *m)
     return status == CLI_OK ? bulk_send(m->ctl, &deletions, &m->deleted, m->em) : status;
 }
 
-/* Begins a txn that requires the whole prefix to be no newer than the start. */
-static int put_comparison(struct import *m, struct buf *txn)
+static int put_comparison(Etcdserverpb__Compare *comparison, struct buf *txn)
 {
     Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
+    request.n_compare = 1;
+    request.compare = &comparison;
+    return pb_pack(&request.base, txn);
+}
+
+/* Requires the whole prefix to be no newer than the start. */
+static int guard_prefix(struct import *m, struct buf *txn)
+{
     Etcdserverpb__Compare older = pb_modified_at(m->o->prefix, m->start_revision + 1);
     struct bytes end = BYTES_EMPTY;
     int rc = cli_prefix_end(m->o->prefix, &m->ctl->arena, &end);
     older.range_end = key_data(end);
     older.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
-    request.n_compare = 1;
-    request.compare = (Etcdserverpb__Compare *[]){&older};
-    return rc < 0 ? rc : pb_pack(&request.base, txn);
+    return rc < 0 ? rc : put_comparison(&older, txn);
 }
 
 static int put_operations(struct import *m, bool deletes, struct buf *txn)
@@ -227,7 +340,9 @@ static int put_operations(struct import *m, bool deletes, struct buf *txn)
     int rc = 0;
     while (rc == 0 && (rc = key_sort_next(deletes ? &m->deletions : &m->puts, &kv, m->em)) == 0) {
         const struct cli_pair pair = {.key = kv.key, .value = kv.value, .lease = kv.lease};
-        rc = bulk_op_put(deletes ? &PLAIN_DELETE : &PLAIN_PUT, &pair, txn);
+        Etcdserverpb__Compare unchanged = pb_modified_at(kv.key, kv.mod_revision);
+        if (!deletes && m->v->bulk.if_unchanged) rc = put_comparison(&unchanged, txn);
+        if (rc == 0) rc = bulk_op_put(deletes ? &PLAIN_DELETE : &PLAIN_PUT, &pair, txn);
         (deletes ? &m->deleted : &m->written)->changed++;
     }
     return rc == E_NOTFOUND ? 0 : rc;
@@ -247,7 +362,8 @@ static int send_txn(struct import *m, struct bytes txn, int *rc)
     if (r->header != NULL) m->written.revision = r->header->revision;
     if (r->succeeded) return CLI_OK;
     return cli_fail(m->em, CLI_CONDITION_FALSE,
-                    "another client wrote to the prefix meanwhile; nothing was changed");
+                    "another client wrote to %s meanwhile; nothing was changed",
+                    m->v->sync ? "the prefix" : "one of the keys");
 }
 
 static int write_atomically(struct import *m)
@@ -256,7 +372,7 @@ static int write_atomically(struct import *m)
     struct buf txn;
     if (count == 0) return CLI_OK;
     buf_init(&txn, &os_heap, INPUT_REQUEST_BYTES_MAX);
-    int rc = m->v->sync ? put_comparison(m, &txn) : 0;
+    int rc = m->v->sync ? guard_prefix(m, &txn) : 0;
     if (rc == 0) rc = put_operations(m, false, &txn);
     if (rc == 0) rc = put_operations(m, true, &txn);
     int status = rc < 0 ? status_of(rc, m->em) : send_txn(m, buf_bytes(&txn), &rc);
@@ -295,7 +411,12 @@ static int run(struct import *m)
 int import_whole(struct ctl *ctl, const struct import_values *v, const struct bulk_opts *o,
                  struct errmsg *em)
 {
-    struct import m = {.ctl = ctl, .v = v, .o = o, .em = em};
+    const char *lock_key = getenv("ETCD_LOCK_KEY");
+    struct import m = {.ctl = ctl,
+                       .v = v,
+                       .o = o,
+                       .em = em,
+                       .lock_key = bytes_str(lock_key != NULL ? lock_key : "")};
     key_sort_init(&m.input);
     key_sort_init(&m.puts);
     key_sort_init(&m.deletions);

@@ -1,0 +1,90 @@
+/* Which names can be files, and which are excluded; see names.h. */
+#include "names.h"
+
+#include <fnmatch.h>
+#include <limits.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "base/err.h"
+
+struct bytes names_part(struct bytes path, size_t at)
+{
+    if (at == path.len) return bytes_str("");
+    const uint8_t *slash = memchr(path.data + at, '/', path.len - at);
+    return bytes_of(path.data + at, (slash != NULL ? (size_t)(slash - path.data) : path.len) - at);
+}
+
+/* Some file systems ignore the case of letters. */
+bool names_is_reserved(struct bytes part)
+{
+    const size_t len = strlen(NAMES_RESERVED);
+    return part.len >= len && strncasecmp((const char *)part.data, NAMES_RESERVED, len) == 0;
+}
+
+static int refuse(struct errmsg *em, const char *cause)
+{
+    errmsg_set(em, "%s", cause);
+    return E_INVAL;
+}
+
+int names_check_path(struct bytes name, struct errmsg *em)
+{
+    if (name.len == 0 || name.data[name.len - 1] == '/')
+        return refuse(em, "it names a directory, not a file");
+    if (memchr(name.data, '\0', name.len) != NULL) return refuse(em, "a path cannot contain NUL");
+    for (size_t at = 0, depth = 1; at <= name.len; depth++) {
+        const struct bytes part = names_part(name, at);
+        if (part.len <= 2 && memcmp(part.data, "..", part.len) == 0)
+            return refuse(em, "after the prefix, a part of its path is empty, \".\" or \"..\"");
+        if (part.len > NAME_MAX || name.len >= PATH_MAX || depth > NAMES_DEPTH_MAX)
+            return refuse(em, "too long for the path of a file");
+        if (names_is_reserved(part))
+            return refuse(em, "names that begin with " NAMES_RESERVED " belong to export itself");
+        at += part.len + 1;
+    }
+    return 0;
+}
+
+static bool matches(struct bytes given, const char *path)
+{
+    char text[PATH_MAX];
+    while (given.len > 0 && given.data[given.len - 1] == '/')
+        given.len--;
+    if (given.len == 0) return false;
+    (void)snprintf(text, sizeof text, "%.*s", (int)given.len, (const char *)given.data);
+    const bool from_top = strchr(text, '/') != NULL;
+    const char *pattern = text + (strncmp(text, "./", 2) == 0 ? 2 : text[0] == '/');
+    while (fnmatch(pattern, path, FNM_PATHNAME | FNM_LEADING_DIR) != 0) {
+        path = strchr(path, '/');
+        if (from_top || path == NULL) return false;
+        path++;
+    }
+    return true;
+}
+
+bool names_excluded(const struct name_filter *filter, struct bytes name)
+{
+    if (filter->excluded.count == 0 || name.len == 0) return false;
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%.*s", (int)name.len, (const char *)name.data);
+    for (size_t i = 0; i < filter->excluded.count; i++) {
+        if (matches(filter->excluded.items[i], path)) return true;
+    }
+    return false;
+}
+
+void names_warn_of_git(struct cli_out **warnings, struct bytes path)
+{
+    for (size_t at = 0; *warnings != NULL && at < path.len;) {
+        const struct bytes part = names_part(path, at);
+        at += part.len + 1;
+        if (!bytes_eq(part, bytes_str(".git"))) continue;
+        cli_printf_visible(*warnings,
+                           "Warning: %.*s is copied too, and may hold credentials and hooks; "
+                           "--exclude .git skips it\n",
+                           (int)(at - 1), (const char *)path.data);
+        (void)cli_out_flush(*warnings);
+        *warnings = NULL;
+    }
+}
