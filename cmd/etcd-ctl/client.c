@@ -10,6 +10,7 @@
 #include "base/secret.h"
 #include "base/text.h"
 #include "cli/env.h"
+#include "context.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
 #include "os/file_util.h"
@@ -20,7 +21,7 @@
 
 enum { LINE_BYTES_MAX = 64 * 1024, GRACE_S = 2 };
 
-static const char ENV_PREFIX[] = "ETCDCTL";
+static const char ENV_PREFIX[] = CTL_ENV_PREFIX;
 
 static int fail_rc(struct errmsg *em, int rc)
 {
@@ -29,16 +30,18 @@ static int fail_rc(struct errmsg *em, int rc)
 
 /* --- environment ------------------------------------------------------------------------------------- */
 
-/* Returns the environment, without ETCDCTL_ENDPOINTS if its flag is given; NULL without memory. */
+/* Returns the environment, without what --endpoints or --context replaces; NULL without memory. */
 static char *const *effective_environment(struct ctl *ctl, struct cli_call *call)
 {
     static const char NAME[] = "ETCDCTL_ENDPOINTS=";
     size_t count = 0;
-    if (!ctl_flag_given(call, "endpoints")) return ctl->environ;
+    const bool has_context = ctl_flag_given(call, "context");
+    if (!has_context && !ctl_flag_given(call, "endpoints")) return ctl->environ;
     while (ctl->environ[count] != NULL)
         count++;
     char **kept = arena_zero(&ctl->arena, (count + 1) * sizeof *kept);
     for (size_t i = 0, n = 0; kept != NULL && i < count; i++) {
+        if (has_context && context_hides(ctl->environ[i])) continue;
         if (strncmp(ctl->environ[i], NAME, strlen(NAME)) != 0) {
             kept[n++] = ctl->environ[i];
         } else if (ctl->environ[i][strlen(NAME)] != '\0') {
@@ -155,6 +158,12 @@ static int discover_endpoints(struct ctl *ctl, struct errmsg *em)
     return CLI_OK;
 }
 
+int ctl_resolve_endpoints(struct ctl *ctl, struct errmsg *em)
+{
+    int status = ctl->globals.discovery_srv.len > 0 ? discover_endpoints(ctl, em) : CLI_OK;
+    return status == CLI_OK ? trim_endpoints(ctl, em) : status;
+}
+
 /* --- TLS --------------------------------------------------------------------------------------------- */
 
 static int refuse_empty(struct cli_call *call, const char *name, struct bytes value,
@@ -263,12 +272,13 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct ctl_globals *g = &ctl->globals;
     ctl->error->em = em;
+    const bool has_context = ctl_flag_given(call, "context");
     int status = apply_environment(ctl, call, em);
+    if (status == CLI_OK) status = context_apply(ctl, call, has_context, em);
     if (status != CLI_OK) return status;
     ctl->timeout_given = ctl_flag_given(call, "command-timeout");
     if (g->debug) show_settings(ctl, call);
-    status = g->discovery_srv.len > 0 ? discover_endpoints(ctl, em) : CLI_OK;
-    if (status == CLI_OK) status = trim_endpoints(ctl, em);
+    status = ctl_resolve_endpoints(ctl, em);
     if (status == CLI_OK) status = check_tls_flags(ctl, call, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
     return status == CLI_OK ? set_formats(ctl, em) : status;

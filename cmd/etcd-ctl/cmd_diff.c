@@ -1,6 +1,7 @@
 /* diff: compares the keys of two clusters, snapshots or exports. */
 #include <unistd.h>
 
+#include "context.h"
 #include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/disk.h"
@@ -18,7 +19,8 @@ static bool names_cluster(struct bytes name)
 {
     const char *text = cli_text(name);
     const char *colon = strrchr(text, ':');
-    if (colon == NULL || access(text, F_OK) == 0) return false;
+    if (access(text, F_OK) == 0) return false;
+    if (colon == NULL || context_is_named(name)) return context_is_named(name);
     bool has_port = colon[1] != '\0' && colon[1 + strspn(colon + 1, "0123456789")] == '\0';
     return has_port || strstr(text, "://") != NULL || strncmp(text, "unix:", 5) == 0 ||
            strncmp(text, "unixs:", 6) == 0;
@@ -40,7 +42,7 @@ static int open_side(struct ctl *ctl, const struct cli_call *call, unsigned i, s
         return export_reader_open(&s->reader, em);
     }
     s->pager = (struct key_pager){.ctl = ctl, .prefix = v->prefix, .revision = revision};
-    if (key_dial_list(ctl, s->name, &ctl->arena, &s->pager.client, em) != CLI_OK) return E_INVAL;
+    if (context_dial(ctl, s->name, &s->pager.client, em) != CLI_OK) return E_INVAL;
     return key_pager_open(&s->pager, em);
 }
 
@@ -97,7 +99,8 @@ const struct cli_command ctl_diff_command = {
     .brief = "Compare the keys of two clusters, snapshots or exports",
     .details =
         "Compare the keys of two clusters, snapshots or exports.\n\n"
-        "Each side is a list of endpoints, a snapshot, a stopped member's data directory, or the "
+        "Each side is a list of endpoints, @CONTEXT, a snapshot, a stopped member's data "
+        "directory, or the "
         "lines of `export` in any order (- is standard input). Prints `+ key` for a key that is "
         "only in the "
         "second, `- key` for one that is only in the first, and `! key` for one that differs. With "
@@ -106,7 +109,7 @@ const struct cli_command ctl_diff_command = {
         "The exit status is 0 if they are equal, 1 if they differ and 2 on an error.\n\n"
         "Examples:\n"
         "  etcd-ctl diff backup.db 127.0.0.1:2379 --prefix /app/\n"
-        "  etcd-ctl diff primary:2379 mirror:2379 --values-only",
+        "  etcd-ctl diff @primary @mirror --values-only",
     .group = CTL_GROUP_KV,
     .rows = offline_diff_rows,
     .row_count = OFFLINE_DIFF_ROWS,

@@ -1,6 +1,7 @@
 /* make-mirror: its flags, the connection to the destination, and the order of its phases. */
 #include <inttypes.h>
 
+#include "context.h"
 #include "key_pager.h"
 #include "mirror.h"
 #include "os/clock.h"
@@ -20,6 +21,12 @@ static bool compares(const struct mirror_values *v)
 
 /* --- before the first write ------------------------------------------------------------------- */
 
+static bool has_dest_credentials(const struct mirror_values *v)
+{
+    return v->cert.len + v->key.len + v->cacert.len + v->user.len + v->password.len > 0 ||
+           !v->insecure_transport;
+}
+
 static int check_flags(const struct mirror_values *v, struct cli_call *call, struct errmsg *em)
 {
     if (call->args.count != 1)
@@ -28,6 +35,10 @@ static int check_flags(const struct mirror_values *v, struct cli_call *call, str
         return cli_fail(
             em, CLI_BAD_ARGS,
             "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
+    if (context_is_named(call->args.items[0]) && has_dest_credentials(v))
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "a destination @CONTEXT has its own certificates and user; omit the flags for them");
     if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
     if (v->delete_extra && only_follows(v))
         return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
@@ -42,6 +53,7 @@ static int dial_destination(struct mirror *m, struct bytes endpoints)
 {
     const struct mirror_values *v = m->v;
     struct ctl *ctl = m->ctl;
+    if (context_is_named(endpoints)) return context_dial(ctl, endpoints, &m->dest, m->em);
     struct bytes user = v->user;
     struct bytes password = v->password;
     const uint8_t *colon = user.len > 0 ? memchr(user.data, ':', user.len) : NULL;
@@ -218,7 +230,8 @@ const struct cli_command ctl_make_mirror_command = {
     .usage = "[options] <destination>",
     .brief = "Mirror keys to another cluster",
     .details = "Copy keys to another cluster, then apply their changes as they happen.\n\n"
-               "Leases are not copied. Prints the number of keys written every 30 seconds, or with "
+               "The destination is a list of endpoints, or @CONTEXT. Leases are not copied. Prints "
+               "the number of keys written every 30 seconds, or with "
                "--once at the end.\n\n"
                "Examples:\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"

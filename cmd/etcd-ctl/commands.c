@@ -19,6 +19,8 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
     {"cert", CLI_STRING, 0, GLOBAL(cert), NULL, "client certificate file", NULL},
     {"command-timeout", CLI_DURATION, 0, GLOBAL(command_timeout_ns), "5s",
      "timeout for each request of a short-running command", NULL},
+    {"context", CLI_STRING, 0, GLOBAL(context), NULL,
+     "read settings from NAME.env in ~/.config/etcd or /etc/etcd/contexts, or a path", NULL},
     {"debug", CLI_BOOL, 0, GLOBAL(debug), NULL, "print the effective settings on standard error",
      NULL},
     {"dial-timeout", CLI_DURATION, 0, GLOBAL(dial_timeout_ns), "2s",

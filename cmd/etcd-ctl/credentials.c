@@ -125,6 +125,7 @@ static int load_password(struct ctl *ctl, struct errmsg *em)
     int status = named ? ctl_read_password(ctl, flag, cli_text(g->password_file), &g->password, em)
                        : read_password(ctl, flag, fd, &g->password, em);
     if (status != CLI_OK) return status;
+    if (!named) ctl->password_fd = fd;
     g->password_file = BYTES_EMPTY;
     g->password_fd = -1;
     return CLI_OK;

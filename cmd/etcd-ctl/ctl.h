@@ -15,9 +15,11 @@
 
 #define CTL_VERSION     UPSTREAM_VERSION
 #define CTL_API_VERSION "3.7"
+#define CTL_ENV_PREFIX  "ETCDCTL"
 
 /* Values of the flags that every command takes (globals.c). */
 struct ctl_globals {
+    struct bytes context;
     struct cli_words endpoints;
     bool debug, hex, strict_exit;
     bool insecure_transport, insecure_discovery, insecure_skip_verify;
@@ -31,7 +33,7 @@ struct ctl_globals {
     int64_t max_request_bytes, max_recv_bytes;
 };
 
-enum { CTL_GLOBAL_ROWS = 26 };
+enum { CTL_GLOBAL_ROWS = 27 };
 extern const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS];
 
 /* The code that goes with the text of a run's error, for --strict-exit and --error-format. */
@@ -51,6 +53,7 @@ struct ctl {
     char **shown_words;          /* the arguments as the process list shows them; ends with NULL */
     bool timeout_given;          /* --command-timeout, or its variable */
     const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
+    int password_fd;             /* from which that password was read; 0 also stands for none */
     struct client *client;       /* of ctl_connect(); NULL before */
     bool quiet_connects;         /* the command reports failures to connect itself */
     bool never_prompts;          /* a missing password is an error */
@@ -85,6 +88,9 @@ const struct cli_command *ctl_root(void);
 /* Completes the settings: environment, files of TLS, credentials (may ask), output format, in upstream's order. Returns
  * an exit code. */
 int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
+/* The step of ctl_settings() that looks up --discovery-srv and trims the endpoints. */
+int ctl_resolve_endpoints(struct ctl *ctl, struct errmsg *em);
 
 /* Gives a client of some endpoints, logged in where credentials were given. Returns an exit code. Any thread may, since
  * nothing of `ctl` is changed. `*login_rc` (may be NULL) is set if the login fails. */

@@ -5,6 +5,7 @@
 #include "../start.h"
 #include "../version.h"
 #include "base/secret.h"
+#include "context.h"
 #include "ctl.h"
 #include "os/heap.h"
 
@@ -37,6 +38,7 @@ int main(int argc, char **argv)
                                   .row_count = CTL_GLOBAL_ROWS,
                                   .values = &ctl.globals,
                                   .groups_in_margin = true,
+                                  .choices = context_choices,
                                   .failure = &failure,
                                   .arg = &ctl,
                                   .arena = &ctl.arena,

@@ -55,6 +55,10 @@ struct cli_program {
     struct arena *arena;    /* for the run */
     struct cli_out *out;    /* standard output */
     struct cli_out *err;    /* standard error */
+    /* Returns choices that are known only at run time for `word`, which is the value of `flag` or,
+     * if that is NULL, an argument; or NULL. May be NULL. */
+    const char *(*choices)(void *arg, const struct cli_command *command,
+                           const struct cli_flag *flag, struct bytes word);
 };
 
 /* The tables of a call's flags. */

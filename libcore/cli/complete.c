@@ -100,6 +100,13 @@ static void offer_argument(const struct search *s, struct cli_call *call, struct
     if (c->complete != NULL) c->complete(s->p->arg, call, s->word);
 }
 
+static const char *choices_of(const struct search *s, const struct cli_call *call,
+                              const struct cli_flag *flag)
+{
+    if (flag != NULL && flag->choices != NULL) return flag->choices;
+    return s->p->choices != NULL ? s->p->choices(s->p->arg, call->command, flag, s->word) : NULL;
+}
+
 /* Prints the candidates; false when file names are as good. */
 static bool search(struct search *s, struct cli_call *call, const struct cli_words *before)
 {
@@ -110,10 +117,9 @@ static bool search(struct search *s, struct cli_call *call, const struct cli_wor
         flag = typed_flag(f, &s->word, s->prefix);
         if (flag != NULL) s->before = s->prefix;
     }
-    if (flag != NULL) {
-        if (flag->choices != NULL) offer_choices(s, flag->choices);
-        return flag->choices != NULL;
-    }
+    const char *choices = choices_of(s, call, flag);
+    if (choices != NULL) offer_choices(s, choices);
+    if (choices != NULL || flag != NULL) return choices != NULL;
     if (!plain && s->word.len > 0 && s->word.data[0] == '-') {
         offer_flags(s, call);
     } else if (call->command->sub_count > 0) {
