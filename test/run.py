@@ -63,6 +63,16 @@ def go_is_old():
         return go_version(said, r"\bgo") < go_version(module.read(), r"\ngo ")
 
 
+def has_acls():
+    with tempfile.NamedTemporaryFile() as file:
+        try:
+            os.setxattr(file.name, "user.test", b"")
+            os.setxattr(file.name, "system.posix_acl_access", b"\2\0\0\0")
+        except OSError:
+            return False
+    return True
+
+
 def has_file_leases():
     with tempfile.NamedTemporaryFile() as file:
         try:
@@ -82,6 +92,7 @@ CONDITIONS = {
     "no-dev-full": lambda *_: not os.access("/dev/full", os.W_OK),
     "no-policies": lambda *_: not succeeds("chrt --idle 0 true"),
     "no-leases": lambda *_: not has_file_leases(),
+    "no-acls": lambda *_: not has_acls(),
     "no-seccomp": lambda *_: not kernel.has_seccomp(),
     "no-landlock": lambda *_: not kernel.has_landlock(),
     "no-core-files": lambda *_: not kernel.writes_core_files(),

@@ -5,6 +5,9 @@
 #include <unistd.h>
 
 #include "child.h"
+#include "os/heap.h"
+
+enum { ARGUMENTS_BYTES_MAX = 64 * 1024 * 1024 /* Linux takes less */ };
 
 /* From SIGTERM to SIGKILL. */
 #define KILL_DELAY_NS (5 * UINT64_C(1000000000))
@@ -20,8 +23,12 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
     v->session = session;
     v->signaled = false;
     family_init(&v->family);
-    return shares_input ? child_start_with(ctl, command, variables, &ours, pid, em)
-                        : child_start(ctl, command, variables, &ctl->arena, pid, em);
+    if (shares_input) return child_start_with(ctl, command, variables, &ours, pid, em);
+    struct arena arena; /* not the run's, since export --follow starts a command again and again */
+    arena_init(&arena, &os_heap, ARGUMENTS_BYTES_MAX);
+    int status = child_start(ctl, command, variables, &arena, pid, em);
+    arena_deinit(&arena);
+    return status;
 }
 
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)

@@ -3,123 +3,151 @@
 #include "bulk.h"
 #include "export.h"
 
-struct export_values {
-    struct cli_get_values get;
-    struct bytes dir;
-    bool env;
-    struct cli_words allowed;
-};
-
-int export_pass(struct key_pager *keys, struct errmsg *em, export_fn each, void *arg)
+int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg)
 {
-    const size_t skip = keys->prefix.len;
-    struct key_pager pass = *keys;
+    const struct bytes prefix = job->keys.prefix;
+    struct key_pager pass = job->keys;
     struct pb_kv kv;
-    int failure = 0;
     int rc = key_pager_open(&pass, em);
+    int failure = 0;
     while (rc == 0 && failure == 0 && (rc = key_pager_next(&pass, &kv, em)) == 0) {
-        failure = key_has_prefix(kv.key, keys->prefix)
-                      ? each(arg, bytes_of(kv.key.data + skip, kv.key.len - skip), kv.value, em)
-                      : E_PROTO;
+        if (!key_has_prefix(kv.key, prefix)) {
+            failure = E_PROTO;
+        } else if (!names_excluded(&job->v->filter, names_after(prefix, kv.key))) {
+            failure = each(arg, names_after(prefix, kv.key), kv.value, em);
+        }
         if (failure < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(failure));
         if (failure < 0) key_blame(em, kv.key);
     }
-    keys->revision = pass.revision;
-    keys->total = pass.total;
+    job->keys.revision = pass.revision;
+    job->keys.total = pass.total;
     key_pager_close(&pass);
-    if (rc != E_NOTFOUND) return CLI_ERROR;
-    if (pass.total > 0) return CLI_OK;
-    return ctl_fail_if_strict(keys->ctl, CLI_NOT_FOUND, "key not found", em);
+    return rc == E_NOTFOUND ? CLI_OK : CLI_ERROR;
 }
 
-static int export_names(struct ctl *ctl, const struct export_values *v, struct bytes prefix,
-                        const Etcdserverpb__RangeRequest *request, struct errmsg *em)
-{
-    struct key_pager keys = {.ctl = ctl,
-                             .client = ctl->client,
-                             .prefix = prefix,
-                             .revision = request->revision,
-                             .serializable = request->serializable};
-    int status = key_add_slash(ctl, &keys.prefix, em);
-    if (status != CLI_OK) return status;
-    if (v->env) return export_env(&keys, v->allowed, em);
-    status = bulk_check_format(ctl, em);
-    if (status == CLI_OK) status = export_dir(&keys, cli_text(v->dir), em);
-    const struct bulk_result files = {.changed = (uint64_t)keys.total, .revision = keys.revision};
-    return status == CLI_OK ? bulk_report(ctl, &files, NULL, em) : status;
-}
-
-static int export_stream(struct ctl *ctl, const struct cli_get_values *v,
+static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cli_get_values *v,
                          const Etcdserverpb__RangeRequest *request, struct errmsg *em)
 {
     struct cli_printer *p = &ctl->printer;
     uint64_t count = 0;
-    if (v->null && p->format != CLI_SIMPLE)
+    int status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK && v->null && p->format != CLI_SIMPLE)
         return cli_fail(em, CLI_BAD_ARGS, "`--null` is only for `--write-out=simple`");
     p->keys_only = v->keys_only;
     p->style = v->null ? CLI_NULS : CLI_LINES;
     if (p->format == CLI_SIMPLE && !v->null) p->format = CLI_JSONL;
-    int status = ctl_print_range(ctl, request, &count, em);
-    return ctl->out.rc == E_CLOSED ? CLI_OK : status;
+    if (status == CLI_OK) status = ctl_print_range(ctl, request, &count, em);
+    if (ctl->out.rc == E_CLOSED) return CLI_OK;
+    /* A pipe does not pass on the exit code. */
+    if (status != CLI_OK && p->format == CLI_JSONL) cli_put(&ctl->out, CLI_JSONL_INCOMPLETE);
+    return status;
 }
 
-static int check_flags(const struct export_values *v, struct cli_call *call, struct errmsg *em)
+/* These return what is wrong with the command line, or NULL. */
+static const char *check_output(const struct export_values *v, struct cli_call *call)
 {
-    if (call->args.count > 1)
-        return cli_fail(em, CLI_BAD_ARGS, "export takes one prefix, or no argument for all keys");
-    if (v->dir.len == 0 && ctl_flag_given(call, "dir"))
-        return cli_fail(em, CLI_BAD_ARGS, "`--dir` must not be empty");
+    const bool has_names = v->dir.len > 0 || v->env;
+    if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
     if ((v->dir.len > 0) + v->env + (v->get.null || v->get.keys_only) > 1)
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "`--dir` and `--env` cannot be combined with other output flags");
-    if (v->allowed.count > 0 && !v->env)
-        return cli_fail(em, CLI_BAD_ARGS, "`--allow-name` needs `--env`");
-    return CLI_OK;
+        return "`--dir` and `--env` cannot be combined with other output flags";
+    if (v->allowed.count > 0 && !v->env) return "`--allow-name` needs `--env`";
+    if ((v->filter.excluded.count > 0 || v->filter.skips_invalid) && !has_names)
+        return "`--exclude` and `--skip-invalid` need `--dir` or `--env`";
+    return NULL;
+}
+
+static const char *check_sync(const struct export_values *v, struct bytes prefix)
+{
+    if ((v->sync || v->follow) && v->dir.len == 0) return "`--sync` and `--follow` need `--dir`";
+    if ((v->allow_empty || v->allow_root) && !v->sync)
+        return "`--allow-empty` and `--allow-root` need `--sync`";
+    if (v->sync && prefix.len == 0) return "`--sync` needs a prefix that is not empty";
+    if (v->sync && !v->allow_root && bytes_eq(prefix, bytes_str("/")))
+        return "the prefix is just /, as \"$UNSET/\" would be; for all keys below /, add "
+               "`--allow-root`";
+    if (v->follow && (v->get.revision != 0 || bytes_eq(v->get.consistency, bytes_str("s"))))
+        return "`--follow` cannot be combined with `--rev` or `--consistency=s`";
+    return NULL;
+}
+
+/* Finds the prefix and the command. A single argument is the prefix, even after --. */
+static const char *take_arguments(struct export_job *job, struct cli_call *call)
+{
+    const struct cli_words args = call->args;
+    if (args.count > 0) job->keys.prefix = args.items[0];
+    if (args.count <= 1) return NULL;
+    if (!call->flags.dashed || call->flags.before_dash != 1)
+        return "export takes one prefix, or no argument for all keys; a command goes after the "
+               "prefix and --";
+    job->command = (struct cli_words){args.items + 1, args.count - 1};
+    if (ctl_flag_given(call, "env-format")) return "`--env-format` is not for a command";
+    return job->v->dir.len > 0 || job->v->env ? NULL : "a command needs `--dir` or `--env`";
 }
 
 static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     struct export_values v = *(const struct export_values *)call->values;
-    struct bytes prefix = call->args.count > 0 ? call->args.items[0] : bytes_str("");
+    struct export_job job = {.ctl = ctl, .v = &v, .keys = {.ctl = ctl, .prefix = bytes_str("")}};
+    struct bytes *prefix = &job.keys.prefix;
     Etcdserverpb__RangeRequest request;
     v.get.prefix = true;
-    int status = check_flags(&v, call, em);
+    v.env |= ctl_flag_given(call, "env-format");
+    const char *problem = take_arguments(&job, call);
+    if (problem == NULL) problem = check_output(&v, call);
+    if (problem == NULL) problem = check_sync(&v, *prefix);
+    if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
+    int status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
     if (status != CLI_OK) return status;
-    status = cli_get_request(&v.get, &(struct cli_words){&prefix, 1}, &ctl->arena, &request, em);
-    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (!v.env && v.dir.len == 0) return export_stream(ctl, call, &v.get, &request, em);
+    job.keys.revision = request.revision;
+    job.keys.serializable = request.serializable;
+    status = key_add_slash(ctl, prefix, em);
     if (status != CLI_OK) return status;
-    return v.env || v.dir.len > 0 ? export_names(ctl, &v, prefix, &request, em)
-                                  : export_stream(ctl, &v.get, &request, em);
+    return v.env ? export_env(&job, call, em) : export_files(&job, call, em);
 }
 
 #define AT(field) offsetof(struct export_values, field)
 
 static const struct cli_flag ROWS[] = {
+    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL, "let --sync accept a prefix without keys",
+     NULL},
     {"allow-name", CLI_LIST, 0, AT(allowed), NULL,
      "let --env set these variables that shells act on, such as PATH", NULL},
+    {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL, "let --sync accept the prefix /", NULL},
     {"consistency", CLI_STRING, 0, AT(get.consistency), "l", "linearizable (l) or serializable (s)",
      "l s"},
     {"dir", CLI_STRING, 0, AT(dir), NULL, "write each key to a file below this directory", NULL},
-    {"env", CLI_BOOL, 0, AT(env), NULL, "print export NAME='VALUE' lines for a shell's eval", NULL},
+    {"env", CLI_BOOL, 0, AT(env), NULL, "print the keys as variables, or run the command with them",
+     NULL},
+    {"env-format", CLI_STRING, 0, AT(env_format), "shell",
+     "print variables for: shell, systemd or docker", "shell systemd docker"},
+    {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
+     "neither write nor delete names that match, such as .git or '*.bak'", NULL},
+    {"follow", CLI_BOOL, 0, AT(follow), NULL, "keep --dir up to date until a signal arrives", NULL},
     {"keys-only", CLI_BOOL, 0, AT(get.keys_only), NULL, "omit the values", NULL},
     {"null", CLI_BOOL, '0', AT(get.null), NULL,
      "end each key and value with NUL instead of printing JSON", NULL},
-    {"rev", CLI_INT, 0, AT(get.revision), NULL, "revision to read at; 0 means the latest", NULL}};
+    {"rev", CLI_INT, 0, AT(get.revision), NULL, "revision to read at; 0 means the latest", NULL},
+    {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
+     "skip the keys that cannot name a file or a variable", NULL},
+    {"sync", CLI_BOOL, 0, AT(sync), NULL, "remove the files of deleted keys from --dir", NULL}};
 
 const struct cli_command ctl_export_command = {
     .name = "export",
-    .usage = "[options] [prefix]",
+    .usage = "[options] [prefix] [-- command [arguments]]",
     .brief = "Print keys and values for import, or write them to a directory",
-    .details = "Print the keys with a prefix, or all keys, at one revision, as JSON lines.\n\n"
-               "Each line has key, value, revisions, version and lease. Data that is not UTF-8 "
-               "text is in key_b64 or value_b64 instead.\n\n"
-               "With --dir and --env, the rest of a key after the prefix names a file or a "
-               "variable. If a key cannot, nothing is written. --dir replaces each file "
-               "atomically, deletes none, and follows no link inside the directory.\n\n"
-               "Examples:\n"
-               "  etcd-ctl export /app/ | etcd-ctl --endpoints=other:2379 import\n"
-               "  vars=$(etcd-ctl export /app/env/ --env) && eval \"$vars\"",
+    .details =
+        "Print the keys with a prefix, or all keys, at one revision, as JSON lines for import.\n\n"
+        "With --dir and --env, the rest of a key after the prefix names a file or a "
+        "variable. If a key cannot, nothing is written.\n\n"
+        "Files are replaced atomically, and no link inside the directory is followed. The "
+        "command runs after files have changed; if it fails, it runs again later, or in the "
+        "next export. --sync removes only files that it has listed in .etcd-export.list.\n\n"
+        "With --env, the command replaces etcd-ctl, and does not get its credentials.\n\n"
+        "Examples:\n"
+        "  etcd-ctl export /nginx/ --dir /etc/nginx/conf.d --sync --follow -- nginx -s reload\n"
+        "  etcd-ctl export /app/ --env -- ./server",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -1,25 +1,42 @@
 /* export --dir and --env. Not every key can be a file or a variable, so both check all keys in one
- * pass, and write them in a second one at the same revision. One thread. */
+ * pass, and write them in a second one at the same revision. One thread at a time. */
 #ifndef ETCD_CTL_EXPORT_H
 #define ETCD_CTL_EXPORT_H
 
 #include "../key_pager.h"
+#include "cli/kv.h"
+#include "names.h"
 
-enum { EXPORT_DEPTH_MAX = 128 /* parts of a path; import keeps a directory open for each */ };
+struct export_values {
+    struct cli_get_values get;
+    struct bytes dir, env_format;
+    struct cli_words allowed;
+    struct name_filter filter;
+    bool env, sync, follow, allow_empty, allow_root;
+};
 
-/* Borrows a key, without the prefix, and its value. Returns 0, or an error with its cause in `em`
- * unless the code says it all. */
+struct export_job {
+    struct ctl *ctl;
+    const struct export_values *v;
+    struct cli_words command; /* may be empty */
+    /* Describes the keys, and is never opened itself. Its `revision` is 0 for the latest. */
+    struct key_pager keys;
+};
+
+/* Borrows a name and its value. Returns 0, or an error with its cause in `em` unless the code says
+ * it all. */
 typedef int (*export_fn)(void *arg, struct bytes name, struct bytes value, struct errmsg *em);
 
-/* Calls `each` for the keys that `keys`, a pager that is never opened itself, describes. Sets its
- * `revision` and `total`. Returns an exit code; an error names the key (cmd_export.c). */
-int export_pass(struct key_pager *keys, struct errmsg *em, export_fn each, void *arg);
+/* Calls `each` for the keys that are not excluded, and sets `revision` and `total` of `job->keys`.
+ * Returns an exit code; an error names the key (cmd_export.c). */
+int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg);
 
-/* Writes the keys as files below `dir` (export_dir.c). Returns an exit code. */
-int export_dir(struct key_pager *keys, const char *dir, struct errmsg *em);
+/* Connects, writes the keys as files, and runs the command; with --follow, until a signal arrives
+ * (export_follow.c). Returns an exit code. */
+int export_files(struct export_job *job, struct cli_call *call, struct errmsg *em);
 
-/* Prints the keys as shell assignments. Names that shells act on must be among `allowed`
+/* Connects, and prints the keys as variables or replaces this process by the command
  * (export_env.c). Returns an exit code. */
-int export_env(struct key_pager *keys, struct cli_words allowed, struct errmsg *em);
+int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em);
 
 #endif

@@ -1,8 +1,22 @@
-/* export --env: assignments that a POSIX shell can evaluate, and that import --env reads back. */
+/* export --env: variables for a command, or in a file that a shell, systemd or Docker reads. */
 #include <ctype.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
 
+#include "../context.h"
 #include "../key_call.h"
+#include "base/text.h"
 #include "export.h"
+#include "os/heap.h"
+
+enum {
+    EXEC_BYTES_MAX = 128 * 1024 - 1,  /* of NAME=VALUE; Linux's MAX_ARG_STRLEN has its NUL too */
+    DOCKER_BYTES_MAX = 64 * 1024 - 1, /* likewise; Go's bufio.MaxScanTokenSize has the newline */
+    SETTINGS_BYTES_MAX = 8 * 1024 * 1024, /* of all variables of a command; Linux takes less */
+    EXIT_CANNOT_RUN = 126,                /* as those of env(1) */
+    EXIT_NO_PROGRAM = 127
+};
 
 /* Quoting does not make these safe. A final * matches any rest. */
 static const char SPECIAL_NAMES[] =
@@ -47,36 +61,27 @@ static bool is_among(const struct cli_words *names, struct bytes name)
     return false;
 }
 
-struct variables {
-    struct cli_words allowed;
-    struct cli_out *out;
+/* --- formats ---------------------------------------------------------------------------------- */
+
+struct format {
+    const char *name;
+    size_t bytes_max; /* of NAME=VALUE */
+    /* Returns why the reader cannot get this value, or NULL. May be NULL. */
+    const char *(*check)(struct bytes value);
+    void (*put)(struct cli_out *out, struct bytes name, struct bytes value);
 };
 
-static int check_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+/* Prints `value` with a backslash before each byte of `marks`. */
+static void put_escaped(struct cli_out *out, struct bytes value, const char *marks)
 {
-    const struct variables *v = arg;
-    if (name.len == 0 || isdigit(name.data[0]) || !is_word(name, "_")) {
-        errmsg_set(em, "the part after the prefix is not a variable name, which has only letters, "
-                       "digits and _, and does not begin with a digit");
-    } else if (value.len > 0 && memchr(value.data, '\0', value.len) != NULL) {
-        errmsg_set(em, "the value contains NUL, which a variable cannot");
-    } else if (is_special(name, value) && !is_among(&v->allowed, name)) {
-        errmsg_set(em,
-                   "this variable can make a shell run commands; if you trust the key's "
-                   "writers, add --allow-name %.*s",
-                   (int)name.len, (const char *)name.data);
-    } else {
-        return 0;
+    for (size_t i = 0; i < value.len; i++) {
+        if (strchr(marks, value.data[i]) != NULL) cli_put(out, "\\");
+        cli_put_bytes(out, bytes_of(value.data + i, 1));
     }
-    return E_INVAL;
 }
 
-static int print_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+static void put_for_shell(struct cli_out *out, struct bytes name, struct bytes value)
 {
-    struct cli_out *out = ((const struct variables *)arg)->out;
-    /* Safety does not rest on the server's returning the same keys twice. */
-    int rc = check_variable(arg, name, value, em);
-    if (rc < 0) return rc;
     cli_put(out, "export ");
     cli_put_bytes(out, name);
     cli_put(out, "='");
@@ -89,12 +94,182 @@ static int print_variable(void *arg, struct bytes name, struct bytes value, stru
         from = i + 1;
     }
     cli_put(out, "'\n");
-    return 0;
 }
 
-int export_env(struct key_pager *keys, struct cli_words allowed, struct errmsg *em)
+/* See EnvironmentFile= in systemd.exec(5). */
+static const char *check_for_systemd(struct bytes value)
 {
-    struct variables v = {allowed, &keys->ctl->out};
-    int status = export_pass(keys, em, check_variable, &v);
-    return status == CLI_OK ? export_pass(keys, em, print_variable, &v) : status;
+    for (size_t at = 0, size = 0; at < value.len; at += size) {
+        const uint32_t rune = text_rune(bytes_of(value.data + at, value.len - at), &size);
+        if (rune == TEXT_RUNE_BAD && size == 1) return "is not UTF-8";
+        if (rune == 0xfeff || (rune >= 0xfdd0 && rune <= 0xfdef) || (rune & 0xfffe) == 0xfffe)
+            return "contains a byte order mark or a Unicode noncharacter";
+    }
+    return NULL;
+}
+
+static void put_for_systemd(struct cli_out *out, struct bytes name, struct bytes value)
+{
+    cli_put_bytes(out, name);
+    cli_put(out, "=\"");
+    put_escaped(out, value, "\"\\`$");
+    cli_put(out, "\"\n");
+}
+
+/* `docker run --env-file` knows no quotes or escapes, and drops a CR at the end of a line. */
+static const char *check_for_docker(struct bytes value)
+{
+    for (size_t at = 0, size = 0; at < value.len; at += size) {
+        const uint32_t rune = text_rune(bytes_of(value.data + at, value.len - at), &size);
+        if (rune == TEXT_RUNE_BAD && size == 1) return "is not UTF-8";
+        if (rune == '\n' || (rune == '\r' && at + 1 == value.len)) return "contains a line break";
+    }
+    return NULL;
+}
+
+static void put_for_docker(struct cli_out *out, struct bytes name, struct bytes value)
+{
+    cli_put_bytes(out, name);
+    cli_put(out, "=");
+    cli_put_bytes(out, value);
+    cli_put(out, "\n");
+}
+
+static const struct format FORMATS[] = {
+    {"shell", SIZE_MAX, NULL, put_for_shell},
+    {"systemd", EXEC_BYTES_MAX, check_for_systemd, put_for_systemd},
+    {"docker", DOCKER_BYTES_MAX, check_for_docker, put_for_docker}};
+
+static const struct format FOR_COMMAND = {"a command", EXEC_BYTES_MAX, NULL, NULL};
+
+/* --- the variables ---------------------------------------------------------------------------- */
+
+struct variables {
+    struct export_job *job;
+    const struct format *format;
+    size_t count;
+    struct buf settings; /* for a command: each NAME=VALUE and a NUL */
+};
+
+static int check_value(const struct format *f, struct bytes name, struct bytes value,
+                       struct errmsg *em)
+{
+    const char *problem = f->check != NULL ? f->check(value) : NULL;
+    if (value.len > 0 && memchr(value.data, '\0', value.len) != NULL) {
+        errmsg_set(em, "the value contains NUL, which a variable cannot");
+    } else if (problem != NULL) {
+        errmsg_set(em, "the value %s, which %s cannot read; skip the key with --exclude", problem,
+                   f->name);
+    } else if (name.len + 1 + value.len > f->bytes_max) {
+        errmsg_set(em, "%s takes at most %zu bytes of NAME=VALUE; skip the key with --exclude",
+                   f->name, f->bytes_max);
+    } else {
+        return 0;
+    }
+    return E_INVAL;
+}
+
+/* Returns 1 if the key becomes a variable, 0 if it is skipped, or E_INVAL. */
+static int check_variable(const struct variables *v, struct bytes name, struct bytes value,
+                          struct errmsg *em)
+{
+    if (name.len == 0 || isdigit(name.data[0]) || !is_word(name, "_")) {
+        if (v->job->v->filter.skips_invalid) return 0;
+        errmsg_set(em,
+                   "the part after the prefix is not a variable name, which has only letters, "
+                   "digits and _, and does not begin with a digit; --skip-invalid skips such keys");
+        return E_INVAL;
+    }
+    if (check_value(v->format, name, value, em) < 0) return E_INVAL;
+    if (!is_special(name, value) || is_among(&v->job->v->allowed, name)) return 1;
+    errmsg_set(em,
+               "this variable can make a shell run commands; if you trust the key's "
+               "writers, add --allow-name %.*s",
+               (int)name.len, (const char *)name.data);
+    return E_INVAL;
+}
+
+static int count_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+{
+    struct variables *v = arg;
+    int rc = check_variable(v, name, value, em);
+    v->count += rc > 0;
+    return rc < 0 ? rc : 0;
+}
+
+static int print_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+{
+    const struct variables *v = arg;
+    /* Safety does not rest on the server's returning the same keys twice. */
+    int rc = check_variable(v, name, value, em);
+    if (rc > 0) v->format->put(&v->job->ctl->out, name, value);
+    return rc < 0 ? rc : 0;
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+static int keep_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+{
+    struct variables *v = arg;
+    int rc = check_variable(v, name, value, em);
+    if (rc <= 0) return rc;
+    v->count++;
+    rc = buf_put_bytes(&v->settings, name);
+    if (rc == 0) rc = buf_put_u8(&v->settings, '=');
+    if (rc == 0) rc = buf_put_bytes(&v->settings, value);
+    return rc < 0 ? rc : buf_put_u8(&v->settings, 0);
+}
+
+/* Returns only after a failure. As with env(1), an allowed PATH is used to find the command. */
+static int replace_process(struct variables *v, struct errmsg *em)
+{
+    struct ctl *ctl = v->job->ctl;
+    const struct cli_words *command = &v->job->command;
+    const char **argv = arena_zero(&ctl->arena, (command->count + 1) * sizeof *argv);
+    int rc = argv == NULL ? -1 : 0;
+    client_free(ctl->client);
+    ctl->client = NULL;
+    context_unset_credentials();
+    if (ctl->password_fd > STDERR_FILENO) (void)close(ctl->password_fd);
+    for (size_t at = 0; rc == 0 && at < v->settings.len;
+         at += strlen((char *)v->settings.data + at) + 1)
+        rc = putenv((char *)v->settings.data + at);
+    if (rc != 0) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    for (size_t i = 0; i < command->count; i++)
+        argv[i] = cli_text(command->items[i]);
+    (void)execvp(cli_text(command->items[0]), (char *const *)(void *)argv);
+    const int error = errno;
+    errmsg_set(em, "cannot run %s: %s", cli_text(command->items[0]), strerror(error));
+    return error == ENOENT ? EXIT_NO_PROGRAM : EXIT_CANNOT_RUN;
+}
+
+static int run_command(struct variables *v, struct errmsg *em)
+{
+    struct cli_out *err = &v->job->ctl->err;
+    if (v->count == 0)
+        cli_put(err, "Warning: the prefix has no keys; --strict-exit makes that an error\n");
+    (void)cli_out_flush(err);
+    (void)cli_out_flush(&v->job->ctl->out);
+    return replace_process(v, em);
+}
+
+int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = job->ctl;
+    const struct alloc alloc = arena_alloc(&ctl->arena);
+    const bool runs = job->command.count > 0;
+    struct variables v = {.job = job, .format = runs ? &FOR_COMMAND : NULL};
+    for (size_t i = 0; i < sizeof FORMATS / sizeof *FORMATS && !runs; i++) {
+        if (bytes_eq(job->v->env_format, bytes_str(FORMATS[i].name))) v.format = &FORMATS[i];
+    }
+    if (v.format == NULL)
+        return cli_fail(em, CLI_BAD_FEATURE, "`--env-format` must be shell, systemd or docker");
+    buf_init(&v.settings, &alloc, SETTINGS_BYTES_MAX);
+    int status = ctl_connect(ctl, call, em);
+    job->keys.client = ctl->client;
+    if (status == CLI_OK) status = export_pass(job, em, runs ? keep_variable : count_variable, &v);
+    if (status == CLI_OK && v.count == 0)
+        status = ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em);
+    if (status != CLI_OK) return status;
+    return runs ? run_command(&v, em) : export_pass(job, em, print_variable, &v);
 }

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """The cases of this suite that need more than a shell. `run` starts it."""
+import deliver
 import doctor
 import guards
 import harness
 import top
 
 tap = harness.Tap()
-for module in (guards, doctor, top):
+for module in (guards, deliver, doctor, top):
     module.add(tap)
 harness.main(tap)

@@ -194,3 +194,180 @@ input_around() {
     etcd-ctl import --escape --prefix large/ --sync <input
     etcd-ctl get large/ --prefix --escape | cmp - <(LC_ALL=C sort input)
 }
+
+@test "export: a failure ends the lines with one that import rejects" {
+    fill cut/old=1
+    run -1 --separate-stderr unreachable export cut/
+    run -3 etcd-ctl import --prefix cut/ --sync --allow-empty <<<"$output"
+    assert_output --partial "the export failed"
+    assert_equal "$(pairs cut/)" cut/old=1
+}
+
+@test "--max-deletes: a short input or a wide prefix changes nothing" {
+    fill max/{a,b,c}/k=1 max/d=1
+    for limit in 0 2 74%; do
+        run -9 etcd-ctl import --escape --prefix max/ --sync --max-deletes "$limit" <<<$'max/d\t2'
+        assert_output --partial "3 of 4 key(s) would be deleted"
+    done
+    run -9 etcd-ctl import --env --prefix max/ --sync --max-deletes 2 --dry-run <<<d=2
+    for limit in '' -1 x 101% % 1.5%; do
+        run -128 etcd-ctl import --env --prefix max/ --sync --max-deletes="$limit" <<<d=2
+    done
+    assert_equal "$(pairs max/)" "max/a/k=1 max/b/k=1 max/c/k=1 max/d=1"
+    etcd-ctl import --env --prefix max/ --sync --max-deletes 75% <<<d=2
+    assert_equal "$(pairs max/)" max/d=2
+}
+
+@test "--if-unchanged: what another client did since the export stays" {
+    fill u/{edited,removed,updated,deleted}=1
+    etcd-ctl export u/ | jq -c 'select(.key != "u/removed") |
+        if .key == "u/edited" then .value = "mine" else . end' >input
+    echo '{"key":"u/added","value":"mine"}' >>input
+    fill u/{updated,created}=theirs
+    etcd-ctl del u/deleted
+    before=$(pairs u/)
+    for flags in "--sync --atomic" "--sync --dry-run" --atomic; do
+        # shellcheck disable=SC2086
+        run -9 etcd-ctl import --prefix u/ --if-unchanged $flags <input
+        assert_equal "$(pairs u/)" "$before"
+    done
+    run -9 etcd-ctl import --prefix u/ --if-unchanged --sync <input
+    assert_equal "$(grep ^conflict <<<"$output" | cut -d/ -f2 | xargs)" "created deleted updated"
+    run -9 etcd-ctl import --if-unchanged <input
+    assert_equal "$(pairs u/)" "u/added=mine u/created=theirs u/edited=mine u/updated=theirs"
+    run -128 etcd-ctl import --prefix u/ --if-unchanged --env <<<A=1
+}
+
+@test "--if-unchanged: removing the newest key needs the revision of the export" {
+    fill newest/a=1
+    fill newest/b=1
+    etcd-ctl export newest/a | jq -c '.value = "2"' >input
+    run -9 etcd-ctl import --prefix newest/ --sync --atomic --if-unchanged <input
+    assert_output --partial "add --rev $(revision)"
+    etcd-ctl import --prefix newest/ --sync --atomic --if-unchanged --rev "$(revision)" <input
+    assert_equal "$(pairs newest/)" newest/a=2
+}
+
+@test "--sync: keeps its own lock with its queue, and warns of other leased keys" {
+    etcd-ctl put l/service 1 --ttl 600
+    lease=$(grant)
+    cat >job <<'END'
+set -e
+etcd-ctl put l/lock/db 1
+etcd-ctl put "l/lock/$(printf %x "0x$1")" '' --lease "$1"
+etcd-ctl export l/lock/ | etcd-ctl import --prefix l/lock/ --sync --no-leases
+etcd-ctl import --env --prefix l/ --sync --keep-leased <<<A=1 2>&1
+etcd-ctl get l/service --must-exist
+etcd-ctl import --env --prefix l/ --sync <<<A=1 2>warning
+etcd-ctl get l/lock/ --prefix --format %l >leases
+END
+    run -0 etcd-ctl lock l/lock -- bash job "$lease"
+    refute_output --partial Warning
+    assert_equal "$(grep -cv '^0$' leases) $(wc -l <leases) $(pairs l/service)" "2 2 "
+    grep 'key "l/service": it has a lease.*--keep-leased' warning
+}
+
+@test "--exclude: names are neither written nor deleted, and .git is reported" {
+    mkdir -p in/{.git,sub/.git,top,sub/top}
+    touch in/{.git/config,sub/.git/config,a,sub/a.bak,top/x,sub/top/x,.gitignore}
+    ln -s a in/link
+    fill ex/kept.bak=1 ex/gone=1
+    run -0 etcd-ctl import --dir in --prefix ex/ --sync --exclude '.git/,*.bak' --exclude /top,link
+    assert_output 4
+    assert_equal "$(pairs ex/)" "ex/.gitignore= ex/a= ex/kept.bak=1 ex/sub/top/x="
+    run -0 etcd-ctl import --dir in --prefix ex/ --exclude link
+    assert_output --partial "--exclude .git"
+    run -0 etcd-ctl export ex/ --dir out --exclude .git,'sub/t*','*.bak'
+    assert_output 3
+    assert_equal "$(find out -type f | LC_ALL=C sort | xargs)" "out/.gitignore out/a out/top/x"
+    run -0 etcd-ctl export ex/ --dir out
+    assert_output --partial "--exclude .git"
+}
+
+@test "import --dir: a mounted ConfigMap gives its files, and no other link is followed" {
+    mkdir -p mount/..2026_01/sub mount/..2025_12
+    printf 1 | tee mount/..2026_01/{a,sub/b} mount/..2025_12/a secret
+    ln -s ..2026_01 mount/..data
+    ln -s ..data/a ..data/sub mount/
+    etcd-ctl import --dir mount --prefix map/
+    assert_equal "$(pairs map/)" "map/a=1 map/sub/b=1"
+    ln -s ../../secret mount/..2026_01/out
+    for target in ../secret ..data/../../secret ..data/.. ..data/out ..2025_12/a; do
+        ln -sfn "$target" mount/z
+        run -1 etcd-ctl import --dir mount --prefix map/
+        assert_output --partial "mount/z: symbolic links are not followed"
+    done
+    rm mount/z
+    for target in .. "$PWD" ..2026_01/../..; do
+        ln -sfn "$target" mount/..data
+        run -1 etcd-ctl import --dir mount --prefix map/
+    done
+}
+
+@test "--skip-invalid: keys that end with a slash survive a round trip" {
+    fill apisix/routes/=init_dir apisix/routes/1=x apisix/NAME=y
+    run -1 etcd-ctl export apisix/ --dir out
+    assert_output --partial --skip-invalid
+    run -0 etcd-ctl export apisix/ --dir out --skip-invalid
+    assert_output 2
+    run -0 etcd-ctl import --prefix apisix/ --dir out --sync --skip-invalid
+    assert_output 0
+    run -0 etcd-ctl export apisix/ --env --skip-invalid
+    assert_output "export NAME='y'"
+}
+
+@test "import --env: each line that a shell would read differently gets a warning" {
+    printf '%s\n' "A=one \\" 'B=`id`' 'export C=1 D=2' 'E=my\ file' 'F="`id`"' 'G= H=2' \
+        "OK='\`a\` b=1 \\'" 'DIR=C:\dir' 'OPTS=-Da=1 -Db=2' 'Q="a b=1 \`"' >input
+    run -0 etcd-ctl import --env --prefix doubt/ <input
+    assert_equal "$(grep -o '^Warning: line [0-9]*.*quotes' <<<"$output" | cut -d' ' -f3 | xargs)" \
+        "1: 2: 3: 4: 5: 6:"
+    assert_equal "$(for name in A B C E; do field "doubt/$name" v; done)" \
+        $'one \\\n`id`\n1 D=2\nmy\\ file'
+}
+
+@test "import: the advice for an export of Consul decodes its values" {
+    jq -n --tab '[{key: "consul/a", flags: 0, value: ("text" | @base64)}]' >input
+    run -3 etcd-ctl import <input
+    filter=${output##*\`jq -c \'}
+    jq -c "${filter%\'\`}" input | etcd-ctl import
+    assert_equal "$(pairs consul/)" consul/a=text
+    run -0 etcd-ctl import < <(jq -c '.[]' input)
+    assert_output --partial "Warning: line 1: the values look like the base64 of"
+}
+
+@test "export --env: a command takes its place, with the variables and without credentials" {
+    printf 'two\nlines \377' | etcd-ctl put run/TEXT
+    fill run/KEPT=key
+    echo secret >password
+    run -7 env KEPT=old OTHER=1 ETCDCTL_USER=me ETCDCTL_PASSWORD_FD=9 bash -c 'echo $$ >pid
+        exec etcd-ctl export run/ --env -- sh -c \
+            "echo \$\$ >>pid; env >vars; ls /proc/self/fd >fds; cat; exit 7"' 9<password <<<input
+    assert_output input
+    assert_equal "$(uniq pid | wc -l)" 1
+    assert_equal "$(grep -aE '^(KEPT|OTHER|ETCDCTL_(USER|PASS))' vars | sort | xargs)" \
+        "KEPT=key OTHER=1"
+    run -1 grep -x 9 fds
+    etcd-ctl export run/ --env -- printenv TEXT | cmp - <(printf 'two\nlines \377\n')
+    run -127 etcd-ctl export run/ --env -- ./missing
+    run -6 etcd-ctl export none/ --env --strict-exit -- touch ran
+    fill run/LD_PRELOAD=x
+    run -1 etcd-ctl export run/ --env -- touch ran
+    [ ! -e ran ]
+    run -0 etcd-ctl export -- run/KEPT
+    assert_output --partial '"value":"key"'
+}
+
+@test "--env-format docker: prints values as they are, or nothing" {
+    etcd-ctl put docker/A $' "a\r b" \'$c\' # \\ '
+    etcd-ctl put docker/B "$(printf '%65533s' '')"
+    etcd-ctl export docker/ --env-format docker |
+        cmp - <(printf 'A=%s\nB=%65533s\n' $' "a\r b" \'$c\' # \\ ' '')
+    for value in $'a\nb' $'a\r' $'\377' "$(printf '%65534s' '')"; do
+        etcd-ctl put docker/B "$value"
+        run -1 --separate-stderr etcd-ctl export docker/ --env --env-format docker
+        assert_output ""
+        [[ $stderr == *'key "docker/B"'* ]]
+    done
+    run -4 etcd-ctl export docker/ --env-format yaml
+}

@@ -1,0 +1,340 @@
+/* export --dir: its command, and --follow.
+ *
+ * A follower opens a watch, compares all keys, and then applies the events after that revision. A
+ * broken stream or any other failure makes it start over in this way. Resuming the watch would be
+ * cheaper, but nothing reveals that a cluster was restored once it has passed its old revision.
+ *
+ * Each step is a job of the session, so that a signal cancels it. The command runs between steps,
+ * and so no file changes under it. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/wait.h>
+
+#include "../child.h"
+#include "../key_call.h"
+#include "../supervise.h"
+#include "bulk.h"
+#include "client/watch.h"
+#include "export_dir.h"
+#include "os/heap.h"
+#include "os/seed.h"
+
+#define NS_PER_MS UINT64_C(1000000)
+
+enum {
+    QUIET_MS = 200,                 /* without an event, which ends a burst */
+    BURST_MS_MAX = 2000,            /* after which a burst is applied although it continues */
+    BURST_BYTES = 32 * 1024 * 1024, /* likewise; one response may exceed it */
+    PROGRESS_MS = 5000,             /* between requests for the revision of a quiet stream */
+    RETRY_MS = 200,                 /* after the first failure of a step or of the command */
+    STEP_RETRY_MS_MAX = 5000,
+    COMMAND_RETRY_MS_MAX = 60 * 1000
+};
+
+struct follower {
+    struct export_job *job;
+    struct export_dir dir;
+    struct session session;
+    struct supervisor supervisor;
+    struct client_watch watch;
+    struct client_watcher watcher;
+    bool is_stale;    /* the next step starts over */
+    bool has_started; /* the files have been complete once */
+    int signal;       /* that ends the run; 0: none yet */
+    int64_t revision; /* of the files */
+    int64_t heard;    /* the highest revision on this stream */
+    /* A burst: name -> struct export_change, both in `arena`. */
+    struct map_bytes changes;
+    struct arena arena;
+    size_t burst_bytes;
+    int64_t burst_revision;
+    uint64_t step_ns, command_ns; /* the earliest times for them */
+    struct backoff step_pause, command_pause;
+    struct errmsg warned; /* the last reason for which the files are not updated, or empty */
+};
+
+static uint64_t min_ns(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t after_ms(uint64_t ms)
+{
+    return session_now_ns() + ms * NS_PER_MS;
+}
+
+static int report(struct follower *f, struct errmsg *em)
+{
+    struct export_tree *t = &f->dir.tree;
+    const bool counts_changes = f->job->v->sync || f->job->v->follow;
+    const struct bulk_result written = {.changed = counts_changes ? t->written : f->dir.key_count,
+                                        .revision = f->revision};
+    const struct bulk_result deleted = {.changed = t->deleted};
+    int status = bulk_report(f->job->ctl, &written, f->job->v->sync ? &deleted : NULL, em);
+    (void)cli_out_flush(&f->job->ctl->out);
+    t->written = t->deleted = 0;
+    return status;
+}
+
+static int compare(struct follower *f, struct errmsg *em)
+{
+    int status = export_dir_compare(&f->dir, em);
+    if (status == CLI_OK) f->revision = f->job->keys.revision;
+    return status;
+}
+
+/* --- the command ------------------------------------------------------------------------------ */
+
+static bool is_due(const struct follower *f)
+{
+    return f->job->command.count > 0 && f->dir.is_whole && f->dir.list.due;
+}
+
+/* Returns an exit code, which is the command's if that has failed. It stays due after a signal. */
+static int run_command(struct follower *f, struct errmsg *em)
+{
+    struct supervisor *v = &f->supervisor;
+    char revision[sizeof "ETCD_EXPORT_REV=-9223372036854775808"];
+    (void)snprintf(revision, sizeof revision, "ETCD_EXPORT_REV=%" PRId64, f->revision);
+    int status = supervise_start(v, &f->session, &f->job->command, (char *const[]){revision, NULL},
+                                 false, em);
+    if (status != CLI_OK) return status;
+    while (family_reap(&v->family)) {
+        if (supervise_wait(v, SESSION_NEVER) == SESSION_SIGNAL)
+            f->signal = f->session.signal.si_signo;
+    }
+    supervise_finish(v, f->signal != 0);
+    const int end = v->family.status;
+    if (f->signal != 0) return CLI_OK;
+    if (end != 0) {
+        child_describe_end(end, em);
+        errmsg_prefix(em, "%s", cli_text(f->job->command.items[0]));
+        return WIFSIGNALED(end) ? CHILD_EXIT_SIGNAL_BASE + WTERMSIG(end) : WEXITSTATUS(end);
+    }
+    int rc = export_list_set_due(&f->dir.list, false);
+    if (rc == 0) rc = export_list_commit(&f->dir.list, em);
+    f->is_stale |= rc < 0;
+    return rc < 0 ? CLI_ERROR : CLI_OK;
+}
+
+static void try_command(struct follower *f)
+{
+    struct errmsg why = {""};
+    if (run_command(f, &why) == CLI_OK) return;
+    f->command_ns = after_ms(backoff_next_ms(&f->command_pause));
+    cli_printf_visible(&f->job->ctl->err, "Warning: %s; the command will run again\n", why.text);
+    (void)cli_out_flush(&f->job->ctl->err);
+}
+
+/* --- steps ------------------------------------------------------------------------------------ */
+
+/* Waits for a response until `until_ns`. Errors: E_AGAIN there was none; others with `em`. */
+static int receive(struct follower *f, uint64_t until_ns, struct errmsg *em)
+{
+    struct client_status st = {GRPC_OK, ""};
+    int rc = E_AGAIN;
+    for (uint64_t now_ns = 0; rc == E_AGAIN && (now_ns = session_now_ns()) < until_ns;)
+        rc = client_watch_next(&f->watch, min_ns(until_ns - now_ns, PROGRESS_MS * NS_PER_MS), &st);
+    if (rc == 0 && f->watch.response->canceled) rc = client_status_error(&st);
+    if (rc < 0 && rc != E_AGAIN) (void)ctl_fail(f->job->ctl, rc, &st, em);
+    return rc;
+}
+
+/* A job. The watch comes first, so that whatever happens after the comparison shows on it. */
+static int start_over(struct session *s, void *arg, struct errmsg *em)
+{
+    struct follower *f = arg;
+    const int64_t timeout_ns = s->ctl->globals.command_timeout_ns;
+    client_watch_deinit(&f->watch);
+    client_watch_init(&f->watch, s->ctl->client);
+    f->watcher.next = 0;
+    client_watch_add(&f->watch, &f->watcher);
+    f->watch.connect_timeout_ns = timeout_ns > 0 ? (uint64_t)timeout_ns : 1;
+    f->watch.progress_interval_ns = PROGRESS_MS * NS_PER_MS;
+    int rc = receive(f, session_now_ns() + f->watch.connect_timeout_ns, em);
+    if (rc == E_AGAIN) return ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
+    if (rc < 0) return CLI_ERROR;
+    f->heard = f->watch.response->header->revision;
+    f->job->keys.revision = 0;
+    f->is_stale = false;
+    return compare(f, em);
+}
+
+static int take_event(struct follower *f, const Mvccpb__Event *event)
+{
+    const struct bytes key = bytes_of(event->kv->key.data, event->kv->key.len);
+    const struct bytes value = bytes_of(event->kv->value.data, event->kv->value.len);
+    if (!key_has_prefix(key, f->job->keys.prefix)) return E_PROTO;
+    struct bytes name = names_after(f->job->keys.prefix, key);
+    if (names_excluded(&f->job->v->filter, name)) return 0;
+    struct export_change *change = arena_new(&f->arena, sizeof *change);
+    if (change == NULL) return E_NOMEM;
+    *change = (struct export_change){event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,
+                                     arena_copy(&f->arena, value)};
+    name = arena_copy(&f->arena, name);
+    f->burst_bytes += sizeof *change + name.len + value.len;
+    if (name.data == NULL || change->value.data == NULL) return E_NOMEM;
+    return map_bytes_put(&f->changes, name, change);
+}
+
+/* Adds the events of the last response, which holds whole revisions, to the burst. Through a proxy,
+ * a stream outlives its cluster, and only a falling revision shows a restore. */
+static void take_response(struct follower *f)
+{
+    const Etcdserverpb__WatchResponse *r = f->watch.response;
+    f->is_stale |= r->created || r->header->revision < f->heard;
+    f->heard = r->header->revision;
+    for (size_t i = 0; i < r->n_events && !f->is_stale; i++) {
+        if (r->events[i]->kv->mod_revision <= f->revision) continue;
+        f->is_stale = take_event(f, r->events[i]) < 0;
+        f->burst_revision = r->events[i]->kv->mod_revision;
+    }
+}
+
+/* A job: waits for a burst of changes and applies it, unless the command's time comes first. */
+static int take_burst(struct session *s, void *arg, struct errmsg *em)
+{
+    struct follower *f = arg;
+    uint64_t until_ns = is_due(f) ? f->command_ns : SESSION_NEVER;
+    uint64_t latest_ns = SESSION_NEVER;
+    int rc = 0;
+    map_bytes_init(&f->changes, &os_heap, os_seed());
+    arena_init(&f->arena, &os_heap, (size_t)BURST_BYTES + KEY_RESPONSE_BYTES_MAX);
+    f->burst_bytes = 0;
+    while (!f->is_stale && f->burst_bytes < BURST_BYTES && (rc = receive(f, until_ns, em)) == 0) {
+        const size_t before = f->burst_bytes;
+        take_response(f);
+        if (f->burst_bytes == before) continue;
+        latest_ns = min_ns(latest_ns, after_ms(BURST_MS_MAX));
+        until_ns = min_ns(latest_ns, after_ms(QUIET_MS));
+    }
+    const bool failed = rc < 0 && rc != E_AGAIN;
+    if (!failed && !f->is_stale && f->changes.count > 0) {
+        f->is_stale = !export_dir_apply(&f->dir, &f->changes);
+        if (!f->is_stale) f->revision = f->burst_revision;
+    }
+    map_bytes_deinit(&f->changes);
+    arena_deinit(&f->arena);
+    return failed ? CLI_ERROR : CLI_OK;
+}
+
+/* --- following -------------------------------------------------------------------------------- */
+
+/* Returns whether the run's error may pass without a change to the command line. */
+static bool may_pass(const struct ctl *ctl, int status)
+{
+    const struct ctl_error *e = ctl->error;
+    return status == CLI_NOT_FOUND || e->code == GRPC_UNAVAILABLE ||
+           e->code == GRPC_DEADLINE_EXCEEDED || e->code == GRPC_OUT_OF_RANGE;
+}
+
+/* Warns unless the reason is that of the last warning, and sets the time of the next step. */
+static void put_off(struct follower *f, struct errmsg *em)
+{
+    struct ctl *ctl = f->job->ctl;
+    if (strcmp(em->text, f->warned.text) != 0) {
+        cli_printf_visible(&ctl->err, "Warning: the files are not updated for now: %s\n", em->text);
+        (void)cli_out_flush(&ctl->err);
+    }
+    f->warned = *em;
+    ctl_forget_error(ctl, em);
+    f->is_stale = true;
+    f->step_ns = after_ms(backoff_next_ms(&f->step_pause));
+}
+
+static void note_success(struct follower *f, struct errmsg *em)
+{
+    const bool changed = f->dir.tree.written + f->dir.tree.deleted > 0;
+    if (f->warned.text[0] != '\0') {
+        cli_printf(&f->job->ctl->err, "the files are up to date, at revision %" PRId64 "\n",
+                   f->revision);
+        (void)cli_out_flush(&f->job->ctl->err);
+    }
+    if (changed || !f->has_started) (void)report(f, em);
+    if (changed) backoff_reset(&f->command_pause);
+    if (changed) f->command_ns = 0;
+    backoff_reset(&f->step_pause);
+    f->warned.text[0] = '\0';
+    f->has_started = true;
+}
+
+/* Takes the next step, or waits for its time. Only the first step can fail for good. */
+static int step(struct follower *f, struct errmsg *em)
+{
+    struct session *s = &f->session;
+    const bool waits = session_now_ns() < f->step_ns;
+    const enum session_event event =
+        waits ? session_wait(s, is_due(f) ? min_ns(f->step_ns, f->command_ns) : f->step_ns)
+              : session_run(s, f->is_stale ? start_over : take_burst, f, SESSION_NEVER, em);
+    if (event == SESSION_SIGNAL) f->signal = s->signal.si_signo;
+    if (event != SESSION_DONE) return CLI_OK;
+    if (s->job_status != CLI_OK) {
+        if (!f->has_started && !may_pass(s->ctl, s->job_status)) return s->job_status;
+        put_off(f, em);
+    } else if (!f->is_stale) {
+        note_success(f, em);
+    }
+    return CLI_OK;
+}
+
+/* A login needs the cluster, which may start later than this machine. */
+static int dial(struct follower *f, struct errmsg *em)
+{
+    struct ctl *ctl = f->job->ctl;
+    for (;;) {
+        int status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL);
+        f->job->keys.client = ctl->client;
+        if (status == CLI_OK || !f->job->v->follow || !may_pass(ctl, status)) return status;
+        put_off(f, em);
+        const uint64_t now_ns = session_now_ns();
+        if (f->step_ns > now_ns) thread_pause(f->step_ns - now_ns);
+    }
+}
+
+static int follow(struct follower *f, struct errmsg *em)
+{
+    struct ctl *ctl = f->job->ctl;
+    sigset_t pipe;
+    int status = CLI_OK;
+    /* Blocked, not ignored, since the command would inherit that. */
+    (void)sigemptyset(&pipe);
+    (void)sigaddset(&pipe, SIGPIPE);
+    (void)pthread_sigmask(SIG_BLOCK, &pipe, NULL);
+    if (key_range_of(f->job->keys.prefix, &ctl->arena, &f->watcher.key, &f->watcher.end) < 0)
+        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    while (status == CLI_OK && f->signal == 0) {
+        status = step(f, em);
+        if (f->signal == 0 && is_due(f) && session_now_ns() >= f->command_ns) try_command(f);
+    }
+    client_watch_deinit(&f->watch);
+    return status;
+}
+
+static int run(struct follower *f, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = f->job->ctl;
+    int status = ctl_settings(ctl, call, em);
+    if (status == CLI_OK) status = bulk_check_format(ctl, em);
+    if (status == CLI_OK) status = dial(f, em);
+    if (status == CLI_OK && !f->job->v->follow) {
+        status = compare(f, em);
+        if (status == CLI_OK) status = report(f, em);
+        if (!is_due(f)) return status;
+    }
+    if (status == CLI_OK) status = session_open(&f->session, ctl, call, em);
+    if (status != CLI_OK) return status;
+    return f->job->v->follow ? follow(f, em) : run_command(f, em);
+}
+
+int export_files(struct export_job *job, struct cli_call *call, struct errmsg *em)
+{
+    struct follower f = {.job = job, .is_stale = true};
+    export_dir_init(&f.dir, job);
+    backoff_init(&f.step_pause, RETRY_MS, STEP_RETRY_MS_MAX, os_seed());
+    backoff_init(&f.command_pause, RETRY_MS, COMMAND_RETRY_MS_MAX, os_seed());
+    int status = run(&f, call, em);
+    export_dir_deinit(&f.dir);
+    if (f.signal == 0) return status;
+    ctl_forget_error(job->ctl, em);
+    return session_end_by(f.signal);
+}

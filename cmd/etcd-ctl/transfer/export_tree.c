@@ -1,0 +1,448 @@
+/* Finding, writing and removing the files of an export; see export_tree.h. */
+#include "export_tree.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "os/disk.h"
+#include "os/file_util.h"
+#include "os/heap.h"
+#include "os/seed.h"
+
+enum {
+    DIRECTORY_FLAGS = O_PATH | O_DIRECTORY | O_CLOEXEC,
+    STAGED_BYTES = 4 * 1024 * 1024, /* from which on the staged files are written */
+    TEMP_NAME_BYTES = sizeof NAMES_RESERVED + 16
+};
+
+/* Where the file of a key belongs. */
+struct place {
+    int dir; /* -1: it does not exist yet */
+    char name[NAME_MAX + 1];
+    size_t path_len; /* of the path up to the end of `name` */
+    bool exists;
+    struct stat st;
+};
+
+/* A staged file while it is written. */
+struct draft {
+    struct place place;
+    int fd; /* -1: there is no temporary file */
+    char temp_name[TEMP_NAME_BYTES];
+};
+
+static int result_of(int returned)
+{
+    return returned < 0 ? err_from_errno(errno) : 0;
+}
+
+static int blame(const struct export_tree *t, int rc, const char *action, struct bytes name,
+                 struct errmsg *em)
+{
+    if (rc == 0) return 0;
+    if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    errmsg_prefix(em, "cannot %s %s/%.*s", action, t->path, (int)name.len, (const char *)name.data);
+    return rc;
+}
+
+/* --- syncing directories ---------------------------------------------------------------------- */
+
+static int sync_directory(int dir)
+{
+    const int fd = openat(dir, ".", O_RDONLY | O_CLOEXEC);
+    if (fd < 0 && errno == EACCES) {
+        sync(); /* the only way for a directory that we may write but not read */
+        return 0;
+    }
+    if (fd < 0) return errno == ENOENT ? 0 : err_from_errno(errno);
+    const int rc = fsync(fd) < 0 && errno != EINVAL ? err_from_errno(errno) : 0;
+    (void)close(fd);
+    return rc;
+}
+
+static int sync_directories(struct export_tree *t)
+{
+    int rc = 0;
+    for (size_t i = 0; i < t->unsynced_count; i++) {
+        if (rc == 0) rc = sync_directory(t->unsynced[i].fd);
+        (void)close(t->unsynced[i].fd);
+    }
+    t->unsynced_count = 0;
+    return rc;
+}
+
+/* Has `dir` synced by the next flush. Call it after the change. */
+static int note_unsynced(struct export_tree *t, int dir)
+{
+    struct stat st;
+    int rc = result_of(fstat(dir, &st));
+    for (size_t i = 0; i < t->unsynced_count && rc == 0; i++) {
+        const struct stat *known = &t->unsynced[i].st;
+        if (known->st_ino == st.st_ino && known->st_dev == st.st_dev) return 0;
+    }
+    if (rc == 0 && t->unsynced_count == EXPORT_UNSYNCED_MAX) rc = sync_directories(t);
+    const int fd = rc < 0 ? -1 : fcntl(dir, F_DUPFD_CLOEXEC, 0);
+    if (fd >= 0) t->unsynced[t->unsynced_count++] = (struct export_unsynced){fd, st};
+    return rc < 0 ? rc : result_of(fd);
+}
+
+/* The list forgets a file only once its removal is durable. */
+static int commit(struct export_tree *t, struct errmsg *em)
+{
+    int rc = blame(t, sync_directories(t), "sync a directory in", bytes_str(""), em);
+    if (rc < 0 || t->list == NULL) return rc;
+    rc = export_list_commit(t->list, em);
+    if (rc < 0) errmsg_prefix(em, "%s", t->path);
+    return rc;
+}
+
+/* --- finding a file --------------------------------------------------------------------------- */
+
+/* Fails if `p->name` exists with another type than `type`. */
+static int inspect(struct place *p, mode_t type, struct errmsg *em)
+{
+    p->exists = fstatat(p->dir, p->name, &p->st, AT_SYMLINK_NOFOLLOW) == 0;
+    if (!p->exists) return errno == ENOENT ? 0 : err_from_errno(errno);
+    if ((p->st.st_mode & S_IFMT) == type) return 0;
+    errmsg_set(em, "\"%s\" exists, and is %s; remove it first", p->name,
+               S_ISLNK(p->st.st_mode) ? "a symbolic link"
+               : type == S_IFDIR      ? "not a directory"
+                                      : "not a regular file");
+    return E_INVAL;
+}
+
+static int make_directory(struct export_tree *t, struct bytes name, struct place *p)
+{
+    if (mkdirat(p->dir, p->name, ACCESSPERMS) < 0 && errno != EEXIST) return err_from_errno(errno);
+    p->exists = true;
+    int rc = note_unsynced(t, p->dir);
+    if (rc < 0 || t->list == NULL) return rc;
+    return export_list_add(t->list, bytes_of(name.data, p->path_len + 1));
+}
+
+static int enter(struct place *p)
+{
+    const int parent = p->dir;
+    p->dir = p->exists ? openat(parent, p->name, DIRECTORY_FLAGS | O_NOFOLLOW) : -1;
+    int rc = p->exists ? result_of(p->dir) : 0;
+    (void)close(parent);
+    return rc;
+}
+
+/* Finds the place of a file, or with a final slash that of a directory. Always call leave(). */
+static int locate(struct export_tree *t, struct bytes name, bool creates, struct place *p,
+                  struct errmsg *em)
+{
+    *p = (struct place){.dir = -1};
+    if (!t->is_open) return 0;
+    p->dir = fcntl(t->root, F_DUPFD_CLOEXEC, 0);
+    int rc = result_of(p->dir);
+    for (size_t at = 0; rc == 0 && p->dir >= 0; at = p->path_len + 1) {
+        const struct bytes part = names_part(name, at);
+        memcpy(p->name, part.data, part.len);
+        p->name[part.len] = '\0';
+        p->path_len = at + part.len;
+        rc = inspect(p, p->path_len == name.len ? S_IFREG : S_IFDIR, em);
+        if (p->path_len + 1 >= name.len) break; /* the last part */
+        if (rc == 0 && creates && !p->exists) rc = make_directory(t, name, p);
+        if (rc == 0) rc = enter(p);
+    }
+    return rc;
+}
+
+static void leave(const struct place *p)
+{
+    if (p->dir >= 0) (void)close(p->dir);
+}
+
+/* Returns whether what locate() has found in the way of `name` is in the list. */
+static bool is_listed(const struct export_tree *t, struct bytes name, const struct place *p)
+{
+    char path[PATH_MAX + 1];
+    const bool is_directory = S_ISDIR(p->st.st_mode);
+    memcpy(path, name.data, p->path_len);
+    path[p->path_len] = '/';
+    return (is_directory || S_ISREG(p->st.st_mode)) &&
+           map_bytes_get(&t->list->entries, bytes_of(path, p->path_len + is_directory)) != NULL;
+}
+
+int export_tree_check(struct export_tree *t, struct bytes name, bool spares_listed,
+                      struct errmsg *em)
+{
+    struct place p;
+    int rc = locate(t, name, false, &p, em);
+    leave(&p);
+    if (rc != E_INVAL || !spares_listed || !is_listed(t, name, &p)) return rc;
+    em->text[0] = '\0';
+    return 0;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+static void name_temp(const struct export_tree *t, struct bytes name, char out[TEMP_NAME_BYTES])
+{
+    (void)snprintf(out, TEMP_NAME_BYTES, NAMES_RESERVED "%016" PRIx64,
+                   map_hash_bytes(t->seed, name));
+}
+
+static int inherit(struct export_tree *t, struct bytes name, const struct draft *d)
+{
+    const char *lost = NULL;
+    int rc = export_inherit(d->fd, d->place.dir, d->place.name, &d->place.st, &lost);
+    if (rc < 0 || lost == NULL || t->warned) return rc;
+    t->warned = true;
+    cli_printf_visible(t->warnings,
+                       "Warning: cannot keep the %s of %s/%.*s; run export as root or as the "
+                       "file's owner\n",
+                       lost, t->path, (int)name.len, (const char *)name.data);
+    (void)cli_out_flush(t->warnings);
+    return 0;
+}
+
+static int write_draft(struct export_tree *t, const struct export_staged *s, struct draft *d,
+                       struct errmsg *em)
+{
+    const struct place *p = &d->place;
+    d->fd = -1;
+    int rc = locate(t, s->name, true, &d->place, em);
+    if (rc < 0) return rc;
+    name_temp(t, s->name, d->temp_name);
+    d->fd = openat(p->dir, d->temp_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                   p->exists ? S_IRUSR | S_IWUSR : DEFFILEMODE);
+    rc = d->fd < 0 ? err_from_errno(errno) : file_write_fd(d->fd, s->value);
+    if (rc == 0 && p->exists) rc = inherit(t, s->name, d);
+    if (rc == 0) (void)sync_file_range(d->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    return rc;
+}
+
+/* Gives a draft its name if `rc` is 0, and otherwise removes it. Returns `rc` or a new error. */
+static int finish_draft(struct export_tree *t, const struct draft *d, int rc)
+{
+    const struct place *p = &d->place;
+    if (d->fd >= 0 && close(d->fd) < 0 && rc == 0) rc = err_from_errno(errno);
+    if (rc == 0) rc = result_of(renameat(p->dir, d->temp_name, p->dir, p->name));
+    if (rc < 0 && d->fd >= 0) (void)unlinkat(p->dir, d->temp_name, 0);
+    if (rc == 0) rc = note_unsynced(t, p->dir);
+    t->written += rc == 0;
+    leave(p);
+    return rc;
+}
+
+static int write_drafts(struct export_tree *t, struct errmsg *em)
+{
+    struct draft drafts[EXPORT_STAGED_MAX];
+    size_t count = 0;
+    size_t last = 0; /* the draft of the last step */
+    int rc = 0;
+    for (; count < t->staged_count && rc == 0; last = count++)
+        rc = write_draft(t, &t->staged[count], &drafts[count], em);
+    for (size_t i = 0; i < count && rc == 0; last = i++)
+        rc = result_of(fsync(drafts[i].fd));
+    for (size_t i = 0; i < count; i++) {
+        if (rc == 0) last = i;
+        rc = finish_draft(t, &drafts[i], rc);
+    }
+    return blame(t, rc, "write", t->staged[last].name, em);
+}
+
+/* Records that the files are about to change. */
+static int announce(struct export_tree *t, struct errmsg *em)
+{
+    int rc = t->list != NULL ? export_list_set_due(t->list, true) : 0;
+    return rc < 0 || t->list == NULL ? rc : commit(t, em);
+}
+
+static int write_staged(struct export_tree *t, struct errmsg *em)
+{
+    sigset_t all;
+    sigset_t before;
+    if (t->staged_count == 0) return 0;
+    int rc = announce(t, em);
+    /* A signal waits, so that it leaves no temporary file. */
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_BLOCK, &all, &before);
+    if (rc == 0) rc = write_drafts(t, em);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    t->staged_count = t->staged_bytes = 0;
+    arena_reset(&t->arena);
+    return rc;
+}
+
+static bool has_content(const struct place *p, struct bytes value)
+{
+    struct buf old;
+    if (!p->exists || (uint64_t)p->st.st_size != value.len) return false;
+    int fd = openat(p->dir, p->name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) return false;
+    buf_init(&old, &os_heap, value.len + 1);
+    const bool same = file_read_fd(fd, &old, NULL) == 0 && bytes_eq(buf_bytes(&old), value);
+    buf_deinit(&old);
+    (void)close(fd);
+    return same;
+}
+
+static int stage(struct export_tree *t, struct bytes name, struct bytes value, struct errmsg *em)
+{
+    const struct export_staged s = {arena_copy(&t->arena, name), arena_copy(&t->arena, value)};
+    if (s.name.data == NULL || s.value.data == NULL) return E_NOMEM;
+    t->staged[t->staged_count++] = s;
+    t->staged_bytes += value.len;
+    const bool full = t->staged_count == EXPORT_STAGED_MAX || t->staged_bytes >= STAGED_BYTES;
+    return full ? write_staged(t, em) : 0;
+}
+
+/* Lists a file, and the directories that are missing from `at` on, before any of them is made. */
+static int list_path(struct export_list *list, struct bytes name, size_t at)
+{
+    int rc = 0;
+    for (; at < name.len && rc == 0; at++) {
+        if (name.data[at] == '/') rc = export_list_add(list, bytes_of(name.data, at + 1));
+    }
+    return rc < 0 ? rc : export_list_add(list, name);
+}
+
+int export_tree_put(struct export_tree *t, struct bytes name, struct bytes value, struct errmsg *em)
+{
+    struct place p;
+    int rc = locate(t, name, false, &p, em);
+    const bool same = rc == 0 && has_content(&p, value);
+    /* A run that was killed may have renamed the file without syncing that. */
+    if (same) rc = note_unsynced(t, p.dir);
+    leave(&p);
+    if (rc == 0 && t->list != NULL) rc = list_path(t->list, name, p.path_len);
+    if (rc < 0 || same) return blame(t, rc, "write", name, em);
+    return stage(t, name, value, em);
+}
+
+int export_tree_flush(struct export_tree *t, struct errmsg *em)
+{
+    int rc = write_staged(t, em);
+    return rc < 0 ? rc : commit(t, em);
+}
+
+/* --- removing --------------------------------------------------------------------------------- */
+
+static int unlink_place(struct export_tree *t, const struct place *p, struct errmsg *em)
+{
+    const bool is_directory = S_ISDIR(p->st.st_mode);
+    int rc = t->list->due ? 0 : announce(t, em);
+    if (rc < 0) return rc;
+    if (unlinkat(p->dir, p->name, is_directory ? AT_REMOVEDIR : 0) < 0)
+        return is_directory ? E_EXIST : err_from_errno(errno);
+    t->deleted += !is_directory;
+    return note_unsynced(t, p->dir);
+}
+
+/* What has been replaced by something of another type is no longer ours, and is only forgotten.
+ * Errors: E_EXIST a directory stays. */
+static int remove_entry(struct export_tree *t, struct bytes name, struct errmsg *em)
+{
+    struct place p;
+    int rc = locate(t, name, false, &p, NULL);
+    if (rc == 0 && p.exists) rc = unlink_place(t, &p, em);
+    leave(&p);
+    return rc == 0 || rc == E_INVAL ? export_list_remove(t->list, name) : rc;
+}
+
+int export_tree_remove(struct export_tree *t, struct bytes name, struct errmsg *em)
+{
+    int rc = remove_entry(t, name, em);
+    for (size_t len = name.len; rc == 0 && len > 0; len--) {
+        const struct bytes parent = bytes_of(name.data, len);
+        if (name.data[len - 1] != '/') continue;
+        if (map_bytes_get(&t->list->entries, parent) == NULL) break;
+        rc = remove_entry(t, parent, em);
+    }
+    return rc == E_EXIST ? 0 : blame(t, rc, "remove", name, em);
+}
+
+/* Removes the temporary files that a crash may have left. */
+static void sweep(struct export_tree *t)
+{
+    char temp_name[TEMP_NAME_BYTES];
+    struct bytes name;
+    struct place p;
+    void *entry = NULL;
+    for (size_t at = 0; map_bytes_next(&t->list->entries, &at, &name, &entry);) {
+        name_temp(t, name, temp_name);
+        (void)locate(t, name, false, &p, NULL);
+        if (p.dir >= 0) (void)unlinkat(p.dir, temp_name, 0);
+        leave(&p);
+    }
+}
+
+/* --- the directory itself --------------------------------------------------------------------- */
+
+/* Makes the missing directories of the path, and syncs the one above each. */
+static int make_root(const char *path, struct errmsg *em)
+{
+    char above[PATH_MAX];
+    size_t len = strlen(path);
+    if (len >= sizeof above) return E_TOOBIG;
+    memcpy(above, path, len + 1);
+    while (len > 0 && access(above, F_OK) < 0) {
+        const char *slash = memrchr(path, '/', len - 1);
+        len = slash != NULL ? (size_t)(slash - path) + 1 : 0;
+        above[len] = '\0';
+    }
+    int rc = file_mkdir_all(os_disk(), path, ACCESSPERMS, em);
+    for (; rc == 0 && path[len] != '\0'; len++) {
+        if (len > 0 && path[len - 1] != '/') continue;
+        (void)snprintf(above, sizeof above, "%.*s.", (int)len, path);
+        const int dir = open(above, DIRECTORY_FLAGS);
+        rc = dir < 0 ? err_from_errno(errno) : sync_directory(dir);
+        if (dir >= 0) (void)close(dir);
+    }
+    return rc;
+}
+
+static int load_list(struct export_tree *t, struct errmsg *em)
+{
+    /* Under the list's lock, fixed names let the next run find what a crash has left. */
+    t->seed = 0;
+    int rc = export_list_load(t->list, t->root, em);
+    if (rc == 0 && t->list->due) sweep(t);
+    return rc;
+}
+
+int export_tree_open(struct export_tree *t, bool creates, struct errmsg *em)
+{
+    if (t->is_open) return 0;
+    int rc = creates ? make_root(t->path, em) : 0;
+    if (rc == 0) t->root = open(t->path, DIRECTORY_FLAGS);
+    if (rc == 0 && t->root < 0 && errno == ENOENT && !creates) return 0;
+    if (rc == 0) rc = result_of(t->root);
+    t->is_open = rc == 0;
+    t->seed = os_seed();
+    arena_init(&t->arena, &os_heap, (size_t)STAGED_BYTES + INT32_MAX);
+    if (rc == 0 && t->list != NULL) rc = load_list(t, em);
+    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    if (rc < 0) errmsg_prefix(em, "%s", t->path);
+    return rc;
+}
+
+bool export_tree_in_place(const struct export_tree *t)
+{
+    struct stat opened;
+    struct stat now;
+    return t->is_open && fstat(t->root, &opened) == 0 && stat(t->path, &now) == 0 &&
+           opened.st_ino == now.st_ino && opened.st_dev == now.st_dev;
+}
+
+void export_tree_close(struct export_tree *t)
+{
+    if (!t->is_open) return;
+    while (t->unsynced_count > 0)
+        (void)close(t->unsynced[--t->unsynced_count].fd);
+    if (t->list != NULL) export_list_deinit(t->list);
+    arena_deinit(&t->arena);
+    (void)close(t->root);
+    t->staged_count = t->staged_bytes = 0;
+    t->is_open = false;
+}
