@@ -120,8 +120,8 @@ def run_page(folder, page):
     run_blocks(folder, read(os.path.join(ROOT, page)))
 
 
-def run_recipes(folder):
-    run_blocks(folder, '```sh\nPATH="$BIN:$PATH"\n```\n\n' + read(f"{ROOT}/doc/scripting.md"))
+def run_recipes(folder, page):
+    run_blocks(folder, '```sh\nPATH="$BIN:$PATH"\n```\n\n' + read(f"{ROOT}/doc/{page}.md"))
 
 
 def wrong_examples_fail(folder):
@@ -138,5 +138,7 @@ def wrong_examples_fail(folder):
 def add(tap):
     tap.case("the commands of the README work", run_page, "README.md")
     tap.case("the commands of the tutorial print what it shows", run_page, "doc/tutorial.md")
-    tap.case("the recipes for scripts print what the page shows", run_recipes)
+    tap.case("the recipes for scripts print what the page shows", run_recipes, "scripting")
+    tap.case("the recipes for configuration print what the page shows", run_recipes,
+             "configuration")
     tap.case("a failing command, wrong output or unknown target is noticed", wrong_examples_fail)
