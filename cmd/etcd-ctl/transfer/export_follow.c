@@ -132,9 +132,13 @@ static void try_command(struct follower *f)
 static int receive(struct follower *f, uint64_t until_ns, struct errmsg *em)
 {
     struct client_status st = {GRPC_OK, ""};
-    int rc = E_AGAIN;
-    for (uint64_t now_ns = 0; rc == E_AGAIN && (now_ns = session_now_ns()) < until_ns;)
-        rc = client_watch_next(&f->watch, min_ns(until_ns - now_ns, PROGRESS_MS * NS_PER_MS), &st);
+    uint64_t now_ns = session_now_ns();
+    int rc = 0;
+    do { /* at least once, so that a delay of this process does not pass for silence */
+        const uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 1;
+        rc = client_watch_next(&f->watch, min_ns(left_ns, PROGRESS_MS * NS_PER_MS), &st);
+        now_ns = session_now_ns();
+    } while (rc == E_AGAIN && now_ns < until_ns);
     if (rc == 0 && f->watch.response->canceled) rc = client_status_error(&st);
     if (rc < 0 && rc != E_AGAIN) (void)ctl_fail(f->job->ctl, rc, &st, em);
     return rc;
@@ -201,7 +205,8 @@ static int take_burst(struct session *s, void *arg, struct errmsg *em)
     map_bytes_init(&f->changes, &os_heap, os_seed());
     arena_init(&f->arena, &os_heap, (size_t)BURST_BYTES + KEY_RESPONSE_BYTES_MAX);
     f->burst_bytes = 0;
-    while (!f->is_stale && f->burst_bytes < BURST_BYTES && (rc = receive(f, until_ns, em)) == 0) {
+    while (!f->is_stale && f->burst_bytes < BURST_BYTES && session_now_ns() < latest_ns &&
+           (rc = receive(f, until_ns, em)) == 0) {
         const size_t before = f->burst_bytes;
         take_response(f);
         if (f->burst_bytes == before) continue;
@@ -220,12 +225,14 @@ static int take_burst(struct session *s, void *arg, struct errmsg *em)
 
 /* --- following -------------------------------------------------------------------------------- */
 
-/* Returns whether the run's error may pass without a change to the command line. */
+/* Returns whether the run's error may pass without a change to the command line. Unknown is
+ * what upstream reports for a login that it drops during an election. */
 static bool may_pass(const struct ctl *ctl, int status)
 {
     const struct ctl_error *e = ctl->error;
     return status == CLI_NOT_FOUND || e->code == GRPC_UNAVAILABLE ||
-           e->code == GRPC_DEADLINE_EXCEEDED || e->code == GRPC_OUT_OF_RANGE;
+           e->code == GRPC_DEADLINE_EXCEEDED || e->code == GRPC_OUT_OF_RANGE ||
+           e->code == GRPC_UNKNOWN;
 }
 
 /* Warns unless the reason is that of the last warning, and sets the time of the next step. */

@@ -6,7 +6,9 @@ load helper
 # A command that appends the files, as NAME=CONTENT, to `runs` in one line.
 SHOW='echo $(cd out && grep -r "" --exclude=".*" | tr : = | LC_ALL=C sort) >>runs'
 
-follow() { background sh -c 'exec etcd-ctl export "$@" >counts 2>log' - "$@"; }
+follow() {
+    background sh -c 'exec etcd-ctl export --keepalive-timeout 60s "$@" >counts 2>log' - "$@"
+}
 last_run() { [ "$(tail -1 runs 2>/dev/null)" = "$1" ]; }
 entries() { find out -mindepth 1 -printf '%P\n' | LC_ALL=C sort | xargs; }
 txn() { printf '%s\n' '' "$@" '' '' | etcd-ctl txn >/dev/null; }
