@@ -435,9 +435,10 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
         struct convert_dir_opts trial = o;
         trial.dry_run = true;
         rc = change_store(u, v, &trial, m->target, em);
-        if (rc == 0) rc = offline_downgrade(d, m, em);
         o.user = NULL;
     }
+    if (rc == 0 && m->to_upstream && !v->dry_run) rc = offline_dir_cover_hazards(d, em);
+    if (rc == 0 && m->target.major > 0 && !v->dry_run) rc = offline_downgrade(d, m, em);
     offline_dir_unlock(d);
     return rc < 0 ? rc : change_store(u, v, &o, m->target, em);
 }

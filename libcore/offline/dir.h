@@ -138,4 +138,9 @@ struct offline_change {
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
                        struct errmsg *em);
 
+/* If upstream would replay an applied entry on which it panics (apply/hazard.h), records the raft
+ * snapshot that the next start of our server would take. Call it before any other change; it also
+ * works with OFFLINE_DIR_READ. Errors: those of the WAL and of snap_write(). */
+int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em);
+
 #endif

@@ -9,6 +9,7 @@
  *   4. The changed store gets its name. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "node/node_version.h"
 #include "offline/dir_int.h"
 
 /* --- before ----------------------------------------------------------------------------------- */
@@ -68,15 +69,14 @@ static int write_snap(void *arg, const struct snap_content *content, struct errm
     return snap_write(&o, d->paths.snap, content, em);
 }
 
-static int open_wal(struct changing *c, struct errmsg *em)
+static int open_wal(struct changing *c, struct wal_snapshot at, struct errmsg *em)
 {
     struct offline_dir *d = c->d;
     struct wal_contents contents = WAL_CONTENTS_EMPTY;
     c->writer = (struct storage_writer){.write_snap = write_snap, .arg = d};
-    int rc =
-        wal_open_repair(&d->wal, d->paths.wal, d->applied, &contents, NULL, &c->writer.wal, em);
+    int rc = wal_open_repair(&d->wal, d->paths.wal, at, &contents, NULL, &c->writer.wal, em);
     if (rc == 0 && !contents.start_found)
-        rc = storage_check_reach(d->paths.db, d->applied.index, contents.last_index, 0, em);
+        rc = storage_check_reach(d->paths.db, at.index, contents.last_index, 0, em);
     wal_contents_deinit(&contents);
     return rc;
 }
@@ -113,7 +113,7 @@ int offline_dir_apply(struct offline_dir *d, struct errmsg *em)
 {
     struct changing c = {.d = d};
     if (d->current == d->store.db) return 0;
-    int rc = open_wal(&c, em);
+    int rc = open_wal(&c, d->applied, em);
     return close_wal(&c, rc < 0 ? rc : apply(&c, em), em);
 }
 
@@ -125,8 +125,34 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
     struct convert_copy copy = change->copy;
     copy.ready = record_snapshot;
     copy.ready_arg = &c;
-    int rc = open_wal(&c, em);
+    int rc = open_wal(&c, d->applied, em);
     if (rc == 0) rc = apply(&c, em);
     if (rc == 0) rc = offline__target_replace(&d->store, &copy, change->name, bytes, em);
+    return close_wal(&c, rc, em);
+}
+
+/* --- a snapshot that the member owes ---------------------------------------------------------- */
+
+/* Servers before 3.6 need their v2 requests, and no snapshot of ours can replace those. */
+static bool replays_hazard(const struct offline_dir *d)
+{
+    if (!d->has_wal || d->refusal.rc < 0 || d->tail_error.rc < 0) return false;
+    if (d->work != OFFLINE_DIR_SETTLED || d->state.members == NULL) return false;
+    if (node_version_parse(membership_version(d->state.members)) < NODE_VERSION(3, 6)) return false;
+    return storage_history_hazard(&d->start.history, d->state.members, d->stored.index) >
+           d->start.newest_snapshot;
+}
+
+int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em)
+{
+    if (!replays_hazard(d)) return 0;
+    struct changing c = {.d = d};
+    struct raft_conf_state conf;
+    const struct storage_snapshot snap = {d->stored.index, d->stored.term, &conf, d->state.members};
+    int rc = node_conf_of_members(snap.members, &conf);
+    if (rc == 0) rc = open_wal(&c, d->stored, em);
+    if (rc == 0) rc = storage_write_snap_file(&c.writer, &snap, d->o->alloc, em);
+    if (rc == 0) rc = storage_write_snap_record(&c.writer, &snap, em);
+    if (rc == 0) rc = storage_sync(&c.writer, em);
     return close_wal(&c, rc, em);
 }
