@@ -5,10 +5,11 @@ and a log until the next member joins.
 
     go_on(cluster, joiner=upstream())    # or go_on(alone(member)) for a harness.Member
 """
+import contextlib
 import json
 import os
 
-from cluster import Cluster
+from cluster import READY, Cluster
 from harness import BIN, expect, until
 from rows import rows_of
 
@@ -17,7 +18,8 @@ ROOT = "--user=root:root"
 
 
 def alone(member):
-    """Restarts a running harness.Member as the only member of a Cluster, which is returned."""
+    """Restarts a running harness.Member as the only member of a Cluster, which is returned. Its
+    ports change."""
     member.stop()
     folder = os.path.join(member.folder, f"cluster-{os.urandom(4).hex()}")
     cluster = Cluster(folder, "--bcrypt-cost=4", programs=[member.program])
@@ -36,7 +38,7 @@ def change(member, command, done):
 
 
 def compact_and_defragment(cluster):
-    """Compacts before any further write, so that the rows go from the pages as they were written."""
+    """Compacts before any further write, which would rearrange the pages."""
     read = json.loads(cluster[0].insist("get", "no-key", "-w", "json"))
     change(cluster[0], f"compaction --physical {read['header']['revision']}", "has been compacted")
     for member in cluster.members:
@@ -47,6 +49,7 @@ def compact_and_defragment(cluster):
 def use_authentication(cluster):
     first = cluster[0]
     change(first, "user add root:root", "already exists")
+    first.insist("user", "passwd", "root", "--interactive=false", input="root\n")
     first.insist("user", "grant-role", "root", "root")
     first.insist(ROOT, "auth", "enable")
     revisions = {}
@@ -92,7 +95,15 @@ def expect_equal_tables(cluster):
 
 def join(cluster, program):
     """Adds a member, and returns it when it is a voter."""
-    member = cluster.add(learner=True, program=program).start()
+    member = cluster.add(learner=True, program=program).spawn()
+
+    # After a snapshot, upstream counts itself as behind until it has applied one more entry. Above
+    # index 5,000 it then proposes nothing, so in an idle cluster it would never become ready.
+    def started():
+        cluster[0].ctl("put", "joining", member.name, check=False)
+        return READY in member.log() or not member.running
+    until(started, f"{member} serves", pause_s=0.3)
+    member.wait_ready()
     change(cluster[0], f"member promote {member.hex_id}", "can only promote a learner member")
     return member
 
@@ -112,9 +123,10 @@ def restart(cluster):
         member.start()
 
 
-def go_on(cluster, joiner=None):
-    """Uses the cluster as its owner will, and compares every table. `joiner` is the program of a
-    member that joins for that time; by default it is ours."""
+def go_on(cluster, joiner=None, idle=contextlib.nullcontext):
+    """Uses the cluster as its owner will, and compares every table. Authentication must be off.
+    `joiner` is the program of a member that joins for that time; by default it is ours. `idle` is
+    a context in which the caller's load pauses."""
     compact_and_defragment(cluster)
     joined = join(cluster, joiner)
     use_authentication(cluster)
@@ -123,5 +135,6 @@ def go_on(cluster, joiner=None):
         cluster.make_leader(member)
         member.insist("put", "leader", member.name)
     compact_and_defragment(cluster)
-    expect_equal_tables(cluster)
+    with idle():
+        expect_equal_tables(cluster)
     leave(cluster, joined)

@@ -57,7 +57,7 @@ def a_snapshot_from_before_any_user(folder, variable):
 
 
 def end_in_a_downgrade(folder, version=None):
-    """Returns a member that has ended with the lower version in its store, but without a snapshot."""
+    """Returns a member that was killed with the lower version in its store, but no snapshot."""
     member = Cluster(folder, CHEAP_LOGINS, programs=[server(version)]).start()[0]
     await_storage_version([member], "3.7.0")
     obstacle = os.path.join(member.data, "member/snap/snap.tmp")
@@ -76,14 +76,29 @@ def the_storage_version_waits_for_the_snapshot(folder):
     expect(len(snapshots(member)), 1)
 
 
-def a_kill_in_a_downgrade(folder, version):
-    """0.3.0 lowers the storage version at its next start, so only the WAL shows what is missing."""
+def migrate_takes_the_snapshot_that_is_owed(folder):
+    member = end_in_a_downgrade(folder)
+    command = (UTL, "migrate", "--data-dir", member.data, "--to-storage", "bbolt")
+    for options, count in ((["--dry-run"], 0), ([], 1), ([], 1)):
+        output(*command, *options)
+        expect(len(snapshots(member)), count, options)
+    await_storage_version([member.start()], "3.6.0")
+
+
+def upgrade(member, version, upgrades):
+    """Without an upgrade of the server, it is left to etcd-utl to take the snapshot."""
+    if upgrades:
+        if version:
+            move(member, OURS)
+        until(lambda: snapshots(member), "a snapshot")
+
+
+def a_kill_in_a_downgrade(folder, version, upgrades=True):
+    """0.3.0 lowers the storage version all the same, so only the WAL shows what is missing."""
     theirs = upstream("ETCD_36")
     member = end_in_a_downgrade(folder, version).start()
     await_storage_version([member], "3.6.0")
-    if version:
-        move(member, OURS)
-        until(lambda: snapshots(member), "a snapshot")
+    upgrade(member, version, upgrades)
     move(member, theirs)
     until(lambda: not member.status().get("downgradeInfo", {}).get("enabled"), "the downgrade ends")
     go_on(member.cluster, theirs)
@@ -125,12 +140,10 @@ def upstream_joins_after_34(folder, version):
     go_on(member.cluster, theirs)
 
 
-def upstream_gets_a_directory_of_34(folder, version):
+def upstream_gets_a_directory_of_34(folder, version, upgrades=True):
     theirs = upstream()
     member = take_over_34(folder, version)
-    if version:
-        move(member, OURS)
-    until(lambda: snapshots(member), "a snapshot")
+    upgrade(member, version, upgrades)
     expect(move(member, theirs).insist("get", "key"), "key\nof 3.4\n")
     go_on(member.cluster, theirs)
 
@@ -140,6 +153,7 @@ def register(tap):
         tap.long_case(f"logs: {name} gets a snapshot from before any user",
                       a_snapshot_from_before_any_user, variable)
     for case in (the_storage_version_waits_for_the_snapshot,
+                 migrate_takes_the_snapshot_that_is_owed,
                  a_joiner_gets_the_store_after_a_downgrade):
         tap.case(f"logs: {case.__name__.replace('_', ' ')}", case)
     for name, case in (("3.6 starts after a kill in a downgrade", a_kill_in_a_downgrade),
@@ -148,3 +162,6 @@ def register(tap):
                        ("3.7 starts after a takeover from 3.4", upstream_gets_a_directory_of_34)):
         tap.long_case(f"logs: {name} by this release", case, None)
         tap.long_case(f"logs: {name} by 0.3.0", case, "0.3.0")
+        if "starts" in name:
+            tap.long_case(f"logs: {name} by 0.3.0, with only etcd-utl upgraded", case, "0.3.0",
+                          False)

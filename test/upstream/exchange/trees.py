@@ -6,6 +6,7 @@ import struct
 import subprocess
 
 from cluster import release, upstream
+from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in
 from helpers import STORES, UTL, digest, go_program, output
 from raw import Raw
@@ -139,12 +140,13 @@ def upstream_compacts(folder, writer, cure):
     member.start().ctl("compaction", "--physical", str(revision))
     member.stop()
     expect(member.start().ctl("get", "key468"), f"key468\n{'v' * 900}\n")
+    go_on(alone(member))
 
 
 def register(tap):
     tap.case("trees: every count of equal rows", every_count, 0, (300, 170), 90)
     tap.case("trees: every count of mixed rows", every_count, 1, (1500, 1000), 120)
-    for seed, sizes, rows_max in ((2, (500, 2000), 250), (3, (3000, 10), 60), (4, (300, 0), 1400)):
+    for seed, sizes, rows_max in ((2, (700, 2000), 150), (3, (3000, 10), 100), (4, (600, 0), 250)):
         tap.long_case(f"trees: every count of rows of up to {sizes} bytes", every_count, seed,
                       sizes, rows_max)
     tap.case("trees: revisions that fill a branch", revisions, 123, BUCKETS)

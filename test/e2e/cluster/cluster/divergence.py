@@ -7,6 +7,7 @@ import time
 import urllib.request
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release_0_1, upstream
+from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from recovery import LAX, damage_a_value, put_many
 
@@ -376,6 +377,7 @@ def to_upstream_and_back(folder):
     run_as(member, None)
     expect_agreement(cluster)
     expect(history_id(member), before)
+    go_on(cluster, upstream())
 
 
 def rolled_back_in_two_ways(folder):
@@ -429,6 +431,7 @@ def restored_by_both_tools(folder):
         start_alone(member)
     cluster[2].program = cluster[0].program
     expect_agreement(cluster.start())
+    go_on(cluster, upstream())
 
 
 def the_alarm_names_a_changed_upstream_member(folder):

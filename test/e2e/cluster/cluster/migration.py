@@ -6,6 +6,7 @@ import shlex
 import subprocess
 
 from cluster import upstream
+from handover import go_on
 from harness import BIN, DEADLINE_S, ROOT, expect, until
 from rows import rows_of
 from tls_cluster import SecureCluster
@@ -156,6 +157,8 @@ def there_and_back(folder, variable, title):
         commands = blocks("In place")
     each_member(cluster, load, theirs, commands[-1].replace("make install", "install upstream"))
     print(f"# {load.finish()}")
+    cluster[0].insist("auth", "disable")
+    go_on(cluster, theirs)
 
 
 def register(tap):

@@ -9,6 +9,7 @@ import time
 
 import power_loss as replay
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
+from handover import go_on
 from harness import BIN, LONG, expect, fresh_seed, until
 from removal import wal_holds
 from workload import Workload
@@ -122,6 +123,7 @@ def a_term_that_etcd_34_left_in_the_store_is_ignored(folder, signum):
     member.stop(signum)
     member.program = ours
     expect(member.start().ctl("get", "a"), "a\n1\n")
+    go_on(cluster)
 
 
 def power_losses_lose_nothing(folder, rounds):

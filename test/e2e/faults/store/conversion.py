@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 from cluster import Cluster, upstream
+from handover import go_on
 from harness import Member, Skip, expect, expect_in, tree, until
 from sample import (
     FORMAT,
@@ -167,6 +168,7 @@ def a_mixed_cluster_agrees_on_compressed_values(folder):
     cluster.expect_equal_hashes()
     for m in cluster.members:
         expect(get_all(m), pairs)
+    go_on(cluster, upstream())
 
 
 # --- earlier releases ----------------------------------------------------------------------------

@@ -7,6 +7,7 @@ import subprocess
 
 import harness
 from cluster import Cluster
+from handover import go_on
 from harness import BIN, expect, expect_in, until
 from random_requests import random_request
 from v2_api import Client, add_cases, etcd_34, start, start_34
@@ -95,6 +96,7 @@ def applied_keys_are_saved_and_each_start_warns(folder):
     second = cluster.add("--enable-v2").start()
     expect(Client(second).tree(), {"/d": None, "/d/old": "1", "/both": "new"})
     cluster.expect_equal_hashes()
+    go_on(cluster, os.environ.get("ETCD_PEER"))
 
 
 def migrate_warns_and_deep_keys_need_force(folder):

@@ -5,6 +5,7 @@ import shutil
 
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
 from cluster import upstream
+from handover import alone, go_on
 from harness import Member, expect, unpack_golden, until
 from raw import kvs
 
@@ -86,6 +87,8 @@ def upstream_takes_over_and_hands_back(folder):
     expect(state_of(member.start()), before)
     with Api(member) as api:
         expect(api.try_login("bob", "pässwörd").status, OK)
+    member.ctl(ROOT, "auth", "disable")
+    go_on(alone(member))
 
 
 def register(tap):

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 from cluster import Cluster, upstream
+from handover import alone, go_on
 from harness import BIN, DEADLINE_S, ROOT, Member, Skip, expect, expect_in, until
 from kit import add_cases, arguments, backup, leftovers, manifests, newest_file, restored
 from pki import Authority
@@ -123,6 +124,7 @@ def upstream_is_saved_and_restores_it(folder, variable, mixed):
     single = Member(f"{folder}/single", program=program)
     upstream_restore(program, f"{folder}/db", single.data)
     expect(single.start().ctl("get", "", "--prefix", "--keys-only").split(), ["a", "b"])
+    go_on(alone(single))
 
 
 def backups_from_before_a_migration_are_pruned(folder):
