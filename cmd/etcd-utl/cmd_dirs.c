@@ -25,7 +25,8 @@
 #define DIRS(field) offsetof(struct utl_dir_values, field)
 
 const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory (required)", NULL},
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory, unless it is the argument",
+     NULL},
     {"store-format", CLI_INT, 0, DIRS(format), NULL,
      "convert our store to this format, 1 or 2; by default it keeps its own", "1 2"},
     {"store-compression", CLI_STRING, 0, DIRS(compression), "zstd",
@@ -33,7 +34,8 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
-    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory (required)", NULL},
+    {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory, unless it is the argument",
+     NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "WAL directory, if it is not member/wal in the data directory", NULL},
     {"target-version", CLI_STRING, 0, DIRS(target), NULL,
@@ -48,6 +50,7 @@ const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
      "with --to-storage: run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_compact_rows[UTL_COMPACT_ROWS] = {
+    OFFLINE_DATA_DIR_ROW(DIRS(source)),
     {"rev", CLI_INT, 0, DIRS(revision), NULL, "revision to compact to (required)", NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(source.wal_dir), NULL,
      "WAL directory, if it is not member/wal in the data directory", NULL},
@@ -55,12 +58,13 @@ const struct cli_flag utl_compact_rows[UTL_COMPACT_ROWS] = {
      "report how much would be removed but write nothing", NULL}};
 
 const struct cli_flag utl_check_rows[UTL_CHECK_ROWS] = {
+    OFFLINE_DATA_DIR_ROW(DIRS(source)),
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "WAL directory, if it is not member/wal in the data directory", NULL}};
 
 const struct cli_flag utl_save_rows[UTL_SAVE_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL,
-     "data directory of a stopped member (required)", NULL},
+     "data directory of a stopped member, unless it is the second argument", NULL},
     {"skip-damaged", CLI_BOOL, 0, DIRS(skip_damaged), NULL,
      "leave out revisions that fail their checksum, and list them", NULL},
     OFFLINE_SOURCE_ROWS(DIRS(source))};
@@ -112,10 +116,12 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const char *const needed[] = {"data-dir", NULL};
     struct utl *u = arg;
-    const struct utl_dir_values *v = call->values;
+    struct utl_dir_values values = *(const struct utl_dir_values *)call->values;
+    const struct utl_dir_values *v = &values;
     struct offline_defrag_result r;
     struct offline_defrag_how how;
-    int status = utl_required(call, needed, em);
+    int status = utl_take_data_dir(call, 0, &values.data_dir) ? CLI_OK
+                                                              : utl_required(call, needed, em);
     if (status == CLI_OK) status = defrag_how(v, call, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
@@ -163,6 +169,7 @@ int utl_compact(void *arg, struct cli_call *call, struct errmsg *em)
     const struct utl_dir_values *v = call->values;
     struct offline_compact_result r;
     enum cli_format format = CLI_SIMPLE;
+    offline_use_data_dir(&u->tool, call, &v->source);
     int status = utl_required(call, needed, em);
     if (status == CLI_OK) status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = offline_format(&u->tool, CLI_ROW_FORMATS, &format, em);
@@ -210,6 +217,7 @@ int utl_check(void *arg, struct cli_call *call, struct errmsg *em)
     struct check_out out = {.u = u};
     enum cli_format format = CLI_SIMPLE;
     unsigned faults = 0;
+    offline_use_data_dir(&u->tool, call, &v->source);
     int status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = offline_format(&u->tool, CLI_ROW_FORMATS, &format, em);
     if (status != CLI_OK) return status;
@@ -257,9 +265,11 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
 {
     static const char *const needed[] = {"data-dir", NULL};
     struct utl *u = arg;
-    const struct utl_dir_values *v = call->values;
+    struct utl_dir_values values = *(const struct utl_dir_values *)call->values;
+    const struct utl_dir_values *v = &values;
     struct offline_save_result r;
-    int status = utl_required(call, needed, em);
+    int status = utl_take_data_dir(call, 1, &values.data_dir) ? CLI_OK
+                                                              : utl_required(call, needed, em);
     if (status == CLI_OK && call->args.count != 1) {
         status = cli_fail(em, CLI_BAD_ARGS, "snapshot save requires exactly one argument");
     }
@@ -371,13 +381,14 @@ static int to_storage(struct utl *u, const struct utl_dir_values *v,
     return rc;
 }
 
-static int check_migrate(const struct utl_dir_values *v, struct cli_call *call,
+static int check_migrate(struct utl_dir_values *v, struct cli_call *call,
                          struct convert_version *target, struct errmsg *em)
 {
     static const char *const both[] = {"data-dir", "target-version", NULL};
     bool storage = utl_given(call, "to-storage"), version = utl_given(call, "target-version");
     int status = CLI_OK;
-    if (!storage || !utl_given(call, "data-dir")) status = utl_required(call, both, em);
+    bool has_dir = utl_take_data_dir(call, 0, &v->data_dir);
+    if (!storage || !has_dir) status = utl_required(call, has_dir ? both + 1 : both, em);
     if (status == CLI_OK && version) status = parse_version(v->target, target, em);
     if (status != CLI_OK || !storage) return status;
     if (bytes_eq(v->storage, bytes_str("bbolt")) || bytes_eq(v->storage, bytes_str("lmdb")))
@@ -446,11 +457,12 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
-    const struct utl_dir_values *v = call->values;
+    struct utl_dir_values values = *(const struct utl_dir_values *)call->values;
+    const struct utl_dir_values *v = &values;
     struct offline_migration m = {.to_upstream = bytes_eq(v->storage, bytes_str("bbolt")),
                                   .force = v->force};
     struct offline_dir d;
-    int status = check_migrate(v, call, &m.target, em);
+    int status = check_migrate(&values, call, &m.target, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);

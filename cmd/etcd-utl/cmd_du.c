@@ -5,7 +5,8 @@
 #include "utl.h"
 
 const struct cli_flag utl_du_rows[UTL_DU_ROWS] = {
-    OFFLINE_DU_ROWS, OFFLINE_SOURCE_ROWS(offsetof(struct utl_du_values, source))};
+    OFFLINE_DU_ROWS, OFFLINE_DATA_DIR_ROW(offsetof(struct utl_du_values, source)),
+    OFFLINE_SOURCE_ROWS(offsetof(struct utl_du_values, source))};
 
 static int measure(struct utl *u, struct bytes file, struct offline_du *du, struct errmsg *em)
 {
@@ -26,6 +27,7 @@ int utl_du(void *arg, struct cli_call *call, struct errmsg *em)
     const struct utl_du_values *v = call->values;
     struct offline_du du = {
         .opts = &u->tool.opts, .values = &v->du, .with_history = true, .em = em};
+    offline_use_data_dir(&u->tool, call, &v->source);
     if (call->args.count < 1 || call->args.count > 2)
         return cli_fail(em, CLI_BAD_ARGS, "du needs a file and an optional prefix");
     if (call->args.count == 2) du.prefix = call->args.items[1];

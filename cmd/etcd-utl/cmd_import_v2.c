@@ -6,7 +6,8 @@
 #define IMPORT(field) offsetof(struct utl_import_values, field)
 
 const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS] = {
-    {"data-dir", CLI_STRING, 0, IMPORT(data_dir), NULL, "data directory (required)", NULL},
+    {"data-dir", CLI_STRING, 0, IMPORT(data_dir), NULL, "data directory, unless it is the argument",
+     NULL},
     {"wal-dir", CLI_STRING, 0, IMPORT(wal_dir), NULL,
      "WAL directory, if it is not member/wal in the data directory", NULL},
     {"output", CLI_STRING, 0, IMPORT(output), NULL,
@@ -33,14 +34,15 @@ int utl_import_v2(void *arg, struct cli_call *call, struct errmsg *em)
     struct utl *u = arg;
     const struct utl_import_values *v = call->values;
     struct datadir dir;
-    int status = utl_required(call, needed, em);
+    struct bytes root = v->data_dir;
+    int status = utl_take_data_dir(call, 0, &root) ? CLI_OK : utl_required(call, needed, em);
     if (status == CLI_OK) status = offline_wrong_count(call, 0, em);
     if (status != CLI_OK) return status;
-    if (v->data_dir.len == 0 || (utl_given(call, "output") && v->output.len == 0)) {
+    if (root.len == 0 || (utl_given(call, "output") && v->output.len == 0)) {
         return cli_fail(em, CLI_BAD_ARGS, "--data-dir and --output must not be empty");
     }
-    if (datadir_init(&dir, cli_text(v->data_dir), cli_text(v->wal_dir)) < 0) {
-        return cli_fail(em, CLI_ERROR, "the path is too long: %s", cli_text(v->data_dir));
+    if (datadir_init(&dir, cli_text(root), cli_text(v->wal_dir)) < 0) {
+        return cli_fail(em, CLI_ERROR, "the path is too long: %s", cli_text(root));
     }
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});

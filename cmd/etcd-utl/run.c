@@ -60,6 +60,14 @@ int utl_required(struct cli_call *call, const char *const *names, struct errmsg 
     return cli_fail(em, CLI_ERROR, "required flag(s) %s not set", missing);
 }
 
+bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir)
+{
+    if (utl_given(call, "data-dir")) return true;
+    if (call->args.count != own + 1) return false;
+    *dir = call->args.items[--call->args.count];
+    return true;
+}
+
 /* --- the bar --------------------------------------------------------------------------------------------- */
 
 void utl_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)

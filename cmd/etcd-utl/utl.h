@@ -62,6 +62,10 @@ bool utl_given(const struct cli_call *call, const char *name);
 /* The flags of `names` (ended by NULL) must be given. Returns an exit code, with cobra's words. */
 int utl_required(struct cli_call *call, const char *const *names, struct errmsg *em);
 
+/* For a command with a flag --data-dir, whose value is `*dir`: without the flag, takes the argument
+ * after the command's `own` ones in its place. Returns whether there is either. */
+bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir);
+
 /* A bar on standard error, on a terminal and for long jobs only. */
 void utl_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes);
 /* Takes the bar away. */
@@ -108,7 +112,7 @@ extern const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS];
 
 struct utl_dir_values {
     struct bytes data_dir, wal_dir, target, storage, compression;
-    struct offline_source source; /* of snapshot save */
+    struct offline_source source; /* of snapshot save, compact and check */
     int64_t revision, format, quota_bytes;
     bool force, dry_run, skip_damaged;
 };
@@ -119,12 +123,12 @@ struct utl_du_values {
 };
 
 enum {
-    UTL_DU_ROWS = 5,
+    UTL_DU_ROWS = 6,
     UTL_RESTORE_ROWS = 18,
     UTL_DEFRAG_ROWS = 4,
     UTL_MIGRATE_ROWS = 7,
-    UTL_COMPACT_ROWS = 3,
-    UTL_CHECK_ROWS = 1,
+    UTL_COMPACT_ROWS = 4,
+    UTL_CHECK_ROWS = 2,
     UTL_SAVE_ROWS = 4
 };
 extern const struct cli_flag utl_du_rows[UTL_DU_ROWS];

@@ -42,6 +42,16 @@ void offline_use_source(struct offline_tool *t, const struct offline_source *sou
     t->opts.warn_arg = t->err;
 }
 
+void offline_use_data_dir(struct offline_tool *t, struct cli_call *call,
+                          const struct offline_source *source)
+{
+    if (source->data_dir.len == 0 || call->args.count >= OFFLINE_WORDS_MAX) return;
+    t->words[0] = source->data_dir;
+    for (size_t i = 0; i < call->args.count; i++)
+        t->words[i + 1] = call->args.items[i];
+    call->args = (struct cli_words){t->words, call->args.count + 1};
+}
+
 int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
                       struct errmsg *em)
 {
@@ -82,7 +92,8 @@ static int out_of_memory(struct errmsg *em)
 
 /* --- status -------------------------------------------------------------------------------------------------- */
 
-const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS] = {OFFLINE_SOURCE_ROWS(0)};
+const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS] = {OFFLINE_DATA_DIR_ROW(0),
+                                                                  OFFLINE_SOURCE_ROWS(0)};
 
 struct faults {
     struct cli_out text; /* kept, the number comes first */
@@ -174,6 +185,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_db *db = NULL;
     struct offline_status s;
     enum cli_format format = CLI_SIMPLE;
+    offline_use_data_dir(t, call, call->values);
     if (call->args.count != 1) {
         return cli_fail(em, CLI_BAD_ARGS, "snapshot status requires exactly one argument");
     }
@@ -201,6 +213,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
 const struct cli_flag offline_hashkv_rows[OFFLINE_HASHKV_ROWS] = {
     {"rev", CLI_INT, 0, offsetof(struct offline_hashkv_values, revision), NULL,
      "last revision to hash; 0 means the latest", NULL},
+    OFFLINE_DATA_DIR_ROW(offsetof(struct offline_hashkv_values, source)),
     OFFLINE_SOURCE_ROWS(offsetof(struct offline_hashkv_values, source))};
 
 static void hashkv_table(struct cli_out *o, const struct offline_hashkv *h)
@@ -250,6 +263,7 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_db *db = NULL;
     struct offline_hashkv h;
     enum cli_format format = CLI_SIMPLE;
+    offline_use_data_dir(t, call, &v->source);
     int status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
@@ -296,6 +310,7 @@ const struct cli_flag offline_get_rows[OFFLINE_GET_ROWS] = {
     {"null", CLI_BOOL, '0', GET(null), NULL, "end each key and value with NUL", NULL},
     {"must-exist", CLI_BOOL, 0, GET(must_exist), NULL, "exit with status 6 if no key is found",
      NULL},
+    OFFLINE_DATA_DIR_ROW(GET(source)),
     OFFLINE_SOURCE_ROWS(GET(source))};
 
 static void put_lines(struct cli_out *o, const struct offline_get_values *v, const struct pb_kv *kv)
@@ -414,6 +429,7 @@ int offline_run_get(void *arg, struct cli_call *call, struct errmsg *em)
     enum cli_format format = CLI_SIMPLE;
     struct buf end;
     buf_init(&end, t->opts.alloc, SIZE_MAX / 2);
+    offline_use_data_dir(t, call, &v->source);
     int status = get_range(call, v, &end, &o, em);
     if (status == CLI_OK) status = offline_format(t, KEY_FORMATS, &format, em);
     if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
@@ -436,6 +452,7 @@ const struct cli_flag offline_export_rows[OFFLINE_EXPORT_ROWS] = {
      "select only keys with this prefix", NULL},
     {"null", CLI_BOOL, '0', offsetof(struct offline_export_values, null), NULL,
      "print keys and values terminated by NUL instead of JSON", NULL},
+    OFFLINE_DATA_DIR_ROW(offsetof(struct offline_export_values, source)),
     OFFLINE_SOURCE_ROWS(offsetof(struct offline_export_values, source))};
 
 /* All keys of a prefix, "" being every key there is. */
@@ -463,6 +480,7 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_db *db = NULL;
     struct offline_keys *k = NULL;
     enum cli_format format = CLI_SIMPLE;
+    offline_use_data_dir(t, call, &v->source);
     if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "export needs one file");
     int status = offline_format(t, LINE_FORMATS, &format, em);
     if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);

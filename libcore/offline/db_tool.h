@@ -13,11 +13,14 @@
 /* Exit codes beside those of cli/cli.h; `diff` is like diff(1). */
 enum { OFFLINE_EXIT_DIFFERENT = 1, OFFLINE_EXIT_TROUBLE = 2, OFFLINE_EXIT_NOT_FOUND = 6 };
 
+enum { OFFLINE_WORDS_MAX = 4 }; /* more than any command takes */
+
 struct offline_tool {
     struct offline_opts opts;
     struct cli_out *out, *err;
-    const struct bytes *write_out; /* the value of -w */
-    struct offline_spool input;    /* what FILE `-` stands for, once it has been read */
+    const struct bytes *write_out;         /* the value of -w */
+    struct offline_spool input;            /* what FILE `-` stands for, once it has been read */
+    struct bytes words[OFFLINE_WORDS_MAX]; /* see offline_use_data_dir() */
 };
 
 /* What -w asks for; `allowed` has bits 1 << enum cli_format. Returns an exit code. */
@@ -29,6 +32,7 @@ int offline_wrong_count(struct cli_call *call, size_t wanted, struct errmsg *em)
 /* The flags of every command that reads the content of a data directory. */
 struct offline_source {
     struct bytes wal_dir;
+    struct bytes data_dir; /* only with OFFLINE_DATA_DIR_ROW */
     bool store_only;
 };
 
@@ -42,6 +46,17 @@ struct offline_source {
         "store-only", CLI_BOOL, 0, (at) + offsetof(struct offline_source, store_only), NULL,       \
             "read a data directory's store without the writes that only its WAL holds", NULL       \
     }
+
+/* One more row, for a command whose first argument may be given as a flag. */
+#define OFFLINE_DATA_DIR_ROW(at)                                                                   \
+    {                                                                                              \
+        "data-dir", CLI_STRING, 0, (at) + offsetof(struct offline_source, data_dir), NULL,         \
+            "data directory, in place of the first argument", NULL                                 \
+    }
+
+/* Makes --data-dir, if it is given, the first argument of the call. */
+void offline_use_data_dir(struct offline_tool *t, struct cli_call *call,
+                          const struct offline_source *source);
 
 /* Sets `t->opts` for offline_db_open_current(), with warnings to `t->err`. Borrows `source`. */
 void offline_use_source(struct offline_tool *t, const struct offline_source *source);
@@ -82,10 +97,10 @@ struct offline_diff_values {
 };
 
 enum {
-    OFFLINE_STATUS_ROWS = 2, /* its values are a struct offline_source */
-    OFFLINE_HASHKV_ROWS = 3,
-    OFFLINE_GET_ROWS = 12,
-    OFFLINE_EXPORT_ROWS = 5,
+    OFFLINE_STATUS_ROWS = 3, /* its values are a struct offline_source */
+    OFFLINE_HASHKV_ROWS = 4,
+    OFFLINE_GET_ROWS = 13,
+    OFFLINE_EXPORT_ROWS = 6,
     OFFLINE_DIFF_ROWS = 8
 };
 extern const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS];
