@@ -93,6 +93,7 @@ static int check_dir(struct offline__check *c, struct errmsg *em)
     struct errmsg why = {""};
     int rc = offline_dir_open(&d, c->c->opts, c->c->path, c->c->wal_dir, OFFLINE_DIR_READ, &why);
     c->watched = d.store.db;
+    c->for_start = true;
     if (rc == E_EXIST) {
         offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
         rc = 0;

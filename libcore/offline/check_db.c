@@ -4,9 +4,9 @@
 
 #include "base/endian.h"
 #include "base/err.h"
-#include "membership/membership.h"
 #include "offline/check_int.h"
 #include "offline/db_rows.h"
+#include "storage/tables.h"
 
 /* A record for the order by keys: hash of the key, number of the row, and what continues from row to row. */
 enum { HASH_BYTES = 16, RECORD_BYTES = HASH_BYTES + 8 + 8 + 8 + 8 + 8 + 1, ROW_FAULTS_MAX = 100 };
@@ -188,9 +188,10 @@ static int check_meta(struct db_check *d)
                            "a compaction at %" PRId64 " is not finished; the next start resumes it",
                            marks.scheduled);
     }
-    struct membership *m = NULL;
-    rc = membership_load(offline_db_opts(d->db)->alloc, offline_db_face(d->db), d->read, &m, &why);
-    membership_unref(m);
+    struct storage_state tables = {.members = NULL};
+    rc = storage_load_small(offline_db_opts(d->db)->alloc, offline_db_face(d->db), d->read, &tables,
+                            &why);
+    storage_state_deinit(&tables);
     if (rc == E_CORRUPT) bad(d, why.text);
     return rc == E_CORRUPT ? 0 : rc;
 }
@@ -216,13 +217,21 @@ static void sum_up(struct db_check *d)
 static int check_open(struct db_check *d)
 {
     const struct backend *b = offline_db_face(d->db);
-    const struct convert_scan scan = {
-        .row = check_row, .fault = page_fault, .arg = d, .tables = CONVERT_ALL_TABLES};
+    const struct convert_scan scan = {.row = check_row,
+                                      .fault = page_fault,
+                                      .arg = d,
+                                      .tables = CONVERT_ALL_TABLES,
+                                      .for_copy = d->c->for_start};
     unsigned before = d->c->faults;
     int rc = b->read_begin(b->arg, &d->read, d->em);
     if (rc < 0) return rc;
     rc = offline_sort_new(offline_db_opts(d->db), 0, &d->rows, d->em);
     if (rc == 0) rc = offline_db_scan(d->db, &scan, d->em);
+    if (rc == E_UNSUPPORTED) {
+        bad(d, d->em->text);
+        d->em->text[0] = '\0';
+        rc = E_CORRUPT;
+    }
     /* With damaged pages rows are lacking, and what follows from them would be said again and again. */
     if (rc == E_CORRUPT && d->c->faults > before)
         rc = 0;

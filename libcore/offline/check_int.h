@@ -9,6 +9,7 @@ struct offline__check {
     const struct offline_check *c;
     unsigned faults;
     struct offline_db *watched; /* findings are dropped once a server has opened it; may be NULL */
+    bool for_start;             /* the store is that of a data directory */
     bool has_log;               /* the WAL can be read to its end */
 };
 

@@ -7,8 +7,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "alarm/alarm.h"
-#include "auth/auth.h"
 #include "backend/backend.h"
 #include "base/err.h"
 #include "base/limits.h"
@@ -21,6 +19,7 @@
 #include "os/rwlock.h"
 #include "os/temp_guard.h"
 #include "snap/datadir.h"
+#include "storage/tables.h"
 #include "wal/wal_conf.h"
 
 enum {
@@ -100,14 +99,14 @@ static int load_apply(struct replay *p)
     int rc = b->read_begin(b->arg, &read, p->em);
     if (rc < 0) return rc;
     (void)b->get(read, TABLE_META, bytes_str("confState"), &start.conf_state_json);
-    rc = membership_load(p->o->alloc, b, read, &start.members, p->em);
-    if (rc == 0) rc = alarm_load(p->o->alloc, b, read, &start.alarms, p->em);
-    if (rc == 0) rc = auth_load(p->o->alloc, b, read, &start.auth, p->em);
+    struct storage_state tables = {.members = NULL};
+    rc = storage_load_small(p->o->alloc, b, read, &tables, p->em);
+    start.members = tables.members;
+    start.alarms = tables.alarms;
+    start.auth = tables.auth;
     if (rc == 0) rc = apply_new(&config, &start, &p->apply, p->em);
     b->read_end(read);
-    membership_unref(start.members);
-    alarm_unref(start.alarms);
-    auth_unref(start.auth);
+    storage_state_deinit(&tables);
     return rc;
 }
 

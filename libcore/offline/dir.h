@@ -122,7 +122,8 @@ struct offline_db *offline_dir_take(struct offline_dir *d);
  * that helps. Errors: E_UNSUPPORTED, `refusal`, those of offline_dir_catch_up(). */
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
-/* Puts `current` in the place of the store, if they differ. The WAL is synced first.
+/* Puts `current` in the place of the store, if they differ. The WAL is synced first, and a
+ * snapshot follows if the entries call for one, as in offline_dir_cover_hazards().
  * Errors: those of the WAL and of convert_replace(). */
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em);
 

@@ -55,7 +55,7 @@ int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, stru
 
 /* --- the steps -------------------------------------------------------------------------------- */
 
-/* The open WAL keeps servers out once the locked store has been replaced. */
+/* The WAL is opened at its first use, and then keeps servers out in place of the locked store. */
 struct changing {
     struct offline_dir *d;
     const struct membership *members;
@@ -73,6 +73,7 @@ static int open_wal(struct changing *c, struct wal_snapshot at, struct errmsg *e
 {
     struct offline_dir *d = c->d;
     struct wal_contents contents = WAL_CONTENTS_EMPTY;
+    if (c->writer.wal != NULL) return 0;
     c->writer = (struct storage_writer){.write_snap = write_snap, .arg = d};
     int rc = wal_open_repair(&d->wal, d->paths.wal, at, &contents, NULL, &c->writer.wal, em);
     if (rc == 0 && !contents.start_found)
@@ -93,7 +94,8 @@ static int apply(struct changing *c, struct errmsg *em)
     if (d->current == d->store.db) return 0;
     struct convert_copy copy = offline__target_copy(&d->store);
     copy.from = offline_db_source(d->current);
-    int rc = wal_save_commit(c->writer.wal, d->applied.index, em);
+    int rc = open_wal(c, c->d->applied, em);
+    if (rc == 0) rc = wal_save_commit(c->writer.wal, d->applied.index, em);
     if (rc == 0) rc = wal_sync(c->writer.wal, em);
     if (rc == 0) rc = storage_sync_dirs(d->o->disk, d->paths.wal, 0, em);
     return rc < 0 ? rc : offline__target_replace(&d->store, &copy, "apply", NULL, em);
@@ -106,15 +108,8 @@ static int record_snapshot(void *arg, struct errmsg *em)
     const struct storage_snapshot snap = {c->d->applied.index, c->d->applied.term, &conf,
                                           c->members};
     int rc = node_conf_of_members(c->members, &conf);
+    if (rc == 0) rc = open_wal(c, c->d->applied, em);
     return rc < 0 ? rc : storage_history_cut(&c->d->start.storage, &c->writer, &snap, em);
-}
-
-int offline_dir_apply(struct offline_dir *d, struct errmsg *em)
-{
-    struct changing c = {.d = d};
-    if (d->current == d->store.db) return 0;
-    int rc = open_wal(&c, d->applied, em);
-    return close_wal(&c, rc < 0 ? rc : apply(&c, em), em);
 }
 
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
@@ -125,8 +120,7 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
     struct convert_copy copy = change->copy;
     copy.ready = record_snapshot;
     copy.ready_arg = &c;
-    int rc = open_wal(&c, d->applied, em);
-    if (rc == 0) rc = apply(&c, em);
+    int rc = apply(&c, em);
     if (rc == 0) rc = offline__target_replace(&d->store, &copy, change->name, bytes, em);
     return close_wal(&c, rc, em);
 }
@@ -134,25 +128,39 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
 /* --- a snapshot that the member owes ---------------------------------------------------------- */
 
 /* Servers before 3.6 need their v2 requests, and no snapshot of ours can replace those. */
-static bool replays_hazard(const struct offline_dir *d)
+static bool replays_hazard(const struct offline_dir *d, const struct membership *members,
+                           raft_index index)
 {
     if (!d->has_wal || d->refusal.rc < 0 || d->tail_error.rc < 0) return false;
-    if (d->work != OFFLINE_DIR_SETTLED || d->state.members == NULL) return false;
-    if (node_version_parse(membership_version(d->state.members)) < NODE_VERSION(3, 6)) return false;
-    return storage_history_hazard(&d->start.history, d->state.members, d->stored.index) >
-           d->start.newest_snapshot;
+    if (d->work != OFFLINE_DIR_SETTLED || members == NULL) return false;
+    if (node_version_parse(membership_version(members)) < NODE_VERSION(3, 6)) return false;
+    return storage_history_hazard(&d->start.history, members, index) > d->start.newest_snapshot;
+}
+
+/* The store on disk is at `at`, and has `c->members`. */
+static int cover_hazards(struct changing *c, struct wal_snapshot at, struct errmsg *em)
+{
+    if (!replays_hazard(c->d, c->members, at.index)) return 0;
+    struct raft_conf_state conf;
+    const struct storage_snapshot snap = {at.index, at.term, &conf, c->members};
+    int rc = node_conf_of_members(snap.members, &conf);
+    if (rc == 0) rc = open_wal(c, at, em);
+    if (rc == 0) rc = storage_write_snap_file(&c->writer, &snap, c->d->o->alloc, em);
+    if (rc == 0) rc = storage_write_snap_record(&c->writer, &snap, em);
+    if (rc == 0) rc = storage_sync(&c->writer, em);
+    if (rc == 0) c->d->start.newest_snapshot = at.index;
+    return rc;
 }
 
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em)
 {
-    if (!replays_hazard(d)) return 0;
-    struct changing c = {.d = d};
-    struct raft_conf_state conf;
-    const struct storage_snapshot snap = {d->stored.index, d->stored.term, &conf, d->state.members};
-    int rc = node_conf_of_members(snap.members, &conf);
-    if (rc == 0) rc = open_wal(&c, d->stored, em);
-    if (rc == 0) rc = storage_write_snap_file(&c.writer, &snap, d->o->alloc, em);
-    if (rc == 0) rc = storage_write_snap_record(&c.writer, &snap, em);
-    if (rc == 0) rc = storage_sync(&c.writer, em);
-    return close_wal(&c, rc, em);
+    struct changing c = {.d = d, .members = d->state.members};
+    return close_wal(&c, cover_hazards(&c, d->stored, em), em);
+}
+
+int offline_dir_apply(struct offline_dir *d, struct errmsg *em)
+{
+    struct changing c = {.d = d, .members = d->members};
+    int rc = apply(&c, em);
+    return close_wal(&c, rc < 0 ? rc : cover_hazards(&c, d->applied, em), em);
 }

@@ -61,8 +61,7 @@ static int check_unfinished(const struct offline_dir *d, const struct offline_mi
 static int look_ahead(struct offline_dir *d, const struct offline_migration *m, struct errmsg *em)
 {
     const struct offline_catch_up how = {.skips_v2 = false};
-    const bool older = is_above(bytes_str("3.7"), m->target);
-    if (older) {
+    if (is_above(bytes_str("3.7"), m->target)) {
         int rc = offline_dir_prepare(d, how, em);
         return tolerate(d, m->force || !lowers(d, m->target), rc, em);
     }
@@ -110,11 +109,8 @@ int offline_downgrade(struct offline_dir *d, const struct offline_migration *m, 
 {
     char text[VERSION_BYTES];
     if (!lowers(d, m->target)) return 0;
-    const bool still_above = cluster_is_above(d->members, m->target);
-    /* If the tail has lowered the version, the member had no time for the snapshot that follows. */
-    const bool just_lowered = !still_above && cluster_is_above(d->state.members, m->target);
-    if (!just_lowered && !(still_above && m->to_upstream)) return offline_dir_apply(d, em);
+    if (!m->to_upstream || !cluster_is_above(d->members, m->target))
+        return offline_dir_apply(d, em);
     (void)snprintf(text, sizeof text, "%u.%u.0", m->target.major, m->target.minor);
-    return set_cluster_version(d, still_above ? bytes_str(text) : membership_version(d->members),
-                               em);
+    return set_cluster_version(d, bytes_str(text), em);
 }

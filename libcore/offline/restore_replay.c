@@ -193,6 +193,18 @@ static void warn_of_uncommitted(const struct recovery *c)
     c->o->warn(c->o->warn_arg, text.text);
 }
 
+static void warn_of_change(const struct recovery *c)
+{
+    const raft_index at = c->history.changed_at;
+    struct errmsg text;
+    if (at == 0 || at > c->done.index || c->o->warn == NULL) return;
+    errmsg_set(&text,
+               "%s: the member's store was changed offline at index %" PRIu64
+               ", and the replay lacks that change; prefer a later snapshot",
+               c->replay->wal_dir, at);
+    c->o->warn(c->o->warn_arg, text.text);
+}
+
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
                             int64_t *latest, struct errmsg *em)
 {
@@ -210,6 +222,7 @@ int offline__restore_replay(struct offline_restore_replay *replay, struct offlin
     offline_db_close(rc == 0 ? *db : result);
     if (rc < 0) return rc;
     warn_of_uncommitted(&c);
+    warn_of_change(&c);
     *db = result;
     *latest = replay->revision = c.done.revision;
     replay->index = c.done.index;

@@ -29,6 +29,7 @@ struct survey {
     /* A snapshot from the leader. It replaces the log only once a later record builds on it; after
      * a crash in between, the member continues its old log. Index 0: none. */
     struct wal_snapshot received;
+    raft_index snapshot; /* of the last snapshot record */
     struct arena arena;
 };
 
@@ -141,6 +142,9 @@ static int on_snapshot(struct survey *s, const struct wal_view *v)
     raft_term term = term_of(s->h, snapshot.index);
     if (snapshot.index > s->h->last || (term != 0 && term != snapshot.term))
         s->received = (struct wal_snapshot){snapshot.index, snapshot.term};
+    else if (snapshot.index == s->snapshot && snapshot.index > s->start && s->h->changed_at == 0)
+        s->h->changed_at = snapshot.index;
+    s->snapshot = snapshot.index;
     return 0;
 }
 

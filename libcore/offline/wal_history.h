@@ -17,6 +17,8 @@ struct offline__history {
     raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
     raft_index last;      /* the entries after the start are continuous up to here */
     raft_index commit;    /* the last commit index that refers to these entries */
+    /* The first entry after the start that an offline change follows (storage/history.h), or 0. */
+    raft_index changed_at;
     /* Why the log cannot be followed past `last` although it goes on: missing segments, an
      * installed snapshot, or damage. Empty when `last` is the end of the WAL. */
     struct errmsg gap;

@@ -85,15 +85,21 @@ int storage_load_begin(struct storage_load *l, const struct storage_load_opts *o
     return rc < 0 ? rc : mvcc_load_begin(&l->opts, &l->mvcc);
 }
 
+int storage_load_small(const struct alloc *alloc, const struct backend *b,
+                       struct backend_read *read, struct storage_state *state, struct errmsg *em)
+{
+    int rc = membership_load(alloc, b, read, &state->members, em);
+    if (rc == 0) rc = alarm_load(alloc, b, read, &state->alarms, em);
+    return rc < 0 ? rc : auth_load(alloc, b, read, &state->auth, em);
+}
+
 static int load_small_tables(struct storage_load *l, struct errmsg *em)
 {
     const struct backend *b = l->opts.backend;
     struct backend_read *read = NULL;
     int rc = b->read_begin(b->arg, &read, em);
     if (rc < 0) return rc;
-    rc = membership_load(l->opts.alloc, b, read, &l->state->members, em);
-    if (rc == 0) rc = alarm_load(l->opts.alloc, b, read, &l->state->alarms, em);
-    if (rc == 0) rc = auth_load(l->opts.alloc, b, read, &l->state->auth, em);
+    rc = storage_load_small(l->opts.alloc, b, read, l->state, em);
     b->read_end(read);
     return rc;
 }

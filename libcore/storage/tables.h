@@ -77,4 +77,9 @@ int storage_load_end(struct storage_load *l, struct errmsg *em);
 
 void storage_load_deinit(struct storage_load *l);
 
+/* The last step of storage_load_end() alone: reads the members, alarms and users into `state`.
+ * Errors: as above. */
+int storage_load_small(const struct alloc *alloc, const struct backend *b,
+                       struct backend_read *read, struct storage_state *state, struct errmsg *em);
+
 #endif

@@ -53,6 +53,16 @@ static void the_members_own_snapshots_hide_nothing(void **state)
     assert_int_equal(history.floor, 0);
 }
 
+static void a_repeated_snapshot_marks_a_change_by_a_tool(void **state)
+{
+    requests(1, 1, 20);
+    snapshot(1, 20);
+    snapshot(1, 20);
+    requests(2, 21, 30);
+    snapshot(2, 30);
+    assert_int_equal(history.floor, 20);
+}
+
 static void a_snapshot_beyond_the_entries_was_installed(void **state)
 {
     requests(1, 1, 20);
@@ -212,6 +222,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(the_members_own_snapshots_hide_nothing, begin),
+        cmocka_unit_test_setup(a_repeated_snapshot_marks_a_change_by_a_tool, begin),
         cmocka_unit_test_setup(a_snapshot_beyond_the_entries_was_installed, begin),
         cmocka_unit_test_setup(so_was_one_with_another_term_than_its_entry, begin),
         cmocka_unit_test_setup(one_before_any_request_was_restored, begin),

@@ -63,6 +63,8 @@ def unapplied_requests_stop_the_start_until_the_import(folder, flags):
     member.kill()
     before = harness.tree(member.data)
     expect_in(f"etcd-utl import-v2 --data-dir {member.data}", as_ours(member).fails()[1])
+    expect_in("the server does not start", utl("check", member.data, status=3))
+    expect_in("holds v2 keys", utl("compact", member.data, "--rev=2", status=1))
     expect(harness.tree(member.data), before)
     utl("import-v2", "--data-dir", member.data)
     utl("check", member.data)

@@ -5,9 +5,9 @@ import os
 import shutil
 
 from cluster import Cluster, upstream
-from harness import expect, expect_in, tree
+from harness import expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
-from tool_runs import overwrite, refused, run, segments
+from tool_runs import overwrite, records, refused, run, segments
 
 OUT_OF_RANGE = 11
 
@@ -73,6 +73,19 @@ def a_rebuild_does_not_undo_a_compaction(folder):
     expect_in("not complete enough to rebuild", member.fails()[1])
 
 
+def a_replay_warns_of_a_compaction(folder):
+    member = single(folder)
+    member.ctl("snapshot", "save", f"{folder}/before.db")
+    member.ctl("put", "a", "1")
+    member.stop()
+    utl("compact", member.data, "--rev", 8)
+    utl("snapshot", "save", f"{folder}/after.db", member.data)
+    for name in ("before", "after"):
+        words = (f"{folder}/{name}.db", "--replay", member.data, "--data-dir", f"{folder}/{name}")
+        said = utl("snapshot", "restore", *words).stderr
+        expect("was changed offline" in said, name == "before", said)
+
+
 def lowering_the_version_applies_the_wal(folder, program=None):
     member = single(folder)
     expect(put_after_reading(member, 99, "refused"), OUT_OF_RANGE)
@@ -86,6 +99,42 @@ def lowering_the_version_applies_the_wal(folder, program=None):
         expect(exported(data, "--store-only"), whole)
     member.program = program() if program else member.program
     expect(member.start().ctl("get", "", "--prefix", "--keys-only").split(), ["last", "old"])
+
+
+def a_downgrade_without_its_snapshot_gets_one(folder):
+    member = single(folder)
+    shutil.copy(db(member), f"{folder}/before")
+    until(lambda: member.ctl("downgrade", "enable", "3.6", check=False).returncode == 0, "enabled")
+    until(lambda: '"etcdcluster":"3.6.0"' in member.http("/version")[2], "the lower version")
+    member.kill()
+    frames = records(segments(member.data)[0])
+    last = max(at for at, frame in enumerate(frames) if b"3.6.0" in frame)
+    os.truncate(segments(member.data)[0], sum(map(len, frames[: last + 1])))
+    shutil.copy(f"{folder}/before", db(member))
+    utl("migrate", member.data, "--to-storage=bbolt", "--target-version=3.6")
+    expect("cluster_version_set" in run("etcd-wal", "dump", member.data).stdout, False)
+
+
+def a_directory_is_an_argument_or_a_flag(folder):
+    member = single(folder)
+    member.stop()
+    for command, rest in (
+        (["check"], []),
+        (["hashkv"], []),
+        (["snapshot", "status"], []),
+        (["get"], ["old"]),
+        (["export"], []),
+        (["du"], []),
+        (["compact"], ["--rev=5", "--dry-run"]),
+        (["snapshot", "save", f"{folder}/s.db"], []),
+        (["defrag"], []),
+        (["migrate"], ["--target-version=3.7"]),
+        (["migrate"], ["--to-storage=lmdb"]),
+        (["import-v2"], []),
+    ):
+        as_flag = utl(*command, "--data-dir", member.data, *rest).stdout
+        expect(utl(*command, member.data, *rest).stdout, as_flag, command)
+    refused(1, "accepts 1 arg", "etcd-utl", "check", member.data, "--data-dir", folder)
 
 
 def migrate_sees_a_password_in_the_wal(folder):
@@ -167,7 +216,10 @@ def add(tap):
         compact_counts_a_member_that_only_the_wal_has,
         joiners_get_the_compaction,
         a_rebuild_does_not_undo_a_compaction,
+        a_replay_warns_of_a_compaction,
         lowering_the_version_applies_the_wal,
+        a_downgrade_without_its_snapshot_gets_one,
+        a_directory_is_an_argument_or_a_flag,
         migrate_sees_a_password_in_the_wal,
         some_commands_work_without_the_entries,
         a_diverged_member_is_not_handed_over,

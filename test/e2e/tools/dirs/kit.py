@@ -3,9 +3,11 @@
 import json
 
 from cluster import QUICK_ELECTIONS, Cluster
+from harness import until
 from raw import Raw, op_put, op_range
 from tool_runs import run
 
+UNAVAILABLE = 14
 NEVER_COMMITS = "--backend-batch-interval=1h"
 FLAGS = (*QUICK_ELECTIONS, NEVER_COMMITS, "--strict-reconfig-check=false")
 
@@ -26,8 +28,13 @@ def single(folder, *flags):
 
 def put_after_reading(member, revision, key):
     """Sends a transaction whose put depends on the revision being readable; returns its code."""
-    with Raw(member.endpoint) as client:
-        return client.txn(success=[op_put(key, "v"), op_range("old", b"", (4, revision))]).code
+
+    def send():
+        with Raw(member.endpoint) as client:
+            answer = client.txn(success=[op_put(key, "v"), op_range("old", b"", (4, revision))])
+        return answer.code != UNAVAILABLE and answer
+
+    return until(send, "a response outside an election").code
 
 
 def db(member):

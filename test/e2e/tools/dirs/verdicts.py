@@ -9,7 +9,7 @@ import subprocess
 from harness import BIN, DEADLINE_S, expect, expect_in, tree
 from kit import add_cases, db, exported, keys, single, utl
 from raw import Raw
-from tool_runs import refused, run
+from tool_runs import overwrite, refused, run
 
 
 def a_wal_dir_without_a_wal_is_an_error(folder):
@@ -73,6 +73,17 @@ def a_later_version_is_reported(folder):
     utl("migrate", "--data-dir", member.data, "--target-version=3.8", "--force")
     expect_in('version "3.8.0" is not supported', utl("check", member.data, status=3).stdout)
     expect(keys(member.data), ["old"])
+
+
+def a_bucket_that_the_server_cannot_convert_is_a_fault(folder):
+    member = single(folder)
+    member.ctl("role", "add", "any")
+    member.stop()
+    utl("migrate", member.data, "--to-storage=bbolt")
+    with open(db(member), "rb") as store:
+        overwrite(db(member), store.read().index(b"authRoles"), b"authRolez")
+    expect_in("authRolez", member.fails()[1])
+    expect_in("authRolez", utl("check", member.data, status=3).stdout)
 
 
 def expect_unfinished(member, cause, content):
@@ -155,6 +166,7 @@ def add(tap):
         a_restored_store_is_refused_beside_the_old_wal,
         a_restored_wal_competes_with_the_old_one,
         a_later_version_is_reported,
+        a_bucket_that_the_server_cannot_convert_is_a_fault,
         an_interrupted_conversion_is_read,
         a_store_that_waits_for_its_installation_is_read,
         an_interrupted_rebuild_is_read,
