@@ -194,7 +194,7 @@ static int range_view(struct apply_txn *x, int64_t revision, struct apply_op *op
     }
     struct mvcc_view *v = alloc_zero(x->alloc, sizeof *v);
     if (v == NULL) return E_NOMEM;
-    int rc = x->leases == NULL ? mvcc_view_open_kept(x->m, revision, v)
+    int rc = x->leases == NULL ? mvcc_view_open_beside(x->base, revision, v)
                                : mvcc_view_open_entry(x->m, revision, v);
     if (rc < 0) {
         alloc_free(x->alloc, v, sizeof *v);

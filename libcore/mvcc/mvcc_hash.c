@@ -202,6 +202,7 @@ static int hash_batch(struct mvcc_hash *h, struct mvcc_batch *b, struct errmsg *
 int mvcc_hash_step(struct mvcc_hash *h, size_t rows_max, struct errmsg *em)
 {
     if (h->cached) return 0;
+    ASSERT(mvcc_view_is_whole(&h->v));
     int rc = 0;
     if (!h->keep.known) {
         rc = mvcc__keep_scan(h->v.m, &h->keep, rows_max);

@@ -93,6 +93,27 @@ int mvcc_view_open_kept(struct mvcc *m, int64_t rev, struct mvcc_view *out)
     }
 }
 
+/* The pin of `base` keeps a replaced store alive, so a successor is no obstacle. */
+int mvcc_view_open_beside(const struct mvcc_view *base, int64_t rev, struct mvcc_view *out)
+{
+    ASSERT(base->pin != NULL);
+    ASSERT(rev > 0 && rev <= base->current);
+    struct mvcc *m = base->m;
+    struct mvcc_view v = {
+        .m = m, .rev = rev, .pin_rev = rev, .current = base->current, .compacted = base->compacted};
+    v.pin = mvcc__pin_take(m, rev);
+    if (v.pin == NULL) return E_NOMEM;
+    mvcc__read_lock(m);
+    if (rev >= m->begun) v.pair = mvcc__pair_ref(m->pair);
+    mvcc__read_unlock(m);
+    if (v.pair == NULL) {
+        mvcc__pin_drop(v.pin);
+        return E_COMPACTED;
+    }
+    *out = v;
+    return 0;
+}
+
 int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out)
 {
     ASSERT(from > 0);

@@ -35,6 +35,10 @@ int mvcc_view_open(struct mvcc *m, int64_t rev, struct mvcc_view *out);
  * not begun to remove rows. It is for events that were due to a watcher before the compaction. */
 int mvcc_view_open_kept(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
+/* A kept view on the store of `base`, even if that has been replaced. `rev` is positive and at most
+ * `base->current`. Any thread. Errors: E_COMPACTED, E_NOMEM. */
+int mvcc_view_open_beside(const struct mvcc_view *base, int64_t rev, struct mvcc_view *out);
+
 /* A kept view for the changes from `from` up to the current revision. Errors: as above. */
 int mvcc_view_open_history(struct mvcc *m, int64_t from, struct mvcc_view *out);
 
@@ -53,6 +57,13 @@ void mvcc_view_rest(struct mvcc_view *v);
 static inline bool mvcc_view_rests(const struct mvcc_view *v)
 {
     return v == NULL || v->read == NULL;
+}
+
+/* Returns true if the view has its pin and its runs, without which it must keep no read transaction
+ * across a pause: that lacks the rows of runs that are retired later. */
+static inline bool mvcc_view_is_whole(const struct mvcc_view *v)
+{
+    return v->pin != NULL && v->pair != NULL;
 }
 
 /* Across a wait: ends the backend's read transaction and lets the runs go; the pin stays. Spans from mvcc_view_kv() are no longer valid.

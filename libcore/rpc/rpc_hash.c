@@ -62,6 +62,7 @@ static void work(struct rpc_job *job)
     struct hash *h = c->state;
     h->rc = h->open ? 0 : hash_open(h, m);
     if (h->rc == 0) h->rc = hash_steps(h, job);
+    ASSERT(h->all.read == NULL || h->hold.pin != NULL); /* else its store could be closed */
     if (h->rc > 0) return;
     hash_close(h);
     histogram_add(h->of_keys ? &m->times->hash_rev : &m->times->hash, &HISTOGRAM_10MS_15,

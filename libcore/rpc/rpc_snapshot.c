@@ -89,7 +89,7 @@ static void work_plan(struct rpc_job *job)
     struct rpc_call *c = (struct rpc_call *)job;
     struct snapshot *s = c->state;
     s->rc = s->image.writer != NULL ? 0 : open_store(s, c->t->member, c->t->alloc);
-    if (s->rc == 0) s->rc = bbolt_writer_plan(s->image.writer, PLAN_ROWS, &s->em);
+    if (s->rc == 0) s->rc = bbolt_writer_plan(store_image_writer(&s->image), PLAN_ROWS, &s->em);
     if (s->rc == 0) s->total_bytes = bbolt_writer_bytes(s->image.writer);
 }
 
@@ -101,8 +101,9 @@ static void work_piece(struct rpc_job *job)
     uint64_t left = s->total_bytes - s->sent_bytes;
     size_t want = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES, got = 0;
     struct rcbuf *piece = rcbuf_new(c->t->alloc, want);
-    s->rc = piece == NULL ? E_NOMEM
-                          : bbolt_writer_read(s->image.writer, piece->data, want, &got, &em);
+    s->rc = piece == NULL
+                ? E_NOMEM
+                : bbolt_writer_read(store_image_writer(&s->image), piece->data, want, &got, &em);
     if (s->rc < 0) {
         rcbuf_unref(piece);
         return;

@@ -1,6 +1,7 @@
 /* An image of the store (rpc/store_image.h). */
 #include "rpc/store_image.h"
 
+#include "base/assert.h"
 #include "base/err.h"
 
 /* Our store has no auth revision before the first change of users or roles. Upstream takes a
@@ -30,6 +31,13 @@ int store_image_open(struct store_image *image, struct mvcc *mvcc, const struct 
     supply_auth_revision(image);
     const struct bbolt_writer_opts o = {.alloc = alloc, .source = &image->tables.source};
     return bbolt_writer_new(&o, &image->writer);
+}
+
+struct bbolt_writer *store_image_writer(const struct store_image *image)
+{
+    ASSERT(image->read != NULL);
+    ASSERT(image->hold.pin != NULL);
+    return image->writer;
 }
 
 struct bytes store_image_meta(const struct store_image *image, const char *name)

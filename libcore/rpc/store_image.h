@@ -21,6 +21,10 @@ struct store_image {
 int store_image_open(struct store_image *image, struct mvcc *mvcc, const struct alloc *alloc,
                      struct errmsg *em);
 
+/* Returns the writer for the next step, and asserts that the image still has its read transaction,
+ * and the hold that keeps a replaced store open for it. */
+struct bbolt_writer *store_image_writer(const struct store_image *image);
+
 /* Returns a row of the meta table, valid until the close; empty if there is none. */
 struct bytes store_image_meta(const struct store_image *image, const char *name);
 

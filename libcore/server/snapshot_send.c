@@ -74,7 +74,8 @@ static int prepare(struct sender *x)
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         server__pace(s, &x->pace);
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
-        rc = stopping ? E_STOPPED : bbolt_writer_plan(x->image.writer, PLAN_ROWS, &x->em);
+        rc = stopping ? E_STOPPED
+                      : bbolt_writer_plan(store_image_writer(&x->image), PLAN_ROWS, &x->em);
     }
     return rc;
 }
@@ -83,7 +84,8 @@ static int write_file(struct sender *x, struct peer_snapshot_out *out)
 {
     for (;;) {
         size_t got = 0;
-        int rc = bbolt_writer_read(x->image.writer, x->piece, sizeof x->piece, &got, &x->em);
+        int rc = bbolt_writer_read(store_image_writer(&x->image), x->piece, sizeof x->piece, &got,
+                                   &x->em);
         if (rc < 0 || got == 0) return rc;
         rc = peer_snapshot_write(out, bytes_of(x->piece, got));
         if (rc < 0) return rc;

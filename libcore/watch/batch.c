@@ -228,6 +228,7 @@ static int read_row(struct watch_builder *b, struct errmsg *em)
 int watch_builder_step(struct watch_builder *b, size_t rows_max, struct errmsg *em)
 {
     ASSERT(b->batch != NULL);
+    ASSERT(mvcc_view_is_whole(&b->view));
     int rc = 1;
     size_t before = b->row_bytes;
     for (size_t i = 0; i < rows_max && rc == 1; i++) {

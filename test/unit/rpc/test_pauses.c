@@ -462,6 +462,13 @@ static void writes_and_a_compaction_follow(void)
     settle();
 }
 
+/* No pin on the old store holds back a compaction of the new one. */
+static void an_install_and_a_compaction_follow(void)
+{
+    a_snapshot_is_installed();
+    writes_and_a_compaction_follow();
+}
+
 struct event {
     const char *name;
     void (*happen)(void);
@@ -481,6 +488,7 @@ static const struct event EVENTS[] = {
     EVENT(the_map_grows, NULL, 0),
     EVENT(a_defragmentation_switches, begin_defragmenting, 0),
     EVENT(a_snapshot_is_installed, receive_snapshot, 0),
+    EVENT(an_install_and_a_compaction_follow, receive_snapshot, 0),
     EVENT(the_store_is_repaired, NULL, E_TIMEOUT),
     EVENT(the_entry_meets_damage, NULL, E_TIMEOUT),
     EVENT(the_request_times_out, NULL, E_TIMEOUT),
