@@ -119,7 +119,9 @@ static void yield_to_requests(struct node_apply *n)
 static void publish_waiting(struct node_apply *n)
 {
     _Atomic bool *shown = &n->opts.status->compaction_awaited;
-    const bool waits = !list_empty(&n->defrag.waiting) || !list_empty(&n->compacting);
+    struct list *defrags = &n->defrag.waiting; /* an automatic one is first only if alone */
+    const bool asked = !list_empty(defrags) && !node__waiter_of(defrags->next)->gives_way;
+    const bool waits = asked || !list_empty(&n->compacting);
     const bool awaited = waits && mvcc_compact_pending(n->mvcc);
     if (awaited != atomic_load(shown)) atomic_store(shown, awaited);
 }

@@ -183,6 +183,28 @@ static void readers_learn_that_a_compaction_is_awaited(void **state)
     assert_false(atomic_load(&w.status.compaction_awaited));
 }
 
+/* Nobody waits for it, so no response is copied into memory for it. */
+static void an_automatic_defragmentation_hurries_no_reader(void **state)
+{
+    struct mvcc_view view;
+    assert_int_equal(mvcc_view_open(w.mvcc, 2, &view), 0);
+    struct member_client *c = client_free(&w);
+    c->maintenance = true;
+    const int64_t revision = mvcc_revision(w.mvcc);
+    (void)member_propose(&w, c,
+                         node_compaction_entry(&w.heap.alloc, revision, c->waiter.request_id));
+    member_settle(&w);
+    (void)member_maintain(&w, defragment_automatically);
+    member_settle(&w);
+    assert_false(atomic_load(&w.status.compaction_awaited));
+    (void)member_maintain(&w, node_apply_defragment);
+    member_settle(&w);
+    assert_true(atomic_load(&w.status.compaction_awaited));
+    mvcc_view_close(&view);
+    member_settle(&w);
+    member_defragmented(&w, 0);
+}
+
 static void on_a_full_disk_it_begins_at_once(void **state)
 {
     (void)defragment_after_a_compaction();
@@ -226,6 +248,7 @@ int main(void)
         TEST(an_automatic_one_does_not_begin_beside_a_request),
         TEST(a_defragmentation_waits_for_an_earlier_compaction),
         TEST(readers_learn_that_a_compaction_is_awaited),
+        TEST(an_automatic_defragmentation_hurries_no_reader),
         TEST(on_a_full_disk_it_begins_at_once),
         TEST(with_little_space_it_waits_for_a_local_snapshot),
         TEST(a_stop_ends_the_waits_even_if_the_store_is_stuck),
