@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/secret.h"
 #include "base/text.h"
+#include "config/size.h"
 #include "confine.h"
 #include "early_signals.h"
 #include "member.h"
@@ -60,6 +61,7 @@ static int run(struct config *c)
     struct sandbox sandbox;
     struct errmsg em = {""};
     struct server_end end = {.rejoins = false};
+    c->auto_memory_limit = config_auto_memory_limit(0);
     int rc = confine_member(c, &sandbox, &em);
     if (rc == 0) rc = open_log(c, &log, &em);
     if (rc < 0) {

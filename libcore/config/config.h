@@ -62,6 +62,7 @@ struct config {
     struct config_former_value *former; /* given under other names: config/former.h */
     struct config_list warnings;        /* what to log once the log is there */
     struct arena arena;                 /* holds every string above */
+    uint64_t auto_memory_limit;         /* config/size.h; the program sets it before the sandbox */
 };
 
 /* One row of the table, for help, man page and completion. */

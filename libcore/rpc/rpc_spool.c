@@ -106,13 +106,19 @@ static void release(void *arg)
 
 /* --- copying --- */
 
+static bool is_read(const struct spool *s)
+{
+    return s->pulled_ms > s->passed_ms;
+}
+
 static bool reserve(struct spool *s)
 {
     const struct rpc_member *m = s->t->member;
     if (m->spooled_bytes == NULL) return false;
     if (m->shed != NULL && atomic_load(m->shed) != RPC_SHED_NOTHING) return false;
     const uint64_t bytes = s->unmade_bytes;
-    if (atomic_fetch_add(m->spooled_bytes, bytes) + bytes <= m->spooled_bytes_max) {
+    const uint64_t bytes_max = is_read(s) ? m->spooled_bytes_max : m->spooled_bytes_max / 2;
+    if (atomic_fetch_add(m->spooled_bytes, bytes) + bytes <= bytes_max) {
         s->reserved_bytes = bytes;
         return true;
     }
@@ -155,14 +161,14 @@ static bool check(struct spool *s, int64_t now_ms)
     s->pulled = false;
     if (s->revision >= mvcc_compacted(m->mvcc)) return false;
     if (s->passed_ms < 0) s->passed_ms = now_ms;
+    if (now_ms - s->pulled_ms > READ_PIN_MAX_MS) {
+        fail(s, E_INTR);
+        return false;
+    }
+    if (s->inner.pull == NULL) return false;
     const bool awaited = m->node != NULL && atomic_load(&m->node->compaction_awaited);
-    const bool slow = now_ms - s->passed_ms >= SLOW_MS && s->pulled_ms > s->passed_ms;
-    const bool pins = s->inner.pull != NULL;
-    const bool copies = pins && (s->reserved_bytes > 0 || ((awaited || slow) && reserve(s)));
-    const int64_t idle_ms_max = awaited && pins && !copies ? RPC_SPOOL_STALLED_MS : READ_PIN_MAX_MS;
-    if (now_ms - s->pulled_ms <= idle_ms_max) return copies;
-    fail(s, E_INTR);
-    return false;
+    const bool slow = now_ms - s->passed_ms >= SLOW_MS && is_read(s);
+    return s->reserved_bytes > 0 || ((awaited || slow) && reserve(s));
 }
 
 static void on_tick(void *arg)

@@ -7,8 +7,8 @@
  *   - a client waits for that compaction, or for a defragmentation;
  *   - the response is still being read, but will not end before the pin is broken.
  *
- * Once a compaction has passed a response, it is reset if it is not read for READ_PIN_MAX_MS, or
- * for RPC_SPOOL_STALLED_MS if a client waits and the copy would exceed the limit.
+ * A response that has not been read since the compaction may fill only half of the limit, so that
+ * stalled clients cannot crowd out slow ones. It is reset if it is not read for READ_PIN_MAX_MS.
  *
  * Thread: the response's I/O thread. */
 #ifndef RPC_RPC_SPOOL_H
@@ -19,9 +19,9 @@
 
 struct rpc_call;
 
-enum { RPC_SPOOL_BYTES_MAX = 1 << 30, RPC_SPOOL_STALLED_MS = 10000 };
+enum { RPC_SPOOL_BYTES_MAX = 1 << 30 };
 
-/* Returns the limit for all copies of a member whose memory limit is `memory_bytes` (0: none). */
+/* Returns the limit for all copies of a member that may use `memory_bytes` (0: no limit). */
 static inline uint64_t rpc_spool_limit(uint64_t memory_bytes)
 {
     const uint64_t share = memory_bytes / 4;

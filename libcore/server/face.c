@@ -150,6 +150,7 @@ void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
     bool serves_pprof = c->enable_pprof || strcmp(c->log_level, "debug") == 0; /* as upstream */
+    const uint64_t memory_bytes = c->memory_limit > 0 ? c->memory_limit : c->auto_memory_limit;
     s->face.health_tells = config_gate(c, "StopGRPCServiceOnDefrag");
     s->face.member = (struct rpc_member){.arg = s,
                                          .cluster_id = s->cluster_id,
@@ -175,7 +176,7 @@ void server__face_init(struct server *s)
                                          .sheds = &s->pressure.refused,
                                          .streamed = &s->pressure.streamed,
                                          .spooled_bytes = &s->pressure.spooled_bytes,
-                                         .spooled_bytes_max = rpc_spool_limit(c->memory_limit),
+                                         .spooled_bytes_max = rpc_spool_limit(memory_bytes),
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
                                          .pprof = serves_pprof,

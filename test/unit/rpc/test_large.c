@@ -6,7 +6,6 @@
 #include "os/clock.h"
 #include "pb/wire.h"
 #include "rpc/rpc_local.h"
-#include "rpc/rpc_spool.h"
 #include "wire.h"
 
 enum {
@@ -541,11 +540,25 @@ static void beyond_the_limit_a_stalled_response_is_reset(void **state)
     struct world w;
     begin_stalled(&w, ask_range, VALUE_BYTES);
     node.compaction_awaited = true;
-    pass_ms(&w, RPC_SPOOL_STALLED_MS);
+    pass_ms(&w, READ_PIN_MAX_MS);
     assert_false(compaction_begins(&w));
     pass_ms(&w, 1);
     assert_true(compaction_begins(&w));
     end_reset(&w);
+}
+
+/* Behind large socket buffers, a slow client seems to read nothing for many seconds. */
+static void half_of_the_limit_is_kept_for_clients_that_read(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, (uint64_t)ROWS * VALUE_BYTES);
+    node.compaction_awaited = true;
+    pass_ms(&w, READ_PIN_MAX_MS / 3);
+    assert_int_equal(spooled_bytes, 0);
+    client_speaks(&w);
+    server_speaks(&w);
+    await_compaction(&w);
+    end_whole_range(&w);
 }
 
 /* --- in-process calls ------------------------------------------------------------------------- */
@@ -625,6 +638,7 @@ int main(void)
         cmocka_unit_test(a_slow_reader_is_copied_before_its_pin_is_broken),
         cmocka_unit_test(a_copy_that_nobody_reads_is_freed),
         cmocka_unit_test(beyond_the_limit_a_stalled_response_is_reset),
+        cmocka_unit_test(half_of_the_limit_is_kept_for_clients_that_read),
         cmocka_unit_test(an_in_process_call_gets_the_same_response),
         cmocka_unit_test(an_in_process_response_whose_rows_went_fails),
     };

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 from cluster import Cluster
+from h2 import ask, frames
 from harness import Member, Skip, expect, expect_in, until
 from kit import KIB, MIB, flood, noise
 from raw import KV, Raw, message
@@ -84,21 +85,36 @@ def an_import_of_large_values_slows_down(folder):
     expect(len(m.ctl("get", "", "--prefix", "--keys-only").split()), 60)
 
 
-def auto_takes_a_share_of_the_cgroups_limit(folder):
-    """The member sees a directory of the test in the place of /sys/fs/cgroup."""
+def in_cgroup(folder, limit):
+    """Returns a wrapper whose program sees a directory of the test as /sys/fs/cgroup."""
     groups = Path(folder, "groups")
-    os.makedirs(groups / "memory")
+    os.makedirs(groups / "memory", exist_ok=True)
     wrap = ("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/fs/cgroup && exec "$@"',
             str(groups))
     if subprocess.run([*wrap, "true"], capture_output=True, check=False).returncode != 0:
         raise Skip("needs the right to mount")
+    for name in ("memory.max", "memory/memory.limit_in_bytes"):
+        (groups / name).write_text(f"{limit}\n")
+    return wrap
+
+
+def auto_takes_a_share_of_the_cgroups_limit(folder):
     for given, taken in ((400 * MIB, 300 * MIB), (70 * MIB, 64 * MIB), ("max", 0)):
-        for name in ("memory.max", "memory/memory.limit_in_bytes"):
-            (groups / name).write_text(f"{given}\n")
-        m = Member(folder, "--memory-limit=auto", wrap=wrap).start()
+        m = Member(folder, "--memory-limit=auto", wrap=in_cgroup(folder, given)).start()
         limit = re.search(r"\netcd_server_memory_limit_bytes (.*)", m.http("/metrics")[2])[1]
         m.stop()
         expect((float(limit), "auto has no effect" in m.log()), (taken, taken == 0))
+
+
+def an_unread_list_is_not_copied_beyond_the_cgroups_limit(folder):
+    m = Member(folder, wrap=in_cgroup(folder, 8 * MIB)).start()
+    m.ctl("import", "--stdin0", input="".join(f"k{n}\0{'v' * MIB}\0" for n in range(8)))
+    with ask(m, "KV/Range", message((1, "k"), (2, "l"))) as link, Raw(m.endpoint) as raw:
+        next(kind for kind, *_ in frames(link.makefile("rb")) if kind == DATA)
+        raw.compact(raw.delete("k", "l").header[3])
+        waited = m.ctl("defrag", "--command-timeout=2s", check=False)
+        expect_in("deadline exceeded", waited.stderr)
+    m.ctl("defrag")
 
 
 def register(tap):
@@ -108,6 +124,8 @@ def register(tap):
     tap.case("memory: large requests are received in turn", large_requests_are_received_in_turn)
     tap.case("memory: auto takes a share of the cgroup's limit",
              auto_takes_a_share_of_the_cgroups_limit)
+    tap.case("memory: an unread list is not copied beyond the cgroup's limit",
+             an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
                   an_import_of_large_values_slows_down)
     for name, *how in (("on one connection", 1, "-c1", "-m64"), ("on many", 1, "-c64", "-m2"),
