@@ -36,11 +36,11 @@ static int no_leader(const struct cli_words *endpoints, struct errmsg *em)
     return cli_fail(em, CLI_BAD_ARGS, "no leader endpoint given at [%s]", list.text);
 }
 
-/* Leaves ctl->client connected to the leader. An endpoint that fails is an error only if no other
- * one leads: leadership is often moved because a member is down. */
-static int find_leader(struct ctl *ctl, uint64_t *leader, struct errmsg *em)
+/* An endpoint that fails is an error only if no other one leads: leadership is often moved because
+ * a member is down. */
+int ctl_find_leader(struct ctl *ctl, const struct cli_words *endpoints, uint64_t *leader,
+                    struct errmsg *em)
 {
-    const struct cli_words *endpoints = &ctl->globals.endpoints;
     int failure = CLI_OK;
     for (size_t i = 0; i < endpoints->count; i++) {
         int status = try_endpoint(ctl, &endpoints->items[i], leader, em);
@@ -62,7 +62,7 @@ static int ctl_move_leader(void *arg, struct cli_call *call, struct errmsg *em)
     ProtobufCMessage *response = NULL;
     uint64_t leader = 0;
     int status = ctl_settings(ctl, call, em);
-    if (status == CLI_OK) status = find_leader(ctl, &leader, em);
+    if (status == CLI_OK) status = ctl_find_leader(ctl, &ctl->globals.endpoints, &leader, em);
     if (status == CLI_OK) status = ctl_member_id(ctl, call->args.items[0], &request.targetid, em);
     if (status != CLI_OK) return status;
     status =

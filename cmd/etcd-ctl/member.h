@@ -19,4 +19,9 @@ int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em);
  * Returns an exit code: CLI_BAD_ARGS, with the parser's message, if it is neither. */
 int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errmsg *em);
 
+/* Connects ctl->client to that one of `endpoints` which leads, and sets `*leader`, which must be 0,
+ * to its ID. Returns an exit code. */
+int ctl_find_leader(struct ctl *ctl, const struct cli_words *endpoints, uint64_t *leader,
+                    struct errmsg *em);
+
 #endif

@@ -128,13 +128,51 @@ struct change {
     const char *awaited; /* for the notice; NULL: the health of the cluster */
 };
 
+/* Connects ctl->client to the leader: by a given endpoint, or else by a URL that it advertises. */
+static int connect_to_leader(struct ctl *ctl, struct errmsg *em)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    Etcdserverpb__MemberListResponse *list = NULL;
+    ProtobufCMessage *response = NULL;
+    uint64_t leader = 0;
+    int status = ctl_members(ctl, ctl->client, true, &ctl->arena, &list, em);
+    if (status == CLI_OK)
+        status = ctl_call(ctl, ctl->client, &ctl_rpc_status, &request.base, &ctl->arena, &response,
+                          em, NULL);
+    if (status != CLI_OK) return status;
+    status = ctl_find_leader(ctl, &ctl->globals.endpoints, &leader, em);
+    for (size_t i = 0; i < list->n_members; i++) {
+        const Etcdserverpb__Member *m = list->members[i];
+        if (m->id != ((const Etcdserverpb__StatusResponse *)response)->leader) continue;
+        for (size_t k = 0; k < m->n_clienturls && status != CLI_OK; k++) {
+            struct bytes url = bytes_str(m->clienturls[k]);
+            status = ctl_find_leader(ctl, &(struct cli_words){&url, 1}, &leader, em);
+        }
+    }
+    if (status != CLI_OK)
+        errmsg_prefix(em, "with a client certificate, a promotion needs the leader");
+    return status;
+}
+
+/* Sends a change, again to the leader if only that can take it. */
+static int send_change(struct ctl *ctl, const struct change *c, ProtobufCMessage **response,
+                       struct errmsg *em, int *rc)
+{
+    int status = ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, rc);
+    if (*rc != E_PROMOTE_AT_LEADER) return status;
+    ctl_forget_error(ctl, em);
+    status = connect_to_leader(ctl, em);
+    if (status != CLI_OK) return status;
+    return ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, rc);
+}
+
 /* Requests a change, with --wait until it is not early. `*response` lives in the run's arena. */
 static int request_change(struct ctl *ctl, const struct change *c, ProtobufCMessage **response,
                           struct errmsg *em)
 {
     for (bool first = true;; first = false) {
         int rc = 0;
-        int status = ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, &rc);
+        int status = send_change(ctl, c, response, em, &rc);
         if (!c->wait || !is_early(rc) || is_late(ctl, c->began_ns)) return status;
         if (first && c->awaited != NULL) cli_printf(&ctl->err, "Waiting for %s\n", c->awaited);
         if (first && c->awaited == NULL)

@@ -49,9 +49,34 @@ struct forward {
     struct rpc_wait *wait;
 };
 
+/* The denials that a leader of ours names, for a request with a token. Upstream's gives a 500. */
+static const int DENIALS[] = {E_INVALID_AUTH_TOKEN, E_PERMISSION_DENIED, E_USER_NOT_FOUND};
+enum { DENIED_STATUS = 401 };
+
+/* Returns the denial with which `text` begins, or 0. */
+static int denial_of(struct bytes text)
+{
+    for (size_t i = 0; i < sizeof DENIALS / sizeof *DENIALS; i++) {
+        const struct bytes own = bytes_str(err_text(DENIALS[i]));
+        if (text.len >= own.len && memcmp(text.data, own.data, own.len) == 0) return DENIALS[i];
+    }
+    return 0;
+}
+
+/* The caller has passed this member's check without a token. */
+static bool is_known_by_certificate(const struct server *s, const struct rpc_wait *w)
+{
+    struct auth *version = auth_live_get(s->auth.shared.live);
+    const bool enabled = auth_enabled(version);
+    auth_unref(version);
+    return enabled && w->token.len == 0;
+}
+
 static int outcome_of(const struct peer_reply *reply)
 {
     if (reply->status == 200) return 0;
+    if (reply->status == DENIED_STATUS && denial_of(buf_bytes(&reply->body)) < 0)
+        return denial_of(buf_bytes(&reply->body));
     if (reply->status == 404) return E_MEMBER_NOT_FOUND;
     for (size_t i = 0; i < sizeof REFUSALS / sizeof *REFUSALS; i++) {
         size_t len = strlen(REFUSALS[i].text);
@@ -78,6 +103,8 @@ static int ask_leader(struct server *s, const struct rpc_wait *w)
                                          .for_client = true};
         struct peer_reply reply = server__peer_call(s, leader, req);
         rc = outcome_of(&reply);
+        /* Older leaders of upstream check no permission, so it was worth the attempt. */
+        if (reply.status == 500 && is_known_by_certificate(s, w)) rc = E_PROMOTE_AT_LEADER;
         buf_deinit(&reply.body);
     }
     membership_unref(members);
@@ -143,6 +170,8 @@ static void finish(struct served *r, struct rpc_local_status status)
         server__respond_members(r->s, r->x);
     } else if (refusal != NULL) {
         server__respond_error(r->s, r->x, refusal->status, refusal->text);
+    } else if (r->token.len > 0 && denial_of(status.text) < 0) {
+        server__respond_error(r->s, r->x, DENIED_STATUS, err_text(denial_of(status.text)));
     } else {
         respond_internal_error(r->x);
     }
