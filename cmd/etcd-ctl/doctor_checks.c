@@ -190,16 +190,21 @@ static void check_leader(struct exam *x)
 
 static void check_versions(struct exam *x)
 {
-    size_t i = 0;
-    const struct probe *first = exam_next_up(x, &i);
-    for (const struct probe *p = NULL; (p = exam_next_up(x, &i)) != NULL;) {
+    const struct probe *first = NULL;
+    const struct probe *p = NULL;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        if (p->status->version[0] == '\0') continue; /* it reports only its condition */
+        if (first == NULL) first = p;
         if (strcmp(p->status->version, first->status->version) == 0) continue;
         exam_find(x, DOCTOR_WARNING, p, "finish the upgrade or downgrade, one member at a time",
                   "runs %s, but %s runs %s", p->status->version, first->name,
                   first->status->version);
     }
-    if (exam_found_nothing(x))
+    if (first == NULL) {
+        note_skipped(x);
+    } else if (exam_found_nothing(x)) {
         exam_find(x, DOCTOR_OK, NULL, NULL, "all run %s", first->status->version);
+    }
 }
 
 static void check_lag(struct exam *x)

@@ -81,7 +81,8 @@ void probe_fetch_metrics(struct probe *p)
                         (uint64_t)p->ctl->globals.command_timeout_ns);
 }
 
-/* A request without credentials is answered at once, if only with a refusal. */
+/* A request without credentials is answered at once, if only with a refusal. A member that has lost
+ * its users with its store takes no login, but reports its condition: `p` keeps that client. */
 static bool is_running(struct probe *p, const struct cli_words *endpoint)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
@@ -94,7 +95,11 @@ static bool is_running(struct probe *p, const struct cli_words *endpoint)
     if (ctl_dial(&anonymous, endpoint, &client, &ignored, NULL) != CLI_OK) return false;
     const int status = ctl_call(&anonymous, client, &ctl_rpc_status, &request.base, &p->arena,
                                 &answer, &ignored, &rc);
-    client_free(client);
+    if (status == CLI_OK && ((const Etcdserverpb__StatusResponse *)answer)->version[0] == '\0') {
+        p->client = client;
+    } else {
+        client_free(client);
+    }
     return status == CLI_OK || rc == E_USER_EMPTY;
 }
 
@@ -108,8 +113,9 @@ static void query(void *arg, struct probe *p, size_t index)
     if (p->client == NULL && ctl_dial(p->ctl, &words, &p->client, &p->why, &p->rc) != CLI_OK) {
         const bool waited = p->rc == E_DEADLINE_EXCEEDED || p->rc == E_TIMEOUT ||
                             p->rc == E_NO_LEADER;
-        p->login_stalls = waited && s->diagnoses_logins && is_running(p, &words);
-        return;
+        const bool asks = s->diagnoses_logins && (waited || p->rc == E_STEPPED_ASIDE);
+        p->login_stalls = asks && is_running(p, &words) && waited;
+        if (p->client == NULL) return;
     }
     probe_update_status(p);
     if (p->status != NULL && !p->status->islearner &&

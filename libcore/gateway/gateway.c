@@ -164,11 +164,18 @@ static void open_websocket(struct gateway_exchange *x, const struct http1_reques
 
 /* A client that expects its certificate to identify it would act as nobody or, with a token, as
  * somebody else. Returns whether the request was refused for that reason. */
-static bool refuse_common_name(struct gateway_exchange *x)
+static bool refuse_common_name(struct gateway_exchange *x, const struct gateway_route *route)
 {
     struct rpc_thread *rpc = x->g->opts.rpc;
     if (http1_conn_identity(x->conn).common_name.len == 0 || !rpc_http_auth_enabled(rpc)) {
         return false;
+    }
+    const struct http1_identity client = http1_conn_identity(x->conn);
+    if (route != NULL) {
+        rpc_local_refuse(rpc, &(struct rpc_local_opts){.method = route->method,
+                                                       .common_name = client.common_name,
+                                                       .address = bytes_str(client.address),
+                                                       .refusal = E_PERMISSION_DENIED});
     }
     rpc_http_add(&x->head, "Content-Type", bytes_str("text/plain; charset=utf-8"));
     rpc_http_add(&x->head, "X-Content-Type-Options", bytes_str("nosniff"));
@@ -181,14 +188,15 @@ static bool refuse_common_name(struct gateway_exchange *x)
 
 /* Gives the exchange for a request, or NULL if the request has been answered already. */
 static struct gateway_exchange *admit(struct gateway *g, struct http1_conn *conn,
-                                      const struct http1_request *req)
+                                      const struct http1_request *req,
+                                      const struct gateway_route *route)
 {
     struct gateway_exchange *x = gateway__exchange_new(g, conn);
     if (x == NULL) {
         http1_abort(conn);
         return NULL;
     }
-    if (!refuse_common_name(x) && rpc_http_admit(g->opts.rpc, conn, req, &x->head)) return x;
+    if (!refuse_common_name(x, route) && rpc_http_admit(g->opts.rpc, conn, req, &x->head)) return x;
     gateway__exchange_free(x);
     rpc_http_output(g->opts.rpc, conn);
     return NULL;
@@ -209,7 +217,7 @@ static void on_request(void *arg, struct http1_conn *conn, const struct http1_re
         g->plain->on_request(g->plain->arg, conn, req);
         return;
     }
-    struct gateway_exchange *x = admit(g, conn, req);
+    struct gateway_exchange *x = admit(g, conn, req, route);
     if (x == NULL) return;
     if (route == NULL) {
         gateway__fail(x, GRPC_NOT_FOUND, bytes_str("Not Found"));
@@ -238,7 +246,7 @@ static void on_head(void *arg, struct http1_conn *conn, const struct http1_reque
     bool too_large = len > gateway_body_bytes_max(g->opts.message_bytes_max);
     if (!too_large && (has_len || route->kind != GRPC_BIDI)) return;
     http1_stream_body(conn);
-    struct gateway_exchange *x = admit(g, conn, req);
+    struct gateway_exchange *x = admit(g, conn, req, route);
     if (x == NULL) return;
     x->route = route;
     if (too_large) {

@@ -212,6 +212,7 @@ struct node_status {
     /* Until the store is replaced: damage was found in it, and that has ended a compaction. */
     _Atomic bool damaged, compaction_stuck;
     _Atomic bool compaction_awaited; /* a request waits for a compaction to end */
+    _Atomic bool stand_in;   /* see struct node_raft_opts; who may do what is unknown meanwhile */
     _Atomic bool disk_alarm; /* its NOSPACE alarm is active, and was raised only for its disk */
     _Atomic bool others_disk_alarms; /* likewise all of the other members, and there is one */
     struct node_peer_status peers[2 * RAFT_MEMBERS_MAX];

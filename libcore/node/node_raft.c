@@ -669,6 +669,7 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     struct node_raft *n = alloc_zero(opts->alloc, sizeof *n);
     if (n == NULL) return E_NOMEM;
     n->opts = *opts;
+    atomic_store(&opts->status->stand_in, opts->stand_in);
     n->alloc = opts->alloc;
     n->timeout_ns = node__timeout_ns(opts->timeout_ns, opts->election_ticks, opts->tick_ns);
     n->seq_next = 1;

@@ -36,6 +36,7 @@ void node__repair_end(struct node_raft *n)
     ASSERT(is_damaged(n));
     n->repair = (struct node__repair){.store_index = 0};
     n->condition.now.no_donor = n->condition.now.goes_on = n->opts.stand_in = false;
+    atomic_store(&n->opts.status->stand_in, false);
     node__condition_set(n, NODE_STORE_DAMAGED, false);
 }
 

@@ -274,6 +274,8 @@ void rpc__audit_resume(struct rpc_call *c)
     a->applied = result != NULL;
     a->wait_rc = c->job.wait.rc;
     a->record.member = c->job.wait.member;
+    /* Its client may have gone, so that no response reports the denial. */
+    if (rpc__is_denial(c, a->wait_rc)) a->record.outcome = AUDIT_DENIED;
     if (result == NULL || a->wait_rc < 0) return;
     if (result->revision > 0) a->record.revision = result->revision;
     if (a->rule->when != BY_KEYS) return;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "rpc/rpc_http.h"
 
 enum { DENIALS_PER_SECOND = 10, CHANGES_PER_SECOND = 100, LEASES_PER_SLICE = 256 };
 
@@ -13,6 +14,13 @@ static bool enabled(const struct rpc_call *c)
 }
 
 /* ---- checks ---- */
+
+/* After the gate's wait, a token that is ahead is from before a restore, and no change
+ * of a password would outdate it. */
+static bool is_ahead(const struct rpc_call *c)
+{
+    return enabled(c) && c->id.who.revision > auth_revision(c->t->auth.version);
+}
 
 int rpc__permit_root(struct rpc_call *c)
 {
@@ -24,7 +32,8 @@ int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_en
 {
     int rc = rpc__identify(c);
     if (rc < 0 || !enabled(c)) return rc;
-    return auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
+    rc = auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
+    return rc == 0 && is_ahead(c) ? E_AUTH_OLD_REVISION : rc;
 }
 
 int rpc__permit_write_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
@@ -41,7 +50,7 @@ int rpc__permit_read_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn
     if (rc < 0 || !enabled(c)) return rc;
     /* Upstream refuses an outdated token even if the txn names no key. */
     const uint64_t revision = c->id.who.revision;
-    return revision != 0 && revision < auth_revision(c->t->auth.version) ? E_AUTH_OLD_REVISION : 0;
+    return revision != 0 && revision != auth_revision(c->t->auth.version) ? E_AUTH_OLD_REVISION : 0;
 }
 
 int rpc__restricted(struct rpc_call *c)
@@ -135,10 +144,16 @@ static void park(struct rpc_call *c, struct bytes msg)
     rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
 }
 
+static bool may_read_keys(const struct rpc_method *m)
+{
+    return m->rule == RPC_RULE_KEYS && m->handle != rpc__lease_keep_alive;
+}
+
 bool rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
+    c->id.unknowable = c->t->member->node != NULL && atomic_load(&c->t->member->node->stand_in);
     if (c->id.refusal != 0) {
         (void)rpc__identify(c);
         rpc__fail(c, c->id.refusal);
@@ -146,7 +161,9 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg)
     }
     /* A learner may be far behind without knowing it, so it catches up before it serves a watch. */
     bool may_lag = c->method->handle == rpc__watch && rpc__is_learner(c->t);
-    if ((rpc__identify(c) < 0 && c->id.token_pending) || may_lag) {
+    const bool pending = rpc__identify(c) < 0 ? c->id.token_pending
+                                              : is_ahead(c) && may_read_keys(c->method);
+    if (pending || may_lag) {
         park(c, msg);
         return false;
     }
@@ -169,12 +186,24 @@ static void log_call(struct rpc_call *c, enum log_level level, const char *messa
         LOGF_UINT("suppressed", log_limit_take_suppressed(limit)));
 }
 
+/* Some of these errors are also about the user that a request names. For a caller without a JWT, an
+ * old revision only means that a change came in between. */
+bool rpc__is_denial(const struct rpc_call *c, int rc)
+{
+    const bool of_caller = rc == E_PERMISSION_DENIED || rc == E_INVALID_AUTH_TOKEN ||
+                           rc == E_AUTH_FAILED || rc == E_NO_PASSWORD_USER;
+    if (!of_caller && rc != E_USER_EMPTY && rc != E_USER_NOT_FOUND && rc != E_AUTH_OLD_REVISION)
+        return false;
+    if (!rpc_http_auth_enabled(c->t)) return false;
+    if (rc == E_USER_EMPTY) return c->id.who.user.len == 0;
+    if (rc == E_USER_NOT_FOUND) return auth_user_find(c->t->auth.version, c->id.who.user) == NULL;
+    return of_caller || (c->token.len > 0 && c->t->member->auth->token_kind == LOGIN_TOKEN_JWT);
+}
+
 void rpc__log_denial(struct rpc_call *c, int rc)
 {
     struct rpc_auth *a = c->t->member->auth;
-    bool denial = rc == E_PERMISSION_DENIED || rc == E_INVALID_AUTH_TOKEN || rc == E_AUTH_FAILED ||
-                  rc == E_NO_PASSWORD_USER || (rc == E_USER_EMPTY && c->id.who.user.len == 0);
-    if (!denial || !enabled(c)) return;
+    if (!rpc__is_denial(c, rc)) return;
     if (c->t->member->audit != NULL) rpc__audit_denial(c, rc);
     if (!within_limit(c->t, &a->denials, DENIALS_PER_SECOND)) return;
     log_call(c, LOG_WARN, "request denied", LOGF_STR("error", err_text(rc)), &a->denials);

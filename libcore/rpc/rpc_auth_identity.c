@@ -136,7 +136,7 @@ static int resolve(struct rpc_call *c)
     if (!has_token && name.data == NULL) return 0;
     if (c->id.name.alloc == NULL) buf_init(&c->id.name, c->t->alloc, NAME_BYTES_MAX);
     buf_reset(&c->id.name);
-    c->id.who.revision = auth_revision(version);
+    c->id.who.revision = c->id.checked_at != 0 ? c->id.checked_at : auth_revision(version);
     int rc = has_token ? resolve_token(c) : buf_put_bytes(&c->id.name, name);
     c->id.who.user = buf_bytes(&c->id.name);
     if (rc < 0) c->id.who = (struct auth_caller){.revision = 0};

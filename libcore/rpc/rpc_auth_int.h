@@ -27,8 +27,10 @@ struct rpc_identity {
     struct auth_caller who; /* zero for an anonymous caller */
     struct buf name;        /* holds `who.user` */
     uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
+    uint64_t checked_at;    /* `auth_revision` of struct rpc_local_opts */
     int error;
     int refusal;        /* that of struct rpc_local_opts */
+    bool unknowable;    /* an empty store stood in for the one with the users, at the gate */
     bool gated;         /* the first message has passed the gate */
     bool token_pending; /* the token is unknown, and its entry is not applied here yet */
 };
@@ -80,7 +82,9 @@ int rpc__permit_lease_keys(struct rpc_call *c, struct bytes keys);
 int rpc__inspect_renewals(struct node_lease_question *q, const struct node_lease_tables *tables);
 int rpc__inspect_all_leases(struct node_lease_question *q, const struct node_lease_tables *tables);
 
-/* Logs a refusal if `rc` is one of authentication or authorization. */
+/* Returns whether `rc` refuses the caller for its credentials or its rights. */
+bool rpc__is_denial(const struct rpc_call *c, int rc);
+/* Logs such a refusal, and ignores any other `rc`. */
 void rpc__log_denial(struct rpc_call *c, int rc);
 /* Logs a successful change of users or roles; `request` describes it. */
 void rpc__log_change(struct rpc_call *c, const char *request);

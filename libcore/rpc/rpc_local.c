@@ -291,9 +291,20 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     l->c->transport = &TRANSPORT;
     l->c->call = l;
     l->c->id.refusal = opts->refusal;
+    l->c->id.checked_at = opts->auth_revision;
     if (l->origin.method != NULL) l->c->account.origin = &l->origin;
     *out = l;
     return 0;
+}
+
+/* The call is closed before it can be ready. */
+void rpc_local_refuse(struct rpc_thread *t, const struct rpc_local_opts *opts)
+{
+    struct rpc_local *call = NULL;
+    ASSERT(opts->refusal < 0);
+    if (rpc_local_open(t, opts, &call) < 0) return;
+    rpc_local_send(call, BYTES_EMPTY);
+    rpc_local_close(call);
 }
 
 void rpc_local_close(struct rpc_local *l)

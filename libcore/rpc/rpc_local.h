@@ -27,6 +27,9 @@ struct rpc_local_opts {
     size_t method; /* an index below rpc_method_count(); see rpc_method_find() */
     struct rpc_metadata metadata;
     struct bytes common_name; /* of the client, as net_common_name() returns it */
+    /* Not 0: the caller has checked credentials or rights at this auth revision, and an access to
+     * keys fails with E_AUTH_OLD_REVISION at a later one. */
+    uint64_t auth_revision;
     struct bytes address;     /* of that client, for log lines; may be empty */
     struct rpc_origin origin; /* borrows `user` until the close, `key` until the request */
     /* An E_... with which the first message fails at once. A caller that checks rights itself has
@@ -57,6 +60,9 @@ size_t rpc_method_find(const char *service, const char *name);
 /* Starts a call and gives it; rpc_local_close() frees it. Copies what `opts` points to.
  * Errors: E_NOMEM, or the E_... that refuses the call (E_NO_LEADER, E_MEMORY_LIMIT, ...). */
 int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out);
+
+/* Logs and counts a call that fails with `opts->refusal`. Borrows `opts`. */
+void rpc_local_refuse(struct rpc_thread *t, const struct rpc_local_opts *opts);
 
 /* Frees the call, and cancels it if it has not ended. A NULL `l` is allowed. */
 void rpc_local_close(struct rpc_local *l);

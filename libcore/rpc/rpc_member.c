@@ -194,6 +194,24 @@ static void fill_history(const struct node_status *node, Etcdserverpb__StatusRes
     out->historycase = (uint32_t)atomic_load(&node->history.history_case);
 }
 
+/* The users are in the store that is damaged, so anybody may be asking. */
+static void reply_condition(struct rpc_call *c, struct node_condition condition, bool all)
+{
+    char *errors[NODE_REASONS];
+    Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
+    Etcdserverpb__StatusResponse out = ETCDSERVERPB__STATUS_RESPONSE__INIT;
+    header.cluster_id = c->t->member->cluster_id;
+    header.member_id = c->t->member->member_id;
+    out.header = &header;
+    out.errors = errors;
+    const int rc = reason_texts(condition, all, &c->t->scratch, errors, &out.n_errors);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        rpc__reply_pb(c, &out.base);
+    }
+}
+
 void rpc__status(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -203,6 +221,10 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     if (q == NULL) return;
     struct rpc_status s;
     m->status(m->arg, &s);
+    if (c->id.unknowable) {
+        reply_condition(c, s.condition, q->allreasons);
+        return;
+    }
     char *errors[STATUS_ERRORS_MAX + 1];
     Etcdserverpb__ResponseHeader header;
     Etcdserverpb__DowngradeInfo downgrade;

@@ -2,7 +2,8 @@
  *
  * A password is verified by an Authenticate call, so on a thread of the login pool. Clients send it
  * with every request, so each io thread remembers a keyed digest of the credentials that passed.
- * The digest covers the user's stored hash, and stops matching when the password changes. */
+ * The digest covers the user's stored hash, and stops matching when the password changes. This
+ * member may lag, so each call carries the auth revision at which the digest has matched. */
 #include <sodium.h>
 #include <strings.h>
 
@@ -85,22 +86,31 @@ static uint8_t *slot_of(const struct v2_exchange *x)
     return x->v->logins[endian_load_be64(x->digest) % V2_LOGINS_MAX];
 }
 
+/* `x->v->auth` is the version that the digest was computed from. */
+static void serve_as_user(struct v2_exchange *x)
+{
+    x->auth_revision = auth_revision(x->v->auth);
+    x->serve(x);
+}
+
 static void on_logged_in(struct v2_exchange *x, const void *response)
 {
     uint8_t digest[V2_DIGEST_BYTES];
     compute_digest(x, digest);
     /* If the stored hash has changed meanwhile, it is unknown which one was verified. */
-    if (memcmp(digest, x->digest, sizeof digest) == 0) memcpy(slot_of(x), digest, sizeof digest);
+    if (memcmp(digest, x->digest, sizeof digest) != 0) {
+        v2__retry(x);
+        return;
+    }
+    memcpy(slot_of(x), digest, sizeof digest);
     x->on_failure = NULL;
     v2__call_close(&x->call);
-    x->serve(x);
+    serve_as_user(x);
 }
 
 static void on_login_failed(struct v2_exchange *x, int rc)
 {
     if (rc == E_AUTH_NOT_ENABLED) {
-        x->user = BYTES_EMPTY;
-        x->on_failure = NULL;
         v2__retry(x);
     } else {
         v2__reply_failure(x, rc);
@@ -109,9 +119,11 @@ static void on_login_failed(struct v2_exchange *x, int rc)
 
 static void log_in(struct v2_exchange *x, struct bytes password)
 {
+    /* Apply does not check who changes the members, so that takes a linearizable login. */
+    const bool changes_members = x->serve == v2__serve_members && !v2__method_is(x, "GET");
     compute_digest(x, x->digest);
-    if (sodium_memcmp(slot_of(x), x->digest, V2_DIGEST_BYTES) == 0) {
-        x->serve(x);
+    if (!changes_members && sodium_memcmp(slot_of(x), x->digest, V2_DIGEST_BYTES) == 0) {
+        serve_as_user(x);
         return;
     }
     struct buf *request = &x->v->message;
@@ -124,6 +136,13 @@ static void log_in(struct v2_exchange *x, struct bytes password)
 
 void v2__authenticate(struct v2_exchange *x)
 {
+    const struct node_status *node = x->v->opts.member->node;
+    x->user = BYTES_EMPTY;
+    x->on_failure = NULL;
+    if (node != NULL && atomic_load(&node->stand_in)) {
+        v2__reply_failure(x, E_STEPPED_ASIDE);
+        return;
+    }
     if (!auth_enabled(newest(x->v))) {
         x->serve(x);
         return;

@@ -104,7 +104,7 @@ int v2__call_read(struct v2 *v, struct v2_call *c, const void **out)
 static void fail(struct v2_exchange *x, int rc)
 {
     if (rc == E_AUTH_OLD_REVISION) {
-        v2__retry(x); /* the permissions changed after they were checked; nothing was written */
+        v2__retry(x); /* users or roles changed after they were checked; nothing was written */
     } else {
         (x->on_failure != NULL ? x->on_failure : v2__reply_failure)(x, rc);
     }
@@ -153,6 +153,8 @@ int v2__call_for(struct v2_exchange *x, struct v2_call *c, enum v2_rpc rpc,
                                   .on_ready = on_ready,
                                   .arg = arg};
     if (x->for_keys && rpc != V2_RPC_AUTHENTICATE) opts.origin = origin_of(x);
+    /* A listing has calls of its own. It is checked once, before its response begins. */
+    if (c == &x->call) opts.auth_revision = x->auth_revision;
     return v2__call_start(x->v, c, rpc, &opts);
 }
 
@@ -178,7 +180,6 @@ static size_t method_like(const struct v2_exchange *x)
     return x->v->methods[v2__method_is(x, "POST") ? V2_RPC_MEMBER_ADD : V2_RPC_MEMBER_UPDATE];
 }
 
-/* The call is closed before it can be ready. */
 void v2__report_denial(struct v2_exchange *x, int rc)
 {
     const struct http1_identity client = http1_conn_identity(x->conn);
@@ -186,18 +187,15 @@ void v2__report_denial(struct v2_exchange *x, int rc)
                                   .common_name = x->user,
                                   .address = bytes_str(client.address),
                                   .refusal = rc};
-    struct rpc_local *call = NULL;
     if (x->for_keys) opts.origin = origin_of(x);
-    if (rpc_local_open(x->v->opts.rpc, &opts, &call) < 0) return;
-    rpc_local_send(call, BYTES_EMPTY);
-    rpc_local_close(call);
+    rpc_local_refuse(x->v->opts.rpc, &opts);
 }
 
 void v2__retry(struct v2_exchange *x)
 {
     v2__call_close(&x->call);
     if (v2__mono_ns(x->v) < x->deadline_ns) {
-        x->serve(x);
+        v2__authenticate(x);
     } else {
         v2__reply_failure(x, E_TIMEOUT);
     }

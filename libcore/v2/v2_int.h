@@ -76,8 +76,9 @@ struct v2_exchange {
     const struct http1_request *req; /* valid until the response begins */
     struct arena arena;
     struct rpc_http_head head;
-    bool for_keys;     /* errors have the form of /v2/keys */
-    struct bytes user; /* empty while authentication is disabled */
+    bool for_keys;          /* errors have the form of /v2/keys */
+    struct bytes user;      /* empty while authentication is disabled */
+    uint64_t auth_revision; /* at which its password was right */
     uint8_t digest[V2_DIGEST_BYTES];
     v2_step serve; /* runs once the user is known */
 
@@ -152,7 +153,7 @@ void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
 /* Reports a denial that v2 has decided, as the v3 request that is most like the client's. */
 void v2__report_denial(struct v2_exchange *x, int rc);
 
-/* Starts the request again, unless its time is over. */
+/* Starts the request again, with its authentication, unless its time is over. */
 void v2__retry(struct v2_exchange *x);
 
 /* --- v2_http.c -------------------------------------------------------------------------------- */

@@ -149,7 +149,9 @@ void v2__reply_failure(struct v2_exchange *x, int rc)
     static const char DENIED[] = "Insufficient credentials";
     bool denied = is_denial(rc);
     if (denied && x->call.error.len == 0) v2__report_denial(x, rc); /* a call reports its own */
-    if (!x->for_keys) {
+    if (!x->for_keys && rc == E_STEPPED_ASIDE) {
+        v2__reply_message(x, 503, err_text(rc));
+    } else if (!x->for_keys) {
         v2__reply_message(x, denied ? 401 : 500, denied ? DENIED : "Internal Server Error");
     } else if (denied) {
         reply_error(x, 0, (struct v2_error){V2_UNAUTHORIZED, bytes_str(DENIED)}, 0);

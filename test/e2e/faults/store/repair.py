@@ -131,6 +131,33 @@ def without_a_donor_each_serves_its_intact_keys(folder):
     expect(tool("etcd-utl", "diff", *saved).stdout, "+ /small/0\n- /text/1\n")
 
 
+def without_its_users_it_shows_only_its_condition(folder):
+    cluster, _ = filled(folder, "--bcrypt-cost=4", "--enable-v2")
+    victim, root = cluster[0], "--user=root:secret"
+    victim.insist("user", "add", "root:secret")
+    victim.insist("auth", "enable")
+    for member in cluster.members:
+        member.insist(root, "get", "a")
+    for member in cluster.members:
+        member.stop()
+    flip(db(victim), b"$2a$04$")
+    victim.spawn()
+    until(lambda: "serving client traffic" in victim.log(), "its client port")
+    status = json.loads(victim.http("/v3/maintenance/status", "POST")[2])
+    expect(set(status.pop("header")), {"cluster_id", "member_id"})
+    expect(status, {"errors": ["condition:store_damaged"]})
+    for path in ("/v2/members", "/v2/machines", "/v2/stats/self"):
+        expect(victim.http(path)[0], 503, path)
+    expect(victim.http("/v3/cluster/member/list", "POST")[0], 503)
+    expect(victim.http("/livez")[0], 200)
+    for login in ((), (root,)):
+        until(lambda flags=login: "has stepped aside: its store" in
+              victim.ctl(*flags, "doctor", check=False).stdout, f"doctor {login} names the damage")
+    cluster.start()
+    until(lambda: victim.http("/v2/members")[0] == 401, "the repair")
+    expect_in("version", victim.insist(root, "endpoint", "status", "-w", "json"))
+
+
 def an_outdated_member_is_no_donor(folder):
     cluster, pairs = filled(folder)
     damaged, outdated, gone = cluster.members
@@ -319,6 +346,7 @@ def register(tap):
         a_start_without_the_members_table_waits_for_a_donor,
         an_entry_that_needs_the_row_waits_for_the_repair,
         without_a_donor_each_serves_its_intact_keys,
+        without_its_users_it_shows_only_its_condition,
         a_damaged_cluster_goes_on_and_a_compaction_heals_it,
         a_write_whose_response_meets_the_row_is_not_repeated,
     ):

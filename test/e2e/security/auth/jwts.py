@@ -11,7 +11,7 @@ import time
 from auth_api import BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, Api, secured
 from cluster import upstream
 from harness import Member, expect, expect_in, until
-from raw import one
+from raw import one, op_range
 
 KEY_OPTIONS = {
     "RS": ("RSA",), "PS": ("RSA",), "Ed": ("ED25519",),
@@ -90,6 +90,16 @@ def claims_are_checked(folder):
         expect(api.call("/etcdserverpb.KV/Txn", token=issued).status, OLD_REVISION, "no keys")
 
 
+def a_token_from_before_a_restore_cannot_read(folder, program=None):
+    with secured(folder, key_flag(folder, "HS256"), program=program and program()) as (_, api):
+        api.token = signed({"username": "alice", "revision": one(api.must("AuthStatus"), 3) + 9})
+        expect(api.range("a").status, OLD_REVISION)
+        expect(api.range("a", b"", (7, True)).status, OLD_REVISION, "serializable")
+        expect(api.txn(success=[op_range("a")]).status, OLD_REVISION)
+        expect(api.range("c").status, DENIED)
+        expect(api.put("a").status, OK)
+
+
 def a_public_key_only_verifies(folder):
     with secured(folder, key_flag(folder, "RS256")) as (member, api):
         token = api.login("alice")
@@ -137,6 +147,10 @@ def exchange(folder, method, other):
 
 
 def register(tap):
+    tap.case("jwt: a token from before a restore cannot read",
+             a_token_from_before_a_restore_cannot_read)
+    tap.long_case("jwt: upstream agrees: a token from before a restore cannot read",
+                  a_token_from_before_a_restore_cannot_read, upstream)
     for case in (claims_are_checked, a_public_key_only_verifies, keys_are_reloaded,
                  wrong_keys_are_refused):
         tap.case("jwt: " + case.__name__.replace("_", " "), case)

@@ -6,6 +6,8 @@ import patroni_node
 from cluster import upstream
 from harness import expect, expect_in
 from patroni_node import await_true
+from pki import read
+from tls_cluster import SecureCluster
 from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect, ctl_flags,
                          file_flags, identity, read_to_end, run)
 
@@ -121,7 +123,33 @@ def debians_patroni_runs(folder):
     await_true(lambda: m.ctl(*leader) == "pg1\n", "the leader key")
 
 
+def root_promotes_through_a_follower(folder):
+    cluster = SecureCluster(folder, "--client-cert-auth", "--strict-reconfig-check=false",
+                            size=2).start()
+    learner = cluster.add(learner=True).start()
+    for member in cluster.members:
+        member.credentials = ctl_flags(identity("root"))
+    cluster[0].insist("user", "add", "root", "--no-password")
+    cluster[0].insist("auth", "enable")
+    follower = cluster.others(learner, cluster.leader(among=cluster.others(learner)))[0]
+    follower.insist("get", "a")
+    expect_in("promoted", follower.ctl("member", "promote", "--wait", learner.hex_id))
+
+
+def refused_certificates_are_audited(folder):
+    m, _ = member_with_auth(folder, "--client-cert-auth", f"--audit-log={folder}/audit")
+    m.credentials = ctl_flags(identity("stranger"))
+    expect(post(m, identity("stranger"), "kv/range")[0], 400)
+    expect_in("user name not found", m.ctl("defrag", check=False).stderr)
+    m.stop()
+    found = [json.loads(line) for line in read(f"{folder}/audit").splitlines()]
+    expect([(line["user"], line["method"]) for line in found if line["outcome"] == "denied"],
+           [("stranger", "Range"), ("stranger", "Defragment")])
+
+
 def register(tap):
+    tap.case("callers: root promotes through a follower", root_promotes_through_a_follower)
+    tap.case("callers: refused certificates are audited", refused_certificates_are_audited)
     for case in (no_common_name_is_a_caller_without_rights, it_takes_client_cert_auth,
                  a_websocket_ignores_accept, white_space_may_follow_a_token):
         name = case.__name__.replace("_", " ")

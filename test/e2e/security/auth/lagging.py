@@ -1,0 +1,97 @@
+"""Members that do not know the same users and tokens."""
+import contextlib
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import v2_api
+from auth_api import BAD_TOKEN, CHEAP, OK, Api
+from cluster import Cluster
+from harness import expect, until
+from jwts import key_flag
+from raw import CLUSTER, message
+from replicated import Patient
+
+
+@contextlib.contextmanager
+def with_follower(folder, *flags):
+    """Gives the cluster, root's Api at its leader, and a follower that seeks no election."""
+    cluster = Cluster(folder, CHEAP, "--io-threads=1", *flags, proxied=True)
+    leader, *followers = cluster.members
+    for member in followers:
+        member.flags += ("--election-timeout=40000",)
+    cluster.start().make_leader(leader)
+    with Api(leader) as api:
+        yield cluster, api.enable(), followers[0]
+
+
+def started_calls(member):
+    return member.metric("grpc_server_started_total")
+
+
+def sent_while_it_lags(cluster, follower, change, request):
+    """Returns the outcome of `request`, which gets the result of `change`."""
+    cluster.network.block([(cluster[0], follower)])
+    changed, before = change(), started_calls(follower)
+    with ThreadPoolExecutor() as pool:
+        outcome = pool.submit(request, changed)
+        until(lambda: outcome.done() or started_calls(follower) > before, "the call")
+        cluster.heal()
+        return outcome.result()
+
+
+def v2_refuses_the_old_password(folder):
+    url = json.dumps({"peerURLs": ["http://127.0.0.1:1"]})
+    requests = (lambda c: c.keys("PUT", "/k", value="stolen"),
+                lambda c: c.keys("PUT", "/k", value="stolen", prevExist="true"),
+                lambda c: c.keys("GET", "/k", quorum="true"),
+                lambda c: c.request("PUT", "/v2/members/1", url,
+                                    {"Content-Type": "application/json"}))
+    with with_follower(folder, "--enable-v2") as (cluster, api, follower):
+        password = "root-secret"
+        for number, request in enumerate(requests):
+            follower.insist(f"--user=root:{password}", "get", "a")
+            client = v2_api.Client(follower, f"root:{password}")
+            expect(client.keys("PUT", "/k", value="mine").status in (200, 201), True)
+            api.token = api.login("root", password)
+            password = f"new{number}"
+            response = sent_while_it_lags(
+                cluster, follower,
+                lambda new=password: api.must("UserChangePassword", (1, "root"), (2, new)),
+                lambda _, send=request, to=client: send(to))
+            expect(response.status, 401, f"request {number}: {response.body}")
+
+
+def a_fresh_jwt_reads(folder):
+    with with_follower(folder, key_flag(folder, "HS256")) as (cluster, api, follower):
+        def change():
+            api.must("RoleAdd", (1, "any"))
+            return api.login("root")
+        follower.insist("--user=root:root-secret", "get", "a")
+        with Api(follower) as reader:
+            answer = sent_while_it_lags(cluster, follower, change,
+                                        lambda new: reader.range("a", b"", (7, True), token=new))
+        expect(answer.status, OK)
+
+
+def a_leader_names_the_token_that_it_has_forgotten(folder):
+    cluster = Cluster(folder, CHEAP).start()
+    follower, restarted = cluster.followers()
+    with Patient(follower) as api:
+        api.enable()
+        restarted.insist("--user=root:root-secret", "endpoint", "hashkv")
+        restarted.stop()
+        restarted.start()
+
+        def refused():
+            for member in cluster.others(restarted):
+                member.ctl("--user=root:root-secret", "move-leader", restarted.name,
+                           check=False)
+            return api.call(CLUSTER + "MemberPromote", message((1, 1))).status == BAD_TOKEN
+        until(refused, "the leader's reason")
+
+
+def register(tap):
+    tap.case("lagging: a leader names the token that it has forgotten",
+             a_leader_names_the_token_that_it_has_forgotten)
+    tap.case("lagging: v2 refuses the old password", v2_refuses_the_old_password)
+    tap.case("lagging: a fresh JWT reads", a_fresh_jwt_reads)
