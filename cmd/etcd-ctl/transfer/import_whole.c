@@ -41,9 +41,8 @@ struct import {
     struct errmsg *em;
     int64_t start_revision; /* with --sync */
     int64_t input_revision; /* the highest modification revision in the input */
-    int64_t
-        kept_revision; /* the highest of a key that is missing from the input and newer than it */
-    uint64_t leased;   /* deletions of keys that have a lease */
+    int64_t kept_revision;  /* the highest of a newer key that the input lacks */
+    uint64_t leased;        /* deletions of keys that have a lease */
     struct errmsg first_leased;
     struct bytes lock_key; /* of the lock under which this command runs, or empty */
     bool has_sibling;      /* in the input; see is_sibling() */
@@ -246,8 +245,9 @@ static int check_plan(struct import *m, uint64_t total)
                         count, total, cli_text(m->v->max_deletes));
     if (m->kept_revision > 0 && m->v->revision == 0)
         cli_printf(err,
-                   "Warning: keys that the input lacks are newer than all its lines; if they were "
-                   "in the export and you removed them, add --rev %" PRId64 "\n",
+                   "Warning: keys that the input lacks are newer than all its lines, so another "
+                   "client may have created them; if you removed all of them, add --rev %" PRId64
+                   "; if only some, give the mod_revision of the newest of those\n",
                    m->kept_revision);
     if (m->leased > 0)
         cli_printf(err,

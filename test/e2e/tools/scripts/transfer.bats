@@ -243,7 +243,7 @@ input_around() {
     fill newest/b=1
     etcd-ctl export newest/a | jq -c '.value = "2"' >input
     run -9 etcd-ctl import --prefix newest/ --sync --atomic --if-unchanged <input
-    assert_output --partial "add --rev $(revision)"
+    assert_output --partial "if you removed all of them, add --rev $(revision)"
     etcd-ctl import --prefix newest/ --sync --atomic --if-unchanged --rev "$(revision)" <input
     assert_equal "$(pairs newest/)" newest/a=2
 }
