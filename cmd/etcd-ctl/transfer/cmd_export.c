@@ -3,6 +3,17 @@
 #include "bulk.h"
 #include "export.h"
 
+/* `export $UNSET --env -- ./server` would otherwise succeed without a word. */
+static void warn_of_lone_command(struct export_job *job)
+{
+    if (job->prefix_may_be_command && job->keys.total == 0) {
+        cli_put(&job->ctl->err, "Warning: the word after -- is taken as the prefix, and has no "
+                                "keys; to run it as a command, put a prefix before --\n");
+        (void)cli_out_flush(&job->ctl->err);
+    }
+    job->prefix_may_be_command = false;
+}
+
 int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg)
 {
     const struct bytes prefix = job->keys.prefix;
@@ -22,7 +33,9 @@ int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void 
     job->keys.revision = pass.revision;
     job->keys.total = pass.total;
     key_pager_close(&pass);
-    return rc == E_NOTFOUND ? CLI_OK : CLI_ERROR;
+    if (rc != E_NOTFOUND) return CLI_ERROR;
+    warn_of_lone_command(job);
+    return CLI_OK;
 }
 
 static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cli_get_values *v,
@@ -75,6 +88,8 @@ static const char *take_arguments(struct export_job *job, struct cli_call *call)
 {
     const struct cli_words args = call->args;
     if (args.count > 0) job->keys.prefix = args.items[0];
+    job->prefix_may_be_command = args.count > 0 && call->flags.dashed &&
+                                 call->flags.before_dash == 0;
     if (args.count <= 1) return NULL;
     if (!call->flags.dashed || call->flags.before_dash != 1)
         return "export takes one prefix, or no argument for all keys; a command goes after the "

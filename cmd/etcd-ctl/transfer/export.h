@@ -18,7 +18,8 @@ struct export_values {
 struct export_job {
     struct ctl *ctl;
     const struct export_values *v;
-    struct cli_words command; /* may be empty */
+    struct cli_words command;   /* may be empty */
+    bool prefix_may_be_command; /* it came after --, and has not been read yet */
     /* Describes the keys, and is never opened itself. Its `revision` is 0 for the latest. */
     struct key_pager keys;
 };

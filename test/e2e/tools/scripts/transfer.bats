@@ -358,6 +358,16 @@ END
     assert_output --partial '"value":"key"'
 }
 
+@test "export: a command without a prefix before it does not pass in silence" {
+    fill lone/A=1
+    for output_flag in --env --dir=out; do
+        run -0 etcd-ctl export "$output_flag" -- ./server
+        assert_output --partial "is taken as the prefix"
+    done
+    run -0 etcd-ctl export --env -- lone/
+    assert_output "export A='1'"
+}
+
 @test "--env-format docker: prints values as they are, or nothing" {
     etcd-ctl put docker/A $' "a\r b" \'$c\' # \\ '
     etcd-ctl put docker/B "$(printf '%65533s' '')"
