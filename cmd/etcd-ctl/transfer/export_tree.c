@@ -30,13 +30,6 @@ struct place {
     struct stat st;
 };
 
-/* A staged file while it is written. */
-struct draft {
-    struct place place;
-    int fd; /* -1: there is no temporary file */
-    char temp_name[TEMP_NAME_BYTES];
-};
-
 static int result_of(int returned)
 {
     return returned < 0 ? err_from_errno(errno) : 0;
@@ -51,51 +44,15 @@ static int blame(const struct export_tree *t, int rc, const char *action, struct
     return rc;
 }
 
-/* --- syncing directories ---------------------------------------------------------------------- */
-
-static int sync_directory(int dir)
+static int sync_changes(struct export_tree *t, struct errmsg *em)
 {
-    const int fd = openat(dir, ".", O_RDONLY | O_CLOEXEC);
-    if (fd < 0 && errno == EACCES) {
-        sync(); /* the only way for a directory that we may write but not read */
-        return 0;
-    }
-    if (fd < 0) return errno == ENOENT ? 0 : err_from_errno(errno);
-    const int rc = fsync(fd) < 0 && errno != EINVAL ? err_from_errno(errno) : 0;
-    (void)close(fd);
-    return rc;
-}
-
-static int sync_directories(struct export_tree *t)
-{
-    int rc = 0;
-    for (size_t i = 0; i < t->unsynced_count; i++) {
-        if (rc == 0) rc = sync_directory(t->unsynced[i].fd);
-        (void)close(t->unsynced[i].fd);
-    }
-    t->unsynced_count = 0;
-    return rc;
-}
-
-/* Has `dir` synced by the next flush. Call it after the change. */
-static int note_unsynced(struct export_tree *t, int dir)
-{
-    struct stat st;
-    int rc = result_of(fstat(dir, &st));
-    for (size_t i = 0; i < t->unsynced_count && rc == 0; i++) {
-        const struct stat *known = &t->unsynced[i].st;
-        if (known->st_ino == st.st_ino && known->st_dev == st.st_dev) return 0;
-    }
-    if (rc == 0 && t->unsynced_count == EXPORT_UNSYNCED_MAX) rc = sync_directories(t);
-    const int fd = rc < 0 ? -1 : fcntl(dir, F_DUPFD_CLOEXEC, 0);
-    if (fd >= 0) t->unsynced[t->unsynced_count++] = (struct export_unsynced){fd, st};
-    return rc < 0 ? rc : result_of(fd);
+    return blame(t, export_sync_run(&t->unsynced), "sync", bytes_str(""), em);
 }
 
 /* The list forgets a file only once its removal is durable. */
 static int commit(struct export_tree *t, struct errmsg *em)
 {
-    int rc = blame(t, sync_directories(t), "sync a directory in", bytes_str(""), em);
+    int rc = sync_changes(t, em);
     if (rc < 0 || t->list == NULL) return rc;
     rc = export_list_commit(t->list, em);
     if (rc < 0) errmsg_prefix(em, "%s", t->path);
@@ -121,7 +78,7 @@ static int make_directory(struct export_tree *t, struct bytes name, struct place
 {
     if (mkdirat(p->dir, p->name, ACCESSPERMS) < 0 && errno != EEXIST) return err_from_errno(errno);
     p->exists = true;
-    int rc = note_unsynced(t, p->dir);
+    int rc = export_sync_add(&t->unsynced, p->dir);
     if (rc < 0 || t->list == NULL) return rc;
     return export_list_add(t->list, bytes_of(name.data, p->path_len + 1));
 }
@@ -191,10 +148,10 @@ static void name_temp(const struct export_tree *t, struct bytes name, char out[T
                    map_hash_bytes(t->seed, name));
 }
 
-static int inherit(struct export_tree *t, struct bytes name, const struct draft *d)
+static int inherit(struct export_tree *t, struct bytes name, int fd, const struct place *p)
 {
     const char *lost = NULL;
-    int rc = export_inherit(d->fd, d->place.dir, d->place.name, &d->place.st, &lost);
+    int rc = export_inherit(fd, p->dir, p->name, &p->st, &lost);
     if (rc < 0 || lost == NULL || t->warned) return rc;
     t->warned = true;
     cli_printf_visible(t->warnings,
@@ -205,50 +162,65 @@ static int inherit(struct export_tree *t, struct bytes name, const struct draft 
     return 0;
 }
 
-static int write_draft(struct export_tree *t, const struct export_staged *s, struct draft *d,
-                       struct errmsg *em)
+/* Writes a staged file under its temporary name. An error leaves no such file. */
+static int write_draft(struct export_tree *t, const struct export_staged *s, struct errmsg *em)
 {
-    const struct place *p = &d->place;
-    d->fd = -1;
-    int rc = locate(t, s->name, true, &d->place, em);
-    if (rc < 0) return rc;
-    name_temp(t, s->name, d->temp_name);
-    d->fd = openat(p->dir, d->temp_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
-                   p->exists ? S_IRUSR | S_IWUSR : DEFFILEMODE);
-    rc = d->fd < 0 ? err_from_errno(errno) : file_write_fd(d->fd, s->value);
-    if (rc == 0 && p->exists) rc = inherit(t, s->name, d);
-    if (rc == 0) (void)sync_file_range(d->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
-    return rc;
+    char temp_name[TEMP_NAME_BYTES];
+    struct place p;
+    name_temp(t, s->name, temp_name);
+    int rc = locate(t, s->name, true, &p, em);
+    const int fd = rc < 0 ? -1
+                          : openat(p.dir, temp_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                                   p.exists ? S_IRUSR | S_IWUSR : DEFFILEMODE);
+    if (rc == 0) rc = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, s->value);
+    if (rc == 0 && p.exists) rc = inherit(t, s->name, fd, &p);
+    if (rc == 0) rc = export_sync_add(&t->unsynced, fd);
+    if (fd >= 0 && close(fd) < 0 && rc == 0) rc = err_from_errno(errno);
+    if (fd >= 0 && rc < 0) (void)unlinkat(p.dir, temp_name, 0);
+    leave(&p);
+    return blame(t, rc, "write", s->name, em);
 }
 
-/* Gives a draft its name if `rc` is 0, and otherwise removes it. Returns `rc` or a new error. */
-static int finish_draft(struct export_tree *t, const struct draft *d, int rc)
+static int rename_draft(struct export_tree *t, struct bytes name, struct errmsg *em)
 {
-    const struct place *p = &d->place;
-    if (d->fd >= 0 && close(d->fd) < 0 && rc == 0) rc = err_from_errno(errno);
-    if (rc == 0) rc = result_of(renameat(p->dir, d->temp_name, p->dir, p->name));
-    if (rc < 0 && d->fd >= 0) (void)unlinkat(p->dir, d->temp_name, 0);
-    if (rc == 0) rc = note_unsynced(t, p->dir);
+    char temp_name[TEMP_NAME_BYTES];
+    struct place p;
+    name_temp(t, name, temp_name);
+    int rc = locate(t, name, false, &p, em);
+    if (rc == 0) rc = p.dir < 0 ? E_NOTFOUND : result_of(renameat(p.dir, temp_name, p.dir, p.name));
+    if (rc == 0) rc = export_sync_add(&t->unsynced, p.dir);
     t->written += rc == 0;
-    leave(p);
-    return rc;
+    leave(&p);
+    return blame(t, rc, "write", name, em);
 }
 
-static int write_drafts(struct export_tree *t, struct errmsg *em)
+static void remove_draft(struct export_tree *t, struct bytes name)
 {
-    struct draft drafts[EXPORT_STAGED_MAX];
-    size_t count = 0;
-    size_t last = 0; /* the draft of the last step */
+    char temp_name[TEMP_NAME_BYTES];
+    struct place p;
+    name_temp(t, name, temp_name);
+    (void)locate(t, name, false, &p, NULL);
+    if (p.dir >= 0) (void)unlinkat(p.dir, temp_name, 0);
+    leave(&p);
+}
+
+/* Writes as many of the staged files from `*next` on as there is room for, and advances it. */
+static int write_drafts(struct export_tree *t, size_t *next, struct errmsg *em)
+{
+    const size_t first = *next;
     int rc = 0;
-    for (; count < t->staged_count && rc == 0; last = count++)
-        rc = write_draft(t, &t->staged[count], &drafts[count], em);
-    for (size_t i = 0; i < count && rc == 0; last = i++)
-        rc = result_of(fsync(drafts[i].fd));
-    for (size_t i = 0; i < count; i++) {
-        if (rc == 0) last = i;
-        rc = finish_draft(t, &drafts[i], rc);
+    while (*next < t->staged_count && (rc = write_draft(t, &t->staged[*next], em)) == 0)
+        ++*next;
+    if (rc == E_NOSPACE && *next > first) { /* replacing the old files makes room */
+        em->text[0] = '\0';
+        rc = 0;
     }
-    return blame(t, rc, "write", t->staged[last].name, em);
+    if (rc == 0) rc = sync_changes(t, em);
+    for (size_t i = first; i < *next; i++) {
+        if (rc == 0) rc = rename_draft(t, t->staged[i].name, em);
+        if (rc < 0) remove_draft(t, t->staged[i].name);
+    }
+    return rc;
 }
 
 /* Records that the files are about to change. */
@@ -267,7 +239,8 @@ static int write_staged(struct export_tree *t, struct errmsg *em)
     /* A signal waits, so that it leaves no temporary file. */
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_BLOCK, &all, &before);
-    if (rc == 0) rc = write_drafts(t, em);
+    for (size_t next = 0; rc == 0 && next < t->staged_count;)
+        rc = write_drafts(t, &next, em);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     t->staged_count = t->staged_bytes = 0;
     arena_reset(&t->arena);
@@ -313,7 +286,7 @@ int export_tree_put(struct export_tree *t, struct bytes name, struct bytes value
     int rc = locate(t, name, false, &p, em);
     const bool same = rc == 0 && has_content(&p, value);
     /* A run that was killed may have renamed the file without syncing that. */
-    if (same) rc = note_unsynced(t, p.dir);
+    if (same) rc = export_sync_add(&t->unsynced, p.dir);
     leave(&p);
     if (rc == 0 && t->list != NULL) rc = list_path(t->list, name, p.path_len);
     if (rc < 0 || same) return blame(t, rc, "write", name, em);
@@ -336,7 +309,7 @@ static int unlink_place(struct export_tree *t, const struct place *p, struct err
     if (unlinkat(p->dir, p->name, is_directory ? AT_REMOVEDIR : 0) < 0)
         return is_directory ? E_EXIST : err_from_errno(errno);
     t->deleted += !is_directory;
-    return note_unsynced(t, p->dir);
+    return export_sync_add(&t->unsynced, p->dir);
 }
 
 /* What has been replaced by something of another type is no longer ours, and is only forgotten.
@@ -365,23 +338,18 @@ int export_tree_remove(struct export_tree *t, struct bytes name, struct errmsg *
 /* Removes the temporary files that a crash may have left. */
 static void sweep(struct export_tree *t)
 {
-    char temp_name[TEMP_NAME_BYTES];
     struct bytes name;
-    struct place p;
     void *entry = NULL;
-    for (size_t at = 0; map_bytes_next(&t->list->entries, &at, &name, &entry);) {
-        name_temp(t, name, temp_name);
-        (void)locate(t, name, false, &p, NULL);
-        if (p.dir >= 0) (void)unlinkat(p.dir, temp_name, 0);
-        leave(&p);
-    }
+    for (size_t at = 0; map_bytes_next(&t->list->entries, &at, &name, &entry);)
+        remove_draft(t, name);
 }
 
 /* --- the directory itself --------------------------------------------------------------------- */
 
 /* Makes the missing directories of the path, and syncs the one above each. */
-static int make_root(const char *path, struct errmsg *em)
+static int make_root(struct export_tree *t, struct errmsg *em)
 {
+    const char *path = t->path;
     char above[PATH_MAX];
     size_t len = strlen(path);
     if (len >= sizeof above) return E_TOOBIG;
@@ -396,7 +364,8 @@ static int make_root(const char *path, struct errmsg *em)
         if (len > 0 && path[len - 1] != '/') continue;
         (void)snprintf(above, sizeof above, "%.*s.", (int)len, path);
         const int dir = open(above, DIRECTORY_FLAGS);
-        rc = dir < 0 ? err_from_errno(errno) : sync_directory(dir);
+        rc = dir < 0 ? err_from_errno(errno) : export_sync_add(&t->unsynced, dir);
+        if (rc == 0) rc = export_sync_run(&t->unsynced);
         if (dir >= 0) (void)close(dir);
     }
     return rc;
@@ -414,7 +383,8 @@ static int load_list(struct export_tree *t, struct errmsg *em)
 int export_tree_open(struct export_tree *t, bool creates, struct errmsg *em)
 {
     if (t->is_open) return 0;
-    int rc = creates ? make_root(t->path, em) : 0;
+    export_sync_init(&t->unsynced);
+    int rc = creates ? make_root(t, em) : 0;
     if (rc == 0) t->root = open(t->path, DIRECTORY_FLAGS);
     if (rc == 0 && t->root < 0 && errno == ENOENT && !creates) return 0;
     if (rc == 0) rc = result_of(t->root);
@@ -438,8 +408,7 @@ bool export_tree_in_place(const struct export_tree *t)
 void export_tree_close(struct export_tree *t)
 {
     if (!t->is_open) return;
-    while (t->unsynced_count > 0)
-        (void)close(t->unsynced[--t->unsynced_count].fd);
+    export_sync_reset(&t->unsynced);
     if (t->list != NULL) export_list_deinit(t->list);
     arena_deinit(&t->arena);
     (void)close(t->root);

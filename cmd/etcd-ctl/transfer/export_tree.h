@@ -2,7 +2,7 @@
  * before it and without following links, so even a link that appears meanwhile leads nowhere.
  *
  * A file is written under a temporary name, synced and then renamed. That is done for many files at
- * once, since a file system then commits its journal once for all of them.
+ * once, so that they share one sync.
  *
  * All names must have passed names_check_path(). Errors have their cause in `em` unless the code
  * says it all. One thread at a time. */
@@ -13,11 +13,9 @@
 
 #include "base/arena.h"
 #include "export_list.h"
+#include "export_sync.h"
 
-enum {
-    EXPORT_STAGED_MAX = 64,  /* files that are written together; each takes two descriptors */
-    EXPORT_UNSYNCED_MAX = 32 /* directories that are synced together */
-};
+enum { EXPORT_STAGED_MAX = 2048 /* files that are synced together */ };
 
 struct export_tree {
     /* Set by the caller, who zeroes the rest; borrowed until export_tree_close(): */
@@ -37,11 +35,7 @@ struct export_tree {
     } staged[EXPORT_STAGED_MAX];
     size_t staged_count, staged_bytes;
     struct arena arena;
-    struct export_unsynced {
-        int fd;
-        struct stat st;
-    } unsynced[EXPORT_UNSYNCED_MAX];
-    size_t unsynced_count;
+    struct export_sync unsynced;
 };
 
 /* Opens the directory and loads the list, unless that has been done. Without `creates`, a missing

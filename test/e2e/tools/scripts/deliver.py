@@ -85,10 +85,10 @@ def a_cut_export_deletes_nothing(folder, importer):
 # --- durability -----------------------------------------------------------------------------------
 
 def traced(folder, command, *options):
-    """Returns the exit code, and the calls that change or sync files as (name, paths)."""
+    """Returns the exit code, and the calls that change, close or sync files as (name, paths)."""
     if subprocess.run(["strace", "true"], capture_output=True, check=False).returncode != 0:
         raise Skip("strace may not trace here")
-    calls = "trace=/^(fsync|fdatasync|renameat2?|mkdir(at)?|unlinkat)$"
+    calls = "trace=/^(fsync|fdatasync|syncfs|close|renameat2?|mkdir(at)?|unlinkat)$"
     done = subprocess.run(["strace", "-fyz", "-o", "trace", "-e", calls, *options, *command],
                           cwd=folder, env=NO_LEAK_CHECK, capture_output=True, check=False)
     with open(f"{folder}/trace") as trace:
@@ -101,16 +101,21 @@ def traced(folder, command, *options):
 
 def expect_durable(calls, renames):
     """Every file is synced before it gets its name, and every changed directory afterwards."""
-    synced, changed = set(), set()
+    closed, synced, changed = set(), set(), set()
     for name, paths in calls:
-        if name.endswith("sync"):
+        if name == "close":
+            closed.update(paths)
+        elif name == "syncfs":
+            synced |= closed
+            changed.clear()
+        elif name.endswith("sync"):
             synced.add(paths[0])
             changed.discard(paths[0])
-            continue
+        else:
+            changed.add(os.path.dirname(paths[-1]))
         if name.startswith("rename"):
             expect_in(paths[0], synced, "renamed before its sync")
             renames -= 1
-        changed.add(os.path.dirname(paths[-1]))
     expect(({path for path in changed if os.path.isdir(path)}, renames), (set(), 0))
 
 
@@ -124,8 +129,33 @@ def exit_0_means_durable(folder):
     m.ctl("del", "p/1/deep/1")
     m.ctl("put", "p/2/deep/2", "changed")
     status, calls = traced(folder, export_command(m, "p/", "--dir=new/out", "--sync"))
-    expect((status, calls[0]), (0, ("fdatasync", [f"{folder}/new/out/.etcd-export.list"])))
+    first = next(call for call in calls if call[0] != "close")
+    expect((status, first), (0, ("fdatasync", [f"{folder}/new/out/.etcd-export.list"])))
     expect_durable(calls, 1)
+    expect("syncfs" in dict(calls), False, "a small change waits for other programs' data")
+
+
+def many_files_share_a_sync(folder, count, descriptors):
+    m = Member(folder).start()
+    fill(m, {f"p/{n}/file": "v" for n in range(count)})
+    command = ["prlimit", f"--nofile={descriptors}:", *export_command(m, "p/", "--dir=out")]
+    for renames, syncs in ((count, ["fsync", "syncfs", "syncfs"]), (0, ["syncfs"])):
+        status, calls = traced(folder, command)
+        expect((status, [name for name, _ in calls if "sync" in name]), (0, syncs))
+        expect_durable(calls, renames)
+
+
+def room_for_one_more_file_is_enough(folder):
+    m = Member(folder).start()
+    with volume(folder, "tmpfs", 1) as path:
+        for letter in "ab":
+            keys = {str(n): letter * 65536 for n in range(15)}
+            fill(m, {f"p/{name}": value for name, value in keys.items()})
+            m.ctl("export", "p/", f"--dir={path}")
+            expect(files(path) == keys, True, "the files are new")
+        fill(m, {f"p/more{n}": "c" * 65536 for n in range(3)})
+        expect_in("no space", m.ctl("export", "p/", f"--dir={path}", check=False).stderr)
+        expect(glob.glob(f"{path}/.*"), [], "temporary files")
 
 
 def a_killed_sync_is_finished_by_the_next(folder):
@@ -143,9 +173,9 @@ def a_killed_sync_is_finished_by_the_next(folder):
 def files_survive_a_power_loss(folder):
     """A copy of a mounted image has only what has reached the device."""
     m = Member(folder).start()
-    keys = {f"{n % 3}/{n}": f"value {n}" for n in range(200)}
+    keys = {f"{n % 3}/{n}": f"value {n}" for n in range(2500)}
     fill(m, {f"p/{name}": value for name, value in keys.items()})
-    with volume(folder, "ext4", 16) as path:
+    with volume(folder, "ext4", 32) as path:
         m.ctl("export", "p/", f"--dir={path}/out")
         shutil.copy(f"{path}.image", f"{folder}/after.image")
     subprocess.run(["mount", "-o", "loop", f"{folder}/after.image", path], check=True)
@@ -351,6 +381,9 @@ def add(tap):
                   a_cut_export_deletes_nothing,
                   lambda: os.path.join(os.path.dirname(last_release()), "etcd-ctl"))
     tap.case("deliver: exit 0 of export --dir means durable", exit_0_means_durable)
+    tap.case("deliver: many files share a sync", many_files_share_a_sync, 300, 1024)
+    tap.case("deliver: a few descriptors are enough", many_files_share_a_sync, 40, 32)
+    tap.long_case("deliver: room for one more file is enough", room_for_one_more_file_is_enough)
     tap.case("deliver: a killed sync is finished by the next",
              a_killed_sync_is_finished_by_the_next)
     tap.long_case("deliver: the files survive a power loss on ext4", files_survive_a_power_loss)
