@@ -188,8 +188,12 @@ static int compact_dir(const struct offline_opts *o, const char *root, struct co
 {
     struct offline_dir d;
     int rc = offline_dir_open(&d, o, root, o->wal_dir, OFFLINE_DIR_WRITE, c->em);
-    if (rc == 0) rc = check_dir(&d, c->em);
-    if (rc == 0) {
+    const bool as_file = rc == 0 && !d.has_wal && d.tail_error.rc == 0 &&
+                         offline_dir_is_unused_restore(&d);
+    if (rc == 0) rc = as_file ? check_file(&d.store, c->em) : check_dir(&d, c->em);
+    if (rc == 0 && as_file) {
+        rc = run(&d.store, c, dry_run, out, c->em);
+    } else if (rc == 0) {
         struct offline__target current = {.db = d.current, .path = d.store.path};
         c->dir = &d;
         rc = run(&current, c, dry_run, out, c->em);

@@ -155,6 +155,13 @@ void offline_dir_close(struct offline_dir *d)
     d->members = NULL;
 }
 
+/* Upstream leaves no trace of a start that was killed before its first commit. */
+bool offline_dir_is_unused_restore(const struct offline_dir *d)
+{
+    return offline_db_info(d->store.db)->kind == OFFLINE_LMDB && d->state.members != NULL &&
+           storage_is_unused_restore(&d->start.storage, &d->state);
+}
+
 /* --- paths and messages ----------------------------------------------------------------------- */
 
 static bool strip_store(const char *path, char root[DATADIR_PATH_BYTES_MAX])

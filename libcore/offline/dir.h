@@ -83,6 +83,10 @@ bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR
  * which storage_state_deinit() follows in any case. Errors: E_CORRUPT, E_NOMEM, E_IO. */
 int offline_dir_read_state(struct offline_db *db, struct storage_state *out, struct errmsg *em);
 
+/* Returns true if no member has started on this restored directory, so that its WAL, wherever that
+ * is, ends with a snapshot at the store's index. */
+bool offline_dir_is_unused_restore(const struct offline_dir *d);
+
 /* Describes `d->work`, which is not OFFLINE_DIR_SETTLED. Returns static text. */
 const char *offline_dir_work_text(const struct offline_dir *d);
 

@@ -67,6 +67,9 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
 int storage_inspect(struct storage_start *st, const struct storage_state *state, bool wal_exists,
                     struct errmsg *em);
 
+/* Returns true if the store is as a restore writes it, and this server has not started on it. */
+bool storage_is_unused_restore(const struct storage *s, const struct storage_state *state);
+
 /* With the WAL surveyed: checks that a store which a restore has just written is not
  * about to be combined with another WAL than its own. Errors: E_CONFIG it is. */
 int storage_check_restored(struct storage_start *st, const struct storage_state *state,

@@ -16,6 +16,12 @@ static bool is_at_first_entries(const struct storage_state *state)
            state->consistent_index == membership_count(state->members);
 }
 
+bool storage_is_unused_restore(const struct storage *s, const struct storage_state *state)
+{
+    return is_at_first_entries(state) &&
+           !snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR);
+}
+
 static bool has_snapshot(const struct wal_survey *survey, raft_index index)
 {
     for (size_t i = 0; i < survey->snapshot_count; i++) {
@@ -56,7 +62,7 @@ int storage_check_restored(struct storage_start *st, const struct storage_state 
     if (!is_at_first_entries(state)) return 0;
     struct wal_path own;
     const bool fits = has_snapshot(&st->survey, index) && is_of_a_member(s, state->members);
-    const bool ran = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR);
+    const bool ran = !storage_is_unused_restore(s, state);
     if (fits && (ran || st->survey.last_index == index)) return 0;
     if (has_unused_wal(s, index, &own)) {
         errmsg_set(em,

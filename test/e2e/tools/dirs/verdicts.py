@@ -67,6 +67,18 @@ def a_restored_wal_competes_with_the_old_one(folder):
         member.stop()
 
 
+def only_an_unused_restore_is_compacted_without_its_wal(folder):
+    wal = f"{folder}/wal"
+    member, backup = with_a_backup(folder, "--wal-dir", wal)
+    for place in (member.data, wal):
+        shutil.rmtree(place)
+    restore(member, backup, member.data, "--wal-dir", wal)
+    utl("compact", member.data, "--rev", 5)
+    member.start().ctl("put", "a", "1")
+    member.kill()
+    refused(1, "--wal-dir", "etcd-utl", "compact", member.data, "--rev", 8)
+
+
 def a_later_version_is_reported(folder):
     member = single(folder)
     member.stop()
@@ -165,6 +177,7 @@ def add(tap):
         a_wal_dir_without_a_wal_is_an_error,
         a_restored_store_is_refused_beside_the_old_wal,
         a_restored_wal_competes_with_the_old_one,
+        only_an_unused_restore_is_compacted_without_its_wal,
         a_later_version_is_reported,
         a_bucket_that_the_server_cannot_convert_is_a_fault,
         an_interrupted_conversion_is_read,
