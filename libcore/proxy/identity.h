@@ -36,8 +36,6 @@ enum verdict {
     VERDICT_UNKNOWN /* authentication may be on; the cluster has to judge this call */
 };
 
-/* Returns whether no endpoint is connected, or none has responded to the last checks. */
-bool proxy__cluster_is_silent(struct proxy *p);
 /* Decides whether a call without a token may get a response that such a call has got before. */
 enum verdict proxy__judge_anonymous(struct call *c);
 

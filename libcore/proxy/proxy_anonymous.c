@@ -33,9 +33,8 @@ struct anonymous {
     struct loop_timer *tick;
 };
 
-bool proxy__cluster_is_silent(struct proxy *p)
+static bool is_silent(const struct anonymous *a)
 {
-    const struct anonymous *a = p->anonymous;
     if (!proxy__connected(a->p)) return true;
     return a->failures >= proxy__endpoint_count(a->p) && a->timeout_ms == TIMEOUT_MS_MAX;
 }
@@ -99,7 +98,7 @@ static void on_job(struct job *job)
 {
     struct anonymous *a = LIST_OBJECT(job, struct anonymous, job);
     if (list_empty(&a->waiting)) return;
-    if (a->auth_on || proxy__cluster_is_silent(a->p)) {
+    if (a->auth_on || is_silent(a)) {
         resume(&a->waiting, false);
     } else if (a->check == NULL) {
         list_splice_back(&a->covered, &a->waiting);
@@ -125,7 +124,7 @@ enum verdict proxy__judge_anonymous(struct call *c)
 {
     struct anonymous *a = c->p->anonymous;
     if (a->auth_on) return VERDICT_UNKNOWN;
-    if (c->checked || proxy__cluster_is_silent(a->p)) return VERDICT_SERVE;
+    if (c->checked || is_silent(a)) return VERDICT_SERVE;
     list_push_back(&a->waiting, &c->check_link);
     proxy__defer(c->p, &a->job);
     return VERDICT_WAITS;

@@ -93,7 +93,10 @@ void proxy__ask_permission(struct call *c, struct key_range range)
     ask(c, range, 0);
 }
 
-bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous)
+/* The client may ask for the next page at the revision of a `first_page`. That needs a check of its
+ * own, which follows the shared one: only the shared check gives up on a member that hangs. */
+static bool may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous,
+                      bool first_page)
 {
     if (c->permitted) {
         if (proxy__revision(response) <= c->permitted_revision) return true;
@@ -101,8 +104,14 @@ bool proxy__may_serve(struct call *c, struct key_range range, struct bytes respo
         return false;
     }
     enum verdict v = anonymous && is_anonymous(c) ? proxy__judge_anonymous(c) : VERDICT_UNKNOWN;
-    if (v == VERDICT_UNKNOWN) proxy__ask_permission(c, range);
+    if (first_page && c->checked) v = VERDICT_UNKNOWN;
+    if (v == VERDICT_UNKNOWN) ask(c, range, first_page ? proxy__revision(response) : 0);
     return v == VERDICT_SERVE;
+}
+
+bool proxy__may_serve(struct call *c, struct key_range range, struct bytes response, bool anonymous)
+{
+    return may_serve(c, range, response, anonymous, false);
 }
 
 /* --- reads ------------------------------------------------------------------------------------ */
@@ -144,13 +153,10 @@ static bool read_cache(struct call *c, const struct range_request *q)
         p->cache_misses++;
         return false;
     }
-    /* The client may ask for the next page at this page's revision. */
-    if (!c->permitted && (int64_t)q->numbers[RANGE_REVISION] <= 0 && q->numbers[RANGE_LIMIT] != 0 &&
-        proxy__number(e->response, RANGE_MORE) != 0 && !proxy__cluster_is_silent(p)) {
-        ask(c, q->range, proxy__revision(e->response));
-        return true;
-    }
-    if (!proxy__may_serve(c, q->range, e->response, e->anonymous)) return true;
+    const bool first_page = (int64_t)q->numbers[RANGE_REVISION] <= 0 &&
+                            q->numbers[RANGE_LIMIT] != 0 &&
+                            proxy__number(e->response, RANGE_MORE) != 0;
+    if (!may_serve(c, q->range, e->response, e->anonymous, first_page)) return true;
     p->cache_hits++;
     e->anonymous = e->anonymous || is_anonymous(c);
     proxy__complete(c, &(struct outcome){.response = e->response});

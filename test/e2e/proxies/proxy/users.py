@@ -96,8 +96,13 @@ def the_cache_opens_again_without_authentication(folder):
     checks = 'grpc_server_handled_total{grpc_code="OK",grpc_method="Txn"'
     before = metric(m, checks)
     through.range("k")
+    for key in "ab":
+        direct.put(key, "v")
+    first_page = ("a", "c", (3, 1))
+    through.range(*first_page)
     until(lambda: metric(m, checks) >= before + 2, "checks in the background")
     with paused(m):
+        expect(cached(through, *first_page, grpc_timeout="30S").status, (0, ""), "a first page")
         expect(cached(through, "k").status, (0, ""), "also while the member hangs")
 
 
