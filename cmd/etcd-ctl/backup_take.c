@@ -20,7 +20,7 @@ enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
 struct taking {
     struct backup_run *b;
     struct survey survey;
-    struct probe *ranked[SURVEY_PROBES_MAX]; /* members that are current, the best first */
+    struct probe *ranked[SURVEY_PROBES_MAX]; /* possible sources, the best first */
     size_t count;
 };
 
@@ -54,9 +54,16 @@ static bool is_corrupt(struct probe *p)
     return false;
 }
 
+/* Such a member serves no linearizable read, but may hold the last copy of the data. */
+static bool is_last_resort(const struct probe *p)
+{
+    return probe_has_reason(p, NODE_FILES_GONE) && !probe_is_closed(p);
+}
+
 /* After a linearizable read, a member has every write that was acknowledged before it. */
 static void examine(void *arg, struct probe *p, size_t index)
 {
+    if (is_last_resort(p)) return;
     if (p->status->islearner) errmsg_set(&p->why, "it is a learner");
     probe_read(p);
     if (!p->serves || !is_corrupt(p)) return;
@@ -64,13 +71,15 @@ static void examine(void *arg, struct probe *p, size_t index)
     p->serves = false;
 }
 
-/* Fewer problems first, then followers, then those that have applied more. */
+/* Those that serve first, then those with fewer problems, then followers, then those that have applied more. */
 static int by_rank(const void *a, const void *b)
 {
     const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->status;
     const Etcdserverpb__StatusResponse *y = (*(struct probe *const *)b)->status;
     const bool x_leads = x->leader == x->header->member_id;
     const bool y_leads = y->leader == y->header->member_id;
+    const bool x_serves = (*(struct probe *const *)a)->serves;
+    if (x_serves != (*(struct probe *const *)b)->serves) return x_serves ? -1 : 1;
     if (x->n_errors != y->n_errors) return x->n_errors < y->n_errors ? -1 : 1;
     if (x_leads != y_leads) return x_leads ? 1 : -1;
     return (x->raftappliedindex < y->raftappliedindex) -
@@ -89,8 +98,9 @@ static int rank_members(struct taking *t, struct errmsg *em)
         if (p->foreign && is_given(p))
             return cli_fail(em, CLI_ERROR, "%s: %s; give the endpoints of one cluster", label(p),
                             p->why.text);
-        if (p->serves) t->ranked[t->count++] = p;
-        if (!p->serves && is_given(p)) backup_warn(t->b, "skipping %s: %s", label(p), p->why.text);
+        const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
+        if (usable) t->ranked[t->count++] = p;
+        if (!usable && is_given(p)) backup_warn(t->b, "skipping %s: %s", label(p), p->why.text);
     }
     qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
     return CLI_OK;
@@ -243,6 +253,11 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
         struct errmsg why = {""};
         if (!is_given(p)) continue;
         enum attempt outcome = save_from(t, p, fd, &why);
+        if (outcome == SAVED && !p->serves)
+            backup_warn(t->b,
+                        "the files of %s are gone, so the backup lacks any write that the other "
+                        "members have taken since; run `doctor`",
+                        label(p));
         if (outcome == SAVED) return confirm(t, p, em);
         p->serves = false;
         if (outcome == HOPELESS)

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "backup.h"
+#include "backup/archive.h"
 #include "backup/change.h"
 #include "backup/lineage.h"
 #include "backup/retention.h"
@@ -104,6 +105,20 @@ static int store(struct backup_run *b, int plain, struct errmsg *em)
 
 /* --- one run ---------------------------------------------------------------------------------- */
 
+static void describe_shrink(const struct backup_manifest *before, const struct backup_content *now,
+                            struct errmsg *out)
+{
+    const struct backup_content *then = &before->content;
+    const bool unleased = backup_compares_unleased(then, now);
+    errmsg_set(out,
+               "the cluster may have been wiped: it has %" PRId64 " keys%s at revision %" PRId64
+               ", but %s has %" PRId64 " at revision %" PRId64 "; the backup is saved and "
+               "nothing was deleted; if this is intended, run once with --accept-shrink",
+               unleased ? now->unleased_keys : now->keys, unleased ? " without a lease" : "",
+               now->revision, before->file, unleased ? then->unleased_keys : then->keys,
+               then->revision);
+}
+
 /* Numbers the backup, and compares it with the earlier ones. `shrunk` gets the run's error. */
 static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
 {
@@ -121,14 +136,7 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
                     "the cluster has the IDs of %s, but another history: it was restored, "
                     "rolled back or founded again",
                     other->file);
-    if (m->suspect) {
-        errmsg_set(shrunk,
-                   "the cluster may have been wiped: it has %" PRId64 " keys at revision %" PRId64
-                   ", but %s has %" PRId64 " at revision %" PRId64 "; the backup is saved and "
-                   "nothing was deleted; if this is intended, run once with --accept-shrink",
-                   m->content.keys, m->content.revision, before->file, before->content.keys,
-                   before->content.revision);
-    }
+    if (m->suspect) describe_shrink(before, &m->content, shrunk);
     backup_catalog_deinit(&c);
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
@@ -151,6 +159,17 @@ static void report(const struct backup_run *b)
     if (!m->confirmed) cli_put(out, "unconfirmed\n");
 }
 
+static void warn_of_plain_archive(const struct backup_run *b)
+{
+    struct wal_path beside;
+    const bool named = b->v->archive.len > 0;
+    if (!b->manifest.filtered || (!named && !backup_archive_beside(&b->dir, &beside))) return;
+    backup_warn(b,
+                "--filter does not apply to the archive %s, which has the keys and values in plain "
+                "text; keep it on an encrypted volume",
+                named ? cli_text(b->v->archive) : beside.text);
+}
+
 static int back_up(struct backup_run *b, struct errmsg *em)
 {
     struct errmsg shrunk = {""};
@@ -163,6 +182,7 @@ static int back_up(struct backup_run *b, struct errmsg *em)
     (void)close(plain);
     if (status != CLI_OK) return status;
     report(b);
+    warn_of_plain_archive(b);
     if (b->v->archive.len > 0) backup_report_lag(b);
     if (b->v->then.len > 0) status = backup_exec_then(b, em);
     if (!b->manifest.suspect) return status == CLI_OK ? backup_prune(b, em) : status;

@@ -2,7 +2,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "backup/archive.h"
 #include "base/err.h"
+#include "offline/archive_check.h"
 #include "offline/check.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -141,6 +143,33 @@ static int verify_backups(struct verifier *v, const char *given, const char *onl
     return rc < 0 ? rc : count;
 }
 
+static int verify_archive(struct verifier *v, const char *path)
+{
+    const struct backup_dir archive = {os_disk(), &os_heap, path};
+    struct errmsg why = {""};
+    const int rc = offline_archive_check(&archive, &why);
+    return put_verdict(v, path, "archive", rc, rc == 0 ? "" : why.text);
+}
+
+/* Verifies the archive in a directory of backups, and the earlier ones that are set aside in it. */
+static int verify_archives(struct verifier *v, const char *given, struct errmsg *em)
+{
+    const struct backup_dir dir = {os_disk(), &os_heap, given};
+    struct wal_fs_names names = {0};
+    struct wal_path archive;
+    struct wal_path earlier;
+    if (!backup_archive_beside(&dir, &archive)) return 0;
+    int rc = verify_archive(v, archive.text);
+    (void)wal_fs_list(dir.disk, dir.alloc, archive.text, &names, NULL);
+    for (size_t i = 0; i < names.count && rc == 0; i++) {
+        if (!wal_fs_has_prefix(names.v[i], BACKUP_ASIDE_PREFIX)) continue;
+        rc = wal_fs_join(archive.text, names.v[i], &earlier, em);
+        if (rc == 0) rc = verify_archive(v, earlier.text);
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
 /* Returns whether `name` is a backup without a manifest, as when only such files were fetched. */
 static bool is_stray_backup(const char *dir, const char *name)
 {
@@ -169,7 +198,8 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
     int rc = verify_backups(v, given, NULL, em);
-    bool any = rc > 0;
+    bool has_backups = rc > 0;
+    bool any = has_backups;
     if (rc >= 0) rc = wal_fs_join(given, "member/snap", &dir, em);
     if (rc < 0) return rc;
     const char *where = d->stat(d->arg, dir.text, &st) == 0 && st.is_dir ? dir.text : given;
@@ -178,10 +208,12 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
         const char *name = names.v[i];
         if (!is_snapshot(where, name)) continue;
         any = true;
+        has_backups |= is_stray_backup(where, name);
         rc = wal_fs_join(where, name, &path, em);
         if (rc == 0) rc = verify_file(v, path.text, path.text);
     }
     wal_fs_names_deinit(&names);
+    if (rc == 0 && has_backups) rc = verify_archives(v, given, em);
     if (rc < 0 || any) return rc;
     errmsg_set(em, "no snapshot or store found in \"%s\" or in its member/snap", given);
     return E_NOENT;

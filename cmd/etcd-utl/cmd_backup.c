@@ -41,6 +41,7 @@ static int describe(struct offline_db *db, struct backup_content *out, struct er
                                    .index = (int64_t)status.consistent_index,
                                    .term = (int64_t)status.term,
                                    .keys = (int64_t)status.total_keys,
+                                   .unleased_keys = (int64_t)status.unleased_keys,
                                    .hash = hash.hash};
     return 0;
 }

@@ -56,15 +56,14 @@ static int check_history(struct restore_source *s, const struct backup_origin *o
     return 0;
 }
 
-/* The units keep the archive in the subdirectory wal. */
 static void mention_archive(struct restore_source *s, const struct backup_manifest *m)
 {
     struct wal_path path;
     struct errmsg text;
     const struct backup_dir archive = dir_of(s->u, path.text);
     int64_t end = 0;
-    if (wal_fs_join(s->given.path, "wal", &path, NULL) < 0 ||
-        backup_archive_end(&archive, &end, NULL) < 0 || end <= m->content.index)
+    if (!backup_archive_beside(&s->given, &path) || backup_archive_end(&archive, &end, NULL) < 0 ||
+        end <= m->content.index)
         return;
     const struct backup_origin origin = backup_origin_read(&archive);
     errmsg_set(&text, "skipping %" PRId64 " later entries in %s, which --replay would apply",

@@ -25,6 +25,7 @@ struct archiving {
     struct cli_bar bar;
     bool caught_up;
     bool stopping;
+    struct filelock lock;  /* on the destination */
     sigset_t stop_signals; /* blocked, with --follow */
 };
 
@@ -145,6 +146,23 @@ static int archive_each_member(struct archiving *a, const struct offline_wal_arc
     return rc;
 }
 
+/* Waits until the destination has existed for a moment. Creating it would be in the way of a link
+ * or a mount. Returns false if the job is told to end first. */
+static bool await_destination(struct archiving *a, const char *destination, const char *cause)
+{
+    struct stat st;
+    cli_printf_visible(&a->tool->err, "Warning: %s; archiving continues once %s exists\n", cause,
+                       destination);
+    (void)cli_out_flush(&a->tool->err);
+    filelock_drop(&a->lock);
+    for (int present = 0; present < SETTLE_PAUSES;) {
+        const bool more = on_wait(a);
+        present = stat(destination, &st) == 0 ? present + 1 : 0;
+        if (!more) return present > 0;
+    }
+    return true;
+}
+
 static int run(struct archiving *a, const char *source, const char *destination,
                const struct wal_archive_values *v, struct errmsg *em)
 {
@@ -164,8 +182,12 @@ static int run(struct archiving *a, const char *source, const char *destination,
         (void)sigaddset(&a->stop_signals, SIGTERM);
         (void)sigprocmask(SIG_BLOCK, &a->stop_signals, NULL);
     }
-    int rc = v->set_aside ? archive_each_member(a, &job, em) : offline_wal_archive(&job, em);
-    cli_bar_end(&a->bar);
+    int rc = 0;
+    do {
+        if (claim(source, destination, &a->lock, em) != CLI_OK) return WAL_EXIT_TROUBLE;
+        rc = v->set_aside ? archive_each_member(a, &job, em) : offline_wal_archive(&job, em);
+        cli_bar_end(&a->bar);
+    } while (rc == E_FILES_GONE && v->follow && await_destination(a, destination, em->text));
     if (rc == 0) return CLI_OK;
     wal_words(a->tool, rc, em);
     return is_broken(rc) ? WAL_EXIT_CORRUPT : WAL_EXIT_TROUBLE;
@@ -175,17 +197,15 @@ int wal_archive(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct wal_tool *tool = arg;
     const struct wal_archive_values *v = call->values;
-    struct archiving a = {.tool = tool, .bar.to = &tool->err};
+    struct archiving a = {.tool = tool, .bar.to = &tool->err, .lock = FILELOCK_NONE};
     struct wal_path source;
-    struct filelock lock = FILELOCK_NONE;
     if (call->args.count != 2 || call->args.items[1].len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "archive needs a data directory and a destination");
     const char *destination = cli_text(call->args.items[1]);
     int status = wal_format_get(tool, 1U << WAL_SIMPLE | 1U << WAL_JSON, &a.format, em);
     if (status == CLI_OK)
         status = wal_dir_of(tool, cli_text(call->args.items[0]), &source, NULL, em);
-    if (status == CLI_OK) status = claim(source.text, destination, &lock, em);
     if (status == CLI_OK) status = run(&a, source.text, destination, v, em);
-    filelock_drop(&lock);
+    filelock_drop(&a.lock);
     return status;
 }

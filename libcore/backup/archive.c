@@ -90,6 +90,15 @@ static bool has_times(const struct disk *d, const char *dir)
            d->stat(d->arg, times.text, &st) == 0;
 }
 
+bool backup_archive_beside(const struct backup_dir *backups, struct wal_path *out)
+{
+    const struct wal_opts o = wal_of(backups);
+    bool has_segments = false;
+    if (wal_fs_join(backups->path, "wal", out, NULL) < 0) return false;
+    (void)wal_exists(&o, out->text, &has_segments, NULL);
+    return has_segments || has_times(backups->disk, out->text);
+}
+
 /* --- setting aside ---------------------------------------------------------------------------- */
 
 /* Moves `name`, if it exists, durably and without replacing anything. */

@@ -2,6 +2,7 @@
  * written, so the first one after the time ends the cut even if the clock went back later. */
 #include "backup/cut.h"
 
+#include "backup/archive.h"
 #include "backup/clock.h"
 #include "backup/times.h"
 #include "base/err.h"
@@ -85,7 +86,9 @@ int backup_cut_find(const struct backup_dir *archive, int64_t time_ms, struct ba
                     struct errmsg *em)
 {
     struct search s = {.time_ms = time_ms, .cut.at_end = true};
-    const struct backup_times_reader reader = {on_sighting, on_check, &s};
+    int64_t end = 0;
+    (void)backup_archive_end(archive, &end, NULL);
+    const struct backup_times_reader reader = {on_sighting, on_check, &s, (uint64_t)end};
     int rc = backup_times_read(archive, &reader, em);
     if (rc < 0) return rc;
     if (s.cut.index > 0 || s.went_back) {

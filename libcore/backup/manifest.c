@@ -56,9 +56,11 @@ static const struct field FIELDS[] = {{"format", NUMBER, offsetof(struct documen
                                       {"boot_id", TEXT, AT(taken.boot_id)},
                                       {"uptime_ms", NUMBER, AT(taken.uptime_ms)},
                                       {"branch", ID, AT(branch)},
-                                      {"accepted", FLAG, AT(accepted)}};
+                                      {"accepted", FLAG, AT(accepted)},
+                                      {"unleased_keys", NUMBER, AT(content.unleased_keys)}};
 
-/* The first CONTENT_FIELDS alone describe a snapshot. Earlier releases wrote REQUIRED_FIELDS. */
+/* The first CONTENT_FIELDS and the last one describe a snapshot. Earlier releases wrote
+ * REQUIRED_FIELDS. */
 enum { CONTENT_FIELDS = 7, REQUIRED_FIELDS = 24, ALL_FIELDS = sizeof FIELDS / sizeof *FIELDS };
 _Static_assert(ALL_FIELDS <= 32, "the reader has one bit for each");
 
@@ -116,7 +118,8 @@ static int put(const struct document *d, size_t count, struct buf *out)
 {
     struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
     json_begin_object(&w, NULL);
-    for (const struct field *f = FIELDS; f < FIELDS + count; f++) {
+    for (const struct field *f = FIELDS; f < FIELDS + ALL_FIELDS; f++) {
+        if (f >= FIELDS + count && f->at != AT(content.unleased_keys)) continue;
         const void *value = (const char *)d + f->at;
         switch (f->kind) {
         case NUMBER: json_put_int(&w, f->name, *(const int64_t *)value); break;
@@ -192,7 +195,7 @@ static bool read_members(struct bytes json, struct document *d, uint32_t *valid)
 static int parse(struct bytes json, size_t count, struct document *d, struct errmsg *em)
 {
     uint32_t valid = 0;
-    *d = (struct document){.format = FORMAT};
+    *d = (struct document){.format = FORMAT, .m.content.unleased_keys = -1};
     if (json.len > BACKUP_MANIFEST_BYTES_MAX || !read_members(json, d, &valid)) {
         errmsg_set(em, "the manifest is not a JSON object");
         return E_CORRUPT;

@@ -24,7 +24,8 @@ struct backup_content {
     int64_t compact_revision; /* -1: never compacted */
     int64_t index, term;
     int64_t keys;
-    int64_t hash; /* HashKV at `revision` */
+    int64_t unleased_keys; /* -1: unknown, as in the manifests of release 0.3.0 */
+    int64_t hash;          /* HashKV at `revision` */
 };
 
 struct backup_manifest {

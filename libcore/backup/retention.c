@@ -27,9 +27,17 @@ const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c
     return NULL;
 }
 
+bool backup_compares_unleased(const struct backup_content *before, const struct backup_content *now)
+{
+    return before->unleased_keys > 0 && now->unleased_keys >= 0;
+}
+
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now)
 {
-    return now->revision < before->revision || (before->keys > 0 && now->keys <= before->keys / 2);
+    if (now->revision < before->revision) return true;
+    if (backup_compares_unleased(before, now))
+        return now->unleased_keys <= before->unleased_keys / 2;
+    return before->keys > 0 && now->keys <= before->keys / 2;
 }
 
 /* Another history's backup may have a higher number only because an earlier machine took it. */

@@ -17,7 +17,11 @@ struct backup_retention {
 const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t history,
                                                   const struct backup_manifest *m);
 
-/* Returns whether the revision has fallen, or the number of keys has halved. */
+/* Returns whether only the keys without a lease count, since the others may simply have expired. */
+bool backup_compares_unleased(const struct backup_content *before,
+                              const struct backup_content *now);
+
+/* Returns whether the revision has fallen, or the number of the keys that count has halved. */
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now);
 
 /* Returns the last backup that is suspect, or may be since its manifest is unreadable, and that no

@@ -156,6 +156,16 @@ int backup_times_prune(const struct backup_dir *archive, const char *first_segme
     return rc;
 }
 
+static void read_record(const uint8_t record[RECORD_BYTES],
+                        const struct backup_times_reader *reader)
+{
+    const uint64_t end = reader->end != 0 ? reader->end : UINT64_MAX;
+    struct backup_sighting s;
+    struct backup_check c;
+    if (decode(record, &s) && s.first - 1 <= end) reader->sighting(reader->arg, &s);
+    if (decode_check(record, &c) && c.index <= end) reader->check(reader->arg, &c);
+}
+
 static int read_file(const struct disk *d, const char *path,
                      const struct backup_times_reader *reader, struct errmsg *em)
 {
@@ -165,12 +175,8 @@ static int read_file(const struct disk *d, const char *path,
     int rc = d->open(d->arg, path, DISK_READ, 0, &f);
     for (uint64_t offset = 0; rc == 0 && got == sizeof records; offset += got) {
         rc = d->read(d->arg, f, offset, records, sizeof records, &got);
-        for (size_t at = 0; rc == 0 && at + RECORD_BYTES <= got; at += RECORD_BYTES) {
-            struct backup_sighting s;
-            struct backup_check c;
-            if (decode(records + at, &s)) reader->sighting(reader->arg, &s);
-            if (decode_check(records + at, &c)) reader->check(reader->arg, &c);
-        }
+        for (size_t at = 0; rc == 0 && at + RECORD_BYTES <= got; at += RECORD_BYTES)
+            read_record(records + at, reader);
     }
     if (f != NULL) d->close(d->arg, f);
     return rc < 0 ? wal_fs_fail(em, rc, "read", path) : 0;

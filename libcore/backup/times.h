@@ -54,6 +54,9 @@ struct backup_times_reader {
     void (*sighting)(void *arg, const struct backup_sighting *s);
     void (*check)(void *arg, const struct backup_check *c);
     void *arg;
+    /* The archive's last index; 0: no limit. Records that claim more are skipped, since the times
+     * of a copy may be newer than its segments. */
+    uint64_t end;
 };
 
 /* Reads the valid records in the order of their writing. Errors: E_NOMEM, those of the disk. */

@@ -47,15 +47,17 @@ static int status_row(void *arg, enum table t, struct bytes key, struct bytes va
     int rc = offline__row(key, value, &rev, &kv, s->em);
     if (rc < 0) return rc;
     s->out->revision = rev.main;
+    /* The lowest bit carries the lease through the sort, and leaves the rows in order. */
+    number = number << 1 | (kv.lease != 0);
     return offline__newest_put(&s->newest, kv.key, number, rev.tomb, false, s->em);
 }
 
 static int count_key(void *arg, uint64_t row, bool deleted, bool ended)
 {
-    uint64_t *count = arg;
-    (void)row;
+    struct offline_status *st = arg;
     (void)ended;
-    *count += !deleted;
+    st->total_keys += !deleted;
+    st->unleased_keys += !deleted && (row & 1) == 0;
     return 0;
 }
 
@@ -68,7 +70,7 @@ int offline_db_status(struct offline_db *db, struct offline_status *out, struct 
         .row = status_row, .arg = &s, .hash = &st.hash, .tables = CONVERT_ALL_TABLES};
     int rc = offline__newest_init(&s.newest, offline_db_opts(db), em);
     if (rc == 0) rc = offline_db_scan(db, &scan, em);
-    if (rc == 0) rc = offline__newest_each(&s.newest, count_key, &st.total_keys, em);
+    if (rc == 0) rc = offline__newest_each(&s.newest, count_key, &st, em);
     offline__newest_deinit(&s.newest);
     if (rc == 0) *out = st;
     return rc;

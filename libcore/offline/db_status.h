@@ -11,6 +11,7 @@ struct offline_status {
     uint32_t hash;                       /* of all tables: names, keys and values */
     int64_t revision;                    /* of the last row; 0: there is none */
     uint64_t total_keys;                 /* that are not deleted */
+    uint64_t unleased_keys;              /* those of them without a lease */
     uint64_t total_bytes;                /* pages x page size */
     char version[OFFLINE_VERSION_BYTES]; /* of the storage, "3.7.0"; "" older than 3.6 */
     uint64_t row_count[TABLE_COUNT];

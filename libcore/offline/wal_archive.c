@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "backup/archive.h"
 #include "backup/origin.h"
@@ -16,6 +17,7 @@
 #include "node/node_history.h"
 #include "offline/wal_check_int.h"
 #include "offline/wal_history.h"
+#include "os/disk.h"
 #include "os/filelock.h"
 #include "pb/raftpb.h"
 #include "snap/marks.h"
@@ -122,6 +124,24 @@ static void note_record(struct archive *a, const struct wal_view *v)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
+/* The segment is written through its descriptor, but the times by their path. So that both stay
+ * together, the path must still name that file, with all that has been written to it. */
+static int check_destination(const struct archive *a, struct errmsg *em)
+{
+    struct wal_path path;
+    struct stat named;
+    struct stat open;
+    if (a->file == NULL) return 0;
+    int rc = wal_fs_join(a->job->destination, a->at.name, &path, em);
+    if (rc < 0) return rc;
+    if (stat(path.text, &named) == 0 && fstat(os_disk_fd(a->file), &open) == 0 &&
+        named.st_dev == open.st_dev && named.st_ino == open.st_ino &&
+        (uint64_t)named.st_size >= a->at.end - a->batch.len)
+        return 0;
+    errmsg_set(em, "%s was moved, replaced or truncated", path.text);
+    return E_FILES_GONE;
+}
+
 /* Makes durable what has been read of the source. A purged segment was synced long ago, and a
  * read-only file system has nothing to sync. */
 static int sync_source(const struct archive *a, struct errmsg *em)
@@ -180,8 +200,9 @@ static int flush(struct archive *a, struct errmsg *em)
     const bool is_new = a->file == NULL;
     struct wal_path unnamed;
     struct wal_path path;
-    if (a->batch.len == 0) return 0;
-    int rc = wal_fs_join(a->job->destination, UNNAMED, &unnamed, em);
+    int rc = check_destination(a, em);
+    if (rc < 0 || a->batch.len == 0) return rc;
+    rc = wal_fs_join(a->job->destination, UNNAMED, &unnamed, em);
     if (rc == 0) rc = wal_fs_join(a->job->destination, a->at.name, &path, em);
     if (rc == 0) rc = write_time(a, em);
     if (rc == 0) rc = sync_source(a, em);
@@ -297,6 +318,7 @@ static int copy_all(struct archive *a, struct errmsg *em)
     if (rc == E_AGAIN) rc = purged(a, em);
     int flushed = flush(a, em);
     if (rc == 0) a->sighting.since_ms = start_ms;
+    if (flushed < 0) a->source_gone = false;
     return flushed < 0 ? flushed : rc;
 }
 

@@ -221,9 +221,25 @@ static void a_lower_revision_or_half_the_keys_is_a_shrink(void **state)
     assert_true(shrinks(10, 8, 99));
 }
 
+static bool shrinks_unleased(int64_t before, int64_t now, int64_t keys)
+{
+    return backup_has_shrunk(&(struct backup_content){.keys = 400, .unleased_keys = before},
+                             &(struct backup_content){.keys = keys, .unleased_keys = now});
+}
+
+static void keys_with_a_lease_count_only_without_others(void **state)
+{
+    assert_false(shrinks_unleased(100, 51, 51));
+    assert_true(shrinks_unleased(100, 50, 400));
+    assert_true(shrinks_unleased(0, 100, 100));
+    assert_true(shrinks_unleased(-1, 100, 100));
+    assert_false(shrinks_unleased(100, -1, 400));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keys_with_a_lease_count_only_without_others),
         cmocka_unit_test_setup(the_index_orders_whatever_numbers_and_clocks_say, reset),
         cmocka_unit_test_setup(a_revision_term_or_hash_against_the_index_begins_a_history, reset),
         cmocka_unit_test_setup(an_index_that_falls_begins_a_history_that_lasts, reset),

@@ -30,7 +30,9 @@ def expect_back(member):
 
 def expect_saved(member, key, *flags):
     member.ctl(*flags, "snapshot", "save", f"{member.folder}/last.db")
-    expect_in(key, utl("get", f"{member.folder}/last.db", key).stdout)
+    member.ctl(*flags, "backup", f"{member.folder}/backups")
+    for saved in (f"{member.folder}/last.db", max(glob.glob(f"{member.folder}/backups/*.zst"))):
+        expect_in(key, utl("get", saved, key).stdout)
 
 
 def a_deleted_member_takes_no_write_and_still_gives_a_backup(folder):

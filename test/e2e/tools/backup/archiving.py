@@ -3,14 +3,16 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
+from datetime import datetime
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster, last_release
 from harness import expect, expect_in, until
-from kit import add_cases, backup, gauges, manifests, newest_file, restored, sequences
+from kit import add_cases, backup, flip, gauges, manifests, newest_file, restored, sequences
 from restoring import now
-from tool_runs import Background, member, put, refused, run
+from tool_runs import Background, member, put, records, refused, run, segments
 from world import HOUR_MS, OUTAGE_TICKS, last_check_ms, machine, real_ms
 
 
@@ -96,6 +98,73 @@ def the_last_put_tells_histories_without_ids_apart(folder):
     for _ in range(6):
         put(server, "key", "new")
     not_restored(folder, "the histories differ", f"{folder}/old.db", "--replay", server.data)
+
+
+def the_archiver_follows_its_archive_to_another_disk(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+    backup(server, backups)
+    archiver = follow(server.data, archive)
+    shutil.copytree(archive, f"{folder}/copy")
+    put(server, "before")
+    await_current(archive)
+    shutil.copytree(f"{archive}/times", f"{folder}/copy/times", dirs_exist_ok=True)
+    os.symlink(f"{folder}/copy", f"{folder}/link")
+    archiver.child.send_signal(signal.SIGSTOP)
+    os.rename(archive, f"{folder}/old")
+    os.rename(f"{folder}/link", archive)
+    archiver.child.send_signal(signal.SIGCONT)
+    put(server, "after")
+    await_current(archive)
+    expect(sorted(restored(folder, backups, "--replay", archive)[0]), ["after", "before"])
+    refused(2, "in use by another", "etcd-wal", "archive", server.data, archive)
+    status, log = archiver.stop()
+    expect((status, "was moved, replaced or truncated" in log), (0, True), log)
+
+
+def times_beyond_the_segments_claim_nothing(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/backups/wal"
+    backup(server, backups)
+    archiver = follow(server.data, archive)
+    (segment,) = segments(archive)
+    size = sum(map(len, records(segment)))
+    put(server, "key")
+    moment = now()
+    await_current(archive)
+    archiver.stop()
+    os.truncate(segment, size)
+    log = restored(folder, backups, "--replay", archive)[1]
+    since = re.search(r"may lack the writes since (\S+)", log)[1]
+    expect(datetime.fromisoformat(since) < datetime.fromisoformat(moment), True, log)
+    expect_in("has been truncated", run("etcd-snap", "verify", backups, status=3).stdout)
+
+
+def verify_covers_the_archive(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/backups/wal"
+    backup(server, backups)
+    archiver = follow(server.data, archive)
+    server.stop()
+    archiver.child.send_signal(signal.SIGSTOP)
+    (segment,) = segments(archive)
+    with open(segment, "ab") as file:
+        file.write(records(segment)[-1][:-8])
+    expect_in(f"{archive}: ok", run("etcd-snap", "verify", backups).stdout)
+    archiver.kill()
+    expect_in("no archiver is running", run("etcd-snap", "verify", backups, status=3).stdout)
+    put(server.start(), "key")
+    run("etcd-wal", "archive", server.data, archive)
+    run("etcd-snap", "verify", backups)
+    flip(segment, 30)
+    expect_in(f"{archive}: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
+
+
+def a_filter_beside_an_archive_is_warned_of(folder):
+    server, backups = member(folder), f"{folder}/backups"
+
+    def warns(*flags):
+        return "in plain text" in backup(server, backups, *flags).stderr
+    expect((warns("--filter=cat"), warns("--filter=cat", f"--archive={folder}/a")), (False, True))
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect((warns(), warns("--filter=cat")), (False, True))
 
 
 def create(server, key, conditional=True):
@@ -206,6 +275,8 @@ def add(tap):
                the_last_put_tells_histories_without_ids_apart,
                a_volume_that_was_rolled_back_is_another_history,
                copying_a_stuck_member_does_not_hide_the_lag,
-               manifests_without_the_newer_members_work],
+               the_archiver_follows_its_archive_to_another_disk,
+               times_beyond_the_segments_claim_nothing, verify_covers_the_archive,
+               a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
               [the_last_release_and_this_one_read_each_other,
                a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])

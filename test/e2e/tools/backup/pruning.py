@@ -38,6 +38,26 @@ def an_age_may_be_given_in_days(folder):
         expect_in("such as 7d", backup(server, backups, "--keep-for", age, status=1).stderr)
 
 
+def keys_that_expire_are_no_shrink_and_hide_none(folder):
+    server, backups = member(folder), f"{folder}/backups"
+
+    def put_events():
+        lease = server.ctl("lease", "grant", "3600").split()[1]
+        for number in range(3):
+            server.ctl("put", f"event{number}", "v", "--lease", lease)
+        return lease
+    for key in ("pod", "event0"):
+        put(server, key)
+    lease = put_events()
+    backup(server, backups)
+    server.ctl("lease", "revoke", lease)
+    backup(server, backups)
+    put_events()
+    server.ctl("del", "pod")
+    expect_in("it has 0 keys without a lease", backup(server, backups, status=9).stderr)
+    expect([(m["keys"], m["unleased_keys"]) for m in manifests(backups)], [(4, 1), (1, 1), (3, 0)])
+
+
 def a_shrunk_cluster_fails_until_that_is_accepted(folder):
     server, backups = member(folder), f"{folder}/backups"
     for key in "abcd":
@@ -156,5 +176,6 @@ def add(tap):
     add_cases(tap, "pruning",
               [only_own_old_backups_are_deleted, a_shrunk_cluster_fails_until_that_is_accepted,
                a_wiped_cluster_with_another_id_fails_too, an_age_may_be_given_in_days,
+               keys_that_expire_are_no_shrink_and_hide_none,
                the_archive_keeps_what_the_kept_backups_need],
               [a_live_archive_is_pruned_and_still_restores])
