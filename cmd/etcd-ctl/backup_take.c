@@ -71,7 +71,7 @@ static void examine(void *arg, struct probe *p, size_t index)
     p->serves = false;
 }
 
-/* Those that serve first, then those with fewer problems, then followers, then those that have applied more. */
+/* Those that serve first; then by fewer problems, followers, and more applied entries. */
 static int by_rank(const void *a, const void *b)
 {
     const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->status;

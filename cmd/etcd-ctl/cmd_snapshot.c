@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "cli/bar.h"
+#include "confirm.h"
 #include "ctl.h"
 #include "os/disk.h"
 #include "os/file_util.h"
@@ -301,6 +302,19 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .raw = true,
      .exact = true,
      .run = ctl_run_utl},
+    {.name = "confirm",
+     .usage = "<directory>",
+     .brief = "Check that a restored cluster has replaced the old one",
+     .details =
+         "Check that a majority of the restored members serves a linearizable read, and that no "
+         "endpoint answers for another cluster. Give all endpoints of the old cluster; the silent "
+         "ones are listed.\n\n"
+         "The argument is the --output-dir of `snapshot restore --all --bump-revision auto`, "
+         "its restore.json, or - for that file on standard input.\n\n"
+         "Examples:\n  etcd-ctl snapshot confirm out --endpoints a:2379,b:2379,c:2379 "
+         "--command-timeout 1m",
+     .exact = true,
+     .run = ctl_snapshot_confirm},
     {.name = "status",
      .usage = "<filename>",
      .brief = "Print the hash, revision and size of a snapshot",

@@ -6,6 +6,7 @@
 #include "base/url.h"
 #include "offline/restore.h"
 #include "os/heap.h"
+#include "restore_auto.h"
 #include "restore_source.h"
 #include "snap/datadir.h"
 #include "utl.h"
@@ -28,10 +29,10 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
      "accept a file without a SHA-256, such as a copied db", NULL},
     {"initial-memory-map-size", CLI_INT, 0, AT(map_bytes), "10737418240",
      "accepted for compatibility and ignored", NULL},
-    {"bump-revision", CLI_INT, 0, AT(bump_revision), NULL,
-     "increase the revision by this amount; needs --mark-compacted", NULL},
+    {"bump-revision", CLI_STRING, 0, AT(bump_revision), NULL,
+     "auto (new token and revision), or an amount to add", "auto"},
     {"mark-compacted", CLI_BOOL, 0, AT(mark_compacted), NULL,
-     "mark all earlier revisions as compacted; needs --bump-revision", NULL},
+     "compact all earlier revisions; an amount to add needs it", NULL},
     {"all", CLI_BOOL, 0, AT(all), NULL,
      "restore every member of --initial-cluster into OUTPUT-DIR/NAME", NULL},
     {"output-dir", CLI_STRING, 0, AT(output_dir), NULL,
@@ -74,25 +75,44 @@ static int check_replay_flags(const struct utl_restore_values *v, const struct c
     return CLI_OK;
 }
 
+static bool is_auto(const struct utl_restore_values *v)
+{
+    return bytes_eq(v->bump_revision, bytes_str("auto"));
+}
+
+/* What is neither "auto" nor a number gets the error of any numeric flag. */
+static int parse_bump(const struct utl_restore_values *v, struct cli_call *call, int64_t *out,
+                      struct errmsg *em)
+{
+    if (!utl_given(call, "bump-revision") || is_auto(v) ||
+        text_parse_int(v->bump_revision, 0, out, em) == 0)
+        return CLI_OK;
+    errmsg_prefix(em, "invalid argument \"%s\" for \"--bump-revision\" flag",
+                  cli_text(v->bump_revision));
+    call->show_usage = true;
+    return CLI_ERROR;
+}
+
 static int check_flags(const struct utl_restore_values *v, const struct cli_call *call,
-                       struct errmsg *em)
+                       int64_t bump, struct errmsg *em)
 {
     if (call->args.count != 1) {
         return cli_fail(em, CLI_BAD_ARGS, "snapshot restore requires exactly one argument");
     }
-    if ((v->bump_revision > 0) != v->mark_compacted) {
+    if (is_auto(v) ? utl_given(call, "mark-compacted") && !v->mark_compacted
+                   : (bump > 0) != v->mark_compacted) {
         return cli_fail(em, CLI_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
     }
-    if (v->bump_revision < 0)
-        return cli_fail(em, CLI_BAD_ARGS, "--bump-revision must not be negative");
+    if (bump < 0) return cli_fail(em, CLI_BAD_ARGS, "--bump-revision must not be negative");
     if (v->all != (v->output_dir.len > 0)) {
         return cli_fail(em, CLI_BAD_ARGS, "--all and --output-dir must be used together");
     }
     if (v->all && (utl_given(call, "data-dir") || utl_given(call, "name") ||
                    utl_given(call, "wal-dir") || utl_given(call, "initial-advertise-peer-urls"))) {
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "--all cannot be used with --data-dir, --name, --wal-dir or "
-                        "--initial-advertise-peer-urls");
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "--all cannot be used with --data-dir, --name, --wal-dir or "
+            "--initial-advertise-peer-urls; `snapshot install` takes each member's directories");
     }
     if (!to_bbolt(v) && !bytes_eq(v->storage, bytes_str("lmdb")))
         return cli_fail(em, CLI_BAD_ARGS, "--to-storage must be bbolt or lmdb, not \"%s\"",
@@ -128,9 +148,9 @@ static int targets_all(struct utl *u, const struct utl_restore_values *v,
 }
 
 /* Upstream's order: own URLs, the cluster, the name in it, and whether both say the same. */
-static int target_one(struct utl *u, const struct utl_restore_values *v,
-                      const struct config_cluster *c, struct offline_restore_target *t,
-                      struct errmsg *em)
+static int find_own(struct utl *u, const struct utl_restore_values *v,
+                    const struct config_cluster *c, struct offline_restore_target *t,
+                    struct errmsg *em)
 {
     const struct member *own = config_cluster_named(c, v->name);
     if (own == NULL) {
@@ -141,10 +161,7 @@ static int target_one(struct utl *u, const struct utl_restore_values *v,
     int rc = config_cluster_await_urls(own, v->peer_urls.items, v->peer_urls.count, utl_log(u), em);
     if (rc < 0) return rc == E_AGAIN ? E_CONFIG : rc;
     t->member = own;
-    t->wal_dir = cli_text(v->wal_dir);
-    t->data_dir = v->data_dir.len > 0 ? cli_text(v->data_dir)
-                                      : path_of(u, v->name, ".etcd", BYTES_EMPTY);
-    return t->data_dir == NULL ? E_NOMEM : 0;
+    return 0;
 }
 
 /* One line a member, as upstream's tool has them. */
@@ -219,71 +236,149 @@ static void say_members(struct utl *u, const struct utl_restore_values *v,
     }
 }
 
-struct search {
-    struct restore_source *source;
-    const char *target;
-    struct offline_restore *restore;
+/* One run. `v` is a copy of the flags, in which --bump-revision auto replaces the defaults. */
+struct job {
+    struct utl_restore_values v;
+    struct restore_source source;
+    struct offline_restore restore;
+    struct config_cluster cluster;
+    struct offline_restore_target targets[MEMBERS_MAX];
+    size_t count;
+    int64_t revision; /* of the result */
 };
 
 static int find_source(void *arg, struct errmsg *em)
 {
-    const struct search *s = arg;
-    return restore_source_find(s->source, s->target, s->restore, em);
+    struct job *j = arg;
+    const char *target = j->count > 0 ? j->targets[0].data_dir : cli_text(j->v.output_dir);
+    return restore_source_find(&j->source, target, &j->restore, em);
 }
 
-static int restore(struct utl *u, const struct utl_restore_values *v, const char *file,
-                   struct restore_source *source, struct errmsg *em)
+/* Sets the cluster and the targets from --initial-cluster. */
+static int plan(struct job *j, struct errmsg *em)
 {
-    struct config_cluster cluster;
-    struct offline_restore_target targets[MEMBERS_MAX];
-    size_t count = 1;
-    int rc = url_list_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
-    if (rc == 0) {
-        rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
-                                  &cluster, em);
+    struct utl *u = j->source.u;
+    struct utl_restore_values *v = &j->v;
+    const struct config_cluster *c = &j->cluster;
+    int rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
+                                  &j->cluster, em);
+    if (rc == 0) rc = config_cluster_check_new(c, em);
+    if (rc < 0 || v->all) return rc < 0 ? rc : targets_all(u, v, c, j->targets, &j->count);
+    if (is_auto(v) && c->count > 1) {
+        errmsg_set(em,
+                   "--bump-revision auto would give each of the %zu members another revision; "
+                   "restore them in one run with --all, or give a number",
+                   c->count);
+        return E_CONFIG;
     }
-    if (rc == 0) rc = config_cluster_check_new(&cluster, em);
-    if (rc < 0) return rc;
-    rc = v->all ? targets_all(u, v, &cluster, targets, &count)
-                : target_one(u, v, &cluster, targets, em);
+    if (is_auto(v) && !utl_given(j->source.call, "name")) v->name = c->members[0].name;
+    if (!is_auto(v) || utl_given(j->source.call, "initial-advertise-peer-urls") ||
+        !bytes_eq(v->name, c->members[0].name))
+        return find_own(u, v, c, &j->targets[0], em);
+    j->targets[0].member = &c->members[0];
+    return 0;
+}
+
+static int complete(void *arg, const struct offline_restore_content *content, size_t *count,
+                    struct errmsg *em)
+{
+    struct job *j = arg;
+    struct offline_restore *r = &j->restore;
+    int rc = 0;
+    if (r->wants_members) {
+        rc = restore_auto_members(j->source.u, content->members, &j->v.initial_cluster, em);
+        if (rc == 0) rc = plan(j, em);
+        if (rc < 0) return rc;
+        *count = j->count;
+    }
+    if (is_auto(&j->v)) {
+        rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
+        if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->revision);
+    } else if (r->bump_revision > 0 &&
+               r->bump_revision <= (uint64_t)(INT64_MAX - content->revision)) {
+        restore_warn_of_low_revision(&j->source, content->revision + (int64_t)r->bump_revision);
+    }
+    return rc;
+}
+
+/* A single target is known, and can be marked, before its member is. */
+static int prepare(struct job *j, struct errmsg *em)
+{
+    struct utl *u = j->source.u;
+    struct utl_restore_values *v = &j->v;
+    if (is_auto(v) && !utl_given(j->source.call, "initial-cluster-token"))
+        v->token = restore_auto_token(u);
+    if (!v->all) {
+        j->count = 1;
+        j->targets[0].wal_dir = cli_text(v->wal_dir);
+        j->targets[0].data_dir = v->data_dir.len > 0 ? cli_text(v->data_dir)
+                                                     : path_of(u, v->name, ".etcd", BYTES_EMPTY);
+        if (j->targets[0].data_dir == NULL) return E_NOMEM;
+    }
+    if (is_auto(v) && v->token.data == NULL) return E_NOMEM;
+    const int rc = url_list_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
+    return rc < 0 || j->restore.wants_members ? rc : plan(j, em);
+}
+
+static int conclude(struct job *j, uint64_t replayed_to, struct errmsg *em)
+{
+    struct utl *u = j->source.u;
+    const struct utl_restore_values *v = &j->v;
+    if (v->all && is_auto(v) && !v->dry_run) {
+        int rc = restore_auto_receipt(u, cli_text(v->output_dir), &j->cluster, j->revision, em);
+        if (rc < 0) return rc;
+    }
+    if (j->source.by_time) restore_time_report(&j->source, replayed_to);
+    log_restored(u, &j->restore, j->targets, j->count);
+    if (v->all || is_auto(v)) say_members(u, v, j->targets, j->count);
+    return 0;
+}
+
+static int restore(struct job *j, int64_t bump, struct errmsg *em)
+{
+    struct restore_source *source = &j->source;
+    struct utl *u = source->u;
+    const struct utl_restore_values *v = &j->v;
+    struct offline_restore *r = &j->restore;
     struct offline_restore_replay replay = {.to_revision = v->to_revision,
                                             .to_index = (uint64_t)v->to_index};
     if (v->replay.len > 0) replay.wal_dir = segments_of(u, v->replay);
-    struct offline_restore r = {.opts = &u->tool.opts,
-                                .snapshot = file,
-                                .cluster = &cluster,
-                                .bump_revision = (uint64_t)v->bump_revision,
-                                .mark_compacted = v->mark_compacted,
-                                .skip_hash_check = v->skip_hash_check,
-                                .to_bbolt = to_bbolt(v),
-                                .dry_run = v->dry_run,
-                                .replay = v->replay.len > 0 ? &replay : NULL};
-    struct search search = {source, rc == 0 ? targets[0].data_dir : NULL, &r};
-    r.find_source = find_source;
-    r.arg = &search;
-    if (rc == 0) rc = offline_restore(&r, targets, count, em);
-    if (rc < 0) {
-        restore_source_advise(source, &r, rc, em);
-        return rc;
-    }
-    if (r.replay != NULL) log_replayed(u, &replay);
-    if (source->by_time) restore_time_report(source, replay.index);
-    log_restored(u, &r, targets, count);
-    if (v->all) say_members(u, v, targets, count);
-    return 0;
+    *r = (struct offline_restore){.opts = &u->tool.opts,
+                                  .snapshot = cli_text(source->call->args.items[0]),
+                                  .cluster = &j->cluster,
+                                  .bump_revision = (uint64_t)bump,
+                                  .mark_compacted = v->mark_compacted || is_auto(v),
+                                  .skip_hash_check = v->skip_hash_check,
+                                  .to_bbolt = to_bbolt(v),
+                                  .dry_run = v->dry_run,
+                                  .find_source = find_source,
+                                  .complete = complete,
+                                  .wants_members = is_auto(v) &&
+                                                   !utl_given(source->call, "initial-cluster"),
+                                  .arg = j};
+    int rc = prepare(j, em);
+    if (rc < 0) return rc;
+    r->replay = v->replay.len > 0 ? &replay : NULL;
+    rc = offline_restore(r, j->targets, j->count, em);
+    if (rc < 0) restore_source_advise(source, r, rc, em);
+    if (rc == 0 && r->replay != NULL) log_replayed(u, &replay);
+    r->replay = NULL;
+    return rc < 0 ? rc : conclude(j, replay.index, em);
 }
 
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
     const struct utl_restore_values *v = call->values;
-    int status = check_flags(v, call, em);
-    struct restore_source source = {.u = u, .call = call, .by_time = utl_given(call, "to-time")};
-    if (status == CLI_OK && source.by_time)
-        status = restore_time_parse(v->to_time, &source.time_ms, em);
+    struct job j = {.v = *v,
+                    .source = {.u = u, .call = call, .by_time = utl_given(call, "to-time")}};
+    int64_t bump = 0;
+    int status = parse_bump(v, call, &bump, em);
+    if (status == CLI_OK) status = check_flags(v, call, bump, em);
+    if (status == CLI_OK && j.source.by_time)
+        status = restore_time_parse(v->to_time, &j.source.time_ms, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
-    int rc = restore(u, v, cli_text(call->args.items[0]), &source, em);
-    return utl_job_end(u, rc, em);
+    return utl_job_end(u, restore(&j, bump, em), em);
 }

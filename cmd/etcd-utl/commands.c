@@ -26,8 +26,19 @@ static const char RESTORE_DETAILS[] =
     "be zstd-compressed, - for standard input, or a directory of `etcd-ctl backup`. It is verified "
     "before anything is written, and a failed restore removes its output.\n\n"
     "Examples:\n"
-    "  etcd-utl snapshot restore backup.db --data-dir /var/lib/etcd-restored\n"
+    "  etcd-utl snapshot restore backups --all --output-dir out --bump-revision auto\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";
+
+static const char INSTALL_DETAILS[] =
+    "Put a restored member in the place of a stopped one, whose store and WAL are set aside. Stop "
+    "all members first. The argument is OUT/NAME of `snapshot restore --all --output-dir OUT`, or "
+    "- "
+    "for a tar archive of that directory on standard input.\n\n"
+    "It refuses a member that is running, has another name or has already run on this restore. If "
+    "it is interrupted, run it again.\n\n"
+    "Examples:\n"
+    "  etcd-utl snapshot install out/a --data-dir /var/lib/etcd\n"
+    "  tar -cC out/a . | ssh root@a etcd-utl snapshot install - --env-file /etc/default/etcd";
 
 static const struct cli_command SNAPSHOT_SUBS[] = {
     {.name = "hashkv",
@@ -40,6 +51,15 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .row_count = OFFLINE_HASHKV_ROWS,
      .values_bytes = sizeof(struct offline_hashkv_values),
      .run = utl_hashkv},
+    {.name = "install",
+     .usage = "<restored member> [options]",
+     .brief = "Replace a stopped member's data by a restored member",
+     .details = INSTALL_DETAILS,
+     .rows = utl_install_rows,
+     .row_count = UTL_INSTALL_ROWS,
+     .values_bytes = sizeof(struct utl_install_values),
+     .exact = true,
+     .run = utl_install},
     {.name = "restore",
      .usage = "<filename> [options]",
      .brief = "Restore a snapshot to a data directory",

@@ -5,7 +5,7 @@
 #include "backup/clock.h"
 #include "restore_source.h"
 
-static void put_word(struct cli_out *out, const char *word)
+void utl_put_word(struct cli_out *out, const char *word)
 {
     static const char PLAIN[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789%+,-./:=@_";
@@ -28,12 +28,12 @@ static void put_flag(struct cli_out *out, const struct cli_flag *flag, const voi
     case CLI_BOOL: cli_put(out, *(const bool *)value ? "" : "=false"); break;
     case CLI_INT: cli_printf(out, "%" PRId64, *(const int64_t *)value); break;
     case CLI_DURATION: cli_printf(out, "%" PRId64 "ns", *(const int64_t *)value); break;
-    case CLI_STRING: put_word(out, cli_text(*(const struct bytes *)value)); break;
+    case CLI_STRING: utl_put_word(out, cli_text(*(const struct bytes *)value)); break;
     case CLI_LIST: list = value; break;
     }
     for (size_t i = 0; list != NULL && i < list->count; i++) {
         cli_put(out, i == 0 ? "" : ",");
-        put_word(out, cli_text(list->items[i]));
+        utl_put_word(out, cli_text(list->items[i]));
     }
 }
 
@@ -74,7 +74,7 @@ void restore_offer(void *source, struct backup_option option)
     if (m != NULL && !m->filtered && wal_fs_join(s->given.path, m->file, &path, NULL) < 0) return;
     describe(s, option);
     cli_printf_visible(out, "  %s snapshot restore ", s->call->program->name);
-    put_word(out, m != NULL ? path.text : s->given.path);
+    utl_put_word(out, m != NULL ? path.text : s->given.path);
     for (const struct cli_flag *f = utl_restore_rows; f < utl_restore_rows + UTL_RESTORE_ROWS;
          f++) {
         if (utl_given(s->call, f->name) && keeps(option, f->name))

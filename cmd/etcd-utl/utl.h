@@ -66,6 +66,9 @@ int utl_required(struct cli_call *call, const char *const *names, struct errmsg 
  * after the command's `own` ones in its place. Returns whether there is either. */
 bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir);
 
+/* Prints `word` so that a shell reads it as one argument (restore_offer.c). */
+void utl_put_word(struct cli_out *out, const char *word);
+
 /* A bar on standard error, on a terminal and for long jobs only. */
 void utl_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes);
 /* Takes the bar away. */
@@ -83,6 +86,7 @@ int utl_export(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_diff(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_du(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_install(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_save(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_compact(void *arg, struct cli_call *call, struct errmsg *em);
@@ -96,11 +100,20 @@ int utl_version(void *arg, struct cli_call *call, struct errmsg *em);
 /* Their flags. */
 struct utl_restore_values {
     struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay, to_time;
-    struct bytes storage;
+    struct bytes storage, bump_revision;
     struct cli_words peer_urls;
     bool skip_hash_check, mark_compacted, all, dry_run;
-    int64_t map_bytes, bump_revision, to_revision, to_index;
+    int64_t map_bytes, to_revision, to_index;
 };
+
+struct utl_install_values {
+    struct bytes data_dir, wal_dir, name, config_file, env_file;
+    bool empty;
+    int64_t undo;
+};
+
+enum { UTL_INSTALL_ROWS = 7 };
+extern const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS];
 
 struct utl_import_values {
     struct bytes data_dir, wal_dir, output;

@@ -43,7 +43,7 @@ static int judge(const struct offline_wal_report *r, uint64_t copied, bool runni
 int offline_archive_check(const struct backup_dir *archive, struct errmsg *em)
 {
     const struct wal_opts o = {.disk = archive->disk, .alloc = archive->alloc};
-    struct offline_wal_report report;
+    struct offline_wal_report report = {.fault = OFFLINE_WAL_SOUND};
     uint64_t copied = 0;
     const struct backup_times_reader reader = {skip_sighting, note_check, &copied, 0};
     int rc = backup_times_read(archive, &reader, em);

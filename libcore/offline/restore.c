@@ -11,6 +11,7 @@
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
 #include "offline/db_rows.h"
+#include "offline/dir.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
@@ -399,6 +400,7 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
                         const struct offline_restore_target *t, struct offline__restore_dir *dirs,
                         size_t count, struct arena *arena, struct errmsg *em)
 {
+    ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline__restore_rows rows;
     int rc = bump_fits(r, latest, em);
     if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
@@ -444,31 +446,55 @@ static int place_all(const struct offline_restore *r, struct offline__restore_di
     return rc;
 }
 
+/* Gives `*out` in `arena`, also after an error, unless it stays NULL. */
 static int mark_all(const struct offline_restore *r, const struct offline_restore_target *t,
-                    struct offline__restore_dir *dirs, size_t count, struct errmsg *em)
+                    size_t count, struct arena *arena, struct offline__restore_dir **out,
+                    struct errmsg *em)
 {
-    int rc = offline_restore_check_targets(r->opts, t, count, em);
+    struct offline__restore_dir *dirs = *out = arena_zero(arena, count * sizeof *dirs);
+    int rc = dirs == NULL ? E_NOMEM : offline_restore_check_targets(r->opts, t, count, em);
     for (size_t i = 0; i < count && rc == 0 && !r->dry_run; i++) {
         rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
         if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
     }
+    return rc;
+}
+
+static int complete(const struct offline_restore *r, struct offline_db *db, int64_t latest,
+                    size_t *count, struct errmsg *em)
+{
+    struct storage_state state = {0};
+    if (r->complete == NULL) return 0;
+    int rc = r->wants_members ? offline_dir_read_state(db, &state, em) : 0;
+    const struct offline_restore_content content = {latest, state.members};
+    if (rc == 0) rc = r->complete(r->arg, &content, count, em);
+    storage_state_deinit(&state);
+    return rc;
+}
+
+static int mark_and_find(const struct offline_restore *r, const struct offline_restore_target *t,
+                         size_t count, struct arena *arena, struct offline__restore_dir **dirs,
+                         struct errmsg *em)
+{
+    const int rc = count > 0 ? mark_all(r, t, count, arena, dirs, em) : 0;
     return rc == 0 && r->find_source != NULL ? r->find_source(r->arg, em) : rc;
 }
 
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
                     size_t count, struct errmsg *em)
 {
-    ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline_db *db = NULL;
     struct offline_spool copy = {.fd = 0};
     struct hashing hash = {.o = r->opts};
     struct arena arena;
     int64_t latest = 0;
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
-    struct offline__restore_dir *dirs = arena_zero(&arena, count * sizeof *dirs);
-    int rc = dirs == NULL ? E_NOMEM : mark_all(r, t, dirs, count, em);
+    struct offline__restore_dir *dirs = NULL;
+    int rc = mark_and_find(r, t, count, &arena, &dirs, em);
     if (rc == 0) rc = look_into(r, &copy, &hash, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
+    if (rc == 0) rc = complete(r, db, latest, &count, em);
+    if (rc == 0 && dirs == NULL) rc = mark_all(r, t, count, &arena, &dirs, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
     rc = hash_end(&hash, rc, em);
     if (db != NULL) rc = offline_db_outcome(db, rc, em);

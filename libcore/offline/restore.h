@@ -13,6 +13,7 @@
 
 #include "base/arena.h"
 #include "config/cluster.h"
+#include "membership/membership.h"
 #include "offline/db_file.h"
 
 /* Point-in-time recovery: the entries of a WAL that are applied to the snapshot first. */
@@ -27,6 +28,19 @@ struct offline_restore_replay {
     bool doubted;                    /* it has failed with E_INVAL for that reason */
     int64_t from_revision, revision; /* of the snapshot, and of the result */
     uint64_t from_index, index;
+};
+
+/* Where one member goes. */
+struct offline_restore_target {
+    const struct member *member; /* of the cluster */
+    const char *data_dir;        /* absent or empty */
+    const char *wal_dir;         /* absent, or an empty volume; NULL or "": member/wal */
+};
+
+/* What the snapshot has, after any replay. */
+struct offline_restore_content {
+    int64_t revision; /* to which the bump is added */
+    const struct membership *members;
 };
 
 struct offline_restore {
@@ -44,15 +58,13 @@ struct offline_restore {
     /* Called once the targets are marked, for slow work that finds the snapshot. It may change
      * `snapshot`, `name`, `spool_dir` and `*replay`; its error ends the restore. May be NULL. */
     int (*find_source)(void *arg, struct errmsg *em);
+    /* Called before anything is copied. It may set `cluster`, `bump_revision` and the targets'
+     * members. If there are no targets yet, it fills the caller's array and sets `*count`. Its
+     * error ends the restore. May be NULL. */
+    int (*complete)(void *arg, const struct offline_restore_content *content, size_t *count,
+                    struct errmsg *em);
+    bool wants_members; /* otherwise `content->members` is NULL */
     void *arg;
-};
-
-/* Where one member goes. */
-struct offline_restore_target {
-    const struct member *member; /* of the cluster */
-    const char *data_dir;        /* absent or empty */
-    const char
-        *wal_dir; /* absent, or an empty volume; NULL or "": member/wal of the data directory */
 };
 
 /* That the targets can take what comes. Errors: E_EXIST with upstream's words; of the disk. */

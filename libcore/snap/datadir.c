@@ -63,10 +63,11 @@ int datadir_check_restored(const struct datadir *d, const struct disk *disk, str
     if (wal_fs_join(d->root, DATADIR_RESTORING, &path, NULL) < 0 ||
         disk->stat(disk->arg, path.text, &st) < 0 || disk->stat(disk->arg, d->db, &st) == 0)
         return 0;
-    errmsg_set(em,
-               "a restore into %s has not finished; wait for it or run `etcd-utl snapshot restore` "
-               "again, or delete %s to start without that data",
-               d->root, path.text);
+    errmsg_set(
+        em,
+        "a restore into %s has not finished; wait for it, or run `etcd-utl snapshot restore` "
+        "or `install` again, or delete %s to start without that data",
+        d->root, path.text);
     return E_CONFIG;
 }
 

@@ -10,6 +10,7 @@
 
 #include "node/node_rejoin.h"
 #include "storage/start.h"
+#include "wal/wal_fs.h"
 
 /* Returns true if a start that has failed with `rc` shows that the files are damaged, or do not
  * belong together. */
@@ -28,6 +29,9 @@ int storage_drop_ticket(const struct storage *s, struct errmsg *em);
 
 /* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */
 void storage_read_identity(const struct storage *s, struct node_rejoin_question *q);
+
+/* Returns the lowest N from `from` on that is above those of all names NAME.replaced.N. */
+unsigned storage_next_generation(const struct wal_fs_names *names, unsigned from);
 
 /* Returns true if `path` is a mount point or a symbolic link. NULL stands for "none is". */
 typedef bool (*storage_fixed_fn)(const char *path);

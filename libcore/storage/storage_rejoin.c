@@ -127,8 +127,7 @@ static int rename_aside(const struct storage *s, const char *path, unsigned gene
     return rc;
 }
 
-/* Returns the lowest N from `from` on that is above those of all names NAME.replaced.N. */
-static unsigned next_generation(const struct wal_fs_names *names, unsigned from)
+unsigned storage_next_generation(const struct wal_fs_names *names, unsigned from)
 {
     for (size_t i = 0; i < names->count; i++) {
         uint64_t number = 0;
@@ -234,7 +233,7 @@ static int set_aside(const struct storage *s, const char *const *dirs,
     unsigned generation = 1;
     bool has_data = false;
     for (enum place p = WAL; p < PLACES; p++)
-        generation = next_generation(&names[p], generation);
+        generation = storage_next_generation(&names[p], generation);
     for (size_t i = 0; i < names[MEMBER].count; i++)
         has_data |= !stays(names[MEMBER].v[i]);
     int rc = wal_apart ? set_files_aside(s, dirs[WAL], &names[WAL], generation, em) : 0;

@@ -83,6 +83,13 @@ def move_a_control_plane(site, page):
            "a second run has replaced the saved manifest")
     expect(api_works(site, "moved"), ["before", "moved"])
 
+    site.run(f"{CTL}etcd-ctl --endpoints https://{A}:2379 snapshot save "
+             "/etc/kubernetes/etcd-backup.db", A)
+    for name in ("lost", "lost-too"):
+        expect(api_works(site, name), ["before", name, "moved"])
+        site.run(page.block("Restoring a control plane"), A)
+        eventually(site, f"{KUBECTL}kubectl get configmap moved", A)
+
     status = f"{CTL}etcd-ctl --endpoints https://{A}:2379 endpoint status --cluster -w json | jq -e"
     eventually(site, f"{status} 'all(.Status.storageVersion == \"3.7.0\")'", A)
     site.run(f"{CTL}etcd-ctl --endpoints https://{A}:2379 downgrade enable 3.6", A)

@@ -159,7 +159,8 @@ def the_stateful_set_recovers(folder):
     pods.wait_until_ready(*HOSTS)
     expect_everywhere("later")
     for _ in range(2):
-        site.run(restore)
+        site.run(f"{pods.ctl} put key later", A)
+        site.run(f"{{\n{restore}}} || exit 1")
         expect_everywhere("saved")
 
 

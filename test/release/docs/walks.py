@@ -22,6 +22,11 @@ def at(host):
     return f"export ETCDCTL_ENDPOINTS=https://{host}:2379\n"
 
 
+def checked(block):
+    """A failure inside a chain of && does not end a script."""
+    return f"{{\n{block}}} || exit 1\n"
+
+
 def prepare(site, page):
     for host in site.hosts:
         site.run("systemctl stop etcd; rm -rf /var/lib/etcd/* /etc/etcd", host)
@@ -112,13 +117,35 @@ def backup(site, page):
     expect(list(voters(site)), ["a"])
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
 
-    site.run(f"ssh root@{A} 'cat >backup.db' <cluster/backup.db")
-    site.run("rm -r /var/lib/etcd/default\n" + page.block("Restoring a single member"), A)
+    paste(site, at(A) + f"""etcd-ctl put greeting hello; etcd-ctl snapshot save backup.db
+          etcd-ctl put greeting later; tar -c backup.db ca.crt root.* env | ssh root@{A} tar -x""")
+    site.run(f". ./env; {at(A)}" + checked(page.block("Restoring a single member")), A)
     expect_greeting(site, A)
     paste(site, at(A) + page.block("Restoring a single member", 1) + """etcd-ctl put greeting again
           etcd-ctl backup backups
           etcd-utl snapshot restore backups --data-dir latest""")
     expect(paste(site, "etcd-utl get latest greeting"), "greeting\nagain\n")
+
+
+def restores_with(folder, data_dir, wal_dir):
+    """Runs each recipe twice, on members that have their files in the given places."""
+    site, running_page, page = Site(folder), Page("running"), Page("backup")
+    settings = f"ETCD_DATA_DIR={data_dir}\n" * bool(data_dir) + f"ETCD_WAL_DIR={wal_dir}\n"
+    prepare(site, running_page)
+    paste(site, running_page.block(EXAMPLE, 1).replace("=$members", f"=$members$'\\n''{settings}'")
+          + "etcd-ctl put greeting hello; etcd-ctl backup backups")
+    for _ in range(2):
+        paste(site, "etcd-ctl put greeting later\n" + page.block("Restoring a cluster"))
+        expect_greeting(site, A, B, C)
+
+    site.run("systemctl stop etcd; rm -rf /var/lib/{etcd/*,other,wal}", C)
+    site.run(f"tar -cC cluster ca.crt root.crt root.key env | ssh root@{C} tar -x")
+    on_c = f". ./env; {at(C)}NAME=c PEER_URL=https://{C}:2380\n"
+    moving = Page("migration").block("Through a snapshot").replace("old-host", f"https://{A}")
+    for recipe in (moving, page.block("Restoring a single member")) * 2:
+        site.run(on_c + checked(recipe), C)
+        expect_greeting(site, C)
+        site.run(on_c + "etcd-ctl snapshot save backup.db; etcd-ctl put greeting later", C)
 
 
 def troubleshooting(site, page):
@@ -188,5 +215,9 @@ def a_forgotten_block_fails(_folder):
 def add(tap):
     for walk in WALKS:
         tap.case(f"every block of {walk.__name__}.md works", with_stand_in, walk)
+    for data_dir in ("", "/var/lib/etcd", "/var/lib/other/data"):
+        for wal_dir in ("", "/var/lib/wal"):
+            tap.long_case(f"the restores work with the data in {data_dir or 'its default place'}"
+                          + " and --wal-dir" * bool(wal_dir), restores_with, data_dir, wal_dir)
     tap.case("a block that no case runs is noticed", a_forgotten_block_fails)
     tap.long_case("systemd: the pages work on three machines with the packages", under_systemd)

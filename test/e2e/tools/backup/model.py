@@ -18,25 +18,28 @@ from world import World, intact, real_ms
 # A story is a sequence of these episodes.
 ORDINARY = ["write", "write backup", "write prune", "write backup write backup", "prune_offsite",
             "reboot", "accept", "start_member", "start_archiver", "register_again prune prune",
-            "restore_by_the_manual", "restore_as_a_cluster write backup", "save_twice"]
+            "restore_by_the_manual", "restore_by_the_manual write backup", "save_twice"]
 MISHAPS = ["stop_member write", "stop_member write start_member", "freeze_member write",
            "kill_archiver write", "kill_archiver write backup", "delete_all prune",
            "delete_all prune register_again prune", "wipe", "restore_with_same_ids",
            "restore_with_same_ids new_archive register_again", "step_clock", "repeat_time write",
-           "lose_a_file", "write replace_machine"]
+           "lose_a_file", "write replace_machine", "restore_in_vain write",
+           "restore_and_undo write"]
 
 # (name, members, actions)
 FIXED = [
     ("no mishap", 1, "write prune write prune write restore_by_the_manual write prune write"),
     ("the archived member is down", 3, "stop_member write write start_member"),
     ("the archiver dies", 1, "kill_archiver write prune"),
-    ("the old archive stays", 1, "kill_archiver restore_as_a_cluster write backup"),
+    ("the old archive stays", 1, "kill_archiver restore_by_the_manual write backup"),
     ("a new archive under the same IDs", 1, "restore_with_same_ids new_archive write write"),
     ("the backup machine is replaced", 1,
      "write backup write backup write replace_machine write prune_offsite"),
     ("some keys return", 1, "delete_all prune register_again prune prune"),
 ]
 FIXED_LONG = [
+    ("restores go wrong", 3, "restore_in_vain write restore_and_undo write restore_by_the_manual "
+                             "write restore_by_the_manual write"),
     ("the clock repeats a time", 1, "write repeat_time write write"),
     ("the archived member is frozen", 3, "freeze_member write write start_member"),
     ("the new machine's clock is wrong", 1, "write backup write step_clock replace_machine"),

@@ -7,9 +7,11 @@ import glob
 import json
 import os
 import re
+import shlex
 import shutil
 import struct
 import subprocess
+import tempfile
 import time
 import urllib.request
 from dataclasses import dataclass
@@ -17,7 +19,7 @@ from pathlib import Path
 
 import overlap
 from cluster import QUICK_ELECTIONS, Cluster
-from harness import BIN, DEADLINE_S, ROOT, until
+from harness import BIN, DEADLINE_S, until
 from kit import arguments, flip
 from tool_runs import Background, records, run, segments
 
@@ -25,8 +27,6 @@ KEEP = 2
 HOUR_MS = 3_600_000
 # An outage of less than a second only lowers the precision, unless the archiver sees it.
 OUTAGE_TICKS = 50
-# With BIN, this tests an earlier release by its own recipe.
-MANUAL = os.environ.get("MANUAL", f"{ROOT}/doc/backup.md")
 
 
 @dataclass(eq=False)
@@ -165,12 +165,8 @@ class World:
             self._await_archiver(lambda: last_check_ms(self.archive) > since_ms, "a check")
         moment = Moment(self.state, self.now_ms + 1)
         until(lambda: self.now_ms > moment.time_ms, "the clock advances", pause_s=0.001)
-        if "MANUAL" in os.environ:  # its archiver records no checks
-            self.cluster[-1].await_ticks(15)
-        else:
-            self._await_archiver(
-                lambda: moment.time_ms < last_check_ms(self.archive) <= self.now_ms,
-                "the member is known to be current")
+        self._await_archiver(lambda: moment.time_ms < last_check_ms(self.archive) <= self.now_ms,
+                             "the member is known to be current")
         self.moments.append(moment)
 
     # --- clients ---
@@ -332,7 +328,7 @@ class World:
 
     # --- other histories ---
 
-    def _begin_history(self, backup=None, flags=()):
+    def _begin_history(self, backup=None):
         for server in self.cluster.members:
             if server.running:
                 server.kill()
@@ -340,10 +336,13 @@ class World:
             server.known_id = None
             if backup:
                 storage = ["--to-storage=bbolt"] if self.is_upstream else []
-                run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{backup.file}", *flags,
+                run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{backup.file}",
                     "--data-dir", server.data, "--name", server.name, "--initial-cluster",
                     self.cluster.initial_cluster(), "--initial-advertise-peer-urls",
                     server.peer_url, *storage)
+        self._run_on(backup)
+
+    def _run_on(self, backup):
         self.history += 1
         self.cluster.start()
         keys = backup.state.keys if backup else {}
@@ -361,17 +360,57 @@ class World:
         self.mishaps.add("history")
         self._begin_history(self._earliest())
 
-    def restore_as_a_cluster(self):
-        self.restore_by_the_manual("Restoring a cluster")
+    def _install(self, out, server):
+        return run("etcd-utl", "snapshot", "install", f"{out}/{server.name}", "--data-dir",
+                   server.data).stdout
 
-    def restore_by_the_manual(self, title="Restoring a single member"):
-        """Takes the flags of a recipe; the docs suite runs its commands."""
-        recipe = Path(MANUAL).read_text().split(f"### {title}")[1].split("\n#")[0]
-        flags = re.findall(r"--bump-revision \d+|--mark-compacted", recipe)
-        if "--initial-cluster-token" in recipe:
-            flags.append(f"--initial-cluster-token {self.history}")
-        self._begin_history(self._earliest(), " ".join(flags).split())
-        self.backup(*re.findall("--accept-shrink", recipe))
+    def _confirms(self, out):
+        return self.cluster.ctl("snapshot", "confirm", out).returncode == 0
+
+    def _prepare_restore(self):
+        """Takes the first steps of the manual; the docs suite runs its very commands."""
+        out = tempfile.mkdtemp(dir=self.folder)
+        run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{self._earliest().file}", "--all",
+            "--output-dir", out, "--bump-revision=auto",
+            *["--to-storage=bbolt"] * self.is_upstream)
+        for server in self.cluster.members:
+            if server.running:
+                server.kill()
+        return out
+
+    def restore_in_vain(self):
+        """Installs into directories that the members do not use."""
+        if self._earliest():
+            out = self._prepare_restore()
+            for server in self.cluster.members:
+                run("etcd-utl", "snapshot", "install", f"{out}/{server.name}", "--empty",
+                    "--data-dir", tempfile.mkdtemp(dir=self.folder))
+            self.mishaps.add("outage")
+            self.start_member()
+            if self._confirms(out):
+                self.faults.append("the old cluster was confirmed")
+
+    def restore_and_undo(self):
+        if self._earliest():
+            self.kill_archiver()  # it would begin another archive
+            out = self._prepare_restore()
+            for server in self.cluster.members:
+                run(*shlex.split(self._install(out, server).splitlines()[-1]))
+            self.start_archiver()
+
+    def restore_by_the_manual(self):
+        backup, highest = self._earliest(), max(state.revision for state in self.states)
+        if backup:
+            out = self._prepare_restore()
+            for server in self.cluster.members:
+                self._install(out, server)
+                server.known_id = None
+            self._run_on(backup)
+            if not self._confirms(out) or self.state.revision <= highest:
+                self.faults.append("the restore is not confirmed, or its revision has fallen")
+        else:
+            self._begin_history()
+        self.accept()
         if self.backups[-1].suspect:
             self.faults.append("a backup is suspect after the manual's restore")
 

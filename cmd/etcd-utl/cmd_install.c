@@ -1,0 +1,137 @@
+/* snapshot install: finds the member's directories, installs, and prints how to undo that. */
+#include <inttypes.h>
+#include <limits.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "config/env_file.h"
+#include "offline/install.h"
+#include "utl.h"
+
+#define AT(field) offsetof(struct utl_install_values, field)
+
+const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
+    {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "the member's data directory", NULL},
+    {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL, "its WAL directory, if it has one", NULL},
+    {"name", CLI_STRING, 0, AT(name), NULL, "its name (default: the name in its old store)", NULL},
+    {"config-file", CLI_STRING, 0, AT(config_file), NULL,
+     "read those three from the server's configuration file", NULL},
+    {"env-file", CLI_STRING, 0, AT(env_file), NULL, "read them from its unit's environment file",
+     NULL},
+    {"empty", CLI_BOOL, 0, AT(empty), NULL, "accept directories without a member or a WAL", NULL},
+    {"undo", CLI_INT, 0, AT(undo), NULL, "bring back the files that were set aside as this number",
+     NULL}};
+
+/* What etcd.service sets unless its environment file does. */
+static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
+
+static int check_flags(const struct utl_install_values *v, const struct cli_call *call,
+                       struct errmsg *em)
+{
+    const bool undoes = utl_given(call, "undo");
+    if (call->args.count != (undoes ? 0 : 1))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "snapshot install needs either a restored member's directory or --undo");
+    if (undoes && (v->undo < 1 || v->undo > INT_MAX))
+        return cli_fail(em, CLI_BAD_ARGS, "--undo must be 1 or more");
+    if (v->config_file.len > 0 && v->env_file.len > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "give only one of --config-file and --env-file");
+    if (v->data_dir.len + v->config_file.len + v->env_file.len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "give --data-dir, --config-file or --env-file");
+    if (!undoes && strcmp(cli_text(call->args.items[0]), "-") == 0 && isatty(STDIN_FILENO) == 1)
+        return cli_fail(em, CLI_BAD_ARGS, "standard input is a terminal; pipe a tar archive in");
+    return CLI_OK;
+}
+
+/* Returns "" if it depends on the server's working directory. Beside a configuration file, the
+ * server ignores the unit's variables. */
+static const char *data_dir_of(const struct config *c, bool by_unit)
+{
+    if (c->origin[CONFIG_data_dir] != CONFIG_FROM_DEFAULT) return c->data_dir;
+    for (size_t i = 0; i < CONFIG_COUNT; i++)
+        by_unit &= c->origin[i] != CONFIG_FROM_FILE;
+    return by_unit ? UNIT_DATA_DIR : "";
+}
+
+/* Fills in what the flags have left open. `c` owns those strings. */
+static int take_settings(const struct utl_install_values *v, const struct config *c,
+                         struct offline_install *job, struct errmsg *em)
+{
+    const char *file = cli_text(v->env_file.len > 0 ? v->env_file : v->config_file);
+    if (v->data_dir.len == 0) job->data_dir = data_dir_of(c, v->env_file.len > 0);
+    if (v->wal_dir.len == 0) job->wal_dir = c->wal_dir;
+    if (v->name.len == 0 && c->origin[CONFIG_name] != CONFIG_FROM_DEFAULT) job->name = c->name;
+    const bool data_known = v->data_dir.len > 0 || job->data_dir[0] == '/';
+    const bool wal_known = v->wal_dir.len > 0 || job->wal_dir[0] == '/' || job->wal_dir[0] == '\0';
+    if (data_known && wal_known) return 0;
+    errmsg_set(em, "%s has no absolute path for the %s directory; give --%s-dir too", file,
+               data_known ? "WAL" : "data", data_known ? "wal" : "data");
+    return E_CONFIG;
+}
+
+static int read_settings(struct utl *u, const struct utl_install_values *v, struct config *c,
+                         struct errmsg *em)
+{
+    char *const argv[] = {(char[]){"etcd"}, (char[]){"--config-file"},
+                          (char *)(uintptr_t)cli_text(v->config_file), NULL};
+    enum config_result result;
+    const struct alloc *alloc = u->tool.opts.alloc;
+    const int rc = v->env_file.len > 0
+                       ? config_parse_env_file(c, alloc, cli_text(v->env_file), &u->arena, em)
+                       : config_parse(c, alloc, 3, argv, argv + 3, &result, em);
+    if (rc < 0) errmsg_advise(em, rc, "or give --data-dir and --wal-dir instead");
+    return rc;
+}
+
+static void report(struct utl *u, const struct cli_call *call, const struct offline_install *job,
+                   const struct offline_installed *done)
+{
+    const struct offline_swap *s = &done->swap;
+    struct cli_out *out = &u->out;
+    if (job->undo != 0) {
+        cli_printf_visible(out, "Brought back the earlier data in %s\n", job->data_dir);
+    } else {
+        cli_printf_visible(out, "Installed member %s of cluster %" PRIx64 " in %s\n", done->name,
+                           done->cluster_id, job->data_dir);
+    }
+    if (done->aside == 0) return;
+    for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
+        const struct wal_path dir = offline_swap_path(s, p, done->aside);
+        if ((p == OFFLINE_MEMBER || s->apart[p]) && offline_swap_exists(s, dir.text))
+            cli_printf_visible(out, "The replaced files are in %s\n", dir.text);
+    }
+    cli_printf(out, "To undo this, stop the member and run:\n  %s snapshot install --undo %u",
+               call->program->name, done->aside);
+    cli_put(out, " --data-dir ");
+    utl_put_word(out, job->data_dir);
+    cli_put(out, job->wal_dir[0] != '\0' ? " --wal-dir " : "");
+    if (job->wal_dir[0] != '\0') utl_put_word(out, job->wal_dir);
+    cli_put(out, "\n");
+}
+
+int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct utl *u = arg;
+    const struct utl_install_values *v = call->values;
+    const int status = check_flags(v, call, em);
+    if (status != CLI_OK) return status;
+    /* Unlike other jobs it is not taken back at a signal, since a repeat finishes it. */
+    utl_begin(u, call);
+    struct offline_install job = {.opts = &u->tool.opts,
+                                  .source = v->undo > 0 ? "" : cli_text(call->args.items[0]),
+                                  .undo = (unsigned)v->undo,
+                                  .data_dir = cli_text(v->data_dir),
+                                  .wal_dir = cli_text(v->wal_dir),
+                                  .name = cli_text(v->name),
+                                  .empty = v->empty};
+    struct offline_installed done;
+    struct config settings;
+    const bool has_file = v->config_file.len + v->env_file.len > 0;
+    int rc = has_file ? read_settings(u, v, &settings, em) : 0;
+    if (rc == 0 && has_file) rc = take_settings(v, &settings, &job, em);
+    if (rc == 0) rc = offline_install(&job, &done, em);
+    utl_progress_end(u);
+    if (rc == 0) report(u, call, &job, &done);
+    if (has_file) config_deinit(&settings);
+    return utl_job_end(u, rc, em);
+}

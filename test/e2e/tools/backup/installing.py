@@ -1,0 +1,299 @@
+"""`snapshot restore --bump-revision auto`, `snapshot install` and `snapshot confirm`."""
+import glob
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+from pathlib import Path
+
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from disks import needs_root, revision, volume
+from harness import BIN, DEADLINE_S, expect, expect_in, tree
+from kit import add_cases, backup, flip, manifests, newest_file
+from tool_runs import member, put, refused, run, segments, values
+from world import HOUR_MS, machine, real_ms
+
+INSTALL = ("etcd-utl", "snapshot", "install")
+
+
+def prepare(source, out, *flags, **options):
+    """Restores all members into `out`; returns the finished process."""
+    return run("etcd-utl", "snapshot", "restore", source, "--all", "--output-dir", out,
+               "--bump-revision=auto", *flags, **options)
+
+
+def receipt(out):
+    return json.loads(Path(out, "restore.json").read_text())
+
+
+def confirm(out, *servers, status=0, timeout_s=DEADLINE_S):
+    endpoints = ",".join(server.endpoint for server in servers)
+    return run("etcd-ctl", "snapshot", "confirm", out, f"--endpoints={endpoints}",
+               f"--command-timeout={timeout_s}s", status=status).stdout
+
+
+def saved_and_stopped(folder, *flags, server=None):
+    """Returns a member that has the key "later" too, and a restore that has only "saved"."""
+    server = server or member(folder, "default", *flags)
+    put(server, "saved")
+    backup(server, f"{folder}/backups")
+    put(server, "later")
+    server.stop()
+    prepare(f"{folder}/backups", f"{folder}/out")
+    return server, f"{folder}/out/default"
+
+
+def keys(server):
+    found = sorted(values(server.start()))
+    server.stop()
+    return found
+
+
+def undo(printed):
+    run(*shlex.split(printed.splitlines()[-1]))
+
+
+def a_cluster_is_restored_and_confirmed(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS)
+    first, second, third = cluster.members
+    first.flags += (f"--wal-dir={folder}/wal",)
+    cluster.start().leader().insist("put", "key", "saved")
+    backup(cluster, f"{folder}/backups")
+    out, began_ms = f"{folder}/out", real_ms()
+    refused(1, "in one run with --all", "etcd-utl", "snapshot", "restore", f"{folder}/backups",
+            "--bump-revision=auto", f"--data-dir={folder}/one")
+    expect(os.path.exists(f"{folder}/one"), False)
+    printed = prepare(f"{folder}/backups", out).stdout
+    expect(sorted(re.findall(r"--name=(\w+)", printed)), ["m1", "m2", "m3"])
+    expect(began_ms * 1000 <= receipt(out)["revision"] <= real_ms() * 1000, True)
+    expect(confirm(out, *cluster.members, status=1).count("belongs to cluster"), 3)
+
+    refused(1, "is running", *INSTALL, f"{out}/m2", "--data-dir", second.data)
+    for server in cluster.members:
+        server.kill()
+    refused(1, 'belongs to member "m2"', *INSTALL, f"{out}/m1", "--data-dir", second.data)
+    refused(1, "--wal-dir", *INSTALL, f"{out}/m1", "--data-dir", first.data)
+    run(*INSTALL, f"{out}/m1", "--data-dir", first.data, f"--wal-dir={folder}/wal")
+    run(*INSTALL, f"{out}/m2", "--data-dir", second.data)
+    first.spawn()
+    confirm(out, first, status=1, timeout_s=1)
+    second.spawn().wait_ready()
+    first.wait_ready()
+    confirm(out, first, second)
+    other = member(folder, "other")
+    expect_in(f"{other.endpoint} is not known", confirm(out, first, second, other, status=1))
+    refused(1, "has no member", *INSTALL, f"{out}/m3", "--data-dir", f"{third.data}/default")
+    run(*INSTALL, f"{out}/m3", "--data-dir", third.data)
+    expect(confirm(out, *cluster.start().members).count("serves the restored data"), 3)
+    expect((values(third), revision(third)), ({"key": "saved"}, receipt(out)["revision"]))
+    expect_in("compacted", third.ctl("get", "key", "--rev=2", check=False).stderr)
+    second.kill()
+    refused(1, "has already run", *INSTALL, f"{out}/m2", "--data-dir", second.data)
+
+
+def a_silent_endpoint_is_listed(folder):
+    server, source = saved_and_stopped(folder)
+    run(*INSTALL, source, "--data-dir", server.data)
+    silent = member(folder, "silent")
+    silent.stop()
+    expect_in(f"{silent.endpoint} is silent",
+              confirm(f"{folder}/out", server.start(), silent, timeout_s=10))
+
+
+def a_refused_login_confirms_nothing(folder):
+    server, source = saved_and_stopped(folder, "--bcrypt-cost=4")
+    run(*INSTALL, source, "--data-dir", server.data)
+    server.start()
+    for command in ("user add root:pw", "user grant-role root root", "auth enable"):
+        server.ctl(*command.split())
+    expect_in("refuses the credentials", confirm(f"{folder}/out", server, status=1))
+    server.ctl("--user=root:pw", "snapshot", "confirm", f"{folder}/out")
+
+
+def the_old_token_does_not_confirm_the_old_data(folder):
+    server, _ = saved_and_stopped(folder)
+    out = f"{folder}/same"
+    prepare(f"{folder}/backups", out, "--initial-cluster-token=etcd-cluster")
+    expect_in("is below the restore's", confirm(out, server.start(), status=1))
+    server.stop()
+    run(*INSTALL, f"{out}/default", "--data-dir", server.data)
+    confirm(out, server.start())
+
+
+def the_revision_never_falls(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    backup(server, backups)
+    early = newest_file(backups)
+    for _ in range(3):
+        put(server, "key")
+    backup(server, backups)
+    log = run("etcd-utl", "snapshot", "restore", early, "--dry-run", "--bump-revision=2",
+              "--mark-compacted", f"--data-dir={folder}/none").stderr
+    expect_in("is below another backup's 4", log)
+    server.stop()
+    shutil.rmtree(server.data)
+    run("etcd-utl", "snapshot", "restore", backups, "--bump-revision=auto", "--data-dir",
+        server.data)
+    backup(server.start(), backups)
+    Path(f"{folder}/offset").write_text(str(-HOUR_MS))
+    log = prepare(early, f"{folder}/out", env=machine(folder)).stderr
+    expect_in("ahead of the clock", log)
+    expect(receipt(f"{folder}/out")["revision"], manifests(backups)[-1]["revision"] + 10**9)
+    Path(f"{folder}/offset").write_text(str(2**53 // 1000 - real_ms()))
+    expect_in("below 2^53", prepare(early, f"{folder}/late", env=machine(folder), status=1).stderr)
+    refused(1, 'invalid argument "soon"', "etcd-utl", "snapshot", "restore", early,
+            "--bump-revision=soon")
+
+
+def directories_come_from_the_servers_files(folder):
+    wal, settings = f"{folder}/the wal", Path(f"{folder}/settings")
+    server, source = saved_and_stopped(folder, f"--wal-dir={wal}")
+    Path(f"{folder}/yaml").write_text(f"data-dir: {server.data}\nwal-dir: {wal}\n")
+    for flag, text in (
+            ("--config-file", Path(f"{folder}/yaml").read_text()),
+            ("--env-file", f"ETCD_CONFIG_FILE={folder}/yaml\n"),
+            ("--env-file", f"# it's old\nETCD_DATA_DIR=/none\n ETCD_DATA_DIR = '{server.data}' \n"
+                           f"DAEMON_ARGS=\"--name default \\\n --wal-dir '{wal}'\"")):
+        settings.write_text(text)
+        before = tree(f"{server.data}/member")
+        undo(run(*INSTALL, source, flag, settings).stdout)
+        expect(tree(f"{server.data}/member"), before)
+    settings.write_text(f'ETCD_NAME=b\nETCD_DATA_DIR={server.data}\nexport ETCD_WAL_DIR="{wal}"')
+    refused(1, 'belongs to member "b"', *INSTALL, source, "--env-file", settings)
+    settings.write_text("data-dir: relative\n")
+    refused(1, "no absolute path", *INSTALL, source, "--config-file", settings)
+    expect(keys(server), ["later", "saved"])
+
+
+def damaged_files_are_set_aside_and_a_repeat_changes_nothing(folder):
+    server, source = saved_and_stopped(folder)
+    Path(f"{server.data}/member/snap/db").write_text("damaged")
+    flip(segments(server.data)[0], 20)
+    Path(f"{server.data}/member/diverged").write_text("")
+    before = tree(f"{server.data}/member")
+    printed = [run(*INSTALL, source, "--data-dir", server.data).stdout for _ in range(2)]
+    expect(printed[1], printed[0])
+    expect(sorted(os.listdir(server.data)), ["member", "member.replaced.1"])
+    expect(tree(f"{server.data}/member.replaced.1"), before)
+    expect(keys(server), ["saved"])
+
+
+def only_an_intact_and_unused_restore_is_installed(folder):
+    server, source = saved_and_stopped(folder)
+    before, flags = tree(server.data), ("--data-dir", server.data)
+    for wrong in (f"{folder}/out", server.data):
+        refused(1, "not a member as a restore has left it", *INSTALL, wrong, *flags)
+
+    def stream(command):
+        script = f"set -o pipefail; {command} | {BIN}/etcd-utl snapshot install - {' '.join(flags)}"
+        return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
+    expect_in("ends early", stream(f"tar -cC {source} . | head -c 9999").stderr)
+    expect_in("not a plain tar archive", stream(f"cat {source}/member/snap/db").stderr)
+    segment = segments(source)[0]
+    flip(glob.glob(f"{source}/member/snap/*.snap")[0], 20)
+    refused(1, "is damaged", *INSTALL, source, *flags)
+    flip(glob.glob(f"{source}/member/snap/*.snap")[0], 20)
+    os.truncate(segment, 60)
+    refused(1, "restore", *INSTALL, source, *flags)
+    expect((tree(server.data), os.listdir(server.data)), (before, ["member"]))
+    prepare(f"{folder}/backups", f"{folder}/again")
+    expect(stream(f"tar --format=posix -cC {folder}/again default").returncode, 0)
+    expect(keys(server), ["saved"])
+
+
+def a_new_machine_needs_empty(folder):
+    server, source = saved_and_stopped(folder, f"--wal-dir={folder}/wal")
+    flags = ("--data-dir", server.data, f"--wal-dir={folder}/wal")
+    for directory in (server.data, f"{folder}/wal"):
+        shutil.rmtree(directory)
+    refused(1, "--empty", *INSTALL, source, *flags)
+    expect("undo" in run(*INSTALL, source, *flags, "--empty").stdout, False)
+    expect(keys(server), ["saved"])
+
+
+def a_forgotten_wal_dir_is_made_up_for(folder):
+    """A leftover member/wal hides that the member has another WAL."""
+    server, source = saved_and_stopped(folder)
+    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal")
+    server.flags += (f"--wal-dir={folder}/wal",)
+    expect(keys(server), ["later", "saved"])
+    run(*INSTALL, source, "--data-dir", server.data)
+    log = server.fails()[1]
+    expect((f"{server.data}/member/wal" in log, f"{folder}/wal" in log), (True, True), log)
+    run(*INSTALL, source, "--data-dir", server.data, f"--wal-dir={folder}/wal")
+    expect(keys(server), ["saved"])
+
+
+def volumes_and_owners_are_kept(folder):
+    needs_root()
+    with volume(folder, "tmpfs", 200, "data") as data, volume(folder, "tmpfs", 400, "wal") as wal:
+        server = member(folder)
+        server.stop()
+        shutil.rmtree(server.data)
+        server.data = data
+        os.mkdir(f"{data}/member")
+        os.symlink(wal, f"{data}/member/wal")
+        server, source = saved_and_stopped(folder, server=server.start())
+        subprocess.run(["chown", "-R", "1234:1234", data, wal], check=True)
+        for full in (data, wal):
+            space = os.statvfs(full)
+            with open(f"{full}/filler", "wb") as filler:
+                os.posix_fallocate(filler.fileno(), 0, (space.f_bavail - 2) * space.f_frsize)
+            before = sorted(os.listdir(data) + os.listdir(wal))
+            refused(1, "beside the old data", *INSTALL, source, "--data-dir", data)
+            expect(sorted(os.listdir(data) + os.listdir(wal)), before)
+            os.remove(filler.name)
+        expect_in("member/wal/wal.replaced.1", run(*INSTALL, source, "--data-dir", data).stdout)
+        owners = {path.lstat().st_uid for top in (data, wal) for path in Path(top).rglob("*")}
+        expect((owners, keys(server)), ({1234}, ["saved"]))
+
+
+def a_kill_at_each_step_is_finished_by_a_repeat(folder):
+    server, source = saved_and_stopped(folder, f"--wal-dir={folder}/wal")
+    command = [*INSTALL, source, "--data-dir", server.data, f"--wal-dir={folder}/wal"]
+    outcomes = set()
+    for step in range(1, 100):
+        strace = ["strace", "-o/dev/null", f"-einject=/^rename:signal=KILL:when={step}"]
+        if subprocess.run([*strace, f"{BIN}/{command[0]}", *command[1:]], capture_output=True,
+                          check=False).returncode == 0:
+            break
+        if os.path.exists(f"{server.data}/member/snap/db"):
+            outcomes.add(" ".join(keys(server)))
+        else:
+            expect_in("has not finished", server.fails()[1])
+            outcomes.add("refused")
+        printed = run(*command).stdout
+        expect(keys(server), ["saved"])
+        undo(printed)
+        expect(keys(server), ["later", "saved"])
+        for aside in glob.glob(f"{server.data}/*.replaced.*") + glob.glob(f"{folder}/wal/*ced.*"):
+            shutil.rmtree(aside)
+    expect(outcomes, {"later saved", "refused"})
+
+
+def upstream_is_restored_too(folder):
+    server = member(folder, "default", f"--wal-dir={folder}/wal", program=upstream())
+    put(server, "saved")
+    backup(server, f"{folder}/backups")
+    put(server, "later")
+    prepare(f"{folder}/backups", f"{folder}/out", "--to-storage=bbolt")
+    command = (*INSTALL, f"{folder}/out/default", "--data-dir", server.data,
+               f"--wal-dir={folder}/wal")
+    refused(1, "is running", *command)
+    server.stop()
+    run(*command)
+    confirm(f"{folder}/out", server.start())
+    expect(sorted(values(server)), ["saved"])
+
+
+def add(tap):
+    add_cases(tap, "installing",
+              [a_cluster_is_restored_and_confirmed, the_old_token_does_not_confirm_the_old_data,
+               the_revision_never_falls, directories_come_from_the_servers_files,
+               damaged_files_are_set_aside_and_a_repeat_changes_nothing,
+               only_an_intact_and_unused_restore_is_installed, a_new_machine_needs_empty,
+               a_forgotten_wal_dir_is_made_up_for, a_refused_login_confirms_nothing],
+              [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
+               a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too])
