@@ -127,26 +127,36 @@ def go_version(text, before):
     return (int(found.group(1)), int(found.group(2))) if found else (0, 0)
 
 
+def go_module_file(folder):
+    """Returns go.mod or, if Go is too old for that, the module's file for Debian's Go."""
+    seen = go_version(subprocess.run(["go", "version"], capture_output=True, text=True).stdout, r"\bgo")
+    for name in ("go.mod", "go-1.19.mod"):
+        if os.path.exists(os.path.join(folder, name)):
+            with open(os.path.join(folder, name)) as module:
+                wanted = go_version(module.read(), r"\ngo ")
+            if seen >= wanted:  # old ones would try all the same
+                return name
+    raise Skip(f"needs Go {wanted[0]}.{wanted[1]}, not {seen[0]}.{seen[1]}")
+
+
 def needs_go(folder):
-    """Go as new as the module in `folder` wants it, and the modules that it names."""
+    """Downloads what the module in `folder` needs. Returns the environment for its go commands."""
     if shutil.which("go") is None:
         raise Skip("needs Go")
-    with open(os.path.join(folder, "go.mod")) as module:
-        wanted = go_version(module.read(), r"\ngo ")
-    seen = go_version(subprocess.run(["go", "version"], capture_output=True, text=True).stdout, r"\bgo")
-    if seen < wanted:  # old ones would try all the same
-        raise Skip(f"needs Go {wanted[0]}.{wanted[1]}, not {seen[0]}.{seen[1]}")
+    module = os.path.abspath(os.path.join(folder, go_module_file(folder)))
+    env = {**GO_ENV, "GOFLAGS": f"{GO_ENV['GOFLAGS']} -modfile={module}"}
     for _ in range(3):
-        done = subprocess.run(["go", "mod", "download"], cwd=folder, env=GO_ENV, capture_output=True, text=True)
+        done = subprocess.run(["go", "mod", "download"], cwd=folder, env=env, capture_output=True,
+                              text=True)
         if done.returncode == 0:
-            return
+            return env
     raise AssertionError(f"cannot download the Go modules of {folder}:\n{done.stderr}")
 
 
 def go_build(folder, program):
     """Builds the module in `folder`; gives `program`."""
-    needs_go(folder)
-    subprocess.run(["go", "build", "-o", program, "."], cwd=folder, env=GO_ENV, check=True)
+    subprocess.run(["go", "build", "-o", program, "."], cwd=folder, env=needs_go(folder),
+                   check=True)
     return program
 
 

@@ -21,7 +21,7 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-from harness import GO_ENV, ROOT, Skip, needs_go
+from harness import ROOT, Skip, needs_go
 
 BASE_COMMIT = "e2fd876"
 COLUMNS_MAX = 100
@@ -220,8 +220,8 @@ def check_vet(paths):
         if not go_module(folder):
             found.append(f"{folder}: has Go files but no go.mod")
             continue
-        needs_go(go_module(folder))
-        for line in complaints(["go", "vet", "."], cwd=folder, env=GO_ENV):
+        env = needs_go(go_module(folder))
+        for line in complaints(["go", "vet", "."], cwd=folder, env=env):
             place = re.match(r"(?:\./)?([\w.-]+\.go):(\d+)", line)
             exempt = place and not is_checked(paths, os.path.join(folder, place[1]), int(place[2]))
             if not exempt and not line.startswith(("#", "\t")):

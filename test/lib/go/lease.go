@@ -221,7 +221,7 @@ func defragment(ctx context.Context, c *clientv3.Client) error {
 	if _, err = c.Defragment(ctx, endpoint); err != nil {
 		return err
 	}
-	after, err := c.HashKV(ctx, endpoint, before.HashRevision)
+	after, err := c.HashKV(ctx, endpoint, before.Header.Revision)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -243,7 +242,7 @@ func pages(ctx context.Context, c *clientv3.Client) error {
 	go func() { disturbed <- disturb(ctx, c, keys, pinned, stop) }()
 	err = page(ctx, c, keys, pinned)
 	close(stop)
-	return errors.Join(err, <-disturbed)
+	return firstError(err, <-disturbed)
 }
 
 func page(ctx context.Context, c *clientv3.Client, keys int, pinned int64) error {
@@ -287,7 +286,7 @@ func maintenance(ctx context.Context, c *clientv3.Client) error {
 	if err != nil {
 		return err
 	}
-	after, err := c.HashKV(ctx, endpoint, before.HashRevision)
+	after, err := c.HashKV(ctx, endpoint, before.Header.Revision)
 	if err != nil {
 		return err
 	}
@@ -334,7 +333,13 @@ func main() {
 		tests, restarts = []test{{"watch model", watchModel}}, mode == "model-restart"
 	}
 	if wanted := os.Getenv("CASES"); wanted != "" {
-		tests = slices.DeleteFunc(tests, func(t test) bool { return !regexp.MustCompile(wanted).MatchString(t.name) })
+		all := tests
+		tests = nil
+		for _, t := range all {
+			if regexp.MustCompile(wanted).MatchString(t.name) {
+				tests = append(tests, t)
+			}
+		}
 	}
 	fmt.Printf("1..%d\n", len(tests))
 	status := 0

@@ -19,7 +19,8 @@ func atOnce(count int, each func(i int) error) error {
 	seen := make([]error, count)
 	var group sync.WaitGroup
 	for i := range seen {
-		group.Go(func() { seen[i] = each(i) })
+		i := i
+		spawn(&group, func() { seen[i] = each(i) })
 	}
 	group.Wait()
 	return firstError(seen...)

@@ -209,6 +209,7 @@ func write(ctx context.Context, c *clientv3.Client, steps []step) (int64, bool, 
 func (m *model) writeAll(ctx context.Context, c *clientv3.Client, seed int64, until int64) {
 	var group sync.WaitGroup
 	for w := int64(0); w < modelWriters; w++ {
+		w := w
 		group.Add(1)
 		go func() {
 			defer group.Done()
@@ -313,7 +314,7 @@ func (w *watcher) check(e *mvccpb.Event) error {
 		return err
 	}
 	h := w.expected(log)
-	if h == nil || !samePair(e.Kv, h) || (e.Type == mvccpb.Event_DELETE) != h.deletion {
+	if h == nil || !samePair(e.Kv, h) || (e.Type == clientv3.EventTypeDelete) != h.deletion {
 		return fmt.Errorf("watcher %+v: expected %+v, seen %v", w, h, e)
 	}
 	switch {

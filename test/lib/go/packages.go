@@ -67,6 +67,7 @@ func together(count, rounds int, work func(worker, round int) error) error {
 	failed := make(chan error, count)
 	half := make(chan struct{})
 	for w := 0; w < count; w++ {
+		w := w
 		group.Add(1)
 		go func() {
 			defer group.Done()

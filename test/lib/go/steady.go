@@ -96,7 +96,7 @@ func steady(endpoints string) {
 	defer stop()
 	c, prefix := dial(endpoints), fmt.Sprintf("steady/%d/", os.Getpid())
 	var holders []*holder
-	for range modelNumber("HOLDERS", 1) {
+	for left := modelNumber("HOLDERS", 1); left > 0; left-- {
 		holders = append(holders, newHolder(dial(endpoints), prefix))
 	}
 	fmt.Println("ready")
@@ -109,7 +109,7 @@ func steady(endpoints string) {
 			op = clientv3.OpPut(fmt.Sprint(prefix, n), strings.Repeat("v", steadyValueBytes))
 		}
 		report.Calls = append(report.Calls, call)
-		calls.Go(func() { call.do(c, op) })
+		spawn(&calls, func() { call.do(c, op) })
 		<-pace
 	}
 	calls.Wait()
