@@ -117,6 +117,7 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     /* Unlike other jobs it is not taken back at a signal, since a repeat finishes it. */
     utl_begin(u, call);
+    offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
     struct offline_install job = {.opts = &u->tool.opts,
                                   .source = v->undo > 0 ? "" : cli_text(call->args.items[0]),
                                   .undo = (unsigned)v->undo,

@@ -32,8 +32,7 @@ static const char RESTORE_DETAILS[] =
 static const char INSTALL_DETAILS[] =
     "Put a restored member in the place of a stopped one, whose store and WAL are set aside. Stop "
     "all members first. The argument is OUT/NAME of `snapshot restore --all --output-dir OUT`, or "
-    "- "
-    "for a tar archive of that directory on standard input.\n\n"
+    "- for a tar archive of that directory on standard input.\n\n"
     "It refuses a member that is running, has another name or has already run on this restore. If "
     "it is interrupted, run it again.\n\n"
     "Examples:\n"

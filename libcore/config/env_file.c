@@ -7,37 +7,66 @@
 
 enum { FILE_BYTES_MAX = 1024 * 1024, WORDS_MAX = 512 };
 
-#define BLANKS " \t\r"
+#define BLANKS    " \t"
+#define LINE_ENDS "\n\r"
 
 struct words {
     char *v[WORDS_MAX + 1];
     size_t count;
 };
 
-/* Returns whether `c` opens or closes a quotation, and notes that in `*quote`. */
-static bool toggles(char *quote, char c)
+static bool is_in(char c, const char *set)
 {
-    if (*quote != '\0' ? c != *quote : c != '"' && c != '\'') return false;
-    *quote = (char)(*quote != '\0' ? '\0' : c);
-    return true;
+    return c != '\0' && strchr(set, c) != NULL;
 }
 
-/* Copies the text at `*from` to `to`, up to an unquoted character of `ends`, without its quotes,
- * escapes and outer blanks. Leaves `*from` after that character. */
-static void unquote(char **from, char *to, const char *ends)
+/* Copies the quotation that begins at `p` to `*to`, and returns what follows it. */
+static char *read_quotation(char *p, char **to)
 {
-    char *p = *from + strspn(*from, BLANKS);
-    char *end = to;
-    char quote = '\0';
-    for (; *p != '\0' && (quote != '\0' || strchr(ends, *p) == NULL); p++) {
-        const bool escaped = *p == '\\' && quote != '\'' && p[1] != '\0';
+    const char quote = *p++;
+    for (; *p != '\0' && *p != quote; p++) {
+        const bool escaped = quote == '"' && *p == '\\' && is_in(p[1], "\"\\`$\n");
         p += escaped;
-        if (escaped ? *p == '\n' : toggles(&quote, *p)) continue;
-        *to++ = *p;
-        if (escaped || quote != '\0' || strchr(BLANKS, *p) == NULL) end = to;
+        if (!escaped || *p != '\n') *(*to)++ = *p;
     }
-    *from = p + (*p != '\0');
+    return p + (*p != '\0');
+}
+
+/* Copies the value at `p` to `to`, and returns the next line. Unlike in a shell, quotes are plain
+ * characters once unquoted text has begun. */
+static char *read_value(char *p, char *to)
+{
+    while (is_in(*(p += strspn(p, BLANKS)), "\"'"))
+        p = read_quotation(p, &to);
+    char *end = to;
+    for (; *p != '\0' && !is_in(*p, LINE_ENDS); p++) {
+        const bool escaped = *p == '\\' && p[1] != '\0';
+        p += escaped;
+        if (!is_in(*p, LINE_ENDS)) *to++ = *p;
+        if (escaped || !is_in(*p, BLANKS)) end = to;
+    }
+    p += *p != '\0';
     *end = '\0';
+    return p;
+}
+
+/* Unquotes the word at `p`, as ExecStart= does with those of a variable. Returns what follows. */
+static char *read_word(char *p)
+{
+    char *to = p;
+    char quote = '\0';
+    for (; *p != '\0' && (quote != '\0' || !is_in(*p, BLANKS LINE_ENDS)); p++) {
+        if (*p == '\\' && p[1] != '\0') {
+            *to++ = *++p;
+        } else if (quote != '\0' ? *p == quote : is_in(*p, "\"'")) {
+            quote = (char)(quote != '\0' ? '\0' : *p);
+        } else {
+            *to++ = *p;
+        }
+    }
+    p += *p != '\0';
+    *to = '\0';
+    return p;
 }
 
 /* Of two assignments to one variable, the later counts. */
@@ -56,18 +85,18 @@ static int assign(struct words *env, char *assignment)
 static int read_variables(char *p, struct words *env)
 {
     int rc = 0;
-    while (rc == 0 && *(p += strspn(p, BLANKS "\n")) != '\0') {
-        if (strncmp(p, "export ", strlen("export ")) == 0) p += strlen("export ");
+    while (rc == 0 && *(p += strspn(p, BLANKS LINE_ENDS)) != '\0') {
         char *name = p;
-        p += strcspn(p, "=\n");
-        if (*p != '=' || *name == '#' || *name == ';') {
-            p += strcspn(p, "\n");
+        p += strcspn(p, "=" LINE_ENDS);
+        if (*p != '=' || is_in(*name, "#;=")) {
+            p += strcspn(p, LINE_ENDS);
             continue;
         }
-        char *equals = name + strcspn(name, BLANKS "=");
+        char *equals = p;
+        while (is_in(equals[-1], BLANKS))
+            equals--;
         *equals = '=';
-        p++;
-        unquote(&p, equals + 1, "\n");
+        p = read_value(p + 1, equals + 1);
         rc = assign(env, name);
     }
     return rc;
@@ -78,10 +107,10 @@ static int read_arguments(const struct words *env, struct words *args)
     for (size_t i = 0; i < env->count; i++) {
         if (strncmp(env->v[i], "DAEMON_ARGS=", strlen("DAEMON_ARGS=")) != 0) continue;
         for (char *p = env->v[i] + strlen("DAEMON_ARGS=");
-             *(p += strspn(p, BLANKS "\n")) != '\0';) {
+             *(p += strspn(p, BLANKS LINE_ENDS)) != '\0';) {
             if (args->count == WORDS_MAX) return E_TOOBIG;
             args->v[args->count++] = p;
-            unquote(&p, p, BLANKS "\n");
+            p = read_word(p);
         }
     }
     return 0;
@@ -100,8 +129,10 @@ int config_parse_env_file(struct config *c, const struct alloc *alloc, const cha
     if (rc == 0 && copy == NULL) rc = E_NOMEM;
     if (rc == 0 && text.len > 0) memcpy(copy, text.data, text.len);
     buf_deinit(&text);
-    if (rc == 0) rc = read_variables(copy, &env);
-    if (rc == 0) rc = read_arguments(&env, &args);
+    if (rc == 0 && (read_variables(copy, &env) < 0 || read_arguments(&env, &args) < 0)) {
+        errmsg_set(em, "%s has more than %d variables or arguments", path, WORDS_MAX);
+        rc = E_TOOBIG;
+    }
     if (rc == 0) return config_parse(c, alloc, (int)args.count, args.v, env.v, &result, em);
     *c = (struct config){.former = NULL};
     arena_init(&c->arena, alloc, 1);

@@ -5,7 +5,7 @@
 #include "config/config.h"
 
 /* Reads NAME=VALUE lines as systemd's EnvironmentFile= does, and passes them to config_parse(),
- * with the words of DAEMON_ARGS as the command line. A leading "export" is skipped.
+ * with the words of DAEMON_ARGS as the command line. So "export NAME=VALUE" sets nothing.
  *
  * Owner:  `scratch` must outlive `*c`; config_deinit() follows in any case.
  * Errors: those of config_parse() and of the disk; E_TOOBIG. */

@@ -11,12 +11,13 @@
 #include "offline/db_rows.h"
 #include "offline/dir.h"
 #include "offline/install_copy.h"
+#include "offline/restore_int.h"
 #include "offline/snap_look.h"
 #include "offline/wal_check.h"
 #include "os/disk.h"
 #include "os/filelock.h"
 
-enum { COMPARE_BYTES = 32 * 1024 };
+enum { COMPARE_BYTES = 32 * 1024, GENERATIONS_READ_MAX = 16 };
 
 /* What can be read of a member. The rest is zero. */
 struct identity {
@@ -25,7 +26,7 @@ struct identity {
     bool has_store;
     char name[OFFLINE_NAME_BYTES];
     uint64_t applied, member_count;
-    int64_t compacted;
+    int64_t compacted, revision;
 };
 
 struct installation {
@@ -53,6 +54,8 @@ static void read_store(const struct offline_opts *o, const char *path, struct id
         out->applied = state.consistent_index;
         out->member_count = membership_count(state.members);
         out->compacted = marks.compacted;
+        (void)offline__seek_latest(offline_db_face(db), &out->revision);
+        if (out->revision < out->compacted) out->revision = out->compacted;
     }
     storage_state_deinit(&state);
     offline_db_close(db);
@@ -74,18 +77,18 @@ static int check_source(const struct installation *in, struct errmsg *em)
     const char *source = in->job->source;
     if (n->name[0] != '\0' && n->applied == n->member_count && n->wal_end == (int64_t)n->applied)
         return 0;
+    const bool is_stream = strcmp(source, "-") == 0;
     errmsg_set(em,
-               "%s is not a member as a restore has left it; give OUT/NAME after `snapshot restore "
-               "--all --output-dir OUT`",
-               strcmp(source, "-") == 0 ? "standard input" : source);
+               "%s is not a member as a restore has left it; %s after `snapshot restore --all "
+               "--output-dir OUT`",
+               is_stream ? "standard input" : source,
+               is_stream ? "send `tar --format ustar -cC OUT/NAME .`" : "give OUT/NAME");
     return E_CONFIG;
 }
 
 /* A store whose compacted revision is below the restore's does not descend from it. */
-static bool has_run_on_it(const struct installation *in)
+static bool has_run_on(const struct identity *old, const struct identity *new)
 {
-    const struct identity *old = &in->old;
-    const struct identity *new = &in->new;
     if (old->has_store && old->compacted < new->compacted) return false;
     const bool same = old->ids.cluster_id != 0
                           ? old->ids.cluster_id == new->ids.cluster_id
@@ -106,13 +109,46 @@ static int check_pair(const struct installation *in, struct errmsg *em)
                    root, name, in->new.name);
         return E_CONFIG;
     }
-    if (!has_run_on_it(in)) return 0;
+    if (!has_run_on(&in->old, &in->new)) return 0;
     errmsg_set(em,
                "the member in %s has already run on this restore, or under its cluster ID %" PRIx64
                ", and would lose writes that it has acknowledged; start it as it is, or restore "
                "all members again with --bump-revision auto",
                root, in->new.ids.cluster_id);
     return E_CONFIG;
+}
+
+/* After an undo or another installation, what the member has acknowledged is set aside. */
+static int check_set_aside(const struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    const unsigned last = offline_swap_last(s);
+    for (unsigned n = last; n > 0 && last - n < GENERATIONS_READ_MAX; n--) {
+        struct wal_path store = {""};
+        (void)wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, n).text, "db", &store, NULL);
+        const struct identity aside =
+            identify(in->job->opts, store.text, offline_swap_path(s, s->wal, n).text);
+        if (!has_run_on(&aside, &in->new)) continue;
+        errmsg_set(em,
+                   "the member in %s has already run on this restore, and would lose writes that "
+                   "it has acknowledged; bring those files back with --undo %u, or restore all "
+                   "members again with --bump-revision auto",
+                   s->paths.root, n);
+        return E_CONFIG;
+    }
+    return 0;
+}
+
+static void warn_of_falling_revision(const struct installation *in)
+{
+    const struct offline_opts *o = in->job->opts;
+    struct errmsg text;
+    if (o->warn == NULL || in->new.revision >= in->old.revision) return;
+    errmsg_set(&text,
+               "the revision falls from %" PRId64 " to %" PRId64 ", so watchers may miss events; "
+               "to avoid that, restore all members again with --bump-revision auto",
+               in->old.revision, in->new.revision);
+    o->warn(o->warn_arg, text.text);
 }
 
 /* --- the directories -------------------------------------------------------------------------- */
@@ -150,6 +186,12 @@ static int check_target(const struct installation *in, struct errmsg *em)
     return E_CONFIG;
 }
 
+static void unlock_member(struct installation *in)
+{
+    filelock_drop(&in->store);
+    filelock_drop(&in->segment);
+}
+
 /* Files that cannot be locked for another reason are missing or damaged. */
 static int lock_member(struct installation *in, struct errmsg *em)
 {
@@ -162,8 +204,7 @@ static int lock_member(struct installation *in, struct errmsg *em)
             (void)wal_fs_join(s->paths.wal, names.v[i], &last, NULL);
     }
     wal_fs_names_deinit(&names);
-    filelock_drop(&in->store);
-    filelock_drop(&in->segment);
+    unlock_member(in);
     const int64_t wait_ns = in->job->opts->lock_wait_ns;
     if (filelock_wait(s->paths.db, wait_ns) != E_LOCKED &&
         filelock_wait(last.text, wait_ns) != E_LOCKED) {
@@ -253,13 +294,17 @@ static int consider(struct installation *in, const char *store, const char *wal,
     in->new = identify(in->job->opts, store, wal);
     const int rc = check_pair(in, em);
     if (rc < 0) return rc;
-    return old->ids.cluster_id == in->new.ids.cluster_id &&
-           old->ids.node_id == in->new.ids.node_id &&
-           old->wal_end == in->new.wal_end &&are_equal(
-                               in->swap->disk, (const char *const[]){store, in->swap->paths.db});
+    const char *const stores[2] = {store, in->swap->paths.db};
+    const bool same_wal = old->ids.cluster_id == in->new.ids.cluster_id &&
+                          old->ids.node_id == in->new.ids.node_id &&
+                          old->wal_end == in->new.wal_end;
+    return same_wal && are_equal(in->swap->disk, stores) ? 1 : check_set_aside(in, em);
 }
 
-/* A directory is checked before it is copied, and again afterwards, as a stream has to be. */
+/* A directory is checked before it is copied, and again afterwards, as a stream has to be.
+ *
+ * The member is not locked during the copy. Upstream's server would wait for the lock, and then
+ * run on the store that has been set aside, with the new WAL. */
 static int install(struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
@@ -269,6 +314,7 @@ static int install(struct installation *in, struct errmsg *em)
     const bool is_stream = strcmp(source, "-") == 0;
     struct datadir from;
     struct wal_path store;
+    unlock_member(in);
     int rc = wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, OFFLINE_STAGED).text, "db", &store, em);
     if (rc == 0) rc = datadir_init(&from, source, NULL);
     if (rc == 0 && !is_stream) rc = consider(in, from.db, from.wal, em);
@@ -279,7 +325,10 @@ static int install(struct installation *in, struct errmsg *em)
     if (rc == 0) rc = consider(in, store.text, wal.text, em);
     if (rc == 0) rc = wal_check_space(&o, wal.text, em); /* for the server's next segment */
     if (rc == 0) rc = verify(in, store.text, wal.text, em);
+    if (rc == 0) rc = lock_member(in, em);
+    if (rc == 0) rc = check_pair(in, em);
     if (rc == 0) rc = offline_swap_run(s, OFFLINE_STAGED, em);
+    if (rc == 0) warn_of_falling_revision(in);
     return rc < 0 ? rc : 0;
 }
 
@@ -327,8 +376,7 @@ int offline_install(const struct offline_install *job, struct offline_installed 
                               .segment = FILELOCK_NONE};
     int rc = offline_swap_init(in.swap, &o, job->data_dir, job->wal_dir, os_disk_dir_is_fixed, em);
     if (rc == 0) rc = run(&in, em);
-    filelock_drop(&in.segment);
-    filelock_drop(&in.store);
+    unlock_member(&in);
     filelock_drop(&in.marker);
     if (rc < 0) return rc;
     out->aside = offline_swap_last(in.swap);

@@ -12,7 +12,8 @@
 /* Reads the data directory `source`. */
 int offline__stage_directory(const struct offline_swap *s, const char *source, struct errmsg *em);
 
-/* Reads a tar archive of one data directory, in the POSIX or GNU format.
+/* Reads a tar archive of one data directory, in the POSIX or GNU format. It skips links, sparse
+ * files and names that do not fit into a header, so the caller must check what has arrived.
  * Errors: also E_CORRUPT it is not one, or is truncated. */
 int offline__stage_tar(const struct offline_swap *s, int fd, struct errmsg *em);
 

@@ -320,8 +320,8 @@ static bool is_revision(struct bytes key)
     return offline__rev_parse(key, &rev) == 0;
 }
 
-/* Finds the last revision bit by bit, since cursors do not move backwards. */
-static int seek_latest(const struct backend *b, int64_t *latest)
+/* It goes bit by bit, since cursors do not move backwards. */
+int offline__seek_latest(const struct backend *b, int64_t *latest)
 {
     struct errmsg ignored = {""};
     struct backend_read *read = NULL;
@@ -349,7 +349,8 @@ static int find_latest(const struct offline_restore *r, struct offline_db *db, i
 {
     const bool copies = offline_db_info(db)->kind == OFFLINE_BBOLT && !r->to_bbolt && !r->dry_run &&
                         r->replay == NULL;
-    return copies && seek_latest(offline_db_face(db), latest) == 0 ? 0 : scan(db, latest, em);
+    return copies && offline__seek_latest(offline_db_face(db), latest) == 0 ? 0
+                                                                            : scan(db, latest, em);
 }
 
 static int bump_fits(const struct offline_restore *r, int64_t latest, struct errmsg *em)

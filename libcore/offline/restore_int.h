@@ -16,6 +16,10 @@ struct offline__restore_rows {
     size_t cap;
 };
 
+/* Sets `*latest`, which must be 0, to the revision of the last row, without a scan.
+ * Errors: E_CORRUPT, of the store. */
+int offline__seek_latest(const struct backend *b, int64_t *latest);
+
 /* `latest`: the largest revision of the snapshot. Errors: E_NOMEM, E_CORRUPT, of the store. */
 int offline__restore_rows(const struct offline_restore *r, struct offline_db *db, int64_t latest,
                           struct arena *arena, struct offline__restore_rows *out,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from disks import needs_root, revision, volume
-from harness import BIN, DEADLINE_S, expect, expect_in, tree
+from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, backup, flip, manifests, newest_file
 from tool_runs import member, put, refused, run, segments, values
 from world import HOUR_MS, machine, real_ms
@@ -155,12 +155,14 @@ def directories_come_from_the_servers_files(folder):
             ("--config-file", Path(f"{folder}/yaml").read_text()),
             ("--env-file", f"ETCD_CONFIG_FILE={folder}/yaml\n"),
             ("--env-file", f"# it's old\nETCD_DATA_DIR=/none\n ETCD_DATA_DIR = '{server.data}' \n"
-                           f"DAEMON_ARGS=\"--name default \\\n --wal-dir '{wal}'\"")):
+                           f"DAEMON_ARGS=\"--name default \\\n --wal-dir '{wal}'\""),
+            ("--env-file", f"NOTE=it's plain\nETCD_DATA_DIR={server.data}\n"
+                           f"export ETCD_DATA_DIR=/none\nDAEMON_ARGS=--wal-dir '{wal}'\n")):
         settings.write_text(text)
         before = tree(f"{server.data}/member")
         undo(run(*INSTALL, source, flag, settings).stdout)
         expect(tree(f"{server.data}/member"), before)
-    settings.write_text(f'ETCD_NAME=b\nETCD_DATA_DIR={server.data}\nexport ETCD_WAL_DIR="{wal}"')
+    settings.write_text(f'ETCD_NAME=b\nETCD_DATA_DIR={server.data}\nETCD_WAL_DIR="{wal}"')
     refused(1, 'belongs to member "b"', *INSTALL, source, "--env-file", settings)
     settings.write_text("data-dir: relative\n")
     refused(1, "no absolute path", *INSTALL, source, "--config-file", settings)
@@ -191,6 +193,8 @@ def only_an_intact_and_unused_restore_is_installed(folder):
         return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False)
     expect_in("ends early", stream(f"tar -cC {source} . | head -c 9999").stderr)
     expect_in("not a plain tar archive", stream(f"cat {source}/member/snap/db").stderr)
+    deep = shutil.copytree(source, f"{folder}/{'long' * 20}", copy_function=os.link)
+    expect_in("--format ustar", stream(f"tar -cP {deep}").stderr)
     segment = segments(source)[0]
     flip(glob.glob(f"{source}/member/snap/*.snap")[0], 20)
     refused(1, "is damaged", *INSTALL, source, *flags)
@@ -201,6 +205,39 @@ def only_an_intact_and_unused_restore_is_installed(folder):
     prepare(f"{folder}/backups", f"{folder}/again")
     expect(stream(f"tar --format=posix -cC {folder}/again default").returncode, 0)
     expect(keys(server), ["saved"])
+
+
+def a_member_that_starts_during_the_copy_keeps_its_data(folder):
+    server, source = saved_and_stopped(folder)
+    with subprocess.Popen([f"{BIN}/{INSTALL[0]}", *INSTALL[1:], "-", "--data-dir", server.data],
+                          stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as install:
+        until(lambda: os.path.exists(f"{server.data}/member.restore/wal"), "the copy begins")
+        server.start()
+        subprocess.run(["tar", "-cC", source, "."], stdout=install.stdin, check=True)
+        expect_in("is running", install.communicate(timeout=DEADLINE_S)[1])
+    expect((install.returncode, os.listdir(server.data)), (1, ["member"]))
+    expect(sorted(values(server)), ["later", "saved"])
+
+
+def writes_that_are_set_aside_are_not_forgotten(folder):
+    server, source = saved_and_stopped(folder)
+    flags = ("--data-dir", server.data)
+    printed = run(*INSTALL, source, *flags).stdout
+    put(server.start(), "acknowledged")
+    server.stop()
+    undo(printed)
+    refused(1, "--undo 2", *INSTALL, source, *flags)
+    run(*INSTALL, "--undo=2", *flags)
+    expect(keys(server), ["acknowledged", "saved"])
+
+
+def an_earlier_output_gets_a_warning(folder):
+    server, source = saved_and_stopped(folder)
+    prepare(f"{folder}/backups", f"{folder}/again")
+    expect(run(*INSTALL, f"{folder}/again/default", "--data-dir", server.data).stderr, "")
+    expect(keys(server), ["saved"])
+    expect_in(f"the revision falls from {receipt(f'{folder}/again')['revision']} to",
+              run(*INSTALL, source, "--data-dir", server.data).stderr)
 
 
 def a_new_machine_needs_empty(folder):
@@ -294,6 +331,8 @@ def add(tap):
                the_revision_never_falls, directories_come_from_the_servers_files,
                damaged_files_are_set_aside_and_a_repeat_changes_nothing,
                only_an_intact_and_unused_restore_is_installed, a_new_machine_needs_empty,
-               a_forgotten_wal_dir_is_made_up_for, a_refused_login_confirms_nothing],
+               a_forgotten_wal_dir_is_made_up_for, a_refused_login_confirms_nothing,
+               a_member_that_starts_during_the_copy_keeps_its_data,
+               writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning],
               [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
                a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too])
