@@ -180,9 +180,10 @@ static bool moves(const struct offline_swap *s, enum offline_place place, const 
     /* Other programs may keep files in a --wal-dir too. */
     if (place == OFFLINE_OTHER_WAL)
         return strstr(name, ".wal") != NULL || wal_fs_has_suffix(name, ".tmp");
+    if (contains(join(dir, name).text, s->paths.wal)) return false;
     if (place != OFFLINE_MEMBER) return true;
     return strcmp(name, NAMES[OFFLINE_SNAP]) != 0 && strcmp(name, NAMES[OFFLINE_OWN_WAL]) != 0 &&
-           !wal_fs_has_prefix(name, JOURNAL) && !contains(join(dir, name).text, s->paths.wal);
+           !wal_fs_has_prefix(name, JOURNAL);
 }
 
 bool offline_swap_has_files(const struct offline_swap *s, unsigned generation)

@@ -250,6 +250,19 @@ def a_new_machine_needs_empty(folder):
     expect(keys(server), ["saved"])
 
 
+def a_wal_dir_inside_the_member_stays(folder):
+    server = member(folder)
+    server.stop()
+    shutil.rmtree(server.data)
+    wal_dir = f"--wal-dir={server.data}/member/wal/etcd"
+    server.flags += (wal_dir,)
+    server, source = saved_and_stopped(folder, server=server.start())
+    printed = run(*INSTALL, source, "--data-dir", server.data, wal_dir).stdout
+    expect(keys(server), ["saved"])
+    undo(printed)
+    expect(keys(server), ["later", "saved"])
+
+
 def a_forgotten_wal_dir_is_made_up_for(folder):
     """A leftover member/wal hides that the member has another WAL."""
     server, source = saved_and_stopped(folder)
@@ -333,6 +346,7 @@ def add(tap):
                only_an_intact_and_unused_restore_is_installed, a_new_machine_needs_empty,
                a_forgotten_wal_dir_is_made_up_for, a_refused_login_confirms_nothing,
                a_member_that_starts_during_the_copy_keeps_its_data,
-               writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning],
+               writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning,
+               a_wal_dir_inside_the_member_stays],
               [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
                a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too])
