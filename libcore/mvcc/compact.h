@@ -93,6 +93,12 @@ void mvcc_hash_close(struct mvcc_hash *h);
 #define MVCC_HASHES_KEPT 10
 size_t mvcc_hash_remembered(struct mvcc *m, struct mvcc_hash_answer out[MVCC_HASHES_KEPT]);
 
+/* Our store has no auth revision before the first change of users or roles, unless it came from a
+ * snapshot or from upstream. Hash and snapshots supply this row of TABLE_AUTH in its place. */
+#define MVCC_AUTH_REVISION_KEY   "authRevision"
+#define MVCC_AUTH_REVISION_FIRST "\0\0\0\0\0\0\0\1"
+enum { MVCC_AUTH_REVISION_BYTES = 8 };
+
 /* The resumable hash of Maintenance.Hash, over all tables of one read transaction (commit the runs
  * before). The caller sets the first two fields, which are borrowed, and zeroes the rest. */
 struct mvcc_hash_all {

@@ -271,6 +271,18 @@ static size_t hash_add(struct mvcc_hash_all *h, struct bytes k, struct bytes v)
     return cost_of(row.whole_bytes);
 }
 
+/* The row is the last of its table. */
+static int hash_missing_auth_revision(struct mvcc_hash_all *h)
+{
+    const struct bytes key = bytes_str(MVCC_AUTH_REVISION_KEY);
+    struct bytes stored;
+    int rc = h->backend->get(h->read, TABLE_AUTH, key, &stored);
+    if (rc != E_NOTFOUND) return rc;
+    h->crc = crc32c_update(h->crc, key.data, key.len);
+    h->crc = crc32c_update(h->crc, MVCC_AUTH_REVISION_FIRST, MVCC_AUTH_REVISION_BYTES);
+    return 0;
+}
+
 int mvcc_hash_all_step(struct mvcc_hash_all *h, size_t rows_max)
 {
     for (size_t done = 0; done < rows_max && h->table < TABLE_COUNT;) {
@@ -283,6 +295,8 @@ int mvcc_hash_all_step(struct mvcc_hash_all *h, size_t rows_max)
         }
         mvcc_hash_all_close(h);
         if (rc != E_NOTFOUND) return rc;
+        rc = h->table == TABLE_AUTH ? hash_missing_auth_revision(h) : 0;
+        if (rc < 0) return rc;
         h->table++;
     }
     return h->table < TABLE_COUNT;

@@ -3,16 +3,16 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "mvcc/compact.h"
 
-/* Our store has no auth revision before the first change of users or roles. Upstream takes a
- * missing one for 1 at a start, but for 0 in a leader's snapshot, and then accepts requests that
- * the other members refuse. */
+/* Upstream takes a missing auth revision for 1 at a start, but for 0 in a leader's snapshot, and
+ * then accepts requests that the other members refuse. */
 static void supply_auth_revision(struct store_image *image)
 {
-    static const uint8_t key[] = "authRevision";
-    static const uint8_t first[8] = {[7] = 1};
+    static const uint8_t key[] = MVCC_AUTH_REVISION_KEY;
+    static const uint8_t first[] = MVCC_AUTH_REVISION_FIRST;
     static const struct bbolt_overlay row = {
-        TABLE_AUTH, {key, sizeof key - 1}, {first, sizeof first}};
+        TABLE_AUTH, {key, sizeof key - 1}, {first, MVCC_AUTH_REVISION_BYTES}};
     struct bytes stored;
     if (image->hold.backend->get(image->read, row.table, row.key, &stored) != E_NOTFOUND) return;
     image->tables.overlay = &row;

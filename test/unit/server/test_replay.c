@@ -237,15 +237,6 @@ static unsigned compare_hashkv(struct world *w, struct json_object *expected)
 static uint32_t hash_of_all(struct world *w)
 {
     struct errmsg em = {{0}};
-    struct backend_tx *tx = NULL;
-    /* What a first boot writes beside the log. */
-    assert_int_equal(w->face.begin(w->face.arg, &tx, &em), 0);
-    if (auth_revision(apply_auth(w->apply)) == 1) {
-        assert_int_equal(w->face.put(tx, TABLE_AUTH, bytes_str("authRevision"),
-                                     bytes_of("\0\0\0\0\0\0\0\1", 8), &em),
-                         0);
-    }
-    assert_int_equal(w->face.commit(tx, &em), 0);
     struct backend_read *read = NULL;
     assert_int_equal(w->face.read_begin(w->face.arg, &read, &em), 0);
     uint32_t hash = 0;
