@@ -112,11 +112,30 @@ int url_escape_at(struct bytes text, size_t at)
     return text_parse_uint(bytes_of(text.data + at + 1, 2), 16, &value, NULL) < 0 ? -1 : (int)value;
 }
 
+uint8_t url_authority_next(struct bytes authority, size_t *at)
+{
+    ASSERT(*at < authority.len);
+    const int escaped = authority.data[0] == '[' ? -1 : url_escape_at(authority, *at);
+    if (escaped < 0x80) return authority.data[(*at)++];
+    *at += 3;
+    return (uint8_t)escaped;
+}
+
+static bool same_authority(struct bytes a, struct bytes b)
+{
+    size_t i = 0;
+    size_t k = 0;
+    while (i < a.len && k < b.len) {
+        if (url_authority_next(a, &i) != url_authority_next(b, &k)) return false;
+    }
+    return i == a.len && k == b.len;
+}
+
 bool url_same(struct bytes a, struct bytes b)
 {
     struct url x;
     struct url y;
     if (url_parse(&x, a, NULL) < 0 || url_parse(&y, b, NULL) < 0) return bytes_eq(a, b);
-    return bytes_eq(x.scheme, y.scheme) && bytes_eq(x.authority, y.authority) &&
+    return bytes_eq(x.scheme, y.scheme) && same_authority(x.authority, y.authority) &&
            bytes_eq(x.path, y.path);
 }

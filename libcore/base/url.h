@@ -35,6 +35,10 @@ bool url_same(struct bytes a, struct bytes b);
 /* Returns the byte that "%HH" at offset `at` stands for, or -1 if no such escape is there. */
 int url_escape_at(struct bytes text, size_t at);
 
+/* Returns the byte at offset `*at` of an authority, and moves `*at` past it. Upstream writes a byte
+ * above 127 in a host name as "%HH", which counts as that byte. */
+uint8_t url_authority_next(struct bytes authority, size_t *at);
+
 /* The file name of a unix URL: "unix://a:1" is "a:1", "unix:///x/y" is "/x/y". */
 struct bytes url_unix_path(const struct url *u);
 
@@ -42,7 +46,8 @@ struct bytes url_unix_path(const struct url *u);
  * scheme. Its data is NULL without memory. */
 struct bytes url_clean(struct arena *arena, struct bytes url);
 
-/* Cleans, validates and sorts `urls` in place; the new texts live in `arena`.
+/* Cleans, validates and sorts the peer URLs `urls` in place; the new texts live in `arena`. Host
+ * names get upstream's escapes, since a member's ID depends on its URLs.
  * Errors: E_CONFIG, with upstream's message; E_NOMEM. */
 int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em);
 

@@ -1,6 +1,8 @@
 /* The canonical spelling of URLs, as upstream's types.NewURLs() produces it. */
 #include "base/url.h"
 
+#include <stdio.h>
+
 #include "base/err.h"
 #include "base/text.h"
 
@@ -21,6 +23,29 @@ struct bytes url_clean(struct arena *arena, struct bytes url)
     return bytes_of(copy, url.len);
 }
 
+/* Returns a zero-terminated copy of `url`, with "%HH" for each byte above 127 in `authority`, which
+ * is a part of it. Upstream leaves "unix:NAME", without slashes, as it is. */
+static struct bytes escape_host(struct arena *arena, struct bytes url, struct bytes authority)
+{
+    const size_t start = (size_t)(authority.data - url.data);
+    const size_t end = start + authority.len;
+    if (url.data[start - 1] == ':') return url;
+    char *out = arena_zero(arena, url.len + 2 * authority.len + 1);
+    if (out == NULL) return BYTES_EMPTY;
+    memcpy(out, url.data, start);
+    size_t len = start;
+    for (size_t at = 0; at < authority.len;) {
+        const uint8_t c = url_authority_next(authority, &at);
+        if (c < 0x80) {
+            out[len++] = (char)c;
+        } else {
+            len += (size_t)snprintf(out + len, sizeof "%HH", "%%%02X", c);
+        }
+    }
+    memcpy(out + len, url.data + end, url.len - end);
+    return bytes_of(out, len + url.len - end);
+}
+
 int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em)
 {
     for (size_t i = 0; i < count; i++) {
@@ -28,6 +53,8 @@ int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct
         struct bytes clean = url_clean(arena, urls[i]);
         if (clean.data == NULL) return E_NOMEM;
         if (url_parse(&u, clean, em) < 0) return E_CONFIG;
+        clean = escape_host(arena, clean, u.authority);
+        if (clean.data == NULL) return E_NOMEM;
         size_t at = i;
         for (; at > 0 && bytes_cmp(urls[at - 1], clean) > 0; at--)
             urls[at] = urls[at - 1];

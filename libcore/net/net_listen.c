@@ -30,11 +30,12 @@ int net_address_parse(struct net_address *out, const char *url, struct errmsg *e
         return E_INVAL;
     }
     size_t len = 0;
-    for (size_t i = 0; i < place.len; i++) {
+    for (size_t i = 0; i < place.len;) {
         /* As in "[fe80::1%25eth0]". A zone without the escape, which we once required, stays. */
         const bool escaped = !u.unix_socket && url_escape_at(place, i) == '%' &&
                              place.data[i + 3] != ']';
-        out->place[len++] = (char)place.data[i];
+        out->place[len++] =
+            (char)(i < u.authority.len ? url_authority_next(u.authority, &i) : place.data[i++]);
         if (escaped) i += 2;
     }
     out->place[len] = '\0';

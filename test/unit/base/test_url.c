@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "base/url.h"
+#include "test_heap.h"
 
 static void what_upstream_parses_passes(void **state)
 {
@@ -92,6 +93,29 @@ static void spelling_does_not_change_a_url(void **state)
     assert_false(url_same(bytes_str("a"), bytes_str("b")));
 }
 
+static void a_host_name_gets_upstreams_escapes(void **state)
+{
+    static const char *const rows[][2] = {
+        {"http://m\xc3\xbcller:1?\xc3\xbc", "http://m%C3%BCller:1?\xc3\xbc"},
+        {"http://u@m%c3%bcller:1", "http://u@m%C3%BCller:1"},
+        {"unix://\xc3\xbc:1", "unix://%C3%BC:1"},
+        {"unix:\xc3\xbc:1", "unix:\xc3\xbc:1"},
+        {"unix:///\xc3\xbc", "unix:///\xc3\xbc"},
+        {"http://[fe80::1%de0]:1", "http://[fe80::1%de0]:1"}};
+    struct arena arena;
+    struct test_heap heap;
+    test_heap_init(&heap);
+    arena_init(&arena, &heap.alloc, SIZE_MAX);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct bytes url = bytes_str(rows[i][0]);
+        assert_int_equal(url_list_clean(&arena, &url, 1, NULL), 0);
+        assert_string_equal((const char *)url.data, rows[i][1]);
+        assert_int_equal(url.len, strlen(rows[i][1]));
+        assert_true(url_same(url, bytes_str(rows[i][0])));
+    }
+    arena_deinit(&arena);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -99,6 +123,7 @@ int main(void)
         cmocka_unit_test(what_only_we_can_read_fails),
         cmocka_unit_test(the_message_names_the_url_and_its_fault),
         cmocka_unit_test(spelling_does_not_change_a_url),
+        cmocka_unit_test(a_host_name_gets_upstreams_escapes),
     };
     return cmocka_run_group_tests_name("base: url", tests, NULL, NULL);
 }

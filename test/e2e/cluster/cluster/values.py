@@ -8,6 +8,7 @@ import socket
 import subprocess
 
 from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from peer_port import ask
 from raw import CLUSTER, Raw, all_of, message, one
@@ -210,7 +211,22 @@ def upstream_stores_spellings_and_the_members_move(folder, variable):
         member.stop()
         member.program = os.path.join(BIN, "etcd-server")
         member.start().insist("put", "moved", member.name)
-    cluster.expect_equal_hashes()
+    go_on(cluster)
+
+
+def a_host_name_that_is_not_ascii(folder, variable=None):
+    """Upstream escapes the name before it derives the member's ID. It cannot dial such a socket, so
+    beside it each member has a second URL."""
+    cluster = Cluster(folder, programs=[variable and upstream(variable), None])
+    urls = {member: [f"unix://ü:{member.peer_port}", *([member.peer_url] if variable else [])]
+            for member in cluster.members}
+    for member, own in urls.items():
+        member.wrap = ["env", "-C", folder]
+        member.initial_cluster = ",".join(f"{m}={url}" for m in urls for url in urls[m])
+        member.flags += (f"--initial-advertise-peer-urls={','.join(own)}",
+                         f"--listen-peer-urls={own[-1]}")
+    for member in cluster.start().members:
+        expect_in(f"unix://%C3%BC:{cluster[1].peer_port}", listed(member, cluster[1])["peerURLs"])
 
 
 def names_with_nul_can_be_removed(folder):
@@ -310,9 +326,7 @@ def what_0_3_0_stored_never_reaches_upstream(folder, kind, corrects_early):
                         f"--data-dir={member.data}"], check=True, capture_output=True)
         member.program = upstream()
         member.start().insist("put", "back", member.name)
-    joiner.kill()
-    joiner.start()
-    cluster.expect_equal_hashes()
+    go_on(cluster)
 
 
 def register(tap):
@@ -326,8 +340,11 @@ def register(tap):
                       what_0_3_0_stored_never_reaches_upstream, kind, early)
     for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
                  a_member_that_has_run_starts_with_bad_values, a_bad_url_is_not_announced_to_peers,
-                 urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed):
+                 urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed,
+                 a_host_name_that_is_not_ascii):
         tap.case("values: " + case.__name__.replace("_", " "), case)
+    tap.long_case("values: founders agree with upstream on a host name that is not ASCII",
+                  a_host_name_that_is_not_ascii, "ETCD_PEER")
     tap.long_case("values: generated URLs get upstream's verdict", generated_urls)
     tap.long_case("values: a user of 3.6 whose name is not UTF-8",
                   a_user_of_36_whose_name_is_not_utf_8)
