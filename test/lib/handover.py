@@ -62,12 +62,10 @@ def use_authentication(cluster):
 
 
 def tables_of(member):
-    """The index and term in meta are left out, since upstream does not commit them for every entry.
-    After a start, upstream 3.7 lists the IDs of confState in any order."""
+    """After a start, upstream 3.7 lists the IDs of confState in any order. Neither it nor 3.6
+    reads that row."""
     member.insist("get", "no-key")
     tables = rows_of(member)
-    for position in (b"consistent_index", b"term"):
-        del tables["meta"][position]
     conf = json.loads(tables["meta"][b"confState"])
     tables["meta"][b"confState"] = repr({k: sorted(v) if isinstance(v, list) else v
                                          for k, v in conf.items()})
@@ -79,6 +77,8 @@ def expect_equal_tables(cluster):
     different = {}
 
     def equal():
+        # Upstream stores the index and term only of an entry that writes.
+        cluster[0].insist("put", "compared", "1")
         first, *others = (tables_of(member) for member in cluster.members)
         different.clear()
         for member, tables in zip(cluster.members[1:], others):
@@ -93,9 +93,19 @@ def expect_equal_tables(cluster):
         raise AssertionError(f"rows that differ from {cluster[0]}'s: {different}") from error
 
 
+def remove_absent_learners(cluster):
+    """Recorded directories have one that never started, and a cluster admits only one learner."""
+    for listed in json.loads(cluster[0].insist("member", "list", "-w", "json"))["members"]:
+        if listed.get("isLearner") and not listed.get("name"):
+            change(cluster[0], f"member remove {listed['ID']:x}", "member not found")
+
+
 def join(cluster, program):
     """Adds a member, and returns it when it is a voter."""
-    member = cluster.add(learner=True, program=program).spawn()
+    member = cluster.add(learner=True, program=program)
+    if os.path.basename(member.program) == "etcd":
+        member.env["ETCD_VERIFY"] = "assert"  # such as that a snapshot has the index of its message
+    member.spawn()
 
     # After a snapshot, upstream counts itself as behind until it has applied one more entry. Above
     # index 5,000 it then proposes nothing, so in an idle cluster it would never become ready.
@@ -128,6 +138,7 @@ def go_on(cluster, joiner=None, idle=contextlib.nullcontext):
     `joiner` is the program of a member that joins for that time; by default it is ours. `idle` is
     a context in which the caller's load pauses."""
     compact_and_defragment(cluster)
+    remove_absent_learners(cluster)
     joined = join(cluster, joiner)
     use_authentication(cluster)
     restart(cluster)

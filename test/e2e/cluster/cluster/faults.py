@@ -12,6 +12,7 @@ from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, fl
                      upstream)
 from contenders import Contenders
 from divergence import expect_agreement, utl
+from handover import go_on
 from harness import BIN, LONG, expect, fresh_seed, until
 from lost_leader import REPEATED
 from workload import Workload, check
@@ -112,11 +113,13 @@ class Run:
             logs = self.cluster.log_tails()
             raise AssertionError(f"{fault.__name__}: {error}\n{logs}") from error
 
-    def finish(self):
+    def finish(self, handed_over=False):
         if self.contenders:
             print(f"# {self.contenders.finish()}", flush=True)
         print(f"# {self.load.finish()}", flush=True)
         expect_agreement(self.cluster, self.ours())
+        if handed_over:
+            go_on(self.cluster)
         for member in self.cluster.members:
             stop(member)
 
@@ -177,7 +180,7 @@ def mixed_snapshots(folder, ours):
             run.inject(Run.catch_up, receiver)
             return receiver.metric(f'{RECEIVED}{{From="{sender.hex_id}"}}') > 0
         until(sent, f"{sender} sends a snapshot to {receiver}", deadline_s=300)
-    run.finish()
+    run.finish(handed_over=True)
 
 
 GOOD_JOURNAL = """put 0 10 20 k/1 a 2

@@ -3,9 +3,9 @@ files. Each case takes upstream through the code that later reads the difference
 import os
 import subprocess
 
-from cluster import Cluster, upstream
-from handover import expect_equal_tables
-from harness import BIN, expect, until
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
+from handover import expect_equal_tables, go_on, join
+from harness import BIN, expect, expect_in, until
 from raw import KV, MAINTENANCE, Raw, message, one, op_delete, op_put, txn
 from recovery import LAX
 from rows import rows_of
@@ -16,6 +16,29 @@ ACTIVATE, UNKNOWN_ALARM = 1, 7
 def call(member, path, body=b""):
     with Raw(member.endpoint) as raw:
         return raw.call(path, body).body
+
+
+def whole_hashes(cluster):
+    for member in cluster.members:
+        member.insist("get", "no-key")
+    return [one(call(member, MAINTENANCE + "Hash"), 2) for member in cluster.members]
+
+
+def fill_the_log(member):
+    """Afterwards a member that joins gets the store."""
+    with Raw(member.endpoint) as raw:
+        for number in range(SNAPSHOT_LAG):
+            raw.put(f"k{number % 20:02}", str(number))
+
+
+def a_missing_auth_revision_is_hashed(folder, variable=None):
+    """The joiner has the row from its snapshot, and the founder has none."""
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, size=1).start()
+    fill_the_log(cluster[0])
+    joiner = join(cluster, variable and upstream(variable))
+    expect_in("applied snapshot", joiner.log())
+    founders, joiners = whole_hashes(cluster)
+    expect(founders, joiners)
 
 
 def every_table_and_the_whole_hash_are_equal(folder):
@@ -39,7 +62,7 @@ def every_table_and_the_whole_hash_are_equal(folder):
         member.insist("member", "remove", learner.hex_id)
         member.insist("compaction", "--physical", str(member.status()["header"]["revision"]))
     expect_equal_tables(cluster)
-    theirs, ours = (one(call(member, MAINTENANCE + "Hash"), 2) for member in cluster.members)
+    theirs, ours = whole_hashes(cluster)
     expect(ours, theirs, "Hash")
 
 
@@ -58,9 +81,9 @@ def a_compaction_at_zero_raises_no_alarm(folder, variable):
     expect(ours.insist("alarm", "list"), "")
 
 
-def to_upstream(member, program):
+def to_upstream(member, program, *options):
     subprocess.run([os.path.join(BIN, "etcd-utl"), "migrate", "--to-storage=bbolt",
-                    f"--data-dir={member.data}"], check=True, capture_output=True)
+                    f"--data-dir={member.data}", *options], check=True, capture_output=True)
     member.program = program
     return member.start()
 
@@ -98,6 +121,48 @@ def upstream_starts_on_what_a_kill_leaves(folder):
     member.stop()
     member.program = os.path.join(BIN, "etcd-server")
     expect(member.start().insist("get", "a"), "a\nupstream\n")
+    go_on(member.cluster, upstream())
+
+
+def upstream_finishes_our_compaction(folder, variable):
+    """We delete rows in other batches. Upstream gets the half-compacted store as a snapshot, and
+    as a directory."""
+    theirs = upstream(variable)
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, "--bcrypt-cost=4", programs=[theirs]).start()
+    first = cluster[0]
+    ours = cluster.add("--compaction-batch-limit=70", "--compaction-sleep-interval=1h").start()
+    cluster.make_leader(ours)
+    fill_the_log(ours)
+    ours.insist("del", "k1", "--prefix")
+    kept, rows = ours.insist("get", "k", "--prefix"), len(rows_of(ours)["key"])
+    first.insist("compaction", str(ours.status()["header"]["revision"]))
+    until(lambda: len(rows_of(ours)["key"]) < rows, "the first batch")
+    joiner = join(cluster, theirs)
+    expect_in("resume scheduled compaction", joiner.log())
+    ours.kill()
+    ours.flags = first.flags
+    expect_in("resume scheduled compaction", to_upstream(ours, theirs).log())
+    expect([member.insist("get", "k", "--prefix") for member in cluster.members], [kept] * 3)
+    go_on(cluster)
+
+
+def upstream_takes_a_cluster_that_we_have_forced(folder, variable):
+    """We keep entries that upstream would drop, and write the removals after them."""
+    theirs = upstream(variable)
+    cluster = Cluster(folder, "--bcrypt-cost=4", programs=[None, theirs]).start()
+    ours, lost = cluster.members
+    cluster.make_leader(ours)
+    lost.kill()
+    cluster.members.remove(lost)
+    ours.ctl("--command-timeout=200ms", "put", "uncommitted", "1", check=False)
+    ours.kill()
+    usual, ours.flags = ours.flags, (*ours.flags, "--force-new-cluster")
+    keys = ours.start().insist("get", "", "--prefix")
+    ours.kill()
+    ours.flags = usual
+    to_upstream(ours, theirs, *(["--target-version=3.6"] if variable == "ETCD_36" else []))
+    expect(ours.insist("get", "", "--prefix"), keys)
+    go_on(cluster, theirs)
 
 
 def founders_disagree_on_blanks_around_a_name(folder):
@@ -130,10 +195,15 @@ def upstream_stores_a_hash_that_it_cannot_verify(folder):
 
 
 def register(tap):
+    tap.case("harmless: a missing auth revision is hashed", a_missing_auth_revision_is_hashed)
+    tap.long_case("harmless: a missing auth revision is hashed as upstream's",
+                  a_missing_auth_revision_is_hashed, "ETCD_PEER")
     for case in (every_table_and_the_whole_hash_are_equal, a_put_that_only_we_keep_goes_to_upstream,
                  upstream_starts_on_what_a_kill_leaves, founders_disagree_on_blanks_around_a_name,
                  upstream_stores_a_hash_that_it_cannot_verify):
         tap.long_case("harmless: " + case.__name__.replace("_", " "), case)
     for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
-        tap.long_case(f"harmless: beside {version}, a compaction at zero raises no alarm",
-                      a_compaction_at_zero_raises_no_alarm, variable)
+        for case in (a_compaction_at_zero_raises_no_alarm, upstream_finishes_our_compaction,
+                     upstream_takes_a_cluster_that_we_have_forced):
+            tap.long_case(f"harmless: beside {version}, {case.__name__.replace('_', ' ')}", case,
+                          variable)

@@ -6,7 +6,8 @@ import re
 import subprocess
 
 import harness
-from cluster import Cluster
+from cluster import Cluster, ClusterMember
+from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, shared, unpack_golden, until
 from rows import Bolt
 
@@ -31,28 +32,42 @@ class Namespace:
         harness.RUNNING.remove(self)
 
 
-class RecordedMember(harness.Member):
+class IsolatedMember(ClusterMember):
     """Clients connect through a unix socket, which is reachable from outside the namespace."""
-
-    def __init__(self, folder, place, name, network):
-        super().__init__(os.path.join(folder, name), name=name, wrap=network.enter)
-        os.mkdir(self.folder)
-        self.expected = unpack_golden(self.folder, place, name)
-        with open(shared("golden", place, name, "MANIFEST.md")) as manifest:
-            peer = re.search(r"--initial-advertise-peer-urls (\S+)", manifest.read()).group(1)
-        self.flags = (f"--listen-peer-urls={peer}", f"--listen-client-urls={self.endpoint}")
 
     @property
     def endpoint(self):
         return f"unix://{self.folder}/socket"
 
+    def command(self):
+        return [*self.cluster.namespace.enter, *super().command(),
+                f"--listen-client-urls={self.endpoint}", f"--advertise-client-urls={self.endpoint}"]
+
+    def has_cluster_version(self):
+        return "storageVersion" in (self.status() or {})
+
+
+class RecordedCluster(Cluster):
+    def __init__(self, folder, place):
+        self.namespace = Namespace()
+        super().__init__(folder, "--bcrypt-cost=4", size=0)
+        for name in sorted(os.listdir(shared("golden", place))):
+            member = self.new_member(name=name)
+            member.expected = unpack_golden(member.folder, place, name)
+            with open(shared("golden", place, name, "MANIFEST.md")) as manifest:
+                port = re.search(r"--initial-advertise-peer-urls \S+:(\d+)", manifest.read())
+            member.peer_port = member.advertised_port = int(port.group(1))
+
+    def new_member(self, *flags, program=None, name="joiner"):
+        self.members.append(IsolatedMember(self, name, program, flags))
+        return self.members[-1]
+
 
 def a_recorded_cluster_runs(folder, place):
     if shared("golden", place) is None:
         raise harness.Skip("needs the golden data")
-    network = Namespace()
-    members = [RecordedMember(folder, place, name, network).spawn()
-               for name in sorted(os.listdir(shared("golden", place)))]
+    cluster = RecordedCluster(folder, place).start()
+    members = cluster.members
     for member in members:
         until(lambda m=member: m.ctl("put", m.name, "v", check=False).returncode == 0, "a write")
     for member in members:
@@ -62,6 +77,7 @@ def a_recorded_cluster_runs(folder, place):
         expect(member.hash_kv(recorded["rev"])[:2],
                (recorded["hash"], recorded["compactRevision"]), member.name)
     expect(len({member.ctl("member", "list") for member in members}), 1)
+    go_on(cluster)
 
 
 def migrate(member, *arguments):

@@ -113,7 +113,8 @@ def can_be_maintained(machine):
 
 def assess(fleet, survey, lenient):
     right = [view for view in survey.right()
-             if "damage" not in view.machine.suffered or can_be_maintained(view.machine)]
+             if not view.machine.suffered & {"damage", "upstream"}
+             or can_be_maintained(view.machine)]
     excused = refusals.excused(fleet, survey) if lenient else []
     if hopeless := lenient and refusals.hopeless(fleet, survey):
         excused = survey.views

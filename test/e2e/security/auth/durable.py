@@ -6,7 +6,7 @@ import shutil
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
 from cluster import upstream
 from handover import alone, go_on
-from harness import Member, expect, unpack_golden, until
+from harness import LONG, Member, expect, unpack_golden, until
 from raw import kvs
 
 
@@ -71,6 +71,9 @@ def a_golden_directory_is_served(folder, name, keep_store):
         expect(api.try_login("alice", "alicepw").status, WRONG_PASSWORD)
         api.token = api.login("alice", "newpw")
         expect((api.put("w").status, api.range("w").status), (OK, DENIED))
+    if LONG and keep_store:
+        member.ctl("--user=root:rootpw", "auth", "disable")
+        go_on(alone(member))
 
 
 def upstream_takes_over_and_hands_back(folder):

@@ -8,6 +8,7 @@ import ssl
 import threading
 
 from cluster import QUICK_ELECTIONS, upstream
+from handover import go_on
 from harness import BIN, expect, expect_in, tree, until
 from peers import expect_replication
 from pki import Identity, read, write
@@ -142,14 +143,19 @@ def cfssl(folder, name, *arguments):
 
 
 def upstream_with_cfssl_certificates_moves_to_ours(folder):
-    cluster = SecureCluster(folder, programs=[upstream()] * 3)
-    ca = cfssl(folder, "ca", "-initca")
-    for member in cluster.members:
-        own = cfssl(folder, member.name, f"-ca={ca.cert}", f"-ca-key={ca.key}",
-                    f"-hostname={LOOPBACK}")
-        member.install(own)
-        member.credentials = ctl_flags(own, shutil.copy(ca.cert, member.ca))
-    shown = run(["openssl", "verify", "-CAfile", ca.cert], input=read(own.cert).decode())
+    theirs, ca = upstream(), cfssl(folder, "ca", "-initca")
+
+    class CfsslCluster(SecureCluster):
+        def new_member(self, *flags, program=None):
+            member = super().new_member(*flags, program=program)
+            own = cfssl(folder, member.name, f"-ca={ca.cert}", f"-ca-key={ca.key}",
+                        f"-hostname={LOOPBACK}")
+            member.install(own)
+            member.credentials = ctl_flags(own, shutil.copy(ca.cert, member.ca))
+            return member
+
+    cluster = CfsslCluster(folder, "--bcrypt-cost=4", programs=[theirs] * 3)
+    shown = run(["openssl", "verify", "-CAfile", ca.cert], input=read(cluster[0].own.cert).decode())
     expect_in("self-signed", shown.stderr, "OpenSSL alone mistakes such a certificate")
     expect_replication(cluster.start())
     for member in cluster.members:
@@ -157,6 +163,7 @@ def upstream_with_cfssl_certificates_moves_to_ours(folder):
         member.program = os.path.join(BIN, "etcd-server")
         expect(len(member.start().logged(CONVERTED)), 1)
         expect_replication(cluster)
+    go_on(cluster, theirs)
 
 
 def register(tap):

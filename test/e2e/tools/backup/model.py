@@ -11,6 +11,7 @@ import shutil
 import subprocess
 
 from cluster import upstream
+from handover import go_on
 from harness import BIN, DEADLINE_S, expect
 from tool_runs import pairs, run
 from world import World, intact, real_ms
@@ -180,6 +181,8 @@ def tell(folder, seed, size, actions, variable=None):
     Request(world, world.local, True, world.random.choice(world.moments)).check()
     if world.faults:
         raise AssertionError("\nfault: ".join([f"{size} members: {actions}", *world.faults]))
+    if variable and "restore" in actions:
+        go_on(world.cluster)
 
 
 def draw(folder, seed):

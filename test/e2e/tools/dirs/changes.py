@@ -5,6 +5,7 @@ import os
 import shutil
 
 from cluster import Cluster, upstream
+from handover import go_on
 from harness import expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
 from tool_runs import overwrite, records, refused, run, segments
@@ -59,6 +60,8 @@ def joiners_get_the_compaction(folder, program=None):
     expect(put_after_reading(member, 3, "refused"), OUT_OF_RANGE)
     expect(put_after_reading(cluster[1], 3, "refused"), OUT_OF_RANGE)
     cluster.expect_equal_hashes()
+    if program:
+        go_on(cluster, program())
 
 
 def a_rebuild_does_not_undo_a_compaction(folder):
@@ -99,6 +102,8 @@ def lowering_the_version_applies_the_wal(folder, program=None):
         expect(exported(data, "--store-only"), whole)
     member.program = program() if program else member.program
     expect(member.start().ctl("get", "", "--prefix", "--keys-only").split(), ["last", "old"])
+    if program:
+        go_on(member.cluster, program())
 
 
 def a_downgrade_without_its_snapshot_gets_one(folder):

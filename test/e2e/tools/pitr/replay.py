@@ -6,6 +6,7 @@ import re
 import shutil
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
+from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in, until
 from tool_runs import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
 
@@ -124,6 +125,12 @@ def any_revision_is_restored(folder, programs=(None, None, None)):
         for server in cluster.members if revision == last else [cluster[revision % 3]]:
             seen = restored(folder, f"{server.folder}/archive", "--to-revision", revision)[0]
             expect(seen, state, f"seed {seed}, revision {revision}, WAL of {server}")
+    if any(programs):
+        cluster.kill()
+        restored(folder, f"{cluster[0].folder}/archive")
+        server = Member(folder)
+        server.data = f"{folder}/restored"
+        go_on(alone(server.start()), os.environ.get("ETCD_PEER"))
 
 
 # --- a real member ---
