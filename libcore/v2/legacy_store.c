@@ -146,6 +146,8 @@ int v2__store_decode(struct bytes message, struct v2_store_request *out)
                                      .prev_exist = fields[PREV_EXIST].value != 0,
                                      .recursive = fields[RECURSIVE].value != 0,
                                      .time_ns = (int64_t)fields[TIME].value};
+    /* v2's authentication creates "/2/users/". */
+    if (out->path.len > 1 && out->path.data[out->path.len - 1] == '/') out->path.len--;
     return rc < 0 ? E_CORRUPT : 0;
 }
 
