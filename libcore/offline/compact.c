@@ -83,26 +83,32 @@ static int check_file(struct offline__target *t, struct errmsg *em)
     return rc;
 }
 
-/* The keys of etcd 3.5 and older live in the .snap files, and the new one would lack them. */
-static int check_v2_keys(const struct offline_dir *d, struct errmsg *em)
+/* The v2 store of etcd 3.5 and older lives in the .snap files, and the new one would lack it. */
+static int check_v2_store(const struct offline_dir *d, struct errmsg *em)
 {
     const struct v2_legacy_dir dir = {d->o->disk, d->o->alloc, &d->paths};
     struct v2_legacy old;
-    struct errmsg text = {""};
+    struct errmsg why = {""};
     if (offline_db_info(d->store.db)->kind != OFFLINE_BBOLT) return 0;
-    int rc = v2_legacy_scan(&dir, d->state.storage_version[0] == '\0', &old, &text);
-    const bool any = rc == 0 && old.node_count > 0;
+    const bool is_old = d->state.storage_version[0] == '\0';
+    int rc = v2_legacy_scan(&dir, is_old, &old, &why);
+    const bool any = rc == 0 && (old.node_count > 0 || old.has_users);
     v2_legacy_deinit(&old);
+    if (rc < 0 && is_old) {
+        errmsg_set(em, "cannot tell whether %s holds v2 keys: %s", d->paths.root, why.text);
+        return rc;
+    }
     if (!any) return 0;
-    v2_legacy_command(&dir, &text);
-    errmsg_set(em, "%s holds v2 keys; compact the running member, or run `%s` first", d->paths.root,
-               text.text);
+    errmsg_set(em,
+               "%s holds v2 keys or users, which an offline compaction would lose; start the "
+               "member, and run `etcdctl compaction`",
+               d->paths.root);
     return E_UNSUPPORTED;
 }
 
 static int check_dir(struct offline_dir *d, struct errmsg *em)
 {
-    int rc = d->has_wal ? check_v2_keys(d, em) : 0;
+    int rc = d->has_wal ? check_v2_store(d, em) : 0;
     if (rc == 0) rc = offline_dir_prepare(d, (struct offline_catch_up){.skips_v2 = false}, em);
     if (rc == E_INTR || d->members == NULL) return rc;
     /* No other step would help a member of a cluster. */
@@ -144,7 +150,8 @@ static int write_compacted(struct offline__target *t, const struct compact *c, u
     copy.drop = c->drop;
     copy.drop_rows = c->old_rows;
     if (c->dir == NULL) return offline__target_replace(t, &copy, "compact", bytes, em);
-    const struct offline_change change = {copy, c->dir->members, "compact"};
+    const struct offline_change change = {
+        copy, c->dir->members, "compact", {.compacted = c->revision}};
     return offline_dir_change(c->dir, &change, bytes, em);
 }
 

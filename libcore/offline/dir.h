@@ -135,6 +135,7 @@ struct offline_change {
     struct convert_copy copy;         /* of the new store, whose consistent index is `applied` */
     const struct membership *members; /* of the new store */
     const char *name;                 /* of the temporary file, db.tmp.NAME */
+    struct wal_change what;           /* for a later `restore --replay` */
 };
 
 /* Does offline_dir_apply(), records a raft snapshot that no member replays across

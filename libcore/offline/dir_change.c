@@ -14,12 +14,16 @@
 
 /* --- before ----------------------------------------------------------------------------------- */
 
+int offline__dir_need_wal(const struct offline_dir *d, struct errmsg *em)
+{
+    if (d->has_wal || d->tail_error.rc < 0) return 0;
+    errmsg_set(em, "no WAL found in %s; name its directory with --wal-dir", d->paths.wal);
+    return E_NOENT;
+}
+
 static int check_start(const struct offline_dir *d, struct errmsg *em)
 {
-    if (!d->has_wal && d->tail_error.rc == 0) {
-        errmsg_set(em, "no WAL found in %s; name its directory with --wal-dir", d->paths.wal);
-        return E_NOENT;
-    }
+    if (offline__dir_need_wal(d, em) < 0) return E_NOENT;
     const struct offline_dir_error *e = d->has_wal ? &d->refusal : &d->tail_error;
     if (e->rc < 0) {
         *em = e->em;
@@ -59,6 +63,7 @@ int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, stru
 struct changing {
     struct offline_dir *d;
     const struct membership *members;
+    struct wal_change what;
     struct storage_writer writer;
 };
 
@@ -109,14 +114,14 @@ static int record_snapshot(void *arg, struct errmsg *em)
                                           c->members};
     int rc = node_conf_of_members(c->members, &conf);
     if (rc == 0) rc = open_wal(c, c->d->applied, em);
-    return rc < 0 ? rc : storage_history_cut(&c->d->start.storage, &c->writer, &snap, em);
+    return rc < 0 ? rc : storage_history_cut(&c->d->start.storage, &c->writer, &snap, c->what, em);
 }
 
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
                        struct errmsg *em)
 {
     ASSERT(d->current != NULL);
-    struct changing c = {.d = d, .members = change->members};
+    struct changing c = {.d = d, .members = change->members, .what = change->what};
     struct convert_copy copy = change->copy;
     copy.ready = record_snapshot;
     copy.ready_arg = &c;

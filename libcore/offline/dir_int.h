@@ -14,6 +14,9 @@
  * directory was `named`. */
 void offline__dir_find_tail(struct offline_dir *d, bool named);
 
+/* Errors: E_NOENT there is no member/wal, and no other directory was named. */
+int offline__dir_need_wal(const struct offline_dir *d, struct errmsg *em);
+
 /* Sets `current`, `members` and `applied` to those of the store alone. */
 void offline__dir_use_store(struct offline_dir *d);
 

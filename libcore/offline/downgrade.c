@@ -68,6 +68,7 @@ static int look_ahead(struct offline_dir *d, const struct offline_migration *m, 
     offline__dir_use_store(d);
     if (!m->to_upstream || offline_db_info(d->store.db)->kind != OFFLINE_LMDB) return 0;
     int rc = offline_dir_catch_up(d, how, em);
+    if (rc == 0) rc = offline__dir_need_wal(d, em);
     if (rc < 0) errmsg_prefix(em, "only the store is checked");
     return tolerate(d, true, rc, em);
 }
@@ -96,7 +97,8 @@ static int set_cluster_version(struct offline_dir *d, struct bytes version, stru
     if (rc < 0) return rc;
     ASSERT(set.row_count == 1);
     const struct bbolt_overlay row = {set.rows[0].table, set.rows[0].key, set.rows[0].value};
-    struct offline_change change = {offline__target_copy(&d->store), set.next, "migrate"};
+    struct offline_change change = {
+        .copy = offline__target_copy(&d->store), .members = set.next, .name = "migrate"};
     change.copy.from = offline_db_source(d->current);
     change.copy.overlay = &row;
     change.copy.overlay_count = 1;

@@ -34,6 +34,7 @@ struct import {
     struct buf txn;
     struct buf entry;
     struct offline_db *result; /* with the tail and the keys */
+    int64_t revision;          /* of `result` */
 };
 
 /* --- checks ----------------------------------------------------------------------------------- */
@@ -152,13 +153,14 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
     size_t before = 0;
     struct convert_scan scan = {.row = count_node, .arg = &before, .tables = 1U << TABLE_KEY};
     const struct offline__replay replay = {.next = next_txn, .arg = m, .commit = UINT64_MAX};
-    struct offline__replayed done;
+    struct offline__replayed done = {.revision = 0};
     int rc = offline__target_check(&m->member.store, &(struct convert_scan){.row = NULL}, em);
     if (rc == 0) rc = offline_db_scan(m->member.current, &scan, em);
     scan.arg = carried;
     if (rc == 0) rc = offline__replay(m->member.current, &replay, &done, &m->result, em);
     if (rc == 0) rc = offline_db_scan(m->result, &scan, em);
     if (rc == 0) *carried -= before;
+    m->revision = done.revision;
     return rc;
 }
 
@@ -167,7 +169,8 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
 /* The keys are saved first, since the raft snapshot hides the old ones from a second run. */
 static int replace_store(struct import *m, struct convert_copy *copy, struct errmsg *em)
 {
-    const struct offline_change change = {*copy, m->member.members, "import"};
+    const struct offline_change change = {
+        *copy, m->member.members, "import", {.imported = m->revision}};
     int rc = v2_legacy_save(&m->dir, &m->old, em);
     if (rc == 0) rc = offline_dir_change(&m->member, &change, NULL, em);
     return rc < 0 ? rc : v2_legacy_retire(&m->dir, em);

@@ -10,8 +10,11 @@
 #include "offline/restore_int.h"
 #include "offline/wal_evidence.h"
 #include "offline/wal_history.h"
+#include "pb/wire.h"
 
 enum { ENTRIES_PER_PROGRESS = 1024 };
+enum { RAFT_ID = 1, RAFT_COMPACTION = 7, COMPACTION_REVISION = 1 }; /* fields of the request */
+enum { COMPACTION_BYTES_MAX = 16 };
 
 struct recovery {
     struct offline_restore_replay *replay;
@@ -20,6 +23,9 @@ struct recovery {
     raft_term term; /* of the snapshot's consistent index */
     struct offline__history history;
     struct offline__replayed done;
+    int64_t compacted; /* the snapshot's compacted revision */
+    int64_t repeated;  /* that of the last offline compaction that was repeated, or 0 */
+    uint8_t compaction[COMPACTION_BYTES_MAX];
 };
 
 /* Completes the cause in `em` with what can be restored instead. */
@@ -52,6 +58,7 @@ static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
     if (rc == 0)
         rc = offline__meta_u64(c->snapshot, "consistent_index", &c->replay->from_index, em);
     if (rc < 0) return rc;
+    c->compacted = marks.compacted;
     if (marks.compacted > latest) latest = marks.compacted;
     c->replay->from_revision = latest > 1 ? latest : 1;
     return 0;
@@ -103,6 +110,8 @@ static int check_content(const struct recovery *c, struct errmsg *em)
 {
     struct offline_restore_replay *r = c->replay;
     struct errmsg text;
+    /* No entry has made the revisions of an import. */
+    if (offline__history_changes(&c->history, r->from_index).imported == r->from_revision) return 0;
     const enum offline_wal_fit fit =
         offline_wal_fit(r->wal_dir, c->snapshot, r->from_index, r->from_revision);
     if (fit == OFFLINE_WAL_MAY_FIT) return 0;
@@ -128,11 +137,31 @@ static int check_content(const struct recovery *c, struct errmsg *em)
 
 /* --- applying --------------------------------------------------------------------------------- */
 
+/* An offline compaction takes the place of the empty entry with which the next start begins. */
+static void repeat_compaction(struct recovery *c, int64_t revision, struct apply_entry *e)
+{
+    if (revision <= c->compacted || revision <= c->repeated || e->data.len > 0) return;
+    uint8_t *at = pb_write_uint(c->compaction, RAFT_ID, 1);
+    at = pb_write_len(at, RAFT_COMPACTION, pb_uint_size(COMPACTION_REVISION, (uint64_t)revision));
+    at = pb_write_uint(at, COMPACTION_REVISION, (uint64_t)revision);
+    e->data = bytes_of(c->compaction, (size_t)(at - c->compaction));
+    c->repeated = revision;
+}
+
 static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
 {
     struct recovery *c = arg;
     const raft_index from = c->replay->from_index;
+    const struct wal_change change = offline__history_changes(&c->history, c->done.index);
+    if (change.imported > c->done.revision) {
+        errmsg_set(em,
+                   "the keys that `etcd-utl import-v2` wrote after index %" PRIu64
+                   " are only in snapshots that were saved after it",
+                   c->done.index);
+        return E_CORRUPT;
+    }
     int rc = offline__history_next(&c->history, out, em);
+    if (rc == 0) repeat_compaction(c, change.compacted, out);
     if (rc == 0 && c->o->progress != NULL && out->index % ENTRIES_PER_PROGRESS == 0)
         c->o->progress(c->o->progress_arg, out->index - from, c->history.last - from);
     return rc;
@@ -193,15 +222,13 @@ static void warn_of_uncommitted(const struct recovery *c)
     c->o->warn(c->o->warn_arg, text.text);
 }
 
+/* The mark is written first, so it also remains of a compaction that failed at its last step. */
 static void warn_of_change(const struct recovery *c)
 {
-    const raft_index at = c->history.changed_at;
     struct errmsg text;
-    if (at == 0 || at > c->done.index || c->o->warn == NULL) return;
-    errmsg_set(&text,
-               "%s: the member's store was changed offline at index %" PRIu64
-               ", and the replay lacks that change; prefer a later snapshot",
-               c->replay->wal_dir, at);
+    if (c->repeated == 0 || c->o->warn == NULL) return;
+    errmsg_set(&text, "%s: the replay repeats an offline compaction at revision %" PRId64,
+               c->replay->wal_dir, c->repeated);
     c->o->warn(c->o->warn_arg, text.text);
 }
 

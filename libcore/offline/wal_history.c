@@ -13,11 +13,17 @@
 #include "pb/raftpb.h"
 
 enum { SPANS_BYTES_MAX = 256 << 20 }; /* ten million leader changes */
+enum { CHANGES_BYTES_MAX = 1 << 20 };
 
 struct span {
     raft_index first;
     raft_term term;
     uint64_t ordinal; /* of the record of its first entry */
+};
+
+struct change {
+    raft_index index;
+    struct wal_change what;
 };
 
 struct survey {
@@ -29,7 +35,6 @@ struct survey {
     /* A snapshot from the leader. It replaces the log only once a later record builds on it; after
      * a crash in between, the member continues its old log. Index 0: none. */
     struct wal_snapshot received;
-    raft_index snapshot; /* of the last snapshot record */
     struct arena arena;
 };
 
@@ -142,10 +147,9 @@ static int on_snapshot(struct survey *s, const struct wal_view *v)
     raft_term term = term_of(s->h, snapshot.index);
     if (snapshot.index > s->h->last || (term != 0 && term != snapshot.term))
         s->received = (struct wal_snapshot){snapshot.index, snapshot.term};
-    else if (snapshot.index == s->snapshot && snapshot.index > s->start && s->h->changed_at == 0)
-        s->h->changed_at = snapshot.index;
-    s->snapshot = snapshot.index;
-    return 0;
+    const struct change c = {snapshot.index, wal_change_of(v->data)};
+    if (c.index < s->start || (c.what.compacted == 0 && c.what.imported == 0)) return 0;
+    return buf_put(&s->h->changes, &c, sizeof c);
 }
 
 static int on_metadata(struct survey *s, const struct wal_view *v)
@@ -243,6 +247,7 @@ int offline__history_open(struct offline__history *h, const struct wal_opts *o, 
     struct survey s = {.h = h, .dir = dir, .start = start};
     *h = (struct offline__history){.opts = *o, .given = start};
     buf_init(&h->spans, o->alloc, SPANS_BYTES_MAX);
+    buf_init(&h->changes, o->alloc, CHANGES_BYTES_MAX);
     arena_init(&s.arena, o->alloc, SIZE_MAX / 2);
     int rc = wal_reader_open_all(o, dir, &h->reader, em);
     if (rc == 0) rc = survey_all(&s, h->reader, em);
@@ -257,6 +262,18 @@ void offline__history_close(struct offline__history *h)
     wal_reader_close(h->reader);
     h->reader = NULL;
     buf_deinit(&h->spans);
+    buf_deinit(&h->changes);
+}
+
+struct wal_change offline__history_changes(const struct offline__history *h, raft_index index)
+{
+    const struct change *all = (const struct change *)(const void *)h->changes.data;
+    struct wal_change sum = {0, 0};
+    for (size_t i = 0; i < h->changes.len / sizeof *all && all[i].index <= index; i++) {
+        if (all[i].what.compacted > sum.compacted) sum.compacted = all[i].what.compacted;
+        if (all[i].what.imported > sum.imported) sum.imported = all[i].what.imported;
+    }
+    return sum;
 }
 
 /* --- the second pass -------------------------------------------------------------------------- */

@@ -10,6 +10,7 @@
 
 #include "apply/apply.h"
 #include "base/buf.h"
+#include "wal/wal_change.h"
 #include "wal/wal_read.h"
 
 struct offline__history {
@@ -17,8 +18,6 @@ struct offline__history {
     raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
     raft_index last;      /* the entries after the start are continuous up to here */
     raft_index commit;    /* the last commit index that refers to these entries */
-    /* The first entry after the start that an offline change follows (storage/history.h), or 0. */
-    raft_index changed_at;
     /* Why the log cannot be followed past `last` although it goes on: missing segments, an
      * installed snapshot, or damage. Empty when `last` is the end of the WAL. */
     struct errmsg gap;
@@ -27,6 +26,7 @@ struct offline__history {
     struct wal_opts opts;
     struct wal_reader *reader;
     struct buf spans;
+    struct buf changes;
     size_t span_at;
     uint64_t ordinal; /* of the next record */
     raft_index given; /* the last entry returned */
@@ -43,6 +43,9 @@ void offline__history_close(struct offline__history *h);
 /* Returns the next entry after the start, valid until the next call, or E_NOTFOUND after `last`.
  * Needs `start_term` to be set. Errors: E_IO the WAL has changed; those of wal_reader_next(). */
 int offline__history_next(struct offline__history *h, struct apply_entry *out, struct errmsg *em);
+
+/* Returns the sum of the offline changes that follow the entries from the start up to `index`. */
+struct wal_change offline__history_changes(const struct offline__history *h, raft_index index);
 
 /* Returns whether an error of wal_reader_next() is about the content of a segment. */
 bool offline__wal_is_damage(int rc);

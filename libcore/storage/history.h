@@ -14,6 +14,7 @@
 
 #include "node/node_log_sizes.h"
 #include "storage/storage.h"
+#include "wal/wal_change.h"
 #include "wal/wal_read.h"
 
 enum { STORAGE_HISTORY_ROWS_MAX = 64 };
@@ -51,10 +52,11 @@ void storage_history_open(struct storage_history *h, const struct storage *s, ra
                           bool created);
 
 /* For a tool that is about to put a changed store in place: writes the .snap file of `snap`, which
- * is at the store's consistent index, marks it in the WAL, and syncs both.
+ * is at the store's consistent index, marks it in the WAL with `change`, and syncs both.
  * Errors: those of snap_write(), of the WAL and of the disk. */
 int storage_history_cut(const struct storage *s, struct storage_writer *w,
-                        const struct storage_snapshot *snap, struct errmsg *em);
+                        const struct storage_snapshot *snap, struct wal_change change,
+                        struct errmsg *em);
 
 /* Returns the last entry up to `applied` that adds a learner whom `members` has never had, or 0. */
 raft_index storage_history_refusal(const struct storage_history *h,

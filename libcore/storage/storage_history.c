@@ -159,11 +159,13 @@ void storage_history_open(struct storage_history *h, const struct storage *s, ra
 
 /* Version 0.3.0 knows only the file, and without it takes the newest snapshot for the floor. */
 int storage_history_cut(const struct storage *s, struct storage_writer *w,
-                        const struct storage_snapshot *snap, struct errmsg *em)
+                        const struct storage_snapshot *snap, struct wal_change change,
+                        struct errmsg *em)
 {
+    const struct wal_snapshot at = {snap->index, snap->term};
     int rc = storage_write_snap_file(w, snap, s->opts->alloc, em);
-    for (int i = 0; i < 2 && rc == 0; i++)
-        rc = storage_write_snap_record(w, snap, em);
+    if (rc == 0) rc = storage_write_snap_record(w, snap, em);
+    if (rc == 0) rc = wal_save_change(w->wal, at, snap->conf, change, em);
     if (rc == 0) rc = storage_sync(w, em);
     if (rc < 0) return rc;
     return snap_marker_remove(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, em);

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "pb/wire.h"
+#include "wal/wal_change.h"
 #include "wal/wal_conf.h"
 #include "wal/wal_int.h"
 
@@ -275,8 +276,29 @@ int wal_save_commit(struct wal *w, raft_index commit, struct errmsg *em)
     return wal_save(w, &s, NULL, 0, em);
 }
 
+enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED = 1001 }; /* far from upstream's fields */
+
+struct wal_change wal_change_of(struct bytes record)
+{
+    struct wal_change change = {0, 0};
+    struct pb_reader r = pb_reader_of(record);
+    struct pb_field f;
+    while (pb_next(&r, &f) == 1) {
+        if (f.wire != PB_WIRE_VARINT) continue;
+        if (f.number == SNAPSHOT_COMPACTED) change.compacted = (int64_t)f.value;
+        if (f.number == SNAPSHOT_IMPORTED) change.imported = (int64_t)f.value;
+    }
+    return change;
+}
+
 int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
                       struct errmsg *em)
+{
+    return wal_save_change(w, snap, conf, (struct wal_change){0, 0}, em);
+}
+
+int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
+                    struct wal_change change, struct errmsg *em)
 {
     ASSERT(conf != NULL || snap.index == 0);
     int rc = usable(w, em);
@@ -287,6 +309,10 @@ int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft
     struct buf data;
     buf_init(&data, w->o.alloc, WAL_RECORD_BYTES_MAX);
     rc = pb_wal_snapshot_put(&p, &data);
+    if (rc == 0 && change.compacted > 0)
+        rc = pb_put_uint(&data, SNAPSHOT_COMPACTED, (uint64_t)change.compacted);
+    if (rc == 0 && change.imported > 0)
+        rc = pb_put_uint(&data, SNAPSHOT_IMPORTED, (uint64_t)change.imported);
     if (rc == 0) rc = wal__put_record(w, WAL_SNAPSHOT, buf_bytes(&data), BYTES_EMPTY, em);
     buf_deinit(&data);
     if (rc < 0) return rc;

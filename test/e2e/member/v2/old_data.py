@@ -4,6 +4,7 @@ import glob
 import os
 import random
 import subprocess
+import urllib.request
 
 import harness
 from cluster import Cluster
@@ -101,6 +102,40 @@ def applied_keys_are_saved_and_each_start_warns(folder):
     go_on(cluster, os.environ.get("ETCD_PEER"))
 
 
+def v2_users_stop_a_compaction_but_not_an_import(folder):
+    member = start_34(folder)
+    for path, body in (("users/root", '{"user":"root","password":"x"}'), ("enable", "")):
+        url = f"http://{member.endpoint}/v2/auth/{path}"
+        urllib.request.urlopen(urllib.request.Request(url, body.encode(), method="PUT")).close()
+    member.ctl("put", "v3", "kept")
+    member.stop()
+    expect_in("holds v2 keys or users", utl("compact", member.data, "--rev=2", status=1))
+    Client(member.start()).put("/old", "1")
+    member.stop()
+    expect_in("Imported 1 of 1", utl("import-v2", member.data))
+
+
+def a_replay_stops_at_an_import(folder):
+    member = start_34(folder)
+    Client(member).put("/old", "1")
+    member.ctl("put", "v3", "kept")
+    member.stop()
+    as_ours(member).start().ctl("put", "v3", "ours")
+    member.stop()
+    utl("snapshot", "save", f"{folder}/before.db", member.data)
+    utl("import-v2", member.data)
+    utl("snapshot", "save", f"{folder}/after.db", member.data)
+    member.start().ctl("put", "v3", "later")
+    member.stop()
+    replay = ("snapshot", "restore", "--replay", member.data, "--data-dir")
+    said = utl(*replay, f"{folder}/before", f"{folder}/before.db", status=1)
+    expect_in("import-v2", said)
+    expect_in("revisions 3 to 3", said)
+    utl(*replay, f"{folder}/before", f"{folder}/before.db", "--to-revision=3")
+    utl(*replay, f"{folder}/after", f"{folder}/after.db")
+    expect(utl("hashkv", f"{folder}/after"), utl("hashkv", member.data))
+
+
 def migrate_warns_and_deep_keys_need_force(folder):
     member = start_34(folder)
     Client(member).put("/d" * 65, "deep")
@@ -138,6 +173,8 @@ def add(tap):
     add_cases(
         tap.long_case,
         applied_keys_are_saved_and_each_start_warns,
+        v2_users_stop_a_compaction_but_not_an_import,
+        a_replay_stops_at_an_import,
         migrate_warns_and_deep_keys_need_force,
         a_cluster_is_restored_from_the_output,
     )

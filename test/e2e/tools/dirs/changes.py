@@ -3,10 +3,11 @@
 import glob
 import os
 import shutil
+import subprocess
 
 from cluster import Cluster, upstream
 from handover import go_on
-from harness import expect, expect_in, tree, until
+from harness import BIN, expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
 from tool_runs import overwrite, records, refused, run, segments
 
@@ -76,17 +77,41 @@ def a_rebuild_does_not_undo_a_compaction(folder):
     expect_in("not complete enough to rebuild", member.fails()[1])
 
 
-def a_replay_warns_of_a_compaction(folder):
+def a_replay_repeats_a_compaction(folder):
     member = single(folder)
-    member.ctl("snapshot", "save", f"{folder}/before.db")
+    member.ctl("snapshot", "save", f"{folder}/early.db")
     member.ctl("put", "a", "1")
     member.stop()
-    utl("compact", member.data, "--rev", 8)
+    for name, revision in (("before", 5), ("between", 8)):
+        utl("snapshot", "save", f"{folder}/{name}.db", member.data)
+        utl("compact", member.data, "--rev", revision)
     utl("snapshot", "save", f"{folder}/after.db", member.data)
-    for name in ("before", "after"):
+    expect(put_after_reading(member.start(), 7, "refused"), OUT_OF_RANGE)
+    expect(put_after_reading(member, 8, "taken"), 0)
+    member.kill()
+    for name in ("early", "before", "between", "after"):
         words = (f"{folder}/{name}.db", "--replay", member.data, "--data-dir", f"{folder}/{name}")
         said = utl("snapshot", "restore", *words).stderr
-        expect("was changed offline" in said, name == "before", said)
+        expect(keys(f"{folder}/{name}"), ["a", "old", "taken"], name)
+        expect(utl("hashkv", f"{folder}/{name}").stdout, utl("hashkv", member.data).stdout, name)
+        expect("offline compaction at revision 8" in said, name != "after", said)
+    words = (f"{folder}/early.db", "--replay", member.data, "--data-dir", f"{folder}/point")
+    utl("snapshot", "restore", *words, "--to-revision=12")
+    expect(utl("get", f"{folder}/point", "old", "--rev=2").stdout, "old\n0\n")
+
+
+def a_version_that_stays_needs_no_write_access(folder):
+    member = single(folder)
+    member.stop()
+    os.chmod(db(member), 0o400)
+    before = tree(member.data)
+    without_privilege = ["setpriv", "--bounding-set=-dac_override"] * (os.geteuid() == 0)
+    for version, status, text in (("3.7", 0, "up-to-date"), ("3.6", 1, "permission denied")):
+        words = (f"{BIN}/etcd-utl", "migrate", member.data, f"--target-version={version}")
+        done = subprocess.run([*without_privilege, *words], capture_output=True, text=True)
+        expect(done.returncode, status, done.stderr)
+        expect_in(text, done.stderr)
+    expect(tree(member.data), before)
 
 
 def lowering_the_version_applies_the_wal(folder, program=None):
@@ -149,6 +174,9 @@ def migrate_sees_a_password_in_the_wal(folder):
     words = ("migrate", "--data-dir", member.data, "--to-storage=bbolt")
     before = tree(member.data)
     refused(1, 'user "late" has a password', "etcd-utl", *words)
+    os.rename(f"{member.data}/member/wal", f"{folder}/wal")
+    expect_in("only the store is checked", utl(*words, "--dry-run").stderr)
+    os.rename(f"{folder}/wal", f"{member.data}/member/wal")
     expect(tree(member.data), before)
     member.start().stop()
     member.start().ctl("user", "delete", "late")
@@ -221,7 +249,8 @@ def add(tap):
         compact_counts_a_member_that_only_the_wal_has,
         joiners_get_the_compaction,
         a_rebuild_does_not_undo_a_compaction,
-        a_replay_warns_of_a_compaction,
+        a_replay_repeats_a_compaction,
+        a_version_that_stays_needs_no_write_access,
         lowering_the_version_applies_the_wal,
         a_downgrade_without_its_snapshot_gets_one,
         a_directory_is_an_argument_or_a_flag,
