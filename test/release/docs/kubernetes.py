@@ -67,11 +67,16 @@ def runs_ours(site, host):
     return "memory_limit_bytes" in site.run("curl -sS http://127.0.0.1:2381/metrics", host)
 
 
+def configure(site, host, cluster):
+    """Gives a node kubeadm's configuration, and the first node's certificate authority."""
+    site.run(f"cat >kubeadm.yaml <<EOF\n{cluster}EOF", host)
+    if host != A:
+        site.run(f"ssh root@{A} tar -c {PKI}/ca.crt {PKI}/ca.key | ssh root@{host} tar -xC /")
+
+
 def move_a_control_plane(site, page):
     for host in NODES:
-        site.run(f"cat >kubeadm.yaml <<EOF\n{UPSTREAM_CLUSTER}EOF", host)
-        if host != A:
-            site.run(f"ssh root@{A} tar -c {PKI}/ca.crt {PKI}/ca.key | ssh root@{host} tar -xC /")
+        configure(site, host, UPSTREAM_CLUSTER)
         init(site, host, *(["control-plane apiserver"] if host == A else []))
     api_works(site, "before")
     for host in NODES:
@@ -164,10 +169,38 @@ def run_a_stateful_set(site, page):
     expect(site.run(f"{ctl.replace('etcd-0', 'etcd-2')} get key", D), "key\nvalue\n")
 
 
-def the_page_works(folder):
+def needs_programs():
     for variable in ("KUBERNETES", "ETCD_36"):
         if not os.environ.get(variable):
             raise Skip(f"needs {variable}")
+
+
+def restores_with(folder, data_dir, has_wal_dir):
+    """kubeadm mounts only the data directory into the pod, so a --wal-dir lies below it."""
+    needs_programs()
+    site = new_site(f"{folder}/site")
+    settings = ("imageRepository: localhost/etcd-c, imageTag: 3.7.1, "
+                f"dataDir: {data_dir}, extraArgs: [")
+    flags = f"--data-dir {data_dir}"
+    if has_wal_dir:
+        settings += f"{{name: wal-dir, value: {data_dir}/wal}}, "
+        flags += f" --wal-dir {data_dir}/wal"
+    for host in NODES:
+        configure(site, host, UPSTREAM_CLUSTER.replace("extraArgs: [", settings))
+        init(site, host)
+    ctl = f"{CTL}etcd-ctl --command-timeout 1m --endpoints https://{A}:2379"
+    eventually(site, f"{ctl} put kept 1", A)
+    site.run(f"{ctl} snapshot save /etc/kubernetes/etcd-backup.db", A)
+    recipe = Page("kubernetes").block("Restoring a control plane")
+    for _ in range(2):
+        site.run(f"{ctl} put lost 1", A)
+        site.run(recipe.replace("--data-dir /var/lib/etcd", flags), A)
+        for host in NODES:
+            expect(site.run(f"{ctl.replace(A, host)} get '' --prefix", A), "kept\n1\n", host)
+
+
+def the_page_works(folder):
+    needs_programs()
     with Page("kubernetes") as page:
         for heading in RECOVERIES:  # they need pods, which manifests.py has
             page.block(heading)
@@ -179,3 +212,7 @@ def the_page_works(folder):
 
 def add(tap):
     tap.long_case("kubeadm: every block of kubernetes.md works", the_page_works)
+    for data_dir in ("/var/lib/etcd", "/var/lib/etcd/default", "/var/lib/other/data"):
+        for has_wal_dir in (False, True):
+            tap.long_case(f"kubeadm: the restore works with the data in {data_dir}"
+                          + " and --wal-dir" * has_wal_dir, restores_with, data_dir, has_wal_dir)
