@@ -61,6 +61,7 @@ static int run(struct config *c)
     struct sandbox sandbox;
     struct errmsg em = {""};
     struct server_end end = {.rejoins = false};
+    os_heap_keep_little();
     c->auto_memory_limit = config_auto_memory_limit(0);
     int rc = confine_member(c, &sandbox, &em);
     if (rc == 0) rc = open_log(c, &log, &em);

@@ -2,6 +2,8 @@
 #ifndef OS_HEAP_H
 #define OS_HEAP_H
 
+#include <stdint.h>
+
 #include "base/alloc.h"
 
 /* Whether AddressSanitizer watches the heap; a pool in front of it would hide from it what is used after it was freed. */
@@ -11,6 +13,14 @@
 
 /* Any thread. Sizes handed to frees are not checked. */
 extern const struct alloc os_heap;
+
+/* Bounds the freed memory that os_heap_trim() cannot give back, for a process that runs for long.
+ * To be called before there are other threads. */
+void os_heap_keep_little(void);
+
+/* Returns the bytes of all blocks of `os_heap`. What libraries allocate themselves is not among
+ * them. Any thread. */
+uint64_t os_heap_used_bytes(void);
 
 /* Gives memory that was freed back to the system, as far as whole pages of it lie together. Takes milliseconds; others that
  * allocate wait for parts of it. Any thread. */

@@ -156,7 +156,6 @@ struct rpc_member {
     struct node_admit *admit;    /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
-    _Atomic uint64_t *streamed;  /* counts the bytes of RangeStream's chunks; may be NULL */
     _Atomic uint64_t *spooled_bytes; /* rpc/rpc_spool.h; NULL: no response is copied */
     uint64_t spooled_bytes_max;
     const _Atomic bool *learner; /* NULL: never */

@@ -90,7 +90,6 @@ static int chunk_done(struct rpc_call *c)
     struct rpc_range *r = s->r, *next = NULL;
     rpc__timed_part(c);
     s->sent += (int64_t)r->range.row_count;
-    if (c->t->member->streamed != NULL) atomic_fetch_add(c->t->member->streamed, r->emit.kv_bytes);
     if (!r->range.more) return send_last(c);
     int rc = make_next(s, &next);
     if (rc < 0) return rc;

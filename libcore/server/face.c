@@ -174,7 +174,6 @@ void server__face_init(struct server *s)
                                          .admit = server__admit_init(s),
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,
-                                         .streamed = &s->pressure.streamed,
                                          .spooled_bytes = &s->pressure.spooled_bytes,
                                          .spooled_bytes_max = rpc_spool_limit(memory_bytes),
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,

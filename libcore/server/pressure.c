@@ -14,9 +14,10 @@ enum {
     RELIEF_PERCENT = 5,    /* below where a step began it ends */
     WARNING_PERCENT = 2,   /* the same of a warning */
     RESERVE_LOG_MS = 5000, /* between two lines, since a store at a bound crosses it often */
-    BURST_MS = 2000,
-    BURST_BYTES_MIN = 16 << 20, /* in such an interval */
-    TRIM_MS = 1000              /* between two times that free memory is given back to the system */
+    TIDY_MS = 5000,
+    SLACK_BYTES = 4 << 20, /* and this share of what is in use, may be freed without a trim */
+    SLACK_SHARE = 16,
+    TRIM_MS = 1000 /* between two times that free memory is given back to the system */
 };
 
 /* --- pure ------------------------------------------------------------------------------------------- */
@@ -43,13 +44,11 @@ unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota)
     return 0;
 }
 
-bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes)
+bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used)
 {
-    uint64_t bytes = total_bytes - b->total_bytes;
-    bool ends = b->most_bytes >= BURST_BYTES_MIN && bytes <= b->most_bytes / 4;
-    b->total_bytes = total_bytes;
-    if (ends || bytes > b->most_bytes) b->most_bytes = bytes;
-    return ends;
+    const int64_t slack = (int64_t)resident - (int64_t)used;
+    if (slack < *least_slack) *least_slack = slack;
+    return slack - *least_slack > SLACK_BYTES + (int64_t)(used / SLACK_SHARE);
 }
 
 /* --- the store ---------------------------------------------------------------------------------------- */
@@ -134,13 +133,20 @@ static void trim(struct work *w)
 {
     struct server *s =
         (struct server *)(void *)((char *)w - offsetof(struct server, pressure.trim));
+    struct pressure *p = &s->pressure;
+    uint64_t resident = 0;
     pool_trim(s->pool);
-    os_heap_trim();
-    atomic_store(&s->pressure.trimming, false);
+    if (p->urgent || proc_anonymous_bytes(&resident) < 0 ||
+        pressure_wants_trim(&p->least_slack, resident, os_heap_used_bytes())) {
+        os_heap_trim();
+        if (proc_anonymous_bytes(&resident) == 0)
+            p->least_slack = (int64_t)resident - (int64_t)os_heap_used_bytes();
+    }
+    atomic_store(&p->trimming, false);
 }
 
 /* Takes back what stalled clients hold; what was freed counts until the system has it back. */
-static void reclaim_soon(struct server *s)
+static void reclaim_soon(struct server *s, bool urgent)
 {
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     if (now - s->pressure.trimmed_ns < TRIM_MS * UINT64_C(1000000)) return;
@@ -148,6 +154,7 @@ static void reclaim_soon(struct server *s)
     s->pressure.trimmed_ns = now;
     if (atomic_load(&s->pressure.shed) == RPC_SHED_GROWTH)
         server__call_io(s, conn_set_shed_stalled);
+    s->pressure.urgent = urgent;
     s->pressure.trim.run = trim;
     workers_put(s->workers, &s->pressure.trim);
 }
@@ -167,14 +174,11 @@ void server__pressure_tick(struct server *s)
     note_reserve(s, now);
     pool_tick(s->pool, idle_bytes_max(s->config->memory_limit));
     /* The heap comes a tick after the I/O threads, so that it has their blocks. */
-    if (p->burst_ended) reclaim_soon(s);
-    p->burst_ended = false;
-    if (now - p->burst_ns < BURST_MS * UINT64_C(1000000)) return;
-    p->burst_ns = now;
-    const bool written = pressure_burst_ends(&p->writes, atomic_load(&s->counts.wal_bytes));
-    const bool listed = pressure_burst_ends(&p->lists, atomic_load(&p->streamed));
-    p->burst_ended = written || listed;
-    if (p->burst_ended) server__call_io(s, conn_set_trim);
+    if (p->tidying) reclaim_soon(s, false);
+    p->tidying = now - p->tidied_ns >= TIDY_MS * UINT64_C(1000000);
+    if (!p->tidying) return;
+    p->tidied_ns = now;
+    server__call_io(s, conn_set_trim);
 }
 
 static void look(void *arg)
@@ -186,7 +190,7 @@ static void look(void *arg)
     enum rpc_shed shed = pressure_shed(before, used, s->config->memory_limit);
     const uint64_t refused = atomic_load(&s->pressure.refused);
     atomic_store(&s->pressure.admit.memory_used, used);
-    if (shed != RPC_SHED_NOTHING || refused != s->pressure.refused_seen) reclaim_soon(s);
+    if (shed != RPC_SHED_NOTHING || refused != s->pressure.refused_seen) reclaim_soon(s, true);
     s->pressure.refused_seen = refused;
     if (shed == before) return;
     atomic_store(&s->pressure.shed, (int)shed);

@@ -16,28 +16,23 @@
 
 enum { PRESSURE_LOOK_MS = 20 };
 
-/* Bytes written or listed: all so far, and the most of one interval since a burst last ended. */
-struct pressure_burst {
-    uint64_t total_bytes, most_bytes;
-};
-
 struct pressure {
     struct node_admit admit;
-    _Atomic int reserve;                 /* enum node_reserve_stage; the control loop sets it */
-    struct log_limit reserve_lines;      /* control loop */
-    int reserve_logged;                  /* control loop: the stage of that line */
-    uint64_t refused_seen;               /* control loop: `refused` at the last measurement */
-    _Atomic int quota_warning;           /* 0, 80, 90; the store thread sets it */
-    _Atomic int shed;                    /* enum rpc_shed; the control loop sets it */
-    _Atomic uint64_t refused;            /* for it */
-    _Atomic uint64_t spooled_bytes;      /* rpc/rpc_spool.h */
-    struct loop_timer *timer;            /* NULL: there is no limit */
-    uint64_t trimmed_ns;                 /* control loop: when freed memory last went back */
-    _Atomic uint64_t streamed;           /* bytes of RangeStream; the I/O threads add */
-    struct pressure_burst writes, lists; /* control loop */
-    uint64_t burst_ns;                   /* control loop: when their last interval began */
-    bool burst_ended;                    /* control loop: at its last tick */
-    struct work trim;                    /* a worker's while `trimming` */
+    _Atomic int reserve;            /* enum node_reserve_stage; the control loop sets it */
+    struct log_limit reserve_lines; /* control loop */
+    int reserve_logged;             /* control loop: the stage of that line */
+    uint64_t refused_seen;          /* control loop: `refused` at the last measurement */
+    _Atomic int quota_warning;      /* 0, 80, 90; the store thread sets it */
+    _Atomic int shed;               /* enum rpc_shed; the control loop sets it */
+    _Atomic uint64_t refused;       /* for it */
+    _Atomic uint64_t spooled_bytes; /* rpc/rpc_spool.h */
+    struct loop_timer *timer;       /* NULL: there is no limit */
+    uint64_t trimmed_ns;            /* control loop: when freed memory last went back */
+    uint64_t tidied_ns;             /* control loop: when the I/O threads last freed blocks */
+    bool tidying;                   /* control loop: that was at its last tick */
+    struct work trim;               /* a worker's while `trimming` */
+    bool urgent;                    /* likewise: memory is short, so any gain counts */
+    int64_t least_slack;            /* likewise; see pressure_wants_trim() */
     atomic_bool trimming;
 };
 
@@ -49,15 +44,15 @@ enum rpc_shed pressure_shed(enum rpc_shed now, uint64_t used, uint64_t limit);
 /* The warning that stands next (0, 80 or 90: per cent of the quota), when `now` stands: up at once, down 2 % below. Pure. */
 unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
 
-/* Ends an interval, after which there have been `total_bytes`. Returns true once when a burst is
- * over. Pure. */
-bool pressure_burst_ends(struct pressure_burst *b, uint64_t total_bytes);
+/* Returns true if the heap should be trimmed. Slack is what is resident but not in use, and a trim
+ * can gain only what it has grown by. `*least_slack` is the least since the last trim. Pure. */
+bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used);
 
 /* Sets `admit` up, once the node exists. Returns it, or NULL if it would never refuse a write. */
 struct node_admit *server__admit_init(struct server *s);
 
-/* Reports the stage of the quota's reserve, and returns freed memory to the system after a burst;
- * the heap would keep all that its runs or chunks have touched. Control loop. */
+/* Reports the stage of the quota's reserve. Every few seconds it empties the pools, and returns
+ * freed memory to the system if there is enough of it. Control loop. */
 void server__pressure_tick(struct server *s);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */

@@ -20,7 +20,6 @@ struct world {
     struct backend counted; /* the store, with get() below */
     struct mvcc *mvcc;
     struct rpc_member member;
-    _Atomic uint64_t streamed;
     struct wire wire;
     enum worker worker;
     struct rpc_job *job; /* not yet run */
@@ -117,7 +116,6 @@ static void begin(struct world *w, enum worker worker)
     w->member = (struct rpc_member){.arg = w,
                                     .mvcc = w->mvcc,
                                     .clock = &os_clock,
-                                    .streamed = &w->streamed,
                                     .request_bytes_max = 1 << 20,
                                     .status = wire_status,
                                     .term = wire_term,
@@ -163,7 +161,6 @@ static void list_all(struct world *w, enum worker worker)
         one_round(w);
     assert_true(w->over);
     assert_int_equal(w->code, GRPC_OK);
-    assert_in_range(w->streamed, w->bytes - 32 * w->messages, w->bytes);
     end(w);
 }
 

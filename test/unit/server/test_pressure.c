@@ -48,17 +48,19 @@ static void great_numbers_do_not_overflow(void **state)
     assert_int_equal(pressure_warning(0, INT64_MAX / 20 * 17, INT64_MAX), 80);
 }
 
-static void a_burst_ends_once_when_the_writes_fall_to_a_quarter(void **state)
+static void the_heap_is_trimmed_when_its_slack_has_grown(void **state)
 {
     static const struct {
-        uint64_t mib;
-        bool ends;
-    } WALK[] = {{7, false}, {0, false}, {100, false}, {200, false}, {51, false},
-                {7, true},  {7, false}, {0, false},   {16, false},  {0, true}};
-    struct pressure_burst b = {0, 0};
-    for (size_t i = 0; i < sizeof WALK / sizeof *WALK; i++)
-        assert_int_equal(pressure_burst_ends(&b, b.total_bytes + (WALK[i].mib << 20)),
-                         WALK[i].ends);
+        uint64_t resident_mib, used_mib;
+        bool trims;
+    } WALK[] = {{40, 10, false}, {350, 320, false}, {350, 300, false}, {350, 10, true},
+                {12, 10, false}, {16, 10, false},   {17, 10, true},    {10, 50, false}};
+    int64_t least_slack = 30 << 20;
+    for (size_t i = 0; i < sizeof WALK / sizeof *WALK; i++) {
+        assert_int_equal(
+            pressure_wants_trim(&least_slack, WALK[i].resident_mib << 20, WALK[i].used_mib << 20),
+            WALK[i].trims);
+    }
 }
 
 int main(void)
@@ -66,7 +68,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(memory_is_refused_in_steps),
         cmocka_unit_test(the_store_warns_once_for_each_mark),
-        cmocka_unit_test(a_burst_ends_once_when_the_writes_fall_to_a_quarter),
+        cmocka_unit_test(the_heap_is_trimmed_when_its_slack_has_grown),
         cmocka_unit_test(great_numbers_do_not_overflow),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
