@@ -259,10 +259,6 @@ void http1_conn_sent(struct http1_conn *c, size_t n)
     if (n > 0) c->stalled_ns = 0;
     /* Moved down only when half is sent, so that a slow reader does not make it quadratic. */
     if (c->out_sent == c->out.len) {
-        if (c->state != HTTP1__STREAMING && c->out.cap > HTTP1_OUT_KEPT_BYTES) {
-            buf_deinit(&c->out);
-            buf_init(&c->out, c->alloc, HTTP1_OUT_BYTES_MAX);
-        }
         buf_reset(&c->out);
         c->out_sent = 0;
     } else if (c->out_sent > c->out.len / 2) {
@@ -270,6 +266,10 @@ void http1_conn_sent(struct http1_conn *c, size_t n)
         c->out_sent = 0;
     }
     tell_writable(c);
+    if (c->out.len == 0 && c->out.cap > HTTP1_OUT_KEPT_BYTES) { /* and the handler had no more */
+        buf_deinit(&c->out);
+        buf_init(&c->out, c->alloc, HTTP1_OUT_BYTES_MAX);
+    }
     http1__go_on(c);
     if (c->eof) http1_conn_eof(c);
 }

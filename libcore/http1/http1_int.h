@@ -12,7 +12,7 @@
 #define HTTP1_BACKLOG_BYTES 65536
 /* What a reader that does not look at http1_conn_want_read() may pile up at most. */
 #define HTTP1_BACKLOG_BYTES_MAX (1024 * 1024)
-/* A larger output buffer is freed when its response has been sent. */
+/* A larger output buffer is freed when all of it has been sent, since a stream may then idle. */
 #define HTTP1_OUT_KEPT_BYTES ((size_t)64 * 1024)
 /* Of one answer: a guard against our own mistakes, not a limit of clients. */
 #define HTTP1_OUT_BYTES_MAX (1024 * 1024 * 1024)
