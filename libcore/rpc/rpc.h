@@ -152,18 +152,19 @@ struct rpc_member {
     int64_t election_ns;         /* E */
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
-    uint64_t snapshot_window_ms; /* in which a client must take some of its snapshot; 0: 30 s */
-    struct node_admit *admit;    /* node/node_admit.h; NULL: no reserve and no memory limit */
-    const _Atomic int *shed;     /* enum rpc_shed; NULL: nothing, ever */
-    _Atomic uint64_t *sheds;     /* counts what is refused; where `shed` is */
+    uint64_t snapshot_window_ms;     /* in which a client must take some of its snapshot; 0: 30 s */
+    struct node_admit *admit;        /* node/node_admit.h; NULL: no reserve and no memory limit */
+    const _Atomic int *shed;         /* enum rpc_shed; NULL: nothing, ever */
+    _Atomic uint64_t *sheds;         /* counts what is refused; where `shed` is */
     _Atomic uint64_t *spooled_bytes; /* rpc/rpc_spool.h; NULL: no response is copied */
     uint64_t spooled_bytes_max;
-    const _Atomic bool *learner; /* NULL: never */
-    uint64_t learners_max;       /* --max-learners */
-    bool strict_reconfig;        /* --strict-reconfig-check */
-    uint32_t request_bytes_max;  /* --max-request-bytes */
-    uint32_t txn_ops_max;        /* --max-txn-ops */
-    const char *const *cors;     /* --cors; "*" allows all origins */
+    uint64_t thread_memory_bytes; /* --memory-limit divided by the I/O threads; 0: no limit */
+    const _Atomic bool *learner;  /* NULL: never */
+    uint64_t learners_max;        /* --max-learners */
+    bool strict_reconfig;         /* --strict-reconfig-check */
+    uint32_t request_bytes_max;   /* --max-request-bytes */
+    uint32_t txn_ops_max;         /* --max-txn-ops */
+    const char *const *cors;      /* --cors; "*" allows all origins */
     size_t cors_count;
     const char *const *hosts; /* --host-whitelist; none or "*" allows all */
     size_t host_count;
@@ -209,6 +210,10 @@ struct rpc_thread;
 int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const struct alloc *alloc,
                    void (*on_output)(void *arg, struct grpc_conn *conn), void *arg,
                    struct rpc_thread **out);
+
+/* Returns what each I/O thread may spend on one kind of buffer: `usual_bytes`, or less, so that all
+ * threads together keep to a share of the memory limit. Any thread. */
+size_t rpc_thread_budget(const struct rpc_member *member, size_t usual_bytes);
 void rpc_thread_free(struct rpc_thread *t);
 
 /* Ends a feed of a connection. Returns whether requests wait for rpc_thread_submit(), which the

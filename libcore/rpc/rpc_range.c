@@ -198,7 +198,7 @@ void rpc__range_begin(struct rpc_range *r)
     uint64_t bytes = e->row_bytes * (uint64_t)r->opts.limit / 4 * 5;
     if (bytes > COPY_STEP_BYTES) bytes += -bytes % COPY_STEP_BYTES;
     e->copies = e->row_bytes <= BACKEND_PART_BYTES &&
-                r->t->copied_bytes + bytes <= COPIED_BYTES_MAX &&
+                r->t->copied_bytes + bytes <= rpc_thread_budget(r->t->member, COPIED_BYTES_MAX) &&
                 buf_reserve(&e->copy, (size_t)bytes) == 0;
     r->t->copied_bytes += e->copy.cap;
 }
@@ -215,7 +215,8 @@ static void copy_row(struct rpc_range *r, struct bytes kv)
     e->kv_bytes = e->copy.len;
     e->copied_rows = ++e->place.at;
     e->copies = kv.len <= BACKEND_PART_BYTES &&
-                (e->copy.cap == cap || r->t->copied_bytes <= COPIED_BYTES_MAX);
+                (e->copy.cap == cap ||
+                 r->t->copied_bytes <= rpc_thread_budget(r->t->member, COPIED_BYTES_MAX));
 }
 
 static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)

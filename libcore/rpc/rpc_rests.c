@@ -42,9 +42,10 @@ void rpc__rest_drop(struct rpc_place *p)
 }
 
 /* One copy may pass the limit alone. */
-static bool fits(size_t kept_bytes, size_t bytes)
+static bool fits(const struct rpc_thread *t, size_t kept_bytes, size_t bytes)
 {
-    return kept_bytes == 0 || kept_bytes + bytes <= RPC_RESTS_BYTES_MAX;
+    return kept_bytes == 0 ||
+           kept_bytes + bytes <= rpc_thread_budget(t->member, RPC_RESTS_BYTES_MAX);
 }
 
 static void take_away(struct rpc_place *p)
@@ -64,7 +65,7 @@ void rpc__rest_keep(struct rpc_place *p)
         list_push_back(&t->rests.places, &p->link);
         return;
     }
-    while (t->rests.count == RPC_RESTS_MAX || !fits(t->rests.bytes, rest.len))
+    while (t->rests.count == RPC_RESTS_MAX || !fits(t, t->rests.bytes, rest.len))
         take_away(first_of(&t->rests.places));
     p->part.bytes = BYTES_EMPTY;
     p->rest = alloc_new(t->alloc, rest.len);
@@ -83,7 +84,7 @@ static void on_tick(void *arg)
     size_t bytes = t->rests.bytes;
     for (size_t count = t->rests.count; !list_empty(&t->rests.waiting); count++) {
         struct rpc_place *p = first_of(&t->rests.waiting);
-        if (!overdue && (count >= RPC_RESTS_MAX || !fits(bytes, p->lost_bytes))) return;
+        if (!overdue && (count >= RPC_RESTS_MAX || !fits(t, bytes, p->lost_bytes))) return;
         bytes += p->lost_bytes;
         t->rests.idle_ticks = 0;
         stop_waiting(p);

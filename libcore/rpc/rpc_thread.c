@@ -487,13 +487,18 @@ void rpc__call_writable(struct rpc_call *c)
     if (resume != NULL) rpc__yield(c, resume);
 }
 
+size_t rpc_thread_budget(const struct rpc_member *member, size_t usual_bytes)
+{
+    return node_buffer_bytes(member->thread_memory_bytes, usual_bytes);
+}
+
 int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const struct alloc *alloc,
                    void (*on_output)(void *arg, struct grpc_conn *conn), void *arg,
                    struct rpc_thread **out)
 {
     struct rpc_thread *t = alloc_zero(alloc, sizeof *t);
     if (t == NULL) return E_NOMEM;
-    t->pool = grpc_pool_new(alloc, POOL_IDLE_BYTES_MAX);
+    t->pool = grpc_pool_new(alloc, rpc_thread_budget(member, POOL_IDLE_BYTES_MAX));
     t->member = member;
     t->loop = loop;
     t->alloc = alloc;

@@ -268,11 +268,14 @@ static void on_timer(void *arg)
 static int open_all(struct rpc_watch *rw)
 {
     struct rpc_thread *t = rw->t;
-    struct watch_opts opts = {.mvcc = t->member->mvcc,
-                              .alloc = t->alloc,
-                              .gathers = true,
-                              .sink = rpc__watch_sink(rw),
-                              .seed = (uint64_t)(uintptr_t)rw ^ now_ns(rw)};
+    struct watch_opts opts = {
+        .mvcc = t->member->mvcc,
+        .alloc = t->alloc,
+        .ring_bytes_max = rpc_thread_budget(t->member, WATCH_RING_BYTES_MAX),
+        .sleeping_bytes_max = rpc_thread_budget(t->member, WATCH_SLEEPING_BYTES_MAX),
+        .gathers = true,
+        .sink = rpc__watch_sink(rw),
+        .seed = (uint64_t)(uintptr_t)rw ^ now_ns(rw)};
     int rc = watch_shard_new(&opts, &rw->shard);
     if (rc == 0) rc = loop_timer_open(t->loop, on_timer, rw, &rw->timer);
     if (rc == 0) rc = loop_timer_open(t->loop, on_retry, rw, &rw->retry);

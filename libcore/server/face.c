@@ -176,6 +176,7 @@ void server__face_init(struct server *s)
                                          .sheds = &s->pressure.refused,
                                          .spooled_bytes = &s->pressure.spooled_bytes,
                                          .spooled_bytes_max = rpc_spool_limit(memory_bytes),
+                                         .thread_memory_bytes = c->memory_limit / s->net.io_regular,
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
                                          .pprof = serves_pprof,

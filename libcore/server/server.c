@@ -162,6 +162,8 @@ static void set_limits(struct server *s)
     s->net.limits.http.body_bytes_max = gateway_body_bytes_max(s->net.limits.grpc.recv_bytes_max);
     s->net.limits.grpc.assembly_bytes_max =
         node_buffer_bytes(c->memory_limit / 2, s->net.limits.grpc.assembly_bytes_max);
+    s->net.limits.grpc.gzip_bytes_max =
+        rpc_thread_budget(&s->face.member, s->net.limits.grpc.gzip_bytes_max);
     s->net.limits.gateway = c->enable_grpc_gateway;
     if (c->max_concurrent_streams > 0)
         s->net.limits.grpc.streams_max = (uint32_t)c->max_concurrent_streams;

@@ -114,13 +114,16 @@ struct watch_opts {
     struct mvcc *mvcc;
     const struct alloc *alloc; /* usable from any thread; outlives the shard */
     struct watch_sink sink;
-    size_t ring_bytes_max; /* 0: WATCH_RING_BYTES_MAX */
-    uint64_t seed;         /* of hash tables and trees; best an unknown one */
-    bool gathers;          /* the caller will call watch_shard_admit() */
+    size_t ring_bytes_max;     /* 0: WATCH_RING_BYTES_MAX */
+    size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
+    uint64_t seed;             /* of hash tables and trees; best an unknown one */
+    bool gathers;              /* the caller will call watch_shard_admit() */
 };
 
 /* What the ring of recent batches may hold; one batch is kept in any case. */
 #define WATCH_RING_BYTES_MAX (8 * 1024 * 1024)
+/* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */
+#define WATCH_SLEEPING_BYTES_MAX (8 * 1024 * 1024)
 
 /* Gives a shard, freed with watch_shard_free(). Errors: E_NOMEM. */
 int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out);

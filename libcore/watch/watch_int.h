@@ -18,8 +18,6 @@ enum {
     WATCH_FRAGMENTS_SLICE_BYTES = 8 * 1024 * 1024,
     /* The slice of a stream's own sweep: about what the stream takes at once. */
     WATCH_OWN_SLICE_BYTES = 256 * 1024,
-    /* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */
-    WATCH_SLEEPING_BYTES_MAX = 8 * 1024 * 1024,
     /* Watchers that start more revisions back than this, and how many of them do not wait. */
     WATCH_FAR_REVISIONS = 64,
     WATCH_FAR_BURST = 2,

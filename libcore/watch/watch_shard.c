@@ -13,6 +13,7 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     if (s == NULL) return E_NOMEM;
     s->opts = *opts;
     if (s->opts.ring_bytes_max == 0) s->opts.ring_bytes_max = WATCH_RING_BYTES_MAX;
+    if (s->opts.sleeping_bytes_max == 0) s->opts.sleeping_bytes_max = WATCH_SLEEPING_BYTES_MAX;
     s->alloc = opts->alloc;
     s->mvcc = opts->mvcc;
     watch__group_init(&s->live, s, true);

@@ -7,6 +7,7 @@ enum { PLACES = 4 }; /* of which two fit */
 
 static struct {
     struct test_heap heap;
+    struct rpc_member member;
     struct rpc_thread t;
     struct rpc_place places[PLACES];
     size_t woken;
@@ -24,6 +25,7 @@ static int begin(void **state)
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     w.t.alloc = &w.heap.alloc;
+    w.t.member = &w.member;
     list_init(&w.t.rests.places);
     assert_int_equal(loop_new(w.t.alloc, &w.t.loop, NULL), 0);
     for (struct rpc_place *p = w.places; p < w.places + PLACES; p++) {
