@@ -507,13 +507,14 @@ int mvcc_compact_prune(struct mvcc_compact *c, size_t keys_max)
     ASSERT(c->listed);
     ASSERT(c->m->puts_held == 0);
     size_t seen = 0;
-    bool end = c->pruned;
-    while (!end && seen < keys_max) {
-        int rc = prune_stretch(c, keys_max, &seen, &end);
+    struct mvcc *m = c->m;
+    if (m->tree.count > m->repack.peak_keys) m->repack.peak_keys = m->tree.count;
+    while (!c->pruned && seen < keys_max) {
+        int rc = prune_stretch(c, keys_max, &seen, &c->pruned);
         if (rc < 0) return rc;
+        if (c->pruned) mvcc__repack_begin(m);
     }
-    c->pruned = end;
-    return end ? 0 : 1;
+    return !c->pruned || mvcc__repack_step(m, keys_max);
 }
 
 /* --- the end --- */
@@ -553,6 +554,7 @@ void mvcc_compact_abandon(struct mvcc_compact *c)
     if (c == NULL) return;
     struct mvcc *m = c->m;
     m->job = NULL;
+    mvcc__repack_end(m);
     mvcc_portion_free(c->open);
     mvcc__stretches_deinit(&c->known);
     mvcc__stretches_deinit(&c->made);

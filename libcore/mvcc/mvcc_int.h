@@ -73,6 +73,17 @@ struct mvcc_sums {
     size_t count, cap;
 };
 
+/* See mvcc_repack.c. */
+struct mvcc_repack {
+    uint64_t peak_keys; /* the most that a compaction has found since the last repacking */
+    uint64_t moved_keys;
+    uint8_t *key; /* the first of the next leaf */
+    size_t key_len, key_cap;
+    struct mvcc_leaf *retired; /* a chain; these are no longer in the tree */
+    size_t retired_bytes;
+    bool moving, freeing;
+};
+
 struct mvcc {
     const struct alloc *alloc;
     struct rwlock lock;
@@ -113,6 +124,7 @@ struct mvcc {
     struct mvcc_mark marks[MARKS_MAX];
     uint32_t mark_count;
     struct mvcc_compact *job;
+    struct mvcc_repack repack;
     bool compaction_reads_all;
     struct mvcc_stretches stretches;                  /* of the last job; the next one takes them */
     struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT]; /* newest first */
@@ -227,6 +239,15 @@ enum { VALUES_SORTED, VALUES_MORE, VALUES_TO_SORT };
 int mvcc__values_step(struct mvcc_values *s, const uint32_t *perm, size_t rows_max,
                       struct errmsg *em);
 int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y);
+
+/* --- repacking the index, as the last part of a compaction (mvcc_repack.c); apply actor --- */
+
+/* Decides whether the pruned index is worth it. No key may be removed until the end. */
+void mvcc__repack_begin(struct mvcc *m);
+/* Works on about `keys_max` keys; true while there is more. Without memory it moves less. */
+bool mvcc__repack_step(struct mvcc *m, size_t keys_max);
+/* Frees what it holds, at any stage. */
+void mvcc__repack_end(struct mvcc *m);
 
 /* --- the digest (mvcc_digest.c) --- */
 

@@ -50,6 +50,27 @@ void mvcc__item_free(const struct alloc *a, struct mvcc_item *it)
     alloc_free(a, it, item_bytes(it->key_len));
 }
 
+struct mvcc_item *mvcc__item_copy(const struct alloc *a, const struct mvcc_item *it)
+{
+    const struct mvcc_hist *h = hist_of(it);
+    struct mvcc_item *copy = alloc_new(a, item_bytes(it->key_len));
+    if (copy == NULL) return NULL;
+    memcpy(copy, it, item_bytes(it->key_len));
+    if (h == NULL) return copy;
+    copy->hist = alloc_new(a, hist_bytes(h->cap));
+    if (copy->hist == NULL) {
+        mvcc__item_free(a, copy);
+        return NULL;
+    }
+    memcpy(copy->hist, h, hist_bytes(h->count));
+    return copy;
+}
+
+size_t mvcc__item_bytes(const struct mvcc_item *it)
+{
+    return item_bytes(it->key_len) + (hist_of(it) == NULL ? 0 : hist_bytes(it->hist->cap));
+}
+
 /* How many entries are at or below `rev`. */
 static uint32_t hist_upper(const struct mvcc_hist *h, int64_t rev)
 {

@@ -502,6 +502,27 @@ void mvcc__tree_remove(struct mvcc_tree *t, struct mvcc_path *p)
     root_shrink(t);
 }
 
+void mvcc__tree_replace_leaf(struct mvcc_tree *t, struct mvcc_path *p, struct mvcc_leaf *copy)
+{
+    p->leaf = copy;
+    if (t->depth == 0) {
+        t->root = copy;
+        return;
+    }
+    p->branch[t->depth - 1]->child[p->at[t->depth - 1]] = copy;
+    path_refresh_lows(t, p);
+    uint32_t level = t->depth;
+    while (level > 0 && p->at[level - 1] == 0)
+        level--;
+    if (level == 0) return; /* it is the first leaf */
+    void *before = p->branch[level - 1]->child[p->at[level - 1] - 1];
+    for (; level < t->depth; level++) {
+        const struct mvcc_branch *b = before;
+        before = b->child[b->count - 1];
+    }
+    ((struct mvcc_leaf *)before)->next = copy;
+}
+
 /* --- building in bulk --- */
 
 struct level_ref {
