@@ -35,6 +35,7 @@ static const struct {
     {"alarms", "an-alarm-is-active"},
     {"condition", "a-member-has-stepped-aside"},
     {"quota", "the-quota-is-full"},
+    {"memory", "memory-is-short"},
     {"reclaimable", "the-store-is-mostly-free-pages"},
     {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing"},
     {"peer-urls", "nothing-listens-at-a-peer-url"},

@@ -381,6 +381,25 @@ static void check_quota(struct exam *x)
         exam_find(x, DOCTOR_OK, NULL, NULL, "the fullest store is at %.0f%% of its quota", fullest);
 }
 
+static void check_memory(struct exam *x)
+{
+    const struct probe *p = NULL;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        const struct metrics *m = &p->metrics;
+        const double stage = metrics_sum(m, "etcd_server_memory_shedding", "");
+        if (stage < 1) continue;
+        exam_find(x, stage < 2 ? DOCTOR_WARNING : DOCTOR_BROKEN, p,
+                  "raise --memory-limit, or delete keys and compact, or close watchers",
+                  "%s are refused at its memory limit of %s; it has %.0f keys and %.0f watchers",
+                  stage < 2 ? "large requests and new watchers" : "writes, ranges and new watchers",
+                  size_of((int64_t)metrics_sum(m, "etcd_server_memory_limit_bytes", "")).text,
+                  metrics_sum(m, "etcd_debugging_mvcc_keys_total", ""),
+                  metrics_sum(m, "etcd_debugging_mvcc_watcher_total", ""));
+    }
+    if (exam_found_nothing(x))
+        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports that it is short of memory");
+}
+
 static void check_reclaimable(struct exam *x)
 {
     const struct probe *p = NULL;
@@ -564,6 +583,7 @@ void doctor_examine(struct doctor *d)
                   {"alarms", check_alarms, true},
                   {"condition", check_condition, true},
                   {"quota", check_quota, true},
+                  {"memory", check_memory, true},
                   {"reclaimable", check_reclaimable, true},
                   {"sync-latency", check_sync_latency, true},
                   {"peer-urls", exam_peer_urls, true},

@@ -35,6 +35,7 @@ struct top_member {
     char name[SURVEY_NAME_BYTES];
     char endpoint[SURVEY_ENDPOINT_BYTES];
     const char *role;
+    bool short_of_memory; /* it refuses work for its --memory-limit */
     struct top_counters counters;
     double history[TOP_FIGURES][TOP_HISTORY];   /* the latest first */
     struct top_client clients[TOP_CLIENTS_MAX]; /* the busiest first */

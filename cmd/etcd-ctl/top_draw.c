@@ -107,7 +107,8 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
         cli_printf(out, " %-*s", ROLE_COLUMNS, m->role);
         for (size_t k = 0; k < TOP_FIGURES; k++)
             put_figure(m->history[k][0], FIGURES[k].unit, out);
-        cli_printf_visible(out, "  %s\n", m->endpoint);
+        cli_printf_visible(out, "  %s%s\n", m->endpoint,
+                           m->short_of_memory ? "  (short of memory)" : "");
     }
     if (graphs != TOP_NO_GRAPHS) put_graphs(f, name_width, graphs, columns, out);
     top_draw_clients(f, out);
@@ -130,6 +131,7 @@ void top_print_jsonl(const struct top_frame *f, struct cli_out *out)
                                m->history[k][0]);
             json_put_raw(&w, FIGURES[k].json, bytes_str(number));
         }
+        if (m->short_of_memory) json_put_raw(&w, "short_of_memory", bytes_str("true"));
         top_put_clients(m, &w);
         cli_json_end(out, &w);
     }

@@ -4,6 +4,7 @@
 #include "server/metrics_int.h"
 
 #include "base/err.h"
+#include "os/heap.h"
 
 #define COUNTS      c->s->counts
 #define COUNT(name) counter_get(&c->s->counts.name)

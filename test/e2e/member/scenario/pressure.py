@@ -63,6 +63,10 @@ def what_needs_memory_is_refused(folder):
                         ("get", "0", "--prefix", "--limit", "5"), ("snapshot", "save", folder + "/copy")):
             refused(m, *command)
         refused(m, "txn", input='\nput b "1"\n\n\n')
+        until(lambda: re.search(r"broken +memory .* limit of .* keys",
+                                m.ctl("doctor", check=False).stdout), "doctor's finding")
+        until(lambda: "(short of memory)" in m.ctl("top", "--count=1"), "the mark in top")
+        assert samples(m)["etcd_server_memory_in_use_bytes"] > 16 * MIB
         # What tells, frees or keeps goes on.
         expect(m.ctl("get", "a"), "a\n1\n")
         counted = m.ctl("get", "0", "--prefix", "--count-only", "-w", "fields")

@@ -19,7 +19,7 @@ from raw import varint
 from relay import Relay
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
-          "alarms", "condition", "quota", "reclaimable", "sync-latency", "peer-urls",
+          "alarms", "condition", "quota", "memory", "reclaimable", "sync-latency", "peer-urls",
           "peer-latency", "certificates"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
