@@ -17,13 +17,18 @@ struct place {
     char *group;
 };
 
+static FILE *open_at(const struct place *p, const char *name)
+{
+    char path[PATH_BYTES_MAX];
+    int n = snprintf(path, sizeof path, "%s%s%s/%s", p->root, p->controller, p->group, name);
+    return n > 0 && (size_t)n < sizeof path ? fopen(path, "re") : NULL;
+}
+
 /* Reads up to two numbers; "max" and a missing file give 0. */
 static void read_numbers(const struct place *p, const char *name, int64_t out[2])
 {
-    char path[PATH_BYTES_MAX];
     char text[NUMBERS_BYTES_MAX] = "";
-    int n = snprintf(path, sizeof path, "%s%s%s/%s", p->root, p->controller, p->group, name);
-    FILE *f = n > 0 && (size_t)n < sizeof path ? fopen(path, "re") : NULL;
+    FILE *f = open_at(p, name);
     if (f != NULL) {
         if (fgets(text, sizeof text, f) == NULL) text[0] = '\0';
         (void)fclose(f);
@@ -54,16 +59,37 @@ static uint64_t smaller(uint64_t a, uint64_t b)
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
+static uint64_t limit_from(int64_t bytes)
+{
+    return bytes > 0 && bytes < UNLIMITED_BYTES ? (uint64_t)bytes : 0;
+}
+
 static uint64_t bytes_in(const struct place *p, const char *name)
 {
     int64_t bytes[2];
     read_numbers(p, name, bytes);
-    return bytes[0] > 0 && bytes[0] < UNLIMITED_BYTES ? (uint64_t)bytes[0] : 0;
+    return limit_from(bytes[0]);
+}
+
+/* In v1 this is the only sign of a limit above the part of the hierarchy that is mounted. */
+static uint64_t inherited_bytes(const struct place *p)
+{
+    static const char NAME[] = "hierarchical_memory_limit ";
+    char line[NUMBERS_BYTES_MAX];
+    int64_t bytes = 0;
+    FILE *f = open_at(p, "memory.stat");
+    if (f == NULL) return 0;
+    while (fgets(line, sizeof line, f) != NULL) {
+        if (strncmp(line, NAME, strlen(NAME)) == 0) bytes = strtoll(line + strlen(NAME), NULL, 10);
+    }
+    (void)fclose(f);
+    return limit_from(bytes);
 }
 
 static uint64_t memory_at(const struct place *p)
 {
-    if (p->controller[0] != '\0') return bytes_in(p, "memory.limit_in_bytes");
+    if (p->controller[0] != '\0')
+        return smaller(bytes_in(p, "memory.limit_in_bytes"), inherited_bytes(p));
     return smaller(bytes_in(p, "memory.max"), bytes_in(p, "memory.high"));
 }
 

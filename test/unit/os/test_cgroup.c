@@ -91,6 +91,10 @@ static void the_smallest_memory_limit_counts_in_both_versions(void **state)
     put("memory/a", "memory.limit_in_bytes", "8192\n");
     assert_int_equal(memory_for("5:cpu:/\n4:memory:/a\n"), 8192);
     assert_int_equal(memory_for("5:cpu:/a\n4:memory:/\n"), 0);
+    put("memory", "memory.stat", "cache 1\nhierarchical_memory_limit 9223372036854771712\n");
+    assert_int_equal(memory_for("4:memory:/\n"), 0);
+    put("memory", "memory.stat", "cache 1\nhierarchical_memory_limit 65536\nrss 2\n");
+    assert_int_equal(memory_for("4:memory:/\n"), 65536);
 }
 
 int main(void)
