@@ -132,9 +132,11 @@ int proc_stats_read(struct proc_stats *out)
 
 unsigned proc_cpu_count(void)
 {
-    cpu_set_t set;
-    if (sched_getaffinity(0, sizeof set, &set) != 0) return 0;
-    unsigned count = (unsigned)CPU_COUNT(&set);
+    /* The call fails unless the mask has room for every possible processor. */
+    enum { CPUS_MAX = 32768 };
+    cpu_set_t sets[CPUS_MAX / CPU_SETSIZE] = {0};
+    if (sched_getaffinity(0, sizeof sets, sets) != 0) return 0;
+    unsigned count = (unsigned)CPU_COUNT_S(sizeof sets, sets);
     unsigned quota = cgroup_cpu_quota("/proc/self/cgroup", "/sys/fs/cgroup");
     return quota > 0 && quota < count ? quota : count;
 }

@@ -63,11 +63,15 @@ def threads_follow_the_affinity_mask(folder):
 
 
 def threads_are_at_most_eight_by_default(folder):
-    source = "int sched_getaffinity(int p, long n, long *set) { set[0] = -1; return 0; }"
+    source = ("int sched_getaffinity(int p, long n, long *set) {"  # 4,096 possible processors
+              "if (n < 512) return -1; set[0] = -1; return 0; }")
     build = ["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", folder + "/cpus.so"]
     subprocess.run(build, input=source, text=True, check=True)
+    plain = Member(folder).start()
+    usual = io_threads(plain)  # a CPU quota may allow only one
+    plain.stop()
     count = io_threads(Member(folder, env={"LD_PRELOAD": folder + "/cpus.so"}).start())
-    expect(1 <= count <= 8, True, f"{count} threads for 64 processors")
+    expect(min(2, usual) <= count <= 8, True, f"{count} threads for 64 processors")
 
 
 def read_frame(stream):
