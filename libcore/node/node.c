@@ -38,14 +38,15 @@ uint64_t node_ids_for_disk(uint64_t id)
     return id ^ UINT64_C(1) << (LOW_BITS - 1);
 }
 
-/* An earlier run may have given the ID, up to a year before this one or by a clock that was off. */
+/* The ID comes from a run that began up to four years before or after this one. A wider window
+ * would take in the ordinary IDs of a member whose clock began at 1970. */
 bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
-    const uint64_t year = UINT64_C(1) << 43;
+    const uint64_t window = UINT64_C(1) << 45;
     const uint64_t low = atomic_load_explicit(&ids->low, memory_order_relaxed);
     return (id & ~mask) == member_id << LOW_BITS &&
-           ((node_ids_for_disk(id) - low + year) & mask) < 2 * year;
+           ((node_ids_for_disk(id) - low + window) & mask) < 2 * window;
 }
 
 bool node_ids_gave(const struct node_ids *ids, uint64_t id)

@@ -134,9 +134,25 @@ static void no_entries_are_sent_across_a_refused_learner(void **state)
     end();
 }
 
+static void a_disk_alarm_is_known_from_a_member_of_another_age(void **state)
+{
+    const uint64_t now_ms = UINT64_C(1800000000000), year_ms = UINT64_C(366) * 86400000;
+    struct node_ids own, other;
+    node_ids_init(&own, 1, now_ms);
+    for (uint64_t ms = now_ms - 4 * year_ms; ms <= now_ms + 4 * year_ms; ms += year_ms) {
+        node_ids_init(&other, 2, ms);
+        const uint64_t id = node_ids_next(&other);
+        assert_true(node_ids_is_for_disk(&own, 2, node_ids_for_disk(id)));
+        assert_false(node_ids_is_for_disk(&own, 2, id));
+    }
+    node_ids_init(&other, 2, 0);
+    assert_false(node_ids_is_for_disk(&own, 2, node_ids_next(&other)));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_disk_alarm_is_known_from_a_member_of_another_age),
         cmocka_unit_test(no_entries_are_sent_across_a_refused_learner),
         cmocka_unit_test(a_change_is_made_and_answered),
         cmocka_unit_test(a_change_that_a_snapshot_overtook_changes_nothing),
