@@ -1,0 +1,104 @@
+"""Memory follows the data, with the threads of 64 cores: what work has needed goes back."""
+import json
+import re
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+
+from cores import many_cores
+from harness import Member, expect, until
+from kit import MIB, flood, noise
+from raw import KV, Raw, message, op_delete
+
+
+def start(folder, *flags):
+    return Member(folder, "--unsafe-no-fsync", "--io-threads=8", *flags,
+                  env=many_cores(folder)).start()
+
+
+def resident(m):
+    status = Path(f"/proc/{m.child.pid}/status").read_text()
+    return int(re.search(r"RssAnon:\s+(\d+)", status)[1]) << 10
+
+
+def settles(m, most):
+    try:
+        until(lambda: resident(m) <= most, f"at most {most // MIB} MiB", pause_s=0.1)
+    except AssertionError as error:
+        raise AssertionError(f"{error}; it has {resident(m) // MIB}") from None
+
+
+def fill(m, keys):
+    m.ctl("import", "--stdin0", input="".join(f"{key}\0v\0" for key in keys))
+
+
+def sorted_lists_leave_nothing(folder):
+    m = start(folder)
+    fill(m, (f"k{n:06}" for n in range(100000)))
+    m.stop()
+    fresh = resident(m.start())
+    by_modify = message((1, "k"), (2, "l"), (5, 1), (6, 3), (8, 1))
+    for _ in range(10):  # each connection goes to the next thread
+        load = flood(m, KV + "Range", by_modify, "-n1")
+        until(lambda load=load: "1 succeeded" in load.output(), "the end of a list")
+    settles(m, fresh + 16 * MIB)
+
+
+def idle_json_watchers_keep_no_event(folder):
+    m = start(folder)
+    body = json.dumps({"create_request": {"key": "YQ=="}})
+    with ExitStack() as stack:
+        readers = []
+        for _ in range(40):
+            link = stack.enter_context(socket.create_connection(("127.0.0.1", m.port), timeout=60))
+            link.sendall(f"POST /v3/watch HTTP/1.1\r\nHost: test\r\n"
+                         f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
+            readers.append(stack.enter_context(link.makefile("rb")))
+            next(line for line in readers[-1] if b"created" in line)
+        m.ctl("put", "a", input="v" * 1000000)
+        for reader in readers:
+            next(line for line in reader if line.endswith(b"}]}}\n"))
+        settles(m, 28 * MIB)
+
+
+def the_index_gives_its_holes_back(folder):
+    m = start(folder)
+    groups, tail = 2000, "k" * 200
+    fill(m, (f"{n // 50:04}/{n % 50:02}{tail}" for n in range(50 * groups)))
+    with Raw(m.endpoint) as raw:
+        for first in range(0, groups, 100):  # three of every 50 stay, apart from each other
+            for low, high in (("01", "17"), ("18", "34"), ("35", "50")):
+                raw.txn(success=[op_delete(f"{n:04}/{low}", f"{n:04}/{high}")
+                                 for n in range(first, first + 100)])
+        raw.compact(raw.put("last").header[3], physical=True)
+    m.ctl("defrag")
+    kept = [f"{n:04}/{k}{tail}" for n in range(groups) for k in ("00", "17", "34")]
+    expect(m.ctl("get", "0", "a", "--keys-only").split(), kept)
+    settles(m, 20 * MIB)
+
+
+def compressed_lists_share_one_budget(folder):
+    m = start(folder, "--memory-limit=64MiB")
+    values = noise(10 * MIB).hex()
+    m.ctl("import", "--stdin0", input="".join(f"k{n}\0{values[n << 16:(n + 1) << 16]}\0"
+                                              for n in range(320)))
+    m.stop()
+    m.start()
+    load = flood(m, KV + "Range", message((1, "k"), (2, "l")), "-n8", "-c8", "-H",
+                 "grpc-encoding: gzip", "-H", "grpc-accept-encoding: gzip")
+    peak = 0
+
+    def is_over():
+        nonlocal peak
+        peak = max(peak, resident(m))
+        return "8 done" in load.output()
+
+    until(is_over, "the end of the lists")
+    assert peak <= 48 * MIB, f"a peak of {peak // MIB} MiB"
+    assert int(re.search(r"\((\d+)\) data", load.output())[1]) > 8 * 10 * MIB, load.output()
+
+
+def register(tap):
+    for run in (sorted_lists_leave_nothing, idle_json_watchers_keep_no_event,
+                the_index_gives_its_holes_back, compressed_lists_share_one_budget):
+        tap.case("ageing: " + run.__name__.replace("_", " "), run)
