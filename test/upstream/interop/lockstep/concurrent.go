@@ -13,6 +13,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -38,6 +39,7 @@ type concurrent struct {
 	via                string
 	users              bool
 	duration           time.Duration
+	leastRounds        int          // of load, however long they take
 	tamper             func(*round) // for tests: changes what was recorded
 }
 
@@ -59,13 +61,31 @@ func (c *counts) print() {
 	}
 }
 
-const failedCalls = "undecided calls in rounds without a restart"
+// What the rounds without a restart have tried, by kind. The name of the kind follows.
+const served, undecided = "served: ", "undecided: "
 
-// enough fails a run in which the cluster has hardly served, since that shows no difference either.
+const undecidedSlack = 3 // a kind that is rare may meet a change of leader each time
+
+// enough fails a run in which the cluster has hardly served some kind of call, watcher or chore,
+// since that shows no difference either.
 func (c *counts) enough() error {
-	if c.of["compared events"] == 0 || c.of["compared reads"] <= c.of[failedCalls] {
-		return fmt.Errorf("only %d reads and %d events were compared, beside %d %s",
-			c.of["compared reads"], c.of["compared events"], c.of[failedCalls], failedCalls)
+	failed := 0
+	for _, name := range slices.Sorted(maps.Keys(c.of)) {
+		kind, is := strings.CutPrefix(name, undecided)
+		if !is {
+			continue
+		}
+		if failed += c.of[name]; c.of[name] > c.of[served+kind]+undecidedSlack {
+			return fmt.Errorf("%s: %d were undecided, and only %d served", kind, c.of[name], c.of[served+kind])
+		}
+	}
+	if c.of["compared reads"] <= failed {
+		return fmt.Errorf("only %d reads were compared, beside %d undecided calls", c.of["compared reads"], failed)
+	}
+	for _, name := range []string{"compared events", "expired leases"} {
+		if c.of[name] == 0 {
+			return fmt.Errorf("the run has no %s", name)
+		}
 	}
 	return nil
 }
@@ -81,7 +101,9 @@ func (s concurrent) run() error {
 	}
 	s.folder = folder
 	seen := &counts{of: map[string]int{}}
-	err = s.play(seen)
+	if err = s.play(seen); err == nil {
+		err = seen.enough()
+	}
 	seen.print()
 	if err != nil {
 		return fmt.Errorf("seed %d: %w\nlogs: %s", s.seed, err, folder)
@@ -108,8 +130,8 @@ func (s *concurrent) play(seen *counts) error {
 	log, shared := newRaftLog(c.members), &keyspace{}
 	var previous *round
 	var end time.Time
-	// Round 0 creates the users and the keys. At least one round of load follows.
-	for number := 0; number < 2 || time.Now().Before(end); number++ {
+	// Round 0 creates the users and the keys.
+	for number := 0; number <= s.leastRounds || time.Now().Before(end); number++ {
 		r := newRound(c, shared, number, previous)
 		if err := s.playRound(ctx, r, log, o); err != nil {
 			return fmt.Errorf("round %d (%s): %w", number, r.mix.name, err)
@@ -120,7 +142,7 @@ func (s *concurrent) play(seen *counts) error {
 			seen.add("rounds", 1)
 		}
 	}
-	return seen.enough()
+	return nil
 }
 
 func (s *concurrent) playRound(ctx context.Context, r *round, log *raftLog, o *oracle) error {

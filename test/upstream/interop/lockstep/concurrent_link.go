@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,6 +33,16 @@ type link struct {
 	conn       *grpc.ClientConn
 	web        *http.Transport
 	namespaced bool
+	slow       bool
+}
+
+// kind names the calls of a method over this link.
+func (l *link) kind(path string) string {
+	method := path[strings.LastIndex(path, "/")+1:]
+	if l.slow {
+		return method + " of slow clients"
+	}
+	return method
 }
 
 // slowConn stops reading now and then.
@@ -63,7 +74,7 @@ func dial(address, via string, slow bool) (*link, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<31 - 1)),
 		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(4 * window),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: quick, MinConnectTimeout: callLimit})}
-	l := &link{namespaced: via == viaNamespace, web: &http.Transport{MaxIdleConnsPerHost: 64,
+	l := &link{namespaced: via == viaNamespace, slow: slow, web: &http.Transport{MaxIdleConnsPerHost: 64,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return connect(ctx, "") }}}
 	if via == viaGateway {
 		options = append(options, gatewayOptionsOver(address, l.web)...)

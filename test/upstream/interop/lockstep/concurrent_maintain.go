@@ -36,7 +36,7 @@ func (r *round) spawnMaintenance(ctx context.Context, group *sync.WaitGroup) {
 		chores = append(chores, chore{"changes of permissions", time.Second, (*round).permit})
 	}
 	if len(r.cluster.members) > 1 {
-		chores = append(chores, chore{"transfers of leadership", 6 * time.Second, (*round).moveLeader})
+		chores = append(chores, chore{"requests to move the leader", 6 * time.Second, (*round).moveLeader})
 	}
 	if r.mix.restarts {
 		r.spawn(group, func() error { return r.restart(ctx, r.drawer(1000)) })
@@ -59,8 +59,9 @@ func (r *round) repeat(ctx context.Context, d *drawer, c chore) error {
 		cancel()
 		switch {
 		case err == nil:
-			r.cluster.seen.add(c.name, 1)
+			r.tally(served, c.name)
 		case r.isUndecided(err):
+			r.tally(undecided, c.name)
 			r.recover(ctx, root, err)
 		default:
 			return fmt.Errorf("%s: %w", c.name, err)

@@ -137,6 +137,13 @@ func (r *round) isUndecided(err error) bool {
 		errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || st.Message() == "raft proposal dropped"
 }
 
+// tally counts a try for counts.enough().
+func (r *round) tally(result, kind string) {
+	if r.number > 0 && !r.mix.restarts {
+		r.cluster.seen.add(result+kind, 1)
+	}
+}
+
 // recover prepares the next call after an undecided one.
 func (r *round) recover(ctx context.Context, user string, err error) {
 	if errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) {
@@ -144,9 +151,6 @@ func (r *round) recover(ctx context.Context, user string, err error) {
 	}
 	reason, _, _ := strings.Cut(status.Convert(err).Message(), "127.0.0.1")
 	r.cluster.seen.add(fmt.Sprintf("not compared: %.70s", reason), 1)
-	if !r.mix.restarts {
-		r.cluster.seen.add(failedCalls, 1)
-	}
 	time.Sleep(20 * time.Millisecond)
 }
 
@@ -164,7 +168,10 @@ func (r *round) call(ctx context.Context, l *link, user, path string, request pr
 	raise(&r.shared.revision, c.revision)
 	r.recorded.Add(int64(len(c.response)))
 	if c.undecided = err != nil && r.isUndecided(err); c.undecided {
+		r.tally(undecided, l.kind(path))
 		r.recover(ctx, user, err)
+	} else {
+		r.tally(served, l.kind(path))
 	}
 	return c
 }

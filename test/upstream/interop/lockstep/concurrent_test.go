@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -72,7 +73,7 @@ func TestConcurrentPlanted(t *testing.T) {
 	}
 	for expected, plant := range plants {
 		s := &concurrent{ours: ours(t), peer: ours(t), folder: t.TempDir(), seed: 3, members: 1,
-			ports: portsProgram, via: viaGRPC, tamper: plant}
+			ports: portsProgram, via: viaGRPC, leastRounds: 1, tamper: plant}
 		err := s.play(&counts{of: map[string]int{}})
 		if (err == nil) != (expected == "") || err != nil && !strings.Contains(err.Error(), expected) {
 			t.Errorf("expected %q, seen %v", expected, err)
@@ -106,12 +107,20 @@ func TestConcurrentWatcher(t *testing.T) {
 }
 
 func TestConcurrentEnough(t *testing.T) {
-	c := &counts{of: map[string]int{"compared events": 10, "compared reads": 10}}
-	if err := c.enough(); err != nil {
-		t.Error(err)
-	}
-	if c.add(failedCalls, 10); c.enough() == nil {
-		t.Error("a cluster that refuses its clients passes")
+	for name, changes := range map[string]map[string]int{
+		"right":                   {undecided + "Put": 50, undecided + "LeaseLeases": 1},
+		"most puts fail":          {undecided + "Put": 200},
+		"every deletion fails":    {undecided + "DeleteRange": 10},
+		"no read is compared":     {"compared reads": 0},
+		"no watcher has an event": {"compared events": 0},
+		"no lease expires":        {"expired leases": 0},
+	} {
+		c := &counts{of: map[string]int{"compared events": 1000, "compared reads": 1000,
+			"expired leases": 10, served + "Put": 100}}
+		maps.Copy(c.of, changes)
+		if err := c.enough(); (err == nil) != (name == "right") {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

@@ -76,9 +76,14 @@ func (r *round) watch(ctx context.Context, w *watchRecord, slow bool, limit int)
 	if err != nil && (errors.As(err, &wrong) || !r.isUndecided(err)) {
 		return fmt.Errorf("%v: %w", w, err)
 	}
-	if err != nil {
-		r.recover(ctx, ann, err)
+	if err == nil {
+		r.tally(served, l.kind("Watch"))
+		return nil
 	}
+	if w.start != 0 { // one that was not created is repeated at once, far more often than one is served
+		r.tally(undecided, l.kind("Watch"))
+	}
+	r.recover(ctx, ann, err)
 	return nil
 }
 

@@ -42,7 +42,7 @@ func main() {
 	flag.Int64Var(&s.least, "least", -1, "how often each kind of request and each error must have come (100 when there are 500,000 requests)")
 	flag.BoolVar(&s.users, "auth", false, "requests about users and roles, and random callers")
 	flag.BoolVar(&s.gateway, "gateway", false, "call our member through its JSON gateway")
-	var c concurrent
+	c := concurrent{leastRounds: len(mixes)}
 	flag.DurationVar(&c.duration, "concurrent", 0, "run the concurrent form for so long")
 	flag.IntVar(&c.members, "members", 3, "members of ours in the concurrent form")
 	flag.StringVar(&c.via, "via", viaGRPC, "the way of its clients: grpc, gateway, proxy or namespace")
