@@ -366,6 +366,12 @@ static void write_commit_at_rest(struct node_raft *n)
         out_write(n, (struct node_persist){0});
 }
 
+void node_raft_set_time(struct node_raft *n, int64_t now_ns)
+{
+    ASSERT(now_ns >= n->real_ns);
+    if (n->real_ns != 0) n->real_ns = now_ns; /* timeouts begin with the first tick */
+}
+
 int node_raft_tick(struct node_raft *n, int64_t now_ns)
 {
     ASSERT(now_ns >= n->real_ns);

@@ -50,6 +50,9 @@ void node_raft_free(struct node_raft *n);
 /* To be called every `tick_ns`; `now_ns` is monotonic. Ticks that a pause has made impossible are
  * not made up for. */
 int node_raft_tick(struct node_raft *n, int64_t now_ns);
+/* Gives the time at which the next requests arrive. Without it, their timeouts begin at the last
+ * tick, which may be from before a pause. */
+void node_raft_set_time(struct node_raft *n, int64_t now_ns);
 
 enum node_request_kind {
     NODE_REQUEST_NORMAL,

@@ -66,7 +66,7 @@ struct node__repair {
     int64_t since_ns;
     bool said_no_donor;
     bool unusable, abandoned; /* as in NODE_DAMAGED */
-    bool forced;   /* it has yet to apply the removals of --force-new-cluster */
+    bool forced;              /* it has yet to apply the removals of --force-new-cluster */
     /* The last request. */
     raft_id donor; /* 0: none */
     uint64_t serial;
@@ -114,8 +114,9 @@ struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
     struct raft *core;
-    /* Both as of the last tick. Awake time (doc/decisions/awake-time.md) advances by `tick_ns` at
-     * each, so counts of ticks are on that clock too. Real time is for deadlines and contacts. */
+    /* Awake time (doc/decisions/awake-time.md) advances by `tick_ns` at each tick, so counts of
+     * ticks are on that clock too. Real time is for deadlines and contacts, and is as of the last
+     * tick or request. */
     int64_t now_ns;
     int64_t real_ns;
     int64_t timeout_ns;

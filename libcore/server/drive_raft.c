@@ -44,6 +44,7 @@ static void take_wait(struct server *s, struct rpc_wait *w)
 
 static void take_chain(struct server *s, struct rpc_wait *w)
 {
+    node_raft_set_time(s->raft.node, now_ns(s));
     while (w != NULL) {
         struct rpc_wait *next = w->next; /* the wait may be answered and gone */
         take_wait(s, w);
