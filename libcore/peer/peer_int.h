@@ -35,6 +35,7 @@ struct peer_inlet {
     struct peer_link *link;   /* NULL: unused */
     struct loop_timer *timer; /* the read timeout, or the next check while reading is paused */
     struct peer_decoder decoder;
+    uint64_t woke_ns; /* when it was first heard after its silence; 0: not yet */
     bool streaming;
     bool paused;
 };

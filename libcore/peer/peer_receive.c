@@ -15,6 +15,7 @@ enum {
     RESET_DIALS = 4,
     RESET_REDIAL_MS = 5,
     PAUSE_POLL_MS = 2,
+    BACKLOG_MS = 200, /* see in_backlog() */
     PATH_BYTES_MAX = 64
 };
 
@@ -303,18 +304,34 @@ static void on_streaming(void *arg)
     log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);
 }
 
+/* Returns true while a stream that had fallen silent delivers what has waited in it. */
+static bool in_backlog(struct peer_inlet *in)
+{
+    if (in == in->reader->current) return false;
+    if (in->woke_ns == 0) in->woke_ns = peer__mono_ns();
+    return peer__mono_ns() - in->woke_ns < BACKLOG_MS * UINT64_C(1000000);
+}
+
+/* Raft repeats all other messages, and old ones would only disturb an election. */
+static bool is_of_client(const struct raft_message *m)
+{
+    return m->type == RAFT_MSG_PROP || m->type == RAFT_MSG_READ_INDEX;
+}
+
 static void on_piece(void *arg, struct bytes piece)
 {
     struct peer_inlet *in = arg;
     struct peer_reader *r = in->reader;
     struct peer_transport *t = r->member->t;
     counter_add_own(&r->member->counts.received_bytes, piece.len);
+    const bool old = in_backlog(in);
     struct raft_message m;
     int rc;
     while ((rc = peer_decode(&in->decoder, &piece, &m)) > 0) {
         const char *why = peer__forbidden(t, &m);
         if (why != NULL) log_reader(r, LOG_WARN, "failed to process Raft message", why);
-        if (why != NULL || FAILPOINT_TEXT("raftDropHeartbeat") != NULL) {
+        if (why != NULL || (old && !is_of_client(&m)) ||
+            FAILPOINT_TEXT("raftDropHeartbeat") != NULL) {
             raft_message_deinit(&m, t->opts.alloc);
         } else {
             peer__inbox_add(t, &m);

@@ -228,15 +228,19 @@ static void write_whole(int fd, struct bytes data)
     assert_int_equal(len, data.len);
 }
 
-static void write_message(int fd)
+/* Writes a heartbeat and a request for a read at once. */
+static void write_two_messages(int fd)
 {
-    const struct raft_message m = {.type = RAFT_MSG_HEARTBEAT, .from = 1, .to = 2};
+    const struct raft_message two[] = {{.type = RAFT_MSG_HEARTBEAT, .from = 1, .to = 2},
+                                       {.type = RAFT_MSG_READ_INDEX, .from = 1, .to = 2}};
     struct peer_encoder encoder = {.kind = PEER_STREAM_MESSAGE};
     struct buf frame;
     buf_init(&frame, &os_heap, 1024);
-    assert_int_equal(buf_reserve(&frame, peer_encoded_size(&encoder, &m)), 0);
     const struct peer_sink sink = peer_sink_of_buf(&frame);
-    peer_encode(&encoder, &m, &sink);
+    for (const struct raft_message *m = two; m < two + 2; m++) {
+        assert_int_equal(buf_reserve(&frame, peer_encoded_size(&encoder, m)), 0);
+        peer_encode(&encoder, m, &sink);
+    }
     write_whole(fd, buf_bytes(&frame));
     buf_deinit(&frame);
 }
@@ -258,12 +262,13 @@ static void a_silent_stream_is_read_until_its_successor_is_up(void **state)
     const int former = accept_stream(listener);
     write_whole(former, ok);
     const int successor = accept_stream(listener);
-    write_message(former);
-    EVENTUALLY(p->b.messages == 1);
+    write_two_messages(former);
+    EVENTUALLY(p->b.messages > 0);
+    assert_int_equal(p->b.messages, 1); /* the heartbeat is old */
     write_whole(successor, ok);
     EVENTUALLY(sock_peek(former, &byte) != E_AGAIN);
-    write_message(successor);
-    EVENTUALLY(p->b.messages == 2);
+    write_two_messages(successor);
+    EVENTUALLY(p->b.messages >= 2); /* it may have been silent too by now */
     sock_close(former);
     sock_close(successor);
     sock_close(listener);
