@@ -193,18 +193,15 @@ static void check_versions(struct exam *x)
     const struct probe *first = NULL;
     const struct probe *p = NULL;
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
-        if (p->status->version[0] == '\0') continue; /* it reports only its condition */
+        if (status_is_brief(p->status)) continue;
         if (first == NULL) first = p;
         if (strcmp(p->status->version, first->status->version) == 0) continue;
         exam_find(x, DOCTOR_WARNING, p, "finish the upgrade or downgrade, one member at a time",
                   "runs %s, but %s runs %s", p->status->version, first->name,
                   first->status->version);
     }
-    if (first == NULL) {
-        note_skipped(x);
-    } else if (exam_found_nothing(x)) {
+    if (first != NULL && exam_found_nothing(x))
         exam_find(x, DOCTOR_OK, NULL, NULL, "all run %s", first->status->version);
-    }
 }
 
 static void check_lag(struct exam *x)
@@ -567,28 +564,38 @@ static void sample_member(void *arg, struct probe *p, size_t index)
     probe_fetch_metrics(p);
 }
 
+/* What the most informative member has told. */
+enum knowledge { NOTHING, ANY_STATUS, FULL_STATUS };
+
+static enum knowledge knowledge_of(const struct survey *s)
+{
+    const struct probe *p = survey_newest(s);
+    if (p == NULL) return NOTHING;
+    return status_is_brief(p->status) ? ANY_STATUS : FULL_STATUS;
+}
+
 void doctor_examine(struct doctor *d)
 {
     static const struct {
         const char *name;
         void (*run)(struct exam *x);
-        bool needs_member; /* at least one that responds */
-    } CHECKS[] = {{"reachability", check_reachability, false},
-                  {"leader", check_leader, true},
-                  {"versions", check_versions, true},
-                  {"raft-lag", check_lag, true},
-                  {"history", exam_history, true},
-                  {"hashes", exam_hashes, true},
-                  {"auth-revision", exam_auth_revisions, true},
-                  {"alarms", check_alarms, true},
-                  {"condition", check_condition, true},
-                  {"quota", check_quota, true},
-                  {"memory", check_memory, true},
-                  {"reclaimable", check_reclaimable, true},
-                  {"sync-latency", check_sync_latency, true},
-                  {"peer-urls", exam_peer_urls, true},
-                  {"peer-latency", exam_peer_latency, true},
-                  {"certificates", check_certificates, false}};
+        enum knowledge needs;
+    } CHECKS[] = {{"reachability", check_reachability, NOTHING},
+                  {"leader", check_leader, ANY_STATUS},
+                  {"versions", check_versions, FULL_STATUS},
+                  {"raft-lag", check_lag, FULL_STATUS},
+                  {"history", exam_history, FULL_STATUS},
+                  {"hashes", exam_hashes, ANY_STATUS},
+                  {"auth-revision", exam_auth_revisions, ANY_STATUS},
+                  {"alarms", check_alarms, FULL_STATUS},
+                  {"condition", check_condition, ANY_STATUS},
+                  {"quota", check_quota, FULL_STATUS},
+                  {"memory", check_memory, ANY_STATUS},
+                  {"reclaimable", check_reclaimable, FULL_STATUS},
+                  {"sync-latency", check_sync_latency, ANY_STATUS},
+                  {"peer-urls", exam_peer_urls, ANY_STATUS},
+                  {"peer-latency", exam_peer_latency, ANY_STATUS},
+                  {"certificates", check_certificates, NOTHING}};
     struct exam x = {.d = d, .s = &d->survey};
     const struct probe *p = NULL;
     for (size_t i = 0; (p = exam_next_up(&x, &i)) != NULL;) {
@@ -599,7 +606,7 @@ void doctor_examine(struct doctor *d)
     for (size_t i = 0; i < sizeof CHECKS / sizeof *CHECKS; i++) {
         x.check = CHECKS[i].name;
         x.first_finding = d->findings.len;
-        if (!CHECKS[i].needs_member || survey_newest(x.s) != NULL) {
+        if (CHECKS[i].needs <= knowledge_of(x.s)) {
             CHECKS[i].run(&x);
         } else {
             note_skipped(&x);

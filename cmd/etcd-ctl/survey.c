@@ -81,6 +81,11 @@ void probe_fetch_metrics(struct probe *p)
                         (uint64_t)p->ctl->globals.command_timeout_ns);
 }
 
+bool status_is_brief(const Etcdserverpb__StatusResponse *status)
+{
+    return status->version[0] == '\0';
+}
+
 /* A request without credentials is answered at once, if only with a refusal. A member that has lost
  * its users with its store takes no login, but reports its condition: `p` keeps that client. */
 static bool is_running(struct probe *p, const struct cli_words *endpoint)
@@ -95,7 +100,7 @@ static bool is_running(struct probe *p, const struct cli_words *endpoint)
     if (ctl_dial(&anonymous, endpoint, &client, &ignored, NULL) != CLI_OK) return false;
     const int status = ctl_call(&anonymous, client, &ctl_rpc_status, &request.base, &p->arena,
                                 &answer, &ignored, &rc);
-    if (status == CLI_OK && ((const Etcdserverpb__StatusResponse *)answer)->version[0] == '\0') {
+    if (status == CLI_OK && status_is_brief((const Etcdserverpb__StatusResponse *)answer)) {
         p->client = client;
     } else {
         client_free(client);

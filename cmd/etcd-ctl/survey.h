@@ -64,6 +64,8 @@ const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s);
  * makes its data worthless. */
 bool probe_has_reason(const struct probe *p, enum node_reason reason);
 bool probe_is_closed(const struct probe *p);
+/* Returns true for the status of a member without a usable store: it gives only its condition. */
+bool status_is_brief(const Etcdserverpb__StatusResponse *status);
 
 /* Calls `visit` for each probe that has a status, all at once on threads, and waits for them. */
 typedef void (*survey_visit_fn)(void *arg, struct probe *p, size_t index);

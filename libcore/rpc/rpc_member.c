@@ -204,6 +204,7 @@ static void reply_condition(struct rpc_call *c, struct node_condition condition,
     header.member_id = c->t->member->member_id;
     out.header = &header;
     out.errors = errors;
+    out.dbsize = out.dbsizeinuse = 1; /* etcdctl divides by it */
     const int rc = reason_texts(condition, all, &c->t->scratch, errors, &out.n_errors);
     if (rc < 0) {
         rpc__fail(c, rc);

@@ -145,7 +145,8 @@ def without_its_users_it_shows_only_its_condition(folder):
     until(lambda: "serving client traffic" in victim.log(), "its client port")
     status = json.loads(victim.http("/v3/maintenance/status", "POST")[2])
     expect(set(status.pop("header")), {"cluster_id", "member_id"})
-    expect(status, {"errors": ["condition:store_damaged"]})
+    expect(status, {"errors": ["condition:store_damaged"], "dbSize": "1", "dbSizeInUse": "1"},
+           "etcdctl divides by the size")
     for path in ("/v2/members", "/v2/machines", "/v2/stats/self"):
         expect(victim.http(path)[0], 503, path)
     expect(victim.http("/v3/cluster/member/list", "POST")[0], 503)
@@ -153,6 +154,9 @@ def without_its_users_it_shows_only_its_condition(folder):
     for login in ((), (root,)):
         until(lambda flags=login: "has stepped aside: its store" in
               victim.ctl(*flags, "doctor", check=False).stdout, f"doctor {login} names the damage")
+    passed = [line.split()[1] for line in victim.ctl("doctor", check=False).stdout.splitlines()
+              if line.startswith("ok ")]
+    expect(set(passed) - {"memory"}, {"certificates"}, "nothing else is known")
     cluster.start()
     until(lambda: victim.http("/v2/members")[0] == 401, "the repair")
     expect_in("version", victim.insist(root, "endpoint", "status", "-w", "json"))
