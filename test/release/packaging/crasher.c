@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "os/fault.h"
 #include "os/thread.h"
 
@@ -42,9 +43,9 @@ static void crash(void *arg)
     const char *way = arg;
     if (strcmp(way, "overflow") == 0) function = recurse;
     if (strcmp(way, "smash") == 0) function = smash;
-    if (strcmp(way, "write") == 0) nowhere[UNMAPPED] = 1;          /* write */
-    if (strcmp(way, "assertion") == 0) fault_abort("it failed\n"); /* assertion */
-    function();                                                    /* call */
+    if (strcmp(way, "write") == 0) nowhere[UNMAPPED] = 1; /* write */
+    ASSERT(strcmp(way, "assertion") != 0);                /* assertion */
+    function();                                           /* call */
     calls++;
 }
 

@@ -17,6 +17,7 @@ from sources import TOOLS
 CRASHER = "test/release/packaging/crasher"
 PLANTED_FILE, PLANTED_FUNCTION = "libcore/mvcc/mvcc_write.c", "mvcc_write_put"
 ILLEGAL_INSTRUCTION = {"x86_64": b"\x0f\x0b", "aarch64": bytes(4)}
+FAILED = 'assertion failed: strcmp(way, "assertion") != 0\n'
 NO_CORE = ("prlimit", "--core=0")
 
 
@@ -52,7 +53,7 @@ def each_kind_names_its_line(folder):
                               ("call", signal.SIGSEGV, "backtrace:\n    unknown\n"),
                               ("overflow", signal.SIGSEGV, "program: etcd-crasher 1.2.3\n"),
                               ("smash", signal.SIGSEGV, "\nTo report this"),
-                              ("assertion", signal.SIGABRT, "failed\nfatal signal: SIGABRT\n")):
+                              ("assertion", signal.SIGABRT, FAILED + "fatal signal: SIGABRT\n")):
         done = crash(way)
         expect(done.returncode, -signum, way)
         expect_in(text, done.stderr, way)

@@ -8,6 +8,7 @@
 
 #include "base/err.h"
 #include "base/list.h"
+#include "os/clock.h"
 #include "os/heap.h"
 #include "os/loop.h"
 #include "os/thread.h"
@@ -392,6 +393,21 @@ static void a_timer_ticks_until_stopped(void **state)
     loop_free(t.loop);
 }
 
+static void a_pause_counts_as_one_step_of_awake_time(void **state)
+{
+    enum { DELAY_MS = 2 * LOOP_AWAKE_STEP_MS, ROUNDING_MS = 20 };
+    struct ticking t = {.loop = loop_ok(), .stop_at = 1};
+    assert_int_equal(loop_timer_open(t.loop, on_tick, &t, &t.timer), 0);
+    loop_timer_start_awake(t.timer, DELAY_MS);
+    (void)usleep(DELAY_MS * 1000); /* the pause itself */
+    const uint64_t resumed_ns = os_clock.mono_ns(os_clock.arg);
+    loop_run(t.loop);
+    const uint64_t waited_ms = (os_clock.mono_ns(os_clock.arg) - resumed_ns) / 1000000;
+    assert_true(waited_ms + ROUNDING_MS >= DELAY_MS - LOOP_AWAKE_STEP_MS);
+    loop_timer_close(t.timer);
+    loop_free(t.loop);
+}
+
 static void set_up_and_down(struct test_heap *h, void *arg)
 {
     (void)arg;
@@ -432,6 +448,7 @@ int main(void)
         cmocka_unit_test(a_watch_sees_the_other_side_close),
         cmocka_unit_test(a_watch_may_be_closed_in_its_own_call),
         cmocka_unit_test(a_timer_ticks_until_stopped),
+        cmocka_unit_test(a_pause_counts_as_one_step_of_awake_time),
         cmocka_unit_test(every_failing_allocation_is_answered),
     };
     return cmocka_run_group_tests_name("os/loop", tests, NULL, NULL);

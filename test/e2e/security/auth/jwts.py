@@ -11,7 +11,7 @@ import time
 from auth_api import BAD_TOKEN, DENIED, NO_USER, OK, OLD_REVISION, Api, secured
 from cluster import upstream
 from harness import Member, expect, expect_in, until
-from raw import one, op_range
+from raw import message, one, op_range
 
 KEY_OPTIONS = {
     "RS": ("RSA",), "PS": ("RSA",), "Ed": ("ED25519",),
@@ -100,6 +100,21 @@ def a_token_from_before_a_restore_cannot_read(folder, program=None):
         expect(api.put("a").status, OK)
 
 
+def tokens_of_other_revisions_cannot_watch_and_are_audited(folder):
+    with secured(folder, key_flag(folder, "HS256"), f"--audit-log={folder}/audit") as (member, api):
+        revision = one(api.must("AuthStatus"), 3)
+        for other in (revision - 1, revision + 1):
+            api.token = signed({"username": "alice", "revision": other})
+            watch = api.call("/etcdserverpb.Watch/Watch", message((1, message((1, "a")))), first=1)
+            expect_in(OLD_REVISION[1], one(watch.messages[0], 6, b"").decode(), other)
+            expect(api.range("a").status, OLD_REVISION)
+    member.stop()
+    with open(f"{folder}/audit") as audit:
+        found = [(line["method"], line["outcome"], line["error"])
+                 for line in map(json.loads, audit) if line["user"] == "alice"]
+    expect(found, [(method, "denied", OLD_REVISION[1]) for method in ("Watch", "Range")] * 2)
+
+
 def a_public_key_only_verifies(folder):
     with secured(folder, key_flag(folder, "RS256")) as (member, api):
         token = api.login("alice")
@@ -151,8 +166,8 @@ def register(tap):
              a_token_from_before_a_restore_cannot_read)
     tap.long_case("jwt: upstream agrees: a token from before a restore cannot read",
                   a_token_from_before_a_restore_cannot_read, upstream)
-    for case in (claims_are_checked, a_public_key_only_verifies, keys_are_reloaded,
-                 wrong_keys_are_refused):
+    for case in (claims_are_checked, tokens_of_other_revisions_cannot_watch_and_are_audited,
+                 a_public_key_only_verifies, keys_are_reloaded, wrong_keys_are_refused):
         tap.case("jwt: " + case.__name__.replace("_", " "), case)
     for method in ("PS384", "ES512", "EdDSA"):
         tap.case(f"jwt: {method} between two members", exchange, method, None)
