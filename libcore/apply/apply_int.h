@@ -110,6 +110,7 @@ struct apply_txn {
 
     struct bytes deleted_from; /* the lowest key of a from-key delete so far; empty: none */
     bool put_after_delete;     /* a put has followed inside that range */
+    bool ends_upstream;        /* a put was to keep a value or lease that is gone (hazard.h) */
 
     struct apply__tally tally;
 };
@@ -123,6 +124,8 @@ int apply__txn_set(struct apply_txn *x, const Etcdserverpb__TxnRequest *txn);
 int apply__txn_set_op(struct apply_txn *x, const struct apply__prog_op *op);
 /* 1 more, 0 done (then `answer`), or an error that is not the request's. */
 int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em);
+/* If `r` deletes from a key onwards, lowers `*lowest` to that key. An empty one stands for none. */
+void apply__note_from_key(struct bytes *lowest, const Etcdserverpb__DeleteRangeRequest *r);
 /* Drops what is in progress; the result stays. Safe at any time after init. */
 void apply__txn_deinit(struct apply_txn *x);
 

@@ -1,7 +1,7 @@
 /* Entries that this server applies, but on which upstream's panics whenever it reads them: in its
  * own WAL at a start, or from a leader. Once the state no longer has the hazard, a member takes a
  * snapshot and stops sending such an entry (doc/decisions/catch-up.md). While it runs,
- * `force_snapshot` of apply.h causes that; a start finds the entries with the function below.
+ * `force_snapshot` of apply.h causes that; a start finds the entries with the functions below.
  *
  * Thread: any. */
 #ifndef APPLY_HAZARD_H
@@ -9,6 +9,7 @@
 
 #include <stdbool.h>
 
+#include "base/alloc.h"
 #include "base/bytes.h"
 #include "pb/raftpb.h"
 
@@ -20,5 +21,10 @@ struct apply_hazard {
 /* Returns the hazard of `e`, into whose data the result points. An entry that does not parse has
  * none: apply reports it. */
 struct apply_hazard apply_hazard_of(const struct pb_entry *e);
+
+/* Returns whether `e` is a txn that may delete from a key onwards, and then put inside that range
+ * with ignore_value or ignore_lease. Which branches ran is not known, so all count. Without memory,
+ * a txn that may have such a deletion counts. */
+bool apply_may_keep_deleted(const struct pb_entry *e, const struct alloc *alloc);
 
 #endif

@@ -43,6 +43,7 @@ static int program_step(struct apply *a, uint32_t *budget)
     int rc = apply__txn_step(&a->txn, budget, &a->em);
     if (rc != 0) return rc;
     a->answer = a->txn.answer;
+    if (a->txn.ends_upstream) a->out->force_snapshot = true;
     if (a->txn.put_after_delete) {
         LOG(a->config.log, LOG_WARN,
             "a txn put a key inside a from-key range that it had deleted; upstream members can "
@@ -287,7 +288,7 @@ static int alarm_start(struct apply *a, const void *msg)
     const Etcdserverpb__AlarmRequest *r = msg;
     struct pb_alarm alarm = {.member_id = r->memberid, .type = (int32_t)r->alarm};
     int rc = 0;
-    /* An action outside the enum ends upstream's process; here it is answered without alarms. */
+    /* An action outside the enum changes nothing. Upstream crashes only at its proposer. */
     if (r->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET) {
         rc = alarm_list(a, alarm.type);
     } else if (r->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE) {

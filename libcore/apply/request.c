@@ -5,11 +5,12 @@
  * pb_unpack(). Both give the same for the same bytes (a test compares them). */
 #include "apply/apply_int.h"
 #include "apply/hazard.h"
+#include "apply/walk.h"
 #include "pb/unpack.h"
 #include "pb/wire.h"
 
 /* Fields of an InternalRaftRequest that are looked at by number. */
-enum { FIELD_ID = 1, FIELD_V2 = 2, FIELD_PUT = 4, FIELD_HEADER = 100 };
+enum { FIELD_ID = 1, FIELD_V2 = 2, FIELD_PUT = 4, FIELD_TXN = 6, FIELD_HEADER = 100 };
 enum { FIELD_VERSION_SET = 1300, VERSION_SET_TEXT = 1 };
 /* Fields of a v2 Request. */
 enum { V2_METHOD = 2, V2_PATH = 3 };
@@ -151,6 +152,46 @@ struct apply_hazard apply_hazard_of(const struct pb_entry *e)
         if (f.number == FIELD_VERSION_SET) hazard.version = field_of(f.data, VERSION_SET_TEXT);
     }
     return hazard;
+}
+
+/* Returns 1 or 0. Errors: E_NOMEM. */
+static int keeps_deleted(const Etcdserverpb__TxnRequest *txn, const struct alloc *alloc)
+{
+    struct apply__walk w;
+    struct bytes from = BYTES_EMPTY;
+    bool found = false;
+    int rc = 0;
+    apply__walk_init(&w, txn, alloc);
+    while (!found && (rc = apply__walk_next(&w)) > 0) {
+        if (rc != APPLY__OP) continue;
+        if (w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE) {
+            apply__note_from_key(&from, w.op->request_delete_range);
+        } else if (w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            const Etcdserverpb__PutRequest *p = w.op->request_put;
+            found = (p->ignore_value || p->ignore_lease) && from.len > 0 &&
+                    bytes_cmp(from, apply__bytes(p->key)) <= 0;
+        }
+    }
+    apply__walk_deinit(&w);
+    return rc < 0 ? rc : found;
+}
+
+bool apply_may_keep_deleted(const struct pb_entry *e, const struct alloc *alloc)
+{
+    /* The range_end of such a deletion. A start decodes only the few txns that have these bytes. */
+    static const uint8_t FROM_KEY[] = {0x12, 1, 0};
+    const struct bytes txn = e->type == PB_ENTRY_NORMAL ? field_of(e->data, FIELD_TXN)
+                                                        : BYTES_EMPTY;
+    if (txn.len == 0 || memmem(txn.data, txn.len, FROM_KEY, sizeof FROM_KEY) == NULL) return false;
+    struct arena arena;
+    ProtobufCMessage *base = NULL;
+    arena_init(&arena, alloc, APPLY_ARENA_BYTES_MAX);
+    int rc = pb_unpack_opts(&etcdserverpb__txn_request__descriptor, txn,
+                            &(struct pb_unpack_opts){.bounds = &committed_bounds, .alias = true},
+                            &arena, &base, NULL);
+    if (rc == 0) rc = keeps_deleted((const Etcdserverpb__TxnRequest *)base, alloc);
+    arena_deinit(&arena);
+    return rc == 1 || rc == E_NOMEM;
 }
 
 static const void *message_at(const Etcdserverpb__InternalRaftRequest *m, size_t offset)

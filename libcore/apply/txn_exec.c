@@ -88,6 +88,7 @@ static int put_lease(struct apply_txn *x, const struct apply__put *p)
     if (p->lease != LEASE_NONE && lease_find(x->leases, p->lease, NULL)) {
         return lease_attach(x->leases, p->lease, p->key);
     }
+    x->ends_upstream |= p->lease != LEASE_NONE;
     lease_detach(x->leases, p->key);
     return 0;
 }
@@ -101,6 +102,7 @@ static int put_prev(struct apply_txn *x, struct apply__put *p, struct errmsg *em
     int rc = mvcc_write_get(x->m, p->key, &row);
     /* With `inherit`, the txn's own from-key delete has removed the key. Upstream's process ends on
      * that entry; here there is no value and no lease to keep. */
+    x->ends_upstream |= inherit && rc == E_NOTFOUND;
     if (rc == E_NOTFOUND) return 0;
     if (rc < 0) return rc;
     if (inherit) rc = put_inherit(x, p, &row, em);
@@ -147,11 +149,11 @@ static int delete_result(struct apply_txn *x, struct apply_op *op)
     return 0;
 }
 
-static void note_from_key(struct apply_txn *x, const Etcdserverpb__DeleteRangeRequest *r)
+void apply__note_from_key(struct bytes *lowest, const Etcdserverpb__DeleteRangeRequest *r)
 {
     struct bytes key = apply__bytes(r->key);
     if (r->range_end.len != 1 || r->range_end.data[0] != 0) return;
-    if (x->deleted_from.len == 0 || bytes_cmp(key, x->deleted_from) < 0) x->deleted_from = key;
+    if (lowest->len == 0 || bytes_cmp(key, *lowest) < 0) *lowest = key;
 }
 
 static int exec_delete(struct apply_txn *x, const Etcdserverpb__DeleteRangeRequest *r,
@@ -166,7 +168,7 @@ static int exec_delete(struct apply_txn *x, const Etcdserverpb__DeleteRangeReque
         x->delete.arg = x->leases;
         x->delete.want_prev = r->prev_kv && x->result != NULL;
         x->delete_open = true;
-        note_from_key(x, r);
+        apply__note_from_key(&x->deleted_from, r);
         x->tally.deletes++;
         x->tally.ranges += r->prev_kv;
     }

@@ -193,6 +193,27 @@ static void so_are_names_and_urls_that_upstream_cannot_use(void **state)
         assert_int_equal(hazard_at("3.7.0", index), index);
 }
 
+/* Feeds a txn that deletes from "k" to `end`, and puts `key` with the field `flag` set. */
+static void delete_and_put(raft_index index, uint8_t end, uint8_t key, uint8_t flag)
+{
+    const uint8_t data[] = {0x32, 19,  0x12, 8, 0x1a, 6, 0x0a, 1, 'k', 0x12,
+                            1,    end, 0x12, 7, 0x12, 5, 0x0a, 1, key, (uint8_t)(flag << 3),
+                            1};
+    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, sizeof data)});
+}
+
+static void so_is_a_put_that_keeps_what_its_txn_has_deleted(void **state)
+{
+    enum { PREV_KV = 4, IGNORE_VALUE, IGNORE_LEASE };
+    delete_and_put(1, 0, 'j', IGNORE_VALUE);
+    delete_and_put(2, 0, 'k', PREV_KV);
+    delete_and_put(3, 'l', 'm', IGNORE_VALUE);
+    delete_and_put(4, 0, 'k', IGNORE_VALUE);
+    delete_and_put(5, 0, 'm', IGNORE_LEASE);
+    for (raft_index index = 1; index <= 5; index++)
+        assert_int_equal(hazard_at("3.7.0", index), index < 4 ? 0 : index);
+}
+
 static raft_index floor_at_start(struct simdisk *disk, raft_index newest, bool created)
 {
     static struct datadir dir;
@@ -228,6 +249,7 @@ int main(void)
         cmocka_unit_test_setup(one_before_any_request_was_restored, begin),
         cmocka_unit_test_setup(a_learner_that_never_was_a_member_was_refused, begin),
         cmocka_unit_test_setup(an_entry_that_sets_a_higher_version_is_a_hazard, begin),
+        cmocka_unit_test_setup(so_is_a_put_that_keeps_what_its_txn_has_deleted, begin),
         cmocka_unit_test_setup(so_is_a_v2_request_unless_it_was_overwritten, begin),
         cmocka_unit_test_setup(so_are_names_and_urls_that_upstream_cannot_use, begin),
         cmocka_unit_test_setup(the_file_keeps_the_snapshot_of_the_first_start, begin),

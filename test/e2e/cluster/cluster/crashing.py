@@ -1,0 +1,90 @@
+"""Entries that we apply, and that end upstream's process when it does. Only upstream and our first
+release propose them, so the test forwards them to the leader as such a member would."""
+import os
+
+from cluster import Cluster, upstream
+from divergence import utl
+from handover import go_on
+from harness import expect_in, until
+from raw import Raw, message, op_delete, op_put, op_txn, txn
+from recovery import LAX
+from values import HEADER, STEADY, forward, snapshots
+
+PUT, TXN = 4, 6
+IGNORE_VALUE, IGNORE_LEASE = (5, True), (6, True)
+LEASE = 0x1122334455667788
+REQUESTS = {
+    "ignore_value after a deletion":
+        (TXN, txn([], [op_delete("a", b"\0"), op_txn([], [op_put("k", "", IGNORE_VALUE)])])),
+    "ignore_lease with an unknown lease": (PUT, message((1, "k"), (2, "new"), IGNORE_LEASE)),
+}
+
+
+def restore_without_the_lease(cluster):
+    """In the backup, the row of the key's lease names another ID."""
+    source, backup = Cluster(f"{cluster.folder}/source", size=1).start()[0], f"{cluster.folder}/db"
+    with Raw(source.endpoint) as raw:
+        raw.call("/etcdserverpb.Lease/LeaseGrant", message((1, 3600), (2, LEASE)))
+        raw.put("k", "old", (3, LEASE))
+    source.ctl("snapshot", "save", backup)
+    source.kill()
+    with open(backup, "r+b") as file:
+        key = LEASE.to_bytes(8, "big")
+        content = file.read().replace(key + message((1, LEASE)), key + message((1, LEASE + 1)))
+        file.seek(0)
+        file.write(content)
+    for member in cluster.members:
+        storage = "bbolt" if os.path.basename(member.program) == "etcd" else "lmdb"
+        utl("snapshot", "restore", backup, "--skip-hash-check", f"--data-dir={member.data}",
+            f"--name={member}", f"--initial-cluster={cluster.initial_cluster()}",
+            f"--initial-advertise-peer-urls={member.peer_url}", f"--to-storage={storage}")
+
+
+def miss(folder, kind, program):
+    """Returns a member that runs `program`, and is down while the others commit the entry."""
+    cluster = Cluster(folder, STEADY, LAX, "--bcrypt-cost=4", programs=[None, None, program])
+    if "lease" in kind:
+        restore_without_the_lease(cluster)
+    cluster.start().make_leader(cluster[0])
+    if "lease" not in kind:
+        cluster[0].insist("put", "k", "old")
+    cluster[2].insist("get", "k")
+    cluster[2].stop()
+    forward(cluster, message((4, message((HEADER, message((1, 1))), REQUESTS[kind]))), lambda: True)
+    return cluster[2]
+
+
+def restart_the_others(absent):
+    for member in absent.cluster.others(absent):
+        member.kill()
+    for member in [member.spawn() for member in absent.cluster.others(absent)]:
+        member.wait_ready()
+
+
+def the_store_is_sent(folder, kind, restarts):
+    absent = miss(folder, kind, None)
+    until(lambda: all(snapshots(m) for m in absent.cluster.others(absent)), "snapshots")
+    if restarts:
+        restart_the_others(absent)
+    absent.start().insist("get", "k")
+    expect_in("applied snapshot", absent.log())
+
+
+def upstream_never_reads_it(folder, kind):
+    """One member has missed the entry, one gets a directory that has it, and one joins."""
+    absent = miss(folder, kind, upstream())
+    absent.start().insist("get", "k")
+    taker = absent.cluster[1]
+    taker.kill()
+    utl("migrate", "--to-storage=bbolt", f"--data-dir={taker.data}")
+    taker.program = upstream()
+    taker.start()
+    go_on(absent.cluster, upstream())
+
+
+def register(tap):
+    for kind in REQUESTS:
+        tap.case(f"crashing: the store is sent in place of {kind}", the_store_is_sent, kind, False)
+        if "lease" not in kind:
+            tap.long_case(f"crashing: a start finds {kind}", the_store_is_sent, kind, True)
+        tap.long_case(f"crashing: upstream never reads {kind}", upstream_never_reads_it, kind)
