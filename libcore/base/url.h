@@ -46,8 +46,8 @@ struct bytes url_unix_path(const struct url *u);
  * scheme. Its data is NULL without memory. */
 struct bytes url_clean(struct arena *arena, struct bytes url);
 
-/* Cleans, validates and sorts the peer URLs `urls` in place; the new texts live in `arena`. Host
- * names get upstream's escapes, since a member's ID depends on its URLs.
+/* Cleans, validates and sorts the peer URLs `urls` in place; the new texts live in `arena`. They
+ * get upstream's escapes, except in a socket's path, since a member's ID depends on its URLs.
  * Errors: E_CONFIG, with upstream's message; E_NOMEM. */
 int url_list_clean(struct arena *arena, struct bytes *urls, size_t count, struct errmsg *em);
 

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/punycode.h"
 #include "base/url.h"
 #include "net/net.h"
 
@@ -19,16 +20,32 @@ struct net_listener {
     void *arg;
 };
 
+/* Gives the host in "host:port" the form in which upstream dials it. False if it is too long. */
+static bool convert_host(struct net_address *a)
+{
+    char given[sizeof a->place];
+    memcpy(given, a->place, sizeof given);
+    const char *port = strrchr(given, ':');
+    ASSERT(port != NULL);
+    const struct bytes host = bytes_of((const uint8_t *)given, (size_t)(port - given));
+    if (!punycode_host(host, a->place, sizeof a->place - strlen(port))) return false;
+    memcpy(a->place + strlen(a->place), port, strlen(port) + 1);
+    return true;
+}
+
+static int too_long(const char *url, struct errmsg *em)
+{
+    errmsg_set(em, "URL \"%.32s...\" is too long", url);
+    return E_INVAL;
+}
+
 int net_address_parse(struct net_address *out, const char *url, struct errmsg *em)
 {
     struct url u;
     int rc = url_parse(&u, bytes_str(url), em);
     if (rc < 0) return rc;
     struct bytes place = u.unix_socket ? url_unix_path(&u) : u.authority;
-    if (place.len >= sizeof out->place) {
-        errmsg_set(em, "URL \"%.32s...\" is too long", url);
-        return E_INVAL;
-    }
+    if (place.len >= sizeof out->place) return too_long(url, em);
     size_t len = 0;
     for (size_t i = 0; i < place.len;) {
         /* As in "[fe80::1%25eth0]". A zone without the escape, which we once required, stays. */
@@ -39,6 +56,7 @@ int net_address_parse(struct net_address *out, const char *url, struct errmsg *e
         if (escaped) i += 2;
     }
     out->place[len] = '\0';
+    if (!u.unix_socket && out->place[0] != '[' && !convert_host(out)) return too_long(url, em);
     out->unix_socket = u.unix_socket;
     out->tls = u.scheme.data[u.scheme.len - 1] == 's';
     return 0;

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/err.h"
+#include "base/punycode.h"
 #include "base/url.h"
 #include "test_heap.h"
 
@@ -93,11 +94,14 @@ static void spelling_does_not_change_a_url(void **state)
     assert_false(url_same(bytes_str("a"), bytes_str("b")));
 }
 
-static void a_host_name_gets_upstreams_escapes(void **state)
+static void a_url_gets_upstreams_escapes(void **state)
 {
     static const char *const rows[][2] = {
         {"http://m\xc3\xbcller:1?\xc3\xbc", "http://m%C3%BCller:1?\xc3\xbc"},
         {"http://u@m%c3%bcller:1", "http://u@m%C3%BCller:1"},
+        {"http://a!%41:b:c@d@h:1#'[%7e", "http://a%21A:b%3Ac%40d@h:1#'[%7e"},
+        {"http://@h:1?a b#'[%7e !", "http://@h:1?a b#%27%5B~%20!"},
+        {"http://a b@h:1#%", "http://a b@h:1#%"},
         {"unix://\xc3\xbc:1", "unix://%C3%BC:1"},
         {"unix:\xc3\xbc:1", "unix:\xc3\xbc:1"},
         {"unix:///\xc3\xbc", "unix:///\xc3\xbc"},
@@ -116,6 +120,28 @@ static void a_host_name_gets_upstreams_escapes(void **state)
     arena_deinit(&arena);
 }
 
+static void a_host_name_is_converted_to_ascii(void **state)
+{
+    static const char *const rows[][2] = {
+        {"", ""},
+        {"Plain.test.", "Plain.test."},
+        {"Müller.test", "xn--mller-kva.test"},
+        {"a.почемужеонинеговорятпорусски", "a.xn--b1abfaaepdrnnbgefbadotcwatmq2g4l"},
+        {"3年b組金八先生.ü", "xn--3b-ww4c5e180e575a65lsy2b.xn--tda"},
+        {"😀-ü", "xn----eha29859a"}};
+    char out[128];
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        const size_t len = strlen(rows[i][1]);
+        assert_false(punycode_host(bytes_str(rows[i][0]), out, len));
+        assert_true(punycode_host(bytes_str(rows[i][0]), out, len + 1));
+        assert_string_equal(out, rows[i][1]);
+    }
+    uint8_t label[64];
+    memset(label, 0x80, sizeof label);
+    assert_true(punycode_host(bytes_of(label, 63), out, sizeof out));
+    assert_false(punycode_host(bytes_of(label, 64), out, sizeof out));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -123,7 +149,8 @@ int main(void)
         cmocka_unit_test(what_only_we_can_read_fails),
         cmocka_unit_test(the_message_names_the_url_and_its_fault),
         cmocka_unit_test(spelling_does_not_change_a_url),
-        cmocka_unit_test(a_host_name_gets_upstreams_escapes),
+        cmocka_unit_test(a_url_gets_upstreams_escapes),
+        cmocka_unit_test(a_host_name_is_converted_to_ascii),
     };
     return cmocka_run_group_tests_name("base: url", tests, NULL, NULL);
 }

@@ -7,7 +7,7 @@ import random
 import socket
 import subprocess
 
-from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from peer_port import ask
@@ -229,6 +229,30 @@ def a_host_name_that_is_not_ascii(folder, variable=None):
         expect_in(f"unix://%C3%BC:{cluster[1].peer_port}", listed(member, cluster[1])["peerURLs"])
 
 
+def founders_with_a_second_url(folder, form, program):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program, None])
+    urls = {m: [m.peer_url, form.format(port=m.peer_port)] for m in cluster.members}
+    for member, own in urls.items():
+        member.initial_cluster = ",".join(f"{m}={url}" for m in urls for url in urls[m])
+        member.flags += (f"--initial-advertise-peer-urls={','.join(own)}",)
+    return cluster
+
+
+def founders_agree_on_a_user_and_a_fragment(folder):
+    form = "http://a!%41:b:c@127.0.0.1:{port}#'[%7e ü"
+    go_on(founders_with_a_second_url(folder, form, upstream()).start())
+
+
+def founders_disagree_on_a_path_and_serve_nothing(folder):
+    """Each kind takes the other for another cluster. Written with escapes, the path works."""
+    cluster = founders_with_a_second_url(f"{folder}/raw", f"unix://{folder}/ü{{port}}", upstream())
+    for member in [member.spawn() for member in cluster.members]:
+        until(lambda m=member: "cluster ID mismatch" in m.log(), f"the complaint of {member}")
+    expect([READY in member.log() for member in cluster.members], [False, False])
+    cluster.kill()
+    founders_with_a_second_url(folder, f"unix://{folder}/%C3%BC{{port}}", upstream()).start()
+
+
 def names_with_nul_can_be_removed(folder):
     cluster = Cluster(folder, STEADY, size=2).start()
     member, user, role = cluster[0], "u\0ser", "r\0ole"
@@ -345,6 +369,9 @@ def register(tap):
         tap.case("values: " + case.__name__.replace("_", " "), case)
     tap.long_case("values: founders agree with upstream on a host name that is not ASCII",
                   a_host_name_that_is_not_ascii, "ETCD_PEER")
+    for case in (founders_agree_on_a_user_and_a_fragment,
+                 founders_disagree_on_a_path_and_serve_nothing):
+        tap.long_case("values: " + case.__name__.replace("_", " "), case)
     tap.long_case("values: generated URLs get upstream's verdict", generated_urls)
     tap.long_case("values: a user of 3.6 whose name is not UTF-8",
                   a_user_of_36_whose_name_is_not_utf_8)

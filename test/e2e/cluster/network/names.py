@@ -214,7 +214,20 @@ def resolver_schemes(folder):
         abstract.accept()[0].close()
 
 
+def names_that_are_not_ascii(folder, program=None):
+    """Only their "xn--" forms are known. Two members of ours need a lookup to reach each other."""
+    names = [f"Müller.{DOMAIN}", f"пример.{DOMAIN}"]
+    resolver.configure(hosts="".join(f"127.0.0.1 {n.encode('idna').decode()}\n" for n in names))
+    cluster = members(folder, names)
+    for member in cluster:
+        member.program = program or member.program
+    await_cluster([m.spawn() for m in cluster])
+
+
 def add(tap):
+    tap.case("a name that is not ASCII is looked up in its xn-- form", names_that_are_not_ascii)
+    tap.long_case("upstream looks up the same form",
+                  lambda f: names_that_are_not_ascii(f, upstream()))
     tap.case("a silent name server delays a cluster", slow_names, 3)
     tap.long_case("so does one that is slower than a stream's deadline", slow_names, 9)
     tap.long_case("so does one that peers need for checking certificates", slow_names_with_tls)
