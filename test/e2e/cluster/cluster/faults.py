@@ -138,7 +138,7 @@ def fault_run(folder, count, programs=None):
     run = Run(folder, seed, programs)
     for fault, role in (EACH_ONCE + run.random.choices(ALL, k=count))[:count]:
         run.inject(fault, role)
-    run.finish()
+    run.finish(handed_over=len(run.ours()) < len(run.cluster.members))
 
 
 def sanitized_run(folder, count, build):
@@ -168,7 +168,7 @@ def swapping_run(folder, rounds):
             run.inject(fault, victim)
         repeated = repeated or any(m.metric(REPEATED) for m in run.cluster.members)
     expect(repeated, True, "some write was repeated")
-    run.finish()
+    run.finish(handed_over=True)
 
 
 def mixed_snapshots(folder, ours):

@@ -1,16 +1,17 @@
 """Rows of doc/differences.md, and rules of the lockstep comparison, that touch replicated state or
 files. Each case takes upstream through the code that later reads the difference."""
+import contextlib
 import os
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
-from handover import expect_equal_tables, go_on, join
+from handover import expect_equal_tables, go_on, join, leave
 from harness import BIN, expect, expect_in, until
 from raw import KV, MAINTENANCE, Raw, message, one, op_delete, op_put, txn
 from recovery import LAX
 from rows import rows_of
 
-ACTIVATE, UNKNOWN_ALARM = 1, 7
+ACTIVATE, UNKNOWN_ACTION, UNKNOWN_ALARM = 1, 3, 7
 
 
 def call(member, path, body=b""):
@@ -39,6 +40,8 @@ def a_missing_auth_revision_is_hashed(folder, variable=None):
     expect_in("applied snapshot", joiner.log())
     founders, joiners = whole_hashes(cluster)
     expect(founders, joiners)
+    if variable:
+        go_on(cluster)
 
 
 def every_table_and_the_whole_hash_are_equal(folder):
@@ -90,7 +93,7 @@ def to_upstream(member, program, *options):
 
 def a_put_that_only_we_keep_goes_to_upstream(folder):
     """Upstream loses a put after a deletion in one txn, if it compacts at that revision."""
-    cluster = Cluster(folder, programs=[upstream(), None]).start()
+    cluster = Cluster(folder, LAX, *EARLY_SNAPSHOTS, programs=[upstream(), None]).start()
     theirs, ours = cluster.members
     theirs.insist("put", "k", "old")
     call(theirs, KV + "Txn", txn([], [op_delete("a", b"\0"), op_put("k", "new")]))
@@ -103,6 +106,9 @@ def a_put_that_only_we_keep_goes_to_upstream(folder):
     ours.insist("defrag")
     ours.stop()
     expect(ours.start().insist("get", "k"), "k\nnew\n")
+    leave(cluster, theirs)  # which has lost the row
+    fill_the_log(ours)  # a joiner would lose it too, if it applied the entries
+    go_on(cluster, upstream())
 
 
 def upstream_starts_on_what_a_kill_leaves(folder):
@@ -192,6 +198,25 @@ def upstream_stores_a_hash_that_it_cannot_verify(folder):
     ours.insist("--user=root:secret", "auth", "disable")
     theirs.insist("get", "a")
     expect(rows_of(theirs)["authUsers"], rows_of(ours)["authUsers"])
+    ours.stop()
+    ours.flags = theirs.flags  # so that root gets a password that all members can verify
+    ours.start()
+    go_on(cluster, upstream())
+
+
+def an_unknown_alarm_action_ends_only_its_proposer(folder, variable):
+    """So the entry needs no barrier: the proposer replays it, and a joiner gets it from us."""
+    cluster = Cluster(folder, "--election-timeout=3000", programs=[upstream(variable), None])
+    theirs, ours = cluster.start().members
+    with contextlib.suppress(OSError, AssertionError):
+        call(theirs, MAINTENANCE + "Alarm", message((1, UNKNOWN_ACTION)))
+    until(lambda: not theirs.running, "upstream ends")
+    expect_in("nil pointer", theirs.log())
+    theirs.start()
+    cluster.make_leader(ours)
+    joiner = join(cluster, upstream(variable))
+    expect("applied snapshot" in joiner.log(), False)
+    go_on(cluster)
 
 
 def register(tap):
@@ -204,6 +229,7 @@ def register(tap):
         tap.long_case("harmless: " + case.__name__.replace("_", " "), case)
     for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
         for case in (a_compaction_at_zero_raises_no_alarm, upstream_finishes_our_compaction,
-                     upstream_takes_a_cluster_that_we_have_forced):
+                     upstream_takes_a_cluster_that_we_have_forced,
+                     an_unknown_alarm_action_ends_only_its_proposer):
             tap.long_case(f"harmless: beside {version}, {case.__name__.replace('_', ' ')}", case,
                           variable)

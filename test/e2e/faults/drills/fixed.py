@@ -1,7 +1,8 @@
 """Stories after which every member must serve the right data, however their steps are timed."""
 import namespace
+import programs
 import story
-from harness import expect
+from harness import Skip, expect
 from judge import judge
 
 SHORT = [
@@ -23,12 +24,18 @@ LONG = [
     "found a b c +scrub; damage a b c +overwritten +same +live",
     "grow a b +careful; unmount a; mount a",
     "found a +scrub; restore a; damage a +overwritten; add b",
+    "found a b c +snapshots; rollback a b c +upstream",
+    "found a b c +wal-dir; kill b; rollback b +upstream; restore a b c +etcdutl +bump",
 ]
 
 
 def ends_well(folder, text):
     namespace.require()
-    verdict = judge(story.parse(text), f"{folder}/story", strict=True)
+    steps = story.parse(text)
+    for option in programs.lacking():
+        if any(option in step.options for step in steps):
+            raise Skip(f"{programs.VARIABLES[option]} does not name the program for +{option}")
+    verdict = judge(steps, f"{folder}/story", strict=True)
     expect(verdict.failed, "", "\n".join([verdict.summary, *verdict.members]))
 
 

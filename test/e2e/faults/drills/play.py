@@ -10,6 +10,7 @@ import sys
 import threading
 import traceback
 
+import aftermath
 import checks
 import membership
 import mishaps
@@ -180,6 +181,9 @@ def main(text, mode, patience_s):
             perform(fleet, step)
         end_causes(fleet)
         outcome = await_end(fleet, lenient=mode != "strict")
+        if mode == "strict" and aftermath.is_due(steps) \
+                and not outcome["violation"] and not outcome["open"]:
+            aftermath.use(fleet)
     except Violation as violation:
         outcome = {"violation": violation.args, "right": [], "open": [], "members": []}
     note(*outcome["members"])

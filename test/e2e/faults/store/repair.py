@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
+from handover import go_on
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, tool, utl
 
@@ -313,6 +314,9 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
 
     until(repaired, "a snapshot", deadline_s=3 * DEADLINE_S, pause_s=0.1)
     expect_repaired(cluster, victim, pairs)
+    if other is upstream:
+        cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
+        go_on(cluster, upstream())
 
 
 def a_follower_is_the_donor_under_upstreams_leader(folder):
@@ -322,6 +326,7 @@ def a_follower_is_the_donor_under_upstreams_leader(folder):
     cluster[0].ctl("get", "/noise/1", "-w", "json", check=False)
     expect_repaired(cluster, cluster[0], pairs)
     expect_in("sending the store to a member whose own is damaged", cluster[1].log())
+    go_on(cluster, upstream())
 
 
 def a_kill_at_any_moment_leaves_a_member_that_repairs_itself(folder):
