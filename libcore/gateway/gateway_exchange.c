@@ -9,7 +9,10 @@ enum {
     ERROR_BYTES_MAX = 4096,
     /* A piece of input may arrive on top of an incomplete request of the largest size. */
     INPUT_SLACK_BYTES = 1024 * 1024,
-    KEPT_BYTES_MAX = 256 * 1024 /* a larger buffer is freed after use */
+    KEPT_BYTES_MAX = 256 * 1024, /* a larger buffer is freed after use */
+    /* Each stream has a buffer for its longest value. A larger one is freed after this pause. */
+    IDLE_BYTES_MAX = 16 * 1024,
+    IDLE_MS = 1000
 };
 
 struct gateway_exchange *gateway__exchange_new(struct gateway *g, struct http1_conn *conn)
@@ -32,6 +35,7 @@ void gateway__exchange_free(struct gateway_exchange *x)
     http1_conn_set_data(x->conn, NULL);
     rpc_local_close(x->call);
     if (x->deadline != NULL) loop_timer_close(x->deadline);
+    if (x->idle != NULL) loop_timer_close(x->idle);
     alloc_free(x->g->pool, x->websocket, sizeof *x->websocket);
     buf_deinit(&x->input);
     buf_deinit(&x->error_text);
@@ -189,6 +193,23 @@ static void regulate_input(struct gateway_exchange *x)
 
 /* --- responses -------------------------------------------------------------------------------- */
 
+static void on_idle(void *arg)
+{
+    struct gateway_exchange *x = arg;
+    transcode_response_deinit(&x->response);
+    transcode_response_init(&x->response, x->g->pool);
+}
+
+/* Without memory for the timer, the buffer stays until the next try. */
+static void await_idleness(struct gateway_exchange *x)
+{
+    if (x->in_message || x->response.rest.cap <= IDLE_BYTES_MAX) {
+        if (x->idle != NULL) loop_timer_stop(x->idle);
+    } else if (x->idle != NULL || loop_timer_open(x->g->opts.loop, on_idle, x, &x->idle) == 0) {
+        loop_timer_start(x->idle, IDLE_MS, 0);
+    }
+}
+
 /* Writes the next thing that is due. Returns false when there is none, or no buffer space. */
 static bool reply_next(struct gateway_exchange *x)
 {
@@ -229,6 +250,7 @@ void gateway__advance(void *arg)
         gateway__exchange_free(x);
     } else {
         regulate_input(x);
+        await_idleness(x);
     }
     shrink(&g->json);
     shrink(&g->scratch);

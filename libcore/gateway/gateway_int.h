@@ -38,6 +38,7 @@ struct gateway_exchange {
     const struct gateway_route *route;  /* NULL if the request has none; it has then failed */
     struct rpc_local *call;             /* NULL once it has failed */
     struct loop_timer *deadline;        /* NULL without Grpc-Timeout */
+    struct loop_timer *idle;            /* NULL until a stream has had a large value */
     struct websocket_reader *websocket; /* NULL over plain HTTP */
     uint16_t close_status;              /* for the WebSocket's close frame */
 

@@ -193,8 +193,5 @@ int transcode_response_end(struct transcode_response *r, struct json_writer *w)
 {
     if (r->rest.len > 0 || r->frames.len != sizeof(struct frame)) return E_PROTO;
     close_message(r, w);
-    const struct alloc *alloc = r->rest.alloc;
-    buf_deinit(&r->rest); /* it is as long as the longest value, and a stream may now idle */
-    buf_init(&r->rest, alloc, FIELD_BYTES_MAX);
     return w->rc;
 }

@@ -252,6 +252,12 @@ static void tell_writable(struct http1_conn *c)
     if (c->handler->on_writable != NULL) c->handler->on_writable(c->handler->arg, c);
 }
 
+static void out_free(struct http1_conn *c)
+{
+    buf_deinit(&c->out);
+    buf_init(&c->out, c->alloc, HTTP1_OUT_BYTES_MAX);
+}
+
 void http1_conn_sent(struct http1_conn *c, size_t n)
 {
     ASSERT(n <= c->out.len - c->out_sent);
@@ -259,6 +265,7 @@ void http1_conn_sent(struct http1_conn *c, size_t n)
     if (n > 0) c->stalled_ns = 0;
     /* Moved down only when half is sent, so that a slow reader does not make it quadratic. */
     if (c->out_sent == c->out.len) {
+        if (c->state != HTTP1__STREAMING && c->out.cap > HTTP1_OUT_KEPT_BYTES) out_free(c);
         buf_reset(&c->out);
         c->out_sent = 0;
     } else if (c->out_sent > c->out.len / 2) {
@@ -266,10 +273,6 @@ void http1_conn_sent(struct http1_conn *c, size_t n)
         c->out_sent = 0;
     }
     tell_writable(c);
-    if (c->out.len == 0 && c->out.cap > HTTP1_OUT_KEPT_BYTES) { /* and the handler had no more */
-        buf_deinit(&c->out);
-        buf_init(&c->out, c->alloc, HTTP1_OUT_BYTES_MAX);
-    }
     http1__go_on(c);
     if (c->eof) http1_conn_eof(c);
 }
@@ -285,6 +288,16 @@ static uint64_t due_ns(const struct http1_conn *c)
     return limit < HTTP1_NEVER - c->state_ns ? c->state_ns + limit : HTTP1_NEVER;
 }
 
+/* Frees the large buffer of a stream that has become idle. Returns when to look again. */
+static uint64_t tick_out(struct http1_conn *c)
+{
+    if (c->state != HTTP1__STREAMING || c->out.cap <= HTTP1_OUT_KEPT_BYTES) return HTTP1_NEVER;
+    if (c->out.len > 0) c->out_free_ns = c->now_ns + HTTP1_OUT_KEPT_NS;
+    if (c->now_ns < c->out_free_ns) return c->out_free_ns;
+    out_free(c);
+    return HTTP1_NEVER;
+}
+
 uint64_t http1_conn_tick(struct http1_conn *c, uint64_t now_ns)
 {
     c->now_ns = now_ns;
@@ -298,7 +311,8 @@ uint64_t http1_conn_tick(struct http1_conn *c, uint64_t now_ns)
         else
             http1__refuse(c, 408);
     }
-    return due_ns(c);
+    const uint64_t out_ns = tick_out(c);
+    return out_ns < due_ns(c) ? out_ns : due_ns(c);
 }
 
 bool http1_conn_want_read(const struct http1_conn *c)

@@ -12,8 +12,10 @@
 #define HTTP1_BACKLOG_BYTES 65536
 /* What a reader that does not look at http1_conn_want_read() may pile up at most. */
 #define HTTP1_BACKLOG_BYTES_MAX (1024 * 1024)
-/* A larger output buffer is freed when all of it has been sent, since a stream may then idle. */
+/* A larger output buffer is freed when its response has been sent, or its stream has been idle for
+ * this long. Freeing it after each message would cost a busy stream more than filling it does. */
 #define HTTP1_OUT_KEPT_BYTES ((size_t)64 * 1024)
+#define HTTP1_OUT_KEPT_NS    UINT64_C(1000000000)
 /* Of one answer: a guard against our own mistakes, not a limit of clients. */
 #define HTTP1_OUT_BYTES_MAX (1024 * 1024 * 1024)
 
@@ -77,6 +79,8 @@ struct http1_conn {
     struct buf out;
     size_t out_sent;
     uint64_t stalled_ns; /* first seen with much to send, of which nothing has left since; or 0 */
+
+    uint64_t out_free_ns; /* when a large `out` is freed, unless a tick finds more in it */
 };
 
 /* The one setter of the state. */

@@ -222,6 +222,24 @@ static void a_request_head_cannot_be_forged(void **state)
                 "POST /p HTTP/1.1\r\nHost: h:1\r\nA: b  C: d\r\nContent-Length: 2\r\n\r\n");
 }
 
+static void a_stream_keeps_its_large_buffer_until_it_is_idle(void **state)
+{
+    static const uint8_t EVENT[256 * 1024];
+    struct world *w = *state;
+    uint64_t due_ns = 2;
+    feed(w, POST "Content-Length: 0\r\n\r\n");
+    assert_int_equal(http1_begin(w->conn, &(struct http1_response){.status = 200}), 0);
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(http1_write(w->conn, bytes_of(EVENT, sizeof EVENT)), 0);
+        due_ns = http1_conn_tick(w->conn, due_ns - 1);
+        http1_conn_sent(w->conn, http1_conn_out(w->conn).len);
+        assert_int_equal(http1_conn_tick(w->conn, due_ns - 1), due_ns);
+        assert_true(w->heap.live_bytes > sizeof EVENT);
+    }
+    assert_int_equal(http1_conn_tick(w->conn, due_ns), HTTP1_NEVER);
+    assert_true(w->heap.live_bytes < sizeof EVENT);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -230,6 +248,7 @@ int main(void)
         CASE(a_streamed_body_has_no_size_limit_and_keeps_the_connection),
         CASE(a_held_body_waits_until_it_is_resumed),
         CASE(a_response_may_stream_while_the_body_arrives),
+        CASE(a_stream_keeps_its_large_buffer_until_it_is_idle),
         CASE(a_truncated_body_is_aborted),
         CASE(a_malformed_chunk_is_refused_and_aborted),
         CASE(the_end_of_input_during_a_response_is_reported_once),
