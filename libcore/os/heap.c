@@ -9,9 +9,10 @@
 
 enum {
     /* Left alone, glibc raises these two up to 32 and 64 MiB. Each thread's arena then keeps that
-     * much at its top, which malloc_trim() does not reach. */
-    MAPPED_BYTES_MIN = 2 * 1024 * 1024,
-    TOP_BYTES_MAX = 256 * 1024,
+     * much at its top, which malloc_trim() does not reach. With less than this, puts and events
+     * of 100 kB to 1 MB fault the same pages in again and again. */
+    MAPPED_BYTES_MIN = 4 * 1024 * 1024,
+    TOP_BYTES_MAX = 2 * 1024 * 1024,
     COUNTERS = 32,
     CACHE_LINE_BYTES = 64
 };
