@@ -4,7 +4,8 @@
  * its items, which the heap places side by side. The originals are freed many at a time, because
  * the heap would otherwise give each one's place to the next copy.
  *
- * The rows of a view point at keys in items, so a leaf is passed over while any view is open. */
+ * The rows of a view point at keys in items, so a leaf is passed over while any view is open. That
+ * includes the view which each I/O thread with watchers keeps. */
 #include "mvcc/mvcc_int.h"
 
 enum {
