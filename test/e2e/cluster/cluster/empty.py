@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, last_release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
 from disks import utl
 from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, history, history_id,
                         mark, restore)
@@ -368,7 +368,7 @@ def register(tap):
             ("the first of two is wiped beside upstream's", the_first_of_two_is_wiped, upstream),
             ("the wiped first member never serves", it_never_serves, lambda: None),
             ("nor beside upstream's members", it_never_serves, upstream),
-            ("nor beside those of the last release", it_never_serves, last_release),
+            ("nor beside those of 0.2.0", it_never_serves, lambda: release("0.2.0")),
             ("a young founder yields in spite of writes", the_others_return_later, False),
             ("an established founder only reports", the_others_return_later, True),
             ("two run beneath their volumes", two_return_empty, the_volumes_appear),

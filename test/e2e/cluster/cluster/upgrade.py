@@ -71,3 +71,5 @@ def register(tap):
     name = "upgrade: a cluster of 0.2.0 rolls forward and back"
     tap.long_case(f"{name} under load", under_load, "0.2.0")
     tap.long_case(f"{name} with long values", with_long_values, "0.2.0")
+    tap.long_case("upgrade: a cluster of 0.3.0 rolls forward and back under load", under_load,
+                  "0.3.0")

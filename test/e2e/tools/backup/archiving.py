@@ -8,7 +8,7 @@ import subprocess
 from datetime import datetime
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, Cluster, last_release
+from cluster import QUICK_ELECTIONS, Cluster, release
 from harness import expect, expect_in, until
 from kit import add_cases, backup, flip, gauges, manifests, newest_file, restored, sequences
 from restoring import now
@@ -217,15 +217,16 @@ def manifests_without_the_newer_members_work(folder):
     expect(sequences(backups), [1, 2, 4])
 
 
-def the_last_release_and_this_one_read_each_other(folder):
-    old = os.path.dirname(last_release())
+def a_release_and_this_one_read_each_other(folder, version):
+    old, timeless = os.path.dirname(release(version)), version == "0.2.0"
     server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
     backup(server, backups, ctl=f"{old}/etcd-ctl")
     put(server, "key", "1")
     subprocess.run([f"{old}/etcd-wal", "archive", server.data, archive], check=True,
                    capture_output=True)
     keys, log = restored(folder, backups, "--replay", archive, "--to-time", now())
-    expect((keys, "is unknown" in log, "did not record" in log), ({"key": "1"}, True, True), log)
+    expect((keys, "is unknown" in log, "did not record" in log),
+           ({"key": "1"}, timeless, timeless), log)
     backup(server, backups, "--keep=1", "--archive", archive)
     put(server, "key", "2")
     archiver = follow(server.data, archive)
@@ -278,5 +279,7 @@ def add(tap):
                the_archiver_follows_its_archive_to_another_disk,
                times_beyond_the_segments_claim_nothing, verify_covers_the_archive,
                a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
-              [the_last_release_and_this_one_read_each_other,
-               a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
+              [a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
+    for version in ("0.2.0", "0.3.0"):
+        tap.long_case(f"archiving: {version} and this release read each other",
+                      a_release_and_this_one_read_each_other, version)
