@@ -215,8 +215,11 @@ class Member:
 
     def start(self):
         self.spawn()
-        until(lambda: "ready to serve client requests" in self.log() or self.child.poll() is not None,
-              "a member that serves")
+        try:
+            until(lambda: "ready to serve client requests" in self.log()
+                  or self.child.poll() is not None, "a member that serves")
+        except AssertionError as error:
+            raise AssertionError(f"{self.name} has logged:\n{self.log()[-TOLD_BYTES:]}") from error
         if self.child.poll() is not None:
             raise AssertionError(f"the member ended with {self.child.returncode}:\n{self.log()}")
         return self
