@@ -176,13 +176,23 @@ static int keeps_deleted(const Etcdserverpb__TxnRequest *txn, const struct alloc
     return rc < 0 ? rc : found;
 }
 
+/* Looks for the range_end of such a deletion, so that a start decodes only few txns. */
+static bool has_open_range_end(struct bytes txn)
+{
+    for (size_t at = 0; at + 2 < txn.len; at++) {
+        const uint8_t *tag = memchr(txn.data + at, 0x12, txn.len - 2 - at);
+        if (tag == NULL) return false;
+        if (tag[1] == 1 && tag[2] == 0) return true;
+        at = (size_t)(tag - txn.data);
+    }
+    return false;
+}
+
 bool apply_may_keep_deleted(const struct pb_entry *e, const struct alloc *alloc)
 {
-    /* The range_end of such a deletion. A start decodes only the few txns that have these bytes. */
-    static const uint8_t FROM_KEY[] = {0x12, 1, 0};
     const struct bytes txn = e->type == PB_ENTRY_NORMAL ? field_of(e->data, FIELD_TXN)
                                                         : BYTES_EMPTY;
-    if (txn.len == 0 || memmem(txn.data, txn.len, FROM_KEY, sizeof FROM_KEY) == NULL) return false;
+    if (!has_open_range_end(txn)) return false;
     struct arena arena;
     ProtobufCMessage *base = NULL;
     arena_init(&arena, alloc, APPLY_ARENA_BYTES_MAX);

@@ -74,7 +74,7 @@ def alerts_and_doctor_have_entries(_folder):
     expect(dict(re.findall(r"\[`(Etcd\w+)`\]\(troubleshooting.md#(.*?)\)", text_of("monitoring"))),
            runbooks, "the alerts in doc/monitoring.md")
 
-    checks = re.findall(r'\{"([\w-]+)", \w+, (?:true|false)\}',
+    checks = re.findall(r'\{"([\w-]+)", \w+, [A-Z_]+\}',
                         read(f"{ROOT}/cmd/etcd-ctl/doctor_checks.c"))
     linked = dict(re.findall(r'\{"([\w-]+)", "([\w-]+)"\}',
                              read(f"{ROOT}/cmd/etcd-ctl/cmd_doctor.c")))
