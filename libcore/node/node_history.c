@@ -116,13 +116,16 @@ static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
                             "save a snapshot of both sides (if a member refuses, stop it and use "
                             "etcd-utl), since each may have writes that the other lacks; then "
                             "replace the members that have the unwanted data, or restore all "
-                            "members from one backup"},
+                            "members from one backup",
+                            "keep,replace,restore"},
     [NODE_OWN_IS_EMPTY] = {"this member was started on an empty directory, and a peer has the data",
                            "keep the peer's data directory; if this member has never run, start "
-                           "another one of its --initial-cluster; if it has, " BRING_BACK},
+                           "another one of its --initial-cluster; if it has, " BRING_BACK,
+                           "start-peers,mount,replace,force"},
     [NODE_OTHER_IS_EMPTY] = {"a peer was started on an empty directory, and this member has the "
                              "data",
-                             "keep this member's data directory; " BRING_BACK},
+                             "keep this member's data directory; " BRING_BACK,
+                             "keep,replace-peer,force"},
     [NODE_REFOUNDED] = {"this member is a cluster of one, but the leader of a larger cluster lists "
                         "it: it was started on an empty or outdated directory",
                         "start it on its own data if that still exists; otherwise stop it, move "
@@ -130,15 +133,18 @@ static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
                         "the other members, and start it with the --initial-cluster that is "
                         "printed and --initial-cluster-state=existing, or it founds another "
                         "cluster; if it is meant to be a new cluster, start it once with "
-                        "--force-new-cluster"},
+                        "--force-new-cluster",
+                        "keep,mount,replace"},
     [NODE_CLAIMED] = {"this member serves a cluster of one, and the leader of another cluster "
                       "lists it: both accept writes",
                       "save a snapshot of both sides, and stop the one that clients are not to "
-                      "use; to keep both, run `etcd-ctl member remove` for this member there"},
+                      "use; to keep both, run `etcd-ctl member remove` for this member there",
+                      "keep,replace"},
     [NODE_CALLED] = {"this member was started on an empty directory as a cluster of one, but a "
                      "member of a larger cluster with the same ID calls it",
                      "keep the peer's data directory; " BRING_BACK "; if this is meant to be a new "
-                     "cluster, stop that peer"}};
+                     "cluster, stop that peer",
+                     "mount,replace,force"}};
 
 const struct node_history_text *node_history_text(uint32_t history_case)
 {

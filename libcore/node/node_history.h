@@ -71,6 +71,7 @@ bool node_admits(const struct node_status *status, const struct node_contact *co
 
 struct node_history_text {
     const char *cause, *advice;
+    const char *code; /* the advice for programs (doc/troubleshooting.md) */
 };
 
 /* Describes a case, for the log and for `etcd-ctl doctor`. An unknown one is NODE_TWO_HISTORIES. */

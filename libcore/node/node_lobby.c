@@ -5,19 +5,22 @@
 
 #define REPEAT_NS INT64_C(30000000000)
 
-#define NO_ACTION "none; it continues by itself"
+#define NO_ACTION "none; it continues by itself", "wait"
 #define MAJORITY                                                                                   \
     "start the members that have their data; if no majority has it, restore a backup, or start "   \
-    "only one of them, once, with --force-new-cluster and then add the others"
+    "only one of them, once, with --force-new-cluster and then add the others",                    \
+        "start-peers,force,restore"
 
 static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
     [NODE_REJOIN_SILENT] = {"silent", "a member of --initial-cluster does not respond",
-                            "start it; a new cluster needs all of its members"},
+                            "start it; a new cluster needs all of its members", "start-peers"},
     [NODE_REJOIN_PLAIN] = {"no_flag", "the leader is upstream's, or lacks --auto-rejoin",
                            "give the flag to all members, or run `etcd-ctl member remove` and "
-                           "`member add` for this one"},
+                           "`member add` for this one",
+                           "replace"},
     [NODE_REJOIN_OTHER_FLAGS] = {"other_flags", "a member waits to found another cluster",
-                                 "give all the same --initial-cluster and --initial-cluster-token"},
+                                 "give all the same --initial-cluster and --initial-cluster-token",
+                                 "found"},
     [NODE_REJOIN_EMPTY] = {"no_cluster", "no member of --initial-cluster has data", MAJORITY},
     [NODE_REJOIN_LOST] = {"no_majority", "another member has lost its data too", MAJORITY},
     [NODE_REJOIN_FOLLOWS] = {"no_leader", "the other members have no leader", MAJORITY},
@@ -25,23 +28,26 @@ static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
     [NODE_REJOIN_TICKET] = {"ticket", "the leader has agreed to a replacement", NO_ACTION},
     [NODE_REJOIN_WORKING] = {"working", "the leader is changing the members", NO_ACTION},
     [NODE_REJOIN_ALIVE] = {"alive", "the old ID has not been silent for long enough",
-                           "if this lasts, stop the other process with this name and peer URL"},
+                           "if this lasts, stop the other process with this name and peer URL",
+                           "wait"},
     [NODE_REJOIN_UNHEALTHY] = {"unhealthy", "the healthy voters are not a majority",
-                               "run `etcd-ctl doctor` for the other members"},
+                               "run `etcd-ctl doctor` for the other members", "wait"},
     [NODE_REJOIN_BUSY] = {"busy", "another member is being replaced",
-                          "if this lasts, start or remove the learner in `etcd-ctl member list`"},
+                          "if this lasts, start or remove the learner in `etcd-ctl member list`",
+                          "wait"},
     [NODE_REJOIN_LEARNERS] = {"learner_limit", "the cluster cannot take another learner",
-                              "promote or remove a learner, or raise --max-learners everywhere"},
+                              "promote or remove a learner, or raise --max-learners everywhere",
+                              "promote"},
     [NODE_REJOIN_BACKS_OFF] = {"backs_off",
                                "this member or another was replaced only a short time ago",
-                               "check why the volumes are missing or lose data"},
+                               "check why the volumes are missing or lose data", "wait"},
     [NODE_REJOIN_UNLISTED] = {"removed",
                               "the cluster has no member with this name and peer URL: it was "
                               "removed, or never added",
-                              "run `etcd-ctl member add` for it, and start it again"},
-    [NODE_REJOIN_FOREIGN] = {"other_history",
-                             "its data is of another cluster or history, and may be the only copy",
-                             "keep or discard the data directory, and start with an empty one"}};
+                              "run `etcd-ctl member add` for it, and start it again", "replace"},
+    [NODE_REJOIN_FOREIGN] = {
+        "other_history", "its data is of another cluster or history, and may be the only copy",
+        "keep or discard the data directory, and start with an empty one", "keep,empty"}};
 
 const struct node_lobby_reason *node_lobby_reason(enum node_rejoin_verdict reason)
 {

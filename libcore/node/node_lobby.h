@@ -68,6 +68,7 @@ struct node_lobby_reason {
     const char *name;   /* for scripts */
     const char *text;   /* for people */
     const char *advice; /* what the operator can do */
+    const char *code;   /* the same for programs (doc/troubleshooting.md) */
 };
 
 /* Describes the reason of a WAIT or a STOP. Any thread. */

@@ -416,7 +416,7 @@ static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
     errmsg_set(&why,
                "the leader knows it to have index %" PRIu64 ", but its WAL ends at %" PRIu64
                "; run `etcd-ctl member remove` and `member add` for it, then start it with an "
-               "empty data directory, or give all members --auto-rejoin",
+               "empty data directory",
                m->commit, st.last);
     atomic_store(&n->opts.status->lost_log, true);
     be_fatal(n, "this member has lost data", &why);

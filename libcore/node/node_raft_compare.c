@@ -93,13 +93,13 @@ static bool is_majority(const struct node_raft *n, size_t votes)
 }
 
 static void log_difference(const struct node_raft *n, const struct node__reporter *r,
-                           const char *text, const char *advice)
+                           const char *text, const char *advice, const char *code)
 {
     const struct node__comparison *k = &n->comparison;
     LOG(n->opts.log, LOG_ERROR, text, LOGF_HEX("remote-peer-id", r->id),
         LOGF_UINT("applied-index", k->index), LOGF_INT("revision", k->digest.revision),
         LOGF_INT("remote-peer-revision", r->heard.evidence.digest.revision),
-        LOGF_STR("advice", advice));
+        LOGF_STR("advice", advice), LOGF_STR("advice-code", code));
 }
 
 static void report(const struct node_raft *n, const struct node__reporter *r, bool outvoted)
@@ -107,15 +107,17 @@ static void report(const struct node_raft *n, const struct node__reporter *r, bo
     const size_t allies = votes_for(n, &n->comparison.digest) + node__is_voter(n, n->opts.id);
     if (outvoted) {
         log_difference(n, r, "this member's data differs from that of a majority",
-                       "it steps aside once that is confirmed; then replace it");
+                       "it steps aside once that is confirmed; then replace it", "replace");
     } else if (is_majority(n, allies)) {
         log_difference(n, r, "a peer's data differs from that of a majority",
-                       "the peer steps aside once that is confirmed; then replace it");
+                       "the peer steps aside once that is confirmed; then replace it",
+                       "replace-peer");
     } else {
         log_difference(n, r, "a peer's data differs, and no majority says which is right",
                        "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each "
                        "member, then replace those "
-                       "that have the unwanted data");
+                       "that have the unwanted data",
+                       "keep,replace");
     }
 }
 
@@ -175,7 +177,8 @@ void node__compare_logs(struct node_raft *n, const struct raft_message *m)
         LOGF_STR("cause", "they have committed different entries, as after volumes were rolled "
                           "back"),
         LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
-                           "that the others have lost; then replace it"));
+                           "that the others have lost; then replace it"),
+        LOGF_STR("advice-code", "keep,replace"));
     node__set_divergence(n, NODE_DIVERGED_DATA);
 }
 

@@ -287,7 +287,8 @@ static void log_foreign(const struct node_raft *n, const struct node_contact *ot
         LOGF_HEX("remote-peer-history-id", node_history_id(other->history)),
         LOGF_STR("remote-peer-data", others.text),
         LOGF_HEX("history-id", node_history_id(n->history.own)), LOGF_STR("data", own.text),
-        LOGF_STR("cause", text->cause), LOGF_STR("advice", text->advice));
+        LOGF_STR("cause", text->cause), LOGF_STR("advice", text->advice),
+        LOGF_STR("advice-code", text->code));
 }
 
 /* No peer is foreign to it any more. It cannot return, since upstream may have appended the others'
@@ -301,7 +302,8 @@ static void log_unrecorded(const struct node_raft *n)
                           "cannot tell whether its data is now the cluster's"),
         LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
                            "that the others lack; then replace it, or restore all members from one "
-                           "backup if no majority serves"));
+                           "backup if no majority serves"),
+        LOGF_STR("advice-code", "keep,replace,restore"));
 }
 
 static void log_held_back(struct node_raft *n, bool remind)
@@ -312,7 +314,8 @@ static void log_held_back(struct node_raft *n, bool remind)
     if (h->held_back < patience || (h->held_back > patience && !remind)) return;
     LOG(n->opts.log, LOG_WARN, "this member is empty, and leaves the election to a peer with data",
         LOGF_STR("advice", "mount its volume if that is missing; otherwise start the other "
-                           "members, and run `etcd-ctl doctor` for them"));
+                           "members, and run `etcd-ctl doctor` for them"),
+        LOGF_STR("advice-code", "mount,start-peers"));
 }
 
 static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)

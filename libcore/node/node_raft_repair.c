@@ -91,7 +91,9 @@ static void judge_donors(struct node_raft *n)
     if (r->said_no_donor) return;
     r->said_no_donor = true;
     LOG(n->opts.log, LOG_ERROR, "no member can send a store for the repair",
-        LOGF_STR("advice", r->abandoned ? HALTED_ADVICE : NO_DONOR_ADVICE));
+        LOGF_STR("advice", r->abandoned ? HALTED_ADVICE : NO_DONOR_ADVICE),
+        LOGF_STR("advice-code", r->abandoned ? "keep,start-peers,restart,rescue"
+                                             : "keep,start-peers,replace,rescue"));
 }
 
 /* Returns true if waiting for a repair would stop the whole cluster for good. */
@@ -122,7 +124,8 @@ static bool go_on_tick(struct node_raft *n)
     now->goes_on = true;
     node__condition_set(n, NODE_STORE_DAMAGED, true);
     LOG(n->opts.log, LOG_ERROR, "no member has an intact store; going on with the damaged one",
-        LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE));
+        LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE),
+        LOGF_STR("advice-code", NODE_SOLE_DAMAGE_CODE));
     return true;
 }
 

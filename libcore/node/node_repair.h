@@ -29,6 +29,7 @@
 #define NODE_SOLE_DAMAGE_ADVICE                                                                    \
     "put or delete that key if the row is its newest, then compact; if the damage "                \
     "remains, " NODE_RESCUE_ADVICE
+#define NODE_SOLE_DAMAGE_CODE "keep,compact,rescue"
 
 struct mvcc_run;
 struct node_apply;

@@ -21,7 +21,7 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em);
 
 /* Gives the error of a failed start its next step, if the files are damaged or the store is a
  * copied backup. */
-void server__boot_advise(const struct server *s, const struct start *st, int rc, struct errmsg *em);
+void server__boot_advise(struct server *s, const struct start *st, int rc, struct errmsg *em);
 /* Logs a warning if the store is a copied backup. Before it is converted. */
 void server__boot_warn_of_backup(const struct server *s);
 /* Logs what --force-new-cluster will do and has left undone, if it is set. After a start. */

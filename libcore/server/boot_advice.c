@@ -10,9 +10,7 @@
 
 enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
 
-#define REPLACE                                                                                    \
-    "replace this member with `etcd-ctl member remove` and `member add`, or start it with "        \
-    "--auto-rejoin"
+#define REPLACE "replace this member with `etcd-ctl member remove` and `member add`"
 
 #define RESTORE "run `etcd-utl snapshot restore FILE --data-dir NEW` for every member"
 
@@ -52,7 +50,7 @@ static bool store_is_a_backup(const struct server *s)
 
 /* One member that is restored alone has the IDs of its cluster, but not its data. A store that can
  * be read is newer than any backup, as in a copy of a running member, whose WAL does not fit. */
-static struct errmsg after_damage(const struct server *s, const struct start *st)
+static struct errmsg after_damage(struct server *s, const struct start *st)
 {
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
     const struct membership *members = st->store.state.members;
@@ -60,8 +58,10 @@ static struct errmsg after_damage(const struct server *s, const struct start *st
     size_t voters = members != NULL ? membership_voter_count(members) : 0;
     size_t count = members != NULL ? membership_count(members) : 0;
     if (members == NULL) (void)convert_count_members(&o, s->dir.db, &count, &voters, &next);
-    errmsg_set(&next, "%skeep the data directory, and ",
-               count == 1 ? "" : "if other members serve, " REPLACE "; otherwise ");
+    errmsg_set(&next, "if other members serve, " REPLACE ", or %s; otherwise ",
+               server__rejoin_advice(s));
+    errmsg_set(&next, "%skeep the data directory, and ", count == 1 ? "" : next.text);
+    server__advise(s, count == 0 ? "keep,replace,restore" : "keep,replace,restore-store");
     if (count == 0) {
         errmsg_set(&next, "%srestore a backup", next.text);
     } else {
@@ -81,7 +81,7 @@ void server__boot_warn_of_backup(const struct server *s)
         LOGF_STR("path", s->dir.db), LOGF_STR("advice", RESTORE));
 }
 
-void server__boot_advise(const struct server *s, const struct start *st, int rc, struct errmsg *em)
+void server__boot_advise(struct server *s, const struct start *st, int rc, struct errmsg *em)
 {
     const int kind = err_kind(rc);
     const bool unusable = is_damage(rc) || kind == E_NOENT || kind == E_EXIST ||

@@ -152,6 +152,7 @@ static void check_initial(void *arg)
                    " differs from that of %" PRIx64 "; compare `etcd-ctl endpoint hashkv "
                    "--cluster`, and replace a member only if it differs from a majority",
                    s->member_id, h.own.answer.hash_rev, other->member_id);
+        server__advise(s, "replace");
         server__fatal(s, &em);
         return;
     }

@@ -62,8 +62,9 @@ static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *e
                    "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
                    "so check --data-dir and its volume; if the data is lost, run `etcd-ctl member "
                    "remove` and `member add` for it, then start it with "
-                   "--initial-cluster-state=existing; or give all members --auto-rejoin",
-                   id);
+                   "--initial-cluster-state=existing; or %s",
+                   id, server__rejoin_advice(j->s));
+        server__advise(j->s, j->s->config->auto_rejoin ? "mount,replace" : "mount,replace,rejoin");
         return E_EXIST;
     }
     return 0;
@@ -85,6 +86,7 @@ static int check_not_added(const struct joiner *j, struct errmsg *em)
                    "member %" PRIx64 " was added to the running cluster %" PRIx64
                    " with these peer URLs; start it with --initial-cluster-state=existing",
                    m->id, j->cluster_id);
+        server__advise(j->s, "join");
         return E_CONFIG;
     }
     return 0;
@@ -147,6 +149,7 @@ static int check_own_urls_unused(const struct joiner *j, struct errmsg *em)
 static int match_members(struct joiner *j, struct errmsg *em)
 {
     const char *advice = "use the --initial-cluster that `etcd-ctl member add` printed";
+    server__advise(j->s, "join,replace");
     const int wiped = check_own_urls_unused(j, em);
     if (wiped < 0) return wiped;
     if (j->remote_count != j->local.count) {
@@ -184,10 +187,13 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
         if (fetch_members(j, &j->local.members[i], JOIN_ASK_MS, &why) == 0)
             rc = match_members(j, em);
     }
+    if (rc == 0) server__advise(j->s, NULL);
     if (rc != E_NOTFOUND) return rc;
+    server__advise(j->s, "start-peers,list-peers,found");
     errmsg_set(em,
                "cannot fetch cluster info from peer urls: could not retrieve cluster information "
-               "from the given URLs (%s); check that the other members run, or use "
+               "from the given URLs (%s); check that the other members run and are in "
+               "--initial-cluster, or use "
                "--initial-cluster-state=new for a new cluster",
                why.text);
     return E_CONFIG;

@@ -220,7 +220,8 @@ static int wait_on(const struct lobby *l, const struct node_lobby_step *step)
         errmsg_set(&peer, "%.*s", (int)c->member.name.len, (const char *)c->member.name.data);
     LOG(l->s->log, LOG_WARN, "auto-rejoin: waiting", LOGF_STR("reason", reason->name),
         LOGF_STR("cause", reason->text), LOGF_STR("peer", peer.text),
-        LOGF_STR("detail", detail.text), LOGF_STR("advice", reason->advice));
+        LOGF_STR("detail", detail.text), LOGF_STR("advice", reason->advice),
+        LOGF_STR("advice-code", reason->code));
     return 1;
 }
 
@@ -271,9 +272,10 @@ static int join(struct lobby *l, const struct node_lobby_step *step, struct errm
     return rc < 0 ? rc : storage_rejoin_set_aside(&storage, os_disk_dir_is_fixed, em);
 }
 
-static int stay_out(enum node_rejoin_verdict verdict, struct errmsg *em)
+static int stay_out(struct server *s, enum node_rejoin_verdict verdict, struct errmsg *em)
 {
     const struct node_lobby_reason *reason = node_lobby_reason(verdict);
+    server__advise(s, reason->code);
     errmsg_set(em, "this member does not rejoin: %s; %s", reason->text, reason->advice);
     return E_CONFIG;
 }
@@ -291,7 +293,7 @@ static int take_step(struct lobby *l, const struct node_lobby_step *step, struct
     }
     if (l->s->rejoin.removed && step->reason == NODE_REJOIN_UNLISTED)
         return server__removed_error(l->s, em);
-    return stay_out(step->reason, em);
+    return stay_out(l->s, step->reason, em);
 }
 
 static bool data_has_appeared(const struct server *s)
@@ -350,7 +352,7 @@ static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct
     l->identity = *q;
     if (q->history == 0 && s->rejoin.removed) q->history = s->rejoin.origin;
     return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_HISTORY
-               ? stay_out(NODE_REJOIN_FOREIGN, em)
+               ? stay_out(l->s, NODE_REJOIN_FOREIGN, em)
                : 0;
 }
 

@@ -254,6 +254,7 @@ void server__foreign_tick(struct server *s)
         "; move %s away, then start with their --initial-cluster and "
         "--initial-cluster-token, or join them with `etcd-ctl member add`",
         foreign, voters, s->cluster_id, s->config->data_dir);
+    server__advise(s, "keep,replace");
     server__fatal(s, &em);
 }
 

@@ -134,11 +134,25 @@ void server__rejoin_after_boot(struct server *s)
     }
 }
 
+const char *server__rejoin_advice(const struct server *s)
+{
+    if (!s->config->auto_rejoin) return "give all members --auto-rejoin";
+    return s->rejoin.may_ask ? "start it again, and --auto-rejoin replaces it"
+                             : "list all members in --initial-cluster, which --auto-rejoin asks";
+}
+
+static void advise_on_lost_log(struct server *s, struct errmsg *em)
+{
+    const char *with_flag = s->rejoin.may_ask ? "restart,replace" : "list-peers,replace";
+    errmsg_set(em, "%s, or %s", em->text, server__rejoin_advice(s));
+    server__advise(s, s->config->auto_rejoin ? with_flag : "replace,rejoin");
+}
+
 static void mark_lost_log(struct server *s)
 {
     const struct storage storage = server__storage(s);
     struct errmsg em = {""};
-    if (!s->rejoin.may_ask || !atomic_load(&s->status.lost_log)) return;
+    if (!s->rejoin.may_ask) return;
     if (storage_write_ticket(&storage, (struct node_ticket){0}, &em) < 0) {
         LOG(s->log, LOG_ERROR, "auto-rejoin: cannot mark the data", LOGF_STR("error", em.text));
     } else {
@@ -153,7 +167,10 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
     end->removed = atomic_load(&s->peers.removed);
     if (node_holding(&s->status.history.holding).written)
         end->origin = node_history(&s->status).origin;
-    mark_lost_log(s);
+    if (atomic_load(&s->status.lost_log)) {
+        advise_on_lost_log(s, em);
+        mark_lost_log(s);
+    }
     if (rc < 0 || !again || end->rejoins) return rc;
     errmsg_set(em, "this member must start again in order to rejoin its cluster");
     return E_AGAIN;
@@ -214,7 +231,8 @@ bool server__awaits_promotion(struct server *s)
     membership_unref(members);
     if (awaits && !s->rejoin.said_waiting) {
         LOG(s->log, LOG_INFO, "auto-rejoin: clients are served after the promotion",
-            LOGF_STR("advice", "if the leader lacks --auto-rejoin, run `etcd-ctl member promote`"));
+            LOGF_STR("advice", "if the leader lacks --auto-rejoin, run `etcd-ctl member promote`"),
+            LOGF_STR("advice-code", "promote"));
     }
     s->rejoin.said_waiting |= awaits;
     return awaits;

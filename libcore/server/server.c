@@ -29,6 +29,11 @@ void server__fatal(struct server *s, const struct errmsg *em)
     if (first) loop_post(s->control.loop, &s->control.fatal_task);
 }
 
+void server__advise(struct server *s, const char *code)
+{
+    atomic_store(&s->advice_code, code);
+}
+
 static bool take_fatal(struct server *s, struct errmsg *em)
 {
     mutex_lock(&s->face.versions_mutex);
@@ -359,6 +364,7 @@ int server_run(const struct config *config, const struct log *log, struct server
     end->threads_left = !whole;
     audit_flush(s->face.audit);
     rc = server__rejoin_end(s, rc, end, em);
+    end->advice_code = atomic_load(&s->advice_code);
     if (!whole) return rc;
     deinit(s);
     alloc_free(&os_heap, s, sizeof *s);

@@ -13,9 +13,10 @@ struct server_end {
     /* The member must be replaced (--auto-rejoin): run it again, with this `end`. An error of this
      * run has been logged. */
     bool rejoins;
-    bool removed;    /* with `rejoins`: because its ID was removed */
-    uint64_t origin; /* with `removed`: of its history, if it has data; else 0 */
-    int stop_signal; /* the signal that ended it, 0 for none */
+    bool removed;            /* with `rejoins`: because its ID was removed */
+    uint64_t origin;         /* with `removed`: of its history, if it has data; else 0 */
+    const char *advice_code; /* with an error: its advice for programs, or NULL; static */
+    int stop_signal;         /* the signal that ended it, 0 for none */
     bool
         threads_left; /* not everything could be taken down: leave the process by _exit() or a signal, at once */
 };

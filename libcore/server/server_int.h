@@ -58,6 +58,7 @@ struct server {
     _Atomic int phase; /* enum server_phase; set by the control thread, looked at by all */
     atomic_bool fatal_set;
     struct errmsg fatal;
+    _Atomic(const char *) advice_code; /* of the error that ends this run */
     uint64_t start_ns;
 
     /* one for each actor or thread */
@@ -146,7 +147,7 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
  * process for a volume that has appeared. At each tick. */
 bool server__rejoin_is_due(struct server *s);
 /* Returns the error of a start with the data of a removed member, E_IO. */
-int server__removed_error(const struct server *s, struct errmsg *em);
+int server__removed_error(struct server *s, struct errmsg *em);
 /* Returns true while the member is a learner in place of a voter. Clients wait until that ends. */
 bool server__awaits_promotion(struct server *s);
 /* After each tick of the raft half. Raft actor. */
@@ -211,6 +212,11 @@ void server__serve_report(struct server *s, struct peer_exchange *x,
 
 /* Ends the process with this line: no answer leaves from now on. Any thread. */
 void server__fatal(struct server *s, const struct errmsg *em);
+/* Names the advice of the error that is about to end this run (doc/troubleshooting.md). `code` is
+ * static, or NULL to withdraw one. Any thread. */
+void server__advise(struct server *s, const char *code);
+/* Returns the advice that lets --auto-rejoin replace this member, in view of its settings. */
+const char *server__rejoin_advice(const struct server *s);
 /* Memory that the server cannot run without; ends the process when there is none, or for SIZE_MAX. */
 void *server__need(struct server *s, size_t bytes);
 

@@ -161,13 +161,14 @@ void server__on_signal(void *arg, int signum)
 static const char *const removed = "the member has been permanently removed from the cluster";
 static const char *const advice = "data-dir used by this member must be removed";
 
-int server__removed_error(const struct server *s, struct errmsg *em)
+int server__removed_error(struct server *s, struct errmsg *em)
 {
     /* In the lobby no history is known, so there too the data may have just been restored. */
     const char *unless = node_history(&s->status).branch == 0
                              ? "if it is to begin a restored or new cluster, stop the members of "
                                "the old one; otherwise "
                              : "";
+    server__advise(s, "replace");
     errmsg_set(em, "%s; %sthe %s (%s) before `etcd-ctl member add` can bring it back", removed,
                unless, advice, s->config->data_dir);
     return E_IO;
@@ -190,13 +191,15 @@ void server__removal_tick(struct server *s)
     } else if (node_removal_ends(since_ns, atomic_load(&s->peers.refused),
                                  (int64_t)s->config->election_timeout * 1000000)) {
         LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
-        LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir));
+        LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir),
+            LOGF_STR("advice-code", "replace"));
         begin_drain(s);
     } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
         s->control.removal_logged = true;
         LOG(s->log, LOG_WARN,
             "this member was removed; it runs until a voter confirms that, or time is up",
-            LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX));
+            LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX),
+            LOGF_STR("advice-code", "wait"));
     }
 }
 

@@ -69,7 +69,8 @@ void server__store_damaged(void *tables, const char *what)
     LOG(s->log, LOG_ERROR, "the store is damaged", LOGF_STR("error", what),
         LOGF_STR("remedy", node_repairs(&s->status)
                                ? "check the disk; the member repairs itself from another one"
-                               : NODE_SOLE_DAMAGE_ADVICE));
+                               : NODE_SOLE_DAMAGE_ADVICE),
+        LOGF_STR("advice-code", node_repairs(&s->status) ? "wait" : NODE_SOLE_DAMAGE_CODE));
 }
 
 /* --- the errand ------------------------------------------------------------------------------- */

@@ -377,7 +377,7 @@ static void work_compact(struct work *w)
     }
     if (rc == E_CORRUPT) {
         LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text),
-            LOGF_STR("advice", NODE_RESCUE_ADVICE));
+            LOGF_STR("advice", NODE_RESCUE_ADVICE), LOGF_STR("advice-code", "keep,rescue"));
         server__store_damaged(s->store.tables, em.text);
     } else if (rc < 0) {
         errmsg_prefix(&em, "cannot list the revisions to compact");

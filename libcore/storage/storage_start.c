@@ -235,7 +235,8 @@ static void log_removal(const struct log *log, const struct membership *members,
         LOGF_HEX("removed-member-id", cc.node_id), LOGF_STR("name", name.text),
         LOGF_STR("peer-url", url.text),
         LOGF_STR("advice", "if that is a mistake, remove the setting, stop that member, move its "
-                           "data directory away, and add it again"));
+                           "data directory away, and add it again"),
+        LOGF_STR("advice-code", "keep,replace-peer"));
 }
 
 /* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
