@@ -120,6 +120,8 @@ $(SHIM_C:%.c=$(B)/%.so): $(B)/%.so: %.c
 	@$(CC) -std=c17 $(OPT) $(WARN) $(WERROR) $(DEFS) -fPIC -shared -o $@ $< -ldl -pthread
 
 $(B)/test/lib/programs/%.o: CFLAGS_ALL += -Itest/lib
+TEST_PACKAGES += libfuse3-dev
+$(B)/test/lib/programs/volume: TEST_LIBS += -lfuse3
 define directory_rule
 $(B)/$(1)/%.o: CFLAGS_ALL += -Itest/lib -I$(1) -I$(1)/lib
 $(patsubst %.c,$(B)/%,$(filter $(1)/%,$(PROGRAM_C))): $(call suite_objects,$(notdir $(1)))
