@@ -1,12 +1,13 @@
 /* The writes, watches, counts and compactions of three kube-apiservers. Prints one line of JSON.
  *
  * Usage: kube_write --ports P[,P...] --objects FIXTURE --state FILE --pods N [--encrypted 1]
- *                   [--rate R --count N] [--compact-ms T] [--poll-ms T]
+ *                   [--rate R --count N] [--compact-ms T] [--poll-ms T] [--trace FILE]
  *
  * Without --rate it creates the pods and the node leases as fast as it can. With it, write i is due
  * at i / R, and its latency counts from then. SIGTERM ends the run early, and so does a write that
  * cannot be sent for LATE_NS. Like an API server, a client has a connection for each resource and
- * talks to one member. FILE keeps the revisions from one run to the next. */
+ * talks to one member. --state keeps the revisions from one run to the next. --trace gets a line
+ * for each write: when it was due by the monotonic clock, and its latency, both in ns. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -73,6 +74,7 @@ struct run {
     uint64_t watchers, events, prev_kvs;
     bool granting, overloaded;
     struct hist latency;
+    FILE *trace;
 };
 
 static volatile sig_atomic_t stopped;
@@ -284,6 +286,8 @@ static void on_done(void *arg, uint64_t tag, bool ok, uint64_t bytes)
         r->state->leases++;
     }
     if (c->kind == CALL_WRITE) hist_add(&r->latency, r->now_ns - c->due_ns);
+    if (c->kind == CALL_WRITE && r->trace != NULL)
+        (void)fprintf(r->trace, "%" PRIu64 " %" PRIu64 "\n", c->due_ns, r->now_ns - c->due_ns);
     if (c->kind == CALL_WRITE && c->object.kind != OBJECT_EVENT)
         r->state->of[slot_of(r, c->object)].busy = false;
     r->failed += !ok;
@@ -386,11 +390,13 @@ int main(int argc, char **argv)
     static struct run r = {.ports = "", .compact_ms = 300000, .poll_ms = 60000};
     const char *fixture = "";
     const char *state = "";
+    const char *trace = NULL;
     uint64_t encrypted = 0;
     tool_parse(argc, argv,
                (const struct tool_option[]){{"ports", NULL, &r.ports},
                                             {"objects", NULL, &fixture},
                                             {"state", NULL, &state},
+                                            {"trace", NULL, &trace},
                                             {"pods", &r.pods, NULL},
                                             {"encrypted", &encrypted, NULL},
                                             {"rate", &r.rate, NULL},
@@ -402,6 +408,8 @@ int main(int argc, char **argv)
     if (r.compact_ms == 0 || r.poll_ms == 0) tool_fail("an interval must be at least 1");
     r.nodes = (r.pods + OBJECT_PODS_PER_NODE - 1) / OBJECT_PODS_PER_NODE;
     if (r.rate == 0) r.count = r.pods + r.nodes;
+    if (trace != NULL) r.trace = fopen(trace, "we");
+    if (trace != NULL && r.trace == NULL) tool_fail("cannot open --trace");
     r.objects = objects_open(fixture, encrypted != 0);
     r.state = map_state(state, r.pods + r.nodes);
     for (size_t i = 0; i < CALLS_MAX; i++) {

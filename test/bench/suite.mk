@@ -6,6 +6,7 @@
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
 ## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
 ## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
+## make bench-volumes compactions and other background work on emulated cloud volumes; needs root
 ## make bench-secure only the rows of `make bench` with mutual TLS and authentication
 ## make bench-logins put latency while 200 clients send wrong passwords
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
@@ -29,7 +30,7 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
-    kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes report
+    kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

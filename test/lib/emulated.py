@@ -84,6 +84,20 @@ def memory_file():
     return open(os.memfd_create("volume"), "r+b", buffering=0)
 
 
+def copy_sparse(source_fd, target_fd):
+    os.ftruncate(target_fd, os.fstat(source_fd).st_size)
+    end = 0
+    while True:
+        try:
+            at = os.lseek(source_fd, end, os.SEEK_DATA)
+        except OSError:  # Only a hole remains.
+            return
+        end = os.lseek(source_fd, at, os.SEEK_HOLE)
+        os.lseek(target_fd, at, os.SEEK_SET)
+        while at < end:
+            at += os.sendfile(target_fd, source_fd, at, end - at)
+
+
 class Image:
     """The content of a device. Other programs, such as e2fsck, can open `path`."""
 
@@ -94,16 +108,9 @@ class Image:
         self.file.truncate(size)
 
     def copy(self):
-        twin, end = Image(self.kind, self.size), 0
-        while True:
-            try:
-                at = os.lseek(self.fd, end, os.SEEK_DATA)
-            except OSError:  # Only a hole remains.
-                return twin
-            end = os.lseek(self.fd, at, os.SEEK_HOLE)
-            twin.file.seek(at)
-            while at < end:
-                at += os.sendfile(twin.fd, self.fd, at, end - at)
+        twin = Image(self.kind, self.size)
+        copy_sparse(self.fd, twin.fd)
+        return twin
 
 
 def formatted(kind="ext4", megabytes=1024, mkfs=()):
