@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "doctor_exam.h"
+#include "node/node_verdict.h"
 
 #define SAVE_FIRST                                                                                 \
     "save a snapshot of each member (if it refuses, stop it and use etcd-utl); replace the one "   \
@@ -14,14 +15,14 @@ static struct errmsg holding_of(const struct probe *p)
     const struct node_holding h = {.revision = p->status->header->revision,
                                    .keys = p->status->keycount};
     struct errmsg text = node_holding_text(h);
-    if (h.keys == 0 && h.revision > 1 && p->status->historycase == NODE_ONE_HISTORY)
+    if (h.keys == 0 && h.revision > 1 && p->status->historycase == NODE_NO_CAUSE)
         errmsg_set(&text, "revision %" PRId64, h.revision);
     return text;
 }
 
 static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p)
 {
-    const struct node_history_text *text = node_history_text(p->status->historycase);
+    const struct node_cause_text *text = node_cause_text(p->status->historycase);
     const struct errmsg own = holding_of(p);
     const struct errmsg other = node_holding_text((struct node_holding){
         .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
@@ -45,7 +46,7 @@ static void compare_ids(struct exam *x, const struct probe *p)
     if (other == NULL || 2 * equal > known) return;
     const struct errmsg own = holding_of(p);
     const struct errmsg others = holding_of(other);
-    exam_find(x, DOCTOR_BROKEN, p, node_history_text(NODE_TWO_HISTORIES)->advice,
+    exam_find(x, DOCTOR_BROKEN, p, node_cause_text(NODE_TWO_HISTORIES)->advice,
               "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
               own.text, other->name, other->status->historyid, others.text);
 }
@@ -53,7 +54,7 @@ static void compare_ids(struct exam *x, const struct probe *p)
 static void judge(struct exam *x, const struct probe *p)
 {
     const bool aside = probe_has_reason(p, NODE_DIVERGED);
-    const bool knows = p->status->otherhistories > 0 || p->status->historycase != NODE_ONE_HISTORY;
+    const bool knows = p->status->otherhistories > 0 || p->status->historycase != NODE_NO_CAUSE;
     if (aside && p->status->datadiffers) {
         exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST, "has other data than a majority of the voters");
     } else if ((aside && knows) || p->status->historycase == NODE_CLAIMED) {

@@ -162,7 +162,7 @@ struct node_holding_status {
 /* See node/node_history.h, which also has functions that read most of it. */
 struct node_history_status {
     _Atomic uint64_t origin, branch;
-    _Atomic int divergence, history_case;
+    _Atomic int divergence, cause;
     struct node_holding_status holding, other_holding;
     _Atomic bool alone;             /* since it was founded empty */
     _Atomic uint64_t foreign_peers; /* that have another history */

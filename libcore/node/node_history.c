@@ -104,54 +104,6 @@ void node__holding_publish(const struct node_apply *n)
 
 /* --- for people ------------------------------------------------------------------------------- */
 
-/* The empty members would serve again while the one with the data restarts. */
-#define BRING_BACK                                                                                 \
-    "first stop the empty members; start them on their own data if it still exists; otherwise "    \
-    "replace them, after one start of a member that has the data with --force-new-cluster if "     \
-    "those are no majority"
-
-static const struct node_history_text TEXTS[NODE_HISTORY_CASES] = {
-    [NODE_TWO_HISTORIES] = {"one side was restored or founded again without the other, or they "
-                            "were restored from different backups",
-                            "save a snapshot of both sides (if a member refuses, stop it and use "
-                            "etcd-utl), since each may have writes that the other lacks; then "
-                            "replace the members that have the unwanted data, or restore all "
-                            "members from one backup",
-                            "keep,replace,restore"},
-    [NODE_OWN_IS_EMPTY] = {"this member was started on an empty directory, and a peer has the data",
-                           "keep the peer's data directory; if this member has never run, start "
-                           "another one of its --initial-cluster; if it has, " BRING_BACK,
-                           "start-peers,mount,replace,force"},
-    [NODE_OTHER_IS_EMPTY] = {"a peer was started on an empty directory, and this member has the "
-                             "data",
-                             "keep this member's data directory; " BRING_BACK,
-                             "keep,replace-peer,force"},
-    [NODE_REFOUNDED] = {"this member is a cluster of one, but the leader of a larger cluster lists "
-                        "it: it was started on an empty or outdated directory",
-                        "start it on its own data if that still exists; otherwise stop it, move "
-                        "its data directory away, run `etcd-ctl member remove` and `member add` at "
-                        "the other members, and start it with the --initial-cluster that is "
-                        "printed and --initial-cluster-state=existing, or it founds another "
-                        "cluster; if it is meant to be a new cluster, start it once with "
-                        "--force-new-cluster",
-                        "keep,mount,replace"},
-    [NODE_CLAIMED] = {"this member serves a cluster of one, and the leader of another cluster "
-                      "lists it: both accept writes",
-                      "save a snapshot of both sides, and stop the one that clients are not to "
-                      "use; to keep both, run `etcd-ctl member remove` for this member there",
-                      "keep,replace"},
-    [NODE_CALLED] = {"this member was started on an empty directory as a cluster of one, but a "
-                     "member of a larger cluster with the same ID calls it",
-                     "keep the peer's data directory; " BRING_BACK "; if this is meant to be a new "
-                     "cluster, stop that peer",
-                     "mount,replace,force"}};
-
-const struct node_history_text *node_history_text(uint32_t history_case)
-{
-    const bool known = history_case != NODE_ONE_HISTORY && history_case < NODE_HISTORY_CASES;
-    return &TEXTS[known ? history_case : NODE_TWO_HISTORIES];
-}
-
 struct errmsg node_holding_text(struct node_holding holding)
 {
     struct errmsg text = {"an unknown revision"};

@@ -32,18 +32,6 @@ enum node_divergence {
     NODE_DIVERGED_EMPTY      /* while a peer of another history has data; not kept on disk */
 };
 
-/* How a member's history relates to another one. Status has the number, so new ones go last. */
-enum node_history_case {
-    NODE_ONE_HISTORY,
-    NODE_TWO_HISTORIES,
-    NODE_OWN_IS_EMPTY,
-    NODE_OTHER_IS_EMPTY,
-    NODE_REFOUNDED,
-    NODE_CLAIMED, /* as NODE_REFOUNDED, but it has served its own data for too long to stop */
-    NODE_CALLED,  /* as NODE_REFOUNDED, but no leader has confirmed it */
-    NODE_HISTORY_CASES
-};
-
 /* What a peer with this member's cluster ID has shown in a raft request, a refusal or a report. */
 struct node_contact {
     raft_id id;
@@ -69,13 +57,6 @@ struct node_holding node_holding(const struct node_holding_status *status);
 /* Returns true if the transport may go on with the contact's request. */
 bool node_admits(const struct node_status *status, const struct node_contact *contact);
 
-struct node_history_text {
-    const char *cause, *advice;
-    const char *code; /* the advice for programs (doc/troubleshooting.md) */
-};
-
-/* Describes a case, for the log and for `etcd-ctl doctor`. An unknown one is NODE_TWO_HISTORIES. */
-const struct node_history_text *node_history_text(uint32_t history_case);
 /* Returns "revision 7 and 3 keys". */
 struct errmsg node_holding_text(struct node_holding holding);
 

@@ -4,6 +4,7 @@
 
 #include "node/node_history.h"
 #include "node/node_int.h"
+#include "node/node_verdict.h"
 
 struct node__reporter;
 struct node_apply;
@@ -33,7 +34,7 @@ struct node__founder {
 };
 
 struct node__history {
-    enum node_divergence divergence;
+    struct node_verdict verdict;
     struct node_history own;  /* as the others are told; a whole one is on disk */
     struct node_marks wanted; /* on disk */
     struct node_marks saved, saving;
@@ -41,14 +42,14 @@ struct node__history {
     int64_t save_ns;         /* no attempt before then */
     raft_index start_commit; /* the commit index with which the member has started */
     size_t foreign_count;
-    int64_t remind_ns; /* when a lasting difference is logged again */
+    struct node_contact other; /* the one of them with the most data; ID 0: none */
+    int64_t remind_ns;         /* when the verdict is logged again */
     /* The last peer of another history that is not among the members. ID 0: none lately. */
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
     int64_t settled_ns;  /* an earlier report that a member has no history proves nothing */
     int64_t data_ns;     /* when a voter with data was heard, of no other history; 0: never */
     int64_t campaign_ns; /* the same, of one that has shown its data only by asking for a vote */
-    uint64_t held_back;  /* ticks for which it has waited for a founder with data to lead */
     struct node__founder founder;
 };
 
@@ -92,8 +93,8 @@ raft_index node__sample_pick(const struct node_status *status, raft_index after)
 
 void node__history_tick(struct node_raft *n);
 
-/* Returns true while an empty founder must not campaign, because another founder has data. */
-bool node__leaves_lead_to_data(const struct node_raft *n);
+/* Fills in the facts about the histories and the data. `f->mark` is set. */
+void node__history_facts(const struct node_raft *n, struct node_facts *f);
 void node__history_member_left(struct node_raft *n);
 /* For every raft message, also while the member abstains. */
 void node__history_hear(struct node_raft *n, const struct raft_message *m);
@@ -104,7 +105,6 @@ void node__history_skipped(struct node_raft *n);
 bool node__is_foreign(const struct node_raft *n, raft_id id);
 /* Returns true if the member has applied about what its leader has committed. */
 bool node__is_current(const struct node_raft *n);
-void node__set_divergence(struct node_raft *n, enum node_divergence divergence);
 
 /* Returns true if the whole log is applied, and no client has written anything. */
 bool node__is_unwritten(const struct node_raft *n);
@@ -116,12 +116,18 @@ void node__founder_tick(struct node_raft *n);
 void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
 /* Returns true if the member has been alone since it was founded empty. */
 bool node__is_alone(const struct node_raft *n);
-/* Returns true while it must not campaign. */
-bool node__founder_listens(const struct node_raft *n);
 /* Returns true if it is alone, and has nothing to lose by stopping. */
 bool node__founder_is_empty(const struct node_raft *n);
-/* Sees a peer that is not listed. Returns true if it leads a cluster that claims this member. */
-bool node__founder_hear(struct node_raft *n, const struct node_contact *contact);
+/* Returns true if an unlisted peer leads a cluster that claims this member. */
+bool node__founder_is_claimed(const struct node_raft *n, const struct node_contact *contact);
+/* Fills in the facts about a sole founder. */
+void node__founder_facts(const struct node_raft *n, struct node_facts *f);
+
+/* --- node_raft_verdict.c --- */
+
+/* Gathers the facts for a member with `mark`, and carries out and logs their verdict. */
+void node__judge(struct node_raft *n, enum node_divergence mark);
+bool node__may(const struct node_raft *n, enum node_permission permission);
 
 /* --- node_raft_compare.c --- */
 

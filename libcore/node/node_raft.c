@@ -276,12 +276,13 @@ static bool drain_one(struct node_raft *n)
 static void campaign_alone(struct node_raft *n)
 {
     struct raft_status st;
-    if (!n->campaign_wanted || node__founder_listens(n)) return;
+    if (!n->campaign_wanted) return;
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     /* A member that joins replays old configurations, and must not act on them. */
     if (st.lead != 0 || node__is_diverged(n)) n->campaign_wanted = false;
     if (!n->campaign_wanted || !raft_is_sole_voter(n->core)) return;
+    if (!node__may(n, NODE_MAY_CAMPAIGN)) return;
     if (st.applied < st.hard_state.commit) return;
     if (st.state == RAFT_FOLLOWER && raft_campaign(n->core) < 0) return;
     n->campaign_wanted = false;
@@ -383,8 +384,7 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     node__yield_tick(n);
     node__history_tick(n);
     node__compare_tick(n);
-    bool waits = node__election_waits(n) || node__founder_listens(n);
-    int rc = waits || node__holds_back(n) ? 0 : raft_tick(n->core);
+    int rc = node__election_waits(n) || node__holds_back(n) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
     node__repair_tick(n);

@@ -157,7 +157,7 @@ static void end_round(struct node_raft *n)
     k->strikes = outvoted ? k->strikes + 1 : agreed ? 0 : k->strikes;
     k->open = false;
     if (outvoted) k->due_ns = n->now_ns + round_ns(n) / ROUND_EVERY;
-    if (k->strikes >= STRIKES_MAX) node__set_divergence(n, NODE_DIVERGED_DATA);
+    if (k->strikes >= STRIKES_MAX) node__judge(n, NODE_DIVERGED_DATA);
 }
 
 /* Such a member never catches up, so no round would judge it. The leader's commit index stands for
@@ -179,7 +179,7 @@ void node__compare_logs(struct node_raft *n, const struct raft_message *m)
         LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
                            "that the others have lost; then replace it"),
         LOGF_STR("advice-code", "keep,replace"));
-    node__set_divergence(n, NODE_DIVERGED_DATA);
+    node__judge(n, NODE_DIVERGED_DATA);
 }
 
 /* --- rounds ----------------------------------------------------------------------------------- */

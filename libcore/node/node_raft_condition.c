@@ -203,7 +203,8 @@ void node__condition_hear(struct node_raft *n, const struct raft_message *m)
 bool node__holds_back(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
-    if (n->now_ns < n->yielding.rests_until_ns || node__leaves_lead_to_data(n)) return true;
+    if (n->now_ns < n->yielding.rests_until_ns) return true;
+    if (!n->leading && !node__may(n, NODE_MAY_CAMPAIGN)) return true;
     if (n->leading || c->now.reasons == 0) return false;
     if (node__abstains(n)) return true;
     return n->disk_full || c->silent_ticks < HOLD_BACK_FOR * n->opts.election_ticks;

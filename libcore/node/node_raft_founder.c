@@ -16,7 +16,7 @@ bool node__is_alone(const struct node_raft *n)
     return n->history.wanted.founded_ms != 0;
 }
 
-bool node__founder_listens(const struct node_raft *n)
+static bool listens(const struct node_raft *n)
 {
     return n->history.founder.listens > 0;
 }
@@ -52,7 +52,7 @@ void node__founder_start(struct node_raft *n, const struct node_history_start *s
 void node__founder_tick(struct node_raft *n)
 {
     n->history.founder.age++;
-    n->history.founder.listens -= node__founder_listens(n);
+    n->history.founder.listens -= listens(n);
 }
 
 void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count)
@@ -66,26 +66,28 @@ void node__founder_committed(struct node_raft *n, const struct raft_entry *entri
     }
 }
 
-/* A leader with the member's own history is no stray: the directory is from before it joined. */
-static bool yields_to(const struct node_raft *n, const struct node_contact *leader)
-{
-    const uint64_t own = node_history_id(n->history.own);
-    return n->history.founder.age < (uint64_t)ESTABLISHED_AFTER * n->opts.election_ticks ||
-           node__is_unwritten(n) || (own != 0 && own == node_history_id(leader->history));
-}
-
 bool node__founder_is_empty(const struct node_raft *n)
 {
-    return node__is_alone(n) && (node__founder_listens(n) || node__is_unwritten(n));
+    return node__is_alone(n) && (listens(n) || node__is_unwritten(n));
 }
 
-bool node__founder_hear(struct node_raft *n, const struct node_contact *contact)
+bool node__founder_is_claimed(const struct node_raft *n, const struct node_contact *contact)
 {
     struct raft_status st;
     raft_status(n->core, &st);
     /* After a crash, the entry that adds this very peer may be yet to come. */
     const bool replayed = n->had_leader || st.applied >= st.hard_state.commit;
-    if (!contact->claims || !node__is_alone(n) || !replayed) return false;
-    if (yields_to(n, contact)) node__set_divergence(n, NODE_DIVERGED_REFOUNDED);
-    return true;
+    return contact->claims && node__is_alone(n) && replayed;
+}
+
+void node__founder_facts(const struct node_raft *n, struct node_facts *f)
+{
+    const struct node__history *h = &n->history;
+    const uint64_t own = node_history_id(h->own);
+    f->alone = node__is_alone(n);
+    f->young = h->founder.age < (uint64_t)ESTABLISHED_AFTER * n->opts.election_ticks;
+    f->listens = listens(n);
+    f->called = h->stranger.id != 0;
+    f->claimed = h->stranger.claims;
+    f->claimed_by_own = own != 0 && own == node_history_id(h->stranger.history);
 }

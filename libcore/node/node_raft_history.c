@@ -66,15 +66,6 @@ bool node__is_unwritten(const struct node_raft *n)
     return st.applied == st.last && is_empty(own_holding(n));
 }
 
-void node__set_divergence(struct node_raft *n, enum node_divergence divergence)
-{
-    n->history.divergence = divergence;
-    n->history.wanted.divergence = divergence == NODE_DIVERGED_EMPTY ? NODE_NOT_DIVERGED
-                                                                     : divergence;
-    atomic_store(&n->opts.status->history.divergence, (int)divergence);
-    node_raft_diverged(n, divergence != NODE_NOT_DIVERGED);
-}
-
 /* --- the start -------------------------------------------------------------------------------- */
 
 /* Only the entries that add the first members have term 1; no leader has. */
@@ -103,11 +94,7 @@ void node_raft_start_history(struct node_raft *n, const struct node_history_star
     set_own(n, own);
     n->repair.forced = start->forced;
     node__founder_start(n, start);
-    if (start->marks.divergence == NODE_DIVERGED_REFOUNDED && !node__is_alone(n)) {
-        n->history.wanted.divergence = NODE_NOT_DIVERGED;
-    } else if (start->marks.divergence != NODE_NOT_DIVERGED) {
-        node__set_divergence(n, start->marks.divergence);
-    }
+    node__judge(n, start->marks.divergence);
 }
 
 /* --- getting a history ------------------------------------------------------------------------ */
@@ -223,7 +210,7 @@ static bool is_within(const struct node_raft *n, int64_t then_ns, int64_t timeou
 }
 
 /* Such founders could elect each other, and take writes before their new history is compared. */
-bool node__leaves_lead_to_data(const struct node_raft *n)
+static bool leaves_lead_to_data(const struct node_raft *n)
 {
     struct raft_status st;
     if (!awaits_first_request(&n->history) || own_holding(n).written) return false;
@@ -266,56 +253,12 @@ static bool founds_beside(const struct node_raft *n, const struct node_contact *
            !is_within(n, n->history.campaign_ns, FORGET_AFTER);
 }
 
-static enum node_history_case case_with(const struct node_raft *n, const struct node_contact *other)
+static enum node_cause sides_with(const struct node_raft *n, const struct node_contact *other)
 {
-    if (n->history.divergence == NODE_DIVERGED_REFOUNDED) return NODE_REFOUNDED;
-    if (other->id == 0) return NODE_ONE_HISTORY;
-    if (other->claims) return NODE_CLAIMED;
-    if (node__founder_is_empty(n)) return NODE_CALLED;
+    if (other->id == 0) return NODE_NO_CAUSE;
     if (history_is_empty(n) && other->holding.written) return NODE_OWN_IS_EMPTY;
     return own_holding(n).written && is_empty(other->holding) ? NODE_OTHER_IS_EMPTY
                                                               : NODE_TWO_HISTORIES;
-}
-
-static void log_foreign(const struct node_raft *n, const struct node_contact *other)
-{
-    const struct node_history_text *text = node_history_text(case_with(n, other));
-    const struct errmsg own = node_holding_text(own_holding(n));
-    const struct errmsg others = node_holding_text(other->holding);
-    LOG(n->opts.log, LOG_ERROR, "a peer belongs to another history; dropping its raft messages",
-        LOGF_HEX("remote-peer-id", other->id),
-        LOGF_HEX("remote-peer-history-id", node_history_id(other->history)),
-        LOGF_STR("remote-peer-data", others.text),
-        LOGF_HEX("history-id", node_history_id(n->history.own)), LOGF_STR("data", own.text),
-        LOGF_STR("cause", text->cause), LOGF_STR("advice", text->advice),
-        LOGF_STR("advice-code", text->code));
-}
-
-/* No peer is foreign to it any more. It cannot return, since upstream may have appended the others'
- * entries to its own. */
-static void log_unrecorded(const struct node_raft *n)
-{
-    const struct errmsg own = node_holding_text(own_holding(n));
-    LOG(n->opts.log, LOG_ERROR, "this member stays aside: it had another history than its peers",
-        LOGF_STR("data", own.text),
-        LOGF_STR("cause", "member/history is gone, as after a conversion of the store, so it "
-                          "cannot tell whether its data is now the cluster's"),
-        LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
-                           "that the others lack; then replace it, or restore all members from one "
-                           "backup if no majority serves"),
-        LOGF_STR("advice-code", "keep,replace,restore"));
-}
-
-static void log_held_back(struct node_raft *n, bool remind)
-{
-    struct node__history *h = &n->history;
-    h->held_back = n->lead_told == 0 && node__leaves_lead_to_data(n) ? h->held_back + 1 : 0;
-    const uint64_t patience = (uint64_t)FORGET_AFTER * n->opts.election_ticks;
-    if (h->held_back < patience || (h->held_back > patience && !remind)) return;
-    LOG(n->opts.log, LOG_WARN, "this member is empty, and leaves the election to a peer with data",
-        LOGF_STR("advice", "mount its volume if that is missing; otherwise start the other "
-                           "members, and run `etcd-ctl doctor` for them"),
-        LOGF_STR("advice-code", "mount,start-peers"));
 }
 
 static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)
@@ -332,7 +275,7 @@ static void note_data(struct node__history *h, const struct node__reporter *r)
 }
 
 /* The peer with the highest revision stands for the other side. */
-static void mark_foreign(struct node_raft *n, bool remind)
+static void mark_foreign(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
@@ -353,12 +296,10 @@ static void mark_foreign(struct node_raft *n, bool remind)
             other =
                 (struct node_contact){.id = r->id, .history = w->history, .holding = w->holding};
     }
-    const int now = (int)case_with(n, &other);
+    h->other = other;
     node__holding_put(&status->other_holding, other.holding);
     atomic_store(&status->foreign_peers, h->foreign_count);
-    const bool news = atomic_exchange(&status->history_case, now) != now;
-    if (now != NODE_ONE_HISTORY && (news || remind || h->foreign_count > before))
-        log_foreign(n, &other);
+    if (h->foreign_count > before) h->remind_ns = 0;
 }
 
 /* It was added to the other history only, which may be a cluster with a majority of its own. A
@@ -366,9 +307,9 @@ static void mark_foreign(struct node_raft *n, bool remind)
 static void hear_stranger(struct node_raft *n, const struct node_contact *contact)
 {
     struct node__history *h = &n->history;
-    const bool claims = node__founder_hear(n, contact);
+    const bool claims = node__founder_is_claimed(n, contact);
     if (!claims && (h->stranger.claims || !is_strange(n, contact))) return;
-    if (contact->holding.written && h->divergence == NODE_DIVERGED_EMPTY)
+    if (contact->holding.written && h->verdict.mark == NODE_DIVERGED_EMPTY)
         h->stranger_ns = n->now_ns;
     if (!claims && contact->holding.revision < h->stranger.holding.revision) return;
     h->stranger = *contact;
@@ -420,17 +361,6 @@ static bool is_stranded(const struct node_raft *n)
     return n->had_leader && st.lead == 0 && st.applied == st.hard_state.commit;
 }
 
-/* An empty history has nothing to lose by stopping, however many members share it. A sole founder
- * has never had a peer, so any caller belongs to an earlier cluster, which may lack a leader. */
-static bool yields_to_data(const struct node_raft *n)
-{
-    if (n->history.stranger.id != 0 && node__founder_is_empty(n)) return true;
-    if (founds_beside(n, &n->history.stranger)) return true;
-    return voter_has_data(n, true) && history_is_empty(n) &&
-           (n->history.divergence == NODE_DIVERGED_EMPTY || node__is_unwritten(n) ||
-            is_stranded(n));
-}
-
 /* A start may pass through earlier lists of members, in which this one was a majority. */
 static bool replays(const struct node_raft *n)
 {
@@ -439,36 +369,21 @@ static bool replays(const struct node_raft *n)
     return st.applied < n->history.start_commit && !is_damaged(n);
 }
 
-/* Nothing has passed between the histories, so the member can return with its log, unless it has
- * lost the record of its own. A sole voter's data is right by definition, which is how
- * --force-new-cluster overrules a verdict. */
-static enum node_divergence verdict(const struct node_raft *n)
+void node__history_facts(const struct node_raft *n, struct node_facts *f)
 {
     const struct node__history *h = &n->history;
     const size_t others = h->own.origin != 0 ? voters_with(n, h->own) : 0;
-    const size_t allies = others + node__is_voter(n, n->opts.id);
-    switch (h->divergence) {
-    case NODE_NOT_DIVERGED:
-    case NODE_DIVERGED_EMPTY:
-        if (allies < majority(n) && is_outvoted(n)) return NODE_DIVERGED_HISTORY;
-        break;
-    case NODE_DIVERGED_HISTORY:
-        if (allies < majority(n) || is_outvoted(n) || replays(n)) return h->divergence;
-        break;
-    case NODE_DIVERGED_DATA:
-        if (!raft_is_sole_voter(n->core) || replays(n)) return h->divergence;
-        break;
-    case NODE_DIVERGED_REFOUNDED:
-        if (node__is_alone(n)) return h->divergence;
-        break;
-    }
-    return yields_to_data(n) ? NODE_DIVERGED_EMPTY : NODE_NOT_DIVERGED;
-}
-
-static void judge(struct node_raft *n)
-{
-    const enum node_divergence now = verdict(n);
-    if (now != n->history.divergence) node__set_divergence(n, now);
+    const bool in_majority = others + node__is_voter(n, n->opts.id) >= majority(n);
+    f->unwritten = node__is_unwritten(n);
+    f->stranded = is_stranded(n);
+    f->has_history = h->own.origin != 0;
+    f->sole_voter = raft_is_sole_voter(n->core) && !replays(n);
+    f->founder_has_data = leaves_lead_to_data(n);
+    f->added_has_data = founds_beside(n, &h->stranger);
+    f->in_majority = in_majority && !(f->mark == NODE_DIVERGED_HISTORY && replays(n));
+    f->outvoted = is_outvoted(n);
+    f->beside_data = voter_has_data(n, true) && history_is_empty(n);
+    f->sides = sides_with(n, &h->other);
 }
 
 void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
@@ -486,13 +401,13 @@ void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
     } else {
         hear_stranger(n, contact);
     }
-    mark_foreign(n, false);
-    if (yields_to_data(n)) judge(n); /* a write before the next tick would end that */
+    mark_foreign(n);
+    node__judge(n, n->history.verdict.mark); /* a write before the next tick could change it */
 }
 
 static bool is_forgotten(const struct node_raft *n, int64_t heard_ns, bool foreign)
 {
-    const bool awaited = foreign && n->history.divergence == NODE_DIVERGED_EMPTY;
+    const bool awaited = foreign && n->history.verdict.mark == NODE_DIVERGED_EMPTY;
     const int64_t timeouts = awaited ? FORGET_DATA_AFTER : FORGET_AFTER;
     return n->now_ns - heard_ns > timeouts * node__raft_election_ns(n);
 }
@@ -501,19 +416,14 @@ void node__history_tick(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
-    const int64_t election_ns = node__raft_election_ns(n);
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         if (is_forgotten(n, r->witness.heard_ns, r->witness.foreign)) r->witness.heard_ns = 0;
     }
     if (is_forgotten(n, h->stranger_ns, true)) h->stranger = (struct node_contact){.id = 0};
     node__founder_tick(n);
-    const bool remind = n->now_ns >= h->remind_ns;
-    if (remind) h->remind_ns = n->now_ns + NODE__REMIND_AFTER * election_ns;
     if (is_damaged(n)) node__history_skipped(n);
-    mark_foreign(n, remind);
-    judge(n);
-    if (remind && h->divergence == NODE_DIVERGED_HISTORY && h->own.origin == 0) log_unrecorded(n);
-    log_held_back(n, remind);
+    mark_foreign(n);
+    node__judge(n, h->verdict.mark);
     const bool needs_one = h->own.origin == 0 && !is_whole(h->wanted.history);
     if (needs_one && !node__is_diverged(n) && node__is_current(n))
         h->wanted.history = history_of_cluster(n);

@@ -191,7 +191,7 @@ static void fill_history(const struct node_status *node, Etcdserverpb__StatusRes
     out->keycount = node_holding(&node->history.holding).keys;
     out->otherrevision = other.revision;
     out->otherkeycount = other.keys;
-    out->historycase = (uint32_t)atomic_load(&node->history.history_case);
+    out->historycase = (uint32_t)atomic_load(&node->history.cause);
 }
 
 /* The users are in the store that is damaged, so anybody may be asking. */

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/url.h"
 #include "config/cluster.h"
+#include "node/node_verdict.h"
 #include "server/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -52,28 +53,36 @@ static bool same_urls(const struct member *a, const struct member *b)
     return same;
 }
 
-/* A member that has run before, and lost its data, must not vote again under its old ID. A member
- * has client URLs from its first start on. */
+/* Refuses the start unless the verdict lets member `id` begin on an empty directory. */
+static int check_verdict(const struct joiner *j, const struct node_facts *f, uint64_t id,
+                         struct errmsg *em)
+{
+    const struct node_verdict verdict = node_judge(f);
+    const struct node_cause_text *text = node_cause_text(verdict.cause);
+    if (node_permits(verdict, NODE_MAY_FOUND)) return 0;
+    server__advise(j->s, text->code);
+    if (verdict.cause == NODE_ADDED) {
+        errmsg_set(em,
+                   "member %" PRIx64 " was added to the running cluster %" PRIx64
+                   " with these peer URLs; %s",
+                   id, j->cluster_id, text->advice);
+        return E_CONFIG;
+    }
+    if (!j->s->config->auto_rejoin) server__advise(j->s, "mount,replace,rejoin");
+    errmsg_set(em, "member %" PRIx64 " %s, so %s; or %s", id, text->cause, text->advice,
+               server__rejoin_advice(j->s));
+    return E_EXIST;
+}
+
 static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *em)
 {
-    for (size_t i = 0; i < j->remote_count; i++) {
-        if (j->remote[i].id != id || j->remote[i].client_url_count == 0) continue;
-        errmsg_set(em,
-                   "member %" PRIx64 " has already been bootstrapped; its data directory is empty, "
-                   "so check --data-dir and its volume; if the data is lost, run `etcd-ctl member "
-                   "remove` and `member add` for it, then start it with "
-                   "--initial-cluster-state=existing; or %s",
-                   id, server__rejoin_advice(j->s));
-        server__advise(j->s, j->s->config->auto_rejoin ? "mount,replace" : "mount,replace,rejoin");
-        return E_EXIST;
-    }
-    return 0;
+    const struct node_facts f = {.id_has_run = node_id_has_run(j->remote, j->remote_count, id)};
+    return check_verdict(j, &f, id, em);
 }
 
 /* --- a new cluster ---------------------------------------------------------------------------- */
 
-/* Only a member that was added to a running cluster is listed without a name. If it bootstrapped,
- * it would write other IDs to its data directory, and could never join with that directory. */
+/* Only a member that was added to a running cluster is listed without a name. */
 static int check_not_added(const struct joiner *j, struct errmsg *em)
 {
     const struct member *own = j->local.members;
@@ -81,13 +90,8 @@ static int check_not_added(const struct joiner *j, struct errmsg *em)
         own++;
     for (size_t i = 0; i < j->remote_count; i++) {
         const struct member *m = &j->remote[i];
-        if (m->id == own->id || m->name.len > 0 || !same_urls(own, m)) continue;
-        errmsg_set(em,
-                   "member %" PRIx64 " was added to the running cluster %" PRIx64
-                   " with these peer URLs; start it with --initial-cluster-state=existing",
-                   m->id, j->cluster_id);
-        server__advise(j->s, "join");
-        return E_CONFIG;
+        if (m->id != own->id && m->name.len == 0 && same_urls(own, m))
+            return check_verdict(j, &(struct node_facts){.was_added = true}, m->id, em);
     }
     return 0;
 }

@@ -1,6 +1,6 @@
 /* A sole founder, and the peers of another cluster that has its IDs. */
 #include "cluster.h"
-#include "node/node_history.h"
+#include "node/node_verdict.h"
 
 enum { E = ELECTION_TICKS, ORIGIN = 5, NOW_MS = 1000000, E_MS = E * MEMBER_TICK_NS / 1000000 };
 
@@ -97,7 +97,7 @@ static void a_follower_stops_an_empty_founder_while_it_calls(void **state)
             assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
             pass(1);
         }
-        assert_int_equal(atomic_load(&w->status.history.history_case), NODE_CALLED);
+        assert_int_equal(atomic_load(&w->status.history.cause), NODE_CALLED);
         assert_int_equal(disk.divergence, NODE_NOT_DIVERGED);
         pass(55 * E); /* it may be restarting */
         assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
@@ -142,7 +142,7 @@ static void once_established_it_yields_only_to_its_own_history(void **state)
     restart((struct node_history_start){.wall_ms = INT64_C(59) * E_MS});
     pass(E);
     assert_false(yields_to(&LEADER));
-    assert_int_equal(atomic_load(&w->status.history.history_case), NODE_CLAIMED);
+    assert_int_equal(atomic_load(&w->status.history.cause), NODE_CLAIMED);
     restart((struct node_history_start){.wall_ms = -1});
     assert_false(yields_to(&LEADER));
     assert_true(
