@@ -3,6 +3,7 @@
 #include "base/rcbuf.h"
 
 #include "base/assert.h"
+#include "base/err.h"
 
 struct rcbuf *rcbuf_new(const struct alloc *alloc, size_t len)
 {
@@ -21,6 +22,19 @@ struct rcbuf *rcbuf_copy(const struct alloc *alloc, struct bytes s)
     struct rcbuf *b = rcbuf_new(alloc, s.len);
     if (b != NULL && s.len > 0) memcpy(b->data, s.data, s.len);
     return b;
+}
+
+int rcbuf_resize(const struct alloc *alloc, struct rcbuf **b, size_t len)
+{
+    const size_t head = sizeof **b;
+    if (*b != NULL && (*b)->len == len) return 0;
+    if (len > SIZE_MAX - head) return E_NOMEM;
+    struct rcbuf *moved = *b == NULL ? rcbuf_new(alloc, len)
+                                     : alloc->resize(alloc->arg, *b, head + (*b)->len, head + len);
+    if (moved == NULL) return E_NOMEM;
+    moved->len = len;
+    *b = moved;
+    return 0;
 }
 
 struct rcbuf *rcbuf_ref(struct rcbuf *b)

@@ -22,6 +22,10 @@ struct rcbuf {
 struct rcbuf *rcbuf_new(const struct alloc *alloc, size_t len);
 struct rcbuf *rcbuf_copy(const struct alloc *alloc, struct bytes s);
 
+/* Changes the length of a buffer that is not shared yet, or makes one if `*b` is NULL. It may move.
+ * Errors: E_NOMEM. */
+int rcbuf_resize(const struct alloc *alloc, struct rcbuf **b, size_t len);
+
 /* Takes one more reference; returns `b`. Any thread. A NULL `b` is allowed. */
 struct rcbuf *rcbuf_ref(struct rcbuf *b);
 

@@ -17,6 +17,9 @@ void mvcc_history_deinit(struct mvcc_history *h)
     if (h->cursor != NULL) h->v->m->backend->cursor_close(h->cursor);
     h->cursor = NULL;
     h->stage = STAGE_END;
+    if (h->rows != NULL) alloc_free(h->v->m->alloc, h->rows, h->row_cap * sizeof *h->rows);
+    h->rows = NULL;
+    h->narrow = false;
 }
 
 static size_t run_rows(const struct mvcc_run *run)
@@ -147,6 +150,7 @@ static int from_run(struct mvcc_history *h, const struct mvcc_run *run, struct m
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em)
 {
     ASSERT(!h->v->suspended);
+    if (h->narrow) return mvcc__history_next_listed(h, out, em);
     int rc = E_NOTFOUND;
     while (rc == E_NOTFOUND && h->stage != STAGE_END) {
         if (h->stage == STAGE_BACKEND) {

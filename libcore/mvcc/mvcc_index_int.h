@@ -100,6 +100,9 @@ bool mvcc__item_tomb_at(const struct mvcc_item *it, int64_t rev);
 /* Finds the first entry at or after `from`, without its `gen`; false when there is none. */
 bool mvcc__item_from(const struct mvcc_item *it, struct mvcc_rev from, struct mvcc_ent *out);
 
+/* Returns the number of entries at or below `rev`. */
+uint32_t mvcc__item_count_to(const struct mvcc_item *it, int64_t rev);
+
 /* Appending a revision, in two steps: prepare allocates (E_NOMEM), store changes the item and cannot
  * fail. `old` of the change is freed by mvcc__item_settle() after the lock. */
 struct mvcc_item_change {

@@ -183,6 +183,8 @@ int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const s
                         enum backend_need need, struct backend_brief *out, struct errmsg *em);
 /* Begins the view's read transaction if there is none. Errors: E_INTR the pin is broken; of the backend. */
 int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em);
+/* mvcc_history_next() for a history that has been narrowed. */
+int mvcc__history_next_listed(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
 /* Opens a view for HashKV; 0 is the current revision, a negative one is taken as it is. Errors: as mvcc_hash_open(). */
 int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 

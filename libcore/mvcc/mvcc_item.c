@@ -158,6 +158,12 @@ bool mvcc__item_from(const struct mvcc_item *it, struct mvcc_rev from, struct mv
     return true;
 }
 
+uint32_t mvcc__item_count_to(const struct mvcc_item *it, int64_t rev)
+{
+    if (hist_of(it) != NULL) return hist_upper(it->hist, rev);
+    return (it->mod <= rev ? 1U : 0U) + (it->brief && brief_put(it).mod <= rev ? 1U : 0U);
+}
+
 bool mvcc__item_tomb_at(const struct mvcc_item *it, int64_t rev)
 {
     if (it->mod <= rev) return it->tomb && it->mod == rev;

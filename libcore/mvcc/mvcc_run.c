@@ -174,7 +174,8 @@ size_t mvcc__run_lower(const struct mvcc_run *r, size_t n, int64_t main, uint32_
     return lo;
 }
 
-static bool run_find(const struct mvcc_run *r, int64_t main, uint32_t sub, struct bytes *kv)
+static bool run_find(const struct mvcc_run *r, int64_t main, uint32_t sub, bool tomb,
+                     struct bytes *kv)
 {
     if (r == NULL) return false;
     size_t n = atomic_load_explicit(&r->row_count, memory_order_acquire);
@@ -182,7 +183,7 @@ static bool run_find(const struct mvcc_run *r, int64_t main, uint32_t sub, struc
     size_t i = mvcc__run_lower(r, n, main, sub);
     if (i == n) return false;
     const struct mvcc_run_row row = mvcc__run_at(r, i);
-    if (row.main != main || row.sub != sub || row.tomb) return false;
+    if (row.main != main || row.sub != sub || row.tomb != tomb) return false;
     *kv = row.kv;
     return true;
 }
@@ -218,7 +219,12 @@ void mvcc__pair_unref(struct mvcc_pair *p)
 
 bool mvcc__pair_find(const struct mvcc_pair *p, int64_t main, uint32_t sub, struct bytes *kv)
 {
-    return run_find(p->active, main, sub, kv) || run_find(p->frozen, main, sub, kv);
+    return run_find(p->active, main, sub, false, kv) || run_find(p->frozen, main, sub, false, kv);
+}
+
+bool mvcc__pair_find_tomb(const struct mvcc_pair *p, int64_t main, uint32_t sub, struct bytes *kv)
+{
+    return run_find(p->active, main, sub, true, kv) || run_find(p->frozen, main, sub, true, kv);
 }
 
 /* --- committing --- */

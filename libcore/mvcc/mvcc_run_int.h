@@ -80,5 +80,7 @@ struct mvcc_pair *mvcc__pair_ref(struct mvcc_pair *p);
 void mvcc__pair_unref(struct mvcc_pair *p);
 /* The row (main, sub), no deletion, if one of the runs has it. */
 bool mvcc__pair_find(const struct mvcc_pair *p, int64_t main, uint32_t sub, struct bytes *kv);
+/* The same for a deletion. */
+bool mvcc__pair_find_tomb(const struct mvcc_pair *p, int64_t main, uint32_t sub, struct bytes *kv);
 
 #endif

@@ -8,6 +8,7 @@
 #define MVCC_VIEW_H
 
 #include "base/buf.h"
+#include "base/map.h"
 #include "mvcc/mvcc.h"
 
 struct mvcc_pair;
@@ -238,10 +239,20 @@ struct mvcc_history {
     int stage;
     size_t at;
     bool positioned;
+    /* After mvcc_history_narrow(): its rows, of which `at` is the next. A deletion has version 0. */
+    bool narrow;
+    struct mvcc_row *rows;
+    size_t row_count, row_cap;
 };
 
 /* Borrows `v` until deinit; `to` is at most v->rev. */
 void mvcc_history_init(struct mvcc_history *h, struct mvcc_view *v, int64_t from, int64_t to);
+/* Before the first change is read: limits the history to the keys of a map that is not empty, if
+ * the index finds them for less than a scan costs, and returns whether it has. The history then
+ * reads as MVCC_HISTORY_BRIEF, and may have a lower `to`. It needs a view that pins a revision
+ * before `from`, and at most MVCC_HISTORY_KEYS_MAX keys. */
+bool mvcc_history_narrow(struct mvcc_history *h, const struct map_bytes *keys);
+#define MVCC_HISTORY_KEYS_MAX 1024
 /* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. */
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
 /* Gives the whole KeyValue of the latest change, valid until the history moves or its view reads

@@ -21,7 +21,8 @@ struct rpc_fetch_job {
     struct rpc_thread *t;
     struct rpc_fetch *owner; /* NULL: it has gone */
     size_t first, count;
-    bool of_history; /* those are revisions, and there are no `rows` */
+    bool of_history;  /* those are revisions */
+    size_t row_count; /* 0: a scan of the history */
     bool waited;
     struct mvcc_row rows[JOB_ROWS_MAX];
 };
@@ -53,8 +54,9 @@ static void work(struct rpc_job *job)
     const struct rpc_member *m = j->t->member;
     if (atomic_load(&job->unwanted)) return;
     const uint64_t before = m->page_waits();
-    j->count = j->of_history ? fetch_history(m->mvcc, (int64_t)j->first)
-                             : mvcc_fetch_rows(m->mvcc, j->rows, j->count, JOB_BYTES_MAX);
+    j->count = j->row_count == 0 ? fetch_history(m->mvcc, (int64_t)j->first)
+                                 : mvcc_fetch_rows(m->mvcc, j->rows, j->row_count, JOB_BYTES_MAX);
+    if (j->of_history && j->row_count > 0) j->count = 1; /* they were one step's */
     j->waited = m->page_waits() != before;
 }
 
@@ -114,41 +116,54 @@ bool rpc__fetch_first(struct rpc_fetch *f)
     return f->is_get;
 }
 
-/* Without `rows`, `first` is a revision. Returns false without memory. */
-static bool begin_job(struct rpc_fetch *f, const struct rpc_rows *rows, size_t first)
+/* Gives a job without rows, or NULL. */
+static struct rpc_fetch_job *job_new(struct rpc_fetch *f, size_t first)
 {
     struct rpc_thread *t = f->t;
     struct rpc_fetch_job *j = alloc_new(t->alloc, sizeof *j);
-    if (j == NULL) return false;
+    if (j == NULL) return NULL;
     *j =
         (struct rpc_fetch_job){.job = {.wait = {.task.run = worked, .loop = t->loop}, .work = work},
                                .t = t,
                                .owner = f,
-                               .first = first,
-                               .of_history = rows == NULL};
-    for (; rows != NULL && j->count < JOB_ROWS_MAX && first + j->count < rows->end; j->count++)
-        j->rows[j->count] = *rpc__row_at(rows, first + j->count);
+                               .first = first};
+    return j;
+}
+
+static void job_start(struct rpc_fetch *f, struct rpc_fetch_job *j)
+{
     f->job = j;
-    f->from = first;
-    rpc__pending_add(t, 1);
-    t->member->work(t->member->arg, &j->job);
-    return true;
+    f->from = j->first;
+    rpc__pending_add(f->t, 1);
+    f->t->member->work(f->t->member->arg, &j->job);
 }
 
 bool rpc__fetch_waits(struct rpc_fetch *f, const struct rpc_rows *rows, size_t i)
 {
     ASSERT(i < rows->end);
-    return f->job != NULL || (i >= f->until && rpc__fetch_is_due(f) && begin_job(f, rows, i));
+    if (f->job != NULL) return true;
+    struct rpc_fetch_job *j = i >= f->until && rpc__fetch_is_due(f) ? job_new(f, i) : NULL;
+    if (j == NULL) return false;
+    for (; j->row_count < JOB_ROWS_MAX && i + j->row_count < rows->end; j->row_count++)
+        j->rows[j->row_count] = *rpc__row_at(rows, i + j->row_count);
+    job_start(f, j);
+    return true;
 }
 
-bool rpc__fetch_history_waits(struct rpc_fetch *f, int64_t revision)
+bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads)
 {
-    ASSERT(revision > 0);
-    const size_t at = (size_t)revision;
+    ASSERT(reads.from > 0 && reads.row_count <= JOB_ROWS_MAX);
+    const size_t at = (size_t)reads.from;
     if (f->job != NULL) return true;
     f->asked = 0; /* a step has many rows */
     if (!rpc__fetch_is_due(f)) return false;
-    return (at < f->from || at >= f->until) && begin_job(f, NULL, at);
+    struct rpc_fetch_job *j = at < f->from || at >= f->until ? job_new(f, at) : NULL;
+    if (j == NULL) return false;
+    j->of_history = true;
+    for (; j->row_count < reads.row_count; j->row_count++)
+        j->rows[j->row_count] = reads.rows[j->row_count];
+    job_start(f, j);
+    return true;
 }
 
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c))

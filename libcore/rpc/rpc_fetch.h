@@ -10,6 +10,7 @@
 #define RPC_RPC_FETCH_H
 
 #include "rpc/rpc.h"
+#include "watch/watch.h"
 
 struct rpc_call;
 struct rpc_rows;
@@ -42,9 +43,8 @@ bool rpc__fetch_is_cold(struct rpc_thread *t);
 /* The same for the thread of `f`. If so, even its first rows will be fetched. */
 bool rpc__fetch_first(struct rpc_fetch *f);
 
-/* To be called before a sweep's step from `revision` on. Returns true if that has to wait for
- * `wake`. */
-bool rpc__fetch_history_waits(struct rpc_fetch *f, int64_t revision);
+/* To be called before a sweep's step. Returns true if that has to wait for `wake`. */
+bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads);
 
 /* As rpc__yield(), but only when no job is out any more. */
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c));

@@ -63,8 +63,8 @@ static void run_steps(struct rpc_watch *rw)
     rw->header = rpc__header(rw->t, 0);
     uint64_t end_ns = now_ns(rw) + TASK_NS;
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
-        const int64_t reads = watch_shard_reads(rw->shard);
-        watch_shard_hold(rw->shard, reads > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
+        const struct watch_reads reads = watch_shard_reads(rw->shard);
+        watch_shard_hold(rw->shard, reads.from > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
         rc = watch_shard_step(rw->shard);
         if (rc > 0 && now_ns(rw) >= end_ns) break;
     }

@@ -81,14 +81,7 @@ static int reserve_bytes(struct watch_batch *b, size_t more)
     if (cap == 0 && more >= EXACT_BYTES_MIN) want = more;
     while (want < b->used + more)
         want *= 2;
-    const size_t head = sizeof *b->bytes;
-    struct rcbuf *grown = cap == 0
-                              ? rcbuf_new(b->alloc, want)
-                              : b->alloc->resize(b->alloc->arg, b->bytes, head + cap, head + want);
-    if (grown == NULL) return E_NOMEM;
-    grown->len = want;
-    b->bytes = grown;
-    return 0;
+    return rcbuf_resize(b->alloc, &b->bytes, want);
 }
 
 /* A stored deletion names its key only; its event tells the revision too. */
@@ -139,11 +132,17 @@ struct watch_batch *watch__batch_new(const struct alloc *alloc, int64_t from, in
     return b;
 }
 
-int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, int64_t from)
+int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, int64_t from,
+                        const struct watch_index *only)
 {
     ASSERT(out->to < from && from <= b->to);
     for (size_t i = watch_batch_find(b, from); i < b->count; i++) {
         struct watch_event e = b->events[i];
+        struct watch__cover c;
+        if (only != NULL && watch__cover_first(only, watch_event_key(b, &e), &c) == NULL) {
+            out->sifted = e.main;
+            continue;
+        }
         int rc = reserve_event(out);
         if (rc == 0) rc = reserve_bytes(out, e.len);
         if (rc < 0) return rc;
@@ -158,19 +157,16 @@ int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, in
 
 /* --- reading history --------------------------------------------------------------------------- */
 
-int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct alloc *alloc,
-                       int64_t from, int64_t to)
+/* Starts on the builder's open view, which an error closes. */
+static int begin(struct watch_builder *b, const struct alloc *alloc, int64_t from, int64_t to)
 {
     ASSERT(b->batch == NULL);
-    ASSERT(from > 0 && from <= to);
+    ASSERT(from > 0 && from <= to && to <= b->view.rev);
     struct watch_batch *batch = watch__batch_new(alloc, from, to);
-    if (batch == NULL) return E_NOMEM;
-    int rc = mvcc_view_open_history(m, from, &b->view);
-    if (rc < 0) {
-        alloc_free(alloc, batch, sizeof *batch);
-        return rc;
+    if (batch == NULL) {
+        mvcc_view_close(&b->view);
+        return E_NOMEM;
     }
-    ASSERT(to <= b->view.rev);
     mvcc_history_init(&b->history, &b->view, from, to);
     b->batch = batch;
     b->last = 0;
@@ -180,6 +176,26 @@ int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct all
     b->step_bytes_max = WATCH_STEP_BYTES;
     b->need = NULL;
     return 0;
+}
+
+int watch_builder_open(struct watch_builder *b, struct mvcc *m, const struct alloc *alloc,
+                       int64_t from, int64_t to)
+{
+    int rc = mvcc_view_open_history(m, from, &b->view);
+    return rc < 0 ? rc : begin(b, alloc, from, to);
+}
+
+bool watch__builder_open_keys(const struct watch_shard *s, struct watch_group *g, int64_t to)
+{
+    struct watch_builder *b = &g->builder;
+    if (mvcc_view_open_history(s->mvcc, g->pos > 1 ? g->pos - 1 : 1, &b->view) < 0) return false;
+    if (begin(b, s->alloc, g->pos, to) < 0) return false;
+    if (!mvcc_history_narrow(&b->history, &g->index.keys)) {
+        watch_builder_close(b);
+        return false;
+    }
+    b->batch->to = b->batch->sifted = b->history.to;
+    return true;
 }
 
 static bool is_full(const struct watch_builder *b)
@@ -193,7 +209,7 @@ static int sift(struct watch_builder *b, struct mvcc_change *c, struct errmsg *e
     struct pb_kv kv;
     if (pb_kv_decode(c->kv, &kv) < 0) return E_CORRUPT;
     enum watch_need need = b->need == NULL ? WATCH_NEED_ALL : b->need(b->arg, kv.key, c);
-    if (need != WATCH_NEED_ALL) b->batch->sifted = c->main;
+    if (need != WATCH_NEED_ALL && !b->history.narrow) b->batch->sifted = c->main;
     if (need == WATCH_NEED_NOTHING) return 0;
     int rc = 0;
     if (need == WATCH_NEED_KEY) {
@@ -216,6 +232,7 @@ static int read_row(struct watch_builder *b, struct errmsg *em)
     if (rc < 0) return rc;
     if (c.main != b->last && is_full(b)) {
         b->batch->to = c.main - 1;
+        if (b->history.narrow) b->batch->sifted = b->batch->to;
         return 0;
     }
     b->last = c.main;

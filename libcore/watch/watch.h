@@ -7,6 +7,8 @@
  * thousand. What the ring of recent batches holds is not read again. A stream that takes no more parks its watchers
  * at their next revision until watch_stream_wake(): a slow watcher costs itself only.
  *
+ * A sweep whose watchers all have single keys reads only those keys' rows, which the index lists.
+ *
  * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
  * slice while the stream is full, so each row is read once, at the pace of the client.
  *
@@ -138,14 +140,19 @@ void watch_shard_publish(struct watch_shard *s, int64_t to, struct watch_batch *
  * Errors: E_NOMEM: call it again in a while. */
 int watch_shard_step(struct watch_shard *s);
 
-/* A client that reconnects resumes its watchers one after another, and each would read the history
- * alone. So only a few that start far back begin at once, and the rest together at the next
+/* A client that reconnects resumes its watchers one after another, and each of a range would read the
+ * history alone. So only a few that start far back begin at once, and the rest together at the next
  * watch_shard_admit(). Returns whether that call is needed; it should follow within 100 ms. */
 bool watch_shard_gathering(const struct watch_shard *s);
 void watch_shard_admit(struct watch_shard *s);
 
-/* Returns the revision from which a sweep reads history in the next step, or 0. */
-int64_t watch_shard_reads(const struct watch_shard *s);
+/* What a sweep reads from the store in the next step. */
+struct watch_reads {
+    int64_t from;                /* a revision; 0: nothing */
+    const struct mvcc_row *rows; /* only these, valid until the shard is called again; NULL: all */
+    size_t row_count;
+};
+struct watch_reads watch_shard_reads(const struct watch_shard *s);
 /* While held, sweeps neither advance nor count as work, so that their rows can be fetched. */
 void watch_shard_hold(struct watch_shard *s, bool held);
 

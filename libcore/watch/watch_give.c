@@ -87,19 +87,51 @@ static int prev_kv(struct watch_shard *s, const struct watch_group *g, const str
     return rc < 0 ? rc : mvcc_view_kv(&s->prev_view, &row, kv, NULL);
 }
 
+/* An event with its previous value, which `prev` is if `has_prev`. */
+struct paired {
+    struct bytes piece, body, prev;
+    bool has_prev;
+    size_t len;
+};
+
+static int pair_with_prev(struct watch_shard *s, const struct watch_group *g,
+                          const struct watch_event *e, struct paired *out)
+{
+    struct paired p = {.piece = watch_event_piece(g->batch, e)};
+    int rc = prev_kv(s, g, e, &p.prev);
+    if (rc < 0 && rc != E_NOTFOUND) return rc;
+    p.has_prev = rc == 0;
+    p.body = bytes_of(p.piece.data + e->body, p.piece.len - e->body);
+    p.len = p.piece.len;
+    if (p.has_prev)
+        p.len = pb_len_size(WATCH_FIELD_EVENT, p.body.len + pb_len_size(FIELD_PREV_KV, p.prev.len));
+    *out = p;
+    return 0;
+}
+
+/* Writes `p->len` bytes. */
+static void write_paired(uint8_t *at, const struct paired *p)
+{
+    if (!p->has_prev) {
+        memcpy(at, p->piece.data, p->piece.len);
+        return;
+    }
+    at = pb_write_len(at, WATCH_FIELD_EVENT, p->body.len + pb_len_size(FIELD_PREV_KV, p->prev.len));
+    memcpy(at, p->body.data, p->body.len);
+    (void)pb_write_bytes(at + p->body.len, FIELD_PREV_KV, p->prev);
+}
+
 /* Appends to scratch the event with its previous value; nothing when it has none. */
 static int put_prev(struct watch_shard *s, const struct watch_group *g, const struct watch_event *e)
 {
-    struct bytes kv = BYTES_EMPTY;
-    int rc = prev_kv(s, g, e, &kv);
-    if (rc == E_NOTFOUND) return 0;
-    struct bytes piece = watch_event_piece(g->batch, e);
-    struct bytes body = bytes_of(piece.data + e->body, piece.len - e->body);
-    if (rc == 0)
-        rc = pb_put_len(&s->scratch, WATCH_FIELD_EVENT,
-                        body.len + pb_len_size(FIELD_PREV_KV, kv.len));
-    if (rc == 0) rc = buf_put_bytes(&s->scratch, body);
-    return rc == 0 ? pb_put_bytes(&s->scratch, FIELD_PREV_KV, kv) : rc;
+    struct paired p;
+    int rc = pair_with_prev(s, g, e, &p);
+    if (rc < 0 || !p.has_prev) return rc;
+    rc = buf_reserve(&s->scratch, p.len);
+    if (rc < 0) return rc;
+    write_paired(s->scratch.data + s->scratch.len, &p);
+    s->scratch.len += p.len;
+    return 0;
 }
 
 static int push_piece(struct watch_shard *s, struct bytes bytes, struct rcbuf *shared)
@@ -146,20 +178,37 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
         s->pieces[i].shared = NULL;
 }
 
+/* Writes straight into the buffer that the streams will share. A previous value is mostly as long
+ * as the new one, so the buffer begins with twice the events' length. */
 static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
-    const struct watch_batch *b = g->batch;
+    const struct watch_event *events = g->batch->events;
+    struct rcbuf *out = NULL;
+    size_t used = 0;
+    int rc = 0;
     watch__group_forget_prev(g);
-    for (size_t i = h.first; i <= h.last; i++) {
-        size_t before = s->scratch.len;
-        int rc = put_prev(s, g, &b->events[i]);
-        if (rc == 0 && s->scratch.len == before)
-            rc = buf_put_bytes(&s->scratch, watch_event_piece(b, &b->events[i]));
-        if (rc < 0) return rc;
+    for (size_t i = h.first; i <= h.last && rc == 0; i++) {
+        struct paired p;
+        rc = pair_with_prev(s, g, &events[i], &p);
+        if (rc == 0 && (out == NULL || out->len - used < p.len)) {
+            const size_t later = events[h.last].at + events[h.last].len - events[i].at -
+                                 events[i].len;
+            const size_t more = later == 0 ? 0 : 2 * later + used;
+            rc = rcbuf_resize(s->alloc, &out, used + p.len + more);
+        }
+        if (rc < 0) break;
+        write_paired(out->data + used, &p);
+        used += p.len;
     }
-    g->with_prev = rcbuf_copy(s->alloc, buf_bytes(&s->scratch));
+    if (rc == 0 && used < out->len - out->len / 4) rc = rcbuf_resize(s->alloc, &out, used);
+    if (rc < 0) {
+        rcbuf_unref(out);
+        return rc;
+    }
+    g->with_prev = out;
+    g->with_prev_bytes = used;
     g->with_prev_of = h;
-    return g->with_prev == NULL ? E_NOMEM : 0;
+    return 0;
 }
 
 /* Watchers of the same keys come one behind the other: what a deletion of a range has taken away is read and kept once for all. */
@@ -168,7 +217,8 @@ static int share_with_prev(struct watch_shard *s, struct watch_group *g, struct 
     bool known = g->with_prev != NULL && g->with_prev_of.first == h.first &&
                  g->with_prev_of.last == h.last;
     int rc = known ? 0 : encode_with_prev(s, g, h);
-    struct pb_reader r = pb_reader_of(rcbuf_bytes(g->with_prev));
+    if (rc < 0) return rc;
+    struct pb_reader r = pb_reader_of(bytes_of(g->with_prev->data, g->with_prev_bytes));
     struct pb_field f;
     for (const uint8_t *at = r.at; rc == 0 && pb_next(&r, &f) > 0; at = r.at)
         rc = push_piece(s, bytes_of(at, (size_t)(r.at - at)), g->with_prev);

@@ -190,26 +190,27 @@ struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev)
 
 /* A sweep gives what it has of a slice as one response, so it takes several batches as one. */
 static int join_batches(const struct watch_shard *s, int64_t until, size_t bytes_max,
-                        struct watch_batch *out)
+                        const struct watch_index *only, struct watch_batch *out)
 {
-    while (out->to < until && out->count < WATCH_SLICE_EVENTS && out->used < bytes_max) {
+    for (size_t seen = 0; out->to < until && seen < WATCH_SLICE_EVENTS && out->used < bytes_max;) {
         const struct watch_batch *b = watch__ring_find(s, out->to + 1);
         if (b == NULL) return 0;
-        int rc = watch__batch_append(out, b, out->to + 1);
+        seen += b->count - watch_batch_find(b, out->to + 1);
+        int rc = watch__batch_append(out, b, out->to + 1, only);
         if (rc < 0) return rc;
     }
     return 0;
 }
 
 struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until,
-                                     size_t bytes_max)
+                                     size_t bytes_max, const struct watch_index *only)
 {
     struct watch_batch *first = watch__ring_find(s, rev);
     if (first == NULL || first->to >= until || first->used >= bytes_max)
         return watch_batch_ref(first);
     struct watch_batch *out = watch__batch_new(s->alloc, rev, rev - 1);
     if (out == NULL) return watch_batch_ref(first);
-    if (join_batches(s, until, bytes_max, out) == 0) return out;
+    if (join_batches(s, until, bytes_max, only, out) == 0) return out;
     watch_batch_unref(out);
     return watch_batch_ref(first);
 }

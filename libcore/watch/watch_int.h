@@ -24,6 +24,8 @@ enum {
     /* Rows, and bytes of them, read in one step: about 100 us. */
     WATCH_STEP_ROWS = 512,
     WATCH_STEP_BYTES = 256 * 1024,
+    /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
+    WATCH_STEP_LISTED_ROWS = 16,
     /* Live watchers met by an event in one step, and events looked at; of a sweep, whose watchers gather a response over the whole
      * slice, it may be more. */
     WATCH_STEP_HITS = 4096,
@@ -67,8 +69,12 @@ struct watch_watcher *watch__cover_next(const struct watch_index *ix, struct wat
 /* An empty batch with one reference; NULL without memory. */
 struct watch_batch *watch__batch_new(const struct alloc *alloc, int64_t from, int64_t to);
 /* Appends the events of `b` from revision `from` on; `out` is not shared yet and ends before it. Errors: E_NOMEM (`out` is then good
- * only to be dropped). */
-int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, int64_t from);
+ * only to be dropped). With `only`, it leaves out the keys that have no watcher there. */
+int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, int64_t from,
+                        const struct watch_index *only);
+/* Opens the group's builder on the events of its single keys alone, from its position to `to`.
+ * Returns false, and leaves it closed, if that is not possible or a scan costs less. */
+bool watch__builder_open_keys(const struct watch_shard *s, struct watch_group *g, int64_t to);
 
 /* --- groups --------------------------------------------------------------------------------------- */
 
@@ -97,6 +103,7 @@ struct watch_group {
     size_t hit_count, hit_cap;
     bool response_full;      /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
     struct rcbuf *with_prev; /* the pieces of `with_prev_of`, for the next watcher; or NULL */
+    size_t with_prev_bytes;  /* in use */
     struct watch__hit with_prev_of;
 
     /* Of a sweep. */
@@ -162,9 +169,9 @@ void watch__leave(struct watch_watcher *w);
 /* The batch that has `rev`, or NULL. */
 struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev);
 /* Gives a reference to a batch with everything from `rev` on, up to `until` as far as one slice and the ring go: one of the ring's,
- * or several of them joined. NULL when the ring does not have `rev`. */
+ * or several of them joined, with `only` as for watch__batch_append(). NULL when the ring does not have `rev`. */
 struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until,
-                                     size_t bytes_max);
+                                     size_t bytes_max, const struct watch_index *only);
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
 void watch__ring_clear(struct watch_shard *s);
 

@@ -86,6 +86,14 @@ static size_t slice_bytes(const struct watch_group *g)
                                                     : WATCH_SLICE_BYTES;
 }
 
+/* Watchers of single keys need not pass the other keys' events, not even those in the ring. */
+static bool open_by_keys(const struct watch_shard *s, struct watch_group *g, int64_t until)
+{
+    if (g->live || g->index.root != NULL || g->pos <= g->whole_until) return false;
+    if (until - g->pos < WATCH_FAR_REVISIONS && watch__ring_find(s, g->pos) != NULL) return false;
+    return watch__builder_open_keys(s, g, until);
+}
+
 /* A slice is sifted: an event that no watcher needs is neither decompressed nor kept. */
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
@@ -96,15 +104,19 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
         return 1;
     }
     size_t bytes_max = slice_bytes(g);
-    struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max);
+    const bool sifted = g->pos > g->whole_until;
     g->begun = true;
-    if (b != NULL) {
-        take_batch(g, b);
-        return 1;
+    if (!open_by_keys(s, g, until)) {
+        struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max,
+                                                 sifted ? &g->index : NULL);
+        if (b != NULL) {
+            take_batch(g, b);
+            return 1;
+        }
+        int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, until);
+        if (rc < 0) return refused(s, g, rc);
     }
-    int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, until);
-    if (rc < 0) return refused(s, g, rc);
-    if (g->pos > g->whole_until) g->builder.need = need_of;
+    if (sifted) g->builder.need = need_of;
     g->builder.arg = g;
     g->builder.bytes_max = bytes_max;
     /* Buffers of one size need not grow, and the heap gives out the same memory again. */
@@ -114,7 +126,8 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
 
 static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
-    int rc = watch_builder_step(&g->builder, WATCH_STEP_ROWS, NULL);
+    const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
+    int rc = watch_builder_step(&g->builder, rows, NULL);
     if (rc < 0) return refused(s, g, rc);
     if (rc > 0) return 1;
     take_batch(g, watch_builder_take(&g->builder));
@@ -159,12 +172,18 @@ static bool has_slice(const struct watch_group *g)
     return g->builder.batch != NULL || g->batch != NULL;
 }
 
-int64_t watch_shard_reads(const struct watch_shard *s)
+struct watch_reads watch_shard_reads(const struct watch_shard *s)
 {
-    if (list_empty(&s->sweeps)) return 0;
-    const struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
-    if (g->builder.batch == NULL) return 0;
-    return g->builder.last > 0 ? g->builder.last : g->builder.batch->from;
+    if (list_empty(&s->sweeps)) return (struct watch_reads){0};
+    const struct watch_builder *b = &LIST_OBJECT(s->sweeps.next, struct watch_group, link)->builder;
+    const struct mvcc_history *h = &b->history;
+    if (b->batch == NULL || (h->narrow && h->at == h->row_count)) return (struct watch_reads){0};
+    if (!h->narrow) return (struct watch_reads){.from = b->last > 0 ? b->last : b->batch->from};
+    const size_t left = h->row_count - h->at;
+    return (struct watch_reads){
+        .from = h->rows[h->at].mod,
+        .rows = &h->rows[h->at],
+        .row_count = left < WATCH_STEP_LISTED_ROWS ? left : WATCH_STEP_LISTED_ROWS};
 }
 
 void watch_shard_hold(struct watch_shard *s, bool held)

@@ -29,6 +29,7 @@ TABLE = {
         hash, hash-kv, backup, defragment, member-promote, watch-resume, watch-resume-prev,
         watch-quiet, watch-history, watch-history-prev, watch-history-deletions,
         watch-shared-prev 10x1, watch-reconnect, watch-deletion-unread""",
+    "5kB json": "watch-reconnect-far, watch-reconnect-recent",
     "4.5kB base64": "put 10x10, list, stream 10x1, watch-history",
     "4.5kB json aged": """list, put 10x10, start uncached, backup uncached, get 10x10 uncached,
         list uncached, list-beside-gets uncached, hash-kv uncached""",

@@ -219,6 +219,24 @@ def watch_resume(site, shape, in_turn, *fields):
         site.finish(watch(site, watchers, shape.keys, in_turn=in_turn))
 
 
+@operation({"watch-reconnect-far": (5000, False), "watch-reconnect-recent": (800, True)},
+           writes=True)
+def watch_reconnect(site, shape, revisions, watched):
+    """The same in turn, with a revision for each put. Only while another client watches does the
+    server keep the recent events in memory."""
+    count, revisions = shape.scaled(500), shape.scaled(revisions)
+    puts = [message((1, key(n % count)), (2, shape.value(n))) for n in range(revisions)]
+    other = watched and watch(site, [ALL] * 4, 4 * (revisions + 1), conns=4)
+    start = 3, site.revision() + 1
+    watchers = [((1, key(n)), start) for n in range(count)]
+    site.arrange("KV/Put", puts)
+    with site.measured():
+        site.finish(watch(site, watchers, revisions, in_turn=True))
+    if other:
+        site.arrange("KV/Put", puts[:1])
+        other.result()
+
+
 @operation("watch-resume-apart", writes=True)
 def watch_resume_apart(site, shape):
     """The same, but each watcher has missed a different part of the history."""

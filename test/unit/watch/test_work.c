@@ -172,7 +172,8 @@ static void test_watchers_that_resume_in_sequence_are_gathered(void **state)
     begin(&r, NULL);
     r.shard->opts.gathers = true;
     for (size_t i = 0; i < WATCHERS; i++) {
-        add(&r, i, keys[i], NULL, i + 1 < WATCHERS ? 2 : ROWS); /* the last one is near */
+        const bool last = i + 1 == WATCHERS; /* it is near */
+        add(&r, i, keys[i], last ? "l" : keys[i + 1], last ? ROWS : 2);
         rig_rest(&r);
     }
     assert_int_equal(watch_shard_behind(r.shard), WATCHERS - WATCH_FAR_BURST - 1);
@@ -181,6 +182,67 @@ static void test_watchers_that_resume_in_sequence_are_gathered(void **state)
     rig_rest(&r);
     assert_in_range(store.scanned, ROWS, (WATCH_FAR_BURST + 2) * ROWS);
     end(&r, WATCHERS, ROWS - ROWS / WATCHERS + 1);
+}
+
+static void test_a_watcher_of_one_key_reads_only_its_own_rows(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    r.shard->opts.gathers = true;
+    for (size_t i = 0; i < WATCHERS; i++) {
+        add(&r, i, keys[i], NULL, 2);
+        rig_rest(&r);
+        assert_int_equal(watch_shard_behind(r.shard), 0);
+    }
+    assert_int_equal(store.scanned, 0);
+    assert_in_range(store.decoded, ROWS, 2 * ROWS);
+    end(&r, WATCHERS, ROWS);
+}
+
+/* Such a list has a limit, and a slice ends with a whole revision. */
+static void test_watchers_of_a_few_keys_get_a_long_history_by_the_index(void **state)
+{
+    enum { ROUNDS = 1500, OTHERS = 14 };
+    struct rig r;
+    begin(&r, NULL);
+    for (int i = 0; i < ROUNDS; i++) {
+        mvcc_entry_begin(r.k.m);
+        (void)kit_erase(&r.k, S("a"), S("c"));
+        kit_seal(&r.k);
+        (void)kit_put(&r.k, "a", "1");
+        (void)kit_put(&r.k, "b", "2");
+        for (int j = 0; j < OTHERS; j++)
+            (void)kit_put(&r.k, "other", "3");
+        if (i % 100 == 0) kit_commit(&r.k);
+    }
+    rig_publish(&r, NULL, false);
+    store.scanned = 0;
+    add(&r, 0, "a", NULL, 2);
+    add(&r, 1, "b", NULL, 2);
+    rig_rest(&r);
+    assert_int_equal(store.scanned, 0);
+    end(&r, 2, 4 * ROUNDS - 2);
+}
+
+static void test_recent_events_of_other_keys_are_not_copied(void **state)
+{
+    static char value[VALUE_BYTES];
+    struct rig r;
+    struct test_heap heap;
+    test_heap_init(&heap);
+    memset(value, 'v', sizeof value - 1);
+    begin(&r, &heap.alloc);
+    add(&r, 0, "quiet", NULL, 0);
+    for (size_t i = 0; i < 200; i++) {
+        (void)kit_put(&r.k, keys[i], value);
+        rig_publish(&r, NULL, true);
+    }
+    rig_rest(&r);
+    const size_t before = heap.live_bytes;
+    add(&r, 1, keys[7], keys[8], ROWS + 2);
+    while (watch_shard_step(r.shard) != 0)
+        assert_in_range(heap.live_bytes, 0, before + 10 * VALUE_BYTES);
+    end(&r, 2, 1);
 }
 
 static void test_a_full_stream_takes_watchers_from_ever_further_back(void **state)
@@ -234,6 +296,9 @@ int main(void)
         cmocka_unit_test(test_only_values_that_are_sent_are_decoded),
         cmocka_unit_test(test_a_large_deletion_is_read_twice_at_most),
         cmocka_unit_test(test_watchers_that_resume_in_sequence_are_gathered),
+        cmocka_unit_test(test_a_watcher_of_one_key_reads_only_its_own_rows),
+        cmocka_unit_test(test_watchers_of_a_few_keys_get_a_long_history_by_the_index),
+        cmocka_unit_test(test_recent_events_of_other_keys_are_not_copied),
         cmocka_unit_test(test_a_full_stream_takes_watchers_from_ever_further_back),
         cmocka_unit_test(test_stalled_streams_give_up_their_slices),
     };
