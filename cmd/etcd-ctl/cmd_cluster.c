@@ -9,7 +9,7 @@ static int ctl_version(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     (void)em;
     cli_printf(&ctl->out, "%s version: %s\nAPI version: %s\n", call->program->name, CTL_VERSION,
-               CTL_API_VERSION);
+               UPSTREAM_API_VERSION);
     return CLI_OK;
 }
 

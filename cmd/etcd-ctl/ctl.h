@@ -14,7 +14,6 @@
 #include "print/print.h"
 
 #define CTL_VERSION     UPSTREAM_VERSION
-#define CTL_API_VERSION "3.7"
 #define CTL_ENV_PREFIX  "ETCDCTL"
 
 /* Values of the flags that every command takes (globals.c). */

@@ -288,8 +288,8 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- migrate -------------------------------------------------------------------------------------------------------- */
 
-/* "X.Y". Returns an exit code. */
-static int parse_version(struct bytes text, struct convert_version *out, struct errmsg *em)
+/* Takes only "X.Y", and words its errors as upstream does. Returns an exit code. */
+static int parse_version(struct bytes text, etcd_version *out, struct errmsg *em)
 {
     const uint8_t *dot = memchr(text.data, '.', text.len);
     size_t at = dot == NULL ? 0 : (size_t)(dot - text.data);
@@ -303,13 +303,13 @@ static int parse_version(struct bytes text, struct convert_version *out, struct 
     for (unsigned i = 0; i < 2; i++) {
         struct errmsg why = {{0}};
         int rc = text_parse_int(texts[i], 10, &part[i], &why);
-        if (rc < 0 || part[i] < 0 || part[i] > 1000000) {
+        if (rc < 0 || part[i] < 0 || part[i] > ETCD_VERSION_PART_MAX) {
             return cli_fail(em, CLI_BAD_ARGS, "failed to parse target version: %s",
                             rc < 0 ? why.text : "value out of range");
         }
     }
-    *out = (struct convert_version){(unsigned)part[0], (unsigned)part[1]};
-    if (part[0] > 3 || (part[0] == 3 && part[1] >= 5)) return CLI_OK;
+    *out = ETCD_VERSION(part[0], part[1]);
+    if (*out >= ETCD_VERSION_UNSTORED) return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "target version \"%s\" not supported. Minimal \"3.5\"",
                     cli_text(text));
 }
@@ -381,8 +381,8 @@ static int to_storage(struct utl *u, const struct utl_dir_values *v,
     return rc;
 }
 
-static int check_migrate(struct utl_dir_values *v, struct cli_call *call,
-                         struct convert_version *target, struct errmsg *em)
+static int check_migrate(struct utl_dir_values *v, struct cli_call *call, etcd_version *target,
+                         struct errmsg *em)
 {
     static const char *const both[] = {"data-dir", "target-version", NULL};
     bool storage = utl_given(call, "to-storage"), version = utl_given(call, "target-version");
@@ -397,12 +397,12 @@ static int check_migrate(struct utl_dir_values *v, struct cli_call *call,
                     cli_text(v->storage));
 }
 
-static void log_version(struct utl *u, struct convert_version target,
-                        const struct convert_version_result *r)
+static void log_version(struct utl *u, etcd_version target, const struct convert_version_result *r)
 {
     char text[32];
     bool planned = r->changed && !r->forced;
-    (void)snprintf(text, sizeof text, "%u.%u%s", target.major, target.minor, planned ? ".0" : "");
+    (void)snprintf(text, sizeof text, "%u.%u%s", etcd_version_major(target),
+                   etcd_version_minor(target), planned ? ".0" : "");
     utl_progress_end(u);
     if (planned) {
         LOG(utl_log(u), LOG_INFO, "updated storage version", LOGF_STR("new-storage-version", text));
@@ -415,12 +415,11 @@ static void log_version(struct utl *u, struct convert_version target,
 }
 
 static int change_store(struct utl *u, const struct utl_dir_values *v,
-                        const struct convert_dir_opts *o, struct convert_version target,
-                        struct errmsg *em)
+                        const struct convert_dir_opts *o, etcd_version target, struct errmsg *em)
 {
     struct convert_version_result result;
-    int rc = target.major > 0 ? convert_set_version(o, target, &result, em) : 0;
-    if (rc == 0 && target.major > 0 && !o->dry_run && v->storage.len == 0)
+    int rc = target != 0 ? convert_set_version(o, target, &result, em) : 0;
+    if (rc == 0 && target != 0 && !o->dry_run && v->storage.len == 0)
         log_version(u, target, &result);
     return rc == 0 && v->storage.len > 0 ? to_storage(u, v, o, em) : rc;
 }
@@ -441,7 +440,7 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     int rc = offline_migration_check(d, m, em);
     if (d->current != NULL && (d->current != d->store.db || d->work == OFFLINE_DIR_INSTALLING))
         o.current = offline_db_source(d->current);
-    if (rc == 0 && m->target.major > 0 && !v->dry_run) {
+    if (rc == 0 && m->target != 0 && !v->dry_run) {
         /* Several steps: each has its say before the first one writes. */
         struct convert_dir_opts trial = o;
         trial.dry_run = true;
@@ -449,7 +448,7 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
         o.user = NULL;
     }
     if (rc == 0 && m->to_upstream && !v->dry_run) rc = offline_dir_cover_hazards(d, em);
-    if (rc == 0 && m->target.major > 0 && !v->dry_run) rc = offline_downgrade(d, m, em);
+    if (rc == 0 && m->target != 0 && !v->dry_run) rc = offline_downgrade(d, m, em);
     offline_dir_unlock(d);
     return rc < 0 ? rc : change_store(u, v, &o, m->target, em);
 }
@@ -479,7 +478,7 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
-    const bool plain = m.target.major == 0;
+    const bool plain = m.target == 0;
     enum offline_dir_use use = plain || v->dry_run ? OFFLINE_DIR_READ : OFFLINE_DIR_WRITE;
     if (plain && !m.to_upstream) use = OFFLINE_DIR_STORE;
     int rc = open_to_migrate(u, v, &d, use, em);

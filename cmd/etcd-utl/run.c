@@ -137,6 +137,6 @@ int utl_version(void *arg, struct cli_call *call, struct errmsg *em)
     struct utl *u = arg;
     (void)em;
     cli_printf(&u->out, "%s version: %s\nAPI version: %s\n", call->program->name, UTL_VERSION,
-               UTL_API_VERSION);
+               UPSTREAM_API_VERSION);
     return CLI_OK;
 }

@@ -15,8 +15,7 @@
 #include "offline/du.h"
 #include "os/log.h"
 
-#define UTL_VERSION     UPSTREAM_VERSION
-#define UTL_API_VERSION "3.7"
+#define UTL_VERSION UPSTREAM_VERSION
 
 /* Exit codes beside those of cli/cli.h and offline/db_tool.h: `check` found faults. */
 enum { UTL_EXIT_CORRUPT = 3 };

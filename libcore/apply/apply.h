@@ -50,7 +50,6 @@ struct apply_config {
     struct lease_table *leases; /* borrowed for life */
     int64_t quota_bytes;        /* as the flag: 0 the default, negative none */
     size_t learners_max;        /* --max-learners */
-    const char *server_version; /* "3.7.0": no cluster version above it; borrowed for life */
 
     /* Gets each auth version and each simple token; borrowed for life. NULL: no other thread
      * asks. */

@@ -191,12 +191,6 @@ extern const struct apply__kind *const apply__kind_put;
 /* Makes the result of a request that has nothing to show. Errors: E_NOMEM. */
 int apply__empty_answer(struct apply *a);
 
-struct apply__version {
-    unsigned major, minor, patch;
-};
-/* "3.7.0". Errors: E_INVAL. */
-int apply__version_parse(struct bytes text, struct apply__version *out);
-
 /* ---- permit.c -------------------------------------------------------------------------------- */
 
 int apply__permit_put(const struct apply_permit *p, const struct apply__put *put);

@@ -3,6 +3,7 @@
  * start() begins, step() goes on in slices; both return an error only for what ends the process.
  * What the request itself is refused for goes into a->answer. */
 #include "apply/apply_int.h"
+#include "base/upstream.h"
 #include "membershippb.pb-c.h"
 #include "pb/unpack.h"
 
@@ -217,9 +218,7 @@ static int lease_revoke_step(struct apply *a, uint32_t *budget)
 /* A cluster version of at least 3.6; false while it is unknown. */
 static bool checkpoints_persist(const struct apply *a)
 {
-    struct apply__version v;
-    return apply__version_parse(membership_version(a->members), &v) == 0 &&
-           (v.major > 3 || (v.major == 3 && v.minor >= 6));
+    return etcd_version_parse(membership_version(a->members)) >= ETCD_VERSION(3, 6);
 }
 
 static int lease_checkpoint_step(struct apply *a, uint32_t *budget)
@@ -301,64 +300,27 @@ static int alarm_start(struct apply *a, const void *msg)
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-int apply__version_parse(struct bytes text, struct apply__version *out)
-{
-    unsigned part[3] = {0};
-    size_t n = 0;
-    size_t digits = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        if (c == '.' && digits > 0 && n < 2) {
-            n++;
-            digits = 0;
-        } else if (c >= '0' && c <= '9' && digits < 6) {
-            part[n] = part[n] * 10 + (unsigned)(c - '0');
-            digits++;
-        } else {
-            return E_INVAL;
-        }
-    }
-    if (n != 2 || digits == 0) return E_INVAL;
-    *out = (struct apply__version){part[0], part[1], part[2]};
-    return 0;
-}
-
-static bool version_minor_below(const struct apply__version *a, const struct apply__version *b)
-{
-    return a->major < b->major || (a->major == b->major && a->minor < b->minor);
-}
-
-static bool version_below(const struct apply__version *a, const struct apply__version *b)
-{
-    if (version_minor_below(a, b)) return true;
-    return a->major == b->major && a->minor == b->minor && a->patch < b->patch;
-}
-
 /* In replay only the check is left: the store has the outcome of later entries already. */
 static int cluster_version_set_start(struct apply *a, const void *msg)
 {
     const Membershippb__ClusterVersionSetRequest *r = msg;
-    struct apply__version own;
-    struct apply__version next;
-    int rc = apply__version_parse(bytes_str(a->config.server_version), &own);
-    ASSERT(rc == 0);
-    if (apply__version_parse(pb_string(r->ver), &next) < 0) {
+    const etcd_version next = etcd_version_parse(pb_string(r->ver));
+    if (next == 0) {
         return apply__fatal(a, E_CORRUPT, "it sets the cluster version to \"%s\"", r->ver);
     }
-    if (version_minor_below(&own, &next)) {
+    if (next > ETCD_VERSION_OWN) {
         return apply__fatal(a, E_UNSUPPORTED,
                             "it sets the cluster version to %s, which is newer than this server's "
                             "%s: start a newer etcd-server on this data directory",
-                            r->ver, a->config.server_version);
+                            r->ver, UPSTREAM_CLUSTER_VERSION);
     }
     if (a->out->replayed) return 0;
-    struct apply__version before;
-    bool known = apply__version_parse(membership_version(a->members), &before) == 0;
+    const etcd_version before = etcd_version_parse(membership_version(a->members));
     struct membership_change c;
-    rc = membership_set_version(a->members, pb_string(r->ver), &c);
+    int rc = membership_set_version(a->members, pb_string(r->ver), &c);
     if (rc == 0) rc = apply__install_members(a, &c);
     if (rc < 0) return rc;
-    a->out->force_snapshot = known && version_below(&next, &before);
+    a->out->force_snapshot = next < before;
     return apply__empty_answer(a);
 }
 

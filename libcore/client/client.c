@@ -338,7 +338,8 @@ static size_t put_fields(const struct client *c, const struct client_request *re
 {
     size_t n = 0;
     const char *token = c->token != NULL ? c->token : c->opts.token;
-    out[n++] = (struct grpc_field){bytes_str("client-api-version"), bytes_str(CLIENT_API_VERSION)};
+    out[n++] =
+        (struct grpc_field){bytes_str("client-api-version"), bytes_str(UPSTREAM_API_VERSION)};
     if (token != NULL && token[0] != '\0' && !c->logging_in)
         out[n++] = (struct grpc_field){bytes_str("token"), bytes_str(token)};
     if (req->require_leader)

@@ -20,14 +20,13 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/errmsg.h"
+#include "base/upstream.h"
 
 struct client;
 struct log;
 struct net_dial_opts;
 struct tls_certificate;
 struct tls_opts;
-
-#define CLIENT_API_VERSION "3.7"
 
 struct client_opts {
     const char *const

@@ -15,6 +15,7 @@
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
+#include "base/upstream.h"
 #include "bbolt/bbolt_write.h"
 #include "env/backend.h"
 #include "env/crew.h"
@@ -117,18 +118,10 @@ bool convert_hash_is_portable(struct bytes password);
 
 /* --- the storage version: upstream's own `migrate` -------------------------------------------------- */
 
-struct convert_version {
-    unsigned major, minor;
-};
-
-/* Reads "3.6.0" or "3.6"; anything behind the second number is not looked at. False: it is no version. */
-bool convert_version_parse(struct bytes text, struct convert_version *out);
-bool convert_version_below(struct convert_version a, struct convert_version b);
-
 struct convert_version_result {
     bool changed;                  /* false: it was at the target already */
     bool forced;                   /* only `force` allowed the change */
-    struct convert_version before; /* 3.5 when there is no storageVersion but a term */
+    etcd_version before;           /* 3.5 when there is no storageVersion but a term */
 };
 
 /* What a store says of itself, before anything is done with it. Texts are "" where it says nothing. */
@@ -155,7 +148,7 @@ int convert_count_members(const struct convert_opts *o, const char *path, size_t
  * Errors: E_UNSUPPORTED no such step, or the log holds newer entries: the text is upstream's; `force` sets (or for 3.5 removes) the
  *         version in spite of both. Others as above. The file is replaced in one step (bbolt) or changed in one
  *         transaction (LMDB). */
-int convert_set_version(const struct convert_dir_opts *o, struct convert_version target,
+int convert_set_version(const struct convert_dir_opts *o, etcd_version target,
                         struct convert_version_result *result, struct errmsg *em);
 
 #endif

@@ -185,9 +185,10 @@ static int bbolt_row(void *arg, struct bytes name, struct bytes key, struct byte
     }
     if (c->known) return hand_out(c, c->table, key, value);
     if (!c->s->for_copy) return 0;
-    errmsg_set(&c->why, "%s has a bucket that etcd 3.7 does not know: \"%.*s\"", c->from->path,
-               (int)(name.len < BUCKET_NAME_BYTES_MAX ? name.len : BUCKET_NAME_BYTES_MAX),
-               (const char *)name.data);
+    errmsg_set(
+        &c->why, "%s has a bucket that etcd " UPSTREAM_API_VERSION " does not know: \"%.*s\"",
+        c->from->path, (int)(name.len < BUCKET_NAME_BYTES_MAX ? name.len : BUCKET_NAME_BYTES_MAX),
+        (const char *)name.data);
     return E_UNSUPPORTED;
 }
 

@@ -15,53 +15,21 @@
 #include "wal/wal_read.h"
 
 enum {
-    VERSION_TEXT_BYTES = 32,
     VERSION_TEST_FIELD = 9900, /* InternalRaftRequest.downgrade_version_test, since 3.6 */
-    VERSION_TEST_TEXT = 1,     /* its `ver` */
-    MINOR_FIRST = 5,           /* without the key */
-    MINOR_KEY = 6,             /* with it */
-    MINOR_LAST = 7,
-    MAJOR = 3
+    VERSION_TEST_TEXT = 1      /* its `ver` */
 };
 
 static const char version_key[] = "storageVersion";
 
-bool convert_version_parse(struct bytes text, struct convert_version *out)
-{
-    char copy[VERSION_TEXT_BYTES];
-    unsigned major = 0, minor = 0;
-    size_t at = 0;
-    if (text.len == 0 || text.len >= sizeof copy) return false;
-    memcpy(copy, text.data, text.len);
-    copy[text.len] = '\0';
-    for (; copy[at] >= '0' && copy[at] <= '9' && major < 1000; at++)
-        major = major * 10 + (unsigned)(copy[at] - '0');
-    if (at == 0 || copy[at++] != '.') return false;
-    size_t first = at;
-    for (; copy[at] >= '0' && copy[at] <= '9' && minor < 1000; at++)
-        minor = minor * 10 + (unsigned)(copy[at] - '0');
-    *out = (struct convert_version){major, minor};
-    return at > first;
-}
-
-bool convert_version_below(struct convert_version a, struct convert_version b)
-{
-    return a.major != b.major ? a.major < b.major : a.minor < b.minor;
-}
-
-static bool same(struct convert_version a, struct convert_version b)
-{
-    return a.major == b.major && a.minor == b.minor;
-}
-
 /* --- what the store says ----------------------------------------------------------------------------------- */
 
-static int read_version(const struct backend *b, struct backend_read *r,
-                        struct convert_version *out, struct errmsg *em)
+static int read_version(const struct backend *b, struct backend_read *r, etcd_version *out,
+                        struct errmsg *em)
 {
     struct bytes text, term;
     int rc = b->get(r, TABLE_META, bytes_str(version_key), &text);
-    if (rc == 0 && !convert_version_parse(text, out)) {
+    if (rc == 0) *out = etcd_version_parse(text);
+    if (rc == 0 && *out == 0) {
         errmsg_set(em, "invalid storage version: \"%.*s\"", (int)(text.len < 100 ? text.len : 100),
                    (const char *)text.data);
         return E_CORRUPT;
@@ -73,12 +41,12 @@ static int read_version(const struct backend *b, struct backend_read *r,
         errmsg_set(em, "cannot detect storage schema version: missing term information");
         return E_UNSUPPORTED;
     }
-    if (rc == 0) *out = (struct convert_version){MAJOR, MINOR_FIRST};
+    if (rc == 0) *out = ETCD_VERSION_UNSTORED;
     return rc;
 }
 
-static int detect(const struct convert_dir_opts *o, enum convert_kind *kind,
-                  struct convert_version *out, struct errmsg *em)
+static int detect(const struct convert_dir_opts *o, enum convert_kind *kind, etcd_version *out,
+                  struct errmsg *em)
 {
     struct convert_source s = {.o = &o->base, .path = o->dir->db};
     struct backend_read *r = NULL;
@@ -95,26 +63,27 @@ static int detect(const struct convert_dir_opts *o, enum convert_kind *kind,
 
 /* --- the plan ------------------------------------------------------------------------------------------------ */
 
-static int not_supported(unsigned minor, struct errmsg *em)
+static int not_supported(etcd_version v, struct errmsg *em)
 {
-    errmsg_set(em, "cannot create migration plan: version \"%d.%u.0\" is not supported", (int)MAJOR,
-               minor);
+    char text[ETCD_VERSION_TEXT_BYTES];
+    etcd_version_text(v, text);
+    errmsg_set(em, "cannot create migration plan: version \"%s\" is not supported", text);
     return E_UNSUPPORTED;
 }
 
 /* Goes step by step and names the first version that is not known, as upstream does. */
-static int check_plan(struct convert_version from, struct convert_version to, struct errmsg *em)
+static int check_plan(etcd_version from, etcd_version to, struct errmsg *em)
 {
-    if (from.major != to.major) {
+    if (etcd_version_major(from) != etcd_version_major(to)) {
         errmsg_set(em,
                    "cannot create migration plan: changing major storage version is not supported");
         return E_UNSUPPORTED;
     }
-    for (unsigned at = from.minor; at < to.minor; at++) {
-        if (at + 1 < MINOR_KEY || at + 1 > MINOR_LAST) return not_supported(at + 1, em);
+    for (etcd_version at = from + 1; at <= to; at++) {
+        if (at < ETCD_VERSION_STORED_MIN || at > ETCD_VERSION_OWN) return not_supported(at, em);
     }
-    for (unsigned at = from.minor; at > to.minor; at--) {
-        if (at < MINOR_KEY || at > MINOR_LAST) return not_supported(at, em);
+    for (etcd_version at = from; at > to; at--) {
+        if (at < ETCD_VERSION_STORED_MIN || at > ETCD_VERSION_OWN) return not_supported(at, em);
     }
     return 0;
 }
@@ -122,27 +91,25 @@ static int check_plan(struct convert_version from, struct convert_version to, st
 /* --- what the log needs ---------------------------------------------------------------------------------------- */
 
 /* The version that an entry needs, when it is above 3.5; `*out` only grows. */
-static int entry_needs(struct bytes request, struct convert_version *out)
+static int entry_needs(struct bytes request, etcd_version *out)
 {
     struct pb_reader r = pb_reader_of(request);
     struct pb_field f, inner;
     int rc = 0;
     while ((rc = pb_next(&r, &f)) == 1) {
         if (f.number != VERSION_TEST_FIELD || f.wire != PB_WIRE_LEN) continue;
-        struct convert_version since = {MAJOR, MINOR_KEY}, named;
-        if (convert_version_below(*out, since)) *out = since;
+        if (*out < ETCD_VERSION(3, 6)) *out = ETCD_VERSION(3, 6);
         struct pb_reader test = pb_reader_of(f.data);
         while (pb_next(&test, &inner) == 1) {
             bool is_text = inner.number == VERSION_TEST_TEXT && inner.wire == PB_WIRE_LEN;
-            if (is_text && convert_version_parse(inner.data, &named) &&
-                convert_version_below(*out, named))
-                *out = named;
+            const etcd_version named = is_text ? etcd_version_parse(inner.data) : 0;
+            if (*out < named) *out = named;
         }
     }
     return rc < 0 ? E_CORRUPT : 0;
 }
 
-static int record_needs(const struct wal_view *v, raft_index behind, struct convert_version *out)
+static int record_needs(const struct wal_view *v, raft_index behind, etcd_version *out)
 {
     struct pb_entry e;
     if (v->type != WAL_ENTRY) return 0;
@@ -152,8 +119,7 @@ static int record_needs(const struct wal_view *v, raft_index behind, struct conv
 }
 
 /* Of the entries behind the last snapshot; a torn end is fine. */
-static int log_needs(const struct convert_dir_opts *o, struct convert_version *out,
-                     struct errmsg *em)
+static int log_needs(const struct convert_dir_opts *o, etcd_version *out, struct errmsg *em)
 {
     const struct wal_opts wo = {.disk = o->base.disk, .alloc = o->base.alloc};
     struct wal_snapshot *list = NULL, start = {0, 0};
@@ -176,13 +142,14 @@ static int log_needs(const struct convert_dir_opts *o, struct convert_version *o
     return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
 }
 
-static int check_log(struct convert_version needs, struct convert_version to, struct errmsg *em)
+static int check_log(etcd_version needs, etcd_version to, struct errmsg *em)
 {
-    if (!convert_version_below(to, needs)) return 0;
+    if (to >= needs) return 0;
     errmsg_set(em,
                "cannot downgrade storage, WAL contains newer entries, as the target version "
                "(%u.%u.0) is lower than the version (%u.%u.0) detected from WAL logs",
-               to.major, to.minor, needs.major, needs.minor);
+               etcd_version_major(to), etcd_version_minor(to), etcd_version_major(needs),
+               etcd_version_minor(needs));
     return E_UNSUPPORTED;
 }
 
@@ -237,29 +204,28 @@ static int write_bbolt(const struct convert_dir_opts *o, struct bytes value, str
     return convert__replace_by_bbolt(&co, o->dir->db, temp, NULL, em);
 }
 
-static int write_version(const struct convert_dir_opts *o, enum convert_kind kind,
-                         struct convert_version to, struct errmsg *em)
+static int write_version(const struct convert_dir_opts *o, enum convert_kind kind, etcd_version to,
+                         struct errmsg *em)
 {
-    char text[VERSION_TEXT_BYTES];
-    snprintf(text, sizeof text, "%u.%u.0", to.major, to.minor);
-    bool has_key = to.major > MAJOR || to.minor >= MINOR_KEY;
-    struct bytes value = has_key ? bytes_str(text) : BYTES_EMPTY;
+    char text[ETCD_VERSION_TEXT_BYTES];
+    etcd_version_text(to, text);
+    struct bytes value = to >= ETCD_VERSION_STORED_MIN ? bytes_str(text) : BYTES_EMPTY;
     return kind == CONVERT_LMDB ? write_lmdb(o, value, em) : write_bbolt(o, value, em);
 }
 
-int convert_set_version(const struct convert_dir_opts *o, struct convert_version target,
+int convert_set_version(const struct convert_dir_opts *o, etcd_version target,
                         struct convert_version_result *result, struct errmsg *em)
 {
     struct convert_version_result r = {.changed = false};
     enum convert_kind kind = CONVERT_OTHER;
     int rc = detect(o, &kind, &r.before, em);
     if (rc < 0) return rc;
-    if (!same(r.before, target)) {
-        struct convert_version needs = {MAJOR, 0};
+    if (r.before != target) {
+        etcd_version needs = ETCD_VERSION_MIN;
         rc = log_needs(o, &needs, em); /* upstream reads it on the way up, too */
         if (rc < 0) return rc;
         rc = check_plan(r.before, target, em);
-        if (rc == 0 && convert_version_below(target, r.before)) rc = check_log(needs, target, em);
+        if (rc == 0 && target < r.before) rc = check_log(needs, target, em);
         r.forced = rc == E_UNSUPPORTED && o->force;
         if (r.forced) rc = 0;
         if (rc == 0 && !o->dry_run) rc = write_version(o, kind, target, em);

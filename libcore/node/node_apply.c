@@ -563,7 +563,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     }
     /* The member may have stopped before the snapshot that a barrier asked for. The store of 3.4
      * has no term, so the snapshot is of a later entry. */
-    const node_version version = node__cluster_version(n);
+    const etcd_version version = node__cluster_version(n);
     if (opts->has_hazard || (version != 0 && version < n->storage_version))
         n->snapshot_owed = start->consistent_index + 1;
     node__holding_publish(n);

@@ -54,7 +54,7 @@ struct node_apply_opts {
     uint64_t catchup_entries;     /* --snapshot-catchup-entries */
     raft_index snapshot_index;    /* of the newest snapshot record in the WAL */
     raft_index replay_index;      /* entries handed out begin behind this */
-    node_version storage_version; /* of the store; 0: it has none */
+    etcd_version storage_version; /* of the store; 0: it has none */
     bool has_hazard;   /* the WAL has an applied entry that would harm upstream (apply/hazard.h) */
     bool auto_disarm;  /* as the leader, it clears a NOSPACE alarm that names no member */
     bool damaged;      /* as if node_apply_damaged() had been called */
@@ -128,7 +128,7 @@ void node_apply_await_commit(struct node_apply *n, struct node_waiter *waiter);
 /* Completes an ASK_VERSIONS: `versions[i]` is the server version of member i of `asked`, or 0 if
  * it did not respond. The own member's item is not read. Borrows both. */
 void node_apply_versions(struct node_apply *n, const struct membership *asked,
-                         const node_version *versions);
+                         const etcd_version *versions);
 
 enum node_learner {
     NODE_LEARNER_UNKNOWN,  /* no member has answered */
@@ -150,7 +150,7 @@ struct node_store {
     struct mvcc *mvcc;
     struct lease_table *leases;
     struct apply_start start;
-    node_version storage_version;
+    etcd_version storage_version;
 };
 
 /* Completes an INSTALL: `store` is durably in place. Readers see it from now on (mvcc/replace.h),
@@ -199,7 +199,7 @@ struct node_apply_output {
         } snapshot;
         struct membership *members;
         struct alarms *alarms;
-        node_version version;
+        etcd_version version;
         struct {
             enum apply_peer_action action;
             uint64_t id;

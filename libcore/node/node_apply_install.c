@@ -60,7 +60,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     const bool beside_log = n->damage.store_index != 0; /* see node/node_repair.h */
     ASSERT(index == (beside_log ? n->applied : n->spans[n->span_at.head].snapshot_index));
     ASSERT(beside_log || index > n->applied);
-    const node_version version = node__cluster_version(n);
+    const etcd_version version = node__cluster_version(n);
     int rc = node__apply_reserve(n, NODE__OUTPUTS_PER_STEP);
     if (rc == 0) rc = apply_restart(n->core, &store->start);
     if (rc < 0) return rc;

@@ -157,9 +157,9 @@ struct node_apply {
     bool published;
     int64_t version_due_ns;
     bool versions_asked;
-    node_version version_proposed; /* not proposed again before `version_retry_ns` */
+    etcd_version version_proposed; /* not proposed again before `version_retry_ns` */
     int64_t version_retry_ns;
-    node_version storage_version;
+    etcd_version storage_version;
     bool storage_version_due;
     int64_t lease_due_ns;
     int64_t alarms_due_ns; /* by then the members have reported on the newest NOSPACE */
@@ -274,7 +274,7 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out);
  * its own. Returns the request's ID, or 0 without memory. */
 uint64_t node__propose_as_leader(struct node_apply *n, Etcdserverpb__InternalRaftRequest *req);
 void node__upkeep_step(struct node_apply *n);
-node_version node__cluster_version(const struct node_apply *n); /* 0: not decided */
+etcd_version node__cluster_version(const struct node_apply *n); /* 0: not decided */
 void node__storage_version_step(struct node_apply *n);
 /* Proposes {ACTIVATE, own id, NOSPACE}; returns its request id, 0 without memory. */
 uint64_t node__raise_nospace(struct node_apply *n);

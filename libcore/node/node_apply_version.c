@@ -6,27 +6,20 @@
 
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 
-static node_version own_version(const struct node_apply *n)
-{
-    node_version own = node_version_parse(bytes_str(n->opts.apply.server_version));
-    ASSERT(own != 0);
-    return own;
-}
-
-node_version node__cluster_version(const struct node_apply *n)
+etcd_version node__cluster_version(const struct node_apply *n)
 {
     ASSERT(n->core != NULL);
-    return node_version_parse(membership_version(apply_members(n->core)));
+    return etcd_version_parse(membership_version(apply_members(n->core)));
 }
 
-static void propose_version(struct node_apply *n, node_version version)
+static void propose_version(struct node_apply *n, etcd_version version)
 {
-    char text[NODE_VERSION_TEXT_BYTES];
+    char text[ETCD_VERSION_TEXT_BYTES];
     ASSERT(version != 0);
     if (version == n->version_proposed && n->now_ns < n->version_retry_ns) return;
     n->version_proposed = version;
     n->version_retry_ns = n->now_ns + NODE__VERSION_CHECK_NS;
-    node_version_text(version, text);
+    etcd_version_text(version, text);
     Membershippb__ClusterVersionSetRequest set = MEMBERSHIPPB__CLUSTER_VERSION_SET_REQUEST__INIT;
     set.ver = text;
     request_msg req = ETCDSERVERPB__INTERNAL_RAFT_REQUEST__INIT;
@@ -45,10 +38,10 @@ static void propose_downgrade_end(struct node_apply *n)
 }
 
 void node_apply_versions(struct node_apply *n, const struct membership *asked,
-                         const node_version *versions)
+                         const etcd_version *versions)
 {
     const struct membership *m = apply_members(n->core);
-    struct node_versions servers = {own_version(n), own_version(n), true};
+    struct node_versions servers = {ETCD_VERSION_OWN, ETCD_VERSION_OWN, true};
     ASSERT(n->versions_asked);
     n->versions_asked = false;
     if (!n->primary || asked != m) return; /* a change of members makes the next check due */
@@ -58,7 +51,7 @@ void node_apply_versions(struct node_apply *n, const struct membership *asked,
         if (versions[i] != 0 && versions[i] < servers.lowest) servers.lowest = versions[i];
         if (versions[i] > servers.highest) servers.highest = versions[i];
     }
-    node_version next = node_version_next(m, &servers);
+    etcd_version next = node_version_next(m, &servers);
     if (next != 0) propose_version(n, next);
     if (node_downgrade_finished(m, &servers)) propose_downgrade_end(n);
 }
@@ -68,12 +61,12 @@ static void check_versions(struct node_apply *n)
     struct membership *m = apply_members(n->core);
     ASSERT(!n->versions_asked);
     /* The cluster version cannot rise above the leader's own. */
-    bool settled = node_version_parse(membership_version(m)) >= own_version(n);
+    bool settled = etcd_version_parse(membership_version(m)) >= ETCD_VERSION_OWN;
     if (settled && !membership_downgrade(m).enabled) return;
     if (node__apply_reserve(n, 1) < 0) return;
     n->versions_asked = true;
     if (membership_count(m) == 1) {
-        const node_version unused = 0;
+        const etcd_version unused = 0;
         node_apply_versions(n, m, &unused);
         return;
     }
@@ -130,11 +123,11 @@ void node__storage_version_step(struct node_apply *n)
 {
     ASSERT(n->core != NULL);
     if (!n->storage_version_due || n->stopping || node__is_installing(n->store)) return;
-    node_version wanted = node__cluster_version(n);
+    etcd_version wanted = node__cluster_version(n);
     if (wanted < n->storage_version && n->snapshot_owed != 0) return;
     if (node__apply_reserve(n, 1) < 0) return;
     n->storage_version_due = false;
-    if (wanted < NODE_VERSION_STORED_MIN || wanted == n->storage_version) return;
+    if (wanted < ETCD_VERSION_STORED_MIN || wanted == n->storage_version) return;
     n->storage_version = wanted;
     node__apply_out(
         n, (struct node_apply_output){.kind = NODE_APPLY_STORAGE_VERSION, .u.version = wanted});

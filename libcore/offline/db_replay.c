@@ -91,7 +91,6 @@ static int load_apply(struct replay *p)
                                         .leases = p->leases,
                                         .quota_bytes = -1,
                                         .learners_max = RAFT_MEMBERS_MAX,
-                                        .server_version = "3.7.0",
                                         .waits = nobody_waits,
                                         .alloc = p->o->alloc};
     struct apply_start start = {.consistent_index = mvcc_applied_index(p->mvcc),

@@ -138,7 +138,7 @@ static bool replays_hazard(const struct offline_dir *d, const struct membership 
 {
     if (!d->has_wal || d->refusal.rc < 0 || d->tail_error.rc < 0) return false;
     if (d->work != OFFLINE_DIR_SETTLED || members == NULL) return false;
-    if (node_version_parse(membership_version(members)) < NODE_VERSION(3, 6)) return false;
+    if (etcd_version_parse(membership_version(members)) < ETCD_VERSION(3, 6)) return false;
     return storage_history_hazard(&d->start.history, members, index) > d->start.newest_snapshot;
 }
 

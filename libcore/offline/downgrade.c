@@ -1,26 +1,21 @@
 /* The checks of a migration, and a lower version; see downgrade.h. */
 #include "offline/downgrade.h"
 
-#include <stdio.h>
-
 #include "base/assert.h"
 #include "base/err.h"
 #include "offline/dir_int.h"
 
-enum { VERSION_BYTES = 32 };
-
-static bool is_above(struct bytes version, struct convert_version to)
+static bool is_above(struct bytes version, etcd_version to)
 {
-    struct convert_version now;
-    return to.major > 0 && convert_version_parse(version, &now) && convert_version_below(to, now);
+    return to != 0 && etcd_version_parse(version) > to;
 }
 
-static bool cluster_is_above(const struct membership *members, struct convert_version to)
+static bool cluster_is_above(const struct membership *members, etcd_version to)
 {
     return members != NULL && is_above(membership_version(members), to);
 }
 
-static bool lowers(const struct offline_dir *d, struct convert_version to)
+static bool lowers(const struct offline_dir *d, etcd_version to)
 {
     return is_above(bytes_str(d->state.storage_version), to) ||
            cluster_is_above(d->state.members, to) || cluster_is_above(d->members, to);
@@ -50,8 +45,8 @@ static int check_unfinished(const struct offline_dir *d, const struct offline_mi
         return E_UNSUPPORTED;
     }
     offline_dir_warn_of_marks(d);
-    bool matters = m->target.major > 0 ? d->work != OFFLINE_DIR_SETTLED
-                                       : m->to_upstream && d->work == OFFLINE_DIR_REBUILDING;
+    bool matters = m->target != 0 ? d->work != OFFLINE_DIR_SETTLED
+                                  : m->to_upstream && d->work == OFFLINE_DIR_REBUILDING;
     if (!matters) return 0;
     errmsg_set(em, "%s: %s; " OFFLINE__START_ONCE, d->paths.root, offline_dir_work_text(d));
     return tolerate(d, m->force, E_UNSUPPORTED, em);
@@ -61,7 +56,7 @@ static int check_unfinished(const struct offline_dir *d, const struct offline_mi
 static int look_ahead(struct offline_dir *d, const struct offline_migration *m, struct errmsg *em)
 {
     const struct offline_catch_up how = {.skips_v2 = false};
-    if (is_above(bytes_str("3.7"), m->target)) {
+    if (m->target != 0 && m->target < ETCD_VERSION_OWN) {
         int rc = offline_dir_prepare(d, how, em);
         return tolerate(d, m->force || !lowers(d, m->target), rc, em);
     }
@@ -109,10 +104,10 @@ static int set_cluster_version(struct offline_dir *d, struct bytes version, stru
 
 int offline_downgrade(struct offline_dir *d, const struct offline_migration *m, struct errmsg *em)
 {
-    char text[VERSION_BYTES];
+    char text[ETCD_VERSION_TEXT_BYTES];
     if (!lowers(d, m->target)) return 0;
     if (!m->to_upstream || !cluster_is_above(d->members, m->target))
         return offline_dir_apply(d, em);
-    (void)snprintf(text, sizeof text, "%u.%u.0", m->target.major, m->target.minor);
+    etcd_version_text(m->target, text);
     return set_cluster_version(d, bytes_str(text), em);
 }

@@ -10,7 +10,7 @@
 #include "offline/dir.h"
 
 struct offline_migration {
-    struct convert_version target; /* all zero: the version stays */
+    etcd_version target;           /* 0: the version stays */
     bool to_upstream;              /* the store becomes bbolt, and the cluster gets the version */
     bool force;                    /* what would be refused is a warning */
 };

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/text.h"
+#include "base/upstream.h"
 #include "peer/server_int.h"
 
 #define STREAM_PREFIX "/raft/stream/"
@@ -84,28 +85,18 @@ void peer__respond(struct peer_conn *c, int status, const char *text)
 
 /* --- the sender's headers --------------------------------------------------------------------- */
 
-int64_t peer__version_of(struct bytes text)
+/* A sender without the header counts as version 2.0, as for upstream. */
+static etcd_version version_in(const struct peer_conn *c, const char *header)
 {
-    if (text.len == 0) text = bytes_str("2.0.0");
-    int64_t version = 0;
-    for (int part = 0; part < 2; part++) {
-        const uint8_t *dot = memchr(text.data, '.', text.len);
-        size_t len = dot == NULL ? 0 : (size_t)(dot - text.data);
-        uint64_t number = 0;
-        if (text_parse_uint(bytes_of(text.data, len), 10, &number, NULL) < 0) return -1;
-        if (number > UINT16_MAX) return -1;
-        version = version << 16 | (int64_t)number;
-        text = bytes_of(text.data + len + 1, text.len - len - 1);
-    }
-    return version;
+    const struct bytes text = http1_request_get(c->req, header);
+    return text.len == 0 ? ETCD_VERSION(2, 0) : etcd_version_parse(text);
 }
 
 static bool version_compatible(const struct peer_conn *c)
 {
-    int64_t server = peer__version_of(http1_request_get(c->req, "X-Server-Version"));
-    int64_t minimum = peer__version_of(http1_request_get(c->req, "X-Min-Cluster-Version"));
-    return server >= peer__version_of(bytes_str("3.0.0")) && minimum >= 0 &&
-           minimum <= peer__version_of(bytes_str(c->t->version));
+    const etcd_version minimum = version_in(c, "X-Min-Cluster-Version");
+    return version_in(c, "X-Server-Version") >= ETCD_VERSION_MIN && minimum != 0 &&
+           minimum <= etcd_version_parse(bytes_str(c->t->version));
 }
 
 /* A refused peer dials ten times a second, so this logs at most once a second. */

@@ -45,9 +45,6 @@ void peer__conn_retire(struct peer_conn *c);
 
 /* --- peer_routes.c ---------------------------------------------------------------------------- */
 
-/* Returns major and minor of a version as one ordered number; a missing header counts as 2.0, and
- * a malformed one gives -1. */
-int64_t peer__version_of(struct bytes text);
 void peer__route_head(struct peer_conn *c);
 void peer__route_body(struct peer_conn *c, struct bytes piece);
 void peer__route_end(struct peer_conn *c);

@@ -240,7 +240,7 @@ void rpc__move_leader(struct rpc_call *c, struct bytes msg)
 
 struct downgrade {
     Etcdserverpb__DowngradeRequest__DowngradeAction action;
-    node_version target;
+    etcd_version target;
 };
 
 void rpc__downgrade_drop(struct rpc_call *c)
@@ -251,13 +251,13 @@ void rpc__downgrade_drop(struct rpc_call *c)
 static void answer_downgrade(struct rpc_call *c)
 {
     const struct rpc_member *m = c->t->member;
-    char version[NODE_VERSION_TEXT_BYTES];
+    char version[ETCD_VERSION_TEXT_BYTES];
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
         return;
     }
     struct membership *members = m->members(m->arg);
-    node_version_text(node_version_parse(membership_version(members)), version);
+    etcd_version_text(etcd_version_parse(membership_version(members)), version);
     membership_unref(members);
     char *patch = strrchr(version, '.');
     if (patch != NULL) *patch = '\0';
@@ -284,9 +284,9 @@ static void downgrade_read(struct rpc_call *c)
         answer_downgrade(c);
         return;
     }
-    char target[NODE_VERSION_TEXT_BYTES];
+    char target[ETCD_VERSION_TEXT_BYTES];
     Membershippb__DowngradeInfoSetRequest set = MEMBERSHIPPB__DOWNGRADE_INFO_SET_REQUEST__INIT;
-    node_version_text(enables ? d->target : 0, target);
+    etcd_version_text(enables ? d->target : 0, target);
     set.enabled = enables;
     set.ver = target;
     rpc__propose(c, RPC_ASK_PROPOSE, RAFT_DOWNGRADE_INFO_SET, &set.base, answer_downgrade);
@@ -298,7 +298,7 @@ void rpc__downgrade(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__DowngradeRequest *q =
         rpc__unpack(c, &etcdserverpb__downgrade_request__descriptor, msg);
     if (q == NULL) return;
-    const struct downgrade d = {q->action, node_version_parse(pb_string(q->version))};
+    const struct downgrade d = {q->action, etcd_version_parse(pb_string(q->version))};
     unsigned last = ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL;
     int rc = (unsigned)d.action > last ? E_UNKNOWN_METHOD : 0;
     if ((unsigned)d.action < last && d.target == 0) rc = E_WRONG_DOWNGRADE_VERSION_FORMAT;

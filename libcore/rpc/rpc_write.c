@@ -429,7 +429,7 @@ static bool is_mixed_with_36(const struct rpc_member *m)
 {
     struct membership *members = m->members(m->arg);
     bool mixed = membership_count(members) > 1 &&
-                 node_version_parse(membership_version(members)) < NODE_VERSION(3, 7);
+                 etcd_version_parse(membership_version(members)) < ETCD_VERSION(3, 7);
     membership_unref(members);
     return mixed;
 }

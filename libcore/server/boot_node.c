@@ -88,7 +88,6 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
                   .leases = s->apply.tables->leases,
                   .quota_bytes = c->quota_backend_bytes,
                   .learners_max = c->max_learners > 0 ? (size_t)c->max_learners : 0,
-                  .server_version = "3.7.0",
                   .auth_live = s->auth.shared.live,
                   .alloc = s->alloc,
                   .log = s->log},

@@ -18,14 +18,6 @@ struct reach {
     raft_index snapshot; /* the newest record of one */
 };
 
-/* "3.7.0" and below; what is no version is left to the start itself. */
-static bool version_ok(const char *text)
-{
-    unsigned major = 0, minor = 0;
-    if (sscanf(text, "%u.%u", &major, &minor) != 2) return true;
-    return major < 3 || (major == 3 && minor <= 7);
-}
-
 /* --- the log -------------------------------------------------------------------------------------------- */
 
 static int read_failed(const struct server *s, int rc, struct errmsg *em)
@@ -88,19 +80,8 @@ static int check_log(struct server *s, const char *path, uint64_t consistent_ind
 
 static int check_content(const struct convert_peek *peek, struct errmsg *em)
 {
-    if (!version_ok(peek->storage_version)) {
-        errmsg_set(em, "version \"%s\" is not supported; " STORAGE_DOWNGRADE_ADVICE,
-                   peek->storage_version);
-        return E_UNSUPPORTED;
-    }
-    if (!version_ok(peek->cluster_version)) {
-        errmsg_set(em,
-                   "invalid downgrade: the cluster has version %s and this server has version "
-                   "3.7; " STORAGE_DOWNGRADE_ADVICE,
-                   peek->cluster_version);
-        return E_UNSUPPORTED;
-    }
-    return 0;
+    return storage_check_versions(bytes_str(peek->storage_version),
+                                  bytes_str(peek->cluster_version), em);
 }
 
 int server__convert_check(struct server *s, const char *path, struct errmsg *em)

@@ -299,7 +299,7 @@ static void give_commit(struct server *s, struct mvcc_run *run, struct mvcc_port
     if (!thread_queue_put(&s->store.queue, &item->link)) alloc_free(s->alloc, item, sizeof *item);
 }
 
-static void give_storage_version(struct server *s, node_version version)
+static void give_storage_version(struct server *s, etcd_version version)
 {
     struct store_item *item = server__need(s, sizeof *item);
     *item = (struct store_item){.storage_version = version};

@@ -67,7 +67,7 @@ static void status(void *arg, struct rpc_status *out)
     out->condition = node_condition(&s->status);
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
-    node_version_text(atomic_load(&s->store.storage_version), out->storage_version);
+    etcd_version_text(atomic_load(&s->store.storage_version), out->storage_version);
 }
 
 static uint64_t term(void *arg)

@@ -65,7 +65,7 @@ struct store_item {
     struct server *s;
     struct server_compaction compaction; /* of the portion */
     uint64_t store_bytes;
-    node_version storage_version; /* not 0: write the storage version and nothing else */
+    etcd_version storage_version; /* not 0: write the storage version and nothing else */
     bool installs; /* put a received store in place and nothing else; see install.h */
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;

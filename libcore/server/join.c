@@ -219,15 +219,15 @@ static bool downgrade_enabled(struct server *s, const struct membership *members
 
 int server__check_versions(struct server *s, const struct membership *members, struct errmsg *em)
 {
-    node_version own = node_version_parse(bytes_str(RPC_SERVER_VERSION));
-    char text[NODE_VERSION_TEXT_BYTES] = "not decided";
+    etcd_version own = ETCD_VERSION_OWN;
+    char text[ETCD_VERSION_TEXT_BYTES] = "not decided";
     bool fits = false;
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         if (m->id == s->member_id) continue;
-        node_version cluster = server__peer_version(s, m, "etcdcluster");
+        etcd_version cluster = server__peer_version(s, m, "etcdcluster");
         if (cluster == 0) continue;
-        node_version_text(cluster, text);
+        etcd_version_text(cluster, text);
         /* Asking for a downgrade takes a quorum, which a cluster that grows to two lacks. */
         fits = node_version_may_join(own, cluster, cluster > own && downgrade_enabled(s, members));
         if (!fits) break;

@@ -92,13 +92,13 @@ int server__parse_members(struct bytes json, struct arena *arena,
 
 /* --- versions --------------------------------------------------------------------------------- */
 
-node_version server__peer_version(struct server *s, const struct member *m, const char *field)
+etcd_version server__peer_version(struct server *s, const struct member *m, const char *field)
 {
     struct peer_reply reply =
         server__peer_call(s, m, (struct peer_request){.method = "GET", .path = "/version"});
     struct json_token value = server__json_field(buf_bytes(&reply.body), field);
     bool valid = reply.status == 200 && value.kind == JSON_STRING;
-    node_version version = valid ? node_version_parse(value.text) : 0;
+    etcd_version version = valid ? etcd_version_parse(value.text) : 0;
     if (reply.status == 0 && atomic_load(&s->phase) < SERVER_DRAINING) {
         LOG(s->log, LOG_WARN, "failed to get version", LOGF_HEX("remote-member-id", m->id),
             LOGF_STR("error", reply.em.text));
@@ -111,7 +111,7 @@ struct version_poll {
     struct call_item done; /* first */
     struct server *s;
     struct membership *members;
-    node_version versions[2 * RAFT_MEMBERS_MAX];
+    etcd_version versions[2 * RAFT_MEMBERS_MAX];
 };
 
 static void on_polled(struct server *s, struct call_item *call)

@@ -30,7 +30,7 @@ int server__parse_members(struct bytes json, struct arena *arena,
                           struct member out[RAFT_MEMBERS_MAX], size_t *count);
 
 /* Returns the field "etcdserver" or "etcdcluster" of a member's /version, or 0. */
-node_version server__peer_version(struct server *s, const struct member *m, const char *field);
+etcd_version server__peer_version(struct server *s, const struct member *m, const char *field);
 
 /* Carries out an ASK_LEARNER (join.c). Apply actor. */
 void server__ask_learner(struct server *s, uint64_t id);

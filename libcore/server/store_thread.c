@@ -42,8 +42,8 @@ static int write_item(struct server *s, const struct store_item *item, struct ba
     uint64_t start_ns = now_ns(s);
     int rc = 0;
     if (item->storage_version != 0) {
-        char version[NODE_VERSION_TEXT_BYTES];
-        node_version_text(item->storage_version, version);
+        char version[ETCD_VERSION_TEXT_BYTES];
+        etcd_version_text(item->storage_version, version);
         rc = b->put(tx, TABLE_META, bytes_str("storageVersion"), bytes_str(version), em);
     }
     if (rc == 0 && item->run != NULL) rc = mvcc_run_write(item->run, b, tx, em);

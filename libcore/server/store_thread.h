@@ -46,7 +46,7 @@ struct store_thread {
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
     _Atomic uint64_t damaged_reads, repairs;
     _Atomic uint64_t damage_due_ns;       /* of the next log line about one */
-    _Atomic node_version storage_version; /* as committed; 0: none */
+    _Atomic etcd_version storage_version; /* as committed; 0: none */
 };
 
 int server__store_start(struct server *s, struct errmsg *em);

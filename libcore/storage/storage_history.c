@@ -57,7 +57,7 @@ static void note_hazard(struct storage_history *h, const struct pb_entry *e)
     if (hazard.always || apply_has_bad_value(e, h->alloc) || apply_may_keep_deleted(e, h->alloc))
         rows_add(&h->hazards, e->index, NO_VERSION_READS);
     else if (hazard.version.len > 0)
-        rows_add(&h->hazards, e->index, node_version_parse(hazard.version));
+        rows_add(&h->hazards, e->index, etcd_version_parse(hazard.version));
 }
 
 static void on_entry(void *arg, const struct pb_entry *e)
@@ -117,7 +117,7 @@ raft_index storage_history_hazard(const struct storage_history *h, const struct 
                                   raft_index applied)
 {
     const struct storage_history_rows *r = &h->hazards;
-    const node_version version = node_version_parse(membership_version(members));
+    const etcd_version version = etcd_version_parse(membership_version(members));
     const uint64_t readable = version != 0 ? version : NO_VERSION_READS - 1;
     for (size_t i = r->count; i > 0; i--) {
         if (r->v[i - 1].value > readable && r->v[i - 1].index <= applied) return r->v[i - 1].index;

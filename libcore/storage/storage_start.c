@@ -159,8 +159,8 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
 /* etcd 3.4 never writes the term, and keeps the one in a later version's backup or snapshot. */
 static raft_term term_of_store(const struct storage_state *state)
 {
-    node_version cluster = node_version_parse(membership_version(state->members));
-    return cluster == NODE_VERSION(3, 4) ? 0 : state->consistent_term;
+    etcd_version cluster = etcd_version_parse(membership_version(state->members));
+    return cluster == ETCD_VERSION(3, 4) ? 0 : state->consistent_term;
 }
 
 static struct node_disk_state disk_state(const struct storage_start *st,

@@ -134,33 +134,31 @@ struct apply_start storage_apply_start(const struct storage_state *state)
                                 .auth = state->auth};
 }
 
-node_version storage_version(const struct storage_state *state)
+etcd_version storage_version(const struct storage_state *state)
 {
-    return node_version_parse(bytes_str(state->storage_version));
+    return etcd_version_parse(bytes_str(state->storage_version));
 }
 
-/* Versions that this server can open: 3.5 (no storage version), 3.6, 3.7; and no newer cluster. */
+int storage_check_versions(struct bytes storage, struct bytes cluster, struct errmsg *em)
+{
+    const etcd_version stored = etcd_version_parse(storage);
+    if (storage.len > 0 && (stored < ETCD_VERSION_UNSTORED || stored > ETCD_VERSION_OWN)) {
+        errmsg_set(em, "version \"%.*s\" is not supported; " STORAGE_DOWNGRADE_ADVICE,
+                   (int)storage.len, (const char *)storage.data);
+        return E_UNSUPPORTED;
+    }
+    if (etcd_version_parse(cluster) <= ETCD_VERSION_OWN) return 0;
+    errmsg_set(em,
+               "invalid downgrade: the cluster has version %.*s and this server has "
+               "version " UPSTREAM_API_VERSION "; " STORAGE_DOWNGRADE_ADVICE,
+               (int)cluster.len, (const char *)cluster.data);
+    return E_UNSUPPORTED;
+}
+
 int storage_state_check(const struct storage_state *state, struct errmsg *em)
 {
-    const char *v = state->storage_version;
-    if (v[0] != '\0' && strncmp(v, "3.5.", 4) != 0 && strncmp(v, "3.6.", 4) != 0 &&
-        strncmp(v, "3.7.", 4) != 0) {
-        errmsg_set(em, "version \"%s\" is not supported; " STORAGE_DOWNGRADE_ADVICE, v);
-        return E_UNSUPPORTED;
-    }
-    struct bytes cluster = membership_version(state->members);
-    unsigned major = 0;
-    unsigned minor = 0;
-    char text[32];
-    (void)snprintf(text, sizeof text, "%.*s", (int)cluster.len, (const char *)cluster.data);
-    if (sscanf(text, "%u.%u", &major, &minor) == 2 && (major > 3 || (major == 3 && minor > 7))) {
-        errmsg_set(em,
-                   "invalid downgrade: the cluster has version %s and this server has version "
-                   "3.7; " STORAGE_DOWNGRADE_ADVICE,
-                   text);
-        return E_UNSUPPORTED;
-    }
-    return 0;
+    return storage_check_versions(bytes_str(state->storage_version),
+                                  membership_version(state->members), em);
 }
 
 void storage_state_deinit(struct storage_state *state)

@@ -21,7 +21,7 @@
 /* The next step for the data of a later version of etcd. */
 #define STORAGE_DOWNGRADE_ADVICE                                                                   \
     "keep the data directory, start it with the etcd that wrote it, and run `etcdctl downgrade "   \
-    "enable` for one minor version at a time, down to 3.7"
+    "enable` for one minor version at a time, down to " UPSTREAM_API_VERSION
 
 struct storage_state {
     uint64_t consistent_index;
@@ -39,10 +39,12 @@ void storage_state_deinit(struct storage_state *state);
 
 /* Checks that this version can use the store. Errors: E_UNSUPPORTED. */
 int storage_state_check(const struct storage_state *state, struct errmsg *em);
+/* The same for the texts of a store's two versions, which are empty if it has none. */
+int storage_check_versions(struct bytes storage, struct bytes cluster, struct errmsg *em);
 
 /* Return parts of `state` as node takes them; they borrow from it. */
 struct apply_start storage_apply_start(const struct storage_state *state);
-node_version storage_version(const struct storage_state *state);
+etcd_version storage_version(const struct storage_state *state);
 
 struct storage_load_opts {
     struct mvcc_opts mvcc;      /* `on_lease` and `arg` are set here */

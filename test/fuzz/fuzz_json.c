@@ -94,7 +94,7 @@ static void check_peer_responses(struct bytes in)
     ASSERT(rc < 0 || (count > 0 && count <= RAFT_MEMBERS_MAX));
     arena_deinit(&arena);
     struct json_token version = server__json_field(in, "etcdserver");
-    if (version.kind == JSON_STRING) (void)node_version_parse(version.text);
+    if (version.kind == JSON_STRING) (void)etcd_version_parse(version.text);
     (void)peer__probe_time_ms(in, &now_ms);
 }
 

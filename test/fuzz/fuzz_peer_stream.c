@@ -5,6 +5,7 @@
  * Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include "base/assert.h"
 #include "base/text.h"
+#include "base/upstream.h"
 #include "membership/membership.h"
 #include "peer/codec.h"
 #include "peer/server_int.h"
@@ -73,7 +74,7 @@ static void check_head_value(const struct alloc *alloc, struct bytes value)
     struct net_address address;
     char url[PEER_URL_BYTES_MAX];
     uint64_t id = 0;
-    ASSERT(peer__version_of(value) >= -1);
+    ASSERT(etcd_version_minor(etcd_version_parse(value)) <= ETCD_VERSION_PART_MAX);
     (void)member_id_parse(value, &id);
     (void)text_parse_uint(value, 10, &id, NULL);
     buf_init(&member.urls, alloc, OUTPUT_BYTES_MAX);

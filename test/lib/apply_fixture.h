@@ -207,7 +207,6 @@ static inline int world_start(struct world *w)
                              .leases = w->leases,
                              .quota_bytes = w->quota_bytes,
                              .learners_max = 1,
-                             .server_version = "3.7.0",
                              .waits = world_waits,
                              .waits_arg = w,
                              .log = w->log,

@@ -654,7 +654,6 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
                   .mvcc = w->mvcc,
                   .leases = w->leases,
                   .learners_max = 1,
-                  .server_version = "3.7.0",
                   .alloc = &w->heap.alloc},
         .tick_ns = MEMBER_TICK_NS,
         .election_ticks = 10,

@@ -159,7 +159,6 @@ static inline void world_open_tables(struct world *w)
     const struct apply_config apply = {.member_id = SELF,
                                        .mvcc = w->member.mvcc,
                                        .leases = w->leases,
-                                       .server_version = "3.7.0",
                                        .auth_live = w->auth.live,
                                        .alloc = &os_heap};
     assert_int_equal(apply_new(&apply, &start, &w->member.apply, &em), 0);

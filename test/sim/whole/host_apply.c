@@ -24,10 +24,10 @@ static void give_note(struct host *h, const struct node_to_raft *note)
 static void step_versions(struct host *h, struct job *job)
 {
     struct membership *members = job->u.object;
-    node_version versions[NET_HOSTS];
+    etcd_version versions[NET_HOSTS];
     for (size_t i = 0; i < membership_count(members); i++) {
         bool responds = sim_connected(h->sim, h->id, membership_at(members, i)->id);
-        versions[i] = responds ? NODE_VERSION(3, 7) : 0;
+        versions[i] = responds ? ETCD_VERSION(3, 7) : 0;
     }
     node_apply_versions(h->p->apply, members, versions);
     membership_unref(members);

@@ -154,7 +154,6 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
                                                 .mvcc = p->mvcc,
                                                 .leases = p->tables->leases,
                                                 .learners_max = p->learners_max,
-                                                .server_version = "3.7.0",
                                                 .auth_live = p->auth,
                                                 .alloc = &h->region.alloc},
                                       .tick_ns = plan->tick_us * 1000,

@@ -152,8 +152,8 @@ static int write_output(const struct node_apply_output *o, const struct backend 
                         struct backend_tx *tx, struct errmsg *em)
 {
     if (o->kind == NODE_APPLY_STORAGE_VERSION) {
-        char text[NODE_VERSION_TEXT_BYTES];
-        node_version_text(o->u.version, text);
+        char text[ETCD_VERSION_TEXT_BYTES];
+        etcd_version_text(o->u.version, text);
         return b->put(tx, TABLE_META, bytes_str("storageVersion"), bytes_str(text), em);
     }
     int rc = o->u.commit.run != NULL ? mvcc_run_write(o->u.commit.run, b, tx, em) : 0;

@@ -151,7 +151,7 @@ static void start_with_failures(struct test_heap *h, void *arg)
 {
     struct apply *a = NULL;
     struct errmsg em = {{0}};
-    struct apply_config c = {.server_version = "3.7.0", .alloc = &h->alloc};
+    struct apply_config c = {.alloc = &h->alloc};
     struct apply_start start = {
         .conf_state_json = bytes_str("{\"voters\":[1],\"auto_leave\":false}")};
     int rc = apply_new(&c, &start, &a, &em);

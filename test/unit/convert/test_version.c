@@ -11,11 +11,9 @@ static struct json_object *get(struct json_object *o, const char *key)
     return json_object_object_get_ex(o, key, &v) ? v : NULL;
 }
 
-static struct convert_version version_of(const char *text)
+static etcd_version version_of(const char *text)
 {
-    struct convert_version v = {3, 5};
-    if (text != NULL) assert_int_equal(sscanf(text, "%u.%u", &v.major, &v.minor), 2);
-    return v;
+    return text != NULL ? etcd_version_parse(bytes_str(text)) : ETCD_VERSION_UNSTORED;
 }
 
 /* The row of meta as text; "" when it is absent. */
@@ -43,7 +41,7 @@ static void check_line(struct json_object *line, bool lmdb)
     char dir[GOLDEN_PATH_BYTES_MAX], stored[32];
     const char *after = json_object_get_string(get(line, "storage_version_after"));
     const char *before = json_object_get_string(get(line, "storage_version_before"));
-    struct convert_version target = version_of(json_object_get_string(get(line, "target")));
+    etcd_version target = version_of(json_object_get_string(get(line, "target")));
     world_init(&w);
     snprintf(dir, sizeof dir, "golden/%s", json_object_get_string(get(line, "base")));
     golden_unpack(w.disk, dir, "/member/");
@@ -57,8 +55,8 @@ static void check_line(struct json_object *line, bool lmdb)
     }
     assert_int_equal(convert_set_version(&j.o, target, &result, &w.em), 0);
     assert_true(result.changed);
-    struct convert_version want = version_of(before);
-    assert_int_equal(result.before.minor, want.minor);
+    etcd_version want = version_of(before);
+    assert_int_equal(result.before, want);
     read_stored(&w.o, DIR_DB, stored);
     const char *expected = lmdb ? before : after;
     assert_string_equal(stored, expected == NULL ? "" : expected);
@@ -93,7 +91,7 @@ static void steps_that_do_not_exist_are_refused_unless_forced(void **state)
     world_init(&w);
     golden_unpack(w.disk, "golden/datadir/v37-fresh", "/member/");
     dir_job_init(&j, &w);
-    struct convert_version v38 = {3, 8}, v40 = {4, 0};
+    etcd_version v38 = ETCD_VERSION(3, 8), v40 = ETCD_VERSION(4, 0);
     assert_int_equal(convert_set_version(&j.o, v38, &result, &w.em), E_UNSUPPORTED);
     assert_string_equal(w.em.text,
                         "cannot create migration plan: version \"3.8.0\" is not supported");
@@ -124,7 +122,7 @@ static void a_store_of_ours_gets_its_version_in_a_transaction(void **state)
     snprintf(dir.wal, sizeof dir.wal, "%s", root);
     assert_int_equal(convert_to_lmdb(&o.base, path, dir.db, NULL, &em), 0);
     o.force = true;
-    struct convert_version v36 = {3, 6}, v35 = {3, 5};
+    etcd_version v36 = ETCD_VERSION(3, 6), v35 = ETCD_VERSION(3, 5);
     /* There is no log: that is an error, and force does not hide it. */
     assert_true(convert_set_version(&o, v36, &result, &em) < 0);
     struct simdisk *log = simdisk_new();

@@ -16,9 +16,9 @@ struct peer {
     bool throttled;        /* the entries that it sends do not arrive */
     bool disk_stuck;
     bool apply_stuck; /* raft is not told what has been applied */
-    node_version version;
+    etcd_version version;
     unsigned loads, snapshots_sent, installs, proposals_forwarded, reads_forwarded, acks_sent;
-    node_version storage_version;
+    etcd_version storage_version;
     struct fake_backend received; /* the store of a snapshot, until it is installed */
     bool has_received;
     struct mvcc *replaced;
@@ -161,7 +161,7 @@ static inline void install(struct peer *p)
 static inline bool cluster_apply_hook(struct member_world *w, struct node_apply_output *o)
 {
     struct peer *p = (struct peer *)w;
-    node_version versions[CLUSTER_SIZE];
+    etcd_version versions[CLUSTER_SIZE];
     if (o->kind == NODE_APPLY_INSTALL) install(p);
     if (o->kind == NODE_APPLY_STORAGE_VERSION) p->storage_version = o->u.version;
     if (o->kind != NODE_APPLY_ASK_VERSIONS) return false;
@@ -259,7 +259,7 @@ static inline void cluster_init(void)
         p->w.raft_hook = cluster_raft_hook;
         p->w.apply_hook = cluster_apply_hook;
         p->w.majority_has = cluster_majority_has;
-        p->version = NODE_VERSION(3, 7);
+        p->version = ETCD_VERSION(3, 7);
     }
 }
 

@@ -131,11 +131,11 @@ static void the_storage_version_waits_for_a_snapshot_that_succeeds(void **state)
     first->w.apply_hook = fail_snapshots;
     set_version(first, "3.6.0");
     put_many(first, 1);
-    assert_int_equal(first->storage_version, NODE_VERSION(3, 7));
+    assert_int_equal(first->storage_version, ETCD_VERSION(3, 7));
     first->w.apply_hook = cluster_apply_hook;
     put_many(first, 1);
     assert_int_equal(first->w.snapshot_index, atomic_load(&first->w.status.applied));
-    assert_int_equal(first->storage_version, NODE_VERSION(3, 6));
+    assert_int_equal(first->storage_version, ETCD_VERSION(3, 6));
     cluster_end();
 }
 

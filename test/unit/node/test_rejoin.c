@@ -20,7 +20,7 @@ static bool raft_hook(struct member_world *w, struct node_raft_output *o)
 
 static bool apply_hook(struct member_world *w, struct node_apply_output *o)
 {
-    const node_version unknown[2 * CLUSTER_SIZE] = {0};
+    const etcd_version unknown[2 * CLUSTER_SIZE] = {0};
     if (o->kind == NODE_APPLY_ASK_VERSIONS) node_apply_versions(w->apply, o->u.members, unknown);
     return false;
 }

@@ -406,27 +406,27 @@ static void a_member_that_has_lost_entries_stops(void **state)
     cluster_end();
 }
 
-static node_version cluster_version(const struct peer *p)
+static etcd_version cluster_version(const struct peer *p)
 {
-    return node_version_parse(membership_version(apply_members(node_apply_core(p->w.apply))));
+    return etcd_version_parse(membership_version(apply_members(node_apply_core(p->w.apply))));
 }
 
 static void the_cluster_version_rises_to_the_lowest_server_version(void **state)
 {
     cluster_init();
     peers[0].frozen = true;
-    peers[0].version = NODE_VERSION(3, 6);
+    peers[0].version = ETCD_VERSION(3, 6);
     struct peer *first = cluster_start();
-    assert_int_equal(cluster_version(first), NODE_VERSION(3, 0));
+    assert_int_equal(cluster_version(first), ETCD_VERSION(3, 0));
     assert_int_equal(first->storage_version, 0);
     peers[0].frozen = false;
     ticks(45);
-    assert_int_equal(cluster_version(first), NODE_VERSION(3, 6));
-    assert_int_equal(first->storage_version, NODE_VERSION(3, 6));
-    peers[0].version = NODE_VERSION(3, 7);
+    assert_int_equal(cluster_version(first), ETCD_VERSION(3, 6));
+    assert_int_equal(first->storage_version, ETCD_VERSION(3, 6));
+    peers[0].version = ETCD_VERSION(3, 7);
     ticks(45);
-    assert_int_equal(cluster_version(&peers[0]), NODE_VERSION(3, 7));
-    assert_int_equal(first->storage_version, NODE_VERSION(3, 7));
+    assert_int_equal(cluster_version(&peers[0]), ETCD_VERSION(3, 7));
+    assert_int_equal(first->storage_version, ETCD_VERSION(3, 7));
     cluster_end();
 }
 
@@ -450,15 +450,15 @@ static void a_downgrade_lowers_the_version_after_a_snapshot(void **state)
     assert_false(has_snapshot_record(first));
     (void)propose(first, &req);
     ticks(39);
-    assert_int_equal(cluster_version(first), NODE_VERSION(3, 7));
+    assert_int_equal(cluster_version(first), ETCD_VERSION(3, 7));
     ticks(4);
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
-        assert_int_equal(cluster_version(&peers[i]), NODE_VERSION(3, 6));
-        assert_int_equal(peers[i].storage_version, NODE_VERSION(3, 6));
+        assert_int_equal(cluster_version(&peers[i]), ETCD_VERSION(3, 6));
+        assert_int_equal(peers[i].storage_version, ETCD_VERSION(3, 6));
         assert_true(has_snapshot_record(&peers[i]));
     }
     ticks(90); /* and it does not rise again */
-    assert_int_equal(cluster_version(first), NODE_VERSION(3, 6));
+    assert_int_equal(cluster_version(first), ETCD_VERSION(3, 6));
     cluster_end();
 }
 

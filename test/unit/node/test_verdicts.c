@@ -12,8 +12,8 @@
 #include "node/node_version.h"
 #include "test_heap.h"
 
-#define V36 NODE_VERSION(3, 6)
-#define V37 NODE_VERSION(3, 7)
+#define V36 ETCD_VERSION(3, 6)
+#define V37 ETCD_VERSION(3, 7)
 
 static struct test_heap heap;
 
@@ -36,11 +36,11 @@ static struct membership *members_of(size_t count, const char *version, const ch
 
 static void versions_are_parsed_whole(void **state)
 {
-    static const char *const bad[] = {"", "3", "3.", "a.b", "3.6.", "3.6x", "3.6.0x", "3.1000"};
-    assert_int_equal(node_version_parse(bytes_str("3.6")), V36);
-    assert_int_equal(node_version_parse(bytes_str("3.7.14-rc.0")), V37);
+    static const char *const bad[] = {"", "3", "3.", "a.b", "3.6.", "3.6x", "3.6.0x", "3.1000001"};
+    assert_int_equal(etcd_version_parse(bytes_str("3.6")), V36);
+    assert_int_equal(etcd_version_parse(bytes_str("3.7.14-rc.0")), V37);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
-        assert_int_equal(node_version_parse(bytes_str(bad[i])), 0);
+        assert_int_equal(etcd_version_parse(bytes_str(bad[i])), 0);
 }
 
 static void a_downgrade_goes_one_minor_version_down_once(void **state)

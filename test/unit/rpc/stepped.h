@@ -375,19 +375,16 @@ static inline void start(const struct fake_backend *rows)
     const struct node_store *s = &m.first.store;
     m.index = s->start.consistent_index;
     m.term = s->start.consistent_term;
-    const struct node_apply_opts opts = {.apply = {.member_id = SELF,
-                                                   .mvcc = s->mvcc,
-                                                   .leases = s->leases,
-                                                   .server_version = "3.7.0",
-                                                   .alloc = &m.heap.alloc},
-                                         .tick_ns = STEPPED_TICK_NS,
-                                         .election_ticks = 10,
-                                         .commit_interval_ns = STEPPED_TICK_NS,
-                                         .snapshot_count = UINT32_MAX,
-                                         .replay_index = m.index,
-                                         .ready = true,
-                                         .ids = &m.ids,
-                                         .status = &m.status};
+    const struct node_apply_opts opts = {
+        .apply = {.member_id = SELF, .mvcc = s->mvcc, .leases = s->leases, .alloc = &m.heap.alloc},
+        .tick_ns = STEPPED_TICK_NS,
+        .election_ticks = 10,
+        .commit_interval_ns = STEPPED_TICK_NS,
+        .snapshot_count = UINT32_MAX,
+        .replay_index = m.index,
+        .ready = true,
+        .ids = &m.ids,
+        .status = &m.status};
     MUST(node_apply_new(&opts, &s->start, &m.apply, NULL));
     watch_all();
 }

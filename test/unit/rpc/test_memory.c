@@ -150,11 +150,8 @@ static void make_apply(struct world *w)
     assert_int_equal(lease_new(&lc, a, &w->leases), 0);
     assert_int_equal(membership_new(a, &content, &start.members), 0);
     assert_int_equal(alarm_new(a, &start.alarms), 0);
-    const struct apply_config ac = {.member_id = SELF,
-                                    .mvcc = w->mvcc,
-                                    .leases = w->leases,
-                                    .server_version = "3.7.0",
-                                    .alloc = a};
+    const struct apply_config ac = {
+        .member_id = SELF, .mvcc = w->mvcc, .leases = w->leases, .alloc = a};
     assert_int_equal(apply_new(&ac, &start, &w->apply, &em), 0);
     membership_unref(start.members);
     alarm_unref(start.alarms);

@@ -64,12 +64,8 @@ static void world_open(struct world *w)
     struct membership_content nobody = {.member_count = 0};
     assert_int_equal(membership_new(w->alloc, &nobody, &start.members), 0);
     assert_int_equal(alarm_new(w->alloc, &start.alarms), 0);
-    struct apply_config c = {.mvcc = w->m,
-                             .leases = w->leases,
-                             .quota_bytes = -1,
-                             .learners_max = 1,
-                             .server_version = "3.7.0",
-                             .alloc = w->alloc};
+    struct apply_config c = {
+        .mvcc = w->m, .leases = w->leases, .quota_bytes = -1, .learners_max = 1, .alloc = w->alloc};
     assert_int_equal(apply_new(&c, &start, &w->apply, &em), 0);
     membership_unref(start.members);
     alarm_unref(start.alarms);
