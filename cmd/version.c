@@ -16,6 +16,16 @@ const char *version_text(void)
     return BUILD_VERSION ", commit " BUILD_COMMIT;
 }
 
+const char *version_release(void)
+{
+    return BUILD_VERSION;
+}
+
+const char *version_commit(void)
+{
+    return BUILD_COMMIT;
+}
+
 int version_print(const char *name, const char *label)
 {
     printf("%s %s: %s\netcd in C: %s\nGit SHA: %s\n", name, label, UPSTREAM_VERSION, BUILD_VERSION,

@@ -17,4 +17,8 @@ int version_print(const char *name, const char *label);
 /* Returns our version and commit, as a constant text of one line. */
 const char *version_text(void);
 
+/* Return each of the two alone, as constant texts. */
+const char *version_release(void);
+const char *version_commit(void);
+
 #endif

@@ -188,6 +188,30 @@ static void check_leader(struct exam *x)
         exam_find(x, DOCTOR_OK, NULL, NULL, "%s leads", exam_name_of(x, leader));
 }
 
+enum { RELEASES_TEXT_BYTES = 400 };
+
+/* Members of different releases work together, so that alone is not a problem. */
+static void report_releases(struct exam *x, const char *version)
+{
+    char first[METRICS_BUILD_TEXT_BYTES] = "";
+    char list[RELEASES_TEXT_BYTES] = "";
+    size_t len = 0;
+    bool equal = true;
+    const struct probe *p = NULL;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        char text[METRICS_BUILD_TEXT_BYTES];
+        const struct metrics_build build = metrics_build(&p->metrics);
+        metrics_build_text(&build, text);
+        if (len == 0) memcpy(first, text, sizeof first);
+        equal = equal && strcmp(text, first) == 0;
+        if (len >= sizeof list) continue;
+        len += (size_t)snprintf(list + len, sizeof list - len, "%s%s %s", len > 0 ? ", " : "",
+                                p->name, text);
+    }
+    exam_find(x, DOCTOR_OK, NULL, NULL, "all serve etcd %s; %s %s", version,
+              equal ? "release" : "releases:", equal ? first : list);
+}
+
 static void check_versions(struct exam *x)
 {
     const struct probe *first = NULL;
@@ -200,8 +224,7 @@ static void check_versions(struct exam *x)
                   "runs %s, but %s runs %s", p->status->version, first->name,
                   first->status->version);
     }
-    if (first != NULL && exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "all run %s", first->status->version);
+    if (first != NULL && exam_found_nothing(x)) report_releases(x, first->status->version);
 }
 
 static void check_lag(struct exam *x)

@@ -2,6 +2,7 @@
 #include "metrics.h"
 
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/err.h"
@@ -59,6 +60,24 @@ bool metrics_next(const struct metrics *m, const char *name, size_t *at, struct 
         if (fabs(out->value) < (double)(INT64_MAX / 2)) return true;
     }
     return false;
+}
+
+struct metrics_build metrics_build(const struct metrics *m)
+{
+    struct metrics_build b = {"", ""};
+    struct metrics_sample s;
+    size_t at = 0;
+    if (!metrics_next(m, "etcd_server_build_info", &at, &s)) return b;
+    int found = sscanf((const char *)s.labels.data,
+                       "commit=\"%47[-+.0-9A-Za-z]\",release=\"%31[-+.~0-9A-Za-z]", b.commit,
+                       b.release);
+    return found == 2 ? b : (struct metrics_build){"", ""};
+}
+
+void metrics_build_text(const struct metrics_build *b, char out[METRICS_BUILD_TEXT_BYTES])
+{
+    (void)snprintf(out, METRICS_BUILD_TEXT_BYTES, "%s (%s)", b->release, b->commit);
+    if (b->release[0] == '\0') (void)snprintf(out, METRICS_BUILD_TEXT_BYTES, "unknown");
 }
 
 double metrics_sum(const struct metrics *m, const char *name, const char *part)

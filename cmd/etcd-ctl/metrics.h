@@ -30,6 +30,15 @@ bool metrics_next(const struct metrics *m, const char *name, size_t *at,
 /* Returns the sum of the samples of `name` whose labels contain `part`; 0 if there are none. */
 double metrics_sum(const struct metrics *m, const char *name, const char *part);
 
+/* What a member reports of itself; "" where it does not, as upstream and our releases up to 0.3.0. */
+struct metrics_build {
+    char release[32], commit[48];
+};
+struct metrics_build metrics_build(const struct metrics *m);
+/* Writes "0.4.0 (COMMIT)", or "unknown". */
+enum { METRICS_BUILD_TEXT_BYTES = sizeof(struct metrics_build) + 4 };
+void metrics_build_text(const struct metrics_build *b, char out[METRICS_BUILD_TEXT_BYTES]);
+
 /* Estimates the value of rank `rank` among the observations of a histogram without other labels,
  * as Prometheus does. `buckets` is the name that ends in "_bucket". */
 double metrics_at_rank(const struct metrics *m, const char *buckets, double rank);

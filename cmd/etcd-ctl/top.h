@@ -36,6 +36,7 @@ struct top_member {
     char endpoint[SURVEY_ENDPOINT_BYTES];
     const char *role;
     bool short_of_memory; /* it refuses work for its --memory-limit */
+    struct metrics_build build;
     struct top_counters counters;
     double history[TOP_FIGURES][TOP_HISTORY];   /* the latest first */
     struct top_client clients[TOP_CLIENTS_MAX]; /* the busiest first */

@@ -92,22 +92,27 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
               struct cli_out *out)
 {
     size_t name_width = strlen("MEMBER");
+    size_t endpoint_width = strlen("ENDPOINT");
     for (size_t i = 0; i < f->count; i++) {
         size_t width = text_visible_width(bytes_str(f->members[i].name));
         if (width > name_width) name_width = width;
+        width = strlen(f->members[i].endpoint);
+        if (width > endpoint_width) endpoint_width = width;
     }
     put_summary(f, out);
     cli_printf(out, "%-*s %-*s", (int)name_width, "MEMBER", ROLE_COLUMNS, "ROLE");
     for (size_t k = 0; k < TOP_FIGURES; k++)
         cli_printf(out, " %*s", FIGURE_COLUMNS, FIGURES[k].heading);
-    cli_put(out, "  ENDPOINT\n");
+    cli_printf(out, "  %-*s  RELEASE\n", (int)endpoint_width, "ENDPOINT");
     for (size_t i = 0; i < f->count; i++) {
         const struct top_member *m = &f->members[i];
         put_name(m, name_width, out);
         cli_printf(out, " %-*s", ROLE_COLUMNS, m->role);
         for (size_t k = 0; k < TOP_FIGURES; k++)
             put_figure(m->history[k][0], FIGURES[k].unit, out);
-        cli_printf_visible(out, "  %s%s\n", m->endpoint,
+        char build[METRICS_BUILD_TEXT_BYTES];
+        metrics_build_text(&m->build, build);
+        cli_printf_visible(out, "  %-*s  %s%s\n", (int)endpoint_width, m->endpoint, build,
                            m->short_of_memory ? "  (short of memory)" : "");
     }
     if (graphs != TOP_NO_GRAPHS) put_graphs(f, name_width, graphs, columns, out);
@@ -130,6 +135,10 @@ void top_print_jsonl(const struct top_frame *f, struct cli_out *out)
                 (void)snprintf(number, sizeof number, "%.*g", FIGURES[k].unit == BYTES ? 19 : 6,
                                m->history[k][0]);
             json_put_raw(&w, FIGURES[k].json, bytes_str(number));
+        }
+        if (m->build.release[0] != '\0') {
+            json_put_str(&w, "release", m->build.release);
+            json_put_str(&w, "commit", m->build.commit);
         }
         if (m->short_of_memory) json_put_raw(&w, "short_of_memory", bytes_str("true"));
         top_put_clients(m, &w);

@@ -58,6 +58,7 @@ static void advance(struct top_member *m, const struct probe *p, const struct to
     memcpy(m->name, p->name, sizeof m->name);
     memcpy(m->endpoint, p->endpoint, sizeof m->endpoint);
     m->role = role_of(p);
+    m->build = now->at_ns != 0 ? metrics_build(&p->metrics) : (struct metrics_build){"", ""};
     m->short_of_memory = now->at_ns != 0 &&
                          metrics_sum(&p->metrics, "etcd_server_memory_shedding", "") > 0;
     set_rates(m, now, p->serves);

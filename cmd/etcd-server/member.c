@@ -1,6 +1,7 @@
 /* A member that must rejoin its cluster starts again within the process. */
 #include "member.h"
 
+#include "../version.h"
 #include "discover.h"
 #include "own_values.h"
 
@@ -14,7 +15,8 @@ int run_member(struct config *c, const struct log *log, struct server_end *end, 
         rc = discover_cluster(c, end->rejoins, log, em);
         if (rc == 0 && is_new && !end->rejoins) rc = check_founders(c, em);
         if (rc < 0) return rc;
-        rc = server_run(c, log, end, em);
+        rc =
+            server_run(c, (struct server_build){version_release(), version_commit()}, log, end, em);
     } while (end->rejoins);
     return rc;
 }

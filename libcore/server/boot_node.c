@@ -139,5 +139,6 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     s->face.members = membership_ref(st->store.state.members);
     s->face.alarms = alarm_ref(st->store.state.alarms);
+    server__log_alarms(s->log, NULL, s->face.alarms);
     return 0;
 }

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "server/changes.h"
 #include "server/role.h"
 
 static int64_t now_ns(const struct server *s)
@@ -130,10 +131,13 @@ static void give_note(struct server *s, const struct node_to_apply *note)
     server__apply_post(s, &item->input, APPLY_IN_NOTE, true);
 }
 
-static void count_leaders(struct server *s)
+static void note_leader(struct server *s)
 {
     uint64_t leader = atomic_load_explicit(&s->status.lead, memory_order_relaxed);
     if (leader == s->counts.leader) return;
+    struct membership *members = s->face.member.members(s);
+    server__log_leader(s->log, members, s->counts.leader, leader, atomic_load(&s->status.term));
+    membership_unref(members);
     s->counts.leader = leader;
     if (leader != 0) atomic_fetch_add_explicit(&s->counts.leader_changes, 1, memory_order_relaxed);
 }
@@ -144,7 +148,7 @@ static void flush(void *arg)
     struct node_raft_output o;
     if (atomic_load(&s->fatal_set)) return;
     struct loop_batch replies = {0};
-    count_leaders(s);
+    note_leader(s);
     for (bool first = true; node_raft_take(s->raft.node, &o) > 0; first = false) {
         if (first && atomic_load(&s->status.leader)) FAILPOINT("raftBeforeLeaderSend");
         /* Messages leave before the WAL or apply gets its turn, which may be in this thread. */

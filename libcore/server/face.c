@@ -11,6 +11,7 @@
 #include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_spool.h"
+#include "server/changes.h"
 #include "server/role.h"
 
 #define WARN_UNARY_NS_DEFAULT (300 * INT64_C(1000000))
@@ -101,6 +102,7 @@ void server__publish_members(struct server *s, struct membership *m)
     struct membership *old = s->face.members;
     s->face.members = m;
     mutex_unlock(&s->face.versions_mutex);
+    server__log_members(s->log, old, m);
     membership_unref(old);
 }
 
@@ -112,6 +114,7 @@ void server__publish_alarms(struct server *s, struct alarms *a)
     struct alarms *old = s->face.alarms;
     s->face.alarms = a;
     mutex_unlock(&s->face.versions_mutex);
+    server__log_alarms(s->log, old, a);
     alarm_unref(old);
 }
 

@@ -4,6 +4,7 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "membership/membership.h"
+#include "server/changes.h"
 #include "server/metrics_int.h"
 
 static int put_named(struct buf *out, const char *name, const char *label, const char *value)
@@ -42,9 +43,7 @@ int server__put_alarms(const struct scrape *c, const char *name, struct buf *out
     int rc = 0;
     for (size_t i = 0; i < alarm_count(alarms) && rc == 0; i++) {
         struct pb_alarm a = alarm_at(alarms, i);
-        const char *type = a.type == ALARM_NOSPACE   ? "NOSPACE"
-                           : a.type == ALARM_CORRUPT ? "CORRUPT"
-                                                     : "NONE";
+        const char *type = server__alarm_name(a);
         rc = prom_put_count(
             out, name, PROM_LABELS("alarm_type", type, "server_id", prom_hex(a.member_id).text), 1);
     }
@@ -61,6 +60,12 @@ int server__put_version(const struct scrape *c, const char *name, struct buf *ou
 {
     (void)c;
     return put_named(out, name, "server_version", RPC_SERVER_VERSION);
+}
+
+int server__put_build(const struct scrape *c, const char *name, struct buf *out)
+{
+    const struct server_build *b = &c->s->build;
+    return prom_put_count(out, name, PROM_LABELS("commit", b->commit, "release", b->release), 1);
 }
 
 int server__put_go_version(const struct scrape *c, const char *name, struct buf *out)

@@ -297,11 +297,28 @@ static void deinit(struct server *s)
     pool_free(s->pool);
 }
 
+enum { URLS_TEXT_BYTES = 1024 };
+
+/* Writes the URLs with commas between them, as far as they fit. */
+static void join_urls(const struct config_list *urls, char out[URLS_TEXT_BYTES])
+{
+    out[0] = '\0';
+    for (size_t i = 0, len = 0; i < urls->count && len < URLS_TEXT_BYTES; i++) {
+        len += (size_t)snprintf(out + len, URLS_TEXT_BYTES - len, "%s%s", i > 0 ? "," : "",
+                                urls->items[i]);
+    }
+}
+
 static void log_start(const struct server *s)
 {
     const struct config *c = s->config;
+    char peer_urls[URLS_TEXT_BYTES], client_urls[URLS_TEXT_BYTES];
+    join_urls(&c->initial_advertise_peer_urls, peer_urls);
+    join_urls(&c->advertise_client_urls, client_urls);
     LOG(s->log, LOG_INFO, "starting an etcd server", LOGF_STR("etcd-version", RPC_SERVER_VERSION),
-        LOGF_STR("name", c->name), LOGF_STR("data-dir", c->data_dir),
+        LOGF_STR("release", s->build.release), LOGF_STR("git-sha", s->build.commit),
+        LOGF_STR("name", c->name), LOGF_STR("initial-advertise-peer-urls", peer_urls),
+        LOGF_STR("advertise-client-urls", client_urls), LOGF_STR("data-dir", c->data_dir),
         LOGF_STR("wal-dir", c->wal_dir[0] != '\0' ? c->wal_dir : s->dir.wal),
         LOGF_DURATION("heartbeat-interval", (int64_t)c->heartbeat_interval * 1000000),
         LOGF_DURATION("election-timeout", (int64_t)c->election_timeout * 1000000),
@@ -340,8 +357,8 @@ static void add_advice(int rc, struct errmsg *em)
     }
 }
 
-int server_run(const struct config *config, const struct log *log, struct server_end *end,
-               struct errmsg *em)
+int server_run(const struct config *config, struct server_build build, const struct log *log,
+               struct server_end *end, struct errmsg *em)
 {
     (void)server__set_role(ROLE_CONTROL);
     const struct server_end last = *end;
@@ -352,6 +369,7 @@ int server_run(const struct config *config, const struct log *log, struct server
         return E_NOMEM;
     }
     int rc = init(s, config, log, em);
+    s->build = build;
     if (rc == 0) log_start(s);
     if (rc == 0) server__rejoin_init(s, &last);
     if (rc == 0) rc = start(s, em);

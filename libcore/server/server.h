@@ -21,12 +21,17 @@ struct server_end {
         threads_left; /* not everything could be taken down: leave the process by _exit() or a signal, at once */
 };
 
+/* Our own release and commit; both static. */
+struct server_build {
+    const char *release, *commit;
+};
+
 /* Runs a member until a signal stops it or it cannot go on. Main thread, once at a time in a process.
  *
  * A second signal cuts the draining of clients short, a third does not wait for the last commit of the store either (the
  * log has it all). Borrows `config` and `log`, for the life of the process when `threads_left`.
  * Errors: whatever kept it from starting or going on, in words in `em`. */
-int server_run(const struct config *config, const struct log *log, struct server_end *end,
-               struct errmsg *em);
+int server_run(const struct config *config, struct server_build build, const struct log *log,
+               struct server_end *end, struct errmsg *em);
 
 #endif

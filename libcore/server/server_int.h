@@ -32,6 +32,7 @@
 
 struct server {
     const struct config *config;
+    struct server_build build;
     struct pool *pool;
     const struct alloc *alloc;
     const struct log *log;

@@ -142,7 +142,7 @@ static void a_store_of_ours_gets_its_version_in_a_transaction(void **state)
     free(data);
     simdisk_free(log);
     assert_int_equal(convert_set_version(&o, v36, &result, &em), 0);
-    assert_int_equal(result.before.minor, 7);
+    assert_int_equal(result.before, ETCD_VERSION(3, 7));
     read_stored(&o.base, dir.db, stored);
     assert_string_equal(stored, "3.6.0");
     assert_int_equal(convert_set_version(&o, v35, &result, &em), 0);

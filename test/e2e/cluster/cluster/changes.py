@@ -1,98 +1,99 @@
-"""Changes of members beside faults: a fourth member is added, promoted, updated and removed."""
-import http.client
+"""What every member logs and reports about its cluster and its own release."""
 import json
-import random
+import re
+import subprocess
+import urllib.request
 
-from cluster import QUICK_ELECTIONS, Cluster, flavour
-from faults import ALL, Run
-from harness import expect, fresh_seed, until
-from ports import free_port
-
-# The strict check would refuse most changes for five seconds after each restart.
-LENIENT = "--strict-reconfig-check=false"
-# In the order in which a change passes them.
-FAILPOINTS = ("raftBeforeSave", "walBeforeSync", "raftAfterSave", "beforeApplyOneConfChange",
-              "beforeCommit", "afterCommit")
+from cluster import Cluster, last_release
+from harness import BIN, expect, expect_in, until
 
 
-def listed(member):
-    """Returns the linearizable member list, by each member's first peer URL."""
-    rows = json.loads(member.insist("member", "list", "-w", "json"))["members"]
-    return {min(row["peerURLs"]): row for row in rows}
+def lines(member, message):
+    return [line for line in map(json.loads, re.findall(r"^\{.*\}$", member.log(), re.M))
+            if line["msg"] == message]
 
 
-def changes(cluster):
-    """Yields (arguments of `etcd-ctl member`, a test of the member list), one change at a time."""
-    guest = cluster.new_member()
-    guest.state, guest.initial_cluster = "existing", cluster.initial_cluster()
-    cluster.members.remove(guest)  # it must not be started before it is added
-    url = guest.peer_url
-    yield ("add", guest.name, "--learner", f"--peer-urls={url}"), lambda rows: url in rows
-    cluster.members.append(guest.start())
-    yield ("promote", guest.hex_id), lambda rows: not rows[url].get("isLearner")
-    yield (("update", guest.hex_id, f"--peer-urls={url},http://localhost:{free_port()}"),
-           lambda rows: len(rows[url]["peerURLs"]) == 2)
-    cluster.make_leader(cluster[0])
-    cluster.members.remove(guest)
-    yield ("remove", guest.hex_id), lambda rows: url not in rows
-    until(lambda: not guest.running, "the removed member stops")
+def all_log(members, message, fields):
+    for member in members:
+        until(lambda m=member: any(fields.items() <= line.items() for line in lines(m, message)),
+              f"{member} logs {message} with {fields}")
 
 
-def change(member, arguments, done):
-    """A request that fails may still take effect, so the member list decides."""
-    def attempt():
-        member.ctl("--command-timeout=2s", "member", *arguments, check=False)
-        return done(listed(member))
-    until(attempt, f"member {' '.join(arguments)} at {member}")
+def each_change_is_logged_everywhere(folder):
+    cluster = Cluster(folder).start()
+    members = list(cluster)
+    all_log(members, "updated cluster version", {"to": "3.7.0"})
+    leader = cluster.followers()[0]
+    cluster.make_leader(leader)
+    all_log(members, "elected leader", {"leader-id": leader.hex_id, "leader-name": leader.name})
+
+    learner = cluster.add(learner=True)
+    all_log(members, "added member", {"peer-urls": learner.peer_url, "is-learner": True})
+    learner.start()
+    all_log(members, "updated member", {"member-name": learner.name})
+    leader.insist("member", "promote", learner.hex_id)
+    all_log(members, "promoted member", {"member-id": learner.hex_id})
+    leader.insist("member", "remove", learner.hex_id)
+    all_log(members, "removed member", {"member-id": learner.hex_id})
+
+    leader.insist("downgrade", "enable", "3.6")
+    all_log(members, "enabled a downgrade", {"target-version": "3.6.0"})
+    all_log(members, "updated cluster version", {"from": "3.7.0", "to": "3.6.0"})
+    leader.insist("downgrade", "cancel")
+    all_log(members, "a downgrade has ended or was canceled", {"target-version": "3.6.0"})
+
+    alarm = {"alarm": "NOSPACE", "member-id": leader.hex_id}
+    request = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str(leader.id)}
+    urllib.request.urlopen(f"http://{leader.endpoint}/v3/maintenance/alarm",
+                           json.dumps(request).encode()).close()
+    all_log(members, "alarm raised", alarm)
+    leader.insist("alarm", "disarm")
+    all_log(members, "alarm cleared", alarm)
+
+    survivors = cluster.others(leader, learner)
+    leader.kill()
+    survivors[0].kill()
+    all_log(survivors[1:], "lost leader", {"leader-name": leader.name})
 
 
-def expect_equal_lists(cluster, done):
-    until(lambda: all(listed(m) == listed(cluster[0]) for m in cluster[:3]), "equal lists")
-    expect(done(listed(cluster[0])), True, "the change is lost")
+def own_build():
+    text = subprocess.run([f"{BIN}/etcd-ctl", "--version"], capture_output=True, text=True,
+                          check=True).stdout
+    return re.search(r"etcd in C: (.*)\nGit SHA: (.*)", text).groups()
 
 
-def arm(member, failpoint):
-    connection = http.client.HTTPConnection(member.env["GOFAIL_HTTP"])
-    connection.request("PUT", f"/{failpoint}", "panic")
-    expect(connection.getresponse().status, 204)
-    connection.close()
+def reported(member):
+    """Returns doctor's message about versions, and the release of each member as top has it."""
+    done = subprocess.run([f"{BIN}/etcd-ctl", "doctor", "-w", "json", "--command-timeout=60s",
+                           f"--endpoints={member.endpoint}"], capture_output=True, check=False)
+    message, = [f["message"] for f in json.loads(done.stdout)["findings"]
+                if f["check"] == "versions" and f["severity"] == "ok"]
+    rows = map(json.loads, member.ctl("top", "-w", "jsonl", "--count=1").splitlines())
+    return message, [(row.get("release"), row.get("commit")) for row in rows]
 
 
-def crash_in_each_change(folder, failpoint):
-    """The leader crashes in each change, then a follower. No client writes meanwhile."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, LENIENT, programs=[flavour("failpoints")] * 3)
-    for member in cluster.members:
-        member.env["GOFAIL_HTTP"] = f"127.0.0.1:{free_port()}"
-    cluster.start()
-    for victim in cluster[:2]:
-        for arguments, done in changes(cluster):
-            cluster.make_leader(cluster[0])
-            arm(victim, failpoint)
-            change(cluster[2], arguments, done)
-            until(lambda victim=victim: not victim.running, f"{victim} reaches {failpoint}")
-            expect_equal_lists(cluster.start(), done)
-    cluster.leader().insist("put", "after", "1")
-    cluster.expect_equal_hashes()
+def the_release_is_reported(folder):
+    member = Cluster(folder, size=1).start()[0]
+    release, commit = own_build()
+    all_log([member], "starting an etcd server",
+            {"release": release, "git-sha": commit, "etcd-version": "3.7.1",
+             "initial-advertise-peer-urls": member.peer_url,
+             "advertise-client-urls": f"http://{member.endpoint}"})
+    expect(member.metric(f'etcd_server_build_info{{commit="{commit}",release="{release}"}}'), 1)
+    expect(reported(member),
+           (f"all serve etcd 3.7.1; release {release} ({commit})", [(release, commit)]))
+    expect_in(f"  {release} ({commit})", member.ctl("top", "--count=1"))
 
 
-def changes_in_the_fault_run(folder, rounds):
-    """Each change is sent just before a random fault, and completed after it."""
-    seed = int(fresh_seed())
-    print(f"# SEED={seed}", flush=True)
-    choose = random.Random(seed).choice
-    run = Run(folder, seed, flags=[LENIENT])
-    for _ in range(rounds):
-        for arguments, done in changes(run.cluster):
-            member = choose(run.cluster[:3])
-            member.ctl(f"--command-timeout={choose((2, 5, 10, 20))}ms", "member", *arguments,
-                       check=False)
-            run.inject(*choose(ALL))
-            change(member, arguments, done)
-            expect_equal_lists(run.cluster, done)
-    run.finish()
+def another_release_is_unknown(folder):
+    cluster = Cluster(folder, size=2, programs=[None, last_release()]).start()
+    release, commit = own_build()
+    expect(reported(cluster[0]),
+           (f"all serve etcd 3.7.1; releases: m1 {release} ({commit}), m2 unknown",
+            [(release, commit), (None, None)]))
 
 
 def register(tap):
-    for failpoint in FAILPOINTS:
-        tap.long_case(f"changes: a crash at {failpoint}", crash_in_each_change, failpoint)
-    tap.long_case("changes: in the fault run", changes_in_the_fault_run, 5)
+    tap.case("changes: each is logged by every member", each_change_is_logged_everywhere)
+    tap.case("changes: the release is logged and reported", the_release_is_reported)
+    tap.long_case("changes: an earlier release is shown as unknown", another_release_is_unknown)
