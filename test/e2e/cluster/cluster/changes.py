@@ -47,6 +47,9 @@ def each_change_is_logged_everywhere(folder):
     urllib.request.urlopen(f"http://{leader.endpoint}/v3/maintenance/alarm",
                            json.dumps(request).encode()).close()
     all_log(members, "alarm raised", alarm)
+    restarted = cluster.others(leader, learner)[0]
+    restarted.stop()
+    all_log([restarted.start()], "an alarm is active", alarm)
     leader.insist("alarm", "disarm")
     all_log(members, "alarm cleared", alarm)
 
