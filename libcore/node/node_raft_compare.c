@@ -117,7 +117,7 @@ static void report(const struct node_raft *n, const struct node__reporter *r, bo
                        "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each "
                        "member, then replace those "
                        "that have the unwanted data",
-                       "keep,replace");
+                       "keep,replace,replace-peer");
     }
 }
 

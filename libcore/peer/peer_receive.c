@@ -246,9 +246,11 @@ static void log_foreign(const struct peer_member *m, const struct peer_response 
         LOGF_HEX("remote-peer-id", m->id), LOGF_HEX("remote-peer-cluster-id", cluster_id),
         LOGF_HEX("local-member-id", o->id), LOGF_HEX("local-member-cluster-id", o->cluster_id),
         LOGF_STR("error", "cluster ID mismatch"),
-        LOGF_STR("advice", "compare --initial-cluster and --initial-cluster-token on both members, "
-                           "and restart the one that was wrong with an empty data directory"),
-        LOGF_STR("advice-code", "replace"));
+        LOGF_STR("advice",
+                 "compare --initial-cluster and --initial-cluster-token on both members, "
+                 "then move away the data directory of the one that was wrong, and restart or "
+                 "replace it"),
+        LOGF_STR("advice-code", "keep,replace,replace-peer"));
 }
 
 /* Logs a refusal that will not pass by itself, once rather than at every dial. */

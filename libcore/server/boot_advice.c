@@ -98,6 +98,7 @@ void server__boot_advise(struct server *s, const struct start *st, int rc, struc
         const struct errmsg next = after_damage(s, st);
         errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
     }
+    if (st->files.advice_code != NULL) server__advise(s, st->files.advice_code);
 }
 
 /* --- --force-new-cluster ---------------------------------------------------------------------- */

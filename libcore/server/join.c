@@ -221,22 +221,25 @@ int server__check_versions(struct server *s, const struct membership *members, s
 {
     etcd_version own = ETCD_VERSION_OWN;
     char text[ETCD_VERSION_TEXT_BYTES] = "not decided";
+    bool decided = false;
     bool fits = false;
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         if (m->id == s->member_id) continue;
         etcd_version cluster = server__peer_version(s, m, "etcdcluster");
         if (cluster == 0) continue;
+        decided = true;
         etcd_version_text(cluster, text);
         /* Asking for a downgrade takes a quorum, which a cluster that grows to two lacks. */
         fits = node_version_may_join(own, cluster, cluster > own && downgrade_enabled(s, members));
         if (!fits) break;
     }
     if (fits) return 0;
-    errmsg_set(em,
-               "incompatible with current running cluster: its version is %s; this server "
-               "joins clusters up to " RPC_SERVER_VERSION,
-               text);
+    errmsg_set(em, "incompatible with current running cluster: its version is %s; %s", text,
+               decided ? "this server joins clusters up to " RPC_SERVER_VERSION
+                       : "start the other members; if all have lost their data, restore a backup, "
+                         "or start them with --initial-cluster-state=new");
+    if (!decided) server__advise(s, "start-peers,found");
     return E_UNSUPPORTED;
 }
 

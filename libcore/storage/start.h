@@ -24,6 +24,7 @@ struct storage_start {
     bool awaits_repair; /* or nothing is applied until another member has sent one */
     bool damaged;       /* it is open in spite of damaged values; else an empty one awaits that */
     raft_index damaged_index; /* what it has applied, if other members may repair it */
+    const char *advice_code;  /* of an error that has its own advice, or NULL; static */
     uint64_t member_id;
     uint64_t cluster_id;
     struct wal *wal;              /* once it is open; the caller closes it */

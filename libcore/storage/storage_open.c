@@ -100,8 +100,10 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
 }
 
-static int refuse_lost(const struct storage *s, const char *why, struct errmsg *em)
+static int refuse_lost(struct storage_start *st, const char *why, struct errmsg *em)
 {
+    const struct storage *s = &st->storage;
+    st->advice_code = "keep,replace,restore";
     errmsg_set(em,
                "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
                "enough to rebuild it; if other members serve, replace this one; "
@@ -109,6 +111,7 @@ static int refuse_lost(const struct storage *s, const char *why, struct errmsg *
                s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
     struct disk_stat ignored;
     if (s->opts->disk->stat(s->opts->disk->arg, s->dir->db, &ignored) < 0) return E_CORRUPT;
+    st->advice_code = "keep,replace,rescue";
     errmsg_set(em,
                "%s, or the intact rows, which `etcd-utl snapshot save FILE --skip-damaged "
                "--data-dir %s --wal-dir %s` saves",
@@ -121,7 +124,7 @@ static int serve_intact_keys(struct storage_start *st, const struct storage_open
                              const char *why, struct errmsg *em)
 {
     const struct storage *s = &st->storage;
-    if (o->open_damaged == NULL || o->open_damaged(o->arg, em) < 0) return refuse_lost(s, why, em);
+    if (o->open_damaged == NULL || o->open_damaged(o->arg, em) < 0) return refuse_lost(st, why, em);
     LOG(s->opts->log, LOG_ERROR, "the store is damaged; serving the intact keys",
         LOGF_STR("reason", why), LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE),
         LOGF_STR("advice-code", NODE_SOLE_DAMAGE_CODE));
