@@ -1,27 +1,50 @@
 """Goes on using a cluster whose data upstream has had, as every test of a hand-over does."""
 import os
 
+import access
 import programs
-from cluster import Cluster
+import story
+from cluster import Cluster, ClusterMember
 from fleet import Violation
 from handover import go_on
 
 
+class SecurePeer(ClusterMember):
+    """The members' peer URLs are in their data, so they keep TLS there."""
+
+    @property
+    def peer_url(self):
+        return f"https://127.0.0.1:{self.peer_port}"
+
+    def command(self):
+        return [*super().command(), f"--listen-peer-urls={self.peer_url}", *access.peer_flags()]
+
+
+class SecurePeers(Cluster):
+    def new_member(self, *flags, program=None):
+        self.made += 1
+        self.members.append(SecurePeer(self, f"m{self.made}", program, flags))
+        return self.members[-1]
+
+
 def is_due(steps):
-    return any({"upstream", "etcdutl"} & set(step.options) for step in steps)
+    return {"upstream", "etcdutl"} & story.options_of(steps)
 
 
 def use(fleet):
     """Every member must serve. They leave their supervisor, so this is the end of the story."""
     machines = fleet.members()
-    fleet.stop(machines)
-    cluster = Cluster(os.path.abspath("aftermath"), "--bcrypt-cost=4", size=len(machines))
+    if "auth" in fleet.options:
+        fleet.clock.wait(lambda: machines[0].api().call("auth/disable"), fleet.patience_s)
+    fleet.stop(fleet.machines)
+    kind = SecurePeers if "tls" in fleet.options else Cluster
+    cluster = kind(os.path.abspath("aftermath"), "--bcrypt-cost=4", size=len(machines))
     for member, machine in zip(cluster.members, machines):
         member.name, member.data, member.flags = machine.name, machine.data, machine.places()
         member.peer_port = member.advertised_port = machine.port + 1
     try:
         go_on(cluster.start(), programs.ETCD_PEER)
     except AssertionError as error:
-        raise Violation("handover", f"{error}\n{cluster.log_tails()}") from error
+        raise Violation("handover", f"{error}\n{cluster.log_tails(5)}") from error
     finally:
         cluster.kill()

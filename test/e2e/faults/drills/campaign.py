@@ -10,7 +10,7 @@ from judge import judge
 from shrink import shrink
 
 LOGS = os.environ.get("DRILL_LOGS") or os.path.join(os.path.dirname(BIN), "drills")
-STORIES_PER_CPU = 5  # a story takes about a tenth of one, and more when it runs upstream
+STORIES_PER_CPU = 5  # a story takes about a tenth of one
 
 
 def width():

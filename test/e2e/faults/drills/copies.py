@@ -36,6 +36,12 @@ def usable(files):
     return keys_in(files, STORE) | keys_in(files, WAL) if any(map(WAL.search, files)) else set()
 
 
+def held(machine):
+    """Returns the writes that its store or its WAL has, whether or not it can start from them."""
+    files = read_tree(machine.volume.path)
+    return keys_in(files, STORE) | keys_in(files, WAL)
+
+
 class Ledger:
     def __init__(self, machines):
         self.machines = machines
@@ -46,6 +52,7 @@ class Ledger:
         self.outcasts = set()  # the machines that a forced member has left behind
         self.since_force = set()  # the writes that they cannot have
         self.refounded = set()  # the writes that a store without the origin has acknowledged
+        self.kept = set()  # the writes in directories that the operator has moved away
         self.origin_exists = True
 
     def attempt(self, key, machine):
@@ -99,6 +106,18 @@ class Ledger:
         """Forcing a new cluster gives up every copy but what the survivors have applied."""
         self.outcasts = set(self.machines) - set(survivors)
         self.forfeited |= self.attempted - set().union(*map(visible, survivors))
+
+    def set_aside(self, machine, served):
+        """The operator moves its data away, and so gives up what the cluster does not serve."""
+        keys = held(machine)
+        self.kept |= keys
+        self.forfeited |= keys.difference(served)
+        self.stored[machine].clear()
+
+    def continue_from(self, keys):
+        """The operator begins a cluster from one copy, all of which is owed."""
+        self.forfeited = self.attempted - keys
+        self.outcasts, self.since_force, self.origin_exists = set(), set(), ORIGIN in keys
 
     def overwritten(self):
         """Returns the acknowledged writes whose last copy is gone, and not through an action."""

@@ -3,12 +3,12 @@ import namespace
 import programs
 import story
 from harness import Skip, expect
-from judge import judge
+from judge import FIXED_PATIENCE_S, judge
 
 SHORT = [
     "found a; kill a; start a; fill a; free a",
     "found a b c; kill a; damage b; start a",
-    "found a b c +rejoin +lax; copy a b; wipe c",
+    "found a b c +rejoin +lax +auth; copy a b; wipe c",
     "found a b c +wal-dir; wipe a b c +live; restore a b c +token",
 ]
 LONG = [
@@ -26,17 +26,31 @@ LONG = [
     "found a +scrub; restore a; damage a +overwritten; add b",
     "found a b c +snapshots; rollback a b c +upstream",
     "found a b c +wal-dir; kill b; rollback b +upstream; restore a b c +etcdutl +bump",
+    "found a b c +tls +auth; rollback a b c +upstream",
 ]
+# With the advice that each needs.
+ADVISED = {
+    "grow a b c +rejoin; rewind a": "list-peers",
+    "found a b c +tls +auth; wipe b": "replace",
+    "found a b c +existing; wipe b c": "force",
+    "found a b c +existing; wipe a b c": "found",
+    "grow a b +listed; wipe a b": "found",
+    "found a; restore a; damage a": "compact",
+    "found a; restore a; damage a +wide": "rescue",
+    "found a; copy a +no-wal": "restore-store",
+    "found a b c; restore a +apart": "replace-peer",
+}
 
 
-def ends_well(folder, text):
+def ends_well(folder, text, advice=""):
     namespace.require()
     steps = story.parse(text)
     for option in programs.lacking():
-        if any(option in step.options for step in steps):
+        if option in story.options_of(steps):
             raise Skip(f"{programs.VARIABLES[option]} does not name the program for +{option}")
-    verdict = judge(steps, f"{folder}/story", strict=True)
+    verdict = judge(steps, f"{folder}/story", unadvised=not advice, patience_s=FIXED_PATIENCE_S)
     expect(verdict.failed, "", "\n".join([verdict.summary, *verdict.members]))
+    expect(verdict.summary, f"all serve after the advice {advice}" if advice else "all serve")
 
 
 def add(tap):
@@ -44,3 +58,5 @@ def add(tap):
         tap.case(text, ends_well, text)
     for text in LONG:
         tap.long_case(text, ends_well, text)
+    for text, advice in ADVISED.items():
+        tap.long_case(text, ends_well, text, advice)

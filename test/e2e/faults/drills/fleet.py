@@ -23,16 +23,15 @@ def note(*words):
 
 
 class Fleet:
-    """In a `reference` fleet, upstream's programs replace those under test."""
-
-    def __init__(self, options, reference, patience_s):
-        self.options, self.reference, self.patience_s = options, reference, patience_s
+    def __init__(self, options, patience_s):
+        self.options, self.patience_s = options, patience_s
         self.clock, self.machines, self.clients = Clock(), [], {}
         self.ledger = Ledger(self.machines)
         self.done = []  # the verbs that have taken effect, in order
         self.step_checks = []  # to be called before the next step
         self.unchecked_rows = set()  # damaged in a store without checksums
         self.damaged_rows = set()  # whose current value was damaged
+        self.last_views = []  # of the members, for the verdict
         threading.Thread(target=self.supervise, daemon=True).start()
 
     def supervise(self):
@@ -42,7 +41,7 @@ class Fleet:
                 machine.supervise()
 
     def new_machine(self, name, version="current"):
-        machine = Machine(name, self.options, version, self.clock, self.reference)
+        machine = Machine(name, self.options, version, self.clock)
         self.clients[machine] = Client(machine, self.ledger, "careful" in self.options)
         self.machines.append(machine)
         return machine

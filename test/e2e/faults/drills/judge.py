@@ -1,4 +1,4 @@
-"""Gives the verdict on a story: plays it on our programs and, where that decides, on upstream's."""
+"""Gives the verdict on a story, which it plays in namespaces of its own."""
 import json
 import os
 import shutil
@@ -6,18 +6,15 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-import programs
 import story
 from harness import BIN, DEADLINE_S
 
 PLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "play.py")
 ISOLATED = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
-PATIENCE_S = {"strict": 2 * DEADLINE_S, "lenient": 10, "reference": 5}
+DRAWN_PATIENCE_S, FIXED_PATIENCE_S = 15, 2 * DEADLINE_S
 PLAY_LIMIT_S = 900
-# Elections decide some stories, so one good end of upstream's may be luck.
-REFERENCE_RUNS = 3
-# After these alone, every member must serve, whatever upstream does.
-HARMLESS = {"found", "grow", "stop", "kill", "start", "fill", "free", "upgrade"}
+CORRECT = {"stop", "kill", "start", "fill", "free", "upgrade", "rollback", "add", "remove"}
+REJOINED = {"wipe", "unmount", "mount", "rewind", "copy"}
 
 
 class Verdict(NamedTuple):
@@ -26,56 +23,52 @@ class Verdict(NamedTuple):
     members: list
 
 
-def play(steps, mode, folder):
+def is_correct(steps):
+    """A restore is correct if it replaces the data of all machines while they are stopped."""
+    names = set(steps[0].names)
+    for step in steps[1:]:
+        names.update(step.names)
+        whole = step.verb == "restore" and names == set(step.names) and "live" not in step.options
+        if step.verb not in CORRECT and not whole:
+            return False
+    return True
+
+
+def heals_itself(steps):
+    """One mishap strikes one member of three or more, and the members can mend it."""
+    setup, *rest = steps
+    mishaps = [step for step in rest if step.verb not in ("stop", "kill", "start", "mount")]
+    if len(setup.names) < 3 or len(mishaps) != 1 or len(mishaps[0].names) != 1:
+        return False
+    return mishaps[0].verb == "damage" or \
+        mishaps[0].verb in REJOINED and setup.verb == "found" and "rejoin" in setup.options
+
+
+def needs_no_advice(steps):
+    """Other programs have no checksums, and leave the alarm of a full disk to the operator."""
+    if not {"format1", "release", "upstream"}.intersection(story.options_of(steps)):
+        return is_correct(steps) or heals_itself(steps)
+    return is_correct(steps) and all(step.verb != "fill" for step in steps)
+
+
+def play(steps, folder, may_advise, patience_s):
     os.makedirs(folder)
     environment = {name: value for name, value in os.environ.items()
                    if name == "ETCD_PEER" or not name.startswith("ETCD")}
     environment |= {"BIN": os.path.abspath(BIN)}
-    command = [*ISOLATED, sys.executable, "-S", PLAY,
-               story.text(steps), mode, str(PATIENCE_S[mode])]
+    command = [*ISOLATED, sys.executable, "-S", PLAY, story.text(steps),
+               "advised" if may_advise else "unadvised", str(patience_s)]
     with open(f"{folder}/journal", "a+") as journal:
         try:
-            return json.loads(subprocess.check_output(command, cwd=folder, env=environment,
-                                                      stderr=journal, timeout=PLAY_LIMIT_S))
-        except subprocess.SubprocessError as error:
+            return Verdict(*json.loads(subprocess.check_output(
+                command, cwd=folder, env=environment, stderr=journal, timeout=PLAY_LIMIT_S)))
+        except subprocess.SubprocessError:
             journal.seek(0)
-            raise RuntimeError(journal.read()[-1500:]) from error
+            return Verdict("error", "the story could not be played",
+                           journal.read()[-1500:].splitlines())
 
 
-def compare(steps, names, folder):
-    """Returns those of the machines at which upstream reliably ends up serving the right data."""
-    for run in range(REFERENCE_RUNS):
-        if names:
-            outcome = play(steps, "reference", f"{folder}/upstream{run}")
-            if outcome["violation"] and outcome["violation"][0] == "setup":
-                raise RuntimeError(f"upstream: {outcome['violation'][1]}")
-            names = [name for name in names if name in outcome["right"]]
-    return names
-
-
-def decide(steps, folder, strict):
-    outcome = play(steps, "strict" if strict else "lenient", folder)
-    names, members = outcome["open"], outcome["members"]
-    if outcome["violation"]:
-        return Verdict(*outcome["violation"], members)
-    if outcome["hopeless"] and not names:
-        return Verdict("", outcome["hopeless"], members)
-    if not names:
-        whole = len(outcome["right"]) == len(members)
-        return Verdict("", "all members serve" if whole else "a rule stops members", members)
-    if strict or all(step.verb in HARMLESS for step in steps):
-        return Verdict("stuck", f"the right data is not served at {' '.join(names)}", members)
-    if {"upstream", "etcdutl"} & set(programs.lacking()):
-        return Verdict("", "safe, and not compared with upstream", members)
-    if names := compare(steps, names, folder):
-        return Verdict("worse", f"only upstream serves the data at {' '.join(names)}", members)
-    return Verdict("", "upstream does no better", members)
-
-
-def judge(steps, folder, strict=False):
-    """Leaves the logs in `folder`. With `strict`, every member must end up serving the data."""
+def judge(steps, folder, unadvised=False, patience_s=DRAWN_PATIENCE_S):
+    """Leaves the logs in `folder`. With `unadvised`, the story must end well without advice."""
     shutil.rmtree(folder, ignore_errors=True)
-    try:
-        return decide(steps, folder, strict)
-    except RuntimeError as error:
-        return Verdict("error", "the story could not be played", str(error).splitlines())
+    return play(steps, folder, not (unadvised or needs_no_advice(steps)), patience_s)

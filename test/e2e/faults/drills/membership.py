@@ -1,4 +1,5 @@
 """The steps that set a cluster up and change its members."""
+import access
 from clients import ORIGIN, OVERWRITTEN, ROWS, value_of
 from fleet import REST_S, Violation, note
 from generate import EARLIER
@@ -13,7 +14,7 @@ def find_guide(fleet, machine):
         fleet.clock.wait(lambda: fleet.serving(but=[machine]), REST_S)
 
 
-def change(fleet, guide, machine, verb, limit_s, **request):
+def change(fleet, guide, machine, verb, limit_s=CHANGE_LIMIT_S, **request):
     """Repeats a change of members at `guide` until its list shows it; returns whether it does."""
     api = guide.api()
 
@@ -27,12 +28,10 @@ def change(fleet, guide, machine, verb, limit_s, **request):
 
     done = bool(fleet.clock.wait(attempt, limit_s, pause_s=0.4))
     note(f"member {verb} {machine} at {guide}:", "done" if done else api.error)
-    if done:
-        fleet.done.append("change")
     return done
 
 
-def join(fleet, guide, machine, voter, limit_s):
+def join(fleet, guide, machine, voter, limit_s=CHANGE_LIMIT_S):
     urls = {machine.peer_url, *fleet.clock.wait(guide.api().members, limit_s)}
     added = change(fleet, guide, machine, "add", limit_s,
                    peerURLs=[machine.peer_url], isLearner=not voter)
@@ -46,19 +45,17 @@ def join(fleet, guide, machine, voter, limit_s):
     if "listed" in fleet.options:
         for peer in machine.peers:
             peer.peers = machine.peers
-    machine.unpromoted = not (voter or change(fleet, guide, machine, "promote", limit_s))
-    return not machine.unpromoted
+    machine.unfinished = None if voter else "promote"
+    return voter or promote(fleet, guide, machine, limit_s)
 
 
-def promote_learners(survey):
-    """The operator tries again once the obstacle is gone, which a compaction does for damage."""
-    for view in survey.serving:
-        view.machine.unpromoted = False
-        for row in view.listed.values():
-            if row.get("isLearner") and any(
-                    other.machine.unpromoted and [other.machine.peer_url] == row["peerURLs"]
-                    for other in survey.views):
-                view.machine.api().call("cluster/member/promote", ID=row["ID"])
+def promote(fleet, guide, machine, limit_s=CHANGE_LIMIT_S):
+    """A restore or a forced start may have dropped the learner, which is then added again."""
+    if (listed := guide.api().members()) and machine.peer_url not in listed:
+        machine.unfinished = "add"
+    elif change(fleet, guide, machine, "promote", limit_s):
+        machine.unfinished = None
+    return not machine.unfinished
 
 
 def set_up(fleet, step):
@@ -76,6 +73,9 @@ def set_up(fleet, step):
     api = machines[0].api(SETUP_LIMIT_S)
     for pair in [(ORIGIN, value_of(ORIGIN)), *OVERWRITTEN.items(), *ROWS.items()]:
         require(fleet.clock.wait(lambda pair=pair: api.put(*pair), SETUP_LIMIT_S), "take writes")
+    if "auth" in step.options:
+        require(fleet.clock.wait(lambda: access.enable_authentication(api), SETUP_LIMIT_S),
+                "enable authentication")
     fleet.ledger.attempt(ORIGIN, machines[0])
     fleet.ledger.acknowledge(ORIGIN, True)
     for machine in machines:
@@ -91,9 +91,8 @@ def remove(fleet, machines, _options):
     """The supervisor of a removed member keeps restarting it."""
     for machine in machines:
         guide = find_guide(fleet, machine)
-        if guide:
-            machine.suffered.add("remove")  # a request that has timed out may still take effect
-            machine.removed = change(fleet, guide, machine, "remove", CHANGE_LIMIT_S)
+        machine.removed = bool(guide) and change(fleet, guide, machine, "remove")
+        machine.unfinished = None if machine.removed else "remove"
 
 
 def add(fleet, names, options):
@@ -108,8 +107,9 @@ def add(fleet, names, options):
         if not machine.removed or (guide := find_guide(fleet, machine)) and \
                 machine.peer_url in guide.api().members():
             remove(fleet, [machine], ())
+        machine.unfinished = "add"
         if machine.removed and (guide := find_guide(fleet, machine)):
             fleet.stop([machine])
             with fleet.ledger.destroying([machine]):
                 machine.volume.replace({})
-            join(fleet, guide, machine, "voter" in options, CHANGE_LIMIT_S)
+            join(fleet, guide, machine, "voter" in options)

@@ -22,7 +22,6 @@ def changing_files(fleet, machines, live=False):
     with contextlib.ExitStack() as stack:
         for machine in machines:
             stack.enter_context(machine.lock)  # no restart on half of the files
-            machine.lost_lineage = False
             if machine.child and any(map(WAL.search, read_tree(machine.volume.path))):
                 machine.displaced = machine.displaced or machine.child
                 if "serving peer traffic" in machine.log():
@@ -88,9 +87,7 @@ def copy(fleet, machines, options):
                 for path in part(files, name):
                     del files[path]
                 files |= part(machine.image, name) if how == "old" else {}
-                machine.suffered.add(f"{how}-{name}")
             machine.volume.replace(files)
-            machine.lost_lineage = True
 
 
 def fill(fleet, machines, _options):
@@ -123,8 +120,6 @@ def damage(fleet, machines, options):
         with machine.frozen():
             count = flip(f"{machine.data}/member/snap/db", value, 2 if "wide" in options else 1)
         note(f"damaged {key} of {machine} in {count} places")
-        if count and "wide" in options:
-            machine.suffered.add("wide")
         if count and "overwritten" not in options:
             fleet.damaged_rows.add(key)
         if count and not has_checksums(machine):

@@ -12,10 +12,10 @@ import traceback
 
 import aftermath
 import checks
+import ending
 import membership
 import mishaps
 import recoveries
-import refusals
 import story
 import volume
 from clients import ORIGIN
@@ -24,8 +24,6 @@ from copies import visible
 from supervised import TESTED
 from survey import Survey
 
-STEADY_S = 2  # for which an end must last, unless every member serves the right data
-BACK_OFF_S = 32  # the pause before a member's fifth replacement
 ACTIONS = {action.__name__: action for action in (
     mishaps.stop, mishaps.kill, mishaps.start, mishaps.wipe, mishaps.unmount, mishaps.mount,
     mishaps.rewind, mishaps.copy, mishaps.fill, mishaps.free, mishaps.damage, membership.remove,
@@ -37,8 +35,7 @@ def prepare(fleet, steps):
     limit_s = membership.SETUP_LIMIT_S
     membership.set_up(fleet, steps[0])
     fleet.clock.wait(lambda: all(ORIGIN in visible(m) for m in fleet.machines), limit_s)
-    if any(step.verb == "restore" for step in steps):
-        fleet.clock.wait(lambda: recoveries.save_backup(fleet.machines[0]), limit_s)
+    fleet.clock.wait(lambda: recoveries.save_backup(fleet.machines[0]), limit_s)
     with contextlib.ExitStack() as stack:
         for machine in fleet.machines:
             stack.enter_context(machine.frozen())
@@ -70,8 +67,7 @@ def perform(fleet, step):
         ACTIONS[step.verb](fleet, machines, step.options)
     if "hasty" not in step.options:
         fleet.rest()
-        if not fleet.reference:
-            check_meanwhile(fleet)
+        check_meanwhile(fleet)
     while fleet.step_checks:
         fleet.step_checks.pop()()
     fleet.ledger.take_stock()
@@ -100,64 +96,8 @@ def end_causes(fleet):
     fleet.stop(displaced)
     mishaps.mount(fleet, fleet.members(), ())
     fleet.start(fleet.members())
-    recoveries.upgrade(fleet, [m for m in fleet.members() if m.installed not in TESTED], ())
+    recoveries.upgrade(fleet, [m for m in fleet.members() if m.version not in TESTED], ())
     fleet.rest(1)
-
-
-def can_be_maintained(machine):
-    """Compacts, and reads the whole store as a backup would."""
-    api = machine.api(10)
-    if written := api.put("compacted", "here"):
-        api.call("kv/compaction", revision=written["header"]["revision"], physical=True)
-    return api.call("maintenance/hash")
-
-
-def assess(fleet, survey, lenient):
-    right = [view for view in survey.right()
-             if not view.machine.suffered & {"damage", "upstream"}
-             or can_be_maintained(view.machine)]
-    excused = refusals.excused(fleet, survey) if lenient else []
-    if hopeless := lenient and refusals.hopeless(fleet, survey):
-        excused = survey.views
-    elif lenient and refusals.are_strays(fleet, survey):
-        hopeless, excused = "the operator began a second cluster", excused + survey.serving
-    return {"violation": None if fleet.reference else checks.violation(fleet, survey),
-            "hopeless": hopeless,
-            "right": [view.machine.name for view in right],
-            "open": [view.machine.name for view in survey.views if view not in right + excused]}
-
-
-def backs_off(machine):
-    return machine.child and '"reason":"backs_off"' in machine.log().rpartition("auto-rejoin: ")[2]
-
-
-def is_leaving(machine):
-    return machine.child and "it runs until a voter confirms" in machine.log()
-
-
-def await_end(fleet, lenient):
-    """Returns the outcome as soon as it is good, and otherwise when it no longer changes."""
-    clock = fleet.clock
-    end, previous, since = clock.now + 3 * fleet.patience_s, None, clock.now
-    latest = clock.now + BACK_OFF_S
-    while True:
-        survey = Survey(fleet)
-        outcome = assess(fleet, survey, lenient)
-        if (state := outcome | {"violation": bool(outcome["violation"])}) != previous:
-            note(outcome)
-            previous, since = state, clock.now
-        steady = clock.now >= since + STEADY_S
-        good = not outcome["violation"] and not outcome["open"]
-        if not good and clock.now < latest and \
-                (any(map(backs_off, fleet.members())) or any(map(is_leaving, fleet.machines))):
-            end, since = clock.now + 3 * fleet.patience_s, clock.now
-        final = outcome["violation"] and outcome["violation"][0] == "wrong"
-        if final or good and (steady or len(outcome["right"]) == len(survey.views)) \
-                or clock.now >= min(end, since + fleet.patience_s):
-            return outcome | {"members": [str(view) for view in survey.views]}
-        if "damage" in fleet.done:
-            membership.promote_learners(survey)
-        clock.let_pass(1)
 
 
 def abort(failure):
@@ -173,23 +113,25 @@ def main(text, mode, patience_s):
     os.mkdir("volumes")
     volume.mount("-t", "tmpfs", "tmpfs", "volumes")
     steps = story.parse(text)
-    fleet = Fleet(steps[0].options, mode == "reference", float(patience_s))
+    fleet = Fleet(steps[0].options, float(patience_s))
     note("story:", text)
     try:
         prepare(fleet, steps)
         for step in steps[1:]:
             perform(fleet, step)
         end_causes(fleet)
-        outcome = await_end(fleet, lenient=mode != "strict")
-        if mode == "strict" and aftermath.is_due(steps) \
-                and not outcome["violation"] and not outcome["open"]:
+        taken = ending.conclude(fleet, may_advise=mode == "advised")
+        if aftermath.is_due(steps):
             aftermath.use(fleet)
+        codes = dict.fromkeys(step.split()[0] for step in taken)
+        verdict = "", f"all serve after the advice {', '.join(codes)}" if taken else "all serve"
     except Violation as violation:
-        outcome = {"violation": violation.args, "right": [], "open": [], "members": []}
-    note(*outcome["members"])
+        verdict = violation.args
+    members = [str(view) for view in fleet.last_views]
+    note(*members)
     mishaps.kill(fleet, fleet.machines, ())
     note("CPU seconds:", *os.times()[:4])
-    print(json.dumps(outcome))
+    print(json.dumps([*verdict, members]))
 
 
 if __name__ == "__main__":

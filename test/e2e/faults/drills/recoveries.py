@@ -1,12 +1,12 @@
 """The steps in which an operator restores, forces a new cluster, or changes the program."""
 import os
 
+import access
 import founding
 import programs
 from copies import WAL, usable
 from fleet import Violation
 from mishaps import changing_files
-from survey import is_active
 from volume import delete, read_tree
 
 BACKUP, STAGE = "volumes/backup.db", "volumes/stage"
@@ -16,14 +16,15 @@ KILL_AT_RENAME = ("strace", "-f", "-o", "/dev/null", "-e", "inject=/^rename:sign
 
 
 def save_backup(machine):
-    return programs.run(programs.ours("etcd-ctl"), f"--endpoints=127.0.0.1:{machine.port}",
+    return programs.run(programs.ours("etcd-ctl"), f"--endpoints={machine.url}",
+                        *access.ctl_flags(machine.options),
                         "--command-timeout=20s", "snapshot", "save", BACKUP)
 
 
-def restore_command(machine, options, top=None):
+def restore_command(machine, options, top=None, backup=BACKUP):
     theirs = "etcdutl" in options or machine.version == "upstream"
     return [programs.ETCDUTL if theirs else programs.ours("etcd-utl"), "snapshot", "restore",
-            BACKUP, *machine.places(top), *machine.identity(),
+            backup, *machine.places(top), *machine.identity(),
             *([f"--bump-revision={BUMP}", "--mark-compacted"] if "bump" in options else [])]
 
 
@@ -60,11 +61,10 @@ def restore(fleet, machines, options):
             raise Violation("tool", f"the backup cannot be restored for {machine}")
         restored[machine] = read_tree(STAGE)
         delete(STAGE)
-    beside = {m.child: is_active(fleet, m) and m.api(1).term() for m in fleet.machines}
     with changing_files(fleet, machines, "live" in options):
         for machine in machines:
             machine.volume.replace(restored[machine])
-            machine.restored_beside, machine.restored_keys = beside, usable(restored[machine])
+            machine.restored_in, machine.restored_keys = len(fleet.done), usable(restored[machine])
 
 
 def force(fleet, machines, _options):
@@ -72,8 +72,10 @@ def force(fleet, machines, _options):
     fleet.stop(machines)
     if survivors := [m for m in machines if any(map(WAL.search, read_tree(m.volume.path)))]:
         fleet.ledger.force(survivors)  # an empty member removes nobody
-    for machine in survivors:
-        machine.suffered.add("force-files")
+    start_forced(fleet, machines)
+
+
+def start_forced(fleet, machines):
     for machine in machines:
         machine.forced = True
     began = fleet.clock.now
@@ -89,10 +91,9 @@ def switch(fleet, machines, version):
     for machine in machines:
         fleet.stop([machine])
         fleet.ledger.take_stock()
-        if version != "upstream" or fleet.reference or machine.convert_for_upstream():
+        if version != "upstream" or machine.convert_for_upstream():
             fleet.ledger.take_stock()  # what the conversion has lost is not upstream's fault
-            machine.installed = version
-            machine.lost_lineage |= version == "upstream"
+            machine.version = version
             machine.suffered.add(version)
         machine.start()
         if machine is not machines[-1]:

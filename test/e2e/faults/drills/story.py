@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 NAMES = "abcdef"
 SETUP = ("rejoin", "existing", "listed", "careful", "initial-check", "periodic-check", "snapshots",
-         "compaction", "scrub", "wal-dir", "lax", "no-pre-vote", "format1", "release", "upstream")
+         "compaction", "scrub", "wal-dir", "lax", "no-pre-vote", "tls", "auth",
+         "format1", "release", "upstream")
 OPTIONS = {
     "found": SETUP, "grow": SETUP,
     "stop": (), "kill": (), "start": (),
@@ -34,6 +35,10 @@ class Step(NamedTuple):
 
 def text(steps):
     return "; ".join(map(str, steps))
+
+
+def options_of(steps):
+    return {option for step in steps for option in step.options}
 
 
 def parse_step(source):

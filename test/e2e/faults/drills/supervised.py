@@ -5,13 +5,14 @@ import signal
 import subprocess
 import threading
 
+import access
 import programs
 from api import Api
 from story import NAMES
 from volume import Volume
 
 # Each story has a network of its own. With fixed ports, a replay has the same member IDs.
-FIRST_PORT = 13000
+FIRST_PORT = 12000  # below those of ports.py, which the aftermath uses
 FIRST_BACKOFF_S, LAST_BACKOFF_S = 0.3, 3
 STOP_LIMIT_S = 5
 TESTED = ("current", "format1")
@@ -20,6 +21,7 @@ FLAGS = {
     "periodic-check": ["--corrupt-check-time=2s"],
     "snapshots": ["--snapshot-count=20", "--snapshot-catchup-entries=5"],
     "compaction": ["--auto-compaction-retention=3s"],
+    "auth": ["--bcrypt-cost=4"],
     "lax": ["--strict-reconfig-check=false"],
     "no-pre-vote": ["--pre-vote=false"],
 }
@@ -27,11 +29,13 @@ OUR_FLAGS = {"rejoin": ["--auto-rejoin"], "scrub": ["--scrub-interval=2s"]}
 
 
 class Machine:
-    def __init__(self, name, options, version, clock, reference):
-        self.name, self.options, self.clock, self.reference = name, options, clock, reference
-        self.installed = version  # as the story has it
+    def __init__(self, name, options, version, clock):
+        self.name, self.options, self.clock = name, options, clock
+        self.version = version
         self.port = FIRST_PORT + 2 * NAMES.index(name)
-        self.peer_url = f"http://127.0.0.1:{self.port + 1}"
+        scheme = "https" if "tls" in options else "http"
+        self.url = f"{scheme}://127.0.0.1:{self.port}"
+        self.peer_url = f"{scheme}://127.0.0.1:{self.port + 1}"
         self.volume = Volume(os.path.abspath(f"volumes/{name}"))
         self.data = self.volume.path + ("/data" if "wal-dir" in options else "")
         self.peers, self.state, self.token, self.forced = [self], "new", "drill", False
@@ -41,22 +45,16 @@ class Machine:
         self.log_starts = [0]  # of each run since the operator's last start
         self.crashes = []
         self.removed = False
-        self.unpromoted = False  # the operator has added it as a learner, and failed to promote it
-        self.lost_lineage = False  # a copy or a conversion of its present data lacked the record
+        self.unfinished = None  # "remove", "add" or "promote": the operator has yet to succeed
         self.image = {}  # an earlier state of the volume
         self.displaced = None  # the process whose files were taken away while it ran
         self.robbed = None  # the same, unless it may not have opened them yet
-        self.restored_beside = None  # at its last restore: the processes, with their terms
+        self.restored_in = None  # the number of the step that last restored it
         self.restored_keys = set()  # the writes that this backup had
-        self.suffered = {version}  # the programs, verbs and options that have acted on its files
+        self.suffered = {version}  # the programs and verbs that have acted on its files
 
     def __repr__(self):
         return self.name
-
-    @property
-    def version(self):
-        """In the reference, upstream takes the place of the program under test, and of no other."""
-        return "upstream" if self.reference and self.installed in TESTED else self.installed
 
     @property
     def ours(self):
@@ -64,7 +62,7 @@ class Machine:
         return self.version in TESTED
 
     def api(self, timeout_s=2):
-        return Api(self.port, timeout_s)
+        return Api(self.port, timeout_s, "tls" in self.options)
 
     def lineage(self):
         """Returns the record of its lineage, or None."""
@@ -74,7 +72,7 @@ class Machine:
 
     def is_foreign_to(self, other):
         own, others = self.lineage(), other.lineage()
-        return own != others if own and others else self.restored_beside != other.restored_beside
+        return own != others if own and others else self.restored_in != other.restored_in
 
     def places(self, top=None):
         top = top or self.volume.path
@@ -88,13 +86,13 @@ class Machine:
                 f"--initial-cluster-token={self.token}"]
 
     def command(self):
-        url = f"http://127.0.0.1:{self.port}"
         known = FLAGS if self.version == "upstream" else FLAGS | OUR_FLAGS
         return [programs.server(self.version), *self.places(), *self.identity(),
-                f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
+                f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}",
                 f"--listen-peer-urls={self.peer_url}", f"--initial-cluster-state={self.state}",
                 "--heartbeat-interval=80", "--election-timeout=400",
                 *(flag for option in self.options for flag in known.get(option, [])),
+                *(access.server_flags() if "tls" in self.options else []),
                 *(["--store-format=1"] if self.version == "format1" else []),
                 *(["--force-new-cluster"] if self.forced else [])]
 
@@ -107,8 +105,6 @@ class Machine:
             if self.child and self.child.poll() is not None:
                 self.reap()
             if self.enabled and not self.child and self.clock.now >= self.restart_at:
-                if self.reference and self.version == "upstream" and "release" in self.suffered:
-                    self.convert_for_upstream()
                 with open(f"{self}.log", "ab") as log:
                     self.log_starts.append(log.tell())
                     self.child = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL,
@@ -156,8 +152,3 @@ class Machine:
         with self.lock, open(f"{self}.log", "rb") as log:
             log.seek(self.log_starts[-runs:][0])
             return log.read().decode(errors="replace")
-
-    def whole_log(self):
-        with self.lock, open(f"{self}.log", "a+", errors="replace") as log:
-            log.seek(0)
-            return log.read()

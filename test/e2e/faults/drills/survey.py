@@ -61,7 +61,7 @@ class Survey:
 
     def waits_apart(self, machine):
         """It was restored, and is idle or removed. Another lineage cannot have its later writes."""
-        return machine.restored_beside and all(
+        return machine.restored_in and all(
             machine.removed if view.machine is machine else machine.is_foreign_to(view.machine)
             for view in self.serving)
 
@@ -73,9 +73,8 @@ class Survey:
     def differ(self, one, other):
         return (one.data.keys() ^ other.data.keys()) & self.acknowledged
 
-    def right(self):
-        """Returns the members that serve the right data: none, if any serves something else."""
-        if any(self.differ(view, self.serving[0]) or view.wrong_rows
-               or (self.owed | {ORIGIN}) - view.data.keys() for view in self.serving):
-            return []
-        return [view for view in self.serving if view.rows]
+    def agree(self, one, other):
+        """Returns true if both serve the same data as members of one cluster."""
+        def ids(view):
+            return {url: row["ID"] for url, row in view.listed.items()}
+        return not self.differ(one, other) and one.rows == other.rows and ids(one) == ids(other)
