@@ -18,6 +18,7 @@ to unmount the file system.
 import collections
 import contextlib
 import ctypes
+import errno
 import fcntl
 import functools
 import os
@@ -84,15 +85,23 @@ def memory_file():
     return open(os.memfd_create("volume"), "r+b", buffering=0)
 
 
-def copy_sparse(source_fd, target_fd):
-    os.ftruncate(target_fd, os.fstat(source_fd).st_size)
+def extents(fd):
+    """Yields the start and the end of each part of a file that is not a hole."""
     end = 0
     while True:
         try:
-            at = os.lseek(source_fd, end, os.SEEK_DATA)
-        except OSError:  # Only a hole remains.
-            return
-        end = os.lseek(source_fd, at, os.SEEK_HOLE)
+            at = os.lseek(fd, end, os.SEEK_DATA)
+        except OSError as error:
+            if error.errno == errno.ENXIO:
+                return
+            raise
+        end = os.lseek(fd, at, os.SEEK_HOLE)
+        yield at, end
+
+
+def copy_sparse(source_fd, target_fd):
+    os.ftruncate(target_fd, os.fstat(source_fd).st_size)
+    for at, end in extents(source_fd):
         os.lseek(target_fd, at, os.SEEK_SET)
         while at < end:
             at += os.sendfile(target_fd, source_fd, at, end - at)

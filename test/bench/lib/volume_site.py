@@ -29,6 +29,7 @@ PODS = max(int(10000 * SCALE), 100)
 # Between two compactions: Kubernetes' five minutes, at 50 writes a second.
 INTERVAL_WRITES, INTERVALS = 3 * PODS // 2, 3
 AGEING_RATE = 2000
+AGEING_FLAGS = ("--unsafe-no-fsync", "--heartbeat-interval=500", "--election-timeout=5000")
 MEGABYTES = int(4096 * max(SCALE, 1))
 NEVER_MS = 10**9
 
@@ -100,9 +101,12 @@ class Site(SecureCluster):
                         state=f"{self.folder}/state", compact_ms=compact_ms,
                         ports=",".join(str(m.port) for m in self.members), **options)
 
-    def create_pods(self):
-        if self.writes().result()["failed"]:
-            raise Fault(f"{self.program} did not take every pod")
+    def write_all(self, **options):
+        """Returns the number of writes."""
+        result = self.writes(**options).result()
+        if result["failed"]:
+            raise Fault(f"{self.program} did not take every write: {result}")
+        return result["requests"]
 
     def cache_stores(self, share):
         """Leaves that share of each store in the page cache, in pieces of 1 MiB."""
@@ -116,12 +120,12 @@ class Site(SecureCluster):
 
 def age(site):
     """As under Kubernetes, each compaction leaves the history of one interval."""
-    site.start().create_pods()
+    site.start().write_all()
     leader = site.leader()
     for _ in range(INTERVALS):
         revision, left = site.revision(leader), INTERVAL_WRITES
         while left > 0:  # The load ends early if the members fall behind.
-            left -= site.writes(rate=AGEING_RATE, count=left).result()["requests"]
+            left -= site.write_all(rate=AGEING_RATE, count=left)
         site.ctl_at(leader, "compaction", "--physical", str(revision))
     for member in site.members:
         member.stop()
@@ -134,7 +138,7 @@ def aged(program, size):
         return kept
     CACHE.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as stack:
-        site, new = Site(stack, program, size), tempfile.mkdtemp(dir=CACHE)
+        site, new = Site(stack, program, size, flags=AGEING_FLAGS), tempfile.mkdtemp(dir=CACHE)
         age(site)
         for member, volume in zip(site.members, site.volumes):
             volume.remount()

@@ -165,7 +165,7 @@ def beside_writes(stack, program, row, flags):
 def new_site(stack, program, row, flags, pods=0):
     site = Site(stack, program, row.size, pods, flags=flags).start()
     if pods:
-        site.create_pods()
+        site.write_all()
     site.limit(row.profile)
     return site
 
