@@ -94,7 +94,7 @@ class Case:
 
     def take(self, key, value):
         block = self.blocks[-1] if self.blocks else None
-        if key in ("step", "run", "bg"):
+        if key in ("step", "run", "until", "bg"):
             self.blocks.append(Block(key, value))
         elif key == "env":
             name, _, text = value.partition("=")
@@ -504,11 +504,22 @@ def in_background(world, block):
     raise Mismatch(f"{block.command}: does not listen")
 
 
+def repeat(world, case, block):
+    end = time.monotonic() + COMMAND_SECONDS_MAX
+    while True:
+        try:
+            return check(world, case, block)
+        except Mismatch:
+            if time.monotonic() > end:
+                raise
+        time.sleep(0.05)
+
+
 def run_block(world, case, block):
     if block.kind == "bg":
         in_background(world, block)
-    elif block.tool == "sleep":
-        time.sleep(int(block.rest) / 1000)
+    elif block.kind == "until":
+        repeat(world, case, block)
     elif block.tool == "stopserver":
         world.stop(block.rest)
     elif block.tool == "startserver":
