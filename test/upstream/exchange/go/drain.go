@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand"
 	"os"
-	"slices"
 
 	bolt "go.etcd.io/bbolt"
 )
@@ -23,7 +22,7 @@ func keysOf(db *bolt.DB) (keysByBucket, error) {
 	return keys, db.View(func(tx *bolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bolt.Bucket) error {
 			return b.ForEach(func(k, _ []byte) error {
-				keys[string(name)] = append(keys[string(name)], bytes.Clone(k))
+				keys[string(name)] = append(keys[string(name)], append([]byte{}, k...))
 				return nil
 			})
 		})
@@ -33,7 +32,10 @@ func keysOf(db *bolt.DB) (keysByBucket, error) {
 // Deletes the first `count` keys of each bucket, and takes them off `keys`.
 func deleteSome(tx *bolt.Tx, keys keysByBucket, count int) error {
 	for name, left := range keys {
-		b, n := tx.Bucket([]byte(name)), min(count, len(left))
+		b, n := tx.Bucket([]byte(name)), count
+		if n > len(left) {
+			n = len(left)
+		}
 		for _, key := range left[:n] {
 			if found, _ := b.Cursor().Seek(key); !bytes.Equal(found, key) {
 				return fmt.Errorf("bucket %s has lost the key %x", name, key)
@@ -60,9 +62,12 @@ func drainInOrder(path string, arrange func([][]byte)) error {
 	for _, list := range keys {
 		arrange(list)
 	}
-	for commit := 0; err == nil && len(keys) > 0; commit++ {
+	for commit, count := 0, 1; err == nil && len(keys) > 0; commit++ {
+		if commit > singleRowCommits {
+			count = commit - singleRowCommits
+		}
 		err = db.Update(func(tx *bolt.Tx) error {
-			return deleteSome(tx, keys, max(1, commit-singleRowCommits))
+			return deleteSome(tx, keys, count)
 		})
 	}
 	if err == nil {
@@ -72,6 +77,12 @@ func drainInOrder(path string, arrange func([][]byte)) error {
 		err = fmt.Errorf("%d buckets still have rows", len(keys))
 	}
 	return err
+}
+
+func fromEnd(keys [][]byte) {
+	for i, j := 0, len(keys)-1; i < j; i, j = i+1, j-1 {
+		keys[i], keys[j] = keys[j], keys[i]
+	}
 }
 
 func drain(path string) error {
@@ -84,7 +95,7 @@ func drain(path string) error {
 	atRandom := func(k [][]byte) { r.Shuffle(len(k), func(i, j int) { k[i], k[j] = k[j], k[i] }) }
 	work := path + ".drained"
 	defer os.Remove(work)
-	for _, arrange := range []func([][]byte){slices.Reverse[[][]byte], fromStart, atRandom} {
+	for _, arrange := range []func([][]byte){fromEnd, fromStart, atRandom} {
 		if err := os.WriteFile(work, content, 0o600); err != nil {
 			return err
 		}

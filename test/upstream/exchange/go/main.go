@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"math/rand"
 	"os"
 	"strconv"
@@ -54,7 +53,7 @@ var buckets = []string{"alarm", "auth", "authRoles", "authUsers", "cluster", "ke
 // One transaction with puts and deletes of random rows; most of them at the end, as revisions are.
 func change(db *bolt.DB, r *rand.Rand, next *int) error {
 	return db.Update(func(tx *bolt.Tx) error {
-		for range r.Intn(200) {
+		for n := r.Intn(200); n > 0; n-- {
 			b := tx.Bucket([]byte(buckets[r.Intn(len(buckets))]))
 			*next++
 			at := *next
@@ -103,7 +102,7 @@ func write(seed int64, path string) error {
 		return nil
 	})
 	next := 0
-	for range 1 + r.Intn(60) {
+	for n := 1 + r.Intn(60); n > 0; n-- {
 		if err == nil {
 			err = change(db, r, &next)
 		}
@@ -119,11 +118,7 @@ func save(endpoint, path string) error {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	s, err := c.SnapshotWithVersion(ctx)
-	if err != nil {
-		return err
-	}
-	data, err := io.ReadAll(s.Snapshot)
+	data, version, err := snapshot(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -131,7 +126,7 @@ func save(endpoint, path string) error {
 	if string(sum[:]) != string(data[len(data)-sha256.Size:]) {
 		return errors.New("the sum is not that of the data")
 	}
-	fmt.Println(s.Version)
+	fmt.Println(version)
 	return os.WriteFile(path, data, 0o600)
 }
 
