@@ -154,6 +154,7 @@ snap() {
     assert_output 10
 }
 
+# bats test_tags=golden
 @test ".snap files: listed, shown, checked, taken apart" {
     # Upstream's own files; those of this server are made every 10000 entries only.
     local golden=$SHARED/golden/datadir/v37-cluster3/n1
@@ -164,7 +165,10 @@ snap() {
     run snap list "$BATS_TEST_TMPDIR/snaps"
     assert_line --index 3 --regexp '^0000000000000002-000000000000002c.snap, snap, 2, 44, [0-9]+, ok, unknown$'
     run bash -c "'$BIN/etcd-snap' dump -w json '$file' | jq -c '[.index, (.conf_state.voters | length), .conf_state.learners, .cluster_version, .removed]'"
-    assert_output '[44,3,["c2f070a7d32b454"],"3.7.0",["b29728bb184a3260"]]'
+    local learners removed
+    learners=$(jq -c ".snap_files[\"${file##*/}\"].learners" "$golden/expected.json")
+    removed=$(printf %x "$(jq -r .live.member_add_voter.member.ID "$golden/expected.json")")
+    assert_output "[44,3,$learners,\"3.7.0\",[\"$removed\"]]"
     run snap verify "$BATS_TEST_TMPDIR/snaps"
     assert_success
     run bash -c "'$BIN/etcd-snap' extract '$file' | jq -r .CurrentVersion"
@@ -180,6 +184,7 @@ snap() {
     assert_equal "$stderr" "Error: $file: snap: crc mismatch"
 }
 
+# bats test_tags=golden
 @test "snapshots of upstream: status and hashes as upstream tells them" {
     local golden=$SHARED/golden/snapshot
     [ -d "$golden" ] || skip "no $golden"
