@@ -12,9 +12,12 @@
 #   NAME_MORE_JOBS = NAME="COMMAND"...  run beside it, in both forms
 #   LONG_ONLY += NAME            the suite is no part of `make check`
 #   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
+#   ALONE += PART                in `make check-long`, no other part runs beside it
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 #
+## make golden       upstream's files for the part `golden`, from the programs in UPSTREAM=DIR
+## make check-golden only that part of the gate
 ## make coverage     line coverage by module, from the gate's tests without golden data
 ## make lint-changed lint only the files that you changed
 ## make tidy M=wal   clang-tidy with its deep analysis over a module
@@ -187,6 +190,43 @@ quick:
 	@$(SUBMAKE) -j$(JOBS) all lint-changed
 	@$(if $(filter $(QUICK_MODULES),$(MODULES)),$(SUBMAKE) -j$(JOBS) unit M="$(QUICK_MODULES)")
 
+# ---- golden data --------------------------------------------------------------------------------
+export SHARED ?= $(abspath $(firstword $(wildcard build/golden) $(dir $(wildcard ../shared/golden)) build/golden))
+HAS_GOLDEN = $(wildcard $(SHARED)/golden)
+# The suites that have a case of the kind $(1); test/lib/kinds.py explains the kinds.
+suites_with = $(foreach f,$(shell grep -rlIE 'kinds(\.| import .*)$(1)' $(SUITE_DIRS)),\
+    $(foreach s,$(SUITES),$(if $(filter $(or $($(s)_DIR),none)/%,$(f)),$(s))))
+only = $(1)="KINDS=$(2) $(SUITE_ENV) $(or $($(3)_COMMAND),$($(3)_DIR)/run)"
+# All cases of the first unit tests need the data, and some of the others.
+GOLDEN_UNITS := $(filter %/test_golden $(addprefix %/,wal/test_rewrite server/test_replay \
+    convert/test_dir convert/test_version),$(ASAN_UNITS))
+MIXED_UNITS = $(patsubst %.c,$(ASAN_B)/%,$(shell grep -l shared_select_cases $(UNIT_C)))
+GOLDEN_SUITES = $(filter-out $(LONG_ONLY),$(sort cli raft $(call suites_with,golden)))
+GOLDEN_NEEDS = all test-programs asan-units asan-server
+GOLDEN_JOBS = $(foreach s,$(GOLDEN_SUITES),$(if $(filter $(s),$(SANITIZED_SUITES)),\
+    golden="KINDS=golden $(SUITE_ENV) SANITIZED_SERVER=$(CURDIR)/$(ASAN_B)/bin/etcd-server $($(s)_DIR)/run",\
+    $(call only,golden,golden,$(s)))) \
+    golden="KINDS=golden test/lint/new.py go-vet" golden="KINDS=golden test/lint/new.py --added go-vet" \
+    $(GOLDEN_UNITS:%=golden=%) $(foreach u,$(MIXED_UNITS),golden="KINDS=golden $(u)")
+NO_GOLDEN = it needs upstream's files, which 'make golden UPSTREAM=DIR' makes
+
+.PHONY: golden check-golden
+golden: deps-test
+	@test/upstream/golden/generate build/golden
+check-golden: $(GOLDEN_NEEDS)
+	$(if $(HAS_GOLDEN),,$(error the part golden cannot run: $(NO_GOLDEN)))
+	@$(RUN) --gate $(GOLDEN_JOBS)
+
+# ---- our earlier releases, built from the history -----------------------------------------------
+# 0.1.0, 0.2.0 and 0.3.0. A source archive or a shallow clone has none of them.
+RELEASE_COMMITS := 623b98f 47a04028 46d90b4c
+BUILT_RELEASES = $(foreach c,$(RELEASE_COMMITS),\
+    $(shell git --git-dir=.git cat-file -e $(c) 2>/dev/null && echo $(CURDIR)/build/releases/$(c)))
+$(CURDIR)/build/releases/%:
+	@rm -rf $@.source && mkdir -p $@.source && git archive $* | tar -x -C $@.source
+	+@$(SUBMAKE) -C $@.source CC=gcc SANITIZE= FAILPOINTS= WERROR= all
+	@mv $@.source/build/gcc/bin $@ && rm -rf $@.source
+
 # ---- the gates ----------------------------------------------------------------------------------
 # The longest suites start first, so that the jobs end together.
 SHORT_SUITES := $(filter-out $(LONG_ONLY) $(if $(COVERAGE),,$(SANITIZED_SUITES)),$(SUITES))
@@ -200,13 +240,15 @@ CHECK_NEEDS = all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHEC
 .PHONY: check check-build check-long search
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
-LATE_SUITES = unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$($(s)_NEEDS)),$(s)))
+LATE_SUITES = golden unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$($(s)_NEEDS)),$(s)))
 LATE_BUILD = $(SUBMAKE) -k -j$(JOBS) $(MAKEOVERRIDES) WERROR=-Werror asan-gate
 check: deps
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
-	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --background lint \
+	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
-	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) $(ASAN_UNITS:%=unit=%)
+	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) \
+	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS),--not-run "golden=$(NO_GOLDEN)") \
+	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)))
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan
@@ -222,13 +264,25 @@ asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
 	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster upstream/raft/raft_data)
 
-ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS))
+# The timing cases of a suite form the part SUITE-timing, which PARTS=SUITE includes. With CASE, a
+# suite runs the matching cases of every kind.
+TIMED_SUITES := $(sort sanitized $(call suites_with,timing))
+$(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_JOBS = $$(call only,$(s)-timing,timing,$(s))))
+$(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_NEEDS = $$($(s)_NEEDS) $$($(s)_LONG_NEEDS)))
+ALONE += $(TIMED_SUITES:%=%-timing)
+ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS) $(TIMED_SUITES:%=%-timing))
 PARTS ?= $(ALL_PARTS)
+CHOSEN = $(sort $(PARTS) $(if $(CASE),,$(addsuffix -timing,$(filter $(TIMED_SUITES),$(PARTS)))))
+# The longest parts start first.
+SLOW_PARTS := packaging cluster mutants asan sim
+ORDERED = $(foreach p,$(SLOW_PARTS),$(filter $(p),$(CHOSEN))) $(filter-out $(SLOW_PARTS),$(CHOSEN))
+check-long search: export RELEASES ?= $(strip $(BUILT_RELEASES))
 check-long: LONG_RUN = --long --records build/records
 search: LONG_RUN = --long --search --records build/records/search
-check-long search: deps
+check-long search: deps $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
-	    $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
-	@$(RUN) $(LONG_RUN) $(foreach p,$(PARTS),$(or $($(p)_JOBS),$(call job,$(p))))
+	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
+	@$(RUN) --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) --alone '$(ALONE)' $(LONG_RUN) \
+	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(ORDERED),$(or $($(p)_JOBS),$(call job,$(p))))

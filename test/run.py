@@ -28,6 +28,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "lib"))
 import kernel
 import ledger
+import named
 from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
@@ -39,11 +40,11 @@ SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|
                       r"|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
                       r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
-                      r"|CHAINS|STORY|STORIES")
+                      r"|CHAINS|STORY|STORIES|KINDS|CASE_JOBS")
 # A recorded result holds only for the same values of those and of these.
 LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
                            r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
-UNRECORDED = ("SEED", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
+UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
 LOCK = threading.RLock()  # guards the totals and the output
@@ -162,6 +163,8 @@ class Suite:
 
     def end_command(self):
         self.commands -= 1
+        if self.commands == 0 and not (self.passed or self.failed or self.skipped):
+            self.fail("ran no case", [])
         if self.commands == 0:
             print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)}"
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
@@ -214,10 +217,11 @@ def kill_group(group):
         pass
 
 
-def execute(command, options, in_background, seed=None):
+def execute(command, options, in_background, **variables):
     """Returns (exit code, output lines, CPU seconds). Ends whatever the command left running."""
     # A shell ignores SIGINT in a background job, and the programs under test would inherit that.
-    arguments = ["env", "--default-signal", *([f"SEED={seed}"] if seed else []),
+    arguments = ["env", "--default-signal",
+                 *(f"{name}={value}" for name, value in variables.items() if value),
                  "/bin/bash", "-c", command]
     if in_background:
         arguments = ["nice", "-n", "19", *arguments]
@@ -257,8 +261,9 @@ def run(suite, command, options):
             suite.end_command()
         return
     start = time.monotonic()
+    case_jobs = 1 if suite.name in options.alone else options.case_jobs
     code, lines, cpu_seconds = execute(command, options, suite.name == options.background,
-                                       suite.seed)
+                                       SEED=suite.seed, CASE_JOBS=case_jobs)
     seconds = time.monotonic() - start
     with LOCK:
         if options.logs:
@@ -276,7 +281,7 @@ def run(suite, command, options):
             wrong = f"stopped after {seen} of {planned} cases (exit {code})"
         elif any(line.startswith("Bail out!") for line in lines):
             wrong = f"bailed out after {seen} cases"
-        elif seen == 0:
+        elif seen == 0 and not command.startswith("KINDS="):  # the other form may have them all
             wrong = "ran no case"
         elif code != 0 and suite.failed == failed_before:
             wrong = f"ended with exit {code} though no case failed"
@@ -310,8 +315,10 @@ def environment_for(options):
     exceptions = found.get("no_proxy") or found.get("NO_PROXY")
     found["no_proxy"] = ",".join(filter(None, (exceptions, "127.0.0.1", "localhost")))
     found["NO_PROXY"] = "*"
+    if options.kinds:
+        found["KINDS"] = options.kinds
     if options.long:
-        found["LONG"] = "1"
+        found.update(named.derived(found), LONG="1")
         seed = random.randrange(1, 2**31) if options.search else FIXED_SEED
         found["SEED"] = found.get("SEED") or str(seed)
         print(f"seed {found['SEED']}", flush=True)
@@ -321,6 +328,12 @@ def environment_for(options):
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
+    parser.add_argument("--case-jobs", type=int, help="cases of a command that may run at a time")
+    parser.add_argument("--alone", type=str.split, default=[], metavar="SUITES",
+                        help="these run last, one case at a time")
+    parser.add_argument("--kinds", help="set KINDS, which test/lib/kinds.py explains")
+    parser.add_argument("--not-run", action="append", default=[], metavar="SUITE=REASON",
+                        help="report a suite that cannot run here")
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1, and SEED if it is unset")
@@ -372,6 +385,8 @@ def main():
             suite.resume([command for of, command, _ in commands if of is suite], options)
     commands = sorted((each for each in commands if each[0].result is None),
                       key=lambda each: each[0].name in options.late)
+    if options.records and (missing := named.missing(options.environment)):
+        print(f"cases will be skipped if they need {', '.join(missing)}", flush=True)
     if options.logs:
         os.makedirs(options.logs, exist_ok=True)
         for name in {each[0].name for each in commands}:
@@ -380,8 +395,14 @@ def main():
           concurrent.futures.ThreadPoolExecutor(1) as background):
         options.built = background.submit(build, options)
         pools = {options.background: background}
-        for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands]:
+        for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands
+                     if each[0].name not in options.alone]:
             done.result()
+    for each in commands:
+        if each[0].name in options.alone:
+            run(*each)
+    for name, reason in (text.split("=", 1) for text in options.not_run):
+        print(f"{name}: not run: {reason}")
     print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")
     print("".join(text for suite in suites for text in suite.told), end="")
     failed = [suite for suite in suites if suite.failed]

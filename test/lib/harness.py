@@ -4,6 +4,8 @@ Programs are found in $BIN, golden data in $SHARED or beside the project. Nothin
 a condition until a deadline.
 """
 import collections
+import contextlib
+import fcntl
 import json
 import os
 import re
@@ -18,6 +20,7 @@ import urllib.error
 import urllib.request
 
 import archives
+import kinds
 import sanitizers
 from ports import free_ports
 
@@ -70,10 +73,14 @@ def until(condition, about, deadline_s=DEADLINE_S, pause_s=0.01):
 
 
 class Tap:
-    """Runs named cases, each in a folder of its own, and prints TAP."""
+    """Runs named cases, each in a folder of its own, and prints TAP.
 
-    def __init__(self):
-        self.cases, self.sampled = [], collections.Counter()
+    Up to $CASE_JOBS run at a time, in separate processes. A suite whose cases share a result, an
+    address or a directory passes parallel=False.
+    """
+
+    def __init__(self, parallel=True):
+        self.cases, self.sampled, self.parallel = [], collections.Counter(), parallel
 
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
@@ -90,29 +97,44 @@ class Tap:
             self.case(name, run, *arguments)
         self.sampled[run] += 1
 
+    def chosen(self, only=None):
+        return [(name, run, arguments) for name, run, arguments in self.cases
+                if (only or "") in name and kinds.is_wanted(kinds.kind_of(run, *arguments))]
+
     def run(self, only=None):
-        chosen = [c for c in self.cases if only is None or only in c[0]]
+        chosen = self.chosen(only)
         print(f"1..{len(chosen)}", flush=True)
-        failed = 0
-        for number, (name, run, arguments) in enumerate(chosen, 1):
-            folder, began = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic()
-            try:
-                with sanitizers.watching(SANITIZED_SERVER, folder, RUNNING):
-                    run(folder, *arguments)
-                print(f"ok {number} - {name}", flush=True)
-            except Skip as skip:
-                print(f"# SKIP: {skip}\nok {number} - {name} # SKIP {skip}", flush=True)
-            except Exception:
-                failed += 1
-                for line in traceback.format_exc().splitlines():
-                    print(f"# {line}")
-                print(f"not ok {number} - {name}", flush=True)
-            finally:
-                end_all()
-                shutil.rmtree(folder, ignore_errors=True)
-            if time.monotonic() - began >= 1:
-                print(f"# case {number} took {time.monotonic() - began:.1f} s", flush=True)
-        return 1 if failed else 0
+
+        def run_one(index):
+            return run_case(index + 1, *chosen[index])
+
+        jobs = int(os.environ.get("CASE_JOBS") or 1) if self.parallel else 1
+        if jobs > 1:
+            import workers  # slow to import, and the gate does not need it
+            return 0 if workers.run_all(run_one, [case[0] for case in chosen], jobs) else 1
+        return 0 if all([*map(run_one, range(len(chosen)))]) else 1
+
+
+def run_case(number, name, run, arguments):
+    """Prints the result; returns False if the case has failed."""
+    folder, began, passed = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic(), True
+    try:
+        with sanitizers.watching(SANITIZED_SERVER, folder, RUNNING):
+            run(folder, *arguments)
+        print(f"ok {number} - {name}", flush=True)
+    except Skip as skip:
+        print(f"# SKIP: {skip}\nok {number} - {name} # SKIP {skip}", flush=True)
+    except Exception:
+        passed = False
+        for line in traceback.format_exc().splitlines():
+            print(f"# {line}")
+        print(f"not ok {number} - {name}", flush=True)
+    finally:
+        end_all()
+        shutil.rmtree(folder, ignore_errors=True)
+    if time.monotonic() - began >= 1:
+        print(f"# case {number} took {time.monotonic() - began:.1f} s", flush=True)
+    return passed
 
 
 # Programs under test use no proxy, as in test/run.py; Go's downloads keep the machine's exceptions.
@@ -125,6 +147,12 @@ GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"],
 def go_version(text, before):
     found = re.search(before + r"(\d+)\.(\d+)", text)
     return (int(found.group(1)), int(found.group(2))) if found else (0, 0)
+
+
+def builds_with_debians_go(folder):
+    with open(os.path.join(folder, "go.mod")) as module:
+        return (go_version(module.read(), r"\ngo ") <= (1, 19)
+                or os.path.exists(os.path.join(folder, "go-1.19.mod")))
 
 
 def go_module_file(folder):
@@ -153,10 +181,20 @@ def needs_go(folder):
     raise AssertionError(f"cannot download the Go modules of {folder}:\n{done.stderr}")
 
 
+@contextlib.contextmanager
+def making(path):
+    """Keeps other cases from making `path` at the same time."""
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    with open(f"{path}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def go_build(folder, program):
     """Builds the module in `folder`; gives `program`."""
-    subprocess.run(["go", "build", "-o", program, "."], cwd=folder, env=needs_go(folder),
-                   check=True)
+    with making(program):
+        subprocess.run(["go", "build", "-o", program, "."], cwd=folder, env=needs_go(folder),
+                       check=True)
     return program
 
 
@@ -301,6 +339,6 @@ def tree(folder):
 
 def main(tap):
     if os.environ.get("LIST_CASES"):
-        print(*(case[0] for case in tap.cases), sep="\n")
+        print(*(case[0] for case in tap.chosen()), sep="\n")
         sys.exit(0)
     sys.exit(tap.run(os.environ.get("CASE")))

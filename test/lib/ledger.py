@@ -16,7 +16,7 @@ MANUAL = re.compile(r"(?!doc/spec/).*\.md")
 PAGE_NAME = re.compile(r'(doc/[\w/-]+\.md)"')
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
 # These settings name programs, data and compiler flags. Any other may narrow a run to fewer cases.
-NOT_NARROWING = re.compile(r"CC|CFLAGS|LDFLAGS|SHARED|ETCD.*|UPSTREAM.*|GOFAIL_.*|RELEASES"
+NOT_NARROWING = re.compile(r"KINDS|CC|CFLAGS|LDFLAGS|SHARED|ETCD.*|UPSTREAM.*|GOFAIL_.*|RELEASES"
                            r"|KUBERNETES|LAZYFS|PACKAGING_FILES|FAILPOINTS_BIN")
 NOT_INPUTS = ("CASE", "CASES", "STORY", "UPSTREAM_TESTS")  # a run fills that directory itself
 
@@ -92,17 +92,19 @@ class Entry:
     def write(self, result):
         """Returns why the part must run again even if it has passed, or None."""
         self.seeds.mkdir(parents=True, exist_ok=True)
-        failure = self.seeds / result["seed"]  # lists the cases that the failing run skipped
+        failure = self.seeds / result["seed"]  # lists the cases that every failing run skipped
+        skipped = set(result["skipped"])
+        excused = set(failure.read_text().split("\n")) if failure.exists() else skipped
         if result["failed"]:
-            failure.write_text("\n".join(result["skipped"]))
+            failure.write_text("\n".join(skipped & excused))
         for path in self.sources:
             if file_hash(path) != first_hash(path):
                 return f"{path} has changed during the run"
         self.path.write_text(json.dumps(result))
         if result["failed"]:
             return None
-        if failure.exists() and set(result["skipped"]) <= set(failure.read_text().split("\n")):
-            failure.unlink()
+        if skipped <= excused:
+            failure.unlink(missing_ok=True)
         seed = self.failed_seed()
         return seed and f"seed {seed} has failed, and not passed since"
 

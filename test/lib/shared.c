@@ -1,8 +1,13 @@
 #include "shared.h"
 
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include <cmocka.h>
 
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX])
 {
@@ -14,6 +19,14 @@ bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX])
     if (f == NULL) return false;
     fclose(f);
     return true;
+}
+
+void shared_select_cases(void)
+{
+    const char *kinds = getenv("KINDS");
+    if (kinds == NULL || *kinds == 0) return;
+    if (strstr(kinds, "golden") == NULL) cmocka_set_skip_filter("*golden*");
+    if (strstr(kinds, "plain") == NULL) cmocka_set_test_filter("*golden*");
 }
 
 char *shared_read(const char *path, size_t *len)

@@ -10,6 +10,10 @@
 enum { SHARED_PATH_BYTES_MAX = 4096 };
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX]);
 
+/* Selects cases by $KINDS (kinds.py). main() calls it if only some cases need the golden data,
+ * which are those with "golden" in their name. */
+void shared_select_cases(void);
+
 /* The content of a file with a zero behind it; NULL when it cannot be read. free() frees it. */
 char *shared_read(const char *path, size_t *len);
 

@@ -21,7 +21,8 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-from harness import ROOT, Skip, needs_go
+import kinds
+from harness import ROOT, Skip, builds_with_debians_go, needs_go
 
 BASE_COMMIT = "e2fd876"
 COLUMNS_MAX = 100
@@ -219,6 +220,8 @@ def check_vet(paths):
     for folder in sorted({os.path.dirname(path) for path in paths}):
         if not go_module(folder):
             found.append(f"{folder}: has Go files but no go.mod")
+            continue
+        if not kinds.is_wanted("plain" if builds_with_debians_go(go_module(folder)) else "golden"):
             continue
         env = needs_go(go_module(folder))
         for line in complaints(["go", "vet", "."], cwd=folder, env=env):

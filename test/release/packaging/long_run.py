@@ -97,6 +97,68 @@ def a_narrower_run_does_not_clear_a_failure(folder):
     expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0], {"a": "1", "b": "1"})
 
 
+def a_second_failure_excuses_no_more_skips(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", """echo 1..2
+        [ -e build/fixed ] && echo ok 1 || echo not ok 1
+        [ -n "$ETCD_PEER" ] && echo ok 2 || echo 'ok 2 # SKIP needs ETCD_PEER'""")
+    run(folder, code=1, SEED="7", ETCD_PEER="etcd")
+    run(folder, code=1, SEED="7")
+    write(f"{folder}/build/fixed", "")
+    run(folder, code=1, SEED="7")
+    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0]["b"], "7")
+
+
+def one_directory_names_upstreams_programs(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", f'echo "$ETCD_PEER,$ETCD_36,$ETCD_35,$ETCD_34" >build/seen; {PASSES}')
+    peer, previous, _ = (write(f"{folder}/build/up/{at}etcd", "") for at in ("", "3.6/", "3.4/"))
+    run(folder, UPSTREAM="build/up", ETCD_36="", ETCD_35="", ETCD_34="named")
+    expect(read(f"{folder}/build/seen"), f"{peer},{previous},,named\n")
+
+
+# The first two cases end only if they run at the same time. The machine is taken to be idle.
+# getattr() hides the marks from the Makefile, which would take them for this suite's.
+CASES = """
+import os, time, harness, kinds, workers
+workers.idle_seconds = time.monotonic
+def meet(_, own, other):
+    open(own, "w").close()
+    harness.until(lambda: os.path.exists(other), other)
+def timed(_):
+    harness.expect((os.environ["CASE_JOBS"], os.path.exists("build/b")), ("1", True))
+tap = harness.Tap()
+tap.case("one", meet, "build/a", "build/b")
+tap.case("two", meet, "build/b", "build/a")
+tap.case("fails", lambda _: harness.expect("seen here", ""))
+tap.case("dies", lambda _: os._exit(0))
+tap.case("data", getattr(kinds, "golden")(lambda _: None))
+tap.case("timed", getattr(kinds, "timing")(timed))
+harness.main(tap)
+"""
+
+
+def cases_run_in_parallel_and_timing_cases_alone(folder):
+    cases = f"python3 {write(f'{folder}/build/cases', CASES)}"
+    said = call(f"{ROOT}/test/run.py", "--jobs=2", "--case-jobs=2", "--kinds=plain golden",
+                "--alone=t", f"t=KINDS=timing {cases}", f"a={cases}", cwd=folder, code=1,
+                env={"CASE": ""})
+    expect(re.findall(r"^(\w): (\d) passed, (\d) failed", said, re.M),
+           [("a", "3", "2"), ("t", "1", "0")], said)
+    expect_in("seen here", said)
+    expect_in("not ok - a: dies", said)
+
+
+def the_gate_reports_the_golden_part_as_not_run(folder):
+    cases = f"python3 {write(f'{folder}/build/cases', CASES)}"
+    said = call(f"{ROOT}/test/run.py", "--gate", "--kinds=plain", "--not-run=golden=no data",
+                f"a=CASE=data {cases}", f"b=KINDS=golden {cases}",
+                f"c=KINDS=golden CASE=one {cases}", code=1)
+    expect(re.findall(r"^(\w): (\d) passed", said, re.M), [("a", "0"), ("b", "1"), ("c", "0")])
+    expect_in("golden: not run: no data", said)
+    expect(said.splitlines()[-1], "1 passed, 2 failed, 0 skipped")
+
+
 def only_a_search_draws_seeds(folder):
     for name in "ab":
         suite(folder, name, PASSES)
@@ -134,6 +196,9 @@ def add(tap):
     for case in (a_part_runs_again_only_if_what_it_tests_has_changed, a_failed_part_keeps_its_seed,
                  a_narrower_run_does_not_clear_a_failure, only_a_search_draws_seeds,
                  an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
+                 a_second_failure_excuses_no_more_skips, one_directory_names_upstreams_programs,
+                 cases_run_in_parallel_and_timing_cases_alone,
+                 the_gate_reports_the_golden_part_as_not_run,
                  pages_flags_and_linked_programs_count_too,
                  a_part_that_is_edited_while_it_runs_is_not_recorded,
                  a_skipped_case_runs_once_its_cause_is_gone,

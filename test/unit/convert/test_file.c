@@ -477,5 +477,6 @@ int main(void)
         cmocka_unit_test(each_failed_step_leaves_nothing),
         cmocka_unit_test(each_failed_allocation_is_an_error),
     };
+    shared_select_cases();
     return cmocka_run_group_tests_name("convert_file", tests, NULL, NULL);
 }

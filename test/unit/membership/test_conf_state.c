@@ -170,7 +170,7 @@ static void check_golden_file(struct fixture *f, const char *path)
     free(text);
 }
 
-static void test_upstreams_rows_come_out_as_they_went_in(void **state)
+static void test_golden_rows_come_out_as_they_went_in(void **state)
 {
     struct fixture *f = *state;
     char path[SHARED_PATH_BYTES_MAX];
@@ -198,7 +198,8 @@ int main(void)
         CASE(test_empty_lists_are_left_out),
         CASE(test_auto_leave_may_be_absent),
         CASE(test_what_was_written_is_read),
-        CASE(test_upstreams_rows_come_out_as_they_went_in),
+        CASE(test_golden_rows_come_out_as_they_went_in),
     };
+    shared_select_cases();
     return cmocka_run_group_tests_name("membership: conf state", tests, NULL, NULL);
 }

@@ -349,7 +349,7 @@ static size_t compare_dir(const char *dir)
     return count;
 }
 
-static void upstreams_files_are_as_described(void **state)
+static void golden_files_are_as_described(void **state)
 {
     (void)state;
     static struct golden_dirs g;
@@ -380,7 +380,8 @@ int main(void)
         TEST(each_length_is_told),
         TEST(a_kind_is_known_by_content_or_name),
         TEST(a_digest_is_checked),
-        TEST(upstreams_files_are_as_described),
+        TEST(golden_files_are_as_described),
     };
+    shared_select_cases();
     return cmocka_run_group_tests_name("offline/snap_look", tests, NULL, NULL);
 }

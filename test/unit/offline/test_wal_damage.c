@@ -220,7 +220,7 @@ static void check_sound_under(const char *under)
     }
 }
 
-static void upstreams_logs_are_sound(void **state)
+static void golden_logs_are_sound(void **state)
 {
     (void)state;
     char path[SHARED_PATH_BYTES_MAX];
@@ -265,7 +265,7 @@ static bool upstream_takes(const char *dir)
     return takes;
 }
 
-static void damaged_logs_are_seen_through(void **state)
+static void damaged_golden_logs_are_seen_through(void **state)
 {
     (void)state;
     char path[SHARED_PATH_BYTES_MAX];
@@ -276,7 +276,12 @@ static void damaged_logs_are_seen_through(void **state)
         kit_init(&k);
         (void)snprintf(dir, sizeof dir, "golden/damaged/%s", DAMAGED[i].name);
         golden_unpack(k.disk, dir, "/wal/");
-        kit_expect(&k, DAMAGED[i].fault, DAMAGED[i].file, DAMAGED[i].offset);
+        /* Data from `make golden` has other offsets, and records them. */
+        struct json_object *expected = golden_expected(dir), *at = get(expected, "fault");
+        kit_expect(&k, DAMAGED[i].fault,
+                   at == NULL ? DAMAGED[i].file : json_object_get_string(get(at, "file")),
+                   at == NULL ? DAMAGED[i].offset : get_u64(at, "offset"));
+        json_object_put(expected);
         bool torn_at_most = DAMAGED[i].fault == OFFLINE_WAL_SOUND ||
                             DAMAGED[i].fault == OFFLINE_WAL_TORN;
         assert_int_equal(upstream_takes(dir), torn_at_most);
@@ -290,8 +295,9 @@ int main(void)
         cmocka_unit_test(each_changed_byte_gives_an_answer),
         cmocka_unit_test(each_length_gives_an_answer),
         cmocka_unit_test(each_failing_allocation_is_told),
-        cmocka_unit_test(upstreams_logs_are_sound),
-        cmocka_unit_test(damaged_logs_are_seen_through),
+        cmocka_unit_test(golden_logs_are_sound),
+        cmocka_unit_test(damaged_golden_logs_are_seen_through),
     };
+    shared_select_cases();
     return cmocka_run_group_tests_name("offline/wal_damage", tests, NULL, NULL);
 }

@@ -239,5 +239,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_golden_folder_loads_into_the_simulated_disk, setup,
                                         teardown),
     };
+    shared_select_cases();
     return cmocka_run_group_tests_name("os/disk", tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 # The long form of the watch model, the request-by-request comparison with upstream, and upstream's
 # own tests.
 LONG_PARTS += lockstep upstream upstream-failpoints upstream-proxy upstream-robustness
+ALONE += upstream upstream-failpoints upstream-proxy upstream-robustness
 upstream_COMMAND = test/upstream/interop/upstream_part.py upstream
 upstream-failpoints_COMMAND = test/upstream/interop/upstream_part.py upstream-failpoints
 upstream-failpoints_NEEDS = failpoints-server

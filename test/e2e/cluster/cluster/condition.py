@@ -11,6 +11,7 @@ import time
 import urllib.error
 import urllib.request
 
+import kinds
 from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from disks import fill, fill_under, logged, volume
@@ -381,6 +382,7 @@ def a_followers_wal_hangs(folder):
     expect(hung.http("/livez")[0], 200)
 
 
+@kinds.timing
 def a_probe_that_waits_fails_after_the_request_timeout(folder):
     cluster = start(folder, *QUICK_ELECTIONS)
     leader = cluster.leader()

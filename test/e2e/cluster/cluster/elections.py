@@ -3,6 +3,7 @@ import os
 import subprocess
 import time
 
+import kinds
 from cluster import Cluster
 from harness import BIN, expect, until
 from raw import varint
@@ -14,6 +15,7 @@ def term_of(member):
     return until(member.status, f"the status of {member}")["raftTerm"]
 
 
+@kinds.timing
 def slow_disks_elect_and_keep_a_leader(folder):
     cluster, disks = start_with_disks(folder)
     old = cluster.leader()
@@ -55,6 +57,7 @@ def a_port_that_is_away_deposes_no_leader(folder):
     until(lambda: term_of(followers[0]) > term, "an early election", deadline_s=45)
 
 
+@kinds.timing
 def flaps_in_both_directions_cost_few_elections(folder):
     cluster = Cluster(folder, proxied=True).start()
     term = term_of(cluster.leader())

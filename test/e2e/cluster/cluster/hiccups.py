@@ -2,6 +2,7 @@
 import itertools
 import time
 
+import kinds
 from cluster import Cluster
 from harness import expect
 from isolation import await_isolation, cluster_with_one_candidate
@@ -11,6 +12,7 @@ PAUSE_S = 6  # above the read timeout of peer streams, and below the request tim
 LONG_PAUSE_S = 20  # so that the dials of the others time out too
 
 
+@kinds.timing
 def puts_outlast_a_pause(folder, everyone, pause_s):
     cluster = Cluster(folder).start()
     follower = cluster.followers()[0]
@@ -30,6 +32,7 @@ def puts_outlast_a_pause(folder, everyone, pause_s):
         expect([m for m in paused if "i/o timeout" in m.log() or "steps aside" in m.log()], [])
 
 
+@kinds.timing
 def leases_with_a_password_outlast_an_outage(folder):
     cluster = Cluster(folder, "--bcrypt-cost=4", proxied=True).start()
     cluster[0].insist("user", "add", "root:root")
@@ -45,6 +48,7 @@ def leases_with_a_password_outlast_an_outage(folder):
     expect(client.stop().report["LostLeases"], 0)
 
 
+@kinds.timing
 def a_watch_with_a_needless_password_stays(folder):
     cluster, leader, follower = cluster_with_one_candidate(folder)
     client = SteadyClient([follower], deadline_s=1, user="root")

@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import h2
+import kinds
 from builds import Background, call
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, expect, expect_in, until
@@ -102,6 +103,7 @@ def cancellations_during_a_pause(folder):
         expect((h2.DATA, streams.stop) in seen, True, "a later call on that connection")
 
 
+@kinds.timing
 def go_with_all_endpoints(folder):
     cluster, leader, follower = cluster_with_one_candidate(folder)
     client = SteadyClient(cluster.members, holders=12, deadline_s=30)
@@ -115,6 +117,7 @@ def go_with_all_endpoints(folder):
     expect(applied_twice(follower), 0)
 
 
+@kinds.timing
 def go_outlasts_an_election(folder):
     """A hundred held refusals would last for 9 s."""
     cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True).start()
@@ -149,6 +152,7 @@ def a_lock_that_has_its_key_is_not_sent_away(folder):
         expect(waiter.result().status, (0, ""))
 
 
+@kinds.timing
 def kube_apiserver_moves_on(folder):
     upstream("KUBERNETES")
     cluster = Cluster(folder, proxied=True).start()

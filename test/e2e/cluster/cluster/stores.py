@@ -6,6 +6,7 @@ import re
 import subprocess
 
 import harness
+import kinds
 from cluster import Cluster, ClusterMember
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, shared, unpack_golden, until
@@ -63,6 +64,7 @@ class RecordedCluster(Cluster):
         return self.members[-1]
 
 
+@kinds.golden
 def a_recorded_cluster_runs(folder, place):
     if shared("golden", place) is None:
         raise harness.Skip("needs the golden data")

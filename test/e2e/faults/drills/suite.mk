@@ -3,6 +3,7 @@ TEST_PACKAGES += iproute2 util-linux mount e2fsprogs
 # The gate plays the fixed stories of `run`; `make drills` and the part `stories` draw new ones.
 OWN_TARGET += drills
 LONG_PARTS += stories
+ALONE += stories
 stories_COMMAND = $(drills_DIR)/search
 .PHONY: drills
 drills: all

@@ -1,6 +1,7 @@
 """Many leases that expire together. The simulator checks the pace exactly."""
 import time
 
+import kinds
 from cluster import Cluster
 from harness import until
 from kit import flood
@@ -10,6 +11,7 @@ COUNT = 40000
 UPSTREAM_PER_S = 1000
 
 
+@kinds.timing
 def a_lock_does_not_wait_for_them(folder):
     leader = Cluster(folder).start().leader()
     flood(leader, "/etcdserverpb.Lease/LeaseGrant", message((1, 3)), f"-n{COUNT}",

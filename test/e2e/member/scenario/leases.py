@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 
+import kinds
 from harness import BIN, Member, expect, expect_in, until
 from raw import MAINTENANCE, Raw, fields
 from stops import PATIENT
@@ -35,6 +36,7 @@ def leases(m):
 # --- the end of leases ---------------------------------------------------------------------------------------
 
 
+@kinds.timing
 def keys_go_with_their_lease(folder):
     m = Member(folder, *SHORT).start()
     lease = grant(m, 4)
@@ -82,6 +84,7 @@ def a_lease_does_not_end_early(folder):
         raise AssertionError(f"a lease of 2 s ended after {took:.2f} s")
 
 
+@kinds.timing
 def many_run_out_together(folder):
     m = Member(folder, *SHORT).start()
     ids = [format(0x1000 + i, "x") for i in range(40)]
@@ -103,6 +106,7 @@ def restart(m, how):
     m.start()
 
 
+@kinds.timing
 def leases_outlive_a_restart(folder, how):
     m = Member(folder, *SHORT).start()
     long, short = grant(m, 600), grant(m, 3)
@@ -125,6 +129,7 @@ def leases_outlive_a_restart(folder, how):
     expect(m.ctl("get", "", "--prefix"), "")
 
 
+@kinds.timing
 def restarts_do_not_bring_back_what_ran_out(folder):
     """Killed around the moment when a lease runs out, either all of it is there or nothing."""
     m = Member(folder, *SHORT).start()
@@ -147,6 +152,7 @@ def restarts_do_not_bring_back_what_ran_out(folder):
         expect(m.ctl("get", "k", "--prefix"), "")
 
 
+@kinds.timing
 def a_keeper_outlives_restarts(folder, how):
     m = Member(folder, *SHORT).start()
     lease = grant(m, 3)
@@ -342,6 +348,7 @@ def requests_go_on_while_it_defragments(folder):
     expect(m.hash_kv(), before)
 
 
+@kinds.timing
 def a_keeper_gives_up_without_its_member(folder, signum):
     m = Member(folder).start()
     lease = grant(m, 3)

@@ -3,6 +3,7 @@ import json
 import os
 import shutil
 
+import kinds
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
 from cluster import upstream
 from handover import alone, go_on
@@ -57,6 +58,7 @@ def leases_expire(folder):
         until(lambda: not kvs(api.range("z").body), "the key goes with its lease")
 
 
+@kinds.golden
 def a_golden_directory_is_served(folder, name, keep_store):
     live = unpack_golden(folder, "datadir", name)["live"]
     if not keep_store:

@@ -2,6 +2,7 @@
 import json
 import os
 
+import kinds
 from cluster import upstream
 from harness import BIN, DEADLINE_S, LONG, expect, expect_in, go_build, until
 from peers import expect_replication
@@ -154,6 +155,7 @@ def the_system_store_has_plain_file_names(folder):
     expect_in("is not in the system's CA store", ctl_complaint(m.url))
 
 
+@kinds.golden
 def generated_chains_get_the_verdicts_of_go(_):
     count = int(os.environ.get("CHAINS", 20000 if LONG else 400))
     generator = go_build(os.path.join(HERE, "chains"), os.path.join(scratch(), "chains"))

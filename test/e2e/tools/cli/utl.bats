@@ -1,4 +1,5 @@
 # etcd-utl: what is ours beyond upstream's transcripts.
+# bats file_tags=golden
 load ../../../lib/helper
 
 setup() {

@@ -1,0 +1,85 @@
+"""Runs the cases of a suite in several processes, since most cases only wait.
+
+One case always runs. A further one starts only while the machine has idle time, so cases that
+compute do not slow each other down.
+"""
+import multiprocessing
+import multiprocessing.connection
+import os
+import sys
+import tempfile
+import time
+
+SAMPLE_S = 0.25
+IDLE_CORES_MIN = 0.4
+
+
+def idle_seconds():
+    with open("/proc/stat") as figures:
+        return int(figures.readline().split()[4]) / os.sysconf("SC_CLK_TCK")
+
+
+class Worker:
+    """A copy of this process that calls `run` with each number that it is sent."""
+
+    def __init__(self, run):
+        self.output, self.read_bytes, self.number = tempfile.TemporaryFile("a+b"), 0, None
+        self.pipe, theirs = multiprocessing.Pipe()
+        sys.stdout.flush()
+        self.pid = os.fork()
+        if self.pid == 0:
+            self.pipe.close()
+            for descriptor in (1, 2):
+                os.dup2(self.output.fileno(), descriptor)
+            while (number := theirs.recv()) is not None:
+                passed = run(number)
+                sys.stdout.flush()
+                theirs.send(passed)
+            sys.exit(0)
+        theirs.close()
+
+    def start(self, number):
+        self.number = number
+        self.pipe.send(number)
+
+    def finish(self):
+        """Prints the output of the case. Returns whether it passed, or None if the worker died."""
+        try:
+            passed = self.pipe.recv()
+        except EOFError:
+            passed = None
+        size = os.fstat(self.output.fileno()).st_size
+        text = os.pread(self.output.fileno(), size - self.read_bytes, self.read_bytes)
+        self.read_bytes = size
+        print(text.decode(errors="replace"), end="", flush=True)
+        return passed
+
+    def end(self):
+        self.pipe.send(None)
+        os.waitpid(self.pid, 0)
+
+
+def run_all(run, names, jobs):
+    """Calls `run` with the index of each name, `jobs` at a time. Returns whether all passed."""
+    waiting, free, busy, passed = list(range(len(names))), [], {}, True
+    sampled, idle = time.monotonic(), idle_seconds()
+    while waiting or busy:
+        has_capacity = not busy
+        if (seconds := time.monotonic() - sampled) >= SAMPLE_S:
+            before, sampled, idle = idle, time.monotonic(), idle_seconds()
+            has_capacity |= len(busy) < jobs and idle - before >= IDLE_CORES_MIN * seconds
+        if waiting and has_capacity:
+            worker = free.pop() if free else Worker(run)
+            worker.start(waiting.pop(0))
+            busy[worker.pipe] = worker
+        for worker in map(busy.pop, multiprocessing.connection.wait([*busy], SAMPLE_S)):
+            result = worker.finish()
+            passed &= bool(result)
+            if result is None:
+                print("\n# its process has died")
+                print(f"not ok {worker.number + 1} - {names[worker.number]}")
+            else:
+                free.append(worker)
+    for worker in free:
+        worker.end()
+    return passed
