@@ -18,7 +18,7 @@ def run(folder, *options, code=0, **env):
     said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records", *options,
                 *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
                 env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", "CFLAGS": "",
-                     "SHARED": f"{folder}/build/shared", **env})
+                     "UPSTREAM": "", "SHARED": f"{folder}/build/shared", **env})
     return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
             re.findall(r"^[ab]  +(\w+(?: run| again)?) ", said, re.M))
 
