@@ -16,6 +16,8 @@ from images import KINDS, check_images
 from v2_api import Client, start_34
 
 BLOCK = 4096
+# LMDB's table of readers, and the times of an archive (doc/formats/backup.md).
+UNSYNCED = ("db-lock", ".times")
 
 
 def copy_file(source, target):
@@ -43,7 +45,7 @@ def digest(path):
 
 def tree(folder):
     return {os.path.relpath(f"{base}/{name}", folder): digest(f"{base}/{name}")
-            for base, _, names in os.walk(folder) for name in names if name != "db-lock"}
+            for base, _, names in os.walk(folder) for name in names if not name.endswith(UNSYNCED)}
 
 
 class Scene:
