@@ -4,10 +4,11 @@
  *                   [--rate R --count N] [--compact-ms T] [--poll-ms T] [--trace FILE]
  *
  * Without --rate it creates the pods and the node leases as fast as it can. With it, write i is due
- * at i / R, and its latency counts from then. SIGTERM ends the run early, and so does a write that
- * cannot be sent for LATE_NS. Like an API server, a client has a connection for each resource and
- * talks to one member. --state keeps the revisions from one run to the next. --trace gets a line
- * for each write: when it was due by the monotonic clock, and its latency, both in ns. */
+ * at i / R, and its latency counts from then. SIGTERM ends the run after the writes that are due,
+ * and a write that cannot be sent for LATE_NS ends it at once. Like an API server, a client has a
+ * connection for each resource and talks to one member. --state keeps the revisions from one run to
+ * the next. --trace gets a line for each write: when it was due by the monotonic clock, and its
+ * latency, both in ns. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -179,7 +180,9 @@ static uint64_t due_ns(const struct run *r)
 static void start_writes(struct run *r)
 {
     if (r->started < r->count && due_ns(r) + LATE_NS < r->now_ns) r->overloaded = true;
-    if (stopped || r->overloaded) r->count = r->started;
+    const uint64_t due = (r->now_ns - r->start_ns) * r->rate / NS_PER_S + 1;
+    if (stopped && due < r->count) r->count = due > r->started ? due : r->started;
+    if (r->overloaded) r->count = r->started;
     while (r->started < r->count && due_ns(r) <= r->now_ns) {
         if ((r->rate == 0 && r->open == CREATIONS_INFLIGHT) || !start_write(r, due_ns(r))) return;
     }

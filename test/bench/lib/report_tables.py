@@ -97,7 +97,39 @@ def files(f):
         yield label, rounded(keys), "", rounded(pods), ""
 
 
+VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three members",
+                 "gp3 1": "3,000 IOPS, one member", "gp3 3": "3,000 IOPS, three members"}
+VOLUMES_SHOWN = r"^(?!growth)\w+ (P10|gp3) \d$|^compaction.*uncached"
+VOLUME_ROWS = [
+    ("p99 of writes, ms", "quiet", "p99_ms"),
+    ("The same during a compaction", "compaction", "p99_ms"),
+    ("The same, half of the store uncached", "compaction uncached", "p99_ms"),
+    ("During a defragmentation", "defrag", "p99_ms"),
+    ("During a scrub", "scrub", "p99_ms"),
+    ("During a backup", "backup", "p99_ms"),
+    ("While a new member gets the store", "learner", "p99_ms"),
+    ("Beside a put of 1 MB every 3 s", "large", "p99_ms"),
+    ("Duration of the compaction, s", "compaction", "seconds"),
+    ("Duration of the defragmentation, s", "defrag", "seconds"),
+    ("Device requests per write, of one member", "quiet", "requests_per_write"),
+    ("Written per write by one member, kB", "quiet", "kb_per_write"),
+    ("Small puts per second, 64 writers", "writers", "rate"),
+    ("The same, one writer", "writer", "rate")]
+
+
+def volumes(f):
+    def cell(work, place, figure):
+        first, *options = work.split()
+        return pair(f, " ".join((first, place, *options)), figure)
+    places = [place for place in VOLUME_PLACES if f"compaction {place}" in f.values]
+    yield "emulated volumes", *(VOLUME_PLACES[place] for place in places)
+    for label, work, figure in VOLUME_ROWS:
+        if any(cells := [cell(work, place, figure) for place in places]):
+            yield label, *cells
+
+
 TABLES = {
+    "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
     "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",

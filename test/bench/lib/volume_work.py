@@ -136,7 +136,8 @@ def beside_writes(stack, program, row, flags):
     members, leader, seen = list(site.members), site.leader(), {}
     trace = f"{site.folder}/trace"
     site.cache_stores(0.5 if "uncached" in row.options else 1)
-    writes = site.writes(rate=row.rate, count=10**9, trace=trace)
+    revision, writes = site.revision(leader), site.writes(rate=row.rate, count=10**9, trace=trace)
+    until(lambda: site.revision(leader) > revision, "the first write")
     if row.work == "learner":
         site.add(learner=True)
     site.limit(row.profile)
@@ -146,7 +147,8 @@ def beside_writes(stack, program, row, flags):
         JOBS[row.work](site, leader)
         seconds, used = time.monotonic() - began, site.volumes[0].counts() - before
         time.sleep(WARM_S)
-        seen["failed"] = writes.finish()["failed"]
+        result = writes.finish()
+    seen |= {name: result[name] for name in ("failed", "overloaded")}
     everything = latencies(trace, began)
     during = sorted(ms for due, ms in everything if 0 <= due <= seconds + AFTER_S)
     if not during:
