@@ -80,6 +80,7 @@ static void bad_disk(struct sim *s, struct host *h)
 static void full_disk(struct sim *s, struct host *h)
 {
     uint64_t which = 1 + world_below(&s->world, 4);
+    if (s->plan.maintenance_us != 0 && world_chance(&s->world, 40)) which = 4;
     h->wal_full = which & 1;
     h->store_full = which & 2;
     h->over_quota = which == 4;

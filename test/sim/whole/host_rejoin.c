@@ -179,6 +179,7 @@ static void admit(struct machine *m, raft_id id)
         h->used = old->retired = true;
         old->disk = NULL;
         m->host = h;
+        rejoin_aim(m);
     }
     m->waits = m->lost = m->damaged = m->resumed = false;
     m->admitted = true;

@@ -42,7 +42,7 @@ bool lasting_is_running(const struct sim *s)
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
-static const struct lasting_kind *draw_kind(struct world *w)
+static const struct lasting_kind *kind_in_turn(uint64_t turn)
 {
     static const struct {
         const struct lasting_kind *kind;
@@ -56,15 +56,15 @@ static const struct lasting_kind *draw_kind(struct world *w)
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
         total += rows[i].weight;
     size_t pick = 0;
-    for (uint64_t left = world_below(w, total); left >= rows[pick].weight; pick++)
+    for (uint64_t left = turn % total; left >= rows[pick].weight; pick++)
         left -= rows[pick].weight;
     return rows[pick].kind;
 }
 
 /* But for the fault, the members are quick and have the server's default timing. */
-void lasting_plan(struct plan *p, struct world *w)
+void lasting_plan(struct plan *p, struct world *w, uint64_t turn)
 {
-    p->lasting = draw_kind(w);
+    p->lasting = kind_in_turn(turn);
     p->occasion = (enum lasting_occasion)world_below(w, LASTING_OCCASIONS);
     p->founders = world_chance(w, 80) ? 3 : 5;
     p->duration_us = 0;

@@ -83,8 +83,8 @@ struct lasting {
     int64_t granted_us;
 };
 
-/* Turns the plan into one with a lasting fault. */
-void lasting_plan(struct plan *p, struct world *w);
+/* Turns the plan into one with a lasting fault. Consecutive turns go through lasting.def. */
+void lasting_plan(struct plan *p, struct world *w, uint64_t turn);
 /* Advances the run and checks the rule; the probe calls it at each of its steps. */
 void lasting_probe_step(struct client *c);
 /* Returns true until the fault has lasted long enough; false in a run without one. */

@@ -29,7 +29,7 @@ static void plan_link(struct plan *p, struct world *w)
     p->occasion = LASTING_AT_REST;
     p->strangers = 0;
     p->snapshot_count = 1000;
-    p->writers = 2;
+    p->writers = 4;
     p->compacts = true;
 }
 
@@ -45,7 +45,8 @@ static uint32_t cut_link(struct sim *s, struct host *victim)
 {
     const uint32_t unhealthy = choose_link(s, victim);
     const struct lasting *l = &s->lasting;
-    const uint64_t way = world_below(&s->world, 4);
+    static const int ways[] = {0, 0, 0, 1, 2, 3, 3, 3};
+    const int way = ways[world_below(&s->world, sizeof ways / sizeof *ways)];
     s->net.cut[l->subject][l->bad_link_to] = way != 0;
     s->net.cut[l->bad_link_to][l->subject] = way != 1;
     if (way == 3) net_partition(&s->net, unhealthy);

@@ -4,6 +4,10 @@
 
 #define BIT(kind) (1U << FAULT_##kind)
 
+/* Consecutive seeds take the themes in turn, so that chance leaves none out. A round begins with
+ * the lasting faults, and ends with seeds that have no theme. */
+enum { ROUND_SEEDS = 23, LASTING_SEEDS = 6 };
+
 static void draw_settings(struct plan *p, struct world *w)
 {
     static const size_t run_bytes[] = {0, 0, 256, 2048};
@@ -191,8 +195,7 @@ void plan_draw(struct plan *p, struct world *w)
     static const uint32_t sizes[] = {1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
     static void (*const themes[])(struct plan *, struct world *) = {
         focus_on_resets,  focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
-        focus_on_birth,   focus_on_members, focus_on_reads,  lasting_plan,       lasting_plan,
-        lasting_plan,     lasting_plan,     rejoin_plan,     focus_on_damage,    lasting_plan,
+        focus_on_birth,   focus_on_members, focus_on_reads,  rejoin_plan,        focus_on_damage,
         focus_on_repeats, focus_on_repeats, focus_on_slices};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
@@ -204,9 +207,15 @@ void plan_draw(struct plan *p, struct world *w)
     if (world_chance(w, 50)) p->faults &= (uint32_t)prng_next(&w->prng);
     p->fault_every_us = world_scale(w, 150 * WORLD_MS, 2 * WORLD_S);
     p->fault_lasts_us = world_scale(w, 500 * WORLD_MS, 6 * WORLD_S);
-    uint64_t theme = world_below(w, 22);
-    if (theme < sizeof themes / sizeof *themes) themes[theme](p, w);
-    if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60))
+    const uint64_t place = w->seed % ROUND_SEEDS;
+    if (place < LASTING_SEEDS) {
+        lasting_plan(p, w, w->seed / ROUND_SEEDS * LASTING_SEEDS + place);
+    } else if (place - LASTING_SEEDS < sizeof themes / sizeof *themes) {
+        themes[place - LASTING_SEEDS](p, w);
+    }
+    if (p->lasting == NULL && (p->faults & BIT(FULL_DISK)) != 0 && world_chance(w, 60)) {
         p->maintenance_us = world_scale(w, WORLD_S, 15 * WORLD_S);
+        p->faults |= BIT(DEFRAGMENT);
+    }
     if (p->lasting == NULL && !p->rejoins && !p->damages) draw_strangers(p, w);
 }

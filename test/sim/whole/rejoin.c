@@ -112,6 +112,26 @@ static struct machine *pick_victim(struct sim *s)
     return &s->rejoins.machines[world_below(w, s->plan.founders)];
 }
 
+static void hit(void *arg, uint64_t life, void *payload)
+{
+    struct machine *m = arg;
+    struct sim *s = m->sim;
+    struct world *w = &s->world;
+    if (s->healing) return;
+    uint32_t intact = intact_without(s, m);
+    bool majority = intact > s->plan.founders / 2;
+    /* One ID is left for a founder that crashes before it has written anything. */
+    bool has_id = (m->losses + 3) * s->plan.founders < NET_HOSTS;
+    if (!m->host->used || !has_id || (!majority && !(s->rejoins.reckless && intact > 0))) return;
+    if (majority && !m->doomed && world_chance(w, 22)) {
+        remove_by_operator(m);
+        return;
+    }
+    s->counts[COUNT_WIPED_MAJORITIES] += !majority && !m->lost;
+    s->rejoins.wrecked |= !majority;
+    lose_data(m);
+}
+
 static void strike(void *arg, uint64_t life, void *payload)
 {
     struct sim *s = arg;
@@ -119,19 +139,15 @@ static void strike(void *arg, uint64_t life, void *payload)
     if (s->healing) return;
     world_at(w, world_scale(w, 200 * WORLD_MS, 6 * WORLD_S),
              (struct world_event){.fn = strike, .arg = s});
-    struct machine *m = pick_victim(s);
-    uint32_t intact = intact_without(s, m);
-    bool majority = intact > s->plan.founders / 2;
-    /* One ID is left for a founder that crashes before it has written anything. */
-    bool has_id = (m->losses + 3) * s->plan.founders < NET_HOSTS;
-    if (!m->host->used || !has_id || (!majority && !(s->rejoins.reckless && intact > 0))) return;
-    if (majority && !m->doomed && world_chance(w, 12)) {
-        remove_by_operator(m);
-        return;
-    }
-    s->counts[COUNT_WIPED_MAJORITIES] += !majority && !m->lost;
-    s->rejoins.wrecked |= !majority;
-    lose_data(m);
+    hit(pick_victim(s), 0, NULL);
+}
+
+void rejoin_aim(struct machine *m)
+{
+    struct world *w = &m->sim->world;
+    if (!world_chance(w, 60)) return;
+    world_at(w, world_scale(w, WORLD_MS, 200 * WORLD_MS),
+             (struct world_event){.fn = hit, .arg = m});
 }
 
 void rejoin_begin(struct sim *s)
@@ -141,7 +157,7 @@ void rejoin_begin(struct sim *s)
         *rejoin_machine(&s->hosts[id]) =
             (struct machine){.sim = s, .host = &s->hosts[id], .url = sim_peer_url(id)};
     }
-    s->rejoins.reckless = world_chance(w, 20);
+    s->rejoins.reckless = world_chance(w, 35);
     world_at(w, world_between(w, 0, 2 * WORLD_S), (struct world_event){.fn = strike, .arg = s});
 }
 

@@ -48,6 +48,8 @@ struct rejoins {
 /* Turns the plan into one with the flag. */
 void rejoin_plan(struct plan *p, struct world *w);
 void rejoin_begin(struct sim *s);
+/* May strike a machine again that is about to start as a learner. */
+void rejoin_aim(struct machine *m);
 /* Checks the rule `rejoin` against the model's members. */
 void rejoin_check(struct sim *s);
 /* Likewise for a machine that is about to start empty as `id`. */
