@@ -107,17 +107,29 @@ static int put_guarded(const struct lock_claim *claim, Etcdserverpb__RequestOp f
     return pb_pack(&txn.base, out);
 }
 
-static int put_delete_if(Etcdserverpb__Compare condition, struct buf *out)
+/* A transaction that deletes the key of its condition. It must not be moved. */
+struct deletion {
+    Etcdserverpb__Compare condition, *compare;
+    Etcdserverpb__DeleteRangeRequest del;
+    Etcdserverpb__RequestOp op, *success;
+    Etcdserverpb__TxnRequest txn;
+    Etcdserverpb__RequestOp nested; /* has `txn` */
+};
+
+static void deletion_init(struct deletion *d, Etcdserverpb__Compare condition)
 {
-    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
-    del.key = condition.key;
-    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-    op.request_delete_range = &del;
-    Etcdserverpb__Compare *compare = &condition;
-    Etcdserverpb__RequestOp *success = &op;
-    const Etcdserverpb__TxnRequest txn = txn_of(&compare, &success, 1);
-    return pb_pack(&txn.base, out);
+    *d = (struct deletion){.condition = condition,
+                           .compare = &d->condition,
+                           .del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT,
+                           .op = ETCDSERVERPB__REQUEST_OP__INIT,
+                           .success = &d->op,
+                           .txn = txn_of(&d->compare, &d->success, 1),
+                           .nested = ETCDSERVERPB__REQUEST_OP__INIT};
+    d->del.key = condition.key;
+    d->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+    d->op.request_delete_range = &d->del;
+    d->nested.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
+    d->nested.request_txn = &d->txn;
 }
 
 static int put_watch(Etcdserverpb__WatchCreateRequest *create, int64_t revision, struct buf *out)
@@ -199,12 +211,42 @@ int lock_put_owner(const struct lock_claim *claim, struct buf *out)
 
 int lock_put_withdraw(const struct lock_claim *claim, struct buf *out)
 {
-    return put_delete_if(pb_modified_at(claim->key, claim->written), out);
+    struct deletion at_head;
+    struct deletion in_queue;
+    deletion_init(&at_head, pb_modified_at(claim->key, claim->written));
+    deletion_init(&in_queue, pb_created_at(claim->key, claim->revision));
+    Etcdserverpb__RangeRequest own = own_key(claim);
+    Etcdserverpb__RequestOp get_own = range_op(&own);
+    Etcdserverpb__RequestOp *otherwise = &get_own;
+    at_head.txn.failure = &otherwise;
+    at_head.txn.n_failure = 1;
+
+    Etcdserverpb__Compare none_older = pb_created_at(claim->prefix, claim->revision - 1);
+    none_older.range_end = binary(claim->prefix_end);
+    none_older.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__GREATER;
+    Etcdserverpb__Compare *compare = &none_older;
+    Etcdserverpb__RequestOp *success = &at_head.nested;
+    Etcdserverpb__RequestOp *failure = &in_queue.nested;
+    Etcdserverpb__TxnRequest txn = txn_of(&compare, &success, 1);
+    txn.failure = &failure;
+    txn.n_failure = 1;
+    return pb_pack(&txn.base, out);
+}
+
+int lock_put_older(const struct lock_claim *claim, int64_t revision, struct buf *out)
+{
+    Etcdserverpb__RangeRequest older = contender(claim, true);
+    older.max_create_revision = claim->revision - 1;
+    older.keys_only = true;
+    older.revision = revision;
+    return pb_pack(&older.base, out);
 }
 
 int lock_put_resign(const struct lock_claim *claim, struct buf *out)
 {
-    return put_delete_if(pb_created_at(claim->key, claim->revision), out);
+    struct deletion d;
+    deletion_init(&d, pb_created_at(claim->key, claim->revision));
+    return pb_pack(&d.txn.base, out);
 }
 
 int lock_put_proclaim(const struct lock_claim *claim, struct bytes value, struct buf *out)
@@ -258,7 +300,17 @@ int lock_read_check(const struct lock_claim *claim, const Etcdserverpb__TxnRespo
     const Etcdserverpb__RangeResponse *older = range_at(response, 0);
     const Mvccpb__KeyValue *own = key_at(response, 1);
     if (older == NULL || own == NULL) return E_PROTO;
-    if (older->n_kvs == 0) return own->mod_revision == claim->written ? LOCK_OWNED : LOCK_SHARED;
+    if (older->n_kvs == 0) return own->mod_revision == claim->revision ? LOCK_OWNED : LOCK_SHARED;
     *predecessor = bytes_of(older->kvs[0]->key.data, older->kvs[0]->key.len);
     return LOCK_WAITING;
+}
+
+int64_t lock_read_withdraw(const struct lock_claim *claim,
+                           const Etcdserverpb__TxnResponse *response)
+{
+    if (response->n_responses == 0) return 0;
+    const Etcdserverpb__ResponseOp *op = response->responses[0];
+    if (op->response_case != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN) return 0;
+    const Mvccpb__KeyValue *own = key_at(op->response_txn, 0);
+    return own != NULL && own->create_revision == claim->revision ? own->mod_revision : 0;
 }

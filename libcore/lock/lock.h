@@ -7,9 +7,10 @@
  *
  * A call and its repeats share one key. Three rules keep an abandoned call from deleting the key
  * that another was told it holds (doc/decisions/repeated-locks.md):
- *   1. A claim owns the lock only while the key's latest write is its own. If that is another's,
- *      it adopts the key, by writing it again.
- *   2. A claim withdraws the key only while the latest write is its own.
+ *   1. A claim owns the lock only if it has created the key and nobody has written it since, or if
+ *      it adopts the key at the head of the queue, by writing it again.
+ *   2. A claim withdraws the key only if the latest write is its own, or was made while an older
+ *      key existed.
  *   3. A claim that has adopted the key at the head of the queue never withdraws it.
  *
  * This module builds the requests and reads the responses; the Lock and Election services and
@@ -35,7 +36,7 @@ struct lock_claim {
 enum lock_state {
     LOCK_OWNED,
     LOCK_WAITING,
-    LOCK_SHARED, /* another call has written the key; adopt it */
+    LOCK_SHARED, /* the key has more writes than the claim's first; adopt it */
     LOCK_EXPIRED /* the claim's key is gone, usually with its lease */
 };
 
@@ -77,8 +78,17 @@ int lock_put_watch_all(const struct lock_claim *claim, int64_t revision, struct 
 /* A range request for the owner's key. */
 int lock_put_owner(const struct lock_claim *claim, struct buf *out);
 
-/* A transaction that deletes a waiter's key, unless another call has written it since. */
+/* A transaction that deletes a waiter's key, unless that is at the head of the queue and its mod
+ * revision is not `written`. */
 int lock_put_withdraw(const struct lock_claim *claim, struct buf *out);
+
+/* Reads the response to that. Returns the mod revision of a key that has stayed, or 0. */
+int64_t lock_read_withdraw(const struct lock_claim *claim,
+                           const Etcdserverpb__TxnResponse *response);
+
+/* A range request for a key that was ahead of the claim's at `revision`. If there is one, the write
+ * of that revision may be withdrawn. */
+int lock_put_older(const struct lock_claim *claim, int64_t revision, struct buf *out);
 
 /* Transactions that delete the key, or set its value, if it is still the one created at the claim's
  * revision. They use only key, lease and revision; with lease 0 the key keeps its lease. */

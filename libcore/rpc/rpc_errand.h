@@ -55,7 +55,7 @@ struct rpc_errand {
     struct bytes value;
     bool campaign;
     Etcdserverpb__ResponseHeader header; /* of the enqueue */
-    int64_t checked_revision;
+    int64_t checked_revision;            /* of the latest read of the queue */
     bool watches_own_key;
     unsigned withdrawals;    /* that have failed */
     struct buf leader_key;   /* of an observer; empty without a leader */

@@ -22,11 +22,6 @@ static void withdraw(struct rpc_errand *e);
 
 /* --- the two ends of a wait ------------------------------------------------------------------- */
 
-static void on_withdrawn(struct rpc_errand *e, const void *response)
-{
-    rpc__errand_fail(e);
-}
-
 /* A key that stays behind gets the lock, and keeps it for as long as its lease is renewed. */
 static void on_not_withdrawn(struct rpc_errand *e)
 {
@@ -36,6 +31,32 @@ static void on_not_withdrawn(struct rpc_errand *e)
     } else {
         rpc__errand_fail(e);
     }
+}
+
+static void on_older(struct rpc_errand *e, const void *response)
+{
+    const Etcdserverpb__RangeResponse *r = response;
+    e->claim.written = r->n_kvs > 0 ? e->checked_revision : 0;
+    withdraw(e);
+}
+
+/* A key has stayed if its turn has come and the latest write is another's. */
+static void on_withdrawn(struct rpc_errand *e, const void *response)
+{
+    static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
+                                         .method = "Range",
+                                         .response = &etcdserverpb__range_response__descriptor,
+                                         .on_response = on_older,
+                                         .on_failure = on_not_withdrawn,
+                                         .completes = true,
+                                         .repeatable = true};
+    e->checked_revision = lock_read_withdraw(&e->claim, response);
+    if (e->checked_revision == 0) {
+        rpc__errand_fail(e);
+        return;
+    }
+    int rc = lock_put_older(&e->claim, e->checked_revision, rpc__errand_request(e));
+    rpc__errand_start(e, &STEP, rc);
 }
 
 static void withdraw(struct rpc_errand *e)
@@ -61,6 +82,12 @@ static void expire(struct rpc_errand *e)
 {
     rpc__errand_set_error(e, GRPC_UNKNOWN, bytes_str("mutex: session is expired"));
     rpc__errand_fail(e);
+}
+
+/* A call that has found its key is a repeat, and the first call's withdrawal may have come late. */
+static void key_is_gone(struct rpc_errand *e)
+{
+    (e->claim.written != e->claim.revision ? enqueue : expire)(e);
 }
 
 static void withdraw_because(struct rpc_errand *e, const char *text)
@@ -135,7 +162,7 @@ static void on_checked(struct rpc_errand *e, const void *response)
     } else if (state == LOCK_SHARED) {
         adopt(e);
     } else if (state == LOCK_EXPIRED) {
-        expire(e);
+        key_is_gone(e);
     } else {
         withdraw_because(e, err_text(state));
     }
@@ -163,8 +190,7 @@ static void proceed(struct rpc_errand *e, const Etcdserverpb__TxnResponse *r, in
         return;
     }
     if (state == LOCK_EXPIRED) {
-        /* The key of an earlier call was withdrawn before this one could adopt it. */
-        (e->claim.written == 0 ? enqueue : expire)(e);
+        key_is_gone(e);
         return;
     }
     e->header = *r->header;
@@ -198,12 +224,23 @@ static void on_enqueued(struct rpc_errand *e, const void *response)
     proceed(e, response, lock_read_enqueue(&e->claim, response));
 }
 
+static void on_not_enqueued(struct rpc_errand *e)
+{
+    if (e->claim.revision == 0 || e->code != GRPC_NOT_FOUND) {
+        rpc__errand_fail(e);
+        return;
+    }
+    e->code = GRPC_OK; /* the key has gone with its lease, which has a message of its own */
+    expire(e);
+}
+
 static void enqueue(struct rpc_errand *e)
 {
     static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
                                          .method = "Txn",
                                          .response = &etcdserverpb__txn_response__descriptor,
                                          .on_response = on_enqueued,
+                                         .on_failure = on_not_enqueued,
                                          .completes = true};
     rpc__errand_start(e, &STEP, lock_put_enqueue(&e->claim, e->value, rpc__errand_request(e)));
 }

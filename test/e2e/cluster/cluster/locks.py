@@ -29,10 +29,14 @@ class Queue:
     def call(self, route, **body):
         return until(lambda: post(self.near, route, body), route)
 
+    @property
+    def key(self):
+        return f"{self.name}/{int(self.lease):x}"
+
     def keys(self):
         """Returns (create revision, version) of each key of the caller's lease."""
         with Raw(self.near.endpoint) as raw:
-            found = kvs(raw.range(f"{self.name}/{int(self.lease):x}").body)
+            found = kvs(raw.range(self.key).body)
         return [(kv[2], kv[4]) for kv in found]
 
     def body(self):
@@ -60,7 +64,7 @@ class Queue:
 
     def heal(self):
         self.cluster.heal()
-        for _ in range(2):  # what a late write has started is then applied too
+        for _ in range(3):  # what a late write has started is then applied too
             self.far.insist("del", "nothing")
 
     def release(self):
@@ -121,6 +125,57 @@ def a_withdrawal_between_the_steps_of_the_repeat(q):
     q.expect_told(repeat)
 
 
+def a_withdrawal_while_the_repeat_waits(q):
+    first = q.wait_at(q.far)
+    (withdrawn, _), = q.keys()
+    q.block()
+    q.abandon(first)
+    repeat = q.wait_at(q.near)
+    q.heal()
+    until(lambda: [key for key in q.keys() if key[0] > withdrawn], "a new key")
+    q.release()
+    q.expect_told(repeat)
+
+
+def a_repeat_whose_lease_ends(q):
+    calls = [q.wait_at(q.near), q.wait_at(q.near)]
+    q.call("lease/revoke", ID=q.lease)
+    for call in calls:
+        with contextlib.closing(call):
+            expect_in("session is expired", call.getresponse().read().decode())
+    until(lambda: q.near.metric(WATCHERS) == 0, "no waiter")
+
+
+def a_key_that_another_has_put(q):
+    waiter = q.wait_at(q.far)
+    q.call("kv/put", key=b64(q.key), value=b64("without a lease"))
+    waiter.close()
+    until(lambda: not q.keys(), "the withdrawal")
+
+
+def a_key_that_another_has_put_gets_its_turn(q):
+    waiter = q.wait_at(q.far)
+    q.call("kv/put", key=b64(q.key), lease=q.lease)
+    q.block()
+    q.abandon(waiter)
+    q.release()
+    q.heal()
+    until(lambda: not q.keys(), "the withdrawal")
+
+
+def a_repeat_that_has_waited(q):
+    """Its first write looks like the put of the story above."""
+    first = q.wait_at(q.far)
+    (created, _), = q.keys()
+    q.block()
+    q.abandon(first)
+    repeat = q.wait_at(q.near)
+    q.release()
+    q.expect_told(repeat)
+    q.heal()
+    expect(q.keys(), [(created, 3)])
+
+
 def a_call_with_the_lease_of_a_command(q):
     words = ("lock", q.name, "--ttl=3600") if q.route == ROUTES[0] else ("elect", q.name, "v")
     with subprocess.Popen([f"{BIN}/etcd-ctl", f"--endpoints={q.near.endpoint}",
@@ -147,7 +202,10 @@ def late_writes(folder):
     cluster = block_sender(folder)
     cluster.heal()
     for story in (a_late_withdrawal, a_late_enqueue, a_late_call_that_waits,
-                  a_withdrawal_between_the_steps_of_the_repeat, a_call_with_the_lease_of_a_command):
+                  a_withdrawal_between_the_steps_of_the_repeat, a_withdrawal_while_the_repeat_waits,
+                  a_repeat_whose_lease_ends, a_key_that_another_has_put,
+                  a_key_that_another_has_put_gets_its_turn, a_repeat_that_has_waited,
+                  a_call_with_the_lease_of_a_command):
         for route in ROUTES:
             try:
                 story(Queue(cluster, route, story.__name__))
