@@ -125,6 +125,7 @@ static bool enforce(struct rpc_call *c)
 static void caught_up(struct rpc_call *c)
 {
     c->id.version = 0;
+    c->id.caught_up = true;
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
     } else if (enforce(c)) {
@@ -142,6 +143,13 @@ static void park(struct rpc_call *c, struct bytes msg)
         return;
     }
     rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
+}
+
+bool rpc__denial_is_current(struct rpc_call *c, struct bytes msg)
+{
+    if (c->id.caught_up || rpc__identify(c) < 0) return true;
+    park(c, msg);
+    return false;
 }
 
 static bool may_read_keys(const struct rpc_method *m)

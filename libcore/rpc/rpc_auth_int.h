@@ -32,6 +32,7 @@ struct rpc_identity {
     int refusal;        /* that of struct rpc_local_opts */
     bool unknowable;    /* an empty store stood in for the one with the users, at the gate */
     bool gated;         /* the first message has passed the gate */
+    bool caught_up;     /* the member has, since the call began */
     bool token_pending; /* the token is unknown, and its entry is not applied here yet */
 };
 
@@ -61,6 +62,10 @@ int64_t rpc__wall_ns(const struct rpc_thread *t);
 /* Enforces the method's rule on the first message of a call. On false the call has ended, or it
  * waits and rpc__call_unpark() will handle the message. */
 bool rpc__gate(struct rpc_call *c, struct bytes msg);
+
+/* For a caller whom this member's permissions deny. Returns true if they are as new as the call.
+ * On false the call has ended, or its handler will run again once the member has caught up. */
+bool rpc__denial_is_current(struct rpc_call *c, struct bytes msg);
 
 /* These identify the caller and check one thing. Errors: those of rpc__identify() and auth.h. */
 int rpc__permit_root(struct rpc_call *c);

@@ -4,8 +4,8 @@
  * bytes are those that upstream would have logged, then the header with the request's id.
  *
  * Some checks before a proposal read the store. They are skipped for a caller who lacks the
- * permission, so that no response depends on data. Apply still gives the denial, since this
- * member's permissions may lag. */
+ * permission, so that no response depends on data, and apply gives the denial. This member's
+ * permissions may lag, so it catches up before it skips a check that protects upstream's members. */
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
@@ -259,7 +259,8 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
         rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
     if (rc < 0) {
         rpc__fail(c, rc);
-    } else if (rpc__kept_leases_exist(c, buf_bytes(kept), msg)) {
+    } else if (denial < 0 && q->ignore_lease ? rpc__denial_is_current(c, msg)
+                                             : rpc__kept_leases_exist(c, buf_bytes(kept), msg)) {
         propose_pb(c, RAFT_PUT, &q->base);
     }
 }
@@ -434,16 +435,22 @@ static bool is_mixed_with_36(const struct rpc_member *m)
     return mixed;
 }
 
+/* Returns the revision that the txn's top-level operation `i` reads, if it names one, or else 0. */
+static int64_t revision_of_op(const Etcdserverpb__TxnRequest *q, size_t i)
+{
+    const Etcdserverpb__RequestOp *op = i < q->n_success ? q->success[i]
+                                                         : q->failure[i - q->n_success];
+    const bool reads = op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
+    return reads ? op->request_range->revision : 0;
+}
+
 /* Members of 3.6 skip a txn's top-level ranges unless their own client waits for it. They would
  * apply a txn that the others refuse for such a range, so it must not be proposed. */
 static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
 {
     const struct rpc_member *m = c->t->member;
     for (size_t i = 0; i < q->n_success + q->n_failure; i++) {
-        const Etcdserverpb__RequestOp *op = i < q->n_success ? q->success[i]
-                                                             : q->failure[i - q->n_success];
-        if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE) continue;
-        int64_t revision = op->request_range->revision;
+        const int64_t revision = revision_of_op(q, i);
         int rc = revision > mvcc_revision(m->mvcc) ? E_FUTURE_REV : 0;
         if (revision != 0 && revision < mvcc_compacted(m->mvcc)) rc = E_COMPACTED;
         if (rc < 0) return is_mixed_with_36(m) ? rc : 0;
@@ -456,10 +463,22 @@ static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest 
 {
     struct apply_probe probe;
     buf_reset(&c->t->out);
-    if (denial < 0) return 0;
-    int rc = check_ranges_for_36(c, q);
-    if (rc == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
+    int rc = denial < 0 ? 0 : check_ranges_for_36(c, q);
+    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
     return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
+}
+
+/* Continues check_writing_txn(). On false the call has ended, or its handler will run again. */
+static bool may_propose_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial,
+                            struct bytes msg)
+{
+    const struct bytes kept = buf_bytes(&c->t->out);
+    if (denial == 0) return rpc__kept_leases_exist(c, kept, msg);
+    bool names_revision = false;
+    for (size_t i = 0; i < q->n_success + q->n_failure; i++)
+        names_revision |= revision_of_op(q, i) != 0;
+    const bool skips_check = kept.len > 0 || (names_revision && is_mixed_with_36(c->t->member));
+    return !skips_check || rpc__denial_is_current(c, msg);
 }
 
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
@@ -484,7 +503,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     } else if (reads) {
         c->timed.request = RPC_REQUEST_READONLY_TXN;
         keep_request(c, msg);
-    } else if (rpc__kept_leases_exist(c, buf_bytes(&c->t->out), msg)) {
+    } else if (may_propose_txn(c, q, denial, msg)) {
         propose_pb(c, RAFT_TXN, &q->base);
     }
 }

@@ -1,13 +1,16 @@
 """Entries that we apply, and that end upstream's process when it does. Only upstream and our first
 release propose them, so the test forwards them to the leader as such a member would."""
+import contextlib
 import os
+from concurrent.futures import ThreadPoolExecutor
 
+from auth_api import CHEAP, Api
 from cluster import Cluster, upstream
 from divergence import utl
 from handover import go_on
 from harness import expect_in, until
-from raw import Raw, message, op_delete, op_put, op_txn, txn
-from recovery import LAX
+from raw import KV, Raw, message, op_delete, op_put, op_range, op_txn, txn
+from recovery import LAX, wait_for_version
 from values import HEADER, STEADY, forward, snapshots
 
 PUT, TXN = 4, 6
@@ -82,7 +85,58 @@ def upstream_never_reads_it(folder, kind):
     go_on(absent.cluster, upstream())
 
 
+def upstream_alone_never_recovers(folder):
+    """So a cluster in which only an absent member can get that entry is better off."""
+    cluster = Cluster(folder, STEADY, programs=[upstream()] * 3)
+    restore_without_the_lease(cluster)
+    cluster.start().make_leader(cluster[0])
+    cluster[2].stop()
+    with Raw(cluster[0].endpoint) as raw, contextlib.suppress(OSError, AssertionError):
+        raw.put("k", "new", IGNORE_LEASE)
+
+    def crashes(member):
+        if not member.running:
+            member.spawn()
+        return member.whole_log().count("panic: unexpected error from lease Attach")
+    until(lambda: min(crashes(m) for m in cluster.members) >= 2, "two crashes of each", pause_s=0.5)
+
+
+def a_follower_that_lags_still_checks(folder):
+    """By the follower's permissions the caller is denied, but the leader has disabled auth."""
+    cluster = Cluster(folder, CHEAP, proxied=True)
+    restore_without_the_lease(cluster)
+    leader, follower, other = cluster.members
+    for member in (follower, other):
+        member.flags += ("--election-timeout=40000",)
+    cluster.start().make_leader(leader)
+    wait_for_version(cluster, "3.7.0")
+    leader.insist("downgrade", "enable", "3.6")
+    wait_for_version(cluster, "3.6.0")
+    with Api(leader) as root, Raw(follower.endpoint) as raw, ThreadPoolExecutor() as pool:
+        root.enable()
+        for method, request, error in (
+                ("Put", REQUESTS["ignore_lease with an unknown lease"][1], "lease not found"),
+                ("Txn", txn([], [op_put("k", "new", IGNORE_LEASE)]), "lease not found"),
+                ("Txn", txn([], [op_put("a")], [op_range("a", b"", (4, 99))]), "future revision")):
+            follower.insist("--user=root:root-secret", "get", "k")
+            expect_in("user name is empty", raw.call(KV + method, request).text)
+            cluster.network.block([(leader, follower)])
+            root.token = root.login("root")
+            root.must("AuthDisable")
+            started = f'grpc_server_started_total{{grpc_method="{method}"'
+            before = follower.metric(started)
+            outcome = pool.submit(raw.call, KV + method, request)
+            until(lambda: follower.metric(started) > before, "the call")  # noqa: B023
+            cluster.heal()
+            expect_in(error, outcome.result().text)
+            root.token = None
+            root.must("AuthEnable")
+
+
 def register(tap):
+    tap.case("crashing: a follower whose permissions lag still checks",
+             a_follower_that_lags_still_checks)
+    tap.long_case("crashing: upstream alone never recovers", upstream_alone_never_recovers)
     for kind in REQUESTS:
         tap.case(f"crashing: the store is sent in place of {kind}", the_store_is_sent, kind, False)
         if "lease" not in kind:
