@@ -158,6 +158,8 @@ struct rpc_member {
     _Atomic uint64_t *sheds;         /* counts what is refused; where `shed` is */
     _Atomic uint64_t *spooled_bytes; /* rpc/rpc_spool.h; NULL: no response is copied */
     uint64_t spooled_bytes_max;
+    const char *spool_dir; /* rpc/rpc_spool_file.h; NULL: none is copied to a file */
+    _Atomic uint64_t *spooled_file_bytes;
     uint64_t thread_memory_bytes; /* --memory-limit divided by the I/O threads; 0: no limit */
     const _Atomic bool *learner;  /* NULL: never */
     uint64_t learners_max;        /* --max-learners */
@@ -175,6 +177,8 @@ struct rpc_member {
     void (*submit)(void *arg, struct rpc_wait *chain);
     /* Asked for each request with a `cost` (apply/check.h). NULL: always RPC_SPACE_OK. */
     enum rpc_space (*space)(void *arg, uint64_t cost);
+    /* Returns true if temporary files of `bytes` leave ample space in `spool_dir`. */
+    bool (*spares_space)(void *arg, uint64_t bytes);
     const struct node_status *node; /* decides whether a read needs a round */
     void (*status)(void *arg, struct rpc_status *out);
     uint64_t (*term)(void *arg); /* of the status, for headers */

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "rpc/rpc_int.h"
+#include "rpc/rpc_spool_file.h"
 
 enum {
     CHECK_MS = 100,
@@ -28,6 +29,7 @@ struct spool {
     uint64_t unmade_bytes;   /* that `inner` has yet to give */
     uint64_t reserved_bytes; /* of the member's limit; not 0: it is being copied, or has been */
     struct list chunks;
+    struct rpc_spool_file *file; /* in place of the chunks; may be NULL */
     int error;
     bool pulled;       /* since the last check */
     int64_t pulled_ms; /* when that was last so */
@@ -59,6 +61,8 @@ static void empty(struct spool *s)
         free_first_chunk(s);
     if (s->reserved_bytes > 0) atomic_fetch_sub(s->t->member->spooled_bytes, s->reserved_bytes);
     s->reserved_bytes = 0;
+    rpc__spool_file_free(s->file);
+    s->file = NULL;
     list_remove(&s->link);
 }
 
@@ -72,8 +76,9 @@ static void fail(struct spool *s, int error)
 
 /* --- the source --- */
 
-static int pull_inner(struct spool *s, uint8_t *out, size_t cap)
+static int pull_inner(void *arg, uint8_t *out, size_t cap)
 {
+    struct spool *s = arg;
     ASSERT(cap <= s->unmade_bytes);
     int rc = s->inner.pull(s->inner.arg, out, cap);
     if (rc > 0) s->unmade_bytes -= (uint64_t)rc;
@@ -86,6 +91,8 @@ static int pull(void *arg, uint8_t *out, size_t cap)
     struct spool *s = arg;
     s->pulled = true;
     if (s->error < 0) return s->error;
+    if (s->file != NULL && rpc__spool_file_has_begun(s->file))
+        return rpc__spool_file_pull(s->file, out, cap);
     while (!list_empty(&s->chunks)) {
         struct chunk *c = chunk_of(s->chunks.next);
         const size_t n = c->len - c->at < cap ? c->len - c->at : cap;
@@ -151,6 +158,13 @@ static void copy_chunk(struct spool *s)
     if (rc <= 0 && rc != E_AGAIN) fail(s, rc == 0 ? E_IO : rc);
 }
 
+static void copy_to_file(struct spool *s)
+{
+    const struct grpc_source rest = {.len = s->unmade_bytes, .pull = pull_inner, .arg = s};
+    int rc = rpc__spool_file_fill(s->file, &rest);
+    if (rc < 0) fail(s, rc);
+}
+
 /* --- checking --- */
 
 /* Returns true if the response is being copied. */
@@ -168,7 +182,12 @@ static bool check(struct spool *s, int64_t now_ms)
     if (s->inner.pull == NULL) return false;
     const bool awaited = m->node != NULL && atomic_load(&m->node->compaction_awaited);
     const bool slow = now_ms - s->passed_ms >= SLOW_MS && is_read(s);
-    return s->reserved_bytes > 0 || ((awaited || slow) && reserve(s));
+    if (s->file != NULL) return rpc__spool_file_is_usable(s->file);
+    if (s->reserved_bytes > 0) return true;
+    if (!awaited && !slow) return false;
+    if (reserve(s)) return true;
+    s->file = rpc__spool_file_new(s->t, s->unmade_bytes, s->transport->wake_source, s->call);
+    return s->file != NULL;
 }
 
 static void on_tick(void *arg)
@@ -184,7 +203,7 @@ static void on_tick(void *arg)
         struct spool *s = LIST_OBJECT(at, struct spool, link);
         if (check(s, now_ms) && copied == NULL) copied = s;
     }
-    if (copied != NULL) copy_chunk(copied);
+    if (copied != NULL) (copied->file != NULL ? copy_to_file : copy_chunk)(copied);
     t->spools.ticking = !list_empty(&t->spools.all);
     if (t->spools.ticking)
         loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : CHECK_MS, 0);

@@ -9,6 +9,7 @@
  *
  * A response that has not been read since the compaction may fill only half of the limit, so that
  * stalled clients cannot crowd out slow ones. It is reset if it is not read for READ_PIN_MAX_MS.
+ * A response that does not fit is copied to a file instead (rpc_spool_file.h).
  *
  * Thread: the response's I/O thread. */
 #ifndef RPC_RPC_SPOOL_H

@@ -118,6 +118,14 @@ void server__publish_alarms(struct server *s, struct alarms *a)
     alarm_unref(old);
 }
 
+/* A defragmentation, for which the files are written, needs space for its copy too. */
+static bool spares_space(void *arg, uint64_t bytes)
+{
+    struct server *s = arg;
+    const int64_t needed = (int64_t)(bytes + atomic_load(&s->store.db_in_use_bytes));
+    return atomic_load(&s->space.store_room) - needed >= NODE_PLENTY_BYTES;
+}
+
 static void run_job(struct work *w)
 {
     struct job_item *item =
@@ -205,6 +213,9 @@ void server__face_init(struct server *s)
                                          .vars = server__vars,
                                          .watch_progress_ns = c->watch_progress_notify_interval,
                                          .election_ns = (int64_t)c->election_timeout * 1000000};
+    s->face.member.spool_dir = s->dir.snap;
+    s->face.member.spooled_file_bytes = &s->pressure.spooled_file_bytes;
+    s->face.member.spares_space = spares_space;
     if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);
     if (c->enable_v2 && v2_shared_new(s->alloc, &s->clock, c->name, &s->net.limits.v2) < 0)
         (void)server__need(s, SIZE_MAX);

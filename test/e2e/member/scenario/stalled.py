@@ -3,6 +3,7 @@ import contextlib
 import glob
 import os
 import re
+import signal
 
 from h2 import DATA, END_STREAM, HEADERS, WINDOW_UPDATE, ask, frame, frames
 from harness import Member, expect, until
@@ -119,7 +120,30 @@ def a_defragmentation_passes_an_unread_list(folder):
         expect(rows == [(f"k{i:07d}", "v" * 4000) for i in range(2000)], True, f"{len(rows)} rows")
 
 
+def spool_files(m):
+    return [name for name in deleted_files(m) if "db (deleted)" not in name]
+
+
+def a_defragmentation_passes_lists_beyond_the_memory_for_copies(folder):
+    """Of three lists, one is read afterwards, one is given up, and one is left at the stop."""
+    m = filled(folder, 3000, 4000, "--store-compression=none", "--memory-limit=64MiB")
+    links = [ask(m, "KV/Range", message((1, "k"), (2, "l"))) for _ in range(3)]
+    with links[0], links[1], links[2], Raw(m.endpoint) as raw:
+        until(lambda: samples(m)["etcd_network_client_grpc_sent_bytes_total"] > 30 * MIB, "lists")
+        raw.compact(raw.delete("k", "l").header[3])
+        expect(raw.call("/etcdserverpb.Maintenance/Defragment").code, 0)
+        expect(samples(m)["etcd_mvcc_db_total_size_in_bytes"] < MIB, True, "the space is free")
+        expect(len(spool_files(m)), 3)
+        rows = [row[:2] for row in kvs(read_response(links[0]))]
+        expect(rows == [(f"k{i:07d}", "v" * 4000) for i in range(3000)], True, f"{len(rows)} rows")
+        links[1].close()
+        until(lambda: len(spool_files(m)) == 1, "two files are closed")
+        expect(m.stop(), -signal.SIGTERM)
+
+
 def add(tap):
+    tap.case("stalled: a defragmentation passes lists beyond the memory for copies",
+             a_defragmentation_passes_lists_beyond_the_memory_for_copies)
     tap.case("stalled: a defragmentation passes an unread list, which stays whole",
              a_defragmentation_passes_an_unread_list)
     tap.case("stalled: RangeStreams hold no chunks", streams_hold_no_chunks)
