@@ -94,7 +94,8 @@ static struct bytes escape(struct arena *arena, struct bytes url, const struct u
     const bool whole = !u->unix_socket && url_check(url, NULL) == 0;
     const char *user = whole ? text + u->scheme.len + strlen("://") : host;
     const char *hash = whole ? memchr(text, '#', url.len) : NULL;
-    const char *fragment = hash == NULL ? end : hash + 1;
+    if (hash == end - 1) end = hash; /* Go drops an empty fragment */
+    const char *fragment = hash == NULL || hash == end ? end : hash + 1;
     char *out = put_text(copy, text, user);
     if (user < host) out = put_user(out, user, host - 1);
     for (size_t at = 0; at < u->authority.len;) {

@@ -101,6 +101,7 @@ static void a_url_gets_upstreams_escapes(void **state)
         {"http://u@m%c3%bcller:1", "http://u@m%C3%BCller:1"},
         {"http://a!%41:b:c@d@h:1#'[%7e", "http://a%21A:b%3Ac%40d@h:1#'[%7e"},
         {"http://@h:1?a b#'[%7e !", "http://@h:1?a b#%27%5B~%20!"},
+        {"http://h:1?#", "http://h:1?"},
         {"http://a b@h:1#%", "http://a b@h:1#%"},
         {"unix://\xc3\xbc:1", "unix://%C3%BC:1"},
         {"unix:\xc3\xbc:1", "unix:\xc3\xbc:1"},

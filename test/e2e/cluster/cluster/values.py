@@ -243,6 +243,10 @@ def founders_agree_on_a_user_and_a_fragment(folder):
     go_on(founders_with_a_second_url(folder, form, upstream()).start())
 
 
+def founders_agree_on_an_empty_fragment(folder):
+    founders_with_a_second_url(folder, "http://u:@127.0.0.1:{port}?#", upstream()).start()
+
+
 def founders_disagree_on_a_path_and_serve_nothing(folder):
     """Each kind takes the other for another cluster. Written with escapes, the path works."""
     cluster = founders_with_a_second_url(f"{folder}/raw", f"unix://{folder}/ü{{port}}", upstream())
@@ -369,7 +373,7 @@ def register(tap):
         tap.case("values: " + case.__name__.replace("_", " "), case)
     tap.long_case("values: founders agree with upstream on a host name that is not ASCII",
                   a_host_name_that_is_not_ascii, "ETCD_PEER")
-    for case in (founders_agree_on_a_user_and_a_fragment,
+    for case in (founders_agree_on_a_user_and_a_fragment, founders_agree_on_an_empty_fragment,
                  founders_disagree_on_a_path_and_serve_nothing):
         tap.long_case("values: " + case.__name__.replace("_", " "), case)
     tap.long_case("values: generated URLs get upstream's verdict", generated_urls)
