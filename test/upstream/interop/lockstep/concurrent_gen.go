@@ -90,6 +90,17 @@ func (d *drawer) span(limit int) (key, end []byte) {
 	return numberedKey(first), numberedKey(first + d.scale(limit))
 }
 
+// spoil sometimes returns an empty key, or a range that ends at or before its key.
+func (d *drawer) spoil(key, end []byte) ([]byte, []byte) {
+	switch {
+	case d.one(200):
+		return nil, end
+	case len(end) > len(keyPrefixEnd) && d.one(40):
+		return end, [][]byte{key, key, end}[d.IntN(3)]
+	}
+	return key, end
+}
+
 // revision is mostly recent, and sometimes near the compacted one or in the future.
 func (d *drawer) revision() int64 {
 	if d.one(3) {
@@ -140,6 +151,13 @@ func (d *drawer) put(key int) *pb.PutRequest {
 	return p
 }
 
+// oddPut may have no key.
+func (d *drawer) oddPut(key int) *pb.PutRequest {
+	p := d.put(key)
+	p.Key, _ = d.spoil(p.Key, nil)
+	return p
+}
+
 func (d *drawer) deletion(limit int) (q *pb.DeleteRangeRequest, first, end int) {
 	first = d.volatile()
 	q = &pb.DeleteRangeRequest{Key: numberedKey(first), PrevKv: d.one(2)}
@@ -147,14 +165,14 @@ func (d *drawer) deletion(limit int) (q *pb.DeleteRangeRequest, first, end int) 
 		return q, first, first + 1
 	}
 	end = first + d.scale(limit)
-	q.RangeEnd = numberedKey(end)
+	q.Key, q.RangeEnd = d.spoil(q.Key, numberedKey(end))
 	return q, first, end
 }
 
 // plainRange has only the options that RangeStream supports.
 func (d *drawer) plainRange(limit int) *pb.RangeRequest {
 	q := &pb.RangeRequest{Serializable: d.one(3), KeysOnly: d.one(4), CountOnly: d.one(10)}
-	q.Key, q.RangeEnd = d.span(limit)
+	q.Key, q.RangeEnd = d.spoil(d.span(limit))
 	if d.one(3) {
 		q.Limit = int64(d.scale(limit))
 	}
@@ -181,7 +199,7 @@ func (d *drawer) anyRange(limit int) *pb.RangeRequest {
 func (d *drawer) compare() *pb.Compare {
 	c := &pb.Compare{Result: pb.Compare_CompareResult(d.IntN(len(pb.Compare_CompareResult_name))),
 		Target: pb.Compare_CompareTarget(d.IntN(len(pb.Compare_CompareTarget_name)))}
-	c.Key, c.RangeEnd = d.span(wideRange)
+	c.Key, c.RangeEnd = d.spoil(d.span(wideRange))
 	switch c.Target {
 	case pb.Compare_VERSION:
 		c.TargetUnion = &pb.Compare_Version{Version: d.Int64N(4)}
@@ -214,7 +232,7 @@ func (d *drawer) operation(changed *changes, depth int) *pb.RequestOp {
 	case changed == nil:
 	case kind < 5:
 		if key := d.keyNumber(); changed.claim(key, key+1) || d.one(20) {
-			return putOp(d.put(key))
+			return putOp(d.oddPut(key))
 		}
 	case kind == 5:
 		if q, first, end := d.deletion(300); changed.claim(first, end) {
@@ -248,7 +266,7 @@ const (
 	hashKVPath = "/etcdserverpb.Maintenance/HashKV"
 )
 
-func (d *drawer) onePut() (string, proto.Message) { return putPath, d.put(d.keyNumber()) }
+func (d *drawer) onePut() (string, proto.Message) { return putPath, d.oddPut(d.keyNumber()) }
 
 func (d *drawer) oneDeletion() (string, proto.Message) {
 	q, _, _ := d.deletion(wideRange / 2)
@@ -329,6 +347,11 @@ func (d *drawer) leaseQuery() (string, proto.Message) {
 	return "/etcdserverpb.Lease/LeaseTimeToLive", q
 }
 
+// renewal leaves the short leases to expire. Its lease may be revoked, or not yet granted.
+func (d *drawer) renewal() (string, proto.Message) {
+	return keepAlivePath, &pb.LeaseKeepAliveRequest{ID: d.longLease() + 1}
+}
+
 type drawFunc func(*drawer) (string, proto.Message)
 
 var usualRequests = []struct {
@@ -338,7 +361,7 @@ var usualRequests = []struct {
 	{20, (*drawer).onePut}, {4, (*drawer).oneDeletion}, {15, (*drawer).oneRange},
 	{4, (*drawer).oneStream}, {25, (*drawer).mixedTxn}, {6, (*drawer).readOnlyTxn},
 	{8, (*drawer).scatteredPuts}, {6, (*drawer).refill}, {3, (*drawer).slowPut},
-	{4, (*drawer).grant}, {2, (*drawer).revoke}, {3, (*drawer).leaseQuery},
+	{4, (*drawer).grant}, {2, (*drawer).revoke}, {3, (*drawer).leaseQuery}, {4, (*drawer).renewal},
 }
 
 // mix is the character of a round.
@@ -373,7 +396,7 @@ func (d *drawer) request(m mix) (string, proto.Message) {
 // it milliseconds for each put.
 func (d *drawer) sender(request proto.Message) string {
 	switch request.(type) {
-	case *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
+	case *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest, *pb.LeaseKeepAliveRequest:
 		return root
 	}
 	costly := 0

@@ -22,6 +22,7 @@ import (
 
 const (
 	rangeStreamPath = "/etcdserverpb.KV/RangeStream"
+	keepAlivePath   = "/etcdserverpb.Lease/LeaseKeepAlive"
 	slowWindow      = 1 << 16
 	promptWindow    = 1 << 24
 	stallEvery      = 256 << 10 // bytes, on average
@@ -141,10 +142,22 @@ func (l *link) inward(response proto.Message) {
 	}
 }
 
+func (l *link) renew(ctx context.Context, request *pb.LeaseKeepAliveRequest) (proto.Message, error) {
+	stream, err := pb.NewLeaseClient(l.conn).LeaseKeepAlive(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_ = stream.Send(request) // Recv reports the error
+	return stream.Recv()
+}
+
 // invoke returns the chunks of a RangeStream as one RangeResponse, also beside an error.
 func (l *link) invoke(ctx context.Context, path string, request proto.Message) (proto.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
+	if path == keepAlivePath {
+		return l.renew(ctx, request.(*pb.LeaseKeepAliveRequest))
+	}
 	if path != rangeStreamPath {
 		response := responses[path]()
 		err := l.conn.Invoke(ctx, path, l.outward(request), response)

@@ -56,6 +56,8 @@ func outcomeOf(response proto.Message, err error) outcome {
 	case *pb.LeaseTimeToLiveResponse:
 		m.Header, revision, m.TTL = nil, 0, min(m.TTL, 1)
 		slices.SortFunc(m.Keys, bytes.Compare)
+	case *pb.LeaseKeepAliveResponse:
+		m.Header, revision = nil, 0
 	case *pb.LeaseLeasesResponse:
 		m.Header, revision = nil, 0
 		slices.SortFunc(m.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
@@ -68,7 +70,10 @@ func (c *record) decode(o outcome) *answer {
 	if path == rangeStreamPath {
 		path = rangePath
 	}
-	m := responses[path]()
+	var m proto.Message = &pb.LeaseKeepAliveResponse{}
+	if path != keepAlivePath {
+		m = responses[path]()
+	}
 	if err := proto.Unmarshal(o.response, m); err != nil {
 		panic(err) // encode() made it
 	}

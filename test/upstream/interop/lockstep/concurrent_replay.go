@@ -179,6 +179,13 @@ func isLinearizable(request proto.Message) bool {
 	return false
 }
 
+// reportsLeaseGone is true for a renewal with a TTL of 0, which must be current. Any other may come
+// from a leader that has yet to apply a revocation.
+func (c *record) reportsLeaseGone() bool {
+	return c.path == keepAlivePath && c.code == codes.OK &&
+		c.decode(c.outcome).msgs[0].(*pb.LeaseKeepAliveResponse).TTL == 0
+}
+
 // place returns the decided calls without an entry, by the start of their windows. Among them are
 // the writes that were refused before they were proposed, which upstream must refuse too.
 func place(r *round, calls []*record) (reads []*placedRead, err error) {
@@ -194,10 +201,12 @@ func place(r *round, calls []*record) (reads []*placedRead, err error) {
 			continue
 		}
 		read := &placedRead{record: c, last: len(calls), difference: "its revision is outside that window"}
+		// The proxy shares a renewal that is in flight.
+		current := isLinearizable(c.request) || r.cluster.proxy == nil && c.reportsLeaseGone()
 		for _, w := range calls {
 			if w != nil && w.sent > c.done {
 				read.last = min(read.last, w.position-1)
-			} else if w != nil && !w.undecided && w.done < c.sent && isLinearizable(c.request) {
+			} else if w != nil && !w.undecided && w.done < c.sent && current {
 				read.first = w.position
 			}
 		}
@@ -211,7 +220,7 @@ func place(r *round, calls []*record) (reads []*placedRead, err error) {
 func (o *oracle) try(ctx context.Context, read *placedRead) bool {
 	state := [3]int64{int64(o.rules) + 1}
 	switch read.request.(type) {
-	case *pb.LeaseLeasesRequest:
+	case *pb.LeaseLeasesRequest, *pb.LeaseKeepAliveRequest:
 		state[1] = int64(o.leases)
 	case *pb.LeaseTimeToLiveRequest:
 		state[1], state[2] = int64(o.leases), o.revision

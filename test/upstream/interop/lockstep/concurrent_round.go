@@ -105,7 +105,8 @@ func identity(request proto.Message) string {
 
 func isRead(request proto.Message) bool {
 	switch q := request.(type) {
-	case *pb.RangeRequest, *pb.HashKVRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
+	case *pb.RangeRequest, *pb.HashKVRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest,
+		*pb.LeaseKeepAliveRequest:
 		return true
 	case *pb.TxnRequest:
 		return allRanges(q, func(*pb.RangeRequest) bool { return true })

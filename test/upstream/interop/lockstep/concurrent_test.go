@@ -42,6 +42,34 @@ func TestConcurrentFields(t *testing.T) {
 	}
 }
 
+func TestConcurrentOddities(t *testing.T) {
+	d := &drawer{Rand: rand.New(rand.NewPCG(1, 1)), shared: &keyspace{}}
+	seen := map[string]bool{}
+	for range 5000 {
+		_, request := d.request(mix{})
+		eachMessage(request.ProtoReflect(), func(m protoreflect.Message) {
+			name := string(m.Descriptor().Name())
+			seen[name] = true
+			if q, is := m.Interface().(interface{ GetKey() []byte }); is && len(q.GetKey()) == 0 {
+				seen["empty "+name] = true
+			}
+			if q, is := m.Interface().(interface {
+				GetKey() []byte
+				GetRangeEnd() []byte
+			}); is && len(q.GetRangeEnd()) > 1 && string(q.GetRangeEnd()) < string(q.GetKey()) {
+				seen["inverted "+name] = true
+			}
+		})
+	}
+	for _, name := range []string{"LeaseKeepAliveRequest", "empty PutRequest", "empty RangeRequest",
+		"empty DeleteRangeRequest", "empty Compare", "inverted RangeRequest",
+		"inverted DeleteRangeRequest", "inverted Compare"} {
+		if !seen[name] {
+			t.Errorf("no %s is drawn", name)
+		}
+	}
+}
+
 // change alters the first successful call that `fits`.
 func change(calls []*record, fits func(*record) bool, alter func(*record)) {
 	i := slices.IndexFunc(calls, func(c *record) bool { return c.code == codes.OK && fits(c) })
