@@ -1,10 +1,15 @@
 """Rows of doc/differences.md, and rules of the lockstep comparison, that touch replicated state or
 files. Each case takes upstream through the code that later reads the difference."""
 import contextlib
+import http.client
+import json
 import os
+import shutil
 import subprocess
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
+from contenders import b64, post
+from disks import volume
 from handover import expect_equal_tables, go_on, join, leave
 from harness import BIN, expect, expect_in, until
 from raw import KV, MAINTENANCE, Raw, message, one, op_delete, op_put, txn
@@ -219,6 +224,69 @@ def an_unknown_alarm_action_ends_only_its_proposer(folder, variable):
     go_on(cluster)
 
 
+def upstream_starts_on_short_segments(folder, variable):
+    """On a small disk we write segments of 4 MiB, and keep none from before the last snapshot."""
+    cluster = Cluster(folder, "--bcrypt-cost=4", size=1)
+    member = cluster[0]
+    usual_data, usual_flags = member.data, member.flags
+    with volume(folder, "tmpfs", 140) as path:
+        member.data, member.flags = f"{path}/data", (*usual_flags, "--snapshot-count=20")
+        member.start()
+
+        def is_purged():
+            with Raw(member.endpoint) as raw:
+                for _ in range(10):
+                    raw.compact(raw.put("k", "v" * 500000).header[3], physical=True)
+            segments = [name for name in os.listdir(f"{member.data}/member/wal") if ".wal" in name]
+            return int(min(segments).split("-")[0], 16) > 1
+        until(is_purged, "the third segment is the oldest")
+        expect_in("keeping only the newest WAL segment", member.log())
+        member.insist("put", "k", "last")
+        member.kill()
+        shutil.copytree(member.data, usual_data)
+    member.data, member.flags = usual_data, usual_flags
+    to_upstream(member, upstream(variable),
+                *(["--target-version=3.6"] if variable == "ETCD_36" else []))
+    expect(member.insist("get", "k"), "k\nlast\n")
+    go_on(cluster, upstream(variable))
+
+
+def upstream_applies_the_requests_that_only_we_make(folder, variable):
+    cluster = Cluster(folder, LAX, "--bcrypt-cost=4", programs=[upstream(variable), None]).start()
+    ours = cluster[1]
+    call(ours, "/etcdserverpb.Auth/UserAdd",
+         message((1, "none"), (2, "dropped"), (3, message((1, True)))))
+    lease = post(ours, "lease/grant", {"TTL": 3600})["ID"]
+    for _ in range(2):  # the repeat adopts the key
+        leader = post(ours, "election/campaign", {"name": b64("e"), "lease": lease})["leader"]
+    post(ours, "election/proclaim", {"leader": {**leader, "lease": 0}, "value": b64("v")})
+    other = post(ours, "lease/grant", {"TTL": 3600})["ID"]
+    with contextlib.closing(http.client.HTTPConnection(ours.endpoint)) as waiter:
+        waiter.request("POST", "/v3/lock/lock", json.dumps({"name": b64("e"), "lease": other}))
+        until(lambda: ours.insist("get", f"e/{int(other):x}"), "a waiter")
+    until(lambda: not ours.insist("get", f"e/{int(other):x}"), "its withdrawal")
+    for _ in range(2):  # within a second, upstream would derive the same ID again
+        added = ours.insist("member", "add", "l", "--learner", f"--peer-urls=unix://{folder}/l")
+        ours.insist("member", "remove", added.split()[1])
+    expect_equal_tables(cluster)
+    go_on(cluster, upstream(variable))
+
+
+def upstream_follows_a_rejoin(folder, variable):
+    cluster = Cluster(folder, "--bcrypt-cost=4", programs=[None, None, upstream(variable)])
+    leader, wiped, _ = cluster.members
+    for member in (leader, wiped):
+        member.flags += ("--auto-rejoin",)
+    cluster.start().make_leader(leader)
+    leader.insist("put", "k", "v")
+    old = wiped.id
+    wiped.kill()
+    shutil.rmtree(wiped.data)
+    wiped.known_id = None
+    expect(wiped.start().id != old, True, "a new ID")
+    go_on(cluster, upstream(variable))
+
+
 def register(tap):
     tap.case("harmless: a missing auth revision is hashed", a_missing_auth_revision_is_hashed)
     tap.long_case("harmless: a missing auth revision is hashed as upstream's",
@@ -230,6 +298,8 @@ def register(tap):
     for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
         for case in (a_compaction_at_zero_raises_no_alarm, upstream_finishes_our_compaction,
                      upstream_takes_a_cluster_that_we_have_forced,
-                     an_unknown_alarm_action_ends_only_its_proposer):
+                     an_unknown_alarm_action_ends_only_its_proposer,
+                     upstream_starts_on_short_segments, upstream_follows_a_rejoin,
+                     upstream_applies_the_requests_that_only_we_make):
             tap.long_case(f"harmless: beside {version}, {case.__name__.replace('_', ' ')}", case,
                           variable)
