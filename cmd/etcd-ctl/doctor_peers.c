@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "base/url.h"
 #include "doctor_exam.h"
 #include "net/blocking.h"
@@ -97,8 +98,9 @@ static void judge_spelling(struct exam *x, const Etcdserverpb__MemberListRespons
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *m = list->members[i];
         for (size_t k = 0; k < m->n_peerurls; k++) {
-            struct errmsg why;
-            if (url_check(bytes_str(m->peerurls[k]), &why) == 0) continue;
+            const struct bytes url = bytes_str(m->peerurls[k]);
+            struct errmsg why = {"it begins or ends with white space"};
+            if (text_trim(url).len == url.len && url_check(url, &why) == 0) continue;
             exam_find(x, DOCTOR_WARNING, NULL,
                       "correct it with `member update ID --peer-urls URL`, and in the settings",
                       "upstream's members would panic at a peer URL of member %" PRIx64 ": %s",

@@ -44,7 +44,9 @@ int member_check_new(const struct member *m, struct errmsg *em)
 bool member_has_bad_peer_url(const struct member *m)
 {
     for (size_t i = 0; i < m->peer_url_count; i++) {
-        if (url_check(m->peer_urls[i], NULL) < 0) return true;
+        /* Upstream's prober, unlike its transport, does not trim a stored URL. */
+        const struct bytes url = m->peer_urls[i];
+        if (url_check(url, NULL) < 0 || text_trim(url).len != url.len) return true;
     }
     return false;
 }

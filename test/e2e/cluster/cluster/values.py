@@ -204,14 +204,28 @@ def urls_are_dialled_however_they_are_spelled(folder):
 
 def upstream_stores_spellings_and_the_members_move(folder, variable):
     cluster = Cluster(folder, programs=[upstream(variable)] * 3).start()
-    for number, member in enumerate(cluster.members):
-        url = spellings(member)[number % 2]
+    for member in cluster.members:
+        url = member.peer_url.upper()
         expect(call(cluster[0], CLUSTER + "MemberUpdate", (1, member.id), (2, url)).status, OK)
     for member in cluster.members:
         member.stop()
         member.program = os.path.join(BIN, "etcd-server")
         member.start().insist("put", "moved", member.name)
     go_on(cluster)
+
+
+def upstream_crashes_at_blanks_and_we_take_over(folder, variable):
+    """Its prober panics at the first probe of such a URL, 5 s after the update."""
+    cluster = Cluster(folder, STEADY, "--bcrypt-cost=4", programs=[upstream(variable)] * 3).start()
+    first, *others = cluster.members
+    call(first, CLUSTER + "MemberUpdate", (1, first.id), (2, spellings(first)[0]))
+    for member in others:
+        until(lambda m=member: "/raft/probing" in m.log() and not m.running, f"{member} panics")
+    for member in cluster.members:
+        member.kill()
+        member.program = os.path.join(BIN, "etcd-server")
+    cluster.start()[0].insist("member", "update", first.hex_id, f"--peer-urls={first.peer_url}")
+    go_on(cluster, upstream(variable))
 
 
 def a_host_name_that_is_not_ascii(folder, variable=None):
@@ -300,7 +314,7 @@ def snapshots(member):
 
 
 def correct(cluster, kind):
-    if kind == "URL":
+    if kind in ("URL", "blank"):
         cluster[0].insist("member", "update", cluster[1].hex_id,
                           f"--peer-urls={cluster[1].peer_url}")
     if kind == "role":
@@ -311,6 +325,13 @@ def a_joiner_gets_the_store(folder, kind):
     cluster = Cluster(folder, STEADY, LAX, size=2).start()
     if kind == "URL":
         store_urls(cluster, cluster[1], [bracketed(cluster[1])])
+    elif kind == "blank":
+        update = (1, cluster[1].id), (2, spellings(cluster[1])[0])
+        expect(call(cluster[0], CLUSTER + "MemberUpdate", *update).status, OK)
+        expect(listed(cluster[0], cluster[1])["peerURLs"], [cluster[1].peer_url])
+        store_urls(cluster, cluster[1], spellings(cluster[1])[:1])
+        expect_in("ends with white space", cluster[0].ctl("--command-timeout=60s", "doctor",
+                                                          check=False).stdout)
     elif kind == "name":
         store_name(cluster, cluster[1])
     else:
@@ -358,7 +379,7 @@ def what_0_3_0_stored_never_reaches_upstream(folder, kind, corrects_early):
 
 
 def register(tap):
-    for kind in ("URL", "name", "role"):
+    for kind in ("URL", "blank", "name", "role"):
         tap.case(f"values: after a bad {kind}, a joiner gets the store", a_joiner_gets_the_store,
                  kind)
     for kind, early in (("URL", False), ("URL", True), ("name", False), ("role", False),
@@ -382,3 +403,5 @@ def register(tap):
     for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
         tap.long_case(f"values: {version} stores odd spellings, and the members move",
                       upstream_stores_spellings_and_the_members_move, variable)
+        tap.long_case(f"values: {version} crashes at blanks around a URL, and we take over",
+                      upstream_crashes_at_blanks_and_we_take_over, variable)
