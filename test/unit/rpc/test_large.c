@@ -561,6 +561,73 @@ static void half_of_the_limit_is_kept_for_clients_that_read(void **state)
     end_whole_range(&w);
 }
 
+static _Atomic uint64_t file_bytes;
+static uint64_t spare_bytes;
+static unsigned file_jobs;
+
+static bool spares_space(void *arg, uint64_t bytes)
+{
+    return bytes <= spare_bytes;
+}
+
+static void work_at_once(void *arg, struct rpc_job *job)
+{
+    file_jobs++;
+    job->work(job);
+    loop_post(job->wait.loop, &job->wait.task);
+}
+
+/* The response does not fit into memory, and is read a little just before half its time is over. */
+static void begin_slow_with_files(struct world *w, const char *dir, uint64_t spare)
+{
+    begin_stalled(w, ask_range, VALUE_BYTES);
+    w->member.spool_dir = dir;
+    w->member.spooled_file_bytes = &file_bytes;
+    w->member.spares_space = spares_space;
+    w->member.work = work_at_once;
+    spare_bytes = spare;
+    file_jobs = 0;
+    client_speaks(w);
+    server_speaks(w);
+    pass_ms(w, READ_PIN_MAX_MS / 2);
+}
+
+static void end_with_files(struct world *w)
+{
+    exchange(w);
+    while (file_bytes > 0 || !w->over) {
+        client_speaks(w);
+        server_speaks(w);
+    }
+    end_whole_range(w);
+}
+
+static void beyond_the_limit_a_slow_reader_gets_its_range_from_a_file(void **state)
+{
+    struct world w;
+    begin_slow_with_files(&w, P_tmpdir, UINT64_MAX);
+    pass_ms(&w, 0);
+    pass_ms(&w, 0);
+    client_speaks(&w); /* it has room during the copy */
+    server_speaks(&w);
+    await_compaction(&w);
+    assert_true(file_bytes > 0);
+    end_with_files(&w);
+}
+
+static void without_a_file_the_compaction_waits_for_the_reader(void **state)
+{
+    for (unsigned has_space = 0; has_space < 2; has_space++) {
+        struct world w;
+        begin_slow_with_files(&w, "/dev/null/none", has_space ? UINT64_MAX : VALUE_BYTES);
+        pass_ms(&w, 0);
+        pass_ms(&w, 0);
+        assert_int_equal(file_jobs, has_space);
+        assert_false(compaction_begins(&w));
+        end_with_files(&w);
+    }
+}
+
 /* --- in-process calls ------------------------------------------------------------------------- */
 
 static void count_ready(void *arg)
@@ -639,6 +706,8 @@ int main(void)
         cmocka_unit_test(a_copy_that_nobody_reads_is_freed),
         cmocka_unit_test(beyond_the_limit_a_stalled_response_is_reset),
         cmocka_unit_test(half_of_the_limit_is_kept_for_clients_that_read),
+        cmocka_unit_test(beyond_the_limit_a_slow_reader_gets_its_range_from_a_file),
+        cmocka_unit_test(without_a_file_the_compaction_waits_for_the_reader),
         cmocka_unit_test(an_in_process_call_gets_the_same_response),
         cmocka_unit_test(an_in_process_response_whose_rows_went_fails),
     };

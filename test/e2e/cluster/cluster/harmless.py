@@ -229,7 +229,7 @@ def upstream_starts_on_short_segments(folder, variable):
     cluster = Cluster(folder, "--bcrypt-cost=4", size=1)
     member = cluster[0]
     usual_data, usual_flags = member.data, member.flags
-    with volume(folder, "tmpfs", 140) as path:
+    with volume(folder, "tmpfs", 110) as path:
         member.data, member.flags = f"{path}/data", (*usual_flags, "--snapshot-count=20")
         member.start()
 
@@ -239,7 +239,7 @@ def upstream_starts_on_short_segments(folder, variable):
                     raw.compact(raw.put("k", "v" * 500000).header[3], physical=True)
             segments = [name for name in os.listdir(f"{member.data}/member/wal") if ".wal" in name]
             return int(min(segments).split("-")[0], 16) > 1
-        until(is_purged, "the third segment is the oldest")
+        expect(any(is_purged() for _ in range(60)), True, "the first two segments are deleted")
         expect_in("keeping only the newest WAL segment", member.log())
         member.insist("put", "k", "last")
         member.kill()
