@@ -8,8 +8,9 @@
 
 /* Linux silently cuts each call to a limit of the device, by default at least 128 kB. So an extent
  * is asked for in ever smaller calls, which skip the pages that are already being read. */
+enum { CALL_BYTES_MIN = 128 * 1024 };
 static const size_t CALL_BYTES[] = {EXTENT_BYTES, EXTENT_BYTES / 4, EXTENT_BYTES / 16,
-                                    EXTENT_BYTES / 32};
+                                    CALL_BYTES_MIN};
 
 static bool uses_mincore; /* a filter of system calls holds for the whole process */
 
@@ -37,19 +38,79 @@ static bool lacks_pages(const struct extents *e, uintptr_t from)
     return start < end && !extents_are_cached(start, end - start);
 }
 
-/* Without a disk, `from` is an address. The advice does no harm outside the map. */
-static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)
+/* --- asking; without a disk, `from` is an address --------------------------------------------- */
+
+static _Thread_local const struct pace_steps *own_steps;
+
+void extents_follow(const struct pace_steps *steps)
 {
-    for (size_t i = 0; i < sizeof CALL_BYTES / sizeof *CALL_BYTES; i++) {
-        for (uint64_t at = from; at < from + EXTENT_BYTES; at += CALL_BYTES[i]) {
-            if (disk != NULL) {
-                disk->prefetch(disk->arg, file, at, CALL_BYTES[i]);
-            } else {
-                (void)madvise((void *)(uintptr_t)at, CALL_BYTES[i], MADV_WILLNEED);
-            }
+    own_steps = steps;
+}
+
+/* The advice does no harm outside the map. */
+static void advise(const struct disk *disk, struct disk_file *file, uint64_t from, uint64_t until,
+                   size_t call_bytes)
+{
+    for (uint64_t at = from; at < until; at += call_bytes) {
+        const size_t bytes = until - at < call_bytes ? (size_t)(until - at) : call_bytes;
+        if (disk != NULL) {
+            disk->prefetch(disk->arg, file, at, bytes);
+        } else {
+            (void)madvise((void *)(uintptr_t)at, bytes, MADV_WILLNEED);
         }
     }
 }
+
+/* Errors are left to the reader that needs the page. Touching the map instead would raise SIGBUS
+ * for an unreadable page that nobody needs. */
+static void await(const struct disk *disk, struct disk_file *file, uint64_t from, uint64_t until)
+{
+    enum { POPULATE_READ = 22 }; /* since Linux 5.14; older headers lack its name */
+    if (disk == NULL) {
+        (void)madvise((void *)(uintptr_t)from, (size_t)(until - from), POPULATE_READ);
+        return;
+    }
+    uint8_t byte = 0;
+    size_t got = 1;
+    for (uint64_t at = from; at < until && got == 1; at += DISK_PAGE_BYTES) {
+        if (disk->read(disk->arg, file, at, &byte, 1, &got) < 0) return;
+    }
+}
+
+/* Reads in steps while the thread has to make them. Returns where it has stopped. */
+static uint64_t read_in_steps(const struct disk *disk, struct disk_file *file, uint64_t from,
+                              uint64_t until)
+{
+    const struct pace_steps *steps = own_steps;
+    while (steps != NULL && from < until) {
+        const size_t bytes = (size_t)steps->units(steps->arg, PACE_READS) * PACE_UNIT_BYTES;
+        if (bytes == 0) break;
+        const uint64_t end = until - from < bytes ? until : from + bytes;
+        steps->begin(steps->arg);
+        advise(disk, file, from, end, bytes);
+        advise(disk, file, from, end, CALL_BYTES_MIN);
+        await(disk, file, from, end);
+        steps->end(steps->arg, PACE_READS);
+        from = end;
+    }
+    return from;
+}
+
+void extents_ask_map(uintptr_t from, size_t bytes)
+{
+    const uint64_t until = from + bytes;
+    advise(NULL, NULL, read_in_steps(NULL, NULL, from, until), until, CALL_BYTES_MIN);
+}
+
+static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)
+{
+    const uint64_t until = from + EXTENT_BYTES;
+    from = read_in_steps(disk, file, from, until);
+    for (size_t i = 0; i < sizeof CALL_BYTES / sizeof *CALL_BYTES; i++)
+        advise(disk, file, from, until, CALL_BYTES[i]);
+}
+
+/* --- meeting ---------------------------------------------------------------------------------- */
 
 /* Asks for the following extent too, which the device reads while the scan works. */
 static void meet(struct extents *e, const struct disk *disk, struct disk_file *file, uint64_t at)

@@ -13,6 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/pace.h"
 #include "env/disk.h"
 
 enum {
@@ -27,10 +28,18 @@ struct extents {
     uintptr_t start, end; /* of the map's used pages; set before extents_meet_map() */
 };
 
-/* Note that the scan is at `offset` of a file, or at an address in a map of it. Neither waits. */
+/* Note that the scan is at `offset` of a file, or at an address in a map of it. They wait only
+ * in a thread that follows steps. */
 void extents_meet_file(struct extents *e, const struct disk *disk, struct disk_file *file,
                        uint64_t offset);
 void extents_meet_map(struct extents *e, const void *address);
+
+/* The calling thread's read-ahead follows `steps` from now on, which is borrowed until a call with
+ * NULL. */
+void extents_follow(const struct pace_steps *steps);
+
+/* Starts the reads for these whole pages of a map, which may exceed it. Waits as the two above. */
+void extents_ask_map(uintptr_t from, size_t bytes);
 
 /* Returns true if these whole pages of a map, at most EXTENT_BYTES, are all in memory. That is far
  * cheaper than asking for pages that are there. Returns false outside the map. */

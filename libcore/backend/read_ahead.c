@@ -1,14 +1,11 @@
 /* Read-ahead for a cursor of the store; see read_ahead.h. */
 #include "backend/read_ahead.h"
 
-#include <sys/mman.h>
-
 #include "backend/extents.h"
 #include "base/assert.h"
 
 enum {
     RUN_MIN = 2,      /* a single row can cross into the next block, so one step shows no scan */
-    CALL_BLOCKS = 2,  /* Linux cuts a call to the device's read-ahead, by default 128 kB */
     BEHIND_BLOCKS = 8 /* a scan returns to its leaf from the overflow pages that follow it */
 };
 
@@ -33,12 +30,7 @@ unsigned read_ahead_move(struct read_ahead *a, uintptr_t block)
 
 static void ask(uintptr_t block, uintptr_t until)
 {
-    for (; block < until; block += CALL_BLOCKS) {
-        const size_t count = until - block < CALL_BLOCKS ? until - block : CALL_BLOCKS;
-        /* Only advice, which does no harm beyond the end of the map. */
-        (void)madvise((void *)(block * READ_AHEAD_BLOCK_BYTES), count * READ_AHEAD_BLOCK_BYTES,
-                      MADV_WILLNEED);
-    }
+    extents_ask_map(block * READ_AHEAD_BLOCK_BYTES, (until - block) * READ_AHEAD_BLOCK_BYTES);
 }
 
 void read_ahead_enter(struct read_ahead *a, uintptr_t block)

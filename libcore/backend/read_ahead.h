@@ -26,7 +26,7 @@ struct read_ahead {
 /* Notes a move to another block. Returns the number of blocks before `a->until` to ask for. */
 unsigned read_ahead_move(struct read_ahead *a, uintptr_t block);
 
-/* Makes that move, and starts the reads without waiting for them. */
+/* Makes that move, and starts the reads as extents_ask_map() does. */
 void read_ahead_enter(struct read_ahead *a, uintptr_t block);
 
 /* Starts the reads for one long record in the map, as format 1 has them. */

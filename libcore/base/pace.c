@@ -1,5 +1,81 @@
-/* The share of time that each kind of background work gets (base/pace.h). */
+/* The size of background work's steps, and its share of time (base/pace.h). */
 #include "base/pace.h"
+
+/* --- steps ------------------------------------------------------------------------------------ */
+
+#define SERVES_NS UINT64_C(2000000000)  /* after a commit */
+#define LATE_NS   UINT64_C(10000000000) /* for which a late sync is remembered */
+
+enum {
+    SLOW_NS = 500 * 1000,          /* of a usual sync; a local SSD is below it */
+    STEP_NS_MIN = 3 * 1000 * 1000, /* shorter steps gain less than scheduling costs */
+    FIRST_UNITS = 4
+};
+
+/* A step may hold a sync up for this long. A sync that takes longer is late. */
+static uint64_t step_ns(uint64_t usual_ns)
+{
+    return 2 * usual_ns > STEP_NS_MIN ? 2 * usual_ns : STEP_NS_MIN;
+}
+
+/* The usual time falls quickly and rises slowly, so it stays near the quickest syncs. A sync beside
+ * a step never raises it, or longer steps would justify themselves. */
+static uint64_t next_usual_ns(uint64_t usual_ns, uint64_t took_ns, bool beside_step)
+{
+    enum { FALL = 4, RISE = 32 };
+    if (usual_ns == 0) return took_ns;
+    if (took_ns < usual_ns) return usual_ns - (usual_ns - took_ns) / FALL;
+    if (beside_step) return usual_ns;
+    return usual_ns + (took_ns < 2 * usual_ns ? took_ns - usual_ns : usual_ns) / RISE;
+}
+
+void pace_synced(struct pace_budget *b, uint64_t now_ns, uint64_t took_ns, bool serves)
+{
+    const uint64_t usual_ns = atomic_load(&b->usual_ns);
+    const bool beside_step = atomic_exchange(&b->stepped, false);
+    atomic_store(&b->usual_ns, next_usual_ns(usual_ns, took_ns, beside_step));
+    if (serves) atomic_store(&b->serves_until_ns, now_ns + SERVES_NS);
+    if (usual_ns != 0 && took_ns > step_ns(usual_ns))
+        atomic_store(&b->late_until_ns, now_ns + LATE_NS);
+}
+
+bool pace_is_slow(const struct pace_budget *b)
+{
+    return atomic_load(&b->usual_ns) >= SLOW_NS;
+}
+
+/* On a slow disk, the first late sync would already be the stall that is to be avoided. */
+bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk)
+{
+    if (now_ns >= atomic_load(&b->serves_until_ns)) return false;
+    return (same_disk && pace_is_slow(b)) || now_ns < atomic_load(&b->late_until_ns);
+}
+
+unsigned pace_units(const struct pace_budget *b, enum pace_io io)
+{
+    const unsigned units = atomic_load(&b->units[io]);
+    return units != 0 ? units : FIRST_UNITS;
+}
+
+/* Steps grow slowly, because a volume serves a burst at full speed before it throttles. Of two jobs
+ * that end a step together, either one's result will do. */
+void pace_stepped(struct pace_budget *b, enum pace_io io, uint64_t took_ns)
+{
+    enum { CACHED = 4, GROWTH = 16 };
+    const uint64_t usual_ns = atomic_load(&b->usual_ns);
+    uint64_t units = pace_units(b, io);
+    if (took_ns < usual_ns / CACHED) return; /* it has not reached the device */
+    if (took_ns > step_ns(usual_ns)) {
+        units = units * step_ns(usual_ns) / took_ns;
+    } else {
+        units += units / GROWTH + 1;
+    }
+    if (units > PACE_UNITS_MAX) units = PACE_UNITS_MAX;
+    atomic_store(&b->units[io], units > 0 ? (unsigned)units : 1);
+    atomic_store(&b->stepped, true);
+}
+
+/* --- pauses ----------------------------------------------------------------------------------- */
 
 /* Somebody waits for a copy, so one slow step must not stop it for long. */
 enum { COPY_PAUSE_NS_MAX = 100 * 1000 * 1000 };

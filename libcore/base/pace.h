@@ -1,11 +1,60 @@
-/* How long background work rests after a step, so that requests get the disk and a processor.
+/* How much background work does in one step, and how long it rests after it, so that requests get
+ * the disk and a processor (doc/decisions/pacing.md).
  *
- * The pause is a multiple of the step's own time, which suits every disk; a fixed rate does not.
- * The caller decides whether there is anybody to rest for. Pure; any thread. */
+ * Both follow from measured times, which suits every disk; a fixed rate does not.
+ * Pure; any thread, unless a comment says otherwise. */
 #ifndef BASE_PACE_H
 #define BASE_PACE_H
 
+#include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
+
+/* --- steps ------------------------------------------------------------------------------------ */
+
+/* A step is what a job has in flight at the device before it waits for all of it. It is counted in
+ * units: one for each started PACE_UNIT_BYTES of each request. */
+enum { PACE_UNIT_BYTES = 64 * 1024, PACE_UNITS_MAX = 64 };
+
+enum pace_io { PACE_READS, PACE_WRITES, PACE_IO_COUNT };
+
+/* What all background jobs of a member share. All zeros is the beginning. */
+struct pace_budget {
+    _Atomic uint64_t usual_ns;        /* of a WAL sync without background work; 0: unknown */
+    _Atomic uint64_t serves_until_ns; /* entries have committed recently */
+    _Atomic uint64_t late_until_ns;   /* a WAL sync has been late recently */
+    atomic_uint units[PACE_IO_COUNT]; /* of a step that yields; 0: none has been made */
+    atomic_bool stepped;              /* since the last WAL sync */
+};
+
+/* Notes a WAL sync that has just ended. `serves`: an entry has committed since the one before.
+ * Thread: the WAL's. */
+void pace_synced(struct pace_budget *b, uint64_t now_ns, uint64_t took_ns, bool serves);
+
+/* Returns true if the WAL's disk is so slow that a queue of requests would be felt. */
+bool pace_is_slow(const struct pace_budget *b);
+
+/* Returns true if clients write, and their syncs would wait behind a job's requests. `same_disk`:
+ * the WAL and the store are on one file system. */
+bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk);
+
+/* Returns the size of a step that yields, from 1 to PACE_UNITS_MAX. */
+unsigned pace_units(const struct pace_budget *b, enum pace_io io);
+
+/* Notes that such a step took `took_ns`, and adapts the size of the next ones. */
+void pace_stepped(struct pace_budget *b, enum pace_io io, uint64_t took_ns);
+
+/* How the code that reads and writes for a job learns the size of its steps, and reports them. */
+struct pace_steps {
+    /* Returns the units of the next step, or 0 if the job need not make steps now. */
+    unsigned (*units)(void *arg, enum pace_io io);
+    /* A step is about to be handed to the device, and the device has finished it. */
+    void (*begin)(void *arg);
+    void (*end)(void *arg, enum pace_io io);
+    void *arg;
+};
+
+/* --- pauses ----------------------------------------------------------------------------------- */
 
 enum pace_job {
     PACE_DEFRAGMENT, /* copying the store into a new file */

@@ -100,6 +100,7 @@ struct rpc_job {
     struct rpc_wait wait; /* first */
     void (*work)(struct rpc_job *job);
     atomic_bool unwanted; /* nobody waits for it any more: `work` may stop early */
+    bool background;      /* it scans the store, and its reads yield to the WAL */
 };
 
 /* Results of the checks behind /livez and /readyz, and of /health; written by all io threads. */

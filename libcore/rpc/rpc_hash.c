@@ -123,6 +123,7 @@ static bool hash_new(struct rpc_call *c, bool of_keys, int64_t revision)
     *h = (struct hash){.of_keys = of_keys, .revision = revision, .rc = 1};
     h->yields = atomic_fetch_add(&c->t->member->times->hashes_open, 1) < YIELDING_MAX;
     c->state = h;
+    c->job.background = true;
     return true;
 }
 

@@ -269,6 +269,7 @@ void rpc__snapshot(struct rpc_call *c, struct bytes msg)
     }
     *s = (struct snapshot){.call = c, .start_ns = m->clock->mono_ns(m->clock->arg)};
     c->state = s;
+    c->job.background = true;
     rpc__set_queue(c, PIECE_BYTES); /* one piece travels while the next is made */
     if (atomic_fetch_add(&m->times->snapshots_open, 1) < SNAPSHOT_STREAMS_MAX) {
         rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);

@@ -20,10 +20,13 @@ int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer 
     struct errmsg em = {""};
     int rc = mvcc_hash_open(s->mvcc, revision, &hash);
     if (rc < 0) return rc;
+    struct server_job job;
+    server__job_begin(s, &job, NULL);
     do {
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
         rc = stopping ? E_STOPPED : mvcc_hash_step(&hash, HASH_ROWS_PER_STEP, &em);
     } while (rc > 0);
+    server__job_end(&job);
     *out = hash.answer;
     mvcc_hash_close(&hash);
     return rc;

@@ -73,23 +73,29 @@ static bool unasked_ending(void *arg)
     return atomic_load(&s->phase) >= SERVER_DRAINING || ending(s);
 }
 
-/* The log's syncs share the disk with ours: writers have it, and a processor, for most of the time. */
-static int step(struct server *s, struct store_item *item)
+/* Writers get a processor for most of the time. A step that has yielded the disk owes no pause for
+ * that time. */
+static int step(struct server *s, struct store_item *item, const struct server_job *job)
 {
     uint64_t log_bytes = counter_get(&s->counts.wal_bytes);
     uint64_t start_ns = now_ns(s);
+    const uint64_t yielded_ns = job->yielded_ns;
     int rc = backend_defrag_step(item->copy, STEP_ROWS, &item->em);
-    if (rc != 1 || counter_get(&s->counts.wal_bytes) == log_bytes) return rc;
-    thread_pause(pace_pause_ns(PACE_DEFRAGMENT, now_ns(s) - start_ns));
+    if (rc != 1 || counter_get(&s->counts.wal_bytes) == log_bytes || server__hurries(s)) return rc;
+    const uint64_t worked_ns = now_ns(s) - start_ns - (job->yielded_ns - yielded_ns);
+    thread_pause(pace_pause_ns(PACE_DEFRAGMENT, worked_ns));
     return rc;
 }
 
 static void work_copy(struct work *w)
 {
     struct store_item *item = LIST_OBJECT(w, struct store_item, release);
+    struct server_job job;
     item->rc = 1;
+    server__job_begin(item->s, &job, NULL);
     while (item->rc == 1)
-        item->rc = step(item->s, item);
+        item->rc = step(item->s, item, &job);
+    server__job_end(&job);
     bool put = thread_queue_put(&item->s->store.queue, &item->link);
     ASSERT(put); /* it is closed when the workers have ended */
 }
@@ -197,9 +203,10 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     if (item->rc == 0) {
         server__old_store_drop(s, old);
         (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &old->file);
-        server__disk_enter(s, &s->store.calls);
+        struct server_job job;
+        server__job_begin(s, &job, &s->store.calls);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
-        server__disk_leave(&s->store.calls);
+        server__job_end(&job);
         if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
         backend_defrag_drop(item->copy);

@@ -131,8 +131,12 @@ static void run_job(struct work *w)
     struct job_item *item =
         (struct job_item *)(void *)((char *)w - offsetof(struct job_item, work));
     struct rpc_job *job = item->job;
+    struct server_job paced;
+    const bool background = job->background;
+    if (background) server__job_begin(item->s, &paced, NULL);
     alloc_free(item->s->alloc, item, sizeof *item);
     job->work(job);
+    if (background) server__job_end(&paced);
     loop_post(job->wait.loop, &job->wait.task);
 }
 

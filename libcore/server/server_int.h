@@ -22,6 +22,7 @@
 #include "server/face.h"
 #include "server/install.h"
 #include "server/listen.h"
+#include "server/pace.h"
 #include "server/peers.h"
 #include "server/pressure.h"
 #include "server/server.h"
@@ -51,6 +52,7 @@ struct server {
     struct mvcc *mvcc; /* the first store, which forwards to the newest (mvcc/replace.h) */
     struct node_status status;
     struct server_counts counts;
+    struct pace_budget pace;
     struct pressure pressure;
     struct space space;
     struct descriptors descriptors;

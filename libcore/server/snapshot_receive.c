@@ -169,10 +169,13 @@ static void receive(void *arg)
         node_pace_by_device(&peer_snapshot_message(r->in)->snapshot->meta.conf, s->member_id);
     if (s->install.files.paced) thread_give_way();
     buf_init(&r->head, s->alloc, HEAD_BYTES_MAX);
+    struct server_job job;
+    server__job_begin(s, &job, NULL);
     r->rc = read_head(r);
     if (r->rc == 0) r->rc = build_store(r);
     buf_deinit(&r->head);
     if (r->rc == 0) r->rc = load_store(r);
+    server__job_end(&job);
     if (r->rc == 0) {
         histogram_add(&s->counts.snap_db_save, &HISTOGRAM_100MS_10, now_ns(s) - start_ns);
         LOG(s->log, LOG_INFO, "saved database snapshot to disk",

@@ -112,7 +112,9 @@ static void send_snapshot(void *arg)
     struct sender *x = arg;
     struct server *s = x->s;
     struct peer_snapshot_out *out = NULL;
+    struct server_job job;
     server__pace_init(s, &x->pace);
+    server__job_begin(s, &job, NULL);
     int rc = prepare(x);
     if (rc == 0) rc = peer_snapshot_send(s->peers.transport, &x->message, &out, report, s);
     if (rc < 0) {
@@ -121,6 +123,7 @@ static void send_snapshot(void *arg)
         rc = write_file(x, out);
         peer_snapshot_out_finish(out, rc);
     }
+    server__job_end(&job);
     sender_end(x, rc);
 }
 

@@ -165,11 +165,12 @@ static bool find_space(struct server *s, struct list *more, struct old_store *ol
     return !closed;
 }
 
-static void count_commit(struct server *s, uint64_t took_ns, const struct commit_times *times)
+/* Alerts take a long commit for a sign of a bad disk, so the time that it has yielded is left out. */
+static void count_commit(struct server *s, uint64_t took_ns, uint64_t yielded_ns,
+                         const struct commit_times *times)
 {
     struct server_counts *c = &s->counts;
-    server__disk_synced(&s->store.calls, took_ns);
-    histogram_add_own(&c->commit, &HISTOGRAM_1MS_14, took_ns);
+    histogram_add_own(&c->commit, &HISTOGRAM_1MS_14, took_ns - yielded_ns);
     histogram_add_own(&c->commit_rebalance, &HISTOGRAM_1MS_14, times->deleted_ns);
     histogram_add_own(&c->commit_spill, &HISTOGRAM_1MS_14, times->put_ns);
     histogram_add_own(&c->commit_write, &HISTOGRAM_1MS_14, times->written_ns);
@@ -210,11 +211,13 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     struct commit_times times = {0, 0, 0};
     for (uint64_t tries = 0;; tries++) {
         uint64_t start_ns = now_ns(s);
-        server__disk_enter(s, &s->store.calls);
+        struct server_job job;
+        server__job_begin(s, &job, &s->store.calls);
         server__space_record_alarm(s);
         int rc = commit_once(s, item, &times, &em);
-        server__disk_leave(&s->store.calls);
-        count_commit(s, now_ns(s) - start_ns, &times);
+        server__disk_synced(&s->store.calls, (uint64_t)server__disk_running_ns(s, &s->store.calls));
+        server__job_end(&job);
+        count_commit(s, now_ns(s) - start_ns, job.yielded_ns, &times);
         if (rc == 0) break;
         if (rc == E_CORRUPT) {
             server__store_damaged(s->store.tables, em.text);
@@ -371,10 +374,13 @@ static void work_compact(struct work *w)
         (struct compact_item *)(void *)((char *)w - offsetof(struct compact_item, work));
     struct server *s = item->s;
     struct errmsg em = {""};
+    struct server_job job;
     int rc = 1;
+    server__job_begin(s, &job, NULL);
     while (rc > 0 && item->portion == NULL) {
         rc = mvcc_compact_list(item->job, COMPACT_LIST_ROWS, &item->portion, &em);
     }
+    server__job_end(&job);
     if (rc == E_CORRUPT) {
         LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text),
             LOGF_STR("advice", NODE_RESCUE_ADVICE), LOGF_STR("advice-code", "keep,rescue"));

@@ -54,6 +54,16 @@ static int write_items(struct server *s, struct list *waiting, struct list *batc
     return 0;
 }
 
+static void note_sync(struct server *s, uint64_t start_ns)
+{
+    const uint64_t end_ns = s->clock.mono_ns(s->clock.arg);
+    const raft_index commit = atomic_load(&s->status.commit);
+    histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14, end_ns - start_ns);
+    server__disk_synced(&s->wal.calls, end_ns - start_ns);
+    pace_synced(&s->pace, end_ns, end_ns - start_ns, commit > s->wal.commit_seen);
+    s->wal.commit_seen = commit;
+}
+
 static int write_batch(struct server *s, struct list *waiting, struct list *batch,
                        struct errmsg *em)
 {
@@ -65,9 +75,7 @@ static int write_batch(struct server *s, struct list *waiting, struct list *batc
     if (rc < 0 || list_empty(batch) || !storage_sync_due(&s->wal.writer)) return rc;
     FAILPOINT("walBeforeSync");
     rc = storage_sync(&s->wal.writer, em);
-    uint64_t sync_ns = s->clock.mono_ns(s->clock.arg) - written_ns;
-    histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14, sync_ns);
-    server__disk_synced(&s->wal.calls, sync_ns);
+    note_sync(s, written_ns);
     atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.writer.wal),
                           memory_order_relaxed);
     FAILPOINT("walAfterSync");
@@ -137,10 +145,11 @@ static void fail(struct server *s, struct errmsg *em)
 /* Writes what fits, returns it to its senders, and maintains the reserves. */
 static int serve(struct server *s, struct list *waiting, struct list *batch, struct errmsg *em)
 {
+    struct server_job job;
     mutex_lock(&s->space.mutex);
-    server__disk_enter(s, &s->wal.calls);
+    server__job_begin(s, &job, &s->wal.calls);
     int rc = list_empty(waiting) ? 0 : write_batch(s, waiting, batch, em);
-    server__disk_leave(&s->wal.calls);
+    server__job_end(&job);
     mutex_unlock(&s->space.mutex);
     if (rc < 0) return rc;
     if (!list_empty(batch)) FAILPOINT("raftAfterSave");
@@ -149,7 +158,8 @@ static int serve(struct server *s, struct list *waiting, struct list *batch, str
     mutex_lock(&s->space.mutex);
     server__disk_enter(s, &s->wal.calls);
     rc = server__space_tend(s, idle, em);
-    if (rc == 0 && idle) rc = wal_zero_ahead(s->wal.writer.wal, em);
+    const bool slow = pace_is_slow(&s->pace);
+    if (rc == 0 && (idle || slow)) rc = wal_zero_ahead(s->wal.writer.wal, slow, em);
     server__disk_leave(&s->wal.calls);
     mutex_unlock(&s->space.mutex);
     return rc;

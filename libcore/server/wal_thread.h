@@ -15,6 +15,7 @@ struct wal_thread {
     struct thread_queue queue;
     bool started;
     struct disk_calls calls;
+    raft_index commit_seen;  /* at the last sync */
     struct mutex snap_mutex; /* .snap files are written one at a time */
 };
 

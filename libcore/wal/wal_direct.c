@@ -18,6 +18,11 @@ enum {
     AHEAD_BYTES_MIN = 32 * 1024,
     /* For larger batches, the zeros cost more than the metadata. */
     SMALL_BATCH_BYTES_MAX = 8 * 1024,
+    /* A slow disk counts requests, and the metadata takes several. So it gets zeros for larger
+     * batches too, and for many of them in one write. */
+    SLOW_BATCH_BYTES_MAX = 64 * 1024,
+    SLOW_ZEROS_BATCHES = 48,
+    SLOW_ZEROS_BYTES_MAX = 1024 * 1024,
     AVERAGED_BATCHES = 16
 };
 
@@ -60,11 +65,37 @@ void wal__note_batch(struct wal *w)
     w->synced_bytes = w->written_bytes;
 }
 
-static bool wants_zeros(const struct wal *w)
+static bool wants_zeros(const struct wal *w, bool slow)
 {
     if (w->failed || w->o.unsafe_no_sync || w->o.disk->direct_block == NULL) return false;
-    return w->buffered == 0 && w->zeroed < w->offset + AHEAD_BYTES_MIN &&
-           w->recent_bytes / AVERAGED_BATCHES <= SMALL_BATCH_BYTES_MAX;
+    const uint64_t batch_bytes = w->recent_bytes / AVERAGED_BATCHES;
+    const uint64_t ahead = 3 * batch_bytes > AHEAD_BYTES_MIN ? 3 * batch_bytes : AHEAD_BYTES_MIN;
+    return w->buffered == 0 && w->zeroed < w->offset + ahead &&
+           batch_bytes <= (slow ? SLOW_BATCH_BYTES_MAX : SMALL_BATCH_BYTES_MAX);
+}
+
+static uint64_t zeros_bytes(const struct wal *w, bool slow)
+{
+    const uint64_t bytes = w->recent_bytes / AVERAGED_BATCHES * SLOW_ZEROS_BATCHES;
+    if (!slow || bytes < ZEROS_BYTES) return ZEROS_BYTES;
+    return bytes < SLOW_ZEROS_BYTES_MAX ? bytes : SLOW_ZEROS_BYTES_MAX;
+}
+
+/* The empty buffer holds a few zeros. More get memory of their own, for this write only. */
+static int write_zeros(struct wal *w, uint64_t from, size_t bytes)
+{
+    const struct disk *d = w->o.disk;
+    uint8_t *zeros = w->blocks + WAL__PAGE_BYTES;
+    uint8_t *own = NULL;
+    if (bytes > ZEROS_BYTES) {
+        own = alloc_new(w->o.alloc, bytes + WAL__PAGE_BYTES);
+        if (own == NULL) return E_NOMEM;
+        zeros = own + WAL__PAGE_BYTES - (uintptr_t)own % WAL__PAGE_BYTES;
+    }
+    memset(zeros, 0, bytes);
+    const int rc = d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, bytes));
+    alloc_free(w->o.alloc, own, bytes + WAL__PAGE_BYTES);
+    return rc;
 }
 
 /* Reads the last partial block. Returns false if the segment gets no direct writes. */
@@ -81,19 +112,18 @@ static bool begin_direct(struct wal *w)
     return d->read(d->arg, f, w->offset - partial, w->blocks, partial, &got) == 0 && got == partial;
 }
 
-int wal_zero_ahead(struct wal *w, struct errmsg *em)
+int wal_zero_ahead(struct wal *w, bool slow, struct errmsg *em)
 {
-    const struct disk *d = w->o.disk;
-    if (!wants_zeros(w) || (w->offset >= w->zeroed && !begin_direct(w))) return 0;
+    if (!wants_zeros(w, slow) || (w->offset >= w->zeroed && !begin_direct(w))) return 0;
     const uint64_t from = w->offset < w->zeroed ? w->zeroed : block_end(w, w->offset);
-    uint64_t to = from + ZEROS_BYTES < w->allocated ? from + ZEROS_BYTES : w->allocated;
+    uint64_t to = from + zeros_bytes(w, slow);
+    if (to > w->allocated) to = w->allocated;
     to -= to % WAL__PAGE_BYTES;
     if (to <= from) return 0;
     ASSERT(from >= w->offset);
-    uint8_t *zeros = w->blocks + WAL__PAGE_BYTES;
-    memset(zeros, 0, (size_t)(to - from));
-    int rc = d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, to - from));
+    const int rc = write_zeros(w, from, (size_t)(to - from));
     if (rc == 0) w->zeroed = to;
+    if (rc == E_NOMEM) return 0;
     /* However much of it was written, the range still reads as zeros. */
     return rc == 0 || err_kind(rc) == E_NOSPACE ? 0 : wal__fail(w, rc, "write", em);
 }

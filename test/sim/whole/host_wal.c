@@ -89,7 +89,8 @@ static void sync_batch(struct host *h)
     struct errmsg em = {""};
     if (storage_sync_due(&p->writer)) {
         int rc = storage_sync(&p->writer, &em);
-        if (rc == 0 && h->id % 2 == 1) rc = wal_zero_ahead(p->writer.wal, &em); /* both ways */
+        if (rc == 0 && h->id % 2 == 1)
+            rc = wal_zero_ahead(p->writer.wal, h->id == 3, &em); /* all ways */
         if (rc < 0) {
             host_fail(h, "sync the WAL", rc, &em);
             return;

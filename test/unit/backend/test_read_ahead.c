@@ -87,6 +87,37 @@ int madvise(void *addr, size_t len, int advice)
     return 0;
 }
 
+static unsigned step_units, step_count;
+
+static unsigned units_of_step(void *arg, enum pace_io io)
+{
+    return step_units;
+}
+
+static void begin_step(void *arg)
+{
+    most_bytes = 0;
+}
+
+static void end_step(void *arg, enum pace_io io)
+{
+    assert_in_range(most_bytes, 1, step_units * PACE_UNIT_BYTES);
+    if (++step_count == 10) step_units = 0;
+}
+
+static void a_job_reads_ahead_in_steps_for_as_long_as_it_yields(void **state)
+{
+    const struct pace_steps steps = {units_of_step, begin_step, end_step, NULL};
+    step_units = 1;
+    asked_bytes = 0;
+    extents_follow(&steps);
+    extents_ask_map(EXTENT_BYTES, 16 * PACE_UNIT_BYTES);
+    extents_follow(NULL);
+    assert_int_equal(step_count, 10);
+    assert_int_equal(asked_bytes, (2 * 10 + 6) * PACE_UNIT_BYTES); /* a step asks in two sizes */
+    asked_bytes = most_bytes = 0;
+}
+
 static struct bytes resident;
 
 int mincore(void *start, size_t len, unsigned char *vec)
@@ -222,6 +253,7 @@ int main(void)
         cmocka_unit_test(a_scan_asks_for_each_block_once_and_in_time),
         cmocka_unit_test(rows_at_random_places_ask_for_nothing),
         cmocka_unit_test(a_scan_goes_on_after_a_page_elsewhere),
+        cmocka_unit_test(a_job_reads_ahead_in_steps_for_as_long_as_it_yields),
         cmocka_unit_test(the_map_is_random_and_a_cursor_reads_ahead),
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
         cmocka_unit_test(a_scan_of_cached_pages_asks_only_beyond_their_end),

@@ -156,7 +156,7 @@ static void step_save(struct run *r, raft_term term, size_t n, size_t bytes)
 {
     struct raft_entry e[8] = {{0}};
     struct errmsg em;
-    if (r->rc == 0 && direct) r->rc = wal_zero_ahead(r->log, &em);
+    if (r->rc == 0 && direct) r->rc = wal_zero_ahead(r->log, r->next % 2 == 0, &em);
     if (r->rc < 0) return;
     for (size_t i = 0; i < n; i++) {
         e[i] = (struct raft_entry){term, r->next + i, RAFT_ENTRY_NORMAL, NULL};

@@ -19,11 +19,12 @@ enum { SEGMENT_BYTES = 4000000, SMALL_BYTES = 3300, LARGE_BYTES = 200000 };
 struct writer {
     struct simdisk *disk;
     struct wal *wal;
+    bool slow;
 };
 
 static struct writer writer_open(size_t block_bytes, bool no_sync)
 {
-    struct writer w = {simdisk_new(), NULL};
+    struct writer w = {simdisk_new(), NULL, false};
     const struct wal_opts o = {.disk = simdisk_face(w.disk),
                                .alloc = &plain_heap,
                                .segment_bytes = SEGMENT_BYTES,
@@ -47,7 +48,7 @@ static size_t append(struct writer w, size_t count, size_t bytes)
         const struct raft_entry e = {1, wal_last_index(w.wal) + 1, RAFT_ENTRY_NORMAL,
                                      rcbuf_new(&plain_heap, bytes)};
         memset(e.data->data, (int)(e.index % 255) + 1, bytes);
-        assert_int_equal(wal_zero_ahead(w.wal, NULL), 0);
+        assert_int_equal(wal_zero_ahead(w.wal, w.slow, NULL), 0);
         assert_int_equal(wal_save(w.wal, NULL, &e, 1, NULL), 0);
         assert_int_equal(wal_sync(w.wal, NULL), 0);
         rcbuf_unref(e.data);
@@ -72,6 +73,17 @@ static void large_batches_use_the_page_cache_until_small_ones_return(void **stat
     writer_close(w);
 }
 
+static void a_slow_disk_gets_zeros_for_larger_batches_in_few_writes(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    w.slow = true;
+    append(w, 40, 20000);
+    assert_in_range(append(w, 96, 20000), 96 + 2, 96 + 3);
+    append(w, 10, 120000);
+    assert_int_equal(append(w, 2, 120000), 0);
+    writer_close(w);
+}
+
 static void nothing_is_direct_without_syncs(void **state)
 {
     struct writer w = writer_open(DISK_PAGE_BYTES, true);
@@ -92,7 +104,7 @@ static void an_io_error_of_the_zeros_is_final(void **state)
 {
     struct writer w = writer_open(DISK_PAGE_BYTES, false);
     simdisk_set_fault(w.disk, (struct simdisk_fault){.nth = 1, .rc = E_IO});
-    assert_int_equal(wal_zero_ahead(w.wal, NULL), E_IO);
+    assert_int_equal(wal_zero_ahead(w.wal, w.slow, NULL), E_IO);
     assert_int_equal(wal_sync(w.wal, NULL), E_IO);
     writer_close(w);
 }
@@ -103,6 +115,7 @@ static uint8_t *random_segment(size_t block_bytes, uint64_t seed, size_t *len)
     struct writer w = writer_open(block_bytes, false);
     struct prng dice;
     prng_init(&dice, seed);
+    w.slow = seed % 3 == 0;
     for (int i = 0; i < 200; i++) {
         const size_t most = prng_below(&dice, 40) == 0 ? LARGE_BYTES : SMALL_BYTES;
         const size_t bytes = 1 + prng_below(&dice, most);
@@ -135,6 +148,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(small_batches_are_direct_and_share_their_zeros),
         cmocka_unit_test(large_batches_use_the_page_cache_until_small_ones_return),
+        cmocka_unit_test(a_slow_disk_gets_zeros_for_larger_batches_in_few_writes),
         cmocka_unit_test(nothing_is_direct_without_syncs),
         cmocka_unit_test(zeros_that_find_no_space_are_left_out),
         cmocka_unit_test(an_io_error_of_the_zeros_is_final),

@@ -1,0 +1,114 @@
+/* The budget for background I/O (base/pace.h), against a model of a throttled volume. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "base/pace.h"
+
+#define US     UINT64_C(1000)
+#define MS     (1000 * US)
+#define SECOND (1000 * MS)
+
+static void sync_often(struct pace_budget *b, uint64_t took_ns)
+{
+    for (int i = 0; i < 300; i++)
+        pace_synced(b, SECOND, took_ns, true);
+}
+
+static void a_fast_disk_is_yielded_only_after_a_late_sync(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 150 * US);
+    pace_synced(&b, SECOND, 2 * MS, true);
+    assert_false(pace_yields(&b, SECOND, true));
+    pace_synced(&b, SECOND, 20 * MS, true);
+    assert_true(pace_yields(&b, SECOND, true));
+    pace_synced(&b, 12 * SECOND, 150 * US, true);
+    assert_false(pace_yields(&b, 12 * SECOND, true));
+}
+
+static void a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 3 * MS);
+    assert_true(pace_yields(&b, SECOND, true));
+    assert_false(pace_yields(&b, SECOND, false));
+    pace_synced(&b, SECOND, 20 * MS, true);
+    assert_true(pace_yields(&b, SECOND, false));
+}
+
+static void nothing_yields_while_no_entry_commits(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 3 * MS);
+    pace_synced(&b, 4 * SECOND, 50 * MS, false);
+    assert_false(pace_yields(&b, 4 * SECOND, true));
+}
+
+/* Each sync waits for a whole step. Returns the longest of the later steps. */
+static uint64_t longest_step_ns(struct pace_budget *b, uint64_t latency_ns, uint64_t iops)
+{
+    uint64_t longest_ns = 0;
+    for (int i = 0; i < 2000; i++) {
+        const uint64_t took_ns = latency_ns + (pace_units(b, PACE_WRITES) - 1) * SECOND / iops;
+        pace_stepped(b, PACE_WRITES, took_ns);
+        pace_synced(b, SECOND, latency_ns + took_ns, true);
+        if (i > 100 && took_ns > longest_ns) longest_ns = took_ns;
+    }
+    return longest_ns;
+}
+
+static void steps_take_about_two_usual_syncs_for_ever(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 3 * MS);
+    assert_in_range(longest_step_ns(&b, 3 * MS, 500), 6 * MS, 8 * MS);
+    assert_in_range(longest_step_ns(&b, 3 * MS, 16000), 6 * MS, 7 * MS);
+}
+
+static void steps_stay_within_their_bounds(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, MS);
+    (void)longest_step_ns(&b, MS, 1000000);
+    assert_int_equal(pace_units(&b, PACE_WRITES), PACE_UNITS_MAX);
+    pace_stepped(&b, PACE_WRITES, 60 * SECOND);
+    assert_int_equal(pace_units(&b, PACE_WRITES), 1);
+}
+
+static void reads_from_the_cache_teach_nothing(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 3 * MS);
+    const unsigned before = pace_units(&b, PACE_READS);
+    pace_stepped(&b, PACE_READS, 50 * US);
+    assert_int_equal(pace_units(&b, PACE_READS), before);
+}
+
+static void the_usual_time_follows_the_disk(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 150 * US);
+    pace_synced(&b, SECOND, SECOND, true);
+    assert_false(pace_is_slow(&b));
+    sync_often(&b, 3 * MS);
+    assert_true(pace_is_slow(&b));
+    sync_often(&b, 150 * US);
+    assert_false(pace_is_slow(&b));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_fast_disk_is_yielded_only_after_a_late_sync),
+        cmocka_unit_test(a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it),
+        cmocka_unit_test(nothing_yields_while_no_entry_commits),
+        cmocka_unit_test(steps_take_about_two_usual_syncs_for_ever),
+        cmocka_unit_test(steps_stay_within_their_bounds),
+        cmocka_unit_test(reads_from_the_cache_teach_nothing),
+        cmocka_unit_test(the_usual_time_follows_the_disk),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
