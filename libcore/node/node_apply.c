@@ -484,7 +484,7 @@ int64_t node_apply_deadline(const struct node_apply *n)
     ASSERT(n != NULL);
     if (n->commit.dirty_since_ns < 0 || n->commit.open || node__store_is_leaving(n))
         return INT64_MAX;
-    return n->commit.dirty_since_ns + n->opts.commit_interval_ns;
+    return node__commit_deadline(n);
 }
 
 int node_apply_take(struct node_apply *n, struct node_apply_output *out)

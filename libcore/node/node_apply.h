@@ -4,7 +4,8 @@
  * short, so that a tick, a read or a change of leader between two of them never waits for a large entry.
  *
  * When the backend commits (design, rules 4 and 5): a change starts a timer of
- * `commit_interval_ns`; a run of a few megabytes, a scheduled compaction, a snapshot, a stop and
+ * `commit_interval_ns`, or in a steady flow of writes `rare_commit_interval_ns`; a run of a few
+ * megabytes, a scheduled compaction, a defragmentation, a snapshot, a stop and
  * node_apply_flush() commit at once; index and term alone wait for the next commit. No commit is
  * above the WAL's durable index.
  *
@@ -43,18 +44,19 @@ struct node_apply_observer {
 struct node_apply_opts {
     /* `waits` and `waits_arg` are set here; the rest as apply.h says. */
     struct apply_config apply;
-    int64_t tick_ns;              /* H */
-    int64_t timeout_ns;           /* T; 0: 5 s + 2 E */
-    uint32_t election_ticks;      /* E / H */
-    int64_t commit_interval_ns;   /* --backend-batch-interval */
-    uint64_t commit_limit;        /* --backend-batch-limit; 0: none */
-    size_t run_bytes_max;         /* of mvcc; 0: RUN_BYTES_MAX */
-    size_t expired_per_scan;      /* at most LEASE_EXPIRED_PER_SCAN_MAX; 0: that */
-    uint64_t snapshot_count;      /* --snapshot-count */
-    uint64_t catchup_entries;     /* --snapshot-catchup-entries */
-    raft_index snapshot_index;    /* of the newest snapshot record in the WAL */
-    raft_index replay_index;      /* entries handed out begin behind this */
-    etcd_version storage_version; /* of the store; 0: it has none */
+    int64_t tick_ns;                 /* H */
+    int64_t timeout_ns;              /* T; 0: 5 s + 2 E */
+    uint32_t election_ticks;         /* E / H */
+    int64_t commit_interval_ns;      /* --backend-batch-interval */
+    int64_t rare_commit_interval_ns; /* 0: always `commit_interval_ns` */
+    uint64_t commit_limit;           /* --backend-batch-limit; 0: none */
+    size_t run_bytes_max;            /* of mvcc; 0: RUN_BYTES_MAX */
+    size_t expired_per_scan;         /* at most LEASE_EXPIRED_PER_SCAN_MAX; 0: that */
+    uint64_t snapshot_count;         /* --snapshot-count */
+    uint64_t catchup_entries;        /* --snapshot-catchup-entries */
+    raft_index snapshot_index;       /* of the newest snapshot record in the WAL */
+    raft_index replay_index;         /* entries handed out begin behind this */
+    etcd_version storage_version;    /* of the store; 0: it has none */
     bool has_hazard;   /* the WAL has an applied entry that would harm upstream (apply/hazard.h) */
     bool auto_disarm;  /* as the leader, it clears a NOSPACE alarm that names no member */
     bool damaged;      /* as if node_apply_damaged() had been called */

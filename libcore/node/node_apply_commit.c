@@ -14,6 +14,15 @@
  * whereas faulting in more is a fifth of the cost of large puts. */
 enum { EARLY_COMMIT_BYTES = 3 * 1024 * 1024 };
 
+/* Of rare commits (doc/decisions/pacing.md). */
+#define IDLE_NS INT64_C(5000000000) /* without a write, after which the next one is prompt */
+enum {
+    /* The quota counts the runs uncompressed. This is more than both hold between two commits. */
+    NEAR_QUOTA_BYTES = 16 * 1024 * 1024,
+    /* So much is committed as soon as the writes pause, for a script that then reads the size. */
+    BURST_BYTES = 64 * 1024
+};
+
 /* Upstream shortens its log after this many entries, with or without a snapshot on disk. */
 enum { UPSTREAM_COMPACTION_ENTRIES = 100 };
 
@@ -33,9 +42,39 @@ static int64_t founding_delay_ns(const struct node_apply *n)
     return first && alone ? n->opts.tick_ns * n->opts.election_ticks : 0;
 }
 
+/* Only a steady flow of writes is committed rarely. */
+static void choose_interval(struct node_apply *n, const struct apply_output *out)
+{
+    struct node__commit *c = &n->commit;
+    const uintptr_t auth = (uintptr_t)apply_auth(n->core);
+    const bool idle = c->written_ns == 0 || n->now_ns - c->written_ns >= IDLE_NS;
+    c->prompt |= idle || out->members_changed || out->alarms_changed || auth != c->auth;
+    c->auth = auth;
+    if (out->published_to != 0) c->written_ns = n->now_ns;
+}
+
+int64_t node__commit_deadline(const struct node_apply *n)
+{
+    ASSERT(n->commit.dirty_since_ns >= 0);
+    const bool rare = n->opts.rare_commit_interval_ns != 0 && !n->commit.prompt &&
+                      n->space == NODE_SPACE_OK && apply_quota_has_room(n->core, NEAR_QUOTA_BYTES);
+    return n->commit.dirty_since_ns +
+           (rare ? n->opts.rare_commit_interval_ns : n->opts.commit_interval_ns);
+}
+
+/* A tick notices this. As a deadline, it would move the driver's timer with every write. */
+static bool burst_has_ended(const struct node_apply *n)
+{
+    ASSERT(n->commit.dirty_since_ns >= 0);
+    return n->opts.rare_commit_interval_ns != 0 && n->commit.bytes >= BURST_BYTES &&
+           n->now_ns - n->commit.written_ns >= n->opts.commit_interval_ns &&
+           n->now_ns - n->commit.dirty_since_ns >= n->opts.commit_interval_ns;
+}
+
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes)
 {
     ASSERT(out->index == n->applied);
+    choose_interval(n, out);
     n->commit.entries++;
     n->commit.bytes += entry_bytes;
     n->snapshot_bytes += entry_bytes;
@@ -66,8 +105,8 @@ static bool commit_due(const struct node_apply *n)
 {
     ASSERT(!n->commit.open);
     if (n->commit.wanted || portion_due(n) != NULL) return true;
-    return n->commit.dirty_since_ns >= 0 &&
-           n->now_ns - n->commit.dirty_since_ns >= n->opts.commit_interval_ns;
+    if (n->commit.dirty_since_ns < 0) return false;
+    return n->now_ns >= node__commit_deadline(n) || burst_has_ended(n);
 }
 
 /* Rule 3: the store is never ahead of the WAL. The run is frozen first and waits then, since under
@@ -93,7 +132,7 @@ void node__commit_step(struct node_apply *n)
     if (node__apply_reserve(n, 1) < 0) return;
     struct mvcc_run *run = NULL;
     if (mvcc_run_swap(n->mvcc, &run) < 0) return; /* no memory: at the next step */
-    n->commit.wanted = false;
+    n->commit.wanted = n->commit.prompt = false;
     n->commit.dirty_since_ns = -1;
     n->commit.entries = 0;
     n->commit.bytes = 0;

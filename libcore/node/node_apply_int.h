@@ -243,6 +243,8 @@ bool node__admit_conf_change(struct node_apply *n, const struct raft_entry *e);
 /* Commits, compaction, snapshots. */
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);
 void node__commit_step(struct node_apply *n);
+/* Returns when the changes in the active run are to be committed. There must be some. */
+int64_t node__commit_deadline(const struct node_apply *n);
 bool node__background_step(struct node_apply *n); /* true: more to do now */
 /* Abandons the job and its portion, and moves to IDLE or STUCK. */
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to);

@@ -47,8 +47,11 @@ struct node__compaction {
 struct node__commit {
     bool open;
     struct mvcc_run *held_run; /* of the open commit, until the WAL has its last entry */
+    int64_t written_ns;        /* when the last revision was published; 0: none was */
+    uintptr_t auth;            /* the version after the last entry; only compared */
     /* The next one. */
     bool wanted;
+    bool prompt;            /* it does not wait for the rare interval */
     int64_t dirty_since_ns; /* -1: nothing but index and term to commit */
     uint64_t entries, bytes;
 };

@@ -35,6 +35,7 @@ void node_apply_defragment(struct node_apply *n, struct node_waiter *waiter)
     waiter->read_index = atomic_load(&n->opts.status->commit);
     waiter->held = NULL;
     list_push_back(&n->defrag.waiting, &waiter->link);
+    node_apply_flush(n); /* so that the size after it includes all that was written before */
 }
 
 void node_apply_defragmented(struct node_apply *n, int error)

@@ -113,6 +113,7 @@ struct member_world {
     uint32_t appends_max;
     uint32_t budget; /* of each run of the apply half; 0: 64 */
     size_t run_bytes_max;
+    int64_t rare_commit_interval_ns;
     int64_t checkpoint_interval_ns; /* of leases */
     bool plant_reply_before_sync;
     bool plant_store_ahead;
@@ -658,6 +659,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .tick_ns = MEMBER_TICK_NS,
         .election_ticks = 10,
         .commit_interval_ns = MEMBER_TICK_NS,
+        .rare_commit_interval_ns = w->rare_commit_interval_ns,
         .run_bytes_max = w->run_bytes_max,
         .snapshot_count = w->snapshot_count,
         .catchup_entries = w->catchup_entries,
