@@ -5,7 +5,7 @@
  *
  * Some checks before a proposal read the store. They are skipped for a caller who lacks the
  * permission, so that no response depends on data, and apply gives the denial. This member's
- * permissions may lag, so it catches up before it skips a check that protects upstream's members. */
+ * permissions may lag, so it catches up before it skips a check that protects upstream. */
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
