@@ -5,9 +5,8 @@
 #include "node/node_raft_int.h"
 
 enum {
-    /* In election timeouts. The first three double with each yield in a series. */
+    /* In election timeouts. The first two double with each yield in a series. */
     PAUSE = 60,
-    SLOW_FOR = 30,
     HELD_FOR = 1,
     STANDS_STILL_FOR = 2,
     REST_FOR = 5,
@@ -65,20 +64,19 @@ static void watch_disk(struct node_raft *n)
     const struct node__condition *c = &n->condition;
     struct node__slowness *t = &n->yielding.seen;
     if (!node_has_reason(c->now, NODE_DISK_SLOW)) {
-        t->slow_ns = t->held_ns = 0;
-    } else if (c->slow_spent_ns > 0 || c->slow_seen_ns == n->now_ns) {
-        t->slow_ns += n->opts.tick_ns;
-        if (c->behind) t->held_ns += n->opts.tick_ns;
+        t->held_ns = 0;
+    } else if (c->behind && (c->slow_spent_ns > 0 || c->slow_seen_ns == n->now_ns)) {
+        t->held_ns += n->opts.tick_ns;
     }
 }
 
+/* Slow syncs alone delay no write, since any majority commits an entry. */
 static void yield_for_disk(struct node_raft *n)
 {
     const struct node__slowness *t = &n->yielding.seen;
     if (n->condition.slow_seen_ns != n->now_ns) return;
-    const bool lasts = t->slow_ns >= doubled_ns(n, SLOW_FOR, series_length(n));
     const bool holds_up = t->held_ns >= doubled_ns(n, HELD_FOR, series_length(n));
-    if ((lasts || holds_up) && node__step_aside(n)) record_yield(n);
+    if (holds_up && node__step_aside(n)) record_yield(n);
 }
 
 /* --- slow links ------------------------------------------------------------------------------- */
@@ -120,6 +118,24 @@ static bool is_stuck(const struct node_raft *n)
            n->now_ns - t->ends[t->first].at_ns >= n->timeout_ns / 2;
 }
 
+/* If the successor is stuck from the start, the links are equally saturated, and each election
+ * would only add repeated writes to them. That verdict holds until it has not been stuck for a pause. */
+static void watch_saturation(struct node_raft *n)
+{
+    struct node__slowness *t = &n->yielding.seen;
+    const struct node_yield last = node__last_yield(n);
+    const bool succeeds = last.term != 0 && last.age_ns < 2 * n->timeout_ns;
+    if ((succeeds || n->now_ns < t->saturated_until_ns) && is_stuck(n))
+        t->saturated_until_ns = n->now_ns + doubled_ns(n, PAUSE, 0);
+}
+
+/* A leader that commits nothing has nothing to lose by an election. */
+static bool does_as_well_as_any(const struct node_raft *n)
+{
+    const struct node__slowness *t = &n->yielding.seen;
+    return n->now_ns < t->saturated_until_ns && n->now_ns - t->moved_ns < n->timeout_ns;
+}
+
 /* Returns true if the voter has reported, while the entries waited, a disk that cannot be the
  * cause. A report of an earlier term may lack the last yield; version 0.2.0 names neither. */
 static bool is_blameless(const struct node_raft *n, const struct node__reporter *r)
@@ -150,7 +166,7 @@ static raft_id blameless_successor(const struct node_raft *n)
 static void yield_for_links(struct node_raft *n)
 {
     const raft_id to = blameless_successor(n);
-    if (to == 0 || raft_step_down(n->core, to) < 0) return;
+    if (to == 0 || does_as_well_as_any(n) || raft_step_down(n->core, to) < 0) return;
     n->yielding.seen.heir = 0;
     record_yield(n);
     /* It has the longest log, and would win again. */
@@ -222,6 +238,7 @@ void node__yield_tick(struct node_raft *n)
     }
     if (t->term != st.hard_state.term) *t = (struct node__slowness){.term = st.hard_state.term};
     watch_disk(n);
+    watch_saturation(n);
     watch_commit(n, &st);
     t->heir = t->count > 0 ? choose_heir(n) : 0;
     if (st.transferee != 0 || n->leaving || !pauses_have_passed(n, 1)) return;

@@ -9,8 +9,7 @@ enum { NODE__LOG_ENDS = 32 };
 /* What a leader has seen since its term began. */
 struct node__slowness {
     raft_term term;
-    int64_t slow_ns; /* for which its syncs were slow, since its disk became so */
-    int64_t held_ns; /* for which apply has been behind meanwhile */
+    int64_t held_ns; /* for which apply has been behind, since its disk became slow */
     raft_index commit;
     int64_t moved_ns; /* when that last changed, or no entry waited */
     /* A ring of earlier ends of the log that are not committed yet, oldest first. */
@@ -19,6 +18,7 @@ struct node__slowness {
         int64_t at_ns;
     } ends[NODE__LOG_ENDS];
     size_t first, count;
+    int64_t saturated_until_ns; /* until then, no other member's links count as faster */
     raft_id heir; /* who is to campaign if the quorum check ends this term; 0: nobody */
 };
 

@@ -158,7 +158,8 @@ static void check_slow(struct sim *s, bool settled)
     const struct host *h = dispensable_victim(s);
     if (h == NULL || !settled) return;
     if (!node_is_ready(node_condition(&h->p->status))) violate(s, h, "fails its probes");
-    check_aside(s, h, NODE_DISK_SLOW);
+    if (!node_has_reason(node_condition(&h->p->status), NODE_DISK_SLOW))
+        violate(s, h, "does not report it");
 }
 
 static uint32_t slow_all(struct sim *s, struct host *victim)

@@ -4,7 +4,7 @@
 
 /* --- a slow disk ------------------------------------------------------------------------------ */
 
-static void a_slow_leader_hands_over_and_returns_by_itself(void **state)
+static void a_slow_leader_that_keeps_up_stays_and_returns_by_itself(void **state)
 {
     struct peer *old = begin();
     sight(old)->sync_ns = 400 * MS;
@@ -13,10 +13,8 @@ static void a_slow_leader_hands_over_and_returns_by_itself(void **state)
     pass(5);
     assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
     assert_true(node_is_ready(condition(old)));
-    pass(29 * E);
+    pass(70 * E);
     assert_ptr_equal(leader(), old);
-    pass(E + 2);
-    assert_ptr_not_equal(elect(), old);
     sight(old)->sync_ns = MS;
     pass(4 * E);
     assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
@@ -34,11 +32,15 @@ static int timeouts_led(const struct peer *p, int limit)
     return count / E;
 }
 
+/* Its slow disk holds up its clients. */
 static int timeouts_led_slowly(void)
 {
     struct peer *old = elect();
     sight(old)->sync_ns = 400 * MS;
+    old->apply_stuck = true;
+    put_many(other(old, 0), 1);
     int count = timeouts_led(old, 200);
+    old->apply_stuck = false;
     sight(old)->sync_ns = MS;
     return count;
 }
@@ -46,35 +48,11 @@ static int timeouts_led_slowly(void)
 static void each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm(void **state)
 {
     begin();
-    assert_in_range(timeouts_led_slowly(), 30, 31);
+    assert_in_range(timeouts_led_slowly(), 2, 2);
     pass(60 * E);
-    assert_in_range(timeouts_led_slowly(), 60, 61);
+    assert_in_range(timeouts_led_slowly(), 3, 3);
     pass(360 * E);
-    assert_in_range(timeouts_led_slowly(), 30, 31);
-    cluster_end();
-}
-
-static void spells_of_slow_syncs_move_no_leader(void **state)
-{
-    struct peer *first = begin();
-    for (int i = 0; i < 20; i++) {
-        sight(first)->sync_ns = 200 * MS;
-        pass(25);
-        assert_int_equal(condition(first).reasons, BIT(DISK_SLOW));
-        sight(first)->sync_ns = MS;
-        pass(95);
-        assert_ptr_equal(leader(), first);
-    }
-    cluster_end();
-}
-
-static void a_slow_leader_that_holds_clients_up_hands_over_soon(void **state)
-{
-    struct peer *old = begin();
-    old->apply_stuck = true;
-    put_many(other(old, 0), 1);
-    assert_in_range(timeouts_led_slowly(), 2, 3);
-    old->apply_stuck = false;
+    assert_in_range(timeouts_led_slowly(), 2, 2);
     cluster_end();
 }
 
@@ -97,6 +75,49 @@ static void throttled_leaders_step_down_ever_more_seldom(void **state)
     assert_non_null(leader());
     assert_in_range(timeouts_led_throttled(200), 60, 61);
     assert_in_range(timeouts_led_throttled(200), 120, 121);
+    cluster_end();
+}
+
+static raft_index trickled; /* the last entry that the links carry */
+
+static bool trickle(struct member_world *w, struct node_raft_output *o)
+{
+    struct raft_message *m = &o->u.message;
+    if (o->kind != NODE_RAFT_SEND || m->type != RAFT_MSG_APP || m->entry_count == 0)
+        return cluster_raft_hook(w, o);
+    if (m->index >= trickled) return false;
+    const size_t count = m->entry_count;
+    if (m->index + count > trickled) m->entry_count = trickled - m->index;
+    const bool taken = cluster_raft_hook(w, o);
+    m->entry_count = count;
+    return taken;
+}
+
+/* The links of all members carry half of the writes. Returns how long the leader stays. */
+static int timeouts_led_saturated(int limit)
+{
+    struct peer *old = elect();
+    int count = 0;
+    trickled = atomic_load(&old->w.status.commit);
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.raft_hook = trickle;
+    for (; count < limit && leader() == old; count++, trickled++) {
+        (void)member_put(&old->w, 0);
+        (void)member_put(&old->w, 1);
+        pass(E);
+    }
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.raft_hook = cluster_raft_hook;
+    return count;
+}
+
+static void on_equally_saturated_links_only_the_first_leader_yields(void **state)
+{
+    begin();
+    assert_in_range(timeouts_led_saturated(150), 5, 10);
+    assert_int_equal(timeouts_led_saturated(150), 150);
+    pass(65 * E);
+    assert_in_range(timeouts_led_saturated(150), 5, 10);
     cluster_end();
 }
 
@@ -174,11 +195,10 @@ static void a_throttled_leader_stays_unless_a_majority_reports_sound_disks(void 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_slow_leader_hands_over_and_returns_by_itself),
+        cmocka_unit_test(a_slow_leader_that_keeps_up_stays_and_returns_by_itself),
         cmocka_unit_test(each_hand_over_for_a_slow_disk_needs_longer_until_there_is_calm),
-        cmocka_unit_test(spells_of_slow_syncs_move_no_leader),
-        cmocka_unit_test(a_slow_leader_that_holds_clients_up_hands_over_soon),
         cmocka_unit_test(throttled_leaders_step_down_ever_more_seldom),
+        cmocka_unit_test(on_equally_saturated_links_only_the_first_leader_yields),
         cmocka_unit_test(a_leader_that_steps_down_is_isolated_until_it_gets_entries),
         cmocka_unit_test(a_large_entry_gets_time_for_its_bytes),
         cmocka_unit_test(responses_overtake_only_the_backlog_of_a_yield),

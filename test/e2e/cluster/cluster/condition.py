@@ -417,8 +417,6 @@ def a_slow_leader(folder):
         expect(reasons(slow), [], "a slow member has no error")
         until(lambda: after_a_write() and ("condition", "warning", slow.name) in findings(slow),
               "doctor's finding")
-        until(lambda: after_a_write() and not slow.metric("etcd_server_is_leader"), "it hands over")
-        another_leader(cluster, slow)
         expect(logged(slow, "this member steps aside")[0]["reason"], "disk_slow")
         until(lambda: slow.http("/readyz")[0] == 200, "it stays ready")
         expect(grpc_health(slow), SERVING)
