@@ -13,8 +13,8 @@
 #include "client/client.h"
 #include "print/print.h"
 
-#define CTL_VERSION     UPSTREAM_VERSION
-#define CTL_ENV_PREFIX  "ETCDCTL"
+#define CTL_VERSION    UPSTREAM_VERSION
+#define CTL_ENV_PREFIX "ETCDCTL"
 
 /* Values of the flags that every command takes (globals.c). */
 struct ctl_globals {

@@ -186,6 +186,7 @@ static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct
     struct rcbuf *out = NULL;
     size_t used = 0;
     int rc = 0;
+    ASSERT(h.first <= h.last);
     watch__group_forget_prev(g);
     for (size_t i = h.first; i <= h.last && rc == 0; i++) {
         struct paired p;

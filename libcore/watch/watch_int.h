@@ -169,7 +169,8 @@ void watch__leave(struct watch_watcher *w);
 /* The batch that has `rev`, or NULL. */
 struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev);
 /* Gives a reference to a batch with everything from `rev` on, up to `until` as far as one slice and the ring go: one of the ring's,
- * or several of them joined, with `only` as for watch__batch_append(). NULL when the ring does not have `rev`. */
+ * or several of them joined, with `only` as for watch__batch_append().
+ * NULL when the ring does not have `rev`. */
 struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, int64_t until,
                                      size_t bytes_max, const struct watch_index *only);
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
