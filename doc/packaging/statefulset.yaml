@@ -96,6 +96,7 @@ spec:
             httpGet: {path: /livez, port: 2381}
             periodSeconds: 5
             failureThreshold: 120
+          # A hung disk fails only the readiness probe, since a restart would not cure it.
           livenessProbe:
             httpGet: {path: /livez, port: 2381}
             timeoutSeconds: 10

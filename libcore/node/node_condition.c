@@ -90,14 +90,14 @@ bool node__has_left_alarm(const struct node_status *status, raft_id id)
 
 /* --- in node_status: one word, so that a reader sees a whole condition ------------------------ */
 
-enum { REFUSES_BIT = 32, STAYS_HUNG_BIT, GOES_ON_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
+enum { REFUSES_BIT = 32, GOES_ON_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
 
 void node__condition_publish(struct node_status *status, struct node_condition c)
 {
     ASSERT(c.reasons != 0 || !c.refuses);
     atomic_store(&status->condition,
                  c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
-                     (uint64_t)c.stays_hung << STAYS_HUNG_BIT | (uint64_t)c.goes_on << GOES_ON_BIT |
+                     (uint64_t)c.goes_on << GOES_ON_BIT |
                      (uint64_t)c.consent << CONSENT_BIT | (uint64_t)c.no_donor << NO_DONOR_BIT);
 }
 
@@ -106,8 +106,7 @@ void node_condition_stall(struct node_status *status, struct node_stall stall, i
     ASSERT(stall.all_ns <= stall.longest_ns);
     uint64_t word = 0;
     if (stall.all_ns >= NODE__HUNG_NS_MIN) word |= UINT64_C(1) << BLOCKED_BIT;
-    if (stall.longest_ns >= timeout_ns) word |= UINT64_C(1) << STAYS_HUNG_BIT;
-    if (word != 0) word |= 1U << NODE_STORE_HUNG;
+    if (word != 0 || stall.longest_ns >= timeout_ns) word |= 1U << NODE_STORE_HUNG;
     atomic_store(&status->stalled, word);
 }
 
@@ -116,7 +115,6 @@ struct node_condition node_condition(const struct node_status *status)
     uint64_t word = atomic_load(&status->condition) | atomic_load(&status->stalled);
     return (struct node_condition){.reasons = (uint32_t)word,
                                    .refuses = (word >> REFUSES_BIT & 1) != 0,
-                                   .stays_hung = (word >> STAYS_HUNG_BIT & 1) != 0,
                                    .blocked = (word >> BLOCKED_BIT & 1) != 0,
                                    .goes_on = (word >> GOES_ON_BIT & 1) != 0,
                                    .no_donor = (word >> NO_DONOR_BIT & 1) != 0,

@@ -42,7 +42,6 @@ const struct node_reason_row *node_reason_row(enum node_reason reason);
 struct node_condition {
     uint32_t reasons; /* a set of 1 << enum node_reason */
     bool refuses;     /* it does not keep up, so proposals, linearizable reads and watches fail */
-    bool stays_hung;  /* a disk call has lasted for the request timeout */
     bool blocked;     /* every thread that serves clients waits for the store */
     bool consent;     /* with a low disk it steps aside, instead of raising NOSPACE */
     bool no_donor;    /* no member can replace its damaged store, so it serves the intact keys */

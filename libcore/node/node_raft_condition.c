@@ -109,7 +109,6 @@ static void judge_pace(struct node_raft *n)
     set_reason(n, NODE_DISK_SLOW, is_slow(n));
     set_reason(n, NODE_WAL_HUNG, is_hung(n, &c->wal, NODE_WAL_HUNG));
     set_reason(n, NODE_STORE_HUNG, is_hung(n, &c->store, NODE_STORE_HUNG));
-    c->now.stays_hung = most(c->wal.running_ns, c->store.running_ns) >= n->timeout_ns;
     c->tick_bytes = c->unsynced_bytes;
 }
 

@@ -234,7 +234,8 @@ static bool query_has(struct bytes query, const char *name, const char *value)
 
 /* --- the member's condition ------------------------------------------------------------------- */
 
-/* A liveness probe leads to a restart, so it fails only for a disk that stays hung. */
+/* A liveness probe leads to a restart, which cures no disk. Like an alarm, a full one still fails
+ * /health. */
 static bool asks_liveness(const struct question *q)
 {
     return q->page == PAGE_LIVEZ ||
@@ -249,10 +250,8 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
     m->status(m->arg, &s);
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
         const struct node_reason_row *row = node_reason_row(r);
-        bool hung = r == NODE_WAL_HUNG || r == NODE_STORE_HUNG;
         if (!node_is_impaired_by(s.condition, r) || row->check == NULL) continue;
-        if (asks_liveness(q) && !hung && r != NODE_DISK_FULL) continue;
-        if (hung ? asks_liveness(q) && !s.condition.stays_hung : q->page == PAGE_LIVEZ) continue;
+        if (asks_liveness(q) && (r != NODE_DISK_FULL || q->page == PAGE_LIVEZ)) continue;
         if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;
         if (!query_has(q->query, "exclude", row->check)) return row;
     }

@@ -89,15 +89,13 @@ static void a_leader_with_a_hung_wal_hands_over_without_any_report(void **state)
     sight(old)->sync_ns = INT64_MAX;
     pass(2 * E + 2);
     assert_int_equal(condition(old).reasons, BIT(WAL_HUNG));
-    assert_false(condition(old).stays_hung);
     assert_ptr_not_equal(elect(), old);
     pass(5 * E);
-    assert_true(condition(old).stays_hung);
+    assert_false(node_is_ready(condition(old)));
     old->disk_stuck = false;
     sight(old)->sync_ns = MS;
     pass(1);
     assert_true(node_is_ready(condition(old)));
-    assert_false(condition(old).stays_hung);
     cluster_end();
 }
 

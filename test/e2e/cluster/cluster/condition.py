@@ -15,7 +15,7 @@ import kinds
 from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from disks import fill, fill_under, logged, volume
-from harness import BIN, LONG, expect, expect_in, until
+from harness import BIN, expect, expect_in, until
 from isolation import GO, RETRY
 from peer_port import ask
 from raw import HEALTH, Raw, message, one
@@ -321,6 +321,10 @@ def probe(member, page):
     return 200
 
 
+def expect_alive(member):
+    expect([member.http(page)[0] for page in ("/livez", "/health?serializable=true")], [200, 200])
+
+
 def leader_with_a_row_on_disk(folder, *flags):
     cluster = start(folder, *QUICK_ELECTIONS, *flags)
     cluster[0].insist("put", "a", "1")
@@ -342,8 +346,7 @@ def reads_of_the_store_hang(folder, threads):
                 answer = raw.range("a")
             expect((answer.code, answer.text), ASIDE)
         put(another_leader(cluster, hung), "b")
-        if LONG:
-            until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
+        expect_alive(hung)
     expect_returns(cluster, hung)
     expect(hung.insist("get", "a"), "a\n1\n")
     expect(hung.stop(), -signal.SIGTERM)
@@ -352,8 +355,9 @@ def reads_of_the_store_hang(folder, threads):
 def a_read_hangs_in_apply(folder):
     cluster, hung = leader_with_a_row_on_disk(folder)
     with reads_hang(hung), child(hung, "put", "a", "--ignore-value"):
-        until(lambda: probe(hung, "/livez") == 503, "/livez fails")
+        until(lambda: probe(hung, "/readyz?exclude=linearizable_read") == 503, "/readyz fails")
         expect([hung.http(page)[0] for page in ("/readyz", "/health") * 2], [503] * 4)
+        expect_alive(hung)
         put(cluster.others(hung)[0], "b")
     expect_returns(cluster, hung)
 
@@ -376,10 +380,21 @@ def a_followers_wal_hangs(folder):
         expect_in("a write to its WAL has not returned", hung.http("/health")[2])
         expect_in("[-]disk_io failed", hung.http("/readyz")[2])
         expect_in(ASIDE[1], hung.ctl("snapshot", "save", folder + "/backup", check=False).stderr)
-        until(lambda: hung.http("/livez")[0] == 503, "/livez fails")
-        expect(hung.http("/health?serializable=true")[0], 503)
+        expect_alive(hung)
     expect_returns(cluster, hung)
-    expect(hung.http("/livez")[0], 200)
+
+
+def all_disks_hang(folder, size):
+    """A kubelet would otherwise kill every member at once."""
+    cluster = start(folder, *QUICK_ELECTIONS, size=size)
+    leader = cluster.leader()
+    with fault("hung-wal", *cluster), fault("hung-store", *cluster):
+        with Raw(leader.endpoint) as raw:
+            expect(raw.put("a", "1").code != 0, True, "a put fails after the request timeout")
+        for member in cluster:
+            until(lambda m=member: "[-]disk_io" in m.http("/readyz")[2], "/readyz fails")
+            expect_alive(member)
+    leader.insist("put", "b", "2")
 
 
 @kinds.timing
@@ -457,6 +472,8 @@ def register(tap):
     for stops, name in ((False, "it returns"), (True, "it stops on request")):
         tap.long_case(f"condition: the disk fills while a commit is held; {name}",
                       a_disk_fills_while_a_commit_is_held, stops)
+    tap.case("condition: a member with a hung disk stays alive", all_disks_hang, 1)
+    tap.long_case("condition: three members with hung disks stay alive", all_disks_hang, 3)
     tap.long_case("condition: a follower's WAL hangs", a_followers_wal_hangs)
     tap.long_case("condition: the disk hangs at the end of a defragmentation",
                   the_disk_hangs_at_the_end_of_a_defragmentation)
