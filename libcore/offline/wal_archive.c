@@ -432,7 +432,8 @@ static int check_owner(const struct archive *a, struct errmsg *em)
     return E_WAL_METADATA;
 }
 
-/* Opens the last segment of the archive for writing. A member holds the lock of its own. */
+/* Opens the last segment of the archive for writing. A member holds the lock of its own. The last
+ * job may have ended before its last batch, or the segment's name, was synced. */
 static int open_last(struct archive *a, struct errmsg *em)
 {
     const struct disk *d = a->disk;
@@ -441,8 +442,16 @@ static int open_last(struct archive *a, struct errmsg *em)
     if (rc < 0) return rc;
     rc = d->open(d->arg, path.text, DISK_WRITE, 0, &a->file);
     if (rc == 0) rc = d->lock(d->arg, a->file, false);
-    if (rc == 0) rc = d->datasync(d->arg, a->file); /* an interrupted job may not have */
-    return rc < 0 ? wal_fs_fail(em, rc, "open", path.text) : 0;
+    if (rc < 0) return wal_fs_fail(em, rc, "open", path.text);
+    const struct wal_rewrite batch = {
+        .file = a->file,
+        .confirmed = a->at.offset > BATCH_BYTES ? a->at.offset - BATCH_BYTES : 0,
+        .end = a->at.end};
+    rc = wal_rewrite(a->job->wal, a->job->destination, &batch, em);
+    if (rc < 0) return rc;
+    rc = d->datasync(d->arg, a->file);
+    if (rc == 0) rc = d->sync_dir(d->arg, a->job->destination);
+    return rc < 0 ? wal_fs_fail(em, rc, "sync", path.text) : 0;
 }
 
 /* Finds the last record of the archive. An interrupted job may have left part of one after it. */

@@ -109,6 +109,10 @@ int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cl
  * created by this member. Errors: E_IO, E_TOOBIG. */
 int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
 
+/* Syncs the store, the segments, the .snap files, the markers, and their directories.
+ * Errors: E_NOMEM; those of the disk. */
+int storage_sync_files(const struct storage *s, struct errmsg *em);
+
 /* With the WAL open from its newest snapshot: gives the members as of its commit index.
  * Errors: E_NOTFOUND there is no voter but this member; E_CORRUPT, E_NOMEM,
  * those of snap_load_newest(). */

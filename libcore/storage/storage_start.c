@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "node/node_version.h"
 #include "pb/raftpb.h"
+#include "snap/marker.h"
 #include "wal/wal_fs.h"
 
 enum { METADATA_BYTES_MAX = 64 };
@@ -88,14 +89,55 @@ int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struc
     return rc;
 }
 
-/* A process that was killed before a sync leaves records and names in the page cache only. raft
- * takes them for stable, and the store may commit them. */
+/* Closing LMDB's lock file would release its locks. */
+static bool is_relied_on(const char *name)
+{
+    for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
+        if (strcmp(name, snap_marker_name(m)) == 0) return true;
+    }
+    return strcmp(name, "db") == 0 || wal_fs_has_suffix(name, ".snap") ||
+           wal_fs_has_suffix(name, ".wal");
+}
+
+/* A file that cannot be opened is left to its reader. */
+static int sync_file(const struct disk *d, const char *dir, const char *name, struct errmsg *em)
+{
+    struct disk_file *f = NULL;
+    struct wal_path path;
+    int rc = wal_fs_join(dir, name, &path, em);
+    if (rc < 0 || d->open(d->arg, path.text, DISK_READ, 0, &f) < 0) return rc;
+    rc = d->datasync(d->arg, f);
+    d->close(d->arg, f);
+    return rc < 0 ? wal_fs_fail(em, rc, "sync", path.text) : 0;
+}
+
+static int sync_files_in(const struct wal_opts *o, const char *dir, struct errmsg *em)
+{
+    struct wal_fs_names names = {0};
+    int rc = wal_fs_list(o->disk, o->alloc, dir, &names, em);
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        if (is_relied_on(names.v[i])) rc = sync_file(o->disk, dir, names.v[i], em);
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
+int storage_sync_files(const struct storage *s, struct errmsg *em)
+{
+    enum { TO_PARENT_OF_ROOT = 3 };
+    int rc = sync_files_in(s->opts, s->dir->wal, em);
+    if (rc == 0) rc = sync_files_in(s->opts, s->dir->snap, em);
+    if (rc == 0) rc = sync_files_in(s->opts, s->dir->member, em);
+    if (rc == 0) rc = storage_sync_dirs(s->opts->disk, s->dir->wal, 1, em);
+    return rc < 0 ? rc : storage_sync_dirs(s->opts->disk, s->dir->snap, TO_PARENT_OF_ROOT, em);
+}
+
+/* A process that was killed before a sync, or one that has copied or unpacked the directory, leaves
+ * files and names in the page cache only. raft takes them for stable. */
 static int sync_found(const struct storage_start *st, struct errmsg *em)
 {
-    const struct storage *s = &st->storage;
     int rc = wal_sync(st->wal, em);
-    if (rc == 0) rc = storage_sync_dirs(s->opts->disk, s->dir->wal, 1, em);
-    return rc < 0 ? rc : storage_sync_dirs(s->opts->disk, s->dir->snap, 0, em);
+    return rc < 0 ? rc : storage_sync_files(&st->storage, em);
 }
 
 static int read_ids(struct storage_start *st, struct errmsg *em)

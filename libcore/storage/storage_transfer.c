@@ -8,6 +8,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "snap/snap_v2.h"
+#include "storage/start.h"
 #include "wal/wal_fs.h"
 #include "wal/wal_read.h"
 
@@ -174,35 +175,30 @@ static int newest_snapshot(const struct storage *s, raft_index *out, struct errm
     return 0;
 }
 
-static int sync_segment(const struct storage *s, const char *name, struct errmsg *em)
+static int rewrite_segment(const struct storage *s, const char *name, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
-    struct disk_file *file = NULL;
+    struct wal_rewrite all = {.file = NULL};
     struct wal_path path;
     int rc = wal_fs_join(s->dir->wal, name, &path, em);
     if (rc < 0) return rc;
-    rc = d->open(d->arg, path.text, DISK_WRITE, FILE_MODE, &file);
-    if (rc == 0) {
-        rc = d->datasync(d->arg, file);
-        d->close(d->arg, file);
-    }
-    return rc < 0 ? wal_fs_fail(em, rc, "sync", path.text) : 0;
+    rc = d->open(d->arg, path.text, DISK_WRITE, FILE_MODE, &all.file);
+    if (rc < 0) return wal_fs_fail(em, rc, "open", path.text);
+    rc = wal_rewrite(s->opts, s->dir->wal, &all, em);
+    const int synced = rc == 0 ? d->datasync(d->arg, all.file) : 0;
+    d->close(d->arg, all.file);
+    return synced < 0 ? wal_fs_fail(em, synced, "sync", path.text) : rc;
 }
 
-/* If the process was killed, the snapshot's record may be in the page cache only. A power loss must
- * not leave the new store without it. */
+/* If the process was killed, or its sync failed, the snapshot's record may be in the page cache
+ * only. A power loss must not leave the new store without it. */
 static int sync_wal(const struct storage *s, struct errmsg *em)
 {
-    const struct disk *d = s->opts->disk;
-    struct wal_fs_names names = {0};
-    int rc = wal_fs_list(d, s->opts->alloc, s->dir->wal, &names, em);
-    for (size_t i = 0; i < names.count && rc == 0; i++) {
-        if (wal_fs_has_suffix(names.v[i], ".wal")) rc = sync_segment(s, names.v[i], em);
-    }
-    wal_fs_names_deinit(&names);
-    if (rc < 0) return rc;
-    rc = d->sync_dir(d->arg, s->dir->wal);
-    return rc < 0 ? wal_fs_fail(em, rc, "sync directory", s->dir->wal) : 0;
+    struct wal_reader *r = NULL;
+    int rc = wal_reader_open(s->opts, s->dir->wal, UINT64_MAX, &r, em);
+    if (rc == 0) rc = rewrite_segment(s, wal_reader_segment(r, 0).name, em);
+    wal_reader_close(r);
+    return rc < 0 ? rc : storage_sync_files(s, em);
 }
 
 /* The body is deleted last. If that fails it is not newer than the store, and never used again. */

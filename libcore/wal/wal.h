@@ -86,7 +86,8 @@ int wal_check_reusable(const struct wal_opts *o, const char *dir, struct errmsg 
 int wal_check_space(const struct wal_opts *o, const char *dir, struct errmsg *em);
 
 /* Opens the log for writing at the snapshot `start` ((0,0): from the beginning): locks its segments without waiting,
- * reads them as wal_read() does, zeroes what lies behind the last record, and stands ready to append there.
+ * reads them as wal_read() does, rewrites the records that `o->applied` does not prove
+ * synced (wal_rewrite()), zeroes what lies behind the last one, and stands ready to append there.
  * A start snapshot without record is no error here (contents->start_found tells).
  *
  * Owner:   gives `*contents` (wal_contents_deinit()) and `*out` (wal_close()).

@@ -181,12 +181,21 @@ static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, stru
     return 0;
 }
 
+/* Passes on `rc`, with which the entry was collected. */
+static int note_applied(const struct wal_reader *r, const struct wal_view *v,
+                        struct wal_contents *c, int rc)
+{
+    if (rc == 0 && c->last_index <= r->o.applied)
+        c->applied = (struct wal_place){c->last_index, v->seq, v->offset, r->crc_before};
+    return rc;
+}
+
 int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
                         struct wal_contents *c, struct errmsg *em)
 {
     switch (v->type) {
     case WAL_METADATA: return on_metadata(v, c, em);
-    case WAL_ENTRY: return on_entry(r, v, start.index, c, em);
+    case WAL_ENTRY: return note_applied(r, v, c, on_entry(r, v, start.index, c, em));
     case WAL_STATE: return wal__state_decode(v, &c->hard_state, em);
     case WAL_SNAPSHOT: return on_snapshot(v, start, c, em);
     case WAL_CRC: return 0;

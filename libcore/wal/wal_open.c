@@ -111,14 +111,17 @@ int wal__lock_from(const struct wal_opts *o, const char *dir, raft_index from,
 }
 
 /* Makes the handle ready to append where the reader came to its end. */
-static int stand_at_end(struct wal *w, struct wal__end end, raft_index last_index,
+static int stand_at_end(struct wal *w, struct wal__end end, const struct wal_contents *c,
                         struct errmsg *em)
 {
+    const struct wal_rewrite tail = {
+        .file = wal__tail(w)->file, .start = c->applied, .end = end.offset};
     w->offset = end.offset;
     w->crc = end.crc;
-    w->last_index = last_index > end.start ? last_index : end.start;
+    w->last_index = c->last_index > end.start ? c->last_index : end.start;
     wal__remove_prepared(&w->o, w->dir.text);
-    int rc = wal__zero_tail(w, em);
+    int rc = w->o.unsafe_no_sync ? 0 : wal_rewrite(&w->o, w->dir.text, &tail, em);
+    if (rc == 0) rc = wal__zero_tail(w, em);
     if (rc < 0 || w->offset > 0) return rc;
     /* An empty last segment gets its head again, so that it can be read without the one before. */
     rc = wal__put_head(w, em);
@@ -135,7 +138,7 @@ int wal__resume(const struct wal_opts *o, const char *dir, struct wal__segments 
     if (rc < 0) return rc;
     w->segs = *segs;
     *segs = (struct wal__segments){.alloc = o->alloc};
-    rc = stand_at_end(w, end, c->last_index, em);
+    rc = stand_at_end(w, end, c, em);
     if (rc < 0) {
         wal_abandon(w);
         return rc;

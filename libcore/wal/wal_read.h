@@ -85,6 +85,29 @@ int wal_reader_more(struct wal_reader *r, size_t *count, struct errmsg *em);
 
 void wal_reader_close(struct wal_reader *r); /* NULL is allowed */
 
+/* Where the record of a committed entry is. All zero: nowhere. */
+struct wal_place {
+    raft_index index;
+    uint64_t seq, offset;
+    uint32_t crc; /* before the record */
+};
+
+struct wal_rewrite {
+    struct disk_file *file; /* the last segment, open for writing */
+    struct wal_place start; /* reading begins here if it is in that segment, or else at its head */
+    uint64_t confirmed;     /* records that end at or before this offset are only read */
+    uint64_t end;           /* where the caller has seen the records end; 0: it has not looked */
+};
+
+/* Verifies the records at the end of the log in `dir`, and writes them again in place. A program
+ * that continues a log calls this for all that no sync is known to have covered, and then syncs.
+ * A sync alone does not write pages whose write has failed in an earlier process.
+ *
+ * Owner:   borrows all for the call.
+ * Errors:  E_IO the records no longer reach `end`; those of the reader and the disk. */
+int wal_rewrite(const struct wal_opts *o, const char *dir, const struct wal_rewrite *job,
+                struct errmsg *em);
+
 /* ---- all at once ---- */
 
 struct wal_contents {
@@ -101,8 +124,10 @@ struct wal_contents {
     uint64_t entry_bytes;  /* of all entries' data */
     raft_index last_index; /* of the last entry record met, also one at or below the start */
     raft_term start_term;  /* of the entry that the start snapshot covers last; 0: not met */
-    bool start_found;      /* the start snapshot's record was met */
-    bool torn;             /* read-only: the log ended inside a record */
+    /* The last entry up to `applied` of the options. It was synced before the store took it. */
+    struct wal_place applied;
+    bool start_found; /* the start snapshot's record was met */
+    bool torn;        /* read-only: the log ended inside a record */
 };
 
 #define WAL_CONTENTS_EMPTY ((struct wal_contents){0})
@@ -115,13 +140,6 @@ void wal_contents_deinit(struct wal_contents *c);
  *          E_WAL_SNAPSHOT_NOT_FOUND; else it is empty. Deinit in any case. */
 int wal_read(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
              struct wal_contents *out, struct errmsg *em);
-
-/* Where the record of a committed entry is. All zero: nowhere. */
-struct wal_place {
-    raft_index index;
-    uint64_t seq, offset;
-    uint32_t crc; /* before the record */
-};
 
 enum { WAL_PLACES_MAX = 16 };
 

@@ -93,6 +93,15 @@ static void trace_push(struct simdisk *d, const struct sim_record *r)
     d->trace[d->trace_count++] = *r;
 }
 
+static void forget_writes(struct simdisk *d, size_t node)
+{
+    for (size_t i = d->trace_count; i-- > 0;) {
+        struct sim_record *r = &d->trace[i];
+        if (r->node == node && r->kind == SIMDISK_SYNC) return;
+        r->forgotten |= r->node == node && r->kind == SIMDISK_WRITE;
+    }
+}
+
 /* Does and records the operation, or fails it; takes what `r` holds. */
 static int perform(struct simdisk *d, struct sim_record *r)
 {
@@ -101,6 +110,7 @@ static int perform(struct simdisk *d, struct sim_record *r)
         rc < 0 && d->fault.half &&
         (r->kind == SIMDISK_WRITE || r->kind == SIMDISK_SYNC || r->kind == SIMDISK_SYNC_DIR);
     if (rc < 0 && !partly) {
+        if (d->fault.forgets && r->kind == SIMDISK_SYNC) forget_writes(d, r->node);
         record_free(r);
         return rc;
     }

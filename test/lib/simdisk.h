@@ -85,6 +85,7 @@ struct simdisk_fault {
     int rc;         /* with this E_IO, E_NOSPACE, ... */
     bool forever;   /* and all after it */
     bool half;      /* a failing write has written its first half, a failing sync its effect */
+    bool forgets;   /* as on Linux, no later sync writes what a failing one should have */
     unsigned kinds; /* a set of 1u << SIMDISK_...; 0: all kinds count */
 };
 

@@ -59,6 +59,7 @@ static void apply_data(struct crash *c, struct sim_image *im, size_t i)
 {
     const struct sim_record *r = &c->d->trace[i];
     bool covered = i < c->synced_until[r->node];
+    if (r->forgotten) return;
     if (covered || c->loss == SIMDISK_KEPT) {
         sim_image_apply(im, r);
     } else if (c->loss == SIMDISK_TORN && r->kind == SIMDISK_WRITE) {

@@ -52,6 +52,7 @@ struct sim_record {
     uint64_t offset;
     uint8_t *data;
     size_t len;
+    bool forgotten; /* WRITE: readers see it, but it never reaches the disk */
 };
 
 struct disk_file {

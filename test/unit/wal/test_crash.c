@@ -540,6 +540,72 @@ static void test_disk_that_is_full_once(void **state)
     assert_true(disk_failures((struct simdisk_fault){.rc = E_NOSPACE}, true) > 50);
 }
 
+/* The n-th sync fails, the process restarts on the same cache and writes, and the power fails. */
+static bool restart_after_failed_sync(struct test_heap *heap, size_t nth)
+{
+    struct run r;
+    struct run second;
+    run_init(&r, heap, false);
+    simdisk_set_fault(r.disk,
+                      (struct simdisk_fault){
+                          .nth = nth, .rc = E_IO, .forgets = true, .kinds = 1U << SIMDISK_SYNC});
+    run_all(&r);
+    const bool struck = simdisk_fault_count(r.disk) > 0;
+    simdisk_set_fault(r.disk, (struct simdisk_fault){0});
+    wal_abandon(r.log);
+    r.log = NULL;
+    if (r.m.created_op != 0) {
+        /* A store has only entries that were synced. In this run they are never overwritten. */
+        r.o.applied = r.m.acked >= 2;
+        run_again(&second, &r, r.disk);
+        wal_abandon(second.log);
+        const size_t op = simdisk_op_count(r.disk);
+        check_found(&second.m, heap, simdisk_crash(r.disk, op, SIMDISK_LOST, 1), op);
+    }
+    run_deinit(&r);
+    return struck;
+}
+
+static void test_a_restart_rewrites_what_a_failed_sync_has_left_in_the_cache(void **state)
+{
+    struct test_heap heap;
+    size_t nth = 1;
+    test_heap_init(&heap);
+    while (restart_after_failed_sync(&heap, nth))
+        nth++;
+    assert_true(nth > 10);
+    test_heap_check_empty(&heap);
+}
+
+/* Returns how many bytes an opening writes, when the store has applied that index. */
+static size_t written_by_open(struct run *r, raft_index applied)
+{
+    size_t bytes = 0;
+    const size_t before = simdisk_op_count(r->disk);
+    r->o.applied = applied;
+    step_reopen(r, 0, 0);
+    assert_int_equal(r->rc, 0);
+    for (size_t i = before; i < simdisk_op_count(r->disk); i++)
+        bytes += simdisk_op(r->disk, i).data.len;
+    return bytes;
+}
+
+static void test_what_the_store_has_applied_is_not_rewritten(void **state)
+{
+    struct test_heap heap;
+    struct run r;
+    test_heap_init(&heap);
+    run_init(&r, &heap, false);
+    step_create(&r);
+    step_save(&r, 1, 3, 1000);
+    step_sync(&r);
+    const uint64_t all = wal_offset(r.log);
+    assert_int_equal(written_by_open(&r, 0), all);
+    assert_in_range(written_by_open(&r, 2), 2000, 2200);
+    assert_in_range(written_by_open(&r, 3), 1000, 1200);
+    run_deinit(&r);
+}
+
 static void with_heap(struct test_heap *heap, void *arg)
 {
     struct run r;
@@ -575,6 +641,8 @@ int main(void)
         cmocka_unit_test(test_io_error_of_a_half_done_write),
         cmocka_unit_test(test_full_disk_at_each_operation),
         cmocka_unit_test(test_disk_that_is_full_once),
+        cmocka_unit_test(test_a_restart_rewrites_what_a_failed_sync_has_left_in_the_cache),
+        cmocka_unit_test(test_what_the_store_has_applied_is_not_rewritten),
         cmocka_unit_test(test_memory_fails_at_each_allocation),
     };
     const int failed = cmocka_run_group_tests_name("wal/crash", tests, NULL, NULL);
