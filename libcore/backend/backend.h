@@ -42,6 +42,7 @@ struct backend_lmdb_opts {
     /* Until they take so much, short and long values are not compressed. */
     uint64_t roomy_bytes;
     bool map_fixed;            /* a full map is E_NOSPACE for good */
+    bool lengthens;            /* the file is kept longer than its pages, until it is closed */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */
     /* Of a new store, and of new rows as far as the store's format allows. */
@@ -75,7 +76,8 @@ void backend_lmdb_close(struct backend_lmdb *b);
  *
  * Beyond the contract: a key of more than 510 bytes, or an empty one, is stored under a stand-in (see
  * backend_key.h); callers never see it, and cursors give such keys in their right place. read_begin() costs less
- * than 1 us, takes no lock and makes no system call once as many transactions were open before. */
+ * than 1 us, takes no lock and makes no system call once as many transactions were open before.
+ * A look-up fails with E_INTR, and reports no damage, if a new transaction finds the row intact. */
 struct backend backend_lmdb_face(struct backend_lmdb *b);
 
 /* Returns the store's format, 1 or 2. Thread: the writer's. */

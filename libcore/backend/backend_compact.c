@@ -83,6 +83,7 @@ void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *
     b->env = env;
     b->disk->close(b->disk->arg, b->file);
     b->file = file;
+    b->length_bytes = 0;
     backend__size_forget(b);
     backend__readers_refresh(b);
     backend__retired_close(b);

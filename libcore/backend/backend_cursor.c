@@ -3,6 +3,7 @@
 #include "backend/row_part.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 
 enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
 
@@ -11,7 +12,11 @@ enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
 static void source_damaged(void *arg, const char *what)
 {
     const struct backend_cursor *c = arg;
-    backend__read_damaged(c->read, what);
+    if (c->read->doubt == NULL) {
+        backend__read_damaged(c->read, what);
+    } else {
+        errmsg_set(c->read->doubt, "%s", what);
+    }
 }
 
 static void meet_extent(struct backend_cursor *c, const void *key, const void *value)
@@ -193,27 +198,67 @@ static int look_up(struct backend_read *r, enum table t, struct bytes key, enum 
     return rc;
 }
 
+static void doubt_begin(struct backend_read *r, struct errmsg *doubt)
+{
+    doubt->text[0] = '\0';
+    r->doubt = doubt;
+}
+
+static bool is_intact_now(struct backend_lmdb *b, enum table t, struct bytes key)
+{
+    struct backend_read *fresh = NULL;
+    struct backend_brief whole;
+    struct errmsg ignored;
+    if (backend__read_begin(b, &fresh, NULL) < 0) return false;
+    doubt_begin(fresh, &ignored);
+    const int rc = look_up(fresh, t, key, ROW_WANT_VALUE, &whole);
+    fresh->doubt = NULL;
+    fresh->met_damage = rc == E_CORRUPT;
+    backend__read_end(fresh);
+    return rc == 0;
+}
+
+/* Calling the store damaged halts the member, so a new transaction reads the row first. Returns
+ * `rc`, or E_INTR in place of E_CORRUPT if the row is intact there. */
+static int doubt_end(struct backend_read *r, enum table t, struct bytes key, int rc)
+{
+    const struct errmsg *doubt = r->doubt;
+    r->doubt = NULL;
+    if (rc != E_CORRUPT || doubt->text[0] == '\0') return rc;
+    r->met_damage = true;
+    if (is_intact_now(r->store, t, key)) return E_INTR;
+    backend__read_damaged(r, doubt->text);
+    return rc;
+}
+
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
 {
     struct backend_brief whole;
+    struct errmsg doubt UNZEROED;
+    doubt_begin(r, &doubt);
     int rc = look_up(r, t, key, ROW_WANT_VALUE, &whole);
     if (rc == 0) *value = whole.bytes;
-    return rc;
+    return doubt_end(r, t, key, rc);
 }
 
 int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
                        struct backend_brief *out)
 {
-    return look_up(r, TABLE_KEY, key, row_want_of(need), out);
+    struct errmsg doubt UNZEROED;
+    doubt_begin(r, &doubt);
+    return doubt_end(r, TABLE_KEY, key, look_up(r, TABLE_KEY, key, row_want_of(need), out));
 }
 
 int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
                       struct backend_part *part)
 {
     struct backend_brief start;
+    struct errmsg doubt UNZEROED;
+    doubt_begin(r, &doubt);
     int rc = look_up(r, TABLE_KEY, key, part->glance ? ROW_WANT_BRIEF : ROW_WANT_SHORT, &start);
     if (rc == 0 && offset == 0 && !part->glance && start.in_place &&
         start.bytes.len > READ_AHEAD_BLOCK_BYTES)
         read_ahead_whole(start.bytes.data, start.bytes.len);
-    return rc < 0 ? rc : row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
+    if (rc == 0) rc = row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
+    return doubt_end(r, TABLE_KEY, key, rc);
 }

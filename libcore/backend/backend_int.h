@@ -53,6 +53,7 @@ struct backend_read {
     struct backend_cursor **getter; /* of get() */
     uint32_t bound;       /* getters that belong to the present transaction: bits 1 << enum table */
     bool met_damage;      /* LMDB may then refuse all further look-ups of this transaction */
+    struct errmsg *doubt; /* during a look-up: takes the damage, which is not reported yet */
     struct errmsg *fault; /* the first damage that this transaction has met, or NULL */
 };
 
@@ -61,9 +62,10 @@ struct backend_tx {
     struct backend_lmdb *store;
     struct row_tx rows;
     struct repack repack;
-    bool compacts;  /* it has deleted from TABLE_KEY */
-    uint64_t bytes; /* put so far, for the question whether the disk is full */
-    bool failed;    /* an operation failed; only abort is left */
+    bool compacts;         /* it has deleted from TABLE_KEY */
+    uint64_t bytes;        /* put so far, for the question whether the disk is full */
+    uint64_t changed_rows; /* put or deleted so far, but for new revisions */
+    bool failed;           /* an operation failed; only abort is left */
     struct table_tally
         scrubbed; /* by how much it has changed the rows that the scrubber has read */
 };
@@ -96,6 +98,8 @@ struct backend_lmdb {
     char opened_as[BACKEND_PATH_BYTES_MAX];
     uint64_t dense_bytes, roomy_bytes;
     bool map_fixed;
+    bool lengthens;
+    uint64_t length_bytes; /* of `file`, as last synced; 0: unknown, or a write has failed */
     bool map_full;         /* the last write transaction has met the end of the map */
     unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */
     const uint8_t *locked; /* the start of the map, when `locked_bytes` of it are in memory */
@@ -195,12 +199,22 @@ void backend__scrub_changed(struct backend_tx *tx, enum table t, struct bytes ke
                             const struct table_tally *before);
 void backend__scrub_committed(struct backend_tx *tx);
 
+/* --- backend_length.c: the writer only -------------------------------------------------------- */
+
+/* Makes the file durably long enough for the commit of `tx`, if it can. Errors: E_IO. */
+int backend__lengthen(struct backend_tx *tx, struct errmsg *em);
+/* Cuts off what was added and is not used. Does nothing after a failed write, since the meta page
+ * on the device may then name later pages. */
+void backend__shorten(struct backend_lmdb *b);
+
 /* --- backend_map.c ---------------------------------------------------------------------------- */
 
 /* Finds the size of map for the file `path` of `used_bytes`: `wanted_bytes` if that leaves enough
  * address space. Errors: E_NOMEM, `em` names the amount and the limit. */
 int backend__map_fit(const char *path, uint64_t used_bytes, uint64_t wanted_bytes, size_t *out,
                      struct errmsg *em);
+/* Returns the bytes up to the last page that a commit has used. */
+uint64_t backend__used_bytes(MDB_env *env);
 /* Enlarges a map that is half full, if it can. Errors: E_IO the map is lost. The writer only. */
 int backend__map_grow(struct backend_lmdb *b, struct errmsg *em);
 /* Returns E_NOSPACE with a message that names the size of the map and the limit. */

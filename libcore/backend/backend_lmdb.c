@@ -270,6 +270,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->dense_bytes = o->dense_bytes;
     b->roomy_bytes = o->roomy_bytes;
     b->map_fixed = o->map_fixed;
+    b->lengthens = o->lengthens;
     b->encoding = o->encoding;
     b->damaged = o->damaged;
     b->damaged_arg = o->damaged_arg;
@@ -300,6 +301,7 @@ void backend_lmdb_close(struct backend_lmdb *b)
     ASSERT(b->tx.rows.txn == NULL);
     ASSERT(b->pid == getpid());
     backend__readers_deinit(b);
+    backend__shorten(b);
     row_tx_deinit(&b->tx.rows);
     if (b->retired != NULL) mdb_env_close(b->retired);
     if (b->retired_auto != NULL) mdb_env_close(b->retired_auto);

@@ -69,6 +69,12 @@ static uint64_t used_bytes_of(MDB_env *env, uint64_t *map_bytes)
     return ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
 }
 
+uint64_t backend__used_bytes(MDB_env *env)
+{
+    uint64_t map_bytes = 0;
+    return used_bytes_of(env, &map_bytes);
+}
+
 static int remap(struct backend_lmdb *b, void *arg)
 {
     const uint64_t *bytes = arg;

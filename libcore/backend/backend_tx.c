@@ -36,13 +36,15 @@ static bool env_is_dead(struct backend_lmdb *b)
     return rc != 0;
 }
 
-/* Whether the disk has no room for `bytes` more. The file keeps its size. */
+/* Whether the disk has no room for `bytes` more. The probe fills the hole at the end of the file,
+ * so the file is then cut after its last committed page. */
 static bool disk_is_full(struct backend_lmdb *b, uint64_t bytes)
 {
     struct disk_stat st;
     if (b->disk->file_stat(b->disk->arg, b->file, &st) < 0) return false;
     int rc = b->disk->allocate(b->disk->arg, b->file, st.size_bytes + bytes);
-    if (b->disk->truncate(b->disk->arg, b->file, st.size_bytes) < 0) return false;
+    const uint64_t keep = b->lengthens ? backend__used_bytes(b->env) : st.size_bytes;
+    if (b->disk->truncate(b->disk->arg, b->file, keep) < 0) return false;
     return err_kind(rc) == E_NOSPACE;
 }
 
@@ -60,6 +62,7 @@ static int write_failed(struct backend_lmdb *b, uint64_t bytes, int mdb_rc, cons
 {
     int rc = backend__error(mdb_rc, what, em);
     ASSERT(rc < 0);
+    b->length_bytes = 0;
     b->map_full = mdb_rc == MDB_MAP_FULL;
     if (b->map_full) return backend__map_full(b, em);
     bool may_be_retried = err_kind(rc) == E_NOSPACE || rc == E_NOMEM;
@@ -106,7 +109,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     backend__retired_close(b);
     int rc = backend__map_grow(b, em);
     if (rc < 0) return rc;
-    b->tx.bytes = 0;
+    b->tx.bytes = b->tx.changed_rows = 0;
     b->tx.compacts = false;
     repack_begin(&b->tx.repack, &b->alloc);
     b->tx.scrubbed = (struct table_tally){0, 0, 0};
@@ -140,6 +143,7 @@ int backend__put(struct backend_tx *tx, enum table t, struct bytes key, struct b
     const struct record row = {key, value};
     if (key.len > INT32_MAX || value.len > INT32_MAX) return E_TOOBIG;
     tx->bytes += key.len + value.len;
+    tx->changed_rows += t != TABLE_KEY;
     const struct table_tally before = tx->rows.tally.table[t];
     int rc = t == TABLE_KEY ? repack_finish(&tx->repack, &tx->rows) : 0;
     if (rc == 0)
@@ -175,6 +179,7 @@ int backend__del(struct backend_tx *tx, enum table t, struct bytes key, struct e
 {
     ASSERT(tx->rows.txn != NULL && !tx->failed);
     ASSERT((unsigned)t < TABLE_COUNT);
+    tx->changed_rows++;
     const struct table_tally before = tx->rows.tally.table[t];
     int rc = backend__needs_stand_in(key.len) ? del_stand_in(tx, t, key) : del_stored(tx, t, key);
     backend__scrub_changed(tx, t, key, &before);
@@ -189,6 +194,11 @@ int backend__commit(struct backend_tx *tx, struct errmsg *em)
     if (rc != 0) {
         row_tx_abort(&tx->rows);
         return op_failed(tx, rc, "backend commit", em);
+    }
+    rc = backend__lengthen(tx, em);
+    if (rc < 0) {
+        row_tx_abort(&tx->rows);
+        return rc;
     }
     rc = row_tx_commit(&tx->rows);
     if (rc == 0) tx->store->short_writes = 0;

@@ -95,6 +95,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .map_bytes = backend_map_bytes(quota_bytes),
                                   .dense_bytes = server__dense_bytes(s),
                                   .roomy_bytes = quota_bytes / ROOMY_PART,
+                                  .lengthens = true,
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,
