@@ -67,11 +67,22 @@ static bool is_passing(int rc)
     return rc == E_NOMEM || rc == E_FILES || rc == E_FILES_GONE;
 }
 
+/* One failed read may be the fault of the path to the device, so a verdict takes two. */
+static void warn_of_retry(const struct scrub *s, const struct errmsg *em)
+{
+    LOG(s->opts.wal->log, LOG_WARN, "a read of the scrubber has failed; reading again",
+        LOGF_STR("error", em->text));
+}
+
 static int step_store(struct scrub *s, struct backend_lmdb *store, uint32_t *progress,
                       struct errmsg *em)
 {
     struct backend_scrub_slice slice;
     int rc = backend_scrub(store, s->opts.reads, SCRUB__SLICE_BYTES, &slice, em);
+    if (rc < 0 && !is_passing(rc)) {
+        warn_of_retry(s, em);
+        rc = backend_scrub(store, s->opts.reads, SCRUB__SLICE_BYTES, &slice, em);
+    }
     if (rc < 0) return rc == E_IO ? E_CORRUPT : rc;
     s->store = slice.place;
     *progress = slice.place.rows >= slice.total_rows
@@ -85,6 +96,11 @@ static int step_wal(struct scrub *s, raft_index synced, uint32_t *progress, stru
     const struct scrub_wal_place before = s->wal;
     uint32_t part = 0;
     int rc = scrub__wal(s, synced, &part, em);
+    if (rc < 0 && !is_passing(rc)) {
+        warn_of_retry(s, em);
+        s->wal = before;
+        rc = scrub__wal(s, synced, &part, em);
+    }
     if (is_passing(rc)) {
         s->wal = before;
         return rc;

@@ -55,6 +55,7 @@ void scrub_init(struct scrub *s, const struct scrub_opts *opts, struct backend_l
 int64_t scrub_due_ns(const struct scrub *s);
 
 /* Verifies the slice that is due. `synced` is an index up to which the WAL is known to be synced.
+ * A slice that fails is read again.
  * Damage to the WAL, and errors that say nothing about the data, are only logged.
  * Errors: E_CORRUPT the store is damaged or cannot be read. */
 int scrub_step(struct scrub *s, struct backend_lmdb *store, raft_index synced, struct errmsg *em);

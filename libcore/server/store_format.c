@@ -38,7 +38,7 @@ static void on_intact(struct server *s, struct call_item *call)
     alloc_free(s->alloc, call, sizeof *call);
     if (!node_apply_intact(s->apply.node)) return;
     atomic_store(&s->apply.tables->damaged, false);
-    LOG(s->log, LOG_INFO, "a compaction has deleted the damaged rows; the store is intact again");
+    LOG(s->log, LOG_INFO, "verified every row; the store is intact again");
 }
 
 void server__store_intact(struct server *s)

@@ -265,7 +265,20 @@ static void clear_stale_readers(struct server *s)
         LOG(s->log, LOG_WARN, "cleared store readers of dead processes", LOGF_UINT("count", count));
 }
 
-/* The compaction may have deleted all damaged rows. Returns when the next slice is due. */
+#define RECHECK_PAUSE_NS_MIN UINT64_C(1000000000)
+#define RECHECK_PAUSE_NS_MAX (600 * RECHECK_PAUSE_NS_MIN)
+
+/* The scrubber cannot tell damage from a device that fails its reads for a while. */
+static void recheck_later(struct server *s, uint64_t pause_ns)
+{
+    struct store_thread *t = &s->store;
+    t->recheck.pause_ns = pause_ns < RECHECK_PAUSE_NS_MAX ? pause_ns : RECHECK_PAUSE_NS_MAX;
+    t->recheck.due_ns = pause_ns != 0 ? now_ns(s) + t->recheck.pause_ns : 0;
+    t->recheck.begun = false;
+}
+
+/* A compaction may have deleted all damaged rows, or the device may have recovered. Returns when
+ * the next slice is due. */
 static uint64_t recheck(struct server *s)
 {
     struct store_thread *t = &s->store;
@@ -279,8 +292,8 @@ static uint64_t recheck(struct server *s)
         const int rc = scrub_recheck(&t->scrub, t->lmdb, !t->recheck.begun);
         server__disk_leave(&t->calls);
         t->recheck.begun = true;
-        t->recheck.due_ns = rc > 0 ? now_ns(s) + pace_pause_ns(PACE_CHECK, now_ns(s) - start_ns)
-                                   : 0;
+        t->recheck.due_ns = now_ns(s) + pace_pause_ns(PACE_CHECK, now_ns(s) - start_ns);
+        if (rc <= 0) recheck_later(s, rc < 0 ? 2 * t->recheck.pause_ns : 0);
         if (rc == 0) server__store_intact(s);
     }
     return t->recheck.due_ns != 0 ? t->recheck.due_ns : UINT64_MAX;
@@ -299,8 +312,9 @@ static uint64_t scrub(struct server *s)
     server__disk_enter(s, &t->calls);
     int rc = scrub_step(&t->scrub, t->lmdb, t->synced_index, &em);
     server__disk_leave(&t->calls);
+    recheck_later(s, rc < 0 ? RECHECK_PAUSE_NS_MIN : 0);
     if (rc < 0) server__store_damaged(t->tables, em.text);
-    return (uint64_t)scrub_due_ns(&t->scrub);
+    return rc < 0 ? t->recheck.due_ns : (uint64_t)scrub_due_ns(&t->scrub);
 }
 
 /* Waits until `batch` has something; false at the end. */

@@ -37,8 +37,9 @@ struct store_thread {
     atomic_uint format;
     struct store_conversion conversion;
     struct scrub scrub;
-    struct {             /* of a damaged store, after a compaction */
-        uint64_t due_ns; /* of the next slice; 0: none is wanted */
+    struct {               /* of a damaged store, after a compaction or the scrubber's verdict */
+        uint64_t due_ns;   /* of the next slice; 0: none is wanted */
+        uint64_t pause_ns; /* after a recheck that has failed; 0: it is not repeated */
         bool begun;
     } recheck;
     raft_index synced_index;     /* the store's, and so synced in the WAL */

@@ -5,8 +5,11 @@
  *   hung-store   syncs of the store do not return
  *   hung-read    reads of the store wait for the lock on this file
  *   hung-rename  rename() does not return
+ *   bad-read     the scrubber's reads of the store fail
+ *   bad-read-db, bad-read-wal  its next read of that file fails, which ends the fault
  *   full         statvfs() reports no free space; writes still succeed */
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <lmdb.h>
@@ -77,6 +80,31 @@ int fdatasync(int fildes)
     while ((wal && is_set("hung-wal")) || (store && is_set("hung-store")))
         pause_ms(20);
     return (int)syscall(SYS_fdatasync, fildes);
+}
+
+static bool take(const char *fault)
+{
+    char path[PATH_MAX];
+    const char *dir = getenv("BADDISK");
+    (void)snprintf(path, sizeof path, "%s/%s", dir != NULL ? dir : "", fault);
+    return dir != NULL && unlink(path) == 0;
+}
+
+/* The scrubber is the one that reads from the store's thread with read-only descriptors. */
+static bool read_fails(int fd)
+{
+    char thread[16] = "";
+    (void)prctl(PR_GET_NAME, thread);
+    if (strcmp(thread, "store") != 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDONLY) return false;
+    if (name_ends_with(fd, "/db")) return is_set("bad-read") || take("bad-read-db");
+    return name_ends_with(fd, ".wal") && take("bad-read-wal");
+}
+
+ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
+{
+    if (!read_fails(fd)) return syscall(SYS_pread64, fd, buf, nbytes, offset);
+    errno = EIO;
+    return -1;
 }
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */

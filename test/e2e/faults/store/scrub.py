@@ -7,6 +7,7 @@ import resource
 import signal
 import subprocess
 
+from bad_disk import fault, with_shim
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from repair import ROW, expect_repaired, filled
 from sample import db, fill, flip, metric, noise, put_all
@@ -38,6 +39,22 @@ def it_finds_damage_in_the_wal_and_in_the_store(folder):
     flip(db(m), ROW)
     until(lambda: metric(m, "etcd_mvcc_db_damaged") == 1, "damage in the store")
     until(lambda: "/noise/1" in m.log(), "a line that names the key")
+
+
+def failed_reads_are_no_lasting_damage(folder):
+    m = Member(folder, OFTEN, "--sandbox=off")  # the shim removes the fault's file
+    fill(with_shim(m).start())
+    for once in (f"{folder}/bad-read-db", f"{folder}/bad-read-wal"):
+        open(once, "w").close()
+        until(lambda path=once: not os.path.exists(path), "a read that fails")
+        until(lambda: m.log().rfind(INTACT) > m.log().rfind("reading again") > 0
+              or "damage" in m.log(), "the end of the pass")
+        expect(re.findall(".*damage.*", m.log()), [])
+    with fault("bad-read", m):
+        until(lambda: metric(m, "etcd_mvcc_db_damaged") == 1, "a verdict")
+    until(lambda: "the store is intact again" in m.log(), "a recheck")
+    until(lambda: m.http("/readyz")[0] == 200, "readiness")
+    m.ctl("put", "after", "1")
 
 
 def it_leads_to_a_repair(folder):
@@ -106,6 +123,7 @@ def a_fault_in_the_map_has_a_last_line(folder):
 def register(tap):
     for add, case in (
         (tap.case, it_finds_damage_in_the_wal_and_in_the_store),
+        (tap.case, failed_reads_are_no_lasting_damage),
         (tap.case, a_fault_in_the_map_has_a_last_line),
         (tap.long_case, it_leads_to_a_repair),
         (tap.long_case, writes_compactions_and_defragmentations_are_no_damage),
