@@ -39,7 +39,7 @@ static void check_marks(struct offline__check *c, const struct offline_dir *d)
     }
 }
 
-/* An entry that cannot be applied ends the server. */
+/* An entry that cannot be applied ends the server. A tail that only the tools distrust does not. */
 static int check_together(struct offline__check *c, struct offline_dir *d, struct errmsg *em)
 {
     struct errmsg why = d->refusal.em;
@@ -49,7 +49,7 @@ static int check_together(struct offline__check *c, struct offline_dir *d, struc
         *em = why;
         return rc;
     }
-    if (d->refusal.rc < 0 || rc == E_CORRUPT) {
+    if (d->refusal.rc < 0 || (rc == E_CORRUPT && d->tail_error.rc == 0)) {
         offline__check_say(c, OFFLINE_FAULT, "together", "the server does not start: %s", why.text);
         return 0;
     }
@@ -83,7 +83,7 @@ static int check_open_dir(struct offline__check *c, struct offline_dir *d, struc
     const bool intact = opened && c->faults == before;
     if (rc < 0) return rc;
     if (opened && !d->has_wal) return check_without_wal(c, d, em);
-    rc = offline__check_log(c, d->paths.wal, d->paths.snap, em);
+    rc = offline__check_log(c, d, em);
     return rc == 0 && intact && c->has_log ? check_together(c, d, em) : rc;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "offline/check.h"
+#include "offline/dir.h"
 
 struct offline__check {
     const struct offline_check *c;
@@ -25,8 +26,7 @@ void offline__check_say(struct offline__check *c, enum offline_finding kind, con
 /* The store (check_db.c). Errors: those that are no fault of the file. */
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em);
 /* Log and .snap files (check_log.c). */
-int offline__check_log(struct offline__check *c, const char *wal_dir, const char *snap_dir,
-                       struct errmsg *em);
+int offline__check_log(struct offline__check *c, const struct offline_dir *d, struct errmsg *em);
 
 /* Reports every damaged row and page of a store in format 2 as a fault. Returns false if the file
  * is of another kind, or none was found. */

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "offline/check_int.h"
 #include "offline/wal_check.h"
+#include "offline/wal_voters.h"
 #include "snap/snap.h"
 #include "wal/wal_fs.h"
 
@@ -57,9 +58,21 @@ static int check_snap_files(struct log_check *l, const char *dir, struct errmsg 
 
 /* --- in order -------------------------------------------------------------------------------------------------------- */
 
-static void sum_up(struct offline__check *c, const struct offline_wal_report *r)
+/* Others may commit entries before this member has synced them, so a torn batch can end in a state
+ * that commits what it has lost. A sole voter commits only what it has synced. */
+static int is_torn(const struct log_check *l, const struct offline_dir *d,
+                   const struct offline_wal_report *r, bool *torn, struct errmsg *em)
 {
-    bool torn = r->fault == OFFLINE_WAL_TORN;
+    const struct offline_wal_fix log = {
+        .wal = &l->o, .dir = d->paths.wal, .members = d->state.members};
+    size_t voters = 1;
+    const int rc = r->fault == OFFLINE_WAL_LOST ? offline_wal_voters(&log, r, &voters, em) : 0;
+    *torn = r->fault == OFFLINE_WAL_TORN || voters != 1;
+    return rc;
+}
+
+static void sum_up(struct offline__check *c, const struct offline_wal_report *r, bool torn)
+{
     if (r->fault != OFFLINE_WAL_SOUND) {
         offline__check_say(c, torn ? OFFLINE_WARNING : OFFLINE_FAULT, "wal",
                            "%s, offset %" PRIu64 ": %s: %s%s", r->file, r->offset,
@@ -74,16 +87,18 @@ static void sum_up(struct offline__check *c, const struct offline_wal_report *r)
     c->has_log = torn || r->fault == OFFLINE_WAL_SOUND;
 }
 
-int offline__check_log(struct offline__check *c, const char *wal_dir, const char *snap_dir,
-                       struct errmsg *em)
+int offline__check_log(struct offline__check *c, const struct offline_dir *d, struct errmsg *em)
 {
+    const char *wal_dir = d->paths.wal;
+    bool torn = false;
     struct log_check l = {.c = c, .o = {.disk = c->c->opts->disk, .alloc = c->c->opts->alloc}};
     struct offline_wal_report report;
     int rc = offline_wal_check(&l.o, wal_dir, 0, NULL, NULL, &report, em);
+    if (rc == 0) rc = is_torn(&l, d, &report, &torn, em);
     if (rc < 0) return rc;
-    sum_up(c, &report);
+    sum_up(c, &report, torn);
     if (c->has_log) rc = wal_snapshots(&l.o, wal_dir, &l.snapshots, &l.snapshot_count, em);
-    if (rc == 0) rc = check_snap_files(&l, snap_dir, em);
+    if (rc == 0) rc = check_snap_files(&l, d->paths.snap, em);
     wal_snapshots_free(&l.o, l.snapshots, l.snapshot_count);
     return rc;
 }

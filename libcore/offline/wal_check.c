@@ -219,7 +219,9 @@ static int finish(struct pass *p, struct errmsg *em)
         (void)offline__fault(out, OFFLINE_WAL_HEAD, "the WAL has no metadata record");
     }
     if (out->state.commit > out->committed_index) out->committed_index = out->state.commit;
-    if (p->rules.start_found > out->committed_index) out->committed_index = p->rules.start_found;
+    /* Entries that end below a snapshot follow an installation that a crash has cut short. */
+    if (p->rules.start_found > out->committed_index && p->rules.start_found <= out->last_index)
+        out->committed_index = p->rules.start_found;
     int rc = look_behind(p, em);
     if (rc < 0) return rc;
     bool hit = out->committed_index > out->last_index;

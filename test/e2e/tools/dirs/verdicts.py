@@ -6,10 +6,11 @@ import os
 import shutil
 import subprocess
 
-from harness import BIN, DEADLINE_S, expect, expect_in, tree
+from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, db, exported, keys, single, utl
+from ports import free_ports
 from raw import Raw
-from tool_runs import overwrite, refused, run
+from tool_runs import Wal, overwrite, records, refused, run, segments
 
 
 def a_wal_dir_without_a_wal_is_an_error(folder):
@@ -133,6 +134,31 @@ def a_store_that_waits_for_its_installation_is_read(folder):
     expect_unfinished(member, "a store from the leader", content)
 
 
+def tear_a_batch_with_its_commit(folder, member):
+    """The batch's first sector is lost, and the state at its end commits its entries."""
+    member.stop()
+    batch = Wal(folder, 1).put(99, 9, "a").put(100, 9, "b").commit(100, 9)
+    segment = segments(member.data)[-1]
+    overwrite(segment, sum(map(len, records(segment))) + 512, b"".join(records(batch.path)[2:]))
+
+
+def a_torn_batch_that_others_have_committed_is_no_fault(folder):
+    member = single(folder)
+    tear_a_batch_with_its_commit(f"{folder}/alone", member)
+    expect_in("fault: wal", utl("check", member.data, status=3).stdout)
+    (port,) = free_ports(1)
+    member.start().ctl("member", "add", "other", f"--peer-urls=http://127.0.0.1:{port}")
+    tear_a_batch_with_its_commit(f"{folder}/shared", member)
+    expect_in("the next start truncates it", utl("check", member.data).stdout)
+    until(member.spawn().status, "a start")
+
+
+def a_snapshot_whose_installation_was_cut_short_commits_nothing(folder):
+    wal = Wal(f"{folder}/wal", 1).snapshot(0, 0).put(1, 1, "a").commit(1, 1)
+    wal.snapshot(50, 2).put(2, 3, "b").commit(2, 3)
+    run("etcd-wal", "verify", wal.folder)
+
+
 def an_interrupted_rebuild_is_read(folder):
     member = single(folder, "--snapshot-count=5")
     member.stop()
@@ -182,6 +208,8 @@ def add(tap):
         a_bucket_that_the_server_cannot_convert_is_a_fault,
         an_interrupted_conversion_is_read,
         a_store_that_waits_for_its_installation_is_read,
+        a_torn_batch_that_others_have_committed_is_no_fault,
+        a_snapshot_whose_installation_was_cut_short_commits_nothing,
         an_interrupted_rebuild_is_read,
         a_reader_notices_a_server,
     )
