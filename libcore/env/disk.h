@@ -41,7 +41,7 @@ struct disk_stat {
 
 /* The file system that holds a path. */
 struct disk_space {
-    uint64_t free_bytes; /* available to users other than root */
+    uint64_t free_bytes; /* available to this process */
     uint64_t device;     /* equal for two paths on the same file system */
 };
 

@@ -72,6 +72,12 @@ bool node_space_frugal(const struct node_space_facts *f, int64_t segment_bytes, 
     return room < NODE_PLENTY_BYTES && (was_short || wal_ends || room <= 0);
 }
 
+bool node_space_cramped(const struct node_space_facts *f)
+{
+    return f->same_disk && f->wal_room > NODE_FRUGAL_SEGMENT_BYTES &&
+           node_space_store_room(f) < NODE_FRUGAL_SEGMENT_BYTES;
+}
+
 int64_t node_space_ballast_refill(const struct node_space_facts *f)
 {
     int64_t possible = f->ballast + f->store_free - f->backlog - NODE_LEFT_FREE_BYTES;

@@ -56,6 +56,10 @@ bool node_space_affords_segment(const struct node_space_facts *f, int64_t segmen
  * has refused something for lack of space. */
 bool node_space_frugal(const struct node_space_facts *f, int64_t segment_bytes, bool was_short);
 
+/* Returns true if a member starts frugal, and shortens its newest segment: the disk is so small or
+ * full that the store lacks the space which that segment has allocated. */
+bool node_space_cramped(const struct node_space_facts *f);
+
 /* Returns the size to which a ballast below NODE_BALLAST_BYTES can be refilled. */
 int64_t node_space_ballast_refill(const struct node_space_facts *f);
 

@@ -428,8 +428,27 @@ static int disk_sync_dir(void *arg, const char *path)
     int fd = open_retry(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0);
     if (fd < 0) return err_from_errno(errno);
     int rc = fsync(fd) == 0 ? 0 : E_IO;
+    if (rc < 0 && errno == EINVAL) rc = E_INVAL; /* a read-only image has no syncs */
     (void)close(fd);
     return rc;
+}
+
+/* Root of a user namespace is an ordinary user to the file system. */
+static bool is_real_root(void)
+{
+    const ino_t first_namespace = 0xEFFFFFFD; /* the kernel's PROC_USER_INIT_INO */
+    struct stat ns;
+    return geteuid() == 0 && (stat("/proc/self/ns/user", &ns) != 0 || ns.st_ino == first_namespace);
+}
+
+/* Root may use the reserve of ext4, but for the part that the file system keeps for itself. */
+static uint64_t usable_blocks(const char *path, const struct statvfs *fs)
+{
+    enum { KEPT_BLOCKS_MAX = 4096 };
+    struct statfs kind;
+    const bool has_reserve = fs->f_bfree > fs->f_bavail + KEPT_BLOCKS_MAX && is_real_root() &&
+                             statfs(path, &kind) == 0 && kind.f_type == EXT4_SUPER_MAGIC;
+    return has_reserve ? fs->f_bfree - KEPT_BLOCKS_MAX : fs->f_bavail;
 }
 
 static int disk_space(void *arg, const char *path, struct disk_space *out)
@@ -438,7 +457,7 @@ static int disk_space(void *arg, const char *path, struct disk_space *out)
     struct statvfs fs;
     if (stat(path, &st) != 0 || statvfs(path, &fs) != 0) return err_from_errno(errno);
     /* A file system without a size, such as ramfs, reports no blocks at all. */
-    uint64_t free_bytes = fs.f_blocks == 0 ? INT64_MAX / 4 : (uint64_t)fs.f_bavail * fs.f_frsize;
+    uint64_t free_bytes = fs.f_blocks == 0 ? INT64_MAX / 4 : usable_blocks(path, &fs) * fs.f_frsize;
     *out = (struct disk_space){.free_bytes = free_bytes, .device = st.st_dev};
     return 0;
 }

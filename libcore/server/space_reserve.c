@@ -393,6 +393,12 @@ void server__space_start(struct server *s)
     if (!resize_ballast(s, ballast_on_disk(s))) (void)resize_ballast(s, 0);
     note_wal_room(s);
     struct node_space_facts v = server__space_measure(s);
+    if (node_space_cramped(&v)) {
+        wal_shrink(s->wal.writer.wal, NODE_FRUGAL_SEGMENT_BYTES);
+        atomic_store(&sp->refused, true); /* so that the WAL's thread chooses to be frugal */
+        note_wal_room(s);
+        v = server__space_measure(s);
+    }
     tend_ballast(s, &v);
     server__space_alarms(s, s->face.alarms);
     recall_alarm(s);

@@ -52,7 +52,7 @@ def needs_root():
 
 
 @contextlib.contextmanager
-def volume(folder, kind, megabytes, name="volume"):
+def volume(folder, kind, megabytes, name="volume", reserved_percent=0):
     """Mounts a new tmpfs, ext3, ext4, XFS or btrfs file system; yields its path."""
     needs_root()
     path = os.path.join(folder, name)
@@ -63,7 +63,7 @@ def volume(folder, kind, megabytes, name="volume"):
         image = path + ".image"
         with open(image, "wb") as file:
             file.truncate(megabytes * MB)
-        options = ["-m", "0", "-b", "4096"] if kind.startswith("ext") else []
+        options = ["-m", str(reserved_percent), "-b", "4096"] if kind.startswith("ext") else []
         make = [f"mkfs.{kind}", "-q", *options, image]
         env = None
         if kind == "xfs":

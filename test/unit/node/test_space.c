@@ -40,6 +40,18 @@ static void a_disk_is_not_ample_while_its_twin_is_low(void **state)
     assert_true(node_space_ample(&larger));
 }
 
+static void only_a_long_segment_on_the_stores_small_disk_is_shortened(void **state)
+{
+    struct node_space_facts small = one_disk(3, 61);
+    const struct node_space_facts shortened = one_disk(3, 4);
+    const struct node_space_facts larger = one_disk(40, 61);
+    assert_true(node_space_cramped(&small));
+    assert_false(node_space_cramped(&shortened));
+    assert_false(node_space_cramped(&larger));
+    small.same_disk = false;
+    assert_false(node_space_cramped(&small));
+}
+
 static void a_member_is_frugal_from_a_shortage_until_there_is_plenty(void **state)
 {
     const struct node_space_facts low = one_disk(0, 60);
@@ -69,6 +81,7 @@ int main(void)
         cmocka_unit_test(room_leaves_the_reserves_alone),
         cmocka_unit_test(one_disk_pays_twice_beyond_the_allocated_wal),
         cmocka_unit_test(a_disk_is_not_ample_while_its_twin_is_low),
+        cmocka_unit_test(only_a_long_segment_on_the_stores_small_disk_is_shortened),
         cmocka_unit_test(a_member_is_frugal_from_a_shortage_until_there_is_plenty),
         cmocka_unit_test(what_does_not_fit_raises_the_alarm_only_without_consent),
     };

@@ -351,6 +351,32 @@ def without_fallocate_segments_grow_in_steps(folder):
         expect_holds(member.start(), keys, size)
 
 
+def takes_writes_across_a_restart(folder, path):
+    """The 8 MB are more than a segment has while space is short."""
+    keys, size = [f"k{n:02}" for n in range(80)], 100000
+    member = member_on(folder, path).start()
+    for part in (keys[:60], keys[60:]):
+        with Raw(member.endpoint) as raw:
+            expect({raw.put(key, value_of(key, size)).code for key in part}, {0}, member.log())
+        member.kill()
+        member.start()
+    expect_holds(member, keys, size)
+    expect(member.ctl("alarm", "list"), "")
+
+
+def a_tmpfs_that_barely_holds_a_segment(folder, megabytes):
+    with volume(folder, "tmpfs", megabytes) as path:
+        takes_writes_across_a_restart(folder, path)
+
+
+def root_uses_the_reserve_of_ext4(folder):
+    with volume(folder, "ext4", 500, reserved_percent=40) as path:
+        with open(f"{path}/filler", "wb") as filler:
+            os.posix_fallocate(filler.fileno(), 0, free_bytes(path) + MB)
+        expect(free_bytes(path), 0)
+        takes_writes_across_a_restart(folder, path)
+
+
 CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
 LONG = [
     *((writes_fill_the_disk, "tmpfs", mb, 100000, 16) for mb in (90, 120, 145, 170, 200, 230, 300)),
@@ -365,6 +391,8 @@ LONG = [
     *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,
+    *((a_tmpfs_that_barely_holds_a_segment, mb) for mb in (64, 80)),
+    root_uses_the_reserve_of_ext4,
     without_fallocate_segments_grow_in_steps,
     a_new_store_fits_into_13_pages,
     another_program_fills_the_disk_during_an_import,
