@@ -174,7 +174,7 @@ static const struct cli_flag DOCTOR_ROWS[] = {
     {"max-reclaimable-bytes", CLI_INT, 0, AT(reclaimable_bytes), "100000000",
      "warn if more of a store, and at least half of it, is free", NULL},
     {"max-sync-latency", CLI_DURATION, 0, AT(sync_ns), "10ms",
-     "warn if the 99th percentile of WAL syncs is longer", NULL},
+     "warn if the 99th percentile of recent WAL syncs is longer", NULL},
     {"max-peer-latency", CLI_DURATION, 0, AT(peer_ns), "100ms",
      "warn if a round trip between two members is longer", NULL},
     {"strict", CLI_BOOL, 0, AT(strict), "false", "warn if a check is skipped", NULL},

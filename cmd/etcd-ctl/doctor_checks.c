@@ -452,14 +452,19 @@ static void check_sync_latency(struct exam *x)
                       "does not serve /metrics at this endpoint");
         }
         if (syncs < SYNCS_MIN) continue;
-        double p99_s = metrics_at_rank(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_bucket",
-                                       0.99 * syncs);
+        double p99_s = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_recent_p99_seconds", "");
+        const bool recent = p99_s > 0; /* upstream and earlier releases have only the histogram */
+        if (!recent) {
+            p99_s = metrics_at_rank(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_bucket",
+                                    0.99 * syncs);
+        }
         if (p99_s > slowest_s) slowest_s = p99_s;
         if (p99_s * NS_PER_S <= (double)x->d->limits->sync_ns) continue;
         exam_find(
             x, DOCTOR_WARNING, p,
             "give the WAL a fast disk of its own with --wal-dir, or move other load off this disk",
-            "the 99th percentile of its WAL syncs since it started is %.1f ms", p99_s * 1000);
+            "the 99th percentile of its %s is %.1f ms",
+            recent ? "recent WAL syncs" : "WAL syncs since it started", p99_s * 1000);
     }
     if (!exam_found_nothing(x)) return;
     if (slowest_s < 0) {

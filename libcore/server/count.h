@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/histogram.h"
+#include "base/recent.h"
 
 enum { COUNT_KINDS_MAX = 40 }; /* apply_kind_count() */
 enum { COUNT_PROMOTION_REASONS = 4 };
@@ -20,6 +21,7 @@ struct disk_calls {
 struct server_counts {
     /* WAL thread; HISTOGRAM_1MS_14 */
     struct histogram wal_fsync, wal_write;
+    struct recent recent_wal_fsyncs;
     counter wal_bytes;
 
     /* store thread; a commit, and its parts: deleting, putting, writing */

@@ -59,6 +59,7 @@ static void note_sync(struct server *s, uint64_t start_ns)
     const uint64_t end_ns = s->clock.mono_ns(s->clock.arg);
     const raft_index commit = atomic_load(&s->status.commit);
     histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14, end_ns - start_ns);
+    recent_add(&s->counts.recent_wal_fsyncs, end_ns - start_ns);
     server__disk_synced(&s->wal.calls, end_ns - start_ns);
     pace_synced(&s->pace, end_ns, end_ns - start_ns, commit > s->wal.commit_seen);
     s->wal.commit_seen = commit;

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/histogram.h"
+#include "base/recent.h"
 
 static void a_value_goes_to_the_first_bound_that_holds_it(void **state)
 {
@@ -47,12 +48,32 @@ static void merging_adds_counts_and_sums(void **state)
     assert_int_equal(counter_get(&b.bucket[0]), 1);
 }
 
+static void add_many(struct recent *r, size_t count, uint64_t ns)
+{
+    for (size_t i = 0; i < count; i++)
+        recent_add(r, ns);
+}
+
+static void the_recent_percentile_follows_a_change(void **state)
+{
+    struct recent r = {.added = 0};
+    assert_int_equal(recent_p99_ns(&r), 0);
+    add_many(&r, 100000, 1);
+    add_many(&r, 10, 50);
+    assert_int_equal(recent_p99_ns(&r), 1);
+    add_many(&r, 1, 40);
+    assert_int_equal(recent_p99_ns(&r), 40);
+    add_many(&r, RECENT_COUNT - 10, 2);
+    assert_int_equal(recent_p99_ns(&r), 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_value_goes_to_the_first_bound_that_holds_it),
         cmocka_unit_test(bounds_double_from_the_first),
         cmocka_unit_test(merging_adds_counts_and_sums),
+        cmocka_unit_test(the_recent_percentile_follows_a_change),
     };
     return cmocka_run_group_tests_name("base: histogram", tests, NULL, NULL);
 }

@@ -185,9 +185,9 @@ def a_slow_disk(folder):
     m = Member(folder, env={"LD_PRELOAD": shim, "SLOWSYNC_FILE": slow, "SLOWSYNC_MS": "40"}).start()
     expect_in({"check": "sync-latency", "severity": "skipped"},
               [{k: f[k] for k in ("check", "severity")} for f in doctor(m.endpoint)])
-    write_one_by_one(m, 100)
+    write_one_by_one(m, 1600)
     with open(slow, "w"):
-        write_one_by_one(m, 5)
+        write_one_by_one(m, 12)  # over 1 % of the recent syncs, but not of all
     expect_problems(m.endpoint, ["warning sync-latency default"], "--max-sync-latency=30ms")
     expect_problems(m.endpoint, [])
 
