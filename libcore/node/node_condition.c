@@ -95,10 +95,10 @@ enum { REFUSES_BIT = 32, GOES_ON_BIT, CONSENT_BIT, BLOCKED_BIT, NO_DONOR_BIT };
 void node__condition_publish(struct node_status *status, struct node_condition c)
 {
     ASSERT(c.reasons != 0 || !c.refuses);
-    atomic_store(&status->condition,
-                 c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
-                     (uint64_t)c.goes_on << GOES_ON_BIT |
-                     (uint64_t)c.consent << CONSENT_BIT | (uint64_t)c.no_donor << NO_DONOR_BIT);
+    atomic_store(&status->condition, c.reasons | (uint64_t)c.refuses << REFUSES_BIT |
+                                         (uint64_t)c.goes_on << GOES_ON_BIT |
+                                         (uint64_t)c.consent << CONSENT_BIT |
+                                         (uint64_t)c.no_donor << NO_DONOR_BIT);
 }
 
 void node_condition_stall(struct node_status *status, struct node_stall stall, int64_t timeout_ns)
