@@ -53,7 +53,7 @@ def a_cluster_that_filled_its_quota_with_history_recovers(folder):
     until(lambda: cluster[0].insist("alarm", "list") == "", "the alarm is cleared", pause_s=0.1)
     for member in cluster.members:
         until(lambda m=member: m.metric(DEFRAGS) >= 1, f"{member} defragments")
-        assert os.path.getsize(db(member)) < 2 * MB
+        assert os.stat(db(member)).st_blocks * 512 < 2 * MB
     cluster[1].insist("put", "/after", "2")
     expect(get_all(cluster[2])["/kept"], b"1")
     until(lambda: cluster[0].metric("etcd_server_auto_disarms_total") >= 1, "the count")
@@ -98,7 +98,7 @@ def a_large_store_shrinks_and_a_clients_defrag_succeeds_beside_an_old_read(folde
         backup = subprocess.Popen(save, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         backup.stdout.read(1)
     until(lambda: metric(m, DEFRAGS) == 1, "the defragmentation")
-    assert os.path.getsize(db(m)) < 20 * MB
+    assert os.stat(db(m)).st_blocks * 512 < 20 * MB
     m.ctl("defrag")
     backup.communicate(timeout=DEADLINE_S)
     expect(backup.returncode, 0)
