@@ -127,7 +127,8 @@ def check_passes_during_an_installation(folder):
         with mounted(volume.crash_image(cut, rng), volume.path):
             done = utl("check", member.data, status=None)
             expect(done.returncode, 0, done.stdout + done.stderr)
-            until(member.spawn().status, "a start")
+            member.spawn()
+            until(lambda: "serving peer traffic" in member.log(), "a start")
             member.kill()
 
 

@@ -347,6 +347,7 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                    "interval_seconds", "last_clean_timestamp_seconds", "progress_ratio",
                    "started_timestamp_seconds", "wal_damaged")},
                "etcd_server_data_differs": "gauge", "etcd_server_other_history_peers": "gauge",
+               "etcd_disk_wal_fsync_recent_p99_seconds": "gauge",
                "etcd_mvcc_db_damaged": "gauge", "etcd_server_store_repairs_total": "counter",
                "etcd_mvcc_db_damaged_reads_total": "counter", "etcd_mvcc_db_format": "gauge",
                "etcd_mvcc_db_decompressed_bytes_total": "counter",

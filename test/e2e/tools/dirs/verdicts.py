@@ -150,7 +150,8 @@ def a_torn_batch_that_others_have_committed_is_no_fault(folder):
     member.start().ctl("member", "add", "other", f"--peer-urls=http://127.0.0.1:{port}")
     tear_a_batch_with_its_commit(f"{folder}/shared", member)
     expect_in("the next start truncates it", utl("check", member.data).stdout)
-    until(member.spawn().status, "a start")
+    member.spawn()
+    until(lambda: "serving peer traffic" in member.log(), "a start")
 
 
 def a_snapshot_whose_installation_was_cut_short_commits_nothing(folder):
