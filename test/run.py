@@ -398,9 +398,9 @@ def main():
         for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands
                      if each[0].name not in options.alone]:
             done.result()
-    for each in commands:
-        if each[0].name in options.alone:
-            run(*each)
+        for each in commands:
+            if each[0].name in options.alone:
+                pool.submit(run, *each).result()
     for name, reason in (text.split("=", 1) for text in options.not_run):
         print(f"{name}: not run: {reason}")
     print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")
