@@ -19,7 +19,7 @@ void steps_follow(const struct pace_steps *steps)
 }
 
 /* Returns false if the device has failed. Linux reports that once to a descriptor, so the caller's
- * sync would succeed. A call without flags does nothing, and shows whether such calls are refused. */
+ * sync would succeed. A call without flags does nothing, and shows whether all are refused. */
 static bool write_back(int fd)
 {
     const unsigned flags = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |

@@ -10,15 +10,15 @@
 
 #include "base/pace.h"
 
-/* The calling thread's writes follow `steps` from now on, which is borrowed until a call with NULL. */
+/* The calling thread's writes follow `steps`, which is borrowed until a call with NULL. */
 void steps_follow(const struct pace_steps *steps);
 
 /* Writes as pwritev() does, or as writev() if `offset` is negative. */
 typedef ssize_t (*steps_write_fn)(int fd, const struct iovec *v, int count, off_t offset);
 
 /* Writes by one call of `put`, or by several if the thread follows steps. The result and errno are
- * those of a single call. If the device fails a step, the result is -1 with EIO, and the data may be
- * in the file nevertheless. A later sync of `fd` does not report that failure again. Any thread. */
+ * those of a single call. If the device fails a step, the result is -1 with EIO, and the data may
+ * be in the file nevertheless. A later sync of `fd` does not report the failure. Any thread. */
 ssize_t steps_write(steps_write_fn put, int fd, const struct iovec *v, int count, off_t offset);
 
 #endif

@@ -1,5 +1,5 @@
-/* Puts the member's jobs under its budget for background I/O (base/pace.h), and reports the progress
- * of long writes, so that a disk that is merely slow does not count as hung. */
+/* Puts the member's jobs under its budget for background I/O (base/pace.h), and reports the
+ * progress of long writes, so that a disk that is merely slow does not count as hung. */
 #ifndef SERVER_PACE_H
 #define SERVER_PACE_H
 
@@ -20,8 +20,8 @@ struct server_job {
 };
 
 /* Until server__job_end(), the calling thread's file writes and read-ahead yield to the WAL. If
- * `calls` is not NULL, the job counts as a call of the disk that begins again after each step. A job
- * with the WAL's own calls never yields. Jobs do not nest. */
+ * `calls` is not NULL, the job counts as a call of the disk that begins again after each step. A
+ * job with the WAL's own calls never yields. Jobs do not nest. */
 void server__job_begin(struct server *s, struct server_job *job, struct disk_calls *calls);
 void server__job_end(struct server_job *job);
 

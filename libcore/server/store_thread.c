@@ -165,7 +165,7 @@ static bool find_space(struct server *s, struct list *more, struct old_store *ol
     return !closed;
 }
 
-/* Alerts take a long commit for a sign of a bad disk, so the time that it has yielded is left out. */
+/* Alerts take a long commit for a bad disk, so the time that it has yielded is left out. */
 static void count_commit(struct server *s, uint64_t took_ns, uint64_t yielded_ns,
                          const struct commit_times *times)
 {
