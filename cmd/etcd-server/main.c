@@ -55,16 +55,6 @@ static int end_by_signal(int signum)
     return 128 + signum;
 }
 
-static void log_fatal(const struct log *log, const char *error, const char *advice_code)
-{
-    if (advice_code == NULL) {
-        LOG(log, LOG_FATAL, "fatal error", LOGF_STR("error", error));
-    } else {
-        LOG(log, LOG_FATAL, "fatal error", LOGF_STR("error", error),
-            LOGF_STR("advice-code", advice_code));
-    }
-}
-
 static int run(struct config *c)
 {
     struct os_log *log = NULL;
@@ -94,7 +84,11 @@ static int run(struct config *c)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
     rc = run_member(c, face, &end, &em);
-    if (rc < 0) log_fatal(face, em.text[0] != '\0' ? em.text : err_text(rc), end.advice_code);
+    const struct log_field error = LOGF_STR("error", em.text[0] != '\0' ? em.text : err_text(rc));
+    const char *code = end.advice_code;
+    if (rc < 0 && code == NULL) LOG(face, LOG_FATAL, "fatal error", error);
+    if (rc < 0 && code != NULL)
+        LOG(face, LOG_FATAL, "fatal error", error, LOGF_STR("advice-code", code));
 #ifdef FAILPOINTS
     failpoint_http_stop(failpoints);
 #endif

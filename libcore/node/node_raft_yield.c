@@ -119,7 +119,7 @@ static bool is_stuck(const struct node_raft *n)
 }
 
 /* If the successor is stuck from the start, the links are equally saturated, and each election
- * would only add repeated writes to them. That verdict holds until it has not been stuck for a pause. */
+ * would only add repeated writes to them. That holds until it has not been stuck for a pause. */
 static void watch_saturation(struct node_raft *n)
 {
     struct node__slowness *t = &n->yielding.seen;
