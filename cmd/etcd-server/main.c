@@ -55,6 +55,13 @@ static int end_by_signal(int signum)
     return 128 + signum;
 }
 
+static void log_fatal(const struct log *log, const char *error, const char *code)
+{
+    const struct log_field f[] = {LOGF_STR("error", error), LOGF_STR("advice-code", code)};
+    const size_t count = code != NULL ? 2 : 1;
+    log_emit(log, &(struct log_event){LOG_FATAL, __FILE__, __LINE__, "fatal error", f, count});
+}
+
 static int run(struct config *c)
 {
     struct os_log *log = NULL;
@@ -84,11 +91,7 @@ static int run(struct config *c)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
     rc = run_member(c, face, &end, &em);
-    const struct log_field error = LOGF_STR("error", em.text[0] != '\0' ? em.text : err_text(rc));
-    const char *code = end.advice_code;
-    if (rc < 0 && code == NULL) LOG(face, LOG_FATAL, "fatal error", error);
-    if (rc < 0 && code != NULL)
-        LOG(face, LOG_FATAL, "fatal error", error, LOGF_STR("advice-code", code));
+    if (rc < 0) log_fatal(face, em.text[0] != '\0' ? em.text : err_text(rc), end.advice_code);
 #ifdef FAILPOINTS
     failpoint_http_stop(failpoints);
 #endif
