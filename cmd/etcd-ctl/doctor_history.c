@@ -26,6 +26,10 @@ static void report_case(struct exam *x, enum doctor_severity severity, const str
     const struct errmsg own = holding_of(p);
     const struct errmsg other = node_holding_text((struct node_holding){
         .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
+    if (p->status->otherhistories == 0) {
+        exam_find(x, severity, p, text->advice, "has %s: %s", own.text, text->cause);
+        return;
+    }
     exam_find(x, severity, p, text->advice, "has %s, and a peer of another history has %s: %s",
               own.text, other.text, text->cause);
 }

@@ -76,6 +76,20 @@ bool node_admits(const struct node_status *status, const struct node_contact *co
     return contact->removed && tells_of_removal(status, contact);
 }
 
+/* An emptied member lists the founders as never started. One that joins would take an old ID. */
+bool node_lists_members(const struct node_status *status)
+{
+    return node_divergence(status) != NODE_DIVERGED_EMPTIED;
+}
+
+/* A founder must hear of data before its first election, also from a peer that is unlisted. */
+bool node_heeds(const struct node_status *status, const struct node_contact *contact)
+{
+    const struct node_history own = node_history(status);
+    return atomic_load(&status->history.alone) ||
+           (own.origin != 0 && own.branch == 0 && contact->holding.written);
+}
+
 /* --- what a store holds: a reader may see the fields of two entries --------------------------- */
 
 struct node_holding node_holding(const struct node_holding_status *status)

@@ -29,7 +29,8 @@ enum node_divergence {
     NODE_DIVERGED_DATA,      /* for good: the member must be replaced */
     NODE_DIVERGED_HISTORY,   /* until a majority of the voters has the member's history */
     NODE_DIVERGED_REFOUNDED, /* it has founded a cluster that exists; until it is forced */
-    NODE_DIVERGED_EMPTY      /* while a peer of another history has data; not kept on disk */
+    NODE_DIVERGED_EMPTY,     /* while a peer of another history has data; not kept on disk */
+    NODE_DIVERGED_EMPTIED    /* its ID has run with another directory; while it has this one */
 };
 
 /* What a peer with this member's cluster ID has shown in a raft request, a refusal or a report. */
@@ -56,6 +57,12 @@ struct node_holding node_holding(const struct node_holding_status *status);
 
 /* Returns true if the transport may go on with the contact's request. */
 bool node_admits(const struct node_status *status, const struct node_contact *contact);
+
+/* Returns false if the member must not give its list of members to a peer. */
+bool node_lists_members(const struct node_status *status);
+
+/* Returns true if node_raft_contact() needs a contact although it is admitted. */
+bool node_heeds(const struct node_status *status, const struct node_contact *contact);
 
 /* Returns "revision 7 and 3 keys". */
 struct errmsg node_holding_text(struct node_holding holding);
@@ -111,8 +118,15 @@ void node_raft_start_history(struct node_raft *n, const struct node_history_star
 bool node_raft_next_marks(struct node_raft *n, struct node_marks *out);
 void node_raft_marks_saved(struct node_raft *n, bool ok);
 
-/* To be called for a contact that node_admits() has refused, and for every one while
- * node_history_status.alone is set. Borrows it. */
+/* To be called for a contact that node_admits() has refused, or that node_heeds(). Borrows it. */
 void node_raft_contact(struct node_raft *n, const struct node_contact *contact);
+
+enum node_answer { NODE_NO_ANSWER, NODE_HAS_NOT_RUN, NODE_HAS_RUN };
+
+/* Returns a peer to ask whether this member's ID has run (node_id_has_run()), or 0. The peer may be
+ * unlisted. To be called after the outputs were taken, until it returns 0. node_raft_answer() must
+ * follow for each. */
+raft_id node_raft_next_question(struct node_raft *n);
+void node_raft_answer(struct node_raft *n, raft_id from, enum node_answer answer);
 
 #endif

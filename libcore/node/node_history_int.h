@@ -33,6 +33,20 @@ struct node__founder {
     uint32_t listens; /* until it may campaign */
 };
 
+struct node__question {
+    raft_id id;
+    enum { NODE__UNASKED, NODE__TO_ASK, NODE__ASKED, NODE__VOUCHED } state;
+    unsigned failures;
+};
+
+/* Of a founder whose synced log has no entry of any leader; all zero for any other member. */
+struct node__blank {
+    bool is;
+    bool id_has_run, heard_of_data; /* as in struct node_facts */
+    struct node__question questions[RAFT_MEMBERS_MAX];
+    size_t count;
+};
+
 struct node__history {
     struct node_verdict verdict;
     struct node_history own;  /* as the others are told; a whole one is on disk */
@@ -48,8 +62,7 @@ struct node__history {
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
     int64_t settled_ns;  /* an earlier report that a member has no history proves nothing */
-    int64_t data_ns;     /* when a voter with data was heard, of no other history; 0: never */
-    int64_t campaign_ns; /* the same, of one that has shown its data only by asking for a vote */
+    struct node__blank blank;
     struct node__founder founder;
 };
 
@@ -95,9 +108,10 @@ void node__history_tick(struct node_raft *n);
 
 /* Fills in the facts about the histories and the data. `f->mark` is set. */
 void node__history_facts(const struct node_raft *n, struct node_facts *f);
+/* Returns how long NODE_DIVERGED_EMPTY lasts if no peer calls again, or 0 if the member would then
+ * still not campaign. */
+int64_t node__stop_left_ns(const struct node_raft *n);
 void node__history_member_left(struct node_raft *n);
-/* For every raft message, also while the member abstains. */
-void node__history_hear(struct node_raft *n, const struct raft_message *m);
 /* Sees the entries that are handed to the apply half, and each snapshot that replaces some. */
 void node__history_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
 void node__history_skipped(struct node_raft *n);
@@ -122,6 +136,19 @@ bool node__founder_is_empty(const struct node_raft *n);
 bool node__founder_is_claimed(const struct node_raft *n, const struct node_contact *contact);
 /* Fills in the facts about a sole founder. */
 void node__founder_facts(const struct node_raft *n, struct node_facts *f);
+
+/* --- node_raft_blank.c --- */
+
+void node__blank_start(struct node_raft *n, const struct node_history_start *start);
+/* Ends the blank state once an entry of a leader is synced. */
+void node__blank_pump(struct node_raft *n);
+bool node__is_blank(const struct node_raft *n);
+void node__blank_contact(struct node_raft *n, const struct node_contact *contact);
+/* Returns false if the message must be dropped. Also for a member that abstains. */
+bool node__blank_admits(struct node_raft *n, const struct raft_message *m);
+/* Returns true if member `id` has had a leader, and does not know this blank one to have run. */
+bool node__has_vouched(const struct node_raft *n, raft_id id);
+void node__blank_facts(const struct node_raft *n, struct node_facts *f);
 
 /* --- node_raft_verdict.c --- */
 

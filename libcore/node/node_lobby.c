@@ -2,6 +2,7 @@
 #include "node/node_lobby.h"
 
 #include "node/node_int.h"
+#include "node/node_verdict.h"
 
 #define REPEAT_NS INT64_C(30000000000)
 
@@ -147,7 +148,8 @@ static struct node_lobby_step step_by(const struct node_lobby *l, enum node_lobb
 static bool takes_part_in_founding(const struct node_lobby *l, struct node_lobby_step *out)
 {
     size_t running = l->opts.peer_count;
-    if (l->question.lost) return false;
+    const struct node_facts facts = {.blank = true, .id_has_run = l->question.lost};
+    if (!node_permits(node_judge(&facts), NODE_MAY_FOUND)) return false;
     for (size_t i = 0; i < l->opts.peer_count; i++) {
         const struct node_rejoin_answer *a = &l->answers[i];
         if (a->verdict == NODE_REJOIN_EMPTY) continue;

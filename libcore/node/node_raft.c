@@ -301,6 +301,7 @@ static void pump_once(struct node_raft *n)
 {
     ASSERT(n->core != NULL);
     if (n->fatal.text[0] != '\0') return;
+    node__blank_pump(n);
     campaign_alone(n);
     node__election_pump(n);
     node__propose_waiting(n);
@@ -489,7 +490,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m)
     struct raft_message early;
     if (node__is_foreign(n, m->from) || node__is_alone(n)) return 0;
     node__rejoin_hear(n, m->from);
-    node__history_hear(n, m);
+    if (!node__blank_admits(n, m)) return 0;
     if (node__abstains(n)) return step_abstaining(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;

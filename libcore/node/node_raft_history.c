@@ -94,6 +94,7 @@ void node_raft_start_history(struct node_raft *n, const struct node_history_star
     set_own(n, own);
     n->repair.forced = start->forced;
     node__founder_start(n, start);
+    node__blank_start(n, start);
     node__judge(n, start->marks.divergence);
 }
 
@@ -204,30 +205,6 @@ static bool history_is_empty(const struct node_raft *n)
     return is_empty(own_holding(n)) && !voter_has_data(n, false);
 }
 
-static bool is_within(const struct node_raft *n, int64_t then_ns, int64_t timeouts)
-{
-    return then_ns != 0 && n->now_ns - then_ns <= timeouts * node__raft_election_ns(n);
-}
-
-/* Such founders could elect each other, and take writes before their new history is compared. */
-static bool leaves_lead_to_data(const struct node_raft *n)
-{
-    struct raft_status st;
-    if (!awaits_first_request(&n->history) || own_holding(n).written) return false;
-    raft_status(n->core, &st);
-    return raft_term_of(n->core, st.last) == 1 &&
-           is_within(n, n->history.data_ns, FORGET_DATA_AFTER);
-}
-
-/* Other programs report no data. Beside an added member, a founder's log shows that it has run. */
-void node__history_hear(struct node_raft *n, const struct raft_message *m)
-{
-    struct node__history *h = &n->history;
-    if ((m->type != RAFT_MSG_VOTE && m->type != RAFT_MSG_PRE_VOTE) || m->log_term <= 1) return;
-    if (!h->stranger.holding.written && h->campaign_ns == 0) return;
-    if (node__is_voter(n, m->from)) h->data_ns = h->campaign_ns = n->now_ns;
-}
-
 /* Until the first members are applied, the other founders are unlisted too. */
 static bool is_being_added(const struct node_raft *n, const struct raft_status *st, raft_id id)
 {
@@ -240,6 +217,17 @@ static bool is_being_added(const struct node_raft *n, const struct raft_status *
     return false;
 }
 
+/* Other programs report no data, so a founder that runs one counts once it has vouched. */
+static bool has_founder_with_data(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (r->voter && r->witness.holding.revision == 0 && node__has_vouched(n, r->id))
+            return true;
+    }
+    return voter_has_data(n, false);
+}
+
 /* All founders may have started without their data, and they do not list a member that was added
  * later. Its log may be outdated, so they must not elect it either. A founder that is merely late
  * hears a leader, or another founder with data. */
@@ -249,13 +237,13 @@ static bool founds_beside(const struct node_raft *n, const struct node_contact *
     if (!unlisted->holding.written || !awaits_first_request(&n->history)) return false;
     raft_status(n->core, &st);
     if (is_being_added(n, &st, unlisted->id) || node__is_voter(n, unlisted->id)) return false;
-    return st.lead == 0 && !own_holding(n).written && !voter_has_data(n, false) &&
-           !is_within(n, n->history.campaign_ns, FORGET_AFTER);
+    return st.lead == 0 && !own_holding(n).written && !has_founder_with_data(n);
 }
 
 static enum node_cause sides_with(const struct node_raft *n, const struct node_contact *other)
 {
     if (other->id == 0) return NODE_NO_CAUSE;
+    if (other->claims) return NODE_CLAIMED;
     if (history_is_empty(n) && other->holding.written) return NODE_OWN_IS_EMPTY;
     return own_holding(n).written && is_empty(other->holding) ? NODE_OTHER_IS_EMPTY
                                                               : NODE_TWO_HISTORIES;
@@ -265,13 +253,6 @@ static bool is_strange(const struct node_raft *n, const struct node_contact *unl
 {
     return node_histories_differ(n->history.own, unlisted->history) || node__founder_is_empty(n) ||
            founds_beside(n, unlisted);
-}
-
-static void note_data(struct node__history *h, const struct node__reporter *r)
-{
-    const struct node__witness *w = &r->witness;
-    if (r->voter && !w->foreign && w->holding.written && w->heard_ns > h->data_ns)
-        h->data_ns = w->heard_ns;
 }
 
 /* The peer with the highest revision stands for the other side. */
@@ -288,7 +269,6 @@ static void mark_foreign(struct node_raft *n)
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         struct node__witness *w = &r->witness;
         w->foreign = w->heard_ns != 0 && node_histories_differ(h->own, w->history);
-        note_data(h, r);
         if (!w->foreign) continue;
         r->heard.from = 0;
         h->foreign_count++;
@@ -378,7 +358,6 @@ void node__history_facts(const struct node_raft *n, struct node_facts *f)
     f->stranded = is_stranded(n);
     f->has_history = h->own.origin != 0;
     f->sole_voter = raft_is_sole_voter(n->core) && !replays(n);
-    f->founder_has_data = leaves_lead_to_data(n);
     f->added_has_data = founds_beside(n, &h->stranger);
     f->in_majority = in_majority && !(f->mark == NODE_DIVERGED_HISTORY && replays(n));
     f->outvoted = is_outvoted(n);
@@ -401,6 +380,7 @@ void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
     } else {
         hear_stranger(n, contact);
     }
+    node__blank_contact(n, contact);
     mark_foreign(n);
     node__judge(n, n->history.verdict.mark); /* a write before the next tick could change it */
 }
@@ -410,6 +390,17 @@ static bool is_forgotten(const struct node_raft *n, int64_t heard_ns, bool forei
     const bool awaited = foreign && n->history.verdict.mark == NODE_DIVERGED_EMPTY;
     const int64_t timeouts = awaited ? FORGET_DATA_AFTER : FORGET_AFTER;
     return n->now_ns - heard_ns > timeouts * node__raft_election_ns(n);
+}
+
+int64_t node__stop_left_ns(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    int64_t heard_ns = n->history.stranger.id != 0 ? n->history.stranger_ns : 0;
+    if (node__is_blank(n) && n->history.blank.heard_of_data) return 0;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        if (r->witness.foreign && r->witness.heard_ns > heard_ns) heard_ns = r->witness.heard_ns;
+    }
+    return heard_ns + FORGET_DATA_AFTER * node__raft_election_ns(n) - n->now_ns;
 }
 
 void node__history_tick(struct node_raft *n)

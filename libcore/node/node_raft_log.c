@@ -208,7 +208,7 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     struct raft_status before;
     struct raft_status after;
     raft_status(n->core, &before);
-    if (node__abstains(n)) return false;
+    if (node__abstains(n) || !node__blank_admits(n, m)) return false;
     if (n->stopping || n->disk_full) return false;
     /* raft takes the sender of a snapshot for the leader, which a donor need not be. */
     bool of_leader = !m->reject || (m->from == before.lead && m->term == before.hard_state.term);

@@ -211,7 +211,8 @@ void node__propose_waiting(struct node_raft *n)
 {
     size_t total = n->waiting_at.end - n->waiting_at.head;
     ASSERT(n->waiting_at.head <= n->waiting_at.end);
-    if (total == 0) return;
+    /* The first proposal publishes the member's URLs, which tell the others that it has run. */
+    if (total == 0 || node__is_blank(n)) return;
     struct raft_status st;
     raft_status(n->core, &st);
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;

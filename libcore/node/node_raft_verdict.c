@@ -26,6 +26,8 @@ static void log_verdict(const struct node_raft *n)
     fields[count++] = LOGF_STR("cause", text->cause);
     fields[count++] = LOGF_STR("advice", text->advice);
     fields[count++] = LOGF_STR("advice-code", text->code);
+    const int64_t left_ns = h->verdict.mark == NODE_DIVERGED_EMPTY ? node__stop_left_ns(n) : 0;
+    if (left_ns > 0) fields[count++] = LOGF_INT("seconds-left", (left_ns + 999999999) / 1000000000);
     const enum log_level level = h->verdict.cause == NODE_LATE ? LOG_INFO : LOG_ERROR;
     log_emit(n->opts.log,
              &(struct log_event){level, __FILE__, __LINE__, text->message, fields, count});
@@ -53,6 +55,7 @@ void node__judge(struct node_raft *n, enum node_divergence mark)
     struct node_facts facts = {.mark = mark};
     node__history_facts(n, &facts);
     node__founder_facts(n, &facts);
+    node__blank_facts(n, &facts);
     const struct node_verdict before = h->verdict;
     h->verdict = node_judge(&facts);
     mark = h->verdict.mark;

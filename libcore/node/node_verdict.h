@@ -1,4 +1,4 @@
-/* Whether a member may found a cluster, campaign, vote and serve (doc/decisions/divergence.md).
+/* Whether a member may found a cluster, campaign, vote and serve (doc/decisions/verdict.md).
  *
  * node_verdict.def has the rules. Callers gather facts, and act on the verdict alone.
  * Thread: any. Nothing here has state, and all texts are static. */
@@ -29,6 +29,7 @@ struct node_facts {
     enum node_divergence mark; /* on disk, or of the last verdict */
 
     /* The member's own data and log. */
+    bool blank;       /* it began empty, and its log has no entry of any leader */
     bool unwritten;   /* the whole log is applied, and no client has written anything */
     bool stranded;    /* it has lost its leader, and has applied all that is committed */
     bool has_history; /* at least an origin */
@@ -38,16 +39,17 @@ struct node_facts {
     bool listens;     /* that was less than two heartbeat intervals ago */
 
     /* What the peers have said. */
-    bool id_has_run;       /* one lists this member's ID with client URLs, although it is empty */
-    bool was_added;        /* one lists its peer URLs under an ID that has yet to start */
-    bool founder_has_data; /* another founder had data within 60 election timeouts */
-    bool added_has_data;   /* an unlisted one has data, and no founder or leader was heard */
-    bool called;           /* an unlisted one with this cluster ID has sent a request */
-    bool claimed;          /* that was a leader's heartbeat for this member */
-    bool claimed_by_own;   /* and the leader has this member's history */
-    bool in_majority;      /* a majority of the voters, as of the replayed log, has its history */
-    bool outvoted;    /* a majority has another, or leaves it no quorum before it had a leader */
-    bool beside_data; /* no voter of its history has a client's write, but one of another has */
+    bool id_has_run; /* one lists this member's ID with client URLs */
+    bool was_added;  /* one lists its peer URLs under an ID that has yet to start */
+    bool
+        heard_of_data; /* one of no other history has reported a client's write to this blank one */
+    bool added_has_data; /* an unlisted one has data, and no founder or leader was heard */
+    bool called;         /* an unlisted one with this cluster ID has sent a request */
+    bool claimed;        /* that was a leader's heartbeat for this member */
+    bool claimed_by_own; /* and the leader has this member's history */
+    bool in_majority;    /* a majority of the voters, as of the replayed log, has its history */
+    bool outvoted;       /* a majority has another, or leaves it no quorum before it had a leader */
+    bool beside_data;    /* no voter of its history has a client's write, but one of another has */
     enum node_cause sides; /* how the data of another history compares; none without such a peer */
 };
 

@@ -29,7 +29,7 @@ static void check_marks(struct offline__check *c, const struct offline_dir *d)
     if (d->diverged) {
         offline__check_say(c, OFFLINE_FAULT, "member",
                            OFFLINE__DIVERGED
-                           "; replace it, or see the file %s/diverged and its log",
+                           "; replace it, or see its log and the file diverged or emptied in %s",
                            d->paths.member);
     }
     if (d->rejoining) offline__check_say(c, OFFLINE_WARNING, "member", OFFLINE__REJOINING);

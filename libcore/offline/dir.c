@@ -125,7 +125,8 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
         return E_TOOBIG;
     }
     (void)snprintf(d->store_path, sizeof d->store_path, "%s", d->paths.db);
-    d->diverged = snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_DIVERGED);
+    d->diverged = snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_DIVERGED) ||
+                  snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_EMPTIED);
     d->rejoining = snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_REJOIN);
     int rc = datadir_check_restored(&d->paths, o->disk, em);
     if (rc == 0 && use != OFFLINE_DIR_REWRITE) rc = find_store(d, em);

@@ -156,6 +156,9 @@ uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id);
  * or 0. */
 uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
 
+/* Writes the URL to which posts for a peer or a remote go now. Returns false if it has none. */
+bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap);
+
 /* --- messages --------------------------------------------------------------------------------- */
 
 /* Queues messages, in order per peer and stream. Always takes their contents, which must come from

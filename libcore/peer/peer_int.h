@@ -86,8 +86,8 @@ struct peer_member {
     struct peer_transport *t;
     raft_id id;
     enum peer_role role;
-    struct buf urls;  /* comma-separated, zero-terminated */
-    size_t url_index; /* of the URL for posts and probes; advances after a failure */
+    struct buf urls;         /* comma-separated, zero-terminated; likewise */
+    atomic_size_t url_index; /* of the URL for posts and probes; advances after a failure */
     _Atomic uint64_t active_since_ns;
     _Atomic uint64_t foreign_since_ns; /* see peer_foreign_since_ns() */
     struct peer_reader readers[PEER_STREAM_COUNT];

@@ -42,6 +42,16 @@ void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_U
     (void)snprintf(out, PEER_URL_BYTES_MAX, "%.*s", (int)strcspn(url, ","), url);
 }
 
+bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap)
+{
+    char url[PEER_URL_BYTES_MAX] = "";
+    mutex_lock(&t->members_lock);
+    const struct peer_member *m = peer__member_find(t, id);
+    if (m != NULL) peer__member_url(m, m->url_index, url);
+    mutex_unlock(&t->members_lock);
+    return snprintf(out, cap, "%s", url) > 0;
+}
+
 /* --- active or not ---------------------------------------------------------------------------- */
 
 uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id)
@@ -195,7 +205,9 @@ static void member_change(struct peer_member *m, enum peer_role role, struct buf
     }
     bool same = bytes_eq(buf_bytes(urls), buf_bytes(&m->urls));
     struct buf old = m->urls;
+    mutex_lock(&m->t->members_lock);
     m->urls = *urls;
+    mutex_unlock(&m->t->members_lock);
     *urls = old;
     if (role == PEER_ROLE_REMOTE) {
         log_change(m, "added new remote peer");

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "server/changes.h"
+#include "server/peer_call.h"
 #include "server/role.h"
 
 static int64_t now_ns(const struct server *s)
@@ -171,6 +172,7 @@ static void flush(void *arg)
     server__peers_flush(s);
     loop_batch_post(&replies);
     server__save_marks(s);
+    server__ask_peers(s);
 }
 
 static void on_input(void *arg, struct actor_input *link)

@@ -68,15 +68,17 @@ static int check_verdict(const struct joiner *j, const struct node_facts *f, uin
                    id, j->cluster_id, text->advice);
         return E_CONFIG;
     }
-    if (!j->s->config->auto_rejoin) server__advise(j->s, "mount,replace,rejoin");
-    errmsg_set(em, "member %" PRIx64 " %s, so %s; or %s", id, text->cause, text->advice,
-               server__rejoin_advice(j->s));
+    errmsg_set(em,
+               "member %" PRIx64
+               " has already been bootstrapped; its data directory is empty, so %s; or %s",
+               id, text->advice, server__rejoin_advice(j->s));
     return E_EXIST;
 }
 
 static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *em)
 {
-    const struct node_facts f = {.id_has_run = node_id_has_run(j->remote, j->remote_count, id)};
+    const struct node_facts f = {.blank = true,
+                                 .id_has_run = node_id_has_run(j->remote, j->remote_count, id)};
     return check_verdict(j, &f, id, em);
 }
 

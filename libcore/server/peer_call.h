@@ -32,6 +32,9 @@ int server__parse_members(struct bytes json, struct arena *arena,
 /* Returns the field "etcdserver" or "etcdcluster" of a member's /version, or 0. */
 etcd_version server__peer_version(struct server *s, const struct member *m, const char *field);
 
+/* Sends the questions of a blank member, without blocking (vouch.c). Raft actor. */
+void server__ask_peers(struct server *s);
+
 /* Carries out an ASK_LEARNER (join.c). Apply actor. */
 void server__ask_learner(struct server *s, uint64_t id);
 

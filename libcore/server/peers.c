@@ -154,10 +154,7 @@ static bool admits(void *arg, const struct peer_contact *from)
         .removed = from->removed,
         .claims = from->claims};
     const bool admitted = node_admits(&s->status, &contact);
-    /* A founder must hear of data before its first election, also from a peer that is unlisted. */
-    const struct node_history own = node_history(&s->status);
-    const bool founds = own.origin != 0 && own.branch == 0 && contact.holding.written;
-    if (!admitted || founds || atomic_load(&s->status.history.alone))
+    if (!admitted || node_heeds(&s->status, &contact))
         post_event(s, (struct peer_event){.contact = contact}, step_contact);
     return admitted;
 }

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "config/cluster.h"
-#include "node/node_history.h"
+#include "node/node_verdict.h"
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -217,8 +217,12 @@ bool server__rejoin_is_due(struct server *s)
         start_again(s, "its ID was removed from the cluster");
         return true;
     }
-    if (node_divergence(&s->status) != NODE_DIVERGED_DATA) return false;
-    start_again(s, node_reason_row(NODE_DIVERGED)->text);
+    /* Without a leader nobody could replace an emptied member, and its volume may yet appear. */
+    const enum node_divergence mark = node_divergence(&s->status);
+    const bool emptied = mark == NODE_DIVERGED_EMPTIED && atomic_load(&s->status.lead) != 0;
+    if (mark != NODE_DIVERGED_DATA && !emptied) return false;
+    start_again(s, emptied ? node_cause_text(NODE_EMPTIED)->cause
+                           : node_reason_row(NODE_DIVERGED)->text);
     return true;
 }
 

@@ -13,6 +13,7 @@
 enum snap_marker {
     SNAP_MARKER_FOUNDED,            /* snap/marks.h */
     SNAP_MARKER_DIVERGED,           /* snap/marks.h */
+    SNAP_MARKER_EMPTIED,            /* storage/marks.h */
     SNAP_MARKER_HISTORY,            /* snap/marks.h */
     SNAP_MARKER_LOG_FLOOR,          /* storage/history.h */
     SNAP_MARKER_REBUILDING,         /* storage/start.h */

@@ -52,12 +52,19 @@ static struct node_marks read_marks(const struct storage *s)
         .divergence = (enum node_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
 }
 
-/* Before its first leader, a member can have marks of its own only as a sole founder. */
+/* Before its first leader, a member can have marks of its own only as an emptied one or as a sole
+ * founder. */
 static int open_marks(const struct storage *s, const struct storage_loaded *store,
                       const struct node_raft *raft, struct node_marks *out, struct errmsg *em)
 {
     *out = read_marks(s);
+    const bool emptied = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_EMPTIED);
+    if (emptied && out->divergence == NODE_NOT_DIVERGED) out->divergence = NODE_DIVERGED_EMPTIED;
     if (node_raft_past(raft) == NODE_PAST_RAN) return 0;
+    if (!store->fresh && emptied) {
+        *out = (struct node_marks){.divergence = NODE_DIVERGED_EMPTIED};
+        return 0;
+    }
     if (!store->fresh && node_raft_founds_alone(raft) && out->founded_ms != 0) {
         out->history = (struct node_history){0, 0};
         return 0;
@@ -82,12 +89,18 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
     return rc;
 }
 
+/* Earlier releases would read an unknown word in member/diverged as other data, or delete the file.
+ * They leave member/emptied alone. */
 int storage_save_marks(const struct storage *s, struct node_marks marks, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
     const struct snap_history h = {marks.history.origin, marks.history.branch};
-    int rc = snap_founded_write(d, s->dir->member, marks.founded_ms, em);
-    if (rc == 0)
-        rc = snap_divergence_write(d, s->dir->member, (enum snap_divergence)marks.divergence, em);
+    const bool emptied = marks.divergence == NODE_DIVERGED_EMPTIED;
+    const enum snap_divergence mark = emptied ? SNAP_NOT_DIVERGED
+                                              : (enum snap_divergence)marks.divergence;
+    int rc = emptied ? snap_marker_write(d, s->dir->member, SNAP_MARKER_EMPTIED, BYTES_EMPTY, em)
+                     : snap_marker_remove(d, s->dir->member, SNAP_MARKER_EMPTIED, em);
+    if (rc == 0) rc = snap_founded_write(d, s->dir->member, marks.founded_ms, em);
+    if (rc == 0) rc = snap_divergence_write(d, s->dir->member, mark, em);
     return rc < 0 ? rc : snap_history_write(d, s->dir->member, h, em);
 }

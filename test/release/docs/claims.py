@@ -65,6 +65,11 @@ def metrics_are_listed(folder):
     expect(sorted(set(scraped) - listed_metrics()), [], "metrics that doc/gen/metrics misses")
 
 
+def verdicts_are_listed(_folder):
+    check = subprocess.run([f"{ROOT}/doc/gen/verdicts", "--check"], capture_output=True, text=True)
+    expect(check.returncode, 0, check.stderr)
+
+
 def alerts_and_doctor_have_entries(_folder):
     entries = anchors(f"{ROOT}/doc/troubleshooting.md")
     rules = read(f"{ROOT}/doc/packaging/alerts.yml")
@@ -105,5 +110,6 @@ def deletions_stop_at_an_error(_folder):
 def add(tap):
     tap.case("quoted error texts, flags and metrics exist", quotations_exist)
     tap.case("monitoring.md lists every metric (if not, run doc/gen/metrics)", metrics_are_listed)
+    tap.case("the manual lists every verdict (if not, run doc/gen/verdicts)", verdicts_are_listed)
     tap.case("each alert and check of doctor links to an entry", alerts_and_doctor_have_entries)
     tap.case("blocks that delete something stop at an error", deletions_stop_at_an_error)

@@ -309,6 +309,7 @@ void host_maintenance_tick(struct host *h);
 
 int host_open_marks(struct host *h, struct errmsg *em);
 void host_save_marks(struct host *h);
+void host_ask_peers(struct host *h);
 /* Checks the rule `divergence`; after a tick of the raft half. */
 void host_check_history(struct host *h);
 /* Returns true if the running member has no history, although it could have one. */

@@ -1,6 +1,7 @@
 /* A host's marks on disk, and the rule that no member is taken for different without cause. */
 #include <inttypes.h>
 
+#include "node/node_verdict.h"
 #include "sim.h"
 #include "storage/marks.h"
 
@@ -39,6 +40,25 @@ void host_save_marks(struct host *h)
     struct node_marks marks;
     if (!h->lacks_reports && node_raft_next_marks(h->p->raft, &marks))
         host_post(h, LANE_WORKER, step_save)->u.marks = marks;
+}
+
+static void step_answer(struct host *h, struct job *job)
+{
+    const struct host *peer = &h->sim->hosts[job->u.number];
+    enum node_answer answer = NODE_NO_ANSWER;
+    if (sim_connected(h->sim, h->id, peer->id) && !peer->paused) {
+        const struct member *listed =
+            membership_find(apply_members(node_apply_core(peer->p->apply)), h->id);
+        answer = node_id_has_run(listed, listed != NULL, h->id) ? NODE_HAS_RUN : NODE_HAS_NOT_RUN;
+        h->sim->counts[COUNT_VOUCHERS]++;
+    }
+    node_raft_answer(h->p->raft, peer->id, answer);
+}
+
+void host_ask_peers(struct host *h)
+{
+    for (raft_id id; (id = node_raft_next_question(h->p->raft)) != 0;)
+        host_post(h, LANE_RAFT, step_answer)->u.number = id;
 }
 
 static bool is_removed(const struct host *h)

@@ -186,4 +186,5 @@ void host_raft_flush(struct host *h)
         }
     }
     host_save_marks(h);
+    host_ask_peers(h);
 }

@@ -166,7 +166,7 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
                                       .catchup_entries = plan->catchup_entries,
                                       .name = bytes_str("m"),
                                       .client_urls = &client_url,
-                                      .client_url_count = plan->rejoins,
+                                      .client_url_count = 1,
                                       .ids = &p->ids,
                                       .status = &p->status,
                                       .observer = &p->observer};

@@ -8,6 +8,8 @@ static struct trait {
     bool mute;     /* it lacks the feature */
     uint64_t skew; /* others see this added to its digests, and it sees it taken from theirs */
     bool saves_fail;
+    enum node_answer hears; /* from every peer that it reaches */
+    unsigned questions;
     struct node_marks disk;
     struct log log;
     unsigned held_back; /* how often it has logged that */
@@ -39,12 +41,21 @@ static void send_reports(struct peer *from)
     }
 }
 
+static void answer_questions(struct peer *p)
+{
+    for (raft_id id; (id = node_raft_next_question(p->w.raft)) != 0; trait(p)->questions++) {
+        const bool reached = id > CLUSTER_SIZE || reaches(p, peer_of(id));
+        node_raft_answer(p->w.raft, id, reached ? trait(p)->hears : NODE_NO_ANSWER);
+    }
+}
+
 static void pass(int count)
 {
     for (; count > 0; count--) {
         ticks(1);
         for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
             struct node_marks marks;
+            answer_questions(p);
             if (trait(p)->mute) continue;
             send_reports(p);
             if (!node_raft_next_marks(p->w.raft, &marks)) continue;
@@ -62,6 +73,7 @@ static void begin(const uint64_t origins[CLUSTER_SIZE])
     cluster_init();
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
         traits[i].log = (struct log){.emit = count_held_back, .arg = &traits[i]};
+        traits[i].hears = NODE_HAS_NOT_RUN;
         peers[i].w.raft_log = &traits[i].log;
         assert_int_equal(member_up(&peers[i].w, &em), 0);
         node_raft_start_history(peers[i].w.raft,
@@ -262,10 +274,65 @@ static void empty_founders_do_not_elect_each_other_beside_one_with_data(void **s
     }
     assert_int_equal(traits[0].held_back, 0);
     assert_int_equal(traits[1].held_back, 1);
-    pass(55 * E); /* it may be restarting */
+    pass(75 * E); /* however long it is down */
     assert_null(leader());
-    pass(20 * E);
+    cluster_end();
+}
+
+static void a_founding_asks_no_question(void **state)
+{
+    (void)begin_alike();
+    assert_int_equal(traits[0].questions + traits[1].questions + traits[2].questions, 0);
+    cluster_end();
+}
+
+/* Returns the third founder, which meets a survivor of the others with the answer `hears`. */
+static struct peer *meet_a_survivor(enum node_answer hears)
+{
+    struct peer *blank = &peers[2];
+    begin((const uint64_t[]){5, 5, 5});
+    traits[0].mute = traits[1].mute = blank->cut = true;
+    pass(6 * E);
+    put_many(elect(), 1);
+    leader()->cut = true;
+    blank->cut = false;
+    trait(blank)->hears = hears;
+    pass(15 * E);
+    return blank;
+}
+
+static void a_blank_founder_whose_id_has_run_does_not_vote(void **state)
+{
+    struct peer *blank = meet_a_survivor(NODE_HAS_RUN);
+    assert_int_equal(divergence(blank), NODE_DIVERGED_EMPTIED);
+    assert_int_equal(trait(blank)->questions, 1);
+    assert_null(leader());
+    peers[0].cut = peers[1].cut = false;
+    pass(10 * E);
     assert_non_null(leader());
+    assert_int_equal(atomic_load(&blank->w.status.last), CLUSTER_SIZE);
+    cluster_end();
+}
+
+static void a_blank_founder_votes_for_one_that_it_cannot_ask(void **state)
+{
+    assert_int_equal(trait(meet_a_survivor(NODE_NO_ANSWER))->questions, 3);
+    assert_non_null(leader());
+    cluster_end();
+}
+
+static void a_founder_publishes_only_after_it_has_synced_an_entry_of_a_leader(void **state)
+{
+    struct peer *slow = &peers[2];
+    begin((const uint64_t[]){5, 5, 5});
+    settle();
+    slow->disk_stuck = true;
+    pass(10 * E);
+    const struct apply *core = node_apply_core(elect()->w.apply);
+    assert_int_equal(membership_find(apply_members(core), 3)->client_url_count, 0);
+    slow->disk_stuck = false;
+    pass(3 * E);
+    assert_int_equal(membership_find(apply_members(core), 3)->client_url_count, 1);
     cluster_end();
 }
 
@@ -280,7 +347,8 @@ static void empty_founders_stop_while_an_added_member_has_data(void **state)
     assert_null(leader());
     assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
     pass(10 * E);
-    assert_non_null(leader());
+    assert_int_equal(node_divergence(&peers[0].w.status), NODE_NOT_DIVERGED);
+    assert_null(leader());
     cluster_end();
 }
 
@@ -444,6 +512,10 @@ int main(void)
         cmocka_unit_test(a_marked_member_that_has_lost_its_history_stays_aside),
         cmocka_unit_test(another_history_gets_no_entry_and_steps_aside),
         cmocka_unit_test(empty_founders_do_not_elect_each_other_beside_one_with_data),
+        cmocka_unit_test(a_founding_asks_no_question),
+        cmocka_unit_test(a_blank_founder_whose_id_has_run_does_not_vote),
+        cmocka_unit_test(a_blank_founder_votes_for_one_that_it_cannot_ask),
+        cmocka_unit_test(a_founder_publishes_only_after_it_has_synced_an_entry_of_a_leader),
         cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),
         cmocka_unit_test(a_late_founder_follows_the_leader_in_spite_of_an_added_member),
         cmocka_unit_test(a_late_founder_votes_for_one_that_reports_nothing),

@@ -1,0 +1,214 @@
+"""A founder that starts empty asks each peer whether its ID has run, before it votes."""
+import contextlib
+import http.client
+import os
+import shutil
+from pathlib import Path
+
+from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from divergence import DIVERGED, backup, history, restore
+from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
+from harness import expect, until
+from recovery import LAX
+from unsynced import FOR_EVER_MS, Disk
+
+KEYS = 20
+
+
+def record(member):
+    return Path(member.data, "member/emptied")
+
+
+def expect_emptied(member):
+    until(record(member).exists, f"{member} records that it has lost its data")
+    until(lambda: DIVERGED in history(member).get("errors", ()), f"{member} says so")
+    expect(member.http("/readyz")[0], 503)
+
+
+def expect_all_keys(member):
+    expect(len(member.insist("get", "k", "--prefix", "--keys-only").split()), KEYS)
+
+
+def start_alone(member):
+    """Returns once it has found nobody to ask, has synced its first entries, and campaigns."""
+    expect_logged(member.spawn(), "is starting a new election")
+    return member
+
+
+def one_copy_is_left(folder, *flags, others=None):
+    """b misses the writes, and c loses its directory. Returns them all stopped."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, *flags, programs=[others, others, None])
+    a, b, c = cluster.start().members
+    b.insist("put", "seen", c.hex_id)
+    b.stop()
+    for i in range(KEYS):
+        a.insist("put", f"k{i}", "v")
+    a.kill()
+    c.kill()
+    os.rename(c.data, f"{c.data}.volume")
+    return a, b, c
+
+
+def it_does_not_elect_an_outdated_peer(folder, others=lambda: None, *flags):
+    a, b, c = one_copy_is_left(folder, *flags, others=others())
+    start_alone(c)
+    b.spawn()
+    expect_emptied(c)
+    expect_logged(c, '"verdict":"emptied"')
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", c.peer_port)) as peer:
+        peer.request("GET", "/members")
+        expect(peer.getresponse().status, 503, "its list would mislead a member that joins")
+    b.kill()
+    c.kill()
+    expect_emptied(c.spawn())  # it remembers without b
+    b.spawn()
+    expect_all_keys(a.spawn())
+    expect_all_keys(b)
+    expect_finding(c, "has already been bootstrapped", "member remove")
+    c.kill()
+    shutil.rmtree(c.data)
+    a.insist("member", "remove", c.hex_id)
+    a.insist("member", "add", c.name, f"--peer-urls={c.peer_url}")
+    c.state = "existing"
+    expect_all_keys(c.start())
+
+
+def stopped_beside_b(folder):
+    a, b, c = one_copy_is_left(folder)
+    start_alone(c)
+    b.spawn()
+    expect_emptied(c)
+    return a, b, c
+
+
+def its_volume_appears(folder):
+    _, b, c = stopped_beside_b(folder)
+    cover(c)
+    expect_end_for_the_volume(c)
+    expect_all_keys(c.start())
+    expect_all_keys(b)
+
+
+def its_files_are_put_back_beside_the_record(folder):
+    _, _, c = stopped_beside_b(folder)
+    c.kill()
+    for part in ("member/snap", "member/wal"):
+        shutil.rmtree(f"{c.data}/{part}")
+        os.rename(f"{c.data}.volume/{part}", f"{c.data}/{part}")
+    expect_all_keys(c.start())
+    until(lambda: not record(c).exists(), "the record is removed")
+
+
+def it_rejoins_by_itself(folder):
+    a, b, c = stopped_beside_b(folder)
+    b.kill()
+    c.kill()
+    for member in (a, b, c):
+        member.flags += ("--auto-rejoin",)
+    expect_all_keys(a.cluster.start()[2])
+    expect(record(c).exists(), False)
+
+
+def the_record_outlasts_a_rollback(folder):
+    earlier = release("0.3.0")
+    a, b, c = stopped_beside_b(folder)
+    ours = c.program
+    b.kill()
+    c.kill()
+    c.program = earlier
+    start_alone(c).kill()
+    c.program = ours
+    expect_emptied(c.spawn())
+    c.kill()
+    c.program = earlier  # it does not know the record, and follows the member with the data
+    start_alone(c)
+    expect_all_keys(a.start())
+    expect_all_keys(c)
+    c.kill()
+    c.program = ours
+    expect_all_keys(c.start())
+    until(lambda: not record(c).exists(), "the record is removed")
+
+
+def a_late_founder_votes(folder, others=lambda: None):
+    """It crashes at first, and then the survivor needs its vote."""
+    program = others()
+    a, b, c = Cluster(folder, *QUICK_ELECTIONS, programs=[program, program, None]).members
+    start_alone(c).kill()
+    a.spawn()
+    b.spawn()
+    for i in range(KEYS):
+        a.insist("put", f"k{i}", "v")
+    a.kill()
+    expect_all_keys(c.spawn())
+    expect(record(c).exists(), False)
+
+
+def a_crash_in_the_first_run(folder):
+    """It hears the leader, but loses power before it has synced any of that one's entries."""
+    a, b, c = Cluster(folder, *QUICK_ELECTIONS).members
+    disk = Disk(c, traced=True)
+    start_alone(c)
+    disk.slow(FOR_EVER_MS)
+    a.spawn()
+    b.spawn()
+    for i in range(KEYS):
+        a.insist("put", f"k{i}", "v")
+    a.await_ticks(30)
+    disk.lose_power()
+    expect(c.endpoint in a.insist("member", "list"), False, "it has published its URLs")
+    expect_all_keys(c.start())
+
+
+def a_restore_is_no_loss(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    cluster[0].insist("put", "a", "saved")
+    path = backup(cluster[0])
+    for member in cluster.members:
+        restore(member, path)
+    first = cluster[2].spawn()
+    for member in cluster[:2]:
+        member.spawn()
+    expect(first.insist("get", "a"), "a\nsaved\n")
+
+
+def a_rebuild_beside_an_old_member(folder):
+    """The way out is the one that the log advises."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    *new, old = cluster.members
+    old.insist("put", "a", "old")
+    for member in cluster.members:
+        member.kill()
+    shutil.rmtree(new[0].data)
+    start_alone(new[0])
+    old.spawn()
+    expect_emptied(new[0])
+    expect_logged(new[0], "stop all old members, and start this one on an empty directory again")
+    old.kill()
+    new[0].kill()
+    for member in cluster.members:
+        shutil.rmtree(member.data)
+    expect(cluster.start()[0].insist("get", "a"), "")
+
+
+def register(tap):
+    tap.case("blank: a wiped founder does not elect an outdated peer",
+             it_does_not_elect_an_outdated_peer)
+    tap.case("blank: a late founder votes", a_late_founder_votes)
+    for name, *case in (
+            ("nor without pre-vote", it_does_not_elect_an_outdated_peer, lambda: None,
+             "--pre-vote=false"),
+            ("nor one of upstream's", it_does_not_elect_an_outdated_peer, upstream),
+            ("nor one of 0.2.0", it_does_not_elect_an_outdated_peer, lambda: release("0.2.0")),
+            ("nor one of 0.3.0", it_does_not_elect_an_outdated_peer, lambda: release("0.3.0")),
+            ("a late founder votes for upstream's", a_late_founder_votes, upstream),
+            ("a late founder votes for 0.2.0", a_late_founder_votes, lambda: release("0.2.0")),
+            ("a late founder votes for 0.3.0", a_late_founder_votes, lambda: release("0.3.0")),
+            ("the volume appears", its_volume_appears),
+            ("the files are put back", its_files_are_put_back_beside_the_record),
+            ("it rejoins by itself", it_rejoins_by_itself),
+            ("the record outlasts a rollback", the_record_outlasts_a_rollback),
+            ("a crash in the first run is no loss", a_crash_in_the_first_run),
+            ("a restore is no loss", a_restore_is_no_loss),
+            ("a rebuild beside an old member", a_rebuild_beside_an_old_member)):
+        tap.long_case(f"blank: {name}", *case)
