@@ -262,7 +262,7 @@ asan_JOBS = $(ASAN_UNITS:%=asan=%) \
 .PHONY: asan-simulators
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
-	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster upstream/raft/raft_data)
+	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster sim/stories upstream/raft/raft_data)
 
 # The timing cases of a suite form the part SUITE-timing, which PARTS=SUITE includes. With CASE, a
 # suite runs the matching cases of every kind.

@@ -15,6 +15,7 @@ mutants_COMMAND = test/sim/mutants/run
 SIMLIB_O := $(call suite_objects,sim)
 WHOLE_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/whole/*.c)))
 $(B)/test/sim/members: $(WHOLE_O)
+$(B)/test/sim/stories: $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/story/*.c)))
 
 # $(call mutant,FILES): patches and compiles a copy of FILES.
 define mutant
