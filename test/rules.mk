@@ -109,7 +109,7 @@ clang-units: $(GEN_H)
 SUITE_DIRS := $(patsubst %/run,%,$(sort $(wildcard $(addsuffix /*/run,test test/e2e/* test/upstream test/release))))
 SUITES := $(notdir $(SUITE_DIRS))
 $(foreach d,$(SUITE_DIRS),$(eval $(notdir $(d))_DIR := $(d)))
-SHIM_C := $(patsubst %,test/lib/programs/%.c,baddisk iotrace resolver slowsync)
+SHIM_C := $(patsubst %,test/lib/programs/%.c,baddisk cores iotrace resolver slowsync)
 include $(wildcard $(SUITE_DIRS:%=%/suite.mk))
 
 PROGRAM_C := $(filter-out $(SHIM_C) test/fuzz/%,$(sort $(wildcard $(SUITE_DIRS:%=%/*.c) test/lib/programs/*.c)))

@@ -1,18 +1,37 @@
-"""Gives a server the threads and the allocator arenas of a machine with 64 cores.
+"""Gives servers the threads and the allocator arenas of a machine with 64 cores.
 
-    Member(folder, env=many_cores(folder))
+    cores.imitate()             for every member that this program starts, upstream's included
+    with cores.for_cases(tap):  for the members of the cases that are added in the block
 
-A CPU quota of the cgroup still lowers the number of threads.
+A CPU quota of the cgroup still lowers the number of our threads.
 """
+import contextlib
 import os
-import subprocess
 
-SOURCE = "int sched_getaffinity(int pid, long bytes, long *set) { set[0] = -1; return 0; }"
+import harness
+
+SHIM = os.path.abspath(os.path.join(os.environ.get("BUILD", os.path.dirname(harness.BIN)),
+                                    "test/lib/programs/cores.so"))
+OURS = {"LD_PRELOAD": SHIM, "MALLOC_ARENA_MAX": str(8 * 64),
+        "ASAN_OPTIONS": "verify_asan_link_order=0"}
 
 
-def many_cores(folder):
-    """Returns the variables for the server's environment."""
-    library = os.path.join(folder, "cores.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=SOURCE,
-                   text=True, check=True)
-    return {"LD_PRELOAD": library, "MALLOC_ARENA_MAX": str(8 * 64)}
+def imitate():
+    harness.MACHINE.update(OURS, GOMAXPROCS="64")
+
+
+def run_case(folder, run, *arguments):
+    before = dict(harness.MACHINE)
+    imitate()
+    try:
+        run(folder, *arguments)
+    finally:
+        harness.MACHINE = before
+
+
+@contextlib.contextmanager
+def for_cases(tap):
+    first = len(tap.cases)
+    yield
+    tap.cases[first:] = [(name, run_case, (run, *arguments))
+                         for name, run, arguments in tap.cases[first:]]

@@ -203,6 +203,16 @@ def fresh_seed():
 
 
 RUNNING = []
+MACHINE = {}  # variables for every member; see cores.py
+
+
+def member_env(own):
+    assert all(map(os.path.exists, MACHINE.get("LD_PRELOAD", "").split())), "make test-programs"
+    env = {**MACHINE, **os.environ, **own}
+    for name in MACHINE.keys() & {"LD_PRELOAD", "ASAN_OPTIONS"}:  # these are lists
+        if env[name] != MACHINE[name]:
+            env[name] += ":" + MACHINE[name]
+    return env
 
 
 def end_all():
@@ -236,7 +246,7 @@ class Member:
         log = open(self.log_path, "ab")
         self.log_start = log.tell()
         self.child = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                      env={**os.environ, **self.env})
+                                      env=member_env(self.env))
         RUNNING.append(self)
         return self
 

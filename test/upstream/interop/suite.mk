@@ -16,5 +16,5 @@ watch-model: all
 	@CASE="watch model" LONG=1 $(SUITE_ENV) test/upstream/interop/run
 lockstep: all
 	@SEED=$(SEED) SEEDS=$(SEEDS) N=$(N) $(SUITE_ENV) $(lockstep_COMMAND) big
-lockstep-concurrent: all
+lockstep-concurrent: all test-programs
 	@$(SUITE_ENV) $(lockstep_COMMAND) concurrent

@@ -8,6 +8,7 @@ import os
 import random
 import signal
 
+import cores
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, release,
                      upstream)
 from contenders import Contenders
@@ -215,10 +216,11 @@ def checker_finds_planted_faults(_):
 
 def register(tap):
     tap.case("faults: the checker finds planted faults", checker_finds_planted_faults)
-    tap.case("faults: each kind once", fault_run, len(EACH_ONCE))
-    tap.long_case("faults: 300 at random", fault_run, 300)
-    tap.long_case("faults: under AddressSanitizer", sanitized_run, 40, "address-undefined")
-    tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")
+    with cores.for_cases(tap):
+        tap.case("faults: each kind once", fault_run, len(EACH_ONCE))
+        tap.long_case("faults: 300 at random", fault_run, 300)
+        tap.long_case("faults: under AddressSanitizer", sanitized_run, 40, "address-undefined")
+        tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")
     tap.long_case("faults: while members swap programs", swapping_run, 12)
     for ours in (1, 2):
         mix = f"mixed, {ours} of ours and {3 - ours} of upstream's"
