@@ -4,6 +4,7 @@
 #include <malloc.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/resource.h>
 
 #include "base/assert.h"
 
@@ -13,6 +14,9 @@ enum {
      * of 100 kB to 1 MB fault the same pages in again and again. */
     MAPPED_BYTES_MIN = 4 * 1024 * 1024,
     TOP_BYTES_MAX = 2 * 1024 * 1024,
+    /* Each thread's arena reserves 64 MiB of addresses. Under a limit they get a quarter of it. */
+    ADDRESS_BYTES_PER_ARENA = 4 * 64 * 1024 * 1024,
+    ARENAS_MAX = 512,
     COUNTERS = 32,
     CACHE_LINE_BYTES = 64
 };
@@ -52,6 +56,10 @@ void os_heap_keep_little(void)
 {
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, TOP_BYTES_MAX);
+    struct rlimit addresses;
+    if (getrlimit(RLIMIT_AS, &addresses) != 0) return;
+    const rlim_t arenas = addresses.rlim_cur / ADDRESS_BYTES_PER_ARENA;
+    if (arenas < ARENAS_MAX) (void)mallopt(M_ARENA_MAX, arenas > 0 ? (int)arenas : 1);
 }
 
 uint64_t os_heap_used_bytes(void)
