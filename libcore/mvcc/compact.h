@@ -44,7 +44,7 @@ struct mvcc_compact_sum mvcc_portion_sum(const struct mvcc_portion *p);
 /* Any thread, after the commit. NULL is allowed. */
 void mvcc_portion_free(struct mvcc_portion *p);
 
-/* Prunes the index, looking at about `keys_max` keys, and then repacks it if most of it has gone.
+/* Prunes the index, looking at about `keys_max` keys, and then repacks it if it has many holes.
  * An entry may be paused, and the last portion still in flight. Returns 1 while there is more, 0 at
  * the end. Apply actor.
  * Errors: E_NOMEM (the step can be repeated). */

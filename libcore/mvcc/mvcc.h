@@ -30,11 +30,12 @@ struct mvcc_row {
     int64_t create;
     int64_t version;
     uint32_t sub;
-    /* Of a range's row: its key in the index, to be read only under mvcc_view_lock_keys(). */
+    /* Of a range's row: its key in the index, to be read only through mvcc_view_key(). */
     uint32_t key_len;
     const uint8_t *key;
     uint32_t
-        kv_bytes; /* of a range's row that is its key's newest: the KeyValue's length; else 0 */
+        kv_bytes;   /* of a range's row that is its key's newest: the KeyValue's length; else 0 */
+    uint32_t moves; /* of a range's row: tells whether `key` is still there */
 };
 
 struct mvcc_opts {
@@ -112,6 +113,7 @@ mvcc_run_bytes(const struct mvcc *m); /* both runs: what a quota adds to the bac
 uint64_t
 mvcc_key_count(const struct mvcc *m); /* keys the index knows, deleted but uncompacted ones too */
 uint64_t mvcc_live_count(const struct mvcc *m); /* keys that are there now */
+size_t mvcc_index_bytes(const struct mvcc *m);  /* the memory of the index, with its holes */
 
 /* Coarse time for how long a compaction has waited (READ_PIN_MAX_MS); any clock that does not go
  * back. Any one thread. */

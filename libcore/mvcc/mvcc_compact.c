@@ -465,7 +465,7 @@ static void prune_remove(struct mvcc *m, struct mvcc_item *it)
     mvcc__write_lock(m);
     mvcc__tree_remove(&m->tree, &p);
     mvcc__write_unlock(m);
-    mvcc__item_free(m->alloc, it);
+    mvcc__item_free(m->tree.alloc, it);
 }
 
 static void prune_item(struct mvcc *m, struct mvcc_item *it, struct mvcc_item_change *ch)
@@ -473,7 +473,7 @@ static void prune_item(struct mvcc *m, struct mvcc_item *it, struct mvcc_item_ch
     mvcc__write_lock(m);
     mvcc__item_prune_store(it, ch);
     mvcc__write_unlock(m);
-    mvcc__item_settle(m->alloc, ch);
+    mvcc__item_settle(m->tree.alloc, ch);
 }
 
 /* From the remembered key on until something is removed, for that may move everything. Returns how many keys
@@ -488,7 +488,7 @@ static int prune_stretch(struct mvcc_compact *c, size_t keys_max, size_t *seen, 
         *end = it == NULL;
         if (it == NULL) return 0;
         struct mvcc_item_change ch = {0};
-        int rc = *seen >= keys_max ? 2 : mvcc__item_prune_plan(m->alloc, it, c->rev, &ch);
+        int rc = *seen >= keys_max ? 2 : mvcc__item_prune_plan(m->tree.alloc, it, c->rev, &ch);
         if (rc == 0) continue;
         if (rc == 1) {
             prune_item(m, it, &ch);
@@ -508,7 +508,6 @@ int mvcc_compact_prune(struct mvcc_compact *c, size_t keys_max)
     ASSERT(c->m->puts_held == 0);
     size_t seen = 0;
     struct mvcc *m = c->m;
-    if (m->tree.count > m->repack.peak_keys) m->repack.peak_keys = m->tree.count;
     while (!c->pruned && seen < keys_max) {
         int rc = prune_stretch(c, keys_max, &seen, &c->pruned);
         if (rc < 0) return rc;

@@ -88,8 +88,8 @@ struct mvcc_item *mvcc__item_new(const struct alloc *a, struct bytes key);
 void mvcc__item_free(const struct alloc *a, struct mvcc_item *it);
 /* Gives a copy with its own history, or NULL. */
 struct mvcc_item *mvcc__item_copy(const struct alloc *a, const struct mvcc_item *it);
-/* The memory of the item and its history. */
-size_t mvcc__item_bytes(const struct mvcc_item *it);
+/* Returns slabs_is_leaving() of the item or of its history. */
+bool mvcc__item_is_leaving(const struct mvcc_item *it);
 /* The live row at `rev`; false when the key does not exist there. */
 bool mvcc__item_at(const struct mvcc_item *it, int64_t rev, struct mvcc_row *out);
 /* Whether (main, sub), no deletion, is the newest entry at or below `rev`. */
@@ -149,8 +149,8 @@ struct mvcc_branch {
 };
 
 struct mvcc_tree {
-    const struct alloc *alloc;
-    void *root; /* a leaf when depth is 0; NULL when empty */
+    const struct alloc *alloc; /* of nodes, items and histories */
+    void *root;                /* a leaf when depth is 0; NULL when empty */
     uint32_t depth;
     _Atomic uint64_t count;
 };
@@ -202,7 +202,8 @@ void mvcc__tree_changed(const struct mvcc_tree *t, const struct mvcc_path *p, in
                         uint32_t was_live, uint32_t is_live);
 /* Takes the item at `p` out (p->slot must be on it); frees nodes, not the item. */
 void mvcc__tree_remove(struct mvcc_tree *t, struct mvcc_path *p);
-/* Puts `copy`, which has the same keys, in the place of the leaf of `p`. Frees nothing. */
+/* Puts `copy`, which has the same keys, in the place of the leaf of `p`. It may be that leaf with
+ * other items. Frees nothing. */
 void mvcc__tree_replace_leaf(struct mvcc_tree *t, struct mvcc_path *p, struct mvcc_leaf *copy);
 
 struct mvcc_sort_ref {

@@ -16,6 +16,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/slabs.h"
 #include "mvcc/compact.h"
 #include "mvcc/mvcc.h"
 #include "mvcc/mvcc_index_int.h"
@@ -75,13 +76,9 @@ struct mvcc_sums {
 
 /* See mvcc_repack.c. */
 struct mvcc_repack {
-    uint64_t peak_keys; /* the most that a compaction has found since the last repacking */
-    uint64_t moved_keys;
     uint8_t *key; /* the first of the next leaf */
     size_t key_len, key_cap;
-    struct mvcc_leaf *retired; /* a chain; these are no longer in the tree */
-    size_t retired_bytes;
-    bool moving, freeing;
+    bool moving;
 };
 
 struct mvcc {
@@ -99,6 +96,7 @@ struct mvcc {
     _Atomic size_t run_bytes;
     atomic_uint value_sorts; /* in flight */
     struct mvcc_tree tree;
+    uint32_t moves; /* how often items were moved; under the index lock */
     struct mvcc_pair *pair;
     struct mvcc_pair *next_pair; /* for the retirement, so that it cannot fail */
     struct mvcc_pin_block pins;
@@ -125,6 +123,7 @@ struct mvcc {
     uint32_t mark_count;
     struct mvcc_compact *job;
     struct mvcc_repack repack;
+    struct slabs slabs; /* the memory of the tree */
     bool compaction_reads_all;
     struct mvcc_stretches stretches;                  /* of the last job; the next one takes them */
     struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT]; /* newest first */
@@ -244,11 +243,11 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y);
 
 /* --- repacking the index, as the last part of a compaction (mvcc_repack.c); apply actor --- */
 
-/* Decides whether the pruned index is worth it. No key may be removed until the end. */
+/* Decides whether the pruned index is worth it. */
 void mvcc__repack_begin(struct mvcc *m);
 /* Works on about `keys_max` keys; true while there is more. Without memory it moves less. */
 bool mvcc__repack_step(struct mvcc *m, size_t keys_max);
-/* Frees what it holds, at any stage. */
+/* Ends it, at any stage. */
 void mvcc__repack_end(struct mvcc *m);
 
 /* --- the digest (mvcc_digest.c) --- */

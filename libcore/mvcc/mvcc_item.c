@@ -66,9 +66,11 @@ struct mvcc_item *mvcc__item_copy(const struct alloc *a, const struct mvcc_item 
     return copy;
 }
 
-size_t mvcc__item_bytes(const struct mvcc_item *it)
+bool mvcc__item_is_leaving(const struct mvcc_item *it)
 {
-    return item_bytes(it->key_len) + (hist_of(it) == NULL ? 0 : hist_bytes(it->hist->cap));
+    const struct mvcc_hist *h = hist_of(it);
+    return slabs_is_leaving(it, item_bytes(it->key_len)) ||
+           (h != NULL && slabs_is_leaving(h, hist_bytes(h->cap)));
 }
 
 /* How many entries are at or below `rev`. */

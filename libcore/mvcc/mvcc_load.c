@@ -53,10 +53,10 @@ void mvcc__load_free(struct mvcc *m)
     struct mvcc_load *l = m->load;
     if (l == NULL) return;
     for (size_t i = 0; i < l->item_count; i++)
-        mvcc__item_free(m->alloc, l->items[i].item);
+        mvcc__item_free(m->tree.alloc, l->items[i].item);
     alloc_free(m->alloc, l->items, l->item_cap * sizeof *l->items);
     for (size_t i = 0; i < PENDING; i++)
-        mvcc__item_free(m->alloc, l->pending[i].item);
+        mvcc__item_free(m->tree.alloc, l->pending[i].item);
     alloc_free(m->alloc, l->slots, l->slot_count * sizeof *l->slots);
     alloc_free(m->alloc, l->leased, l->leased_cap * sizeof *l->leased);
     alloc_free(m->alloc, l, sizeof *l);
@@ -72,7 +72,8 @@ static void store_init(struct mvcc *m, const struct mvcc_opts *opts)
     m->portion_rows = opts->portion_rows;
     m->compaction_reads_all = opts->compaction_reads_all;
     m->run_bytes_max = opts->run_bytes_max == 0 ? RUN_BYTES_MAX : opts->run_bytes_max;
-    m->tree.alloc = opts->alloc;
+    slabs_init(&m->slabs, opts->alloc);
+    m->tree.alloc = &m->slabs.alloc;
     m->finished = -1;
     atomic_store(&m->published, 1);
     atomic_store(&m->compacted, -1);
@@ -175,9 +176,10 @@ static int items_reserve(const struct alloc *a, struct mvcc_load *l)
 }
 
 /* The item of p's key: the one in the table, or p's own, which is the table's then. NULL without memory. */
-static struct mvcc_item *place_item(const struct alloc *a, struct mvcc_load *l, struct pending *p)
+static struct mvcc_item *place_item(struct mvcc *m, struct pending *p)
 {
-    if (items_reserve(a, l) < 0) return NULL;
+    struct mvcc_load *l = m->load;
+    if (items_reserve(m->alloc, l) < 0) return NULL;
     struct mvcc_item *own = p->item;
     size_t i = p->hash & (l->slot_count - 1);
     p->item = NULL;
@@ -185,7 +187,7 @@ static struct mvcc_item *place_item(const struct alloc *a, struct mvcc_load *l, 
         if (l->slots[i].hash != p->hash) continue;
         struct mvcc_item *it = l->items[l->slots[i].number - 1].item;
         if (!bytes_eq(mvcc__item_key(it), mvcc__item_key(own))) continue;
-        mvcc__item_free(a, own);
+        mvcc__item_free(m->tree.alloc, own);
         return it;
     }
     l->items[l->item_count++].item = own;
@@ -212,7 +214,7 @@ static int note_lease(const struct alloc *a, struct mvcc_load *l, struct leased 
 static int place_row(struct mvcc *m, struct pending *p)
 {
     struct mvcc_load *l = m->load;
-    struct mvcc_item *it = place_item(m->alloc, l, p);
+    struct mvcc_item *it = place_item(m, p);
     if (it == NULL || mvcc__sums_reserve(m) < 0) return E_NOMEM;
     mvcc__sums_add(m, it, p->rev.main, p->crc, p->tomb);
     it->kv_bytes = p->kv_bytes;
@@ -220,10 +222,10 @@ static int place_row(struct mvcc *m, struct pending *p)
     bool was_live = !fresh && !it->tomb;
     if (p->tomb && it->tomb) return 0;
     struct mvcc_item_change ch;
-    int rc = mvcc__item_prepare(m->alloc, it, p->rev.main, p->tomb, &ch);
+    int rc = mvcc__item_prepare(m->tree.alloc, it, p->rev.main, p->tomb, &ch);
     if (rc < 0) return rc;
     mvcc__item_store(it, &ch, p->rev.main, p->rev.sub, p->tomb);
-    mvcc__item_settle(m->alloc, &ch);
+    mvcc__item_settle(m->tree.alloc, &ch);
     l->live += !p->tomb;
     l->live -= was_live;
     if (fresh && !p->tomb) {
@@ -258,7 +260,7 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
     struct pending *p = &l->pending[l->pending_next];
     int rc = place_oldest(m);
     if (rc < 0) return rc;
-    *p = (struct pending){.item = mvcc__item_new(m->alloc, c->key),
+    *p = (struct pending){.item = mvcc__item_new(m->tree.alloc, c->key),
                           .hash = key_hash(c->key, l->seed),
                           .crc = c->crc,
                           .kv_bytes = c->kv_bytes,

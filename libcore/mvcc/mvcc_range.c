@@ -121,6 +121,7 @@ static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
         ASSERT(r->fetched - r->base < r->row_cap);
         row.key = it->key;
         row.key_len = it->key_len;
+        row.moves = r->v->m->moves;
         row.kv_bytes = it->mod <= r->v->rev ? it->kv_bytes : 0;
         r->rows[r->fetched++ - r->base] = row;
     }

@@ -28,6 +28,11 @@ uint64_t mvcc_live_count(const struct mvcc *m)
     return atomic_load_explicit(&mvcc__newest(m)->live_count, memory_order_relaxed);
 }
 
+size_t mvcc_index_bytes(const struct mvcc *m)
+{
+    return atomic_load_explicit(&mvcc__newest(m)->slabs.bytes, memory_order_relaxed);
+}
+
 void mvcc_tick(struct mvcc *m, int64_t now_ms)
 {
     atomic_store_explicit(&m->now_ms, now_ms, memory_order_relaxed);

@@ -7,6 +7,7 @@
  * is noticed after the transaction has begun, or under the index lock, before a row is trusted. */
 #include "mvcc/mvcc_int.h"
 #include "mvcc/replace.h"
+#include "pb/kv.h"
 #include "pb/wire.h"
 
 /* Takes the current pair. */
@@ -328,6 +329,27 @@ int mvcc_view_lock_keys(struct mvcc_view *v)
 void mvcc_view_unlock_keys(struct mvcc_view *v)
 {
     mvcc__read_unlock(v->m);
+}
+
+static int stored_key(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *key)
+{
+    struct backend_brief brief;
+    struct pb_kv kv;
+    mvcc__read_unlock(v->m);
+    int rc = mvcc_view_brief(v, row, BACKEND_NEED_FIELDS, &brief, NULL);
+    mvcc__read_lock(v->m);
+    if (rc < 0) return rc;
+    if (mvcc__pin_broken(v->pin)) return E_INTR;
+    if (pb_kv_decode(brief.bytes, &kv) < 0 || kv.key.len != row->key_len) return E_CORRUPT;
+    *key = kv.key;
+    return 0;
+}
+
+int mvcc_view_key(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *key)
+{
+    if (row->moves != v->m->moves) return stored_key(v, row, key);
+    *key = bytes_of(row->key, row->key_len);
+    return 0;
 }
 
 /* Returns the row's length. In format 1 nothing is verified, so its pages are touched here. */

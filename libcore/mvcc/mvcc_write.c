@@ -82,11 +82,11 @@ static void count_change(struct mvcc *m)
 static int prepare_known(struct mvcc *m, struct mvcc_item *it, const struct pb_kv *kv, bool tomb,
                          struct mvcc_item_change *ch)
 {
-    int rc = mvcc__item_prepare(m->alloc, it, m->main, tomb, ch);
+    int rc = mvcc__item_prepare(m->tree.alloc, it, m->main, tomb, ch);
     if (rc == 0) rc = write_row(m, it, kv, tomb);
     if (rc == 0) return 0;
     ch->old = ch->hist;
-    mvcc__item_settle(m->alloc, ch);
+    mvcc__item_settle(m->tree.alloc, ch);
     return rc;
 }
 
@@ -132,13 +132,13 @@ static int put_known(struct mvcc *m, const struct mvcc_path *p, struct mvcc_item
     it->leased = kv->lease != 0;
     it->kv_bytes = (uint32_t)pb_kv_size(kv);
     put_stored(m);
-    mvcc__item_settle(m->alloc, &ch);
+    mvcc__item_settle(m->tree.alloc, &ch);
     return 0;
 }
 
 static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
 {
-    struct mvcc_item *it = mvcc__item_new(m->alloc, kv->key);
+    struct mvcc_item *it = mvcc__item_new(m->tree.alloc, kv->key);
     if (it == NULL) return E_NOMEM;
     struct mvcc_item_change none = {0};
     mvcc__item_store(it, &none, m->main, m->sub, false);
@@ -151,7 +151,7 @@ static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
         if (rc < 0) mvcc__spare_free(&m->tree, &spare);
     }
     if (rc < 0) {
-        mvcc__item_free(m->alloc, it);
+        mvcc__item_free(m->tree.alloc, it);
         return rc;
     }
     puts_lock(m);
@@ -382,7 +382,7 @@ static void deletions_store(struct mvcc_delete *d, const struct mvcc_path *p, st
     live_add(m, -(int)all->count);
     d->count += all->count;
     for (struct deletion *one = all->of; one < all->of + all->count; one++) {
-        mvcc__item_settle(m->alloc, &one->change);
+        mvcc__item_settle(m->tree.alloc, &one->change);
         if (one->leased && d->on_lease != NULL) d->on_lease(d->arg, mvcc__item_key(one->item));
     }
 }

@@ -105,10 +105,15 @@ struct mvcc_value {
 int mvcc_view_value(struct mvcc_view *v, const struct mvcc_row *row, struct mvcc_value *value,
                     struct errmsg *em);
 
-/* Between these two, `key` of the view's rows may be read. They take and release the index lock, so
+/* Between these two, the keys of the view's rows may be read. They take and release the index lock, so
  * the caller is brief and does nothing else with the store. Errors: E_INTR, without the lock. */
 int mvcc_view_lock_keys(struct mvcc_view *v);
 void mvcc_view_unlock_keys(struct mvcc_view *v);
+
+/* Gives the key of a range's row, valid until the next is read or the lock is released. If the
+ * index was repacked since the walk, this reads the row, and releases the lock meanwhile.
+ * Errors: as mvcc_view_kv(), with the lock held. */
+int mvcc_view_key(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *key);
 
 /* Reads the stored bytes of rows only to bring them into the page cache, until they pass
  * `bytes_max`. Returns how many it has dealt with. Rows may be gone, and errors are left to the

@@ -51,8 +51,11 @@ static int make_next(struct stream *s, struct rpc_range **out)
     buf_reset(key);
     int rc = mvcc_view_lock_keys(&r->view);
     if (rc < 0) return rc;
-    rc = buf_put(key, r->emit.last.key, r->emit.last.key_len);
+    struct bytes last = BYTES_EMPTY;
+    rc = mvcc_view_key(&r->view, &r->emit.last, &last);
+    if (rc == 0) rc = buf_put_bytes(key, last);
     mvcc_view_unlock_keys(&r->view);
+    mvcc_view_rest(&r->view);
     if (rc == 0) rc = buf_put_u8(key, 0); /* the least key behind the last */
     if (rc < 0) return rc;
     *out = rpc__range_from(r, buf_bytes(key));

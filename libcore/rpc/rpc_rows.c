@@ -60,6 +60,7 @@ static bool from_index(const struct rpc_rows *rows)
     return rows->keys_only && !rows->keeps_lease;
 }
 
+/* Of its key, only the length may be used until mvcc_view_key() has replaced it. */
 static struct pb_kv kv_of(const struct mvcc_row *row)
 {
     ASSERT(row->key != NULL);
@@ -69,23 +70,24 @@ static struct pb_kv kv_of(const struct mvcc_row *row)
                           .version = row->version};
 }
 
-static void bare_from_index(const struct rpc_rows *rows, size_t i, struct bare *b)
+static int bare_from_index(const struct rpc_rows *rows, size_t i, struct bare *b)
 {
-    struct pb_kv kv = kv_of(rpc__row_at(rows, i));
+    const struct mvcc_row *row = rpc__row_at(rows, i);
+    struct pb_kv kv = kv_of(row);
+    int rc = mvcc_view_key(rows->view, row, &kv.key);
+    if (rc != 0) return rc;
     uint8_t *at = pb_write_len(b->prefix_room, rows->field, pb_kv_size(&kv));
     if (kv.key.len > 0) at = pb_write_len(at, FIELD_KEY, kv.key.len);
     b->prefix = bytes_of(b->prefix_room, (size_t)(at - b->prefix_room));
     b->head = kv.key;
     kv.key = BYTES_EMPTY;
     b->tail = bytes_of(b->tail_room, (size_t)(pb_kv_write(&kv, b->tail_room) - b->tail_room));
+    return 0;
 }
 
 static int bare_read(const struct rpc_rows *rows, size_t i, struct bare *b)
 {
-    if (from_index(rows)) {
-        bare_from_index(rows, i, b);
-        return 0;
-    }
+    if (from_index(rows)) return bare_from_index(rows, i, b);
     struct backend_brief brief;
     int rc = mvcc_view_brief(rows->view, rpc__row_at(rows, i), BACKEND_NEED_FIELDS, &brief, NULL);
     if (rc == 0) rc = mvcc_kv_strip(brief.bytes, &b->head, &b->tail);
@@ -207,17 +209,21 @@ static void next_row(struct rpc_place *p)
 }
 
 /* Writes keys from the index directly, as long as they are sure to fit. */
-static void pull_whole_keys(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
+static int pull_whole_keys(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
 {
     for (; p->at < rows->end; p->at++) {
-        const struct pb_kv kv = kv_of(rpc__row_at(rows, p->at));
+        const struct mvcc_row *row = rpc__row_at(rows, p->at);
+        struct pb_kv kv = kv_of(row);
         const size_t len = pb_kv_size(&kv);
-        if (FIELD_BYTES_MAX + len > f->cap - f->len) return;
+        if (FIELD_BYTES_MAX + len > f->cap - f->len) return 0;
+        int rc = mvcc_view_key(rows->view, row, &kv.key);
+        if (rc != 0) return rc;
         if (p->at + KEYS_AHEAD < rows->end)
             __builtin_prefetch(rpc__row_at(rows, p->at + KEYS_AHEAD)->key);
         uint8_t *at = pb_write_len(f->data + f->len, rows->field, len);
         f->len = (size_t)(pb_kv_write(&kv, at) - f->data);
     }
+    return 0;
 }
 
 static int pull_bare(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
@@ -231,8 +237,7 @@ static int pull_bare(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     const bool ended = rpc__frame_take(f, b.tail, &tail_at);
     p->kv_at = b.head.len + tail_at;
     if (ended) next_row(p);
-    if (ended && from_index(rows)) pull_whole_keys(rows, p, f);
-    return 0;
+    return ended && from_index(rows) ? pull_whole_keys(rows, p, f) : 0;
 }
 
 static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)

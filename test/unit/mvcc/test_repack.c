@@ -1,10 +1,10 @@
-/* A compaction that removes most of the index moves the rest, except under an open view. */
+/* A compaction that leaves holes in the index closes them, also under an open view. */
 #include "mvcc_kit.h"
 
 #include "mvcc/mvcc_int.h"
 #include "test_heap.h"
 
-enum { KEYS = 20000, KEPT_EVERY = 5, KEY_BYTES = 8 };
+enum { KEYS = 30000, KEPT_EVERY = 5, KEY_BYTES = 8, LARGE_BYTES = 16 << 20 };
 
 static const char *key_of(unsigned n, char out[KEY_BYTES])
 {
@@ -56,48 +56,69 @@ static void check_and_end(struct kit *k, const struct test_heap *heap)
     test_heap_check_empty(heap);
 }
 
-static void what_is_left_moves_once_no_view_is_open(void **state)
+static void expect_dense(const struct kit *k)
+{
+    assert_in_range(mvcc_index_bytes(k->m), 1, k->m->slabs.used_bytes + (size_t)4 * SLAB_BYTES);
+}
+
+static void a_compaction_repacks_under_a_range(void **state)
 {
     struct test_heap heap;
     struct kit k;
     struct mvcc_view view;
+    struct mvcc_range range;
+    char name[KEY_BYTES];
     thin_out(&k, &heap);
-    const uintptr_t before = place_of(&k, "10000");
     assert_int_equal(mvcc_view_open(k.m, 0, &view), 0);
+    mvcc_range_init(&range, &view,
+                    &(struct mvcc_range_opts){.key = bytes_str("0"), .end = bytes_str("a")});
+    while (mvcc_range_step(&range, MVCC_SLICE_KEYS, NULL) == 1) {}
     assert_true(kit_work(&k));
-    assert_int_equal(place_of(&k, "10000"), before);
-    mvcc_view_close(&view);
+    expect_dense(&k);
 
-    for (size_t n = 1; n < 60; n++) { /* abandoned early, and without memory for one block */
-        heap.fail_at = heap.allocation_count + n;
-        mvcc__repack_begin(k.m);
-        (void)mvcc__repack_step(k.m, 100);
-        mvcc__repack_end(k.m);
+    assert_int_equal(range.row_count, KEYS / KEPT_EVERY);
+    assert_int_equal(mvcc_view_lock_keys(&view), 0);
+    for (unsigned n = 0; n < range.row_count; n++) {
+        const struct mvcc_row *row = mvcc_range_row(&range, n);
+        struct bytes key = BYTES_EMPTY;
+        assert_int_equal(mvcc_view_key(&view, row, &key), 0);
+        assert_ptr_not_equal(key.data, row->key);
+        assert_true(bytes_eq(key, bytes_str(key_of(n * KEPT_EVERY, name))));
     }
-    heap.fail_at = 0;
-    mvcc__repack_begin(k.m);
-    while (mvcc__repack_step(k.m, 100)) {}
-    mvcc__repack_end(k.m);
-    assert_int_not_equal(place_of(&k, "10000"), before);
-    mvcc__repack_begin(k.m);
-    assert_false(mvcc__repack_step(k.m, 1));
+    mvcc_view_unlock_keys(&view);
+    mvcc_range_deinit(&range);
+    mvcc_view_close(&view);
     check_and_end(&k, &heap);
 }
 
-static void a_compaction_repacks(void **state)
+static void a_pass_that_lacks_memory_is_completed_by_the_next(void **state)
 {
     struct test_heap heap;
     struct kit k;
     thin_out(&k, &heap);
-    const uintptr_t before = place_of(&k, "10000");
+    /* A large block makes the holes too small a share for the compaction's own pass. */
+    void *large = alloc_new(k.m->tree.alloc, LARGE_BYTES);
     assert_true(kit_work(&k));
-    assert_int_not_equal(place_of(&k, "10000"), before);
+    assert_int_equal(k.m->moves, 0);
+    alloc_free(k.m->tree.alloc, large, LARGE_BYTES);
+
+    heap.fail_at = heap.allocation_count + 1;
+    mvcc__repack_begin(k.m);
+    assert_false(mvcc__repack_step(k.m, SIZE_MAX));
+    assert_int_equal(heap.failure_count, 1);
+    mvcc__repack_begin(k.m);
+    assert_true(mvcc__repack_step(k.m, 100));
+    mvcc__repack_end(k.m);
+    mvcc__repack_begin(k.m);
+    while (mvcc__repack_step(k.m, 100)) {}
+    expect_dense(&k);
     check_and_end(&k, &heap);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_compaction_repacks),
-                                       cmocka_unit_test(what_is_left_moves_once_no_view_is_open)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_compaction_repacks_under_a_range),
+        cmocka_unit_test(a_pass_that_lacks_memory_is_completed_by_the_next)};
     return cmocka_run_group_tests_name("mvcc repack", tests, NULL, NULL);
 }

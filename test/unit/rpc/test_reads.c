@@ -1,6 +1,7 @@
 /* Which rows a request reads from the store, and on which thread it waits for the disk. */
 #include "base/crc32c.h"
 #include "base/endian.h"
+#include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 #include "rpc/rpc_local.h"
 #include "rpc/rpc_rows.h"
@@ -214,6 +215,31 @@ static void keys_only_reads_no_row(void **state)
     end();
 }
 
+static void count_move(void *arg)
+{
+    w.member.mvcc->moves++;
+}
+
+static void keys_only_reads_the_rows_of_keys_that_were_moved(void **state)
+{
+    static const char *const CASES[][2] = {{"KV/Range", ALL KEYS_ONLY},
+                                           {"KV/Range", ALL KEYS_ONLY BY_MOD},
+                                           {"KV/Range", ALL KEYS_ONLY "\x18\x05"},
+                                           {"KV/RangeStream", ALL KEYS_ONLY},
+                                           {"KV/Txn", TXN("\x0c", "\x0a") ALL KEYS_ONLY}};
+    begin(100);
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        w.member.mvcc->lock = WIRE_NO_LOCK;
+        const struct seen usual = ask(CASES[i][0], CASES[i][1]);
+        w.member.mvcc->lock.read_done = count_move;
+        const struct seen moved = ask(CASES[i][0], CASES[i][1]);
+        assert_int_equal(moved.crc, usual.crc);
+        assert_true(moved.reads[IO] > 0);
+        assert_int_equal(w.store.open_reads, 0);
+    }
+    end();
+}
+
 static const char *const LISTS[][2] = {{"KV/Range", ALL},
                                        {"KV/Range", ALL DESCEND},
                                        {"KV/RangeStream", ALL},
@@ -376,6 +402,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_only_reads_no_row),
+        cmocka_unit_test(keys_only_reads_the_rows_of_keys_that_were_moved),
         cmocka_unit_test(a_cached_list_looks_most_rows_up_once),
         cmocka_unit_test(a_sort_by_value_does_not_measure_its_rows_again),
         cmocka_unit_test(a_list_that_misses_a_row_gets_a_status_or_is_repeated),
