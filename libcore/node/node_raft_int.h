@@ -141,6 +141,9 @@ struct node_raft {
     /* The log (node_raft_log.c). */
     raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */
     size_t kept_bytes;
+    raft_index old_index;    /* entries up to here were applied a while ago */
+    raft_index ageing_index; /* takes its place at `ageing_until_ns` */
+    int64_t ageing_until_ns;
     size_t backlog_bound; /* bytes waiting for apply when last summed, plus all received since */
     raft_index floor_wanted;
     raft_index barrier_index; /* as in the options */

@@ -14,8 +14,11 @@
 enum {
     /* Applied entries kept in memory, so that a new leader rarely has to read the WAL. */
     KEPT_BYTES_MAX = 16 * 1024 * 1024,
+    OLD_BYTES_MAX = 1024 * 1024, /* the same limit once they have been kept for KEPT_NS */
     KEPT_ENTRY_OVERHEAD_BYTES = 64
 };
+
+#define KEPT_NS INT64_C(10000000000)
 
 /* How long the floor waits for a follower that has just received a snapshot, as upstream. */
 #define CATCH_UP_NS INT64_C(30000000000)
@@ -46,7 +49,8 @@ static void evict(struct node_raft *n, raft_index index)
     raft_index last = st.first - 1;
     const size_t bytes_max = node_buffer_bytes(n->opts.memory_limit, KEPT_BYTES_MAX);
     ASSERT(last <= n->kept_index);
-    while (last < n->kept_index && (last < index || n->kept_bytes > bytes_max))
+    while (last < n->kept_index &&
+           (last < index || n->kept_bytes > (last < n->old_index ? OLD_BYTES_MAX : bytes_max)))
         n->kept_bytes -= kept_bytes_of(n, ++last);
     if (last >= st.first) raft_evict(n->core, last);
 }
@@ -172,6 +176,15 @@ void node_raft_store_bytes(struct node_raft *n, uint64_t bytes)
     n->store_bytes = bytes;
 }
 
+static void age_entries(struct node_raft *n)
+{
+    if (n->now_ns < n->ageing_until_ns) return;
+    ASSERT(n->now_ns >= 0);
+    n->ageing_until_ns = n->now_ns + KEPT_NS;
+    n->old_index = n->ageing_index;
+    n->ageing_index = n->kept_index;
+}
+
 void node__log_step(struct node_raft *n)
 {
     struct raft_status st;
@@ -183,6 +196,7 @@ void node__log_step(struct node_raft *n)
         raft_set_snapshot(n->core, st.applied, raft_conf(n->core), NULL) == 0)
         n->offered_index = st.applied;
     raft_index reach = node_log_sizes_reach(&n->sizes, n->store_bytes);
+    age_entries(n);
     raise_floor(n, &st, reach);
     raft_index from = higher(higher(reach, st.floor), 1);
     atomic_store(&n->opts.status->needed_from, leads ? needed_from(n, from) : 0);

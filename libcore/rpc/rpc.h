@@ -261,6 +261,8 @@ void rpc_thread_on_common_name(struct rpc_thread *t, struct bytes (*get)(struct 
 /* The handler for this thread's gRPC connections, and the pool they are to be made with. */
 const struct grpc_handler *rpc_thread_grpc(struct rpc_thread *t);
 struct grpc_pool *rpc_thread_pool(struct rpc_thread *t);
+/* Frees idle blocks and old watch events. To be called every few seconds. */
+void rpc_thread_trim(struct rpc_thread *t);
 
 /* Writes the body of /version into `out` and returns it. Any thread. */
 enum { RPC_VERSION_JSON_BYTES = 256 };

@@ -127,6 +127,12 @@ void rpc_thread_watches(const struct rpc_thread *t, struct rpc_watch_counts *sum
     sum->events += atomic_load_explicit(&rw->counts.events, memory_order_relaxed);
 }
 
+void rpc_thread_trim(struct rpc_thread *t)
+{
+    watch_shard_trim(t->watch->shard);
+    grpc_pool_trim(t->pool);
+}
+
 /* --- news ---------------------------------------------------------------------------------------- */
 
 /* Returns true if the thread need not hear of `b` yet. */

@@ -689,7 +689,7 @@ void conn_set_shed_stalled(struct conn_set *s)
 
 void conn_set_trim(struct conn_set *s)
 {
-    grpc_pool_trim(rpc_thread_pool(s->rpc));
+    rpc_thread_trim(s->rpc);
 }
 
 void conn_set_close_idle(struct conn_set *s)

@@ -44,7 +44,7 @@ void conn_set_drain(struct conn_set *s);
  * connections, whose large responses nobody reads. */
 void conn_set_shed_stalled(struct conn_set *s);
 
-/* Frees the blocks that the thread keeps for further requests. */
+/* Frees the blocks that the thread keeps for further requests, and old watch events. */
 void conn_set_trim(struct conn_set *s);
 
 /* What health tells has changed. */

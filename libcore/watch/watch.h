@@ -124,6 +124,8 @@ struct watch_opts {
 
 /* What the ring of recent batches may hold; one batch is kept in any case. */
 #define WATCH_RING_BYTES_MAX (8 * 1024 * 1024)
+/* A batch leaves the ring when it has seen so many calls of watch_shard_trim(), and one more. */
+#define WATCH_RING_TRIMS 4
 /* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */
 #define WATCH_SLEEPING_BYTES_MAX (8 * 1024 * 1024)
 
@@ -145,6 +147,9 @@ int watch_shard_step(struct watch_shard *s);
  * next watch_shard_admit(). Returns whether that call is needed; it should follow within 100 ms. */
 bool watch_shard_gathering(const struct watch_shard *s);
 void watch_shard_admit(struct watch_shard *s);
+
+/* Frees the batches that are no longer recent. To be called every few seconds, between steps. */
+void watch_shard_trim(struct watch_shard *s);
 
 /* What a sweep reads from the store in the next step. */
 struct watch_reads {

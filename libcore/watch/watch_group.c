@@ -168,6 +168,15 @@ void watch__ring_clear(struct watch_shard *s)
         ring_drop_first(s);
 }
 
+void watch_shard_trim(struct watch_shard *s)
+{
+    int64_t *ends = s->ring.trimmed_at;
+    while (s->ring.count > 0 && ring_at(s, 0)->to <= ends[0])
+        ring_drop_first(s);
+    memmove(ends, ends + 1, (WATCH_RING_TRIMS - 1) * sizeof *ends);
+    ends[WATCH_RING_TRIMS - 1] = s->ring.count > 0 ? ring_at(s, s->ring.count - 1)->to : 0;
+}
+
 struct watch_batch *watch__ring_find(const struct watch_shard *s, int64_t rev)
 {
     size_t low = 0;

@@ -140,7 +140,8 @@ struct watch_shard {
         struct watch_batch *batches[WATCH_RING_BATCHES];
         size_t first, count;
         size_t bytes;
-    } ring; /* contiguous revisions */
+        int64_t trimmed_at[WATCH_RING_TRIMS]; /* its end at the last trims, oldest first */
+    } ring;                                   /* contiguous revisions */
 
     /* The response that is being made. */
     struct watch_piece *pieces;
