@@ -83,6 +83,15 @@ static void put_enum(struct json_writer *w, const char *name, const ProtobufCEnu
     }
 }
 
+/* A long value also makes room for what follows it. Otherwise the buffer would double, and once it
+ * is freed it would not be the spare block that the next such message asks for (os/spares.h). */
+static void put_bytes(struct json_writer *w, const char *name, struct bytes value)
+{
+    enum { LONG_BYTES = 64 * 1024, AFTER_BYTES = 4096 };
+    if (value.len >= LONG_BYTES) (void)buf_reserve(w->out, value.len / 3 * 4 + AFTER_BYTES);
+    json_put_base64(w, name, value);
+}
+
 static void put_scalar(struct frame *f, const ProtobufCFieldDescriptor *field,
                        const struct pb_field *wire, struct json_writer *w)
 {
@@ -91,7 +100,7 @@ static void put_scalar(struct frame *f, const ProtobufCFieldDescriptor *field,
     if (wire->value == 0 && wire->data.len == 0 && !has_presence) return;
     const char *name = enter_field(f, field, w);
     if (field->type == PROTOBUF_C_TYPE_BYTES) {
-        json_put_base64(w, name, wire->data);
+        put_bytes(w, name, wire->data);
     } else if (field->type == PROTOBUF_C_TYPE_STRING) {
         json_put_text(w, name, wire->data);
     } else if (field->type == PROTOBUF_C_TYPE_INT64) {
