@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "doctor_exam.h"
+#include "memory_use.h"
 #include "node/node_condition.h"
 #include "node/node_repair.h"
 #include "os/clock.h"
@@ -408,13 +409,13 @@ static void check_memory(struct exam *x)
         const struct metrics *m = &p->metrics;
         const double stage = metrics_sum(m, "etcd_server_memory_shedding", "");
         if (stage < 1) continue;
+        char use[MEMORY_USE_TEXT_BYTES];
+        memory_use_text(m, use);
         exam_find(x, stage < 2 ? DOCTOR_WARNING : DOCTOR_BROKEN, p,
                   "raise --memory-limit, or delete keys and compact, or close watchers",
-                  "%s are refused at its memory limit of %s; it has %.0f keys and %.0f watchers",
+                  "%s are refused at its memory limit of %s; it %s",
                   stage < 2 ? "large requests and new watchers" : "writes, ranges and new watchers",
-                  size_of((int64_t)metrics_sum(m, "etcd_server_memory_limit_bytes", "")).text,
-                  metrics_sum(m, "etcd_debugging_mvcc_keys_total", ""),
-                  metrics_sum(m, "etcd_debugging_mvcc_watcher_total", ""));
+                  size_of((int64_t)metrics_sum(m, "etcd_server_memory_limit_bytes", "")).text, use);
     }
     if (exam_found_nothing(x))
         exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports that it is short of memory");

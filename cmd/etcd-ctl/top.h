@@ -3,6 +3,7 @@
 #ifndef ETCD_CTL_TOP_H
 #define ETCD_CTL_TOP_H
 
+#include "memory_use.h"
 #include "survey.h"
 
 enum { TOP_HISTORY = 64, TOP_CLIENTS_MAX = 10 };
@@ -35,7 +36,8 @@ struct top_member {
     char name[SURVEY_NAME_BYTES];
     char endpoint[SURVEY_ENDPOINT_BYTES];
     const char *role;
-    bool short_of_memory; /* it refuses work for its --memory-limit */
+    bool short_of_memory;                   /* it refuses work for its --memory-limit */
+    char memory_use[MEMORY_USE_TEXT_BYTES]; /* only then */
     struct metrics_build build;
     struct top_counters counters;
     double history[TOP_FIGURES][TOP_HISTORY];   /* the latest first */

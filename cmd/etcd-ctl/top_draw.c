@@ -115,6 +115,10 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
         cli_printf_visible(out, "  %-*s  %s%s\n", (int)endpoint_width, m->endpoint, build,
                            m->short_of_memory ? "  (short of memory)" : "");
     }
+    for (size_t i = 0; i < f->count; i++) {
+        const struct top_member *m = &f->members[i];
+        if (m->short_of_memory) cli_printf_visible(out, "%s %s\n", m->name, m->memory_use);
+    }
     if (graphs != TOP_NO_GRAPHS) put_graphs(f, name_width, graphs, columns, out);
     top_draw_clients(f, out);
 }

@@ -61,6 +61,7 @@ static void advance(struct top_member *m, const struct probe *p, const struct to
     m->build = now->at_ns != 0 ? metrics_build(&p->metrics) : (struct metrics_build){"", ""};
     m->short_of_memory = now->at_ns != 0 &&
                          metrics_sum(&p->metrics, "etcd_server_memory_shedding", "") > 0;
+    if (m->short_of_memory) memory_use_text(&p->metrics, m->memory_use);
     set_rates(m, now, p->serves);
     m->counters = *now;
     top_take_clients(m, p->status);

@@ -63,6 +63,7 @@ struct config {
     struct config_list warnings;        /* what to log once the log is there */
     struct arena arena;                 /* holds every string above */
     uint64_t auto_memory_limit;         /* config/size.h; the program sets it before the sandbox */
+    bool memory_limit_follows;          /* it was given as "auto" */
 };
 
 /* One row of the table, for help, man page and completion. */

@@ -21,8 +21,7 @@ enum {
     REQUEST_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 * 1024, /* with room for the entry's own head */
     IO_THREADS_FLAG_MAX = 64,
     SAMPLING_RATE_MAX = 1000000,
-    QUOTA_RESERVE_PERCENT_MAX = 50,
-    MEMORY_LIMIT_BYTES_MIN = 64 * 1024 * 1024
+    QUOTA_RESERVE_PERCENT_MAX = 50
 };
 
 static bool is_set(const struct config *c, enum config_id id)
@@ -332,6 +331,7 @@ static int check_memory_limit(const struct config *c, struct errmsg *em)
 static int resolve_memory_limit(struct config *c)
 {
     if (c->memory_limit != CONFIG_SIZE_AUTO) return 0;
+    c->memory_limit_follows = true;
     c->memory_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
     if (c->memory_limit > 0) return 0;
     return config__warn(c, "--memory-limit=auto has no effect: the cgroup has no memory limit; "

@@ -25,8 +25,8 @@ enum {
 /* The pointers are borrowed for life. */
 struct node_admit_opts {
     uint64_t quota_bytes;
-    uint64_t reserve_bytes; /* the last part of the quota; 0: none */
-    uint64_t memory_bytes;  /* the limit; 0: none */
+    uint64_t reserve_bytes;        /* the last part of the quota; 0: none */
+    _Atomic uint64_t memory_bytes; /* the limit; 0: none. It may change, but not from or to 0. */
     const struct apply *apply;
     struct mvcc *mvcc;
     const struct node_status *status;

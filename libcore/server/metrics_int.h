@@ -12,6 +12,7 @@ struct scrape {
     struct server *s;
     const struct apply_counts *applied;
     struct proc_stats process;
+    uint64_t anonymous_bytes;
     uint64_t received_bytes, sent_bytes;
     struct rpc_watch_counts watch;
     struct rpc_times times;

@@ -2,6 +2,7 @@
 #include "server/pressure.h"
 
 #include "base/err.h"
+#include "config/size.h"
 #include "os/heap.h"
 #include "os/pool.h"
 #include "os/proc.h"
@@ -71,15 +72,24 @@ void server__note_quota(struct server *s, uint64_t bytes)
     }
 }
 
+/* Returns the limit for node/node_admit.h, which cannot begin or cease to have one. */
+static uint64_t admitted_bytes(const struct config *c, uint64_t limit)
+{
+    return limit == 0 && c->memory_limit_follows ? INT64_MAX : limit;
+}
+
 struct node_admit *server__admit_init(struct server *s)
 {
     const struct config *c = s->config;
     const uint64_t quota = c->quota_backend_bytes > 0 ? (uint64_t)c->quota_backend_bytes
                                                       : APPLY_QUOTA_BYTES_DEFAULT;
     const uint64_t reserve = c->quota_backend_bytes < 0 ? 0 : quota / 100 * c->quota_reserve;
+    const uint64_t memory_bytes = admitted_bytes(c, c->memory_limit);
+    s->pressure.limit = c->memory_limit;
+    s->pressure.cgroup_limit = c->memory_limit;
     s->pressure.admit.opts = (struct node_admit_opts){.quota_bytes = quota,
                                                       .reserve_bytes = reserve,
-                                                      .memory_bytes = c->memory_limit,
+                                                      .memory_bytes = memory_bytes,
                                                       .apply = node_apply_core(s->apply.node),
                                                       .mvcc = s->mvcc,
                                                       .status = &s->status,
@@ -90,7 +100,7 @@ struct node_admit *server__admit_init(struct server *s)
             "rejected before it begins; raise --quota-reserve or --quota-backend-bytes",
             LOGF_UINT("reserve-bytes", reserve));
     }
-    return reserve > 0 || c->memory_limit > 0 ? &s->pressure.admit : NULL;
+    return reserve > 0 || memory_bytes > 0 ? &s->pressure.admit : NULL;
 }
 
 static void note_reserve(struct server *s, uint64_t now_ns)
@@ -126,7 +136,7 @@ static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
         [RPC_SHED_GROWTH] = "memory use has reached the limit; also rejecting requests that grow "
                             "the store, and cancelling unread responses; delete keys and compact"};
     LOG(s->log, shed == RPC_SHED_NOTHING ? LOG_INFO : LOG_WARN, TEXT[shed],
-        LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->config->memory_limit));
+        LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->pressure.limit));
 }
 
 static void trim(struct work *w)
@@ -136,7 +146,11 @@ static void trim(struct work *w)
     struct pressure *p = &s->pressure;
     uint64_t resident = 0;
     pool_trim(s->pool);
-    if (p->urgent || proc_anonymous_bytes(&resident) < 0 ||
+    /* Without a free descriptor the cgroup would seem to have no limit. */
+    const bool can_read = proc_anonymous_bytes(&resident) == 0;
+    if (can_read && s->config->memory_limit_follows)
+        p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
+    if (p->urgent || !can_read ||
         pressure_wants_trim(&p->least_slack, resident, os_heap_used_bytes())) {
         os_heap_trim();
         if (proc_anonymous_bytes(&resident) == 0)
@@ -166,13 +180,26 @@ static size_t idle_bytes_max(uint64_t limit)
     return limit == 0 ? SIZE_MAX : (size_t)(limit / SHARE);
 }
 
+static void follow_cgroup(struct server *s)
+{
+    struct pressure *p = &s->pressure;
+    const uint64_t limit = p->cgroup_limit;
+    if (limit == p->limit) return;
+    LOG(s->log, LOG_INFO, "the cgroup's memory limit has changed; --memory-limit=auto follows it",
+        LOGF_UINT("limit-bytes", limit), LOGF_UINT("previous-limit-bytes", p->limit));
+    p->limit = limit;
+    p->admit.opts.memory_bytes = admitted_bytes(s->config, limit);
+    loop_timer_start(p->timer, 0, limit == 0 ? 0 : PRESSURE_LOOK_MS);
+}
+
 void server__pressure_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
     struct pressure *p = &s->pressure;
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     note_reserve(s, now);
-    pool_tick(s->pool, idle_bytes_max(s->config->memory_limit));
+    follow_cgroup(s);
+    pool_tick(s->pool, idle_bytes_max(p->limit));
     /* The heap comes a tick after the I/O threads, so that it has their blocks. */
     if (p->tidying) reclaim_soon(s, false);
     p->tidying = now - p->tidied_ns >= TIDY_MS * UINT64_C(1000000);
@@ -187,7 +214,7 @@ static void look(void *arg)
     uint64_t used = 0;
     if (proc_anonymous_bytes(&used) < 0) return;
     enum rpc_shed before = (enum rpc_shed)atomic_load(&s->pressure.shed);
-    enum rpc_shed shed = pressure_shed(before, used, s->config->memory_limit);
+    enum rpc_shed shed = pressure_shed(before, used, admitted_bytes(s->config, s->pressure.limit));
     const uint64_t refused = atomic_load(&s->pressure.refused);
     atomic_store(&s->pressure.admit.memory_used, used);
     if (shed != RPC_SHED_NOTHING || refused != s->pressure.refused_seen) reclaim_soon(s, true);
@@ -199,15 +226,16 @@ static void look(void *arg)
 
 int server__pressure_start(struct server *s, struct errmsg *em)
 {
-    if (s->config->memory_limit == 0) return 0;
+    const uint64_t limit = s->config->memory_limit;
+    if (limit == 0 && !s->config->memory_limit_follows) return 0;
     uint64_t used = 0;
     int rc = proc_anonymous_bytes(&used);
-    if (rc < 0) {
+    if (rc < 0 && limit > 0) {
         errmsg_set(em, "--memory-limit needs /proc/self/statm, which cannot be read");
         return rc;
     }
     rc = loop_timer_open(s->control.loop, look, s, &s->pressure.timer);
     if (rc < 0) return rc;
-    loop_timer_start(s->pressure.timer, 0, PRESSURE_LOOK_MS);
+    if (limit > 0) loop_timer_start(s->pressure.timer, 0, PRESSURE_LOOK_MS);
     return 0;
 }

@@ -21,12 +21,14 @@ struct pressure {
     _Atomic int reserve;            /* enum node_reserve_stage; the control loop sets it */
     struct log_limit reserve_lines; /* control loop */
     int reserve_logged;             /* control loop: the stage of that line */
+    _Atomic uint64_t limit;         /* 0: none; the control loop sets it */
+    _Atomic uint64_t cgroup_limit;  /* what "auto" meant when a worker last checked */
     uint64_t refused_seen;          /* control loop: `refused` at the last measurement */
     _Atomic int quota_warning;      /* 0, 80, 90; the store thread sets it */
     _Atomic int shed;               /* enum rpc_shed; the control loop sets it */
     _Atomic uint64_t refused;       /* for it */
     _Atomic uint64_t spooled_bytes, spooled_file_bytes; /* rpc/rpc_spool.h */
-    struct loop_timer *timer;                           /* NULL: there is no limit */
+    struct loop_timer *timer;                           /* NULL: there can be no limit */
     uint64_t trimmed_ns; /* control loop: when freed memory last went back */
     uint64_t tidied_ns;  /* control loop: when the I/O threads last freed blocks */
     bool tidying;        /* control loop: that was at its last tick */
@@ -52,7 +54,8 @@ bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used)
 struct node_admit *server__admit_init(struct server *s);
 
 /* Reports the stage of the quota's reserve. Every few seconds it empties the pools, and returns
- * freed memory to the system if there is enough of it. Control loop. */
+ * freed memory to the system if there is enough of it, and lets --memory-limit=auto follow the
+ * cgroup. The buffers keep the sizes that they got at the start. Control loop. */
 void server__pressure_tick(struct server *s);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */

@@ -1,19 +1,21 @@
 """Memory follows the data, with the threads of 64 cores: what work has needed goes back."""
 import json
+import random
 import re
 import socket
 from contextlib import ExitStack
 from pathlib import Path
 
-from cores import many_cores
+from cluster import Cluster
+from h2 import DATA, ask, frames
 from harness import Member, expect, until
 from kit import MIB, flood, noise
+from memory import in_cgroup, resize
 from raw import KV, Raw, message, op_delete
 
 
 def start(folder, *flags):
-    return Member(folder, "--unsafe-no-fsync", "--io-threads=8", *flags,
-                  env=many_cores(folder)).start()
+    return Member(folder, "--unsafe-no-fsync", *flags).start()
 
 
 def resident(m):
@@ -61,20 +63,40 @@ def idle_json_watchers_keep_no_event(folder):
         settles(m, 28 * MIB)
 
 
-def the_index_gives_its_holes_back(folder):
-    m = start(folder)
-    groups, tail = 2000, "k" * 200
-    fill(m, (f"{n // 50:04}/{n % 50:02}{tail}" for n in range(50 * groups)))
-    with Raw(m.endpoint) as raw:
-        for first in range(0, groups, 100):  # three of every 50 stay, apart from each other
-            for low, high in (("01", "17"), ("18", "34"), ("35", "50")):
-                raw.txn(success=[op_delete(f"{n:04}/{low}", f"{n:04}/{high}")
-                                 for n in range(first, first + 100)])
-        raw.compact(raw.put("last").header[3], physical=True)
-    m.ctl("defrag")
-    kept = [f"{n:04}/{k}{tail}" for n in range(groups) for k in ("00", "17", "34")]
-    expect(m.ctl("get", "0", "a", "--keys-only").split(), kept)
-    settles(m, 20 * MIB)
+def the_index_gives_its_holes_back(folder, every=2):
+    """It starts above the limit, and has a watcher. One key of `every` stays."""
+    m = Member(folder, "--unsafe-no-fsync", "--memory-limit=auto",
+               wrap=in_cgroup(folder, "max")).start()
+    keys = [f"{n:06}{'k' * 900}" for n in range(68000)]
+    fill(m, random.Random(1).sample(keys, len(keys)))
+    watch = message((1, message((1, "last"))))
+    with Raw(m.endpoint) as raw, ask(m, "Watch/Watch", watch, ends=False) as link:
+        messages = (data for kind, _, _, data in frames(link.makefile("rb")) if kind == DATA)
+        next(messages)
+        for first in range(0, len(keys), 100 * every):
+            raw.txn(success=[op_delete(f"{n + 1:06}", f"{n + every:06}")
+                             for n in range(first, first + 100 * every, every)])
+        revision = raw.put("first").header[3]
+        resize(folder, 64 * MIB)
+        until(lambda: "has reached the limit" in m.log(), "the limit", pause_s=0.1)
+        raw.compact(revision, physical=True)
+        m.ctl("defrag")
+        until(lambda: raw.put("last", "event").code == 0, "a put is accepted", pause_s=0.1)
+        next(data for data in messages if b"event" in data)
+        expect(m.ctl("get", "0", "a", "--keys-only").split() == keys[::every], True, "the keys")
+        settles(m, 1.25 * len(keys) / every * 1000 + 16 * MIB)
+
+
+def old_entries_and_events_leave_memory(folder):
+    leader = Cluster(folder, "--unsafe-no-fsync", size=2).start().leader()
+    value = noise(MIB // 2).hex()
+    with ask(leader, "Watch/Watch", message((1, message((1, "a")))), ends=False) as link:
+        next(kind for kind, *_ in frames(link.makefile("rb")) if kind == DATA)
+        for _ in range(12):
+            leader.insist("put", "b", input=value)
+        for m in leader.cluster:
+            until(lambda m=m: m.metric("etcd_server_memory_in_use_bytes") < 6 * MIB,
+                  f"{m} has freed them", pause_s=0.5)
 
 
 def compressed_lists_share_one_budget(folder):
@@ -100,5 +122,8 @@ def compressed_lists_share_one_budget(folder):
 
 def register(tap):
     for run in (sorted_lists_leave_nothing, idle_json_watchers_keep_no_event,
-                the_index_gives_its_holes_back, compressed_lists_share_one_budget):
+                the_index_gives_its_holes_back, old_entries_and_events_leave_memory,
+                compressed_lists_share_one_budget):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
+    tap.long_case("ageing: the index gives back the holes of 19 keys in 20",
+                  the_index_gives_its_holes_back, 20)

@@ -93,9 +93,30 @@ def in_cgroup(folder, limit):
             str(groups))
     if subprocess.run([*wrap, "true"], capture_output=True, check=False).returncode != 0:
         raise Skip("needs the right to mount")
-    for name in ("memory.max", "memory/memory.limit_in_bytes"):
-        (groups / name).write_text(f"{limit}\n")
+    resize(folder, limit)
     return wrap
+
+
+def resize(folder, limit):
+    for name in ("memory.max", "memory/memory.limit_in_bytes"):
+        Path(folder, "limit").write_text(f"{limit}\n")
+        Path(folder, "limit").rename(Path(folder, "groups", name))
+
+
+def auto_follows_a_resized_cgroup(folder):
+    m = Cluster(folder, "--memory-limit=auto", "--unsafe-no-fsync", size=1)[0]
+    m.wrap = in_cgroup(folder, "max")
+    m.start().ctl("import", "--stdin0", "--batch=20",
+                  input="".join(f"{n}{'k' * 20000}\0v\0" for n in range(3500)))
+    for given, taken, stage in ((70 * MIB, 64 * MIB, 2), (400 * MIB, 300 * MIB, 0),
+                                (70 * MIB, 64 * MIB, 2), ("max", 0, 0)):
+        resize(folder, given)
+        until(lambda taken=taken, stage=stage: (taken, stage) == (
+            m.metric("etcd_server_memory_limit_bytes"), m.metric("etcd_server_memory_shedding")),
+            f"a limit of {taken} and stage {stage}", pause_s=0.2)
+        done = m.ctl("put", "a", "--command-timeout=60s", input="v" * MIB, check=False)
+        expect("memory limit exceeded" in done.stderr, stage > 0, done.stderr)
+        expect(done.returncode == 0, stage == 0, done.stderr)
 
 
 def auto_takes_a_share_of_the_cgroups_limit(folder):
@@ -124,6 +145,7 @@ def register(tap):
     tap.case("memory: large requests are received in turn", large_requests_are_received_in_turn)
     tap.case("memory: auto takes a share of the cgroup's limit",
              auto_takes_a_share_of_the_cgroups_limit)
+    tap.case("memory: auto follows a resized cgroup", auto_follows_a_resized_cgroup)
     tap.case("memory: an unread list is not copied beyond the cgroup's limit",
              an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",

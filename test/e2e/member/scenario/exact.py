@@ -333,6 +333,8 @@ CASES = (("an empty store", an_empty_store), ("puts are refused in order", puts_
 OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_refused_total": "counter",
                "etcd_server_memory_shedding": "gauge", "etcd_server_quota_warning_percent": "gauge",
                "etcd_server_memory_in_use_bytes": "gauge",
+               "etcd_server_memory_index_bytes": "gauge",
+               "etcd_server_memory_resident_bytes": "gauge",
                "etcd_server_disk_room_bytes": "gauge",
                "etcd_disk_background_yield_seconds_total": "counter",
                "etcd_server_quota_reserve_stage": "gauge",

@@ -7,6 +7,7 @@ from harness import Member, expect, expect_in, until
 from metrics import samples
 
 REFUSED = "etcdserver: memory limit exceeded"
+USE = r"uses \d\d MB: \d\d MB for the index of \d+ keys; .* for 0 watchers"
 MIB = 1 << 20
 LONG = "k" * 2000  # a key is in memory, its value is not
 
@@ -63,9 +64,10 @@ def what_needs_memory_is_refused(folder):
                         ("get", "0", "--prefix", "--limit", "5"), ("snapshot", "save", folder + "/copy")):
             refused(m, *command)
         refused(m, "txn", input='\nput b "1"\n\n\n')
-        until(lambda: re.search(r"broken +memory .* limit of .* keys",
+        until(lambda: re.search(r"broken +memory .* limit of .* " + USE,
                                 m.ctl("doctor", check=False).stdout), "doctor's finding")
-        until(lambda: "(short of memory)" in m.ctl("top", "--count=1"), "the mark in top")
+        until(lambda: re.search(r"\(short of memory\)\ndefault " + USE, m.ctl("top", "--count=1")),
+              "the mark in top")
         assert samples(m)["etcd_server_memory_in_use_bytes"] > 16 * MIB
         # What tells, frees or keeps goes on.
         expect(m.ctl("get", "a"), "a\n1\n")
