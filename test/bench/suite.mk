@@ -22,6 +22,7 @@
 ## make bench-proxy  the CPU time and memory of grpc-proxy
 ## make bench-replay point-in-time recovery against the rate at which a cluster wrote
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
+## make bench-memory-soak   an hour of churn of every kind; memory must follow the data
 ## make bench-shapes some 160 shapes of work beside ETCD_PEER, worst first; BENCH_ROWS selects
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
 
@@ -30,7 +31,7 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
-    kubernetes kubernetes-large kubernetes-apiserver pairs h2load shapes volumes report
+    kubernetes kubernetes-large kubernetes-apiserver memory-soak pairs h2load shapes volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

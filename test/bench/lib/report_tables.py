@@ -128,6 +128,18 @@ def volumes(f):
             yield label, *cells
 
 
+def memory(f):
+    row = "aged cluster"
+    minutes = rounded(f.middle(row, "minutes", "ours"))
+    yield f"after {minutes} minutes, MiB", "ours / upstream", "ratio"
+    for label, figure in (("Between rounds, second quarter of the run", "second_quarter_mib"),
+                          ("The same, last quarter", "last_quarter_mib"),
+                          ("Highest, right after a job", "highest_mib"),
+                          ("At rest, after the run", "rested_mib"),
+                          ("After a restart", "restarted_mib")):
+        yield label, *with_ratio(f, row, figure)
+
+
 TABLES = {
     "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
@@ -135,6 +147,7 @@ TABLES = {
     "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",
                                    "KUBE_SECONDS": "45"}}, kubernetes),
     "shapes": ({"shapes": {}}, shapes),
+    "memory": ({"memory-soak": {}}, memory),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
     "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
 }
