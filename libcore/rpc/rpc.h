@@ -91,8 +91,8 @@ struct rpc_status {
     struct node_condition condition;
     bool is_learner;
     bool stopping;
-    bool defragmenting;       /* and the gate says that health has to tell of it */
-    char storage_version[16]; /* "3.7.0"; empty while unknown */
+    bool defragmenting; /* and the gate says that health has to tell of it */
+    char storage_version[ETCD_VERSION_TEXT_BYTES]; /* "3.7.0"; empty while unknown */
 };
 
 /* A job for a worker thread: `work` is called there, then `wait.task` is posted. */
