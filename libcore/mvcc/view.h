@@ -105,7 +105,7 @@ struct mvcc_value {
 int mvcc_view_value(struct mvcc_view *v, const struct mvcc_row *row, struct mvcc_value *value,
                     struct errmsg *em);
 
-/* Between these two, the keys of the view's rows may be read. They take and release the index lock, so
+/* Between these two, mvcc_view_key() may be called. They take and release the index lock, so
  * the caller is brief and does nothing else with the store. Errors: E_INTR, without the lock. */
 int mvcc_view_lock_keys(struct mvcc_view *v);
 void mvcc_view_unlock_keys(struct mvcc_view *v);
@@ -244,7 +244,7 @@ struct mvcc_history {
     int stage;
     size_t at;
     bool positioned;
-    /* After mvcc_history_narrow(): its rows, of which `at` is the next. A deletion has version 0. */
+    /* After mvcc_history_narrow(): its rows; `at` is the next. A deletion has version 0. */
     bool narrow;
     struct mvcc_row *rows;
     size_t row_count, row_cap;

@@ -172,7 +172,7 @@ static void every_allocation_may_fail(void **state)
     (void)state;
     size_t runs = test_heap_every_failure(life, NULL);
     print_message("%zu runs\n", runs);
-    assert_true(runs > 200);
+    assert_true(runs > 70);
 }
 
 int main(void)

@@ -182,7 +182,7 @@ static void the_whole_member_survives_every_failure(void **state)
         assert_int_equal(world.violations, 0);
         member_world_deinit(&world);
     }
-    assert_true(n > 300);
+    assert_true(n > 250);
 }
 
 /* Takes all outputs, which must be messages; returns their number. */

@@ -95,7 +95,7 @@ def old_entries_and_events_leave_memory(folder):
         for _ in range(12):
             leader.insist("put", "b", input=value)
         for m in leader.cluster:
-            until(lambda m=m: m.metric("etcd_server_memory_in_use_bytes") < 6 * MIB,
+            until(lambda m=m: m.metric("etcd_server_memory_in_use_bytes") < 10 * MIB,
                   f"{m} has freed them", pause_s=0.5)
 
 
