@@ -185,6 +185,7 @@ def grown(m):
     work(m)
     after = samples(m)
     timed = re.compile(r"_bucket|seconds_sum|process_|os_fd|bytes_total\b|size_in_bytes|in_use|_last|^go_|open_read|"
+                       r"memory_index|memory_resident|"
                        r"_disk_|_leader|in_flight|promhttp|raft|ClusterVersion"
                        r"|pause_duration|total_duration_mill|tick_late|uncompressed")
     put_size = "etcd_debugging_mvcc_total_put_size_in_bytes"
