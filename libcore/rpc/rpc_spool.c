@@ -182,10 +182,11 @@ static bool check(struct spool *s, int64_t now_ms)
     if (s->inner.pull == NULL) return false;
     const bool awaited = m->node != NULL && atomic_load(&m->node->compaction_awaited);
     const bool slow = now_ms - s->passed_ms >= SLOW_MS && is_read(s);
-    if (s->file != NULL) return rpc__spool_file_is_usable(s->file);
     if (s->reserved_bytes > 0) return true;
+    if (s->file != NULL && rpc__spool_file_is_usable(s->file)) return true;
     if (!awaited && !slow) return false;
     if (reserve(s)) return true;
+    if (s->file != NULL) return false; /* it could not be created, and is not tried again */
     s->file = rpc__spool_file_new(s->t, s->unmade_bytes, s->transport->wake_source, s->call);
     return s->file != NULL;
 }
@@ -203,7 +204,7 @@ static void on_tick(void *arg)
         struct spool *s = LIST_OBJECT(at, struct spool, link);
         if (check(s, now_ms) && copied == NULL) copied = s;
     }
-    if (copied != NULL) (copied->file != NULL ? copy_to_file : copy_chunk)(copied);
+    if (copied != NULL) (copied->reserved_bytes > 0 ? copy_chunk : copy_to_file)(copied);
     t->spools.ticking = !list_empty(&t->spools.all);
     if (t->spools.ticking)
         loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : CHECK_MS, 0);

@@ -628,6 +628,19 @@ static void without_a_file_the_compaction_waits_for_the_reader(void **state)
     }
 }
 
+static void a_response_without_a_file_takes_memory_that_becomes_free(void **state)
+{
+    struct world w;
+    begin_slow_with_files(&w, "/dev/null/none", UINT64_MAX);
+    pass_ms(&w, 0);
+    pass_ms(&w, 0);
+    w.member.spooled_bytes_max = UINT64_MAX;
+    pass_ms(&w, 0);
+    assert_true(spooled_bytes > 0);
+    await_compaction(&w);
+    end_with_files(&w);
+}
+
 /* --- in-process calls ------------------------------------------------------------------------- */
 
 static void count_ready(void *arg)
@@ -708,6 +721,7 @@ int main(void)
         cmocka_unit_test(half_of_the_limit_is_kept_for_clients_that_read),
         cmocka_unit_test(beyond_the_limit_a_slow_reader_gets_its_range_from_a_file),
         cmocka_unit_test(without_a_file_the_compaction_waits_for_the_reader),
+        cmocka_unit_test(a_response_without_a_file_takes_memory_that_becomes_free),
         cmocka_unit_test(an_in_process_call_gets_the_same_response),
         cmocka_unit_test(an_in_process_response_whose_rows_went_fails),
     };
