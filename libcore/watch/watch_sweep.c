@@ -86,12 +86,16 @@ static size_t slice_bytes(const struct watch_group *g)
                                                     : WATCH_SLICE_BYTES;
 }
 
-/* Watchers of single keys need not pass the other keys' events, not even those in the ring. */
-static bool open_by_keys(const struct watch_shard *s, struct watch_group *g, int64_t until)
+/* Watchers of single keys need not pass the other keys' events, not even those in the ring. If the
+ * first ones must, so will the next, which are then gathered like watchers of ranges. */
+static bool open_by_keys(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     if (g->live || g->index.root != NULL || g->pos <= g->whole_until) return false;
-    if (until - g->pos < WATCH_FAR_REVISIONS && watch__ring_find(s, g->pos) != NULL) return false;
-    return watch__builder_open_keys(s, g, until);
+    const bool far = until - g->pos >= WATCH_FAR_REVISIONS;
+    if (!far && watch__ring_find(s, g->pos) != NULL) return false;
+    if (watch__builder_open_keys(s, g, until)) return true;
+    if (far && !g->begun && s->opts.gathers && s->far_count == 0) s->far_count = 1;
+    return false;
 }
 
 /* A slice is sifted: an event that no watcher needs is neither decompressed nor kept. */
@@ -105,8 +109,9 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
     }
     size_t bytes_max = slice_bytes(g);
     const bool sifted = g->pos > g->whole_until;
+    const bool by_keys = open_by_keys(s, g, until);
     g->begun = true;
-    if (!open_by_keys(s, g, until)) {
+    if (!by_keys) {
         struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max,
                                                  sifted ? &g->index : NULL);
         if (b != NULL) {

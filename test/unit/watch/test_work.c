@@ -23,7 +23,9 @@ static int scanned(int rc, struct bytes *v)
     store.scanned++;
     store.decoded += !store.briefly;
     store.brief = (struct backend_brief){.whole_bytes = v->len};
-    return store.briefly ? mvcc_kv_strip(*v, v, &lease) : 0;
+    if (store.briefly) rc = mvcc_kv_strip(*v, v, &lease);
+    store.brief.bytes = *v;
+    return rc;
 }
 
 static int count_seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
@@ -199,6 +201,51 @@ static void test_a_watcher_of_one_key_reads_only_its_own_rows(void **state)
     end(&r, WATCHERS, ROWS);
 }
 
+/* Resumes the first `count` keys one after another, in a history of `rows` rows. */
+static void expect_gathered(struct rig *r, size_t count, int64_t start, size_t rows)
+{
+    r->shard->opts.gathers = true;
+    store.scanned = 0;
+    for (size_t i = 0; i < count; i++) {
+        add(r, i, keys[i], NULL, start);
+        rig_rest(r);
+    }
+    while (watch_shard_gathering(r->shard))
+        watch_shard_admit(r->shard);
+    rig_rest(r);
+    assert_in_range(store.scanned, 0, (WATCH_FAR_BURST + 2) * rows);
+}
+
+/* A client that was told of a compaction resumes at its revision, which the index cannot list. */
+static void test_watchers_of_one_key_at_the_compacted_revision_are_gathered(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    assert_int_equal(kit_compact(&r.k, 3), 0);
+    kit_commit(&r.k);
+    assert_true(kit_work(&r.k));
+    expect_gathered(&r, WATCHERS, 3, ROWS);
+    end(&r, WATCHERS, ROWS - 1);
+}
+
+/* Each key is in every revision, and yet is a small part of the history. */
+static void test_watchers_of_the_keys_of_large_transactions_are_gathered(void **state)
+{
+    enum { TXNS = 100, PUTS = 50, ALL = TXNS * PUTS };
+    struct rig r;
+    begin(&r, NULL);
+    for (int i = 0; i < TXNS; i++) {
+        mvcc_entry_begin(r.k.m);
+        for (size_t j = 0; j < PUTS; j++)
+            (void)kit_write(&r.k, keys[j], "v");
+        kit_seal(&r.k);
+    }
+    kit_commit(&r.k);
+    rig_publish(&r, NULL, false);
+    expect_gathered(&r, PUTS, ROWS + 2, ALL);
+    end(&r, PUTS, ALL);
+}
+
 /* Such a list has a limit, and a slice ends with a whole revision. */
 static void test_watchers_of_a_few_keys_get_a_long_history_by_the_index(void **state)
 {
@@ -297,6 +344,8 @@ int main(void)
         cmocka_unit_test(test_a_large_deletion_is_read_twice_at_most),
         cmocka_unit_test(test_watchers_that_resume_in_sequence_are_gathered),
         cmocka_unit_test(test_a_watcher_of_one_key_reads_only_its_own_rows),
+        cmocka_unit_test(test_watchers_of_one_key_at_the_compacted_revision_are_gathered),
+        cmocka_unit_test(test_watchers_of_the_keys_of_large_transactions_are_gathered),
         cmocka_unit_test(test_watchers_of_a_few_keys_get_a_long_history_by_the_index),
         cmocka_unit_test(test_recent_events_of_other_keys_are_not_copied),
         cmocka_unit_test(test_a_full_stream_takes_watchers_from_ever_further_back),
