@@ -19,6 +19,7 @@ PROGRAM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/
 
 # Keys with this prefix are watched, but written by others.
 CONTENDED = "k/contended/"
+STEP_WRITES = 20
 
 Operation = collections.namedtuple("Operation", "kind endpoint begin end key value revision")
 
@@ -53,18 +54,20 @@ class Workload:
         expect(len(numbers), 2 * len(self.members), "the load generator has ended")
         return dict(zip(self.members, zip(numbers[::2], numbers[1::2])))
 
-    def wait_for_progress(self, members=None, writes=20):
-        """Waits until each member has served writes and reads, and all together `writes`."""
+    def wait_for_progress(self, members=None, writes=STEP_WRITES):
+        """Waits until each member has served writes and reads, and all together `writes`. The
+        deadline is for each STEP_WRITES, since a busy machine takes long for many."""
         members, before = members or self.members, self.counts()
 
-        def progressed():
+        def progressed(goal):
             for member in self.members:
                 if member in harness.RUNNING and not member.running:
                     raise AssertionError(f"{member} ended with {member.child.returncode}")
             now = self.counts()
             gains = [(now[m][0] - before[m][0], now[m][1] - before[m][1]) for m in members]
-            return min(map(min, gains)) >= 5 and sum(gain[0] for gain in gains) >= writes
-        until(progressed, f"writes and reads at {members}")
+            return min(map(min, gains)) >= 5 and sum(gain[0] for gain in gains) >= goal
+        for goal in (*range(STEP_WRITES, writes, STEP_WRITES), writes):
+            until(lambda goal=goal: progressed(goal), f"{goal} writes, and reads, at {members}")
 
     def finish(self):
         """Ends the load, checks its journal and the members' hashes; returns a summary."""
