@@ -1,5 +1,6 @@
 """What the operator's pages quote exists, and what points into them arrives."""
 import glob
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -48,8 +49,27 @@ def listed_metrics():
     return set(quotations(text_of("monitoring").split("\n## Metrics\n")[1]))
 
 
+def all_programs():
+    return b"".join(Path(path).read_bytes() for path in glob.glob(f"{BIN}/etcd-*"))
+
+
+def outdated_log_lines(text, programs):
+    """Returns the fixed texts of a page's sample log lines that the programs do not have."""
+    lines = map(json.loads, re.findall(r"```json\n(.*?)```", text, re.S))
+    texts = [line[key] for line in lines for key in ("msg", "verdict", "cause") if key in line]
+    return [text for text in texts if text.encode() not in programs]
+
+
+def log_lines_exist(_folder):
+    programs = all_programs()
+    expect(text_of("recovery").count("```json\n") >= 5, True, "sample log lines")
+    for page in ("recovery", "troubleshooting"):
+        expect(outdated_log_lines(text_of(page), programs), [], f"log lines of {page}.md")
+    expect(outdated_log_lines('```json\n{"msg": "no boss"}\n```\n', programs), ["no boss"])
+
+
 def quotations_exist(_folder):
-    programs = b"".join(Path(path).read_bytes() for path in glob.glob(f"{BIN}/etcd-*"))
+    programs = all_programs()
     found = {page: untrue(text_of(page), programs, listed_metrics()) for page in PAGES}
     expect({page: texts for page, texts in found.items() if texts}, {},
            "quoted, but not in the programs; write ... for the variable part of a text")
@@ -109,6 +129,7 @@ def deletions_stop_at_an_error(_folder):
 
 def add(tap):
     tap.case("quoted error texts, flags and metrics exist", quotations_exist)
+    tap.case("the programs have the sample log lines", log_lines_exist)
     tap.case("monitoring.md lists every metric (if not, run doc/gen/metrics)", metrics_are_listed)
     tap.case("the manual lists every verdict (if not, run doc/gen/verdicts)", verdicts_are_listed)
     tap.case("each alert and check of doctor links to an entry", alerts_and_doctor_have_entries)

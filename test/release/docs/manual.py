@@ -4,8 +4,8 @@ import re
 from examples import BLOCK, matches, read
 from harness import ROOT, expect
 
-PAGES = ("running", "kubernetes", "security", "backup", "monitoring", "troubleshooting",
-         "upgrading", "reference")
+PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
+         "upgrading", "reference", "concepts", "failures", "sizing")
 
 
 def text_of(name):

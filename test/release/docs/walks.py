@@ -4,11 +4,12 @@ A new block needs a step here. The gate runs the pages with a stand-in for syste
 form runs them again with the packages under a real one.
 """
 import json
+import re
 
 from examples import run_blocks
 from harness import expect, expect_in, until
 from hosts import A, B, C, Site, SystemdSite
-from manual import PAGES, Page
+from manual import PAGES, Page, text_of
 
 EXAMPLE = "Three members with TLS"
 
@@ -71,6 +72,8 @@ def running(site, page):
     paste(site, page.block("Replacing a member") + page.block("Adding a member"))
     after = voters(site)
     expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
+    settings = re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)
+    site.run(f"cat >>/etc/default/etcd <<END\n{settings[1]}END\nsystemctl restart etcd", C)
     expect_greeting(site, C)
     expect(site.run(f"curl -s http://{C}:2381/livez"), "ok\n")
     for port, who in ((2379, ""), (2380, "--cert root.crt --key root.key")):
@@ -97,10 +100,36 @@ def security(site, page):
     expect_in("permission denied", site.attempt(f"{alice} get greeting").stderr)
 
 
+def leave_one(site, page):
+    """Makes `a` a cluster of one."""
+    for host in (B, C):
+        site.run("systemctl stop etcd", host)
+    paste(site, page.block("Losing the majority") + at(A) + "etcd-ctl put greeting alone")
+    expect(list(voters(site)), ["a"])
+    expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
+
+
+def recovery(site, page):
+    start(site)
+    expect_greeting(site, B, C)
+    site.run("mv /var/lib/etcd/default /var/lib/etcd/moved", C)
+    until(lambda: "its files were deleted, moved or replaced" in site.log(C), "the member notices")
+    paste(site, page.block("Files are gone under a running member"))
+    expect(paste(site, "etcd-utl get c.db greeting"), "greeting\nhello\n")
+
+    leave_one(site, page)
+    site.run(page.block("A single member that does not start"), B)
+    site.run(page.block("Rescuing a damaged store"), B)
+    expect(site.run("etcd-utl get rescued.db greeting", B), "greeting\nhello\n")
+    copies = "for copy in a b; do ln -s /var/lib/etcd/default $copy.etcd; done\n"
+    site.run(copies + checked(page.block("Rescuing a damaged store", 1)), B)
+
+
 def backup(site, page):
     on_one_server(site, page.section("Undoing a `del --prefix`"))
     start(site)
-    paste(site, page.block("Backup and restore") + page.block("Backup and restore", 1))
+    paste(site, page.block("Taking a backup") + checked(page.block("Taking a backup", 1))
+          + checked(page.block("Saving one member")))
     paste(site, "mkdir offsite\n" + page.block("Encrypting and uploading")
           + page.block("Encrypting and uploading", 1) + "etcd-ctl put greeting later")
     before = voters(site)
@@ -108,15 +137,7 @@ def backup(site, page):
     expect_greeting(site, A, B, C)
     expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
 
-    for host in (B, C):
-        site.run("systemctl stop etcd", host)
-    site.run(page.block("A damaged WAL or store"), B)
-    copies = "for copy in a b; do ln -s /var/lib/etcd/default $copy.etcd; done\n"
-    site.run(copies + page.block("Rescuing a damaged store").rstrip() + " || exit 1", B)
-    paste(site, page.block("Losing the majority") + at(A) + "etcd-ctl put greeting alone")
-    expect(list(voters(site)), ["a"])
-    expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
-
+    leave_one(site, Page("recovery"))
     paste(site, at(A) + f"""etcd-ctl put greeting hello; etcd-ctl snapshot save backup.db
           etcd-ctl put greeting later; tar -c backup.db ca.crt root.* env | ssh root@{A} tar -x""")
     site.run(f". ./env; {at(A)}" + checked(page.block("Restoring a single member")), A)
@@ -168,10 +189,6 @@ def reference(site, page):
                   + page.section("JSON gateway"))
 
 
-def monitoring(_site, _page):
-    """The page has no block; a new one fails the case until it has a step here."""
-
-
 def upgrading(site, page):
     def processes():
         return {site.run("systemctl show -p InvocationID etcd", host) for host in site.hosts}
@@ -183,7 +200,8 @@ def upgrading(site, page):
     expect_greeting(site, A, B, C)
 
 
-WALKS = (running, security, backup, troubleshooting, reference, monitoring)
+WALKS = (running, security, backup, recovery, troubleshooting, reference)
+WITHOUT_BLOCKS = ("monitoring", "concepts", "failures", "sizing")
 
 
 def follow(site, walk):
@@ -202,7 +220,9 @@ def under_systemd(folder):
 
 
 def a_forgotten_block_fails(_folder):
-    expect({walk.__name__ for walk in WALKS} | {"upgrading", "kubernetes"}, set(PAGES))
+    expect({*(walk.__name__ for walk in WALKS), "upgrading", "kubernetes", *WITHOUT_BLOCKS},
+           set(PAGES))
+    expect([name for name in WITHOUT_BLOCKS if Page(name).blocks], [], "pages that need a walk")
     try:
         with Page("security") as page:
             page.block("Authentication")
