@@ -100,6 +100,7 @@ struct backend_lmdb {
     bool map_fixed;
     bool lengthens;
     uint64_t length_bytes; /* of `file`, as last synced; 0: unknown, or a write has failed */
+    uint64_t used_bytes;   /* after the last commit */
     bool map_full;         /* the last write transaction has met the end of the map */
     unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */
     const uint8_t *locked; /* the start of the map, when `locked_bytes` of it are in memory */
@@ -204,7 +205,7 @@ void backend__scrub_committed(struct backend_tx *tx);
 /* Makes the file durably long enough for the commit of `tx`, if it can. Errors: E_IO. */
 int backend__lengthen(struct backend_tx *tx, struct errmsg *em);
 /* Cuts off what was added and is not used. Does nothing after a failed write, since the meta page
- * on the device may then name later pages. */
+ * on the device may then name later pages, or if the meta page is not that of the last commit. */
 void backend__shorten(struct backend_lmdb *b);
 
 /* --- backend_map.c ---------------------------------------------------------------------------- */

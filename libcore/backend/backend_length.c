@@ -55,6 +55,7 @@ int backend__lengthen(struct backend_tx *tx, struct errmsg *em)
 void backend__shorten(struct backend_lmdb *b)
 {
     const struct disk *d = b->disk;
-    if (b->length_bytes != 0) (void)d->truncate(d->arg, b->file, backend__used_bytes(b->env));
+    if (b->length_bytes != 0 && backend__used_bytes(b->env) == b->used_bytes)
+        (void)d->truncate(d->arg, b->file, b->used_bytes);
     b->length_bytes = 0;
 }

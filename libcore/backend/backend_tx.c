@@ -201,9 +201,11 @@ int backend__commit(struct backend_tx *tx, struct errmsg *em)
         return rc;
     }
     rc = row_tx_commit(&tx->rows);
-    if (rc == 0) tx->store->short_writes = 0;
-    if (rc == 0) backend__scrub_committed(tx);
-    return rc == 0 ? 0 : write_failed(tx->store, tx->bytes, rc, "backend commit", em);
+    if (rc != 0) return write_failed(tx->store, tx->bytes, rc, "backend commit", em);
+    tx->store->short_writes = 0;
+    tx->store->used_bytes = backend__used_bytes(tx->store->env);
+    backend__scrub_committed(tx);
+    return 0;
 }
 
 void backend__abort(struct backend_tx *tx)
