@@ -3,6 +3,11 @@
  * LMDB has no hook between writing a commit's pages and syncing them, but it writes with these two
  * functions, and a program's definitions take precedence over the C library's. A build of LMDB that
  * used others would commit as safely, but all at once. */
+
+/* With these in a packager's flags, the header would rename pwrite() to pwrite64(). */
+#undef _FILE_OFFSET_BITS
+#undef _TIME_BITS
+
 #include <dlfcn.h>
 #include <sys/auxv.h>
 #include <sys/syscall.h>
@@ -36,6 +41,8 @@ static ssize_t put_on(int fd, const struct iovec *v, int count, off_t offset)
 
 _Static_assert(sizeof(long) == sizeof(off_t), "an offset is one argument of a system call");
 
+#pragma GCC visibility push(default)
+
 ssize_t pwrite(int fd, const void *buf, size_t n, off_t offset)
 {
     const struct iovec v = {(void *)(uintptr_t)buf, n};
@@ -52,3 +59,5 @@ ssize_t writev(int fd, const struct iovec *iovec, int count)
 {
     return steps_write(put_on, fd, iovec, count, -1);
 }
+
+#pragma GCC visibility pop

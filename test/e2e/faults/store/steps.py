@@ -8,7 +8,7 @@ import subprocess
 from bad_disk import SHIM
 from disks import member_on
 from emulated import UNLIMITED, Profile, Volume
-from harness import Member, Skip, expect, expect_in, until
+from harness import ROOT, Member, Skip, expect, expect_in, until
 from sample import db
 
 UNIT, UNITS_MAX, PAGE = 64 * 1024, 64, 4096
@@ -105,10 +105,20 @@ def a_disk_that_makes_progress_is_not_hung(folder):
         assert "_hung" not in m.log(), m.log()
 
 
+def a_packagers_flags_leave_the_wrappers_visible_to_lmdb(folder):
+    flags = ("-D_GNU_SOURCE", "-D_FILE_OFFSET_BITS=64", "-fvisibility=hidden", f"-I{ROOT}/libcore")
+    source, built = f"{ROOT}/cmd/etcd-server/writes.c", f"{folder}/writes.o"
+    subprocess.run(["gcc", *flags, "-c", source, "-o", built], check=True)
+    symbols = subprocess.check_output(["readelf", "--symbols", "--wide", built], text=True)
+    expect(sorted(re.findall(r"FUNC +GLOBAL +DEFAULT +\d+ (\w+)", symbols)),
+           ["pwrite", "pwrite64", "writev"])
+
+
 def register(tap):
     tap.long_case("steps: a disk that makes progress is not hung",
                   a_disk_that_makes_progress_is_not_hung)
     for case in (a_large_commit_shows_progress, commits_yield_on_a_slow_disk,
                  a_failed_step_ends_the_member_and_loses_nothing,
-                 a_system_that_refuses_steps_commits_all_the_same):
+                 a_system_that_refuses_steps_commits_all_the_same,
+                 a_packagers_flags_leave_the_wrappers_visible_to_lmdb):
         tap.case("steps: " + case.__name__.replace("_", " "), case)
