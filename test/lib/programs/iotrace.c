@@ -29,9 +29,10 @@
  * KIND is WRITE (flags "dsync" when the descriptor is O_DSYNC or O_SYNC, "half" when it was made half), SYNC, FSYNC,
  * TRUNCATE, ALLOCATE, OPEN (of a file that was created or cut to nothing; flags "create", "trunc"), RENAME, LINK,
  * UNLINK, MKDIR, RMDIR, SEND.
- * An operation's record is written when it has returned; a SEND's before it begins. All but syncs and dsync
- * writes hold one lock meanwhile, so the order of records is the order of operations. Those two take long and
- * do not hold it; their from=N says how far the trace was when they began: a sync covers what has seq <= N, and
+ * An operation's record is written when it has returned; a SEND's before it begins. All but
+ * allocations, syncs and dsync writes hold one lock meanwhile, so the order of records is the order
+ * of operations. Those three take long and do not hold it. For the last two, from=N says how far
+ * the trace was when they began: a sync covers what has seq <= N, and
  * what was sent while it ran stands before it. A failed operation has rc=-ERRNO; a failed write may have
  * arrived in part (half: `len` says how much). A failed write of zeros has the flag "zeros".
  *
@@ -366,30 +367,27 @@ static ssize_t write_file(int fd, const struct iovec *v, int count, int64_t offs
     return n;
 }
 
-/* A reply is recorded before it leaves: the peer may act on it at once. */
-static void note_send(int fd, const struct iovec *v, int count)
+/* A reply is recorded before it leaves: the peer may act on it at once. What is not recorded takes
+ * no lock, because the server calls an I/O thread hung if it waits for long. */
+static void note_if_socket(int fd, const struct iovec *v, int count)
 {
     char path[PATH_MAX_BYTES];
-    if (!path_of_fd(fd, path)) return;
+    if (!is_socket(fd) || !path_of_fd(fd, path)) return;
     struct record r = {
         .kind = "SEND", .path = path, .fd = fd, .data = v, .len = total(v, count), .rc = 0};
+    enter();
     put_record(&r);
+    leave();
 }
 
 static ssize_t any_write(int fd, const struct iovec *v, int count, int64_t offset)
 {
     char path[PATH_MAX_BYTES];
-    enter();
-    if (offset < 0 && is_socket(fd)) {
-        note_send(fd, v, count);
-        leave(); /* it may block */
-        return raw_write(fd, v, count, offset);
-    }
-    if (!watched(fd, path)) {
-        leave();
-        return raw_write(fd, v, count, offset);
-    }
-    ssize_t n = write_file(fd, v, count, offset, path);
+    if (offset < 0) note_if_socket(fd, v, count);
+    if (!watched(fd, path)) return raw_write(fd, v, count, offset);
+    enter(); /* the file may have got another name meanwhile */
+    ssize_t n = watched(fd, path) ? write_file(fd, v, count, offset, path)
+                                  : raw_write(fd, v, count, offset);
     leave();
     return n;
 }
@@ -438,13 +436,6 @@ ssize_t pwritev2(int fd, const struct iovec *v, int count, off_t at, int flags)
 }
 
 /* --- sockets ------------------------------------------------------------------------------------------------ */
-
-static void note_if_socket(int fd, const struct iovec *v, int count)
-{
-    enter();
-    if (is_socket(fd)) note_send(fd, v, count);
-    leave();
-}
 
 ssize_t send(int fd, const void *data, size_t len, int flags)
 {
@@ -564,7 +555,9 @@ int fallocate(int fd, int mode, off_t at, off_t len)
     if (ours && strikes(false, path)) {
         errno = trace.fail_errno != 0 ? trace.fail_errno : ENOSPC;
     } else {
+        leave(); /* a tmpfs takes seconds for a segment on a busy machine */
         rc = (int)syscall(SYS_fallocate, fd, mode, at, len);
+        enter();
     }
     struct record r = {.kind = "ALLOCATE",
                        .flags = mode == 0 ? "-" : "mode",
