@@ -57,8 +57,8 @@ bool node_is_ready(struct node_condition c)
 bool node_disk_alarm_may_end(const struct node_status *status, int64_t room)
 {
     const struct node_condition c = node_condition(status);
-    return atomic_load(&status->disk_alarm) && !c.refuses &&
-           (room >= NODE_BALLAST_BYTES || c.consent);
+    const bool has_room = room >= NODE_BALLAST_BYTES && !node_has_reason(c, NODE_DISK_FULL);
+    return atomic_load(&status->disk_alarm) && !c.refuses && (has_room || c.consent);
 }
 
 /* A hung, full or damaged member still votes, but only until its WAL or its backlog is full. */

@@ -406,6 +406,21 @@ static void raise_by_hand(struct peer *at, const struct peer *of)
     (void)propose(at, &request);
 }
 
+/* Under a user's disk quota, the file system reports room that the store does not get. */
+static void an_alarm_stays_while_the_store_cannot_commit(void **state)
+{
+    struct peer *first = begin();
+    set_room(other(first, 0), 50);
+    sight(first)->disks.store_stalled = true;
+    pass(E);
+    assert_true(alarmed(first));
+    assert_false(node_disk_alarm_may_end(&first->w.status, 1024 * NODE_MIB));
+    sight(first)->disks.store_stalled = false;
+    pass(3);
+    assert_true(node_disk_alarm_may_end(&first->w.status, 1024 * NODE_MIB));
+    cluster_end();
+}
+
 static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
 {
     struct peer *first = begin();
@@ -471,6 +486,7 @@ int main(void)
         cmocka_unit_test(a_report_may_have_unknown_fields_but_must_name_both_ends),
         cmocka_unit_test(every_reason_counts_while_its_cause_lasts_and_no_longer),
         cmocka_unit_test(a_member_that_stops_reporting_counts_again),
+        cmocka_unit_test(an_alarm_stays_while_the_store_cannot_commit),
         cmocka_unit_test(an_alarm_is_the_disks_until_it_is_also_set_by_hand),
         cmocka_unit_test(the_leader_clears_a_disk_alarm_whose_member_cannot),
     };
