@@ -170,6 +170,7 @@ void watch__ring_clear(struct watch_shard *s)
 
 void watch_shard_trim(struct watch_shard *s)
 {
+    watch__index_shrink(&s->live.index, s->watcher_count - s->live.count);
     int64_t *ends = s->ring.trimmed_at;
     while (s->ring.count > 0 && ring_at(s, 0)->to <= ends[0])
         ring_drop_first(s);

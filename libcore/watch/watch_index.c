@@ -22,6 +22,24 @@ int watch__index_reserve(struct watch_index *ix, size_t more)
     return map_bytes_reserve(&ix->keys, more);
 }
 
+void watch__index_shrink(struct watch_index *ix, size_t more)
+{
+    enum { SLOTS_KEPT = 1024, SLOTS_PER_KEY_MAX = 8 };
+    const size_t keys = ix->keys.count + more;
+    if (ix->keys.slot_count <= SLOTS_KEPT + keys * SLOTS_PER_KEY_MAX) return;
+    struct map_bytes smaller;
+    map_bytes_init(&smaller, ix->keys.alloc, ix->keys.seed);
+    if (map_bytes_reserve(&smaller, keys) < 0) return;
+    struct bytes key;
+    void *first = NULL;
+    for (size_t at = 0; map_bytes_next(&ix->keys, &at, &key, &first);) {
+        int rc = map_bytes_put(&smaller, key, first);
+        ASSERT(rc == 0);
+    }
+    map_bytes_deinit(&ix->keys);
+    ix->keys = smaller;
+}
+
 static bool is_single(const struct watch_watcher *w)
 {
     return w->end.len == 0;

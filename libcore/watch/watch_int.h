@@ -53,6 +53,8 @@ void watch__index_deinit(struct watch_index *ix);
 /* Errors: E_NOMEM; never after a reserve. */
 int watch__index_add(struct watch_index *ix, struct watch_watcher *w);
 int watch__index_reserve(struct watch_index *ix, size_t more);
+/* Replaces a table that is mostly empty, if there is memory. Room for `more` keys stays. */
+void watch__index_shrink(struct watch_index *ix, size_t more);
 void watch__index_remove(struct watch_index *ix, struct watch_watcher *w);
 
 /* Walks the first of each chain that covers `key`; NULL at the end. The index must not change meanwhile. */

@@ -77,8 +77,26 @@ static void test_random(void **state)
     watch__index_deinit(&ix);
 }
 
+static void shrinking_keeps_the_watchers_and_the_promised_room(void **state)
+{
+    static struct one all[COUNT];
+    struct watch_index ix;
+    (void)state;
+    watch__index_init(&ix, &plain_heap, 3);
+    all[0] = (struct one){.w.key = bytes_str("07"), .in = true};
+    assert_int_equal(watch__index_add(&ix, &all[0].w), 0);
+    assert_int_equal(watch__index_reserve(&ix, 20000), 0);
+    watch__index_shrink(&ix, 100);
+    assert_in_range(ix.keys.slot_count, 101 * 4 / 3, 400);
+    check(&ix, all, "07");
+    watch__index_remove(&ix, &all[0].w);
+    watch__index_deinit(&ix);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_random)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_random),
+        cmocka_unit_test(shrinking_keeps_the_watchers_and_the_promised_room)};
     return cmocka_run_group_tests_name("watch index", tests, NULL, NULL);
 }
