@@ -5,8 +5,8 @@
 
 #include "base/assert.h"
 
-#ifdef __SANITIZE_ADDRESS__
-#include <sanitizer/asan_interface.h>
+#if __has_include(<sanitizer/asan_interface.h>)
+#include <sanitizer/asan_interface.h> /* its macros do nothing without AddressSanitizer */
 #else
 #define ASAN_POISON_MEMORY_REGION(at, bytes)   ((void)0)
 #define ASAN_UNPOISON_MEMORY_REGION(at, bytes) ((void)0)
@@ -41,11 +41,11 @@ static struct slab *slab_at(const struct list *link)
     return LIST_OBJECT(link, struct slab, link);
 }
 
-static struct slab *slab_of(const void *block, size_t bytes)
+/* The offset is poisoned, so that AddressSanitizer sees the first byte beyond a block. */
+__attribute__((no_sanitize_address)) static struct slab *slab_of(const void *block, size_t bytes)
 {
-    slot_offset at = 0;
-    memcpy(&at, (const uint8_t *)block + slot_bytes_of(bytes) - sizeof at, sizeof at);
-    struct slab *slab = (struct slab *)((uintptr_t)block - at);
+    const slot_offset *end = (const slot_offset *)((uintptr_t)block + slot_bytes_of(bytes));
+    struct slab *slab = (struct slab *)((uintptr_t)block - end[-1]);
     ASSERT(slab->slot_bytes == slot_bytes_of(bytes));
     return slab;
 }
@@ -88,6 +88,8 @@ static void *take(struct slabs *s, size_t bytes)
         slab->fresh = (slot_offset)(at + slot_bytes);
         memcpy(block + slot_bytes - sizeof at, &at, sizeof at);
     }
+    const size_t open_bytes = bytes > sizeof slab->hole ? bytes : sizeof slab->hole;
+    ASAN_POISON_MEMORY_REGION(block + open_bytes, slot_bytes - open_bytes);
     if (++slab->used == slab->slots) list_remove(&slab->link);
     s->used_bytes += slot_bytes;
     return block;

@@ -8,6 +8,13 @@
 
 #include <cmocka.h>
 
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/asan_interface.h>
+#define assert_poisoned(at) assert_true(__asan_address_is_poisoned(at))
+#else
+#define assert_poisoned(at) ((void)0)
+#endif
+
 enum { BLOCKS = 6000, SIZES = 3 };
 
 static struct {
@@ -27,6 +34,7 @@ static void make(size_t i)
     w.blocks[i] = alloc_new(&w.slabs.alloc, bytes_of_block(i));
     assert_non_null(w.blocks[i]);
     assert_int_equal((uintptr_t)w.blocks[i] % SLAB_STEP_BYTES, 0);
+    assert_poisoned(w.blocks[i] + bytes_of_block(i));
     memset(w.blocks[i], (uint8_t)i, bytes_of_block(i));
 }
 
@@ -35,6 +43,7 @@ static void drop(size_t i)
     for (size_t at = 0; w.blocks[i] != NULL && at < bytes_of_block(i); at++)
         assert_true(w.blocks[i][at] == (uint8_t)i);
     alloc_free(&w.slabs.alloc, w.blocks[i], bytes_of_block(i));
+    if (w.blocks[i] != NULL) assert_poisoned(w.blocks[i]);
     w.blocks[i] = NULL;
 }
 
