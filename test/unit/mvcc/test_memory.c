@@ -2,6 +2,7 @@
  * can be tried again. */
 #include "mvcc_kit.h"
 
+#include "mvcc/mvcc_int.h"
 #include "test_heap.h"
 
 /* The heap fails with an answer; the fake backend under it has memory of its own. */
@@ -141,12 +142,13 @@ static void check_sealed(struct rig *r)
 
 static void life(struct test_heap *heap, void *arg)
 {
-    (void)arg;
+    const bool *in_slabs = arg;
     struct rig r = {.heap = heap};
     kit_prepare(&r.k);
     r.k.opts.alloc = &heap->alloc;
     int rc = mvcc_open(&r.k.opts, &r.k.m, &r.k.em);
     if (rc == 0) {
+        if (!*in_slabs) r.k.m->tree.alloc = &heap->alloc;
         rc = fill(&r);
         if (rc == 0) commit(&r);
         if (rc == 0) rc = erase(&r);
@@ -170,9 +172,11 @@ static void life(struct test_heap *heap, void *arg)
 static void every_allocation_may_fail(void **state)
 {
     (void)state;
-    size_t runs = test_heap_every_failure(life, NULL);
-    print_message("%zu runs\n", runs);
-    assert_true(runs > 70);
+    bool in_slabs = true;
+    assert_true(test_heap_every_failure(life, &in_slabs) > 70);
+    /* Any block of the index can be the one that needs a new slab. */
+    in_slabs = false;
+    assert_true(test_heap_every_failure(life, &in_slabs) > 150);
 }
 
 int main(void)
