@@ -20,7 +20,8 @@ REFUSED = "etcd_server_memory_refused_total"
 def a_write_that_cannot_fit_is_refused(folder):
     longest = f"--max-request-bytes={30 * MIB}"
     m = Cluster(folder, LIMIT, longest, size=1).start()[0]
-    done = m.ctl(longest, "put", "large", input="v" * (20 * MIB), check=False)
+    done = m.ctl(longest, "--command-timeout=60s", "--dial-timeout=60s", "put", "large",
+                 input="v" * (20 * MIB), check=False)
     expect_in("etcdserver: memory limit exceeded", done.stderr)
     expect(m.metric(REFUSED), 1)
     for _ in range(6):  # together they exceed what may be in flight

@@ -29,7 +29,7 @@ class Writer:
 
     def __init__(self, m):
         self.m, self.over, self.wrong = m, threading.Event(), []
-        self.thread = threading.Thread(target=self.work)
+        self.thread = threading.Thread(target=self.work, daemon=True)
 
     def work(self):
         for first in range(0, 10000000, 4000):
