@@ -1,4 +1,5 @@
 """Large writes under --memory-limit, and its value `auto`."""
+import contextlib
 import json
 import os
 import re
@@ -128,15 +129,24 @@ def auto_takes_a_share_of_the_cgroups_limit(folder):
         expect((float(limit), "auto has no effect" in m.log()), (taken, taken == 0))
 
 
+def nameless_bytes(member):
+    total = 0
+    for fd in Path(f"/proc/{member.child.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if re.search(r"/snap/(#\d+|\.etcd-temp\.\w+) \(deleted\)$", os.readlink(fd)):
+                total += fd.stat().st_size
+    return total
+
+
 def an_unread_list_is_not_copied_beyond_the_cgroups_limit(folder):
     m = Member(folder, wrap=in_cgroup(folder, 8 * MIB)).start()
     m.ctl("import", "--stdin0", input="".join(f"k{n}\0{'v' * MIB}\0" for n in range(8)))
     with ask(m, "KV/Range", message((1, "k"), (2, "l"))) as link, Raw(m.endpoint) as raw:
         next(kind for kind, *_ in frames(link.makefile("rb")) if kind == DATA)
         raw.compact(raw.delete("k", "l").header[3])
-        waited = m.ctl("defrag", "--command-timeout=2s", check=False)
-        expect_in("deadline exceeded", waited.stderr)
-    m.ctl("defrag")
+        m.ctl("defrag")
+        expect(nameless_bytes(m) > 4 * MIB, True, "the rest of the list is in a file")
+    until(lambda: nameless_bytes(m) == 0, "the file is closed")
 
 
 def register(tap):

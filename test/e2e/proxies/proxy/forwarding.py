@@ -46,7 +46,7 @@ def a_learner_is_promoted_through_the_proxy(folder):
         expect(cached(reader, "k", token="ignored").status, (0, ""))
     until(lambda: proxy.ctl("member", "promote", learner.hex_id, check=False).returncode == 0,
           "the promotion")
-    expect(learner.status().get("isLearner", False), False)
+    until(lambda: not learner.status().get("isLearner"), "the learner applies its promotion")
 
 
 def locks_and_elections_pass_through(folder):
