@@ -258,6 +258,20 @@ static int check_learners(const struct joiner *j, struct errmsg *em)
     return E_CONFIG;
 }
 
+/* The list that fits may be of a peer that has missed this member's first start. */
+static int check_with_all_peers(struct joiner *j, struct errmsg *em)
+{
+    int rc = 0;
+    for (size_t i = 0; i < j->local.count && rc == 0; i++) {
+        struct errmsg why = {""};
+        const struct member *m = &j->local.members[i];
+        if (m->id != j->local.own_id && fetch_members(j, m, BOOTSTRAP_ASK_MS, &why) == 0 &&
+            j->cluster_id == j->s->cluster_id)
+            rc = check_not_wiped(j, j->s->member_id, em);
+    }
+    return rc;
+}
+
 static int join_existing(struct joiner *j, struct errmsg *em)
 {
     struct server *s = j->s;
@@ -269,7 +283,8 @@ static int join_existing(struct joiner *j, struct errmsg *em)
                                                .member_count = j->remote_count};
     rc = membership_new(s->alloc, &content, &s->peers.joined);
     if (rc == 0) rc = server__check_versions(s, s->peers.joined, em);
-    return rc < 0 ? rc : check_learners(j, em);
+    if (rc == 0) rc = check_learners(j, em);
+    return rc < 0 ? rc : check_with_all_peers(j, em);
 }
 
 bool server__joins(const struct config *c)

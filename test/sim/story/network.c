@@ -208,6 +208,16 @@ static bool founds(struct machine *m, struct volume *v)
     return true;
 }
 
+static bool any_knows(const struct machine *m, uint64_t cluster_id, raft_id id)
+{
+    for (size_t i = 0; i < MACHINES; i++) {
+        const struct machine *peer = answering(m, i);
+        if (peer != NULL && peer->volume->cluster_id == cluster_id && knows_to_have_run(peer, id))
+            return true;
+    }
+    return false;
+}
+
 /* A list that does not fit may be outdated, so the next peer is asked. */
 static bool joins(struct machine *m, struct volume *v, struct membership **joined)
 {
@@ -217,7 +227,8 @@ static bool joins(struct machine *m, struct volume *v, struct membership **joine
         if (peer == NULL) continue;
         const struct membership *members = machine_members(peer);
         const raft_id id = listed_id(members, machine_number(m));
-        const struct node_facts facts = {.blank = true, .id_has_run = knows_to_have_run(peer, id)};
+        const struct node_facts facts = {.blank = true,
+                                         .id_has_run = any_knows(m, peer->volume->cluster_id, id)};
         (void)snprintf(m->advice, sizeof m->advice, "join,replace");
         if (id == 0 || !permits(m, facts)) continue;
         *joined = membership_ref((struct membership *)(uintptr_t)members);
