@@ -37,6 +37,8 @@ struct node__question {
     raft_id id;
     enum { NODE__UNASKED, NODE__TO_ASK, NODE__ASKED, NODE__VOUCHED } state;
     unsigned failures;
+    unsigned campaigns; /* its requests for a vote so far */
+    bool has_led;
 };
 
 /* Of a founder whose synced log has no entry of any leader; all zero for any other member. */

@@ -6,8 +6,9 @@
  * (doc/decisions/verdict.md). */
 #include "node/node_raft_int.h"
 
-/* Streams work with a peer that cannot be dialed, and upstream's founder would follow that one. */
-enum { FAILURES_MAX = 3 };
+/* Raft works with a peer that cannot be dialed, and upstream's founder would follow or elect that
+ * one. A vote can lose writes, so it waits for longer than resolvers cache a missing name. */
+enum { FAILURES_MAX = 3, CAMPAIGNS_MAX = 30 };
 
 /* A member has client URLs from its first start on. */
 bool node_id_has_run(const struct member *listed, size_t count, uint64_t id)
@@ -53,15 +54,15 @@ static size_t place_of(const struct node__blank *b, raft_id id)
     return i;
 }
 
-/* Returns true if the peer has vouched for this member, and otherwise has it asked. */
-static bool ask(struct node__blank *b, raft_id id)
+/* Has the peer asked, unless it has vouched for this member. Returns NULL if there are too many. */
+static struct node__question *ask(struct node__blank *b, raft_id id)
 {
     const size_t i = place_of(b, id);
-    if (i == RAFT_MEMBERS_MAX) return false;
+    if (i == RAFT_MEMBERS_MAX) return NULL;
     if (i == b->count) b->questions[b->count++] = (struct node__question){.id = id};
     struct node__question *q = &b->questions[i];
     if (q->state == NODE__UNASKED) q->state = NODE__TO_ASK;
-    return q->state == NODE__VOUCHED;
+    return q;
 }
 
 raft_id node_raft_next_question(struct node_raft *n)
@@ -84,8 +85,10 @@ void node_raft_answer(struct node_raft *n, raft_id from, enum node_answer answer
     struct node__question *q = &b->questions[i];
     ASSERT(q->state == NODE__ASKED);
     const bool gives_up = answer == NODE_NO_ANSWER && node__is_voter(n, from) &&
-                          ++q->failures == FAILURES_MAX;
-    q->state = answer == NODE_HAS_NOT_RUN || gives_up ? NODE__VOUCHED : NODE__UNASKED;
+                          ++q->failures >= FAILURES_MAX &&
+                          (q->has_led || q->campaigns >= CAMPAIGNS_MAX);
+    /* What follows from a yes is up to the verdict. */
+    q->state = answer != NODE_NO_ANSWER || gives_up ? NODE__VOUCHED : NODE__UNASKED;
     b->id_has_run |= answer == NODE_HAS_RUN;
     node__judge(n, n->history.verdict.mark);
 }
@@ -94,7 +97,7 @@ bool node__has_vouched(const struct node_raft *n, raft_id id)
 {
     const struct node__blank *b = &n->history.blank;
     const size_t i = place_of(b, id);
-    return i < b->count && b->questions[i].state == NODE__VOUCHED;
+    return i < b->count && b->questions[i].state == NODE__VOUCHED && !b->id_has_run;
 }
 
 /* --- what the peers show ---------------------------------------------------------------------- */
@@ -120,7 +123,12 @@ bool node__blank_admits(struct node_raft *n, const struct raft_message *m)
     if (campaigns && m->log_term <= 1) return node__may(n, NODE_MAY_CAMPAIGN);
     raft_status(n->core, &st);
     const bool chosen = m->term == st.hard_state.term && m->from == st.hard_state.vote;
-    return (!campaigns && !leads) || chosen || ask(&n->history.blank, m->from);
+    if ((!campaigns && !leads) || chosen) return true;
+    struct node__question *q = ask(&n->history.blank, m->from);
+    if (q == NULL) return false;
+    q->campaigns += campaigns;
+    q->has_led |= leads;
+    return q->state == NODE__VOUCHED;
 }
 
 void node__blank_facts(const struct node_raft *n, struct node_facts *f)

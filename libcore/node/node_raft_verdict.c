@@ -6,8 +6,8 @@ bool node__may(const struct node_raft *n, enum node_permission permission)
     return node_permits(n->history.verdict, permission);
 }
 
-/* The rule `late` also holds for a moment at a correct start. */
-static void log_verdict(const struct node_raft *n)
+/* The rule `late` also holds for a moment at a correct start, so only its reminder warns. */
+static void log_verdict(const struct node_raft *n, bool news)
 {
     const struct node__history *h = &n->history;
     const struct node_cause_text *text = node_cause_text(h->verdict.cause);
@@ -28,7 +28,8 @@ static void log_verdict(const struct node_raft *n)
     fields[count++] = LOGF_STR("advice-code", text->code);
     const int64_t left_ns = h->verdict.mark == NODE_DIVERGED_EMPTY ? node__stop_left_ns(n) : 0;
     if (left_ns > 0) fields[count++] = LOGF_INT("seconds-left", (left_ns + 999999999) / 1000000000);
-    const enum log_level level = h->verdict.cause == NODE_LATE ? LOG_INFO : LOG_ERROR;
+    const enum log_level of_late = news ? LOG_INFO : LOG_WARN;
+    const enum log_level level = h->verdict.cause == NODE_LATE ? of_late : LOG_ERROR;
     log_emit(n->opts.log,
              &(struct log_event){level, __FILE__, __LINE__, text->message, fields, count});
 }
@@ -40,7 +41,7 @@ static void report(struct node_raft *n, struct node_verdict before)
     const bool news = now.cause != before.cause || now.mark != before.mark;
     if (now.cause != NODE_NO_CAUSE && (news || n->now_ns >= h->remind_ns)) {
         h->remind_ns = n->now_ns + NODE__REMIND_AFTER * node__raft_election_ns(n);
-        log_verdict(n);
+        log_verdict(n, news);
     } else if (news) {
         LOG(n->opts.log, LOG_INFO, "the cause of the last verdict is gone",
             LOGF_STR("verdict", now.name));

@@ -12,12 +12,21 @@ static struct trait {
     unsigned questions;
     struct node_marks disk;
     struct log log;
-    unsigned held_back; /* how often it has logged that */
+    unsigned held_back;   /* how often it has logged that */
+    int64_t seconds_left; /* in its last verdict; 0: none */
+    enum log_level level; /* of that line */
 } traits[CLUSTER_SIZE];
 
-static void count_held_back(void *arg, const struct log_event *event)
+static void on_log(void *arg, const struct log_event *event)
 {
-    ((struct trait *)arg)->held_back += strstr(event->msg, "leaves the election") != NULL;
+    struct trait *t = arg;
+    t->held_back += strstr(event->msg, "leaves the election") != NULL;
+    for (const struct log_field *f = event->fields; f < event->fields + event->field_count; f++) {
+        if (strcmp(f->name, "seconds-left") == 0) t->seconds_left = f->v.i;
+        if (strcmp(f->name, "verdict") != 0) continue;
+        t->seconds_left = 0;
+        t->level = event->level;
+    }
 }
 
 static struct trait *trait(const struct peer *p)
@@ -72,7 +81,7 @@ static void begin(const uint64_t origins[CLUSTER_SIZE])
     memset(traits, 0, sizeof traits);
     cluster_init();
     for (size_t i = 0; i < CLUSTER_SIZE; i++) {
-        traits[i].log = (struct log){.emit = count_held_back, .arg = &traits[i]};
+        traits[i].log = (struct log){.emit = on_log, .arg = &traits[i]};
         traits[i].hears = NODE_HAS_NOT_RUN;
         peers[i].w.raft_log = &traits[i].log;
         assert_int_equal(member_up(&peers[i].w, &em), 0);
@@ -274,7 +283,9 @@ static void empty_founders_do_not_elect_each_other_beside_one_with_data(void **s
     }
     assert_int_equal(traits[0].held_back, 0);
     assert_int_equal(traits[1].held_back, 1);
+    assert_int_equal(traits[1].level, LOG_INFO);
     pass(75 * E); /* however long it is down */
+    assert_int_equal(traits[1].level, LOG_WARN);
     assert_null(leader());
     cluster_end();
 }
@@ -316,7 +327,10 @@ static void a_blank_founder_whose_id_has_run_does_not_vote(void **state)
 
 static void a_blank_founder_votes_for_one_that_it_cannot_ask(void **state)
 {
-    assert_int_equal(trait(meet_a_survivor(NODE_NO_ANSWER))->questions, 3);
+    (void)meet_a_survivor(NODE_NO_ANSWER);
+    pass(15 * E);
+    assert_null(leader()); /* its name may resolve yet */
+    pass(40 * E);
     assert_non_null(leader());
     cluster_end();
 }
@@ -346,9 +360,25 @@ static void empty_founders_stop_while_an_added_member_has_data(void **state)
     pass(55 * E);
     assert_null(leader());
     assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
+    assert_int_equal(traits[0].seconds_left, 0); /* time would not let it campaign */
     pass(10 * E);
     assert_int_equal(node_divergence(&peers[0].w.status), NODE_NOT_DIVERGED);
     assert_null(leader());
+    cluster_end();
+}
+
+static void a_stop_ends_after_the_seconds_that_it_logs(void **state)
+{
+    begin((const uint64_t[]){5, 5, 5});
+    peers[0].cut = true;
+    pass(E);
+    node_raft_contact(peers[0].w.raft,
+                      &(struct node_contact){.id = 2, .history = {8, 6}, .holding = {7, 3, true}});
+    assert_int_equal(traits[0].seconds_left, 60); /* E is a second */
+    pass(60 * E);
+    assert_int_equal(node_divergence(&peers[0].w.status), NODE_DIVERGED_EMPTY);
+    pass(1);
+    assert_int_equal(node_divergence(&peers[0].w.status), NODE_NOT_DIVERGED);
     cluster_end();
 }
 
@@ -517,6 +547,7 @@ int main(void)
         cmocka_unit_test(a_blank_founder_votes_for_one_that_it_cannot_ask),
         cmocka_unit_test(a_founder_publishes_only_after_it_has_synced_an_entry_of_a_leader),
         cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),
+        cmocka_unit_test(a_stop_ends_after_the_seconds_that_it_logs),
         cmocka_unit_test(a_late_founder_follows_the_leader_in_spite_of_an_added_member),
         cmocka_unit_test(a_late_founder_votes_for_one_that_reports_nothing),
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),

@@ -8,8 +8,9 @@ from pathlib import Path
 from cluster import QUICK_ELECTIONS, Cluster, release, upstream
 from divergence import DIVERGED, backup, history, restore
 from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
-from harness import expect, until
-from recovery import LAX
+from harness import expect, expect_in, until
+from ports import free_port
+from recovery import LAX, refusal
 from unsynced import FOR_EVER_MS, Disk
 
 KEYS = 20
@@ -71,6 +72,19 @@ def it_does_not_elect_an_outdated_peer(folder, others=lambda: None, *flags):
     a.insist("member", "add", c.name, f"--peer-urls={c.peer_url}")
     c.state = "existing"
     expect_all_keys(c.start())
+
+
+def the_peer_cannot_be_dialed_at_first(folder):
+    _, b, c = one_copy_is_left(folder)
+    start_alone(c)
+    b.peer_port = free_port()
+    b.flags += ("--election-timeout=50000",)  # c would elect it after 30 campaigns
+    b.spawn()
+    expect_logged(c, '"verdict":"late"')
+    b.kill()
+    b.peer_port = b.advertised_port
+    b.spawn()
+    expect_emptied(c)
 
 
 def stopped_beside_b(folder):
@@ -160,6 +174,21 @@ def a_crash_in_the_first_run(folder):
     expect_all_keys(c.start())
 
 
+def a_joiner_asks_every_peer(folder):
+    """The first peer hears no leader, and so lists the wiped member as never started."""
+    cluster = Cluster(folder, LAX, proxied=True).start()
+    outdated = cluster[0]
+    cluster.make_leader(cluster[1])
+    joiner = cluster.add(learner=True)
+    until(lambda: joiner.hex_id in outdated.insist("member", "list"), "it lists the new member")
+    cluster.network.block([(voter, outdated) for voter in cluster[1:3]])
+    joiner.start().kill()
+    until(lambda: joiner.endpoint in cluster[1].insist("member", "list"), "its URLs are published")
+    shutil.rmtree(joiner.data)
+    expect_in("has already been bootstrapped", refusal(joiner))
+    expect(os.path.exists(joiner.data), False)
+
+
 def a_restore_is_no_loss(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     cluster[0].insist("put", "a", "saved")
@@ -204,11 +233,13 @@ def register(tap):
             ("a late founder votes for upstream's", a_late_founder_votes, upstream),
             ("a late founder votes for 0.2.0", a_late_founder_votes, lambda: release("0.2.0")),
             ("a late founder votes for 0.3.0", a_late_founder_votes, lambda: release("0.3.0")),
+            ("the peer cannot be dialed at first", the_peer_cannot_be_dialed_at_first),
             ("the volume appears", its_volume_appears),
             ("the files are put back", its_files_are_put_back_beside_the_record),
             ("it rejoins by itself", it_rejoins_by_itself),
             ("the record outlasts a rollback", the_record_outlasts_a_rollback),
             ("a crash in the first run is no loss", a_crash_in_the_first_run),
+            ("a joiner asks every peer", a_joiner_asks_every_peer),
             ("a restore is no loss", a_restore_is_no_loss),
             ("a rebuild beside an old member", a_rebuild_beside_an_old_member)):
         tap.long_case(f"blank: {name}", *case)
