@@ -132,6 +132,11 @@ void judge_write(struct machine *m)
     struct story *s = m->story;
     if (!machine_serves(m) || s->write_count == WRITES_MAX) return;
     const struct process *p = m->p;
+    for (const struct machine *o = s->machines; o < s->machines + MACHINES; o++) {
+        if (o->p != NULL && o->p->number < p->number &&
+            listed_id(machine_members(o), machine_number(m)) != 0)
+            judge_contact(o, m); /* it has been dialing, and is about to get through */
+    }
     const uint64_t has = volume_writes(m->volume);
     const bool informed = m->volume->claimed ||
                           (p->informed_tick != 0 && s->tick - p->informed_tick < MEMORY_TICKS);
@@ -256,7 +261,8 @@ static bool follow_advice(struct story *s, bool drastic)
         char steps[CODE_BYTES_MAX];
         char *rest = NULL;
         if (!is_member(m) || (judge_serves_wanted(m) && agree(m, best_copy(s)))) continue;
-        memcpy(steps, m->advice, sizeof steps);
+        const bool has_verdict = m->advice[0] != '\0' || m->p == NULL;
+        memcpy(steps, has_verdict ? m->advice : m->p->isolation_advice, sizeof steps);
         for (char *at = steps, *step; (step = strtok_r(at, ",", &rest)) != NULL; at = NULL) {
             if (!take_step(m, step, drastic)) continue;
             story_note(s, "the advice of %c was followed: %s", name_of(m), step);
@@ -277,8 +283,6 @@ static bool recovers(struct story *s)
     return false;
 }
 
-/* A majority that was rolled back may elect a second leader in one term, or forget a member. No
- * rule can help then (doc/drills.md). */
 void judge_end(struct story *s)
 {
     story_note(s, "the end");
@@ -294,7 +298,6 @@ void judge_end(struct story *s)
         if (!s->mishap) {
             story_fail(s, "stuck: %c needs advice after correct steps", name_of(odd));
         } else if (round == ADVICE_ROUNDS || !(follow_advice(s, false) || follow_advice(s, true))) {
-            if (s->rewound && s->unknowable) return;
             story_fail(s, "%s: no advice makes %c serve the data",
                        machine_serves(odd) ? "wrong" : "stuck", name_of(odd));
         }

@@ -314,6 +314,7 @@ void machine_start(struct machine *m)
     const int64_t wall_ms = 1 + s->tick * (TICK_NS / 1000000);
     /* One that has exited before its first entry knows no peer now, and logs nothing newer. */
     if (joined != NULL || !m->existing || m->volume->hard_state.commit != 0) m->advice[0] = '\0';
+    p->number = ++s->starts;
     p->joined = joined;
     p->forced = m->forces;
     m->forces = false;
@@ -329,10 +330,6 @@ void machine_start(struct machine *m)
     int rc = with_marks(m, &store, NULL);
     if (rc == 0) rc = new_apply(m);
     ASSERT(rc == 0);
-    for (const struct machine *other = s->machines; other < s->machines + MACHINES; other++) {
-        if (other->p != NULL && listed_id(machine_members(other), machine_number(m)) != 0)
-            judge_contact(other, m); /* it is about to dial */
-    }
 }
 
 /* Open transactions of the dead process would keep old states of the store. */

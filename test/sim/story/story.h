@@ -61,6 +61,8 @@ struct process {
     size_t persist_count;
     raft_id callers[MACHINES]; /* the ID with which each machine has sent a request */
     bool ready, forced, exits;
+    unsigned number;                       /* in the order of the story's starts */
+    char isolation_advice[CODE_BYTES_MAX]; /* the field advice-code; empty unless isolated */
     int64_t informed_tick; /* when it could last learn that the data is elsewhere; 0: never */
 };
 
@@ -91,14 +93,14 @@ struct story {
     bool tracing, pre_vote;
     int64_t tick;
     raft_id last_id;
+    unsigned starts;
     unsigned members; /* the machines that the operator means to be the cluster */
     /* Of the judge. */
     unsigned write_count;
     uint64_t wanted;   /* acknowledged, and neither given up nor destroyed */
     uint64_t given_up; /* by a restore or a rebuild */
     bool mishap;       /* a step was not a correct one */
-    bool rewound;
-    bool unknowable; /* writes were lost of which no voter could know */
+    bool unknowable;   /* writes were lost of which no voter could know */
     struct errmsg failure;
 };
 

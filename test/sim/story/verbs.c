@@ -61,12 +61,23 @@ static bool keeps_majority(const struct machine *via, const struct machine *m, b
     return up + adds > count / 2;
 }
 
+static bool has_majority(const struct machine *via)
+{
+    const struct membership *members = machine_members(via);
+    size_t up = 0;
+    for (const struct machine *o = via->story->machines; o < via->story->machines + MACHINES; o++)
+        up += o->p != NULL && !o->stalled && listed_id(members, machine_number(o)) != 0;
+    return up > membership_count(members) / 2;
+}
+
+/* Without a majority it is no correct step: it times out, and may take effect later. */
 static bool remove_member(struct machine *m, bool adds)
 {
     struct machine *via = serving(m->story, m);
     if (via == NULL || !keeps_majority(via, m, false) || !keeps_majority(via, m, adds))
         return false;
     const raft_id id = listed_id(machine_members(via), machine_number(m));
+    m->story->mishap |= !has_majority(via);
     if (id != 0 && !machine_change(via, PB_REMOVE_NODE, id, 0)) return false;
     stop(m);
     m->unmounted = NULL;
@@ -149,7 +160,6 @@ void story_mount(struct machine *m)
 
 static void rewind_(struct machine *m)
 {
-    m->story->rewound = true;
     if (m->old != NULL) swap(m, volume_copy(m->story, m->old));
 }
 
@@ -400,6 +410,8 @@ static void on_log(void *arg, const struct log_event *e)
         if (strcmp(f->name, "verdict") == 0) verdict = f->v.str;
         if (strcmp(f->name, "advice-code") == 0) advice = f->v.str;
     }
+    if (strstr(e->msg, " isolated") != NULL)
+        (void)snprintf(m->p->isolation_advice, sizeof m->p->isolation_advice, "%s", advice);
     if (verdict == NULL) return;
     (void)snprintf(m->advice, sizeof m->advice, "%s", advice);
     story_note(m->story, "%c: %s (%s)", 'a' + (int)machine_number(m), verdict, advice);
