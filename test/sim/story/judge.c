@@ -106,6 +106,18 @@ static bool is_known(const struct machine *blank, const struct machine *leader)
     return false;
 }
 
+static bool has_rival(const struct machine *leader)
+{
+    const struct story *s = leader->story;
+    for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
+        if (m != leader && m->p != NULL && m->volume->cluster_id == leader->volume->cluster_id &&
+            atomic_load(&m->p->status.term) == atomic_load(&leader->p->status.term) &&
+            atomic_load(&m->p->status.lead) == m->volume->id)
+            return true;
+    }
+    return false;
+}
+
 /* A leader of the same data that lacks writes overwrites them. No design prevents that if its
  * voters have forgotten them, and none knows that. */
 void judge_election(struct machine *leader)
@@ -113,6 +125,7 @@ void judge_election(struct machine *leader)
     struct story *s = leader->story;
     const uint64_t has = volume_writes(leader->volume);
     story_note(s, "%c leads", name_of(leader));
+    s->two_leaders |= s->rewound && has_rival(leader);
     if ((s->wanted & ~has) == 0) return;
     for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
         if (has_voted_for(m, leader) && is_blank(m->volume) && is_known(m, leader)) {
@@ -283,6 +296,8 @@ static bool recovers(struct story *s)
     return false;
 }
 
+/* Raft takes the entries of two leaders in one term for the same, so their followers may see no
+ * fault (doc/drills.md). */
 void judge_end(struct story *s)
 {
     story_note(s, "the end");
@@ -298,6 +313,7 @@ void judge_end(struct story *s)
         if (!s->mishap) {
             story_fail(s, "stuck: %c needs advice after correct steps", name_of(odd));
         } else if (round == ADVICE_ROUNDS || !(follow_advice(s, false) || follow_advice(s, true))) {
+            if (s->two_leaders && s->unknowable) return;
             story_fail(s, "%s: no advice makes %c serve the data",
                        machine_serves(odd) ? "wrong" : "stuck", name_of(odd));
         }

@@ -100,7 +100,9 @@ struct story {
     uint64_t wanted;   /* acknowledged, and neither given up nor destroyed */
     uint64_t given_up; /* by a restore or a rebuild */
     bool mishap;       /* a step was not a correct one */
-    bool unknowable;   /* writes were lost of which no voter could know */
+    bool rewound;
+    bool two_leaders; /* at once and in one term, after a rewind */
+    bool unknowable;  /* writes were lost of which no voter could know */
     struct errmsg failure;
 };
 

@@ -160,6 +160,7 @@ void story_mount(struct machine *m)
 
 static void rewind_(struct machine *m)
 {
+    m->story->rewound = true;
     if (m->old != NULL) swap(m, volume_copy(m->story, m->old));
 }
 
