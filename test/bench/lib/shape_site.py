@@ -24,8 +24,8 @@ from raw import message, varint
 ALL = ((1, "k/"), (2, "k0"))
 AGES, STALLED_LISTS = 20, 20
 SYS_PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
-# Both servers commit to their stores every 100 ms, and that work belongs to the point.
-SETTLE_S, QUIET_CPU_S = 0.12, 0.006
+# Both servers commit a burst of writes to their stores within 200 ms, and that work belongs to it.
+SETTLE_S, QUIET_CPU_S = 0.22, 0.011
 
 
 class Unavailable(Exception):

@@ -55,14 +55,15 @@ def defrag(site, leader):
 
 
 def scrub(site, leader):
-    """Passes follow each other, so this waits until the next is where the present one is."""
-    def place():
-        numbers = site.numbers(leader)
-        return (numbers["etcd_server_scrub_started_timestamp_seconds"],
-                numbers["etcd_server_scrub_progress_ratio"] % 1)
-    began, progress = place()
-    later = until(lambda: (now := place())[0] > began and now, "a pass", JOB_S_MAX, 0.1)[0]
-    until(lambda: place() >= (later, progress), "a whole pass", JOB_S_MAX, 0.1)
+    """A pass can take 20 minutes, so its duration is estimated from a part of it."""
+    def progress():
+        return site.numbers(leader)["etcd_server_scrub_progress_ratio"]
+    before = progress()
+    time.sleep(SECONDS)
+    share = (progress() - before) % 1
+    if not share:
+        raise Fault(f"{site.program} has not scrubbed")
+    return {"seconds": SECONDS / share}
 
 
 def backup(site, leader):
@@ -144,7 +145,7 @@ def beside_writes(stack, program, row, flags):
     time.sleep(WARM_S)
     with watching(site, members, seen):
         began, before = time.monotonic(), site.volumes[0].counts()
-        JOBS[row.work](site, leader)
+        own = JOBS[row.work](site, leader) or {}
         seconds, used = time.monotonic() - began, site.volumes[0].counts() - before
         time.sleep(WARM_S)
         result = writes.finish()
@@ -156,7 +157,7 @@ def beside_writes(stack, program, row, flags):
     seen |= {"p50_ms": during[len(during) // 2], "p99_ms": during[len(during) * 99 // 100],
              "max_ms": during[-1], "plot": worst_by_step(everything)}
     if row.work != "quiet":
-        return seen | {"seconds": seconds, "requests": used.requests}
+        return seen | {"seconds": seconds, "requests": used.requests} | own
     return seen | {"requests_per_write": used.requests / seconds / row.rate,
                    "kb_per_write": used.written_bytes / 1e3 / seconds / row.rate}
 
