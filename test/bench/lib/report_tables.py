@@ -101,6 +101,8 @@ VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three memb
                  "gp3 1": "3,000 IOPS, one member", "gp3 3": "3,000 IOPS, three members"}
 VOLUMES_SHOWN = r"^(?!growth)\w+ (P10|gp3) \d$|^compaction.*uncached"
 VOLUME_ROWS = [
+    ("Median write, ms", "quiet", "p50_ms"),
+    ("The same during a compaction", "compaction", "p50_ms"),
     ("p99 of writes, ms", "quiet", "p99_ms"),
     ("The same during a compaction", "compaction", "p99_ms"),
     ("The same, half of the store uncached", "compaction uncached", "p99_ms"),

@@ -55,13 +55,16 @@ def defrag(site, leader):
 
 
 def scrub(site, leader):
-    """A pass can take 20 minutes, so its duration is estimated from a part of it."""
-    def progress():
-        return site.numbers(leader)["etcd_server_scrub_progress_ratio"]
-    before = progress()
+    """A pass can take 20 minutes, so its duration is estimated, unless the next one begins."""
+    def place():
+        numbers = site.numbers(leader)
+        return (numbers["etcd_server_scrub_started_timestamp_seconds"],
+                numbers["etcd_server_scrub_progress_ratio"])
+    began, before = place()
     time.sleep(SECONDS)
-    share = (progress() - before) % 1
-    if not share:
+    later, after = place()
+    share = 1 if later > began else after - before
+    if share <= 0:
         raise Fault(f"{site.program} has not scrubbed")
     return {"seconds": SECONDS / share}
 
