@@ -119,9 +119,9 @@ bool convert_hash_is_portable(struct bytes password);
 /* --- the storage version: upstream's own `migrate` -------------------------------------------------- */
 
 struct convert_version_result {
-    bool changed;                  /* false: it was at the target already */
-    bool forced;                   /* only `force` allowed the change */
-    etcd_version before;           /* 3.5 when there is no storageVersion but a term */
+    bool changed;        /* false: it was at the target already */
+    bool forced;         /* only `force` allowed the change */
+    etcd_version before; /* 3.5 when there is no storageVersion but a term */
 };
 
 /* What a store says of itself, before anything is done with it. Texts are "" where it says nothing. */

@@ -10,9 +10,9 @@
 #include "offline/dir.h"
 
 struct offline_migration {
-    etcd_version target;           /* 0: the version stays */
-    bool to_upstream;              /* the store becomes bbolt, and the cluster gets the version */
-    bool force;                    /* what would be refused is a warning */
+    etcd_version target; /* 0: the version stays */
+    bool to_upstream;    /* the store becomes bbolt, and the cluster gets the version */
+    bool force;          /* what would be refused is a warning */
 };
 
 /* Checks that the open directory can be migrated, and catches up (dir.h) if that matters and is

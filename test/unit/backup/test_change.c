@@ -77,7 +77,8 @@ static void every_failure_of_the_disk_is_reported(void **state)
 {
     for (size_t nth = 1, struck = 1; struck > 0; nth++) {
         struct simdisk *disk = disk_with_one_backup();
-        simdisk_set_fault(disk, (struct simdisk_fault){nth, E_NOSPACE, true, true, 0});
+        simdisk_set_fault(disk, (struct simdisk_fault){
+                                    .nth = nth, .rc = E_NOSPACE, .forever = true, .half = true});
         int rc = replace(disk);
         struck = simdisk_fault_count(disk);
         assert_int_equal(rc, struck > 0 ? E_NOSPACE : 0);
