@@ -26,6 +26,8 @@ enum {
     WATCH_STEP_BYTES = 256 * 1024,
     /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
     WATCH_STEP_LISTED_ROWS = 16,
+    /* Asking the index costs a lookup for each key, so a refusal holds for so many revisions. */
+    WATCH_SCAN_REVISIONS_PER_KEY = 8,
     /* Live watchers met by an event in one step, and events looked at; of a sweep, whose watchers gather a response over the whole
      * slice, it may be more. */
     WATCH_STEP_HITS = 4096,
@@ -97,6 +99,7 @@ struct watch_group {
     size_t at;                 /* its next event */
     struct watch_builder builder;
     int64_t whole_until; /* slices that begin at or below it are not sifted */
+    int64_t scans_until; /* slices that begin below it do not ask the key index */
     size_t last_bytes;   /* of its previous slice */
 
     /* While a portion of the batch is given: what each touched watcher gets. */

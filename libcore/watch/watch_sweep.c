@@ -93,7 +93,9 @@ static bool open_by_keys(struct watch_shard *s, struct watch_group *g, int64_t u
     if (g->live || g->index.root != NULL || g->pos <= g->whole_until) return false;
     const bool far = until - g->pos >= WATCH_FAR_REVISIONS;
     if (!far && watch__ring_find(s, g->pos) != NULL) return false;
+    if (g->begun && g->pos < g->scans_until) return false;
     if (watch__builder_open_keys(s, g, until)) return true;
+    g->scans_until = g->pos + WATCH_SCAN_REVISIONS_PER_KEY * (int64_t)g->index.keys.count;
     if (far && !g->begun && s->opts.gathers && s->far_count == 0) s->far_count = 1;
     return false;
 }

@@ -115,6 +115,31 @@ static void test_resuming_watchers_of_one_stream_read_each_row_once(void **state
     end(&r, WATCHERS, ROWS);
 }
 
+static struct alloc store_alloc;
+static size_t store_allocations;
+
+static void *count_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
+{
+    store_allocations += old == NULL && new_bytes > 0;
+    return store_alloc.resize(arg, old, old_bytes, new_bytes);
+}
+
+/* Only the key index allocates from the store's heap while watchers catch up. */
+static void test_the_index_is_not_asked_again_for_each_slice_of_a_scan(void **state)
+{
+    struct rig r;
+    struct test_heap heap;
+    test_heap_init(&heap);
+    begin(&r, &heap.alloc);
+    for (size_t i = 0; i < WATCHERS; i++)
+        add(&r, i, keys[i], NULL, 2);
+    store_alloc = r.k.alloc;
+    r.k.alloc.resize = count_resize;
+    read_slowly(&r, &r.st);
+    assert_in_range(store_allocations, 1, 10);
+    end(&r, WATCHERS, ROWS);
+}
+
 static void test_watchers_of_the_same_keys_share_the_rows(void **state)
 {
     struct rig r;
@@ -338,6 +363,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_resuming_watchers_of_one_stream_read_each_row_once),
+        cmocka_unit_test(test_the_index_is_not_asked_again_for_each_slice_of_a_scan),
         cmocka_unit_test(test_watchers_of_the_same_keys_share_the_rows),
         cmocka_unit_test(test_they_share_previous_values_while_their_stream_is_full),
         cmocka_unit_test(test_only_values_that_are_sent_are_decoded),
