@@ -142,10 +142,10 @@ void watch_shard_publish(struct watch_shard *s, int64_t to, struct watch_batch *
  * Errors: E_NOMEM: call it again in a while. */
 int watch_shard_step(struct watch_shard *s);
 
-/* A client that reconnects resumes its watchers one after another, and each that the key index
- * cannot serve would read the history alone. So only a few that start far back begin at once, and
- * the rest together at the next watch_shard_admit(). Returns whether that call is needed; it should
- * follow within 100 ms. */
+/* A client that reconnects resumes its watchers one after another, and one sweep for them all
+ * costs less than one for each. So only a few that start far back begin at once, and the rest
+ * together at the next watch_shard_admit(). Returns whether that call is needed; it should follow
+ * within 100 ms. */
 bool watch_shard_gathering(const struct watch_shard *s);
 void watch_shard_admit(struct watch_shard *s);
 

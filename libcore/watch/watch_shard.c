@@ -246,7 +246,6 @@ static int reserve(struct watch_shard *s)
 /* Returns the list for a new watcher that starts in the past. */
 static struct list *queue_for(struct watch_shard *s, const struct watch_watcher *w)
 {
-    if (w->end.len == 0 && s->far_count == 0) return &s->pending; /* it reads only its own rows */
     if (!s->opts.gathers || s->live.pos - w->next <= WATCH_FAR_REVISIONS) return &s->pending;
     if (s->far_count == WATCH_FAR_BURST) return &s->arrivals;
     if (list_empty(&s->pending)) s->far_count++; /* else it has company already */

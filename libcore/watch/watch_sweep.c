@@ -86,9 +86,8 @@ static size_t slice_bytes(const struct watch_group *g)
                                                     : WATCH_SLICE_BYTES;
 }
 
-/* Watchers of single keys need not pass the other keys' events, not even those in the ring. If the
- * first ones must, so will the next, which are then gathered like watchers of ranges. */
-static bool open_by_keys(struct watch_shard *s, struct watch_group *g, int64_t until)
+/* Watchers of single keys need not pass the other keys' events, not even those in the ring. */
+static bool open_by_keys(const struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     if (g->live || g->index.root != NULL || g->pos <= g->whole_until) return false;
     const bool far = until - g->pos >= WATCH_FAR_REVISIONS;
@@ -96,7 +95,6 @@ static bool open_by_keys(struct watch_shard *s, struct watch_group *g, int64_t u
     if (g->begun && g->pos < g->scans_until) return false;
     if (watch__builder_open_keys(s, g, until)) return true;
     g->scans_until = g->pos + WATCH_SCAN_REVISIONS_PER_KEY * (int64_t)g->index.keys.count;
-    if (far && !g->begun && s->opts.gathers && s->far_count == 0) s->far_count = 1;
     return false;
 }
 

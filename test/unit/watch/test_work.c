@@ -215,7 +215,6 @@ static void test_a_watcher_of_one_key_reads_only_its_own_rows(void **state)
 {
     struct rig r;
     begin(&r, NULL);
-    r.shard->opts.gathers = true;
     for (size_t i = 0; i < WATCHERS; i++) {
         add(&r, i, keys[i], NULL, 2);
         rig_rest(&r);
