@@ -36,12 +36,13 @@ static int describe(struct offline_db *db, struct backup_content *out, struct er
     int rc = offline_db_status(db, &status, em);
     if (rc == 0) rc = offline_db_hashkv(db, 0, &hash, em);
     if (rc < 0) return rc;
+    const int64_t mark = status.has_bump_mark; /* no client can read or delete it */
     *out = (struct backup_content){.revision = hash.hash_revision,
                                    .compact_revision = hash.compact_revision,
                                    .index = (int64_t)status.consistent_index,
                                    .term = (int64_t)status.term,
-                                   .keys = (int64_t)status.total_keys,
-                                   .unleased_keys = (int64_t)status.unleased_keys,
+                                   .keys = (int64_t)status.total_keys - mark,
+                                   .unleased_keys = (int64_t)status.unleased_keys - mark,
                                    .hash = hash.hash};
     return 0;
 }

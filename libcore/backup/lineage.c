@@ -64,13 +64,20 @@ static int by_history(const void *a, const void *b)
 
 /* --- histories -------------------------------------------------------------------------------- */
 
+/* Up to 0.3.0, the count included the empty key that --bump-revision leaves. */
+static bool has_keys_of(const struct backup_content *a, const struct backup_content *b)
+{
+    return a->keys == b->keys || (a->unleased_keys < 0 && a->keys - 1 == b->keys);
+}
+
 /* Returns whether a cluster can get from the state `a` to `b`. */
 static bool leads_to(const struct backup_content *a, const struct backup_content *b)
 {
     if (a->index > b->index || a->revision > b->revision || a->term > b->term) return false;
     if (a->revision < b->revision) return a->index < b->index;
     if (a->index == b->index && a->term != b->term) return false;
-    return a->keys == b->keys && (a->compact_revision != b->compact_revision || a->hash == b->hash);
+    if (!has_keys_of(a, b) && !has_keys_of(b, a)) return false;
+    return a->compact_revision != b->compact_revision || a->hash == b->hash;
 }
 
 /* A run that sees the index fall records a new branch. It does not if it is of an earlier release,

@@ -47,6 +47,7 @@ static int status_row(void *arg, enum table t, struct bytes key, struct bytes va
     int rc = offline__row(key, value, &rev, &kv, s->em);
     if (rc < 0) return rc;
     s->out->revision = rev.main;
+    if (kv.key.len == 0) s->out->has_bump_mark = !rev.tomb;
     /* The lowest bit carries the lease through the sort, and leaves the rows in order. */
     number = number << 1 | (kv.lease != 0);
     return offline__newest_put(&s->newest, kv.key, number, rev.tomb, false, s->em);

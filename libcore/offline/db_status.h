@@ -12,6 +12,7 @@ struct offline_status {
     int64_t revision;                    /* of the last row; 0: there is none */
     uint64_t total_keys;                 /* that are not deleted */
     uint64_t unleased_keys;              /* those of them without a lease */
+    bool has_bump_mark;                  /* both include the empty key of `--bump-revision` */
     uint64_t total_bytes;                /* pages x page size */
     char version[OFFLINE_VERSION_BYTES]; /* of the storage, "3.7.0"; "" older than 3.6 */
     uint64_t row_count[TABLE_COUNT];

@@ -77,6 +77,16 @@ static void a_revision_term_or_hash_against_the_index_begins_a_history(void **st
     expect_expired(1, 0, ".xxx.");
 }
 
+static void an_earlier_release_may_have_counted_one_key_more(void **state)
+{
+    v[0].manifest.content.keys++;
+    expect_expired(1, 0, ".xxx.");
+    v[0].manifest.content.unleased_keys = -1;
+    expect_expired(1, 0, "xxxx.");
+    v[0].manifest.content.keys++;
+    expect_expired(1, 0, ".xxx.");
+}
+
 static void an_index_that_falls_begins_a_history_that_lasts(void **state)
 {
     const struct backup_manifest *other = NULL;
@@ -242,6 +252,7 @@ int main(void)
         cmocka_unit_test(keys_with_a_lease_count_only_without_others),
         cmocka_unit_test_setup(the_index_orders_whatever_numbers_and_clocks_say, reset),
         cmocka_unit_test_setup(a_revision_term_or_hash_against_the_index_begins_a_history, reset),
+        cmocka_unit_test_setup(an_earlier_release_may_have_counted_one_key_more, reset),
         cmocka_unit_test_setup(an_index_that_falls_begins_a_history_that_lasts, reset),
         cmocka_unit_test_setup(without_a_branch_the_fall_shows_in_number_and_time, reset),
         cmocka_unit_test_setup(what_came_before_a_suspect_backup_stays_until_it_is_accepted, reset),

@@ -89,6 +89,8 @@ def a_cluster_is_restored_and_confirmed(folder):
     expect(confirm(out, *cluster.start().members).count("serves the restored data"), 3)
     expect((values(third), revision(third)), ({"key": "saved"}, receipt(out)["revision"]))
     expect_in("compacted", third.ctl("get", "key", "--rev=2", check=False).stderr)
+    backup(cluster, f"{folder}/after")
+    expect([(m["keys"], m["unleased_keys"]) for m in manifests(f"{folder}/after")], [(1, 1)])
     second.kill()
     refused(1, "has already run", *INSTALL, f"{out}/m2", "--data-dir", second.data)
 
