@@ -78,6 +78,9 @@ static double percent(int64_t part, int64_t whole)
     "start or reconnect a majority of the members; if they are lost for good, start the survivor " \
     "with the highest raft index once with --force-new-cluster; restore a backup only if none is " \
     "left"
+#define TWO_CLUSTERS                                                                               \
+    "keep all data directories, since either side may have the only copy of the data; find out "   \
+    "which side has your keys, and follow \"A member has other data\" in recovery.md"
 #define WITH_CREDENTIALS "run doctor with --user and the password of a user with the root role"
 
 /* --- reachability, leader, versions, lag ------------------------------------------------------ */
@@ -88,15 +91,43 @@ static bool is_denial(int rc)
            rc == E_INVALID_AUTH_TOKEN;
 }
 
+/* A member that exits for a cluster ID mismatch never serves clients, so only its peers know. */
+static bool is_foreign_to_a_peer(const struct exam *x, const struct probe *p)
+{
+    char to[sizeof "To=\"\"" + 16];
+    const struct probe *peer = NULL;
+    (void)snprintf(to, sizeof to, "To=\"%" PRIx64 "\"", p->id);
+    for (size_t i = 0; (peer = exam_next_up(x, &i)) != NULL;) {
+        if (metrics_sum(&peer->metrics, "etcd_network_peer_cluster_id_mismatch", to) > 0)
+            return true;
+    }
+    return false;
+}
+
+/* `member add` records no name; --initial-cluster and a restore do. */
+static bool is_founder(const struct exam *x, const struct probe *p)
+{
+    const Etcdserverpb__MemberListResponse *list = survey_members(x->s);
+    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
+        if (list->members[i]->id == p->id) return list->members[i]->name[0] != '\0';
+    }
+    return false;
+}
+
 static void report_down(struct exam *x, const struct probe *p)
 {
     enum doctor_severity severity = survey_newest(x->s) == NULL ? DOCTOR_BROKEN : DOCTOR_WARNING;
     if (p->foreign) {
-        exam_find(
-            x, DOCTOR_BROKEN, p,
-            "correct --endpoints; if it should be a member, empty its data directory and add it "
-            "with `member add`",
-            "%s", p->why.text);
+        exam_find(x, DOCTOR_BROKEN, p, "correct --endpoints; if they are correct, " TWO_CLUSTERS,
+                  "%s", p->why.text);
+    } else if (is_foreign_to_a_peer(x, p)) {
+        exam_find(x, DOCTOR_BROKEN, p, TWO_CLUSTERS,
+                  "belongs to another cluster than the members that respond (cluster ID mismatch)");
+    } else if (p->endpoint[0] == '\0' && is_founder(x, p)) {
+        exam_find(x, severity, p,
+                  "start it; if it has run before, keep its data directory, which may be the only "
+                  "copy: the members that respond were restored, or started on empty directories",
+                  "has never served together with the members that respond");
     } else if (p->endpoint[0] == '\0') {
         exam_find(
             x, severity, p,
@@ -153,7 +184,9 @@ static void report_no_read(struct exam *x)
         return;
     }
     exam_find(x, DOCTOR_BROKEN, NULL,
-              closed > 0 ? "follow the findings of the check `condition` first" : WITHOUT_QUORUM,
+              closed > 0 ? "start the stopped members that have data; then follow the findings of "
+                           "the check `condition`"
+                         : WITHOUT_QUORUM,
               "there is no working leader: no member can serve a linearizable read");
 }
 

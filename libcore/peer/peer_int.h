@@ -75,6 +75,7 @@ struct peer_counts {
     counter snapshots_receiving, snapshots_received, snapshot_receive_failures;
     counter snapshot_sends, snapshot_receives; /* begun */
     counter round_trip_ns;                     /* smoothed; 0 before the first probe */
+    counter foreign; /* 1 if its last response came from another cluster */
     struct histogram round_trip, snapshot_send, snapshot_receive;
 };
 

@@ -19,6 +19,8 @@ static const struct family {
      "Whether the peer is connected (1) or not (0)."},
     {PREFIX "disconnected_peers_total", "counter", NULL, AT(disconnects), AT(disconnects), NULL,
      "The number of times that the peer became inactive."},
+    {PREFIX "peer_cluster_id_mismatch", "gauge", "To", AT(foreign), AT(foreign), NULL,
+     "1 if the peer's last response came from another cluster. Not in upstream."},
     {PREFIX "peer_received_bytes_total", "counter", "From", AT(received_bytes), AT(received_bytes),
      NULL, "Bytes received from the peer."},
     {PREFIX "peer_received_failures_total", "counter", "From", AT(received_failures),

@@ -247,9 +247,9 @@ static void log_foreign(const struct peer_member *m, const struct peer_response 
         LOGF_HEX("local-member-id", o->id), LOGF_HEX("local-member-cluster-id", o->cluster_id),
         LOGF_STR("error", "cluster ID mismatch"),
         LOGF_STR("advice",
-                 "compare --initial-cluster and --initial-cluster-token on both members, "
-                 "then move away the data directory of the one that was wrong, and restart or "
-                 "replace it"),
+                 "keep both data directories, and find out which has your keys, since a majority "
+                 "may have started empty; then move the other one away, and replace its member; in "
+                 "a new cluster, compare --initial-cluster and --initial-cluster-token"),
         LOGF_STR("advice-code", "keep,replace,replace-peer"));
 }
 
@@ -281,7 +281,10 @@ static void on_done(void *arg, const struct peer_response *resp)
     struct errmsg em;
     peer__refusal(r->member, resp, 410, &em);
     log_refusal(r, resp, em.text);
-    note_foreign(r->member, is_foreign(resp, em.text));
+    const bool foreign = is_foreign(resp, em.text);
+    note_foreign(r->member, foreign);
+    /* A failed dial changes nothing, because the member in the minority exits. */
+    if (resp->rc >= 0) atomic_store(&r->member->counts.foreign, foreign);
     /* It waits with --auto-rejoin, and may found a cluster at any moment. */
     if (resp->rc >= 0 && resp->status == 503) backoff_reset(&r->pauses);
     dial_failed(r, resp->rc, em.text);
@@ -303,6 +306,7 @@ static void on_streaming(void *arg)
     m->refuses = false;
     backoff_reset(&r->pauses);
     note_foreign(m, false);
+    atomic_store(&m->counts.foreign, 0);
     peer__activate(m);
     log_reader(r, LOG_INFO, "established TCP streaming connection with remote peer", NULL);
 }

@@ -139,6 +139,45 @@ def versions_differ_from_upstream(folder):
     expect_in("runs 3.6", expect_problems(cluster.endpoints, ["warning versions m2"]))
 
 
+def expect_data_is_kept(findings):
+    steps = [f["next_step"] for f in findings if f["check"] == "reachability"]
+    expect_in("only copy", steps[0])
+    expect(re.findall("member remove|empty its", str(steps)), [])
+
+
+def two_members_found_another_cluster(folder):
+    """A restore gives the cluster other IDs than the flags do, as the first token does here."""
+    cluster = Cluster(folder, "--heartbeat-interval=10", "--election-timeout=100")
+    keeper, *wiped = cluster.members
+    flags = keeper.flags
+    for member in cluster.members:
+        member.flags = (*flags, "--initial-cluster-token=restored")
+    cluster.start()
+    keeper.insist("put", "a", "1")
+    for member in cluster.members:
+        member.kill()
+    for member in wiped:
+        shutil.rmtree(member.data)
+        member.flags = flags
+        member.spawn()
+    asked = wiped[0].wait_ready().endpoint
+    wiped[1].wait_ready()
+    expect_problems(asked, ["warning reachability m1"])
+    expect_data_is_kept(doctor(asked))
+
+    expect(keeper.spawn().child.wait(DEADLINE_S), 1)
+    expect_in(f"keep {keeper.data}, which may be the only copy", keeper.log().splitlines()[-1])
+    expect_problems(asked, ["broken reachability m1"], saying="another cluster")
+    expect_data_is_kept(doctor(asked))
+
+    shutil.rmtree(keeper.data)
+    keeper.flags = flags
+    keeper.start()
+    expect_problems(asked, [])
+    keeper.kill()
+    expect_problems(asked, ["warning reachability m1"], waits=True)
+
+
 def wrong_endpoints(folder):
     ours, other = (Member(folder, name=name) for name in ("ours", "other"))
     other.data, other.log_path = other.data + "2", other.log_path + "2"
@@ -146,6 +185,7 @@ def wrong_endpoints(folder):
     other.start()
     said = expect_problems(f"{ours.endpoint},{other.endpoint}", ["broken reachability"])
     expect_in("belongs to cluster", said)
+    expect_data_is_kept(doctor(f"{ours.endpoint},{other.endpoint}"))
     expect_problems(f"{ours.endpoint},localhost:{ours.port}", [])
     dead = f"127.0.0.1:{free_port()}"
     expect([(f["severity"], f["endpoint"]) for f in doctor(dead, timeout="50ms")],
@@ -535,5 +575,6 @@ def add(tap):
     tap.case("doctor: versions differ", versions_differ)
     tap.long_case("doctor, upstream: versions differ", versions_differ_from_upstream)
     tap.case("doctor: wrong endpoints", wrong_endpoints)
+    tap.case("doctor: two members found another cluster", two_members_found_another_cluster)
     tap.case("doctor: a slow disk", a_slow_disk)
     tap.case("doctor: the report as text", the_report_as_text)
