@@ -174,7 +174,8 @@ class Scenario:
     def slow_a_disk(self):
         member = self.cluster.leader()
         with fault("slow-wal", member):
-            self.wait(lambda: self.cluster.leader() is not member, f"{member} hands over")
+            self.wait(lambda: member.metric('etcd_server_condition{reason="disk_slow"}'),
+                      f"{member} reports its slow disk")
             self.writes_go_on()
 
     def content(self, member):
