@@ -102,15 +102,19 @@ class Round:
         self.tried.add((machine, step) if fresh else None)
         return fresh
 
-    def discard(self, machine):
-        """Empties the volume of a stopped member."""
+    def check_deletion(self, machine, surviving):
+        """Its data is about to go. `surviving` has the writes that have another copy."""
         ledger = self.fleet.ledger
-        last = (held(machine) & ledger.acknowledged).difference(
-            ledger.kept, *(held(other) for other in self.fleet.machines if other is not machine))
+        last = (held(machine) & ledger.acknowledged) - ledger.kept - surviving
         if last and not self.keeps:
             raise Violation("destroyed", f"the advice deletes the last copy of {sorted(last)[:6]}, "
                             f"which {machine} has")
-        ledger.set_aside(machine, self.keepers[0].data if self.keepers else ())
+
+    def discard(self, machine):
+        """Empties the volume of a stopped member."""
+        others = [held(other) for other in self.fleet.machines if other is not machine]
+        self.check_deletion(machine, set().union(*others))
+        self.fleet.ledger.set_aside(machine, self.keepers[0].data if self.keepers else ())
         machine.volume.replace({})
 
     # --- steps for one member ---
@@ -138,7 +142,7 @@ class Round:
         return self.restart(machine)
 
     def empty(self, machine):
-        if machine is self.best or not self.once(machine, "empty"):
+        if (machine is self.best and self.keeps) or not self.once(machine, "empty"):
             return False
         self.fleet.stop([machine])
         self.discard(machine)
@@ -225,6 +229,7 @@ class Round:
     def restore_from(self, backup, keys, *flags):
         members, restored = self.fleet.members(), {}
         for member in members:
+            self.check_deletion(member, keys)
             member.peers, member.token = members, f"advised{len(self.tried)}"
             command = recoveries.restore_command(member, (), recoveries.STAGE, backup)
             if not programs.run(*command, *flags):
@@ -248,25 +253,29 @@ class Round:
         return programs.run(programs.ours("etcd-utl"), "snapshot", "save", RESCUED, *flags,
                             *machine.places())
 
+    def is_most_recent(self, machine):
+        return self.best and visible(self.best) & self.survey.owed <= visible(machine)
+
     def rescue(self, machine):
         """Without its damaged row, a key may have its former value."""
-        if not self.best or not self.stops_for_restore(machine, "rescue"):
+        if not self.is_most_recent(machine) or not self.stops_for_restore(machine, "rescue"):
             return False
         if not self.save(machine, "--skip-damaged"):
             raise Violation("advice", f"the advised rescue of {machine} fails")
         self.fleet.unchecked_rows |= self.fleet.damaged_rows
-        return self.restore_from(RESCUED, visible(self.best))
+        return self.restore_from(RESCUED, visible(machine))
 
     def restore_store(self, machine):
-        return self.best and self.stops_for_restore(machine, "restore-store") and \
-            self.restore_from(f"{machine.data}/member/snap/db", visible(self.best),
+        return self.is_most_recent(machine) and \
+            self.stops_for_restore(machine, "restore-store") and \
+            self.restore_from(f"{machine.data}/member/snap/db", visible(machine),
                               "--skip-hash-check")
 
     def restore(self, machine):
-        """Prefers a new backup of the best copy to the story's own."""
+        """With `keep`, it prefers a new backup of the best copy to the story's own."""
         if not self.stops_for_restore(machine, "restore"):
             return False
-        if self.best and self.save(self.best):
+        if self.keeps and self.best and self.save(self.best):
             return self.restore_from(RESCUED, visible(self.best))
         return self.restore_from(recoveries.BACKUP, {ORIGIN})
 

@@ -31,8 +31,11 @@ def is_due(steps):
     return {"upstream", "etcdutl"} & story.options_of(steps)
 
 
-def use(fleet):
-    """Every member must serve. They leave their supervisor, so this is the end of the story."""
+def use(fleet, earlier):
+    """Every member must serve. They leave their supervisor, so this is the end of the story.
+
+    `earlier` has the versions with which the steps have left them; upstream's takes over again.
+    """
     machines = fleet.members()
     if "auth" in fleet.options:
         fleet.clock.wait(lambda: machines[0].api().call("auth/disable"), fleet.patience_s)
@@ -40,8 +43,13 @@ def use(fleet):
     kind = SecurePeers if "tls" in fleet.options else Cluster
     cluster = kind(os.path.abspath("aftermath"), "--bcrypt-cost=4", size=len(machines))
     for member, machine in zip(cluster.members, machines):
-        member.name, member.data, member.flags = machine.name, machine.data, machine.places()
+        member.name, member.data = machine.name, machine.data
+        member.flags = (*member.flags, *machine.places())
         member.peer_port = member.advertised_port = machine.port + 1
+        if earlier.get(machine) == "upstream":
+            member.program = programs.ETCD_PEER
+            if not machine.convert_for_upstream():
+                raise Violation("tool", f"the store of {machine} cannot be converted for upstream")
     try:
         go_on(cluster.start(), programs.ETCD_PEER)
     except AssertionError as error:

@@ -31,8 +31,7 @@ def act(now, may_advise, taken):
     return now.finish_changes() or steps or (may_advise and now.leave_strays())
 
 
-def conclude(fleet, may_advise):
-    """Returns the advice that was followed, or raises a Violation."""
+def settle(fleet, may_advise):
     clock, taken, tried, states, rounds = fleet.clock, [], set(), [None], 0
     since, others, steady_since = clock.now, None, clock.now
     while True:
@@ -62,3 +61,17 @@ def conclude(fleet, may_advise):
             raise Violation("stuck", f"the wanted data is not served at {stuck}, " + (
                 f"after the advice {taken}" if may_advise else "and no advice should be needed"))
         clock.let_pass(1)
+
+
+def conclude(fleet):
+    """Returns the advice that was followed, or raises a Violation.
+
+    Members may serve on from memory what no start would accept, so all are restarted once.
+    """
+    taken = settle(fleet, fleet.may_advise)
+    note("all serve, and are restarted")
+    fleet.stop(fleet.members())
+    fleet.start(fleet.members())
+    fleet.rest()
+    settle(fleet, may_advise=False)
+    return taken

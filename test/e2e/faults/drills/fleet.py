@@ -23,8 +23,8 @@ def note(*words):
 
 
 class Fleet:
-    def __init__(self, options, patience_s):
-        self.options, self.patience_s = options, patience_s
+    def __init__(self, options, may_advise, patience_s):
+        self.options, self.may_advise, self.patience_s = options, may_advise, patience_s
         self.clock, self.machines, self.clients = Clock(), [], {}
         self.ledger = Ledger(self.machines)
         self.done = []  # the verbs that have taken effect, in order

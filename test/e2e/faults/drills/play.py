@@ -21,7 +21,6 @@ import volume
 from clients import ORIGIN
 from fleet import Fleet, Violation, note
 from copies import visible
-from supervised import TESTED
 from survey import Survey
 
 ACTIONS = {action.__name__: action for action in (
@@ -96,8 +95,6 @@ def end_causes(fleet):
     fleet.stop(displaced)
     mishaps.mount(fleet, fleet.members(), ())
     fleet.start(fleet.members())
-    recoveries.upgrade(fleet, [m for m in fleet.members() if m.version not in TESTED], ())
-    fleet.rest(1)
 
 
 def abort(failure):
@@ -113,16 +110,17 @@ def main(text, mode, patience_s):
     os.mkdir("volumes")
     volume.mount("-t", "tmpfs", "tmpfs", "volumes")
     steps = story.parse(text)
-    fleet = Fleet(steps[0].options, float(patience_s))
+    fleet = Fleet(steps[0].options, mode == "advised", float(patience_s))
     note("story:", text)
     try:
         prepare(fleet, steps)
         for step in steps[1:]:
             perform(fleet, step)
         end_causes(fleet)
-        taken = ending.conclude(fleet, may_advise=mode == "advised")
+        earlier = recoveries.end_rollbacks(fleet)
+        taken = ending.conclude(fleet)
         if aftermath.is_due(steps):
-            aftermath.use(fleet)
+            aftermath.use(fleet, earlier)
         codes = dict.fromkeys(step.split()[0] for step in taken)
         verdict = "", f"all serve after the advice {', '.join(codes)}" if taken else "all serve"
     except Violation as violation:

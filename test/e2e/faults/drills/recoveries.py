@@ -95,6 +95,8 @@ def switch(fleet, machines, version):
             fleet.ledger.take_stock()  # what the conversion has lost is not upstream's fault
             machine.version = version
             machine.suffered.add(version)
+        elif not fleet.may_advise and founding.has_data(machine):
+            raise Violation("tool", f"the store of {machine} cannot be converted for upstream")
         machine.start()
         if machine is not machines[-1]:
             fleet.rest()
@@ -106,3 +108,23 @@ def upgrade(fleet, machines, _options):
 
 def rollback(fleet, machines, options):
     switch(fleet, machines, next((option for option in options if option != "hasty"), "format1"))
+
+
+def end_rollbacks(fleet):
+    """Gives all members the program under test, since only that logs advice.
+
+    Returns the versions that they had. After correct steps, those must serve first.
+    """
+    earlier = {machine: machine.version for machine in fleet.members() if not machine.ours}
+    began = fleet.clock.now
+
+    def idle():
+        return [m for m in earlier if "rollback" in m.suffered
+                and fleet.clients[m].served_at <= began]
+
+    if not fleet.may_advise and not any(machine.unfinished for machine in fleet.machines) \
+            and not fleet.clock.wait(lambda: not idle(), fleet.patience_s):
+        raise Violation("stuck", f"the wanted data is not served at {idle()} after the rollback")
+    upgrade(fleet, list(earlier), ())
+    fleet.rest(1)
+    return earlier

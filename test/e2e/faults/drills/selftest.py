@@ -6,9 +6,10 @@ from unittest import mock
 import advice
 import judge
 import namespace
+import programs
 import story
 from generate import WEIGHTS, generate
-from harness import BIN, expect
+from harness import BIN, Skip, expect, expect_in
 from shrink import shrink
 
 MANUAL = os.path.join(os.path.dirname(__file__), "../../../../doc/troubleshooting.md")
@@ -20,6 +21,10 @@ def refusal(error, code):
     return f"""echo '{{"level":"fatal","error":"{error}","advice-code":"{code}"}}'; exit 1"""
 
 
+def without_a_wal(code):
+    return f"ls volumes/a/member/wal/*.wal || {{ {refusal('no WAL', code)}; }}"
+
+
 # The check, a story, members, and shell commands to run before each of their starts but the first.
 PLANTED = [
     ("lost", "found a; stop a", "a", "mv volumes/a/member volumes/a/aside"),
@@ -28,7 +33,7 @@ PLANTED = [
     ("stuck", "found a; stop a", "a", "exit 1"),
     ("split", "found a b c; stop a", "a", GO_ASTRAY),
     # A step waits only briefly for a member to serve; the further starts prolong that.
-    ("split", "found a b c; stop a; " + "start a; " * 8 + "stop a", "a",
+    ("split", "found a b c; stop a; " + "start a; " * 60 + "stop a", "a",
      f"mkdir once 2>/dev/null && {GO_ASTRAY}"),
     # Correct steps need no advice, however good it is.
     ("stuck", "found a b c; restore a b c +token", "a b c",
@@ -38,7 +43,19 @@ PLANTED = [
     ("advice", "grow a b c +rejoin; rewind a", "a", refusal("has lost data", "replace,rejoin")),
     ("stuck", "found a b c; wipe c", "c", refusal("has already been bootstrapped", "restart")),
     ("destroyed", "found a b c; start a; stop c; restore a b", "c", refusal("mismatch", "replace")),
+    ("destroyed", "found a; copy a +no-wal", "a", without_a_wal("restore")),
+    ("destroyed", "grow a; copy a +no-wal", "a", without_a_wal("empty,restore-store")),
+    # The members serve, but their next start will be refused.
+    ("stuck", "found a; kill a; start a", "a", "mkdir once 2>/dev/null || exit 1"),
+    # The writes since the backup are only at b and c, which give no advice.
+    ("stuck", "found a b c; stop a; start b; stop b c; rewind a", "a b c",
+     f"[ $name = a ] || exit 1; {refusal('damaged', 'keep,rescue')}"),
 ]
+# The check, a program, the arguments with which it fails, and words of the verdict. `etcd` is
+# upstream's server.
+FAILED_ROLLBACKS = [("tool", "etcd-utl", "migrate", "cannot be converted"),
+                    ("stuck", "etcd", "--name=a", "after the rollback"),
+                    ("handover", "etcd", "--name a", "a ended with 1")]
 
 
 def seeds_give_every_step_and_can_be_replayed(_folder):
@@ -79,18 +96,34 @@ def the_operator_knows_the_codes_of_the_manual(_folder):
     expect(set(re.findall(r"`(.*?)`", "".join(cells))), {"wait", *advice.STEPS})
 
 
-def finds(folder, check, text, names, fault):
+def expect_failure(folder, check, text, program, prelude):
+    """Plays a story in which shell commands run before each start of one program."""
     namespace.require()
-    with open(f"{folder}/etcd-server", "w") as script:
-        script.write(f'#!/bin/sh\nfor name in {names}; do case "$*" in *--name=$name*)\n'
-                     f'mkdir started-$name 2>/dev/null || {{ {fault}; }}\nesac; done\n'
-                     f'exec "{os.path.abspath(BIN)}/etcd-server" "$@"\n')
-    os.chmod(script.name, 0o755)
-    for tool in ("etcd-ctl", "etcd-utl"):
-        os.symlink(os.path.abspath(f"{BIN}/{tool}"), f"{folder}/{tool}")
-    with mock.patch.object(judge, "BIN", folder):
+    real = {name: os.path.abspath(f"{BIN}/{name}")
+            for name in ("etcd-server", "etcd-ctl", "etcd-utl")} | {"etcd": programs.ETCD_PEER}
+    for name, path in real.items():
+        with open(f"{folder}/{name}", "w") as script:
+            script.write(f'#!/bin/sh\n{prelude if name == program else ""}\nexec "{path}" "$@"\n')
+        os.chmod(script.name, 0o755)
+    with mock.patch.object(judge, "BIN", folder), \
+            mock.patch.dict(os.environ, ETCD_PEER=f"{folder}/etcd"):
         verdict = judge.judge(story.parse(text), f"{folder}/story")
     expect(verdict.failed, check, verdict)
+    return verdict
+
+
+def finds(folder, check, text, names, fault):
+    expect_failure(folder, check, text, "etcd-server",
+                   f'for name in {names}; do case "$*" in *--name=$name*)\n'
+                   f'mkdir started-$name 2>/dev/null || {{ {fault}; }}\nesac; done')
+
+
+def finds_in_a_rollback(folder, check, program, arguments, words):
+    if not programs.ETCD_PEER:
+        raise Skip("ETCD_PEER does not name the program for +upstream")
+    verdict = expect_failure(folder, check, "found a; rollback a +upstream", program,
+                             f'case "$*" in *"{arguments}"*) exit 1; esac')
+    expect_in(words, verdict.summary)
 
 
 def add(tap):
@@ -98,4 +131,8 @@ def add(tap):
                  only_mishaps_allow_advice, the_operator_knows_the_codes_of_the_manual):
         tap.case(case.__name__.replace("_", " "), case)
     for planted in PLANTED:
-        tap.long_case(f"the check `{planted[0]}` finds a fault in `{planted[1]}`", finds, *planted)
+        brief = "; ".join(dict.fromkeys(planted[1].split("; ")))
+        tap.long_case(f"the check `{planted[0]}` finds a fault in `{brief}`", finds, *planted)
+    for planted in FAILED_ROLLBACKS:
+        tap.long_case(f"the check `{planted[0]}` finds a fault in a rollback", finds_in_a_rollback,
+                      *planted)
