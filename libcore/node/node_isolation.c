@@ -46,8 +46,12 @@ enum {
     /* In holds. */
     RETURNS_WITHIN = 4,
     CIRCLES_WITHIN = 12, /* without a leader anywhere, each endpoint holds the call in turn */
-    STAYS_AFTER = 25     /* some 20 tries in a row, which a client with a choice does not make */
+    STAYS_AFTER = 25     /* some 15 tries in a row, which a client with a choice does not make */
 };
+
+/* With one endpoint, Go's client pauses for 25 ms, give or take a tenth, before every try. With
+ * more, it skips at least every other pause (roundRobinQuorumBackoff). */
+enum { PAUSE_NS_MIN = 20 * 1000 * 1000, PAUSE_NS_MAX = 42 * 1000 * 1000, RETURNS_MAX = 8 };
 
 static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t now_ns)
 {
@@ -66,16 +70,25 @@ static struct node_retry *slot_of(struct node_retries *r, uint64_t call, int64_t
 static bool nudge(struct node_retry *slot, int64_t now_ns, int64_t hold_ns)
 {
     enum { NUDGES_MAX = 4 };
-    if (slot->nudges == NUDGES_MAX) return false;
+    if (!slot->hasty || slot->nudges == NUDGES_MAX) return false;
     if (now_ns - slot->first_ns < STAYS_AFTER * hold_ns / 2) return false;
     slot->nudges++;
     return true;
 }
 
-static enum node_try judge_try(struct node_retry *slot, int64_t now_ns, int64_t hold_ns)
+/* Each hold at a slow member is lost to a client that has to be served there in the end. */
+static enum node_try judge_try(struct node_retry *slot, bool slow, int64_t now_ns, int64_t hold_ns)
 {
+    slot->hasty |= now_ns < slot->back_from_ns;
+    const bool paced = slow && !slot->hasty && now_ns < slot->back_until_ns;
+    if (paced && slot->returns < RETURNS_MAX) slot->returns++;
+    if (slot->returns == RETURNS_MAX) return NODE_TRY_STAYS;
     if (now_ns - slot->first_ns >= STAYS_AFTER * hold_ns) return NODE_TRY_STAYS;
-    return nudge(slot, now_ns, hold_ns) ? NODE_TRY_REFUSED : NODE_TRY_HELD;
+    if (nudge(slot, now_ns, hold_ns)) return NODE_TRY_REFUSED;
+    const int64_t held_ns = paced ? 0 : hold_ns;
+    slot->back_from_ns = now_ns + held_ns + PAUSE_NS_MIN;
+    slot->back_until_ns = now_ns + held_ns + held_ns / 4 + PAUSE_NS_MAX;
+    return paced ? NODE_TRY_REFUSED : NODE_TRY_HELD;
 }
 
 enum node_try node_retry(struct node_retries *r, struct node_isolation i, uint64_t call,
@@ -86,12 +99,12 @@ enum node_try node_retry(struct node_retries *r, struct node_isolation i, uint64
     if (slot != NULL && slot->until_ns > now_ns) return NODE_TRY_STAYS;
     slot = slot_of(r, call, now_ns);
     if (slot == NULL) return i.others_led ? NODE_TRY_HELD : NODE_TRY_STAYS;
-    const enum node_try verdict = judge_try(slot, now_ns, hold_ns);
+    const enum node_try verdict = judge_try(slot, i.slow, now_ns, hold_ns);
     const bool stays = verdict == NODE_TRY_STAYS;
     const int64_t gap_ns = (i.others_led ? RETURNS_WITHIN : CIRCLES_WITHIN) * hold_ns;
     /* A read that stays may wait for two rounds before the next try. */
     slot->until_ns = now_ns + gap_ns + (stays ? 2 * timeout_ns : 0);
-    const bool has_no_choice = stays && i.others_led && !slot->inconclusive;
+    const bool has_no_choice = stays && i.others_led && !slot->inconclusive && !slot->hasty;
     slot->inconclusive |= stays || !i.others_led;
     slot = has_no_choice && client != 0 ? slot_of(r, client, now_ns) : NULL;
     if (slot != NULL) slot->until_ns = now_ns + 2 * timeout_ns;

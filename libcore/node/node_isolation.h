@@ -41,20 +41,23 @@ struct node_retries {
     struct node_retry {
         uint64_t call;
         int64_t first_ns, until_ns;
+        int64_t back_from_ns, back_until_ns; /* when a client with one endpoint would return */
+        uint8_t returns;                     /* within those times */
         uint8_t nudges;    /* refusals without a hold, to change its place in the round robin */
+        bool hasty;        /* one try came sooner */
         bool inconclusive; /* it may have come back for want of a leader, or after a wait */
     } slots[NODE_RETRIES_MAX];
 };
 
 enum node_try {
     NODE_TRY_HELD,    /* a refusal is held for node_refusal_hold_ns(), or up to a quarter more */
-    NODE_TRY_REFUSED, /* it is sent at once, so that the client's next endpoint is another one */
+    NODE_TRY_REFUSED, /* it is sent at once, to learn sooner whether the client has a choice */
     NODE_TRY_STAYS    /* the call waits here like any other client's */
 };
 
 /* Notes a try of `call`, a hash that all its tries share, and returns what becomes of it. A call
  * that keeps coming back stays. So does one that finds no slot, unless the others have a leader.
- * If it kept coming back although they had one, its client has no other member:
+ * If it kept coming back although they had one, and never hastily, its client has no other member:
  * for a while, all calls with the same hash `client`, if not 0, then stay at once. */
 enum node_try node_retry(struct node_retries *r, struct node_isolation i, uint64_t call,
                          uint64_t client, int64_t now_ns, int64_t timeout_ns);

@@ -7,8 +7,9 @@
 enum {
     TIMEOUT_US = 7 * WORLD_S, /* of a request, with the default timing */
     PAUSE_US = 25 * WORLD_MS,
-    TRIES_MAX = 24,       /* of the client's 100, so that the others outlast an election */
-    CHANCE_TRIES_MAX = 12 /* in a row at one member, for a client that has others */
+    TRIES_MAX = 20,        /* of the client's 100, so that the others outlast an election */
+    CHANCE_TRIES_MAX = 12, /* in a row at one member, for a client that has others */
+    LOST_US_MAX = 400 * WORLD_MS
 };
 
 struct retrier {
@@ -19,6 +20,7 @@ struct retrier {
 
     /* Of the present call. */
     uint64_t call;
+    int64_t sent_us;
     uint32_t tries;
     bool led; /* the others had a leader at each try */
 };
@@ -31,9 +33,13 @@ static void violate(const struct retrier *r, const char *what)
 static void check_try(const struct retrier *r, enum node_try fate)
 {
     const struct sim *s = r->host->sim;
+    const bool hears_leader = !s->net.cut[s->lasting.subject][r->host->id];
     if (fate == NODE_TRY_STAYS && r->endpoints > 1) violate(r, "keeps a client that has a choice");
     if (fate == NODE_TRY_STAYS || r->endpoints > 1) return;
+    if (fate == NODE_TRY_REFUSED && !hears_leader) violate(r, "does not hold a refusal");
     if (r->tries >= TRIES_MAX) violate(r, "uses up the tries of a client with one endpoint");
+    if (hears_leader && s->world.now_us - r->sent_us > LOST_US_MAX)
+        violate(r, "is slow, and delays a client with one endpoint further");
     if (s->world.now_us < r->known_until_us) violate(r, "forgets that a client has one endpoint");
 }
 
@@ -59,6 +65,7 @@ static void try_once(void *arg, uint64_t life, void *payload)
     if (!i.isolated) return;
     if (r->tries++ == 0) {
         r->call = prng_next(&w->prng);
+        r->sent_us = w->now_us;
         r->led = true;
     }
     r->led &= i.others_led;

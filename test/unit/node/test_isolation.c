@@ -173,9 +173,11 @@ static void a_client_that_has_shown_to_have_no_choice_stays_for_a_while(void **s
     for (int64_t i = 0; i <= 25; i++) {
         (void)stays(&r, left_out, 1, 100, i * 100 * ms, timeout_ns);
         (void)stays(&r, i < 10 ? ALONE : left_out, 2, 200, i * 100 * ms, timeout_ns);
+        (void)stays(&r, left_out, 3, 300, (i * 100 - i % 2 * 25) * ms, timeout_ns); /* hasty */
     }
     assert_true(stays(&r, left_out, 4, 100, 2600 * ms, timeout_ns));
     assert_false(stays(&r, left_out, 5, 200, 2600 * ms, timeout_ns));
+    assert_false(stays(&r, left_out, 6, 300, 2600 * ms, timeout_ns));
     assert_false(stays(&r, left_out, 7, 100, 1800 * ms + 2 * timeout_ns, timeout_ns));
 }
 

@@ -212,16 +212,28 @@ static void a_call_that_keeps_coming_back_waits_here(void **state)
 {
     isolate(ISOLATED);
     for (int tries = 0; tries < 100; tries++) {
-        const struct call *c = start(DELETE, GO, KEY);
+        (void)start(DELETE, GO, KEY);
         const bool moves = w.asked->waiter.moves;
-        const bool nudged = tries >= 10 && tries < 14;
-        assert_int_equal(moves, tries < 22);
+        assert_int_equal(moves, tries < 19);
         answer(moves ? E_STEPPED_ASIDE : E_DEADLINE_EXCEEDED);
-        if (moves) assert_string_equal(c->text, nudged ? "there is no connection available" : "");
-        pass_ms(25 + (!moves ? 100 * HOLD_MS : nudged ? 0 : HOLD_MS));
+        pass_ms(25 + (moves ? HOLD_MS : 100 * HOLD_MS));
     }
     (void)start(DELETE, GO, "\n\1z");
     assert_true(w.asked->waiter.moves);
+    answer(E_STOPPED);
+}
+
+static void a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint(void **state)
+{
+    isolate((struct node_isolation){.isolated = true, .slow = true});
+    for (int tries = 0; tries < 8; tries++) {
+        const struct call *c = start(DELETE, GO, KEY);
+        answer(E_STEPPED_ASIDE);
+        assert_string_equal(c->text, tries == 0 ? "" : "there is no connection available");
+        pass_ms(25 + (tries == 0 ? HOLD_MS : 0));
+    }
+    (void)start(DELETE, GO, KEY);
+    assert_false(w.asked->waiter.moves);
     answer(E_STOPPED);
 }
 
@@ -366,6 +378,7 @@ int main(void)
         CASE(a_write_that_raft_has_had_is_not_repeated),
         CASE(other_clients_do_not_move),
         CASE(a_call_that_keeps_coming_back_waits_here),
+        CASE(a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint),
         CASE(every_stream_that_requires_a_leader_ends_without_one),
         CASE(renewals_move_unless_the_leader_answers_them),
         CASE(renewals_with_a_token_stay_while_a_leader_is_known),
