@@ -160,6 +160,9 @@ void server__on_signal(void *arg, int signum)
 
 static const char *const removed = "the member has been permanently removed from the cluster";
 static const char *const advice = "data-dir used by this member must be removed";
+/* A member that --force-new-cluster has removed may have writes that the others lack. */
+static const char *const keep = "move the directory away instead of deleting it, since it may hold "
+                                "writes that the cluster lacks";
 
 int server__removed_error(struct server *s, struct errmsg *em)
 {
@@ -168,9 +171,9 @@ int server__removed_error(struct server *s, struct errmsg *em)
                              ? "if it is to begin a restored or new cluster, stop the members of "
                                "the old one; otherwise "
                              : "";
-    server__advise(s, "replace");
-    errmsg_set(em, "%s; %sthe %s (%s) before `etcd-ctl member add` can bring it back", removed,
-               unless, advice, s->config->data_dir);
+    server__advise(s, "keep,replace");
+    errmsg_set(em, "%s; %sthe %s (%s) before `etcd-ctl member add` can bring it back; %s", removed,
+               unless, advice, s->config->data_dir, keep);
     return E_IO;
 }
 
@@ -192,7 +195,7 @@ void server__removal_tick(struct server *s)
                                  (int64_t)s->config->election_timeout * 1000000)) {
         LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
         LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir),
-            LOGF_STR("advice-code", "replace"));
+            LOGF_STR("advice", keep), LOGF_STR("advice-code", "keep,replace"));
         begin_drain(s);
     } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
         s->control.removal_logged = true;
