@@ -180,7 +180,7 @@ static void update(raft_index index, const char *json)
 static void so_are_names_and_urls_that_upstream_cannot_use(void **state)
 {
     enum { PUT = 4, USER_DELETE = 1101, ROLE_ADD = 1200, ROLE_DELETE = 1201 };
-    update(1, "{\"peerURLs\":[\" HTTP://a:1\\n\"]}");
+    update(1, "{\"peerURLs\":[\"HTTP://a:1\"]}");
     named(2, PUT, 0xfc, 1);
     named(3, ROLE_DELETE, 0, AUTH_NAME_BYTES_MAX);
     named(4, ROLE_ADD, 'a', AUTH_NAME_BYTES_MAX + 1);
@@ -189,7 +189,8 @@ static void so_are_names_and_urls_that_upstream_cannot_use(void **state)
     named(6, USER_DELETE, 'a', AUTH_NAME_BYTES_MAX + 1);
     named(7, ROLE_ADD, 0xfc, 1);
     update(8, "{\"peerURLs\":[\"http://a:1\",\"http://[127.0.0.1]:1\"]}");
-    for (raft_index index = 5; index <= 8; index++)
+    update(9, "{\"peerURLs\":[\" http://a:1\\n\"]}");
+    for (raft_index index = 5; index <= 9; index++)
         assert_int_equal(hazard_at("3.7.0", index), index);
 }
 

@@ -295,10 +295,17 @@ static void memory_fails_at_each_allocation(void **state)
     end(&w);
 }
 
-static int no_read(void *arg, struct disk_file *f, uint64_t offset, void *data, size_t len,
-                   size_t *got)
+static struct {
+    const struct disk *disk;
+    size_t bytes;
+} counted;
+
+static int counted_read(void *arg, struct disk_file *f, uint64_t offset, void *data, size_t len,
+                        size_t *got)
 {
-    return E_IO;
+    int rc = counted.disk->read(arg, f, offset, data, len, got);
+    if (rc == 0) counted.bytes += *got;
+    return rc;
 }
 
 /* A closed log of several segments: 200 entries, snapshots at 50 and 120. */
@@ -329,7 +336,7 @@ static void open_and_append(struct world *w, struct wal_survey *s)
     assert_int_equal(found_behind(w, 120, 1), 85);
 }
 
-static void after_a_right_guess_nothing_is_read_again(void **state)
+static void after_a_right_guess_only_the_last_segment_is_read_again(void **state)
 {
     struct world w;
     struct wal_survey s;
@@ -340,8 +347,10 @@ static void after_a_right_guess_nothing_is_read_again(void **state)
     size_t changes = simdisk_op_count(w.disk);
     assert_int_equal(wal_survey(&o, DIR, &(struct wal_snapshot){120, 1}, &s, &w.em), 0);
     assert_int_equal(simdisk_op_count(w.disk), changes);
-    disk.read = no_read;
+    counted.disk = w.o.disk;
+    disk.read = counted_read;
     open_and_append(&w, &s);
+    assert_in_range(counted.bytes, 0, w.o.segment_bytes); /* its end is rewritten */
     end(&w);
 }
 
@@ -404,7 +413,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_slow_survey_tells_how_far_it_is),
-        cmocka_unit_test(after_a_right_guess_nothing_is_read_again),
+        cmocka_unit_test(after_a_right_guess_only_the_last_segment_is_read_again),
         cmocka_unit_test(a_wrong_guess_does_no_harm),
         cmocka_unit_test(nobody_writes_between_a_survey_and_its_opening),
         cmocka_unit_test(an_overwritten_tail_is_gone_behind_a_later_snapshot),
