@@ -99,7 +99,7 @@ def a_waiter_that_disconnects_leaves_no_key(folder):
     await_watchers(m, 0)
 
 
-def a_repeat_keeps_its_place_and_is_withdrawn_in_its_turn(folder):
+def a_repeat_outlasts_the_first_call_and_is_withdrawn_in_its_turn(folder):
     m = Member(folder).start()
     owner = acquire(m)
     for route in ("lock/lock", "election/campaign"):
@@ -108,9 +108,9 @@ def a_repeat_keeps_its_place_and_is_withdrawn_in_its_turn(folder):
         repeat = send(m, route, {"name": NAME, "lease": lease})
         await_watchers(m, 6)
         first.close()
+        again = [key_of(owner), key_of(last), key_of(lease)]
+        until(lambda queue=again: keys(m, "l") == queue, "the repeat joins the queue again")
         await_watchers(m, 4)
-        put(m, "barrier", "")
-        expect(keys(m, "l"), [key_of(owner), key_of(lease), key_of(last)])
         repeat.close()
         last_conn.close()
         until(lambda: keys(m, "l") == [key_of(owner)], "only the owner's key")
@@ -186,7 +186,7 @@ def add(tap):
         a_waiter_whose_lease_ends_is_never_granted_the_lock,
         a_waiter_that_loses_its_key_with_the_owner_is_not_granted_the_lock,
         a_waiter_that_disconnects_leaves_no_key,
-        a_repeat_keeps_its_place_and_is_withdrawn_in_its_turn,
+        a_repeat_outlasts_the_first_call_and_is_withdrawn_in_its_turn,
         a_member_with_waiters_stops,
         a_release_wakes_one_of_a_thousand_waiters,
         an_election_is_won_proclaimed_observed_and_resigned,
