@@ -246,8 +246,9 @@ check: deps
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
+	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
 	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) \
-	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS),--not-run "golden=$(NO_GOLDEN)") \
+	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS)) \
 	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)))
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
