@@ -225,7 +225,7 @@ def upstream_crashes_at_blanks_and_we_take_over(folder, variable):
         member.kill()
         member.program = os.path.join(BIN, "etcd-server")
     cluster.start()[0].insist("member", "update", first.hex_id, f"--peer-urls={first.peer_url}")
-    go_on(cluster, upstream(variable))
+    go_on(cluster, upstream())  # our members have raised the cluster to 3.7
 
 
 def a_host_name_that_is_not_ascii(folder, variable=None):
