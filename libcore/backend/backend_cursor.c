@@ -164,19 +164,6 @@ void backend__cursor_close(struct backend_cursor *c)
 
 /* --- rows ------------------------------------------------------------------------------------- */
 
-int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
-{
-    ASSERT(c->read->cursor_count > 0);
-    if (key.len == 0 && c->rows.reader.table == TABLE_KEY && c->extents == NULL)
-        c->extents = alloc_zero(&c->read->store->alloc, sizeof *c->extents); /* may be NULL */
-    return row_cursor_give(&c->rows, row_cursor_seek(&c->rows, key), k, v);
-}
-
-int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
-{
-    return row_cursor_give(&c->rows, row_cursor_next(&c->rows), k, v);
-}
-
 void backend__cursor_brief(struct backend_cursor *c, enum backend_need need,
                            const struct backend_brief **current)
 {
@@ -198,37 +185,87 @@ static int look_up(struct backend_read *r, enum table t, struct bytes key, enum 
     return rc;
 }
 
+/* Calling the store damaged halts the member, so a new transaction repeats the read first. */
 static void doubt_begin(struct backend_read *r, struct errmsg *doubt)
 {
     doubt->text[0] = '\0';
     r->doubt = doubt;
 }
 
-static bool is_intact_now(struct backend_lmdb *b, enum table t, struct bytes key)
+/* A look-up of `key`, or what `walk` has done since its seek. */
+struct reading {
+    enum table table;
+    struct bytes key;
+    const struct backend_cursor *walk;
+};
+
+/* A walk of a whole table goes on to the end, where the tally is checked. */
+static int walk_again(struct backend_read *fresh, const struct backend_cursor *was)
+{
+    struct backend_cursor *c = NULL;
+    int rc = backend__cursor_open(fresh, was->rows.reader.table, &c);
+    if (rc < 0) return rc;
+    c->rows.reader.want = was->rows.reader.want;
+    rc = row_cursor_seek(&c->rows, bytes_of(was->from, was->from_bytes));
+    for (uint64_t n = 0; rc == 0 && (was->from_bytes == 0 || n < was->steps); n++)
+        rc = row_cursor_next(&c->rows);
+    backend__cursor_close(c);
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
+static bool is_intact_now(struct backend_lmdb *b, struct reading what)
 {
     struct backend_read *fresh = NULL;
     struct backend_brief whole;
     struct errmsg ignored;
     if (backend__read_begin(b, &fresh, NULL) < 0) return false;
     doubt_begin(fresh, &ignored);
-    const int rc = look_up(fresh, t, key, ROW_WANT_VALUE, &whole);
+    const int rc = what.walk != NULL ? walk_again(fresh, what.walk)
+                                     : look_up(fresh, what.table, what.key, ROW_WANT_VALUE, &whole);
     fresh->doubt = NULL;
     fresh->met_damage = rc == E_CORRUPT;
     backend__read_end(fresh);
     return rc == 0;
 }
 
-/* Calling the store damaged halts the member, so a new transaction reads the row first. Returns
- * `rc`, or E_INTR in place of E_CORRUPT if the row is intact there. */
-static int doubt_end(struct backend_read *r, enum table t, struct bytes key, int rc)
+/* Returns `rc`, or E_INTR in place of E_CORRUPT if the new transaction meets no damage. */
+static inline int doubt_end(struct backend_read *r, struct reading what, int rc)
 {
     const struct errmsg *doubt = r->doubt;
     r->doubt = NULL;
     if (rc != E_CORRUPT || doubt->text[0] == '\0') return rc;
     r->met_damage = true;
-    if (is_intact_now(r->store, t, key)) return E_INTR;
+    if (is_intact_now(r->store, what)) return E_INTR;
     backend__read_damaged(r, doubt->text);
     return rc;
+}
+
+static inline int step_end(struct backend_cursor *c, int rc, struct bytes *k, struct bytes *v)
+{
+    rc = doubt_end(c->read, (struct reading){.walk = c}, rc);
+    if (rc == E_INTR) c->rows.end_rc = rc;
+    return row_cursor_give(&c->rows, rc, k, v);
+}
+
+int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
+{
+    struct errmsg doubt UNZEROED;
+    ASSERT(c->read->cursor_count > 0);
+    if (key.len == 0 && c->rows.reader.table == TABLE_KEY && c->extents == NULL)
+        c->extents = alloc_zero(&c->read->store->alloc, sizeof *c->extents); /* may be NULL */
+    c->from_bytes = key.len <= sizeof c->from ? key.len : 0;
+    if (c->from_bytes > 0) memcpy(c->from, key.data, key.len);
+    c->steps = 0;
+    doubt_begin(c->read, &doubt);
+    return step_end(c, row_cursor_seek(&c->rows, key), k, v);
+}
+
+int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
+{
+    struct errmsg doubt UNZEROED;
+    c->steps++;
+    doubt_begin(c->read, &doubt);
+    return step_end(c, row_cursor_next(&c->rows), k, v);
 }
 
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
@@ -238,7 +275,7 @@ int backend__get(struct backend_read *r, enum table t, struct bytes key, struct 
     doubt_begin(r, &doubt);
     int rc = look_up(r, t, key, ROW_WANT_VALUE, &whole);
     if (rc == 0) *value = whole.bytes;
-    return doubt_end(r, t, key, rc);
+    return doubt_end(r, (struct reading){t, key, NULL}, rc);
 }
 
 int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_need need,
@@ -246,7 +283,8 @@ int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_ne
 {
     struct errmsg doubt UNZEROED;
     doubt_begin(r, &doubt);
-    return doubt_end(r, TABLE_KEY, key, look_up(r, TABLE_KEY, key, row_want_of(need), out));
+    const int rc = look_up(r, TABLE_KEY, key, row_want_of(need), out);
+    return doubt_end(r, (struct reading){TABLE_KEY, key, NULL}, rc);
 }
 
 int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
@@ -260,5 +298,5 @@ int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
         start.bytes.len > READ_AHEAD_BLOCK_BYTES)
         read_ahead_whole(start.bytes.data, start.bytes.len);
     if (rc == 0) rc = row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
-    return doubt_end(r, TABLE_KEY, key, rc);
+    return doubt_end(r, (struct reading){TABLE_KEY, key, NULL}, rc);
 }

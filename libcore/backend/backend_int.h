@@ -34,6 +34,9 @@ struct backend_cursor {
     MDB_cursor *mdb;
     struct read_ahead ahead;
     struct extents *extents; /* while it scans all revisions; else NULL */
+    uint8_t from[32];        /* the key of the last seek; one that is longer counts as empty */
+    size_t from_bytes;
+    uint64_t steps; /* since that seek */
     struct row_cursor rows;
 };
 
@@ -53,7 +56,7 @@ struct backend_read {
     struct backend_cursor **getter; /* of get() */
     uint32_t bound;       /* getters that belong to the present transaction: bits 1 << enum table */
     bool met_damage;      /* LMDB may then refuse all further look-ups of this transaction */
-    struct errmsg *doubt; /* during a look-up: takes the damage, which is not reported yet */
+    struct errmsg *doubt; /* during a read: takes the damage, which is not reported yet */
     struct errmsg *fault; /* the first damage that this transaction has met, or NULL */
 };
 

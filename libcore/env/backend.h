@@ -101,9 +101,9 @@ struct backend {
     /* E_BUSY: too many read transactions at once, try later; E_NOMEM. */
     int (*read_begin)(void *arg, struct backend_read **out, struct errmsg *em);
     void (*read_end)(struct backend_read *r);
-    /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_NOMEM. `*value` is valid until
-     * read_end(), but one of TABLE_KEY, which may have been decompressed, only until the
-     * transaction's next look-up. */
+    /* E_NOTFOUND when absent; E_CORRUPT the row is damaged; E_INTR only in this transaction;
+     * E_NOMEM. `*value` is valid until read_end(), but one of TABLE_KEY, which may have been
+     * decompressed, only until the transaction's next look-up. */
     int (*get)(struct backend_read *r, enum table t, struct bytes key, struct bytes *value);
     /* Cursors are closed before read_end(). */
     int (*cursor_open)(struct backend_read *r, enum table t, struct backend_cursor **out);

@@ -108,28 +108,13 @@ bool mvcc_history_narrow(struct mvcc_history *h, const struct map_bytes *keys)
     return h->narrow;
 }
 
-static int read_deletion(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
-                         struct errmsg *em)
-{
-    uint8_t key[REV_KEY_TOMB_BYTES];
-    const struct backend *b = v->m->backend;
-    if (mvcc__pair_find_tomb(v->pair, row->mod, row->sub, kv)) return 0;
-    int rc = mvcc__view_begin_read(v, em);
-    if (rc < 0) return rc;
-    rc = b->get(v->read, TABLE_KEY, mvcc__rev_key(row->mod, row->sub, true, key), kv);
-    if (rc != E_NOTFOUND) return rc < 0 ? backend_read_failed(b, v->read, rc, em) : 0;
-    errmsg_set(em, "the deletion %lld,%u is in the index but missing from the store",
-               (long long)row->mod, row->sub);
-    return E_CORRUPT;
-}
-
 int mvcc__history_next_listed(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em)
 {
     ASSERT(h->narrow);
     if (h->at == h->row_count) return E_NOTFOUND;
     const struct mvcc_row *row = &h->rows[h->at];
     struct mvcc_change c = {.main = row->mod, .sub = row->sub, .deletion = row->version == 0};
-    int rc = c.deletion ? read_deletion(h->v, row, &c.kv, em)
+    int rc = c.deletion ? mvcc__view_deletion(h->v, row, &c.kv, em)
                         : mvcc_view_brief(h->v, row, BACKEND_NEED_FIELDS, &c.brief, em);
     if (rc < 0) return rc;
     if (c.deletion) c.brief = backend_brief_of(c.kv);

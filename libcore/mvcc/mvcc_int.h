@@ -180,6 +180,9 @@ int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const stru
                      struct bytes *kv, struct errmsg *em);
 int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
                         enum backend_need need, struct backend_brief *out, struct errmsg *em);
+/* As mvcc_view_kv(), for the tombstone at the row's revision. */
+int mvcc__view_deletion(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
+                        struct errmsg *em);
 /* Begins the view's read transaction if there is none. Errors: E_INTR the pin is broken; of the backend. */
 int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em);
 /* mvcc_history_next() for a history that has been narrowed. */

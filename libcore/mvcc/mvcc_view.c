@@ -231,14 +231,15 @@ int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em)
 }
 
 /* Returns E_CORRUPT if a new transaction lacks the row too, and E_INTR if it has it. */
-static int look_again(const struct backend *b, const struct mvcc_row *row, struct errmsg *em)
+static int look_again(const struct backend *b, const struct mvcc_row *row, bool deletion,
+                      struct errmsg *em)
 {
     uint8_t key[REV_KEY_TOMB_BYTES];
     struct backend_read *fresh = NULL;
     struct backend_brief brief;
     int rc = b->read_begin(b->arg, &fresh, em);
     if (rc < 0) return rc;
-    rc = backend_get_brief(b, fresh, mvcc__rev_key(row->mod, row->sub, false, key),
+    rc = backend_get_brief(b, fresh, mvcc__rev_key(row->mod, row->sub, deletion, key),
                            BACKEND_NEED_FIELDS, &brief);
     if (rc == E_NOTFOUND) rc = E_CORRUPT;
     if (rc < 0) (void)backend_read_failed(b, fresh, rc, em);
@@ -251,10 +252,10 @@ static int look_again(const struct backend *b, const struct mvcc_row *row, struc
 
 /* A missing row may be the reader's fault, and calling the store damaged halts the member. */
 static int row_failed(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
-                      int rc, struct errmsg *em)
+                      bool deletion, int rc, struct errmsg *em)
 {
     if (rc != E_NOTFOUND) return backend_read_failed(b, r, rc, em);
-    rc = look_again(b, row, em);
+    rc = look_again(b, row, deletion, em);
     if (rc != E_CORRUPT) return rc;
     struct errmsg what;
     errmsg_set(&what, "revision %lld,%u is in the index but missing from the store",
@@ -269,7 +270,7 @@ int mvcc__backend_kv(const struct backend *b, struct backend_read *r, const stru
 {
     uint8_t key[REV_KEY_TOMB_BYTES];
     int rc = b->get(r, TABLE_KEY, mvcc__rev_key(row->mod, row->sub, false, key), kv);
-    return rc < 0 ? row_failed(b, r, row, rc, em) : 0;
+    return rc < 0 ? row_failed(b, r, row, false, rc, em) : 0;
 }
 
 int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const struct mvcc_row *row,
@@ -277,7 +278,7 @@ int mvcc__backend_brief(const struct backend *b, struct backend_read *r, const s
 {
     uint8_t key[REV_KEY_TOMB_BYTES];
     int rc = backend_get_brief(b, r, mvcc__rev_key(row->mod, row->sub, false, key), need, out);
-    return rc < 0 ? row_failed(b, r, row, rc, em) : 0;
+    return rc < 0 ? row_failed(b, r, row, false, rc, em) : 0;
 }
 
 int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
@@ -287,6 +288,18 @@ int mvcc_view_kv(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *
     if (mvcc__pair_find(v->pair, row->mod, row->sub, kv)) return 0;
     int rc = mvcc__view_begin_read(v, em);
     return rc < 0 ? rc : mvcc__backend_kv(v->m->backend, v->read, row, kv, em);
+}
+
+int mvcc__view_deletion(struct mvcc_view *v, const struct mvcc_row *row, struct bytes *kv,
+                        struct errmsg *em)
+{
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    const struct backend *b = v->m->backend;
+    if (mvcc__pair_find_tomb(v->pair, row->mod, row->sub, kv)) return 0;
+    int rc = mvcc__view_begin_read(v, em);
+    if (rc < 0) return rc;
+    rc = b->get(v->read, TABLE_KEY, mvcc__rev_key(row->mod, row->sub, true, key), kv);
+    return rc < 0 ? row_failed(b, v->read, row, true, rc, em) : 0;
 }
 
 int mvcc_view_brief(struct mvcc_view *v, const struct mvcc_row *row, enum backend_need need,
@@ -313,7 +326,7 @@ int mvcc_view_part(struct mvcc_view *v, const struct mvcc_row *row, size_t offse
     if (rc < 0) return rc;
     const struct backend *b = v->m->backend;
     rc = backend_get_part(b, v->read, mvcc__rev_key(row->mod, row->sub, false, key), offset, part);
-    return rc < 0 ? row_failed(b, v->read, row, rc, em) : 0;
+    return rc < 0 ? row_failed(b, v->read, row, false, rc, em) : 0;
 }
 
 /* An item that a view has seen alive stays in the index as long as the pin holds. */

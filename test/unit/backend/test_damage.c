@@ -215,6 +215,41 @@ static void a_row_is_read_in_a_new_transaction_before_it_counts_as_damage(void *
     sample_free(x);
 }
 
+static int walk_to_the_end(struct sample *x, struct backend_read *r, enum table t,
+                           struct bytes from)
+{
+    struct backend_cursor *c = NULL;
+    assert_int_equal(x->s.face.cursor_open(r, t, &c), 0);
+    int rc = x->s.face.seek(c, from, NULL, NULL);
+    while (rc == 0)
+        rc = x->s.face.next(c, NULL, NULL);
+    assert_int_equal(x->s.face.next(c, NULL, NULL), rc);
+    x->s.face.cursor_close(c);
+    return rc;
+}
+
+static void so_is_a_scan(void **state)
+{
+    struct sample *x = sample_new();
+    uint8_t key[17];
+    struct bytes value;
+    struct backend_read *old = read_begin(&x->s);
+    struct backend_tx *tx = tx_begin(&x->s);
+    both_put(&x->s, tx, &x->model, TABLE_META, bytes_str("other"), bytes_str("1"));
+    tx_commit(&x->s, tx);
+    assert_int_equal(x->s.face.get(old, TABLE_META, bytes_str("row"), &value), 0);
+    const uint8_t *map = backend__map_around(x->s.lmdb->env, value.data).data;
+    file_patch(x->s.path, (size_t)(value.data - map), bytes_str("!"));
+    assert_int_equal(walk_to_the_end(x, old, TABLE_META, BYTES_EMPTY), E_INTR);
+    assert_int_equal(walk_to_the_end(x, old, TABLE_META, bytes_str("row")), E_INTR);
+    assert_string_equal(x->s.damage.text, "");
+    damage_revision_12(x);
+    assert_int_equal(walk_to_the_end(x, old, TABLE_KEY, revision(key, 5, 0)), E_CORRUPT);
+    expect_text_in(&x->s.damage, "checksum mismatch");
+    x->s.face.read_end(old);
+    sample_free(x);
+}
+
 /* Returns the record of table meta in the file after `commit`. */
 static uint8_t *meta_record(struct sample *x, size_t commit)
 {
@@ -286,6 +321,7 @@ int main(void)
         cmocka_unit_test(no_stale_page_gives_a_wrong_value),
         cmocka_unit_test(a_read_names_file_table_revision_and_key),
         cmocka_unit_test(a_row_is_read_in_a_new_transaction_before_it_counts_as_damage),
+        cmocka_unit_test(so_is_a_scan),
         cmocka_unit_test(a_scan_notices_an_older_row_with_a_valid_checksum),
         cmocka_unit_test(a_defragmentation_does_not_launder_a_row),
         cmocka_unit_test(nor_one_that_was_committed_meanwhile),

@@ -1,4 +1,5 @@
 /* Behaviour by behaviour: entries, revisions, ranges, runs, history. */
+#include "mvcc/mvcc_int.h"
 #include "mvcc_kit.h"
 #include "test_heap.h"
 
@@ -495,6 +496,11 @@ static void a_row_is_read_again_before_the_store_is_called_damaged(void **state)
     assert_int_equal(mvcc_write_kv(k->m, &missing, true, &kv, &k->em), E_CORRUPT);
     assert_int_equal(damage_reports, 1);
     kit_seal(k);
+    struct mvcc_view v;
+    assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
+    assert_int_equal(mvcc__view_deletion(&v, &stored, &kv, &k->em), E_CORRUPT);
+    assert_int_equal(damage_reports, 2);
+    mvcc_view_close(&v);
 }
 
 static void many_views_pin_at_once(void **state)
