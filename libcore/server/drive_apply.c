@@ -360,7 +360,10 @@ static bool give(struct server *s, struct node_apply_output *o, struct loop_batc
     case NODE_APPLY_ASK_LEARNER: server__ask_learner(s, o->u.peer.id); break;
     case NODE_APPLY_ASK_VERSIONS: server__ask_versions(s, o->u.members); break;
     case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;
-    case NODE_APPLY_READY: loop_post(s->control.loop, &s->control.ready_task); break;
+    case NODE_APPLY_READY:
+        auth_live_drop_logins(s->auth.shared.live, s->auth.replayed_index);
+        loop_post(s->control.loop, &s->control.ready_task);
+        break;
     case NODE_APPLY_REMOVED: atomic_store(&s->peers.removed, true); break;
     case NODE_APPLY_STOPPED: loop_post(s->control.loop, &s->control.stopped_task); break;
     case NODE_APPLY_FATAL: server__fatal(s, o->u.fatal); return true;

@@ -41,6 +41,20 @@ def an_unused_token_expires(folder):
         until(lambda: api.range("a").status == BAD_TOKEN, "the token expires", pause_s=1.1)
 
 
+def a_replayed_login_gives_no_token(folder):
+    """After a kill the login is only in the WAL, and so is everything once the store is lost."""
+    with secured(folder, "--backend-batch-interval=1h") as (member, api):
+        token = api.login("alice")
+    for loses_store in (False, True):
+        member.kill()
+        if loses_store:
+            os.unlink(f"{member.data}/member/snap/db")
+        with Api(member.start()) as api:
+            expect(api.range("a", token=token).status, BAD_TOKEN)
+            token = api.login("alice")
+            expect(api.range("a", token=token).status, OK)
+
+
 def passwords_at_the_edges(folder):
     with secured(folder) as (_, api):
         for user, password in (("long", "p" * 72), ("empty", ""), ("accents", "pässwörd✓")):
@@ -219,7 +233,8 @@ def register(tap):
     for case in (tokens_end_with_their_cause, an_unused_token_expires, passwords_at_the_edges,
                  both_kinds_of_hash_verify, bad_flags_are_refused, no_secret_is_shown,
                  denials_and_changes_are_logged, the_common_name_is_the_user,
-                 a_watch_is_checked_at_creation_only, renewals_need_the_keys):
+                 a_watch_is_checked_at_creation_only, renewals_need_the_keys,
+                 a_replayed_login_gives_no_token):
         tap.case("logins: " + case.__name__.replace("_", " "), case)
     tap.case("logins: a login overtakes wrong ones", a_login_overtakes_wrong_ones, 32)
     # A flood is hashed at the lowest priority, which is slow on a busy machine.
