@@ -328,6 +328,7 @@ static void judge_quota(struct apply *a)
 {
     if (!a->over_quota || a->answer < 0) return;
     a->answer = E_QUOTA;
+    if (a->result != NULL) a->result->over_quota = true;
     a->out->raise_nospace = !alarm_has(a->alarms, ALARM_NOSPACE);
     if (a->out->raise_nospace) {
         LOG(a->config.log, LOG_WARN, "message exceeded backend quota; raising alarm",

@@ -57,6 +57,7 @@ struct rpc_audit {
     bool asking;              /* a wait that may change something is out */
     bool acted;               /* such a wait has come back */
     bool applied;             /* with a result, so `wait_rc` is final */
+    bool over_quota;          /* as in that result */
     int wait_rc;              /* of that wait */
     enum grpc_code code;      /* with which the call ended */
     struct rpc_origin origin; /* `method` is NULL without one */
@@ -213,10 +214,18 @@ static bool raises_nospace(const struct rpc_call *c)
     return c->timed.request == RPC_REQUEST_ALARM && c->method->handle != rpc__alarm;
 }
 
-/* For a client that has gone, the outcome is that of the wait that it left behind. */
+static bool has_written(const struct rpc_audit *a)
+{
+    return (a->rule->when == BY_KEYS || a->rule->when == WITH_WRITES) && a->applied &&
+           a->wait_rc == 0;
+}
+
+/* The outcome is what became of the request, whatever its client has heard. For a client that has
+ * gone, or a write whose response could not be made, it is that of the wait. */
 static void settle(struct rpc_audit *a)
 {
     struct audit_record *r = &a->record;
+    if (has_written(a)) return;
     r->error = a->error;
     if (a->code != GRPC_OK && a->error[0] == '\0') {
         r->error = a->acted ? err_text(a->wait_rc) : "the client has gone";
@@ -225,7 +234,8 @@ static void settle(struct rpc_audit *a)
     bool unsure = a->code == GRPC_UNAVAILABLE || a->code == GRPC_DEADLINE_EXCEEDED;
     if (a->code == GRPC_PERMISSION_DENIED) r->outcome = AUDIT_DENIED;
     if (a->code == GRPC_OK || r->outcome == AUDIT_DENIED) return;
-    r->outcome = unsure && a->acted && !a->applied ? AUDIT_UNKNOWN : AUDIT_FAILED;
+    r->outcome = (unsure && a->acted && !a->applied) || a->over_quota ? AUDIT_UNKNOWN
+                                                                      : AUDIT_FAILED;
 }
 
 /* --- the life of a call ----------------------------------------------------------------------- */
@@ -272,6 +282,7 @@ void rpc__audit_resume(struct rpc_call *c)
     a->asking = false;
     a->acted = true;
     a->applied = result != NULL;
+    a->over_quota = result != NULL && result->over_quota;
     a->wait_rc = c->job.wait.rc;
     a->record.member = c->job.wait.member;
     /* Its client may have gone, so that no response reports the denial. */

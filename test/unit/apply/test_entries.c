@@ -391,6 +391,7 @@ static void test_what_nospace_refuses(void **state)
     assert_int_equal(feed_put(&w, put_of(&w.a, "k", "v")), APPLY_DONE);
     assert_int_equal(w.out.result->error, E_QUOTA);
     assert_false(w.out.raise_nospace);
+    assert_false(w.out.result->over_quota);
     grant(&w, 1, 10);
     assert_int_equal(w.out.result->error, E_QUOTA);
     assert_int_equal(txn_error(&w, op_put(&w.a, put_of(&w.a, "k", ""))), E_QUOTA);
@@ -438,6 +439,7 @@ static void test_over_the_quota_takes_effect_all_the_same(void **state)
     assert_int_equal(feed_put(&w, put_of(&w.a, "k", "w")), APPLY_DONE);
     assert_int_equal(w.out.result->error, E_QUOTA);
     assert_true(w.out.raise_nospace);
+    assert_true(w.out.result->over_quota);
     assert_int_equal(w.out.published_to, 3);
     grant(&w, 4, 10);
     assert_int_equal(w.out.result->error, E_QUOTA);
