@@ -2,7 +2,8 @@
  *
  * Events are matched one by one; each watcher that is met gathers runs of neighbouring events. Live watchers get what they
  * gathered at the end of each revision, those of a sweep at the end of the portion, or when they have a thousand
- * revisions: so the events of a revision are always one response, and a history is few.
+ * revisions: so the events of a revision are always one response, and a history is few. A portion
+ * with too many bytes is given in several responses.
  * A sweep may fall asleep between two watchers; its position moves when all have their portion. */
 #include "watch/watch_int.h"
 
@@ -121,6 +122,26 @@ static void write_paired(uint8_t *at, const struct paired *p)
     (void)pb_write_bytes(at + p->body.len, FIELD_PREV_KV, p->prev);
 }
 
+/* A response in the making. A slice does not bound it: it may be a batch of the ring, or have been
+ * read for a watcher with `fragment`. */
+struct weight {
+    size_t event_bytes, prev_bytes;
+    int64_t last; /* revision */
+};
+
+static void weigh(struct weight *sum, const struct watch_event *e, size_t piece_bytes)
+{
+    sum->event_bytes += e->len;
+    sum->prev_bytes += piece_bytes - e->len;
+    sum->last = e->main;
+}
+
+static bool ends_before(const struct weight *sum, const struct watch_event *e, bool fragment)
+{
+    const size_t max = fragment ? WATCH_FRAGMENTS_SLICE_BYTES : WATCH_SLICE_BYTES;
+    return e->main != sum->last && (sum->event_bytes >= max || sum->prev_bytes >= WATCH_PREV_BYTES);
+}
+
 /* Appends to scratch the event with its previous value; nothing when it has none. */
 static int put_prev(struct watch_shard *s, const struct watch_group *g, const struct watch_event *e)
 {
@@ -185,10 +206,12 @@ static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct
     const struct watch_event *events = g->batch->events;
     struct rcbuf *out = NULL;
     size_t used = 0;
+    struct weight sum = {0};
     int rc = 0;
     ASSERT(h.first <= h.last);
     watch__group_forget_prev(g);
     for (size_t i = h.first; i <= h.last && rc == 0; i++) {
+        if (out != NULL && ends_before(&sum, &events[i], false)) break;
         struct paired p;
         rc = pair_with_prev(s, g, &events[i], &p);
         if (rc == 0 && (out == NULL || out->len - used < p.len)) {
@@ -200,6 +223,7 @@ static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct
         if (rc < 0) break;
         write_paired(out->data + used, &p);
         used += p.len;
+        weigh(&sum, &events[i], p.len);
     }
     if (rc == 0 && used < out->len - out->len / 4) rc = rcbuf_resize(s->alloc, &out, used);
     if (rc < 0) {
@@ -226,6 +250,23 @@ static int share_with_prev(struct watch_shard *s, struct watch_group *g, struct 
     return rc;
 }
 
+static int add_pieces(struct watch_shard *s, const struct watch_watcher *w,
+                      const struct watch_batch *b)
+{
+    const struct watch__hit *hits = w->group->hits;
+    struct weight sum = {0};
+    for (size_t at = w->hit_first; at != 0; at = hits[at - 1].next) {
+        for (size_t i = hits[at - 1].first; i <= hits[at - 1].last; i++) {
+            if (ends_before(&sum, &b->events[i], w->fragment)) return 0;
+            int rc = add_piece(s, w, b, &b->events[i]);
+            if (rc < 0) return rc;
+            weigh(&sum, &b->events[i], s->pieces[s->piece_count - 1].bytes.len);
+        }
+    }
+    return 0;
+}
+
+/* Makes the next response of what the watcher has gathered. */
 static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
                        const struct watch_batch *b)
 {
@@ -234,13 +275,8 @@ static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
     buf_reset(&s->scratch);
     if (w->prev_kv && w->hit_first == w->hit_last)
         return share_with_prev(s, g, g->hits[w->hit_first - 1]);
-    for (size_t at = w->hit_first; at != 0; at = g->hits[at - 1].next) {
-        const struct watch__hit h = g->hits[at - 1];
-        for (size_t i = h.first; i <= h.last; i++) {
-            int rc = add_piece(s, w, b, &b->events[i]);
-            if (rc < 0) return rc;
-        }
-    }
+    int rc = add_pieces(s, w, b);
+    if (rc < 0) return rc;
     settle_scratch(s);
     share_or_copy(s, b);
     return 0;
@@ -248,29 +284,55 @@ static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
 
 /* --- giving -------------------------------------------------------------------------------------- */
 
-/* Returns false if the group has to sleep first. */
+/* One of the events that a watcher has gathered. */
+struct spot {
+    size_t hit; /* + 1 */
+    size_t event;
+};
+
+static struct spot spot_of(const struct watch_group *g, const struct watch_watcher *w, size_t n)
+{
+    for (size_t at = w->hit_first;; at = g->hits[at - 1].next) {
+        ASSERT(at != 0);
+        const struct watch__hit *h = &g->hits[at - 1];
+        if (n <= h->last - h->first) return (struct spot){at, h->first + n};
+        n -= h->last - h->first + 1;
+    }
+}
+
+static void forget_through(struct watch_group *g, struct watch_watcher *w, struct spot last)
+{
+    struct watch__hit *h = &g->hits[last.hit - 1];
+    w->hit_first = last.event == h->last ? h->next : last.hit;
+    h->first = last.event + 1;
+    w->next = g->batch->events[last.event].main + 1;
+}
+
+static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
+{
+    const struct spot last = spot_of(g, w, s->piece_count - 1);
+    const int64_t rev = g->batch->events[last.event].main;
+    const struct watch_out out = {.revision = g->live ? rev : mvcc_revision(s->mvcc),
+                                  .last = rev,
+                                  .pieces = s->pieces,
+                                  .count = s->piece_count};
+    int rc = s->opts.sink.events(s->opts.sink.arg, w, &out);
+    if (rc == 0) forget_through(g, w, last);
+    return rc;
+}
+
+/* Gives one response. Returns false if the group has to sleep first. */
 static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     if (w->hit_first == 0 || w->leaving) return true;
     const struct watch_sink *sink = &s->opts.sink;
     const struct watch_batch *b = g->batch;
     int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
-    int64_t last = b->events[g->hits[w->hit_last - 1].last].main;
     int rc = sink->writable(sink->arg, w->stream) ? make_pieces(s, w, b) : E_AGAIN;
-    if (rc == 0) {
-        struct watch_out out = {.revision = g->live ? last : mvcc_revision(s->mvcc),
-                                .last = last,
-                                .pieces = s->pieces,
-                                .count = s->piece_count};
-        rc = sink->events(sink->arg, w, &out);
-    }
+    if (rc == 0) rc = send_pieces(s, g, w);
     if (rc == E_AGAIN && watch__may_sleep(g)) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
-    if (rc < 0) {
-        mark_leaving(w, rc, first);
-        return true;
-    }
-    w->next = last + 1;
+    if (rc < 0) mark_leaving(w, rc, first);
     return true;
 }
 
@@ -297,13 +359,15 @@ static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watc
     list_push_front(&g->touched, &w->touched);
 }
 
-/* Gives each touched watcher its response. Returns false if the group has to sleep first. */
+/* Gives the touched watchers their responses in turn, so that they can share each of them. Returns
+ * false if the group has to sleep first. */
 static bool give_touched(struct watch_shard *s, struct watch_group *g)
 {
     while (!list_empty(&g->touched)) {
         struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
         if (!give_one(s, g, w)) return false;
         list_remove(&w->touched);
+        if (w->hit_first != 0) list_push_back(&g->touched, &w->touched);
         if (w->leaving) watch__leave(w);
     }
     g->hit_count = 0;

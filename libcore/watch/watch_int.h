@@ -18,6 +18,8 @@ enum {
     WATCH_FRAGMENTS_SLICE_BYTES = 8 * 1024 * 1024,
     /* The slice of a stream's own sweep: about what the stream takes at once. */
     WATCH_OWN_SLICE_BYTES = 256 * 1024,
+    /* Of the previous values in a response, which a slice does not count. */
+    WATCH_PREV_BYTES = 1024 * 1024,
     /* Watchers that start more revisions back than this, and how many of them do not wait. */
     WATCH_FAR_REVISIONS = 64,
     WATCH_FAR_BURST = 2,
@@ -107,7 +109,7 @@ struct watch_group {
     struct watch__hit *hits;
     size_t hit_count, hit_cap;
     bool response_full;      /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
-    struct rcbuf *with_prev; /* the pieces of `with_prev_of`, for the next watcher; or NULL */
+    struct rcbuf *with_prev; /* one response of `with_prev_of`, for the next watcher; or NULL */
     size_t with_prev_bytes;  /* in use */
     struct watch__hit with_prev_of;
 

@@ -21,7 +21,8 @@ struct rig {
     int room;
     int64_t told;
     size_t responses, events;
-    bool quiet; /* count only */
+    size_t largest; /* bytes of the events of one response that is not fragmented */
+    bool quiet;     /* count only */
     char said[4096];
 };
 
@@ -66,6 +67,10 @@ UNUSED_FN static int rig_events(void *arg, struct watch_watcher *w, const struct
     r->room--;
     r->responses++;
     r->events += out->count;
+    size_t bytes = 0;
+    for (size_t i = 0; i < out->count; i++)
+        bytes += out->pieces[i].bytes.len;
+    if (bytes > r->largest && !w->fragment) r->largest = bytes;
     if (r->quiet) return 0;
     say(r, "%d:r%lld", ((struct rig_watcher *)(void *)w)->id, (long long)out->revision);
     for (size_t i = 0; i < out->count; i++)

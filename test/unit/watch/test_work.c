@@ -164,6 +164,80 @@ static void test_they_share_previous_values_while_their_stream_is_full(void **st
     end(&r, 30, (size_t)30 * ROWS);
 }
 
+/* The deletions are small enough for one slice, and their previous values are not. */
+static void catch_up_on_deletions(const char *end_key, size_t count, size_t events_each)
+{
+    struct rig r;
+    begin(&r, NULL);
+    for (size_t i = 0; i < WATCHERS; i++) /* the last hundred keys come in between */
+        (void)kit_del(&r.k, keys[i % 5 == 4 ? WATCHERS - 1 - i / 5 : i - i / 5]);
+    rig_publish(&r, NULL, false);
+    for (size_t i = 0; i < count; i++) {
+        add(&r, i, "k", end_key, ROWS + 2);
+        watchers[i].w.prev_kv = true;
+    }
+    add(&r, count, "k", "", ROWS + 2);
+    read_slowly(&r, &r.st);
+    assert_in_range(r.largest, WATCH_PREV_BYTES, WATCH_PREV_BYTES + 4 * VALUE_BYTES);
+    assert_int_equal(store.decoded, events_each);
+    end(&r, count + 1, count * events_each + WATCHERS);
+}
+
+static void test_previous_values_end_a_response(void **state)
+{
+    catch_up_on_deletions("", 30, WATCHERS);
+    catch_up_on_deletions("k400", 1, 400);
+}
+
+static void test_previous_values_do_not_split_a_revision(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    mvcc_entry_begin(r.k.m);
+    assert_int_equal(kit_erase(&r.k, S("k"), ALL_KEYS), WATCHERS);
+    kit_seal(&r.k);
+    (void)kit_put(&r.k, "k", "v");
+    rig_publish(&r, NULL, false);
+    add(&r, 0, "k", "", ROWS + 2);
+    watchers[0].w.prev_kv = true;
+    r.room = 1;
+    rig_rest(&r);
+    assert_int_equal(r.events, WATCHERS);
+    read_slowly(&r, &r.st);
+    end(&r, 1, WATCHERS + 1);
+}
+
+static void test_a_slice_for_fragments_is_several_responses_for_others(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    for (size_t i = 0; i < 3; i++)
+        add(&r, i, "k", "", 1);
+    watchers[0].w.fragment = true;
+    watchers[2].w.prev_kv = true;
+    rig_rest(&r);
+    assert_in_range(r.largest, WATCH_SLICE_BYTES,
+                    WATCH_SLICE_BYTES + WATCH_PREV_BYTES + 4 * VALUE_BYTES);
+    end(&r, 3, (size_t)3 * ROWS);
+}
+
+static void test_a_large_batch_of_the_ring_is_several_responses(void **state)
+{
+    static char value[100 * VALUE_BYTES];
+    struct rig r;
+    begin(&r, NULL);
+    memset(value, 'v', sizeof value - 1);
+    add(&r, 0, "k", "", 0);
+    for (size_t i = 0; i < 10; i++)
+        (void)kit_put(&r.k, "k", value);
+    r.room = 0;
+    rig_publish(&r, NULL, true);
+    rig_rest(&r);
+    read_slowly(&r, &r.st);
+    assert_in_range(r.largest, WATCH_SLICE_BYTES, WATCH_SLICE_BYTES + sizeof value);
+    end(&r, 1, 10);
+}
+
 static void test_only_values_that_are_sent_are_decoded(void **state)
 {
     struct rig r;
@@ -365,6 +439,10 @@ int main(void)
         cmocka_unit_test(test_the_index_is_not_asked_again_for_each_slice_of_a_scan),
         cmocka_unit_test(test_watchers_of_the_same_keys_share_the_rows),
         cmocka_unit_test(test_they_share_previous_values_while_their_stream_is_full),
+        cmocka_unit_test(test_previous_values_end_a_response),
+        cmocka_unit_test(test_previous_values_do_not_split_a_revision),
+        cmocka_unit_test(test_a_slice_for_fragments_is_several_responses_for_others),
+        cmocka_unit_test(test_a_large_batch_of_the_ring_is_several_responses),
         cmocka_unit_test(test_only_values_that_are_sent_are_decoded),
         cmocka_unit_test(test_a_large_deletion_is_read_twice_at_most),
         cmocka_unit_test(test_watchers_that_resume_in_sequence_are_gathered),
