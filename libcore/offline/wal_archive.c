@@ -165,7 +165,10 @@ static int write_batch(struct archive *a, const char *path)
     const struct disk *d = a->disk;
     const uint64_t offset = a->at.end - a->batch.len;
     int rc = 0;
-    if (a->file == NULL) rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &a->file);
+    if (a->file == NULL) {
+        rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &a->file);
+        if (rc == 0 && d->lock(d->arg, a->file, false) == E_LOCKED) rc = E_LOCKED;
+    }
     if (rc == 0 && !a->trimmed) rc = d->truncate(d->arg, a->file, offset);
     if (rc == 0) rc = d->write(d->arg, a->file, offset, buf_bytes(&a->batch));
     return rc == 0 ? d->datasync(d->arg, a->file) : rc;
@@ -432,8 +435,9 @@ static int check_owner(const struct archive *a, struct errmsg *em)
     return E_WAL_METADATA;
 }
 
-/* Opens the last segment of the archive for writing. A member holds the lock of its own. The last
- * job may have ended before its last batch, or the segment's name, was synced. */
+/* Opens the last segment of the archive for writing. Its lock comes before the check of its owner,
+ * because a WAL that a member or another job is writing must not be set aside. The last job may
+ * have ended before its last batch, or the segment's name, was synced. */
 static int open_last(struct archive *a, struct errmsg *em)
 {
     const struct disk *d = a->disk;
@@ -442,12 +446,18 @@ static int open_last(struct archive *a, struct errmsg *em)
     if (rc < 0) return rc;
     rc = d->open(d->arg, path.text, DISK_WRITE, 0, &a->file);
     if (rc == 0) rc = d->lock(d->arg, a->file, false);
+    if (rc == E_LOCKED) {
+        errmsg_set(em, "%s is locked by a member or another archiver; name another directory",
+                   a->job->destination);
+        return rc;
+    }
     if (rc < 0) return wal_fs_fail(em, rc, "open", path.text);
     const struct wal_rewrite batch = {
         .file = a->file,
         .confirmed = a->at.offset > BATCH_BYTES ? a->at.offset - BATCH_BYTES : 0,
         .end = a->at.end};
-    rc = wal_rewrite(a->job->wal, a->job->destination, &batch, em);
+    rc = check_owner(a, em);
+    if (rc == 0) rc = wal_rewrite(a->job->wal, a->job->destination, &batch, em);
     if (rc < 0) return rc;
     rc = d->datasync(d->arg, a->file);
     if (rc == 0) rc = d->sync_dir(d->arg, a->job->destination);
@@ -473,8 +483,7 @@ static int resume(struct archive *a, struct errmsg *em)
     }
     if ((rc != E_NOTFOUND && rc != E_EOF) || a->at.end == 0)
         return damaged(a->job->destination, why.text, em);
-    rc = check_owner(a, em);
-    return rc < 0 ? rc : open_last(a, em);
+    return open_last(a, em);
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */

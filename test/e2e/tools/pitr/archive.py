@@ -236,8 +236,22 @@ def does_not_write_into_a_members_wal(folder):
     refused(2, "the member's own WAL", "etcd-wal", "archive", server.data, wal)
     shutil.copytree(wal, f"{folder}/copy")
     refused(2, "lock", "etcd-wal", "archive", f"{folder}/copy", wal)
+    refused(2, "lock", "etcd-wal", "archive", "--set-aside", written(folder).folder, wal)
     refused(128, "needs a data directory and a destination", "etcd-wal", "archive", server.data)
     refused(2, "no WAL found", "etcd-wal", "archive", folder, f"{folder}/archive")
+
+
+def does_not_set_aside_what_another_archiver_writes(folder):
+    """A hard link stands for NFS, where a lock on a directory does not reach other machines."""
+    wal, archive, mounted = written(folder), f"{folder}/archive", f"{folder}/mounted"
+    follower = Background("etcd-wal", "archive", "-f", wal.folder, archive)
+    caught_up(wal.folder, archive)
+    shutil.copytree(archive, mounted, copy_function=os.link,
+                    ignore=shutil.ignore_patterns("times"))
+    other = written(folder, "other", member_id=2)
+    refused(2, "another archiver", "etcd-wal", "archive", "--set-aside", other.folder, mounted)
+    expect_copy(wal.folder, mounted)
+    expect(follower.stop()[0], 0)
 
 
 def add(tap):
@@ -245,7 +259,8 @@ def add(tap):
                  repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
                  refuses_a_different_history, a_follower_notices_a_replaced_directory,
                  sets_aside_the_archive_of_a_replaced_member, sets_aside_each_history_of_a_member,
-                 waits_for_a_wal_that_is_being_replaced, does_not_write_into_a_members_wal):
+                 waits_for_a_wal_that_is_being_replaced, does_not_write_into_a_members_wal,
+                 does_not_set_aside_what_another_archiver_writes):
         tap.case("archive: " + case.__name__.replace("_", " "), case)
     tap.case("archive: refuses after the purge of a segment", refuses_after_a_purge, True)
     tap.case("archive: refuses after the purge of a segment's end", refuses_after_a_purge, False)
