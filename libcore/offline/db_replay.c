@@ -24,6 +24,7 @@
 
 enum {
     LEASE_TTL_S_MIN = 2, /* what the default election timeout gives */
+    LEARNERS_MAX_DEFAULT = 1,
     STEPS_PER_CALL = 4096
 };
 
@@ -179,10 +180,21 @@ static int switch_conf(struct replay *p, const struct pb_conf_change *change)
     return 0;
 }
 
+static void choose_learner_limit(struct replay *p, const struct apply_entry *e)
+{
+    struct pb_conf_change change;
+    if (p->r->has_started == NULL || e->type != PB_ENTRY_CONF_CHANGE ||
+        pb_conf_change_decode(e->data, &change) < 0)
+        return;
+    const bool accepted = p->r->has_started(p->r->arg, change.node_id);
+    apply_set_learners_max(p->apply, accepted ? RAFT_MEMBERS_MAX : LEARNERS_MAX_DEFAULT);
+}
+
 static int apply_one(struct replay *p, const struct apply_entry *e)
 {
     struct apply_output out;
     int rc = 0;
+    choose_learner_limit(p, e);
     apply_begin(p->apply, e);
     while (rc == 0) {
         uint32_t budget = STEPS_PER_CALL;

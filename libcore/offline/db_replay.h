@@ -11,6 +11,9 @@ struct offline__replay {
     /* Returns the next entry, valid until the next call, or E_NOTFOUND after the last. The first
      * one follows the consistent index. */
     int (*next)(void *arg, struct apply_entry *out, struct errmsg *em);
+    /* Returns whether this learner is known to have run. If not, an entry that adds it and names no
+     * limit is judged by upstream's default (doc/decisions/learner-limit.md). NULL: all have. */
+    bool (*has_started)(void *arg, uint64_t member_id);
     void *arg;
     raft_index commit;   /* the last commit index in the WAL */
     uint64_t member_id;  /* of the member that wrote the WAL */

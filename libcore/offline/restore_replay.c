@@ -167,12 +167,19 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
     return rc;
 }
 
+static bool has_started(void *arg, uint64_t member_id)
+{
+    const struct recovery *c = arg;
+    return offline__history_has_started(&c->history, member_id);
+}
+
 static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
     /* A target before the snapshot is refused later; the whole replay finds the possible range. */
     const struct offline__replay replay = {
         .next = next_entry,
+        .has_started = has_started,
         .arg = c,
         .commit = c->history.commit,
         .member_id = c->history.member_id,

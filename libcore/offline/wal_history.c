@@ -11,9 +11,11 @@
 #include "base/err.h"
 #include "offline/wal_check_int.h"
 #include "pb/raftpb.h"
+#include "pb/wire.h"
 
 enum { SPANS_BYTES_MAX = 256 << 20 }; /* ten million leader changes */
-enum { CHANGES_BYTES_MAX = 1 << 20 };
+enum { CHANGES_BYTES_MAX = 1 << 20, STARTED_BYTES_MAX = 1 << 20 };
+enum { MEMBER_ATTRIBUTES = 1301, ATTRIBUTES_MEMBER_ID = 1 }; /* fields of the request */
 
 struct span {
     raft_index first;
@@ -81,6 +83,30 @@ static int append(struct offline__history *h, raft_index index, raft_term term)
     return buf_put(&h->spans, &span, sizeof span);
 }
 
+/* --- members that have started ---------------------------------------------------------------- */
+
+bool offline__history_has_started(const struct offline__history *h, uint64_t member_id)
+{
+    for (size_t at = 0; at < h->started.len; at += sizeof member_id) {
+        if (memcmp(h->started.data + at, &member_id, sizeof member_id) == 0) return true;
+    }
+    return false;
+}
+
+static int note_start(struct offline__history *h, const struct pb_entry *e)
+{
+    struct pb_field f;
+    struct pb_field id;
+    for (struct pb_reader r = pb_reader_of(e->data); pb_next(&r, &f) > 0;) {
+        if (f.number != MEMBER_ATTRIBUTES || f.wire != PB_WIRE_LEN) continue;
+        struct pb_reader request = pb_reader_of(f.data);
+        if (pb_next(&request, &id) > 0 && id.number == ATTRIBUTES_MEMBER_ID &&
+            id.wire == PB_WIRE_VARINT && !offline__history_has_started(h, id.value))
+            return buf_put(&h->started, &id.value, sizeof id.value);
+    }
+    return 0;
+}
+
 /* --- the first pass: each function returns 0, an error, or 1 at a gap ------------------------- */
 
 static int bad_record(struct survey *s, const struct wal_view *v, const char *cause)
@@ -112,6 +138,7 @@ static int on_entry(struct survey *s, const struct wal_view *v)
     if (pb_entry_decode(v->data, &e) < 0 || e.index == 0 || e.term == 0)
         return bad_record(s, v, "the entry does not parse");
     int rc = s->received.index > 0 && e.index == s->received.index + 1 ? install_received(s) : 0;
+    if (rc == 0 && e.type == PB_ENTRY_NORMAL) rc = note_start(h, &e);
     if (rc != 0) return rc;
     s->received.index = 0;
     if (e.index > h->last + 1) {
@@ -248,6 +275,7 @@ int offline__history_open(struct offline__history *h, const struct wal_opts *o, 
     *h = (struct offline__history){.opts = *o, .given = start};
     buf_init(&h->spans, o->alloc, SPANS_BYTES_MAX);
     buf_init(&h->changes, o->alloc, CHANGES_BYTES_MAX);
+    buf_init(&h->started, o->alloc, STARTED_BYTES_MAX);
     arena_init(&s.arena, o->alloc, SIZE_MAX / 2);
     int rc = wal_reader_open_all(o, dir, &h->reader, em);
     if (rc == 0) rc = survey_all(&s, h->reader, em);
@@ -263,6 +291,7 @@ void offline__history_close(struct offline__history *h)
     h->reader = NULL;
     buf_deinit(&h->spans);
     buf_deinit(&h->changes);
+    buf_deinit(&h->started);
 }
 
 struct wal_change offline__history_changes(const struct offline__history *h, raft_index index)

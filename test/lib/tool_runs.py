@@ -121,7 +121,10 @@ class Wal:
 
     def put(self, index, term, key, value="v"):
         request = message((1, index), (4, message((1, key.encode()), (2, value.encode()))))
-        return self.record(ENTRY, message((1, 0), (2, term), (3, index), (4, request)))
+        return self.entry(index, term, request)
+
+    def entry(self, index, term, data, kind=0):
+        return self.record(ENTRY, message((1, kind), (2, term), (3, index), (4, data)))
 
     def commit(self, index, term):
         return self.record(STATE, message((1, term), (2, 0), (3, index)))

@@ -8,6 +8,7 @@ import shutil
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in, until
+from raw import message
 from tool_runs import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
 
 
@@ -314,6 +315,29 @@ class Histories:
     def a_wal_that_ends_early_is_refused(self):
         expect_refusal(self.folder, self.empty(0).put(1, 1, "old").folder,
                        "ends at index 1, before the snapshot", self.only_snapshot)
+
+    def a_learner_that_upstream_refused_is_left_out(self):
+        """The entries name no limit. 11 and 12 were learners at once, which left no room for 13."""
+        def change(kind, member_id, **context):
+            text = json.dumps({"id": member_id, **context}).encode()
+            return message((2, kind), (3, member_id), (4, text)), 1
+
+        def added(member_id, port):
+            return change(3, member_id, peerURLs=[f"http://127.0.0.1:{port}"], isLearner=True)
+
+        def joined(member_id):
+            name = message((1, f"n{member_id}".encode()))
+            return [(message((1, member_id), (1301, message((1, member_id), (2, name)))), 0),
+                    change(0, member_id, isPromote=True)]
+
+        entries = [added(11, 1), added(12, 2), added(13, 3), *joined(11), *joined(12),
+                   added(14, 3), *joined(14)]
+        wal, out = self.begun(), f"{self.folder}/members"
+        for index, entry in enumerate(entries, self.at + 2):
+            wal.entry(index, self.term, *entry).commit(index, self.term)
+        run("etcd-utl", "snapshot", "restore", f"{self.folder}/backup.db", "--replay", wal.folder,
+            "--all", "--output-dir", out, "--bump-revision=auto")
+        expect(sorted(os.listdir(out)), ["m1", "m2", "m3", "n11", "n12", "n14", "restore.json"])
 
     def bad_flags_are_refused(self):
         restore = ("etcd-utl", "snapshot", "restore", f"{self.folder}/backup.db", "--dry-run")
