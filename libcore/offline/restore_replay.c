@@ -64,6 +64,8 @@ static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
     return 0;
 }
 
+/* --force-new-cluster writes its removals in the old term, in place of entries that other members,
+ * and so a snapshot, may have. */
 static int check_member(const struct recovery *c, struct errmsg *em)
 {
     const struct backend *b = offline_db_face(c->snapshot);
@@ -76,6 +78,12 @@ static int check_member(const struct recovery *c, struct errmsg *em)
     b->read_end(read);
     if (rc == 0 && membership_find(members, id) == NULL) {
         errmsg_set(em, "the WAL is that of member %" PRIx64 ", which is not in the snapshot", id);
+        rc = refuse(c, em);
+    } else if (rc == 0 && membership_find(members, c->history.removed) != NULL) {
+        errmsg_set(em,
+                   "the histories differ: entry %" PRIu64 " removes a member that the snapshot "
+                   "has, as after --force-new-cluster, which only an earlier snapshot can cross",
+                   c->replay->from_index);
         rc = refuse(c, em);
     }
     membership_unref(members);

@@ -128,7 +128,15 @@ static int install_received(struct survey *s)
         return 1;
     }
     buf_reset(&h->spans);
+    h->removed = 0;
     return append(h, snapshot.index, snapshot.term);
+}
+
+static uint64_t removed_by(const struct pb_entry *e)
+{
+    struct pb_conf_change change;
+    if (e->type != PB_ENTRY_CONF_CHANGE || pb_conf_change_decode(e->data, &change) < 0) return 0;
+    return change.type == PB_REMOVE_NODE ? change.node_id : 0;
 }
 
 static int on_entry(struct survey *s, const struct wal_view *v)
@@ -146,6 +154,7 @@ static int on_entry(struct survey *s, const struct wal_view *v)
                    h->last);
         return 1;
     }
+    if (e.index <= s->start) h->removed = e.index == s->start ? removed_by(&e) : 0;
     if (e.index > h->commit) return append(h, e.index, e.term);
     h->last = h->commit = e.index - 1;
     return bad_record(s, v, "a committed entry is overwritten");

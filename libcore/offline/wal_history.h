@@ -16,6 +16,7 @@
 struct offline__history {
     uint64_t member_id;   /* 0: no metadata was read */
     raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
+    uint64_t removed;     /* the member that this entry removes, or 0 */
     raft_index last;      /* the entries after the start are continuous up to here */
     raft_index commit;    /* the last commit index that refers to these entries */
     /* Why the log cannot be followed past `last` although it goes on: missing segments, an

@@ -312,6 +312,14 @@ class Histories:
         expect_refusal(self.folder, wal.folder, f"has term {self.term + 1} in the WAL",
                        self.only_snapshot)
 
+    def a_forced_removal_in_place_of_the_last_entry_is_refused(self):
+        at, term, removal = self.at, self.term, message((2, 1), (3, self.member_id))
+        wal = self.empty(at - 1).put(at - 1, term, "base").entry(at, term, removal, 1)
+        wal.put(at + 1, term + 1, "one").commit(at + 1, term + 1)
+        expect_refusal(self.folder, wal.folder, "--force-new-cluster", self.only_snapshot)
+        replaced = self.empty(at).entry(at, term, removal, 1).put(at, term, "base")
+        self.expect_keys(replaced.put(at + 1, term, "one").commit(at + 1, term), ["one"])
+
     def a_wal_that_ends_early_is_refused(self):
         expect_refusal(self.folder, self.empty(0).put(1, 1, "old").folder,
                        "ends at index 1, before the snapshot", self.only_snapshot)
