@@ -35,9 +35,9 @@ struct offline_wal_archive {
  *
  * Errors: E_WAL_SEQUENCE records were purged before they were copied; E_WAL_METADATA the archive
  *         holds a different history; E_CORRUPT the source or the archive is damaged; E_LOCKED a
- *         member or another job uses the destination; E_FILES_GONE the archive was moved or replaced
- *         meanwhile, so another job must find its end; E_NOMEM; those of the disk. The archive stays
- *         valid. */
+ *         member or another job uses the destination; E_FILES_GONE the archive was moved or
+ *         replaced meanwhile, so another job must find its end; E_NOMEM; those of the disk. The
+ *         archive stays valid. */
 int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em);
 
 /* Returns the history ID of the member whose member/wal is `wal_dir`, or 0. */

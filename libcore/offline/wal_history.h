@@ -49,7 +49,7 @@ int offline__history_next(struct offline__history *h, struct apply_entry *out, s
 /* Returns the sum of the offline changes that follow the entries from the start up to `index`. */
 struct wal_change offline__history_changes(const struct offline__history *h, raft_index index);
 
-/* Returns whether an entry that was read announces this member, as each member does at its start. */
+/* Returns whether an entry that was read announces this member, as each does at its start. */
 bool offline__history_has_started(const struct offline__history *h, uint64_t member_id);
 
 /* Returns whether an error of wal_reader_next() is about the content of a segment. */
