@@ -171,6 +171,7 @@ static void answer_waiter(struct node_apply *n, struct node_waiter *w,
         w->read_index = out->index;
         node__hold(&n->noted, w, result);
     } else if (out->compact_physical && result != NULL && result->error == 0) {
+        w->read_index = (uint64_t)mvcc_compacted(n->mvcc);
         node__hold(&n->compacting, w, result);
     } else {
         node__apply_reply(n, w, result == NULL ? E_STOPPED : result->error, result);

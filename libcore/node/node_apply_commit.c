@@ -171,7 +171,7 @@ static void end_job(struct node_apply *n)
     mvcc_compact_end(n->compaction.job);
     n->compaction.job = NULL;
     node__compaction_move(n, NODE__COMPACTION_IDLE);
-    if (!mvcc_compact_pending(n->mvcc)) node__answer_list(n, &n->compacting);
+    node__answer_compacted(n);
 }
 
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to)

@@ -114,7 +114,7 @@ struct node_apply {
     struct list limited;    /* the same, in order of start; each waits for at most T */
     struct list reads;      /* ascending `read_index` */
     struct list noted;      /* conf changes, until raft has noted them */
-    struct list compacting; /* physical compactions, until they have run */
+    struct list compacting; /* physical compactions, until the revision in `read_index` is done */
     struct list committing; /* until `read_index` is durable */
 
     /* Leadership. */
@@ -226,9 +226,9 @@ void node__answer_all(struct node_apply *n, int error);
 void node__refuse_store_waits(struct node_apply *n, int error);
 /* Refuses everybody, for a member that has halted. */
 void node__refuse_all(struct node_apply *n);
-/* Keeps the answer until `list`'s condition; node__answer_list() gives it. */
+/* Keeps the answer until `list`'s condition; one of the next two functions gives it. */
 void node__hold(struct list *list, struct node_waiter *w, struct apply_result *result);
-void node__answer_list(struct node_apply *n, struct list *list);
+void node__answer_compacted(struct node_apply *n);
 void node__answer_noted(struct node_apply *n, raft_index index);
 
 /* Applying ahead of the WAL. */

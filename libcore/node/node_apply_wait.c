@@ -144,12 +144,15 @@ void node__hold(struct list *list, struct node_waiter *w, struct apply_result *r
     list_push_back(list, &w->link);
 }
 
-void node__answer_list(struct node_apply *n, struct list *list)
+void node__answer_compacted(struct node_apply *n)
 {
-    ASSERT(list != NULL);
-    while (!list_empty(list)) {
-        if (node__apply_reserve(n, 1) < 0) return;
-        struct node_waiter *w = node__waiter_of(list_pop_front(list));
+    ASSERT(n->compaction.job == NULL);
+    const int64_t finished = mvcc_compact_pending(n->mvcc) ? mvcc_compact_finished(n->mvcc)
+                                                           : INT64_MAX;
+    while (!list_empty(&n->compacting)) {
+        struct node_waiter *w = node__waiter_of(n->compacting.next);
+        if ((int64_t)w->read_index > finished || node__apply_reserve(n, 1) < 0) return;
+        list_remove(&w->link);
         answer_held(n, w, E_STOPPED);
     }
 }

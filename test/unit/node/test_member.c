@@ -308,6 +308,32 @@ static void held_portions_wait_and_nothing_else(void **state)
     member_world_deinit(&w);
 }
 
+/* Or it would never be answered while compactions come faster than they end. */
+static void a_physical_compaction_does_not_wait_for_later_ones(void **state)
+{
+    member_world_init(&w, 8);
+    struct member_client *first = compaction_while_held();
+    const int64_t first_rev = mvcc_revision(w.mvcc);
+    (void)member_put(&w, 0);
+    struct member_client *second = member_compaction(&w, first_rev + 1);
+    member_settle(&w);
+    member_defragmented(&w, 0);
+    for (int i = 0; i < 20 && mvcc_compact_finished(w.mvcc) < first_rev; i++) {
+        assert_int_equal(first->state, CLIENT_WAITS);
+        member_commit(&w);
+        member_work(&w);
+    }
+    assert_int_equal(mvcc_compact_finished(w.mvcc), first_rev);
+    assert_int_equal(first->state, CLIENT_DONE);
+    assert_int_equal(first->error, 0);
+    assert_int_equal(second->state, CLIENT_WAITS);
+    member_settle(&w);
+    assert_int_equal(second->state, CLIENT_DONE);
+    assert_int_equal(fake_backend_count(&w.store, TABLE_KEY), 1);
+    member_stop(&w);
+    member_world_deinit(&w);
+}
+
 static void a_stop_does_not_wait_for_held_portions(void **state)
 {
     (void)state;
@@ -592,6 +618,7 @@ int main(void)
         cmocka_unit_test(full_runs_pause_entries_and_nothing_else),
         cmocka_unit_test(a_physical_compaction_answers_when_it_has_run),
         cmocka_unit_test(held_portions_wait_and_nothing_else),
+        cmocka_unit_test(a_physical_compaction_does_not_wait_for_later_ones),
         cmocka_unit_test(a_stop_does_not_wait_for_held_portions),
         cmocka_unit_test(snapshots_come_by_count_and_after_the_store),
         cmocka_unit_test(no_space_raises_an_alarm_with_no_commit_open),
