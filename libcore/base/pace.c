@@ -47,8 +47,8 @@ bool pace_is_slow(const struct pace_budget *b)
 /* On a slow disk, the first late sync would already be the stall that is to be avoided. */
 bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk)
 {
-    if (now_ns >= atomic_load(&b->serves_until_ns)) return false;
-    return (same_disk && pace_is_slow(b)) || now_ns < atomic_load(&b->late_until_ns);
+    if (!same_disk || now_ns >= atomic_load(&b->serves_until_ns)) return false;
+    return pace_is_slow(b) || now_ns < atomic_load(&b->late_until_ns);
 }
 
 unsigned pace_units(const struct pace_budget *b, enum pace_io io)

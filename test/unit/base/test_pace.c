@@ -34,9 +34,15 @@ static void a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it(void **state)
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
     assert_true(pace_yields(&b, SECOND, true));
+}
+
+static void nothing_yields_to_a_wal_on_another_disk(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 3 * MS);
     assert_false(pace_yields(&b, SECOND, false));
     pace_synced(&b, SECOND, 20 * MS, true);
-    assert_true(pace_yields(&b, SECOND, false));
+    assert_false(pace_yields(&b, SECOND, false));
 }
 
 static void nothing_yields_while_no_entry_commits(void **state)
@@ -104,6 +110,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_fast_disk_is_yielded_only_after_a_late_sync),
         cmocka_unit_test(a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it),
+        cmocka_unit_test(nothing_yields_to_a_wal_on_another_disk),
         cmocka_unit_test(nothing_yields_while_no_entry_commits),
         cmocka_unit_test(steps_take_about_two_usual_syncs_for_ever),
         cmocka_unit_test(steps_stay_within_their_bounds),
