@@ -35,6 +35,7 @@ struct magazine {
 /* Of one thread. */
 struct cache {
     struct pool *pool;
+    unsigned trims; /* the pool's, when the cache was last emptied */
     struct magazine of[SIZES];
 };
 
@@ -43,6 +44,7 @@ struct pool {
     const struct alloc *heap;
     struct spares spares;
     pthread_key_t cache_key;
+    atomic_uint trims;
     struct mutex mutex; /* of the two below; whether there is a chain may be seen without it */
     struct block *_Atomic depot[SIZES];
     size_t depot_bytes;
@@ -112,6 +114,7 @@ void pool_tick(struct pool *p, size_t large_bytes_max)
 
 void pool_trim(struct pool *p)
 {
+    atomic_fetch_add_explicit(&p->trims, 1, memory_order_relaxed);
     spares_tick(&p->spares, 0);
     for (size_t size = 0; size < SIZES; size++) {
         for (struct block *chain; (chain = depot_take(p, size)) != NULL;)
@@ -121,14 +124,20 @@ void pool_trim(struct pool *p)
 
 /* --- a thread's own --------------------------------------------------------------------------- */
 
+static void cache_empty(struct cache *c)
+{
+    for (size_t size = 0; size < SIZES; size++) {
+        chain_free(c->pool, size, c->of[size].chain);
+        chain_free(c->pool, size, c->of[size].reserve);
+        c->of[size] = (struct magazine){0};
+    }
+}
+
 static void cache_free(void *arg)
 {
     struct cache *c = arg;
     if (c == NULL) return;
-    for (size_t size = 0; size < SIZES; size++) {
-        chain_free(c->pool, size, c->of[size].chain);
-        chain_free(c->pool, size, c->of[size].reserve);
-    }
+    cache_empty(c);
     alloc_free(c->pool->heap, c, sizeof *c);
 }
 
@@ -162,6 +171,9 @@ static void *cache_take(struct cache *c, size_t size)
 
 static void cache_put(struct cache *c, size_t size, struct block *b)
 {
+    const unsigned trims = atomic_load_explicit(&c->pool->trims, memory_order_relaxed);
+    if (c->trims != trims) cache_empty(c);
+    c->trims = trims;
     struct magazine *m = &c->of[size];
     if (m->count == CHAIN_BLOCKS) {
         if (m->reserve != NULL) depot_put(c->pool, size, m->reserve);

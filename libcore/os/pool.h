@@ -25,7 +25,8 @@ void pool_free(struct pool *p);
 /* The pool as an allocator for any thread; valid as long as the pool. A block comes back to it, with the size it was asked for. */
 const struct alloc *pool_alloc(const struct pool *p);
 
-/* Gives the shared idle blocks back to the heap. Any thread. */
+/* Gives the shared idle blocks back to the heap. Each thread does the same with its own when it
+ * next frees a small block, since each of them can keep a page resident. Any thread. */
 void pool_trim(struct pool *p);
 
 /* As spares_tick(), for the large blocks. */

@@ -94,6 +94,8 @@ static void idle_blocks_are_bounded(void **state)
     pool_trim(p);
     assert_in_range(before - h.live_bytes, POOL_SHARED_BYTES_MAX / 2, POOL_SHARED_BYTES_MAX);
     assert_in_range(h.live_bytes, 0, POOL_SHARED_BYTES_MAX / 4);
+    alloc_free(pool_alloc(p), alloc_new(pool_alloc(p), 1), 1);
+    assert_in_range(h.live_bytes, 0, 8192); /* the thread's own have gone too */
     pool_free(p);
     test_heap_check_empty(&h);
 }
