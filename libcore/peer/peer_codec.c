@@ -108,9 +108,22 @@ void peer_decoder_deinit(struct peer_decoder *d)
     buf_deinit(&d->partial);
 }
 
+static void free_partial(struct peer_decoder *d)
+{
+    buf_deinit(&d->partial);
+    buf_init(&d->partial, d->alloc, PEER_MESSAGE_BYTES_MAX);
+}
+
+/* These come every few seconds, so a stream does not keep the buffer of its largest unit. */
+static int got_link_heartbeat(struct peer_decoder *d)
+{
+    free_partial(d);
+    return 0;
+}
+
 static int got_type(struct peer_decoder *d, uint8_t type)
 {
-    if (type == ITEM_HEARTBEAT) return 0;
+    if (type == ITEM_HEARTBEAT) return got_link_heartbeat(d);
     if (type == ITEM_ENTRIES) return expect(d, PEER_AT_COUNT, NUMBER_BYTES);
     return type == ITEM_MESSAGE ? expect(d, PEER_AT_SIZE, NUMBER_BYTES) : E_PROTO;
 }
@@ -129,7 +142,7 @@ static int got_message(struct peer_decoder *d, struct bytes unit, struct raft_me
     (void)expect_item(d);
     if (out->type == RAFT_MSG_HEARTBEAT && out->from == 0 && out->to == 0) {
         raft_message_deinit(out, d->alloc);
-        return 0;
+        return got_link_heartbeat(d);
     }
     d->term = out->term;
     d->index = last_index(out);
@@ -219,10 +232,7 @@ int peer_decode(struct peer_decoder *d, struct bytes *input, struct raft_message
         if (rc <= 0) return rc;
         rc = got_unit(d, unit, out);
         buf_reset(&d->partial);
-        if (d->partial.cap > PARTIAL_KEPT_BYTES_MAX) {
-            buf_deinit(&d->partial);
-            buf_init(&d->partial, d->alloc, PEER_MESSAGE_BYTES_MAX);
-        }
+        if (d->partial.cap > PARTIAL_KEPT_BYTES_MAX) free_partial(d);
     } while (rc == 0);
     return rc;
 }

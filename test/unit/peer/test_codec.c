@@ -139,6 +139,29 @@ static void link_heartbeats_of_both_versions_are_skipped(void **state)
     peer_decoder_deinit(&d);
 }
 
+static void a_link_heartbeat_frees_the_buffer_of_split_messages(void **state)
+{
+    for (enum peer_stream kind = 0; kind < 2; kind++) {
+        struct buf out;
+        struct peer_decoder d;
+        struct raft_message m;
+        buf_init(&out, &os_heap, 1024);
+        encode_append(&(struct peer_encoder){.kind = kind}, 7, 1, &out);
+        peer_decoder_init(&d, &os_heap, kind);
+        struct bytes input = bytes_of(out.data, out.len - 1);
+        assert_int_equal(peer_decode(&d, &input, &m), 0);
+        input = bytes_of(out.data + out.len - 1, 1);
+        assert_int_equal(peer_decode(&d, &input, &m), 1);
+        assert_true(d.partial.cap > 0);
+        input = peer_link_heartbeat(kind);
+        assert_int_equal(peer_decode(&d, &input, &m), 0);
+        assert_int_equal(d.partial.cap, 0);
+        raft_message_deinit(&m, &os_heap);
+        peer_decoder_deinit(&d);
+        buf_deinit(&out);
+    }
+}
+
 static void every_field_of_a_snapshot_message_survives(void **state)
 {
     struct raft_snapshot s = {
@@ -190,6 +213,7 @@ int main(void)
         cmocka_unit_test(a_failed_allocation_leaks_nothing),
         cmocka_unit_test(malformed_and_oversized_items_are_errors),
         cmocka_unit_test(link_heartbeats_of_both_versions_are_skipped),
+        cmocka_unit_test(a_link_heartbeat_frees_the_buffer_of_split_messages),
         cmocka_unit_test(every_field_of_a_snapshot_message_survives),
         cmocka_unit_test(the_members_of_a_snapshot_may_come_in_any_order),
     };
