@@ -16,7 +16,8 @@ enum {
     TOP_BYTES_MAX = 2 * 1024 * 1024,
     /* Each thread's arena reserves 64 MiB of addresses. Under a limit they get a quarter of it. */
     ADDRESS_BYTES_PER_ARENA = 4 * 64 * 1024 * 1024,
-    ARENAS_MAX = 512,
+    /* Left alone, glibc gives each thread an arena, and each keeps a top and holes of its own. */
+    ARENAS_MAX = 4,
     COUNTERS = 32,
     CACHE_LINE_BYTES = 64
 };
@@ -52,14 +53,20 @@ static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
 
 const struct alloc os_heap = {.resize = heap_resize, .arg = NULL};
 
+static int arena_count(void)
+{
+    struct rlimit addresses;
+    if (getrlimit(RLIMIT_AS, &addresses) != 0) return ARENAS_MAX;
+    const rlim_t fitting = addresses.rlim_cur / ADDRESS_BYTES_PER_ARENA;
+    if (fitting > ARENAS_MAX) return ARENAS_MAX;
+    return fitting > 0 ? (int)fitting : 1;
+}
+
 void os_heap_keep_little(void)
 {
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BYTES_MIN);
     (void)mallopt(M_TRIM_THRESHOLD, TOP_BYTES_MAX);
-    struct rlimit addresses;
-    if (getrlimit(RLIMIT_AS, &addresses) != 0) return;
-    const rlim_t arenas = addresses.rlim_cur / ADDRESS_BYTES_PER_ARENA;
-    if (arenas < ARENAS_MAX) (void)mallopt(M_ARENA_MAX, arenas > 0 ? (int)arenas : 1);
+    if (getenv("MALLOC_ARENA_MAX") == NULL) (void)mallopt(M_ARENA_MAX, arena_count());
 }
 
 uint64_t os_heap_used_bytes(void)

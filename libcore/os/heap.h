@@ -15,7 +15,8 @@
 extern const struct alloc os_heap;
 
 /* Bounds the freed memory that os_heap_trim() cannot give back, for a process that runs for long,
- * and the address space of the heap if that is limited. To be called before any other thread. */
+ * and the address space of the heap if that is limited. MALLOC_ARENA_MAX overrides the number of
+ * arenas. To be called before any other thread. */
 void os_heap_keep_little(void);
 
 /* Returns the bytes of all blocks of `os_heap`. What libraries allocate themselves is not among

@@ -261,7 +261,7 @@ void rpc_thread_on_common_name(struct rpc_thread *t, struct bytes (*get)(struct 
 /* The handler for this thread's gRPC connections, and the pool they are to be made with. */
 const struct grpc_handler *rpc_thread_grpc(struct rpc_thread *t);
 struct grpc_pool *rpc_thread_pool(struct rpc_thread *t);
-/* Frees idle blocks and old watch events. To be called every few seconds. */
+/* Frees idle blocks and buffers, and old watch events. Call it every few seconds, between calls. */
 void rpc_thread_trim(struct rpc_thread *t);
 
 /* Writes the body of /version into `out` and returns it. Any thread. */

@@ -131,6 +131,9 @@ void rpc_thread_trim(struct rpc_thread *t)
 {
     watch_shard_trim(t->watch->shard);
     grpc_pool_trim(t->pool);
+    const size_t bytes_max = t->out.bytes_max;
+    buf_deinit(&t->out);
+    buf_init(&t->out, t->alloc, bytes_max);
 }
 
 /* --- news ---------------------------------------------------------------------------------------- */

@@ -13,6 +13,8 @@ from kit import MIB, flood, noise
 from memory import in_cgroup, resize
 from raw import KV, Raw, message, op_delete
 
+IN_USE = "etcd_server_memory_in_use_bytes"
+
 
 def start(folder, *flags):
     return Member(folder, "--unsafe-no-fsync", *flags).start()
@@ -44,6 +46,29 @@ def sorted_lists_leave_nothing(folder):
         load = flood(m, KV + "Range", by_modify, "-n1")
         until(lambda load=load: "1 succeeded" in load.output(), "the end of a list")
     settles(m, fresh + 16 * MIB)
+
+
+def arenas(m):
+    """glibc begins the memory of each further arena at a multiple of 64 MiB."""
+    maps = Path(f"/proc/{m.child.pid}/maps").read_text()
+    return 1 + len(re.findall(r"^\w+[048c]000000-\w+ rw-p 0+ 00:00 0 *$", maps, re.M))
+
+
+def threads_share_a_few_arenas(folder):
+    m = start(folder)
+    assert arenas(m) < 8, f"{arenas(m)} arenas"
+    m.stop()
+    m = Member(folder, "--unsafe-no-fsync", env={"MALLOC_ARENA_MAX": "16"}).start()
+    until(lambda: arenas(m) >= 16, "as many arenas as the operator allows")
+
+
+def idle_threads_keep_no_request(folder):
+    m = Cluster(folder, "--unsafe-no-fsync", size=1).start()[0]
+    used = m.metric(IN_USE)
+    for _ in range(8):  # each connection goes to the next thread
+        with Raw(m.endpoint) as raw:
+            expect(raw.txn(success=[op_delete("k" * 900000)]).code, 0)
+    until(lambda: m.metric(IN_USE) < used + 4 * MIB, "the buffers are freed", pause_s=0.5)
 
 
 def idle_json_watchers_keep_no_event(folder):
@@ -95,7 +120,7 @@ def old_entries_and_events_leave_memory(folder):
         for _ in range(12):
             leader.insist("put", "b", input=value)
         for m in leader.cluster:
-            until(lambda m=m: m.metric("etcd_server_memory_in_use_bytes") < 10 * MIB,
+            until(lambda m=m: m.metric(IN_USE) < 10 * MIB,
                   f"{m} has freed them", pause_s=0.5)
 
 
@@ -121,7 +146,8 @@ def compressed_lists_share_one_budget(folder):
 
 
 def register(tap):
-    for run in (sorted_lists_leave_nothing, idle_json_watchers_keep_no_event,
+    for run in (sorted_lists_leave_nothing, threads_share_a_few_arenas,
+                idle_threads_keep_no_request, idle_json_watchers_keep_no_event,
                 the_index_gives_its_holes_back, old_entries_and_events_leave_memory,
                 compressed_lists_share_one_budget):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
