@@ -74,7 +74,6 @@ static int start(struct backup_run *b, const struct program *p, pid_t *pid, stru
     sigset_t mask;
     (void)sigfillset(&action.sa_mask);
     (void)sigprocmask(SIG_BLOCK, &action.sa_mask, &mask);
-    (void)signal(SIGCHLD, SIG_DFL); /* if it is ignored, there is no exit status */
     for (size_t i = 0; i < SIGNAL_COUNT; i++) {
         (void)sigaction(SIGNALS[i], NULL, &before[i]);
         if (before[i].sa_handler != SIG_IGN) (void)sigaction(SIGNALS[i], &action, NULL);

@@ -133,7 +133,6 @@ static int ctl_update(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "`--max-tries` must be from 1 to %d", TRIES_MAX);
     u.key = call->args.items[0];
     u.command = (struct cli_words){call->args.items + 1, call->args.count - 1};
-    (void)signal(SIGCHLD, SIG_DFL); /* if it is ignored, a child's status is discarded */
     arena_init(&u.arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
     buf_init(&u.output, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int status = ctl_connect(u.ctl, call, em);

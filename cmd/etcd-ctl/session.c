@@ -48,7 +48,6 @@ void session_take_signal(struct session *s, int number)
 static void block_signals(struct session *s)
 {
     static const int UNLESS_IGNORED[] = {SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
-    (void)signal(SIGCHLD, SIG_DFL); /* if it is ignored, a child's status is discarded */
     (void)sigemptyset(&s->signals);
     (void)sigaddset(&s->signals, SIGINT);
     (void)sigaddset(&s->signals, SIGTERM);

@@ -226,6 +226,18 @@ load helper
     holds last "$(revision)"
 }
 
+@test "a command's failure is noticed although the parent ignores SIGCHLD" {
+    fill child=1
+    revision >last
+    cp last before
+    fill child=2
+    careless() { env --ignore-signal=CHLD etcd-ctl "$@"; }
+    run -1 careless watch child --resume-file last --count 1 -- false
+    cmp last before
+    run -7 careless update child -- sh -c 'echo 3; exit 7'
+    run -7 careless register child/r v -- sh -c 'exit 7'
+}
+
 @test "watch --resume-file: a compacted, future or malformed revision is refused" {
     fill c=1
     fill c=2
