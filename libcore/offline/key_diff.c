@@ -93,8 +93,9 @@ int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv 
 
 int offline_diff_status(const struct offline_diff_out *d, int rc)
 {
-    if (rc < 0 && d->out->rc < 0) return OFFLINE_EXIT_DIFFERENT; /* nobody reads on */
-    if (rc < 0) return OFFLINE_EXIT_TROUBLE;
+    const int written = cli_out_flush(d->out);
+    if (written == E_CLOSED) return OFFLINE_EXIT_DIFFERENT; /* nobody reads on */
+    if (rc < 0 || written < 0) return OFFLINE_EXIT_TROUBLE;
     return d->different ? OFFLINE_EXIT_DIFFERENT : CLI_OK;
 }
 

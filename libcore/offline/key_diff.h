@@ -31,7 +31,8 @@ struct offline_diff_out {
 /* An offline_diff_fn that prints; `arg` is a struct offline_diff_out. */
 int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b);
 
-/* Returns the exit code of a comparison that ended with `rc`, as diff(1) has them. */
+/* Flushes the output, and returns the exit code of a comparison that ended with `rc`, as diff(1)
+ * has them. */
 int offline_diff_status(const struct offline_diff_out *d, int rc);
 
 /* Returns the flags for reading argument `side` of a call with offline_diff_rows. --wal-dir belongs

@@ -139,6 +139,10 @@ def diff_reports_trouble(folder):
             ("deadline exceeded", f"unix:{folder}/none.sock", "--command-timeout=50ms")):
         done = refused(2, text, "etcd-ctl", "diff", side, good, *flags)
         expect((done.stdout, side in done.stderr), ("", True))
+    with open("/dev/full", "w") as full:
+        done = subprocess.run([f"{BIN}/etcd-ctl", "diff", good, os.devnull], stdout=full,
+                              stderr=subprocess.PIPE, text=True, check=False)
+    expect((done.returncode, "no space left" in done.stderr), (2, True))
     refused(128, "two endpoints or files", "etcd-ctl", "diff", good)
     alone = subprocess.run([shutil.copy(f"{BIN}/etcd-ctl", folder), "diff", good, good],
                            env={"PATH": folder}, capture_output=True, text=True, check=False)
