@@ -294,6 +294,12 @@ static uint32_t size_limit(int64_t v)
     return v <= 0 ? 0 : v > INT32_MAX ? INT32_MAX : (uint32_t)v;
 }
 
+int ctl_need_endpoints(const struct cli_words *endpoints, struct errmsg *em)
+{
+    if (endpoints->count > 0) return CLI_OK;
+    return cli_fail(em, CLI_BAD_CONNECTION, "etcdclient: no available endpoints");
+}
+
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
              struct errmsg *em, int *login_rc)
 {
@@ -301,7 +307,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     const char **texts =
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
     struct tls_opts tls;
-    int status = texts == NULL ? fail_rc(em, E_NOMEM) : CLI_OK;
+    int status = texts == NULL ? fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);
@@ -321,10 +327,8 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .tls = ctl_tls_settings(g, &tls),
                             .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
-    int rc = endpoints->count == 0 ? E_NOTFOUND : client_new(&o, out, em);
-    if (endpoints->count == 0) {
-        status = cli_fail(em, CLI_BAD_CONNECTION, "etcdclient: no available endpoints");
-    } else if (rc < 0) {
+    int rc = client_new(&o, out, em);
+    if (rc < 0) {
         if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
         status = rc == E_CONFIG ? CLI_BAD_ARGS : CLI_BAD_CONNECTION;
     } else if ((rc = client_login(*out, &st)) < 0) {

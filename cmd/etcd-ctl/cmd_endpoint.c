@@ -39,7 +39,8 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
 {
     int status = ctl_settings(ctl, call, em);
     *out = ctl->globals.endpoints;
-    if (status != CLI_OK || !*cluster) return status;
+    if (status != CLI_OK) return status;
+    if (!*cluster) return ctl_need_endpoints(out, em);
     Etcdserverpb__MemberListResponse *members = NULL;
     status = ctl_credentials(ctl, em);
     if (status == CLI_OK &&

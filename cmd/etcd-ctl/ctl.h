@@ -190,6 +190,9 @@ int ctl_members(const struct ctl *ctl, struct client *c, bool serializable, stru
 int ctl_alarms(const struct ctl *ctl, struct client *c, struct arena *arena,
                Etcdserverpb__AlarmResponse **out, struct errmsg *em);
 
+/* Fails if the list is empty, as after `--endpoints "$UNSET"`. Returns an exit code. */
+int ctl_need_endpoints(const struct cli_words *endpoints, struct errmsg *em);
+
 /* The settings, and the endpoints they name: those given, or with `*cluster` those of all members. The flag is looked at
  * when the settings are complete, since a variable may have set it. Returns an exit code. */
 int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,

@@ -20,6 +20,15 @@ teardown_file() { stop_member; }
     done
 }
 
+@test "an empty list of endpoints is no success" {
+    for command in "endpoint health" "endpoint status" "endpoint hashkv" defrag "alarm list"; do
+        # shellcheck disable=SC2086 # a command has several words
+        run "$BIN/etcd-ctl" --endpoints "" $command
+        assert_failure 2
+        assert_output "Error: etcdclient: no available endpoints"
+    done
+}
+
 @test "dead endpoints are passed over" {
     ctl put d 1
     for i in 1 2 3; do
