@@ -170,6 +170,7 @@ static int run(struct mirror *m)
     if (rc == 0) rc = check_overlap(m);
     if (rc == 0) rc = check_start(m, current);
     if (rc == 0) rc = mirror_load(m);
+    if (rc == 0) rc = mirror_check_loss(m, current);
     if (rc == 0) rc = check_checkpoint(m, current);
     if (rc == 0) rc = begin(m, current);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);

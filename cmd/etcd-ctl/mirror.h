@@ -37,7 +37,8 @@ struct mirror {
 /* Adds a put of `*value`, or without one a deletion, for the key that has `suffix` after the
  * prefix. Sends the transaction first if it has --max-txn-ops operations. */
 int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value);
-/* Sends the transaction, unless it is empty; in parts if it is refused for its size. */
+/* Sends the transaction, unless it is empty; in parts if it is refused for its size or for a
+ * repeated key. */
 int mirror_flush(struct mirror *m);
 /* Prints the number of keys written, if that is due. */
 void mirror_report(struct mirror *m);
@@ -50,6 +51,10 @@ int mirror_copy(struct mirror *m, bool compare);
 int mirror_verify(struct mirror *m);
 
 /* --- mirror_follow.c --- */
+
+/* Fails with E_INVAL if the source, which is at revision `current`, has never been written to,
+ * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
+int mirror_check_loss(struct mirror *m, int64_t current);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
  * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`; others. */

@@ -85,7 +85,8 @@ static bool is_too_large(int rc, const struct client_status *st)
            (st->code == GRPC_RESOURCE_EXHAUSTED && rc != E_QUOTA && rc != E_MEMORY_LIMIT);
 }
 
-/* The destination's limit is unknown, and a transaction that it accepts must stay whole. */
+/* The destination's limit is unknown, and a transaction that it accepts must stay whole. A revision
+ * can also have a key twice: upstream lets a txn put a key that it deletes with --from-key. */
 int mirror_flush(struct mirror *m)
 {
     struct bytes rest = buf_bytes(&m->txn);
@@ -97,7 +98,7 @@ int mirror_flush(struct mirror *m)
         if (rc == 0) {
             m->written += part.ops;
             rest = bytes_of(rest.data + part.txn.len, rest.len - part.txn.len);
-        } else if (part.ops > 1 && is_too_large(rc, &st)) {
+        } else if (part.ops > 1 && (is_too_large(rc, &st) || rc == E_DUPLICATE_KEY)) {
             bytes_max = part.txn.len / 2;
         } else {
             (void)ctl_fail(m->ctl, rc, &st, m->em);

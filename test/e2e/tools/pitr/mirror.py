@@ -176,6 +176,35 @@ def a_restored_source_is_noticed(folder):
     expect(mirror.stop()[0], -15)
 
 
+def a_source_that_lost_its_data_is_not_copied(folder):
+    """Neither by the running mirror, nor after a supervisor has restarted it."""
+    p = Pair(folder)
+    put(p.source, "a")
+    command = p.command(p.checkpoint, "--delete-extra")
+    mirror = Background(*command)
+    p.wait_for({"a": "v"})
+    last = put(p.source, "b")
+    until(lambda: p.saved().get("revision") == last, "the mirror follows")
+    p.source.kill()
+    shutil.rmtree(p.source.data)
+    p.source.start()
+    status, errors = mirror.wait()
+    expect(status, 1)
+    expect_in("the source is new and empty", errors)
+    refused(1, "the source is new and empty", *command, "--once")
+    expect(values(p.dest), {"a": "v", "b": "v"})
+
+
+def a_revision_may_have_a_key_twice(folder, program):
+    p = Pair(folder, program=program)
+    fill(p.source, {b"a": "1", b"b": "2"})
+    p.once(p.checkpoint)
+    run("etcd-ctl", f"--endpoints={p.source.endpoint}", "txn",
+        input="\ndel a --from-key\nput a new\n\n\n")
+    p.once(p.checkpoint)
+    expect(values(p.dest), {"a": "new"})
+
+
 def refusals_write_nothing(folder):
     p = Pair(folder)
     put(p.source, "p/a")
@@ -217,7 +246,9 @@ def add(tap):
     for case in (follows_revision_by_revision, once_writes_only_what_differs, a_checkpoint_resumes,
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
-                 a_revision_is_split_only_if_it_is_too_large):
+                 a_revision_is_split_only_if_it_is_too_large,
+                 a_source_that_lost_its_data_is_not_copied):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
-    for case in (once_writes_only_what_differs, a_checkpoint_resumes):
+    for case in (once_writes_only_what_differs, a_checkpoint_resumes,
+                 a_revision_may_have_a_key_twice):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
