@@ -19,6 +19,7 @@
 #include "snap/datadir.h"
 #include "utl.h"
 #include "v2/legacy.h"
+#include "v2/takeover.h"
 
 /* --- flags ------------------------------------------------------------------------------------------------ */
 
@@ -371,7 +372,7 @@ static int to_storage(struct utl *u, const struct utl_dir_values *v,
     bool changed = false;
     bool bbolt = bytes_eq(v->storage, bytes_str("bbolt"));
     int rc = bbolt ? convert_dir_to_bbolt(o, &changed, &result, em) : keep_v2_keys(u, o, em);
-    if (rc == 0 && !bbolt) rc = convert_dir_to_lmdb(o, &changed, NULL, em);
+    if (rc == 0 && !bbolt) rc = v2_takeover(o, &changed, NULL, em);
     utl_progress_end(u);
     bool trial = o->dry_run && !v->dry_run; /* the real step follows */
     if (bbolt && o->current != NULL && o->current->plain_bytes > result.bytes)

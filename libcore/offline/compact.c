@@ -11,6 +11,7 @@
 #include "offline/db_rows.h"
 #include "offline/dir.h"
 #include "v2/legacy.h"
+#include "v2/takeover.h"
 
 struct compact {
     struct offline_dir *dir; /* NULL: the file is no member's store */
@@ -90,7 +91,8 @@ static int check_v2_store(const struct offline_dir *d, struct errmsg *em)
     struct v2_legacy old;
     struct errmsg why = {""};
     if (offline_db_info(d->store.db)->kind != OFFLINE_BBOLT) return 0;
-    const bool is_old = d->state.storage_version[0] == '\0';
+    const bool is_old =
+        v2_takeover_is_old(d->state.storage_version, membership_version(d->state.members));
     int rc = v2_legacy_scan(&dir, is_old, &old, &why);
     const bool any = rc == 0 && (old.node_count > 0 || old.has_users);
     v2_legacy_deinit(&old);

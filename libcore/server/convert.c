@@ -19,6 +19,7 @@
 #include "server/server_int.h"
 #include "server/store_format.h"
 #include "v2/legacy.h"
+#include "v2/takeover.h"
 
 #define PROGRESS_NS (5 * UINT64_C(1000000000))
 
@@ -42,7 +43,7 @@ static int on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     return 0;
 }
 
-/* Stores of etcd 3.6 and later have a storage version, and no v2 keys in their WAL. */
+/* etcd 3.6 and later have no v2 keys in their WAL. */
 static int keep_v2_keys(struct server *s, struct errmsg *em)
 {
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
@@ -52,8 +53,8 @@ static int keep_v2_keys(struct server *s, struct errmsg *em)
     bool unapplied = false;
     int rc = convert_peek(&o, s->dir.db, &peek, em);
     if (rc < 0) return rc;
-    rc = v2_legacy_keep(&dir, peek.storage_version[0] == '\0', peek.consistent_index, &unapplied,
-                        &text);
+    const bool is_old = v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version));
+    rc = v2_legacy_keep(&dir, is_old, peek.consistent_index, &unapplied, &text);
     if (rc > 0) LOG(s->log, LOG_WARN, "cannot check for v2 keys", LOGF_STR("error", text.text));
     if (rc < 0) *em = text;
     if (!unapplied) return rc < 0 ? rc : 0;
@@ -86,7 +87,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
     bool changed = false;
     int rc = fresh ? server__convert_check(s, s->dir.db, em) : 0;
     if (rc == 0 && fresh) rc = keep_v2_keys(s, em);
-    if (rc == 0) rc = convert_dir_to_lmdb(&o, &changed, &result, em);
+    if (rc == 0) rc = v2_takeover(&o, &changed, &result, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot convert the store from bbolt to LMDB");
         return rc;

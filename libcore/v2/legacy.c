@@ -129,12 +129,17 @@ static int members_of(const struct v2_store *s, struct membership **out)
 }
 
 /* The old store also held the members: a change took one index, and a removal two. */
-static int replay_change(struct v2_store *s, struct membership **members, struct bytes data)
+static int replay_change(struct v2_store *s, struct membership **members, struct bytes data,
+                         const struct membership *stored)
 {
     struct pb_conf_change cc;
     struct membership_change change;
     if (pb_conf_change_decode(data, &cc) < 0) return E_CORRUPT;
-    int rc = membership_conf_change(*members, &cc, MEMBERSHIP_LEARNERS_MAX_DEFAULT, &change, NULL);
+    /* A learner that the store knows was accepted, whatever the limit was. */
+    const bool known = stored != NULL && (membership_find(stored, cc.node_id) != NULL ||
+                                          membership_is_removed(stored, cc.node_id));
+    const size_t learners_max = known ? SIZE_MAX : MEMBERSHIP_LEARNERS_MAX_DEFAULT;
+    int rc = membership_conf_change(*members, &cc, learners_max, &change, NULL);
     if (rc < 0) return rc == E_NOMEM || rc == E_CORRUPT ? rc : 0;
     membership_unref(*members);
     *members = change.next;
@@ -166,8 +171,9 @@ static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];
         if (e->index > wal.hard_state.commit && membership_count(members) > 1) break;
-        rc = e->type == RAFT_ENTRY_NORMAL ? replay_request(l, members, e)
-                                          : replay_change(l->store, &members, rcbuf_bytes(e->data));
+        rc = e->type == RAFT_ENTRY_NORMAL
+                 ? replay_request(l, members, e)
+                 : replay_change(l->store, &members, rcbuf_bytes(e->data), NULL);
         if (rc < 0) errmsg_set(em, "cannot replay entry %" PRIu64 ": %s", e->index, err_text(rc));
     }
     membership_unref(members);
@@ -194,23 +200,73 @@ static int load_snap(const struct v2_legacy_dir *d, const struct snap_name *name
 }
 
 /* A .snap file holds applied state, so it is valid even if the WAL has no record of it yet. */
+static int load_newest_snap(const struct v2_legacy_dir *d, struct v2_store *s,
+                            struct wal_snapshot *start, struct errmsg *em)
+{
+    const struct snap_opts snap = {.disk = d->disk, .alloc = d->alloc};
+    struct snap_list list = {.names = NULL};
+    *start = (struct wal_snapshot){0, 0};
+    int rc = s == NULL ? E_NOMEM : snap_list(&snap, d->dir->snap, &list, em);
+    if (rc == 0 && list.count > 0) {
+        *start = (struct wal_snapshot){list.names[0].index, list.names[0].term};
+        rc = load_snap(d, &list.names[0], s, em);
+    }
+    snap_list_deinit(&list);
+    return rc;
+}
+
 int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, struct v2_legacy *out,
                    struct errmsg *em)
 {
-    const struct snap_opts snap = {.disk = d->disk, .alloc = d->alloc};
     const struct wal_opts wal = {.disk = d->disk, .alloc = d->alloc};
-    struct snap_list list = {.names = NULL};
-    struct wal_snapshot start = {0, 0};
+    struct wal_snapshot start;
     *out = (struct v2_legacy){.store = v2__store_new(d->alloc)};
-    int rc = out->store == NULL ? E_NOMEM : snap_list(&snap, d->dir->snap, &list, em);
-    if (rc == 0 && list.count > 0) {
-        start = (struct wal_snapshot){list.names[0].index, list.names[0].term};
-        rc = load_snap(d, &list.names[0], out->store, em);
-    }
-    snap_list_deinit(&list);
+    int rc = load_newest_snap(d, out->store, &start, em);
     if (rc == 0 && with_wal) rc = replay(&wal, d->dir->wal, start, out, em);
     if (rc == 0) rc = list_keys(out);
     if (rc == E_NOMEM) errmsg_set(em, "%s", err_text(rc));
+    return rc;
+}
+
+/* The store of 3.4 can be ahead of its consistent index, and of the WAL's commit index. A member
+ * that it has removed may be gone, and must not be needed for a majority again. */
+static raft_index last_stored_removal(const struct wal_contents *wal,
+                                      const struct membership *stored)
+{
+    struct pb_conf_change cc;
+    for (size_t i = wal->entry_count; i > 0; i--) {
+        const struct raft_entry *e = &wal->entries[i - 1];
+        if (e->type == RAFT_ENTRY_NORMAL || pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0)
+            continue;
+        if (cc.type == PB_REMOVE_NODE && membership_is_removed(stored, cc.node_id) &&
+            membership_find(stored, cc.node_id) == NULL)
+            return e->index;
+    }
+    return 0;
+}
+
+int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
+                      raft_index applied, struct membership **out, struct errmsg *em)
+{
+    const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
+    struct wal_contents wal = WAL_CONTENTS_EMPTY;
+    struct wal_snapshot start;
+    struct v2_store *s = v2__store_new(d->alloc);
+    *out = NULL;
+    int rc = load_newest_snap(d, s, &start, em);
+    if (rc == 0) rc = members_of(s, out);
+    if (rc == 0 && start.index > 0 && (start.index > applied || membership_count(*out) == 0))
+        rc = E_NOTFOUND;
+    if (rc == 0) rc = wal_read(&o, d->dir->wal, start, &wal, em);
+    if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
+    const raft_index removal = last_stored_removal(&wal, stored);
+    const raft_index last = removal > applied ? removal : applied;
+    for (size_t i = 0; rc == 0 && i < wal.entry_count && wal.entries[i].index <= last; i++) {
+        if (wal.entries[i].type != RAFT_ENTRY_NORMAL)
+            rc = replay_change(s, out, rcbuf_bytes(wal.entries[i].data), stored);
+    }
+    wal_contents_deinit(&wal);
+    v2__store_free(s);
     return rc;
 }
 

@@ -1,0 +1,125 @@
+"""etcd 3.5 and older never read the store's members, so a takeover must not trust them."""
+import json
+import os
+import shutil
+
+from cluster import Cluster, upstream
+from foreign import debians_etcdctl
+from handover import OURS, change, go_on, join, leave
+from harness import expect, expect_in, until
+from helpers import UTL, output
+from logs import CHEAP_LOGINS, await_storage_version
+
+
+def members_of(member):
+    listed = json.loads(member.insist("member", "list", "-w", "json"))["members"]
+    return sorted((m["ID"], m["peerURLs"], m.get("isLearner", False)) for m in listed)
+
+
+def convert_by_the_server(_):
+    pass
+
+
+def convert_by_the_tool(member):
+    output(UTL, "migrate", "--data-dir", member.data, "--to-storage", "lmdb")
+
+
+def interrupt_a_conversion(member):
+    db = os.path.join(member.data, "member/snap/db")
+    os.rename(db, db + ".upstream")
+
+
+def a_stale_row_is_replaced(folder, convert):
+    """The store lists a stranger in place of the member."""
+    member = Cluster(folder, size=1).start()[0]
+    await_storage_version([member], "3.7.0")
+    before, own = members_of(member), member.id
+    member.stop()
+    output(UTL, "migrate", "--data-dir", member.data, "--to-storage", "bbolt",
+           "--target-version", "3.5")
+    with open(os.path.join(member.data, "member/snap/db"), "r+b") as db:
+        content = db.read()
+        row, stale = (b'%x{"id":%d,' % (id_, id_) for id_ in (own, own ^ 1))
+        expect(content.count(row), 1)
+        db.seek(0)
+        db.write(content.replace(row, stale))
+    convert(member)
+    expect(members_of(member.start()), before)
+
+
+def restore_by_34(cluster, source):
+    backup = os.path.join(cluster.folder, "backup.db")
+    source.insist("snapshot", "save", backup)
+    for member in source.cluster.members:
+        member.kill()
+        shutil.rmtree(member.data)
+    for member in cluster.members:
+        output(debians_etcdctl(), "snapshot", "restore", backup, f"--data-dir={member.data}",
+               f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer_url}",
+               f"--initial-cluster={cluster.initial_cluster()}")
+
+
+def take_over(cluster):
+    for member in cluster.members:
+        if member.running:
+            member.kill()
+        member.program = OURS
+    await_storage_version(cluster.start().members, "3.7.0")
+
+
+def after_a_restore_by_34(folder, size, has_run):
+    theirs = upstream("ETCD_34")
+    old = Cluster(f"{folder}/old", programs=[theirs] * 3).start()
+    old[0].insist("put", "key", "of 3.4")
+    cluster = Cluster(folder, CHEAP_LOGINS, programs=[theirs] * size)
+    restore_by_34(cluster, old[0])
+    if has_run:
+        cluster.start()
+        leave(cluster, join(cluster, theirs))
+        cluster[0].insist("defrag")  # the store has the removal, but the WAL lacks its commit
+    take_over(cluster)
+    expect([id_ for id_, _, _ in members_of(cluster[0])], sorted(m.id for m in cluster.members))
+    expect(cluster[0].insist("get", "key"), "key\nof 3.4\n")
+    go_on(cluster, upstream())
+
+
+def a_restore_by_34_brings_a_removed_id_back(folder):
+    theirs = upstream("ETCD_34")
+    cluster = Cluster(folder, CHEAP_LOGINS, programs=[theirs] * 3).start()
+    before = members_of(cluster[0])
+    cluster.make_leader(cluster[0])
+    cluster[0].insist("put", "key", "of 3.4")
+    change(cluster[0], f"member remove {cluster[2].hex_id}", "member not found")
+    restore_by_34(cluster, cluster[0])
+    cluster.start()
+    take_over(cluster)
+    expect(members_of(cluster[0]), before)
+    go_on(cluster)
+
+
+def v2_keys_of_34_on_our_backup(folder):
+    """The store still has our storage version."""
+    theirs = upstream("ETCD_34")
+    cluster = Cluster(folder, "--enable-v2", size=1).start()
+    await_storage_version(cluster.members, "3.7.0")
+    member = cluster[0]
+    restore_by_34(cluster, member)
+    member.program = theirs
+    member.start()
+    until(lambda: member.http("/v2/keys/old?value=1", method="PUT")[0] < 300, "a v2 key")
+    member.insist("put", "key", "of 3.4")
+    member.stop()
+    take_over(cluster)
+    expect_in("holds v2 keys", member.log())
+
+
+def register(tap):
+    for convert in (convert_by_the_server, convert_by_the_tool, interrupt_a_conversion):
+        tap.case(f"old members: a stale row is replaced: {convert.__name__.replace('_', ' ')}",
+                 a_stale_row_is_replaced, convert)
+    for name, size, has_run in (("one member", 1, True), ("three members", 3, True),
+                                ("three that never ran", 3, False)):
+        tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,
+                      size, has_run)
+    for case in (a_restore_by_34_brings_a_removed_id_back, v2_keys_of_34_on_our_backup):
+        tap.long_case(f"old members: {case.__name__.replace('_', ' ')}", case)
