@@ -58,3 +58,12 @@ int node_may_remove(const struct node_reach *r, uint64_t id)
     const struct node_reach counted = votes(r, id) ? *r : counting_all(r);
     return connected_voters(&counted, NODE_HEALTHY_NS) > 1 + (voters - 1) / 2 ? 0 : E_UNHEALTHY;
 }
+
+/* The log of a learner that has stopped remains long enough until the leader's grows by a ninth. */
+int node_may_promote(const struct node_reach *r, uint64_t id)
+{
+    int rc = membership_may_promote(r->members);
+    if (rc < 0 || r->connected_ns(r->arg, id) >= 0) return rc;
+    const size_t voters = membership_voter_count(r->members);
+    return node_reaches_quorum(r, 0, voters + 1) ? 0 : E_LEARNER_NOT_READY;
+}

@@ -27,4 +27,8 @@ bool node_reaches_quorum(const struct node_reach *r, int64_t ns, size_t voter_co
 int node_may_add(const struct node_reach *r, bool learner);
 int node_may_remove(const struct node_reach *r, uint64_t id);
 
+/* For a learner that has started. Errors: E_MEMBER_NOT_ENOUGH_STARTED; E_LEARNER_NOT_READY if it
+ * is not connected, and the new majority would need it. */
+int node_may_promote(const struct node_reach *r, uint64_t id);
+
 #endif

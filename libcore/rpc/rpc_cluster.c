@@ -149,7 +149,7 @@ static int check_strictly(const struct node_reach *reach, enum pb_conf_change_ty
     if (!context->is_promote) return node_may_add(reach, type == PB_ADD_LEARNER_NODE);
     /* The leader refuses the others, with the error that upstream checks for first. */
     bool started_learner = present != NULL && present->is_learner && present->name.len > 0;
-    return started_learner ? membership_may_promote(reach->members) : 0;
+    return started_learner ? node_may_promote(reach, present->id) : 0;
 }
 
 /* `rc` is the outcome of the checks so far. */

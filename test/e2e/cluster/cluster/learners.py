@@ -88,7 +88,24 @@ def the_tools_skip_upstreams_learner(folder):
     expect_in("was skipped", cluster.ctl(ROOT, "doctor").stdout)
 
 
+def a_stopped_learner_is_not_promoted(folder):
+    """Its log is long enough, but the new majority of two would need its vote."""
+    cluster = Cluster(folder, size=1).start()
+    voter, learner = cluster[0], cluster.add(learner=True).start()
+    for _ in range(20):
+        voter.ctl("put", "k", "v")
+    until(lambda: learner.status()["raftIndex"] == voter.status()["raftIndex"], "an equal log")
+    learner.kill()
+    until(lambda: voter.metric("etcd_network_active_peers") == 0, "the loss is noticed")
+    refused = voter.ctl("member", "promote", learner.hex_id, "--command-timeout=60s", check=False)
+    expect_in("in sync with leader", refused.stderr, refused.stdout)
+    voter.ctl("put", "k", "w")
+    learner.start()
+    expect_in("promoted", voter.ctl("member", "promote", "--wait", learner.hex_id))
+
+
 def register(tap):
+    tap.case("learners: a stopped one is not promoted", a_stopped_learner_is_not_promoted)
     tap.case("learners: reads, watches and maintenance", a_learner_serves_reads_and_maintenance)
     tap.long_case("learners: no watch while cut off", a_learner_that_is_cut_off_feeds_no_watch)
     tap.long_case("learners: the tools skip upstream's", the_tools_skip_upstreams_learner)
