@@ -157,16 +157,16 @@ struct batch {
     bool marked;
 };
 
-/* Fills `entries`. A leader takes all items, as one write; a follower as many as fit one message,
- * which has one mark. */
-static struct batch gather(const struct node_raft *n, const struct raft_status *st,
+/* Fills `entries` from the items before `end`. A leader takes all, as one write; a follower as many
+ * as fit one message, which has one mark. */
+static struct batch gather(const struct node_raft *n, const struct raft_status *st, size_t end,
                            struct raft_entry *entries)
 {
     const bool leads = st->state == RAFT_LEADER;
     const bool promised = !leads && promise_place(&n->promises, st->lead) < n->promises.count;
     struct batch b = {.covered = 0};
     size_t bytes = 0;
-    for (; n->waiting_at.head + b.covered < n->waiting_at.end; b.covered++) {
+    for (; n->waiting_at.head + b.covered < end; b.covered++) {
         const struct node__waiting *w = &n->waiting[n->waiting_at.head + b.covered];
         if (has_lapsed(w, st)) continue;
         const bool marked = promised && is_repeatable(w);
@@ -207,6 +207,21 @@ static void hand_on(struct node_raft *n, const struct raft_status *st, bool mark
     node__drop_first(&n->waiting_at);
 }
 
+/* A follower may confirm a change of members before the leader has applied it, and raft would drop
+ * its client's next one. Moves such changes behind the other items, and returns their number. */
+static size_t defer_conf_changes(struct node_raft *n)
+{
+    size_t others_end = n->waiting_at.head;
+    if (!raft_applies_conf(n->core)) return 0;
+    for (size_t i = others_end; i < n->waiting_at.end; i++) {
+        const struct node__waiting w = n->waiting[i];
+        if (w.type != RAFT_ENTRY_NORMAL) continue;
+        n->waiting[i] = n->waiting[others_end];
+        n->waiting[others_end++] = w;
+    }
+    return n->waiting_at.end - others_end;
+}
+
 void node__propose_waiting(struct node_raft *n)
 {
     size_t total = n->waiting_at.end - n->waiting_at.head;
@@ -218,8 +233,9 @@ void node__propose_waiting(struct node_raft *n)
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;
     if (st.lead == n->promises.lost_id && n->now_ns < n->promises.lost_until_ns) return;
     struct raft_entry *entries = alloc_new(n->alloc, total * sizeof *entries);
-    while (entries != NULL && n->waiting_at.head < n->waiting_at.end) {
-        const struct batch b = gather(n, &st, entries);
+    const size_t deferred = defer_conf_changes(n);
+    while (entries != NULL && n->waiting_at.head + deferred < n->waiting_at.end) {
+        const struct batch b = gather(n, &st, n->waiting_at.end - deferred, entries);
         /* No leader after all, or no memory: they wait on. */
         if (propose_batch(n, &b, entries) < 0) break;
         for (size_t i = 0; i < b.covered; i++)

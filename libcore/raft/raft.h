@@ -271,6 +271,10 @@ bool raft_reads_alone(const struct raft *r);
  * entry of its own term is applied, and so is every conf change in its log. */
 bool raft_may_change_conf(const struct raft *r);
 
+/* True if this member leads, and refuses a conf change only because it has yet to apply what is
+ * committed. */
+bool raft_applies_conf(const struct raft *r);
+
 /* Sole voter of the configuration in force. */
 bool raft_is_sole_voter(const struct raft *r);
 

@@ -327,6 +327,13 @@ bool raft_may_change_conf(const struct raft *r)
            raft__log_match(&r->log, r->log.applied, r->term);
 }
 
+bool raft_applies_conf(const struct raft *r)
+{
+    ASSERT(r->log.applied <= r->log.committed);
+    return r->state == RAFT_LEADER && r->pending_conf_index > r->log.applied &&
+           r->pending_conf_index <= r->log.committed;
+}
+
 void raft_set_election_timeout(struct raft *r, uint32_t ticks)
 {
     ASSERT(ticks > 0);

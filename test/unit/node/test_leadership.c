@@ -403,9 +403,55 @@ static void a_later_empty_entry_extends_no_lease(void **state)
     cluster_end();
 }
 
+static uint32_t voters_at(const struct peer *p)
+{
+    return raft_conf(node_raft_core(p->w.raft))->voter_count;
+}
+
+/* Gives a leader that has committed the removal of other(1), which only other(0) has applied. */
+static struct peer *begin_behind_a_follower(void)
+{
+    cluster_init();
+    struct peer *first = cluster_start();
+    first->apply_stuck = true;
+    propose_removal(other(first, 0), other(first, 1));
+    settle();
+    assert_int_equal(voters_at(other(first, 0)), 2);
+    assert_int_equal(voters_at(first), 3);
+    return first;
+}
+
+static void a_change_waits_until_the_leader_has_applied_the_last_one(void **state)
+{
+    struct peer *first = begin_behind_a_follower();
+    propose_removal(other(first, 0), other(first, 0));
+    settle();
+    put_many(other(first, 0), 2);
+    first->apply_stuck = false;
+    settle();
+    assert_int_equal(voters_at(first), 1);
+    cluster_end();
+}
+
+static void the_removal_of_the_last_voter_is_not_appended(void **state)
+{
+    struct peer *first = begin_behind_a_follower();
+    first->apply_stuck = false;
+    settle();
+    propose_removal(first, other(first, 0));
+    settle();
+    propose_removal(first, first);
+    settle();
+    put_many(first, 1);
+    assert_int_equal(voters_at(first), 1);
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_change_waits_until_the_leader_has_applied_the_last_one),
+        cmocka_unit_test(the_removal_of_the_last_voter_is_not_appended),
         cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
         cmocka_unit_test(a_follower_asks_once_for_the_reads_that_wait_together),
         cmocka_unit_test(a_follower_acknowledges_the_appends_of_one_sync_once),
