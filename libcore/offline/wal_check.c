@@ -194,6 +194,16 @@ static int next(struct pass *p, struct wal_view *v, struct errmsg *em)
 
 /* ---- the end ---------------------------------------------------------------------------------------- */
 
+/* Returns whether the record at which the pass has ended can be read now. */
+static bool has_grown(struct pass *p)
+{
+    const enum offline_wal_fault fault = p->report->fault;
+    struct wal_view v;
+    if (fault == OFFLINE_WAL_TORN) wal_reader_again(p->r);
+    return (fault == OFFLINE_WAL_SOUND || fault == OFFLINE_WAL_TORN) &&
+           wal_reader_next(p->r, &v, NULL) == 0;
+}
+
 /* A fault in the last segment may have more behind it, and the end may hide something. */
 static int look_behind(struct pass *p, struct errmsg *em)
 {
@@ -203,7 +213,11 @@ static int look_behind(struct pass *p, struct errmsg *em)
     size_t last = wal_reader_segment_count(p->r) - 1;
     struct wal_segment_info info = wal_reader_segment(p->r, last);
     uint64_t from = sound ? p->sum.used_bytes : out->offset;
-    return offline__behind(p->o, p->dir, info.name, from, out, em);
+    struct offline_wal_report behind = *out;
+    int rc = offline__behind(p->o, p->dir, info.name, from, &behind, em);
+    /* What a running member has appended since the pass was not hidden from it. */
+    if (rc == 0 && behind.behind_bytes > 0 && !has_grown(p)) *out = behind;
+    return rc;
 }
 
 static int finish(struct pass *p, struct errmsg *em)

@@ -337,6 +337,33 @@ static void records_behind_a_torn_one_are_seen(void **state)
     assert_int_equal(r.behind_records, 3);
 }
 
+static int write_on(void *arg, const struct offline_wal_segment *s)
+{
+    const struct disk *d = kit.o.disk;
+    struct disk_file *f;
+    assert_int_equal(d->open(d->arg, DIR "/" SEG0, DISK_WRITE, 0600, &f), 0);
+    assert_int_equal(d->write(d->arg, f, 0, buf_bytes(&kit.file)), 0);
+    d->close(d->arg, f);
+    return 0;
+}
+
+static void what_a_running_member_appends_is_not_lost(void **state)
+{
+    struct offline_wal_report r;
+    begin();
+    const size_t end = kit.file.len;
+    kit_entry(&kit, 2, 3, "three");
+    kit_entry(&kit, 2, 4, "four");
+    kit_state(&kit, 2, NODE, 4);
+    for (size_t torn = 0; torn <= 12; torn += 12) {
+        simdisk_put_file(kit.disk, DIR "/" SEG0, bytes_of(kit.file.data, end + torn));
+        assert_int_equal(offline_wal_check(&kit.o, DIR, 0, write_on, NULL, &r, NULL), 0);
+        assert_int_equal(r.fault, torn > 0 ? OFFLINE_WAL_TORN : OFFLINE_WAL_SOUND);
+        assert_int_equal(r.committed_index, 2);
+        assert_int_equal(r.behind_bytes, 0);
+    }
+}
+
 static void a_zeroed_length_word_hides_no_committed_entries(void **state)
 {
     (void)state;
@@ -408,6 +435,7 @@ int main(void)
         TEST(a_log_shorter_than_its_commit_index_is_told),
         TEST(a_log_shorter_than_the_store_is_told),
         TEST(records_behind_a_torn_one_are_seen),
+        TEST(what_a_running_member_appends_is_not_lost),
         TEST(a_zeroed_length_word_hides_no_committed_entries),
         TEST(remains_of_an_uncommitted_write_are_only_mentioned),
     };
