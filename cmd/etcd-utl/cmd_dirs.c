@@ -14,6 +14,7 @@
 #include "offline/downgrade.h"
 #include "offline/save.h"
 #include "os/crew.h"
+#include "os/filelock.h"
 #include "os/heap.h"
 #include "print/rows.h"
 #include "snap/datadir.h"
@@ -415,14 +416,47 @@ static void log_version(struct utl *u, etcd_version target, const struct convert
     }
 }
 
+/* Keeps servers out during one step, which may put another file in the store's place. */
+struct step_lock {
+    struct filelock lock;
+    enum convert_kind kind;
+};
+
+/* With `opens_lmdb`, the step locks a store of ours by itself. It also reports any other trouble
+ * with the file, and needs no write access if it has nothing to do. */
+static int step_begin(struct step_lock *s, const struct convert_dir_opts *o, bool opens_lmdb,
+                      struct errmsg *em)
+{
+    *s = (struct step_lock){FILELOCK_NONE, CONVERT_OTHER};
+    (void)convert_kind(o->base.disk, o->dir->db, &s->kind, NULL);
+    if (o->dry_run || (opens_lmdb && s->kind == CONVERT_LMDB)) return 0;
+    if (filelock_take(o->dir->db, &s->lock) != E_LOCKED) return 0;
+    errmsg_set(em, "%s is in use by a running server: stop it first", o->dir->db);
+    return E_LOCKED;
+}
+
+static void step_end(struct step_lock *s)
+{
+    (s->kind == CONVERT_BBOLT ? filelock_drop_bbolt : filelock_drop)(&s->lock);
+}
+
 static int change_store(struct utl *u, const struct utl_dir_values *v,
                         const struct convert_dir_opts *o, etcd_version target, struct errmsg *em)
 {
     struct convert_version_result result;
-    int rc = target != 0 ? convert_set_version(o, target, &result, em) : 0;
-    if (rc == 0 && target != 0 && !o->dry_run && v->storage.len == 0)
-        log_version(u, target, &result);
-    return rc == 0 && v->storage.len > 0 ? to_storage(u, v, o, em) : rc;
+    struct step_lock step;
+    int rc = 0;
+    if (target != 0) {
+        rc = step_begin(&step, o, true, em);
+        if (rc == 0) rc = convert_set_version(o, target, &result, em);
+        step_end(&step);
+        if (rc == 0 && !o->dry_run && v->storage.len == 0) log_version(u, target, &result);
+    }
+    if (rc < 0 || v->storage.len == 0) return rc;
+    rc = step_begin(&step, o, false, em);
+    if (rc == 0) rc = to_storage(u, v, o, em);
+    step_end(&step);
+    return rc;
 }
 
 static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline_dir *d,

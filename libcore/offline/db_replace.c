@@ -31,10 +31,16 @@ int offline__target_open(const struct offline_opts *o, const char *file,
     return offline_db_outcome(out->db, 0, em);
 }
 
+void offline__target_unlock(struct offline__target *t)
+{
+    const bool bbolt = t->db != NULL && offline_db_info(t->db)->kind == OFFLINE_BBOLT;
+    (bbolt ? filelock_drop_bbolt : filelock_drop)(&t->lock);
+}
+
 void offline__target_close(struct offline__target *t)
 {
+    offline__target_unlock(t);
     offline_db_close(t->db);
-    filelock_drop(&t->lock);
     t->db = NULL;
 }
 

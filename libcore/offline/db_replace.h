@@ -19,6 +19,9 @@ int offline__target_open(const struct offline_opts *o, const char *file,
                          struct offline__target *out, struct errmsg *em);
 void offline__target_close(struct offline__target *t);
 
+/* Lets servers in again. If the file was replaced, `t->db` must not be read afterwards. */
+void offline__target_unlock(struct offline__target *t);
+
 /* Scans all of it: sound, and nothing in it that a copy would lose. */
 int offline__target_check(struct offline__target *t, const struct convert_scan *s,
                           struct errmsg *em);

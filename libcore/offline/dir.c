@@ -142,7 +142,7 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
 
 void offline_dir_unlock(struct offline_dir *d)
 {
-    filelock_drop(&d->store.lock);
+    offline__target_unlock(&d->store);
 }
 
 void offline_dir_close(struct offline_dir *d)

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <stdbool.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -85,6 +86,18 @@ void filelock_drop(struct filelock *l)
 {
     if (l->fd >= 0) (void)close(l->fd);
     *l = FILELOCK_NONE;
+}
+
+void filelock_drop_bbolt(struct filelock *l)
+{
+    enum { PAGE_BYTES_MIN = 1024, PAGE_BYTES_MAX = 65536 };
+    static const char zeros[32]; /* a page's header, and the magic and version of a meta page */
+    struct stat st;
+    bool deleted = l->fd >= 0 && fstat(l->fd, &st) == 0 && st.st_nlink == 0;
+    for (off_t at = 0; deleted && at <= PAGE_BYTES_MAX; at = at == 0 ? PAGE_BYTES_MIN : 2 * at) {
+        if (at >= st.st_size || pwrite(l->fd, zeros, sizeof zeros, at) < 0) break;
+    }
+    filelock_drop(l);
 }
 
 /* --- waiting ----------------------------------------------------------------------------------------- */

@@ -28,4 +28,9 @@ int filelock_take_dir(const char *path, struct filelock *out);
 
 void filelock_drop(struct filelock *l);
 
+/* Drops the lock on a bbolt file that may have been replaced. bbolt opens its file and then waits
+ * for the lock, so a server that started meanwhile would run on the old file and lose what it
+ * writes. A file without a name therefore loses its meta pages, and that server exits. */
+void filelock_drop_bbolt(struct filelock *l);
+
 #endif

@@ -1,5 +1,6 @@
 """Commands that change a member's store outside its log."""
 
+import fcntl
 import glob
 import os
 import shutil
@@ -241,6 +242,30 @@ def extract_keeps_the_kind_of_the_store(folder):
     expect((is_bbolt(f"{folder}/out"), keys(f"{folder}/out")), (True, ["last", "old"]))
 
 
+def a_waiting_server_does_not_get_the_replaced_store(folder):
+    """bbolt opens its file before it waits for the lock, as this case does."""
+    member = single(folder)
+    member.stop()
+    with open(db(member), "rb") as held:
+        fcntl.flock(held, fcntl.LOCK_SH)  # lets a reader pass, as a server that comes later would
+        refused(1, "in use", "etcd-utl", "migrate", member.data, "--to-storage=bbolt")
+    utl("migrate", member.data, "--to-storage=bbolt")
+    os.link(db(member), f"{folder}/link")
+    utl("defrag", member.data)
+    expect(keys(f"{folder}/link"), ["old"], "a file that still has a name")
+    for words in (
+        ("defrag",),
+        ("compact", "--rev=5"),
+        ("migrate", "--target-version=3.6", "--force"),
+        ("migrate", "--to-storage=lmdb"),
+    ):
+        with open(db(member), "rb") as opened, open(f"{folder}/seen", "wb") as seen:
+            utl(*words, member.data)
+            shutil.copyfileobj(opened, seen)
+        refused(1, "invalid database", "etcd-utl", "export", f"{folder}/seen")
+        expect(keys(member.data, "--store-only"), ["old"])
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -259,6 +284,7 @@ def add(tap):
         a_diverged_member_is_not_handed_over,
         repair_knows_the_voters_after_the_damage,
         extract_keeps_the_kind_of_the_store,
+        a_waiting_server_does_not_get_the_replaced_store,
     )
     tap.long_case("upstream's joiners get the compaction", joiners_get_the_compaction, upstream)
     tap.long_case(
