@@ -83,7 +83,8 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .brief = "Verify a snapshot or store and print a summary",
      .details = "Verify a snapshot or store and print a summary.\n\n"
                 "The simple format prints these fields, separated by commas: hash, revision, "
-                "number of keys, size, storage version.\n\n"
+                "number of keys, size, storage version. A wrong SHA-256 is only a warning here, "
+                "and a fault for `etcd-utl check`.\n\n"
                 "Examples:\n"
                 "  etcd-utl snapshot status backup.db -w table",
      .rows = offline_status_rows,

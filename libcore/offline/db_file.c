@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
+#include "offline/dir.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
 #include "os/crew.h"
@@ -237,7 +238,16 @@ struct convert_source *offline_db_source(struct offline_db *db)
 
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 {
-    if (!db->info.has_trailer) return 0;
+    const uint64_t rest = db->info.file_bytes % BBOLT_TRAILER_MODULO;
+    if (db->info.kind != OFFLINE_BBOLT || rest == 0) return 0;
+    /* A snapshot that was copied into a member's place keeps its SHA-256 while upstream writes. */
+    char root[DATADIR_PATH_BYTES_MAX];
+    if (offline_dir_of(db->o->disk, db->path, root)) return 0;
+    if (!db->info.has_trailer) {
+        errmsg_set(em, "the snapshot does not end with its SHA-256: it was cut short, or has bytes "
+                       "after its end");
+        return E_CORRUPT;
+    }
     uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
     int rc = offline_snap_digest(db->o->disk, db->o->alloc, db->file, bytes, em);
     if (rc < 0 && rc != E_CORRUPT) errmsg_set(em, "%s: %s", db->name, err_text(rc));

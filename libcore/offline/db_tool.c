@@ -52,13 +52,51 @@ void offline_use_data_dir(struct offline_tool *t, struct cli_call *call,
     call->args = (struct cli_words){t->words, call->args.count + 1};
 }
 
-int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
-                      struct errmsg *em)
+static int open_any(struct offline_tool *t, struct bytes file, struct offline_db **out,
+                    struct errmsg *em)
 {
     if (!bytes_eq(file, bytes_str("-")))
         return offline_db_open_current(&t->opts, cli_text(file), out, em);
     int rc = offline_spool_stdin(&t->opts, &t->input, em);
     return rc < 0 ? rc : offline_db_open_as(&t->opts, t->input.path, "standard input", out, em);
+}
+
+static int check_digest(struct bytes file, struct offline_db *db, struct errmsg *em)
+{
+    int rc = offline_db_check_digest(db, em);
+    if (rc == E_CORRUPT) errmsg_prefix(em, "%s", cli_text(file));
+    return rc;
+}
+
+int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
+                      struct errmsg *em)
+{
+    struct offline_db *db = NULL;
+    int rc = open_any(t, file, &db, em);
+    if (rc < 0) return rc;
+    rc = check_digest(file, db, em);
+    if (rc == E_CORRUPT) {
+        errmsg_set(em,
+                   "%s; use another backup, or read this one unverified by cutting a "
+                   "(decompressed) copy with `head -c %" PRIu64 "`",
+                   em->text, offline_db_info(db)->total_bytes);
+    }
+    if (rc < 0) offline_db_close(db);
+    if (rc == 0) *out = db;
+    return rc;
+}
+
+/* Upstream computes its sums for a file with a wrong SHA-256 too, so that is only a warning.
+ * Returns an exit code. */
+static int open_to_sum(struct offline_tool *t, struct bytes file,
+                       const struct offline_source *source, struct offline_db **out,
+                       struct errmsg *em)
+{
+    struct errmsg why = {""};
+    offline_use_source(t, source);
+    if (open_any(t, file, out, em) < 0) return CLI_ERROR;
+    if (check_digest(file, *out, &why) == E_CORRUPT) put_warning(t->err, why.text);
+    return CLI_OK;
 }
 
 /* Opens FILE, or `-`. Returns an exit code. */
@@ -192,7 +230,7 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
     t->opts.unnamed = true;
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], call->values, &db, em);
+    if (status == CLI_OK) status = open_to_sum(t, call->args.items[0], call->values, &db, em);
     if (status != CLI_OK) return status;
     int rc = offline_db_outcome(db, offline_db_status(db, &s, em), em);
     if (rc == 0) print_status(t->out, format, &s);
@@ -267,7 +305,7 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
     int status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
-    if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
+    if (status == CLI_OK) status = open_to_sum(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
     int rc = offline_db_outcome(db, offline_db_hashkv(db, v->revision, &h, em), em);
     if (rc == 0) print_hashkv(t->out, format, &h);

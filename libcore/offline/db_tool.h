@@ -61,7 +61,8 @@ void offline_use_data_dir(struct offline_tool *t, struct cli_call *call,
 /* Sets `t->opts` for offline_db_open_current(), with warnings to `t->err`. Borrows `source`. */
 void offline_use_source(struct offline_tool *t, const struct offline_source *source);
 
-/* Opens FILE as offline_db_open_current() does, or standard input for `-`. */
+/* Opens FILE as offline_db_open_current() does, or standard input for `-`. A snapshot with a wrong
+ * SHA-256 is E_CORRUPT. */
 int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_db **out,
                       struct errmsg *em);
 

@@ -198,6 +198,39 @@ def a_reader_notices_a_server(folder):
         expect_in("while it was being read", said)
 
 
+def a_damaged_snapshot_is_not_read_in_silence(folder):
+    member, good, bad = single(folder), f"{folder}/good.db", f"{folder}/bad.db"
+    member.ctl("put", "key", "the value")
+    member.ctl("snapshot", "save", good)
+    member.stop()
+    with open(good, "rb") as file:
+        whole = file.read()
+    changed = whole.replace(b"the value", b"the valve")
+    for content in (changed, changed + b"\n", whole[:-1], whole + whole):
+        with open(bad, "wb") as file:
+            file.write(content)
+        expect_in("SHA-256", utl("check", bad, status=3).stdout)
+        expect_in("SHA-256", run("etcd-snap", "verify", bad, status=3).stdout)
+        refused(3, "SHA-256", "etcd-snap", "extract", bad)
+        refused(1, "SHA-256", "etcd-utl", "snapshot", "save", f"{folder}/again.db", bad)
+        refused(2, "SHA-256", "etcd-utl", "diff", good, bad)
+        for words in (("get", bad, "key"), ("export", bad), ("du", bad)):
+            expect(refused(1, "SHA-256", "etcd-utl", *words).stdout, "")
+        with open(bad, "rb") as file:
+            advice = refused(1, "head -c", "etcd-snap", "export", "-", stdin=file).stderr
+        for words in (("snapshot", "status"), ("hashkv",)):
+            expect_in("SHA-256", utl(*words, bad).stderr)
+            expect(utl(*words, good).stderr, "")
+        os.truncate(bad, int(advice.split("head -c ")[1].split("`")[0]))
+        expect(keys(bad), ["key", "old"])
+    # Upstream leaves the SHA-256 behind a snapshot that it was given as its store.
+    with open(db(member), "wb") as file:
+        file.write(changed)
+    expect(keys(db(member)), ["key", "old"])
+    utl("snapshot", "save", f"{folder}/again.db", member.data)
+    utl("defrag", member.data)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -213,6 +246,7 @@ def add(tap):
         a_snapshot_whose_installation_was_cut_short_commits_nothing,
         an_interrupted_rebuild_is_read,
         a_reader_notices_a_server,
+        a_damaged_snapshot_is_not_read_in_silence,
     )
     tap.case(
         "a restored store is refused beside an old WAL with snapshots",
