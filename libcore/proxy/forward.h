@@ -59,6 +59,7 @@ struct forward_opts {
     struct bytes request;        /* copied; unused for GRPC_BIDI */
     uint64_t deadline_ns;        /* 0 or GRPC_NEVER: none */
     bool read;                   /* may be repeated even if it was executed */
+    bool contends;               /* for a lock, so its cancellation must not be delayed */
     bool impatient;              /* fails after a few seconds without any connection */
     bool own; /* has the proxy's own token instead of `origin`; it must hold no client's request */
     bool avoids_silent;   /* if the deadline passes, other endpoints are preferred for a while */

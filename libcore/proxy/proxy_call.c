@@ -200,6 +200,7 @@ struct forward_opts proxy__forward_opts(struct call *c, struct bytes request,
                                  .request = request,
                                  .deadline_ns = grpc_call_deadline_ns(c->grpc),
                                  .read = c->method->read,
+                                 .contends = c->method->contends,
                                  .impatient = c->origin.needs_leader,
                                  .events = events,
                                  .arg = c};
@@ -368,6 +369,7 @@ void proxy__methods_init(struct proxy *p)
         struct method *m = &p->methods[p->method_count++];
         *m = (struct method){s->service, s->name, s->path, s->kind, .handler = &RELAY};
         if (strncmp(s->service, "etcdserverpb.", strlen("etcdserverpb.")) == 0) specialize(m);
+        m->contends = strcmp(s->name, "Lock") == 0 || strcmp(s->name, "Campaign") == 0;
         ASSERT(m->handler != &RELAY || m->kind == GRPC_UNARY || m->kind == GRPC_SERVER_STREAM);
     }
     p->grpc = (struct grpc_handler){p, on_call, on_message, on_half_close, on_cancel, on_writable};

@@ -2,7 +2,8 @@
  *
  * A server slows a connection on which many calls are cancelled just after they began. All clients
  * share our connections, so one of them must not be able to cause that: beyond a small rate, such a
- * call is cancelled only when it is older. */
+ * call is cancelled only when it is older. A wait for a lock is exempt: it could get the lock
+ * meanwhile, and would keep it for a client that has given up. */
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
@@ -126,7 +127,7 @@ static void enlist(struct forward *f, struct list *list)
 static bool may_reset(struct forward *f, uint64_t now)
 {
     struct forwards *s = f->p->forwards;
-    if (f->responded || now - f->since_ns > YOUNG_MS * PROXY_MS_NS) return true;
+    if (f->responded || f->opts.contends || now - f->since_ns > YOUNG_MS * PROXY_MS_NS) return true;
     if (s->cancel_second != now / PROXY_SECOND_NS) s->young_cancels = 0;
     s->cancel_second = now / PROXY_SECOND_NS;
     return ++s->young_cancels <= YOUNG_CANCELS_PER_S;

@@ -58,6 +58,7 @@ struct method {
     enum shape request;
     enum shape response;
     bool read;
+    bool contends; /* for a lock */
     uint64_t started;
     uint64_t received;
     uint64_t sent;

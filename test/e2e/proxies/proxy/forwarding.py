@@ -5,6 +5,7 @@ import signal
 import socket
 import subprocess
 
+import h2
 from cluster import Cluster
 from harness import BIN, DEADLINE_S, expect, expect_in, free_ports, until
 from proxied import (BUILD, CLIENTS, DELETE, Proxy, Stream, Watch, cached, client, member, metric,
@@ -356,6 +357,26 @@ def an_idle_connection_is_pinged_on_request(folder):
         proxy.wait_for("lost the connection")
 
 
+def waiters_that_give_up_together_leave_the_queue_at_once(folder):
+    """The oldest waiter gives up last, beyond the rate at which other calls are cancelled."""
+    _, proxy, direct, _ = setup(folder, member_flags=["--unsafe-no-fsync"])
+    streams = range(1, 240, 2)
+    holder = streams[-1] + 2
+    for lease in (*streams, holder):
+        direct.lease("Grant", (1, 600), (2, lease))
+    for path in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"):
+        key = one(direct.call("/v3lockpb.Lock/Lock", message((1, "l"), (2, holder))).body, 2)
+        with h2.connect(proxy, PREFACE) as link, link.makefile("rb") as reader:
+            calls = [unary_call(i, path, message((1, "l"), (2, i))) for i in streams]
+            resets = [frame(3, (8).to_bytes(4, "big"), stream=i) for i in reversed(streams)]
+            # The member's response to each last call shows that it has received the frames before.
+            for stream, frames in ((holder, calls), (holder + 2, resets)):
+                link.sendall(b"".join(frames) + unary_call(stream, KV + "Range", message((1, "k"))))
+                next(f for f in h2.frames(reader) if (f[0], f[2]) == (h2.DATA, stream))
+            direct.delete(key)
+            until(lambda: not pairs(direct.range("l/", "l0")), f"an empty queue after {path}")
+
+
 def many_cancellations_do_not_cost_the_shared_connection(folder):
     m, proxy, _, through = setup(folder)
     watch = Watch(proxy).create("k")
@@ -377,7 +398,8 @@ SHORT = [errors_keep_their_code_and_text, range_stream_passes_through,
          both_listeners_serve_health_and_metrics, logged_calls_show_no_secrets,
          wrong_flags_are_refused, connection_flags_reach_http2,
          reads_wait_for_a_client_that_does_not_read, a_revocation_list_without_a_ca_is_reported,
-         puts_with_previous_values_wait_for_a_client_that_does_not_read]
+         puts_with_previous_values_wait_for_a_client_that_does_not_read,
+         waiters_that_give_up_together_leave_the_queue_at_once]
 LONG = [large_responses_wait_for_a_slow_client, a_lost_registration_is_made_again,
         a_member_that_hangs_is_given_up, many_cancellations_do_not_cost_the_shared_connection,
         an_idle_connection_is_pinged_on_request]
