@@ -258,6 +258,17 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
     return NULL;
 }
 
+/* Returns the text of the reason for which a client's read of that kind would be refused, or "". */
+static const char *read_refusal(const struct rpc_thread *t, const struct question *q,
+                                bool linearizable)
+{
+    const struct node_reason_row *row = failing_reason(t->member, q);
+    if (row == NULL) return "";
+    const bool refused = rpc__refuses_ranges(t) ||
+                         (linearizable && node_condition(t->member->node).refuses);
+    return refused ? row->text : "";
+}
+
 /* --- /health -------------------------------------------------------------------------------------- */
 
 static void send_health(struct answer *a, const char *reason)
@@ -345,13 +356,19 @@ static bool check_path(enum page page, struct bytes path)
     return false;
 }
 
-static const char *check_run(const struct rpc_member *m, enum check check, int read_rc)
+static const char *check_run(const struct rpc_thread *t, const struct question *q, enum check check,
+                             int read_rc)
 {
+    const struct rpc_member *m = t->member;
     struct rpc_status s;
     m->status(m->arg, &s);
     if (check == CHECK_NON_LEARNER) return s.is_learner ? "not supported for learner" : "";
-    if (check == CHECK_LINEARIZABLE_READ) return read_rc < 0 ? err_text(read_rc) : "";
-    if (check == CHECK_SERIALIZABLE_READ) return "";
+    if (check == CHECK_LINEARIZABLE_READ)
+        return read_rc < 0 ? err_text(read_rc) : read_refusal(t, q, true);
+    if (check == CHECK_SERIALIZABLE_READ) return read_refusal(t, q, false);
+    /* Where upstream raises the alarm, this member steps aside. */
+    if (node_is_closed(s.condition) && failing_reason(m, q) != NULL)
+        return "its data cannot be trusted";
     struct alarms *alarms = m->alarms(m->arg);
     bool corrupt = alarm_has(alarms, ALARM_CORRUPT);
     alarm_unref(alarms);
@@ -382,7 +399,7 @@ static void checks_done(struct answer *a, const struct question *q, int read_rc)
     bool good = true;
     for (size_t i = 0; i < RPC_CHECKS; i++) {
         if (!check_wanted(q, i)) continue;
-        const char *reason = check_run(a->face->t->member, (enum check)i, read_rc);
+        const char *reason = check_run(a->face->t, q, (enum check)i, read_rc);
         int n = reason[0] == '\0'
                     ? snprintf(body + len, sizeof body - len, "[+]%s ok\n", CHECK_ROWS[i].name)
                     : snprintf(body + len, sizeof body - len, "[-]%s failed: %s\n",

@@ -202,6 +202,8 @@ void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request);
 /* Whether the member refuses what this is, for lack of memory; counts it then. The caller answers E_MEMORY_LIMIT. */
 bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what);
+/* Returns true if the member's condition refuses even a serializable Range. */
+bool rpc__refuses_ranges(const struct rpc_thread *t);
 
 /* The quota's word on what a request may add. When it is no the call is on its way: it raises the alarm, each time
  * (walkthroughs.md 5), and is refused once that is applied. */

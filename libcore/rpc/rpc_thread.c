@@ -389,6 +389,11 @@ static bool is_closed_to(const struct rpc_thread *t, const struct rpc_method *m)
     return !tells && (!compares || c.blocked || node_has_reason(c, NODE_STORE_DAMAGED));
 }
 
+bool rpc__refuses_ranges(const struct rpc_thread *t)
+{
+    return is_closed_to(t, &(struct rpc_method){.handle = rpc__kv_range});
+}
+
 /* Returns the error that refuses a call on its metadata alone, or 0. */
 static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)

@@ -59,7 +59,9 @@ def expect_agreement(cluster, members=None):
 def expect_aside(member, cause):
     until(lambda: mark(member) == cause + "\n", f"{member} records that it has diverged")
     until(lambda: DIVERGED in history(member).get("errors", ()), f"{member} says so")
-    expect(member.http("/readyz")[0], 503)
+    checks = ("", "/data_corruption", "/serializable_read", "/linearizable_read")
+    expect([member.http(f"/readyz{check}")[0] for check in checks], [503] * 4)
+    expect(member.http("/livez/serializable_read")[0], 200)
     status, _, text = member.http("/v3/kv/range", method="POST")
     expect(status, 503, text)
 

@@ -20,6 +20,8 @@ def expect_gone(member):
     until(lambda: metric(member, GONE) == 1, "the member steps aside")
     pages = ("/livez", "/health?serializable=true", "/readyz", "/health")
     expect([member.http(page)[0] for page in pages], [200, 200, 503, 503])
+    checks = ("linearizable_read", "serializable_read", "data_corruption")
+    expect([member.http(f"/readyz/{check}")[0] for check in checks], [503, 200, 200])
     until(lambda: "may hold the last copy" in member.log(), "its advice")
 
 
