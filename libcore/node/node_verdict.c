@@ -1,8 +1,9 @@
-/* Reads the rules in node_verdict.def (node/node_verdict.h). The simulator of stories replaces this
- * file by one that can leave a rule out. */
+/* Reads the rules in node_verdict.def (node/node_verdict.h). */
 #include "node/node_verdict.h"
 
-struct node_verdict node_judge(const struct node_facts *f)
+#include <string.h>
+
+struct node_verdict node_judge_without(const struct node_facts *f, const char *rule)
 {
     const struct {
         bool applies;
@@ -13,7 +14,7 @@ struct node_verdict node_judge(const struct node_facts *f)
 #include "node/node_verdict.def"
     };
     size_t i = 0;
-    while (!rules[i].applies) /* the last one always does */
+    while (!rules[i].applies || (rule != NULL && strcmp(rule, rules[i].verdict.name) == 0))
         i++;
     return rules[i].verdict;
 }

@@ -39,10 +39,9 @@ struct node_facts {
     bool listens;     /* that was less than two heartbeat intervals ago */
 
     /* What the peers have said. */
-    bool id_has_run; /* one lists this member's ID with client URLs */
-    bool was_added;  /* one lists its peer URLs under an ID that has yet to start */
-    bool
-        heard_of_data; /* one of no other history has reported a client's write to this blank one */
+    bool id_has_run;     /* one lists this member's ID with client URLs */
+    bool was_added;      /* one lists its peer URLs under an ID that has yet to start */
+    bool heard_of_data;  /* one of no other history has reported a write to this blank one */
     bool added_has_data; /* an unlisted one has data, and no founder or leader was heard */
     bool called;         /* an unlisted one with this cluster ID has sent a request */
     bool claimed;        /* that was a leader's heartbeat for this member */
@@ -57,7 +56,7 @@ struct node_facts {
 bool node_id_has_run(const struct member *listed, size_t count, uint64_t id);
 
 enum node_permission {
-    NODE_MAY_FOUND = 1, /* write the first entries of --initial-cluster to an empty directory */
+    NODE_MAY_FOUND = 1, /* begin on an empty directory, as a founder or by joining */
     NODE_MAY_CAMPAIGN = 2,
     NODE_MAY_VOTE = 4, /* and acknowledge entries */
     NODE_MAY_SERVE = 8
@@ -73,6 +72,9 @@ struct node_verdict {
 
 /* Returns the verdict of the first rule that applies to the borrowed facts. */
 struct node_verdict node_judge(const struct node_facts *f);
+/* As node_judge(), but skips the rule with that name, unless it is NULL. The last rule always
+ * applies, and must not be skipped. */
+struct node_verdict node_judge_without(const struct node_facts *f, const char *rule);
 
 static inline bool node_permits(struct node_verdict v, enum node_permission permission)
 {
