@@ -132,8 +132,8 @@ void node__founder_tick(struct node_raft *n);
 void node__founder_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
 /* Returns true if the member has been alone since it was founded empty. */
 bool node__is_alone(const struct node_raft *n);
-/* Returns true if it is alone, and has nothing to lose by stopping. */
-bool node__founder_is_empty(const struct node_raft *n);
+/* Returns true if it is alone, and the mere call of a peer would stop it. */
+bool node__founder_heeds_calls(const struct node_raft *n);
 /* Returns true if an unlisted peer leads a cluster that claims this member. */
 bool node__founder_is_claimed(const struct node_raft *n, const struct node_contact *contact);
 /* Fills in the facts about a sole founder. */

@@ -122,6 +122,13 @@ raft_id node_lobby_leader_to_ask(const struct node_lobby *l)
 
 /* --- the cases -------------------------------------------------------------------------------- */
 
+/* Returns true if the verdict lets a member begin on an empty directory under an ID. */
+static bool may_begin(bool id_has_run)
+{
+    const struct node_facts facts = {.blank = true, .id_has_run = id_has_run};
+    return node_permits(node_judge(&facts), NODE_MAY_FOUND);
+}
+
 /* Makes the next question say so if anybody knows that `id` has run. */
 static bool has_run(struct node_lobby *l, uint64_t id)
 {
@@ -148,8 +155,7 @@ static struct node_lobby_step step_by(const struct node_lobby *l, enum node_lobb
 static bool takes_part_in_founding(const struct node_lobby *l, struct node_lobby_step *out)
 {
     size_t running = l->opts.peer_count;
-    const struct node_facts facts = {.blank = true, .id_has_run = l->question.lost};
-    if (!node_permits(node_judge(&facts), NODE_MAY_FOUND)) return false;
+    if (!may_begin(l->question.lost)) return false;
     for (size_t i = 0; i < l->opts.peer_count; i++) {
         const struct node_rejoin_answer *a = &l->answers[i];
         if (a->verdict == NODE_REJOIN_EMPTY) continue;
@@ -171,8 +177,8 @@ static bool completes_restore(const struct node_lobby *l, struct node_lobby_step
     bool found = false;
     for (size_t i = 0; i < l->opts.peer_count && !l->opts.has_data; i++) {
         const struct node_rejoin_answer *a = &l->answers[i];
-        if (a->verdict == NODE_REJOIN_SILENT || a->ran || (a->cluster_ran && !a->restored))
-            return false;
+        const bool may_have_run = a->ran || (a->cluster_ran && !a->restored);
+        if (a->verdict == NODE_REJOIN_SILENT || !may_begin(may_have_run)) return false;
         if (!a->restored || a->listed.id == 0 || a->other_voters > l->opts.peer_count) continue;
         found = true;
         *out = step_by(l, NODE_LOBBY_JOIN, i);
@@ -196,14 +202,15 @@ static bool was_added(struct node_lobby *l, struct node_lobby_step *out)
         *out = step_by(l, NODE_LOBBY_JOIN, i);
     }
     if (voters == 0 || voters > l->opts.peer_count) voters = l->opts.peer_count;
-    return id != 0 && 2 * witnesses >= voters && !has_run(l, id);
+    return id != 0 && 2 * witnesses >= voters && may_begin(has_run(l, id));
 }
 
 static struct node_lobby_step follow_leader(struct node_lobby *l, size_t peer)
 {
     const struct node_rejoin_answer *a = &l->answers[peer];
     enum node_lobby_action action = NODE_LOBBY_WAIT;
-    if (a->verdict == NODE_REJOIN_JOIN && !has_run(l, a->listed.id)) action = NODE_LOBBY_JOIN;
+    if (a->verdict == NODE_REJOIN_JOIN && may_begin(has_run(l, a->listed.id)))
+        action = NODE_LOBBY_JOIN;
     if (a->verdict == NODE_REJOIN_TICKET) action = NODE_LOBBY_TICKET;
     l->question.lost |= action == NODE_LOBBY_TICKET; /* the old ID may go at any time */
     if (a->verdict == NODE_REJOIN_UNLISTED || a->verdict == NODE_REJOIN_FOREIGN)

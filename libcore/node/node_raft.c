@@ -488,6 +488,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
+    /* The sender is not of this cluster: a member that is alone has never had a peer. */
     if (node__is_foreign(n, m->from) || node__is_alone(n)) return 0;
     node__rejoin_hear(n, m->from);
     if (!node__blank_admits(n, m)) return 0;

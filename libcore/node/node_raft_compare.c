@@ -222,7 +222,7 @@ void node__compare_tick(struct node_raft *n)
         k->strikes = 0;
     }
     if (k->open && (n->now_ns >= k->due_ns || all_answered(n))) end_round(n);
-    bool differs = n->history.wanted.divergence == NODE_DIVERGED_DATA;
+    bool differs = n->history.verdict.mark == NODE_DIVERGED_DATA;
     for (struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         if (active) answer(n, r);
         if (!active || r->heard.from == 0 || !takes_part(r->heard.reasons))

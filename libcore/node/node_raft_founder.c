@@ -66,9 +66,12 @@ void node__founder_committed(struct node_raft *n, const struct raft_entry *entri
     }
 }
 
-bool node__founder_is_empty(const struct node_raft *n)
+bool node__founder_heeds_calls(const struct node_raft *n)
 {
-    return node__is_alone(n) && (listens(n) || node__is_unwritten(n));
+    if (!node__is_alone(n)) return false;
+    const struct node_facts if_called = {
+        .alone = true, .listens = listens(n), .unwritten = node__is_unwritten(n), .called = true};
+    return !node_permits(node_judge(&if_called), NODE_MAY_SERVE);
 }
 
 bool node__founder_is_claimed(const struct node_raft *n, const struct node_contact *contact)

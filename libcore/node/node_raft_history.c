@@ -251,8 +251,8 @@ static enum node_cause sides_with(const struct node_raft *n, const struct node_c
 
 static bool is_strange(const struct node_raft *n, const struct node_contact *unlisted)
 {
-    return node_histories_differ(n->history.own, unlisted->history) || node__founder_is_empty(n) ||
-           founds_beside(n, unlisted);
+    return node_histories_differ(n->history.own, unlisted->history) ||
+           node__founder_heeds_calls(n) || founds_beside(n, unlisted);
 }
 
 /* The peer with the highest revision stands for the other side. */
@@ -396,7 +396,9 @@ int64_t node__stop_left_ns(const struct node_raft *n)
 {
     const struct node__condition *c = &n->condition;
     int64_t heard_ns = n->history.stranger.id != 0 ? n->history.stranger_ns : 0;
-    if (node__is_blank(n) && n->history.blank.heard_of_data) return 0;
+    struct node_facts lasting = {.mark = NODE_NOT_DIVERGED};
+    node__blank_facts(n, &lasting);
+    if (!node_permits(node_judge(&lasting), NODE_MAY_CAMPAIGN)) return 0;
     for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
         if (r->witness.foreign && r->witness.heard_ns > heard_ns) heard_ns = r->witness.heard_ns;
     }
