@@ -20,9 +20,17 @@ static struct errmsg holding_of(const struct probe *p)
     return text;
 }
 
+/* Returns the cause of the member's verdict. Earlier releases name none, or not for other data. */
+static uint32_t cause_of(const struct probe *p)
+{
+    if (probe_has_reason(p, NODE_DIVERGED) && p->status->datadiffers) return NODE_OTHER_DATA;
+    if (p->status->historycase != NODE_NO_CAUSE) return p->status->historycase;
+    return p->status->otherhistories > 0 ? NODE_TWO_HISTORIES : NODE_NO_CAUSE;
+}
+
 static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p)
 {
-    const struct node_cause_text *text = node_cause_text(p->status->historycase);
+    const struct node_cause_text *text = node_cause_text(cause_of(p));
     const struct errmsg own = holding_of(p);
     const struct errmsg other = node_holding_text((struct node_holding){
         .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
@@ -57,11 +65,12 @@ static void compare_ids(struct exam *x, const struct probe *p)
 
 static void judge(struct exam *x, const struct probe *p)
 {
+    const uint32_t cause = cause_of(p);
     const bool aside = probe_has_reason(p, NODE_DIVERGED);
-    const bool knows = p->status->otherhistories > 0 || p->status->historycase != NODE_NO_CAUSE;
-    if (aside && p->status->datadiffers) {
-        exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST, "has other data than a majority of the voters");
-    } else if ((aside && knows) || p->status->historycase == NODE_CLAIMED) {
+    if (cause == NODE_OTHER_DATA) {
+        exam_find(x, DOCTOR_BROKEN, p, node_cause_text(cause)->advice,
+                  "has other data than a majority of the voters");
+    } else if ((aside && cause != NODE_NO_CAUSE) || cause == NODE_CLAIMED) {
         report_case(x, DOCTOR_BROKEN, p);
     } else {
         compare_ids(x, p);
@@ -83,7 +92,7 @@ void exam_history(struct exam *x)
         if (p->status->datadiffers) {
             exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST,
                       "has found that another member's data differs from its own");
-        } else if (p->status->otherhistories > 0) {
+        } else if (cause_of(p) != NODE_NO_CAUSE) {
             report_case(x, DOCTOR_WARNING, p);
         }
     }
