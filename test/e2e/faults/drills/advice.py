@@ -54,7 +54,8 @@ class Round:
         self.keeps = False
         sound = [view for view in survey.views if not view.machine.removed and is_sound(view)]
         first = max(sound, default=None, key=lambda view: (
-            ORIGIN in view.data, view.rows == ROWS, len(survey.owed & view.data.keys())))
+            ORIGIN in view.data, view.rows == ROWS, len(survey.owed & view.data.keys()),
+            sum(survey.agree(view, other) for other in sound)))
         self.best = None
         if not first or ORIGIN not in first.data:
             self.best = self.best_copy(fleet.members() if first else fleet.machines)

@@ -16,6 +16,10 @@ def decoded(field):
     return base64.b64decode(field).decode("latin-1")
 
 
+def values(kvs):
+    return kvs and {key: decoded(kv["value"]) for key, kv in kvs.items()}
+
+
 class SecureConnection(http.client.HTTPSConnection):
     """On a busy machine, clients that give handshakes up and repeat them would never get one."""
 
@@ -68,10 +72,13 @@ class Api:
     def put(self, key, value):
         return self.call("kv/put", **encoded(key=key, value=value))
 
-    def read(self, prefix, **options):
-        """Returns the keys that have a prefix, with their values."""
+    def range(self, prefix, **options):
+        """Returns the keys that have a prefix, with all their fields."""
         found = self.call("kv/range", **encoded(key=prefix, range_end=prefix + "~"), **options)
-        return found and {decoded(kv["key"]): decoded(kv["value"]) for kv in found.get("kvs", [])}
+        return found and {decoded(kv["key"]): kv for kv in found.get("kvs", [])}
+
+    def read(self, prefix, **options):
+        return values(self.range(prefix, **options))
 
     def members(self):
         """Returns the members by peer URL; none if the request fails."""

@@ -2,6 +2,7 @@
 import re
 from concurrent.futures import ThreadPoolExecutor
 
+from api import values
 from clients import ORIGIN, ROWS
 from copies import trees, usable, visible
 
@@ -22,7 +23,9 @@ class View:
         api = machine.api()
         self.machine, self.error = machine, fleet.clients[machine].api.error
         self.status = machine.api(1).call("maintenance/status") or {}
-        self.data = api.read("w/") if self.status.get("leader") else None
+        kvs = api.range("w/") if self.status.get("leader") else None
+        self.data = values(kvs)
+        self.revisions = {(key, kv["mod_revision"]) for key, kv in (kvs or {}).items()}
         self.serves = self.data is not None and is_active(fleet, machine)
         self.listed = api.members() if self.status else {}
         self.rows = api.read("row/") if self.serves else None
@@ -71,7 +74,8 @@ class Survey:
                 and machine.peer_url in view.listed and not machine.is_foreign_to(view.machine)]
 
     def differ(self, one, other):
-        return (one.data.keys() ^ other.data.keys()) & self.acknowledged
+        """A member that has applied another lineage's log may have the same keys and values."""
+        return {key for key, _ in one.revisions ^ other.revisions} & self.acknowledged
 
     def agree(self, one, other):
         """Returns true if both serve the same data as members of one cluster."""
