@@ -108,6 +108,7 @@ struct node_history_start {
     bool forced;             /* --force-new-cluster */
     bool listens;            /* a sole founder first waits for a leader that may know it */
     int64_t wall_ms;
+    const struct membership *joined; /* the list with which this start joins a cluster, or NULL */
 };
 
 /* To be called once, before any other input. Borrows `start`. */

@@ -41,7 +41,7 @@ struct node__question {
     bool has_led;
 };
 
-/* Of a founder whose synced log has no entry of any leader; all zero for any other member. */
+/* Of a member whose synced log has no entry of any leader; all zero for any other. */
 struct node__blank {
     bool is;
     bool id_has_run, heard_of_data; /* as in struct node_facts */

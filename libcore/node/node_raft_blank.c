@@ -1,4 +1,4 @@
-/* A blank member: a founder whose log has no entry of any leader.
+/* A blank member: one that founds or joins a cluster, and whose log has no entry of any leader.
  *
  * It may be new or late, or it may have lost its directory and with that its votes. It cannot tell,
  * but a peer can: a member publishes its URLs only once it is no longer blank. So it takes no
@@ -24,13 +24,10 @@ bool node__is_blank(const struct node_raft *n)
     return n->history.blank.is;
 }
 
-/* A restored member has a snapshot, and one that joins has committed nothing. */
-void node__blank_start(struct node_raft *n, const struct node_history_start *start)
+/* Such a member does not know the voters yet. */
+static bool joins(const struct node_raft *n)
 {
-    struct raft_status st;
-    raft_status(n->core, &st);
-    n->history.blank.is = start->origin != 0 && !start->forced && !node_raft_founds_alone(n) &&
-                          st.floor == 0 && raft_term_of(n->core, st.last) == 1;
+    return node_raft_past(n) == NODE_PAST_NONE;
 }
 
 /* A received snapshot counts as stable before it is. A member that has stopped remains blank. */
@@ -65,6 +62,22 @@ static struct node__question *ask(struct node__blank *b, raft_id id)
     return q;
 }
 
+/* A restored member has a snapshot. One that joins asks its peers at once: a cluster that grows to
+ * two needs its vote, and a dropped request is repeated only after an election timeout. */
+void node__blank_start(struct node_raft *n, const struct node_history_start *start)
+{
+    struct node__blank *b = &n->history.blank;
+    struct raft_status st;
+    raft_status(n->core, &st);
+    const bool founds = start->origin != 0 && !node_raft_founds_alone(n);
+    b->is = (founds || joins(n)) && !start->forced && st.floor == 0 &&
+            raft_term_of(n->core, st.last) <= 1;
+    for (size_t i = 0; b->is && start->joined != NULL && i < membership_count(start->joined); i++) {
+        const raft_id id = membership_at(start->joined, i)->id;
+        if (id != n->opts.id) (void)ask(b, id);
+    }
+}
+
 raft_id node_raft_next_question(struct node_raft *n)
 {
     struct node__blank *b = &n->history.blank;
@@ -84,7 +97,7 @@ void node_raft_answer(struct node_raft *n, raft_id from, enum node_answer answer
     if (i == b->count) return;
     struct node__question *q = &b->questions[i];
     ASSERT(q->state == NODE__ASKED);
-    const bool gives_up = answer == NODE_NO_ANSWER && node__is_voter(n, from) &&
+    const bool gives_up = answer == NODE_NO_ANSWER && (joins(n) || node__is_voter(n, from)) &&
                           ++q->failures >= FAILURES_MAX &&
                           (q->has_led || q->campaigns >= CAMPAIGNS_MAX);
     /* What follows from a yes is up to the verdict. */

@@ -134,9 +134,11 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
                                          .mvcc = s->mvcc,
                                          .backend = &s->store.backend,
                                          .fresh = storage_is_fresh(&st->files, &st->store.state),
+                                         .new_wal = !st->wal_exists,
                                          .forced = s->rejoin.forces,
                                          .listens = may_have_peers(s->config),
-                                         .wall_ms = (int64_t)start_ms};
+                                         .wall_ms = (int64_t)start_ms,
+                                         .joined = s->peers.joined};
     if (rc == 0) rc = storage_open_marks(&st->files.storage, &store, s->raft.node, em);
     if (rc == 0) rc = apply_new_half(s, st, em);
     if (rc < 0) return rc;

@@ -12,9 +12,12 @@ struct storage_loaded {
     const struct storage_state *state;
     const struct mvcc *mvcc;
     const struct backend *backend;
-    bool fresh;           /* storage_is_fresh() */
-    bool forced, listens; /* as in struct node_history_start */
+    bool fresh;   /* storage_is_fresh() */
+    bool new_wal; /* this start has created the WAL */
+    /* As in struct node_history_start. */
+    bool forced, listens;
     int64_t wall_ms;
+    const struct membership *joined;
 };
 
 /* Gives a new raft half its history: the one on disk, or at a beginning one that is derived from

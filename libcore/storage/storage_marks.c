@@ -53,7 +53,7 @@ static struct node_marks read_marks(const struct storage *s)
 }
 
 /* Before its first leader, a member can have marks of its own only as an emptied one or as a sole
- * founder. */
+ * founder. The WAL of an emptied one that joins may still be empty. */
 static int open_marks(const struct storage *s, const struct storage_loaded *store,
                       const struct node_raft *raft, struct node_marks *out, struct errmsg *em)
 {
@@ -61,7 +61,7 @@ static int open_marks(const struct storage *s, const struct storage_loaded *stor
     const bool emptied = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_EMPTIED);
     if (emptied && out->divergence == NODE_NOT_DIVERGED) out->divergence = NODE_DIVERGED_EMPTIED;
     if (node_raft_past(raft) == NODE_PAST_RAN) return 0;
-    if (!store->fresh && emptied) {
+    if (!store->new_wal && emptied) {
         *out = (struct node_marks){.divergence = NODE_DIVERGED_EMPTIED};
         return 0;
     }
@@ -81,7 +81,8 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
         .had_others = membership_count(members) + membership_removed_count(members) > 1,
         .forced = store->forced && !store->fresh, /* an empty directory has nothing to force */
         .listens = store->listens,
-        .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1};
+        .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1,
+        .joined = store->joined};
     int rc = open_marks(s, store, raft, &start.marks, em);
     if (rc == 0 && node_raft_past(raft) == NODE_PAST_BEGINNING)
         rc = origin_of(store, &start.origin, em);

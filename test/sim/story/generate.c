@@ -16,7 +16,8 @@ static const struct setup {
               {"found a b c +no-pre-vote", 3},
               {"found a b c; add d", 4},
               {"found a b c d e", 5},
-              {"found a b c; add d e", 5}};
+              {"found a b c; add d e", 5},
+              {"found a b c d; announce e; stop b; start e", 5}};
 enum { ENUMERATED_SETUPS = 6, SETUP_COUNT = sizeof SETUPS / sizeof *SETUPS };
 
 static const struct mishap {

@@ -91,7 +91,8 @@ static bool has_voted_for(const struct machine *m, const struct machine *leader)
 
 static bool is_blank(const struct volume *v)
 {
-    return v->snapshot_index == 0 && v->entry_count > 0 && v->entries[v->entry_count - 1].term == 1;
+    return v->snapshot_index == 0 &&
+           (v->entry_count == 0 || v->entries[v->entry_count - 1].term == 1);
 }
 
 /* Returns true if one of the leader's voters, which `blank` could ask, knew that it had run. */
@@ -106,18 +107,6 @@ static bool is_known(const struct machine *blank, const struct machine *leader)
     return false;
 }
 
-static bool has_rival(const struct machine *leader)
-{
-    const struct story *s = leader->story;
-    for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
-        if (m != leader && m->p != NULL && m->volume->cluster_id == leader->volume->cluster_id &&
-            atomic_load(&m->p->status.term) == atomic_load(&leader->p->status.term) &&
-            atomic_load(&m->p->status.lead) == m->volume->id)
-            return true;
-    }
-    return false;
-}
-
 /* A leader of the same data that lacks writes overwrites them. No design prevents that if its
  * voters have forgotten them, and none knows that. */
 void judge_election(struct machine *leader)
@@ -125,7 +114,6 @@ void judge_election(struct machine *leader)
     struct story *s = leader->story;
     const uint64_t has = volume_writes(leader->volume);
     story_note(s, "%c leads", name_of(leader));
-    s->two_leaders |= s->rewound && has_rival(leader);
     if ((s->wanted & ~has) == 0) return;
     for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
         if (has_voted_for(m, leader) && is_blank(m->volume) && is_known(m, leader)) {
@@ -208,11 +196,13 @@ static const struct machine *odd_one(const struct story *s)
     return NULL;
 }
 
+/* Of two equal copies, the better one is that whose member does not exit at each start. */
 static int worth(const struct machine *m)
 {
     const uint64_t writes = volume_writes(m->volume);
-    return 2 * __builtin_popcountll(writes & m->story->wanted) + (m->volume->hard_state.term > 1) -
-           (writes & m->story->given_up ? 4 * WRITES_MAX : 0);
+    return 4 * __builtin_popcountll(writes & m->story->wanted) +
+           2 * (m->volume->hard_state.term > 1) + (m->p != NULL) -
+           (writes & m->story->given_up ? 8 * WRITES_MAX : 0);
 }
 
 static struct machine *best_copy(struct story *s)
@@ -296,8 +286,28 @@ static bool recovers(struct story *s)
     return false;
 }
 
-/* Raft takes the entries of two leaders in one term for the same, so their followers may see no
- * fault (doc/drills.md). */
+static bool leads_in(const struct machine *m, uint64_t cluster_id, raft_term term)
+{
+    return m->p != NULL && m->volume->cluster_id == cluster_id &&
+           atomic_load(&m->p->status.term) == term && atomic_load(&m->p->status.leader);
+}
+
+/* Returns true if a member that was rolled back leads a list without the other leader of its term.
+ * Neither hears of a higher term, and a follower of both takes their entries for the same. */
+static bool has_two_leaders(const struct story *s)
+{
+    for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
+        const struct volume *v = m->volume;
+        if (!v->rewound || !leads_in(m, v->cluster_id, v->hard_state.term)) continue;
+        for (const struct machine *o = s->machines; o < s->machines + MACHINES; o++) {
+            if (leads_in(o, v->cluster_id, v->hard_state.term) &&
+                membership_find(machine_members(m), o->volume->id) == NULL)
+                return true;
+        }
+    }
+    return false;
+}
+
 void judge_end(struct story *s)
 {
     story_note(s, "the end");
@@ -313,7 +323,7 @@ void judge_end(struct story *s)
         if (!s->mishap) {
             story_fail(s, "stuck: %c needs advice after correct steps", name_of(odd));
         } else if (round == ADVICE_ROUNDS || !(follow_advice(s, false) || follow_advice(s, true))) {
-            if (s->two_leaders && s->unknowable) return;
+            if (s->unknowable && has_two_leaders(s)) return;
             story_fail(s, "%s: no advice makes %c serve the data",
                        machine_serves(odd) ? "wrong" : "stuck", name_of(odd));
         }

@@ -309,7 +309,8 @@ void machine_start(struct machine *m)
     struct membership *joined = NULL;
     m->used = m->supervised = true;
     if (m->p != NULL) return;
-    if (m->volume->id == 0 && !network_ask_cluster(m, m->volume, &joined)) return;
+    const bool new_wal = m->volume->id == 0;
+    if (new_wal && !network_ask_cluster(m, m->volume, &joined)) return;
     struct process *p = m->p = alloc_zero(&s->region.alloc, sizeof *p);
     const int64_t wall_ms = 1 + s->tick * (TICK_NS / 1000000);
     /* One that has exited before its first entry knows no peer now, and logs nothing newer. */
@@ -324,9 +325,11 @@ void machine_start(struct machine *m)
                                          .mvcc = p->tables->mvcc,
                                          .backend = &p->tables->backend,
                                          .fresh = new_raft(m),
+                                         .new_wal = new_wal,
                                          .forced = p->forced,
                                          .listens = true,
-                                         .wall_ms = wall_ms};
+                                         .wall_ms = wall_ms,
+                                         .joined = joined};
     int rc = with_marks(m, &store, NULL);
     if (rc == 0) rc = new_apply(m);
     ASSERT(rc == 0);

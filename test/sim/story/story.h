@@ -37,7 +37,9 @@ struct volume {
     struct backend_memory *store;
     struct simdisk *marks;
     uint64_t snapshot_writes; /* those that are not in `entries` */
-    bool claimed; /* for the judge: empty, it has heard a leader that it does not list */
+    /* For the judge. */
+    bool claimed; /* empty, it has heard a leader that it does not list */
+    bool rewound;
 };
 
 struct tables {
@@ -100,9 +102,7 @@ struct story {
     uint64_t wanted;   /* acknowledged, and neither given up nor destroyed */
     uint64_t given_up; /* by a restore or a rebuild */
     bool mishap;       /* a step was not a correct one */
-    bool rewound;
-    bool two_leaders; /* at once and in one term, after a rewind */
-    bool unknowable;  /* writes were lost of which no voter could know */
+    bool unknowable;   /* writes were lost of which no voter could know */
     struct errmsg failure;
 };
 

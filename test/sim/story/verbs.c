@@ -119,6 +119,12 @@ static void add(struct machine *m)
     (void)story_replace(m);
 }
 
+/* The member is added, and a later step starts it. */
+static void announce(struct machine *m)
+{
+    if (add_member(m)) m->existing = true;
+}
+
 /* The operator forgets --initial-cluster-state=existing. */
 static void add_as_new(struct machine *m)
 {
@@ -160,8 +166,9 @@ void story_mount(struct machine *m)
 
 static void rewind_(struct machine *m)
 {
-    m->story->rewound = true;
-    if (m->old != NULL) swap(m, volume_copy(m->story, m->old));
+    if (m->old == NULL) return;
+    swap(m, volume_copy(m->story, m->old));
+    m->volume->rewound = true;
 }
 
 /* As a wrong apply or bad memory would leave it: the last write is missing from the store. */
@@ -336,25 +343,16 @@ static const struct verb {
     bool mishap;
     void (*each)(struct machine *m);
     void (*all)(struct story *s, struct step step);
-} VERBS[] = {{"found", false, NULL, found},
-             {"grow", false, NULL, grow},
-             {"plan", false, NULL, plan},
-             {"restore", false, NULL, restore},
-             {"rebuild", false, NULL, rebuild},
-             {"wait", false, NULL, wait},
-             {"idle", false, NULL, idle},
-             {"start", false, machine_start, NULL},
-             {"stop", false, stop, NULL},
-             {"stall", false, stall, NULL},
-             {"block", false, block, NULL},
-             {"add", false, add, NULL},
-             {"remove", false, remove_, NULL},
-             {"mount", false, mount, NULL},
-             {"add-as-new", true, add_as_new, NULL},
-             {"wipe", true, wipe, NULL},
-             {"unmount", true, unmount, NULL},
-             {"rewind", true, rewind_, NULL},
-             {"corrupt", true, corrupt, NULL},
+} VERBS[] = {{"found", false, NULL, found},       {"grow", false, NULL, grow},
+             {"plan", false, NULL, plan},         {"restore", false, NULL, restore},
+             {"rebuild", false, NULL, rebuild},   {"wait", false, NULL, wait},
+             {"idle", false, NULL, idle},         {"start", false, machine_start, NULL},
+             {"stop", false, stop, NULL},         {"stall", false, stall, NULL},
+             {"block", false, block, NULL},       {"add", false, add, NULL},
+             {"announce", false, announce, NULL}, {"remove", false, remove_, NULL},
+             {"mount", false, mount, NULL},       {"add-as-new", true, add_as_new, NULL},
+             {"wipe", true, wipe, NULL},          {"unmount", true, unmount, NULL},
+             {"rewind", true, rewind_, NULL},     {"corrupt", true, corrupt, NULL},
              {"force", true, force, NULL}};
 
 static const struct verb *parse(char *text, struct step *step)

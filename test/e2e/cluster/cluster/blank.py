@@ -1,6 +1,7 @@
-"""A founder that starts empty asks each peer whether its ID has run, before it votes."""
+"""A member that starts empty asks each peer whether its ID has run, before it votes."""
 import contextlib
 import http.client
+import json
 import os
 import shutil
 from pathlib import Path
@@ -189,6 +190,73 @@ def a_joiner_asks_every_peer(folder):
     expect(os.path.exists(joiner.data), False)
 
 
+def a_joiner_asks_a_peer_that_starts_later(folder, others=lambda: None):
+    """b misses the first start of e, and c the writes. Together with e they would be a majority."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=4, programs=[others()] * 4).start()
+    a, b, c, d = cluster.members
+    e = cluster.add()
+    b.insist("put", "seen", e.hex_id)
+    b.stop()
+    e.start()
+    c.insist("put", "seen", e.endpoint)
+    c.stop()
+    for i in range(KEYS):
+        a.insist("put", f"k{i}", "v")
+    for member in (a, d, e):
+        member.kill()
+    shutil.rmtree(e.data)
+    start_alone(b)
+    expect_logged(e.spawn(), "serving peer traffic")
+    c.spawn()
+    expect_emptied(e)
+    c.kill()
+    e.kill()
+    expect_emptied(e.spawn())  # it remembers without c, although its WAL is empty
+    c.spawn()
+    a.spawn()
+    expect_all_keys(b)
+
+
+def a_joiner_follows_a_leader_that_it_cannot_dial(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
+    leader = cluster[2]
+    leader.insist("put", "a", "b")
+    joiner = cluster.add(learner=True)
+    leader.kill()
+    leader.peer_port = free_port()
+    for member in cluster[:2]:
+        member.kill()
+        member.flags += ("--election-timeout=50000", "--initial-election-tick-advance=false")
+        member.spawn()
+    leader.start()
+    expect(joiner.start().insist("get", "a", "--consistency=s"), "a\nb\n")
+
+
+def doctor_names_a_late_founder(folder):
+    """It has opened its client port while it was stopped beside the added member."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS)
+    a, b, late = cluster.members
+    late.initial_cluster = cluster.initial_cluster()
+    a.spawn()
+    b.spawn()
+    a.insist("put", "a", "b")
+    added = cluster.add().start()
+    added.insist("get", "a")
+    for member in (a, b, added):
+        member.kill()
+    added.spawn()
+    expect_logged(late.spawn(), '"verdict":"beside_added"')
+    until(lambda: DIVERGED in history(late).get("errors", ()), f"{late} says so")
+    added.kill()
+    a.spawn()
+    expect_logged(late, '"verdict":"late"')
+    report = json.loads(late.ctl("doctor", "-w", "json", check=False).stdout)
+    found, = (f for f in report["findings"] if f["check"] == "history")
+    expect(found["severity"], "warning", found)
+    expect_in("has no data yet, and a peer has", found["message"])
+    expect_in("mount its volume", found["next_step"])
+
+
 def a_restore_is_no_loss(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     cluster[0].insist("put", "a", "saved")
@@ -240,6 +308,11 @@ def register(tap):
             ("the record outlasts a rollback", the_record_outlasts_a_rollback),
             ("a crash in the first run is no loss", a_crash_in_the_first_run),
             ("a joiner asks every peer", a_joiner_asks_every_peer),
+            ("a joiner asks a peer that starts later", a_joiner_asks_a_peer_that_starts_later),
+            ("a joiner asks upstream's later", a_joiner_asks_a_peer_that_starts_later, upstream),
+            ("a joiner follows a leader that it cannot dial",
+             a_joiner_follows_a_leader_that_it_cannot_dial),
+            ("doctor names a late founder", doctor_names_a_late_founder),
             ("a restore is no loss", a_restore_is_no_loss),
             ("a rebuild beside an old member", a_rebuild_beside_an_old_member)):
         tap.long_case(f"blank: {name}", *case)
