@@ -51,7 +51,7 @@ class Round:
 
     def __init__(self, fleet, survey, tried):
         self.fleet, self.survey, self.tried = fleet, survey, tried
-        self.keeps = False
+        self.keeps = self.may_restore = False
         sound = [view for view in survey.views if not view.machine.removed and is_sound(view)]
         first = max(sound, default=None, key=lambda view: (
             ORIGIN in view.data, view.rows == ROWS, len(survey.owed & view.data.keys()),
@@ -88,7 +88,7 @@ class Round:
         for codes in advice_of(machine):
             if "rejoin" in codes and "rejoin" in self.fleet.options:
                 raise Violation("advice", f"{machine} advises --auto-rejoin, which it has")
-            self.keeps = "keep" in codes
+            self.keeps, self.may_restore = "keep" in codes, "restore" in codes
             for code in codes:
                 if code == "wait":
                     return None
@@ -199,7 +199,8 @@ class Round:
         self.fleet.ledger.continue_from(keys)
 
     def found(self, machine):
-        if self.keepers or self.best or not self.once(machine, "found"):
+        """The directory of a removed member is kept, and counts no more than a backup does."""
+        if self.keepers or self.best_copy(self.fleet.members()) or not self.once(machine, "found"):
             return False
         self.begin_again(set())
         for member in self.fleet.members():
@@ -216,8 +217,10 @@ class Round:
         return listed and 2 * sum(view.listed == listed for view in fit) > len(listed)
 
     def force(self, _machine):
+        """A member that has applied its own removal cannot be forced, so a backup comes first."""
         survivor = self.best
-        if not survivor or (survivor, "force") in self.tried or self.could_elect(survivor):
+        if not survivor or (survivor, "force") in self.tried or self.could_elect(survivor) \
+                or (survivor.removed and self.may_restore):
             return False
         self.tried.add((survivor, "force"))
         self.begin_again(visible(survivor), but=survivor)
