@@ -231,7 +231,8 @@ static void settle(struct rpc_audit *a)
         r->error = a->acted ? err_text(a->wait_rc) : "the client has gone";
         if (a->acted) a->code = err_grpc_code(a->wait_rc);
     }
-    bool unsure = a->code == GRPC_UNAVAILABLE || a->code == GRPC_DEADLINE_EXCEEDED;
+    bool unsure = a->code == GRPC_UNAVAILABLE || a->code == GRPC_DEADLINE_EXCEEDED ||
+                  a->wait_rc == E_LEADER_TRANSFER_TIMEOUT;
     if (a->code == GRPC_PERMISSION_DENIED) r->outcome = AUDIT_DENIED;
     if (a->code == GRPC_OK || r->outcome == AUDIT_DENIED) return;
     r->outcome = (unsure && a->acted && !a->applied) || a->over_quota ? AUDIT_UNKNOWN
