@@ -11,8 +11,10 @@ static void exit_now(int signum)
 
 void handle_early_signals(void)
 {
+    /* The running server blocks these two, and so receives them all the same. */
+    (void)signal(SIGHUP, SIG_IGN);
+    (void)signal(SIGUSR1, SIG_IGN);
     if (getpid() != 1) return;
     (void)signal(SIGTERM, exit_now);
     (void)signal(SIGINT, exit_now);
-    (void)signal(SIGHUP, SIG_IGN); /* a request to reload must not end a start */
 }

@@ -203,11 +203,18 @@ static int start_threads(struct server *s, struct errmsg *em)
     if (rc == 0) rc = server__maintenance_start(s, em);
     if (rc == 0) rc = workers_start(s->alloc, proc_cpu_count(), &s->workers, em);
     if (rc == 0) rc = server__pressure_start(s, em);
-    if (rc == 0) rc = server__tls_watch(s, em);
     if (rc == 0) rc = server__wal_start(s, em);
     if (rc == 0) rc = server__store_start(s, em);
     if (rc == 0) rc = start_io(s, em);
     return rc;
+}
+
+/* Reloading begins at once, since the boot may wait for peers that refuse the present files. */
+static int load_credentials(struct server *s, struct errmsg *em)
+{
+    int rc = server__tls_start(s, em);
+    if (rc == 0) rc = server__auth_start(s, em);
+    return rc < 0 ? rc : server__tls_watch(s, em);
 }
 
 static int start(struct server *s, struct errmsg *em)
@@ -215,8 +222,7 @@ static int start(struct server *s, struct errmsg *em)
     int rc = datadir_check_restored(&s->dir, s->disk, em);
     if (rc == 0) rc = server__tracing_start(s, em);
     (void)proc_raise_fd_limit();
-    if (rc == 0) rc = server__tls_start(s, em);
-    if (rc == 0) rc = server__auth_start(s, em);
+    if (rc == 0) rc = load_credentials(s, em);
     if (rc == 0) rc = server__listen(s, em);
     if (rc == 0) rc = make_loops(s, em);
     if (rc == 0) rc = server__boot(s, em);

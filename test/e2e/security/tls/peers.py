@@ -2,9 +2,10 @@
 import concurrent.futures
 import os
 import shutil
+import signal
 import threading
 
-from cluster import upstream
+from cluster import QUICK_ELECTIONS, upstream
 from harness import expect, expect_in, until
 from pki import read, write
 from tls_cluster import SecureCluster
@@ -96,6 +97,19 @@ def a_wiped_member_rejoins(folder):
     expect((member.id == old, member.insist("get", "key")), (False, "key\nvalue\n"))
     expect_in("Authentication Status: true", member.insist("auth", "status"))
     expect_replication(cluster)
+
+
+def a_member_that_waits_to_join_reloads(folder):
+    cluster = SecureCluster(folder, "--auto-rejoin", *QUICK_ELECTIONS, size=2)
+    late = cluster[1]
+    late.install(identity("foreign", by="other"))
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: late.logged("auto-rejoin: waiting"), "it waits for the other member")
+    for number in (signal.SIGHUP, signal.SIGUSR1):
+        late.child.send_signal(number)
+    late.install(identity(late.name))
+    late.wait_ready().insist("put", "a", "b")
 
 
 def peer_auto_tls(folder, with_upstream=False):
@@ -236,6 +250,8 @@ def register(tap):
     tap.case("cluster: a revoked member is kept out", a_revoked_member_is_kept_out_both_ways)
     tap.case("cluster: a member with a foreign name is told why",
              a_member_with_a_foreign_name_is_told_why)
+    tap.case("cluster: a member that waits to join reloads its files, and survives SIGHUP",
+             a_member_that_waits_to_join_reloads)
     tap.long_case("cluster: --peer-auto-tls", peer_auto_tls)
     tap.long_case("cluster: a wiped member rejoins, with auth", a_wiped_member_rejoins)
     tap.long_case("cluster: learners join as with kubeadm", kubeadm_cluster)
