@@ -1,7 +1,10 @@
 /* The watch of make-mirror: each revision of the source becomes one transaction.
  *
  * Progress requests move the revision on while the prefix is quiet, so that the mirror does not
- * fall behind the source's compaction, and --once learns when it has seen everything. */
+ * fall behind the source's compaction, and --once learns when it has seen everything.
+ *
+ * Older releases of upstream 3.4 and 3.5 answer such a request at once, even before events that are
+ * still to come. So --once checks the answer, and otherwise the mirror asks only after silence. */
 #include <inttypes.h>
 
 #include "client/watch.h"
@@ -84,7 +87,55 @@ static int check_source_revision(struct mirror *m, int64_t of_member)
     return E_FUTURE_REV;
 }
 
-/* Handles one response. Errors: E_AGAIN there was none. */
+static int count_keys(struct mirror *m, int64_t revision, int64_t *count)
+{
+    struct key_pager keys = {.ctl = m->ctl,
+                             .client = m->ctl->client,
+                             .prefix = m->v->prefix,
+                             .revision = revision,
+                             .keys_only = true};
+    int rc = key_pager_open(&keys, m->em);
+    *count = keys.total;
+    key_pager_close(&keys);
+    return rc;
+}
+
+/* Returns 1 if the source has the same keys at `revision` as at `m->revision`, 0, or an error. */
+static int is_unchanged(struct mirror *m, int64_t revision)
+{
+    struct key_pager keys = {.ctl = m->ctl,
+                             .client = m->ctl->client,
+                             .prefix = m->v->prefix,
+                             .revision = revision,
+                             .keys_only = true};
+    struct pb_kv kv;
+    int64_t count = 0;
+    int rc = count_keys(m, m->revision, &count);
+    if (rc == E_COMPACTED) { /* a watch may begin at the revision of the compaction */
+        ctl_forget_error(m->ctl, m->em);
+        rc = count_keys(m, m->revision + 1, &count);
+    }
+    if (rc == 0) rc = key_pager_open(&keys, m->em);
+    bool same = keys.total == count;
+    while (rc == 0 && same && (rc = key_pager_next(&keys, &kv, m->em)) == 0)
+        same = kv.mod_revision <= m->revision;
+    key_pager_close(&keys);
+    return rc < 0 && rc != E_NOTFOUND ? rc : same;
+}
+
+/* Errors: E_AGAIN the notice has overtaken events. */
+static int take_progress(struct following *f, int64_t revision)
+{
+    struct mirror *m = f->m;
+    if (revision > f->until) revision = f->until;
+    const int rc = m->v->once ? is_unchanged(m, revision) : 1;
+    if (rc < 0) return rc;
+    if (rc > 0) m->revision = revision;
+    f->watcher.next = m->revision + 1;
+    return rc > 0 ? 0 : E_AGAIN;
+}
+
+/* Handles one response. Errors: E_AGAIN there was none that counts. */
 static int step(struct following *f)
 {
     struct mirror *m = f->m;
@@ -100,14 +151,14 @@ static int step(struct following *f)
         if (rc != E_COMPACTED)
             errmsg_set(m->em, "the source canceled the watch: %s", r->cancel_reason);
     } else if (r->created) {
-        f->watch.wants_progress = true;
+        f->watch.wants_progress = m->v->once;
         rc = check_source_revision(m, r->header->revision);
     } else if (r->n_events > 0) {
         rc = apply_events(f, r);
     } else if (r->header->revision > m->revision) {
-        m->revision = r->header->revision < f->until ? r->header->revision : f->until;
+        rc = take_progress(f, r->header->revision);
     }
-    f->heard_ns = now_ns();
+    if (rc == 0) f->heard_ns = now_ns();
     return rc;
 }
 

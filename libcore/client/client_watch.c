@@ -161,8 +161,9 @@ static bool deliver(struct client_watch *w)
     if (r->created) t->id = r->watch_id;
     t->created = true;
     if (r->n_events > 0) revision = r->events[r->n_events - 1]->kv->mod_revision;
-    bool advances = r->created ? t->next == 0 : t->next <= revision;
-    if (advances && !r->canceled && revision > 0 && revision < INT64_MAX) t->next = revision + 1;
+    /* Events count even behind `next`: upstream 3.4 lets a progress notice overtake them. */
+    bool moves = r->created ? t->next == 0 : r->n_events > 0 || t->next <= revision;
+    if (moves && !r->canceled && revision > 0 && revision < INT64_MAX) t->next = revision + 1;
     if (r->canceled) list_remove(&t->link);
     return true;
 }

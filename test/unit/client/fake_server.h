@@ -174,6 +174,16 @@ static void fake_chat(struct fake *f, struct grpc_call *call, struct fake_call *
     assert_int_equal(grpc_call_send(call, msg), 0);
 }
 
+/* As upstream 3.4.23 can: `created` and a progress notice at revision 9, then an event of 5. */
+static void fake_watch(struct fake *f, struct grpc_call *call, struct fake_call *k,
+                       struct bytes msg)
+{
+    assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09\x18\x01")), 0);
+    assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09")), 0);
+    assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09\x5a\x04\x12\x02\x18\x05")),
+                     0);
+}
+
 static const struct fake_method FAKE_METHODS[] = {
     {"/t.T/Echo", GRPC_UNARY, fake_echo},
     {"/t.T/Fail", GRPC_UNARY, fake_fail},
@@ -185,6 +195,7 @@ static const struct fake_method FAKE_METHODS[] = {
     {"/t.T/Count", GRPC_SERVER_STREAM, fake_count},
     {"/t.T/FailStream", GRPC_SERVER_STREAM, fake_fail},
     {"/t.T/Chat", GRPC_BIDI, fake_chat},
+    {"/etcdserverpb.Watch/Watch", GRPC_BIDI, fake_watch},
 };
 
 /* --- the handler ------------------------------------------------------------------------------------ */

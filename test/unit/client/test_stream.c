@@ -1,4 +1,5 @@
 /* Streams: order, back-pressure, both directions, and ends of every kind. */
+#include "client/watch.h"
 #include "kit.h"
 
 static struct client_stream *open_stream(struct kit *k, const char *path, struct bytes body,
@@ -169,6 +170,24 @@ static void without_a_server_none_opens(void **state)
     kit_free(k);
 }
 
+static void a_watch_continues_after_its_last_event(void **state)
+{
+    static const int64_t NEXT[] = {5, 10, 6};
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = kit_of(f->address);
+    struct client_watcher watcher = {.key = bytes_str("k"), .next = 5};
+    struct client_watch watch;
+    client_watch_init(&watch, k->c);
+    client_watch_add(&watch, &watcher);
+    for (size_t i = 0; i < sizeof NEXT / sizeof *NEXT; i++) {
+        assert_int_equal(client_watch_next(&watch, 0, &k->st), 0);
+        assert_int_equal(watcher.next, NEXT[i]);
+    }
+    client_watch_deinit(&watch);
+    kit_free(k);
+    fake_stop(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +200,7 @@ int main(void)
         cmocka_unit_test(closing_in_the_middle_leaves_nothing),
         cmocka_unit_test(a_server_that_goes_ends_it),
         cmocka_unit_test(without_a_server_none_opens),
+        cmocka_unit_test(a_watch_continues_after_its_last_event),
     };
     return cmocka_run_group_tests_name("client streams", tests, NULL, NULL);
 }

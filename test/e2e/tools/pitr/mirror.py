@@ -205,6 +205,32 @@ def a_revision_may_have_a_key_twice(folder, program):
     expect(values(p.dest), {"a": "new"})
 
 
+def once_waits_for_the_events_of_its_backlog(folder, program=None):
+    """Upstream 3.4.23 answers a progress request before it sends them."""
+    p = Pair(folder, program=program)
+    fill(p.source, {b"p/a": "1", b"p/b": "2"})
+    p.once("--prefix=p/", p.checkpoint)
+    for change in (("put", "p/a", "new"), ("put", "p/c", "3"), ("del", "p/c")):
+        p.source.ctl(*change)
+        last = put(p.source, "outside")
+        start = f"--rev={last - 1}"
+        expect(p.once("--prefix=p/", start, "--dest-prefix=q/"), 1)
+        expect(p.once("--prefix=p/", p.checkpoint), 1)
+    expect(values(p.dest), {"p/a": "new", "p/b": "2", "q/a": "new"})
+    p.source.ctl("compaction", str(last), "--physical")
+    expect(p.once("--prefix=p/", f"--rev={last}"), 0)
+    refused(1, "has been compacted", *p.command("--once", "--prefix=p/", start))
+
+
+def a_checkpoint_does_not_pass_a_failed_write(folder, program):
+    p = Pair(folder, program=program)
+    put(p.source, "a")
+    p.once(p.checkpoint)
+    put(p.source, "b", "x" * 2000)
+    refused(1, "larger than max", *p.command(p.checkpoint, "--max-request-bytes=1000"))
+    expect(p.saved()["revision"], 2)
+
+
 def refusals_write_nothing(folder):
     p = Pair(folder)
     put(p.source, "p/a")
@@ -247,8 +273,12 @@ def add(tap):
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
                  a_revision_is_split_only_if_it_is_too_large,
-                 a_source_that_lost_its_data_is_not_copied):
+                 a_source_that_lost_its_data_is_not_copied,
+                 once_waits_for_the_events_of_its_backlog):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
                  a_revision_may_have_a_key_twice):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
+    for case in (once_waits_for_the_events_of_its_backlog, a_checkpoint_resumes,
+                 a_checkpoint_does_not_pass_a_failed_write):
+        tap.long_case(f"mirror: upstream 3.4: {case.__name__.replace('_', ' ')}", case, "ETCD_34")
