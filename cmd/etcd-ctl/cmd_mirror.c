@@ -236,7 +236,8 @@ const struct cli_command ctl_make_mirror_command = {
                "--once at the end.\n\n"
                "Examples:\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
-               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra",
+               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"
+               "      --checkpoint-file mirror.json",
     .group = CTL_GROUP_UTILITY,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,
