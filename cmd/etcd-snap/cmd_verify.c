@@ -143,12 +143,25 @@ static int verify_backups(struct verifier *v, const char *given, const char *onl
     return rc < 0 ? rc : count;
 }
 
-static int verify_archive(struct verifier *v, const char *path)
+static int check_replay(struct verifier *v, const char *archive, const struct backup_dir *backups,
+                        struct errmsg *em)
+{
+    struct backup_catalog c;
+    snap_find_backups(backups, &c);
+    const int rc = offline_archive_continues(&v->t->tool.opts, archive, backups->path, &c, em);
+    backup_catalog_deinit(&c);
+    return rc;
+}
+
+/* The archive has to continue `backups`, unless that is NULL. */
+static int verify_archive(struct verifier *v, const char *path, const struct backup_dir *backups)
 {
     const struct backup_dir archive = {os_disk(), &os_heap, path};
     struct errmsg why = {""};
-    const int rc = offline_archive_check(&archive, &why);
-    return put_verdict(v, path, "archive", rc, rc == 0 ? "" : why.text);
+    int rc = offline_archive_check(&archive, &why);
+    if (rc == 0) errmsg_set(&why, "%s", "");
+    if (rc == 0 && backups != NULL) rc = check_replay(v, path, backups, &why);
+    return put_verdict(v, path, "archive", rc, why.text);
 }
 
 /* Verifies the archive in a directory of backups, and the earlier ones that are set aside in it. */
@@ -159,12 +172,12 @@ static int verify_archives(struct verifier *v, const char *given, struct errmsg 
     struct wal_path archive;
     struct wal_path earlier;
     if (!backup_archive_beside(&dir, &archive)) return 0;
-    int rc = verify_archive(v, archive.text);
+    int rc = verify_archive(v, archive.text, &dir);
     (void)wal_fs_list(dir.disk, dir.alloc, archive.text, &names, NULL);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         if (!wal_fs_has_prefix(names.v[i], BACKUP_ASIDE_PREFIX)) continue;
         rc = wal_fs_join(archive.text, names.v[i], &earlier, em);
-        if (rc == 0) rc = verify_archive(v, earlier.text);
+        if (rc == 0) rc = verify_archive(v, earlier.text, NULL);
     }
     wal_fs_names_deinit(&names);
     return rc;

@@ -63,4 +63,9 @@ int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em
 /* Releases the directory. With `undo`, first takes away whatever was made. */
 void offline__restore_dir_end(struct offline__restore_dir *d, bool undo);
 
+/* Makes the comparisons with which a replay begins. `latest` is the last revision of `db`.
+ * Errors: E_INVAL the WAL does not continue `db`, or may not; E_NOMEM; those of the disk. */
+int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t latest,
+                          struct errmsg *em);
+
 #endif

@@ -143,6 +143,27 @@ static int check_content(const struct recovery *c, struct errmsg *em)
     return 0;
 }
 
+/* Call offline__history_close() in any case. */
+static int open_history(struct recovery *c, int64_t latest, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    const struct wal_opts wal = {.disk = c->o->disk, .alloc = c->o->alloc};
+    int rc = read_position(c, latest, em);
+    if (rc == 0) rc = offline__history_open(&c->history, &wal, r->wal_dir, r->from_index, em);
+    if (rc == 0) rc = check_start(c, em);
+    return rc < 0 ? rc : check_content(c, em);
+}
+
+int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t latest,
+                          struct errmsg *em)
+{
+    struct offline_restore_replay replay = {.wal_dir = wal_dir, .refuses_doubt = true};
+    struct recovery c = {.replay = &replay, .o = offline_db_opts(db), .snapshot = db};
+    const int rc = open_history(&c, latest, em);
+    offline__history_close(&c.history);
+    return rc;
+}
+
 /* --- applying --------------------------------------------------------------------------------- */
 
 /* An offline compaction takes the place of the empty entry with which the next start begins. */
@@ -251,13 +272,8 @@ int offline__restore_replay(struct offline_restore_replay *replay, struct offlin
                             int64_t *latest, struct errmsg *em)
 {
     struct recovery c = {.replay = replay, .o = offline_db_opts(*db), .snapshot = *db};
-    const struct wal_opts wal = {.disk = c.o->disk, .alloc = c.o->alloc};
     struct offline_db *result = NULL;
-    int rc = read_position(&c, *latest, em);
-    if (rc == 0)
-        rc = offline__history_open(&c.history, &wal, replay->wal_dir, replay->from_index, em);
-    if (rc == 0) rc = check_start(&c, em);
-    if (rc == 0) rc = check_content(&c, em);
+    int rc = open_history(&c, *latest, em);
     if (rc == 0) rc = apply(&c, &result, em);
     if (rc == 0) rc = check_target(&c, em);
     offline__history_close(&c.history);

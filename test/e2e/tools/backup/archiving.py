@@ -8,7 +8,7 @@ import subprocess
 from datetime import datetime
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, Cluster, release
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release
 from harness import expect, expect_in, until
 from kit import add_cases, backup, flip, gauges, manifests, newest_file, restored, sequences
 from restoring import now
@@ -157,6 +157,57 @@ def verify_covers_the_archive(folder):
     expect_in(f"{archive}: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
 
 
+def expect_verdict(backups, status, text):
+    """A replay to the archive's end must agree with a plain "ok", and with a failure."""
+    verdict = run("etcd-snap", "verify", backups, status=status).stdout.splitlines()[-1]
+    expect_in(text, verdict)
+    run("etcd-utl", "snapshot", "restore", backups, "--replay", f"{backups}/wal", "--dry-run",
+        status=0 if verdict.endswith("/wal: ok") else 1)
+
+
+def verify_fails_for_a_gap_after_the_newest_backup(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS).start()
+    server, backups = cluster.followers()[0], f"{folder}/backups"
+    backup(cluster, backups)
+    server.stop()
+    for number in range(SNAPSHOT_LAG):
+        cluster.others(server)[0].insist("put", f"key{number}", "v")
+    server.start().insist("put", "key", "v")
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect_verdict(backups, 3, "installed a snapshot")
+    backup(server, backups)
+    server.stop()
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect_verdict(backups, 0, "ok")
+
+
+def verify_fails_for_the_archive_of_a_later_member(folder):
+    cluster, backups = Cluster(folder, *QUICK_ELECTIONS, size=1).start(), f"{folder}/backups"
+    backup(cluster, backups)
+    server = cluster.add().start()
+    server.insist("put", "key", "v")
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect_verdict(backups, 3, "not in the snapshot")
+
+
+def verify_fails_for_an_archive_without_a_backup(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    archive = ("etcd-wal", "archive", server.data, f"{backups}/wal")
+    run(*archive)
+    put(server, "key")
+    backup(server, backups)
+    expect_verdict(backups, 0, "ok: it does not reach")
+    run(*archive)
+    expect_verdict(backups, 0, "ok")
+    server.stop()
+    shutil.rmtree(server.data)
+    backup(server.start(), f"{folder}/later")
+    shutil.copytree(f"{backups}/wal", f"{folder}/later/wal")
+    expect_verdict(f"{folder}/later", 3, "of another history")
+    backup(server, backups, "--accept-shrink")
+    expect_verdict(backups, 0, "ok: it is of an earlier history")
+
+
 def a_filter_beside_an_archive_is_warned_of(folder):
     server, backups = member(folder), f"{folder}/backups"
 
@@ -278,6 +329,9 @@ def add(tap):
                copying_a_stuck_member_does_not_hide_the_lag,
                the_archiver_follows_its_archive_to_another_disk,
                times_beyond_the_segments_claim_nothing, verify_covers_the_archive,
+               verify_fails_for_a_gap_after_the_newest_backup,
+               verify_fails_for_the_archive_of_a_later_member,
+               verify_fails_for_an_archive_without_a_backup,
                a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
               [a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
     for version in ("0.2.0", "0.3.0"):

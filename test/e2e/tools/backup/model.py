@@ -168,6 +168,20 @@ class Request:
                 self.fault(f"an offered command is wrong: {command}\n{log}")
 
 
+def check_verdict(world):
+    """`verify` judges the archive by the newest backup, even if a restore would skip that one."""
+    if world.mishaps & {"loss", "clock"} or any(backup.suspect for backup in world.backups):
+        return
+    os.symlink(world.archive, f"{world.local}/wal")
+    verdicts = subprocess.run([f"{BIN}/etcd-snap", "verify", world.local], capture_output=True,
+                              text=True, check=False).stdout
+    request = Request(world, world.local, replays=True)
+    status, request.log, _ = request.restore(["etcd-utl", "snapshot", "restore", world.local,
+                                              "--data-dir", request.target, *request.flags])
+    if ("/wal: ok\n" if status else "/wal: corrupt") in verdicts:
+        request.fault(f"verify and the replay disagree: {verdicts}")
+
+
 def tell(folder, seed, size, actions, variable=None):
     world = World(folder, random.Random(seed), size, variable and upstream(variable))
     for action in actions.split():
@@ -179,6 +193,7 @@ def tell(folder, seed, size, actions, variable=None):
         directory = world.random.choice([world.local, world.offsite])
         Request(world, directory, True, moment, by_time=True).check()
     Request(world, world.local, True, world.random.choice(world.moments)).check()
+    check_verdict(world)
     if world.faults:
         raise AssertionError("\nfault: ".join([f"{size} members: {actions}", *world.faults]))
     if variable and "restore" in actions:
