@@ -228,25 +228,60 @@ int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, struct v2_legac
     return rc;
 }
 
-/* The store of 3.4 can be ahead of its consistent index, and of the WAL's commit index. A member
- * that it has removed may be gone, and must not be needed for a majority again. */
-static raft_index last_stored_removal(const struct wal_contents *wal,
-                                      const struct membership *stored)
+/* When 3.4 updates the URLs of a learner, it also lists it as a voter. A member whose .snap file
+ * is later has no trace of the learner, so the others must follow the store too. */
+static int follow_update(struct membership **members, uint64_t id, const struct membership *stored)
 {
-    struct pb_conf_change cc;
-    for (size_t i = wal->entry_count; i > 0; i--) {
-        const struct raft_entry *e = &wal->entries[i - 1];
-        if (e->type == RAFT_ENTRY_NORMAL || pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0)
-            continue;
-        if (cc.type == PB_REMOVE_NODE && membership_is_removed(stored, cc.node_id) &&
-            membership_find(stored, cc.node_id) == NULL)
-            return e->index;
-    }
+    const struct member *row = membership_find(stored, id);
+    struct membership_change change;
+    char context[sizeof "{\"id\":18446744073709551615,\"isPromote\":true}"];
+    if (row == NULL || row->is_learner) return 0;
+    (void)snprintf(context, sizeof context, "{\"id\":%" PRIu64 ",\"isPromote\":true}", id);
+    const struct pb_conf_change cc = {
+        .type = PB_ADD_NODE, .node_id = id, .context = bytes_str(context)};
+    int rc = membership_conf_change(*members, &cc, 0, &change, NULL);
+    if (rc < 0) return rc == E_NOMEM ? rc : 0;
+    membership_unref(*members);
+    *members = change.next;
     return 0;
 }
 
+/* 3.4 stores its index only with a write, so the server applies the later changes again. They must
+ * meet the members that they met the first time, or a refused one could succeed.
+ *
+ * A removal that the store has and the WAL does not call committed cannot wait for that, since the
+ * member may be gone and needed for a majority. The store then has all entries up to it. */
+static int replay_changes(struct v2_store *s, const struct wal_contents *wal,
+                          const struct membership *stored, raft_index *applied,
+                          struct membership **members)
+{
+    struct membership *ahead = membership_ref(*members);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < wal->entry_count; i++) {
+        const struct raft_entry *e = &wal->entries[i];
+        const size_t count = membership_count(ahead);
+        struct pb_conf_change cc;
+        if (e->type == RAFT_ENTRY_NORMAL) continue;
+        rc = pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0
+                 ? E_CORRUPT
+                 : replay_change(s, &ahead, rcbuf_bytes(e->data), stored);
+        if (rc == 0 && cc.type == PB_UPDATE_NODE) rc = follow_update(&ahead, cc.node_id, stored);
+        if (rc < 0) break;
+        const bool stored_removal = membership_count(ahead) < count &&
+                                    membership_is_removed(stored, cc.node_id) &&
+                                    membership_find(stored, cc.node_id) == NULL;
+        if (stored_removal && e->index > wal->hard_state.commit && e->index > *applied)
+            *applied = e->index;
+        if (e->index > *applied) continue;
+        membership_unref(*members);
+        *members = membership_ref(ahead);
+    }
+    membership_unref(ahead);
+    return rc;
+}
+
 int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
-                      raft_index applied, struct membership **out, struct errmsg *em)
+                      raft_index *applied, struct membership **out, struct errmsg *em)
 {
     const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
     struct wal_contents wal = WAL_CONTENTS_EMPTY;
@@ -255,16 +290,11 @@ int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *st
     *out = NULL;
     int rc = load_newest_snap(d, s, &start, em);
     if (rc == 0) rc = members_of(s, out);
-    if (rc == 0 && start.index > 0 && (start.index > applied || membership_count(*out) == 0))
+    if (rc == 0 && start.index > 0 && (start.index > *applied || membership_count(*out) == 0))
         rc = E_NOTFOUND;
     if (rc == 0) rc = wal_read(&o, d->dir->wal, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
-    const raft_index removal = last_stored_removal(&wal, stored);
-    const raft_index last = removal > applied ? removal : applied;
-    for (size_t i = 0; rc == 0 && i < wal.entry_count && wal.entries[i].index <= last; i++) {
-        if (wal.entries[i].type != RAFT_ENTRY_NORMAL)
-            rc = replay_change(s, out, rcbuf_bytes(wal.entries[i].data), stored);
-    }
+    if (rc == 0) rc = replay_changes(s, &wal, stored, applied, out);
     wal_contents_deinit(&wal);
     v2__store_free(s);
     return rc;

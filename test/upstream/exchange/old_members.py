@@ -1,14 +1,19 @@
 """etcd 3.5 and older never read the store's members, so a takeover must not trust them."""
 import json
 import os
+import random
 import shutil
+import signal
+import urllib.error
+import urllib.request
 
-from cluster import Cluster, upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from foreign import debians_etcdctl
 from handover import OURS, change, go_on, join, leave
-from harness import expect, expect_in, until
+from harness import expect, expect_in, fresh_seed, until
 from helpers import UTL, output
 from logs import CHEAP_LOGINS, await_storage_version
+from ports import free_port
 
 
 def members_of(member):
@@ -113,7 +118,99 @@ def v2_keys_of_34_on_our_backup(folder):
     expect_in("holds v2 keys", member.log())
 
 
+class Changes:
+    """Changes the members around a sole voter. They go through the gateway, because etcd-ctl does
+    not send what would be refused."""
+
+    def __init__(self, folder, variable, *flags):
+        self.cluster = Cluster(folder, "--strict-reconfig-check=false", *QUICK_ELECTIONS, *flags,
+                               programs=[upstream(variable)]).start()
+        self.member, self.url, self.learner = self.cluster[0], None, None
+        until(self.member.has_cluster_version, "the cluster's version")
+
+    def ask(self, verb, **body):
+        url = f"http://{self.member.endpoint}/v3/cluster/member/{verb}"
+        try:
+            with urllib.request.urlopen(url, json.dumps(body).encode()) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError:
+            return None
+
+    def put(self):
+        self.member.insist("put", "key", "value")
+
+    def add(self):
+        """A second learner is refused. The second URL gives each attempt its own ID."""
+        self.url = self.url or f"http://127.0.0.1:{free_port()}"
+        urls = [self.url, f"http://127.0.0.1:{free_port()}"]
+        added = self.ask("add", peerURLs=urls, isLearner=True)
+        self.learner = added["member"]["ID"] if added else self.learner
+
+    def add_a_voter_at_a_used_url(self):
+        if self.learner:
+            expect(self.ask("add", peerURLs=[self.url]), None)
+
+    def remove(self):
+        self.ask("remove", ID=self.learner or 1)
+        self.learner = None
+
+    def restart(self):
+        self.member.stop()
+        self.member.start()
+
+    def expect_the_same_after(self, steps, signum):
+        for step in steps:
+            getattr(self, step)()
+        before = members_of(self.member)
+        self.member.insist("defrag")  # commits the store, but not its index
+        self.member.stop(signum)
+        self.member.program = OURS
+        expect(members_of(self.member.start()), before, f"{steps}, {signum!r}")
+        self.member.kill()
+        expect(members_of(self.member.start()), before, f"{steps}, {signum!r}, a restart")
+
+
+def refused_changes_stay_refused(folder, steps, signum):
+    Changes(folder, "ETCD_34").expect_the_same_after(["add", "put", *steps], signum)
+
+
+def drawn_changes(folder, variable):
+    seed = int(fresh_seed())
+    print(f"# SEED={seed}", flush=True)
+    dice = random.Random(seed)
+    kinds = ["add", "add", "add_a_voter_at_a_used_url", "remove", "remove", "put", "restart"]
+    for i in range(8):
+        changes = Changes(f"{folder}/{i}", variable, f"--snapshot-count={dice.choice((5, 1000))}")
+        changes.expect_the_same_after(dice.choices(kinds, k=dice.randrange(12)),
+                                      dice.choice((signal.SIGTERM, signal.SIGKILL)))
+        changes.cluster.kill()
+
+
+def members_agree_on_an_updated_learner(folder):
+    """3.4 then lists it as a voter. Only one member has a .snap file from after that."""
+    theirs = upstream("ETCD_34")
+    cluster = Cluster(folder, programs=[theirs] * 2)
+    cluster[0].flags += ("--snapshot-count=2",)
+    learner = cluster.start().add(learner=True, program=theirs)
+    cluster.members.remove(learner)
+    cluster[0].insist("member", "update", learner.hex_id, f"--peer-urls={learner.peer_url}")
+    for member in cluster.members * 3:
+        member.insist("put", "key", "value")
+    before = members_of(cluster[0])
+    for member in cluster.members:
+        member.stop()
+        member.program = OURS
+    expect([members_of(member) for member in cluster.start().members], [before] * 2)
+
+
 def register(tap):
+    for name, steps in (("a voter", ["add_a_voter_at_a_used_url", "remove"]),
+                        ("a learner that is added later", ["add", "remove", "add"])):
+        for signum in (signal.SIGTERM, signal.SIGKILL):
+            tap.long_case(f"old members: 3.4 has refused {name}, {signum.name}",
+                          refused_changes_stay_refused, steps, signum)
+    for variable, name in (("ETCD_34", "3.4"), ("ETCD_35", "3.5")):
+        tap.long_case(f"old members: drawn changes by {name}", drawn_changes, variable)
     for convert in (convert_by_the_server, convert_by_the_tool, interrupt_a_conversion):
         tap.case(f"old members: a stale row is replaced: {convert.__name__.replace('_', ' ')}",
                  a_stale_row_is_replaced, convert)
@@ -121,5 +218,6 @@ def register(tap):
                                 ("three that never ran", 3, False)):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,
                       size, has_run)
-    for case in (a_restore_by_34_brings_a_removed_id_back, v2_keys_of_34_on_our_backup):
+    for case in (a_restore_by_34_brings_a_removed_id_back, v2_keys_of_34_on_our_backup,
+                 members_agree_on_an_updated_learner):
         tap.long_case(f"old members: {case.__name__.replace('_', ' ')}", case)
