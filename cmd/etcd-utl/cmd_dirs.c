@@ -338,10 +338,11 @@ static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct 
     const struct v2_legacy_dir dir = {o->base.disk, o->base.alloc, o->dir};
     enum convert_kind kind = CONVERT_OTHER;
     struct errmsg text = {""};
-    bool unapplied = false;
+    struct convert_peek peek;
     (void)convert_kind(dir.disk, o->dir->db, &kind, NULL);
     if (kind != CONVERT_BBOLT || o->dry_run) return 0;
-    int rc = v2_legacy_keep(&dir, true, UINT64_MAX, &unapplied, &text);
+    int rc = convert_peek(&o->base, o->dir->db, &peek, &text);
+    if (rc == 0) rc = v2_legacy_keep(&dir, true, peek.consistent_index, NULL, &text);
     if (rc < 0) {
         *em = text;
         return rc;

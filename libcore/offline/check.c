@@ -118,6 +118,8 @@ int offline_check(const struct offline_check *o, unsigned *faults, struct errmsg
         errmsg_set(em, "stat %s: %s", o->path, err_text(rc));
         return rc;
     }
+    if (!st.is_dir && offline_ignores_wal_dir(d, o->path, o->wal_dir))
+        offline__check_say(&c, OFFLINE_WARNING, "wal", OFFLINE_WAL_DIR_IGNORED);
     rc = st.is_dir ? check_dir(&c, em) : offline__check_db(&c, o->path, em);
     *faults = c.faults;
     return rc;

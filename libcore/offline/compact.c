@@ -93,7 +93,7 @@ static int check_v2_store(const struct offline_dir *d, struct errmsg *em)
     if (offline_db_info(d->store.db)->kind != OFFLINE_BBOLT) return 0;
     const bool is_old =
         v2_takeover_is_old(d->state.storage_version, membership_version(d->state.members));
-    int rc = v2_legacy_scan(&dir, is_old, &old, &why);
+    int rc = v2_legacy_scan(&dir, is_old, d->stored.index, &old, &why);
     const bool any = rc == 0 && (old.node_count > 0 || old.has_users);
     v2_legacy_deinit(&old);
     if (rc < 0 && is_old) {

@@ -6,7 +6,6 @@
 
 static void warn_of_rest(const struct offline_dir *d)
 {
-    const size_t rest = offline_dir_requests_after(d, d->applied.index);
     if (!d->has_wal) {
         offline_dir_warn(d,
                          "no WAL found in %s, so the latest writes may be missing; name its "
@@ -16,11 +15,7 @@ static void warn_of_rest(const struct offline_dir *d)
         offline_dir_warn(d, "the server does not start on %s: %s", d->paths.root,
                          d->refusal.em.text);
     }
-    if (rest == 0) return;
-    offline_dir_warn(d,
-                     "%s: entries that this member does not know to be committed are left out "
-                     "(%zu); another member may have committed them",
-                     d->paths.root, rest);
+    offline_dir_warn_of_uncommitted(d);
 }
 
 static int catch_up(struct offline_dir *d, struct errmsg *em)
@@ -41,8 +36,11 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
 {
     struct offline_dir d;
     struct disk_stat st;
-    if (o->disk->stat(o->disk->arg, path, &st) < 0 || !st.is_dir)
+    if (o->disk->stat(o->disk->arg, path, &st) < 0 || !st.is_dir) {
+        if (o->warn != NULL && !o->store_only && offline_ignores_wal_dir(o->disk, path, o->wal_dir))
+            o->warn(o->warn_arg, OFFLINE_WAL_DIR_IGNORED);
         return offline_db_open(o, path, out, em);
+    }
     const enum offline_dir_use use = o->store_only ? OFFLINE_DIR_STORE : OFFLINE_DIR_READ;
     int rc = offline_dir_open(&d, o, path, o->wal_dir, use, em);
     if (rc == 0 && !o->store_only) rc = catch_up(&d, em);

@@ -185,6 +185,12 @@ bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR
     return strip_store(path, root) || (realpath(path, real) != NULL && strip_store(real, root));
 }
 
+bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir)
+{
+    char root[DATADIR_PATH_BYTES_MAX];
+    return wal_dir != NULL && wal_dir[0] != '\0' && offline_dir_of(disk, file, root);
+}
+
 const char *offline_dir_work_text(const struct offline_dir *d)
 {
     static const char *const TEXTS[] = {
@@ -203,6 +209,16 @@ void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     if (d->o->warn != NULL) d->o->warn(d->o->warn_arg, text);
+}
+
+void offline_dir_warn_of_uncommitted(const struct offline_dir *d)
+{
+    const size_t rest = offline_dir_requests_after(d, d->applied.index);
+    if (rest == 0) return;
+    offline_dir_warn(d,
+                     "%s: entries that this member does not know to be committed are left out "
+                     "(%zu); another member may have committed them",
+                     d->paths.root, rest);
 }
 
 void offline_dir_warn_of_marks(const struct offline_dir *d)

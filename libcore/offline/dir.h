@@ -94,6 +94,14 @@ const char *offline_dir_work_text(const struct offline_dir *d);
 void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+/* Returns whether `file` is a member's store that was named together with a WAL. */
+bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir);
+#define OFFLINE_WAL_DIR_IGNORED                                                                    \
+    "--wal-dir is ignored for a file; name the data directory to include its WAL"
+
+/* After a catch-up: warns of the requests in the WAL that it has not applied. */
+void offline_dir_warn_of_uncommitted(const struct offline_dir *d);
+
 /* Warns if the member is marked as diverged, or as being replaced. */
 void offline_dir_warn_of_marks(const struct offline_dir *d);
 

@@ -194,7 +194,7 @@ static int run(struct import *m, struct offline_imported *out, struct errmsg *em
 {
     const struct datadir *dir = m->what->dir;
     int rc = offline_dir_open(&m->member, m->o, dir->root, dir->wal, OFFLINE_DIR_WRITE, em);
-    if (rc == 0) rc = v2_legacy_load(&m->dir, &m->old, em);
+    if (rc == 0) rc = v2_legacy_load(&m->dir, m->member.stored.index, &m->old, em);
     if (rc < 0) return rc;
     *out = (struct offline_imported){.found = m->old.node_count, .had_users = m->old.has_users};
     if (out->found == 0 && m->old.last_request == 0 && m->what->output == NULL) return 0;
@@ -202,6 +202,7 @@ static int run(struct import *m, struct offline_imported *out, struct errmsg *em
     if (rc == 0)
         rc = offline_dir_prepare(&m->member, (struct offline_catch_up){.skips_v2 = true}, em);
     if (rc == 0) rc = check_cluster(m, em);
+    if (rc == 0) offline_dir_warn_of_uncommitted(&m->member);
     if (rc == 0) offline_dir_warn_of_marks(&m->member);
     if (rc == 0) rc = build(m, &out->carried, em);
     return rc < 0 ? rc : write_result(m, em);

@@ -159,18 +159,20 @@ static int replay_request(struct v2_legacy *l, const struct membership *members,
     return v2__store_apply(l->store, &q);
 }
 
-/* The commit index is not synced, but a sole member commits whatever it writes. */
+/* The commit index is not synced, so the store may have applied more. A sole member commits
+ * whatever it writes. */
 static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
-                  struct v2_legacy *l, struct errmsg *em)
+                  raft_index applied, struct v2_legacy *l, struct errmsg *em)
 {
     struct wal_contents wal = WAL_CONTENTS_EMPTY;
     struct membership *members = NULL;
     int rc = members_of(l->store, &members);
     if (rc == 0) rc = wal_read(o, dir, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
+    const raft_index commit = wal.hard_state.commit > applied ? wal.hard_state.commit : applied;
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];
-        if (e->index > wal.hard_state.commit && membership_count(members) > 1) break;
+        if (e->index > commit && membership_count(members) > 1) break;
         rc = e->type == RAFT_ENTRY_NORMAL
                  ? replay_request(l, members, e)
                  : replay_change(l->store, &members, rcbuf_bytes(e->data), NULL);
@@ -215,14 +217,14 @@ static int load_newest_snap(const struct v2_legacy_dir *d, struct v2_store *s,
     return rc;
 }
 
-int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, struct v2_legacy *out,
-                   struct errmsg *em)
+int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
+                   struct v2_legacy *out, struct errmsg *em)
 {
     const struct wal_opts wal = {.disk = d->disk, .alloc = d->alloc};
     struct wal_snapshot start;
     *out = (struct v2_legacy){.store = v2__store_new(d->alloc)};
     int rc = load_newest_snap(d, out->store, &start, em);
-    if (rc == 0 && with_wal) rc = replay(&wal, d->dir->wal, start, out, em);
+    if (rc == 0 && with_wal) rc = replay(&wal, d->dir->wal, start, applied, out, em);
     if (rc == 0) rc = list_keys(out);
     if (rc == E_NOMEM) errmsg_set(em, "%s", err_text(rc));
     return rc;
@@ -344,9 +346,9 @@ int v2_legacy_keep(const struct v2_legacy_dir *d, bool with_wal, raft_index appl
                    bool *unapplied, struct errmsg *em)
 {
     struct v2_legacy l;
-    int rc = v2_legacy_scan(d, with_wal, &l, em) < 0 ? 1 : 0;
-    *unapplied = rc == 0 && l.last_request > applied;
-    if (rc == 0 && !*unapplied) rc = v2_legacy_save(d, &l, em);
+    int rc = v2_legacy_scan(d, with_wal, applied, &l, em) < 0 ? 1 : 0;
+    if (unapplied != NULL) *unapplied = rc == 0 && l.last_request > applied;
+    if (rc == 0 && (unapplied == NULL || !*unapplied)) rc = v2_legacy_save(d, &l, em);
     v2_legacy_deinit(&l);
     return rc;
 }
@@ -370,9 +372,10 @@ static int decode_saved(struct bytes file, struct v2_legacy *l)
     return rc < 0 ? rc : list_keys(l);
 }
 
-int v2_legacy_load(const struct v2_legacy_dir *d, struct v2_legacy *out, struct errmsg *em)
+int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_legacy *out,
+                   struct errmsg *em)
 {
-    int rc = v2_legacy_scan(d, true, out, em);
+    int rc = v2_legacy_scan(d, true, applied, out, em);
     if ((rc == 0 && out->node_count > 0) || !v2_legacy_pending(d, NULL)) return rc;
     const struct path path = saved_path(d);
     struct buf file;

@@ -33,13 +33,15 @@ struct v2_legacy {
 };
 
 /* Replays the newest .snap file and the committed WAL entries after it, or without `with_wal` only
- * reads that file. Changes nothing. Gives `*out`; call v2_legacy_deinit() in any case.
+ * reads that file. `applied` is the store's consistent index. Changes nothing. Gives `*out`; call
+ * v2_legacy_deinit() in any case.
  * Errors: E_CORRUPT, E_NOMEM, and those of the WAL and .snap readers. */
-int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, struct v2_legacy *out,
-                   struct errmsg *em);
+int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
+                   struct v2_legacy *out, struct errmsg *em);
 
 /* As v2_legacy_scan(), but if that finds no keys, reads the saved ones. */
-int v2_legacy_load(const struct v2_legacy_dir *d, struct v2_legacy *out, struct errmsg *em);
+int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_legacy *out,
+                   struct errmsg *em);
 
 /* A zeroed `l` is allowed. */
 void v2_legacy_deinit(struct v2_legacy *l);
@@ -55,8 +57,8 @@ int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *st
 int v2_legacy_save(const struct v2_legacy_dir *d, const struct v2_legacy *l, struct errmsg *em);
 
 /* For a store of upstream that is about to be converted: scans the directory and saves its keys.
- * `*unapplied` is set, and nothing is saved, if the WAL has v2 requests after `applied`. If the
- * scan fails, `em` says so and the result is 1. Errors: as v2_legacy_save(). */
+ * Unless `unapplied` is NULL, it is set, and nothing is saved, if the WAL has v2 requests after
+ * `applied`. If the scan fails, `em` says so and the result is 1. Errors: as v2_legacy_save(). */
 int v2_legacy_keep(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
                    bool *unapplied, struct errmsg *em);
 

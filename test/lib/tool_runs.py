@@ -8,7 +8,7 @@ import subprocess
 import harness
 from cluster import QUICK_ELECTIONS
 from harness import BIN, DEADLINE_S, Member, expect, expect_in
-from raw import message
+from raw import fields, message
 
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5
 
@@ -131,6 +131,18 @@ class Wal:
 
     def snapshot(self, index, term):
         return self.record(SNAPSHOT, message((1, index), (2, term)))
+
+
+def forget_commits(data, commit):
+    """Lowers the commit index of a stopped member's WAL, as if a crash had lost the later ones."""
+    wal = Wal.__new__(Wal)
+    wal.path = segments(data)[-1]
+    frames = records(wal.path)
+    bodies = [dict(fields(f[8 : 8 + int.from_bytes(f[:7], "little")])) for f in frames]
+    state = dict(fields([body for body in bodies if body[1] == STATE][-1][3]))
+    os.truncate(wal.path, sum(map(len, frames)))
+    wal.crc = bodies[-1][2]
+    wal.record(STATE, message(*{**state, 3: commit}.items()))
 
 
 def overwrite(path, offset, data):

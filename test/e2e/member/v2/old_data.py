@@ -1,8 +1,10 @@
 """Data directories of etcd 3.4 with v2 keys: the take-over and `etcd-utl import-v2`."""
 
 import glob
+import json
 import os
 import random
+import shutil
 import subprocess
 import urllib.request
 
@@ -11,6 +13,7 @@ from cluster import Cluster
 from handover import go_on
 from harness import BIN, expect, expect_in, until
 from random_requests import random_request
+from tool_runs import forget_commits
 from v2_api import Client, add_cases, etcd_34, start, start_34
 
 WARNING = "holds v2 keys that are not served"
@@ -165,6 +168,30 @@ def a_cluster_is_restored_from_the_output(folder):
     expect((content(Client(cluster[2])), cluster[1].ctl("get", "v3")), (wanted, "v3\nkept\n"))
 
 
+def keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence(folder):
+    cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
+    member = cluster[0]
+    until(lambda: '"etcdcluster":"3.4' in member.http("/version")[2], "the cluster version")
+    Client(member).put("/first", "1")
+    commit = json.loads(member.ctl("endpoint", "status", "-wjson"))[0]["Status"]["raftIndex"]
+    Client(member).put("/applied", "2")
+    member.ctl("put", "v3", "kept")  # the store's index shows that /applied is committed
+    Client(member).put("/unsure", "3")
+    for other in cluster.members:
+        other.stop() if other is member else other.kill()
+    forget_commits(member.data, commit)
+    said = utl("import-v2", member.data, "--output", f"{folder}/with-v2.db")
+    expect_in("Imported 2 of 2", said)
+    expect_in("does not know to be committed are left out", said)
+    copy = shutil.copytree(member.data, f"{folder}/copy")
+    utl("migrate", copy, "--to-storage=lmdb")
+    as_ours(member).spawn()
+    until(lambda: WARNING in member.log(), "the take-over")
+    for data in (copy, member.data):
+        with open(f"{data}/member/v2-keys", "rb") as saved:
+            expect(b"/applied" in saved.read(), True, data)
+
+
 def add(tap):
     add_cases(tap.case, a_directory_without_v2_keys_is_left_alone)
     for name, flags in (("the WAL", ()), ("a snapshot", ("--snapshot-count=150",))):
@@ -177,4 +204,5 @@ def add(tap):
         a_replay_stops_at_an_import,
         migrate_warns_and_deep_keys_need_force,
         a_cluster_is_restored_from_the_output,
+        keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence,
     )
