@@ -33,6 +33,7 @@ struct survey {
     uint64_t records;
     uint64_t last; /* index of the last entry behind the start; the start's when there is none */
     struct buf cuts;
+    struct errmsg cut_short; /* set if an earlier segment ends inside a record */
 };
 
 /* ---- lines ------------------------------------------------------------------------------------------ */
@@ -85,7 +86,11 @@ static int on_entry(struct survey *s, const struct wal_view *v, struct wal_snaps
                    v->offset);
         return E_CORRUPT;
     }
-    if (e.index <= start.index) return 0;
+    if (e.index <= start.index) { /* it overwrites all entries after the start */
+        int rc = s->last > start.index ? note_cut(s, e.index) : 0;
+        s->last = start.index;
+        return rc;
+    }
     if (e.index > s->last + 1) {
         errmsg_set(em,
                    "%s, snapshot[Index: %" PRIu64 ", Term: %" PRIu64
@@ -106,7 +111,7 @@ static int on_snapshot(struct survey *s, struct offline__dump *d, const struct w
     int rc = pb_wal_snapshot_decode(v->data, &d->arena, &snap);
     arena_reset(&d->arena);
     if (rc < 0 || snap.index != start.index) return rc == E_NOMEM ? rc : 0;
-    if (snap.term != start.term) {
+    if (!d->o->from_index && snap.term != start.term) { /* an index comes without a term */
         errmsg_set(em, "%s", err_text(E_WAL_SNAPSHOT_MISMATCH));
         return E_WAL_SNAPSHOT_MISMATCH;
     }
@@ -152,8 +157,9 @@ static int survey_records(struct survey *s, struct offline__dump *d, struct wal_
         if (rc < 0) return rc;
         s->records++;
     }
-    /* A live log may end inside a record. */
-    return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
+    /* A live log may end inside a record, but only in its last segment. */
+    const bool in_last = wal_reader_at(r) + 1 == wal_reader_segment_count(r);
+    return rc == E_NOTFOUND || (rc == E_EOF && in_last) ? 0 : rc;
 }
 
 /* Reads the log once. As upstream: without a record of the start snapshot only a dump from an index goes on, with a hole
@@ -177,8 +183,12 @@ static int survey(struct survey *s, struct offline__dump *d, struct wal_snapshot
         errmsg_set(&why, "%s", err_text(E_WAL_SNAPSHOT_NOT_FOUND));
         rc = E_WAL_SNAPSHOT_NOT_FOUND;
     }
-    if (rc == E_WAL_HOLE && d->o->end_index != UINT64_MAX) {
+    if ((rc == E_WAL_HOLE || rc == E_EOF) && d->o->end_index != UINT64_MAX) {
         offline__dump_say(d, "Failed reading all WAL: %s", why.text);
+        return 0;
+    }
+    if (rc == E_EOF) {
+        s->cut_short = why;
         return 0;
     }
     if (rc < 0) errmsg_set(em, "Failed reading WAL: %s", rc == E_NOMEM ? err_text(rc) : why.text);
@@ -547,6 +557,11 @@ static int dump_entries(struct offline__dump *d, struct errmsg *em)
     buf_init(&s.cuts, d->o->alloc, CUTS_MAX * sizeof(struct cut));
     if (rc == 0) rc = survey(&s, d, start, em);
     if (rc == 0) rc = list(d, &s, start.index, em);
+    if (rc == 0 && s.cut_short.text[0] != '\0') {
+        errmsg_set(em, "Failed reading all WAL: %s; later segments are not shown",
+                   s.cut_short.text);
+        rc = E_CORRUPT;
+    }
     buf_deinit(&s.cuts);
     return rc;
 }
