@@ -7,7 +7,6 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
-#include "offline/dir.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
 #include "os/crew.h"
@@ -236,13 +235,18 @@ struct convert_source *offline_db_source(struct offline_db *db)
     return &db->source;
 }
 
+/* Both meta pages of a snapshot name the same root. A server that is given one as its store writes
+ * new roots, and leaves the SHA-256 behind the pages. */
+static bool was_served(const struct offline_db *db)
+{
+    const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
+    return meta[0].valid && meta[1].valid && meta[0].root != meta[1].root;
+}
+
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 {
     const uint64_t rest = db->info.file_bytes % BBOLT_TRAILER_MODULO;
-    if (db->info.kind != OFFLINE_BBOLT || rest == 0) return 0;
-    /* A snapshot that was copied into a member's place keeps its SHA-256 while upstream writes. */
-    char root[DATADIR_PATH_BYTES_MAX];
-    if (offline_dir_of(db->o->disk, db->path, root)) return 0;
+    if (db->info.kind != OFFLINE_BBOLT || rest == 0 || was_served(db)) return 0;
     if (!db->info.has_trailer) {
         errmsg_set(em, "the snapshot does not end with its SHA-256: it was cut short, or has bytes "
                        "after its end");

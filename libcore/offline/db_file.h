@@ -99,8 +99,8 @@ struct convert_source *offline_db_source(struct offline_db *db);
 int offline_db_scan(struct offline_db *db, const struct convert_scan *s, struct errmsg *em);
 
 /* That the SHA-256 behind the file, if it has one, is that of its content. Errors: E_CORRUPT it is
- * not, or the pages are followed by something else; E_NOMEM, of the disk. A member's store
- * always passes. */
+ * not, or the pages are followed by something else; E_NOMEM, of the disk. A file that a server has
+ * written to since passes. */
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em);
 
 /* Where FILE leads: itself, or member/snap/db of a data directory. `out` has DATADIR_PATH_BYTES_MAX bytes. Errors: E_NOENT with

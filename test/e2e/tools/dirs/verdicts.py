@@ -223,12 +223,61 @@ def a_damaged_snapshot_is_not_read_in_silence(folder):
             expect(utl(*words, good).stderr, "")
         os.truncate(bad, int(advice.split("head -c ")[1].split("`")[0]))
         expect(keys(bad), ["key", "old"])
-    # Upstream leaves the SHA-256 behind a snapshot that it was given as its store.
     with open(db(member), "wb") as file:
         file.write(changed)
-    expect(keys(db(member)), ["key", "old"])
+    refused(1, "SHA-256", "etcd-utl", "snapshot", "save", f"{folder}/again.db", member.data)
+    # Upstream leaves the SHA-256 behind a snapshot that it was given as its store.
+    give_the_older_meta_page_another_root(db(member))
+    expect(keys(shutil.copy(db(member), f"{folder}/copy.db")), ["key", "old"])
     utl("snapshot", "save", f"{folder}/again.db", member.data)
     utl("defrag", member.data)
+
+
+def give_the_older_meta_page_another_root(path):
+    with open(path, "rb") as file:
+        at = int.from_bytes(file.read(28)[24:], "little") + 16
+        file.seek(at)
+        meta = bytearray(file.read(56))
+    meta[16] ^= 1
+    fnv = 0xCBF29CE484222325
+    for byte in meta:
+        fnv = (fnv ^ byte) * 0x100000001B3 % 2**64
+    overwrite(path, at, meta + fnv.to_bytes(8, "little"))
+
+
+def a_wal_dir_beside_a_store_is_not_ignored_in_silence(folder):
+    member = single(folder)
+    member.kill()
+    words = (db(member), "--wal-dir", f"{member.data}/member/wal")
+    expect_in("--wal-dir is ignored", utl("export", *words).stderr)
+    expect_in("--wal-dir is ignored", utl("check", *words).stdout)
+    expect(utl("export", db(member)).stderr, "")
+
+
+def dumped(folder, start, status=0):
+    done = run("etcd-wal", "dump", "-wjson", f"--start-index={start}", folder, status=status)
+    rows = map(json.loads, done.stdout.splitlines())
+    return [row["request"]["put"]["key"] for row in rows if row.get("kind") == "put"]
+
+
+def a_dump_from_any_index_is_the_rest_of_the_log(folder):
+    wal = Wal(f"{folder}/member/wal", 1).snapshot(0, 0)
+    for index in range(1, 8):
+        wal.put(index, 1, f"old{index}")
+    wal.put(3, 2, "new3").put(4, 2, "new4").commit(4, 2).snapshot(2, 1)
+    log = ["old1", "old2", "new3", "new4"]
+    for start in range(1, 9):
+        expect(dumped(folder, start), log[start - 1 :], f"from {start}")
+
+
+def a_dump_fails_after_a_short_segment(folder):
+    wal = Wal(f"{folder}/member/wal", 1).snapshot(0, 0).put(1, 1, "a").put(2, 1, "b")
+    wal.rotate(3).put(3, 1, "c").put(4, 1, "d")
+    first, last = segments(folder)
+    os.truncate(last, os.path.getsize(last) - 12)
+    expect(dumped(folder, 1), ["a", "b", "c"])
+    os.truncate(first, os.path.getsize(first) - 12)
+    expect(dumped(folder, 1, status=1), ["a"])
 
 
 def add(tap):
@@ -247,6 +296,9 @@ def add(tap):
         an_interrupted_rebuild_is_read,
         a_reader_notices_a_server,
         a_damaged_snapshot_is_not_read_in_silence,
+        a_wal_dir_beside_a_store_is_not_ignored_in_silence,
+        a_dump_from_any_index_is_the_rest_of_the_log,
+        a_dump_fails_after_a_short_segment,
     )
     tap.case(
         "a restored store is refused beside an old WAL with snapshots",
