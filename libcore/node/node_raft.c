@@ -537,6 +537,7 @@ static int on_conf_synced(struct node_raft *n, const struct node__ticket *t)
         be_fatal(n, "cannot apply a committed configuration change", &em);
         return 0;
     }
+    n->switched_index = t->conf_index;
     node__out_note(
         n, (struct node_to_apply){.kind = NODE_CONF_DONE, .index = t->conf_index, .conf = now});
     if (t->conf.type == RAFT_CONF_REMOVE_NODE && t->conf.node_id != 0)

@@ -188,7 +188,8 @@ struct node_raft {
     bool round_confirm; /* the round also answers the apply half */
     bool confirm_wanted;
     bool round_resend;
-    raft_index shared_index; /* committed when a member was last removed */
+    raft_index shared_index;   /* committed when a member was last removed */
+    raft_index switched_index; /* of the last change of members that raft has put in force */
 
     bool campaign_wanted; /* a sole voter does not wait for its timeout */
     bool leading;         /* as told to the apply half */

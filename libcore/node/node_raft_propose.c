@@ -208,14 +208,16 @@ static void hand_on(struct node_raft *n, const struct raft_status *st, bool mark
 }
 
 /* A follower may confirm a change of members before the leader has applied it, and raft would drop
- * its client's next one. Moves such changes behind the other items, and returns their number. */
-static size_t defer_conf_changes(struct node_raft *n)
+ * its client's next one. Moves such changes behind the other items, and returns their number.
+ * Raft does drop one that a client of the leader had checked before the last was in force. */
+static size_t defer_conf_changes(struct node_raft *n, const struct raft_status *st)
 {
     size_t others_end = n->waiting_at.head;
     if (!raft_applies_conf(n->core)) return 0;
     for (size_t i = others_end; i < n->waiting_at.end; i++) {
         const struct node__waiting w = n->waiting[i];
-        if (w.type != RAFT_ENTRY_NORMAL) continue;
+        const bool outdated = w.waiter != NULL && n->switched_index <= st->applied;
+        if (w.type != RAFT_ENTRY_NORMAL && !outdated) continue;
         n->waiting[i] = n->waiting[others_end];
         n->waiting[others_end++] = w;
     }
@@ -233,7 +235,7 @@ void node__propose_waiting(struct node_raft *n)
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;
     if (st.lead == n->promises.lost_id && n->now_ns < n->promises.lost_until_ns) return;
     struct raft_entry *entries = alloc_new(n->alloc, total * sizeof *entries);
-    const size_t deferred = defer_conf_changes(n);
+    const size_t deferred = defer_conf_changes(n, &st);
     while (entries != NULL && n->waiting_at.head + deferred < n->waiting_at.end) {
         const struct batch b = gather(n, &st, n->waiting_at.end - deferred, entries);
         /* No leader after all, or no memory: they wait on. */

@@ -58,59 +58,6 @@ static void changed(struct rpc_call *c)
     }
 }
 
-void rpc__member_add_drop(struct rpc_call *c)
-{
-    rcbuf_unref(c->state);
-    c->state = NULL;
-}
-
-/* After a linearizable read, so that a promotion through another member has made room here too.
- * Each upstream member that joins would validate a refused learner in the log again. */
-static void propose_learner(struct rpc_call *c)
-{
-    struct rcbuf *entry = c->state;
-    struct pb_conf_change cc = {0};
-    struct membership *members = c->t->member->members(c->t->member->arg);
-    int rc = c->job.wait.rc;
-    if (rc == 0) rc = pb_conf_change_decode(rcbuf_bytes(entry), &cc);
-    if (rc == 0) rc = membership_check_change(members, &cc, 0, NULL);
-    membership_unref(members);
-    if (rc < 0) {
-        refuse(c, rc);
-        return;
-    }
-    c->state = NULL;
-    c->job.wait.member = cc.node_id;
-    rpc__ask(c, RPC_ASK_CONF_CHANGE, entry, cc.id, changed);
-}
-
-static void propose_change(struct rpc_call *c, enum pb_conf_change_type type,
-                           const struct member_context *context)
-{
-    const struct rpc_member *m = c->t->member;
-    struct buf *json = &c->t->out;
-    buf_reset(json);
-    int rc = type == PB_REMOVE_NODE ? 0 : member_put_context(context, json);
-    const struct pb_conf_change cc = {.id = m->next_request_id(m->arg),
-                                      .type = type,
-                                      .node_id = context->member.id,
-                                      .context = buf_bytes(json)};
-    struct rcbuf *entry = rc < 0 ? NULL : rcbuf_new(c->t->alloc, pb_conf_change_size(&cc));
-    if (entry == NULL) {
-        rpc__fail(c, E_NOMEM);
-        return;
-    }
-    (void)pb_conf_change_write(&cc, entry->data);
-    c->job.wait.member = cc.node_id;
-    c->job.wait.token = c->token;
-    if (type == PB_ADD_LEARNER_NODE) {
-        c->state = entry;
-        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), propose_learner);
-        return;
-    }
-    rpc__ask(c, context->is_promote ? RPC_ASK_PROMOTE : RPC_ASK_CONF_CHANGE, entry, cc.id, changed);
-}
-
 /* Upstream's members stop at a peer URL that they cannot parse, so none may be proposed. */
 static int take_urls(struct rpc_call *c, char **texts, size_t count, struct member *out)
 {
@@ -152,22 +99,88 @@ static int check_strictly(const struct node_reach *reach, enum pb_conf_change_ty
     return started_learner ? node_may_promote(reach, present->id) : 0;
 }
 
-/* `rc` is the outcome of the checks so far. */
+/* Judges a change by the members that this member has applied. */
+static int check(const struct rpc_member *m, const struct membership *members,
+                 enum pb_conf_change_type type, const struct member_context *context)
+{
+    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg, m->node};
+    int rc = check_limits(members, type, context);
+    return rc == 0 && m->strict_reconfig ? check_strictly(&reach, type, context) : rc;
+}
+
+void rpc__change_drop(struct rpc_call *c)
+{
+    rcbuf_unref(c->state);
+    c->state = NULL;
+}
+
+/* After a linearizable read, since another member may have confirmed a change that this one had yet
+ * to apply: two changes that are safe one by one can together cost the majority. */
+static void check_again(struct rpc_call *c)
+{
+    const struct rpc_member *m = c->t->member;
+    struct rcbuf *entry = c->state;
+    struct pb_conf_change cc = {0};
+    int rc = c->job.wait.rc;
+    /* A change outlasts an election, as after the removal of the leader. */
+    if (rc == E_LEADER_CHANGED) {
+        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
+        return;
+    }
+    struct membership *members = m->members(m->arg);
+    if (rc == 0) rc = pb_conf_change_decode(rcbuf_bytes(entry), &cc);
+    const bool promotes = c->method->handle == rpc__member_promote;
+    const struct member_context context = {{.id = cc.node_id}, .is_promote = promotes};
+    if (rc == 0) rc = check(m, members, cc.type, &context);
+    /* Each upstream member that joins would validate a refused learner in the log again. */
+    if (rc == 0 && cc.type == PB_ADD_LEARNER_NODE)
+        rc = membership_check_change(members, &cc, 0, NULL);
+    membership_unref(members);
+    if (rc < 0) {
+        refuse(c, rc);
+        return;
+    }
+    c->state = NULL;
+    c->job.wait.member = cc.node_id;
+    c->job.wait.token = c->token;
+    rpc__ask(c, promotes ? RPC_ASK_PROMOTE : RPC_ASK_CONF_CHANGE, entry, cc.id, changed);
+}
+
+static int encode(struct rpc_call *c, enum pb_conf_change_type type,
+                  const struct member_context *context, struct rcbuf **out)
+{
+    const struct rpc_member *m = c->t->member;
+    struct buf *json = &c->t->out;
+    buf_reset(json);
+    int rc = type == PB_REMOVE_NODE ? 0 : member_put_context(context, json);
+    const struct pb_conf_change cc = {.id = m->next_request_id(m->arg),
+                                      .type = type,
+                                      .node_id = context->member.id,
+                                      .context = buf_bytes(json)};
+    *out = rc < 0 ? NULL : rcbuf_new(c->t->alloc, pb_conf_change_size(&cc));
+    if (*out == NULL) return E_NOMEM;
+    (void)pb_conf_change_write(&cc, (*out)->data);
+    return 0;
+}
+
+/* `rc` is the outcome of the checks so far. This first check also answers without a majority. */
 static void change(struct rpc_call *c, int rc, enum pb_conf_change_type type,
                    const struct member_context *context)
 {
     const struct rpc_member *m = c->t->member;
+    struct rcbuf *entry = NULL;
     struct membership *members = m->members(m->arg);
-    const struct node_reach reach = {members, m->member_id, m->connected_ns, m->arg, m->node};
-    if (rc == 0) rc = check_limits(members, type, context);
-    if (rc == 0 && m->strict_reconfig) rc = check_strictly(&reach, type, context);
+    if (rc == 0) rc = check(m, members, type, context);
     membership_unref(members);
     if (rc == 0 && context->member.id == 0) rc = E_MEMBER_NOT_FOUND;
+    if (rc == 0) rc = encode(c, type, context, &entry);
     if (rc < 0) {
         refuse(c, rc);
-    } else {
-        propose_change(c, type, context);
+        return;
     }
+    c->state = entry;
+    c->job.wait.member = context->member.id;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
 }
 
 void rpc__member_add(struct rpc_call *c, struct bytes msg)

@@ -11,6 +11,7 @@ void rpc__reply_members(struct rpc_call *c, const struct membership *members, ui
 /* Ends the call with the present members, or with the error of its wait. */
 void rpc__answer_members(struct rpc_call *c);
 
-void rpc__member_add_drop(struct rpc_call *c);
+/* Frees the entry of a change of members that was not proposed. */
+void rpc__change_drop(struct rpc_call *c);
 
 #endif

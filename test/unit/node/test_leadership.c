@@ -433,6 +433,18 @@ static void a_change_waits_until_the_leader_has_applied_the_last_one(void **stat
     cluster_end();
 }
 
+static void a_change_that_the_leader_checked_too_early_is_dropped(void **state)
+{
+    struct peer *first = begin_behind_a_follower();
+    propose_removal(first, other(first, 0));
+    settle();
+    first->apply_stuck = false;
+    settle();
+    put_many(first, 1);
+    assert_int_equal(voters_at(first), 2);
+    cluster_end();
+}
+
 static void the_removal_of_the_last_voter_is_not_appended(void **state)
 {
     struct peer *first = begin_behind_a_follower();
@@ -451,6 +463,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_change_waits_until_the_leader_has_applied_the_last_one),
+        cmocka_unit_test(a_change_that_the_leader_checked_too_early_is_dropped),
         cmocka_unit_test(the_removal_of_the_last_voter_is_not_appended),
         cmocka_unit_test(a_follower_forwards_its_proposals_in_one_message),
         cmocka_unit_test(a_follower_asks_once_for_the_reads_that_wait_together),

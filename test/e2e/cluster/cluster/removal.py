@@ -83,7 +83,16 @@ def a_forced_member_at_a_learners_url_stops_the_others(folder):
     forced.insist("put", "a", "1")
 
 
+def a_removal_outlasts_an_election(folder):
+    cluster = Cluster(folder, LAX).start()
+    leader = cluster.leader()
+    follower = cluster.others(leader)[0]
+    leader.pause()
+    expect_in("removed", follower.ctl("member", "remove", leader.hex_id))
+
+
 def register(tap):
+    tap.long_case("removal: it outlasts an election", a_removal_outlasts_an_election)
     tap.long_case("removal: a forced member at a learner's URL stops the others",
                   a_forced_member_at_a_learners_url_stops_the_others)
     tap.case("removal: a peer's refusal stops the member", a_refusal_stops_the_member)

@@ -10,7 +10,8 @@ import time
 import power_loss as replay
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from handover import go_on
-from harness import BIN, LONG, expect, fresh_seed, until
+from harness import BIN, LONG, expect, expect_in, fresh_seed, until
+from ports import free_port
 from removal import wal_holds
 from workload import Workload
 
@@ -64,6 +65,23 @@ def clients_do_not_wait_for_their_members_sync(folder):
         expect(member.insist("get", "a", "--print-value-only"), member.name + "\n")
         disks[member].quick()
         cluster.expect_equal_hashes()
+
+
+def a_change_is_checked_against_the_confirmed_one(folder):
+    """Two voters can carry one that has not started, but not two."""
+    cluster, disks = start_with_disks(folder, size=2)
+    for pick in (cluster.leader, lambda: cluster.followers()[0]):
+        slow = pick()
+        other, = cluster.others(slow)
+        first, second = (f"--peer-urls=http://127.0.0.1:{free_port()}" for _ in range(2))
+        # Each member counts the other only after five seconds.
+        slow.insist("member", "remove", slow.insist("member", "add", "x", first).split()[1])
+        disks[slow].slow(400)
+        added = other.insist("member", "add", "x", first).split()[1]
+        refused = slow.ctl("member", "add", "y", second, "--command-timeout=60s", check=False)
+        expect_in("not enough started members", refused.stderr, refused.stdout)
+        disks[slow].quick()
+        slow.insist("member", "remove", added)
 
 
 def an_overwritten_entry_is_not_taken_for_committed(folder):
@@ -173,6 +191,8 @@ def register(tap):
              clients_do_not_wait_for_their_members_sync)
     tap.case("unsynced: a power loss above an overwritten entry",
              an_overwritten_entry_is_not_taken_for_committed)
+    tap.case("unsynced: a change of members is checked against the confirmed one",
+             a_change_is_checked_against_the_confirmed_one)
     rounds = 18 if LONG else 1
     tap.case(f"unsynced: {rounds} power losses under load", power_losses_lose_nothing, rounds)
     tap.long_case("unsynced: the median with syncs of 400 ms",
