@@ -150,10 +150,20 @@ static bool has_lapsed(const struct node__waiting *w, const struct raft_status *
     return w->term != st->hard_state.term || (st->state != RAFT_LEADER && w->repeat_id == 0);
 }
 
+/* Its proposer may have counted before an earlier removal. No member could apply it. */
+static bool removes_only_voter(const struct node_raft *n, const struct node__waiting *w)
+{
+    if (w->type == RAFT_ENTRY_NORMAL || !raft_is_sole_voter(n->core)) return false;
+    struct raft_conf_change cc;
+    const struct raft_entry e = {.type = w->type, .data = w->data};
+    return raft_conf_change_decode(&e, &cc) == 0 && cc.changes[0].type == RAFT_CONF_REMOVE_NODE &&
+           cc.changes[0].node_id == n->opts.id;
+}
+
 /* The front of the queue, as raft takes it at once. */
 struct batch {
     size_t covered; /* items */
-    size_t count;   /* of those, the ones that have not lapsed */
+    size_t count;   /* of those, the ones that are proposed */
     bool marked;
 };
 
@@ -168,7 +178,7 @@ static struct batch gather(const struct node_raft *n, const struct raft_status *
     size_t bytes = 0;
     for (; n->waiting_at.head + b.covered < end; b.covered++) {
         const struct node__waiting *w = &n->waiting[n->waiting_at.head + b.covered];
-        if (has_lapsed(w, st)) continue;
+        if (has_lapsed(w, st) || removes_only_voter(n, w)) continue;
         const bool marked = promised && is_repeatable(w);
         bytes += rcbuf_bytes(w->data).len;
         if (!leads && b.count > 0 && (bytes > NODE__MESSAGE_BYTES_MAX || marked != b.marked)) break;

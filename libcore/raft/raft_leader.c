@@ -59,10 +59,6 @@ static const char *refuse_conf_change(const struct raft *r, const struct raft_en
     }
     if (joint && cc.change_count > 0) return "must transition out of joint config first";
     if (!joint && cc.change_count == 0) return "not in joint state; refusing empty conf change";
-    /* Its proposer may have counted before an earlier removal. No member could apply it. */
-    if (cc.change_count == 1 && cc.changes[0].type == RAFT_CONF_REMOVE_NODE &&
-        cc.changes[0].node_id == r->opts.id && raft_is_sole_voter(r))
-        return "it would remove the only voter";
     return NULL;
 }
 
