@@ -4,6 +4,7 @@ import subprocess
 import time
 
 import kinds
+from bad_disk import fault, with_shim
 from cluster import Cluster
 from harness import BIN, expect, until
 from raw import varint
@@ -81,14 +82,20 @@ def in_background(member, *arguments):
 
 
 def the_longest_log_misses_the_leaders_removal(folder):
-    cluster = Cluster(folder, LAX, "--election-timeout=2000", size=4, proxied=True).start()
-    leader = cluster.leader()
+    cluster = Cluster(folder, LAX, "--election-timeout=2000", size=4, proxied=True)
+    for member in cluster.members:
+        with_shim(member)
+    leader = cluster.start().leader()
     longest, other, down = cluster.others(leader)
     entry = b"\x10\x01\x18" + varint(leader.id)
     down.kill()
     block = cluster.network.block
-    block([(longest, leader)])
-    with in_background(leader, "member", "remove", leader.hex_id) as remove:
+    # The read before the change needs the member's answer, but not its disk.
+    with fault("hung-wal", longest):
+        remove = in_background(leader, "member", "remove", leader.hex_id)
+        until(lambda: wal_holds(leader, entry), f"{leader} has written the removal")
+        block([(longest, leader)])
+    with remove:
         until(lambda: wal_holds(longest, entry) and wal_holds(other, entry), "the removal arrives")
         block([(longest, leader), (leader, other)])
         with in_background(leader, "--command-timeout=1s", "put", "a", "one more"):

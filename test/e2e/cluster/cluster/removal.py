@@ -3,6 +3,7 @@ import glob
 import os
 import subprocess
 
+from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from raw import varint
@@ -41,11 +42,15 @@ def remove_leader_unnoticed(cluster):
     leader, follower = cluster.members
     # The fields type = ConfChangeRemoveNode and node_id of a raftpb.ConfChange.
     entry = b"\x10\x01\x18" + varint(leader.id)
-    cluster.isolate(follower, receiving=False)
     remove = [os.path.join(BIN, "etcd-ctl"), f"--endpoints={leader.endpoint}",
               f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
               "member", "remove", leader.hex_id]
-    with subprocess.Popen(remove, stdout=subprocess.DEVNULL) as command:
+    # The read before the change needs the follower's answer, but not its disk.
+    with fault("hung-wal", follower):
+        command = subprocess.Popen(remove, stdout=subprocess.DEVNULL)
+        until(lambda: wal_holds(leader, entry), f"{leader} has written the removal")
+        cluster.isolate(follower, receiving=False)
+    with command:
         until(lambda: wal_holds(follower, entry), f"{follower} has written the removal")
         cluster.isolate(follower, sending=False)
         expect(command.wait(DEADLINE_S), 0, "the status of member remove")
@@ -55,7 +60,7 @@ def the_member_runs_until_a_refusal(folder):
     # A sole member elects itself at once, and no election timer fires before the case ends.
     cluster = Cluster(folder, SLOW_ELECTIONS, LAX, size=1, env=PATIENT_STREAMS, proxied=True)
     leader = cluster.start()[0]
-    follower = cluster.add().start()
+    follower = with_shim(cluster.add()).start()
     follower.insist("put", "a", "1")
     remove_leader_unnoticed(cluster)
     # The read cannot reach a quorum, and so outlasts the second that a removed member always runs.
