@@ -62,6 +62,13 @@ static struct node__question *ask(struct node__blank *b, raft_id id)
     return q;
 }
 
+/* One that joins gets a term without a vote only from a leader. That one has vouched for it, unless
+ * another program ran it then, which has published its URLs at once. */
+static bool has_followed(const struct raft_status *st, enum node_divergence mark)
+{
+    return st->hard_state.term > 1 && st->hard_state.vote == 0 && mark != NODE_DIVERGED_EMPTIED;
+}
+
 /* A restored member has a snapshot. One that joins asks its peers at once: a cluster that grows to
  * two needs its vote, and a dropped request is repeated only after an election timeout. */
 void node__blank_start(struct node_raft *n, const struct node_history_start *start)
@@ -70,8 +77,8 @@ void node__blank_start(struct node_raft *n, const struct node_history_start *sta
     struct raft_status st;
     raft_status(n->core, &st);
     const bool founds = start->origin != 0 && !node_raft_founds_alone(n);
-    b->is = (founds || joins(n)) && !start->forced && st.floor == 0 &&
-            raft_term_of(n->core, st.last) <= 1;
+    const bool begins = founds || (joins(n) && !has_followed(&st, start->marks.divergence));
+    b->is = begins && !start->forced && st.floor == 0 && raft_term_of(n->core, st.last) <= 1;
     for (size_t i = 0; b->is && start->joined != NULL && i < membership_count(start->joined); i++) {
         const raft_id id = membership_at(start->joined, i)->id;
         if (id != n->opts.id) (void)ask(b, id);
@@ -129,7 +136,10 @@ void node__blank_contact(struct node_raft *n, const struct node_contact *contact
 bool node__blank_admits(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_status st;
-    if (!node__is_blank(n) || n->history.verdict.mark == NODE_DIVERGED_EMPTIED) return true;
+    if (!node__is_blank(n)) return true;
+    /* A leader's term must not reach the disk before the mark. */
+    if (n->history.verdict.mark == NODE_DIVERGED_EMPTIED)
+        return n->history.saved.divergence == NODE_DIVERGED_EMPTIED;
     const bool campaigns = m->type == RAFT_MSG_VOTE || m->type == RAFT_MSG_PRE_VOTE;
     const bool leads = m->type == RAFT_MSG_APP || m->type == RAFT_MSG_HEARTBEAT ||
                        m->type == RAFT_MSG_SNAP || m->type == RAFT_MSG_TIMEOUT_NOW;

@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
 from divergence import DIVERGED, backup, history, restore
 from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
 from harness import expect, expect_in, until
@@ -15,6 +15,7 @@ from recovery import LAX, refusal
 from unsynced import FOR_EVER_MS, Disk
 
 KEYS = 20
+PACKET_BYTES = 3000  # heartbeats are smaller
 
 
 def record(member):
@@ -215,6 +216,10 @@ def a_joiner_asks_a_peer_that_starts_later(folder, others=lambda: None):
     c.spawn()
     a.spawn()
     expect_all_keys(b)
+    d.spawn()
+    until(lambda: (e.status() or {}).get("leader"), f"{e} hears the leader")
+    e.stop()
+    expect_emptied(e.spawn())  # the leader's term changes nothing
 
 
 def a_joiner_follows_a_leader_that_it_cannot_dial(folder):
@@ -230,6 +235,26 @@ def a_joiner_follows_a_leader_that_it_cannot_dial(folder):
         member.spawn()
     leader.start()
     expect(joiner.start().insist("get", "a", "--consistency=s"), "a\nb\n")
+
+
+def a_joiner_is_upgraded_before_it_catches_up(folder, earlier):
+    """The other program publishes its URLs as soon as it hears the leader."""
+    program = earlier()
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=1, proxied=True).start()
+    leader = cluster[0]
+    value = os.urandom(PACKET_BYTES).hex()
+    leader.insist("put", "a", value)
+    joiner = cluster.add(learner=True, program=program)
+    cluster.network.limit([(leader, joiner)], PACKET_BYTES)
+    joiner.spawn()
+    until(lambda: joiner.endpoint in leader.insist("member", "list"), "its URLs are published")
+    joiner.kill()
+    cluster.heal()
+    joiner.program = leader.program
+    joiner.spawn()
+    until(lambda: READY in joiner.log() or record(joiner).exists(), f"{joiner} serves or stops")
+    expect(record(joiner).exists(), False)
+    expect(joiner.insist("get", "a", "--consistency=s"), f"a\n{value}\n")
 
 
 def doctor_names_a_late_founder(folder):
@@ -312,6 +337,10 @@ def register(tap):
             ("a joiner asks upstream's later", a_joiner_asks_a_peer_that_starts_later, upstream),
             ("a joiner follows a leader that it cannot dial",
              a_joiner_follows_a_leader_that_it_cannot_dial),
+            ("a joiner of 0.3.0 is upgraded before it catches up",
+             a_joiner_is_upgraded_before_it_catches_up, lambda: release("0.3.0")),
+            ("a joiner of upstream's is upgraded before it catches up",
+             a_joiner_is_upgraded_before_it_catches_up, upstream),
             ("doctor names a late founder", doctor_names_a_late_founder),
             ("a restore is no loss", a_restore_is_no_loss),
             ("a rebuild beside an old member", a_rebuild_beside_an_old_member)):
