@@ -123,8 +123,10 @@ static void query(void *arg, struct probe *p, size_t index)
         if (p->client == NULL) return;
     }
     probe_update_status(p);
+    /* A member that has stopped while it joined lists nobody, not even itself. */
     if (p->status != NULL && !p->status->islearner &&
-        ctl_members(p->ctl, p->client, true, &p->arena, &members, &ignored) == CLI_OK)
+        ctl_members(p->ctl, p->client, true, &p->arena, &members, &ignored) == CLI_OK &&
+        members->n_members > 0)
         p->members = members;
 }
 

@@ -210,6 +210,9 @@ def a_joiner_asks_a_peer_that_starts_later(folder, others=lambda: None):
     expect_logged(e.spawn(), "serving peer traffic")
     c.spawn()
     expect_emptied(e)
+    report = e.ctl("doctor", check=False)  # its list of members is empty
+    expect_in("has already been bootstrapped", report.stdout)
+    expect(report.returncode != 0, True, report.stdout)
     c.kill()
     e.kill()
     expect_emptied(e.spawn())  # it remembers without c, although its WAL is empty
