@@ -99,7 +99,8 @@ static int judge_history(const struct offline__history *h, const struct backup_c
     return E_INVAL;
 }
 
-/* A file that cannot be opened is no fault of the archive. */
+/* A file that cannot be opened is no fault of the archive. A doubt is only a remark: a sound WAL
+ * raises it too, if it begins after the last write, and another backup would not end it. */
 static int compare_with_file(const struct offline_opts *o, const char *backups, const char *archive,
                              const struct backup_manifest *m, struct errmsg *em)
 {
@@ -111,7 +112,11 @@ static int compare_with_file(const struct offline_opts *o, const char *backups, 
     if (rc == 0 && offline_db_open(o, path.text, &db, &ignored) == 0)
         rc = offline__replay_check(archive, db, m->content.revision, em);
     offline_db_close(db);
-    return rc;
+    if (rc <= 0) return rc;
+    errmsg_set(em,
+               "it may not continue %s, whose last write it lacks; a replay has to name that file",
+               m->file);
+    return 0;
 }
 
 int offline_archive_continues(const struct offline_opts *o, const char *archive,

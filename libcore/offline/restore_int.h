@@ -64,7 +64,8 @@ int offline__restore_dir_place(struct offline__restore_dir *d, struct errmsg *em
 void offline__restore_dir_end(struct offline__restore_dir *d, bool undo);
 
 /* Makes the comparisons with which a replay begins. `latest` is the last revision of `db`.
- * Errors: E_INVAL the WAL does not continue `db`, or may not; E_NOMEM; those of the disk. */
+ * Returns 1 if the WAL may not continue `db`: it has only other writes, which may all have failed.
+ * Errors: E_INVAL the WAL does not continue `db`; E_NOMEM; those of the disk. */
 int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t latest,
                           struct errmsg *em);
 

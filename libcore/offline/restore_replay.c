@@ -161,7 +161,7 @@ int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t la
     struct recovery c = {.replay = &replay, .o = offline_db_opts(db), .snapshot = db};
     const int rc = open_history(&c, latest, em);
     offline__history_close(&c.history);
-    return rc;
+    return replay.doubted ? 1 : rc;
 }
 
 /* --- applying --------------------------------------------------------------------------------- */

@@ -208,6 +208,20 @@ def verify_fails_for_an_archive_without_a_backup(folder):
     expect_verdict(backups, 0, "ok: it is of an earlier history")
 
 
+def verify_passes_if_the_wal_has_only_failed_transactions(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key")
+    server.ctl("snapshot", "save", f"{folder}/saved.db")
+    server.stop()
+    shutil.rmtree(server.data)
+    run("etcd-utl", "snapshot", "restore", f"{folder}/saved.db", "--data-dir", server.data)
+    expect_in("FAILURE", server.start().ctl("txn", input='create("key") = "0"\n\nput key 2\n\n\n'))
+    backup(server, backups)
+    server.stop()
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect_verdict(backups, 0, "ok: it may not continue")
+
+
 def a_filter_beside_an_archive_is_warned_of(folder):
     server, backups = member(folder), f"{folder}/backups"
 
@@ -332,6 +346,7 @@ def add(tap):
                verify_fails_for_a_gap_after_the_newest_backup,
                verify_fails_for_the_archive_of_a_later_member,
                verify_fails_for_an_archive_without_a_backup,
+               verify_passes_if_the_wal_has_only_failed_transactions,
                a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
               [a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
     for version in ("0.2.0", "0.3.0"):
