@@ -33,11 +33,10 @@ static uint64_t bound_bytes(const struct node_admit *a, enum share share)
     return o->quota_bytes - o->reserve_bytes / SHARE_ALL * (SHARE_ALL - share);
 }
 
-/* kube-apiserver compacts only after it has put this key, which is new in a young cluster. */
-static bool announces_compaction(const Etcdserverpb__TxnRequest *txn)
+bool node_announces_compaction(const Etcdserverpb__TxnRequest *txn, uint64_t cost)
 {
     ASSERT(txn != NULL);
-    if (txn->n_success != 1) return false;
+    if (cost > NODE_TINY_BYTES || txn->n_success != 1) return false;
     const Etcdserverpb__RequestOp *op = txn->success[0];
     if (op->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) return false;
     const ProtobufCBinaryData key = op->request_put->key;
@@ -48,7 +47,7 @@ static enum share share_of(const Etcdserverpb__TxnRequest *txn, const struct app
                            uint64_t cost)
 {
     ASSERT(cost > 0);
-    if (cost <= NODE_TINY_BYTES && announces_compaction(txn)) return SHARE_ALL;
+    if (node_announces_compaction(txn, cost)) return SHARE_ALL;
     if (f->creates) return cost <= NODE_SMALL_BYTES ? SHARE_NEW_KEY : SHARE_LARGE;
     if (cost <= NODE_TINY_BYTES) return SHARE_TINY_UPDATE;
     if (cost <= NODE_SMALL_BYTES || f->growth_bytes < 0) return SHARE_UPDATE;

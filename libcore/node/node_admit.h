@@ -51,6 +51,10 @@ int node_admit_write(struct node_admit *a, const Etcdserverpb__TxnRequest *txn, 
 /* Reports that an admitted write has been applied or has failed. */
 void node_admit_done(struct node_admit *a, uint64_t cost);
 
+/* Returns true for the write without which kube-apiserver does not compact. No limit that a
+ * compaction would lift may refuse it. */
+bool node_announces_compaction(const Etcdserverpb__TxnRequest *txn, uint64_t cost);
+
 /* Records that one connection now needs `bytes` for unfinished requests; `*counted` is its previous
  * figure, and is updated. Returns false if they have grown beyond what the memory limit allows. */
 bool node_admit_unfinished(struct node_admit *a, size_t *counted, size_t bytes);

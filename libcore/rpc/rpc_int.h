@@ -202,6 +202,9 @@ void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request);
 /* Whether the member refuses what this is, for lack of memory; counts it then. The caller answers E_MEMORY_LIMIT. */
 bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what);
+/* Likewise for a request that puts. One is admitted after a compaction at the current revision,
+ * because only a compaction at a later one frees the tombstones of that revision. */
+bool rpc__sheds_put(const struct rpc_thread *t);
 /* Returns true if the member's condition refuses even a serializable Range. */
 bool rpc__refuses_ranges(const struct rpc_thread *t);
 

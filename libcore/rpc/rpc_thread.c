@@ -342,13 +342,23 @@ void rpc__header_fill(const struct rpc_thread *t, int64_t revision, Etcdserverpb
 
 /* --- calls from a transport ------------------------------------------------------------------- */
 
+static bool is_short(const struct rpc_member *m, enum rpc_shed what)
+{
+    return m->shed != NULL && atomic_load_explicit(m->shed, memory_order_relaxed) >= (int)what;
+}
+
 bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what)
 {
-    const struct rpc_member *m = t->member;
-    if (m->shed == NULL || atomic_load_explicit(m->shed, memory_order_relaxed) < (int)what)
-        return false;
-    atomic_fetch_add_explicit(m->sheds, 1, memory_order_relaxed);
+    if (!is_short(t->member, what)) return false;
+    atomic_fetch_add_explicit(t->member->sheds, 1, memory_order_relaxed);
     return true;
+}
+
+bool rpc__sheds_put(const struct rpc_thread *t)
+{
+    const struct rpc_member *m = t->member;
+    return is_short(m, RPC_SHED_GROWTH) && mvcc_compacted(m->mvcc) < mvcc_revision(m->mvcc) &&
+           rpc__sheds(t, RPC_SHED_GROWTH);
 }
 
 /* What needs memory, by its method alone. Ranges and txns are looked at when they are decoded. */
@@ -356,8 +366,9 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
 {
     bool lasts = m->handle == rpc__watch || m->handle == rpc__kv_range_stream ||
                  m->handle == rpc__snapshot;
-    bool grows = m->handle == rpc__kv_put || m->handle == rpc__lease_grant;
-    return (lasts && rpc__sheds(t, RPC_SHED_LARGE)) || (grows && rpc__sheds(t, RPC_SHED_GROWTH));
+    if (m->handle == rpc__kv_put) return rpc__sheds_put(t);
+    if (m->handle == rpc__lease_grant) return rpc__sheds(t, RPC_SHED_GROWTH);
+    return lasts && rpc__sheds(t, RPC_SHED_LARGE);
 }
 
 static bool has_stepped_aside(const struct rpc_thread *t)

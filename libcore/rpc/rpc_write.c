@@ -481,6 +481,13 @@ static bool may_propose_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *
     return !skips_check || rpc__denial_is_current(c, msg);
 }
 
+static bool sheds_txn(const struct rpc_thread *t, const Etcdserverpb__TxnRequest *q, bool reads,
+                      uint64_t cost)
+{
+    if (reads) return rpc__sheds(t, RPC_SHED_GROWTH);
+    return cost > 0 && !node_announces_compaction(q, cost) && rpc__sheds_put(t);
+}
+
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -496,7 +503,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     }
     if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
-    if (rc == 0 && (reads || cost > 0) && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
+    if (rc == 0 && sheds_txn(c->t, q, reads, cost)) rc = E_MEMORY_LIMIT;
     if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial);
     if (rc < 0) {
         rpc__fail(c, rc);

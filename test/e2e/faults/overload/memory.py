@@ -11,11 +11,12 @@ from cluster import Cluster
 from h2 import ask, frames
 from harness import Member, Skip, expect, expect_in, until
 from kit import KIB, MIB, flood, noise
-from raw import KV, Raw, message
+from raw import KV, Raw, message, op_put, op_range
 from tls_members import DATA, WINDOW_UPDATE, Http2, TlsMember, curl, identity
 
 LIMIT = "--memory-limit=64MiB"
 REFUSED = "etcd_server_memory_refused_total"
+OK, EXCEEDED = (0, ""), (8, "etcdserver: memory limit exceeded")
 
 
 def a_write_that_cannot_fit_is_refused(folder):
@@ -105,11 +106,17 @@ def resize(folder, limit):
         Path(folder, "limit").rename(Path(folder, "groups", name))
 
 
-def auto_follows_a_resized_cgroup(folder):
+def with_a_large_index(folder):
+    """Returns a member without a limit, whose key index takes more than 64 MiB."""
     m = Cluster(folder, "--memory-limit=auto", "--unsafe-no-fsync", size=1)[0]
     m.wrap = in_cgroup(folder, "max")
     m.start().ctl("import", "--stdin0", "--batch=20",
                   input="".join(f"{n}{'k' * 20000}\0v\0" for n in range(3500)))
+    return m
+
+
+def auto_follows_a_resized_cgroup(folder):
+    m = with_a_large_index(folder)
     for given, taken, stage in ((70 * MIB, 64 * MIB, 2), (400 * MIB, 300 * MIB, 0),
                                 (70 * MIB, 64 * MIB, 2), ("max", 0, 0)):
         resize(folder, given)
@@ -119,6 +126,26 @@ def auto_follows_a_resized_cgroup(folder):
         done = m.ctl("put", "a", "--command-timeout=60s", input="v" * MIB, check=False)
         expect("memory limit exceeded" in done.stderr, stage > 0, done.stderr)
         expect(done.returncode == 0, stage == 0, done.stderr)
+
+
+def a_compaction_ends_the_refusals(folder, announced):
+    """The keys are deleted at the last revision, whose tombstones a compaction keeps."""
+    m = with_a_large_index(folder)
+    resize(folder, 70 * MIB)
+    until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
+    with Raw(m.endpoint) as raw:
+        deleted = raw.delete("\0", "\0").header[3]
+        expect(raw.put("a").status, EXCEEDED)
+        if announced:
+            write = raw.txn([message((3, "compact_rev_key"))], [op_put("compact_rev_key", "1")],
+                            [op_range("compact_rev_key")])
+        else:
+            expect(raw.compact(deleted, True).status, OK)
+            write = raw.put("a")
+        expect((write.status, raw.put("b").status), (OK, EXCEEDED))
+        expect(raw.compact(write.header[3], True).status, OK)
+        until(lambda: m.metric("etcd_server_memory_shedding") == 0, "relief", pause_s=0.2)
+        expect([raw.put(key).status for key in "cd"], [OK, OK])
 
 
 def auto_takes_a_share_of_the_cgroups_limit(folder):
@@ -157,6 +184,9 @@ def register(tap):
     tap.case("memory: auto takes a share of the cgroup's limit",
              auto_takes_a_share_of_the_cgroups_limit)
     tap.case("memory: auto follows a resized cgroup", auto_follows_a_resized_cgroup)
+    for whose, announced in (("kube-apiserver's", True), ("a second", False)):
+        tap.case(f"memory: {whose} compaction ends the refusals", a_compaction_ends_the_refusals,
+                 announced)
     tap.case("memory: an unread list is not copied beyond the cgroup's limit",
              an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
