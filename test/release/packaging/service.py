@@ -55,6 +55,9 @@ def restore(folder, prepare):
         run(machine, "dpkg -r etcd-c-tools")
         seen = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
         expect(seen, "inactive\ninactive\n")
+    for place in ("/tmp", "/var/tmp", "/dev/shm"):  # systemd would delete the data at a stop
+        machine.run(f"echo ETCD_DATA_DIR={place}/etcd >/etc/default/etcd\n"
+                    "systemctl reset-failed; systemctl restart etcd", code=1)
 
 
 def upgrade(folder):
