@@ -118,7 +118,7 @@ def go_back(folder, suite):
     expect_in("cannot open /var/lib/etcd/default/", machine.run(refused, code=100))
     expect((whose(machine, "etcd"), machine.run("etcdctl get kept")), (OURS, "kept\nyes\n"))
     machine.run("ln -s /var/lib/etcd/default /srv/data\n"
-                "echo 'ETCD_DATA_DIR=\"/srv/data\"' >>/etc/default/etcd")
+                "echo -e '\\tETCD_DATA_DIR = \"/srv/data\" \\r' >>/etc/default/etcd")
     expect_in("cannot open /srv/data/", machine.run(refused, code=100))
     machine.run("sed -i '$d' /etc/default/etcd")
 
