@@ -348,6 +348,8 @@ static int warn_sizes(struct config *c)
         rc = config__warn(c, "quota exceeds the maximum value: %" PRId64 " bytes",
                           c->quota_backend_bytes);
     }
+    if (rc == 0 && c->max_request_bytes == 0)
+        rc = config__warn(c, "--max-request-bytes=0 rejects every write; give the largest size");
     if (rc == 0 && c->max_request_bytes > REQUEST_WARN_BYTES) {
         rc = config__warn(c, "exceeded recommended request limit: %" PRIu64 " bytes",
                           c->max_request_bytes);

@@ -359,6 +359,9 @@ static void what_is_switched_off_may_be_described(void **state)
     assert_int_equal(o.c.warnings.count, 1);
     assert_string_equal(o.c.warnings.items[0], "--bcrypt-cost must be from 4 to 31; using 10");
     config_deinit(&o.c);
+    parse(&o, WORDS("--max-request-bytes=0"), NO_WORDS);
+    assert_int_equal(o.c.warnings.count, 1);
+    config_deinit(&o.c);
     parse(&o,
           WORDS("--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_CHACHA20_"
                 "POLY1305"),
