@@ -55,7 +55,10 @@ def restore(folder, prepare):
         run(machine, "dpkg -r etcd-c-tools")
         seen = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
         expect(seen, "inactive\ninactive\n")
-    for place in ("/tmp", "/var/tmp", "/dev/shm"):  # systemd would delete the data at a stop
+    run(machine, "echo ETCD_DATA_DIR=/dev/shm/etcd >/etc/default/etcd; systemctl restart etcd\n"
+                 "ls /dev/shm/etcd/member/wal; touch /dev/shm/etcd/kept; systemctl restart etcd\n"
+                 "ls /dev/shm/etcd/kept")
+    for place in ("/tmp", "/var/tmp"):  # systemd would delete the data at a stop
         machine.run(f"echo ETCD_DATA_DIR={place}/etcd >/etc/default/etcd\n"
                     "systemctl reset-failed; systemctl restart etcd", code=1)
 
