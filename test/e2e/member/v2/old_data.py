@@ -64,6 +64,12 @@ def unapplied_requests_stop_the_start_until_the_import(folder, flags):
     member = start_34(folder, *flags)
     member.ctl("put", "v3", "kept")
     wanted = fill(member)
+    if flags:  # a snapshot at the last request would leave none unapplied
+        until(lambda: glob.glob(f"{member.data}/member/snap/*.snap"), "a snapshot")
+        member.stop()
+        member.flags = ("--enable-v2",)
+        Client(member.start()).put("/later", "1")
+        wanted = content(Client(member))
     member.kill()
     before = harness.tree(member.data)
     expect_in(f"etcd-utl import-v2 --data-dir {member.data}", as_ours(member).fails()[1])
@@ -77,6 +83,20 @@ def unapplied_requests_stop_the_start_until_the_import(folder, flags):
     expect(WARNING in member.log(), False)
     client.ok("POST", "/queue", value="new")
     expect([node["value"] for node in client.get("/queue", sorted=True)["nodes"]], ["old", "new"])
+
+
+def a_snapshot_at_the_last_request_leaves_none_unapplied(folder):
+    member, wanted = start_34(folder, "--snapshot-count=10"), {}
+    until(lambda: "not_decided" not in member.http("/version")[2], "the cluster's version")
+    status = json.loads(member.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+    for index in range(status["raftIndex"] + 1, 12):
+        wanted[f"/{index}"] = Client(member).put(f"/{index}", "old")["value"]
+    until(lambda: glob.glob(f"{member.data}/member/snap/*-{11:016x}.snap"), "the snapshot")
+    member.stop()
+    expect_in(WARNING, as_ours(member).start().log())
+    member.stop()
+    utl("import-v2", "--data-dir", member.data)
+    expect(Client(member.start()).tree(), wanted)
 
 
 def applied_keys_are_saved_and_each_start_warns(folder):
@@ -199,6 +219,7 @@ def add(tap):
         tap.long_case(title, unapplied_requests_stop_the_start_until_the_import, flags)
     add_cases(
         tap.long_case,
+        a_snapshot_at_the_last_request_leaves_none_unapplied,
         applied_keys_are_saved_and_each_start_warns,
         v2_users_stop_a_compaction_but_not_an_import,
         a_replay_stops_at_an_import,
