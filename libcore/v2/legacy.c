@@ -248,55 +248,93 @@ static int follow_update(struct membership **members, uint64_t id, const struct 
     return 0;
 }
 
-/* 3.4 stores its index only with a write, so the server applies the later changes again. They must
- * meet the members that they met the first time, or a refused one could succeed.
- *
- * A removal that the store has and the WAL does not call committed cannot wait for that, since the
- * member may be gone and needed for a majority. The store then has all entries up to it. */
-static int replay_changes(struct v2_store *s, const struct wal_contents *wal,
-                          const struct membership *stored, raft_index *applied,
-                          struct membership **members)
+struct history {
+    struct v2_store *store;
+    const struct wal_contents *wal;
+    const struct membership *stored;
+    /* The last replayed change that the store shows, and that applying it again would not bring
+     * about: a follow_update(), or a removal that the WAL does not call committed, since the member
+     * may be gone and needed for a majority. */
+    raft_index urgent;
+};
+
+/* Gives what the entries from `after` + 1 to `last` make of `from`. Drop `*out` in any case. */
+static int replay_changes(struct history *h, raft_index after, raft_index last,
+                          struct membership *from, struct membership **out)
 {
-    struct membership *ahead = membership_ref(*members);
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < wal->entry_count; i++) {
-        const struct raft_entry *e = &wal->entries[i];
-        const size_t count = membership_count(ahead);
+    *out = membership_ref(from);
+    for (size_t i = 0; rc == 0 && i < h->wal->entry_count; i++) {
+        const struct raft_entry *e = &h->wal->entries[i];
+        const size_t count = membership_count(*out), voters = membership_voter_count(*out);
         struct pb_conf_change cc;
-        if (e->type == RAFT_ENTRY_NORMAL) continue;
-        rc = pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0
-                 ? E_CORRUPT
-                 : replay_change(s, &ahead, rcbuf_bytes(e->data), stored);
-        if (rc == 0 && cc.type == PB_UPDATE_NODE) rc = follow_update(&ahead, cc.node_id, stored);
-        if (rc < 0) break;
-        const bool stored_removal = membership_count(ahead) < count &&
-                                    membership_is_removed(stored, cc.node_id) &&
-                                    membership_find(stored, cc.node_id) == NULL;
-        if (stored_removal && e->index > wal->hard_state.commit && e->index > *applied)
-            *applied = e->index;
-        if (e->index > *applied) continue;
-        membership_unref(*members);
-        *members = membership_ref(ahead);
+        if (e->type == RAFT_ENTRY_NORMAL || e->index <= after || e->index > last) continue;
+        if (pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0) return E_CORRUPT;
+        rc = replay_change(h->store, out, rcbuf_bytes(e->data), h->stored);
+        if (rc == 0 && cc.type == PB_UPDATE_NODE) rc = follow_update(out, cc.node_id, h->stored);
+        const bool followed = cc.type == PB_UPDATE_NODE && membership_voter_count(*out) > voters;
+        const bool removed = membership_count(*out) < count &&
+                             membership_is_removed(h->stored, cc.node_id) &&
+                             membership_find(h->stored, cc.node_id) == NULL;
+        if (followed || (removed && e->index > h->wal->hard_state.commit)) h->urgent = e->index;
     }
+    return rc;
+}
+
+static bool same_members(const struct membership *a, const struct membership *b)
+{
+    bool same = membership_count(a) == membership_count(b) &&
+                membership_removed_count(a) == membership_removed_count(b);
+    for (size_t i = 0; same && i < membership_count(a); i++) {
+        const struct member *x = membership_at(a, i);
+        const struct member *y = membership_find(b, x->id);
+        same = y != NULL && x->is_learner == y->is_learner &&
+               x->peer_url_count == y->peer_url_count;
+        for (size_t k = 0; same && k < x->peer_url_count; k++)
+            same = bytes_eq(x->peer_urls[k], y->peer_urls[k]);
+    }
+    return same;
+}
+
+/* 3.4 stores its index only with a write, so the server applies the later changes again. They
+ * should meet the members that they met the first time. An urgent change is taken in advance,
+ * unless one that was refused would then succeed. */
+static int members_for(struct history *h, raft_index applied, struct membership *first,
+                       struct membership **out)
+{
+    struct membership *last = NULL, *ahead = NULL, *again = NULL;
+    int rc = replay_changes(h, 0, applied, first, out);
+    if (rc == 0) rc = replay_changes(h, applied, UINT64_MAX, *out, &last);
+    const raft_index urgent = h->urgent;
+    if (rc == 0) rc = replay_changes(h, applied, urgent, *out, &ahead);
+    if (rc == 0) rc = replay_changes(h, applied, urgent, ahead, &again);
+    if (rc == 0 && same_members(ahead, again)) {
+        membership_unref(*out);
+        *out = membership_ref(ahead);
+    }
+    membership_unref(last);
     membership_unref(ahead);
+    membership_unref(again);
     return rc;
 }
 
 int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
-                      raft_index *applied, struct membership **out, struct errmsg *em)
+                      raft_index applied, struct membership **out, struct errmsg *em)
 {
     const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
     struct wal_contents wal = WAL_CONTENTS_EMPTY;
     struct wal_snapshot start;
     struct v2_store *s = v2__store_new(d->alloc);
+    struct membership *first = NULL;
     *out = NULL;
     int rc = load_newest_snap(d, s, &start, em);
-    if (rc == 0) rc = members_of(s, out);
-    if (rc == 0 && start.index > 0 && (start.index > *applied || membership_count(*out) == 0))
+    if (rc == 0) rc = members_of(s, &first);
+    if (rc == 0 && start.index > 0 && (start.index > applied || membership_count(first) == 0))
         rc = E_NOTFOUND;
     if (rc == 0) rc = wal_read(&o, d->dir->wal, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
-    if (rc == 0) rc = replay_changes(s, &wal, stored, applied, out);
+    if (rc == 0) rc = members_for(&(struct history){s, &wal, stored, 0}, applied, first, out);
+    membership_unref(first);
     wal_contents_deinit(&wal);
     v2__store_free(s);
     return rc;

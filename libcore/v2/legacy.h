@@ -46,12 +46,13 @@ int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_
 /* A zeroed `l` is allowed. */
 void v2_legacy_deinit(struct v2_legacy *l);
 
-/* Gives the members at the entry `*applied` as the newest .snap file and the WAL have them, without
- * the names and client URLs that they have published. `stored` are those of the store; if they show
- * a removal beyond the WAL's commit index, `*applied` rises to it. Drop `*out` in any case.
+/* Gives the members at the entry `applied` as the newest .snap file and the WAL have them, without
+ * the names and client URLs that they have published. `stored` are those of the store; a later
+ * change that they show may be included, if applying the entries up to it again changes nothing.
+ * Drop `*out` in any case.
  * Errors: as v2_legacy_scan(); E_NOTFOUND that file is newer, or lists no member. */
 int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
-                      raft_index *applied, struct membership **out, struct errmsg *em);
+                      raft_index applied, struct membership **out, struct errmsg *em);
 
 /* Saves the keys durably, if there are any. Errors: E_NOMEM, and those of the disk. */
 int v2_legacy_save(const struct v2_legacy_dir *d, const struct v2_legacy *l, struct errmsg *em);

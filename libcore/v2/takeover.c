@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "base/endian.h"
 #include "base/err.h"
 #include "convert/source.h"
 #include "v2/legacy.h"
@@ -15,7 +14,6 @@ enum { ROWS_BYTES_MAX = 16 * 1024 * 1024 };
 struct rows {
     struct arena arena; /* of keys and values */
     struct buf list;    /* of struct bbolt_overlay */
-    uint8_t index[sizeof(raft_index)];
 };
 
 static bool cluster_is_old(struct bytes text)
@@ -76,14 +74,6 @@ static int add_rows(struct rows *r, const struct membership *stored, const struc
     return rc;
 }
 
-static int add_index(struct rows *r, raft_index applied)
-{
-    const struct bbolt_overlay row = {TABLE_META, bytes_str("consistent_index"),
-                                      bytes_of(r->index, sizeof r->index)};
-    endian_store_be64(r->index, applied);
-    return buf_put(&r->list, &row, sizeof row);
-}
-
 static int by_table_and_key(const void *a, const void *b)
 {
     const struct bbolt_overlay *x = a;
@@ -120,10 +110,8 @@ static int find_rows(const struct convert_dir_opts *o, struct rows *r, struct er
     rc = convert_peek(&o->base, path, &peek, em);
     if (rc < 0 || !cluster_is_old(bytes_str(peek.cluster_version))) return rc;
     rc = load_members(&o->base, path, &stored, em);
-    raft_index applied = peek.consistent_index;
-    if (rc == 0) rc = v2_legacy_members(&dir, stored, &applied, &real, em);
+    if (rc == 0) rc = v2_legacy_members(&dir, stored, peek.consistent_index, &real, em);
     if (rc == 0) rc = add_rows(r, stored, real);
-    if (rc == 0 && applied != peek.consistent_index) rc = add_index(r, applied);
     membership_unref(stored);
     membership_unref(real);
     return rc;

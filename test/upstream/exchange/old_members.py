@@ -102,6 +102,45 @@ def a_restore_by_34_brings_a_removed_id_back(folder):
     go_on(cluster)
 
 
+def a_stale_removal_skips_no_write(folder):
+    """The store has the removal from before the restore, and nothing of the second one or of the
+    write before it."""
+    theirs = upstream("ETCD_34")
+    cluster = Cluster(folder, CHEAP_LOGINS, programs=[theirs] * 2).start()
+    stays, gone = cluster.members
+    remove = (stays, f"member remove {gone.hex_id}", "member not found")
+    cluster.make_leader(stays)
+    stays.insist("put", "key", "before the restore")
+    change(*remove)
+    restore_by_34(cluster, stays)
+    for member in cluster.members:
+        member.flags += ("--backend-batch-interval=1h",)
+    cluster.start().make_leader(stays)
+    stays.insist("put", "key", "acknowledged")
+    change(*remove)
+    gone.kill()
+    cluster.members.remove(gone)
+    take_over(cluster)
+    expect(stays.insist("get", "key"), "key\nacknowledged\n")
+
+
+def a_removed_voter_is_not_needed_again(folder):
+    """The store has the removal, but the WAL lacks its commit. The changes before it are applied
+    again."""
+    theirs = upstream("ETCD_34")
+    cluster = Cluster(folder, programs=[theirs] * 2).start()
+    cluster[0].insist("put", "key", "of 3.4")
+    expect_in("member not found", cluster[0].ctl("member", "remove", "1", check=False).stderr)
+    cluster.members.remove(cluster.add(learner=True, program=theirs))
+    leave(cluster, cluster[1])
+    before = members_of(cluster[0])
+    cluster[0].insist("defrag")
+    cluster[0].kill()
+    cluster[0].program = OURS
+    expect(members_of(cluster[0].start()), before)
+    cluster[0].insist("put", "key", "ours")
+
+
 def v2_keys_of_34_on_our_backup(folder):
     """The store still has our storage version."""
     theirs = upstream("ETCD_34")
@@ -137,7 +176,7 @@ class Changes:
             return None
 
     def put(self):
-        self.member.insist("put", "key", "value")
+        self.member.insist("put", "key", os.urandom(4).hex())
 
     def add(self):
         """A second learner is refused. The second URL gives each attempt its own ID."""
@@ -158,16 +197,20 @@ class Changes:
         self.member.stop()
         self.member.start()
 
+    def state(self):
+        return members_of(self.member), self.member.insist("get", "key")
+
     def expect_the_same_after(self, steps, signum):
         for step in steps:
             getattr(self, step)()
-        before = members_of(self.member)
+        before = self.state()
         self.member.insist("defrag")  # commits the store, but not its index
         self.member.stop(signum)
         self.member.program = OURS
-        expect(members_of(self.member.start()), before, f"{steps}, {signum!r}")
-        self.member.kill()
-        expect(members_of(self.member.start()), before, f"{steps}, {signum!r}, a restart")
+        for start in ("the takeover", "a restart"):
+            self.member.start()
+            expect(self.state(), before, f"{steps}, {signum!r}, {start}")
+            self.member.kill()
 
 
 def refused_changes_stay_refused(folder, steps, signum):
@@ -186,8 +229,9 @@ def drawn_changes(folder, variable):
         changes.cluster.kill()
 
 
-def members_agree_on_an_updated_learner(folder):
-    """3.4 then lists it as a voter. Only one member has a .snap file from after that."""
+def members_agree_on_an_updated_learner(folder, writes):
+    """3.4 then lists it as a voter. Only one member has a .snap file from after that. Without a
+    write, the other's index is from before it."""
     theirs = upstream("ETCD_34")
     cluster = Cluster(folder, programs=[theirs] * 2)
     cluster[0].flags += ("--snapshot-count=2",)
@@ -195,7 +239,7 @@ def members_agree_on_an_updated_learner(folder):
     cluster.members.remove(learner)
     cluster[0].insist("member", "update", learner.hex_id, f"--peer-urls={learner.peer_url}")
     for member in cluster.members * 3:
-        member.insist("put", "key", "value")
+        member.insist(*(("put", "key", "value") if writes else ("del", "no-key")))
     before = members_of(cluster[0])
     for member in cluster.members:
         member.stop()
@@ -219,5 +263,8 @@ def register(tap):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,
                       size, has_run)
     for case in (a_restore_by_34_brings_a_removed_id_back, v2_keys_of_34_on_our_backup,
-                 members_agree_on_an_updated_learner):
+                 a_stale_removal_skips_no_write, a_removed_voter_is_not_needed_again):
         tap.long_case(f"old members: {case.__name__.replace('_', ' ')}", case)
+    for name, writes in (("a write", True), ("no write", False)):
+        tap.long_case(f"old members: members agree on an updated learner, {name} after it",
+                      members_agree_on_an_updated_learner, writes)
