@@ -54,7 +54,7 @@ def restore(folder, prepare):
     if prepare is packaged:
         run(machine, "dpkg -r etcd-c-tools")
         seen = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
-        expect(seen, "inactive\ninactive\n")
+        expect(seen, "inactive\ninactive\n", machine.run("journalctl -u etcd-archive -o cat"))
     run(machine, "echo ETCD_DATA_DIR=/dev/shm/etcd >/etc/default/etcd; systemctl restart etcd\n"
                  "ls /dev/shm/etcd/member/wal; touch /dev/shm/etcd/kept; systemctl restart etcd\n"
                  "ls /dev/shm/etcd/kept")
