@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
+#include "offline/dir.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
 #include "os/crew.h"
@@ -235,18 +236,25 @@ struct convert_source *offline_db_source(struct offline_db *db)
     return &db->source;
 }
 
-/* Both meta pages of a snapshot name the same root. A server that is given one as its store writes
- * new roots, and leaves the SHA-256 behind the pages. */
-static bool was_served(const struct offline_db *db)
+/* A snapshot has transaction N in page 0 and N - 1 in page 1; in ours, N is 2. Upstream commits
+ * whenever it opens a file for writing, even without a change, and puts N in page N % 2. So its own
+ * snapshots with an even N cannot be told from files that it has written to. */
+bool offline_db_may_be_rewritten(const struct offline_db *db)
 {
+    if (!db->info.has_trailer) return false;
     const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
-    return meta[0].valid && meta[1].valid && meta[0].root != meta[1].root;
+    if (!meta[0].valid || !meta[1].valid) return false;
+    const uint64_t n = meta[0].txn_id;
+    return n != meta[1].txn_id + 1 || (n % 2 == 0 && n != 2);
 }
 
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 {
     const uint64_t rest = db->info.file_bytes % BBOLT_TRAILER_MODULO;
-    if (db->info.kind != OFFLINE_BBOLT || rest == 0 || was_served(db)) return 0;
+    char root[DATADIR_PATH_BYTES_MAX];
+    if (db->info.kind != OFFLINE_BBOLT || rest == 0) return 0;
+    /* A snapshot that was copied into a member's place keeps its SHA-256 while upstream writes. */
+    if (offline_db_may_be_rewritten(db) && offline_dir_of(db->o->disk, db->path, root)) return 0;
     if (!db->info.has_trailer) {
         errmsg_set(em, "the snapshot does not end with its SHA-256: it was cut short, or has bytes "
                        "after its end");

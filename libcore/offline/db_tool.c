@@ -75,7 +75,13 @@ int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_
     int rc = open_any(t, file, &db, em);
     if (rc < 0) return rc;
     rc = check_digest(file, db, em);
-    if (rc == E_CORRUPT) {
+    if (rc == E_CORRUPT && offline_db_may_be_rewritten(db)) {
+        errmsg_set(em, "%s; it is damaged, unless upstream's etcd or etcdutl has written to it",
+                   em->text);
+        put_warning(t->err, em->text);
+        em->text[0] = '\0';
+        rc = 0;
+    } else if (rc == E_CORRUPT) {
         errmsg_set(em,
                    "%s; use another backup, or read this one unverified by cutting a "
                    "(decompressed) copy with `head -c %" PRIu64 "`",

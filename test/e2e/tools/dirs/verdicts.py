@@ -226,23 +226,37 @@ def a_damaged_snapshot_is_not_read_in_silence(folder):
     with open(db(member), "wb") as file:
         file.write(changed)
     refused(1, "SHA-256", "etcd-utl", "snapshot", "save", f"{folder}/again.db", member.data)
-    # Upstream leaves the SHA-256 behind a snapshot that it was given as its store.
-    give_the_older_meta_page_another_root(db(member))
-    expect(keys(shutil.copy(db(member), f"{folder}/copy.db")), ["key", "old"])
-    utl("snapshot", "save", f"{folder}/again.db", member.data)
-    utl("defrag", member.data)
 
 
-def give_the_older_meta_page_another_root(path):
-    with open(path, "rb") as file:
-        at = int.from_bytes(file.read(28)[24:], "little") + 16
-        file.seek(at)
-        meta = bytearray(file.read(56))
-    meta[16] ^= 1
-    fnv = 0xCBF29CE484222325
-    for byte in meta:
-        fnv = (fnv ^ byte) * 0x100000001B3 % 2**64
-    overwrite(path, at, meta + fnv.to_bytes(8, "little"))
+def set_transactions(path, *numbers):
+    """Leaves the meta pages as bbolt does after commits that change nothing."""
+    for page, number in enumerate(numbers):
+        with open(path, "rb") as file:
+            at = page * int.from_bytes(file.read(28)[24:], "little") + 16
+            file.seek(at)
+            meta = file.read(48) + number.to_bytes(8, "little")
+        fnv = 0xCBF29CE484222325
+        for byte in meta:
+            fnv = (fnv ^ byte) * 0x100000001B3 % 2**64
+        overwrite(path, at, meta + fnv.to_bytes(8, "little"))
+
+
+def a_snapshot_that_upstream_has_opened_is_read(folder):
+    member, good, opened = single(folder), f"{folder}/good.db", f"{folder}/opened.db"
+    member.ctl("snapshot", "save", good)
+    member.stop()
+    # As after `etcdutl hashkv` of 3.6 and of 3.7, or after a server's clean stop.
+    for numbers in ((2, 3), (4, 3), (24, 22), (24, 25)):
+        set_transactions(shutil.copy(good, opened), *numbers)
+        for words in (("get", opened, "old"), ("export", opened), ("du", opened)):
+            expect_in("SHA-256", utl(*words).stderr)
+        utl("diff", good, opened)
+        expect_in("SHA-256", utl("check", opened, status=3).stdout)  # no restore takes it
+        shutil.copy(opened, db(member))
+        utl("snapshot", "save", f"{folder}/again.db", member.data)
+        utl("defrag", member.data)
+    set_transactions(opened, 23, 22)  # no commit leaves these
+    refused(1, "SHA-256", "etcd-utl", "export", opened)
 
 
 def a_wal_dir_beside_a_store_is_not_ignored_in_silence(folder):
@@ -296,6 +310,7 @@ def add(tap):
         an_interrupted_rebuild_is_read,
         a_reader_notices_a_server,
         a_damaged_snapshot_is_not_read_in_silence,
+        a_snapshot_that_upstream_has_opened_is_read,
         a_wal_dir_beside_a_store_is_not_ignored_in_silence,
         a_dump_from_any_index_is_the_rest_of_the_log,
         a_dump_fails_after_a_short_segment,
