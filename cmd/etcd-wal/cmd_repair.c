@@ -98,6 +98,9 @@ int wal_repair_command(void *arg, struct cli_call *call, struct errmsg *em)
     if (rc < 0) offline_advise(rc, em);
     if (rc < 0) return WAL_EXIT_TROUBLE;
     if (done == OFFLINE_WAL_CUT) tell_lost(tool, &r);
+    if (done == OFFLINE_WAL_CUT && f.committed > r.last_index)
+        cli_put(&tool->err, "the store has applied dropped entries, so the server will not start; "
+                            "restore what `etcd-utl snapshot save --store-only` saves\n");
     if (format == WAL_JSON) {
         tell_json(tool, &r, done, kept, v->dry_run);
     } else if (done == OFFLINE_WAL_NOTHING) {

@@ -100,6 +100,28 @@ static enum offline_wal_fixed judge(const struct offline_wal_fix *f,
     return OFFLINE_WAL_REFUSED;
 }
 
+static int note_header(void *arg, const struct offline_wal_segment *s)
+{
+    *(bool *)arg = s->sum.by_type[WAL_METADATA] > 0;
+    return 0;
+}
+
+/* A cut must not leave a part of a header: a server would append to it, and later fail to start
+ * from that segment. An empty segment gets its header again, from the segment before it. */
+static int find_damage(const struct offline_wal_fix *f, struct offline_wal_report *r,
+                       struct errmsg *em)
+{
+    bool has_header = false;
+    int rc = offline_wal_check(f->wal, f->dir, f->committed, note_header, &has_header, r, em);
+    if (rc < 0 || has_header || judge(f, r) != OFFLINE_WAL_CUT) return rc;
+    if (r->has_metadata) {
+        r->offset = 0;
+    } else {
+        r->fault = OFFLINE_WAL_HEAD;
+    }
+    return 0;
+}
+
 static int cut(const struct offline_wal_fix *f, const char *path, struct disk_file *file,
                const struct offline_wal_report *r, struct errmsg *em)
 {
@@ -122,7 +144,7 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
     int rc = last_path(f, &path, em);
     if (rc == 0 && !f->dry_run) rc = hold(f, path.text, &file, em);
     if (rc < 0) return rc;
-    rc = offline_wal_check(f->wal, f->dir, f->committed, NULL, NULL, report, em);
+    rc = find_damage(f, report, em);
     if (rc == 0) *done = judge(f, report);
     /* A voter that forgets what it has acknowledged can make the whole cluster lose it. */
     size_t voters = 0;

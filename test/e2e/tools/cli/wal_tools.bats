@@ -203,7 +203,7 @@ END
     [ ! -e "$SEGMENT.broken" ]
     run --separate-stderr wal repair --force "$COPY"
     assert_success
-    assert_regex "$stderr" '^truncation drops the committed entries [0-9]+ to [0-9]+$'
+    assert_regex "$stderr" $'^truncation drops the committed entries [0-9]+ to [0-9]+\nthe store has applied dropped entries, .* saves$'
     rm "$COPY/member/snap/db" # it has what the log has lost
     run wal verify "$COPY/member/wal"
     assert_success

@@ -294,6 +294,31 @@ def a_dump_fails_after_a_short_segment(folder):
     expect(dumped(folder, 1, status=1), ["a"])
 
 
+def a_repair_leaves_no_part_of_a_header(folder):
+    wal = Wal(f"{folder}/member/wal", 1).snapshot(0, 0).put(1, 1, "a").commit(1, 1)
+    wal.rotate(2).put(2, 1, "b")
+    for path, status in zip(reversed(segments(folder)), (0, 3)):
+        crc, metadata = records(path)[:2]
+        overwrite(path, len(crc) + 11, bytes([metadata[11] ^ 1]))
+        size = os.path.getsize(path)
+        run("etcd-wal", "repair", "--force", folder, status=status)
+        # A server gives an empty segment its header again, if an earlier one has it.
+        expect(os.path.getsize(path), size if status else 0)
+        os.remove(path)
+
+
+def a_repair_says_that_the_store_is_ahead_of_it(folder):
+    member = single(folder)
+    member.ctl("put", "key", "applied")
+    member.stop()
+    with open(segments(member.data)[0], "rb") as segment:
+        overwrite(segment.name, segment.read(2**20).index(b"applied"), b"A")
+    expect_in("will not start", run("etcd-wal", "repair", "--force", member.data).stderr)
+    member.fails()
+    utl("snapshot", "save", f"{folder}/store.db", member.data, "--store-only")
+    expect(keys(f"{folder}/store.db"), ["key", "old"])
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -314,6 +339,8 @@ def add(tap):
         a_wal_dir_beside_a_store_is_not_ignored_in_silence,
         a_dump_from_any_index_is_the_rest_of_the_log,
         a_dump_fails_after_a_short_segment,
+        a_repair_leaves_no_part_of_a_header,
+        a_repair_says_that_the_store_is_ahead_of_it,
     )
     tap.case(
         "a restored store is refused beside an old WAL with snapshots",
