@@ -1,6 +1,8 @@
 /* What the commands that only read make of a data directory; see db_current.h. */
 #include "offline/db_current.h"
 
+#include <inttypes.h>
+
 #include "base/err.h"
 #include "offline/dir.h"
 
@@ -16,6 +18,12 @@ static void warn_of_rest(const struct offline_dir *d)
                          d->refusal.em.text);
     }
     offline_dir_warn_of_uncommitted(d);
+    if (d->current == d->store.db || !offline_db_info(d->store.db)->has_losses) return;
+    offline_dir_warn(d,
+                     "the latest writes were applied from the WAL without those rows, so a "
+                     "transaction may have taken its other branch; check the keys that `etcd-wal "
+                     "dump --start-index=%" PRIu64 "` lists",
+                     d->stored.index + 1);
 }
 
 static int catch_up(struct offline_dir *d, struct errmsg *em)

@@ -58,8 +58,9 @@ static const char *content_path(const struct offline_db *db)
 
 static void warn_of_loss(void *arg, const char *what)
 {
-    const struct offline_db *db = arg;
+    struct offline_db *db = arg;
     struct errmsg text;
+    db->info.has_losses = true;
     errmsg_set(&text, "left out: %s", what);
     if (db->o->warn != NULL) db->o->warn(db->o->warn_arg, text.text);
 }

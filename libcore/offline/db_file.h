@@ -53,6 +53,7 @@ struct offline_db_info {
     uint64_t file_bytes;  /* as the file system says */
     bool has_trailer;     /* 32 bytes stand behind the pages: the SHA-256 of `snapshot save` */
     bool compressed;      /* by zstd; the sizes and the handle are those of the temporary copy */
+    bool has_losses;      /* a scan has skipped damaged rows */
     const char *path;     /* of the file itself */
 };
 

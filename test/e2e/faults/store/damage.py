@@ -222,6 +222,20 @@ def rescued(member, folder):
     return done.stderr, new.start()
 
 
+def a_rescue_warns_of_entries_that_it_applied_without_a_row(folder):
+    m = Member(folder, "--backend-batch-interval=1h").start()
+    fill(m)
+    m.stop()
+    m.start().ctl("txn", input='ver("/noise/1") = "1"\n\nput /won yes\n\nput /won no\n\n')
+    m.kill()
+    flip(db(m), noise(9000, 1)[5000:5016])
+    warnings, new = rescued(m, folder)
+    expect(get_all(new)["/won"], b"no")
+    first = re.search(r"other branch.*--start-index=(\d+)", warnings)
+    assert first, warnings
+    expect_in("/won", tool("etcd-wal", "dump", f"--start-index={first[1]}", m.data).stdout)
+
+
 def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
     m = Member(folder).start()
     pairs = fill(m)
@@ -424,6 +438,7 @@ def register(tap):
         a_caller_without_permission_does_not_find_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
+        a_rescue_warns_of_entries_that_it_applied_without_a_row,
         a_compaction_deletes_superseded_damaged_rows,
         a_compaction_that_cannot_tell_the_row_names_the_rescue,
         doctor_reports_what_a_defragmentation_has_met,
