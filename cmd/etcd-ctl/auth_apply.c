@@ -1,10 +1,12 @@
 /* auth export and auth apply. The API has no transaction over users and roles, so apply validates
- * the whole file first and then makes one change after the other; running it again completes it. */
+ * the whole file first and then makes one change after the other; running it again completes it,
+ * except for the password_hash of a user who was added just before the failure. */
 #include "auth.h"
 
 #include <unistd.h>
 
 #include "base/text.h"
+#include "key_call.h"
 #include "os/file_util.h"
 
 enum { FILE_BYTES_MAX = 256 * 1024 * 1024, RANDOM_PASSWORD_BYTES = 24 };
@@ -187,15 +189,21 @@ static int add_user(struct applying *a, const struct auth_line *l)
         return cli_fail(a->em, CLI_ERROR, "%s", err_text(E_NOMEM));
     }
     int status = change(a, "user add", &q);
-    if (status != CLI_OK || l->password != NULL || l->no_password) return status;
-    if (l->password_hash == NULL) {
-        cli_put(&a->ctl->err, "user ");
-        cli_put_quoted(&a->ctl->err, bytes_str(l->user));
-        cli_put(&a->ctl->err, " has no password in the file; set one with `user passwd`\n");
-        return CLI_OK;
+    if (l->password != NULL || l->no_password) return status;
+    const char *advice = " has no password in the file; set one with `user passwd`\n";
+    if (status != CLI_OK && (l->password_hash == NULL || key_write_refused(a->ctl->error->code)))
+        return status;
+    if (l->password_hash != NULL) {
+        q = (struct auth_request){
+            .method = "UserChangePassword", .user = l->user, .hash_base64 = hash};
+        if (status == CLI_OK) status = change(a, "user passwd", &q);
+        if (status == CLI_OK) return CLI_OK;
+        advice = " may exist without its password; run `user delete` before you apply again\n";
     }
-    q = (struct auth_request){.method = "UserChangePassword", .user = l->user, .hash_base64 = hash};
-    return change(a, "user passwd", &q);
+    cli_put(&a->ctl->err, "user ");
+    cli_put_quoted(&a->ctl->err, bytes_str(l->user));
+    cli_put(&a->ctl->err, advice);
+    return status;
 }
 
 static bool contains(char *const *names, size_t count, const char *name)

@@ -284,6 +284,8 @@ static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *
     if (status == CLI_OK) status = tidy_up(ctl, v, revision, em);
     if (status != CLI_OK) return status;
     tell_errors(&ctl->out, report);
+    if (report->interrupted)
+        return cli_fail(em, CLI_ERROR, "interrupted, so there is no result; the keys were deleted");
     if (report->error_kinds > 0) return CLI_ERROR;
     cli_printf(&ctl->out, "PASS: Approximate system memory used : %.2f MB.\n",
                (after - before) / (1024 * 1024));

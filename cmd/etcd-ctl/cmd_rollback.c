@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "key_call.h"
 #include "key_pager.h"
 #include "offline/key_diff.h"
 #include "os/heap.h"
@@ -113,6 +114,7 @@ static int send_batch(struct rollback *r, struct errmsg *em)
     txn.success = r->ops;
     int status =
         ctl_call(r->ctl, r->ctl->client, &ctl_rpc_txn, &txn.base, &r->arena, &answer, em, NULL);
+    if (status != CLI_OK) key_note_doubt(r->ctl, em);
     if (status != CLI_OK || ((const Etcdserverpb__TxnResponse *)(void *)answer)->succeeded)
         return status;
     return cli_fail(em, CLI_CONDITION_FALSE,
