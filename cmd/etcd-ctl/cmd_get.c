@@ -366,10 +366,15 @@ static int print_range(struct ctl *ctl, const struct cli_get_values *v,
                        const Etcdserverpb__RangeRequest *request, struct arena *arena,
                        uint64_t *count, struct errmsg *em)
 {
+    const struct cli_printer *p = &ctl->printer;
+    const bool nul_pairs = p->style == CLI_NULS && !p->keys_only && !p->value_only;
     struct get_show show;
+    /* `import --sync` must not take a part of the output for the whole. */
+    ctl->out.closer = p->format == CLI_JSONL ? "}" : nul_pairs ? "" : NULL;
     get_show_init(&show, &ctl->printer, v->format);
     int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &show, em)
                                    : get_whole(ctl, v, request, arena, &show, em);
+    if (status != CLI_OK) cli_out_break_off(&ctl->out);
     *count = show.count;
     get_show_deinit(&show);
     return status;

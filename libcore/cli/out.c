@@ -1,9 +1,11 @@
 /* Output that is gathered and written in large pieces. */
 #include "cli/out.h"
 
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/secret.h"
@@ -70,11 +72,39 @@ int cli_out_flush(struct cli_out *o)
     return o->rc;
 }
 
+void cli_out_break_off(struct cli_out *o)
+{
+    if (o->closer != NULL && o->buf.len > 0 && o->buf.data[o->buf.len - 1] == (uint8_t)*o->closer)
+        o->buf.len--;
+}
+
+/* Writes most of what was gathered, and never its last byte. A signal can cut a write to a pipe at
+ * any place, unless it has at most PIPE_BUF bytes. */
+static void write_unclosed(struct cli_out *o)
+{
+    struct stat st;
+    const size_t most = fstat(o->fd, &st) == 0 && S_ISFIFO(st.st_mode) ? PIPE_BUF : o->buf.len - 1;
+    struct bytes rest = buf_bytes(&o->buf);
+    while (rest.len > most) {
+        const uint8_t *closer = memrchr(rest.data + 1, *o->closer, most);
+        const size_t len = closer != NULL ? (size_t)(closer - rest.data) : most;
+        if (o->rc == 0) o->rc = file_write_fd(o->fd, bytes_of(rest.data, len));
+        rest = bytes_of(rest.data + len, rest.len - len);
+    }
+    memmove(o->buf.data, rest.data, rest.len);
+    o->buf.len = rest.len;
+}
+
 /* Notes how an append went. */
 static void note(struct cli_out *o, int rc)
 {
     if (rc < 0 && o->rc == 0) o->rc = rc;
-    if (o->buf.len >= PIECE_BYTES) (void)cli_out_flush(o);
+    if (o->buf.len < PIECE_BYTES) return;
+    if (o->closer != NULL && o->fd >= 0) {
+        write_unclosed(o);
+    } else {
+        (void)cli_out_flush(o);
+    }
 }
 
 void cli_put(struct cli_out *o, const char *text)

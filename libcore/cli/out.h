@@ -19,6 +19,9 @@ struct cli_out {
     bool hex_ids; /* format json prints cluster, member and lease IDs as hexadecimal strings */
     bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
     bool hides_secrets; /* passwords in URLs are overwritten; at first only on standard error */
+    /* NULL, or the byte that closes a record. Until cli_out_flush(), each write then stops inside a
+     * record, so that a reader notices if the program is killed. */
+    const char *closer;
 };
 
 /* `alloc` must outlive it. The descriptor stays the caller's. */
@@ -27,6 +30,8 @@ void cli_out_deinit(struct cli_out *o);
 
 /* Writes what was gathered. Returns 0 or the first error of all the printing so far. */
 int cli_out_flush(struct cli_out *o);
+/* After a failure: drops the `closer` if it is the last byte, so that a reader notices. */
+void cli_out_break_off(struct cli_out *o);
 
 void cli_put(struct cli_out *o, const char *text);
 void cli_put_bytes(struct cli_out *o, struct bytes s);

@@ -536,8 +536,10 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
         json_put_uint(&w, "count", offline_keys_count(k));
         cli_json_end(t->out, &w);
     }
+    if (v->null) t->out->closer = ""; /* there is no count that would show a missing part */
     if (rc == 0) rc = put_keys(t, v->null ? CLI_SIMPLE : CLI_JSONL, &lines, k, em);
     rc = offline_db_outcome(db, rc, em);
+    if (rc < 0) cli_out_break_off(t->out);
     offline_keys_close(k);
     offline_db_close(db);
     return rc < 0 ? CLI_ERROR : CLI_OK;

@@ -1,8 +1,10 @@
 """Guarded writes against a concurrent writer or a lost response, and missing permissions."""
+import json
+import signal
 import socket
 import subprocess
 
-from harness import DEADLINE_S, Member, expect, expect_in
+from harness import DEADLINE_S, Member, expect, expect_in, until
 from relay import Relay
 
 CREATED_BEFORE = b"\x08\x02\x10\x01\x1a"  # the start of the comparison of del --expect
@@ -57,6 +59,80 @@ def update_does_not_repeat_an_unknown_outcome(folder):
     expect_in("may or may not have been made", done.stderr)
 
 
+def with_a_lost_response(needle, member, *arguments, text=None):
+    """Runs etcd-ctl, and drops the response to its first request with `needle`."""
+    sent = []
+
+    def on_request(data):
+        sent.extend([data] if needle in data else [])
+        return data
+
+    def on_response(data):
+        if sent:
+            relay.clients[0].shutdown(socket.SHUT_RDWR)
+        return data
+    relay = Relay(member, on_request, on_response)
+    return subprocess.run(["etcd-ctl", f"--endpoints={relay.endpoint}",
+                           f"--command-timeout={DEADLINE_S}s", *arguments],
+                          input=text, capture_output=True, text=True, check=False)
+
+
+def an_unknown_outcome_is_reported(folder):
+    m = Member(folder, "--bcrypt-cost=4").start()
+    m.ctl("put", "p/1", "first-value")
+    m.ctl("del", "p/1")
+    done = with_a_lost_response(b"first-value", m, "rollback", "--prefix=p/", "--rev=2")
+    expect(done.returncode, 1)
+    expect_in("may or may not have been made", done.stderr)
+    user = {"user": "carol", "roles": [], "password_hash": "$2a$04$" + "a" * 53}
+    done = with_a_lost_response(b"carol\x12", m, "auth", "apply", "-", text=json.dumps(user))
+    expect(done.returncode, 1)
+    expect_in('user "carol" may exist without its password', done.stderr)
+
+
+def sync_refuses_an_export_that_ended_early(folder):
+    m = Member(folder).start()
+
+    def expect_refusal(output, *flags):
+        done = m.ctl("import", "--sync", "--prefix=p/", f"--command-timeout={DEADLINE_S}s", *flags,
+                     input=output.decode(), check=False)
+        expect((done.returncode, m.ctl("get", "p/", "--prefix", "--count-only")), (3, "900\n"))
+    # With -0 a pair has 256 bytes, so that a full pipe would end with one.
+    m.ctl("import", "--stdin0", input="".join(f"p/{i:03}\0{'v' * 249}\0" for i in range(900)))
+    export = ["etcd-ctl", f"--endpoints={m.endpoint}", f"--command-timeout={DEADLINE_S}s", "export"]
+    for writes, reads in (([], []), (["-0"], ["--stdin0"])):
+        with subprocess.Popen(export + writes, stdout=subprocess.PIPE, bufsize=0) as child:
+            first = child.stdout.read(1)
+            child.kill()
+            child.wait()
+            expect_refusal(first + child.stdout.read(), *reads)
+        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)  # keeps the writes apart
+        with ours, theirs, subprocess.Popen(export + writes, stdout=theirs) as child:
+            first = ours.recv(1 << 20)
+            child.kill()
+        expect_refusal(first, *reads)
+    m.ctl("put", "p/500", input="a\0b")
+    m.ctl("snapshot", "save", f"{folder}/saved.db")
+    for command in (export, ["etcd-utl", "export", f"{folder}/saved.db"]):
+        failed = subprocess.run([*command, "-0"], capture_output=True, check=False)
+        expect_refusal(failed.stdout, "--stdin0")
+
+
+def an_interrupted_datascale_has_no_result(folder):
+    m = Member(folder).start()
+
+    def count():
+        return int(m.ctl("get", "/", "--prefix", "--count-only"))
+    with subprocess.Popen(["env", "--default-signal=INT", "etcd-ctl", f"--endpoints={m.endpoint}",
+                           f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
+                           "check", "datascale", "--load=m"], stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE, text=True) as child:
+        until(count, "the first key")
+        child.send_signal(signal.SIGINT)
+        out, err = child.communicate(timeout=DEADLINE_S)
+    expect((child.returncode, "PASS" in out, count()), (1, False, 0), err)
+
+
 def wait_sees_what_happens_before_its_watch(folder):
     m = Member(folder).start()
     sent = []
@@ -98,6 +174,10 @@ def add(tap):
     tap.case("del --expect spares a key that was not counted",
              del_spares_a_key_that_was_not_counted)
     tap.case("rollback spares a concurrent write", rollback_spares_a_concurrent_write)
+    tap.case("an unknown outcome is reported", an_unknown_outcome_is_reported)
+    tap.case("import --sync refuses an export that ended early",
+             sync_refuses_an_export_that_ended_early)
+    tap.case("an interrupted datascale has no result", an_interrupted_datascale_has_no_result)
     tap.case("--strict-exit is 7 when denied", strict_exit_is_7_when_denied)
     tap.case("update does not repeat an unknown outcome", update_does_not_repeat_an_unknown_outcome)
     tap.case("wait sees what happens before its watch", wait_sees_what_happens_before_its_watch)
