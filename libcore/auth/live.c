@@ -25,7 +25,8 @@ struct auth_live {
     struct auth_live_opts opts;
     struct auth *_Atomic version;
     struct map_u64 by_index;
-    struct list tokens; /* in the order of the sweep */
+    struct list tokens;            /* in the order of the sweep */
+    _Atomic uint64_t last_ignored; /* see auth_live_ignore_logins() */
 };
 
 static struct bytes token_user(const struct token *t)
@@ -46,8 +47,8 @@ static void token_drop(struct auth_live *l, struct token *t)
     alloc_free(l->opts.alloc, t, sizeof *t + t->prefix_len + t->user_len);
 }
 
-/* Drops the tokens for which `doomed` returns true. The caller holds the write lock. */
-static void drop_where(struct auth_live *l, bool (*doomed)(const struct token *t, const void *arg),
+/* Drops the tokens for whose user `doomed` returns true. The caller holds the write lock. */
+static void drop_where(struct auth_live *l, bool (*doomed)(struct bytes user, const void *arg),
                        const void *arg)
 {
     struct list *link;
@@ -55,7 +56,7 @@ static void drop_where(struct auth_live *l, bool (*doomed)(const struct token *t
     LIST_EACH_SAFE(&l->tokens, link, spare)
     {
         struct token *t = LIST_OBJECT(link, struct token, link);
-        if (doomed == NULL || doomed(t, arg)) token_drop(l, t);
+        if (doomed == NULL || doomed(token_user(t), arg)) token_drop(l, t);
     }
 }
 
@@ -69,6 +70,7 @@ int auth_live_new(const struct auth_live_opts *opts, struct auth_live **out)
     }
     l->opts = *opts;
     atomic_init(&l->version, first);
+    atomic_init(&l->last_ignored, 0);
     map_u64_init(&l->by_index, opts->alloc, 0);
     list_init(&l->tokens);
     *out = l;
@@ -99,11 +101,6 @@ static bool lost_password(struct bytes user, const void *arg)
     return before == NULL || now == NULL || !bytes_eq(before->hash, now->hash);
 }
 
-static bool is_of_lost_password(const struct token *t, const void *arg)
-{
-    return lost_password(token_user(t), arg);
-}
-
 static int stop_at_lost_password(void *arg, enum table table, struct bytes user,
                                  const struct bytes *row)
 {
@@ -125,7 +122,7 @@ void auth_live_publish(struct auth_live *l, struct auth *a)
     bool sweep = a->enabled && any_lost_password(t);
     lock->write(lock->arg);
     if (!a->enabled) drop_where(l, NULL, NULL);
-    if (sweep) drop_where(l, is_of_lost_password, &t);
+    if (sweep) drop_where(l, lost_password, &t);
     atomic_store(&l->version, auth_ref(a));
     lock->write_done(lock->arg);
     auth_unref(before);
@@ -168,6 +165,7 @@ int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix
 {
     /* A member that issues JWTs proposes an empty prefix, which anyone could guess. */
     if (l->opts.token_ttl_ns == 0 || prefix.len == 0) return 0;
+    if (index < atomic_load(&l->last_ignored)) return 0; /* the login is the entry after `index` */
     ASSERT(user.len > 0);
     size_t bytes = sizeof(struct token) + prefix.len + user.len;
     struct token *t = alloc_new(l->opts.alloc, bytes);
@@ -187,9 +185,9 @@ int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix
     return rc;
 }
 
-static bool is_user(const struct token *t, const void *arg)
+static bool is_user(struct bytes user, const void *arg)
 {
-    return bytes_eq(token_user(t), *(const struct bytes *)arg);
+    return bytes_eq(user, *(const struct bytes *)arg);
 }
 
 void auth_live_drop_tokens(struct auth_live *l, struct bytes user)
@@ -200,17 +198,9 @@ void auth_live_drop_tokens(struct auth_live *l, struct bytes user)
     lock->write_done(lock->arg);
 }
 
-static bool is_before(const struct token *t, const void *arg)
+void auth_live_ignore_logins(struct auth_live *l, uint64_t last)
 {
-    return t->index < *(const uint64_t *)arg;
-}
-
-void auth_live_drop_logins(struct auth_live *l, uint64_t last)
-{
-    const struct rwlock *lock = l->opts.lock;
-    lock->write(lock->arg);
-    drop_where(l, is_before, &last);
-    lock->write_done(lock->arg);
+    atomic_store(&l->last_ignored, last);
 }
 
 bool auth_token_split(struct bytes token, struct bytes *prefix, uint64_t *index)

@@ -46,8 +46,9 @@ int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix
 /* Drops the tokens of a user. */
 void auth_live_drop_tokens(struct auth_live *l, struct bytes user);
 
-/* Drops the tokens of the logins in the entries up to `last`. */
-void auth_live_drop_logins(struct auth_live *l, uint64_t last);
+/* From now on, the logins in the entries up to `last` give no token; 0 ends that. Also before the
+ * actor starts. */
+void auth_live_ignore_logins(struct auth_live *l, uint64_t last);
 
 /* ---- any thread ---- */
 

@@ -15,8 +15,6 @@ struct server_auth {
     char private_key_path[PATH_MAX]; /* empty: not given */
     char public_key_path[PATH_MAX];
     struct os_rwlock lock; /* of `shared.live` */
-    /* The WAL's last index at the start. Its logins are applied again, and may be of any age. */
-    uint64_t replayed_index;
     bool started;
 };
 

@@ -238,6 +238,24 @@ static void test_tokens_live_from_their_last_use_and_are_swept(void **state)
     test_heap_check_empty(&heap);
 }
 
+static void test_ignored_logins_give_no_token(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    auth_live_ignore_logins(l, 3);
+    assert_int_equal(auth_live_add_token(l, 2, S("secret"), S("u"), 0), 0);
+    assert_int_equal(auth_live_add_token(l, 3, S("secret"), S("u"), 0), 0);
+    auth_live_ignore_logins(l, 0);
+    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
+    assert_int_equal(use(&heap, l, 1, 0), 0);
+    assert_int_equal(use(&heap, l, 2, 0), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(use(&heap, l, 3, 0), 0);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
 /* An installed snapshot can hold a change of password that this member never applied. */
 static void test_publishing_another_password_drops_tokens(void **state)
 {
@@ -399,6 +417,7 @@ int main(void)
         cmocka_unit_test(test_many_permissions_stay_sorted),
         cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
         cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
+        cmocka_unit_test(test_ignored_logins_give_no_token),
         cmocka_unit_test(test_publishing_another_password_drops_tokens),
         cmocka_unit_test(test_many_users_stay_sorted),
         cmocka_unit_test(test_a_change_visits_one_chunk_of_users),

@@ -6,6 +6,7 @@ import random
 import subprocess
 import time
 
+from auth_api import CHEAP, NO_USER, OK, Api
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from handover import go_on
 from harness import DEADLINE_S, Member, expect, expect_in, until
@@ -161,6 +162,34 @@ def without_its_users_it_shows_only_its_condition(folder):
     cluster.start()
     until(lambda: victim.http("/v2/members")[0] == 401, "the repair")
     expect_in("version", victim.insist(root, "endpoint", "status", "-w", "json"))
+
+
+def a_replayed_login_gives_no_token_before_the_member_is_ready(folder):
+    """A damaged member applies the login again, halts at a later entry, and has clients."""
+    cluster, _ = filled(folder, CHEAP, "--unsafe-no-fsync", "--snapshot-count=100000",
+                        "--backend-batch-interval=1h")
+    victim = cluster[0]
+    victim.insist("user", "add", "root:root-secret")
+    victim.insist("auth", "enable")
+    for member in cluster.members:
+        member.insist("--user=root:root-secret", "get", "a")
+        member.stop()
+        member.start()
+    with Api(victim) as api:
+        until(lambda: api.try_login("root").status == OK, "a login")
+        token = api.login("root")
+    victim.insist("--user=root:root-secret", "put", "--ignore-value", "/noise/1")
+    for member in cluster.members:
+        member.kill()
+        flip(db(member), ROW)
+    for member in cluster.members:
+        member.spawn()
+    until(lambda: "halted inside an entry" in victim.log(), "it halts at the put")
+    with Api(victim) as api:
+        def read_with(secret):
+            return api.range("/small/0", b"", (7, 1), token=secret).status
+        until(lambda: read_with(None) == NO_USER, "it serves the intact keys")
+        expect(read_with(token) == OK, False, "the token works again")
 
 
 def an_outdated_member_is_no_donor(folder):
@@ -364,6 +393,7 @@ def register(tap):
         a_compaction_that_meets_the_row_leads_to_a_repair,
         a_learner_and_a_member_without_a_store_file_are_repaired,
         a_damaged_member_can_be_forced,
+        a_replayed_login_gives_no_token_before_the_member_is_ready,
         an_outdated_member_is_no_donor,
         upstreams_client_sees_no_failed_read,
         a_follower_is_the_donor_under_upstreams_leader,
