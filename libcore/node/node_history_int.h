@@ -45,6 +45,9 @@ struct node__question {
 struct node__blank {
     bool is;
     bool id_has_run, heard_of_data; /* as in struct node_facts */
+    /* It has started with a leader's term. That leader has vouched for it, or another program ran
+     * it then and has published its URLs at once. So those are no sign of an earlier directory. */
+    bool has_followed;
     struct node__question questions[RAFT_MEMBERS_MAX];
     size_t count;
 };

@@ -62,13 +62,6 @@ static struct node__question *ask(struct node__blank *b, raft_id id)
     return q;
 }
 
-/* One that joins gets a term without a vote only from a leader. That one has vouched for it, unless
- * another program ran it then, which has published its URLs at once. */
-static bool has_followed(const struct raft_status *st, enum node_divergence mark)
-{
-    return st->hard_state.term > 1 && st->hard_state.vote == 0 && mark != NODE_DIVERGED_EMPTIED;
-}
-
 /* A restored member has a snapshot. One that joins asks its peers at once: a cluster that grows to
  * two needs its vote, and a dropped request is repeated only after an election timeout. */
 void node__blank_start(struct node_raft *n, const struct node_history_start *start)
@@ -77,8 +70,9 @@ void node__blank_start(struct node_raft *n, const struct node_history_start *sta
     struct raft_status st;
     raft_status(n->core, &st);
     const bool founds = start->origin != 0 && !node_raft_founds_alone(n);
-    const bool begins = founds || (joins(n) && !has_followed(&st, start->marks.divergence));
-    b->is = begins && !start->forced && st.floor == 0 && raft_term_of(n->core, st.last) <= 1;
+    b->is = (founds || joins(n)) && !start->forced && st.floor == 0 &&
+            raft_term_of(n->core, st.last) <= 1;
+    b->has_followed = st.hard_state.term > 1 && st.hard_state.vote == 0;
     for (size_t i = 0; b->is && start->joined != NULL && i < membership_count(start->joined); i++) {
         const raft_id id = membership_at(start->joined, i)->id;
         if (id != n->opts.id) (void)ask(b, id);
@@ -109,7 +103,7 @@ void node_raft_answer(struct node_raft *n, raft_id from, enum node_answer answer
                           (q->has_led || q->campaigns >= CAMPAIGNS_MAX);
     /* What follows from a yes is up to the verdict. */
     q->state = answer != NODE_NO_ANSWER || gives_up ? NODE__VOUCHED : NODE__UNASKED;
-    b->id_has_run |= answer == NODE_HAS_RUN;
+    b->id_has_run |= answer == NODE_HAS_RUN && !b->has_followed;
     node__judge(n, n->history.verdict.mark);
 }
 
@@ -131,6 +125,12 @@ void node__blank_contact(struct node_raft *n, const struct node_contact *contact
     (void)ask(&n->history.blank, contact->id);
 }
 
+/* Only a leader may give a blank member a term without a vote: see has_followed. */
+static bool raises_term(const struct raft_status *st, const struct raft_message *m)
+{
+    return m->term > st->hard_state.term && (m->type != RAFT_MSG_PRE_VOTE_RESP || m->reject);
+}
+
 /* A candidate whose log ends in term 1 knows nothing, and neither does the leader that it becomes
  * with this member's vote. So a founding asks no question. */
 bool node__blank_admits(struct node_raft *n, const struct raft_message *m)
@@ -145,8 +145,8 @@ bool node__blank_admits(struct node_raft *n, const struct raft_message *m)
                        m->type == RAFT_MSG_SNAP || m->type == RAFT_MSG_TIMEOUT_NOW;
     if (campaigns && m->log_term <= 1) return node__may(n, NODE_MAY_CAMPAIGN);
     raft_status(n->core, &st);
-    const bool chosen = m->term == st.hard_state.term && m->from == st.hard_state.vote;
-    if ((!campaigns && !leads) || chosen) return true;
+    if (!campaigns && !leads) return !raises_term(&st, m);
+    if (m->term == st.hard_state.term && m->from == st.hard_state.vote) return true;
     struct node__question *q = ask(&n->history.blank, m->from);
     if (q == NULL) return false;
     q->campaigns += campaigns;

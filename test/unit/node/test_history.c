@@ -325,6 +325,18 @@ static void a_blank_founder_whose_id_has_run_does_not_vote(void **state)
     cluster_end();
 }
 
+/* Its next start would take such a term for a leader's, and disregard what its peers know. */
+static void a_blank_founder_takes_no_term_from_a_refusal(void **state)
+{
+    struct peer *blank = meet_a_survivor(NODE_NO_ANSWER);
+    const struct raft_message refusal = {
+        .type = RAFT_MSG_PRE_VOTE_RESP, .from = 1, .to = 3, .term = 9, .reject = true};
+    assert_int_equal(node_raft_message(blank->w.raft, &refusal), 0);
+    pass(1);
+    assert_int_equal(atomic_load(&blank->w.status.term), 1);
+    cluster_end();
+}
+
 static void a_blank_founder_votes_for_one_that_it_cannot_ask(void **state)
 {
     (void)meet_a_survivor(NODE_NO_ANSWER);
@@ -544,6 +556,7 @@ int main(void)
         cmocka_unit_test(empty_founders_do_not_elect_each_other_beside_one_with_data),
         cmocka_unit_test(a_founding_asks_no_question),
         cmocka_unit_test(a_blank_founder_whose_id_has_run_does_not_vote),
+        cmocka_unit_test(a_blank_founder_takes_no_term_from_a_refusal),
         cmocka_unit_test(a_blank_founder_votes_for_one_that_it_cannot_ask),
         cmocka_unit_test(a_founder_publishes_only_after_it_has_synced_an_entry_of_a_leader),
         cmocka_unit_test(empty_founders_stop_while_an_added_member_has_data),

@@ -260,6 +260,41 @@ def a_joiner_is_upgraded_before_it_catches_up(folder, earlier):
     expect(joiner.insist("get", "a", "--consistency=s"), f"a\n{value}\n")
 
 
+def a_late_founder_is_upgraded_before_it_catches_up(folder, earlier):
+    program = earlier()
+    cluster = Cluster(folder, programs=[None, None, program], proxied=True)
+    a, b, late = cluster.members
+    value = os.urandom(PACKET_BYTES).hex()
+    a.spawn()
+    b.spawn()
+    a.insist("put", "a", value)
+    cluster.network.limit([(a, late), (b, late)], PACKET_BYTES)
+    late.spawn()
+    until(lambda: late.endpoint in a.insist("member", "list"), "its URLs are published")
+    late.kill()
+    cluster.heal()
+    late.program = a.program
+    late.spawn()
+    until(lambda: READY in late.log() or record(late).exists(), f"{late} serves or stops")
+    expect(record(late).exists(), False)
+    expect(late.insist("get", "a"), f"a\n{value}\n")
+
+
+def a_refusal_is_no_sign_of_a_leader(folder):
+    """b refuses the wiped member's requests for a vote, which then restarts."""
+    _, b, c = one_copy_is_left(folder, others=upstream())  # it reports no data
+    start_alone(c)
+    b.flags += ("--election-timeout=50000", "--initial-election-tick-advance=false")
+    b.spawn()
+    until(lambda: b.log().count("rejected MsgPreVote") >= 3, f"{b} refuses")
+    c.kill()
+    b.kill()
+    start_alone(c)
+    b.flags += QUICK_ELECTIONS
+    b.spawn()
+    expect_emptied(c)
+
+
 def doctor_names_a_late_founder(folder):
     """It has opened its client port while it was stopped beside the added member."""
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS)
@@ -277,7 +312,7 @@ def doctor_names_a_late_founder(folder):
     until(lambda: DIVERGED in history(late).get("errors", ()), f"{late} says so")
     added.kill()
     a.spawn()
-    expect_logged(late, '"verdict":"late"')
+    until(lambda: '"verdict":"late"' in late.log().rpartition("beside_added")[2], "the stop ends")
     report = json.loads(late.ctl("doctor", "-w", "json", check=False).stdout)
     found, = (f for f in report["findings"] if f["check"] == "history")
     expect(found["severity"], "warning", found)
@@ -344,6 +379,11 @@ def register(tap):
              a_joiner_is_upgraded_before_it_catches_up, lambda: release("0.3.0")),
             ("a joiner of upstream's is upgraded before it catches up",
              a_joiner_is_upgraded_before_it_catches_up, upstream),
+            ("a late founder of 0.3.0 is upgraded before it catches up",
+             a_late_founder_is_upgraded_before_it_catches_up, lambda: release("0.3.0")),
+            ("a late founder of upstream's is upgraded before it catches up",
+             a_late_founder_is_upgraded_before_it_catches_up, upstream),
+            ("a refusal is no sign of a leader", a_refusal_is_no_sign_of_a_leader),
             ("doctor names a late founder", doctor_names_a_late_founder),
             ("a restore is no loss", a_restore_is_no_loss),
             ("a rebuild beside an old member", a_rebuild_beside_an_old_member)):
