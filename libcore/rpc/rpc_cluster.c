@@ -7,6 +7,7 @@
 #include "node/node_version.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
+#include "rpc/rpc_learner.h"
 
 enum { RAFT_DOWNGRADE_INFO_SET = 1302 }; /* the field of InternalRaftRequest */
 
@@ -127,9 +128,12 @@ static void check_again(struct rpc_call *c)
         rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
         return;
     }
+    const bool promotes = c->method->handle == rpc__member_promote;
+    /* The errors of the change itself, had it found no leader. */
+    if (rc == E_TIMEOUT && !rpc__has_leader(c->t))
+        rc = promotes ? E_NO_LEADER : E_DEADLINE_EXCEEDED;
     struct membership *members = m->members(m->arg);
     if (rc == 0) rc = pb_conf_change_decode(rcbuf_bytes(entry), &cc);
-    const bool promotes = c->method->handle == rpc__member_promote;
     const struct member_context context = {{.id = cc.node_id}, .is_promote = promotes};
     if (rc == 0) rc = check(m, members, cc.type, &context);
     /* Each upstream member that joins would validate a refused learner in the log again. */

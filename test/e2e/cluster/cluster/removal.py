@@ -96,7 +96,18 @@ def a_removal_outlasts_an_election(folder):
     expect_in("removed", follower.ctl("member", "remove", leader.hex_id))
 
 
+def changes_without_a_leader_say_so(folder):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=2).start()
+    gone = cluster[1].hex_id
+    cluster[1].kill()
+    until(lambda: cluster[0].metric("etcd_server_has_leader") == 0, "the loss of the leader")
+    for verb, error in (("promote", "etcdserver: no leader"), ("remove", "deadline exceeded")):
+        done = cluster[0].ctl("--command-timeout=60s", "member", verb, gone, check=False)
+        expect_in(error, done.stderr)
+
+
 def register(tap):
+    tap.long_case("removal: the errors of changes without a leader", changes_without_a_leader_say_so)
     tap.long_case("removal: it outlasts an election", a_removal_outlasts_an_election)
     tap.long_case("removal: a forced member at a learner's URL stops the others",
                   a_forced_member_at_a_learners_url_stops_the_others)
