@@ -30,6 +30,11 @@ bool node_rejoin_share_a_url(const struct member *a, const struct member *b)
     return false;
 }
 
+bool node_rejoin_name_fits(const struct member *listed, const struct member *who)
+{
+    return listed->client_url_count == 0 || bytes_eq(listed->name, who->name);
+}
+
 /* A member has client URLs from its first start on. */
 struct node_rejoin_answer node_rejoin_describe(const struct membership *members,
                                                const struct member *who)
@@ -37,8 +42,7 @@ struct node_rejoin_answer node_rejoin_describe(const struct membership *members,
     struct node_rejoin_answer a = {.verdict = NODE_REJOIN_PLAIN};
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
-        if (!node_rejoin_share_a_url(m, who) || (m->name.len > 0 && !bytes_eq(m->name, who->name)))
-            continue;
+        if (!node_rejoin_share_a_url(m, who) || !node_rejoin_name_fits(m, who)) continue;
         a.listed = (struct node_ticket){m->id, !m->is_learner};
         a.named = m->name.len > 0;
         a.ran = m->client_url_count > 0;

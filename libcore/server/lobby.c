@@ -39,10 +39,11 @@ struct lobby {
 
 /* --- answering: peer thread ------------------------------------------------------------------- */
 
-static size_t peer_named(const struct lobby *l, struct bytes name)
+/* By URL, since DNS discovery gives no names. */
+static size_t find_peer(const struct lobby *l, const struct member *who)
 {
     size_t i = 0;
-    while (i < l->peer_count && !bytes_eq(l->contacts[i].member.name, name))
+    while (i < l->peer_count && !node_rejoin_share_a_url(&l->contacts[i].member, who))
         i++;
     return i;
 }
@@ -61,8 +62,7 @@ static void on_request(void *arg, struct peer_exchange *x, const struct http1_re
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
     } else {
         mutex_lock(&l->mutex);
-        const struct node_rejoin_answer a =
-            node_lobby_answer(&l->node, peer_named(l, q.who.name), &q);
+        const struct node_rejoin_answer a = node_lobby_answer(&l->node, find_peer(l, &q.who), &q);
         mutex_unlock(&l->mutex);
         server__respond_rejoin(l->s, x, &a);
     }
@@ -124,7 +124,7 @@ static struct member as_listed(const struct membership *members, struct member w
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         struct errmsg em;
-        if (m->name.len > 0 && !bytes_eq(m->name, who.name)) continue;
+        if (!node_rejoin_name_fits(m, &who)) continue;
         if (config_cluster_check_urls(&who, m->peer_urls, m->peer_url_count, &em) < 0) continue;
         return (struct member){
             .name = who.name, .peer_urls = m->peer_urls, .peer_url_count = m->peer_url_count};
@@ -280,10 +280,18 @@ static int stay_out(struct server *s, enum node_rejoin_verdict verdict, struct e
     return E_CONFIG;
 }
 
+/* Discovery is not repeated, so the wait would never end. */
+static int nobody_to_ask(struct errmsg *em)
+{
+    errmsg_set(em, "this member cannot rejoin: discovery has found no other member; start it again "
+                   "when the others are listed and their names resolve");
+    return E_CONFIG;
+}
+
 static int take_step(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
 {
     switch (step->action) {
-    case NODE_LOBBY_WAIT: return wait_on(l, step);
+    case NODE_LOBBY_WAIT: return l->peer_count > 0 ? wait_on(l, step) : nobody_to_ask(em);
     case NODE_LOBBY_TICKET: return take_ticket(l, step, em);
     case NODE_LOBBY_JOIN: return join(l, step, em);
     case NODE_LOBBY_FOUND:

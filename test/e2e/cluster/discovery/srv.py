@@ -2,7 +2,7 @@
 import os
 
 from backend import Backend, reached
-from cluster import upstream
+from cluster import QUICK_ELECTIONS, READY, upstream
 from resolver import DOMAIN, name_server
 from harness import Member, expect, expect_in, until
 from members import Seeker, expect_one_cluster
@@ -47,6 +47,42 @@ def three_members(folder, programs=(None, None, None)):
     name_server(folder)
     members[0].kill()
     expect_one_cluster([members[0].spawn(), *members[1:]])
+
+
+def rejoining_seekers(folder):
+    members = seekers(folder, "http", *QUICK_ELECTIONS)
+    name_server(folder, *(record("etcd-server", m.name, m.peer_port) for m in members))
+    return members
+
+
+def slow_founder(folder):
+    """The others may have a leader before it asks again; their own questions vouch for them."""
+    slow, *others = members = rejoining_seekers(folder)
+    slow.flags += ("--election-timeout=20000",)
+    for m in members:
+        m.flags += ("--auto-rejoin",)
+    slow.spawn().await_log("auto-rejoin: waiting")
+    expect_one_cluster([*(m.spawn() for m in others), slow])
+    expect_in("founding the cluster", slow.log())
+
+
+def late_founder(folder):
+    """The others list it under a number until it has started."""
+    late, *others = rejoining_seekers(folder)
+    for m in [m.spawn() for m in others]:
+        m.await_log(READY)
+    for m in (*others, late):
+        m.flags += ("--auto-rejoin",)
+    for m in others:
+        m.kill()
+        m.spawn()
+    expect_one_cluster([*others, late.spawn()])
+
+
+def nobody_to_ask(folder):
+    m = Seeker(folder, "m", BY_DNS, "--auto-rejoin", "--initial-cluster-state=existing")
+    name_server(folder, record("etcd-server", "m0", m.peer_port), record("etcd-server", "gone", 1))
+    m.expect_refusal("discovery has found no other member")
 
 
 def with_tls_and_a_name(folder):
@@ -182,6 +218,9 @@ def proxy_finds_endpoints(folder):
 
 def add(tap):
     tap.case("SRV: three members form a cluster, and restart without records", three_members)
+    tap.case("SRV: --auto-rejoin lets a slow member take part in the founding", slow_founder)
+    tap.case("SRV: --auto-rejoin takes in a founder that starts late", late_founder)
+    tap.case("SRV: --auto-rejoin does not wait if no other member resolves", nobody_to_ask)
     tap.case("SRV: members use TLS and a service name", with_tls_and_a_name)
     tap.case("SRV: without a CA file, peers must prove the domain", system_ca_needs_the_domain)
     tap.case("SRV: missing and wrong records are refused", member_refusals)
