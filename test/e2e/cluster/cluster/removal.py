@@ -107,7 +107,7 @@ def changes_without_a_leader_say_so(folder):
 
 
 def register(tap):
-    tap.long_case("removal: the errors of changes without a leader", changes_without_a_leader_say_so)
+    tap.long_case("removal: errors without a leader", changes_without_a_leader_say_so)
     tap.long_case("removal: it outlasts an election", a_removal_outlasts_an_election)
     tap.long_case("removal: a forced member at a learner's URL stops the others",
                   a_forced_member_at_a_learners_url_stops_the_others)
