@@ -109,7 +109,7 @@ bool node_rejoin_stands_in(const struct membership *members, uint64_t id, uint64
 /* Returns true if the two have a peer URL in common. */
 bool node_rejoin_share_a_url(const struct member *a, const struct member *b);
 
-/* Returns true if `listed` has the name of `who`, or has yet to publish one. Until then it has none,
+/* Returns true if `listed` has the name of `who`, or has not published one. Until then it has none,
  * or the number that DNS discovery has given it. */
 bool node_rejoin_name_fits(const struct member *listed, const struct member *who);
 

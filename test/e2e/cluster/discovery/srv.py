@@ -1,10 +1,11 @@
 """--discovery-srv, against dnsmasq. Queries cannot leave the suite's network namespace."""
 import os
+import socket
 
 from backend import Backend, reached
 from cluster import QUICK_ELECTIONS, READY, upstream
 from resolver import DOMAIN, name_server
-from harness import Member, expect, expect_in, until
+from harness import DEADLINE_S, Member, expect, expect_in, until
 from members import Seeker, expect_one_cluster
 from pki import Authority
 from ports import free_port
@@ -56,13 +57,19 @@ def rejoining_seekers(folder):
 
 
 def slow_founder(folder):
-    """The others may have a leader before it asks again; their own questions vouch for them."""
+    """The others have a leader before it asks again; their own questions vouch for them."""
     slow, *others = members = rejoining_seekers(folder)
     slow.flags += ("--election-timeout=20000",)
     for m in members:
         m.flags += ("--auto-rejoin",)
-    slow.spawn().await_log("auto-rejoin: waiting")
-    expect_one_cluster([*(m.spawn() for m in others), slow])
+    with socket.create_server(("127.0.0.1", others[0].peer_port)) as listener:
+        listener.settimeout(DEADLINE_S)
+        slow.spawn()
+        unanswered = listener.accept()[0]
+    with unanswered:
+        for m in [m.spawn() for m in others]:
+            m.await_log(READY)
+    expect_one_cluster(members)
     expect_in("founding the cluster", slow.log())
 
 
