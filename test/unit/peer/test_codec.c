@@ -152,11 +152,11 @@ static void a_link_heartbeat_frees_the_buffer_of_split_messages(void **state)
         assert_int_equal(peer_decode(&d, &input, &m), 0);
         input = bytes_of(out.data + out.len - 1, 1);
         assert_int_equal(peer_decode(&d, &input, &m), 1);
+        raft_message_deinit(&m, &os_heap);
         assert_true(d.partial.cap > 0);
         input = peer_link_heartbeat(kind);
         assert_int_equal(peer_decode(&d, &input, &m), 0);
         assert_int_equal(d.partial.cap, 0);
-        raft_message_deinit(&m, &os_heap);
         peer_decoder_deinit(&d);
         buf_deinit(&out);
     }
