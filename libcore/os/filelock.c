@@ -70,7 +70,8 @@ int filelock_take(const char *path, struct filelock *out)
         (void)close(fd);
         return rc;
     }
-    out->fd = fd;
+    struct stat st;
+    *out = (struct filelock){.fd = fd, .had_links = fstat(fd, &st) == 0 && st.st_nlink > 0};
     return 0;
 }
 
@@ -93,7 +94,7 @@ void filelock_drop_bbolt(struct filelock *l)
     enum { PAGE_BYTES_MIN = 1024, PAGE_BYTES_MAX = 65536 };
     static const char zeros[32]; /* a page's header, and the magic and version of a meta page */
     struct stat st;
-    bool deleted = l->fd >= 0 && fstat(l->fd, &st) == 0 && st.st_nlink == 0;
+    bool deleted = l->had_links && fstat(l->fd, &st) == 0 && st.st_nlink == 0;
     for (off_t at = 0; deleted && at <= PAGE_BYTES_MAX; at = at == 0 ? PAGE_BYTES_MIN : 2 * at) {
         if (at >= st.st_size || pwrite(l->fd, zeros, sizeof zeros, at) < 0) break;
     }

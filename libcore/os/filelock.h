@@ -5,13 +5,15 @@
 #ifndef OS_FILELOCK_H
 #define OS_FILELOCK_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct filelock {
-    int fd; /* -1: holds nothing */
+    int fd;         /* -1: holds nothing */
+    bool had_links; /* when it was taken; some network file systems never report any */
 };
 
-#define FILELOCK_NONE ((struct filelock){-1})
+#define FILELOCK_NONE ((struct filelock){.fd = -1})
 
 /* Whether some process has the file open for writing; takes nothing. 0 no, or the file is not there; E_LOCKED yes; E_ACCES, E_IO. */
 int filelock_test(const char *path);
@@ -30,7 +32,7 @@ void filelock_drop(struct filelock *l);
 
 /* Drops the lock on a bbolt file that may have been replaced. bbolt opens its file and then waits
  * for the lock, so a server that started meanwhile would run on the old file and lose what it
- * writes. A file without a name therefore loses its meta pages, and that server exits. */
+ * writes. A file that has lost its last name therefore loses its meta pages, and that server exits. */
 void filelock_drop_bbolt(struct filelock *l);
 
 #endif

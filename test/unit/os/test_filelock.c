@@ -104,6 +104,28 @@ static void a_taken_lock_keeps_both_out(void **state)
     assert_int_equal(l.fd, -1);
 }
 
+static char first_byte_after_a_drop(const char *path, bool replaced)
+{
+    struct filelock l = FILELOCK_NONE;
+    char first = '?';
+    assert_int_equal(pwrite(place.fd, "x", 1, 0), 1);
+    assert_int_equal(filelock_take(path, &l), 0);
+    if (replaced) assert_int_equal(unlink(path), 0);
+    filelock_drop_bbolt(&l);
+    assert_int_equal(pread(place.fd, &first, 1, 0), 1);
+    return first;
+}
+
+static void only_a_file_that_lost_its_name_under_the_lock_is_spoiled(void **state)
+{
+    (void)state;
+    char never_linked[64];
+    (void)snprintf(never_linked, sizeof never_linked, "/proc/self/fd/%d", place.fd);
+    assert_int_equal(first_byte_after_a_drop(place.path, false), 'x');
+    assert_int_equal(first_byte_after_a_drop(place.path, true), '\0');
+    assert_int_equal(first_byte_after_a_drop(never_linked, false), 'x');
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -112,6 +134,7 @@ int main(void)
         cmocka_unit_test(our_lock_is_seen),
         cmocka_unit_test(upstreams_lock_is_seen),
         cmocka_unit_test(a_taken_lock_keeps_both_out),
+        cmocka_unit_test(only_a_file_that_lost_its_name_under_the_lock_is_spoiled), /* last */
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
