@@ -32,7 +32,7 @@ void filelock_drop(struct filelock *l);
 
 /* Drops the lock on a bbolt file that may have been replaced. bbolt opens its file and then waits
  * for the lock, so a server that started meanwhile would run on the old file and lose what it
- * writes. A file that has lost its last name therefore loses its meta pages, and that server exits. */
+ * writes. A file that was unlinked therefore loses its meta pages, and that server exits. */
 void filelock_drop_bbolt(struct filelock *l);
 
 #endif
