@@ -7,6 +7,7 @@ import statistics
 import subprocess
 import time
 
+import foreign
 import power_loss as replay
 from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
 from handover import go_on
@@ -131,8 +132,9 @@ def a_term_that_etcd_34_left_in_the_store_is_ignored(folder, signum):
     member.start().ctl("snapshot", "save", backup)
     member.stop()
     member.data += "-restored"
-    subprocess.run(["etcdctl", "snapshot", "restore", backup, f"--data-dir={member.data}",
-                    f"--name={member.name}", f"--initial-cluster={cluster.initial_cluster()}",
+    subprocess.run([foreign.debians_etcdctl(), "snapshot", "restore", backup,
+                    f"--data-dir={member.data}", f"--name={member.name}",
+                    f"--initial-cluster={cluster.initial_cluster()}",
                     f"--initial-advertise-peer-urls={member.peer_url}"],
                    check=True, capture_output=True)
     member.program = upstream("ETCD_34")
