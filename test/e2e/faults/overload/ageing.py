@@ -10,7 +10,7 @@ from cluster import Cluster
 from h2 import DATA, ask, frames
 from harness import Member, expect, until
 from kit import MIB, flood, noise
-from memory import in_cgroup, resize
+from memory import OK, in_cgroup, resize
 from raw import KV, Raw, message, op_delete
 
 IN_USE = "etcd_server_memory_in_use_bytes"
@@ -88,8 +88,12 @@ def idle_json_watchers_keep_no_event(folder):
         settles(m, 28 * MIB)
 
 
-def the_index_gives_its_holes_back(folder, every=2):
-    """It starts above the limit, and has a watcher. One key of `every` stays."""
+def the_index_gives_its_holes_back(folder, every=4, most=48 * MIB):
+    """It starts above the limit, and has a watcher. One key of `every` stays.
+
+    A start with a quarter of the keys takes 26 MiB, so the rule of doc/decisions/memory.md allows
+    48 MiB. Large ranges are served again below 54 MiB.
+    """
     m = Member(folder, "--unsafe-no-fsync", "--memory-limit=auto",
                wrap=in_cgroup(folder, "max")).start()
     keys = [f"{n:06}{'k' * 900}" for n in range(68000)]
@@ -105,11 +109,13 @@ def the_index_gives_its_holes_back(folder, every=2):
         resize(folder, 64 * MIB)
         until(lambda: "has reached the limit" in m.log(), "the limit", pause_s=0.1)
         raw.compact(revision, physical=True)
-        m.ctl("defrag")
-        until(lambda: raw.put("last", "event").code == 0, "a put is accepted", pause_s=0.1)
+        # A put would prove nothing, since the first after a compaction is served at the limit too.
+        until(lambda: "accepting all requests" in m.log(), "the end of the refusals", pause_s=0.1)
+        expect(raw.put("last", "event").status, OK)
         next(data for data in messages if b"event" in data)
         expect(m.ctl("get", "0", "a", "--keys-only").split() == keys[::every], True, "the keys")
-        settles(m, 1.25 * len(keys) / every * 1000 + 16 * MIB)
+        m.ctl("defrag")
+        settles(m, most)
 
 
 def old_entries_and_events_leave_memory(folder):
@@ -152,4 +158,4 @@ def register(tap):
                 compressed_lists_share_one_budget):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
     tap.long_case("ageing: the index gives back the holes of 19 keys in 20",
-                  the_index_gives_its_holes_back, 20)
+                  the_index_gives_its_holes_back, 20, 20 * MIB)
