@@ -67,6 +67,7 @@ struct node_waiter {
     bool gives_way;            /* set by the caller: an automatic defragmentation */
     bool audited;              /* set by the caller: it writes the audit line of its entry itself */
     bool moves;                /* set by the caller: an isolated member refuses it */
+    bool punctual;             /* set by the caller: a read's timeout runs from `start_ns` */
     bool read;                 /* node's */
     raft_index read_index;     /* node's: what must be applied, or noted, before the answer */
     raft_term term;            /* node's: in which it was proposed */

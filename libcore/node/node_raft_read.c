@@ -103,10 +103,30 @@ void node__reads_leader_changed(struct node_raft *n)
     end_round(n);
 }
 
+/* Other reads time out with their round, as upstream's, and may first wait as long for it to begin.
+ * `reads` is in the order of arrival. */
+static void expire_punctual(struct node_raft *n, struct list *reads)
+{
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    LIST_EACH_SAFE(reads, at, spare)
+    {
+        struct node_waiter *w = node__waiter_of(at);
+        if (n->real_ns - w->start_ns < n->timeout_ns) return;
+        if (!w->punctual || node__out_reserve(n, 1) < 0) continue;
+        list_remove(at);
+        node__out_error(n, w, E_TIMEOUT);
+        ASSERT(n->read_count > 0);
+        n->read_count--;
+    }
+}
+
 void node__reads_tick(struct node_raft *n)
 {
     ASSERT(n->timeout_ns > 0);
     if (n->round_id == 0) return;
+    expire_punctual(n, &n->round);
+    expire_punctual(n, &n->next_round);
     if (n->real_ns - n->round_start_ns >= n->timeout_ns) {
         if (node__out_reserve(n, n->read_count) < 0) return;
         node__reads_fail_list(n, &n->round, E_TIMEOUT);

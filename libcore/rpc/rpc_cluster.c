@@ -115,6 +115,16 @@ void rpc__change_drop(struct rpc_call *c)
     c->state = NULL;
 }
 
+static void check_again(struct rpc_call *c);
+
+/* Without a majority, the change fails after one request timeout, as a proposal would. */
+static void read_and_check(struct rpc_call *c)
+{
+    const struct rpc_member *m = c->t->member;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
+    c->job.wait.waiter.punctual = true; /* the wait is submitted only after this handler */
+}
+
 /* After a linearizable read, since another member may have confirmed a change that this one had yet
  * to apply: two changes that are safe one by one can together cost the majority. */
 static void check_again(struct rpc_call *c)
@@ -125,7 +135,7 @@ static void check_again(struct rpc_call *c)
     int rc = c->job.wait.rc;
     /* A change outlasts an election, as after the removal of the leader. */
     if (rc == E_LEADER_CHANGED) {
-        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
+        read_and_check(c);
         return;
     }
     const bool promotes = c->method->handle == rpc__member_promote;
@@ -184,7 +194,7 @@ static void change(struct rpc_call *c, int rc, enum pb_conf_change_type type,
     }
     c->state = entry;
     c->job.wait.member = context->member.id;
-    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
+    read_and_check(c);
 }
 
 void rpc__member_add(struct rpc_call *c, struct bytes msg)

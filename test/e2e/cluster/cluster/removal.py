@@ -2,11 +2,12 @@
 import glob
 import os
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
-from raw import varint
+from raw import Raw, varint
 
 REMOVED = "the member has been permanently removed from the cluster"
 # Without a refusal, a removed member runs for 30 election timeouts: with this flag 25 minutes.
@@ -106,7 +107,31 @@ def changes_without_a_leader_say_so(folder):
         expect_in(error, done.stderr)
 
 
+def a_change_does_not_wait_for_a_second_round_of_reads(folder):
+    """Reads that arrive during a round share the next. The change is between two such reads."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=2).start()
+    member, gone = cluster[0], cluster[1].hex_id
+    cluster[1].kill()
+    until(lambda: member.metric("etcd_server_has_leader") == 0, "the loss of the leader")
+    reads = 'grpc_server_started_total{grpc_method="Range"'
+    failed = 'grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Range"'
+
+    def read():
+        with Raw(member.endpoint) as raw:
+            return raw.range("a").status
+    with ThreadPoolExecutor() as pool:
+        for _ in range(2):
+            before = member.metric(reads)
+            pool.submit(read)
+            until(lambda count=before: member.metric(reads) > count, "the read arrives")
+        done = member.ctl("--command-timeout=60s", "member", "remove", gone, check=False)
+        expect_in("deadline exceeded", done.stderr)
+        expect(member.metric(failed) < 2, True, "the second read still waits")
+
+
 def register(tap):
+    tap.long_case("removal: a change does not wait for a second round of reads",
+                  a_change_does_not_wait_for_a_second_round_of_reads)
     tap.long_case("removal: errors without a leader", changes_without_a_leader_say_so)
     tap.long_case("removal: it outlasts an election", a_removal_outlasts_an_election)
     tap.long_case("removal: a forced member at a learner's URL stops the others",
