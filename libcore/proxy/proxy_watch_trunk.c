@@ -1,5 +1,9 @@
 /* The proxy's Watch calls to the cluster. The proxy chooses the watch IDs. A refusal carries none,
- * but a server responds to create requests in order. */
+ * but a server responds to create requests in order.
+ *
+ * Older releases of upstream 3.4 and 3.5 respond to a progress request at once, even before events
+ * that are still to come. Only they respond while the call has no watcher, so each call begins with
+ * such a request. If it gets a response, the feeds advance only by their own responses. */
 #include "proxy/watch_int.h"
 
 #include "base/assert.h"
@@ -20,6 +24,8 @@ struct trunk {
     uint64_t answered_serial;
     bool wants_progress;
     bool unanswered; /* a progress request */
+    bool tested;     /* the first progress request is sent */
+    bool hasty;      /* the server has responded to it */
     bool worked;     /* the cluster has created a feed on it */
     size_t bytes;
 };
@@ -69,7 +75,10 @@ static void put_create(struct pb_writer *w, const struct feed *f)
 static void put_next_request(struct trunk *t, struct pb_writer *w)
 {
     struct feed *f = list_empty(&t->outbox) ? NULL : feed_at(t->outbox.next);
-    if (f == NULL) {
+    if (!t->tested) {
+        pb_add_bytes(w, WATCH_PROGRESS, BYTES_EMPTY);
+        t->tested = true;
+    } else if (f == NULL) {
         pb_add_bytes(w, WATCH_PROGRESS, BYTES_EMPTY);
         if (!t->unanswered) t->asked_serial = t->hub->progress_serial;
         t->unanswered = true;
@@ -144,13 +153,15 @@ static void on_created(struct trunk *t, struct bytes msg)
     f->state = FEED_CREATED;
     move(f, f->group != NULL ? &t->created : &t->outbox);
     if (f->group != NULL) proxy__feed_created(f, proxy__revision(msg));
-    if (f->group == NULL || f->start != 0) on_writable(t);
-    if (f->start != 0) t->wants_progress = true;
+    if (f->group == NULL) on_writable(t);
+    if (f->start != 0) proxy__trunk_ask(t, true);
 }
 
 static void on_progress(struct trunk *t, int64_t revision)
 {
     struct list *at = NULL;
+    t->hasty = t->hasty || !t->worked;
+    if (t->hasty) return;
     LIST_EACH(&t->created, at)
     {
         proxy__feed_advance(feed_at(at), revision);
@@ -261,14 +272,14 @@ void proxy__trunk_abandon(struct feed *f)
 
 void proxy__trunk_ask(struct trunk *t, bool again)
 {
-    if (t->unanswered && !again) return;
+    if (t->hasty || (t->unanswered && !again)) return;
     t->wants_progress = true;
     proxy__defer(t->hub->p, &t->job);
 }
 
 uint64_t proxy__trunk_answered(const struct trunk *t)
 {
-    return t->answered_serial;
+    return t->hasty ? UINT64_MAX : t->answered_serial;
 }
 
 void proxy__trunk_hold(struct trunk *t, bool held)

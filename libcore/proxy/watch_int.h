@@ -184,7 +184,8 @@ int proxy__trunk_add(struct feed *f, const struct origin *origin);
 void proxy__trunk_abandon(struct feed *f);
 /* Has a progress request sent, unless one is unanswered and `again` is false. */
 void proxy__trunk_ask(struct trunk *t, bool again);
-/* Returns the hub's `progress_serial` at the time of the last request that was answered. */
+/* Returns the hub's `progress_serial` at the time of the last request that was answered, or the
+ * highest number if the server cannot report progress. */
 uint64_t proxy__trunk_answered(const struct trunk *t);
 void proxy__trunk_hold(struct trunk *t, bool held);
 

@@ -3,7 +3,8 @@ import os
 import random
 
 import h2
-from harness import expect, expect_in, until
+from cluster import upstream
+from harness import Member, expect, expect_in, until
 from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Watch, client, metric,
                      paused, revision, setup, three, watches_at)
 from raw import message, op_put
@@ -283,6 +284,27 @@ def random_watchers_get_the_exact_history_across_kills(folder):
         expect(watch.events(len(wanted)), {0: wanted}, f"{key} {end} from {start}")
 
 
+def progress_that_overtakes_events_loses_none(folder):
+    """Upstream 3.4.23 responds to a progress request before it sends past events."""
+    m = Member(folder, program=upstream("ETCD_34")).start()
+    proxy = Proxy(folder, [m]).start()
+    direct = client(m)
+    first, *_ = [revision(direct.put("k", str(i))) for i in range(3)]
+    direct.put("other")
+    watches = [Watch(proxy).create("k", start=first) for _ in range(2)]
+    watches[0].progress()
+    direct.put("k", "3")
+    for watch in watches:
+        seen = []
+        while "3" not in seen:
+            response = watch.next()
+            seen += [event.value for event in response.events]
+            if not response.events:
+                expect(min(response.revision, first + 2) < first + len(seen), True, repr(response))
+        expect(seen, list("0123"))
+    until(lambda: watches_at(m) == 1, "the watchers share one watch")
+
+
 def a_malformed_request_ends_only_its_stream(folder):
     _, proxy, direct, _ = setup(folder)
     good, bad = Watch(proxy).create("k"), Watch(proxy).create("k")
@@ -303,4 +325,5 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
         a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
-        an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches]
+        an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches,
+        progress_that_overtakes_events_loses_none]
