@@ -23,7 +23,8 @@ struct cache_entry {
     struct bytes response;
     struct bytes name; /* in the map */
     size_t bytes;
-    bool anonymous; /* a caller without a token has been allowed to read it */
+    uint64_t expires_ns; /* set by the caller; 0: never */
+    bool anonymous;      /* a caller without a token has been allowed to read it */
 };
 
 struct cache {

@@ -136,7 +136,9 @@ static void on_received(void *arg, struct bytes data)
     l->ready = true;
     l->endpoint->failures = 0;
     l->endpoint->replacing = false;
-    l->p->cache.written_revision = 0; /* the cluster may have been restored from a snapshot */
+    /* The cluster may have been restored from a snapshot, but the member may also lag. */
+    if (l->p->cache.written_revision > 0) l->p->doubt_ns = proxy__now();
+    l->p->cache.written_revision = 0;
     LOG(l->p->opts.log, LOG_INFO, "connected to an endpoint",
         LOGF_STR("endpoint", l->endpoint->address.place));
     proxy__forwards_wake(l->p);

@@ -79,6 +79,7 @@ struct call {
     void *state; /* the handler's */
     size_t bytes;
     uint64_t began_ns;
+    bool decided;   /* of a write: the proxy knows whether it was executed */
     bool permitted; /* the cluster has confirmed that the caller may read the requested keys */
     int64_t permitted_revision; /* of the member that has confirmed it */
     struct list check_link;     /* in a list of proxy_anonymous.c, while it waits for a check */
@@ -137,6 +138,7 @@ struct proxy {
     size_t fetch_count;      /* requests for /metrics in flight */
 
     struct cache cache;
+    uint64_t doubt_ns; /* not 0: reads since then may lack a write that went through this proxy */
     _Atomic uint64_t resets_slowed;
     uint64_t cache_hits;
     uint64_t cache_misses;

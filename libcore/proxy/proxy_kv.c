@@ -6,6 +6,8 @@
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
+enum { DOUBTED_LIFE_MS_MIN = 1000 }; /* so that frequent cancellations do not turn the cache off */
+
 static bool is_anonymous(const struct call *c)
 {
     return c->origin.token.len == 0;
@@ -116,12 +118,31 @@ bool proxy__may_serve(struct call *c, struct key_range range, struct bytes respo
 
 /* --- reads ------------------------------------------------------------------------------------ */
 
+/* A write with an unknown outcome can be executed at any later time, and the proxy is not told. An
+ * entry therefore lives only as long again as the doubt has lasted: if the write takes effect after
+ * five seconds, it is seen after ten, and the misses become ever rarer. */
+static uint64_t expiry_ns(const struct proxy *p, const struct range_request *q)
+{
+    if (p->doubt_ns == 0 || (int64_t)q->numbers[RANGE_REVISION] > 0) return 0;
+    const uint64_t now = proxy__now();
+    const uint64_t least_ns = DOUBTED_LIFE_MS_MIN * PROXY_MS_NS;
+    return now + (now - p->doubt_ns > least_ns ? now - p->doubt_ns : least_ns);
+}
+
+/* An old response is better than none while the cluster is away. */
+static bool has_expired(const struct proxy *p, const struct cache_entry *e)
+{
+    return e->expires_ns != 0 && e->expires_ns <= proxy__now() && proxy__connected(p);
+}
+
 static void store(const struct call *c, struct bytes request, struct bytes response)
 {
     struct range_request q;
     if (!proxy__range_parse(request, &q)) return;
     struct cache_entry *e = proxy__cache_put(&c->p->cache, &q, response);
-    if (e != NULL) e->anonymous = is_anonymous(c);
+    if (e == NULL) return;
+    e->anonymous = is_anonymous(c);
+    e->expires_ns = expiry_ns(c->p, &q);
 }
 
 void proxy__range_done(void *call, const struct outcome *o)
@@ -149,7 +170,8 @@ static bool read_cache(struct call *c, const struct range_request *q)
 {
     struct proxy *p = c->p;
     struct cache_entry *e = proxy__cache_get(&p->cache, q);
-    if (e == NULL || (p->opts.ordering && proxy__revision(e->response) < p->highest_revision)) {
+    if (e == NULL || has_expired(p, e) ||
+        (p->opts.ordering && proxy__revision(e->response) < p->highest_revision)) {
         p->cache_misses++;
         return false;
     }
@@ -233,6 +255,7 @@ void proxy__write_done(void *call, const struct outcome *o)
     }
     int64_t revision = proxy__revision(o->response);
     if (revision > cache->written_revision) cache->written_revision = revision;
+    c->decided = !o->uncertain;
     proxy__complete(c, o);
 }
 
@@ -253,7 +276,7 @@ static void on_write(struct call *c, struct bytes msg)
 /* Reads that ran beside the write may have stored the old value, however the write ended. */
 static void on_write_drop(struct call *c)
 {
-    if (c->request.len > 0) (void)invalidate(c, false);
+    if (c->request.len > 0 && invalidate(c, false) && !c->decided) c->p->doubt_ns = proxy__now();
     proxy__leasing_write_drop(c);
 }
 

@@ -1,6 +1,8 @@
 """The cache of serializable reads, and ordering."""
-from harness import expect
-from proxied import Proxy, cached, client, member, pairs, revision, setup
+import shutil
+
+from harness import expect, until
+from proxied import Proxy, cached, client, member, pairs, paused, revision, setup
 from raw import message, op_put, op_range, op_txn
 
 
@@ -81,6 +83,34 @@ def the_cache_serves_while_the_cluster_is_down(folder):
     expect(pairs(cached(through, "k", "m", (3, 1))), [("k", "v")], "a first page")
 
 
+def a_write_that_was_given_up_is_seen_when_it_takes_effect(folder):
+    """A direct put stands for its late commit."""
+    m, proxy, direct, through = setup(folder)
+    through.put("k", "old")
+    with paused(m):
+        keeps_the_value = (5, True)
+        expect(through.put("k", "", keeps_the_value, grpc_timeout="500m").code in (1, 4), True)
+    expect(pairs(cached(through, "k")), [("k", "old")])
+    direct.put("k", "new")
+    until(lambda: pairs(cached(through, "k")) == [("k", "new")], "the new value")
+    hits = proxy.metric("etcd_grpc_proxy_cache_hits_total")
+    until(lambda: cached(through, "k") and proxy.metric("etcd_grpc_proxy_cache_hits_total") > hits,
+          "the cache still serves")
+
+
+def a_member_that_lags_after_a_reconnection_does_not_hide_a_write(folder):
+    """A member that has lost the write, and gets it again, stands for one that lags."""
+    m, proxy, _, through = setup(folder)
+    through.put("k", "new")
+    m.kill()
+    shutil.rmtree(m.data)
+    m.start()
+    proxy.wait_for("connected to an endpoint", 2)
+    expect(pairs(cached(through, "k")), [])
+    client(m).put("k", "new")
+    until(lambda: pairs(cached(through, "k")) == [("k", "new")], "the new value")
+
+
 def ordering_never_returns_a_lower_revision(folder):
     """Two unrelated members stand for a current one and one that lags."""
     ahead, behind = member(folder, name="ahead"), member(folder, name="behind")
@@ -113,5 +143,7 @@ SHORT = [writes_through_the_proxy_invalidate_what_they_touch,
          requests_that_differ_have_their_own_entries, the_reads_of_a_transaction_are_cached,
          compaction_ends_cached_reads_of_old_revisions, the_cache_serves_while_the_cluster_is_down,
          a_first_page_is_not_served_from_a_compacted_revision,
+         a_write_that_was_given_up_is_seen_when_it_takes_effect,
+         a_member_that_lags_after_a_reconnection_does_not_hide_a_write,
          ordering_never_returns_a_lower_revision]
 LONG = [ordering_waits_for_the_cluster]
