@@ -87,8 +87,9 @@ struct peer_member {
     struct peer_transport *t;
     raft_id id;
     enum peer_role role;
-    struct buf urls;         /* comma-separated, zero-terminated; likewise */
-    atomic_size_t url_index; /* of the URL for posts and probes; advances after a failure */
+    struct buf urls; /* comma-separated, zero-terminated; likewise */
+    atomic_size_t
+        url_index; /* for posts and probes: a new stream's, then the next after a failure */
     _Atomic uint64_t active_since_ns;
     _Atomic uint64_t foreign_since_ns; /* see peer_foreign_since_ns() */
     struct peer_reader readers[PEER_STREAM_COUNT];
@@ -185,12 +186,14 @@ bool peer__is_removed(struct peer_transport *t, raft_id id);
 void peer__note_remote(struct peer_transport *t, raft_id id, struct bytes urls);
 /* Writes the member's URL at `index`, counted round robin. */
 void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_URL_BYTES_MAX]);
+/* Moves the posts on to the next URL, unless they have left `url` already. */
+void peer__url_failed(struct peer_member *m, const char *url);
 void peer__activate(struct peer_member *m);
 void peer__deactivate(struct peer_member *m, const char *action, const char *why);
 /* Calls on_refused if the peer refuses dials and has closed the streams that it had dialled. */
 void peer__check_gone(struct peer_member *m);
-/* Returns whether a post got 204; if not, handles the failure and writes its cause. */
-bool peer__post_succeeded(struct peer_member *m, const struct peer_response *resp,
+/* Returns whether a post to `url` got 204; if not, handles the failure and writes its cause. */
+bool peer__post_succeeded(struct peer_member *m, const char *url, const struct peer_response *resp,
                           struct errmsg *em);
 /* Describes a failed or refused request, and reports a removal if the status is `gone_status`. */
 void peer__refusal(struct peer_member *m, const struct peer_response *resp, int gone_status,

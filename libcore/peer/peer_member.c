@@ -42,6 +42,13 @@ void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_U
     (void)snprintf(out, PEER_URL_BYTES_MAX, "%.*s", (int)strcspn(url, ","), url);
 }
 
+void peer__url_failed(struct peer_member *m, const char *url)
+{
+    char current[PEER_URL_BYTES_MAX];
+    peer__member_url(m, m->url_index, current);
+    if (strcmp(url, current) == 0) m->url_index++;
+}
+
 bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap)
 {
     char url[PEER_URL_BYTES_MAX] = "";
@@ -135,14 +142,14 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
     t->opts.handler.on_removed(t->opts.handler.arg, m->id);
 }
 
-bool peer__post_succeeded(struct peer_member *m, const struct peer_response *resp,
+bool peer__post_succeeded(struct peer_member *m, const char *url, const struct peer_response *resp,
                           struct errmsg *em)
 {
     if (resp->rc == 0 && resp->status == 204) {
         peer__activate(m);
         return true;
     }
-    m->url_index++;
+    peer__url_failed(m, url);
     counter_add_own(&m->counts.sent_failures, 1);
     peer__refusal(m, resp, 403, em);
     /* A post from before the streams came back says nothing about the present, and no later event

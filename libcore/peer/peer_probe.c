@@ -72,7 +72,8 @@ static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_n
 
 static void on_response(void *arg, const struct peer_response *resp)
 {
-    struct peer_member *m = arg;
+    const struct peer_call *c = arg;
+    struct peer_member *m = c->owner;
     uint64_t now_ns = peer__mono_ns();
     uint64_t rtt_ns = now_ns - m->probe_began_ns;
     m->probe_began_ns = 0;
@@ -86,7 +87,7 @@ static void on_response(void *arg, const struct peer_response *resp)
         check_clock(m, resp->body, rtt_ns);
         return;
     }
-    m->url_index++;
+    peer__url_failed(m, c->request.url);
     if (!may_log(m, now_ns)) return;
     LOG(m->t->opts.log, LOG_WARN, "prober detected unhealthy status",
         LOGF_STR("round-tripper-name", PROBER), LOGF_HEX("remote-peer-id", m->id),
@@ -102,8 +103,10 @@ static void on_timer(void *arg)
     peer__member_url(m, m->url_index, url);
     const struct peer_request req = {
         .url = url, .method = "GET", .path = "/raft/probing", .timeout_ms = PROBE_INTERVAL_MS};
-    struct peer_call *c = peer__call_new(m->t->opts.alloc, &req, on_response, m);
+    struct peer_call *c = peer__call_new(m->t->opts.alloc, &req, on_response, NULL);
     if (c == NULL) return;
+    c->arg = c;
+    c->owner = m;
     m->probe_began_ns = peer__mono_ns();
     peer__pool_start(&m->t->requests, c);
 }

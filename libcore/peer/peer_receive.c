@@ -304,6 +304,7 @@ static void on_streaming(void *arg)
     r->reset_dials = 0;
     r->logged_status = 0;
     m->refuses = false;
+    m->url_index = r->url_index;
     backoff_reset(&r->pauses);
     note_foreign(m, false);
     atomic_store(&m->counts.foreign, 0);

@@ -142,7 +142,7 @@ static void on_posted(void *arg, const struct peer_response *resp)
     m->pipeline_count--;
     m->pipeline_bytes -= c->request.body.len;
     struct errmsg em;
-    if (peer__post_succeeded(m, resp, &em)) {
+    if (peer__post_succeeded(m, c->request.url, resp, &em)) {
         counter_add_own(&m->counts.sent_bytes, c->request.body.len);
     } else {
         report_unreachable(m);

@@ -15,6 +15,7 @@ struct peer_snapshot_out {
     struct buf frame; /* the MsgSnap */
     struct list link;
     struct peer_member *member; /* NULL until the transfer has begun */
+    char url[PEER_URL_BYTES_MAX];
     struct peer_link *conn;
     uint64_t began_ns;
     uint64_t sent_bytes;
@@ -98,7 +99,7 @@ static void on_response(void *arg, const struct peer_response *resp)
 {
     struct peer_snapshot_out *s = arg;
     struct errmsg em;
-    if (!peer__post_succeeded(s->member, resp, &em)) {
+    if (!peer__post_succeeded(s->member, s->url, resp, &em)) {
         conclude(s, resp->rc < 0 ? resp->rc : E_PROTO, em.text);
     } else if (s->state != STATE_AWAITING) {
         conclude(s, E_PROTO, "the receiver responded before the end of the database");
@@ -124,8 +125,7 @@ static int begin(struct peer_snapshot_out *s, struct errmsg *em)
     counter_add_own(&m->counts.snapshots_sending, 1);
     LOG(t->opts.log, LOG_INFO, "sending database snapshot", LOGF_UINT("snapshot-index", s->index),
         LOGF_HEX("remote-peer-id", s->to));
-    char url[PEER_URL_BYTES_MAX];
-    peer__member_url(m, m->url_index, url);
+    peer__member_url(m, m->url_index, s->url);
     struct http1_field fields[PEER_FIELDS_MAX];
     const struct http1_request_head head = {
         .method = "POST",
@@ -133,7 +133,7 @@ static int begin(struct peer_snapshot_out *s, struct errmsg *em)
         .fields = fields,
         .field_count = peer__fields(t, "Content-Type", "application/octet-stream", fields),
         .body_bytes = HTTP1_CHUNKED};
-    int rc = peer__link_open(&t->dialer, url, &EVENTS, s, &s->conn, em);
+    int rc = peer__link_open(&t->dialer, s->url, &EVENTS, s, &s->conn, em);
     if (rc == 0) rc = peer__link_request(s->conn, head);
     if (rc == 0) send_chunk(s, buf_bytes(&s->frame));
     return rc;

@@ -134,7 +134,6 @@ struct report_item {
 static void on_report_sent(struct server *s, struct call_item *call)
 {
     struct report_item *item = (struct report_item *)(void *)call;
-    if (item->outcome == NODE_REPORT_LOST) s->raft.report_turn++;
     node_raft_report_sent(s->raft.node, item->report.to, item->outcome);
     alloc_free(s->alloc, item, sizeof *item);
 }
@@ -147,13 +146,13 @@ static void on_response(void *arg, const struct peer_response *resp)
     server__raft_call(item->s, &item->call, on_report_sent);
 }
 
-static int post_report(struct server *s, struct bytes peer_url, struct report_item *item)
+static int post_report(struct server *s, struct report_item *item)
 {
     char url[PEERS_URL_BYTES_MAX];
     char cluster[MEMBER_ID_TEXT_BYTES];
     uint8_t body[NODE_REPORT_BYTES_MAX];
     const struct http1_field field = server__cluster_field(s, cluster);
-    server__url_text(peer_url, url);
+    if (!peer_url_of(s->peers.transport, item->report.to, url, sizeof url)) return E_NOTFOUND;
     const struct peer_request req = {.url = url,
                                      .method = "POST",
                                      .path = PEERS_CONDITION_PATH,
@@ -168,13 +167,7 @@ static void send_report(struct server *s, const struct node_report *report)
 {
     struct report_item *item = server__need(s, sizeof *item);
     *item = (struct report_item){.s = s, .report = *report, .outcome = NODE_REPORT_LOST};
-    struct membership *members = s->face.member.members(s);
-    const struct member *to = membership_find(members, report->to);
-    int rc = E_NOTFOUND;
-    if (to != NULL && to->peer_url_count > 0)
-        rc = post_report(s, to->peer_urls[s->raft.report_turn % to->peer_url_count], item);
-    membership_unref(members);
-    if (rc < 0) on_report_sent(s, &item->call);
+    if (post_report(s, item) < 0) on_report_sent(s, &item->call);
 }
 
 static void on_report(struct server *s, struct call_item *call)

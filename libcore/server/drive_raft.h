@@ -27,7 +27,6 @@ struct raft_driver {
     struct lone_input tick, hand_over, stop;
     uint32_t isolation_told;
     struct node_condition condition_told; /* to the I/O threads */
-    unsigned report_turn;                 /* chooses a peer URL; advances when a report is lost */
 };
 
 void server__raft_init(struct server *s);

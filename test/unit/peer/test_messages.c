@@ -122,6 +122,25 @@ static void a_dead_url_is_skipped_and_is_not_a_death(void **state)
     member_knows(&p->b, &p->a);
     EVENTUALLY(p->b.streams_written == 2);
     assert_int_equal(p->a.refused, 0);
+    char url[sizeof p->b.url];
+    send_one(&p->b, 1, RAFT_MSG_HEARTBEAT, 1, NULL);
+    EVENTUALLY(p->a.messages == 1);
+    assert_true(peer_url_of(p->a.t, 2, url, sizeof url));
+    assert_string_equal(url, p->b.url);
+}
+
+static void posts_that_fail_together_skip_one_url(void **state)
+{
+    struct pair *p = *state;
+    const char *urls[] = {"unix:///dev/null/none", p->b.url};
+    char url[sizeof p->b.url];
+    assert_int_equal(peer_set_remote(p->a.t, 2, urls, 2), 0);
+    struct raft_message two[2] = {{.type = RAFT_MSG_HEARTBEAT, .from = 1, .to = 2},
+                                  {.type = RAFT_MSG_HEARTBEAT, .from = 1, .to = 2}};
+    peer_send(p->a.t, two, 2);
+    EVENTUALLY(member_has_metric(&p->a, "etcd_network_peer_sent_failures_total{To=\"2\"} 2"));
+    assert_true(peer_url_of(p->a.t, 2, url, sizeof url));
+    assert_string_equal(url, p->b.url);
 }
 
 static void a_removed_member_gets_its_last_messages_and_learns_of_its_removal(void **state)
@@ -284,6 +303,7 @@ int main(void)
         PAIR_CASE(local_message_types_are_dropped),
         PAIR_CASE(a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal),
         PAIR_CASE(a_dead_url_is_skipped_and_is_not_a_death),
+        PAIR_CASE(posts_that_fail_together_skip_one_url),
         PAIR_CASE(a_removed_member_gets_its_last_messages_and_learns_of_its_removal),
         PAIR_CASE(a_removed_member_learns_it_from_the_pipeline_too),
         PAIR_CASE(a_receiver_that_keeps_its_batches_bounds_both_sides),

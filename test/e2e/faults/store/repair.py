@@ -259,6 +259,25 @@ def an_entry_that_needs_the_row_waits_for_the_repair(folder):
     expect_repaired(cluster, victim, pairs)
 
 
+def a_repair_uses_the_second_peer_url(folder):
+    """The members restart without the network of their first URLs."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, *SHORT_LOG)
+    urls = {m: [m.peer_url, f"http://127.0.0.2:{m.peer_port}"] for m in cluster.members}
+    for m, own in urls.items():
+        m.initial_cluster = ",".join(f"{peer}={url}" for peer in urls for url in urls[peer])
+        m.flags += (f"--initial-advertise-peer-urls={','.join(own)}",)
+    pairs = fill(cluster.start().leader())
+    victim = cluster[0]
+    commit(victim)
+    for m, own in urls.items():
+        m.stop()
+        m.flags += (f"--listen-peer-urls={own[1]}",)
+    cluster.start()
+    flip(db(victim), ROW)
+    victim.ctl("--command-timeout=1s", "get", "/noise/1", "-w", "json", check=False)
+    expect_repaired(cluster, victim, pairs)
+
+
 def a_write_whose_response_meets_the_row_is_not_repeated(folder):
     cluster, _ = filled(folder)
     victim = cluster[0]
@@ -383,6 +402,7 @@ def register(tap):
         a_leader_repairs_itself_and_no_read_fails,
         a_start_without_the_members_table_waits_for_a_donor,
         an_entry_that_needs_the_row_waits_for_the_repair,
+        a_repair_uses_the_second_peer_url,
         without_a_donor_each_serves_its_intact_keys,
         without_its_users_it_shows_only_its_condition,
         a_damaged_cluster_goes_on_and_a_compaction_heals_it,
