@@ -42,10 +42,12 @@ void node__repair_end(struct node_raft *n)
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
-/* Only a member that reports has the feature. */
+/* Only a member that reports has the feature. One whose disk hangs would leave the request open. */
 static bool can_donate(const struct node_raft *n, const struct node__reporter *r)
 {
-    return r->heard.from != 0 && node__standing_of(n, r->id).sound;
+    const uint32_t hung = 1U << NODE_WAL_HUNG | 1U << NODE_STORE_HUNG;
+    return r->heard.from != 0 && node__standing_of(n, r->id).sound &&
+           (r->heard.reasons & hung) == 0;
 }
 
 /* Every other request goes to the leader, since only its store is of use to a log that lags. */

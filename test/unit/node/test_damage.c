@@ -25,6 +25,22 @@ static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
     cluster_end();
 }
 
+static void a_member_is_no_donor_while_its_disk_hangs(void **state)
+{
+    struct peer *first = begin();
+    struct peer *odd = other(first, 0);
+    struct peer *donor = other(first, 1);
+    sight(first)->mute = sight(donor)->store_hangs = true;
+    pass(10 * E);
+    node_apply_damaged(odd->w.apply);
+    pass(2 * E);
+    assert_int_equal(donor->snapshots_sent, 0);
+    sight(donor)->store_hangs = false;
+    pass(E);
+    assert_int_equal(odd->installs, 1);
+    cluster_end();
+}
+
 static void a_repair_goes_on_after_a_late_note_of_the_same_damage(void **state)
 {
     struct peer *first = begin();
@@ -152,6 +168,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_damaged_majority_goes_on_until_there_is_a_donor),
+        cmocka_unit_test(a_member_is_no_donor_while_its_disk_hangs),
         cmocka_unit_test(a_repair_goes_on_after_a_late_note_of_the_same_damage),
         cmocka_unit_test(damage_that_is_found_during_an_entry_does_not_stop_it_for_good),
         cmocka_unit_test(a_diverged_leader_hands_over_and_refuses_at_once),
