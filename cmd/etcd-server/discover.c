@@ -99,7 +99,8 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
         .request_timeout_ns = at_least_zero(c->discovery_request_timeout),
         .token = c->discovery_token,
         .log = log};
-    if (strcmp(c->initial_cluster_state, "existing") == 0) {
+    /* --auto-rejoin needs the list only to know whom to ask. */
+    if (strcmp(c->initial_cluster_state, "existing") == 0 && !c->auto_rejoin) {
         errmsg_set(em, "discovery URL should not be set when joining existing initial cluster; use "
                        "the --initial-cluster that `etcd-ctl member add` printed");
         return E_CONFIG;

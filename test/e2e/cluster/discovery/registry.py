@@ -1,8 +1,9 @@
 """--discovery-token and --discovery-endpoints."""
 import json
+import shutil
 import signal
 
-from cluster import READY, upstream
+from cluster import QUICK_ELECTIONS, READY, upstream
 from harness import Member, expect, expect_in
 from members import Seeker, expect_one_cluster
 from pki import Authority, write
@@ -72,6 +73,19 @@ def restart(folder):
     member.stop()
     at.stop()
     expect(member.start().ctl("get", "a"), "a\n1\n")
+
+
+def rejoin(folder):
+    """With the state that the manual advises once the cluster has formed."""
+    at = service(folder, 3)
+    members = [seeker(folder, f"m{i}", at, "--auto-rejoin", *QUICK_ELECTIONS) for i in range(3)]
+    expect_one_cluster([m.spawn() for m in members])
+    wiped = members[-1]
+    wiped.kill()
+    shutil.rmtree(wiped.data)
+    wiped.flags += ("--initial-cluster-state=existing",)
+    wiped.spawn().await_log("auto-rejoin: joining the cluster")
+    expect_one_cluster(members)
 
 
 def interruptions(folder):
@@ -164,6 +178,7 @@ def add(tap):
     tap.case("a missing or bad size key is refused", bad_size)
     tap.case("bad discovery flags are refused", bad_flags)
     tap.case("a restart does not need the discovery cluster", restart)
+    tap.case("a wiped member finds its cluster again with --auto-rejoin", rejoin)
     tap.case("discovery survives restarts of the member and of the service", interruptions)
     tap.case("discovery logs in", with_auth)
     tap.case("discovery uses TLS", with_tls)
