@@ -75,6 +75,15 @@ void pace_stepped(struct pace_budget *b, enum pace_io io, uint64_t took_ns)
     atomic_store(&b->stepped, true);
 }
 
+void pace_let_finish(const struct pace_budget *b, const _Atomic int64_t *wal_call,
+                     void (*pause)(uint64_t ns))
+{
+    enum { LOOKS = 16 };
+    const int64_t call = atomic_load(wal_call);
+    for (int i = 0; i < LOOKS && call != 0 && atomic_load(wal_call) == call; i++)
+        pause(step_ns(atomic_load(&b->usual_ns)) / LOOKS);
+}
+
 /* --- pauses ----------------------------------------------------------------------------------- */
 
 /* Somebody waits for a copy, so one slow step must not stop it for long. */

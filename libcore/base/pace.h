@@ -44,6 +44,12 @@ unsigned pace_units(const struct pace_budget *b, enum pace_io io);
 /* Notes that such a step took `took_ns`, and adapts the size of the next ones. */
 void pace_stepped(struct pace_budget *b, enum pace_io io, uint64_t took_ns);
 
+/* After a step, waits until the WAL has finished the call that it is in, but no longer than a step
+ * may take. A sync can be several requests in a row, and each would queue behind another step.
+ * `*wal_call` differs for each call, and is 0 between them. */
+void pace_let_finish(const struct pace_budget *b, const _Atomic int64_t *wal_call,
+                     void (*pause)(uint64_t ns));
+
 /* How the code that reads and writes for a job learns the size of its steps, and reports them. */
 struct pace_steps {
     /* Returns the units of the next step, or 0 if the job need not make steps now. */

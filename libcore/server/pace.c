@@ -43,12 +43,13 @@ static void step_end(void *arg, enum pace_io io)
 {
     struct server_job *job = arg;
     struct server *s = job->s;
-    const uint64_t took_ns = now_ns(s) - job->step_ns;
     if (job->calls != NULL) server__disk_enter(s, job->calls);
     if (!job->yields) return;
-    pace_stepped(&s->pace, io, took_ns);
-    job->yielded_ns += took_ns;
-    counter_add(&s->counts.yielded_ns, took_ns);
+    pace_stepped(&s->pace, io, now_ns(s) - job->step_ns);
+    pace_let_finish(&s->pace, &s->wal.calls.began_ns, thread_pause);
+    const uint64_t yielded_ns = now_ns(s) - job->step_ns;
+    job->yielded_ns += yielded_ns;
+    counter_add(&s->counts.yielded_ns, yielded_ns);
 }
 
 void server__job_begin(struct server *s, struct server_job *job, struct disk_calls *calls)

@@ -105,6 +105,41 @@ static void the_usual_time_follows_the_disk(void **state)
     assert_false(pace_is_slow(&b));
 }
 
+/* The WAL's call ends when `ends_ns` have passed, and `next_call` follows at once. */
+static _Atomic int64_t wal_call;
+static int64_t next_call;
+static uint64_t paused_ns, ends_ns;
+
+static void pause_beside_the_wal(uint64_t ns)
+{
+    paused_ns += ns;
+    if (paused_ns >= ends_ns) atomic_store(&wal_call, next_call);
+}
+
+static uint64_t waits_ns(int64_t call, uint64_t left_ns, int64_t next)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 8 * MS);
+    atomic_store(&wal_call, call);
+    next_call = next;
+    ends_ns = left_ns;
+    paused_ns = 0;
+    pace_let_finish(&b, &wal_call, pause_beside_the_wal);
+    return paused_ns;
+}
+
+static void a_job_lets_one_call_of_the_wal_finish(void **state)
+{
+    assert_int_equal(waits_ns(0, 0, 0), 0);
+    assert_int_equal(waits_ns(1, 5 * MS, 0), 5 * MS);
+    assert_int_equal(waits_ns(1, 5 * MS, 2), 5 * MS);
+}
+
+static void a_job_goes_on_beside_a_hung_wal(void **state)
+{
+    assert_int_equal(waits_ns(1, UINT64_MAX, 0), 16 * MS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -116,6 +151,8 @@ int main(void)
         cmocka_unit_test(steps_stay_within_their_bounds),
         cmocka_unit_test(reads_from_the_cache_teach_nothing),
         cmocka_unit_test(the_usual_time_follows_the_disk),
+        cmocka_unit_test(a_job_lets_one_call_of_the_wal_finish),
+        cmocka_unit_test(a_job_goes_on_beside_a_hung_wal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
