@@ -73,8 +73,6 @@ int apply__authenticate(struct apply *a, const void *msg)
     struct auth_live *live = a->config.auth_live;
     int rc = 0;
     if (live != NULL) {
-        /* A member can serve before it is ready, and a login that a client waits for is new. */
-        if (a->result != NULL) auth_live_ignore_logins(live, 0);
         rc = auth_live_add_token(live, index, pb_string(r->simple_token), u->name, a->now_ns);
     }
     return rc < 0 ? rc : succeed(a);

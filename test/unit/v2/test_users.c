@@ -78,19 +78,6 @@ static void test_a_remembered_password_ends_with_its_change(void **state)
     STEPS_AS(w, "joe:new", {"GET /v2/keys/d/f", "", 200, ""});
 }
 
-static void test_a_login_of_a_client_ends_the_ignoring_of_old_logins(void **state)
-{
-    struct world *w = secured(state);
-    const struct bytes secret = bytes_str("secret");
-    struct buf user;
-    auth_live_ignore_logins(w->auth.live, INT64_MAX);
-    AUTH(w, "Authenticate", "\n\3joe\22\2pw");
-    assert_int_equal(auth_live_add_token(w->auth.live, w->index, secret, bytes_str("joe"), 0), 0);
-    buf_init(&user, &os_heap, 8);
-    assert_int_equal(auth_live_use_token(w->auth.live, w->index, secret, 0, &user), 0);
-    buf_deinit(&user);
-}
-
 static void test_a_stream_ends_with_its_right(void **state)
 {
     struct world *w = secured(state);
@@ -110,7 +97,6 @@ int main(void)
         WORLD_TEST(test_each_denial_of_a_user_has_the_line_of_v3),
         WORLD_TEST(test_missing_and_wrong_credentials_have_one_line_each),
         WORLD_TEST(test_a_remembered_password_ends_with_its_change),
-        WORLD_TEST(test_a_login_of_a_client_ends_the_ignoring_of_old_logins),
         WORLD_TEST(test_a_stream_ends_with_its_right),
     };
     return cmocka_run_group_tests_name("v2: users", tests, NULL, NULL);

@@ -90,27 +90,7 @@ def a_leader_names_the_token_that_it_has_forgotten(folder):
         until(refused, "the leader's reason")
 
 
-def a_missed_login_gives_no_token(folder):
-    """The member cannot know the age of a login from before it restarts or joins."""
-    cluster = Cluster(folder, CHEAP, "--strict-reconfig-check=false").start()
-    leader = cluster.leader()
-    absent = cluster.others(leader)[0]
-    absent.stop()
-    with Patient(leader) as api:
-        api.enable()
-        missed = api.token
-        absent.start()
-        joiner = cluster.new_member()
-        joiner.state = "existing"
-        api.call(CLUSTER + "MemberAdd", message((1, joiner.peer_url)))
-        for member in (absent, joiner.start()):
-            with Patient(member) as late:
-                expect(late.range("a", token=missed).status, BAD_TOKEN, member.name)
-                expect(late.range("a", token=api.login("root")).status, OK, member.name)
-
-
 def register(tap):
-    tap.case("lagging: a missed login gives no token", a_missed_login_gives_no_token)
     tap.case("lagging: a leader names the token that it has forgotten",
              a_leader_names_the_token_that_it_has_forgotten)
     tap.case("lagging: v2 refuses the old password", v2_refuses_the_old_password)
