@@ -133,18 +133,11 @@ static int check_checkpoint(const struct mirror *m, int64_t current)
 
 /* --- the phases ------------------------------------------------------------------------------- */
 
-static int make_equal(struct mirror *m)
-{
-    int rc = mirror_check_deletions(m);
-    return rc < 0 ? rc : mirror_copy(m, true);
-}
-
 /* Brings the destination to a revision from which it can follow. */
 static int begin(struct mirror *m, int64_t current)
 {
     const struct mirror_values *v = m->v;
-    if (v->delete_extra) return make_equal(m);
-    if (m->saved > 0) return m->copying ? mirror_copy(m, true) : 0;
+    if (m->saved > 0 && !v->delete_extra) return m->copying ? mirror_copy(m, true) : 0;
     m->revision = only_follows(v) ? v->revision - 1 : current;
     return only_follows(v) ? mirror_save(m) : mirror_copy(m, compares(v));
 }
@@ -162,7 +155,8 @@ static int follow_for_ever(struct mirror *m)
     int rc = mirror_follow(m, INT64_MAX);
     while ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
         ctl_forget_error(m->ctl, m->em);
-        rc = make_equal(m);
+        m->revision = 0;
+        rc = mirror_copy(m, true);
         if (rc < 0) break;
         rc = mirror_follow(m, INT64_MAX);
     }

@@ -1,6 +1,5 @@
 /* The parts of make-mirror: writing to the destination (mirror_write.c), following the source
- * (mirror_follow.c), noticing that it has lost its data (mirror_loss.c) and the checkpoint file
- * (mirror_checkpoint.c). One thread.
+ * (mirror_follow.c) and the checkpoint file (mirror_checkpoint.c). One thread.
  *
  * Unless noted, functions return 0 or an error with its text in `m->em`. */
 #ifndef ETCD_CTL_MIRROR_H
@@ -51,18 +50,11 @@ int mirror_copy(struct mirror *m, bool compare);
 /* Checks that the destination has the source's keys of `m->revision`. */
 int mirror_verify(struct mirror *m);
 
-/* --- mirror_loss.c --- */
+/* --- mirror_follow.c --- */
 
 /* Fails with E_INVAL if the source, which is at revision `current`, has never been written to,
  * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);
-
-/* Prepares a copy with --delete-extra, and sets `m->revision` to the source's latest. Fails with
- * E_INVAL if that source is known not to have deleted most of the destination's keys, yet lacks
- * them. */
-int mirror_check_deletions(struct mirror *m);
-
-/* --- mirror_follow.c --- */
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
  * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`; others. */

@@ -58,6 +58,16 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     return rc;
 }
 
+int mirror_check_loss(struct mirror *m, int64_t current)
+{
+    if (current > 1 || m->revision <= 1) return 0;
+    errmsg_set(m->em,
+               "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
+               "had lost its data; the destination is left as it is; restore the source first",
+               m->revision);
+    return E_INVAL;
+}
+
 /* A member that is behind the mirror either lags or was restored; a linearizable read tells. */
 static int check_source_revision(struct mirror *m, int64_t of_member)
 {

@@ -195,43 +195,6 @@ def a_source_that_lost_its_data_is_not_copied(folder):
     expect(values(p.dest), {"a": "v", "b": "v"})
 
 
-def a_lost_source_is_not_copied_after_clients_have_written_to_it(folder, program=None):
-    """Without a checkpoint its history shows the loss, and with one its revision does too."""
-    p = Pair(folder, program=program)
-    kept = {"q/a": "1", "q/b": "2", "q/c": "3"}
-    flags = ("--prefix=p/", "--dest-prefix=q/", "--delete-extra")
-    for key, value in [*kept.items()] * 2:
-        put(p.source, "p" + key[1:], value)
-    p.once(*flags, p.checkpoint)
-    saved = p.saved()
-    p.source.kill()
-    shutil.rmtree(p.source.data)
-    p.source.start()
-    refused(1, "lacks 3 of the destination's 3 keys", *p.command("--once", *flags))
-    put(p.source, "p/a", "again")
-    put(p.source, "p/lock")
-    p.source.ctl("del", "p/lock")
-    last = put(p.source, "outside")
-    refused(1, "lacks 2 of the destination's 3 keys", *p.command(*flags))
-    p.source.ctl("compaction", str(last))
-    refused(1, "lacks 2 of the destination's 3 keys", *p.command("--once", *flags, p.checkpoint))
-    expect((values(p.dest), p.saved()), (kept, saved))
-    p.dest.ctl("del", "--prefix", "q/")
-    expect(p.once(*flags, p.checkpoint), 1)
-
-
-def a_source_may_delete_all_its_keys(folder, program=None):
-    p = Pair(folder, program=program)
-    for compacts in (False, True):
-        fill(p.source, {b"p/a": "1", b"p/b": "2", b"p/c": "3"})
-        expect(p.once("--prefix=p/", "--no-dest-prefix", "--delete-extra"), 3)
-        p.source.ctl("del", "--prefix", "p/")
-        if compacts:
-            p.source.ctl("compaction", str(put(p.source, "outside")))
-        expect(p.once("--prefix=p/", "--no-dest-prefix", "--delete-extra"), 3)
-        expect(values(p.dest), {})
-
-
 def a_revision_may_have_a_key_twice(folder, program):
     p = Pair(folder, program=program)
     fill(p.source, {b"a": "1", b"b": "2"})
@@ -310,14 +273,12 @@ def add(tap):
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
                  a_revision_is_split_only_if_it_is_too_large,
-                 a_source_that_lost_its_data_is_not_copied, a_source_may_delete_all_its_keys,
-                 a_lost_source_is_not_copied_after_clients_have_written_to_it,
+                 a_source_that_lost_its_data_is_not_copied,
                  once_waits_for_the_events_of_its_backlog):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
-                 a_revision_may_have_a_key_twice, a_source_may_delete_all_its_keys,
-                 a_lost_source_is_not_copied_after_clients_have_written_to_it):
+                 a_revision_may_have_a_key_twice):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
     for case in (once_waits_for_the_events_of_its_backlog, a_checkpoint_resumes,
-                 a_checkpoint_does_not_pass_a_failed_write, a_source_may_delete_all_its_keys):
+                 a_checkpoint_does_not_pass_a_failed_write):
         tap.long_case(f"mirror: upstream 3.4: {case.__name__.replace('_', ' ')}", case, "ETCD_34")
