@@ -136,8 +136,7 @@ class Network:
         named = PEER_URLS.search(request)
         if named:
             return next((m for m in self.members if m.advertised_port == int(named[1])), None)
-        if request.startswith(b"GET /raft/probing"):
-            return target  # never blocked: probes only feed a metric
+        # A probe is no exception, since its connection goes on to carry other requests.
         name = await asyncio.to_thread(socket_name, port, target.advertised_port)
         return next((m for m in self.members if m.child and holds(m.child.pid, name)), None)
 
