@@ -75,14 +75,21 @@ static bool write_all(struct raw *r, struct bytes data)
     return true;
 }
 
+static void send_pending(struct raw *r)
+{
+    static uint8_t room[IO_BYTES];
+    size_t n = 0;
+    while ((n = grpc_client_conn_pull(r->conn, room, GRPC_PULL_BYTES, now_ns())) > 0) {
+        if (!write_all(r, bytes_of(room, n))) break; /* the next read tells why */
+    }
+}
+
 /* One round: send what there is, wait for bytes, take them in. */
 static void turn(struct raw *r)
 {
     static uint8_t room[IO_BYTES];
     size_t n = 0;
-    while ((n = grpc_client_conn_pull(r->conn, room, GRPC_PULL_BYTES, now_ns())) > 0) {
-        if (!write_all(r, bytes_of(room, n))) break; /* the read below tells why */
-    }
+    send_pending(r);
     struct pollfd p = {.fd = r->fd, .events = POLLIN};
     if (r->ended || poll(&p, 1, CALL_LIMIT_MS) <= 0) return;
     int rc = sock_read(r->fd, room, sizeof room, &n);
@@ -188,6 +195,7 @@ int main(int argc, char **argv)
     o.recv_bytes_max = o.send_bytes_max = INT32_MAX;
     o.call_queue_bytes = INT32_MAX;
     r.conn = grpc_client_conn_new(&o, now_ns());
+    send_pending(&r); /* a server closes a connection that has sent no preface after 10 s */
     char *line = NULL;
     size_t cap = 0;
     for (ssize_t n = getline(&line, &cap, stdin); n > 0; n = getline(&line, &cap, stdin)) {
