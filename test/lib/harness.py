@@ -30,6 +30,8 @@ LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
 # runs in place of $BIN/etcd-server; see sanitizers.py
 SANITIZED_SERVER = os.environ.get("SANITIZED_SERVER")
 DEADLINE_S = 60
+# For an etcd-ctl that is to fail for another reason than a timeout; a login has 2 s by default.
+PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
 TOLD_BYTES = 8000  # of a value that a failure shows
 
 
@@ -295,8 +297,7 @@ class Member:
 
     def ctl(self, *arguments, check=True, input=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
-        patience = [f"--command-timeout={DEADLINE_S}s",
-                    f"--dial-timeout={DEADLINE_S}s"] if check else []
+        patience = PATIENCE if check else ()
         done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint,
                                *patience, *arguments],
                               capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)

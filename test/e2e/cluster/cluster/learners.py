@@ -94,7 +94,8 @@ def a_stopped_learner_is_not_promoted(folder):
     voter, learner = cluster[0], cluster.add(learner=True).start()
     for _ in range(20):
         voter.ctl("put", "k", "v")
-    until(lambda: learner.status()["raftIndex"] == voter.status()["raftIndex"], "an equal log")
+    last = until(voter.status, f"the status of {voter}")["raftIndex"]
+    until(lambda: (learner.status() or {}).get("raftIndex", 0) >= last, "an equal log")
     learner.kill()
     until(lambda: voter.metric("etcd_network_active_peers") == 0, "the loss is noticed")
     refused = voter.ctl("member", "promote", learner.hex_id, "--command-timeout=60s", check=False)

@@ -55,10 +55,11 @@ def arenas(m):
 
 
 def threads_share_a_few_arenas(folder):
-    m = start(folder)
+    m = start(folder, "--io-threads=16")  # a CPU quota would leave fewer threads
     assert arenas(m) < 8, f"{arenas(m)} arenas"
     m.stop()
-    m = Member(folder, "--unsafe-no-fsync", env={"MALLOC_ARENA_MAX": "16"}).start()
+    m.env["MALLOC_ARENA_MAX"] = "16"
+    m.start()
     until(lambda: arenas(m) >= 16, "as many arenas as the operator allows")
 
 

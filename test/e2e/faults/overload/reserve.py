@@ -3,7 +3,7 @@ import itertools
 
 from auth_api import NO_USER
 from cluster import Cluster
-from harness import Member, expect, expect_in, until
+from harness import PATIENCE, Member, expect, expect_in, until
 from kit import KIB, MIB, NO_SPACE, QUICK, STAGE, await_stage, flood, noise
 from raw import KV, Raw, message, op_put, op_txn
 
@@ -35,6 +35,10 @@ def numbered(prefix):
     return (f"{prefix}{n}" for n in itertools.count())
 
 
+def diagnosis(member):
+    return member.ctl(*PATIENCE, "doctor", check=False).stdout
+
+
 def each_stage_refuses_more_and_it_ends_by_itself(folder):
     m = sole_member(folder, "--auto-defrag=false")
     with Raw(m.endpoint) as raw:
@@ -44,14 +48,14 @@ def each_stage_refuses_more_and_it_ends_by_itself(folder):
         expect(raw.put("object", noise(LARGE)).status, REFUSED)
         expect(raw.put("object", "", IGNORE_VALUE).status, REFUSED)
         expect(raw.txn(ALWAYS, [op_put("object", noise(2 * LARGE))]).status, REFUSED)
-        expect_in("large writes are refused", m.ctl("doctor", check=False).stdout)
+        expect_in("large writes are refused", diagnosis(m))
 
         fill(m, raw, 2, SMALL, numbered("junk/small"))
         expect(raw.txn(failure=[op_txn(success=[op_put("new", "1")])]).status, REFUSED)
         marks = [raw.txn(ALWAYS, [op_put("object", noise(LARGE + 80))]).status for _ in range(5)]
         expect(marks, 4 * [OK] + [REFUSED], "a large object is marked, but not again and again")
         expect(raw.put("object", noise(LARGE + 79)).status, OK, "it loses a finalizer")
-        expect_in("large writes and new keys are refused", m.ctl("doctor", check=False).stdout)
+        expect_in("large writes and new keys are refused", diagnosis(m))
 
         fill(m, raw, 3, SMALL, itertools.repeat("junk/small0"))
         expect(raw.txn(ALWAYS, [op_put("compact_rev_key", "7")]).status, OK)
@@ -77,7 +81,8 @@ def a_refusal_does_not_show_which_keys_exist(folder):
                     "role grant-permission r write own", "auth enable"):
         m.ctl(*command.split())
     for key, error in (("junk0", "denied"), ("absent", "denied"), ("own", NO_SPACE)):
-        done = m.ctl("--user=u:u", "put", f"--lease={lease}", key, input="v" * LARGE, check=False)
+        done = m.ctl(*PATIENCE, "--user=u:u", "put", f"--lease={lease}", key, input="v" * LARGE,
+                     check=False)
         expect_in(error, done.stderr, key)
     with Raw(m.endpoint) as raw:
         for key, size in itertools.product(("junk0", "absent"), (LARGE, 200 * KIB)):

@@ -3,8 +3,9 @@ import json
 import signal
 import socket
 import subprocess
+import threading
 
-from harness import DEADLINE_S, Member, expect, expect_in, until
+from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
 from relay import Relay
 
 CREATED_BEFORE = b"\x08\x02\x10\x01\x1a"  # the start of the comparison of del --expect
@@ -119,18 +120,26 @@ def sync_refuses_an_export_that_ended_early(folder):
 
 
 def an_interrupted_datascale_has_no_result(folder):
+    """The first puts are held until the signal is sent, so that the load cannot end before it."""
     m = Member(folder).start()
+    began, interrupted = threading.Event(), threading.Event()
 
-    def count():
-        return int(m.ctl("get", "/", "--prefix", "--count-only"))
-    with subprocess.Popen(["env", "--default-signal=INT", "etcd-ctl", f"--endpoints={m.endpoint}",
-                           f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s",
-                           "check", "datascale", "--load=m"], stdout=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True) as child:
-        until(count, "the first key")
+    def on_request(data):
+        if bytes(512) in data:  # the value of a put
+            began.set()
+            interrupted.wait(DEADLINE_S)
+        return data
+    relay = Relay(m, on_request)
+    with subprocess.Popen(["env", "--default-signal=INT", "etcd-ctl", *PATIENCE,
+                           f"--endpoints={relay.endpoint}", "check", "datascale"],
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as child:
+        expect(began.wait(DEADLINE_S), True, "the first put")
         child.send_signal(signal.SIGINT)
+        interrupted.set()
         out, err = child.communicate(timeout=DEADLINE_S)
-    expect((child.returncode, "PASS" in out, count()), (1, False, 0), err)
+    left = json.loads(m.ctl("get", "/", "--prefix", "-w", "json"))
+    expect((child.returncode, "PASS" in out, left.get("kvs")), (1, False, None), err)
+    expect(left["header"]["revision"] > 1, True, "keys were written")
 
 
 def wait_sees_what_happens_before_its_watch(folder):
