@@ -193,11 +193,9 @@ static void a_read_names_file_table_revision_and_key(void **state)
     sample_free(x);
 }
 
-/* The commit copies the row's page, and then the old copy is damaged. */
-static void a_row_is_read_in_a_new_transaction_before_it_counts_as_damage(void **state)
+/* Gives a read that began before a commit copied the row's page. Only the old copy is damaged. */
+static struct backend_read *read_with_a_damaged_old_copy(struct sample *x)
 {
-    struct sample *x = sample_new();
-    uint8_t key[17];
     struct bytes value;
     struct backend_read *old = read_begin(&x->s);
     struct backend_tx *tx = tx_begin(&x->s);
@@ -206,6 +204,15 @@ static void a_row_is_read_in_a_new_transaction_before_it_counts_as_damage(void *
     assert_int_equal(x->s.face.get(old, TABLE_META, bytes_str("row"), &value), 0);
     const uint8_t *map = backend__map_around(x->s.lmdb->env, value.data).data;
     file_patch(x->s.path, (size_t)(value.data - map), bytes_str("!"));
+    return old;
+}
+
+static void a_row_is_read_in_a_new_transaction_before_it_counts_as_damage(void **state)
+{
+    struct sample *x = sample_new();
+    uint8_t key[17];
+    struct bytes value;
+    struct backend_read *old = read_with_a_damaged_old_copy(x);
     assert_int_equal(x->s.face.get(old, TABLE_META, bytes_str("row"), &value), E_INTR);
     assert_string_equal(x->s.damage.text, "");
     damage_revision_12(x);
@@ -232,14 +239,7 @@ static void so_is_a_scan(void **state)
 {
     struct sample *x = sample_new();
     uint8_t key[17];
-    struct bytes value;
-    struct backend_read *old = read_begin(&x->s);
-    struct backend_tx *tx = tx_begin(&x->s);
-    both_put(&x->s, tx, &x->model, TABLE_META, bytes_str("other"), bytes_str("1"));
-    tx_commit(&x->s, tx);
-    assert_int_equal(x->s.face.get(old, TABLE_META, bytes_str("row"), &value), 0);
-    const uint8_t *map = backend__map_around(x->s.lmdb->env, value.data).data;
-    file_patch(x->s.path, (size_t)(value.data - map), bytes_str("!"));
+    struct backend_read *old = read_with_a_damaged_old_copy(x);
     assert_int_equal(walk_to_the_end(x, old, TABLE_META, BYTES_EMPTY), E_INTR);
     assert_int_equal(walk_to_the_end(x, old, TABLE_META, bytes_str("row")), E_INTR);
     assert_string_equal(x->s.damage.text, "");

@@ -16,6 +16,7 @@ from unsynced import FOR_EVER_MS, Disk
 
 KEYS = 20
 PACKET_BYTES = 3000  # heartbeats are smaller
+LARGE_VALUE = os.urandom(PACKET_BYTES).hex()
 
 
 def record(member):
@@ -240,44 +241,35 @@ def a_joiner_follows_a_leader_that_it_cannot_dial(folder):
     expect(joiner.start().insist("get", "a", "--consistency=s"), "a\nb\n")
 
 
+def expect_upgrade_while_behind(member, peers, *read_flags):
+    """The other program publishes its URLs when it hears the leader, but cannot get LARGE_VALUE."""
+    peer = peers[0]
+    member.cluster.network.limit([(sender, member) for sender in peers], PACKET_BYTES)
+    member.spawn()
+    until(lambda: member.endpoint in peer.insist("member", "list"), "its URLs are published")
+    member.kill()
+    member.cluster.heal()
+    member.program = peer.program
+    member.spawn()
+    until(lambda: READY in member.log() or record(member).exists(), f"{member} serves or stops")
+    expect(record(member).exists(), False)
+    expect(member.insist("get", "a", *read_flags), f"a\n{LARGE_VALUE}\n")
+
+
 def a_joiner_is_upgraded_before_it_catches_up(folder, earlier):
-    """The other program publishes its URLs as soon as it hears the leader."""
     program = earlier()
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, size=1, proxied=True).start()
-    leader = cluster[0]
-    value = os.urandom(PACKET_BYTES).hex()
-    leader.insist("put", "a", value)
+    cluster[0].insist("put", "a", LARGE_VALUE)
     joiner = cluster.add(learner=True, program=program)
-    cluster.network.limit([(leader, joiner)], PACKET_BYTES)
-    joiner.spawn()
-    until(lambda: joiner.endpoint in leader.insist("member", "list"), "its URLs are published")
-    joiner.kill()
-    cluster.heal()
-    joiner.program = leader.program
-    joiner.spawn()
-    until(lambda: READY in joiner.log() or record(joiner).exists(), f"{joiner} serves or stops")
-    expect(record(joiner).exists(), False)
-    expect(joiner.insist("get", "a", "--consistency=s"), f"a\n{value}\n")
+    expect_upgrade_while_behind(joiner, cluster[:1], "--consistency=s")
 
 
 def a_late_founder_is_upgraded_before_it_catches_up(folder, earlier):
-    program = earlier()
-    cluster = Cluster(folder, programs=[None, None, program], proxied=True)
-    a, b, late = cluster.members
-    value = os.urandom(PACKET_BYTES).hex()
+    a, b, late = Cluster(folder, programs=[None, None, earlier()], proxied=True).members
     a.spawn()
     b.spawn()
-    a.insist("put", "a", value)
-    cluster.network.limit([(a, late), (b, late)], PACKET_BYTES)
-    late.spawn()
-    until(lambda: late.endpoint in a.insist("member", "list"), "its URLs are published")
-    late.kill()
-    cluster.heal()
-    late.program = a.program
-    late.spawn()
-    until(lambda: READY in late.log() or record(late).exists(), f"{late} serves or stops")
-    expect(record(late).exists(), False)
-    expect(late.insist("get", "a"), f"a\n{value}\n")
+    a.insist("put", "a", LARGE_VALUE)
+    expect_upgrade_while_behind(late, [a, b])
 
 
 def a_refusal_is_no_sign_of_a_leader(folder):
