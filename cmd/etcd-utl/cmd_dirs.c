@@ -347,6 +347,8 @@ static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct 
         *em = text;
         return rc;
     }
+    if (rc > 0 && v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version)))
+        cli_printf_visible(&u->err, "warning: cannot check for v2 keys: %s\n", text.text);
     if (v2_legacy_pending(&dir, &text))
         cli_printf_visible(&u->err, "warning: the directory holds v2 keys; %s\n", text.text);
     return 0;
@@ -367,18 +369,27 @@ static void warn_of_quota(struct utl *u, const struct utl_dir_values *v, uint64_
                        size, most);
 }
 
+static void warn_of_members(struct utl *u, const struct errmsg *doubt)
+{
+    if (doubt->text[0] == '\0') return;
+    cli_printf_visible(&u->err, "warning: " V2_TAKEOVER_DOUBT ": %s; " V2_TAKEOVER_REMEDY "\n",
+                       doubt->text);
+}
+
 static int to_storage(struct utl *u, const struct utl_dir_values *v,
                       const struct convert_dir_opts *o, struct errmsg *em)
 {
     struct convert_result result = {.bytes = 0};
+    struct errmsg doubt = {""};
     bool changed = false;
     bool bbolt = bytes_eq(v->storage, bytes_str("bbolt"));
     int rc = bbolt ? convert_dir_to_bbolt(o, &changed, &result, em) : keep_v2_keys(u, o, em);
-    if (rc == 0 && !bbolt) rc = v2_takeover(o, &changed, NULL, em);
+    if (rc == 0 && !bbolt) rc = v2_takeover(o, &changed, NULL, &doubt, em);
     utl_progress_end(u);
     bool trial = o->dry_run && !v->dry_run; /* the real step follows */
     if (bbolt && o->current != NULL && o->current->plain_bytes > result.bytes)
         result.bytes = o->current->plain_bytes;
+    if (rc == 0 && !trial) warn_of_members(u, &doubt);
     if (rc == 0 && !trial) warn_of_quota(u, v, result.bytes);
     if (rc == 0 && !changed && !o->dry_run) cli_put(&u->err, "nothing to convert\n");
     return rc;

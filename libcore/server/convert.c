@@ -84,15 +84,20 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
                                           .dense_bytes = server__dense_bytes(s)},
                                  .dir = &s->dir};
     struct convert_result result = {.bytes = 0};
+    struct errmsg doubt = {""};
     bool changed = false;
     int rc = fresh ? server__convert_check(s, s->dir.db, em) : 0;
     if (rc == 0 && fresh) rc = keep_v2_keys(s, em);
-    if (rc == 0) rc = v2_takeover(&o, &changed, &result, em);
+    if (rc == 0) rc = v2_takeover(&o, &changed, &result, &doubt, em);
     if (rc < 0) {
         errmsg_prefix(em, "cannot convert the store from bbolt to LMDB");
         return rc;
     }
     if (!changed) return 0;
+    if (doubt.text[0] != '\0') {
+        LOG(s->log, LOG_WARN, V2_TAKEOVER_DOUBT, LOGF_STR("error", doubt.text),
+            LOGF_STR("remedy", V2_TAKEOVER_REMEDY));
+    }
     LOG(s->log, LOG_INFO, "converted the store from bbolt to LMDB", LOGF_STR("path", s->dir.db),
         LOGF_UINT("revisions", result.row_count[TABLE_KEY]), LOGF_UINT("bytes", result.bytes),
         LOGF_DURATION("took", (int64_t)(now_ns(s) - c.start_ns)));

@@ -11,12 +11,13 @@
 #include "membership/membership.h"
 #include "os/file_util.h"
 #include "pb/wire.h"
+#include "v2/legacy_members.h"
 #include "v2/legacy_store.h"
 #include "wal/wal_read.h"
 
 #define KEYS_ROOT bytes_str("/1")
 
-enum { FILE_BYTES_MAX = INT32_MAX, MEMBERS_BYTES_MAX = 16 * 1024 * 1024 };
+enum { FILE_BYTES_MAX = INT32_MAX };
 enum { ENTRY_V2 = 2, REQUEST_PATH = 3 }; /* fields of InternalRaftRequest and of Request */
 enum { SAVED_INDEX = 1, SAVED_HAS_USERS = 2, SAVED_NODE = 3, SAVED_CRC_BYTES = 4 };
 
@@ -86,65 +87,14 @@ struct bytes v2_legacy_request(struct bytes entry)
     return request;
 }
 
-/* Returns the ID in a path of the form DIR/ID or DIR/ID/NAME, or 0. */
-static uint64_t id_below(struct bytes path, const char *dir)
-{
-    uint64_t id = 0;
-    const size_t skip = strlen(dir) + 1;
-    if (!v2_path_below(path, bytes_str(dir))) return 0;
-    (void)member_id_parse(bytes_of(path.data + skip, v2_path_prefix(path, 3).len - skip), &id);
-    return id;
-}
-
-static int members_of(const struct v2_store *s, struct membership **out)
-{
-    struct arena arena;
-    struct buf members;
-    struct buf removed;
-    struct bytes path;
-    void *node = NULL;
-    int rc = 0;
-    arena_init(&arena, s->alloc, MEMBERS_BYTES_MAX);
-    buf_init(&members, s->alloc, MEMBERS_BYTES_MAX);
-    buf_init(&removed, s->alloc, MEMBERS_BYTES_MAX);
-    for (size_t at = 0; rc == 0 && map_bytes_next(&s->nodes, &at, &path, &node);) {
-        const struct bytes value = ((const struct v2_store_node *)node)->record.value;
-        struct member_context c;
-        uint64_t id = id_below(path, "/0/removed_members");
-        if (id != 0) rc = buf_put(&removed, &id, sizeof id);
-        id = id_below(path, "/0/members");
-        if (id == 0 || member_decode(value, &arena, &c, NULL) < 0) continue;
-        c.member.id = id;
-        if (c.member.peer_url_count > 0) rc = buf_put(&members, &c.member, sizeof c.member);
-    }
-    const struct membership_content content = {.members = (const void *)members.data,
-                                               .member_count = members.len / sizeof(struct member),
-                                               .removed = (const void *)removed.data,
-                                               .removed_count = removed.len / sizeof(uint64_t)};
-    if (rc == 0) rc = membership_new(s->alloc, &content, out);
-    arena_deinit(&arena);
-    buf_deinit(&members);
-    buf_deinit(&removed);
-    return rc;
-}
-
 /* The old store also held the members: a change took one index, and a removal two. */
-static int replay_change(struct v2_store *s, struct membership **members, struct bytes data,
-                         const struct membership *stored)
+static int replay_change(struct v2_store *s, struct membership **members, struct bytes data)
 {
     struct pb_conf_change cc;
-    struct membership_change change;
     if (pb_conf_change_decode(data, &cc) < 0) return E_CORRUPT;
-    /* A learner that the store knows was accepted, whatever the limit was. */
-    const bool known = stored != NULL && (membership_find(stored, cc.node_id) != NULL ||
-                                          membership_is_removed(stored, cc.node_id));
-    const size_t learners_max = known ? SIZE_MAX : MEMBERSHIP_LEARNERS_MAX_DEFAULT;
-    int rc = membership_conf_change(*members, &cc, learners_max, &change, NULL);
-    if (rc < 0) return rc == E_NOMEM || rc == E_CORRUPT ? rc : 0;
-    membership_unref(*members);
-    *members = change.next;
-    s->index += cc.type == PB_REMOVE_NODE ? 2 : 1;
-    return 0;
+    int rc = v2__members_change(members, &cc, MEMBERSHIP_LEARNERS_MAX_DEFAULT);
+    if (rc > 0) s->index += cc.type == PB_REMOVE_NODE ? 2 : 1;
+    return rc < 0 ? rc : 0;
 }
 
 static int replay_request(struct v2_legacy *l, const struct membership *members,
@@ -154,7 +104,7 @@ static int replay_request(struct v2_legacy *l, const struct membership *members,
     const struct bytes request = v2_legacy_request(rcbuf_bytes(e->data));
     if (request.len == 0) return 0;
     int rc = v2__store_decode(request, &q);
-    if (rc < 0 || membership_is_removed(members, id_below(q.path, "/0/members"))) return rc;
+    if (rc < 0 || membership_is_removed(members, v2__id_below(q.path, "/0/members"))) return rc;
     if (!v2_path_below(q.path, bytes_str("/0"))) l->last_request = e->index;
     return v2__store_apply(l->store, &q);
 }
@@ -166,16 +116,15 @@ static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot
 {
     struct wal_contents wal = WAL_CONTENTS_EMPTY;
     struct membership *members = NULL;
-    int rc = members_of(l->store, &members);
+    int rc = v2__members_of(l->store, &members);
     if (rc == 0) rc = wal_read(o, dir, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
     const raft_index commit = wal.hard_state.commit > applied ? wal.hard_state.commit : applied;
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];
         if (e->index > commit && membership_count(members) > 1) break;
-        rc = e->type == RAFT_ENTRY_NORMAL
-                 ? replay_request(l, members, e)
-                 : replay_change(l->store, &members, rcbuf_bytes(e->data), NULL);
+        rc = e->type == RAFT_ENTRY_NORMAL ? replay_request(l, members, e)
+                                          : replay_change(l->store, &members, rcbuf_bytes(e->data));
         if (rc < 0) errmsg_set(em, "cannot replay entry %" PRIu64 ": %s", e->index, err_text(rc));
     }
     membership_unref(members);
@@ -230,94 +179,6 @@ int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index appl
     return rc;
 }
 
-/* When 3.4 updates the URLs of a learner, it also lists it as a voter. A member whose .snap file
- * is later has no trace of the learner, so the others must follow the store too. */
-static int follow_update(struct membership **members, uint64_t id, const struct membership *stored)
-{
-    const struct member *row = membership_find(stored, id);
-    struct membership_change change;
-    char context[sizeof "{\"id\":18446744073709551615,\"isPromote\":true}"];
-    if (row == NULL || row->is_learner) return 0;
-    (void)snprintf(context, sizeof context, "{\"id\":%" PRIu64 ",\"isPromote\":true}", id);
-    const struct pb_conf_change cc = {
-        .type = PB_ADD_NODE, .node_id = id, .context = bytes_str(context)};
-    int rc = membership_conf_change(*members, &cc, 0, &change, NULL);
-    if (rc < 0) return rc == E_NOMEM ? rc : 0;
-    membership_unref(*members);
-    *members = change.next;
-    return 0;
-}
-
-struct history {
-    struct v2_store *store;
-    const struct wal_contents *wal;
-    const struct membership *stored;
-    /* The last replayed change that the store shows, and that applying it again would not bring
-     * about: a follow_update(), or a removal that the WAL does not call committed, since the member
-     * may be gone and needed for a majority. */
-    raft_index urgent;
-};
-
-/* Gives what the entries from `after` + 1 to `last` make of `from`. Drop `*out` in any case. */
-static int replay_changes(struct history *h, raft_index after, raft_index last,
-                          struct membership *from, struct membership **out)
-{
-    int rc = 0;
-    *out = membership_ref(from);
-    for (size_t i = 0; rc == 0 && i < h->wal->entry_count; i++) {
-        const struct raft_entry *e = &h->wal->entries[i];
-        const size_t count = membership_count(*out), voters = membership_voter_count(*out);
-        struct pb_conf_change cc;
-        if (e->type == RAFT_ENTRY_NORMAL || e->index <= after || e->index > last) continue;
-        if (pb_conf_change_decode(rcbuf_bytes(e->data), &cc) < 0) return E_CORRUPT;
-        rc = replay_change(h->store, out, rcbuf_bytes(e->data), h->stored);
-        if (rc == 0 && cc.type == PB_UPDATE_NODE) rc = follow_update(out, cc.node_id, h->stored);
-        const bool followed = cc.type == PB_UPDATE_NODE && membership_voter_count(*out) > voters;
-        const bool removed = membership_count(*out) < count &&
-                             membership_is_removed(h->stored, cc.node_id) &&
-                             membership_find(h->stored, cc.node_id) == NULL;
-        if (followed || (removed && e->index > h->wal->hard_state.commit)) h->urgent = e->index;
-    }
-    return rc;
-}
-
-static bool same_members(const struct membership *a, const struct membership *b)
-{
-    bool same = membership_count(a) == membership_count(b) &&
-                membership_removed_count(a) == membership_removed_count(b);
-    for (size_t i = 0; same && i < membership_count(a); i++) {
-        const struct member *x = membership_at(a, i);
-        const struct member *y = membership_find(b, x->id);
-        same = y != NULL && x->is_learner == y->is_learner &&
-               x->peer_url_count == y->peer_url_count;
-        for (size_t k = 0; same && k < x->peer_url_count; k++)
-            same = bytes_eq(x->peer_urls[k], y->peer_urls[k]);
-    }
-    return same;
-}
-
-/* 3.4 stores its index only with a write, so the server applies the later changes again. They
- * should meet the members that they met the first time. An urgent change is taken in advance,
- * unless one that was refused would then succeed. */
-static int members_for(struct history *h, raft_index applied, struct membership *first,
-                       struct membership **out)
-{
-    struct membership *last = NULL, *ahead = NULL, *again = NULL;
-    int rc = replay_changes(h, 0, applied, first, out);
-    if (rc == 0) rc = replay_changes(h, applied, UINT64_MAX, *out, &last);
-    const raft_index urgent = h->urgent;
-    if (rc == 0) rc = replay_changes(h, applied, urgent, *out, &ahead);
-    if (rc == 0) rc = replay_changes(h, applied, urgent, ahead, &again);
-    if (rc == 0 && same_members(ahead, again)) {
-        membership_unref(*out);
-        *out = membership_ref(ahead);
-    }
-    membership_unref(last);
-    membership_unref(ahead);
-    membership_unref(again);
-    return rc;
-}
-
 int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
                       raft_index applied, struct membership **out, struct errmsg *em)
 {
@@ -328,12 +189,15 @@ int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *st
     struct membership *first = NULL;
     *out = NULL;
     int rc = load_newest_snap(d, s, &start, em);
-    if (rc == 0) rc = members_of(s, &first);
-    if (rc == 0 && start.index > 0 && (start.index > applied || membership_count(first) == 0))
+    if (rc == 0) rc = v2__members_of(s, &first);
+    if (rc == 0 && start.index > 0 && (start.index > applied || membership_count(first) == 0)) {
+        errmsg_set(em, "the newest .snap file %s",
+                   start.index > applied ? "is ahead of the store" : "lists no member");
         rc = E_NOTFOUND;
+    }
     if (rc == 0) rc = wal_read(&o, d->dir->wal, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
-    if (rc == 0) rc = members_for(&(struct history){s, &wal, stored, 0}, applied, first, out);
+    if (rc == 0) rc = v2__members_at(first, &wal, stored, applied, out);
     membership_unref(first);
     wal_contents_deinit(&wal);
     v2__store_free(s);

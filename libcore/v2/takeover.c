@@ -118,15 +118,17 @@ static int find_rows(const struct convert_dir_opts *o, struct rows *r, struct er
 }
 
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,
-                struct errmsg *em)
+                struct errmsg *doubt, struct errmsg *em)
 {
     struct convert_dir_opts corrected = *o;
-    struct errmsg ignored = {""}; /* the conversion or the start reports what matters to them */
+    struct errmsg why = {""};
     struct rows r;
     ASSERT(o->base.overlay_count == 0);
     arena_init(&r.arena, o->base.alloc, ROWS_BYTES_MAX);
     buf_init(&r.list, o->base.alloc, ROWS_BYTES_MAX);
-    int rc = find_rows(o, &r, &ignored);
+    int rc = find_rows(o, &r, &why);
+    doubt->text[0] = '\0';
+    if (rc < 0) errmsg_set(doubt, "%s", why.text[0] != '\0' ? why.text : err_text(rc));
     if (rc == 0 && r.list.len > 0) {
         corrected.base.overlay = (const void *)r.list.data;
         corrected.base.overlay_count = r.list.len / sizeof(struct bbolt_overlay);

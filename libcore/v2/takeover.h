@@ -16,8 +16,12 @@ bool v2_takeover_is_old(const char *storage_version, struct bytes cluster_versio
 
 /* As convert_dir_to_lmdb(), but while the cluster version is below 3.6, the new store gets the
  * members that the .snap file and the WAL have at its consistent index. If those cannot be read,
- * it keeps its own. `o` has no overlay. */
+ * it keeps its own, and `doubt` gets the cause; otherwise that is empty. `o` has no overlay. */
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,
-                struct errmsg *em);
+                struct errmsg *doubt, struct errmsg *em);
+
+/* The warning about a doubt, and the next step. */
+#define V2_TAKEOVER_DOUBT  "the store's members may be out of date"
+#define V2_TAKEOVER_REMEDY "compare `etcd-ctl member list` on this member with the real members"
 
 #endif

@@ -14,6 +14,9 @@ from harness import expect, expect_in, fresh_seed, until
 from helpers import UTL, output
 from logs import CHEAP_LOGINS, await_storage_version
 from ports import free_port
+from tool_runs import run
+
+UNCHECKED = "members may be out of date"
 
 
 def members_of(member):
@@ -34,14 +37,32 @@ def interrupt_a_conversion(member):
     os.rename(db, db + ".upstream")
 
 
-def a_stale_row_is_replaced(folder, convert):
-    """The store lists a stranger in place of the member."""
-    member = Cluster(folder, size=1).start()[0]
+def stop_as_35(member):
     await_storage_version([member], "3.7.0")
-    before, own = members_of(member), member.id
     member.stop()
     output(UTL, "migrate", "--data-dir", member.data, "--to-storage", "bbolt",
            "--target-version", "3.5")
+
+
+def members_that_cannot_be_checked_are_warned_of(folder):
+    member = Cluster(folder, size=1).start()[0]
+    stop_as_35(member)
+    for name, warnings in (("intact", 0), ("no-wal", 1)):
+        copy = shutil.copytree(member.data, f"{folder}/{name}", ignore=lambda *_: ["ballast"])
+        if warnings:
+            shutil.rmtree(f"{copy}/member/wal")
+        said = run("etcd-utl", "migrate", copy, "--to-storage=lmdb").stderr
+        expect((said.count(UNCHECKED), said.count("cannot check for v2 keys")), (warnings,) * 2)
+    with open(f"{member.data}/member/snap/{9:016x}-{9:016x}.snap", "wb") as snap:
+        snap.write(b"damaged")
+    expect_in(UNCHECKED, member.start().log())
+
+
+def a_stale_row_is_replaced(folder, convert):
+    """The store lists a stranger in place of the member."""
+    member = Cluster(folder, size=1).start()[0]
+    before, own = members_of(member), member.id
+    stop_as_35(member)
     with open(os.path.join(member.data, "member/snap/db"), "r+b") as db:
         content = db.read()
         row, stale = (b'%x{"id":%d,' % (id_, id_) for id_ in (own, own ^ 1))
@@ -258,6 +279,8 @@ def register(tap):
     for convert in (convert_by_the_server, convert_by_the_tool, interrupt_a_conversion):
         tap.case(f"old members: a stale row is replaced: {convert.__name__.replace('_', ' ')}",
                  a_stale_row_is_replaced, convert)
+    tap.case("old members: members that cannot be checked are warned of",
+             members_that_cannot_be_checked_are_warned_of)
     for name, size, has_run in (("one member", 1, True), ("three members", 3, True),
                                 ("three that never ran", 3, False)):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,
