@@ -8,6 +8,7 @@
 
 static void warn_of_rest(const struct offline_dir *d)
 {
+    const size_t rest = offline_dir_requests_after(d, d->applied.index);
     if (!d->has_wal) {
         offline_dir_warn(d,
                          "no WAL found in %s, so the latest writes may be missing; name its "
@@ -17,13 +18,11 @@ static void warn_of_rest(const struct offline_dir *d)
         offline_dir_warn(d, "the server does not start on %s: %s", d->paths.root,
                          d->refusal.em.text);
     }
-    offline_dir_warn_of_uncommitted(d);
-    if (d->current == d->store.db || !offline_db_info(d->store.db)->has_losses) return;
+    if (rest == 0) return;
     offline_dir_warn(d,
-                     "the latest writes were applied from the WAL without those rows, so a "
-                     "transaction may have taken its other branch; check the keys that `etcd-wal "
-                     "dump --start-index=%" PRIu64 "` lists",
-                     d->stored.index + 1);
+                     "%s: entries that this member does not know to be committed are left out "
+                     "(%zu); another member may have committed them",
+                     d->paths.root, rest);
 }
 
 static int catch_up(struct offline_dir *d, struct errmsg *em)
@@ -33,6 +32,13 @@ static int catch_up(struct offline_dir *d, struct errmsg *em)
     int rc = offline_dir_catch_up(d, how, em);
     if (rc == 0) warn_of_rest(d);
     if (rc == 0 || rc == E_INTR || rc == E_LOCKED) return rc;
+    if (offline_db_info(d->store.db)->has_losses) {
+        errmsg_set(em,
+                   "%s; add --store-only, and repeat the writes that `etcd-wal dump "
+                   "--start-index=%" PRIu64 "` lists",
+                   em->text, d->stored.index + 1);
+        return rc;
+    }
     struct errmsg damage = {""};
     if (d->tail_error.rc == 0 && offline__target_check(&d->store, &all, &damage) < 0) return rc;
     errmsg_set(em, "%s; use --store-only to read the store without the WAL", em->text);

@@ -1,7 +1,12 @@
 /* A member without raft, threads or clients; see db_replay.h.
  *
  * Unless the caller asks for it to be run, a compaction among the entries is left as a scheduled
- * one, which every reader honours. */
+ * one, which every reader honours.
+ *
+ * Without its damaged rows, a store would compare other versions and make other revisions than the
+ * member did. So it is copied with them, and used as a server uses it: the index knows their keys,
+ * and an entry that needs their content fails. If the keys are unknown, the copy lacks the rows,
+ * and a conditional transaction ends the replay. */
 #include "offline/db_replay.h"
 
 #include <inttypes.h>
@@ -15,6 +20,7 @@
 #include "mvcc/compact.h"
 #include "node/node.h"
 #include "offline/db_file.h"
+#include "offline/wal_evidence.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "os/temp_guard.h"
@@ -22,60 +28,66 @@
 #include "storage/tables.h"
 #include "wal/wal_conf.h"
 
-enum {
-    LEASE_TTL_S_MIN = 2, /* what the default election timeout gives */
-    LEARNERS_MAX_DEFAULT = 1,
-    STEPS_PER_CALL = 4096
-};
+enum { HEARTBEAT_MS_DEFAULT = 100, ELECTION_MS_DEFAULT = 1000, LEARNERS_MAX_DEFAULT = 1 };
+enum { STEPS_PER_CALL = 4096, COPY_PIECE_BYTES = 1 << 18 };
+
+enum copy_kind { COPY_INTACT, COPY_WITH_DAMAGE, COPY_WITH_LOSSES };
 
 struct replay {
     const struct offline_opts *o;
     const struct offline__replay *r;
+    enum copy_kind kind;
     struct backend_lmdb *lmdb;
     struct backend backend;
     struct os_rwlock lock;
-    struct lease_table *leases;
-    struct mvcc *mvcc;
+    struct storage_load load;
+    struct storage_state state;
+    struct mvcc *mvcc; /* that of `load` */
     struct apply *apply;
-    bool out_of_memory; /* while keys were attached to leases */
     struct errmsg *em;
 };
 
 /* --- loading ---------------------------------------------------------------------------------- */
 
-static int load_lease(void *arg, enum table t, struct bytes key, struct bytes value)
+static int load_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct replay *p = arg;
-    return lease_load(p->leases, value, p->em);
+    return storage_load_row(&p->load, t, key, value, p->em);
 }
 
-static void attach_key(void *arg, struct bytes key, int64_t lease)
+static int load_revision(void *arg, struct bytes key, const struct backend_brief *kv)
 {
     struct replay *p = arg;
-    if (lease_attach(p->leases, lease, key) == E_NOMEM) p->out_of_memory = true;
+    struct mvcc_load_change change;
+    int rc = mvcc_load_parse(key, kv->bytes, &change, p->em);
+    change.crc = kv->whole_crc;
+    change.kv_bytes = (uint32_t)kv->whole_bytes;
+    return rc < 0 ? rc : mvcc_load_add(p->mvcc, &change, p->em);
 }
 
-static int load_keys(struct replay *p, const char *path)
+static int load_tables(struct replay *p, const char *path)
 {
-    struct lease_config leases = {.ttl_s_min = LEASE_TTL_S_MIN, .retry_ns = 1};
-    struct mvcc_opts keys = {.alloc = p->o->alloc,
-                             .index_lock = &p->lock.face,
-                             .backend = &p->backend,
-                             .on_lease = attach_key,
-                             .arg = p};
-    const struct backend_lmdb_opts store = {
-        .alloc = p->o->alloc,
-        .disk = p->o->disk,
-        .path = path,
-        .walk = {.row = load_lease, .arg = p, .tables = 1U << TABLE_LEASE}};
-    os_rand.fill(os_rand.arg, leases.hash_seed, sizeof leases.hash_seed);
-    os_rand.fill(os_rand.arg, &keys.seed, sizeof keys.seed);
-    int rc = lease_new(&leases, p->o->alloc, &p->leases);
+    struct storage_load_opts tables = {
+        .mvcc = {.alloc = p->o->alloc, .index_lock = &p->lock.face, .backend = &p->backend},
+        .heartbeat_ms = HEARTBEAT_MS_DEFAULT,
+        .election_ms = ELECTION_MS_DEFAULT};
+    const struct backend_lmdb_opts store = {.alloc = p->o->alloc,
+                                            .disk = p->o->disk,
+                                            .path = path,
+                                            .walk = {.row = load_row,
+                                                     .revision = load_revision,
+                                                     .arg = p,
+                                                     .tables = STORAGE_LOADED_TABLES,
+                                                     .brief = true,
+                                                     .trusts_values = p->kind == COPY_WITH_DAMAGE}};
+    os_rand.fill(os_rand.arg, tables.leases.hash_seed, sizeof tables.leases.hash_seed);
+    os_rand.fill(os_rand.arg, &tables.mvcc.seed, sizeof tables.mvcc.seed);
+    int rc = storage_load_begin(&p->load, &tables, &p->state);
+    p->mvcc = p->load.mvcc;
     if (rc == 0) rc = backend_lmdb_open(&store, &p->lmdb, p->em);
     if (rc < 0) return rc;
     p->backend = backend_lmdb_face(p->lmdb);
-    rc = mvcc_open(&keys, &p->mvcc, p->em);
-    return rc == 0 && p->out_of_memory ? E_NOMEM : rc;
+    return storage_load_end(&p->load, p->em);
 }
 
 static bool nobody_waits(void *arg, uint64_t request_id)
@@ -85,29 +97,15 @@ static bool nobody_waits(void *arg, uint64_t request_id)
 
 static int load_apply(struct replay *p)
 {
-    const struct backend *b = &p->backend;
-    struct backend_read *read = NULL;
     const struct apply_config config = {.member_id = p->r->member_id,
                                         .mvcc = p->mvcc,
-                                        .leases = p->leases,
+                                        .leases = p->load.leases,
                                         .quota_bytes = -1,
                                         .learners_max = RAFT_MEMBERS_MAX,
                                         .waits = nobody_waits,
                                         .alloc = p->o->alloc};
-    struct apply_start start = {.consistent_index = mvcc_applied_index(p->mvcc),
-                                .consistent_term = mvcc_applied_term(p->mvcc)};
-    int rc = b->read_begin(b->arg, &read, p->em);
-    if (rc < 0) return rc;
-    (void)b->get(read, TABLE_META, bytes_str("confState"), &start.conf_state_json);
-    struct storage_state tables = {.members = NULL};
-    rc = storage_load_small(p->o->alloc, b, read, &tables, p->em);
-    start.members = tables.members;
-    start.alarms = tables.alarms;
-    start.auth = tables.auth;
-    if (rc == 0) rc = apply_new(&config, &start, &p->apply, p->em);
-    b->read_end(read);
-    storage_state_deinit(&tables);
-    return rc;
+    const struct apply_start start = storage_apply_start(&p->state);
+    return apply_new(&config, &start, &p->apply, p->em);
 }
 
 /* --- applying --------------------------------------------------------------------------------- */
@@ -194,6 +192,11 @@ static int apply_one(struct replay *p, const struct apply_entry *e)
 {
     struct apply_output out;
     int rc = 0;
+    if (p->kind == COPY_WITH_LOSSES && offline_wal_is_conditional(e->type, e->data)) {
+        errmsg_set(p->em, "the transaction in entry %" PRIu64 " may depend on a lost row",
+                   e->index);
+        return E_CORRUPT;
+    }
     choose_learner_limit(p, e);
     apply_begin(p->apply, e);
     while (rc == 0) {
@@ -239,19 +242,18 @@ static int apply_all(struct replay *p, struct offline__replayed *done)
     return rc;
 }
 
-static int replay_file(const struct offline_opts *o, const char *path,
-                       const struct offline__replay *r, struct offline__replayed *done,
-                       struct errmsg *em)
+static int replay_file(struct replay p, const char *path, struct offline__replayed *done)
 {
-    struct replay p = {.o = o, .r = r, .em = em};
     os_rwlock_init(&p.lock);
-    int rc = load_keys(&p, path);
+    int rc = load_tables(&p, path);
     if (rc == 0) rc = load_apply(&p);
     if (rc == 0) rc = apply_all(&p, done);
     if (rc == 0) rc = commit(&p);
     apply_free(p.apply);
     mvcc_free(p.mvcc);
-    lease_free(p.leases);
+    lease_free(p.load.leases);
+    storage_load_deinit(&p.load);
+    storage_state_deinit(&p.state);
     backend_lmdb_close(p.lmdb);
     os_rwlock_deinit(&p.lock);
     return rc;
@@ -286,14 +288,73 @@ static int to_bbolt(struct offline_db **db, const char *path, struct errmsg *em)
     return rc;
 }
 
+static int copy_pages(struct offline_db *store, struct disk_file *to, uint8_t *piece)
+{
+    const struct disk *d = offline_db_opts(store)->disk;
+    size_t got = COPY_PIECE_BYTES;
+    int rc = 0;
+    for (uint64_t at = 0; rc == 0 && got > 0 && at < offline_db_info(store)->total_bytes;
+         at += got) {
+        rc = d->read(d->arg, offline_db_handle(store), at, piece, COPY_PIECE_BYTES, &got);
+        if (rc == 0) rc = d->write(d->arg, to, at, bytes_of(piece, got));
+    }
+    return rc;
+}
+
+static int copy_with_damage(struct offline_db *store, const char *path, struct errmsg *em)
+{
+    const struct offline_opts *o = offline_db_opts(store);
+    struct disk_file *file = NULL;
+    uint8_t *piece = alloc_new(o->alloc, COPY_PIECE_BYTES);
+    if (piece == NULL) return E_NOMEM;
+    int rc =
+        o->disk->open(o->disk->arg, path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE, 0600, &file);
+    if (rc == 0) {
+        rc = copy_pages(store, file, piece);
+        o->disk->close(o->disk->arg, file);
+    }
+    alloc_free(o->alloc, piece, COPY_PIECE_BYTES);
+    if (rc < 0) errmsg_set(em, "cannot copy the store to %s: %s", path, err_text(rc));
+    return rc;
+}
+
+static int replay_copy(struct offline_db *store, struct replay p, const char *path,
+                       struct offline__replayed *done)
+{
+    const unsigned format = offline_db_info(store)->format;
+    const struct convert_copy copy = {
+        .from = offline_db_source(store),
+        .encoding = p.r->keeps_kind ? backend_encoding_in(format, BACKEND_ZSTD) : BACKEND_ZSTD};
+    int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
+                                        : convert_copy(&copy, path, NULL, p.em);
+    rc = offline_db_outcome(store, rc, p.em);
+    done->copied = rc == 0;
+    return rc < 0 ? rc : replay_file(p, path, done);
+}
+
+/* The first attempt has taken no entry if its copy was not loaded. */
+static int replay_damaged(struct offline_db *store, struct replay p, const char *path,
+                          struct offline__replayed *done)
+{
+    p.kind = COPY_WITH_DAMAGE;
+    const int rc = replay_copy(store, p, path, done);
+    if (rc == 0 || rc == E_INTR || rc == E_LOCKED || done->revision != 0) return rc;
+    (void)p.o->disk->unlink(p.o->disk->arg, path);
+    p.em->text[0] = '\0';
+    p.kind = COPY_WITH_LOSSES;
+    return replay_copy(store, p, path, done);
+}
+
+static void loss_is_known(void *arg, const char *what)
+{
+}
+
 int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_opts *o = offline_db_opts(store);
     const struct offline_db_info *info = offline_db_info(store);
-    const struct convert_copy copy = {
-        .from = offline_db_source(store),
-        .encoding = r->keeps_kind ? backend_encoding_in(info->format, BACKEND_ZSTD) : BACKEND_ZSTD};
+    const struct replay p = {.o = o, .r = r, .kind = COPY_INTACT, .em = em};
     struct offline_db *result = NULL;
     char path[DATADIR_PATH_BYTES_MAX];
     char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
@@ -303,10 +364,9 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     if (rc < 0) return rc;
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
     temp_guard_begin(files, sizeof files / sizeof files[0]);
-    rc = offline_db_outcome(store, convert_copy(&copy, path, NULL, em), em);
-    done->copied = rc == 0;
-    if (rc == 0) rc = replay_file(o, path, r, done, em);
+    rc = (info->has_losses ? replay_damaged : replay_copy)(store, p, path, done);
     if (rc == 0) rc = offline_db_open(o, path, &result, em);
+    if (rc == 0 && info->has_losses) offline_db_source(result)->lost = loss_is_known;
     if (rc == 0 && r->keeps_kind && info->kind == OFFLINE_BBOLT) rc = to_bbolt(&result, path, em);
     (void)o->disk->unlink(o->disk->arg, path);
     (void)o->disk->unlink(o->disk->arg, lock);

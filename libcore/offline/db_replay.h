@@ -36,8 +36,8 @@ struct offline__replayed {
  * writes.
  *
  * Owner:  gives `*out`, the copy, whose file has no name any more.
- * Errors: those of backend_lmdb_open() and `next`; E_CORRUPT an entry cannot be applied;
- *         E_NOSPACE, E_NOMEM, E_IO. */
+ * Errors: those of backend_lmdb_open() and `next`; E_CORRUPT an entry cannot be applied, or
+ *         may depend on a row that the scan has skipped; E_NOSPACE, E_NOMEM, E_IO. */
 int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em);
 

@@ -211,16 +211,6 @@ void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
     if (d->o->warn != NULL) d->o->warn(d->o->warn_arg, text);
 }
 
-void offline_dir_warn_of_uncommitted(const struct offline_dir *d)
-{
-    const size_t rest = offline_dir_requests_after(d, d->applied.index);
-    if (rest == 0) return;
-    offline_dir_warn(d,
-                     "%s: entries that this member does not know to be committed are left out "
-                     "(%zu); another member may have committed them",
-                     d->paths.root, rest);
-}
-
 void offline_dir_warn_of_marks(const struct offline_dir *d)
 {
     if (d->diverged) offline_dir_warn(d, "%s: " OFFLINE__DIVERGED, d->paths.root);

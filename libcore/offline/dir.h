@@ -99,9 +99,6 @@ bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const ch
 #define OFFLINE_WAL_DIR_IGNORED                                                                    \
     "--wal-dir is ignored for a file; name the data directory to include its WAL"
 
-/* After a catch-up: warns of the requests in the WAL that it has not applied. */
-void offline_dir_warn_of_uncommitted(const struct offline_dir *d);
-
 /* Warns if the member is marked as diverged, or as being replaced. */
 void offline_dir_warn_of_marks(const struct offline_dir *d);
 
@@ -111,6 +108,7 @@ void offline_dir_warn_of_marks(const struct offline_dir *d);
 size_t offline_dir_requests_after(const struct offline_dir *d, raft_index index);
 
 struct offline_catch_up {
+    bool takes_all;  /* also the entries that are not known to be committed */
     bool skips_v2;   /* requests of the v2 API are left out, instead of being an error */
     bool keeps_kind; /* the copy has the store's kind and format; otherwise it is LMDB */
 };

@@ -125,9 +125,10 @@ static int replay(struct offline_dir *d, struct offline_catch_up how, struct off
                   struct errmsg *em)
 {
     struct cursor cursor = {d, how.skips_v2, 0};
+    const raft_index commit = how.takes_all ? UINT64_MAX : d->start.contents.hard_state.commit;
     const struct offline__replay r = {.next = next_entry,
                                       .arg = &cursor,
-                                      .commit = d->start.contents.hard_state.commit,
+                                      .commit = commit,
                                       .member_id = d->member_id,
                                       .keeps_kind = how.keeps_kind};
     struct offline__replayed done;

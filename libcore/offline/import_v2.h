@@ -20,7 +20,7 @@ struct offline_imported {
 
 /* Writes a store with the directory's committed v3 data and its v2 keys. A directory must be that
  * of a single-member cluster to be changed; its store is LMDB afterwards. After a crash, run the
- * import again.
+ * import again. An output also has the entries that are not known to be committed.
  *
  * Errors: E_UNSUPPORTED the cluster has several members or an alarm, or a key exceeds a limit;
  *         those of offline_dir_prepare(), v2_legacy_load() and the disk. */

@@ -9,12 +9,13 @@
 #include "pb/raftpb.h"
 #include "pb/wire.h"
 
-/* Field numbers of InternalRaftRequest, TxnRequest, RequestOp and PutRequest. */
+/* Field numbers of InternalRaftRequest, TxnRequest, RequestOp, PutRequest and RangeRequest. */
 enum { REQUEST_ID = 1, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
 enum { PUT = 4, DELETE = 5, TXN = 6, GRANT = 8, REVOKE = 9, CHECKPOINT = 11, LOGIN = 1012 };
-enum { TXN_SUCCESS = 2, TXN_FAILURE = 3 };
-enum { OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
-enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5 };
+enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
+enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
+enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5, PUT_IGNORE_LEASE = 6 };
+enum { RANGE_REVISION = 4 };
 
 /* Returns the field that holds a client's request; its number is 0 if the entry has none. */
 static struct pb_field request_of(int64_t type, struct bytes data)
@@ -40,6 +41,40 @@ bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index 
                 request_of(e.type, e.data).number == 0;
     offline__history_close(&h);
     return quiet;
+}
+
+/* --- whether a transaction depends on the keys ------------------------------------------------ */
+
+static bool has_field(struct bytes message, uint32_t number)
+{
+    struct pb_field f;
+    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
+        if (f.number == number) return true;
+    }
+    return false;
+}
+
+static bool op_is_conditional(struct bytes message)
+{
+    struct pb_reader r = pb_reader_of(message);
+    struct pb_field op;
+    if (pb_next(&r, &op) <= 0 || op.wire != PB_WIRE_LEN) return false;
+    if (op.number == OP_RANGE) return has_field(op.data, RANGE_REVISION);
+    if (op.number != OP_PUT) return op.number == OP_TXN;
+    return has_field(op.data, PUT_IGNORE_VALUE) || has_field(op.data, PUT_IGNORE_LEASE);
+}
+
+bool offline_wal_is_conditional(int64_t type, struct bytes data)
+{
+    const struct pb_field request = request_of(type, data);
+    struct pb_field f;
+    if (request.number != TXN || request.wire != PB_WIRE_LEN) return false;
+    for (struct pb_reader r = pb_reader_of(request.data); pb_next(&r, &f) > 0;) {
+        if (f.number == TXN_COMPARE) return true;
+        if (f.number == TXN_SUCCESS && f.wire == PB_WIRE_LEN && op_is_conditional(f.data))
+            return true;
+    }
+    return false;
 }
 
 /* --- whether the WAL has made the snapshot's last revision ------------------------------------ */

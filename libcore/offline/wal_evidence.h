@@ -11,6 +11,10 @@
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from,
                           raft_index to);
 
+/* Returns true if the entry is a transaction whose branch, or whose success as a whole, may depend
+ * on the keys or the revision of the store. */
+bool offline_wal_is_conditional(int64_t type, struct bytes data);
+
 enum offline_wal_fit {
     OFFLINE_WAL_MAY_FIT,  /* which proves nothing */
     OFFLINE_WAL_DOUBTFUL, /* no entry has made that revision, so all of the puts must have failed */

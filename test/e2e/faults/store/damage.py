@@ -222,18 +222,68 @@ def rescued(member, folder):
     return done.stderr, new.start()
 
 
-def a_rescue_warns_of_entries_that_it_applied_without_a_row(folder):
+def filled_and_restarted(folder):
+    os.makedirs(folder, exist_ok=True)
     m = Member(folder, "--backend-batch-interval=1h").start()
     fill(m)
     m.stop()
-    m.start().ctl("txn", input='ver("/noise/1") = "1"\n\nput /won yes\n\nput /won no\n\n')
+    return m.start()
+
+
+def kill_after(m, *commands):
+    """Leaves the commands, each with its input, only in the WAL."""
+    for words, lines in commands:
+        m.ctl(*words, input=lines)
     m.kill()
+
+
+def contest(condition, key):
+    return ["txn"], f"{condition}\n\nput {key} yes\n\nput {key} no\n\n"
+
+
+def a_rescue_takes_the_branches_that_the_member_took(folder):
+    m = filled_and_restarted(folder)
+    last = revision(m)
+    kill_after(
+        m,
+        contest('ver("/noise/1") = "1"', "/direct"),
+        (["del", "/noise/1"], None),
+        (["put", "/next", "v"], None),
+        contest(f'mod("/next") = "{last + 3}"', "/by-revision"),
+    )
     flip(db(m), noise(9000, 1)[5000:5016])
     warnings, new = rescued(m, folder)
-    expect(get_all(new)["/won"], b"no")
-    first = re.search(r"other branch.*--start-index=(\d+)", warnings)
-    assert first, warnings
+    expect(warnings.count(NAMED), 1, warnings)
+    pairs = get_all(new)
+    expect((pairs["/direct"], pairs["/by-revision"]), (b"yes", b"yes"))
+
+
+def expect_a_refused_rescue(m, folder):
+    save = ("etcd-utl", "snapshot", "save", f"{folder}/rescued.db", m.data, "--skip-damaged")
+    done = tool(*save)
+    expect((done.returncode, os.path.exists(save[3])), (1, False), done.stderr)
+    first = re.search(r"--store-only.*--start-index=(\d+)", done.stderr)
+    assert first, done.stderr
     expect_in("/won", tool("etcd-wal", "dump", f"--start-index={first[1]}", m.data).stdout)
+    expect(tool(*save, "--store-only").returncode, 0)
+    expect(utl("get", save[3], "/won").stdout, "")
+
+
+def a_rescue_refuses_to_compare_a_damaged_value(folder):
+    m = filled_and_restarted(folder)
+    kill_after(m, contest('val("/small/0") != "x"', "/won"))
+    flip(db(m), b"/small/0")
+    expect_a_refused_rescue(m, folder)
+
+
+def a_rescue_without_the_name_of_a_key_applies_only_plain_writes(folder):
+    plain, conditional = (filled_and_restarted(f"{folder}/{name}") for name in "ab")
+    kill_after(plain, (["txn"], "\nput /won yes\ndel /small/0\n\n\n"))
+    kill_after(conditional, contest('ver("/small/1") = "1"', "/won"))
+    for m in (plain, conditional):
+        patch(db(m), read(db(m)).index(b"/small/1"), b"/other")
+    expect_a_refused_rescue(conditional, folder)
+    expect(get_all(rescued(plain, folder)[1])["/won"], b"yes")
 
 
 def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
@@ -438,7 +488,9 @@ def register(tap):
         a_caller_without_permission_does_not_find_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
-        a_rescue_warns_of_entries_that_it_applied_without_a_row,
+        a_rescue_takes_the_branches_that_the_member_took,
+        a_rescue_refuses_to_compare_a_damaged_value,
+        a_rescue_without_the_name_of_a_key_applies_only_plain_writes,
         a_compaction_deletes_superseded_damaged_rows,
         a_compaction_that_cannot_tell_the_row_names_the_rescue,
         doctor_reports_what_a_defragmentation_has_met,

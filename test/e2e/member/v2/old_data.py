@@ -188,7 +188,7 @@ def a_cluster_is_restored_from_the_output(folder):
     expect((content(Client(cluster[2])), cluster[1].ctl("get", "v3")), (wanted, "v3\nkept\n"))
 
 
-def keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence(folder):
+def keys_past_the_commit_index_of_the_wal_are_not_lost(folder):
     cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
     member = cluster[0]
     until(lambda: '"etcdcluster":"3.4' in member.http("/version")[2], "the cluster version")
@@ -201,8 +201,8 @@ def keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence(folder):
         other.stop() if other is member else other.kill()
     forget_commits(member.data, commit)
     said = utl("import-v2", member.data, "--output", f"{folder}/with-v2.db")
-    expect_in("Imported 2 of 2", said)
-    expect_in("does not know to be committed are left out", said)
+    expect_in("Imported 3 of 3", said)
+    expect_in("does not know to be committed are included", said)
     copy = shutil.copytree(member.data, f"{folder}/copy")
     utl("migrate", copy, "--to-storage=lmdb")
     as_ours(member).spawn()
@@ -212,8 +212,26 @@ def keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence(folder):
             expect(b"/applied" in saved.read(), True, data)
 
 
+def an_output_has_the_writes_past_the_commit_index(folder):
+    cluster = Cluster(folder, "--backend-batch-interval=1h", size=2).start()
+    member, output = cluster[0], f"{folder}/with-v2.db"
+    member.insist("put", "early", "v")
+    member.stop()
+    member.start().insist("get", "early")
+    commit = json.loads(member.ctl("endpoint", "status", "-wjson"))[0]["Status"]["raftIndex"]
+    member.insist("put", "late", "acknowledged")
+    cluster.kill()
+    forget_commits(member.data, commit)
+    expect_in("are included", utl("import-v2", member.data, "--output", output))
+    expect(utl("get", output, "late"), "late\nacknowledged\n")
+
+
 def add(tap):
-    add_cases(tap.case, a_directory_without_v2_keys_is_left_alone)
+    add_cases(
+        tap.case,
+        a_directory_without_v2_keys_is_left_alone,
+        an_output_has_the_writes_past_the_commit_index,
+    )
     for name, flags in (("the WAL", ()), ("a snapshot", ("--snapshot-count=150",))):
         title = f"old keys in {name} stop the start until the import"
         tap.long_case(title, unapplied_requests_stop_the_start_until_the_import, flags)
@@ -225,5 +243,5 @@ def add(tap):
         a_replay_stops_at_an_import,
         migrate_warns_and_deep_keys_need_force,
         a_cluster_is_restored_from_the_output,
-        keys_past_the_commit_index_of_the_wal_are_not_lost_in_silence,
+        keys_past_the_commit_index_of_the_wal_are_not_lost,
     )
