@@ -18,6 +18,13 @@ uint64_t bbolt__checksum(const uint8_t *meta)
     return h;
 }
 
+void bbolt_renumber(uint8_t *page, uint64_t txn_id)
+{
+    uint8_t *meta = page + BBOLT_HEAD_BYTES;
+    endian_store_le64(meta + BBOLT_SUM_AT - sizeof txn_id, txn_id);
+    endian_store_le64(meta + BBOLT_SUM_AT, bbolt__checksum(meta));
+}
+
 static int failed(const struct bbolt *b, int rc, struct errmsg *em)
 {
     errmsg_set(em, "%s: %s", b->path, err_text(rc));

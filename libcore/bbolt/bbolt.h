@@ -79,6 +79,9 @@ void bbolt_close(struct bbolt *b);
 /* Valid until the file is closed. */
 const struct bbolt_info *bbolt_info(const struct bbolt *b);
 
+/* Changes the transaction number in the meta page at `page`, and its checksum. */
+void bbolt_renumber(uint8_t *page, uint64_t txn_id);
+
 /* --- the walk ----------------------------------------------------------------------------------- */
 
 struct bbolt_walk_opts {

@@ -240,7 +240,7 @@ struct convert_source *offline_db_source(struct offline_db *db)
 /* A snapshot has transaction N in page 0 and N - 1 in page 1; in ours, N is 2. Upstream commits
  * whenever it opens a file for writing, even without a change, and puts N in page N % 2. So its own
  * snapshots with an even N cannot be told from files that it has written to. */
-bool offline_db_may_be_rewritten(const struct offline_db *db)
+static bool may_be_rewritten(const struct offline_db *db)
 {
     if (!db->info.has_trailer) return false;
     const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
@@ -249,13 +249,30 @@ bool offline_db_may_be_rewritten(const struct offline_db *db)
     return n != meta[1].txn_id + 1 || (n % 2 == 0 && n != 2);
 }
 
+/* `etcdutl hashkv` commits once or twice, and changes only the numbers. So where they prove
+ * nothing, the digest is tried with earlier ones. */
+bool offline_db_was_rewritten(const struct offline_db *db)
+{
+    enum { UNDONE_COMMITS_MAX = 8 }; /* each costs a pass over the file */
+    if (!may_be_rewritten(db)) return false;
+    const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
+    const uint64_t n = meta[0].txn_id;
+    if (n != meta[1].txn_id + 1 || meta[0].root != meta[1].root) return true;
+    const uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
+    for (uint64_t commits = 2; commits <= UNDONE_COMMITS_MAX && commits < n; commits++) {
+        const struct offline_snap_origin origin = {n - commits, db->info.page_bytes};
+        if (offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, origin)) return true;
+    }
+    return false;
+}
+
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 {
     const uint64_t rest = db->info.file_bytes % BBOLT_TRAILER_MODULO;
     char root[DATADIR_PATH_BYTES_MAX];
     if (db->info.kind != OFFLINE_BBOLT || rest == 0) return 0;
     /* A snapshot that was copied into a member's place keeps its SHA-256 while upstream writes. */
-    if (offline_db_may_be_rewritten(db) && offline_dir_of(db->o->disk, db->path, root)) return 0;
+    if (may_be_rewritten(db) && offline_dir_of(db->o->disk, db->path, root)) return 0;
     if (!db->info.has_trailer) {
         errmsg_set(em, "the snapshot does not end with its SHA-256: it was cut short, or has bytes "
                        "after its end");

@@ -101,12 +101,12 @@ int offline_db_scan(struct offline_db *db, const struct convert_scan *s, struct 
 
 /* That the SHA-256 behind the file, if it has one, is that of its content. Errors: E_CORRUPT it is
  * not, or the pages are followed by something else; E_NOMEM, of the disk. A member's store passes
- * if offline_db_may_be_rewritten(). */
+ * if upstream's server may have written to it. */
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em);
 
-/* Returns whether the file ends with a SHA-256 that one of upstream's programs may have outdated by
- * writing to it. A mismatch then does not prove damage. */
-bool offline_db_may_be_rewritten(const struct offline_db *db);
+/* After a mismatch: returns whether one of upstream's programs is shown to have written to the
+ * file, which outdates the SHA-256. It may read the file several times. */
+bool offline_db_was_rewritten(const struct offline_db *db);
 
 /* Where FILE leads: itself, or member/snap/db of a data directory. `out` has DATADIR_PATH_BYTES_MAX bytes. Errors: E_NOENT with
  * upstream's words (`stat FILE: no such file or directory`), E_TOOBIG, of the disk. */

@@ -75,8 +75,8 @@ int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_
     int rc = open_any(t, file, &db, em);
     if (rc < 0) return rc;
     rc = check_digest(file, db, em);
-    if (rc == E_CORRUPT && offline_db_may_be_rewritten(db)) {
-        errmsg_set(em, "%s; it is damaged, unless upstream's etcd or etcdutl has written to it",
+    if (rc == E_CORRUPT && offline_db_was_rewritten(db)) {
+        errmsg_set(em, "%s; upstream's etcd or etcdutl has written to it, which can hide damage",
                    em->text);
         put_warning(t->err, em->text);
         em->text[0] = '\0';

@@ -23,4 +23,14 @@ int offline_snap_digests(const struct disk *d, const struct alloc *a, struct dis
 int offline_snap_digest(const struct disk *d, const struct alloc *a, struct disk_file *f,
                         uint64_t size_bytes, struct errmsg *em);
 
+struct offline_snap_origin {
+    uint64_t txn_id; /* in page 0; page 1 had the one before */
+    uint32_t page_bytes;
+};
+
+/* Returns whether that digest is right once the meta pages have their original transaction numbers
+ * again. Returns false after an error. */
+bool offline_snap_was(const struct disk *d, const struct alloc *a, struct disk_file *f,
+                      uint64_t size_bytes, struct offline_snap_origin origin);
+
 #endif
