@@ -24,13 +24,7 @@ struct pb_metadata backup_archive_owner(const struct backup_dir *archive)
 {
     const struct wal_opts o = wal_of(archive);
     struct pb_metadata owner = {0, 0};
-    struct wal_reader *r = NULL;
-    struct wal_view v = {.type = WAL_CRC};
-    int rc = wal_reader_open(&o, archive->path, UINT64_MAX, &r, NULL);
-    while (rc == 0 && v.type == WAL_CRC)
-        rc = wal_reader_next(r, &v, NULL);
-    if (rc == 0 && v.type == WAL_METADATA) (void)pb_metadata_decode(v.data, &owner);
-    wal_reader_close(r);
+    (void)wal_read_owner(&o, archive->path, &owner);
     return owner;
 }
 

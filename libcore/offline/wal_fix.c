@@ -100,20 +100,20 @@ static enum offline_wal_fixed judge(const struct offline_wal_fix *f,
     return OFFLINE_WAL_REFUSED;
 }
 
-static int note_header(void *arg, const struct offline_wal_segment *s)
+static int note_content(void *arg, const struct offline_wal_segment *s)
 {
-    *(bool *)arg = s->sum.by_type[WAL_METADATA] > 0;
+    *(bool *)arg = s->sum.records > s->sum.by_type[WAL_CRC];
     return 0;
 }
 
-/* A cut must not leave a part of a header: a server would append to it, and later fail to start
- * from that segment. An empty segment gets its header again, from the segment before it. */
+/* A cut must not leave only the CRC record of a header: release 0.3.0 would append to it, and later
+ * fail to start from that segment. An empty segment gets its header again, from the one before. */
 static int find_damage(const struct offline_wal_fix *f, struct offline_wal_report *r,
                        struct errmsg *em)
 {
-    bool has_header = false;
-    int rc = offline_wal_check(f->wal, f->dir, f->committed, note_header, &has_header, r, em);
-    if (rc < 0 || has_header || judge(f, r) != OFFLINE_WAL_CUT) return rc;
+    bool has_content = false;
+    int rc = offline_wal_check(f->wal, f->dir, f->committed, note_content, &has_content, r, em);
+    if (rc < 0 || has_content || judge(f, r) != OFFLINE_WAL_CUT) return rc;
     if (r->has_metadata) {
         r->offset = 0;
     } else {

@@ -289,6 +289,9 @@ int offline__history_open(struct offline__history *h, const struct wal_opts *o, 
     int rc = wal_reader_open_all(o, dir, &h->reader, em);
     if (rc == 0) rc = survey_all(&s, h->reader, em);
     arena_deinit(&s.arena);
+    struct pb_metadata owner;
+    if (rc == 0 && h->member_id == 0 && wal_read_owner(o, dir, &owner) == 0)
+        h->member_id = owner.node_id;
     h->start_term = term_of(h, start);
     h->ordinal = 0;
     return rc < 0 ? rc : 0;

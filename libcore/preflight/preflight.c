@@ -27,22 +27,6 @@ enum own_verdict {
     OWN_FAULTY
 };
 
-/* Every segment begins with the metadata, so the last one is read. */
-static int read_own_id(const struct preflight_opts *o, uint64_t *out)
-{
-    struct wal_reader *reader = NULL;
-    struct wal_view record = {.type = 0};
-    struct pb_metadata metadata = {0, 0};
-    int rc = wal_reader_open(o->wal, o->wal_dir, UINT64_MAX, &reader, NULL);
-    if (rc < 0) return rc;
-    while (rc == 0 && record.type != WAL_METADATA)
-        rc = wal_reader_next(reader, &record, NULL);
-    if (rc == 0) rc = pb_metadata_decode(record.data, &metadata);
-    wal_reader_close(reader);
-    *out = metadata.node_id;
-    return rc;
-}
-
 static int read_members(const struct preflight_opts *o, struct membership **out)
 {
     const struct bbolt_opts opts = {.alloc = o->wal->alloc, .disk = o->wal->disk, .path = o->db};
@@ -72,13 +56,13 @@ static void add_urls(struct preflight_urls *urls, const struct member *m)
 static int find_cluster(const struct preflight_opts *o, struct cluster *out)
 {
     struct membership *members = NULL;
-    uint64_t own_id = 0;
-    int rc = read_own_id(o, &own_id);
+    struct pb_metadata own = {0, 0};
+    int rc = wal_read_owner(o->wal, o->wal_dir, &own);
     if (rc == 0) rc = read_members(o, &members);
     for (size_t i = 0; rc == 0 && i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
-        add_urls(m->id == own_id ? &out->own : &out->peers, m);
-        if (m->id != own_id && !m->is_learner) out->needs_peers = true;
+        add_urls(m->id == own.node_id ? &out->own : &out->peers, m);
+        if (m->id != own.node_id && !m->is_learner) out->needs_peers = true;
     }
     membership_unref(members);
     return rc == E_NOMEM || rc == E_FILES ? rc : 0;

@@ -143,8 +143,12 @@ static int sync_found(const struct storage_start *st, struct errmsg *em)
 static int read_ids(struct storage_start *st, struct errmsg *em)
 {
     struct pb_metadata meta;
-    if (pb_metadata_decode(bytes_of(st->contents.metadata, st->contents.metadata_len), &meta) < 0) {
-        errmsg_set(em, "the WAL in %s has no readable metadata", st->storage.dir->wal);
+    const struct bytes record = bytes_of(st->contents.metadata, st->contents.metadata_len);
+    if (record.len == 0 || pb_metadata_decode(record, &meta) < 0) {
+        errmsg_set(em,
+                   "the WAL in %s has no readable metadata; replace the member, or restore what "
+                   "`etcd-utl snapshot save --store-only` saves",
+                   st->storage.dir->wal);
         return E_CORRUPT;
     }
     st->member_id = meta.node_id;

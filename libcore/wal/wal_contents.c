@@ -193,6 +193,7 @@ static int note_applied(const struct wal_reader *r, const struct wal_view *v,
 int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
                         struct wal_contents *c, struct errmsg *em)
 {
+    c->has_head = v->type == WAL_METADATA || (c->has_head && v->offset > 0);
     switch (v->type) {
     case WAL_METADATA: return on_metadata(v, c, em);
     case WAL_ENTRY: return note_applied(r, v, c, on_entry(r, v, start.index, c, em));
@@ -216,6 +217,19 @@ int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_con
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
+int wal__collect_metadata(const struct wal_opts *o, const char *dir, struct wal_contents *c,
+                          struct errmsg *em)
+{
+    struct wal_reader *r = NULL;
+    struct wal_view v;
+    if (c->metadata != NULL || c->has_head) return 0;
+    int rc = wal_reader_open_all(o, dir, &r, em);
+    if (rc == 0) rc = wal__find_metadata(r, &v, em);
+    if (rc == 0) rc = on_metadata(&v, c, em);
+    wal_reader_close(r);
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
 /* ---- read-only questions -------------------------------------------------------------------------------- */
 
 static int read_only(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
@@ -230,6 +244,7 @@ static int read_only(const struct wal_opts *o, const char *dir, struct wal_snaps
         c->torn = true;
         rc = 0;
     }
+    if (rc == 0) rc = wal__collect_metadata(o, dir, c, em);
     if (rc == 0 && !c->start_found) {
         errmsg_set(em, "%s: index %llu, term %llu", err_text(E_WAL_SNAPSHOT_NOT_FOUND),
                    (unsigned long long)start.index, (unsigned long long)start.term);

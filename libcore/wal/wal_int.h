@@ -98,6 +98,11 @@ int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct w
 /* Reads to the end. 0 at a clean end, else what ended it. */
 int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_contents *c,
                  struct errmsg *em);
+/* If the segments that were collected have no metadata, adds that of an earlier one, if any. */
+int wal__collect_metadata(const struct wal_opts *o, const char *dir, struct wal_contents *c,
+                          struct errmsg *em);
+/* Moves `r` to the metadata of the newest segment that has any. Errors: as wal_read_owner(). */
+int wal__find_metadata(struct wal_reader *r, struct wal_view *out, struct errmsg *em);
 
 /* ---- writer (wal_write.c, wal_cut.c, wal_open.c) ---- */
 
@@ -143,8 +148,7 @@ int wal__lock_from(const struct wal_opts *o, const char *dir, raft_index from,
                    struct wal__segments *segs, struct errmsg *em);
 /* A handle that appends to `segs`, which hold `c` and were read to `end`; they move into it. */
 int wal__resume(const struct wal_opts *o, const char *dir, struct wal__segments *segs,
-                const struct wal_contents *c, struct wal__end end, struct wal **out,
-                struct errmsg *em);
+                struct wal_contents *c, struct wal__end end, struct wal **out, struct errmsg *em);
 /* Allocates a handle without files; `metadata` is copied. */
 int wal__new(const struct wal_opts *o, const char *dir, struct bytes metadata, struct wal **out);
 /* Frees it; files are closed, nothing is written. */

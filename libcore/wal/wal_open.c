@@ -122,19 +122,20 @@ static int stand_at_end(struct wal *w, struct wal__end end, const struct wal_con
     wal__remove_prepared(&w->o, w->dir.text);
     int rc = w->o.unsafe_no_sync ? 0 : wal_rewrite(&w->o, w->dir.text, &tail, em);
     if (rc == 0) rc = wal__zero_tail(w, em);
-    if (rc < 0 || w->offset > 0) return rc;
-    /* An empty last segment gets its head again, so that it can be read without the one before. */
+    if (rc < 0 || (w->offset > 0 && (c->has_head || w->metadata_len == 0))) return rc;
+    /* A last segment without a head gets one, so that it can be read without the one before.
+     * Readers, upstream's too, accept those records at any offset. */
     rc = wal__put_head(w, em);
     return rc < 0 ? rc : wal_sync(w, em);
 }
 
 int wal__resume(const struct wal_opts *o, const char *dir, struct wal__segments *segs,
-                const struct wal_contents *c, struct wal__end end, struct wal **out,
-                struct errmsg *em)
+                struct wal_contents *c, struct wal__end end, struct wal **out, struct errmsg *em)
 {
     ASSERT(segs->count > 0);
     struct wal *w = NULL;
-    int rc = wal__new(o, dir, bytes_of(c->metadata, c->metadata_len), &w);
+    int rc = wal__collect_metadata(o, dir, c, em);
+    if (rc == 0) rc = wal__new(o, dir, bytes_of(c->metadata, c->metadata_len), &w);
     if (rc < 0) return rc;
     w->segs = *segs;
     *segs = (struct wal__segments){.alloc = o->alloc};

@@ -17,6 +17,7 @@
 #ifndef WAL_WAL_READ_H
 #define WAL_WAL_READ_H
 
+#include "pb/raftpb.h"
 #include "wal/wal.h"
 
 /* ---- the stream ---- */
@@ -85,6 +86,10 @@ int wal_reader_more(struct wal_reader *r, size_t *count, struct errmsg *em);
 
 void wal_reader_close(struct wal_reader *r); /* NULL is allowed */
 
+/* Reads the member and the cluster that wrote the last segment. If it has records but no metadata,
+ * the segment before it tells. Errors: E_NOTFOUND there is no metadata; those of the reader. */
+int wal_read_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out);
+
 /* Where the record of a committed entry is. All zero: nowhere. */
 struct wal_place {
     raft_index index;
@@ -127,6 +132,7 @@ struct wal_contents {
     /* The last entry up to `applied` of the options. It was synced before the store took it. */
     struct wal_place applied;
     bool start_found; /* the start snapshot's record was met */
+    bool has_head;    /* the last segment with records has a metadata record */
     bool torn;        /* read-only: the log ended inside a record */
 };
 

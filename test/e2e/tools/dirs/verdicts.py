@@ -1,6 +1,7 @@
 """What the readers and `check` make of directories that are unfinished, mixed up or in use."""
 
 import glob
+import hashlib
 import json
 import os
 import shutil
@@ -9,8 +10,8 @@ import subprocess
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, db, exported, keys, single, utl
 from ports import free_ports
-from raw import Raw
-from tool_runs import Wal, overwrite, records, refused, run, segments
+from raw import Raw, fields
+from tool_runs import CRC, ENTRY, Wal, overwrite, records, refused, run, segments
 
 
 def a_wal_dir_without_a_wal_is_an_error(folder):
@@ -246,7 +247,7 @@ def a_snapshot_that_upstream_has_opened_is_read(folder):
     member.ctl("snapshot", "save", good)
     member.stop()
     # As after `etcdutl hashkv` of 3.6 and of 3.7, or after a server's clean stop.
-    for numbers in ((2, 3), (4, 3), (24, 22), (24, 25)):
+    for numbers in ((2, 3), (4, 3), (6, 5), (24, 22), (24, 25)):
         set_transactions(shutil.copy(good, opened), *numbers)
         for words in (("get", opened, "old"), ("export", opened), ("du", opened)):
             expect_in("SHA-256", utl(*words).stderr)
@@ -257,6 +258,24 @@ def a_snapshot_that_upstream_has_opened_is_read(folder):
         utl("defrag", member.data)
     set_transactions(opened, 23, 22)  # no commit leaves these
     refused(1, "SHA-256", "etcd-utl", "export", opened)
+
+
+def a_damaged_snapshot_of_upstream_is_refused(folder):
+    """Half of them have transaction numbers that two commits would leave too."""
+    member, path = single(folder), f"{folder}/upstream.db"
+    member.ctl("put", "key", "the value")
+    member.ctl("snapshot", "save", path)
+    set_transactions(path, 24, 23)
+    with open(path, "rb") as file:
+        pages = file.read()[:-32]
+    overwrite(path, len(pages), hashlib.sha256(pages).digest())
+    expect(utl("get", path, "key").stderr, "")
+    set_transactions(path, 26, 25)
+    expect_in("SHA-256", utl("get", path, "key").stderr)
+    overwrite(path, pages.index(b"the value"), b"the valve")
+    for numbers in ((24, 23), (26, 25)):
+        set_transactions(path, *numbers)
+        expect(refused(1, "SHA-256", "etcd-utl", "get", path, "key").stdout, "")
 
 
 def a_wal_dir_beside_a_store_is_not_ignored_in_silence(folder):
@@ -307,6 +326,62 @@ def a_repair_leaves_no_part_of_a_header(folder):
         os.remove(path)
 
 
+def with_half_a_header(folder):
+    """Returns a stopped member whose snapshots are in a segment without the metadata record, as
+    after `repair --force` of release 0.3.0, and its ID. Its backup is from that segment too."""
+    member = single(folder, "--snapshot-count=5")
+    member.ctl("snapshot", "save", f"{folder}/backup.db")
+    member.ctl("put", "key", "v")
+    own = member.id
+    member.stop()
+    (first,) = segments(member.data)
+    frames = records(first)
+    bodies = [dict(fields(f[8 : 8 + int.from_bytes(f[:7], "little")])) for f in frames]
+    at = next(i for i, b in enumerate(bodies) if b[1] == ENTRY and dict(fields(b[3]))[3] == 3)
+    os.truncate(first, sum(map(len, frames[:at])))
+    wal = Wal.__new__(Wal)
+    wal.path, wal.crc = f"{os.path.dirname(first)}/{1:016x}-{3:016x}.wal", bodies[at - 1][2]
+    wal.record(CRC, b"")
+    with open(wal.path, "ab") as segment:
+        segment.write(b"".join(frames[at:]))
+    return member, own
+
+
+def a_segment_with_half_a_header_is_opened(folder):
+    member, own = with_half_a_header(folder)
+    run("etcd-wal", "verify", member.data)
+    utl("check", member.data)
+    replay = ("--replay", member.data, "--data-dir", f"{folder}/new")
+    utl("snapshot", "restore", f"{folder}/backup.db", *replay)
+    expect(keys(f"{folder}/new"), ["key", "old"])
+    for _ in range(2):  # the first start completes the header, so a purge does no harm
+        header = json.loads(member.start().ctl("put", "key", "later", "-wjson"))["header"]
+        expect(header["member_id"], own)
+        member.stop()
+        for path in segments(member.data)[:-1]:
+            os.remove(path)
+
+
+def a_repair_keeps_the_entries_after_half_a_header(folder):
+    member, _ = with_half_a_header(folder)
+    path = segments(member.data)[-1]
+    size, entry = os.path.getsize(path), max(records(path), key=len)
+    overwrite(path, size, entry[:-9])
+    run("etcd-wal", "repair", member.data)
+    expect(os.path.getsize(path), size)
+
+
+def a_wal_without_any_metadata_is_an_error(folder):
+    member, _ = with_half_a_header(folder)
+    os.remove(segments(member.data)[0])
+    run("etcd-wal", "verify", member.data, status=3)
+    status, log = member.fails()
+    expect(status, 1, log)
+    expect_in("--store-only", log)
+    utl("snapshot", "save", f"{folder}/store.db", member.data, "--store-only")
+    expect(keys(f"{folder}/store.db"), ["key", "old"])
+
+
 def a_repair_says_that_the_store_is_ahead_of_it(folder):
     member = single(folder)
     member.ctl("put", "key", "applied")
@@ -336,10 +411,14 @@ def add(tap):
         a_reader_notices_a_server,
         a_damaged_snapshot_is_not_read_in_silence,
         a_snapshot_that_upstream_has_opened_is_read,
+        a_damaged_snapshot_of_upstream_is_refused,
         a_wal_dir_beside_a_store_is_not_ignored_in_silence,
         a_dump_from_any_index_is_the_rest_of_the_log,
         a_dump_fails_after_a_short_segment,
         a_repair_leaves_no_part_of_a_header,
+        a_segment_with_half_a_header_is_opened,
+        a_repair_keeps_the_entries_after_half_a_header,
+        a_wal_without_any_metadata_is_an_error,
         a_repair_says_that_the_store_is_ahead_of_it,
     )
     tap.case(
