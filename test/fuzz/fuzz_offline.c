@@ -2,23 +2,26 @@
  *
  * First byte: bit 0: the rest is a .snap file's content behind a crc that fits, else a log. Of a log, bit 1: it is a list of
  * records (type, length, data) that get frames and a right crc chain here, so that what lies behind the checks is reached, too; else
- * it is a segment as it is. Built with PLANT_OVERFLOW it holds a bug to be found. */
+ * it is a segment as it is. Bit 2: a dump has an end. The other bits are the index at which a dump
+ * and a replay start. Built with PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdint.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/crc32c.h"
-#include "base/endian.h"
 #include "base/err.h"
 #include "offline/snap_look.h"
 #include "offline/wal_dump.h"
+#include "offline/wal_evidence.h"
 #include "offline/wal_fix.h"
+#include "offline/wal_history.h"
 #include "os/heap.h"
 #include "pb/raftpb.h"
 #include "pb_put.h"
 #include "simdisk.h"
+#include "wal_frames.h"
 
-enum { SNAP = 1, FRAMED = 2, ALIGN = 8 };
+enum { SNAP = 1, FRAMED = 2, HAS_END = 4, START_SHIFT = 3, SHOWN_ENTRIES = 3 };
 
 #define DIR     "wal"
 #define SEGMENT DIR "/0000000000000000-0000000000000000.wal"
@@ -26,26 +29,7 @@ enum { SNAP = 1, FRAMED = 2, ALIGN = 8 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void must(int rc)
-{
-    ASSERT(rc == 0);
-}
-
 /* ---- logs ------------------------------------------------------------------------------------------- */
-
-static void put_record(struct buf *out, int64_t type, struct bytes data, uint32_t *crc)
-{
-    static const uint8_t zeros[ALIGN] = {0};
-    if (type != WAL_CRC) *crc = crc32c_update(*crc, data.data, data.len);
-    const struct pb_wal_record r = {type, *crc, data};
-    size_t n = pb_wal_record_size(&r);
-    size_t pad = (ALIGN - n % ALIGN) % ALIGN;
-    uint8_t word[ALIGN];
-    endian_store_le64(word, pad == 0 ? n : n | (uint64_t)(0x80 | pad) << 56);
-    must(buf_put(out, word, sizeof word));
-    must(pb_wal_record_put(&r, out));
-    must(buf_put(out, zeros, pad));
-}
 
 static void put_records(struct buf *out, struct bytes in)
 {
@@ -59,8 +43,9 @@ static void put_records(struct buf *out, struct bytes in)
     }
 }
 
-static void dump(struct simdisk *d, bool raw, bool json)
+static void dump(struct simdisk *d, uint8_t flags, bool raw, bool json)
 {
+    const uint64_t start = flags >> START_SHIFT;
     struct cli_out out;
     struct errmsg em = {""};
     cli_out_init(&out, &os_heap, -1);
@@ -68,13 +53,31 @@ static void dump(struct simdisk *d, bool raw, bool json)
                                        .alloc = &os_heap,
                                        .wal_dir = DIR,
                                        .from_index = true,
-                                       .end_index = UINT64_MAX,
+                                       .start_index = start,
+                                       .end_index = (flags & HAS_END) != 0 ? start + SHOWN_ENTRIES
+                                                                           : UINT64_MAX,
                                        .raw = raw,
                                        .json = json,
                                        .line_end = '\n'};
     int rc = offline_wal_dump(&o, &out, &em);
     ASSERT(rc == 0 || em.text[0] != '\0');
     cli_out_deinit(&out);
+}
+
+/* The two passes of `restore --replay`, which also look into changes of members. */
+static void replay(struct simdisk *d, raft_index start)
+{
+    const struct wal_opts wal = {.disk = simdisk_face(d), .alloc = &os_heap};
+    struct offline__history h;
+    struct apply_entry e;
+    struct errmsg em = {""};
+    int rc = offline__history_open(&h, &wal, DIR, start, &em);
+    (void)offline__history_has_started(&h, h.removed);
+    while (rc == 0 && h.start_term != 0 && (rc = offline__history_next(&h, &e, &em)) == 0) {
+        ASSERT(e.index == ++start);
+        (void)offline_wal_is_conditional(e.type, e.data);
+    }
+    offline__history_close(&h);
 }
 
 static void repair(struct simdisk *d)
@@ -88,23 +91,26 @@ static void repair(struct simdisk *d)
     must(offline_wal_check(&wal, DIR, 0, NULL, NULL, &after, NULL));
     /* What was cut is gone, and nothing that was good. */
     if (done == OFFLINE_WAL_CUT) ASSERT(after.all.records == before.all.records);
-    if (done != OFFLINE_WAL_CUT) ASSERT(after.fault == before.fault);
+    /* A repair gives that name to any damage in the only header. */
+    if (done != OFFLINE_WAL_CUT && before.fault != OFFLINE_WAL_HEAD)
+        ASSERT(after.fault == before.fault);
 }
 
-static void on_log(struct bytes in, bool framed)
+static void on_log(struct bytes in, uint8_t flags)
 {
     struct simdisk *d = simdisk_new();
     struct buf file;
     buf_init(&file, &os_heap, 1u << 26);
-    if (framed) {
+    if ((flags & FRAMED) != 0) {
         put_records(&file, in);
     } else {
         must(buf_put_bytes(&file, in));
     }
     simdisk_put_file(d, SEGMENT, buf_bytes(&file));
-    dump(d, false, false);
-    dump(d, true, false);
-    dump(d, true, true);
+    dump(d, flags, false, false);
+    dump(d, flags, true, false);
+    dump(d, flags, true, true);
+    replay(d, flags >> START_SHIFT);
     repair(d);
     buf_deinit(&file);
     simdisk_free(d);
@@ -143,7 +149,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if ((data[0] & SNAP) != 0) {
         on_snap(in);
     } else {
-        on_log(in, (data[0] & FRAMED) != 0);
+        on_log(in, data[0]);
     }
     return 0;
 }
