@@ -48,6 +48,14 @@ def mixed(folder, *programs):
     return cluster, pairs
 
 
+def meet_damage(member, key):
+    """A read may time out before it reaches the row, as during an election."""
+    def has_met():
+        member.ctl("--command-timeout=1s", "get", key, "-w", "json", check=False)
+        return "the store is damaged" in member.log()
+    until(has_met, f"{member} meets the damage in {key}")
+
+
 def expect_repaired(cluster, member, pairs, count=1):
     until(lambda: member.metric(REPAIRS) == count, f"{member} is repaired")
     until(lambda: member.http("/readyz?exclude=non_learner")[0] == 200, f"{member} is ready")
@@ -219,7 +227,7 @@ def all_damaged(folder):
     for member in cluster.members:
         flip(db(member), ROW)
     flip(db(cluster[0]), noise(9000, 0)[5000:5016])
-    cluster[0].ctl("--command-timeout=1s", "get", "/noise/0", check=False)
+    meet_damage(cluster[0], "/noise/0")
     for member in cluster.members:
         until(lambda m=member: "going on with the damaged one" in m.log(), f"{member} goes on")
         until(lambda m=member: m.http("/readyz")[0] == 200, f"{member} is ready")
@@ -274,7 +282,7 @@ def a_repair_uses_the_second_peer_url(folder):
         m.flags += (f"--listen-peer-urls={own[1]}",)
     cluster.start()
     flip(db(victim), ROW)
-    victim.ctl("--command-timeout=1s", "get", "/noise/1", "-w", "json", check=False)
+    meet_damage(victim, "/noise/1")
     expect_repaired(cluster, victim, pairs)
 
 
@@ -346,7 +354,7 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
     cluster, pairs = mixed(folder, other(), other())
     victim = cluster[0]
     flip(db(victim), ROW)
-    victim.ctl("--command-timeout=1s", "get", "/noise/1", check=False)
+    meet_damage(victim, "/noise/1")
     expect_aside(victim)
 
     def repaired():
