@@ -140,7 +140,7 @@ class World:
         try:
             copy, source = ([record for path in segments(directory) for record in records(path)]
                             for directory in (self.archive, self.member.data))
-        except (OSError, struct.error):  # it is being moved or written
+        except (OSError, struct.error, MemoryError):  # it is being moved, or a length is torn
             return False
         return copy == source and self.state.keys["state"].encode() in b"".join(copy)
 
