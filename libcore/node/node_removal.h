@@ -12,7 +12,7 @@
 #include "membership/membership.h"
 
 /* It always runs for this long, so that its last responses can leave. */
-#define NODE_REMOVAL_GRACE_NS INT64_C(1000000000)
+#define NODE_REMOVAL_GRACE_NS INT64_C(500000000)
 /* After this many election timeouts it stops although no voter has refused it. */
 enum { NODE_REMOVAL_ELECTIONS_MAX = 30 };
 

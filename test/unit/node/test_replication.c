@@ -238,8 +238,8 @@ static void a_late_heartbeat_of_the_removed_leader_does_not_delay_the_election(v
 static void a_removed_member_runs_until_a_peer_refuses_it(void **state)
 {
     const int64_t second = 1000000000;
-    assert_false(node_removal_ends(second - 1, true, second));
-    assert_true(node_removal_ends(second, true, second));
+    assert_false(node_removal_ends(second / 2 - 1, true, second));
+    assert_true(node_removal_ends(second / 2, true, second));
     assert_false(node_removal_ends(30 * second - 1, false, second));
     assert_true(node_removal_ends(30 * second, false, second));
 }
