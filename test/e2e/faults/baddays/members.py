@@ -40,6 +40,7 @@ def put_until_the_alarm_stays(member):
     keys = []
     for turn in range(20):
         keys += put_until_refused(member, SIZE, 4, f"k{turn:02}")
+        member.insist("alarm", "list")  # the old segment goes once the new one has an entry
         member.await_ticks(50)
         if member.insist("alarm", "list"):
             return keys
