@@ -12,6 +12,7 @@ and the exit code count. Log lines of upstream's client are left out.
 import os
 import re
 import shutil
+import select
 import signal
 import subprocess
 import sys
@@ -284,6 +285,7 @@ def run(client, server, line, folder):
         if line.stdin:
             child.stdin.write(line.stdin.encode())
             child.stdin.flush()
+        select.select([child.stdout, child.stderr], [], [], 10)  # a busy machine starts it late
         time.sleep(line.stop)
         child.send_signal(signal.SIGINT)
         child.wait(20)  # what it says fits into a pipe; its input must not end before the signal has come
