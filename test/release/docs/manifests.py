@@ -45,7 +45,9 @@ class Deployment:
         self.site.run(f"setsid sh -c {script} </dev/null >/var/lib/unit.log 2>&1 &", HOSTS[name])
 
     def wipe(self, name):
-        self.site.run("kill -9 $(cat pid); rm -r /var/lib/etcd/*", HOSTS[name])
+        self.site.run("kill -9 $(cat pid)", HOSTS[name])
+        until(lambda: not self.site.run("ss -Hltn", HOSTS[name]), f"{name} has closed its ports")
+        self.site.run("rm -r /var/lib/etcd/*", HOSTS[name])
 
     def passes(self, name, probe):
         return self.site.attempt(probe, HOSTS[name]).returncode == 0
@@ -53,7 +55,11 @@ class Deployment:
     def wait_until_ready(self, *names):
         for name in names:
             for probe in self.probes:
-                until(lambda n=name, p=probe: self.passes(n, p), f"{probe} at {name}", pause_s=0.2)
+                try:
+                    until(lambda n=name, p=probe: self.passes(n, p), f"{probe} at {name}",
+                          pause_s=0.2)
+                except AssertionError as error:
+                    raise AssertionError(f"{error}\n{self.site.log(HOSTS[name])[-3000:]}") from None
 
     def expect_waiting(self, name, reason):
         until(lambda: f'"reason":"{reason}"' in self.site.log(HOSTS[name]), f"{name}: {reason}")
