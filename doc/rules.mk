@@ -54,7 +54,9 @@ $(foreach n,$(call names_of,$(2)),$(SHARE)/$(1)/$(n)): $(B)/bin/$(2)
 	@(exec -a $$(@F) $(B)/bin/$(2) completion $(1)) >$$@
 endef
 $(foreach s,$(SHELLS),$(foreach p,$(TABLED),$(eval $(call tabled_completion_rule,$(s),$(p)))))
-# Rebuilt each time: PREFIX may have changed. Without SERVICE_USER, systemd allocates a user.
+# Rebuilt each time: PREFIX may have changed. Without SERVICE_USER, systemd allocates a user, and
+# deletes that user's files in /dev/shm at each stop.
+UNIT_USER = $(if $(SERVICE_USER),User=$(SERVICE_USER),DynamicUser=yes\nReadOnlyPaths=/dev/shm)
 $(SYSTEMD_UNITS:%=$(SHARE)/%): $(SHARE)/%: doc/packaging/%.in FORCE
 	@mkdir -p $(@D)
-	@sed 's,@BINDIR@,$(PREFIX)/bin,; s,@USER@,$(if $(SERVICE_USER),User=$(SERVICE_USER),DynamicUser=yes),' $< >$@
+	@sed 's,@BINDIR@,$(PREFIX)/bin,; s,@USER@,$(UNIT_USER),' $< >$@

@@ -55,12 +55,16 @@ def restore(folder, prepare):
         run(machine, "dpkg -r etcd-c-tools")
         seen = machine.run("systemctl is-active etcd-backup.timer etcd-archive.service", code=None)
         expect(seen, "inactive\ninactive\n", machine.run("journalctl -u etcd-archive -o cat"))
-    run(machine, "echo ETCD_DATA_DIR=/dev/shm/etcd >/etc/default/etcd; systemctl restart etcd\n"
-                 "ls /dev/shm/etcd/member/wal; touch /dev/shm/etcd/kept; systemctl restart etcd\n"
-                 "ls /dev/shm/etcd/kept")
-    for place in ("/tmp", "/var/tmp"):  # systemd would delete the data at a stop
+    expect_no_data_that_a_stop_deletes(machine, dynamic_user=prepare is from_source)
+
+
+def expect_no_data_that_a_stop_deletes(machine, dynamic_user):
+    for place, refused in (("/dev/shm", dynamic_user), ("/tmp", True), ("/var/tmp", True)):
         machine.run(f"echo ETCD_DATA_DIR={place}/etcd >/etc/default/etcd\n"
-                    "systemctl reset-failed; systemctl restart etcd", code=1)
+                    "systemctl reset-failed; systemctl restart etcd", code=int(refused))
+        if not refused:
+            run(machine, f"ls {place}/etcd/member/wal; touch {place}/etcd/kept\n"
+                         f"systemctl restart etcd; ls {place}/etcd/kept")
 
 
 def upgrade(folder):
