@@ -158,6 +158,8 @@ uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
 
 /* Writes the URL to which posts for a peer or a remote go now. Returns false if it has none. */
 bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap);
+/* Moves those posts on to the next URL, unless they have left the borrowed `url` already. */
+void peer_url_failed(struct peer_transport *t, raft_id id, const char *url);
 
 /* --- messages --------------------------------------------------------------------------------- */
 

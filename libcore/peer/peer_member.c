@@ -59,6 +59,14 @@ bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap)
     return snprintf(out, cap, "%s", url) > 0;
 }
 
+void peer_url_failed(struct peer_transport *t, raft_id id, const char *url)
+{
+    mutex_lock(&t->members_lock);
+    struct peer_member *m = peer__member_find(t, id);
+    if (m != NULL) peer__url_failed(m, url);
+    mutex_unlock(&t->members_lock);
+}
+
 /* --- active or not ---------------------------------------------------------------------------- */
 
 uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id)

@@ -11,6 +11,7 @@ struct question {
     struct call_item call; /* first */
     struct server *s;
     raft_id to;
+    char url[PEERS_URL_BYTES_MAX];
     enum node_answer answer;
 };
 
@@ -36,6 +37,8 @@ static void on_response(void *arg, const struct peer_response *resp)
         server__parse_members(resp->body, &arena, listed, &count) == 0)
         q->answer = node_id_has_run(listed, count, s->member_id) ? NODE_HAS_RUN : NODE_HAS_NOT_RUN;
     arena_deinit(&arena);
+    /* A joiner that has restarted lists nobody, so no stream or probe finds a URL that works. */
+    if (q->answer == NODE_NO_ANSWER) peer_url_failed(s->peers.transport, q->to, q->url);
     server__raft_call(s, &q->call, on_answer);
 }
 
@@ -43,14 +46,13 @@ void server__ask_peers(struct server *s)
 {
     ASSERT(server__has_role(ROLE_RAFT));
     for (raft_id to; (to = node_raft_next_question(s->raft.node)) != 0;) {
-        char url[PEERS_URL_BYTES_MAX];
         struct question *q = server__need(s, sizeof *q);
         *q = (struct question){.s = s, .to = to, .answer = NODE_NO_ANSWER};
-        const struct peer_request req = {.url = url,
+        const struct peer_request req = {.url = q->url,
                                          .method = "GET",
                                          .path = "/members",
                                          .timeout_ms = ASK_MS + 2 * s->config->election_timeout};
-        if (!peer_url_of(s->peers.transport, to, url, sizeof url) ||
+        if (!peer_url_of(s->peers.transport, to, q->url, sizeof q->url) ||
             peer_request(s->peers.transport, &req, on_response, q) < 0)
             on_answer(s, &q->call);
     }

@@ -226,6 +226,34 @@ def a_joiner_asks_a_peer_that_starts_later(folder, others=lambda: None):
     expect_emptied(e.spawn())  # the leader's term changes nothing
 
 
+def a_restarted_joiner_asks_at_the_second_url(folder):
+    """It lists nobody, and only b knows that it has run. Nothing listens at b's first URL."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS)
+    a, b, c = cluster.members
+    second = f"http://127.0.0.2:{b.peer_port}"
+    b.flags += (f"--initial-advertise-peer-urls={b.peer_url},{second}",
+                f"--listen-peer-urls={second}")
+    for member in cluster.members:
+        member.initial_cluster = f"{cluster.initial_cluster()},{b}={second}"
+    joiner = cluster.start().add()
+    joiner.initial_cluster = f"{cluster.initial_cluster()},{b}={second}"
+    a.insist("put", "seen", joiner.hex_id)
+    a.stop()
+    joiner.start()
+    b.insist("put", "seen", joiner.endpoint)
+    for member in (b, c, joiner):
+        member.stop()
+    shutil.rmtree(joiner.data)
+    start_alone(a)
+    expect_logged(joiner.spawn(), "serving peer traffic")
+    a.kill()
+    joiner.kill()
+    joiner.spawn()
+    b.spawn()
+    until(lambda: record(joiner).exists() or "cast Msg" in joiner.log(), "it stops or votes")
+    expect(record(joiner).exists(), True, "it has voted without an answer")
+
+
 def a_joiner_follows_a_leader_that_it_cannot_dial(folder):
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
     leader = cluster[2]
@@ -365,6 +393,8 @@ def register(tap):
             ("a joiner asks every peer", a_joiner_asks_every_peer),
             ("a joiner asks a peer that starts later", a_joiner_asks_a_peer_that_starts_later),
             ("a joiner asks upstream's later", a_joiner_asks_a_peer_that_starts_later, upstream),
+            ("a restarted joiner asks at the second URL",
+             a_restarted_joiner_asks_at_the_second_url),
             ("a joiner follows a leader that it cannot dial",
              a_joiner_follows_a_leader_that_it_cannot_dial),
             ("a joiner of 0.3.0 is upgraded before it catches up",

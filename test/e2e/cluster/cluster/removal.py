@@ -64,7 +64,7 @@ def the_member_runs_until_a_refusal(folder):
     follower = with_shim(cluster.add()).start()
     follower.insist("put", "a", "1")
     remove_leader_unnoticed(cluster)
-    # The read cannot reach a quorum, and so outlasts the second that a removed member always runs.
+    # The read cannot reach a quorum, and so outlasts the time that a removed member always runs.
     read = leader.ctl("--command-timeout=2s", "get", "a", check=False)
     expect(REMOVED in leader.log(), False, "the member has stopped without a refusal")
     expect_in("deadline exceeded", read.stderr)
