@@ -1,14 +1,11 @@
-/* Compares writes with the keys that they would replace or delete; see apply/footprint.h. */
+/* Compares puts with the keys that they would replace; see apply/footprint.h. */
 #include "apply/footprint.h"
 
 #include "apply/apply_int.h"
 #include "apply/walk.h"
 #include "pb/wire.h"
 
-enum {
-    KV_VALUE = 5,        /* the field of a KeyValue */
-    TOMBSTONE_BYTES = 25 /* beside its key: 19 in a run, and about 36 in the store */
-};
+enum { KV_VALUE = 5 }; /* the field of a KeyValue */
 
 static int64_t larger(int64_t a, int64_t b)
 {
@@ -69,46 +66,5 @@ int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t
     if (has_past) mvcc_view_close(&then);
     mvcc_view_close(&now);
     if (rc == 0) *out = f;
-    return rc;
-}
-
-/* Takes the tombstones of `q` from `*room`. One key is no larger than its request, and is free. */
-static int take_tombstones(struct mvcc *m, const Etcdserverpb__DeleteRangeRequest *q, int64_t *room)
-{
-    const struct mvcc_range_opts o = {
-        .key = apply__bytes(q->key), .end = apply__bytes(q->range_end), .window = MVCC_SLICE_KEYS};
-    struct mvcc_view view;
-    struct mvcc_range range;
-    ASSERT(*room >= 0);
-    if (o.end.len == 0) return 0;
-    int rc = mvcc_view_open(m, 0, &view);
-    if (rc < 0) return rc;
-    mvcc_range_init(&range, &view, &o);
-    size_t at = 0;
-    do {
-        rc = mvcc_range_step(&range, MVCC_SLICE_KEYS, NULL);
-        for (; rc >= 0 && at < mvcc_range_ready(&range); at++)
-            *room -= TOMBSTONE_BYTES + (int64_t)mvcc_range_row(&range, at)->key_len;
-    } while (rc > 0 && *room >= 0);
-    mvcc_range_deinit(&range);
-    mvcc_view_close(&view);
-    if (*room < 0) return E_TOOBIG;
-    return rc == E_NOMEM ? rc : 0;
-}
-
-int apply_tombstones_fit(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, uint64_t bytes_max,
-                         const struct alloc *alloc)
-{
-    struct apply__walk walk;
-    int64_t room = (int64_t)bytes_max;
-    int rc = 0;
-    ASSERT(bytes_max <= INT64_MAX);
-    apply__walk_init(&walk, txn, alloc);
-    while (rc >= 0 && (rc = apply__walk_next(&walk)) > APPLY__END) {
-        if (rc == APPLY__OP &&
-            walk.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
-            rc = take_tombstones(m, walk.op->request_delete_range, &room);
-    }
-    apply__walk_deinit(&walk);
     return rc;
 }

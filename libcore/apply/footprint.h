@@ -1,4 +1,4 @@
-/* How the writes of a request compare with the keys that they would replace or delete. */
+/* How the puts of a request compare with the keys that they would replace. */
 #ifndef APPLY_FOOTPRINT_H
 #define APPLY_FOOTPRINT_H
 
@@ -22,11 +22,5 @@ struct apply_footprint {
  * Thread: any. Errors: E_NOMEM. */
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
                     const struct alloc *alloc, struct apply_footprint *out);
-
-/* Returns 0 if one copy of the tombstones that the range deletions of both branches would write
- * takes at most `bytes_max`. It reads only the index, and no further than that bound. Borrows all.
- * Thread: any. Errors: E_TOOBIG; E_NOMEM. */
-int apply_tombstones_fit(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, uint64_t bytes_max,
-                         const struct alloc *alloc);
 
 #endif

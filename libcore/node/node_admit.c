@@ -140,19 +140,6 @@ static bool fits_memory(const struct node_admit *a, uint64_t cost)
     return bytes <= a->opts.memory_bytes / BUFFERS_PER_LIMIT / COPIES || has_memory_for(a, bytes);
 }
 
-/* The copies of a tombstone are its rows in a run and in the store's dirty pages. The third stands
- * for another deletion in the other run. What fits into a buffer is always admitted. */
-int node_admit_deletions(const struct node_admit *a, const Etcdserverpb__TxnRequest *txn)
-{
-    const uint64_t end = atomic_load(&a->cgroup_bytes);
-    const uint64_t used = atomic_load(&a->memory_used);
-    const uint64_t least = end / BUFFERS_PER_LIMIT;
-    if (end == 0) return 0;
-    const uint64_t room = used + least < end ? end - used : least;
-    int rc = apply_tombstones_fit(a->opts.mvcc, txn, room / COPIES, a->opts.alloc);
-    return rc == E_TOOBIG ? E_MEMORY_LIMIT : rc;
-}
-
 bool node_admit_unfinished(struct node_admit *a, size_t *counted, size_t bytes)
 {
     const uint64_t before = *counted;

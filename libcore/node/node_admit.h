@@ -37,7 +37,6 @@ struct node_admit_opts {
 struct node_admit {
     struct node_admit_opts opts;
     _Atomic uint64_t memory_used;              /* the driver's latest measurement */
-    _Atomic uint64_t cgroup_bytes;             /* likewise: where the kernel kills; 0: unknown */
     _Atomic uint64_t small_bytes, large_bytes; /* of the writes in flight */
     _Atomic uint64_t unfinished_bytes;         /* of requests that are being received */
     _Atomic int64_t clear_revision;            /* the last one seen outside the reserve */
@@ -51,11 +50,6 @@ struct node_admit {
 int node_admit_write(struct node_admit *a, const Etcdserverpb__TxnRequest *txn, uint64_t cost);
 /* Reports that an admitted write has been applied or has failed. */
 void node_admit_done(struct node_admit *a, uint64_t cost);
-
-/* Judges the deletions of `txn`, which it borrows. They may exceed the memory limit, since they are
- * the way out of it, but not the cgroup's: every member would be killed, and again at each replay.
- * Errors: E_MEMORY_LIMIT; E_NOMEM. */
-int node_admit_deletions(const struct node_admit *a, const Etcdserverpb__TxnRequest *txn);
 
 /* Returns true for the write without which kube-apiserver does not compact. No limit that a
  * compaction would lift may refuse it. */

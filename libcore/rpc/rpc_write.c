@@ -232,15 +232,6 @@ static bool admits_op(struct rpc_call *c, Etcdserverpb__RequestOp *op, uint64_t 
     return admits(c, &txn, cost, *denial);
 }
 
-/* Asks node/node_admit.h about the deletions of a valid request that the caller may make. */
-static int check_deletions(const struct rpc_call *c, const Etcdserverpb__TxnRequest *q)
-{
-    const struct rpc_member *m = c->t->member;
-    int rc = m->admit == NULL ? 0 : node_admit_deletions(m->admit, q);
-    if (rc == E_MEMORY_LIMIT) atomic_fetch_add(m->sheds, 1);
-    return rc;
-}
-
 /* Returns true if a write must be probed for damaged rows first, and fills `out`. */
 static bool probes(const struct rpc_call *c, struct apply_probe *out)
 {
@@ -282,13 +273,10 @@ void rpc__kv_delete_range(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__RequestOp op = {
         .request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE,
         .request_delete_range = q};
-    Etcdserverpb__RequestOp *ops[] = {&op};
-    const Etcdserverpb__TxnRequest txn = {.n_success = 1, .success = ops};
     int denial;
     if (!admits_op(c, &op, 0, &denial)) return;
     struct apply_probe probe;
     int rc = apply_check_delete_range(q);
-    if (rc == 0 && denial == 0) rc = check_deletions(c, &txn);
     if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_delete(&probe, q);
     if (rc < 0) {
         rpc__fail(c, rc);
@@ -476,7 +464,6 @@ static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest 
     struct apply_probe probe;
     buf_reset(&c->t->out);
     int rc = denial < 0 ? 0 : check_ranges_for_36(c, q);
-    if (rc == 0 && denial == 0) rc = check_deletions(c, q);
     if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
     return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
 }

@@ -94,7 +94,6 @@ struct node_admit *server__admit_init(struct server *s)
                                                       .mvcc = s->mvcc,
                                                       .status = &s->status,
                                                       .alloc = s->alloc};
-    if (memory_bytes > 0) s->pressure.admit.cgroup_bytes = config_cgroup_bytes();
     if (reserve > 0 && reserve < 4 * c->max_request_bytes) {
         LOG(s->log, LOG_WARN,
             "the quota's reserve holds fewer than four of the largest requests, which may be "
@@ -151,7 +150,6 @@ static void trim(struct work *w)
     const bool can_read = proc_anonymous_bytes(&resident) == 0;
     if (can_read && s->config->memory_limit_follows)
         p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
-    if (can_read && p->admit.opts.memory_bytes > 0) p->admit.cgroup_bytes = config_cgroup_bytes();
     if (p->urgent || !can_read ||
         pressure_wants_trim(&p->least_slack, resident, os_heap_used_bytes())) {
         os_heap_trim();

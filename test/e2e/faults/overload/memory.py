@@ -11,7 +11,7 @@ from cluster import Cluster
 from h2 import ask, frames
 from harness import Member, Skip, expect, expect_in, until
 from kit import KIB, MIB, flood, noise
-from raw import KV, Raw, message, op_delete, op_put, op_range, op_txn
+from raw import KV, Raw, message, op_put, op_range
 from tls_members import DATA, WINDOW_UPDATE, Http2, TlsMember, curl, identity
 
 LIMIT = "--memory-limit=64MiB"
@@ -131,10 +131,10 @@ def auto_follows_a_resized_cgroup(folder):
 def a_compaction_ends_the_refusals(folder, announced):
     """The keys are deleted at the last revision, whose tombstones a compaction keeps."""
     m = with_a_large_index(folder)
+    resize(folder, 70 * MIB)
+    until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
     with Raw(m.endpoint) as raw:
         deleted = raw.delete("\0", "\0").header[3]
-        resize(folder, 70 * MIB)
-        until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
         expect(raw.put("a").status, EXCEEDED)
         if announced:
             write = raw.txn([message((3, "compact_rev_key"))], [op_put("compact_rev_key", "1")],
@@ -146,25 +146,6 @@ def a_compaction_ends_the_refusals(folder, announced):
         expect(raw.compact(write.header[3], True).status, OK)
         until(lambda: m.metric("etcd_server_memory_shedding") == 0, "relief", pause_s=0.2)
         expect([raw.put(key).status for key in "cd"], [OK, OK])
-
-
-def a_deletion_must_fit_into_the_cgroup(folder, limit):
-    """The kernel would kill every member that applies it, and again at each replay."""
-    m = Cluster(folder, limit, "--unsafe-no-fsync", size=1)[0]
-    m.wrap = in_cgroup(folder, 85 * MIB)
-    m.start().ctl("import", "--stdin0", "--batch=1",
-                  input="".join(f"{n:04}{'k' * 10000}\0v\0" for n in range(2500)))
-    with Raw(m.endpoint) as raw:
-        expect(raw.delete("\0", "\0").status, EXCEEDED)
-        halves = [op_delete("0", "1250"), op_delete("1250", "9")]
-        expect(raw.txn([], [op_put("a"), op_txn([], [], halves)]).status, EXCEEDED)
-        expect(m.metric("etcd_debugging_mvcc_keys_total"), 2500)
-        resize(folder, 16 * MIB)  # less than is in use
-        until(lambda: raw.txn([], [], [op_delete("0", "0100")]).status == EXCEEDED, "the new size",
-              pause_s=0.2)
-        expect(raw.delete("0", "0020").status, OK)
-        resize(folder, 1024 * MIB)
-        until(lambda: raw.delete("\0", "\0").status == OK, "the deletion", pause_s=0.2)
 
 
 def auto_takes_a_share_of_the_cgroups_limit(folder):
@@ -206,10 +187,6 @@ def register(tap):
     for whose, announced in (("kube-apiserver's", True), ("a second", False)):
         tap.case(f"memory: {whose} compaction ends the refusals", a_compaction_ends_the_refusals,
                  announced)
-    tap.case("memory: a deletion must fit into the cgroup", a_deletion_must_fit_into_the_cgroup,
-             LIMIT)
-    tap.long_case("memory: a deletion must fit into the cgroup with auto",
-                  a_deletion_must_fit_into_the_cgroup, "--memory-limit=auto")
     tap.case("memory: an unread list is not copied beyond the cgroup's limit",
              an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
