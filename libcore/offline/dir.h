@@ -151,8 +151,9 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
                        struct errmsg *em);
 
 /* If upstream would replay an applied entry on which it panics (apply/hazard.h), records the raft
- * snapshot that the next start of our server would take. Call it before any other change; it also
- * works with OFFLINE_DIR_READ. Errors: those of the WAL and of snap_write(). */
+ * snapshot that the next start of our server would take. Like that start, completes the header of
+ * the last segment. Call it before any other change; it also works with OFFLINE_DIR_READ.
+ * Errors: those of the WAL and of snap_write(). */
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em);
 
 #endif

@@ -132,12 +132,17 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
 
 /* --- a snapshot that the member owes ---------------------------------------------------------- */
 
+static bool starts_as_it_is(const struct offline_dir *d)
+{
+    if (!d->has_wal || d->refusal.rc < 0 || d->tail_error.rc < 0) return false;
+    return d->work == OFFLINE_DIR_SETTLED;
+}
+
 /* Servers before 3.6 need their v2 requests, and no snapshot of ours can replace those. */
 static bool replays_hazard(const struct offline_dir *d, const struct membership *members,
                            raft_index index)
 {
-    if (!d->has_wal || d->refusal.rc < 0 || d->tail_error.rc < 0) return false;
-    if (d->work != OFFLINE_DIR_SETTLED || members == NULL) return false;
+    if (!starts_as_it_is(d) || members == NULL) return false;
     if (etcd_version_parse(membership_version(members)) < ETCD_VERSION(3, 6)) return false;
     return storage_history_hazard(&d->start.history, members, index) > d->start.newest_snapshot;
 }
@@ -157,10 +162,20 @@ static int cover_hazards(struct changing *c, struct wal_snapshot at, struct errm
     return rc;
 }
 
+/* A repair can leave the last segment empty, or in release 0.3.0 without its metadata. Opening the
+ * WAL completes the header. Upstream does not, and cannot start from a snapshot in that segment. */
+static bool lacks_header(const struct offline_dir *d)
+{
+    struct pb_metadata owner;
+    return !d->start.contents.has_head ||
+           wal_read_owner(&d->wal, d->paths.wal, &owner) == E_NOTFOUND;
+}
+
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em)
 {
     struct changing c = {.d = d, .members = d->state.members};
-    return close_wal(&c, cover_hazards(&c, d->stored, em), em);
+    const int rc = starts_as_it_is(d) && lacks_header(d) ? open_wal(&c, d->stored, em) : 0;
+    return close_wal(&c, rc < 0 ? rc : cover_hazards(&c, d->stored, em), em);
 }
 
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em)

@@ -11,7 +11,7 @@ from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, db, exported, keys, single, utl
 from ports import free_ports
 from raw import Raw, fields
-from tool_runs import CRC, ENTRY, Wal, overwrite, records, refused, run, segments
+from tool_runs import CRC, ENTRY, METADATA, Wal, overwrite, records, refused, run, segments
 
 
 def a_wal_dir_without_a_wal_is_an_error(folder):
@@ -335,8 +335,7 @@ def with_half_a_header(folder):
     own = member.id
     member.stop()
     (first,) = segments(member.data)
-    frames = records(first)
-    bodies = [dict(fields(f[8 : 8 + int.from_bytes(f[:7], "little")])) for f in frames]
+    frames, bodies = records(first), bodies_of(first)
     at = next(i for i, b in enumerate(bodies) if b[1] == ENTRY and dict(fields(b[3]))[3] == 3)
     os.truncate(first, sum(map(len, frames[:at])))
     wal = Wal.__new__(Wal)
@@ -360,6 +359,23 @@ def a_segment_with_half_a_header_is_opened(folder):
         member.stop()
         for path in segments(member.data)[:-1]:
             os.remove(path)
+
+
+def bodies_of(path):
+    return [dict(fields(f[8 : 8 + int.from_bytes(f[:7], "little")])) for f in records(path)]
+
+
+def upstream_gets_no_segment_without_a_header(folder):
+    """It would append to it, and panic at a start from a snapshot in it."""
+    member, _ = with_half_a_header(folder)
+    half = segments(member.data)[-1]
+    last = max(dict(fields(b[3]))[3] for b in bodies_of(half) if b[1] == ENTRY)
+    for path in (half, f"{os.path.dirname(half)}/{2:016x}-{last + 1:016x}.wal"):
+        open(path, "ab").close()  # a repair can also leave an empty one
+        for flags, count in ((["--dry-run"], 0), ([], 1), ([], 1)):
+            utl("migrate", member.data, "--to-storage=bbolt", *flags)
+            expect([b[1] for b in bodies_of(path)].count(METADATA), count, path)
+    expect(member.start().ctl("get", "key"), "key\nv\n")
 
 
 def a_repair_keeps_the_entries_after_half_a_header(folder):
@@ -417,6 +433,7 @@ def add(tap):
         a_dump_fails_after_a_short_segment,
         a_repair_leaves_no_part_of_a_header,
         a_segment_with_half_a_header_is_opened,
+        upstream_gets_no_segment_without_a_header,
         a_repair_keeps_the_entries_after_half_a_header,
         a_wal_without_any_metadata_is_an_error,
         a_repair_says_that_the_store_is_ahead_of_it,
