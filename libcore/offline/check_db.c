@@ -5,6 +5,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "offline/check_int.h"
+#include "offline/db_gaps.h"
 #include "offline/db_rows.h"
 #include "storage/tables.h"
 
@@ -106,35 +107,18 @@ static int page_fault(void *arg, const char *what)
 
 /* --- rows of one key behind each other -------------------------------------------------------------------------- */
 
-struct history {
-    int64_t main, create, version, lease;
-    bool tomb;
-};
-
-static struct history history_of(struct bytes r)
+static struct offline__history_row history_of(struct bytes r)
 {
-    return (struct history){.main = (int64_t)endian_load_be64(r.data + HASH_BYTES + 8),
-                            .create = (int64_t)endian_load_be64(r.data + HASH_BYTES + 16),
-                            .version = (int64_t)endian_load_be64(r.data + HASH_BYTES + 24),
-                            .lease = (int64_t)endian_load_be64(r.data + HASH_BYTES + 32),
-                            .tomb = r.data[RECORD_BYTES - 1] != 0};
-}
-
-static const char *does_not_follow(const struct history *before, const struct history *now)
-{
-    if (now->tomb) return before->tomb ? "it deletes a key that is already deleted" : NULL;
-    if (before->tomb) {
-        return now->version == 1 && now->create == now->main
-                   ? NULL
-                   : "a re-created key does not start at version 1";
-    }
-    return now->version == before->version + 1 && now->create == before->create
-               ? NULL
-               : "its version does not follow the key's previous version";
+    return (struct offline__history_row){
+        .main = (int64_t)endian_load_be64(r.data + HASH_BYTES + 8),
+        .create = (int64_t)endian_load_be64(r.data + HASH_BYTES + 16),
+        .version = (int64_t)endian_load_be64(r.data + HASH_BYTES + 24),
+        .lease = (int64_t)endian_load_be64(r.data + HASH_BYTES + 32),
+        .tomb = r.data[RECORD_BYTES - 1] != 0};
 }
 
 /* Older revisions of a key, and those of a deleted one, may name a lease that was revoked. */
-static void check_lease_of(struct db_check *d, const struct history *newest)
+static void check_lease_of(struct db_check *d, const struct offline__history_row *newest)
 {
     uint8_t id[8];
     struct bytes v;
@@ -151,16 +135,16 @@ static void check_lease_of(struct db_check *d, const struct history *newest)
 static int check_histories(struct db_check *d)
 {
     uint8_t hash[HASH_BYTES] = {0};
-    struct history before = {0};
+    struct offline__history_row before = {0};
     struct bytes r;
     bool any = false;
     int rc = offline_sort_end(d->rows, d->em);
     while (rc == 0) {
         rc = offline_sort_next(d->rows, &r, d->em);
         if (rc < 0) break;
-        struct history now = history_of(r);
+        struct offline__history_row now = history_of(r);
         bool same = any && memcmp(hash, r.data, HASH_BYTES) == 0;
-        const char *why = same ? does_not_follow(&before, &now) : NULL;
+        const char *why = same ? offline__gap_between(&before, &now) : NULL;
         if (why != NULL) bad_row(d, now.main, why);
         if (!same) check_lease_of(d, &before);
         memcpy(hash, r.data, HASH_BYTES);

@@ -311,6 +311,32 @@ def a_rescue_saves_all_but_the_rows_that_it_lists(folder):
     expect([name in listed for name in ('table "authUsers"', NAMED)], [True, True], listed)
 
 
+def a_rescue_leaves_no_gap_in_the_history_of_a_key(folder):
+    """A start counts versions from a key's oldest row, so after a gap a member that starts before a
+    compaction would differ from one that starts after it."""
+    m = Member(folder).start()
+    histories = {  # None is a deletion
+        "/intact": ("1", "2", "3"),
+        "/update": ("1", "2", "lost update", "4"),
+        "/creation": ("1", None, "lost creation", "2"),
+        "/deletion": ("1", None, "1"),
+    }
+    for key, values in histories.items():
+        for value in values:
+            m.ctl(*(("put", key, value) if value else ("del", key)))
+    m.stop()
+    utl("defrag", m.data)
+    for row in (b"lost update", b"lost creation", b"t\n\x09/deletion"):
+        flip(db(m), row)
+    warnings, new = rescued(m, folder)
+    for key, values in histories.items():
+        new.ctl("put", key, "next")
+        expect_in(f'"Version" : {int(values[-1]) + 1}\n', new.ctl("get", key, "-wfields"))
+    expect(new.ctl("get", "/intact", "--rev=2"), "/intact\n1\n")
+    expect_in("before a lost one of the same key (5)", warnings)
+    utl("check", f"{folder}/rescued.db")
+
+
 def a_sole_member_starts_if_it_knows_the_damaged_key(folder):
     first = Member(folder).start()
     pairs = fill(first)
@@ -488,6 +514,7 @@ def register(tap):
         a_caller_without_permission_does_not_find_the_row,
         a_sole_member_starts_if_it_knows_the_damaged_key,
         a_rescue_saves_all_but_the_rows_that_it_lists,
+        a_rescue_leaves_no_gap_in_the_history_of_a_key,
         a_rescue_takes_the_branches_that_the_member_took,
         a_rescue_refuses_to_compare_a_damaged_value,
         a_rescue_without_the_name_of_a_key_applies_only_plain_writes,
