@@ -237,6 +237,8 @@ struct convert_source *offline_db_source(struct offline_db *db)
     return &db->source;
 }
 
+enum { OWN_TXN_ID = 2 };
+
 /* A snapshot has transaction N in page 0 and N - 1 in page 1; in ours, N is 2. Upstream commits
  * whenever it opens a file for writing, even without a change, and puts N in page N % 2. So its own
  * snapshots with an even N cannot be told from files that it has written to. */
@@ -246,11 +248,11 @@ static bool may_be_rewritten(const struct offline_db *db)
     const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
     if (!meta[0].valid || !meta[1].valid) return false;
     const uint64_t n = meta[0].txn_id;
-    return n != meta[1].txn_id + 1 || (n % 2 == 0 && n != 2);
+    return n != meta[1].txn_id + 1 || (n % 2 == 0 && n != OWN_TXN_ID);
 }
 
 /* `etcdutl hashkv` commits once or twice, and changes only the numbers. So where they prove
- * nothing, the digest is tried with earlier ones. */
+ * nothing, the digest is tried with earlier ones, and with those of our snapshots. */
 bool offline_db_was_rewritten(const struct offline_db *db)
 {
     enum { UNDONE_COMMITS_MAX = 8 }; /* each costs a pass over the file */
@@ -259,11 +261,13 @@ bool offline_db_was_rewritten(const struct offline_db *db)
     const uint64_t n = meta[0].txn_id;
     if (n != meta[1].txn_id + 1 || meta[0].root != meta[1].root) return true;
     const uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
-    for (uint64_t commits = 2; commits <= UNDONE_COMMITS_MAX && commits < n; commits++) {
+    for (uint64_t commits = 2; commits <= UNDONE_COMMITS_MAX && commits + OWN_TXN_ID < n;
+         commits++) {
         const struct offline_snap_origin origin = {n - commits, db->info.page_bytes};
         if (offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, origin)) return true;
     }
-    return false;
+    const struct offline_snap_origin ours = {OWN_TXN_ID, db->info.page_bytes};
+    return offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, ours);
 }
 
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)

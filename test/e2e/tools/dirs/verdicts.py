@@ -247,7 +247,7 @@ def a_snapshot_that_upstream_has_opened_is_read(folder):
     member.ctl("snapshot", "save", good)
     member.stop()
     # As after `etcdutl hashkv` of 3.6 and of 3.7, or after a server's clean stop.
-    for numbers in ((2, 3), (4, 3), (6, 5), (24, 22), (24, 25)):
+    for numbers in ((2, 3), (4, 3), (6, 5), (24, 23), (24, 22), (24, 25)):
         set_transactions(shutil.copy(good, opened), *numbers)
         for words in (("get", opened, "old"), ("export", opened), ("du", opened)):
             expect_in("SHA-256", utl(*words).stderr)
