@@ -162,8 +162,8 @@ static int cover_hazards(struct changing *c, struct wal_snapshot at, struct errm
     return rc;
 }
 
-/* A repair can leave the last segment empty, or in release 0.3.0 without its metadata. Opening the
- * WAL completes the header. Upstream does not, and cannot start from a snapshot in that segment. */
+/* An interrupted repair, or one of release 0.3.0, can leave the last segment without its header.
+ * Opening the WAL completes it. Upstream does not, and cannot start from a snapshot there. */
 static bool lacks_header(const struct offline_dir *d)
 {
     struct pb_metadata owner;

@@ -106,8 +106,8 @@ static int note_content(void *arg, const struct offline_wal_segment *s)
     return 0;
 }
 
-/* A cut must not leave only the CRC record of a header: release 0.3.0 would append to it, and later
- * fail to start from that segment. An empty segment gets its header again, from the one before. */
+/* A repair must leave a whole header: upstream would append without one, and later fail to start
+ * from that segment. So a damaged header is cut off whole, and rewritten from the one before. */
 static int find_damage(const struct offline_wal_fix *f, struct offline_wal_report *r,
                        struct errmsg *em)
 {
@@ -131,6 +131,14 @@ static int cut(const struct offline_wal_fix *f, const char *path, struct disk_fi
     int rc = step_aside(f, copy.text, em);
     bool torn = r->fault == OFFLINE_WAL_TORN;
     return rc < 0 ? rc : wal_cut_off(f->wal, f->dir, path, file, r->offset, torn, em);
+}
+
+/* Takes the segment's lock itself. */
+static int restore_header(const struct offline_wal_fix *f, const struct offline_wal_report *r,
+                          enum offline_wal_fixed done, struct errmsg *em)
+{
+    const bool emptied = done == OFFLINE_WAL_CUT && !f->dry_run && r->offset == 0;
+    return emptied ? wal_complete_head(f->wal, f->dir, em) : 0;
 }
 
 int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_report *report,
@@ -157,5 +165,5 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
         if (!f->dry_run) rc = cut(f, path.text, file, report, em);
     }
     if (file != NULL) d->close(d->arg, file);
-    return rc;
+    return rc < 0 ? rc : restore_header(f, report, *done, em);
 }

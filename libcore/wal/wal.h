@@ -212,6 +212,10 @@ int wal_repair(const struct wal_opts *o, const char *dir, bool *repaired, struct
 int wal_cut_off(const struct wal_opts *o, const char *dir, const char *path, struct disk_file *f,
                 uint64_t offset, bool torn, struct errmsg *em);
 
+/* Gives the last segment its header, if it has none, and syncs it. Reads the whole log, which must
+ * not be open. Errors: those of wal_open(). */
+int wal_complete_head(const struct wal_opts *o, const char *dir, struct errmsg *em);
+
 /* Deletes the oldest segments while there are more than `keep` (0: none), stopping at the first that is locked.
  * `*removed` (may be NULL) counts. Any thread; the log may be open. */
 int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *removed,

@@ -180,6 +180,27 @@ int wal_open(const struct wal_opts *o, const char *dir, struct wal_snapshot star
     return 0;
 }
 
+int wal_complete_head(const struct wal_opts *o, const char *dir, struct errmsg *em)
+{
+    const struct wal_snapshot after_all = {.index = UINT64_MAX}; /* so that no entry is kept */
+    struct wal__segments last = {.alloc = o->alloc};
+    struct wal_contents c = {.alloc = o->alloc};
+    struct wal_reader *r = NULL;
+    struct wal *w = NULL;
+    int rc = wal__lock_from(o, dir, after_all.index, &last, em);
+    if (rc == 0) rc = wal_reader_open_all(o, dir, &r, em);
+    if (rc == 0) rc = wal__collect(r, after_all, &c, em);
+    if (rc == 0) {
+        const struct wal__end end = {.offset = wal_reader_offset(r), .crc = wal_reader_crc(r)};
+        rc = wal__resume(o, dir, &last, &c, end, &w, em);
+    }
+    wal_reader_close(r);
+    wal_contents_deinit(&c);
+    wal__segments_close(&last, o->disk);
+    wal__segments_deinit(&last);
+    return rc < 0 ? rc : wal_close(w, em);
+}
+
 int wal_open_repair(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
                     struct wal_contents *contents, bool *repaired, struct wal **out,
                     struct errmsg *em)

@@ -313,17 +313,23 @@ def a_dump_fails_after_a_short_segment(folder):
     expect(dumped(folder, 1, status=1), ["a"])
 
 
-def a_repair_leaves_no_part_of_a_header(folder):
+def a_repair_leaves_a_whole_header(folder):
+    """Upstream would append without one, and fail at a start from a snapshot in that segment."""
     wal = Wal(f"{folder}/member/wal", 1).snapshot(0, 0).put(1, 1, "a").commit(1, 1)
     wal.rotate(2).put(2, 1, "b")
-    for path, status in zip(reversed(segments(folder)), (0, 3)):
-        crc, metadata = records(path)[:2]
-        overwrite(path, len(crc) + 11, bytes([metadata[11] ^ 1]))
-        size = os.path.getsize(path)
-        run("etcd-wal", "repair", "--force", folder, status=status)
-        # A server gives an empty segment its header again, if an earlier one has it.
-        expect(os.path.getsize(path), size if status else 0)
-        os.remove(path)
+    first, last = segments(folder)
+    header = [(body[1], body[2]) for body in bodies_of(last)[:2]]  # types and checksums
+    for at in (len(records(last)[0]) + 11, 11):
+        overwrite(last, at, bytes([b"".join(records(last))[at] ^ 1]))
+        run("etcd-wal", "repair", "--force", folder)
+        expect([(body[1], body[2]) for body in bodies_of(last)], header)
+        run("etcd-wal", "verify", folder)
+    os.remove(last)
+    crc, metadata = records(first)[:2]
+    overwrite(first, len(crc) + 11, bytes([metadata[11] ^ 1]))
+    before = tree(folder)
+    run("etcd-wal", "repair", "--force", folder, status=3)
+    expect(tree(folder), before)
 
 
 def with_half_a_header(folder):
@@ -431,7 +437,7 @@ def add(tap):
         a_wal_dir_beside_a_store_is_not_ignored_in_silence,
         a_dump_from_any_index_is_the_rest_of_the_log,
         a_dump_fails_after_a_short_segment,
-        a_repair_leaves_no_part_of_a_header,
+        a_repair_leaves_a_whole_header,
         a_segment_with_half_a_header_is_opened,
         upstream_gets_no_segment_without_a_header,
         a_repair_keeps_the_entries_after_half_a_header,
