@@ -251,23 +251,31 @@ static bool may_be_rewritten(const struct offline_db *db)
     return n != meta[1].txn_id + 1 || (n % 2 == 0 && n != OWN_TXN_ID);
 }
 
+static bool began_with(const struct offline_db *db, uint64_t txn_id)
+{
+    const struct offline_snap_origin origin = {txn_id, db->info.page_bytes};
+    const uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
+    return offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, origin);
+}
+
+/* Each number costs a pass over the file, and a damaged file is refused only after the last. An old
+ * cluster has millions of them, so the search needs an end. */
+enum { UNDONE_COMMITS_MIN = 32, UNDONE_COMMITS_MAX = 2000, SEARCH_BYTES = 1 << 30 };
+
 /* `etcdutl hashkv` commits once or twice, and changes only the numbers. So where they prove
  * nothing, the digest is tried with earlier ones, and with those of our snapshots. */
 bool offline_db_was_rewritten(const struct offline_db *db)
 {
-    enum { UNDONE_COMMITS_MAX = 8 }; /* each costs a pass over the file */
     if (!may_be_rewritten(db)) return false;
     const struct bbolt_meta *meta = bbolt_info(db->source.bbolt)->meta;
     const uint64_t n = meta[0].txn_id;
     if (n != meta[1].txn_id + 1 || meta[0].root != meta[1].root) return true;
-    const uint64_t bytes = db->info.file_bytes - BBOLT_SHA256_BYTES;
-    for (uint64_t commits = 2; commits <= UNDONE_COMMITS_MAX && commits + OWN_TXN_ID < n;
-         commits++) {
-        const struct offline_snap_origin origin = {n - commits, db->info.page_bytes};
-        if (offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, origin)) return true;
-    }
-    const struct offline_snap_origin ours = {OWN_TXN_ID, db->info.page_bytes};
-    return offline_snap_was(db->o->disk, db->o->alloc, db->file, bytes, ours);
+    uint64_t commits_max = UNDONE_COMMITS_MIN + SEARCH_BYTES / db->info.file_bytes;
+    if (commits_max > UNDONE_COMMITS_MAX) commits_max = UNDONE_COMMITS_MAX;
+    bool found = began_with(db, OWN_TXN_ID);
+    for (uint64_t back = 2; !found && back <= commits_max && back + OWN_TXN_ID < n; back++)
+        found = began_with(db, n - back);
+    return found;
 }
 
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)

@@ -270,10 +270,12 @@ def a_damaged_snapshot_of_upstream_is_refused(folder):
         pages = file.read()[:-32]
     overwrite(path, len(pages), hashlib.sha256(pages).digest())
     expect(utl("get", path, "key").stderr, "")
-    set_transactions(path, 26, 25)
-    expect_in("SHA-256", utl("get", path, "key").stderr)
+    after_hashkv = [(24 + 2 * runs, 23 + 2 * runs) for runs in (1, 5, 200)]
+    for numbers in after_hashkv:
+        set_transactions(path, *numbers)
+        expect_in("SHA-256", utl("get", path, "key").stderr)
     overwrite(path, pages.index(b"the value"), b"the valve")
-    for numbers in ((24, 23), (26, 25)):
+    for numbers in ((24, 23), *after_hashkv, (10**9, 10**9 - 1)):
         set_transactions(path, *numbers)
         expect(refused(1, "SHA-256", "etcd-utl", "get", path, "key").stdout, "")
 
