@@ -14,6 +14,7 @@ enum {
 
 struct rpc_hub {
     struct watch_publisher publisher;
+    struct watch_turns turns;
     atomic_size_t count;
     _Atomic(struct rpc_watch *) threads[HUB_THREADS_MAX];
 };
@@ -55,6 +56,7 @@ void rpc_hub_free(struct rpc_hub *h)
     if (h == NULL) return;
     for (size_t i = 0; i < atomic_load(&h->count); i++)
         ASSERT(atomic_load(&h->threads[i]) == NULL);
+    watch_turns_deinit(&h->turns);
     alloc_free(h->publisher.alloc, h, sizeof *h);
 }
 
@@ -65,6 +67,11 @@ int rpc__hub_join(struct rpc_hub *h, struct rpc_watch *rw)
     atomic_store(&h->threads[at], rw);
     atomic_store(&h->count, at + 1);
     return 0;
+}
+
+struct watch_turns *rpc__hub_turns(struct rpc_hub *h)
+{
+    return &h->turns;
 }
 
 void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw)

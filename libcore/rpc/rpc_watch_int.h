@@ -140,5 +140,6 @@ void rpc__watch_wake(struct rpc_watch *rw, struct loop_batch *tasks);
 /* Errors: E_TOOBIG too many threads. */
 int rpc__hub_join(struct rpc_hub *h, struct rpc_watch *rw);
 void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw);
+struct watch_turns *rpc__hub_turns(struct rpc_hub *h);
 
 #endif

@@ -8,6 +8,7 @@ enum {
     TASK_NS = 400 * 1000,
     STEPS_PER_TASK = 256,
     RETRY_MS = 10,
+    DELETION_BYTES_MAX = 8 * 1024 * 1024,
     ADMIT_MS = 100, /* upstream lets every watcher from the past wait as long */
     /* Of news that concerns no watcher, before the thread is woken to drop it. */
     QUIET_EVENTS_MAX = 32,
@@ -285,6 +286,11 @@ static int open_all(struct rpc_watch *rw)
         .gathers = true,
         .sink = rpc__watch_sink(rw),
         .seed = (uint64_t)(uintptr_t)rw ^ now_ns(rw)};
+    /* Turns trade time for memory, so only a limit calls for them. */
+    if (t->member->hub != NULL && t->member->thread_memory_bytes > 0) {
+        opts.turns = rpc__hub_turns(t->member->hub);
+        opts.deletion_bytes_max = rpc_thread_budget(t->member, DELETION_BYTES_MAX);
+    }
     int rc = watch_shard_new(&opts, &rw->shard);
     if (rc == 0) rc = loop_timer_open(t->loop, on_timer, rw, &rw->timer);
     if (rc == 0) rc = loop_timer_open(t->loop, on_retry, rw, &rw->retry);

@@ -155,6 +155,26 @@ int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, in
     return 0;
 }
 
+size_t watch__batch_deletion_bytes(const struct watch_batch *b)
+{
+    if (b->count == 0 || !b->events[b->count - 1].deletion) return 0;
+    const size_t first = watch_batch_find(b, b->events[b->count - 1].main);
+    return b->used - b->events[first].at +
+           (b->count - first) * (sizeof *b->events + sizeof(struct watch_piece));
+}
+
+bool watch__batch_cut(struct watch_batch *b)
+{
+    ASSERT(b->count > 0);
+    const size_t first = watch_batch_find(b, b->events[b->count - 1].main);
+    if (first == 0) return false;
+    b->count = first;
+    b->used = b->events[first].at;
+    b->to = b->events[first].main - 1;
+    if (b->sifted > b->to) b->sifted = b->to;
+    return true;
+}
+
 /* --- reading history --------------------------------------------------------------------------- */
 
 /* Starts on the builder's open view, which an error closes. */

@@ -126,14 +126,25 @@ static void write_paired(uint8_t *at, const struct paired *p)
  * read for a watcher with `fragment`. */
 struct weight {
     size_t event_bytes, prev_bytes;
-    int64_t last; /* revision */
+    size_t deletion_bytes; /* in the last revision, with the previous values */
+    int64_t last;          /* revision */
 };
 
 static void weigh(struct weight *sum, const struct watch_event *e, size_t piece_bytes)
 {
     sum->event_bytes += e->len;
     sum->prev_bytes += piece_bytes - e->len;
+    if (e->main != sum->last) sum->deletion_bytes = 0;
+    if (e->deletion) sum->deletion_bytes += piece_bytes;
     sum->last = e->main;
+}
+
+/* Errors: E_AGAIN if the previous values of a deletion have to wait for the shard's turn. */
+static int admit_prev(struct watch_shard *s, struct watch_group *g, const struct weight *sum,
+                      const struct watch_event *e)
+{
+    if (e->main != sum->last || !watch__is_large(s, sum->deletion_bytes)) return 0;
+    return watch__turn_take(s, g) ? 0 : E_AGAIN;
 }
 
 static bool ends_before(const struct weight *sum, const struct watch_event *e, bool fragment)
@@ -199,37 +210,47 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
         s->pieces[i].shared = NULL;
 }
 
-/* Writes straight into the buffer that the streams will share. A previous value is mostly as long
- * as the new one, so the buffer begins with twice the events' length. */
+/* Appends event `e` of those up to `last`. A previous value is mostly as long as the new one, so
+ * the buffer begins with twice the events' length. */
+static int append_paired(struct watch_shard *s, const struct watch_group *g,
+                         const struct watch_event *e, const struct watch_event *last,
+                         struct rcbuf **out, struct weight *sum)
+{
+    const size_t used = sum->event_bytes + sum->prev_bytes;
+    struct paired p;
+    int rc = pair_with_prev(s, g, e, &p);
+    if (rc < 0) return rc;
+    if (*out == NULL || (*out)->len - used < p.len) {
+        const size_t later = last->at + last->len - e->at - e->len;
+        rc = rcbuf_resize(s->alloc, out, used + p.len + (later == 0 ? 0 : 2 * later + used));
+        if (rc < 0) return rc;
+    }
+    write_paired((*out)->data + used, &p);
+    weigh(sum, e, p.len);
+    return 0;
+}
+
+/* Writes straight into the buffer that the streams will share. */
 static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
     const struct watch_event *events = g->batch->events;
     struct rcbuf *out = NULL;
-    size_t used = 0;
     struct weight sum = {0};
     int rc = 0;
     ASSERT(h.first <= h.last);
     watch__group_forget_prev(g);
     for (size_t i = h.first; i <= h.last && rc == 0; i++) {
         if (out != NULL && ends_before(&sum, &events[i], false)) break;
-        struct paired p;
-        rc = pair_with_prev(s, g, &events[i], &p);
-        if (rc == 0 && (out == NULL || out->len - used < p.len)) {
-            const size_t later = events[h.last].at + events[h.last].len - events[i].at -
-                                 events[i].len;
-            const size_t more = later == 0 ? 0 : 2 * later + used;
-            rc = rcbuf_resize(s->alloc, &out, used + p.len + more);
-        }
-        if (rc < 0) break;
-        write_paired(out->data + used, &p);
-        used += p.len;
-        weigh(&sum, &events[i], p.len);
+        rc = admit_prev(s, g, &sum, &events[i]);
+        if (rc == 0) rc = append_paired(s, g, &events[i], &events[h.last], &out, &sum);
     }
+    const size_t used = sum.event_bytes + sum.prev_bytes;
     if (rc == 0 && used < out->len - out->len / 4) rc = rcbuf_resize(s->alloc, &out, used);
     if (rc < 0) {
         rcbuf_unref(out);
         return rc;
     }
+    if (g->large && watch__is_large(s, used)) watch__share(s, &out, used);
     g->with_prev = out;
     g->with_prev_bytes = used;
     g->with_prev_of = h;
@@ -258,7 +279,8 @@ static int add_pieces(struct watch_shard *s, const struct watch_watcher *w,
     for (size_t at = w->hit_first; at != 0; at = hits[at - 1].next) {
         for (size_t i = hits[at - 1].first; i <= hits[at - 1].last; i++) {
             if (ends_before(&sum, &b->events[i], w->fragment)) return 0;
-            int rc = add_piece(s, w, b, &b->events[i]);
+            int rc = w->prev_kv ? admit_prev(s, w->group, &sum, &b->events[i]) : 0;
+            if (rc == 0) rc = add_piece(s, w, b, &b->events[i]);
             if (rc < 0) return rc;
             weigh(&sum, &b->events[i], s->pieces[s->piece_count - 1].bytes.len);
         }
@@ -321,7 +343,7 @@ static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watc
     return rc;
 }
 
-/* Gives one response. Returns false if the group has to sleep first. */
+/* Gives one response. Returns false if the group has to sleep, or to wait for its turn. */
 static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     if (w->hit_first == 0 || w->leaving) return true;
@@ -330,7 +352,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
     int rc = sink->writable(sink->arg, w->stream) ? make_pieces(s, w, b) : E_AGAIN;
     if (rc == 0) rc = send_pieces(s, g, w);
-    if (rc == E_AGAIN && watch__may_sleep(g)) return false;
+    if (rc == E_AGAIN && (watch__waits(s, g) || watch__may_sleep(g))) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
     if (rc < 0) mark_leaving(w, rc, first);
     return true;
@@ -360,7 +382,7 @@ static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watc
 }
 
 /* Gives the touched watchers their responses in turn, so that they can share each of them. Returns
- * false if the group has to sleep first. */
+ * false if give_one() does. */
 static bool give_touched(struct watch_shard *s, struct watch_group *g)
 {
     while (!list_empty(&g->touched)) {
@@ -422,7 +444,7 @@ static void gather(struct watch_shard *s, struct watch_group *g, int64_t until)
     g->response_full = false;
     for (size_t start = g->at; has_more(g, until); g->at++) {
         bool border = g->at > start && events[g->at].main != events[g->at - 1].main;
-        if (border && g->live) (void)give_touched(s, g);
+        if (border && g->live && !give_touched(s, g)) break;
         if (border && is_enough(g, met, g->at - start)) break;
         if (g->count > 0) met += meet_all(s, g, g->at);
     }
@@ -433,8 +455,14 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
     const struct watch_batch *b = g->batch;
     ASSERT(b != NULL);
     if (list_empty(&g->touched)) gather(s, g, until);
-    bool given = give_touched(s, g);
+    bool given = !watch__waits(s, g) && give_touched(s, g);
     shrink(s, b->to < until);
+    if (watch__waits(s, g)) {
+        if (g->live) g->pos = b->events[g->at - 1].main;
+        watch__group_drop_slice(g);
+        return 1;
+    }
+    watch__turn_end(s, g);
     if (!given) {
         watch__sleep(s, g);
         return 1;

@@ -37,9 +37,10 @@ void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g)
     g->hit_cap = 0;
 }
 
-void watch__group_deinit(const struct watch_shard *s, struct watch_group *g)
+void watch__group_deinit(struct watch_shard *s, struct watch_group *g)
 {
     ASSERT(g->count == 0);
+    watch__turn_end(s, g);
     watch__group_drop_slice(g);
     watch__group_free_hits(s, g);
     watch__index_deinit(&g->index);
@@ -171,6 +172,7 @@ void watch__ring_clear(struct watch_shard *s)
 void watch_shard_trim(struct watch_shard *s)
 {
     watch__index_shrink(&s->live.index, s->watcher_count - s->live.count);
+    if (s->large.turn == WATCH_TURN_NONE) watch__turn_update(s);
     int64_t *ends = s->ring.trimmed_at;
     while (s->ring.count > 0 && ring_at(s, 0)->to <= ends[0])
         ring_drop_first(s);

@@ -78,6 +78,11 @@ struct watch_batch *watch__batch_new(const struct alloc *alloc, int64_t from, in
  * only to be dropped). With `only`, it leaves out the keys that have no watcher there. */
 int watch__batch_append(struct watch_batch *out, const struct watch_batch *b, int64_t from,
                         const struct watch_index *only);
+/* Returns the memory for the batch's last revision if that ends with a deletion, else 0. */
+size_t watch__batch_deletion_bytes(const struct watch_batch *b);
+/* Ends a batch that is not shared yet before the revision of its last event. Returns false, and
+ * changes nothing, if no event would be left. */
+bool watch__batch_cut(struct watch_batch *b);
 /* Opens the group's builder on the events of its single keys alone, from its position to `to`.
  * Returns false, and leaves it closed, if that is not possible or a scan costs less. */
 bool watch__builder_open_keys(const struct watch_shard *s, struct watch_group *g, int64_t to);
@@ -97,6 +102,7 @@ struct watch_group {
     size_t count;
     int64_t pos; /* the next revision to be given; all below were */
     bool live;
+    bool large; /* it has met a large deletion, and goes on only in the shard's turn */
     struct watch_batch *batch; /* being given; NULL: none */
     size_t at;                 /* its next event */
     struct watch_builder builder;
@@ -121,6 +127,8 @@ struct watch_group {
     size_t sleeping_bytes;
 };
 
+enum watch_turn { WATCH_TURN_NONE, WATCH_TURN_AWAITED, WATCH_TURN_HELD };
+
 struct watch_shard {
     struct watch_opts opts;
     const struct alloc *alloc;
@@ -144,6 +152,12 @@ struct watch_shard {
     uint32_t turn;
 
     struct {
+        size_t groups;
+        enum watch_turn turn;
+        uint64_t ticket;
+    } large;
+
+    struct {
         struct watch_batch *batches[WATCH_RING_BATCHES];
         size_t first, count;
         size_t bytes;
@@ -161,7 +175,7 @@ struct watch_shard {
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live);
-void watch__group_deinit(const struct watch_shard *s, struct watch_group *g);
+void watch__group_deinit(struct watch_shard *s, struct watch_group *g);
 void watch__group_forget_prev(struct watch_group *g);
 void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
@@ -208,5 +222,19 @@ bool watch__may_sleep(const struct watch_group *g);
 /* Makes it that stream's own, and stops it until watch__wake_sweeps(). */
 void watch__sleep(struct watch_shard *s, struct watch_group *g);
 void watch__wake_sweeps(struct watch_stream *st);
+
+/* --- watch_turns.c --- */
+
+bool watch__is_large(const struct watch_shard *s, size_t deletion_bytes);
+/* Marks the group as needing the turn, until watch__turn_end(). Returns whether it may go on. */
+bool watch__turn_take(struct watch_shard *s, struct watch_group *g);
+void watch__turn_end(struct watch_shard *s, struct watch_group *g);
+/* Accepts the turn if it has come, passes it on if no group needs it, and frees unused buffers. */
+void watch__turn_update(struct watch_shard *s);
+bool watch__waits(const struct watch_shard *s, const struct watch_group *g);
+/* Returns whether the sweeps are held, or one of them waits for the turn. */
+bool watch__sweeps_wait(const struct watch_shard *s);
+/* Exchanges `*made` for a buffer with the same `used` bytes, or offers it. Needs the turn. */
+void watch__share(const struct watch_shard *s, struct rcbuf **made, size_t used);
 
 #endif

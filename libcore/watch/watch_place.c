@@ -77,6 +77,7 @@ void watch__sleep(struct watch_shard *s, struct watch_group *g)
         enlist(s, g, true);
     }
     unlink_sweep(s, g);
+    watch__turn_end(s, g);
     g->asleep = true;
     if (g->batch == NULL) return;
     while (s->sleeping_bytes > s->opts.sleeping_bytes_max)

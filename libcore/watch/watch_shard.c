@@ -135,6 +135,7 @@ static void follow(struct watch_shard *s)
 {
     struct watch_group *g = &s->live;
     watch__group_drop_slice(g);
+    watch__turn_end(s, g);
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 
@@ -147,9 +148,9 @@ static int hold_position(struct watch_shard *s)
 static bool has_work(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
-    if (g->count > 0 && (g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL))
-        return true;
-    return (!list_empty(&s->sweeps) && !s->held) || !list_empty(&s->pending);
+    const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
+    if (g->count > 0 && due && !watch__waits(s, g)) return true;
+    return (!list_empty(&s->sweeps) && !watch__sweeps_wait(s)) || !list_empty(&s->pending);
 }
 
 int watch_shard_step(struct watch_shard *s)
@@ -157,7 +158,7 @@ int watch_shard_step(struct watch_shard *s)
     s->starved = false;
     if (s->live.count == 0) {
         follow(s);
-    } else {
+    } else if (!watch__waits(s, &s->live)) {
         (void)watch__advance(s, &s->live, s->published);
     }
     if (s->watcher_count > 0 && hold_position(s) < 0) s->starved = true;
@@ -165,11 +166,14 @@ int watch_shard_step(struct watch_shard *s)
     watch__place_pending(s);
     /* Those who come together are to be swept together; but a steady stream of newcomers must not hold up the others. */
     if (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0) watch__sweep_step(s);
-    answer_progress(s);
+    if (!s->live.large) answer_progress(s); /* else some watchers may be past the position */
     if (s->watcher_count == 0) watch__ring_clear(s);
     ASSERT(s->prev_rev == 0); /* only a slice that is being read keeps a view across steps */
+    if (s->live.count == 0) watch__turn_end(s, &s->live);
+    watch__turn_update(s);
     if (s->starved) return E_NOMEM;
-    return has_work(s) ? 1 : 0;
+    if (has_work(s)) return 1;
+    return s->large.turn == WATCH_TURN_AWAITED ? E_AGAIN : 0;
 }
 
 bool watch_shard_gathering(const struct watch_shard *s)

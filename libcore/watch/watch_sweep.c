@@ -129,12 +129,28 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
     return 1;
 }
 
+/* A large deletion gets a batch of its own, which can then equal that of another shard. Returns
+ * whether the batch is complete. */
+static bool isolate_deletion(struct watch_shard *s, struct watch_group *g, bool complete)
+{
+    struct watch_batch *b = g->builder.batch;
+    if (watch__batch_cut(b)) return true;
+    g->builder.bytes_max = 0;
+    if (watch__turn_take(s, g)) return complete;
+    watch__group_drop_slice(g);
+    return false;
+}
+
 static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
     const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
     int rc = watch_builder_step(&g->builder, rows, NULL);
     if (rc < 0) return refused(s, g, rc);
-    if (rc > 0) return 1;
+    struct watch_batch *b = g->builder.batch;
+    const bool large = watch__is_large(s, watch__batch_deletion_bytes(b));
+    const bool complete = large ? isolate_deletion(s, g, rc == 0) : rc == 0;
+    if (!complete) return 1;
+    if (g->large && b->count > 0) watch__share(s, &b->bytes, b->used);
     take_batch(g, watch_builder_take(&g->builder));
     g->last_bytes = g->batch->used;
     return 1;
@@ -149,8 +165,9 @@ int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until)
         g->batch = NULL;
         return g->pos <= until;
     }
-    if (g->pos > until) return 0;
-    return open_slice(s, g, until);
+    if (g->pos <= until) return open_slice(s, g, until);
+    watch__turn_end(s, g);
+    return 0;
 }
 
 /* --- sweeps -------------------------------------------------------------------------------------- */
@@ -199,7 +216,7 @@ void watch_shard_hold(struct watch_shard *s, bool held)
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
-    if (list_empty(&s->sweeps) || s->held) return;
+    if (list_empty(&s->sweeps) || watch__sweeps_wait(s)) return;
     struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
     if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
     bool gives = g->batch != NULL;

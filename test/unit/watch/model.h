@@ -51,6 +51,9 @@ struct model {
     int64_t next_value;
     int64_t told; /* revisions told to the shard */
     size_t sent, overtaken, progress, blocked, prevs;
+    struct watch_turns turns; /* with odd seeds */
+    bool rival;               /* another shard has the turn */
+    size_t waits;
     bool in_entry;
     size_t sealed; /* events of sealed entries */
     char fault[256];
@@ -219,6 +222,7 @@ static int on_progress(void *arg, struct watch_stream *st, int64_t rev)
         struct model_watcher *w = &m->watchers[i];
         if (!w->used || w->w.stream != st) continue;
         if (w->overtaken) fault(m, "progress beside one overtaken", rev, 0);
+        if (w->got > rev) fault(m, "progress behind events", rev, w->got);
         if (w->w.start > rev) fault(m, "progress before a start", rev, w->w.start);
         const struct event *e = next_event(m, w, rev);
         if (e != NULL) fault(m, "progress ahead of events", rev, e->main);
@@ -322,7 +326,15 @@ static void publish(struct model *m)
 static void step(struct model *m)
 {
     for (uint64_t n = 1 + pick(m, 4); n > 0 && m->fault[0] == '\0'; n--)
-        (void)watch_shard_step(m->shard);
+        m->waits += watch_shard_step(m->shard) == E_AGAIN;
+}
+
+/* Another shard ends its turn, or begins one if nobody waits. */
+static void switch_rival(struct model *m)
+{
+    if (m->rival) m->turns.serving++;
+    m->rival = !m->rival && m->turns.serving == m->turns.tickets;
+    if (m->rival) m->turns.tickets++;
 }
 
 static void wake(struct model *m)
@@ -411,6 +423,8 @@ static void act(struct model *m)
         if (pick(m, 4) != 0) end_entry(m);
     } else if (what < 600) {
         publish(m);
+    } else if (what < 620) {
+        switch_rival(m);
     } else if (what < 850) {
         step(m);
     } else if (what < 950) {
@@ -430,6 +444,7 @@ static void settle(struct model *m)
 {
     end_entry(m);
     publish(m);
+    if (m->rival) switch_rival(m);
     for (int i = 0; i < 100000 && m->fault[0] == '\0'; i++) {
         for (size_t k = 0; k < STREAMS; k++) {
             m->streams[k].room = 1000;
@@ -451,6 +466,8 @@ static void check_all(struct model *m)
     }
     if (watch_shard_position(m->shard) != mvcc_revision(m->k.m))
         fault(m, "the position lags at rest", watch_shard_position(m->shard), 0);
+    if (m->turns.serving != m->turns.tickets) fault(m, "the turn is kept at rest", 0, 0);
+    if (m->turns.count > 0) fault(m, "a buffer is kept at rest", (int64_t)m->turns.count, 0);
 }
 
 static void model_init(struct model *m, uint64_t seed)
@@ -461,6 +478,8 @@ static void model_init(struct model *m, uint64_t seed)
     struct watch_opts o = {.mvcc = m->k.m,
                            .alloc = &m->k.alloc,
                            .ring_bytes_max = 4096 << (seed % 4),
+                           .turns = seed % 2 == 1 ? &m->turns : NULL,
+                           .deletion_bytes_max = seed % 4 == 1 ? 1 : 80,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,
@@ -483,6 +502,7 @@ static void model_deinit(struct model *m)
     for (size_t i = 0; i < STREAMS; i++)
         watch_stream_close(&m->streams[i].st);
     watch_shard_free(m->shard);
+    watch_turns_deinit(&m->turns);
     free(m->events);
     kit_deinit(&m->k);
 }

@@ -17,6 +17,7 @@ static void test_random_runs(void **state)
     size_t progress = 0;
     size_t blocked = 0;
     size_t prevs = 0;
+    size_t waits = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         model_init(&m, seed);
         model_run(&m, events_wanted() / SEEDS);
@@ -27,12 +28,13 @@ static void test_random_runs(void **state)
         progress += m.progress;
         blocked += m.blocked;
         prevs += m.prevs;
+        waits += m.waits;
         model_deinit(&m);
     }
     print_message("sent %zu, overtaken %zu, progress %zu, woken %zu, previous values %zu\n", sent,
                   overtaken, progress, blocked, prevs);
     assert_true(sent > events_wanted() && overtaken > 100 && progress > 100 && blocked > 100 &&
-                prevs > 1000);
+                prevs > 1000 && waits > 100);
 }
 
 int main(void)

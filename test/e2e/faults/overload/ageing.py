@@ -152,11 +152,31 @@ def compressed_lists_share_one_budget(folder):
     assert int(re.search(r"\((\d+)\) data", load.output())[1]) > 8 * 10 * MIB, load.output()
 
 
+def threads_share_a_large_deletion(folder, prev_kv):
+    """Eight watchers leave their responses unread. Each has 8 MB, or 16 with previous values."""
+    m = start(folder, "--memory-limit=256MiB", "--io-threads=8")
+    fill(m, (f"k{n:0400}" for n in range(20000)))
+    watch = message((1, message((1, "k"), (2, "l"), (6, prev_kv))))
+    with ExitStack() as stack:
+        links = [stack.enter_context(ask(m, "Watch/Watch", watch, ends=False)) for _ in range(8)]
+        streams = [(data for kind, _, _, data in frames(link.makefile("rb")) if kind == DATA)
+                   for link in links]
+        for stream in streams:
+            next(stream)
+        expect(m.ctl("del", "k", "l", "--command-timeout=60s").split(), ["20000"])
+        for stream in streams:
+            assert int.from_bytes(next(stream)[1:5], "big") > 8000000 * (1 + prev_kv)
+        settles(m, 60 * MIB)
+
+
 def register(tap):
     for run in (sorted_lists_leave_nothing, threads_share_a_few_arenas,
                 idle_threads_keep_no_request, idle_json_watchers_keep_no_event,
                 the_index_gives_its_holes_back, old_entries_and_events_leave_memory,
                 compressed_lists_share_one_budget):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
+    for prev_kv, more in enumerate(("", " with its previous values")):
+        tap.case(f"ageing: threads share a large deletion{more}", threads_share_a_large_deletion,
+                 prev_kv)
     tap.long_case("ageing: the index gives back the holes of 19 keys in 20",
                   the_index_gives_its_holes_back, 20, 20 * MIB)
