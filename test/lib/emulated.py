@@ -45,6 +45,9 @@ PROGRAM = os.path.join(os.environ.get("BUILD", f"{ROOT}/build/gcc"), "test/lib/p
 MKFS = {"ext4": "-m 0 -b 4096 -i 262144 -E lazy_itable_init=0,lazy_journal_init=0".split(),
         "xfs": [], "btrfs": []}
 MOUNT = {"ext4": "", "xfs": "nouuid", "btrfs": "nodiscard"}
+# The offsets and lengths of writes that a device must not tear: btrfs overwrites its superblock in
+# place, under one checksum, and mounts only from the first copy.
+ATOMIC = {"btrfs": {(64 << 10, 4096)}}
 RECORD = struct.Struct("QQ")
 LIBC = ctypes.CDLL(None, use_errno=True)
 CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 0x40000, 2
@@ -298,7 +301,7 @@ class Volume:
             unflushed, self.durable_position = [], at
         image = self.durable.copy()
         if rng:
-            self.replay(image, survivors(unflushed, rng))
+            self.replay(image, survivors(unflushed, rng, ATOMIC.get(image.kind, ())))
         return image
 
     def replay(self, image, writes):
@@ -306,12 +309,14 @@ class Volume:
             os.pwrite(image.fd, os.pread(self.log.fileno(), length, at), offset)
 
 
-def survivors(writes, rng):
-    """Yields some of the writes whole, and single sectors of some others."""
+def survivors(writes, rng, atomic=()):
+    """Yields some of the writes whole, and single sectors of some others, except of `atomic`."""
     kept, torn = rng.choice((0.1, 0.5, 0.9, 1)), rng.choice((0, 0.2, 1))
     for at, offset, length in writes:
         if rng.random() < torn:
-            yield from ((at + i, offset + i, SECTOR_BYTES) for i in range(0, length, SECTOR_BYTES)
-                        if rng.random() < kept)
+            sectors = [(at + i, offset + i, SECTOR_BYTES) for i in range(0, length, SECTOR_BYTES)
+                       if rng.random() < kept]
+            whole = sectors and (offset, length) in atomic
+            yield from [(at, offset, length)] if whole else sectors
         elif rng.random() < kept:
             yield at, offset, length
