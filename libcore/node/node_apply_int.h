@@ -157,7 +157,7 @@ struct node_apply {
     bool published;
     int64_t version_due_ns;
     bool versions_asked;
-    etcd_version version_proposed; /* not proposed again before `version_retry_ns` */
+    etcd_version version_proposed; /* in this term; not again before `version_retry_ns` */
     int64_t version_retry_ns;
     etcd_version storage_version;
     bool storage_version_due;

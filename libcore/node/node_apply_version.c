@@ -52,6 +52,8 @@ void node_apply_versions(struct node_apply *n, const struct membership *asked,
         if (versions[i] > servers.highest) servers.highest = versions[i];
     }
     etcd_version next = node_version_next(m, &servers);
+    /* The fallback must not follow a first version that is still on its way, and so lower it. */
+    if (next == ETCD_VERSION_MIN && n->version_proposed != 0) next = n->version_proposed;
     if (next != 0) propose_version(n, next);
     if (node_downgrade_finished(m, &servers)) propose_downgrade_end(n);
 }
