@@ -123,6 +123,14 @@ static void on_link_timer(void *arg)
     proxy__defer(l->p, &l->flush);
 }
 
+/* A member that was away may have been restored from a backup. No response shows that reliably: the
+ * cluster can keep its ID and our lease, and can have passed its old revision again. */
+static void forget_cluster(struct proxy *p)
+{
+    proxy__cache_clear(&p->cache);
+    proxy__leasing_reset(p);
+}
+
 static void on_received(void *arg, struct bytes data)
 {
     struct link *l = arg;
@@ -134,6 +142,7 @@ static void on_received(void *arg, struct bytes data)
     if (grpc_client_conn_draining(l->grpc)) retire(l, "the server is stopping");
     if (l->ready || l->endpoint == NULL || !grpc_client_conn_ready(l->grpc)) return;
     l->ready = true;
+    if (l->endpoint->failures > 0) forget_cluster(l->p);
     l->endpoint->failures = 0;
     l->endpoint->replacing = false;
     /* The cluster may have been restored from a snapshot, but the member may also lag. */

@@ -247,6 +247,8 @@ void proxy__members_close(struct proxy *p);
 int proxy__leasing_open(struct proxy *p);
 /* Returns whether the first attempt to get a session and a watch is still in flight. */
 bool proxy__leasing_starting(const struct proxy *p);
+/* Gives up all keys, and continues with a new lease and a new watch. */
+void proxy__leasing_reset(struct proxy *p);
 void proxy__leasing_stop(struct proxy *p);
 void proxy__leasing_close(struct proxy *p);
 /* Handles a linearizable Range call. Returns false if it has to be forwarded as it is. */

@@ -531,6 +531,17 @@ int proxy__leasing_open(struct proxy *p)
     return rc < 0 ? rc : proxy__session_open(&l->session);
 }
 
+void proxy__leasing_reset(struct proxy *p)
+{
+    struct leasing *l = p->leasing;
+    if (l == NULL) return;
+    if (l->session.lease != 0) {
+        proxy__session_drop(&l->session);
+    } else {
+        on_session(&l->session); /* the request for a lease continues */
+    }
+}
+
 void proxy__leasing_stop(struct proxy *p)
 {
     if (p->leasing != NULL) proxy__session_drop(&p->leasing->session);

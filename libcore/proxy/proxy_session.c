@@ -25,24 +25,33 @@ static int ask(struct session *s, struct forward_opts opts, int64_t number, stru
     return proxy__forward(s->p, &opts, slot);
 }
 
+/* Writers wait for the keys of the lease, so the timer repeats a revocation that the cluster could
+ * not serve. After a refusal, the lease expires. */
 static void on_revoked(void *arg, const struct outcome *o)
 {
-    const struct session *s = arg;
-    s->p->revocation_count--; /* after a failure, the lease expires */
+    struct session *s = arg;
+    s->p->revocation_count--;
+    if (!o->uncertain && o->code != GRPC_UNAVAILABLE && o->code != GRPC_DEADLINE_EXCEEDED)
+        s->dropped = 0;
+}
+
+static void revoke_lease(struct session *s, int64_t lease)
+{
+    static const struct forward_events EVENTS = {.end = on_revoked};
+    const struct forward_opts opts = {.path = "/etcdserverpb.Lease/LeaseRevoke", .events = &EVENTS};
+    if (s->revocation != NULL || !proxy__connected(s->p)) return;
+    s->dropped = lease;
+    if (ask(s, opts, lease, &s->revocation) == 0) s->p->revocation_count++;
 }
 
 void proxy__session_drop(struct session *s)
 {
-    static const struct forward_events EVENTS = {.end = on_revoked};
-    const struct forward_opts opts = {.path = "/etcdserverpb.Lease/LeaseRevoke", .events = &EVENTS};
     if (s->timer == NULL) return;
     proxy__forward_cancel(&s->call);
     loop_timer_stop(s->timer);
     if (s->p->stop_ns == 0) loop_timer_start(s->timer, AFTER_DROP_MS, 0);
     if (s->lease == 0) return;
-    if (s->revocation == NULL && proxy__connected(s->p) &&
-        ask(s, opts, s->lease, &s->revocation) == 0)
-        s->p->revocation_count++;
+    revoke_lease(s, s->lease);
     s->lease = 0;
     s->changed(s);
 }
@@ -98,6 +107,11 @@ static void on_timer(void *arg)
     const struct forward_opts grant = {.path = "/etcdserverpb.Lease/LeaseGrant", .events = &GRANT};
     const struct forward_opts renew = {.path = PATH_KEEP_ALIVE, .read = true, .events = &RENEWAL};
     struct session *s = arg;
+    if (s->dropped != 0) {
+        revoke_lease(s, s->dropped);
+        loop_timer_start(s->timer, AFTER_DROP_MS, 0);
+        return;
+    }
     if (s->lease != 0 && !proxy__session_valid(s)) {
         lose(s);
         return;

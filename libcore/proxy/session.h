@@ -14,6 +14,7 @@ struct session {
     bool refused;        /* the last request for a lease has failed */
     uint64_t expires_ns; /* at the cluster, it does not expire before this time */
     uint64_t asked_ns;
+    int64_t dropped; /* not 0: an earlier lease, whose revocation has had no result yet */
     struct forward *call;
     struct forward *revocation;
     struct loop_timer *timer;

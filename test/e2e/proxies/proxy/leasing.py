@@ -4,7 +4,7 @@ import itertools
 
 import cluster
 from harness import expect, until
-from proxied import Proxy, client, pairs, setup
+from proxied import Proxy, client, pairs, rolled_back, setup
 from raw import kvs, message, one, op_put
 
 FLAG = "--experimental-leasing-prefix=owner/"
@@ -76,6 +76,37 @@ def a_proxy_that_stops_gives_up_its_keys(folder):
     until(lambda: pairs(direct.range("owner/k")) == [], "the leasing key is deleted", 30)
 
 
+def a_restore_ends_the_ownership_of_all_keys(folder):
+    """The backup has the proxy's lease, and its leasing key for only one of the keys."""
+    m, proxy, direct, through = setup(folder, FLAG)
+    own(through, direct, "a")
+    with rolled_back(m, proxy):
+        for key in "ab" * 10:
+            through.put(key, "lost")
+            own(through, direct, key)
+    expect([pairs(through.range(key)) for key in "ab"], [[], []])
+    own(through, client(m), "b")
+    other = client(Proxy(folder, [m], FLAG).start())
+    for key in "ab":
+        expect(other.put(key, "new").status, (0, ""))
+        expect(pairs(through.range(key)), [(key, "new")])
+
+
+def a_revocation_that_fails_is_repeated_before_the_next_lease(folder):
+    """A second proxy in between accepts connections while the member is down."""
+    m, between, direct, _ = setup(folder)
+    through = client(Proxy(folder, [between], FLAG).start())
+    own(through, direct, "old")
+    m.stop()
+    between.kill()
+    between.start()
+    started = 'grpc_server_started_total{grpc_method="LeaseRevoke"'
+    until(lambda: between.metric(started) >= 2, "a second revocation")
+    direct = client(m.start())
+    own(through, direct, "new")
+    expect(pairs(direct.range("owner/old")), [])
+
+
 def check_no_stale_reads(m, proxies, rounds):
     """A read must see each write that was acknowledged before it began."""
     acknowledged, done = [0], []
@@ -116,5 +147,6 @@ def upstreams_proxy_shares_the_prefix(folder):
 
 SHORT = [an_owned_key_is_read_without_the_cluster, a_write_through_another_proxy_revokes_the_key,
          writes_respond_as_without_leasing, a_key_with_a_lease_is_not_served_locally,
-         a_proxy_that_stops_gives_up_its_keys]
-LONG = [reads_are_linearizable_across_proxies, upstreams_proxy_shares_the_prefix]
+         a_proxy_that_stops_gives_up_its_keys, a_restore_ends_the_ownership_of_all_keys]
+LONG = [reads_are_linearizable_across_proxies, upstreams_proxy_shares_the_prefix,
+        a_revocation_that_fails_is_repeated_before_the_next_lease]

@@ -3,6 +3,7 @@ import collections
 import contextlib
 import os
 import select
+import shutil
 import signal
 import subprocess
 from unittest import mock
@@ -115,6 +116,20 @@ def setup(folder, *flags, member_flags=()):
     m = member(folder, *member_flags)
     proxy = Proxy(folder, [m], *flags).start().wait_for("connected to an endpoint")
     return m, proxy, client(m), client(proxy)
+
+
+@contextlib.contextmanager
+def rolled_back(m, proxy):
+    """Backs the member up, and restores it after the block, with its IDs and its old revision."""
+    backup, peer = os.path.join(m.folder, "backup.db"), f"http://127.0.0.1:{m.peer_port}"
+    m.ctl("snapshot", "save", backup)
+    yield
+    m.kill()
+    shutil.rmtree(m.data)
+    api.run("etcd-utl", "snapshot", "restore", backup, f"--data-dir={m.data}", "--to-storage=bbolt",
+            f"--initial-cluster={m.name}={peer}", f"--initial-advertise-peer-urls={peer}")
+    m.start()
+    proxy.wait_for("connected to an endpoint", 2)
 
 
 def pairs(answer):

@@ -2,7 +2,7 @@
 import shutil
 
 from harness import expect, until
-from proxied import Proxy, cached, client, member, pairs, paused, revision, setup
+from proxied import Proxy, cached, client, member, pairs, paused, revision, rolled_back, setup
 from raw import message, op_put, op_range, op_txn
 
 
@@ -111,6 +111,18 @@ def a_member_that_lags_after_a_reconnection_does_not_hide_a_write(folder):
     until(lambda: pairs(cached(through, "k")) == [("k", "new")], "the new value")
 
 
+def a_restore_empties_the_cache(folder):
+    m, proxy, _, through = setup(folder)
+    through.put("k", "saved")
+    with rolled_back(m, proxy):
+        at = (4, revision(through.put("k", "lost")))
+        cached(through, "k")
+        cached(through, "k", b"", at)
+    expect(pairs(cached(through, "k")), [("k", "saved")])
+    through.put("k", "new")
+    expect(pairs(cached(through, "k", b"", at)), [("k", "new")])
+
+
 def ordering_never_returns_a_lower_revision(folder):
     """Two unrelated members stand for a current one and one that lags."""
     ahead, behind = member(folder, name="ahead"), member(folder, name="behind")
@@ -145,5 +157,5 @@ SHORT = [writes_through_the_proxy_invalidate_what_they_touch,
          a_first_page_is_not_served_from_a_compacted_revision,
          a_write_that_was_given_up_is_seen_when_it_takes_effect,
          a_member_that_lags_after_a_reconnection_does_not_hide_a_write,
-         ordering_never_returns_a_lower_revision]
+         a_restore_empties_the_cache, ordering_never_returns_a_lower_revision]
 LONG = [ordering_waits_for_the_cluster]
