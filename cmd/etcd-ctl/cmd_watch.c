@@ -111,6 +111,14 @@ static int print_response(struct watching *w, const Etcdserverpb__WatchResponse 
     return cli_out_flush(out) < 0 ? CLI_ERROR : status;
 }
 
+/* Takes back a progress notice that has overtaken these events, as one of upstream 3.4 can. */
+static int rewind_resume(struct watching *w, const Etcdserverpb__WatchResponse *r,
+                         struct errmsg *em)
+{
+    if (r->n_events == 0 || revision_of(r->events[0]) > w->resume.revision) return CLI_OK;
+    return watch_resume_save(&w->resume, revision_of(r->events[0]) - 1, em);
+}
+
 static int show(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
     const Etcdserverpb__WatchResponse *whole = w->watch.response;
@@ -120,7 +128,8 @@ static int show(struct watching *w, const struct watch_target *t, struct errmsg 
     bool unasked = notice && !by_user;
     r.n_events = admit_events(w, whole);
     int64_t handled = r.n_events > 0 ? revision_of(r.events[r.n_events - 1]) : t->watcher.next - 1;
-    int status = unasked ? CLI_OK : print_response(w, &r, notice, em);
+    int status = rewind_resume(w, whole, em);
+    if (status == CLI_OK && !unasked) status = print_response(w, &r, notice, em);
     if (status == CLI_OK) status = run_commands(w, t, &r, em);
     return status == CLI_OK && !r.canceled ? watch_resume_save(&w->resume, handled, em) : status;
 }

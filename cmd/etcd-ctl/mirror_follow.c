@@ -44,8 +44,12 @@ static int apply_event(struct mirror *m, const Mvccpb__Event *event)
 static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *r)
 {
     struct mirror *m = f->m;
-    int64_t open = m->revision; /* the revision whose transaction is being filled */
     int rc = 0;
+    if (r->events[0]->kv->mod_revision <= m->revision) { /* a notice has overtaken them */
+        m->revision = r->events[0]->kv->mod_revision - 1;
+        rc = mirror_save(m);
+    }
+    int64_t open = m->revision; /* the revision whose transaction is being filled */
     for (size_t i = 0; i < r->n_events && rc == 0; i++) {
         const int64_t revision = r->events[i]->kv->mod_revision;
         if (revision != open) rc = mirror_flush(m);

@@ -46,8 +46,7 @@ struct watch_resume {
 /* Reads the file, if it exists. Returns an exit code. */
 int watch_resume_load(struct watch_resume *r, struct errmsg *em);
 
-/* Durably records `revision`, if there is a file and the revision is newer. Returns an exit
- * code. */
+/* Durably records `revision`, if there is a file and it has another one. Returns an exit code. */
 int watch_resume_save(struct watch_resume *r, int64_t revision, struct errmsg *em);
 
 /* Fails if the cluster has not reached the recorded revision, as after a restore: the watch would

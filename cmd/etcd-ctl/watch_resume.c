@@ -33,7 +33,7 @@ int watch_resume_load(struct watch_resume *r, struct errmsg *em)
 int watch_resume_save(struct watch_resume *r, int64_t revision, struct errmsg *em)
 {
     char text[FILE_BYTES_MAX];
-    if (r->path == NULL || revision <= r->revision) return CLI_OK;
+    if (r->path == NULL || revision <= 0 || revision == r->revision) return CLI_OK;
     (void)snprintf(text, sizeof text, "%" PRId64 "\n", revision);
     if (file_write_atomic(os_disk(), r->path, bytes_str(text), 0644, em) < 0) {
         errmsg_prefix(em, "cannot write the resume file");

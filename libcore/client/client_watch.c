@@ -168,10 +168,19 @@ static bool deliver(struct client_watch *w)
     return true;
 }
 
+/* Gives the last response to a further watcher. Returns false if there is none. */
+static bool deliver_again(struct client_watch *w)
+{
+    if (w->watcher == NULL) return false;
+    /* The time that the caller took for it is not silence: more events may be waiting, and upstream
+     * 3.4 lets a progress notice overtake them. */
+    schedule_progress(w);
+    return !w->response->created && !w->response->canceled && deliver(w);
+}
+
 int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client_status *st)
 {
-    if (w->watcher != NULL && !w->response->created && !w->response->canceled && deliver(w))
-        return 0;
+    if (deliver_again(w)) return 0;
     w->watcher = NULL;
     do {
         *st = (struct client_status){GRPC_OK, ""};

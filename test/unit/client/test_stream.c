@@ -188,6 +188,26 @@ static void a_watch_continues_after_its_last_event(void **state)
     fake_stop(f);
 }
 
+static void a_slow_caller_causes_no_progress_request(void **state)
+{
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = kit_of(f->address);
+    struct client_watcher watcher = {.key = bytes_str("k"), .next = 5};
+    struct client_watch watch;
+    client_watch_init(&watch, k->c);
+    watch.progress_interval_ns = 3600 * UINT64_C(1000000000);
+    client_watch_add(&watch, &watcher);
+    do {
+        assert_int_equal(client_watch_next(&watch, 0, &k->st), 0);
+    } while (watch.response->n_events == 0);
+    watch.progress_due_ns = 0; /* as if the event had taken an hour */
+    assert_int_equal(client_watch_next(&watch, 1, &k->st), E_AGAIN);
+    assert_int_equal(watch.ignored_requests, 0);
+    client_watch_deinit(&watch);
+    kit_free(k);
+    fake_stop(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -201,6 +221,7 @@ int main(void)
         cmocka_unit_test(a_server_that_goes_ends_it),
         cmocka_unit_test(without_a_server_none_opens),
         cmocka_unit_test(a_watch_continues_after_its_last_event),
+        cmocka_unit_test(a_slow_caller_causes_no_progress_request),
     };
     return cmocka_run_group_tests_name("client streams", tests, NULL, NULL);
 }
