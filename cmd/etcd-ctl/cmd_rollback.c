@@ -185,6 +185,8 @@ static int restore_key(struct rollback *r, const struct pb_kv *past, const struc
 static int on_difference(void *arg, const struct pb_kv *past, const struct pb_kv *present)
 {
     struct rollback *r = arg;
+    const struct pb_kv *kv = past != NULL ? past : present;
+    if (key_is_of_own_lock(kv->key, kv->lease)) return 0;
     r->status = past == NULL ? add_change(r, NULL, present, r->em)
                              : restore_key(r, past, present, r->em);
     return r->status == CLI_OK ? 0 : E_CANCELED;

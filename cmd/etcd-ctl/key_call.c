@@ -2,6 +2,9 @@
 #include "key_call.h"
 
 #include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 
 #include "base/text.h"
 #include "os/heap.h"
@@ -23,6 +26,19 @@ int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em)
     text[prefix->len] = '/';
     *prefix = bytes_of(text, prefix->len + 1);
     return CLI_OK;
+}
+
+bool key_is_of_own_lock(struct bytes key, int64_t lease)
+{
+    char id[sizeof "ffffffffffffffff"];
+    const char *own = getenv("ETCD_LOCK_KEY");
+    const char *slash = own != NULL ? strrchr(own, '/') : NULL;
+    if (slash == NULL) return false;
+    const size_t len = (size_t)(slash - own) + 1;
+    if (!key_has_prefix(key, bytes_of(own, len))) return false;
+    (void)snprintf(id, sizeof id, "%" PRIx64, (uint64_t)lease);
+    return bytes_eq(key, bytes_str(own)) ||
+           (lease != 0 && bytes_eq(bytes_of(key.data + len, key.len - len), bytes_str(id)));
 }
 
 void key_blame(struct errmsg *em, struct bytes key)

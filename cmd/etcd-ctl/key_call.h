@@ -23,6 +23,10 @@ bool key_ends_in_name(struct bytes prefix);
 /* Appends a slash to such a prefix, in the run's arena. Returns an exit code. */
 int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em);
 
+/* Returns whether `key` holds or waits for the lock under which this program runs: it is
+ * NAME/LEASE, and has that lease. */
+bool key_is_of_own_lock(struct bytes key, int64_t lease);
+
 /* Puts the quoted key, shortened if it is long, before the text of `em`. */
 void key_blame(struct errmsg *em, struct bytes key);
 

@@ -11,8 +11,6 @@
  * its key is not newer than the export. An export does not state its revision, so without --rev the
  * newest revision in the input stands for it. That errs only towards a conflict. */
 #include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "../key_call.h"
 #include "../key_pager.h"
@@ -44,8 +42,7 @@ struct import {
     int64_t kept_revision;  /* the highest of a newer key that the input lacks */
     uint64_t leased;        /* deletions of keys that have a lease */
     struct errmsg first_leased;
-    struct bytes lock_key; /* of the lock under which this command runs, or empty */
-    bool has_sibling;      /* in the input; see is_sibling() */
+    bool has_sibling; /* in the input; see is_sibling() */
     struct key_sort input, puts, deletions;
     struct buf largest; /* the largest put, as an operation, if it is worth a probe */
     struct bulk_result written, deleted;
@@ -63,25 +60,12 @@ static bool is_sibling(struct bytes prefix, struct bytes key)
     return key_ends_in_name(prefix) && key.len > prefix.len && key.data[prefix.len] != '/';
 }
 
-/* Returns whether `kv` is the holder of our lock, or waits for it: NAME/LEASE with that lease. */
-static bool is_of_own_lock(const struct import *m, const struct pb_kv *kv)
-{
-    char id[sizeof "ffffffffffffffff"];
-    const uint8_t *slash = memrchr(m->lock_key.data, '/', m->lock_key.len);
-    if (slash == NULL) return false;
-    const struct bytes name = bytes_of(m->lock_key.data, (size_t)(slash - m->lock_key.data) + 1);
-    if (!key_has_prefix(kv->key, name)) return false;
-    (void)snprintf(id, sizeof id, "%" PRIx64, (uint64_t)kv->lease);
-    return bytes_eq(kv->key, m->lock_key) ||
-           (kv->lease != 0 && bytes_eq(names_after(name, kv->key), bytes_str(id)));
-}
-
 /* Returns whether a key of the prefix is neither written nor deleted. */
 static bool is_left_alone(const struct import *m, const struct pb_kv *kv)
 {
     const struct name_filter *filter = &m->v->filter;
     const struct bytes name = names_after(m->o->prefix, kv->key);
-    return (m->v->sync && is_of_own_lock(m, kv)) || names_excluded(filter, name) ||
+    return (m->v->sync && key_is_of_own_lock(kv->key, kv->lease)) || names_excluded(filter, name) ||
            (filter->skips_invalid && names_check_path(name, NULL) < 0);
 }
 
@@ -411,12 +395,7 @@ static int run(struct import *m)
 int import_whole(struct ctl *ctl, const struct import_values *v, const struct bulk_opts *o,
                  struct errmsg *em)
 {
-    const char *lock_key = getenv("ETCD_LOCK_KEY");
-    struct import m = {.ctl = ctl,
-                       .v = v,
-                       .o = o,
-                       .em = em,
-                       .lock_key = bytes_str(lock_key != NULL ? lock_key : "")};
+    struct import m = {.ctl = ctl, .v = v, .o = o, .em = em};
     key_sort_init(&m.input);
     key_sort_init(&m.puts);
     key_sort_init(&m.deletions);

@@ -25,6 +25,16 @@ load helper
     assert_equal "$(pairs L/)" ""
 }
 
+@test "rollback: keeps its own lock, and does not bring back an earlier holder" {
+    lease=$(grant)
+    etcd-ctl put "undo/lock/$(printf %x "0x$lease")" '' --lease "$lease"
+    before=$(revision)
+    etcd-ctl del undo/lock/ --prefix
+    fill undo/new=1
+    run -0 etcd-ctl lock undo/lock --ttl 600 -- etcd-ctl rollback --prefix undo/ --rev "$before"
+    assert_output "- undo/new"
+}
+
 @test "get: --sort-by comes before --limit, and --count-only prints a number" {
     fill q/z=oldest
     fill q/a=1 q/b=1
