@@ -362,19 +362,26 @@ static int set_style(struct ctl *ctl, const struct cli_get_values *v, struct err
                     "`--null`, `--raw` and `--escape` are only for `--write-out=simple`");
 }
 
+/* `import --sync` must not take a part of the output for the whole, nor `put` or `del` a part of a
+ * value or key. They accept a last line without its newline, but not a pair without its tab. */
+static const char *closer_of(const struct cli_printer *p)
+{
+    if (p->format == CLI_JSONL) return "}";
+    if (p->format != CLI_SIMPLE || p->value_only) return NULL;
+    if (p->keys_only) return p->style == CLI_NULS ? NULL : "\n";
+    return p->style == CLI_NULS ? "" : p->style == CLI_ESCAPED ? "\t" : NULL;
+}
+
 static int print_range(struct ctl *ctl, const struct cli_get_values *v,
                        const Etcdserverpb__RangeRequest *request, struct arena *arena,
                        uint64_t *count, struct errmsg *em)
 {
-    const struct cli_printer *p = &ctl->printer;
-    const bool nul_pairs = p->style == CLI_NULS && !p->keys_only && !p->value_only;
     struct get_show show;
-    /* `import --sync` must not take a part of the output for the whole. */
-    ctl->out.closer = p->format == CLI_JSONL ? "}" : nul_pairs ? "" : NULL;
+    ctl->out.closer = closer_of(&ctl->printer);
     get_show_init(&show, &ctl->printer, v->format);
     int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &show, em)
                                    : get_whole(ctl, v, request, arena, &show, em);
-    if (status != CLI_OK) cli_out_break_off(&ctl->out);
+    if (status != CLI_OK && !ctl->printer.keys_only) cli_out_break_off(&ctl->out);
     *count = show.count;
     get_show_deinit(&show);
     return status;
@@ -395,6 +402,8 @@ static int get(struct ctl *ctl, const struct cli_get_values *v,
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
     if (status != CLI_OK && count > 0 && ctl->printer.format == CLI_JSONL)
         cli_put(&ctl->out, CLI_JSONL_INCOMPLETE);
+    if (status != CLI_OK && count > 0 && ctl->printer.style == CLI_ESCAPED)
+        cli_put(&ctl->out, "\\"); /* an unfinished escape, which readers reject */
     if (status != CLI_OK || count > 0 || !(v->must_exist || v->raw)) return status;
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }

@@ -59,25 +59,6 @@ static int write_json_messages(const struct cli_out *o)
     return rc;
 }
 
-int cli_out_flush(struct cli_out *o)
-{
-    if (o->fd < 0) return o->rc;
-    if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
-    if (o->buf.len > 0) {
-        int rc = o->json_messages ? write_json_messages(o)
-                                  : file_write_fd(o->fd, buf_bytes(&o->buf));
-        if (o->rc == 0) o->rc = rc;
-        buf_reset(&o->buf);
-    }
-    return o->rc;
-}
-
-void cli_out_break_off(struct cli_out *o)
-{
-    if (o->closer != NULL && o->buf.len > 0 && o->buf.data[o->buf.len - 1] == (uint8_t)*o->closer)
-        o->buf.len--;
-}
-
 /* Writes most of what was gathered, and never its last byte. A signal can cut a write to a pipe at
  * any place, unless it has at most PIPE_BUF bytes. */
 static void write_unclosed(struct cli_out *o)
@@ -93,6 +74,26 @@ static void write_unclosed(struct cli_out *o)
     }
     memmove(o->buf.data, rest.data, rest.len);
     o->buf.len = rest.len;
+}
+
+int cli_out_flush(struct cli_out *o)
+{
+    if (o->fd < 0) return o->rc;
+    if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
+    if (o->closer != NULL && o->buf.len > PIPE_BUF) write_unclosed(o);
+    if (o->buf.len > 0) {
+        int rc = o->json_messages ? write_json_messages(o)
+                                  : file_write_fd(o->fd, buf_bytes(&o->buf));
+        if (o->rc == 0) o->rc = rc;
+        buf_reset(&o->buf);
+    }
+    return o->rc;
+}
+
+void cli_out_break_off(struct cli_out *o)
+{
+    if (o->closer != NULL && o->buf.len > 0 && o->buf.data[o->buf.len - 1] == (uint8_t)*o->closer)
+        o->buf.len--;
 }
 
 /* Notes how an append went. */

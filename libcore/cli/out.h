@@ -19,8 +19,8 @@ struct cli_out {
     bool hex_ids; /* format json prints cluster, member and lease IDs as hexadecimal strings */
     bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
     bool hides_secrets; /* passwords in URLs are overwritten; at first only on standard error */
-    /* NULL, or the byte that closes a record. Until cli_out_flush(), each write then stops inside a
-     * record, so that a reader notices if the program is killed. */
+    /* NULL, or the byte that closes a record or a key. Each write but the last of cli_out_flush()
+     * then stops before it, so that a reader is not misled if the program is killed. */
     const char *closer;
 };
 

@@ -120,6 +120,29 @@ def sync_refuses_an_export_that_ended_early(folder):
         expect_refusal(failed.stdout, "--stdin0")
 
 
+def a_get_that_ends_early_cuts_no_key_or_value(folder):
+    m = Member(folder).start()
+    keys = [f"p/{i:098}" for i in range(900)]
+    m.ctl("put", "--escape", input="".join(f"{key}\t{'v' * 249}\n" for key in keys))
+    get = ["etcd-ctl", f"--endpoints={m.endpoint}", f"--command-timeout={DEADLINE_S}s", "get", "p/",
+           "--prefix"]
+
+    def killed(*flags):
+        with subprocess.Popen([*get, *flags], stdout=subprocess.PIPE, bufsize=0,
+                              pipesize=4096) as child:
+            first = child.stdout.read(1)
+            child.kill()
+            child.wait()
+            return (first + child.stdout.read()).decode()
+    for limit in ("--limit=0", "--limit=100"):  # the second output is flushed only at its end
+        expect(set(killed("--keys-only", limit).split()) - set(keys), set())
+    m.ctl("put", keys[500], "v" * 20000)
+    failed = subprocess.run([*get, "--escape", "--max-recv-bytes=10000"], capture_output=True,
+                            text=True, check=False)
+    for output in (killed("--escape"), failed.stdout):
+        expect(m.ctl("put", "--escape", input=output, check=False).returncode, 3)
+
+
 def an_interrupted_datascale_has_no_result(folder):
     """The first puts are held until the signal is sent, so that the load cannot end before it."""
     m = Member(folder).start()
@@ -204,6 +227,8 @@ def add(tap):
     tap.case("an unknown outcome is reported", an_unknown_outcome_is_reported)
     tap.case("import --sync refuses an export that ended early",
              sync_refuses_an_export_that_ended_early)
+    tap.case("a get that ends early cuts no key or value",
+             a_get_that_ends_early_cuts_no_key_or_value)
     tap.case("an interrupted datascale has no result", an_interrupted_datascale_has_no_result)
     tap.case("--strict-exit is 7 when denied", strict_exit_is_7_when_denied)
     tap.case("update does not repeat an unknown outcome", update_does_not_repeat_an_unknown_outcome)
