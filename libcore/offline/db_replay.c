@@ -121,12 +121,10 @@ static int commit_portion(struct replay *p, const struct mvcc_portion *portion)
     return rc;
 }
 
-/* Runs the compaction that is scheduled, if there is one. */
-static int compact(struct replay *p)
+/* Frees `job` in any case. */
+static int run_compaction(struct replay *p, struct mvcc_compact *job)
 {
-    struct mvcc_compact *job = NULL;
-    int rc = mvcc_compact_begin(p->mvcc, &job);
-    if (rc < 0 || job == NULL) return rc;
+    int rc = 0;
     for (int more = 1; more > 0 && rc == 0;) {
         struct mvcc_portion *portion = NULL;
         more = mvcc_compact_list(job, STEPS_PER_CALL, &portion, p->em);
@@ -139,6 +137,18 @@ static int compact(struct replay *p)
             continue;
     }
     (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(job);
+    return rc;
+}
+
+/* Runs all compactions that are scheduled. A job covers only the oldest. */
+static int compact(struct replay *p)
+{
+    struct mvcc_compact *job = NULL;
+    int rc = 0;
+    do {
+        rc = mvcc_compact_begin(p->mvcc, &job);
+        if (job != NULL) rc = run_compaction(p, job);
+    } while (rc == 0 && job != NULL);
     return rc;
 }
 

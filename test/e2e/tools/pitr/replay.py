@@ -9,6 +9,7 @@ from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, ups
 from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in, until
 from raw import message
+from rows import Bolt, rows_of
 from tool_runs import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
 
 
@@ -164,6 +165,18 @@ def the_result_serves(folder):
     expect(new.ctl("user", "list"), "alice\n")
     new.ctl("lease", "revoke", lease)
     expect((put(new, "next"), "leased" in values(new)), (revision + 2, False))
+
+
+def every_compaction_is_run(folder):
+    """History that stays in the result counts towards the new cluster's quota."""
+    server = member(folder)
+    put(server, "key")
+    server.ctl("snapshot", "save", f"{folder}/backup.db")
+    for _ in range(20):  # more than a store queues one by one
+        server.ctl("compaction", "--physical", str(put(server, "key")))
+    restored(folder, server.data, "--to-storage=bbolt")
+    with open(f"{folder}/restored/member/snap/db", "rb") as store:
+        expect(Bolt(store.read()).buckets()["key"], rows_of(server)["key"])
 
 
 def a_sole_voter_commits_what_it_writes(folder):
@@ -379,6 +392,7 @@ def add_histories(tap):
 def add(tap):
     tap.case("replay: any revision of a random load is restored", any_revision_is_restored)
     tap.case("replay: the result serves", the_result_serves)
+    tap.case("replay: every compaction is run", every_compaction_is_run)
     tap.case("replay: a sole voter commits what it writes", a_sole_voter_commits_what_it_writes)
     add_histories(tap)
     tap.long_case("replay: a member that installed a snapshot", an_installed_snapshot_is_a_gap)
