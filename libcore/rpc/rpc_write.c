@@ -469,16 +469,14 @@ static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest 
 }
 
 /* Continues check_writing_txn(). On false the call has ended, or its handler will run again. */
-static bool may_propose_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial,
-                            struct bytes msg)
+static bool may_propose_txn(struct rpc_call *c, int denial, struct bytes msg)
 {
     const struct bytes kept = buf_bytes(&c->t->out);
     if (denial == 0) return rpc__kept_leases_exist(c, kept, msg);
-    bool names_revision = false;
-    for (size_t i = 0; i < q->n_success + q->n_failure; i++)
-        names_revision |= revision_of_op(q, i) != 0;
-    const bool skips_check = kept.len > 0 || (names_revision && is_mixed_with_36(c->t->member));
-    return !skips_check || rpc__denial_is_current(c, msg);
+    if (!is_mixed_with_36(c->t->member)) return kept.len == 0 || rpc__denial_is_current(c, msg);
+    /* Members of 3.6 check no permission for the ranges that they skip, and may apply the rest. */
+    if (rpc__denial_is_current(c, msg)) rpc__fail(c, denial);
+    return false;
 }
 
 static bool sheds_txn(const struct rpc_thread *t, const Etcdserverpb__TxnRequest *q, bool reads,
@@ -510,7 +508,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     } else if (reads) {
         c->timed.request = RPC_REQUEST_READONLY_TXN;
         keep_request(c, msg);
-    } else if (may_propose_txn(c, q, denial, msg)) {
+    } else if (may_propose_txn(c, denial, msg)) {
         propose_pb(c, RAFT_TXN, &q->base);
     }
 }

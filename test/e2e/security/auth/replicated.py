@@ -1,10 +1,10 @@
 """Authentication in clusters, also beside upstream members."""
 import contextlib
 
-from auth_api import CHEAP, DENIED, NO_USER, OK, READWRITE, ROOT, Api, expect_alice
+from auth_api import CHEAP, DENIED, NO_USER, OK, READWRITE, ROOT, Api, expect_alice, run
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
 from harness import expect, until
-from raw import all_of, kvs, message, one
+from raw import all_of, kvs, message, one, op_put, op_range
 
 # What a request may meet while a loaded machine lets the leader change.
 UNAVAILABLE = 14
@@ -68,7 +68,34 @@ def every_member_enforces_the_same(folder, programs):
     expect_alice(cluster[-1].start())
 
 
+def a_denied_txn_does_not_reach_36(folder, variable=None):
+    """3.6 checks a txn's ranges only on the member whose client waits for the response."""
+    cluster = Cluster(folder, CHEAP, programs=[None, variable and upstream(variable)]).start()
+    ours = cluster[0]
+
+    def has_version_36():
+        if not variable:
+            ours.ctl("downgrade", "enable", "3.6", check=False)
+        return '"etcdcluster":"3.6' in ours.http("/version")[2]
+    until(has_version_36, "cluster version 3.6", pause_s=0.2)
+    with Patient(ours) as api, Patient(cluster[1]) as other:
+        api.add_user("alice", (READWRITE, "a", "c"))
+        other.token = api.token = api.enable().login("alice")
+        put = op_put("a-denied")
+        expect(api.txn([], [put, op_range("z")]).status, DENIED)
+        expect(api.txn([], [put], [op_range("z")]).status, DENIED)
+        expect(api.txn([], [op_put("a-permitted"), op_range("b")]).status, OK)
+        other.range("a")  # upstream waits only for the entry before the token's
+        expect([row[0] for row in kvs(other.range("a", "c").body)], ["a-permitted"])
+    ours.kill()
+    entries = run("etcd-wal", "dump", "--start-index=1", ours.data)
+    expect(("a-permitted" in entries, "a-denied" in entries), (True, False))
+
+
 def register(tap):
+    tap.case("cluster: a denied txn is not proposed at version 3.6", a_denied_txn_does_not_reach_36)
+    tap.long_case("cluster: a denied txn does not reach 3.6", a_denied_txn_does_not_reach_36,
+                  "ETCD_36")
     tap.case("cluster: members that join by snapshot enforce the same",
              every_member_enforces_the_same, (None, None, None))
     tap.long_case("cluster: ours join upstream", every_member_enforces_the_same,
