@@ -80,16 +80,29 @@ int apply__authenticate(struct apply *a, const void *msg)
 
 /* ---- users ---- */
 
-/* Only etcd 3.4 and older proposed a password without hashing it. Each member would store another
- * hash, and the deterministic core cannot draw a salt. */
+enum { HASH_TEXT_BYTES_MAX = 256 };
+
+/* Only etcd 3.4 and older proposed a password without hashing it. As in upstream, each member then
+ * draws a salt of its own. The offline tools cannot, and store a hash that matches nothing. */
 static int change_with_password(struct apply *a, const struct auth_change *c, const char *password)
 {
-    if (c->hash_base64.len == 0 && !c->no_password && pb_string(password).len > 0) {
+    const struct bytes clear = pb_string(password);
+    if (c->hash_base64.len > 0 || c->no_password || clear.len == 0) return change(a, c);
+    struct auth_live *live = a->config.auth_live;
+    struct buf hash;
+    buf_init(&hash, a->config.alloc, HASH_TEXT_BYTES_MAX);
+    int rc = live != NULL ? auth_live_hash(live, clear, &hash) : E_UNSUPPORTED;
+    if (rc == E_UNSUPPORTED) {
         LOG(a->config.log, LOG_WARN,
             "an entry holds a password that is not hashed; set the user's password again",
             LOGF_UINT("index", a->entry.index));
+        rc = 0;
     }
-    return change(a, c);
+    struct auth_change hashed = *c;
+    hashed.hash_base64 = buf_bytes(&hash);
+    if (rc == 0) rc = change(a, &hashed);
+    buf_deinit(&hash);
+    return rc;
 }
 
 int apply__auth_user_add(struct apply *a, const void *msg)

@@ -86,6 +86,12 @@ void auth_live_free(struct auth_live *l)
     alloc_free(l->opts.alloc, l, sizeof *l);
 }
 
+int auth_live_hash(struct auth_live *l, struct bytes password, struct buf *hash_base64)
+{
+    if (l->opts.hash == NULL) return E_UNSUPPORTED;
+    return l->opts.hash(l->opts.hash_arg, password, hash_base64);
+}
+
 /* ---- versions ---- */
 
 struct transition {

@@ -22,6 +22,9 @@ struct auth_live_opts {
     /* Returns 0 for equal bytes, in a time that does not depend on them. */
     int (*compare)(const void *a, const void *b, size_t len);
     void (*wipe)(void *secret, size_t len);
+    /* Does the work of auth_live_hash(); may be NULL. */
+    int (*hash)(void *arg, struct bytes password, struct buf *hash_base64);
+    void *hash_arg;
 };
 
 struct auth_live;
@@ -49,6 +52,10 @@ void auth_live_drop_tokens(struct auth_live *l, struct bytes user);
 /* From now on, the logins in the entries up to `last` give no token; 0 ends that. Also before the
  * actor starts. */
 void auth_live_ignore_logins(struct auth_live *l, uint64_t last);
+
+/* Appends a salted hash of `password` in base64, which is slow.
+ * Errors: E_UNSUPPORTED if no hash can be made of it; E_NOMEM. */
+int auth_live_hash(struct auth_live *l, struct bytes password, struct buf *hash_base64);
 
 /* ---- any thread ---- */
 

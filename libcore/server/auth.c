@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "os/file_util.h"
 #include "os/proc.h"
 
@@ -102,6 +103,18 @@ static int read_flags(struct server *s, struct errmsg *em)
     return 0;
 }
 
+/* etcd 3.4 used bcrypt, and ignored the end of a long password. Ours would also stop at a NUL. */
+static int hash_as_34(void *arg, struct bytes password, struct buf *hash_base64)
+{
+    const struct server_auth *a = arg;
+    const struct login_hash_opts opts = {.bcrypt_cost = a->shared.hash.bcrypt_cost};
+    char hash[LOGIN_HASH_BYTES_MAX];
+    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) password.len = LOGIN_BCRYPT_PASSWORD_MAX;
+    if (memchr(password.data, 0, password.len) != NULL) return E_UNSUPPORTED;
+    const int rc = login_hash(&opts, password, hash);
+    return rc < 0 ? rc : text_put_base64(hash_base64, bytes_str(hash));
+}
+
 int server__auth_start(struct server *s, struct errmsg *em)
 {
     struct server_auth *a = &s->auth;
@@ -113,7 +126,9 @@ int server__auth_start(struct server *s, struct errmsg *em)
                                         .lock = &a->lock.face,
                                         .token_ttl_ns = simple_ttl_ns(s),
                                         .compare = sodium_memcmp,
-                                        .wipe = sodium_memzero};
+                                        .wipe = sodium_memzero,
+                                        .hash = hash_as_34,
+                                        .hash_arg = a};
     if (rc == 0) rc = auth_live_new(&live, &a->shared.live);
     /* Logins never take more than half of the processors. */
     unsigned threads = proc_cpu_count() / 2;

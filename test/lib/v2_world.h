@@ -147,7 +147,8 @@ static inline void world_open_tables(struct world *w)
     const struct membership_content content = {.members = &self, .member_count = 1};
     const struct mvcc_opts mvcc = {
         .alloc = &os_heap, .index_lock = &NO_LOCK, .backend = &w->store.face};
-    const struct auth_live_opts live = {&os_heap, &NO_LOCK, SECOND_NS, memcmp, explicit_bzero};
+    const struct auth_live_opts live = {&os_heap, &NO_LOCK, SECOND_NS, memcmp,
+                                        .wipe = explicit_bzero};
     struct apply_start start = {0};
     assert_int_equal(mvcc_open(&mvcc, &w->member.mvcc, &em), 0);
     assert_int_equal(

@@ -207,7 +207,8 @@ static void wipe(void *secret, size_t len)
 static int live_new(struct test_heap *heap, struct auth_live **out)
 {
     static const struct rwlock LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
-    return auth_live_new(&(struct auth_live_opts){&heap->alloc, &LOCK, 10, memcmp, wipe}, out);
+    const struct auth_live_opts opts = {&heap->alloc, &LOCK, 10, memcmp, wipe, NULL, NULL};
+    return auth_live_new(&opts, out);
 }
 
 static int use(struct test_heap *heap, struct auth_live *l, uint64_t index, int64_t now_ns)

@@ -96,7 +96,31 @@ def upstream_takes_over_and_hands_back(folder):
     go_on(alone(member))
 
 
+def the_passwords_in_a_wal_of_34_are_kept(folder):
+    """3.4 proposes them in clear text. The first start applies one entry, and the second all."""
+    password = "long" * 20
+    with secured(folder, program=upstream("ETCD_34")) as (member, api):
+        store = os.path.join(member.data, "member/snap/db")
+        member.stop()
+    shutil.copy(store, f"{folder}/before")
+    with Api(member.start()) as api:
+        api.token = api.login("root")
+        api.must("UserChangePassword", (1, "root"), (2, password))
+    member.kill()
+    shutil.copy(f"{folder}/before", store)  # the kill has come before the commit
+    member.program = Member(folder).program
+    for _ in range(2):
+        with Api(member.start()) as api:
+            expect(api.try_login("root", password).status, OK)
+            expect(api.try_login("root").status, WRONG_PASSWORD)
+        expect_alice(member)
+        member.stop()
+        os.unlink(store)
+
+
 def register(tap):
+    tap.long_case("durable: the passwords in a WAL of 3.4 are kept",
+                  the_passwords_in_a_wal_of_34_are_kept)
     for case in (restarts_keep_the_state, long_names_are_stored, a_restored_backup_has_the_state,
                  leases_expire):
         tap.case("durable: " + case.__name__.replace("_", " "), case)
