@@ -257,9 +257,9 @@ void node__own_applied(struct node_apply *n, const struct apply_output *out)
     if (n->primary) return;
     n->primary = true;
     n->promoting = true;
+    n->version_proposed = 0;
     n->unconfirmed = false;
     n->version_due_ns = n->now_ns;
-    n->version_proposed = 0;
     /* A leader that was given up early may be alive; upstream's renews for two election
      * timeouts. */
     lease_promote(n->leases, node__election_ns(n) * (n->elected_early ? 2 : 1), n->now_ns);

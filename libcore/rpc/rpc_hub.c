@@ -2,6 +2,7 @@
 #include "rpc/rpc_hub.h"
 
 #include "base/assert.h"
+#include "os/rwlock.h"
 #include "rpc/rpc_watch_int.h"
 #include "watch/publish.h"
 
@@ -14,7 +15,8 @@ enum {
 
 struct rpc_hub {
     struct watch_publisher publisher;
-    struct watch_turns turns;
+    struct watch_large_set large;
+    struct os_rwlock large_lock;
     atomic_size_t count;
     _Atomic(struct rpc_watch *) threads[HUB_THREADS_MAX];
 };
@@ -47,6 +49,8 @@ int rpc_hub_new(struct mvcc *mvcc, const struct alloc *alloc, struct rpc_hub **o
                                             .arg = h,
                                             .feed = feed};
     watch_publish(&h->publisher); /* notes the store's state, while there is no thread to wake */
+    os_rwlock_init(&h->large_lock);
+    h->large.lock = &h->large_lock.face;
     *out = h;
     return 0;
 }
@@ -56,7 +60,8 @@ void rpc_hub_free(struct rpc_hub *h)
     if (h == NULL) return;
     for (size_t i = 0; i < atomic_load(&h->count); i++)
         ASSERT(atomic_load(&h->threads[i]) == NULL);
-    watch_turns_deinit(&h->turns);
+    watch_large_set_deinit(&h->large);
+    os_rwlock_deinit(&h->large_lock);
     alloc_free(h->publisher.alloc, h, sizeof *h);
 }
 
@@ -69,9 +74,9 @@ int rpc__hub_join(struct rpc_hub *h, struct rpc_watch *rw)
     return 0;
 }
 
-struct watch_turns *rpc__hub_turns(struct rpc_hub *h)
+struct watch_large_set *rpc__hub_large(struct rpc_hub *h)
 {
-    return &h->turns;
+    return h == NULL ? NULL : &h->large;
 }
 
 void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw)

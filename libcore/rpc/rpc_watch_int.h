@@ -140,6 +140,7 @@ void rpc__watch_wake(struct rpc_watch *rw, struct loop_batch *tasks);
 /* Errors: E_TOOBIG too many threads. */
 int rpc__hub_join(struct rpc_hub *h, struct rpc_watch *rw);
 void rpc__hub_leave(struct rpc_hub *h, struct rpc_watch *rw);
-struct watch_turns *rpc__hub_turns(struct rpc_hub *h);
+/* NULL without a hub. */
+struct watch_large_set *rpc__hub_large(struct rpc_hub *h);
 
 #endif

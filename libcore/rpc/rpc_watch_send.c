@@ -119,39 +119,39 @@ void rpc__watch_send_rests(struct watch_call *s)
     }
 }
 
-/* How many of the pieces fit below the limit; at least one. */
-static size_t fragment_pieces(const struct watch_piece *pieces, size_t count, size_t head,
-                              size_t max, size_t *bytes)
+/* Passes as many of `count` events as fit below the limit, at least one, and returns how many. */
+static size_t fragment_events(struct watch_cursor *c, size_t count, size_t head, size_t max,
+                              size_t *bytes)
 {
     size_t n = 0;
     *bytes = 0;
-    while (n < count && (n == 0 || head + *bytes + pieces[n].bytes.len < max))
-        *bytes += pieces[n++].bytes.len;
+    for (struct watch_cursor next = *c; n < count; *c = next, n++) {
+        const size_t len = watch_cursor_next(&next).bytes.len;
+        if (n > 0 && head + *bytes + len >= max) break;
+        *bytes += len;
+    }
     return n;
 }
 
-static bool adjoins(const struct grpc_part *p, const struct watch_piece *next)
+/* The next events as one part with a reference: where they are, if that is one shared span, else a
+ * copy. Empty without memory. */
+static struct grpc_part hold_events(const struct alloc *a, struct watch_cursor c, size_t bytes)
 {
-    return p->shared == next->shared && p->bytes.data + p->bytes.len == next->bytes.data;
-}
-
-/* The pieces as one part with a reference: where they are, if that is one shared span, else a copy. Empty without memory. */
-static struct grpc_part hold_pieces(const struct alloc *a, const struct watch_piece *pieces,
-                                    size_t count, size_t bytes)
-{
-    struct grpc_part all = {pieces[0].bytes, pieces[0].shared};
-    for (size_t i = 1; i < count && adjoins(&all, &pieces[i]); i++)
-        all.bytes.len += pieces[i].bytes.len;
-    if (all.shared != NULL && all.bytes.len == bytes)
-        return (struct grpc_part){all.bytes, rcbuf_ref(all.shared)};
+    struct watch_cursor next = c;
+    const struct watch_piece first = watch_cursor_next(&next);
+    if (first.shared != NULL && bytes - first.bytes.len <= next.piece->bytes.len - next.at)
+        return (struct grpc_part){bytes_of(first.bytes.data, bytes), rcbuf_ref(first.shared)};
     struct rcbuf *copy = rcbuf_new(a, bytes);
-    for (size_t i = 0, at = 0; copy != NULL && i < count; at += pieces[i++].bytes.len)
-        memcpy(copy->data + at, pieces[i].bytes.data, pieces[i].bytes.len);
+    for (size_t at = 0; copy != NULL && at < bytes;) {
+        const struct bytes event = watch_cursor_next(&c).bytes;
+        memcpy(copy->data + at, event.data, event.len);
+        at += event.len;
+    }
     return (struct grpc_part){rcbuf_bytes(copy), copy};
 }
 
-static int push_rest(struct watch_call *s, struct bytes head, const struct watch_piece *pieces,
-                     size_t count, size_t bytes)
+static int push_rest(struct watch_call *s, struct bytes head, struct watch_cursor from,
+                     size_t bytes)
 {
     const struct alloc *a = s->c->t->alloc;
     struct watch_rest *r = alloc_zero(a, sizeof *r);
@@ -159,7 +159,7 @@ static int push_rest(struct watch_call *s, struct bytes head, const struct watch
     list_push_back(&s->rests, &r->link);
     memcpy(r->head, head.data, head.len);
     r->head_len = head.len;
-    r->events = hold_pieces(a, pieces, count, bytes);
+    r->events = hold_events(a, from, bytes);
     return r->events.shared == NULL ? E_NOMEM : 0;
 }
 
@@ -169,15 +169,17 @@ static int send_fragments(struct watch_call *s, struct watch_head *h, const stru
 {
     uint8_t room[WATCH_HEAD_BYTES_MAX];
     int rc = 0;
+    struct watch_cursor next = {out->pieces, 0};
     ASSERT(list_empty(&s->rests));
     for (size_t i = 0; i < out->count && rc == 0;) {
         size_t bytes = 0;
         h->fragment = true;
         struct bytes head = head_bytes(s, h, room);
-        size_t n = fragment_pieces(out->pieces + i, out->count - i, head.len, max, &bytes);
+        const struct watch_cursor from = next;
+        size_t n = fragment_events(&next, out->count - i, head.len, max, &bytes);
         h->fragment = i + n < out->count;
         head = head_bytes(s, h, room);
-        rc = push_rest(s, head, out->pieces + i, n, bytes);
+        rc = push_rest(s, head, from, bytes);
         i += n;
     }
     if (rc < 0) {
@@ -211,25 +213,19 @@ static void trim_parts(struct rpc_watch *rw)
     rw->part_cap = 0;
 }
 
-/* Head and pieces as parts; neighbours in memory are one part. Returns how many. */
+/* Head and pieces as parts. Returns how many. */
 static size_t join_parts(struct rpc_watch *rw, struct bytes head, const struct watch_out *out)
 {
-    size_t n = 1;
     rw->parts[0] = (struct grpc_part){head, NULL};
-    for (size_t i = 0; i < out->count; i++) {
-        if (n > 1 && adjoins(&rw->parts[n - 1], &out->pieces[i])) {
-            rw->parts[n - 1].bytes.len += out->pieces[i].bytes.len;
-        } else {
-            rw->parts[n++] = (struct grpc_part){out->pieces[i].bytes, out->pieces[i].shared};
-        }
-    }
-    return n;
+    for (size_t i = 0; i < out->piece_count; i++)
+        rw->parts[i + 1] = (struct grpc_part){out->pieces[i].bytes, out->pieces[i].shared};
+    return out->piece_count + 1;
 }
 
 static size_t pieces_bytes(const struct watch_out *out)
 {
     size_t n = 0;
-    for (size_t i = 0; i < out->count; i++)
+    for (size_t i = 0; i < out->piece_count; i++)
         n += out->pieces[i].bytes.len;
     return n;
 }
@@ -256,7 +252,7 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
     if (w->w.fragment && out->count > 1 && head.len + pieces_bytes(out) >= max) {
         rc = send_fragments(s, &h, out, max);
     } else {
-        rc = reserve_parts(rw, out->count + 1);
+        rc = reserve_parts(rw, out->piece_count + 1);
         if (rc == 0) rc = rpc__send_parts(s->c, rw->parts, join_parts(rw, head, out));
         if (rc == 0) rpc__count_sent(s->c, head.len + pieces_bytes(out));
         trim_parts(rw);

@@ -8,7 +8,8 @@ enum {
     TASK_NS = 400 * 1000,
     STEPS_PER_TASK = 256,
     RETRY_MS = 10,
-    DELETION_BYTES_MAX = 8 * 1024 * 1024,
+    POLL_MS = 1, /* for what another thread encodes */
+    DELETION_BYTES_MAX = 1024 * 1024,
     ADMIT_MS = 100, /* upstream lets every watcher from the past wait as long */
     /* Of news that concerns no watcher, before the thread is woken to drop it. */
     QUIET_EVENTS_MAX = 32,
@@ -72,7 +73,7 @@ static void run_steps(struct rpc_watch *rw)
     end_failing(rw);
     rpc__watch_count(rw);
     if (rc > 0) rpc__watch_kick(rw);
-    if (rc < 0) loop_timer_start(rw->retry, RETRY_MS, 0);
+    if (rc < 0) loop_timer_start(rw->retry, rc == E_AGAIN ? POLL_MS : RETRY_MS, 0);
     if (rw->admit_armed || !watch_shard_gathering(rw->shard)) return;
     rw->admit_armed = true;
     loop_timer_start(rw->admit, ADMIT_MS, 0);
@@ -284,13 +285,10 @@ static int open_all(struct rpc_watch *rw)
         .ring_bytes_max = rpc_thread_budget(t->member, WATCH_RING_BYTES_MAX),
         .sleeping_bytes_max = rpc_thread_budget(t->member, WATCH_SLEEPING_BYTES_MAX),
         .gathers = true,
+        .large = rpc__hub_large(t->member->hub),
+        .deletion_bytes_max = rpc_thread_budget(t->member, DELETION_BYTES_MAX),
         .sink = rpc__watch_sink(rw),
         .seed = (uint64_t)(uintptr_t)rw ^ now_ns(rw)};
-    /* Turns trade time for memory, so only a limit calls for them. */
-    if (t->member->hub != NULL && t->member->thread_memory_bytes > 0) {
-        opts.turns = rpc__hub_turns(t->member->hub);
-        opts.deletion_bytes_max = rpc_thread_budget(t->member, DELETION_BYTES_MAX);
-    }
     int rc = watch_shard_new(&opts, &rw->shard);
     if (rc == 0) rc = loop_timer_open(t->loop, on_timer, rw, &rw->timer);
     if (rc == 0) rc = loop_timer_open(t->loop, on_retry, rw, &rw->retry);

@@ -159,8 +159,7 @@ size_t watch__batch_deletion_bytes(const struct watch_batch *b)
 {
     if (b->count == 0 || !b->events[b->count - 1].deletion) return 0;
     const size_t first = watch_batch_find(b, b->events[b->count - 1].main);
-    return b->used - b->events[first].at +
-           (b->count - first) * (sizeof *b->events + sizeof(struct watch_piece));
+    return b->used - b->events[first].at + (b->count - first) * sizeof *b->events;
 }
 
 bool watch__batch_cut(struct watch_batch *b)

@@ -26,6 +26,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "watch/batch.h"
+#include "watch/large.h"
 
 struct watch_shard;
 struct watch_group;
@@ -98,8 +99,17 @@ struct watch_out {
     int64_t revision; /* for the header */
     int64_t last;     /* the revision of the last event */
     const struct watch_piece *pieces;
-    size_t count; /* one piece is one event */
+    size_t piece_count; /* each has whole events */
+    size_t count;       /* of the events */
 };
+
+/* Walks the events of a response. It begins as {out->pieces, 0}. */
+struct watch_cursor {
+    const struct watch_piece *piece;
+    size_t at;
+};
+/* Returns the next event, which must exist, as a part of its piece. */
+struct watch_piece watch_cursor_next(struct watch_cursor *c);
 
 struct watch_sink {
     void *arg;
@@ -112,30 +122,17 @@ struct watch_sink {
     void (*failed)(void *arg, struct watch_watcher *w, int rc);
 };
 
-/* A revision is one response, so the memory for a deletion has no bound. To keep it independent of
- * the number of threads, their shards encode a large one in turn, and share equal results.
- *
- * In the caller's storage, and zero at first. All fields are the shards', on any thread. They must
- * end together: one that is freed while it waits for its turn holds up the others. */
-enum { WATCH_TURNS_BUFFERS_MAX = 64 };
-struct watch_turns {
-    _Atomic uint64_t tickets, serving;
-    atomic_size_t count;
-    struct watch_piece buffers[WATCH_TURNS_BUFFERS_MAX]; /* only for the shard that has the turn */
-};
-/* To be called when the last shard has been freed. */
-void watch_turns_deinit(struct watch_turns *t);
-
 struct watch_opts {
     struct mvcc *mvcc;
     const struct alloc *alloc; /* usable from any thread; outlives the shard */
     struct watch_sink sink;
     size_t ring_bytes_max;     /* 0: WATCH_RING_BYTES_MAX */
     size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
-    struct watch_turns *turns; /* outlives the shard; NULL: it never waits for another */
-    size_t deletion_bytes_max; /* with `turns`: the memory for a deletion that needs no turn */
     uint64_t seed;             /* of hash tables and trees; best an unknown one */
     bool gathers;              /* the caller will call watch_shard_admit() */
+
+    struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */
+    size_t deletion_bytes_max;     /* of a deletion that it encodes for itself */
 };
 
 /* What the ring of recent batches may hold; one batch is kept in any case. */
@@ -155,7 +152,7 @@ void watch_shard_free(struct watch_shard *s);
 void watch_shard_publish(struct watch_shard *s, int64_t to, struct watch_batch *batch);
 
 /* Does a portion of the work; 1 while there is more to do, 0 when there is none until the next publication, wake or change.
- * Errors: E_NOMEM, or E_AGAIN while it waits for its turn: call it again in a while. */
+ * Errors: E_NOMEM, or E_AGAIN if it only waits for another shard: call it again in a while. */
 int watch_shard_step(struct watch_shard *s);
 
 /* A client that reconnects resumes its watchers one after another, and one sweep for them all

@@ -139,14 +139,6 @@ static void weigh(struct weight *sum, const struct watch_event *e, size_t piece_
     sum->last = e->main;
 }
 
-/* Errors: E_AGAIN if the previous values of a deletion have to wait for the shard's turn. */
-static int admit_prev(struct watch_shard *s, struct watch_group *g, const struct weight *sum,
-                      const struct watch_event *e)
-{
-    if (e->main != sum->last || !watch__is_large(s, sum->deletion_bytes)) return 0;
-    return watch__turn_take(s, g) ? 0 : E_AGAIN;
-}
-
 static bool ends_before(const struct weight *sum, const struct watch_event *e, bool fragment)
 {
     const size_t max = fragment ? WATCH_FRAGMENTS_SLICE_BYTES : WATCH_SLICE_BYTES;
@@ -166,8 +158,17 @@ static int put_prev(struct watch_shard *s, const struct watch_group *g, const st
     return 0;
 }
 
+/* Neighbours in memory become one piece. Those of scratch always are neighbours. */
 static int push_piece(struct watch_shard *s, struct bytes bytes, struct rcbuf *shared)
 {
+    if (s->piece_count > 0) {
+        struct watch_piece *last = &s->pieces[s->piece_count - 1];
+        if (last->shared == shared &&
+            (shared == NULL || last->bytes.data + last->bytes.len == bytes.data)) {
+            last->bytes.len += bytes.len;
+            return 0;
+        }
+    }
     if (s->piece_count == s->piece_cap) {
         void *v = s->pieces;
         if (grow(s->alloc, &v, &s->piece_cap, sizeof *s->pieces) < 0) return E_NOMEM;
@@ -179,13 +180,15 @@ static int push_piece(struct watch_shard *s, struct bytes bytes, struct rcbuf *s
 
 /* A piece of scratch is known by its length first: the buffer may still move. */
 static int add_piece(struct watch_shard *s, const struct watch_watcher *w,
-                     const struct watch_batch *b, const struct watch_event *e)
+                     const struct watch_batch *b, const struct watch_event *e, struct weight *sum)
 {
     size_t before = s->scratch.len;
     int rc = w->prev_kv ? put_prev(s, w->group, e) : 0;
     if (rc < 0) return rc;
-    if (s->scratch.len > before)
-        return push_piece(s, bytes_of(NULL, s->scratch.len - before), NULL);
+    const size_t paired = s->scratch.len - before;
+    s->event_count++;
+    weigh(sum, e, paired > 0 ? paired : e->len);
+    if (paired > 0) return push_piece(s, bytes_of(NULL, paired), NULL);
     return push_piece(s, watch_event_piece(b, e), b->bytes);
 }
 
@@ -206,69 +209,93 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
     for (size_t i = 0; i < s->piece_count; i++)
         shared += s->pieces[i].shared != NULL ? s->pieces[i].bytes.len : 0;
     if (shared * SHARE_PART >= watch_batch_bytes(b)) return;
+    /* A large deletion is not sifted, and a copy for each watcher of a part could cost more. */
+    if (watch__is_large(s, shared * SHARE_PART) && b->from == b->to) return;
     for (size_t i = 0; i < s->piece_count; i++)
         s->pieces[i].shared = NULL;
 }
 
 /* Appends event `e` of those up to `last`. A previous value is mostly as long as the new one, so
  * the buffer begins with twice the events' length. */
-static int append_paired(struct watch_shard *s, const struct watch_group *g,
-                         const struct watch_event *e, const struct watch_event *last,
-                         struct rcbuf **out, struct weight *sum)
+static int append_paired(struct watch_shard *s, struct watch_group *g, const struct watch_event *e,
+                         const struct watch_event *last, struct weight *sum)
 {
-    const size_t used = sum->event_bytes + sum->prev_bytes;
+    struct watch_paired *out = &g->with_prev;
     struct paired p;
     int rc = pair_with_prev(s, g, e, &p);
     if (rc < 0) return rc;
-    if (*out == NULL || (*out)->len - used < p.len) {
+    if (out->bytes == NULL || out->bytes->len - out->used < p.len) {
         const size_t later = last->at + last->len - e->at - e->len;
-        rc = rcbuf_resize(s->alloc, out, used + p.len + (later == 0 ? 0 : 2 * later + used));
+        const size_t more = later == 0 ? 0 : 2 * later + out->used;
+        rc = rcbuf_resize(s->alloc, &out->bytes, out->used + p.len + more);
         if (rc < 0) return rc;
     }
-    write_paired((*out)->data + used, &p);
+    write_paired(out->bytes->data + out->used, &p);
+    out->used += p.len;
+    out->count++;
     weigh(sum, e, p.len);
     return 0;
+}
+
+/* Continues `with_prev`, which has the first events of `h`, with the other shards. Returns 1 if it
+ * is now complete. Errors: E_AGAIN. */
+static int join_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
+{
+    const struct watch_event *first = &g->batch->events[h.first];
+    const struct watch_event *last = &g->batch->events[h.last];
+    const struct watch_large_key key = {
+        .kind = WATCH_LARGE_PREV,
+        .rev = first->main,
+        .events = bytes_of(g->batch->bytes->data + first->at, last->at + last->len - first->at),
+        .source = g->batch->bytes};
+    const enum watch_role role = watch__large_join(s, g, key);
+    g->deferred = role == WATCH_WAITS;
+    if (role != WATCH_TAKES) return g->deferred ? E_AGAIN : 0;
+    /* They differ if a compaction has taken the previous values from only one of the groups. */
+    const struct watch_paired *made = &g->large[key.kind]->paired;
+    if (made->used < g->with_prev.used ||
+        memcmp(made->bytes->data, g->with_prev.bytes->data, g->with_prev.used) != 0)
+        return 0;
+    watch__group_forget_prev(g);
+    g->with_prev = (struct watch_paired){rcbuf_ref(made->bytes), made->used, made->count};
+    return 1;
 }
 
 /* Writes straight into the buffer that the streams will share. */
 static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
     const struct watch_event *events = g->batch->events;
-    struct rcbuf *out = NULL;
+    struct watch_paired *out = &g->with_prev;
     struct weight sum = {0};
-    int rc = 0;
-    ASSERT(h.first <= h.last);
+    bool large = false;
     watch__group_forget_prev(g);
-    for (size_t i = h.first; i <= h.last && rc == 0; i++) {
-        if (out != NULL && ends_before(&sum, &events[i], false)) break;
-        rc = admit_prev(s, g, &sum, &events[i]);
-        if (rc == 0) rc = append_paired(s, g, &events[i], &events[h.last], &out, &sum);
-    }
-    const size_t used = sum.event_bytes + sum.prev_bytes;
-    if (rc == 0 && used < out->len - out->len / 4) rc = rcbuf_resize(s->alloc, &out, used);
-    if (rc < 0) {
-        rcbuf_unref(out);
-        return rc;
-    }
-    if (g->large && watch__is_large(s, used)) watch__share(s, &out, used);
-    g->with_prev = out;
-    g->with_prev_bytes = used;
     g->with_prev_of = h;
-    return 0;
+    int rc = append_paired(s, g, &events[h.first], &events[h.last], &sum);
+    for (size_t i = h.first + 1; i <= h.last && rc == 0; i++) {
+        if (ends_before(&sum, &events[i], false)) break;
+        if (!large && watch__is_large(s, sum.deletion_bytes)) {
+            large = true;
+            rc = join_prev(s, g, h);
+        }
+        if (rc == 0) rc = append_paired(s, g, &events[i], &events[h.last], &sum);
+    }
+    if (rc == 0 && out->used < out->bytes->len - out->bytes->len / 4)
+        rc = rcbuf_resize(s->alloc, &out->bytes, out->used);
+    if (rc < 0) watch__group_forget_prev(g);
+    watch__large_offer(s, g, WATCH_LARGE_PREV);
+    return rc < 0 ? rc : 0;
 }
 
 /* Watchers of the same keys come one behind the other: what a deletion of a range has taken away is read and kept once for all. */
 static int share_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
 {
-    bool known = g->with_prev != NULL && g->with_prev_of.first == h.first &&
+    const struct watch_paired *made = &g->with_prev;
+    bool known = made->bytes != NULL && g->with_prev_of.first == h.first &&
                  g->with_prev_of.last == h.last;
     int rc = known ? 0 : encode_with_prev(s, g, h);
     if (rc < 0) return rc;
-    struct pb_reader r = pb_reader_of(bytes_of(g->with_prev->data, g->with_prev_bytes));
-    struct pb_field f;
-    for (const uint8_t *at = r.at; rc == 0 && pb_next(&r, &f) > 0; at = r.at)
-        rc = push_piece(s, bytes_of(at, (size_t)(r.at - at)), g->with_prev);
-    return rc;
+    s->event_count = made->count;
+    return push_piece(s, bytes_of(made->bytes->data, made->used), made->bytes);
 }
 
 static int add_pieces(struct watch_shard *s, const struct watch_watcher *w,
@@ -279,10 +306,8 @@ static int add_pieces(struct watch_shard *s, const struct watch_watcher *w,
     for (size_t at = w->hit_first; at != 0; at = hits[at - 1].next) {
         for (size_t i = hits[at - 1].first; i <= hits[at - 1].last; i++) {
             if (ends_before(&sum, &b->events[i], w->fragment)) return 0;
-            int rc = w->prev_kv ? admit_prev(s, w->group, &sum, &b->events[i]) : 0;
-            if (rc == 0) rc = add_piece(s, w, b, &b->events[i]);
+            int rc = add_piece(s, w, b, &b->events[i], &sum);
             if (rc < 0) return rc;
-            weigh(&sum, &b->events[i], s->pieces[s->piece_count - 1].bytes.len);
         }
     }
     return 0;
@@ -293,7 +318,7 @@ static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
                        const struct watch_batch *b)
 {
     struct watch_group *g = w->group;
-    s->piece_count = 0;
+    s->piece_count = s->event_count = 0;
     buf_reset(&s->scratch);
     if (w->prev_kv && w->hit_first == w->hit_last)
         return share_with_prev(s, g, g->hits[w->hit_first - 1]);
@@ -302,6 +327,18 @@ static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
     settle_scratch(s);
     share_or_copy(s, b);
     return 0;
+}
+
+struct watch_piece watch_cursor_next(struct watch_cursor *c)
+{
+    if (c->at == c->piece->bytes.len) *c = (struct watch_cursor){c->piece + 1, 0};
+    const uint8_t *event = c->piece->bytes.data + c->at;
+    struct pb_reader r = pb_reader_of(bytes_of(event, c->piece->bytes.len - c->at));
+    struct pb_field f;
+    const int rc = pb_next(&r, &f);
+    ASSERT(rc > 0);
+    c->at += (size_t)(r.at - event);
+    return (struct watch_piece){bytes_of(event, (size_t)(r.at - event)), c->piece->shared};
 }
 
 /* --- giving -------------------------------------------------------------------------------------- */
@@ -332,18 +369,19 @@ static void forget_through(struct watch_group *g, struct watch_watcher *w, struc
 
 static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
-    const struct spot last = spot_of(g, w, s->piece_count - 1);
+    const struct spot last = spot_of(g, w, s->event_count - 1);
     const int64_t rev = g->batch->events[last.event].main;
     const struct watch_out out = {.revision = g->live ? rev : mvcc_revision(s->mvcc),
                                   .last = rev,
                                   .pieces = s->pieces,
-                                  .count = s->piece_count};
+                                  .piece_count = s->piece_count,
+                                  .count = s->event_count};
     int rc = s->opts.sink.events(s->opts.sink.arg, w, &out);
     if (rc == 0) forget_through(g, w, last);
     return rc;
 }
 
-/* Gives one response. Returns false if the group has to sleep, or to wait for its turn. */
+/* Gives one response. Returns false if the group has to sleep, or is deferred. */
 static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     if (w->hit_first == 0 || w->leaving) return true;
@@ -352,7 +390,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
     int rc = sink->writable(sink->arg, w->stream) ? make_pieces(s, w, b) : E_AGAIN;
     if (rc == 0) rc = send_pieces(s, g, w);
-    if (rc == E_AGAIN && (watch__waits(s, g) || watch__may_sleep(g))) return false;
+    if (rc == E_AGAIN && (g->deferred || watch__may_sleep(g))) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
     if (rc < 0) mark_leaving(w, rc, first);
     return true;
@@ -455,14 +493,15 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
     const struct watch_batch *b = g->batch;
     ASSERT(b != NULL);
     if (list_empty(&g->touched)) gather(s, g, until);
-    bool given = !watch__waits(s, g) && give_touched(s, g);
+    bool given = !g->deferred && give_touched(s, g);
     shrink(s, b->to < until);
-    if (watch__waits(s, g)) {
+    if (g->deferred) {
+        g->deferred = false;
         if (g->live) g->pos = b->events[g->at - 1].main;
         watch__group_drop_slice(g);
         return 1;
     }
-    watch__turn_end(s, g);
+    watch__large_leave(s, g);
     if (!given) {
         watch__sleep(s, g);
         return 1;

@@ -14,8 +14,8 @@ void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool 
 
 void watch__group_forget_prev(struct watch_group *g)
 {
-    rcbuf_unref(g->with_prev);
-    g->with_prev = NULL;
+    rcbuf_unref(g->with_prev.bytes);
+    g->with_prev = (struct watch_paired){.bytes = NULL};
 }
 
 void watch__group_drop_slice(struct watch_group *g)
@@ -37,10 +37,10 @@ void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g)
     g->hit_cap = 0;
 }
 
-void watch__group_deinit(struct watch_shard *s, struct watch_group *g)
+void watch__group_deinit(const struct watch_shard *s, struct watch_group *g)
 {
     ASSERT(g->count == 0);
-    watch__turn_end(s, g);
+    watch__large_leave(s, g);
     watch__group_drop_slice(g);
     watch__group_free_hits(s, g);
     watch__index_deinit(&g->index);
@@ -172,7 +172,7 @@ void watch__ring_clear(struct watch_shard *s)
 void watch_shard_trim(struct watch_shard *s)
 {
     watch__index_shrink(&s->live.index, s->watcher_count - s->live.count);
-    if (s->large.turn == WATCH_TURN_NONE) watch__turn_update(s);
+    watch__large_collect(s);
     int64_t *ends = s->ring.trimmed_at;
     while (s->ring.count > 0 && ring_at(s, 0)->to <= ends[0])
         ring_drop_first(s);

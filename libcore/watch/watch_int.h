@@ -102,7 +102,6 @@ struct watch_group {
     size_t count;
     int64_t pos; /* the next revision to be given; all below were */
     bool live;
-    bool large; /* it has met a large deletion, and goes on only in the shard's turn */
     struct watch_batch *batch; /* being given; NULL: none */
     size_t at;                 /* its next event */
     struct watch_builder builder;
@@ -110,13 +109,15 @@ struct watch_group {
     int64_t scans_until; /* slices that begin below it do not ask the key index */
     size_t last_bytes;   /* of its previous slice */
 
+    struct watch_large *large[WATCH_LARGE_KINDS]; /* that it makes, awaits or gives; or NULL */
+
     /* While a portion of the batch is given: what each touched watcher gets. */
     struct list touched;
     struct watch__hit *hits;
     size_t hit_count, hit_cap;
-    bool response_full;      /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
-    struct rcbuf *with_prev; /* one response of `with_prev_of`, for the next watcher; or NULL */
-    size_t with_prev_bytes;  /* in use */
+    bool response_full;            /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
+    bool deferred;                 /* another group is making that response */
+    struct watch_paired with_prev; /* one response of `with_prev_of`, for the next watcher */
     struct watch__hit with_prev_of;
 
     /* Of a sweep. */
@@ -126,8 +127,6 @@ struct watch_group {
     bool asleep;
     size_t sleeping_bytes;
 };
-
-enum watch_turn { WATCH_TURN_NONE, WATCH_TURN_AWAITED, WATCH_TURN_HELD };
 
 struct watch_shard {
     struct watch_opts opts;
@@ -152,12 +151,6 @@ struct watch_shard {
     uint32_t turn;
 
     struct {
-        size_t groups;
-        enum watch_turn turn;
-        uint64_t ticket;
-    } large;
-
-    struct {
         struct watch_batch *batches[WATCH_RING_BATCHES];
         size_t first, count;
         size_t bytes;
@@ -167,6 +160,7 @@ struct watch_shard {
     /* The response that is being made. */
     struct watch_piece *pieces;
     size_t piece_count, piece_cap;
+    size_t event_count;
     struct buf scratch; /* pieces with prev_kv */
     struct mvcc_view prev_view;
     int64_t prev_rev; /* of prev_view; 0: closed */
@@ -175,7 +169,7 @@ struct watch_shard {
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live);
-void watch__group_deinit(struct watch_shard *s, struct watch_group *g);
+void watch__group_deinit(const struct watch_shard *s, struct watch_group *g);
 void watch__group_forget_prev(struct watch_group *g);
 void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
@@ -223,18 +217,22 @@ bool watch__may_sleep(const struct watch_group *g);
 void watch__sleep(struct watch_shard *s, struct watch_group *g);
 void watch__wake_sweeps(struct watch_stream *st);
 
-/* --- watch_turns.c --- */
+/* --- large.c --- */
+
+enum watch_role { WATCH_ALONE, WATCH_MAKES, WATCH_WAITS, WATCH_TAKES };
 
 bool watch__is_large(const struct watch_shard *s, size_t deletion_bytes);
-/* Marks the group as needing the turn, until watch__turn_end(). Returns whether it may go on. */
-bool watch__turn_take(struct watch_shard *s, struct watch_group *g);
-void watch__turn_end(struct watch_shard *s, struct watch_group *g);
-/* Accepts the turn if it has come, passes it on if no group needs it, and frees unused buffers. */
-void watch__turn_update(struct watch_shard *s);
-bool watch__waits(const struct watch_shard *s, const struct watch_group *g);
-/* Returns whether the sweeps are held, or one of them waits for the turn. */
-bool watch__sweeps_wait(const struct watch_shard *s);
-/* Exchanges `*made` for a buffer with the same `used` bytes, or offers it. Needs the turn. */
-void watch__share(const struct watch_shard *s, struct rcbuf **made, size_t used);
+/* Puts the entry for `key` into the group's `large`, unless the set is full. Fills in the store. */
+enum watch_role watch__large_join(const struct watch_shard *s, struct watch_group *g,
+                                  struct watch_large_key key);
+/* If the group is the maker, publishes its `batch`, or its `with_prev`, which may be empty. */
+void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
+                        enum watch_large_kind kind);
+/* Gives up the group's entries. One of those that wait then makes what is unfinished. */
+void watch__large_leave(const struct watch_shard *s, struct watch_group *g);
+/* Frees the results that nobody uses. */
+void watch__large_collect(const struct watch_shard *s);
+/* Returns whether the group has no slice, and another one is making what it needs. */
+bool watch__waits(const struct watch_group *g);
 
 #endif

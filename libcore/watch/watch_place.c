@@ -77,13 +77,13 @@ void watch__sleep(struct watch_shard *s, struct watch_group *g)
         enlist(s, g, true);
     }
     unlink_sweep(s, g);
-    watch__turn_end(s, g);
+    watch__large_leave(s, g);
     g->asleep = true;
     if (g->batch == NULL) return;
     while (s->sleeping_bytes > s->opts.sleeping_bytes_max)
         give_up_slice(s, LIST_OBJECT(s->sleepers.next, struct watch_group, link));
     g->sleeping_bytes = watch_batch_bytes(g->batch) + g->hit_cap * sizeof *g->hits +
-                        rcbuf_bytes(g->with_prev).len;
+                        rcbuf_bytes(g->with_prev.bytes).len;
     /* One huge revision cannot be read in parts, so a few of them may stay. */
     if (g->sleeping_bytes > s->opts.sleeping_bytes_max / 4)
         g->sleeping_bytes = s->opts.sleeping_bytes_max / 4;

@@ -135,7 +135,7 @@ static void follow(struct watch_shard *s)
 {
     struct watch_group *g = &s->live;
     watch__group_drop_slice(g);
-    watch__turn_end(s, g);
+    watch__large_leave(s, g);
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 
@@ -145,12 +145,16 @@ static int hold_position(struct watch_shard *s)
     return mvcc_hold_keep(s->mvcc, watch_shard_position(s), &s->hold);
 }
 
-static bool has_work(const struct watch_shard *s)
+/* Returns 1 if there is work, E_AGAIN if all of it waits for other shards, else 0. */
+static int work_left(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
     const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
-    if (g->count > 0 && due && !watch__waits(s, g)) return true;
-    return (!list_empty(&s->sweeps) && !watch__sweeps_wait(s)) || !list_empty(&s->pending);
+    int rc = !due ? 0 : watch__waits(g) ? E_AGAIN : 1;
+    for (const struct list *at = s->sweeps.next; at != &s->sweeps && rc != 1 && !s->held;
+         at = at->next)
+        rc = watch__waits(LIST_OBJECT(at, const struct watch_group, link)) ? E_AGAIN : 1;
+    return list_empty(&s->pending) ? rc : 1;
 }
 
 int watch_shard_step(struct watch_shard *s)
@@ -158,7 +162,7 @@ int watch_shard_step(struct watch_shard *s)
     s->starved = false;
     if (s->live.count == 0) {
         follow(s);
-    } else if (!watch__waits(s, &s->live)) {
+    } else {
         (void)watch__advance(s, &s->live, s->published);
     }
     if (s->watcher_count > 0 && hold_position(s) < 0) s->starved = true;
@@ -166,14 +170,14 @@ int watch_shard_step(struct watch_shard *s)
     watch__place_pending(s);
     /* Those who come together are to be swept together; but a steady stream of newcomers must not hold up the others. */
     if (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0) watch__sweep_step(s);
-    if (!s->live.large) answer_progress(s); /* else some watchers may be past the position */
+    /* While previous values are awaited, other watchers may be past the position. */
+    if (s->live.large[WATCH_LARGE_PREV] == NULL) answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
     ASSERT(s->prev_rev == 0); /* only a slice that is being read keeps a view across steps */
-    if (s->live.count == 0) watch__turn_end(s, &s->live);
-    watch__turn_update(s);
     if (s->starved) return E_NOMEM;
-    if (has_work(s)) return 1;
-    return s->large.turn == WATCH_TURN_AWAITED ? E_AGAIN : 0;
+    const int rc = work_left(s);
+    if (rc == 0) watch__large_collect(s);
+    return rc;
 }
 
 bool watch_shard_gathering(const struct watch_shard *s)

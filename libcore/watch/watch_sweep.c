@@ -129,15 +129,30 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
     return 1;
 }
 
-/* A large deletion gets a batch of its own, which can then equal that of another shard. Returns
- * whether the batch is complete. */
-static bool isolate_deletion(struct watch_shard *s, struct watch_group *g, bool complete)
+/* The revision is read whole, since the other shards' watchers may need other events of it. */
+static int open_large(struct watch_shard *s, struct watch_group *g)
+{
+    const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = g->pos};
+    const enum watch_role role = watch__large_join(s, g, key);
+    g->begun = true;
+    if (role == WATCH_TAKES) take_batch(g, watch_batch_ref(g->large[key.kind]->batch));
+    if (role != WATCH_MAKES) return 1;
+    int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, g->pos);
+    return rc < 0 ? refused(s, g, rc) : 1;
+}
+
+/* A slice ends before a large deletion, or gives way to the shared batch of it. Returns whether the
+ * slice is complete. */
+static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool complete)
 {
     struct watch_batch *b = g->builder.batch;
+    if (g->large[WATCH_LARGE_BATCH] != NULL || !watch__is_large(s, watch__batch_deletion_bytes(b)))
+        return complete;
     if (watch__batch_cut(b)) return true;
-    g->builder.bytes_max = 0;
-    if (watch__turn_take(s, g)) return complete;
+    const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = b->events[0].main};
+    if (watch__large_join(s, g, key) == WATCH_ALONE) return complete;
     watch__group_drop_slice(g);
+    g->pos = key.rev;
     return false;
 }
 
@@ -146,12 +161,9 @@ static int read_slice(struct watch_shard *s, struct watch_group *g)
     const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
     int rc = watch_builder_step(&g->builder, rows, NULL);
     if (rc < 0) return refused(s, g, rc);
-    struct watch_batch *b = g->builder.batch;
-    const bool large = watch__is_large(s, watch__batch_deletion_bytes(b));
-    const bool complete = large ? isolate_deletion(s, g, rc == 0) : rc == 0;
-    if (!complete) return 1;
-    if (g->large && b->count > 0) watch__share(s, &b->bytes, b->used);
+    if (!stop_at_large(s, g, rc == 0)) return 1;
     take_batch(g, watch_builder_take(&g->builder));
+    watch__large_offer(s, g, WATCH_LARGE_BATCH);
     g->last_bytes = g->batch->used;
     return 1;
 }
@@ -165,9 +177,11 @@ int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until)
         g->batch = NULL;
         return g->pos <= until;
     }
-    if (g->pos <= until) return open_slice(s, g, until);
-    watch__turn_end(s, g);
-    return 0;
+    const struct watch_large *large = g->large[WATCH_LARGE_BATCH];
+    if (g->pos > until || (large != NULL && large->key.rev != g->pos)) watch__large_leave(s, g);
+    if (g->pos > until) return 0;
+    if (watch__waits(g)) return 1;
+    return g->large[WATCH_LARGE_BATCH] != NULL ? open_large(s, g) : open_slice(s, g, until);
 }
 
 /* --- sweeps -------------------------------------------------------------------------------------- */
@@ -216,7 +230,7 @@ void watch_shard_hold(struct watch_shard *s, bool held)
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
-    if (list_empty(&s->sweeps) || watch__sweeps_wait(s)) return;
+    if (list_empty(&s->sweeps) || s->held) return;
     struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
     if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
     bool gives = g->batch != NULL;

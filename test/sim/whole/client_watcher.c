@@ -65,9 +65,11 @@ static int on_events(void *arg, struct watch_watcher *w, const struct watch_out 
     struct client_watch *cw = (struct client_watch *)w;
     size_t at = ref_changes_from(r, cw->next);
     if (c->blocked) return E_AGAIN;
+    struct watch_cursor cursor = {out->pieces, 0};
     for (size_t i = 0; i < out->count; i++, at++) {
         at = next_match(r, w, at);
-        if (at == r->change_count || !is_event_of(c, w, out->pieces[i].bytes, &r->changes[at])) {
+        if (at == r->change_count ||
+            !is_event_of(c, w, watch_cursor_next(&cursor).bytes, &r->changes[at])) {
             violate(c, "sends a wrong event to a watch at", cw->next);
             return 0;
         }

@@ -155,7 +155,7 @@ static inline bool is_writable(void *arg, struct watch_stream *stream)
 
 static inline int on_events(void *arg, struct watch_watcher *w, const struct watch_out *out)
 {
-    for (size_t i = 0; i < out->count; i++)
+    for (size_t i = 0; i < out->piece_count; i++)
         MUST(buf_put_bytes(&m.events, out->pieces[i].bytes));
     return 0;
 }

@@ -13,7 +13,7 @@
 #include "pb/wire.h"
 #include "watch/watch.h"
 
-enum { KEYS = 24, STREAMS = 4, WATCHERS = 40, ROOM_MAX = 12 };
+enum { KEYS = 24, SHARDS = 2, STREAMS = 4, WATCHERS = 40, ROOM_MAX = 12 };
 
 struct event {
     int64_t main;
@@ -42,7 +42,11 @@ struct model_stream {
 struct model {
     struct kit k;
     struct prng prng;
-    struct watch_shard *shard;
+    struct watch_shard *shards[SHARDS]; /* with an even seed, the first has all streams */
+    struct watch_large_set large;
+    struct rwlock large_lock;
+    struct watch_shard *stepping; /* the other shard may run when this one unlocks */
+    size_t waits;
     struct model_stream streams[STREAMS];
     struct model_watcher watchers[WATCHERS];
     struct event *events;
@@ -51,9 +55,6 @@ struct model {
     int64_t next_value;
     int64_t told; /* revisions told to the shard */
     size_t sent, overtaken, progress, blocked, prevs;
-    struct watch_turns turns; /* with odd seeds */
-    bool rival;               /* another shard has the turn */
-    size_t waits;
     bool in_entry;
     size_t sealed; /* events of sealed entries */
     char fault[256];
@@ -185,8 +186,9 @@ static int on_events(void *arg, struct watch_watcher *watcher, const struct watc
     if (s->room <= 0) fault(m, "to a stream without room", w->got, 0);
     if (pick(m, 50) == 0) return E_NOMEM;
     s->room--;
+    struct watch_cursor cursor = {out->pieces, 0};
     for (size_t i = 0; i < out->count && m->fault[0] == '\0'; i++)
-        check_event(m, w, out->pieces[i].bytes);
+        check_event(m, w, watch_cursor_next(&cursor).bytes);
     if (out->count == 0) fault(m, "an empty response", 0, 0);
     if (out->revision < w->got || out->revision > mvcc_revision(m->k.m))
         fault(m, "wrong header", out->revision, w->got);
@@ -320,21 +322,28 @@ static void publish(struct model *m)
     struct watch_batch *b = NULL;
     if (pick(m, 6) != 0) b = watch_batch_read(m->k.m, &m->k.alloc, m->told + 1, now, 64);
     m->told = now;
-    watch_shard_publish(m->shard, now, b);
+    watch_shard_publish(m->shards[0], now, watch_batch_ref(b));
+    watch_shard_publish(m->shards[1], now, b);
+}
+
+static void on_unlock(void *arg)
+{
+    struct model *m = arg;
+    struct watch_shard *outer = m->stepping;
+    if (outer == NULL) return;
+    m->stepping = NULL;
+    for (uint64_t n = pick(m, 6); n > 0; n--)
+        m->waits += watch_shard_step(m->shards[outer == m->shards[0]]) == E_AGAIN;
+    m->stepping = outer;
 }
 
 static void step(struct model *m)
 {
-    for (uint64_t n = 1 + pick(m, 4); n > 0 && m->fault[0] == '\0'; n--)
-        m->waits += watch_shard_step(m->shard) == E_AGAIN;
-}
-
-/* Another shard ends its turn, or begins one if nobody waits. */
-static void switch_rival(struct model *m)
-{
-    if (m->rival) m->turns.serving++;
-    m->rival = !m->rival && m->turns.serving == m->turns.tickets;
-    if (m->rival) m->turns.tickets++;
+    for (uint64_t n = 1 + pick(m, 8); n > 0 && m->fault[0] == '\0'; n--) {
+        m->stepping = m->shards[pick(m, SHARDS)];
+        m->waits += watch_shard_step(m->stepping) == E_AGAIN;
+    }
+    m->stepping = NULL;
 }
 
 static void wake(struct model *m)
@@ -423,8 +432,6 @@ static void act(struct model *m)
         if (pick(m, 4) != 0) end_entry(m);
     } else if (what < 600) {
         publish(m);
-    } else if (what < 620) {
-        switch_rival(m);
     } else if (what < 850) {
         step(m);
     } else if (what < 950) {
@@ -444,14 +451,14 @@ static void settle(struct model *m)
 {
     end_entry(m);
     publish(m);
-    if (m->rival) switch_rival(m);
     for (int i = 0; i < 100000 && m->fault[0] == '\0'; i++) {
         for (size_t k = 0; k < STREAMS; k++) {
             m->streams[k].room = 1000;
             m->streams[k].blocked = false;
             watch_stream_wake(&m->streams[k].st);
         }
-        if (watch_shard_step(m->shard) == 0) return;
+        const int first = watch_shard_step(m->shards[0]);
+        if (watch_shard_step(m->shards[1]) == 0 && first == 0) return;
     }
     fault(m, "it does not come to rest", 0, 0);
 }
@@ -464,10 +471,11 @@ static void check_all(struct model *m)
         const struct event *e = next_event(m, w, INT64_MAX);
         if (e != NULL) fault(m, "never sent", e->main, w->got);
     }
-    if (watch_shard_position(m->shard) != mvcc_revision(m->k.m))
-        fault(m, "the position lags at rest", watch_shard_position(m->shard), 0);
-    if (m->turns.serving != m->turns.tickets) fault(m, "the turn is kept at rest", 0, 0);
-    if (m->turns.count > 0) fault(m, "a buffer is kept at rest", (int64_t)m->turns.count, 0);
+    for (size_t i = 0; i < SHARDS; i++) {
+        if (watch_shard_position(m->shards[i]) != mvcc_revision(m->k.m))
+            fault(m, "the position lags at rest", watch_shard_position(m->shards[i]), 0);
+    }
+    if (m->large.count > 0) fault(m, "a deletion is kept at rest", (int64_t)m->large.count, 0);
 }
 
 static void model_init(struct model *m, uint64_t seed)
@@ -478,8 +486,8 @@ static void model_init(struct model *m, uint64_t seed)
     struct watch_opts o = {.mvcc = m->k.m,
                            .alloc = &m->k.alloc,
                            .ring_bytes_max = 4096 << (seed % 4),
-                           .turns = seed % 2 == 1 ? &m->turns : NULL,
-                           .deletion_bytes_max = seed % 4 == 1 ? 1 : 80,
+                           .large = seed % 2 == 1 ? &m->large : NULL,
+                           .deletion_bytes_max = seed % 4 == 1 ? 1 : 50,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,
@@ -487,10 +495,13 @@ static void model_init(struct model *m, uint64_t seed)
                                     .overtaken = on_overtaken,
                                     .progress = on_progress,
                                     .failed = on_failed}};
-    assert_int_equal(watch_shard_new(&o, &m->shard), 0);
+    m->large_lock = (struct rwlock){.write = no_lock, .write_done = on_unlock, .arg = m};
+    m->large.lock = &m->large_lock;
+    for (size_t i = 0; i < SHARDS; i++)
+        assert_int_equal(watch_shard_new(&o, &m->shards[i]), 0);
     m->told = mvcc_revision(m->k.m);
     for (size_t i = 0; i < STREAMS; i++)
-        watch_stream_open(&m->streams[i].st, m->shard);
+        watch_stream_open(&m->streams[i].st, m->shards[i * seed % SHARDS]);
 }
 
 static void model_deinit(struct model *m)
@@ -501,8 +512,9 @@ static void model_deinit(struct model *m)
     }
     for (size_t i = 0; i < STREAMS; i++)
         watch_stream_close(&m->streams[i].st);
-    watch_shard_free(m->shard);
-    watch_turns_deinit(&m->turns);
+    for (size_t i = 0; i < SHARDS; i++)
+        watch_shard_free(m->shards[i]);
+    watch_large_set_deinit(&m->large);
     free(m->events);
     kit_deinit(&m->k);
 }

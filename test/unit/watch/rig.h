@@ -68,13 +68,14 @@ UNUSED_FN static int rig_events(void *arg, struct watch_watcher *w, const struct
     r->responses++;
     r->events += out->count;
     size_t bytes = 0;
-    for (size_t i = 0; i < out->count; i++)
+    for (size_t i = 0; i < out->piece_count; i++)
         bytes += out->pieces[i].bytes.len;
     if (bytes > r->largest && !w->fragment) r->largest = bytes;
     if (r->quiet) return 0;
     say(r, "%d:r%lld", ((struct rig_watcher *)(void *)w)->id, (long long)out->revision);
+    struct watch_cursor cursor = {out->pieces, 0};
     for (size_t i = 0; i < out->count; i++)
-        say_event(r, out->pieces[i].bytes);
+        say_event(r, watch_cursor_next(&cursor).bytes);
     say(r, "; ");
     return 0;
 }

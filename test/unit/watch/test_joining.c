@@ -44,9 +44,10 @@ static int events(void *arg, struct watch_watcher *w, const struct watch_out *ou
     struct joining *j = arg;
     size_t at = w == &j->who[1].w;
     assert_true(j->open);
+    struct watch_cursor cursor = {out->pieces, 0};
     for (size_t i = 0; i < out->count; i++) {
         assert_true(j->who[at].count < REVISIONS_MAX);
-        j->who[at].seen[j->who[at].count++] = revision_of(out->pieces[i].bytes);
+        j->who[at].seen[j->who[at].count++] = revision_of(watch_cursor_next(&cursor).bytes);
     }
     return 0;
 }

@@ -156,9 +156,10 @@ def threads_share_a_large_deletion(folder, prev_kv):
     """Eight watchers leave their responses unread. Each has 8 MB, or 16 with previous values."""
     m = start(folder, "--memory-limit=256MiB", "--io-threads=8")
     fill(m, (f"k{n:0400}" for n in range(20000)))
-    watch = message((1, message((1, "k"), (2, "l"), (6, prev_kv))))
+    starts = ["k" if prev_kv else f"k{n:0400}" for n in range(8)]
+    watches = [message((1, message((1, key), (2, "l"), (6, prev_kv)))) for key in starts]
     with ExitStack() as stack:
-        links = [stack.enter_context(ask(m, "Watch/Watch", watch, ends=False)) for _ in range(8)]
+        links = [stack.enter_context(ask(m, "Watch/Watch", w, ends=False)) for w in watches]
         streams = [(data for kind, _, _, data in frames(link.makefile("rb")) if kind == DATA)
                    for link in links]
         for stream in streams:
