@@ -92,13 +92,13 @@ int offline_save(const struct offline_opts *o, const char *from, const char *to,
         errmsg_set(em, "%s is not a regular file: use - to write the snapshot to a pipe", to);
         return E_NOT_REGULAR;
     }
-    struct wal_path folder;
+    struct wal_path directory;
     struct offline_opts beside = *o;
     int rc = open_checked(o, from, &t, em);
     /* The temporary directory may be on the full disk that the backup is meant to leave. */
-    const bool has_folder = wal_fs_parent(to, &folder, NULL) == 0;
-    if (has_folder) beside.temp_dir = folder.text;
-    if (t.db == NULL && (err_kind(rc) == E_NOSPACE || rc == E_READ_ONLY) && has_folder) {
+    const bool has_directory = wal_fs_parent(to, &directory, NULL) == 0;
+    if (has_directory) beside.temp_dir = directory.text;
+    if (t.db == NULL && (err_kind(rc) == E_NOSPACE || rc == E_READ_ONLY) && has_directory) {
         em->text[0] = '\0';
         rc = open_checked(&beside, from, &t, em);
     }
