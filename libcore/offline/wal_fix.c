@@ -109,11 +109,10 @@ static int note_content(void *arg, const struct offline_wal_segment *s)
 /* A repair must leave a whole header: upstream would append without one, and later fail to start
  * from that segment. So a damaged header is cut off whole, and rewritten from the one before. */
 static int find_damage(const struct offline_wal_fix *f, struct offline_wal_report *r,
-                       struct errmsg *em)
+                       bool *has_content, struct errmsg *em)
 {
-    bool has_content = false;
-    int rc = offline_wal_check(f->wal, f->dir, f->committed, note_content, &has_content, r, em);
-    if (rc < 0 || has_content || judge(f, r) != OFFLINE_WAL_CUT) return rc;
+    int rc = offline_wal_check(f->wal, f->dir, f->committed, note_content, has_content, r, em);
+    if (rc < 0 || *has_content || judge(f, r) != OFFLINE_WAL_CUT) return rc;
     if (r->has_metadata) {
         r->offset = 0;
     } else {
@@ -133,12 +132,13 @@ static int cut(const struct offline_wal_fix *f, const char *path, struct disk_fi
     return rc < 0 ? rc : wal_cut_off(f->wal, f->dir, path, file, r->offset, torn, em);
 }
 
-/* Takes the segment's lock itself. */
-static int restore_header(const struct offline_wal_fix *f, const struct offline_wal_report *r,
-                          enum offline_wal_fixed done, struct errmsg *em)
+/* Writes the header of a segment that this repair, or an interrupted one, has emptied. Takes the
+ * segment's lock itself. */
+static int restore_header(const struct offline_wal_fix *f, enum offline_wal_fixed done,
+                          struct errmsg *em)
 {
-    const bool emptied = done == OFFLINE_WAL_CUT && !f->dry_run && r->offset == 0;
-    return emptied ? wal_complete_head(f->wal, f->dir, em) : 0;
+    const bool accepted = done == OFFLINE_WAL_CUT || done == OFFLINE_WAL_NOTHING;
+    return accepted && !f->dry_run ? wal_complete_head(f->wal, f->dir, em) : 0;
 }
 
 int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_report *report,
@@ -148,11 +148,12 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
     const struct disk *d = f->wal->disk;
     struct wal_path path;
     struct disk_file *file = NULL;
+    bool has_content = false;
     kept[0] = '\0';
     int rc = last_path(f, &path, em);
     if (rc == 0 && !f->dry_run) rc = hold(f, path.text, &file, em);
     if (rc < 0) return rc;
-    rc = find_damage(f, report, em);
+    rc = find_damage(f, report, &has_content, em);
     if (rc == 0) *done = judge(f, report);
     /* A voter that forgets what it has acknowledged can make the whole cluster lose it. */
     size_t voters = 0;
@@ -165,5 +166,5 @@ int offline_wal_repair(const struct offline_wal_fix *f, struct offline_wal_repor
         if (!f->dry_run) rc = cut(f, path.text, file, report, em);
     }
     if (file != NULL) d->close(d->arg, file);
-    return rc < 0 ? rc : restore_header(f, report, *done, em);
+    return rc < 0 || has_content ? rc : restore_header(f, *done, em);
 }

@@ -18,7 +18,7 @@ struct offline_wal_fix {
 };
 
 enum offline_wal_fixed {
-    OFFLINE_WAL_NOTHING, /* the log is clean */
+    OFFLINE_WAL_NOTHING, /* nothing to truncate; an empty last segment gets its header */
     OFFLINE_WAL_CUT,     /* done, or with `dry_run` what would be done */
     OFFLINE_WAL_REFUSED, /* see report and force */
     OFFLINE_WAL_SHARED   /* refused in spite of `force`: the cluster has other voters */

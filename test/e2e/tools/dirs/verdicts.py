@@ -334,6 +334,19 @@ def a_repair_leaves_a_whole_header(folder):
     expect(tree(folder), before)
 
 
+def a_second_repair_writes_the_header_that_the_first_did_not(folder):
+    Wal(f"{folder}/member/wal", 1).snapshot(0, 0).put(1, 1, "a").commit(1, 1).rotate(2)
+    last = segments(folder)[-1]
+    crc = records(last)[0]
+    for left in (b"", bytes(4096), crc):
+        os.truncate(last, 0)
+        overwrite(last, 0, left)
+        for flags, count in ((["--dry-run"], 0), ([], 1), ([], 1)):
+            run("etcd-wal", "repair", folder, *flags)
+            expect([body[1] for body in bodies_of(last)].count(METADATA), count)
+        run("etcd-wal", "verify", folder)
+
+
 def with_half_a_header(folder):
     """Returns a stopped member whose snapshots are in a segment without the metadata record, as
     after `repair --force` of release 0.3.0, and its ID. Its backup is from that segment too."""
@@ -440,6 +453,7 @@ def add(tap):
         a_dump_from_any_index_is_the_rest_of_the_log,
         a_dump_fails_after_a_short_segment,
         a_repair_leaves_a_whole_header,
+        a_second_repair_writes_the_header_that_the_first_did_not,
         a_segment_with_half_a_header_is_opened,
         upstream_gets_no_segment_without_a_header,
         a_repair_keeps_the_entries_after_half_a_header,
