@@ -163,7 +163,8 @@ static int cover_hazards(struct changing *c, struct wal_snapshot at, struct errm
 }
 
 /* An interrupted repair, or one of release 0.3.0, can leave the last segment without its header.
- * Opening the WAL completes it. Upstream does not, and cannot start from a snapshot there. */
+ * Opening the WAL completes it. Upstream does not, and cannot start from a snapshot there.
+ * wal_complete_head() would fail at a torn write, which opening repairs. */
 static bool lacks_header(const struct offline_dir *d)
 {
     struct pb_metadata owner;

@@ -399,6 +399,14 @@ def upstream_gets_no_segment_without_a_header(folder):
     expect(member.start().ctl("get", "key"), "key\nv\n")
 
 
+def upstream_gets_the_header_after_a_torn_write_too(folder):
+    member, _ = with_half_a_header(folder)
+    path = segments(member.data)[-1]
+    overwrite(path, os.path.getsize(path), max(records(path), key=len)[:-9])
+    utl("migrate", member.data, "--to-storage=bbolt")
+    expect([b[1] for b in bodies_of(path)].count(METADATA), 1)
+
+
 def a_repair_keeps_the_entries_after_half_a_header(folder):
     member, _ = with_half_a_header(folder)
     path = segments(member.data)[-1]
@@ -456,6 +464,7 @@ def add(tap):
         a_second_repair_writes_the_header_that_the_first_did_not,
         a_segment_with_half_a_header_is_opened,
         upstream_gets_no_segment_without_a_header,
+        upstream_gets_the_header_after_a_torn_write_too,
         a_repair_keeps_the_entries_after_half_a_header,
         a_wal_without_any_metadata_is_an_error,
         a_repair_says_that_the_store_is_ahead_of_it,
