@@ -50,6 +50,7 @@ struct archive {
     bool extended;                   /* this job has written to `file` */
     bool stopping;                   /* `wait` has asked for the end */
     bool trimmed;                    /* `file` has nothing after its last record */
+    bool flush_failed;               /* `at` is ahead of the archive, so the job must end */
     struct backup_sighting sighting; /* of the batch; `first` is 0 while it has no entry */
     struct arena arena;
     struct pulse pulse;
@@ -239,6 +240,7 @@ static int copy_record(struct archive *a, const struct wal_reader *r, const stru
     const struct offline_wal_archive *job = a->job;
     if (v->offset == 0 && a->at.name[0] != '\0' && !continues_chain(a, v)) return purged(a, em);
     int rc = v->offset == 0 || a->batch.len >= BATCH_BYTES ? flush(a, em) : 0;
+    a->flush_failed = rc < 0;
     if (rc < 0) return rc;
     if (v->offset == 0) {
         close_segment(a);
@@ -317,6 +319,7 @@ static int copy_all(struct archive *a, struct errmsg *em)
         a->source_gone = rc == E_NOENT || rc == E_WAL_FILE_NOT_FOUND;
         if (rc == 0) rc = copy_records(a, r, em);
         wal_reader_close(r);
+        if (a->flush_failed) return rc;
     }
     if (rc == E_AGAIN) rc = purged(a, em);
     int flushed = flush(a, em);

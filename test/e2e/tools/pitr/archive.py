@@ -1,6 +1,7 @@
 """etcd-wal archive."""
 import json
 import os
+import resource
 import shutil
 import signal
 
@@ -91,6 +92,22 @@ def repairs_an_interrupted_copy(folder):
     run("etcd-wal", "archive", wal.folder, archive)
     copied = {name: sum_ for name, sum_ in tree(archive).items() if name.endswith(".wal")}
     expect((copied, sorted(os.listdir(archive))[len(copied):]), (tree(wal.folder), ["times"]))
+
+
+def reports_a_failed_write(folder):
+    """In the middle of a pass, to a new segment and to an existing one."""
+    def small_files():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
+    wal = written(folder)
+    run("etcd-wal", "archive", wal.folder, f"{folder}/old")
+    wal.put(3, 1, "c", "x" * 8192).rotate(4).commit(3, 1)
+    for archive in (f"{folder}/old", f"{folder}/new"):
+        for flags in ([], ["--follow", "--set-aside"]):
+            refused(2, "cannot write", "etcd-wal", "archive", *flags, wal.folder, archive,
+                    preexec_fn=small_files)
+        run("etcd-wal", "archive", wal.folder, archive)
+        expect_copy(wal.folder, archive)
 
 
 def accepts_a_purge_of_what_it_has(folder):
@@ -256,7 +273,8 @@ def does_not_set_aside_what_another_archiver_writes(folder):
 
 def add(tap):
     for case in (follows_a_member, continues_and_reports, leaves_out_a_torn_write,
-                 repairs_an_interrupted_copy, accepts_a_purge_of_what_it_has,
+                 repairs_an_interrupted_copy, reports_a_failed_write,
+                 accepts_a_purge_of_what_it_has,
                  refuses_a_different_history, a_follower_notices_a_replaced_directory,
                  sets_aside_the_archive_of_a_replaced_member, sets_aside_each_history_of_a_member,
                  waits_for_a_wal_that_is_being_replaced, does_not_write_into_a_members_wal,
