@@ -220,6 +220,9 @@ static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct 
         return HOPELESS;
     }
     describe(t, p);
+    /* The token may have expired while other members were tried, and a stream does not renew it.
+     * If the login fails, as without a quorum, the old token may still do. */
+    (void)client_login(p->client, &(struct client_status){GRPC_OK, ""});
     if (ctl_snapshot_download(b->ctl, &d, em) != CLI_OK)
         return d.write_failed ? HOPELESS : MEMBER_FAILED;
     b->manifest.snapshot_bytes = (int64_t)d.bytes;

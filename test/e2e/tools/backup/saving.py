@@ -109,6 +109,20 @@ def a_broken_transfer_is_repeated_at_another_member(folder):
     run("etcd-snap", "verify", backups)
 
 
+def the_next_member_gets_a_new_token(folder):
+    """The first snapshot fails its check, during which a change of password ends all tokens."""
+    cluster = Cluster(folder, "--bcrypt-cost=4", size=2).start()
+    for command in ("user add root:pw", "user grant-role root root", "auth enable"):
+        cluster[0].ctl(*command.split())
+    root = f"{BIN}/etcd-ctl --user=root:pw --command-timeout=1m --dial-timeout=1m"
+    ctl = ctl_with_utl(folder, f"""mkdir {folder}/failed 2>/dev/null || exec $UTL "$@"
+        for endpoint in {cluster[0].endpoint} {cluster[1].endpoint}; do
+            echo pw | {root} --endpoints=$endpoint user passwd root --interactive=false
+        done; exit 1""")
+    done = backup(cluster, f"{folder}/backups", "--user=root:pw", ctl=ctl)
+    expect_in("cannot verify the snapshot", done.stderr)
+
+
 def commands_get_names_as_arguments(folder):
     server, backups = member(folder), f"{folder}/-a 'b' $(touch injected);\""
     put(server, "key", "x" * 300_000)
@@ -220,5 +234,5 @@ def add(tap):
                a_failure_deletes_nothing_and_reaches_the_metrics,
                one_run_at_a_time_and_a_signal_ends_its_commands, bad_arguments_are_refused],
               [dead_members_are_skipped, a_broken_transfer_is_repeated_at_another_member,
-               closed_streams_do_not_reach_the_file,
+               closed_streams_do_not_reach_the_file, the_next_member_gets_a_new_token,
                kills_at_random_moments_leave_only_whole_backups])
