@@ -174,6 +174,28 @@ static const char *base64_of(struct applying *a, struct bytes raw)
     return ok ? (const char *)text.data : NULL;
 }
 
+/* A server before 3.5 ignores the hash in UserChangePassword, and so sets an empty password. */
+static int check_hash_support(struct applying *a)
+{
+    static const char *const TOO_OLD[] = {"3.0.", "3.1.", "3.2.", "3.3.", "3.4."};
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    struct ctl *ctl = a->ctl;
+    struct ctl_rpc rpc = ctl_rpc_status;
+    ProtobufCMessage *response = NULL;
+    rpc.no_timeout = true; /* as the other requests of apply */
+    int status =
+        ctl_call(ctl, ctl->client, &rpc, &request.base, &ctl->arena, &response, a->em, NULL);
+    const Etcdserverpb__StatusResponse *r = (const void *)response;
+    for (size_t i = 0; status == CLI_OK && i < sizeof TOO_OLD / sizeof *TOO_OLD; i++) {
+        if (!key_has_prefix(bytes_str(r->version), bytes_str(TOO_OLD[i]))) continue;
+        status = cli_fail(a->em, CLI_ERROR,
+                          "\"password_hash\" needs etcd 3.5 or later, but the server is %sx; "
+                          "use \"password\"",
+                          TOO_OLD[i]);
+    }
+    return status;
+}
+
 /* UserAdd always sets a password, even an empty one, so a user without a given password gets one
  * that nobody knows. Only UserChangePassword accepts a hash. */
 static int add_user(struct applying *a, const struct auth_line *l)
@@ -224,7 +246,10 @@ static int apply_user(struct applying *a, const struct auth_line *l)
     size_t count = l->roles.len / sizeof(char *);
     int rc = 0;
     int status = auth_call(a->ctl, &q, &r, &rc, a->em);
-    if (rc == E_USER_NOT_FOUND) status = add_user(a, l);
+    if (rc == E_USER_NOT_FOUND) {
+        status = l->password_hash != NULL ? check_hash_support(a) : CLI_OK;
+        if (status == CLI_OK) status = add_user(a, l);
+    }
     if (r == NULL) r = &NONE;
     q.method = "UserGrantRole";
     for (size_t i = 0; status == CLI_OK && i < count; i++) {

@@ -2,6 +2,7 @@
 import json
 
 from auth_api import BAD_TOKEN, CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
+from cluster import upstream
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from jwts import key_flag, subfolder, write
 
@@ -160,6 +161,18 @@ def apply_narrows_and_sets_passwords(folder):
         expect_in("no password user", api.try_login("dave").text)
 
 
+def apply_sends_no_hash_to_an_old_server(folder):
+    """It would set an empty password."""
+    member = Member(folder, program=upstream("ETCD_34")).start()
+    user = {"user": "carol", "roles": []}
+    hashed = lines({**user, "password_hash": KNOWN_HASH})
+    done = member.ctl("auth", "apply", "-", input=hashed, check=False)
+    expect_in('line 1: "password_hash" needs etcd 3.5', done.stderr)
+    expect((done.returncode, member.ctl("user", "list")), (1, ""))
+    member.ctl("auth", "apply", "-", input=lines({**user, "password": "secret"}))
+    expect(member.ctl("auth", "apply", "-", input=hashed), "")
+
+
 def a_bad_file_changes_nothing(folder):
     member = Member(folder).start()
     first = {"role": "first", "permissions": []}
@@ -185,5 +198,6 @@ def register(tap):
         tap.case("ctl: " + case.__name__.replace("_", " "), case)
     tap.case("ctl: an import logs in again", an_import_logs_in_again, None)
     tap.case("ctl: an import replaces an old JWT", an_import_logs_in_again, "HS256")
+    tap.long_case("ctl: apply sends no hash to upstream 3.4", apply_sends_no_hash_to_an_old_server)
     tap.long_case("ctl: commands outlive a simple token", commands_outlive_their_token, None)
     tap.long_case("ctl: commands outlive a JWT", commands_outlive_their_token, "HS256")
