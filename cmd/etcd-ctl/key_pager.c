@@ -182,6 +182,11 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
     return 0;
 }
 
+struct bytes key_pager_whole_key(const struct key_pager *p)
+{
+    return bytes_from(p->page->kvs[p->at - 1]->key);
+}
+
 void key_pager_skip(struct key_pager *p, struct bytes directory)
 {
     while (p->at < p->page->n_kvs &&

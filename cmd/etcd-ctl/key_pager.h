@@ -47,6 +47,9 @@ void key_pager_close(struct key_pager *p);
  * Errors: as key_pager_open(). */
 int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em);
 
+/* Returns the key that key_pager_next() has just returned, with its prefix in spite of `strip`. */
+struct bytes key_pager_whole_key(const struct key_pager *p);
+
 /* Skips the further keys of `directory`, a prefix of the last key that ends with a slash. Those
  * beyond the present page are not fetched. */
 void key_pager_skip(struct key_pager *p, struct bytes directory);

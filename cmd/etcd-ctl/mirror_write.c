@@ -3,6 +3,7 @@
  * A write whose outcome is unknown is not repeated: it could still be applied after a later one. */
 #include <inttypes.h>
 
+#include "key_call.h"
 #include "key_pager.h"
 #include "mirror.h"
 #include "offline/key_diff.h"
@@ -135,6 +136,7 @@ struct merging {
     struct mirror *m;
     bool compare;
     uint64_t differences;
+    struct key_pager dest;
 };
 
 static int no_key(void *arg, struct pb_kv *out, struct errmsg *em)
@@ -154,21 +156,27 @@ static int merge(struct merging *g, offline_diff_fn each)
                                .strip = true,
                                .no_timeout = !m->v->once,
                                .bar = m->v->once ? &bar : NULL};
-    struct key_pager dest = {.ctl = m->ctl,
-                             .client = m->dest,
-                             .prefix = m->dest_prefix,
-                             .strip = true,
-                             .no_timeout = !m->v->once};
+    g->dest = (struct key_pager){.ctl = m->ctl,
+                                 .client = m->dest,
+                                 .prefix = m->dest_prefix,
+                                 .strip = true,
+                                 .no_timeout = !m->v->once};
     const struct offline_key_stream sides[2] = {{key_pager_next, &source},
-                                                {g->compare ? key_pager_next : no_key, &dest}};
+                                                {g->compare ? key_pager_next : no_key, &g->dest}};
     int rc = key_pager_open(&source, m->em);
     m->revision = source.revision;
     if (rc == 0 && m->copying) rc = mirror_save(m);
-    if (rc == 0 && g->compare) rc = key_pager_open(&dest, m->em);
+    if (rc == 0 && g->compare) rc = key_pager_open(&g->dest, m->em);
     if (rc == 0) rc = offline_diff(sides, true, each, g, m->em);
     key_pager_close(&source);
-    key_pager_close(&dest);
+    key_pager_close(&g->dest);
     return rc;
+}
+
+/* Returns whether the destination's current key, which the source lacks, must be deleted. */
+static bool is_extra(const struct merging *g, const struct pb_kv *dest)
+{
+    return g->m->v->delete_extra && !key_is_of_own_lock(key_pager_whole_key(&g->dest), dest->lease);
 }
 
 static int repair(void *arg, const struct pb_kv *source, const struct pb_kv *dest)
@@ -176,7 +184,7 @@ static int repair(void *arg, const struct pb_kv *source, const struct pb_kv *des
     const struct merging *g = arg;
     struct mirror *m = g->m;
     const struct pb_kv *kv = source != NULL ? source : dest;
-    if (source == NULL && !m->v->delete_extra) return 0;
+    if (source == NULL && !is_extra(g, dest)) return 0;
     int rc = m->txn.len + kv->key.len + kv->value.len > BATCH_BYTES ? mirror_flush(m) : 0;
     if (rc == 0) rc = mirror_add(m, kv->key, source != NULL ? &source->value : NULL);
     return rc == 0 && !g->compare ? mirror_flush(m) : rc; /* one put per key, as upstream */
@@ -196,7 +204,7 @@ int mirror_copy(struct mirror *m, bool compare)
 static int count_difference(void *arg, const struct pb_kv *source, const struct pb_kv *dest)
 {
     struct merging *g = arg;
-    g->differences += source != NULL || g->m->v->delete_extra;
+    g->differences += source != NULL || is_extra(g, dest);
     return 0;
 }
 

@@ -4,7 +4,7 @@ import os
 import shutil
 
 from cluster import upstream
-from harness import DEADLINE_S, expect, expect_in, until
+from harness import BIN, DEADLINE_S, expect, expect_in, until
 from keys import fill
 from ports import free_port
 from raw import Raw, op_put
@@ -145,6 +145,22 @@ def delete_extra_recovers_from_a_compaction(folder):
     expect(mirror.stop()[0], -15)
 
 
+def delete_extra_keeps_its_own_lock(folder):
+    """Also a waiter's key, but not other keys below the lock's name."""
+    p = Pair(folder)
+    put(p.source, "p/a")
+    lease = p.dest.ctl("lease", "grant", "3600").split()[1].lstrip("0")
+    put(p.dest, "q/extra")
+    script = (f'for key in {lease} extra; do etcd-ctl --endpoints={p.dest.endpoint} put q/lock/$key'
+              f' v --lease={lease} --command-timeout={DEADLINE_S}s; done; exec "$@"')
+    mirror = p.command("--prefix=p/", "--dest-prefix=q/", "--once", "--delete-extra")
+    done = run("etcd-ctl", f"--endpoints={p.dest.endpoint}", f"--dial-timeout={DEADLINE_S}s",
+               "lock", "q/lock", "--ttl=3600", "--", "env", f"PATH={BIN}:{os.environ['PATH']}",
+               "sh", "-ec", script, "sh", *mirror)
+    expect(done.stdout.split(), ["OK", "OK", "3"])
+    expect(values(p.dest), {"q/a": "v", f"q/lock/{lease}": "v"})
+
+
 def a_restored_source_is_noticed(folder):
     """The mirror fails, or with --delete-extra copies again."""
     p = Pair(folder)
@@ -273,7 +289,7 @@ def add(tap):
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
                  a_revision_is_split_only_if_it_is_too_large,
-                 a_source_that_lost_its_data_is_not_copied,
+                 a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
