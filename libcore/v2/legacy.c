@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/upstream.h"
 #include "membership/membership.h"
 #include "os/file_util.h"
 #include "pb/wire.h"
@@ -109,6 +110,23 @@ static int replay_request(struct v2_legacy *l, const struct membership *members,
     return v2__store_apply(l->store, &q);
 }
 
+/* Returns the last cluster version that a v2 request has set. At its start, a release executes all
+ * requests after the snapshot again, so the last release decides all their results. */
+static etcd_version last_version(const struct v2_store *s, const struct wal_contents *wal)
+{
+    const struct bytes path = bytes_str("/0/version");
+    for (size_t i = wal->entry_count; i > 0; i--) {
+        const struct raft_entry *e = &wal->entries[i - 1];
+        struct v2_store_request q;
+        if (e->type == RAFT_ENTRY_NORMAL &&
+            v2__store_decode(v2_legacy_request(rcbuf_bytes(e->data)), &q) == 0 &&
+            bytes_eq(q.path, path))
+            return etcd_version_parse(q.record.value);
+    }
+    const struct v2_store_node *n = map_bytes_get(&s->nodes, path);
+    return n != NULL ? etcd_version_parse(n->record.value) : 0;
+}
+
 /* The commit index is not synced, so the store may have applied more. A sole member commits
  * whatever it writes. */
 static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot start,
@@ -119,6 +137,7 @@ static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot
     int rc = v2__members_of(l->store, &members);
     if (rc == 0) rc = wal_read(o, dir, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
+    if (rc == 0) l->store->refuses_dir_updates = last_version(l->store, &wal) >= ETCD_VERSION(3, 5);
     const raft_index commit = wal.hard_state.commit > applied ? wal.hard_state.commit : applied;
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];

@@ -197,13 +197,21 @@ static bool matches(const struct v2_store_node *n, const struct v2_store_request
            (q->prev_value.len == 0 || bytes_eq(q->prev_value, n->record.value));
 }
 
+/* Of a directory, only the TTL can be changed, and only with prevExist. */
+static bool may_write(const struct v2_store *s, const struct v2_store_node *n,
+                      const struct v2_store_request *q)
+{
+    if (!n->record.dir) return true;
+    return q->has_prev_exist && q->record.value.len == 0 && !s->refuses_dir_updates;
+}
+
 static int put(struct v2_store *s, struct v2_store_node *n, const struct v2_store_request *q)
 {
     struct v2_record r = q->record;
     if (q->has_prev_exist && !q->prev_exist) return n == NULL ? create(s, q->path, r) : 0;
     const bool sets = !q->has_prev_exist && !compares(q);
     if (n == NULL) return sets && !r.refresh ? create(s, q->path, r) : 0;
-    if (compares(q) ? !matches(n, q) : n->record.dir && (sets || r.value.len > 0)) return 0;
+    if (compares(q) ? !matches(n, q) : !may_write(s, n, q)) return 0;
     if (r.refresh) r.value = n->record.value;
     s->index++;
     if (!n->record.dir) n->modified = s->index;

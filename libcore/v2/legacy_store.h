@@ -27,6 +27,7 @@ struct v2_store {
     struct heap expiries;
     struct buf path; /* working memory */
     uint64_t index;
+    bool refuses_dir_updates; /* as etcd 3.5 does, unlike older releases */
 };
 
 /* An etcdserverpb.Request; it borrows the encoded message. */

@@ -9,7 +9,7 @@ import subprocess
 import urllib.request
 
 import harness
-from cluster import Cluster
+from cluster import Cluster, upstream
 from handover import go_on
 from harness import BIN, expect, expect_in, until
 from random_requests import random_request
@@ -27,11 +27,16 @@ def utl(*arguments, status=0):
 
 
 def fill(member, count=400):
-    """Sends random requests; returns what must survive of the resulting tree."""
-    rng, client = random.Random(1), Client(member)
+    client = Client(member)
     client.put("/gone/child", "x")
     client.put("/gone", prevExist=True, ttl=0)
     until(lambda: client.code("GET", "/gone") == 100, "the expiry")
+    return fill_at_random(client, count)
+
+
+def fill_at_random(client, count):
+    """Sends random requests; returns what must survive of the resulting tree."""
+    rng = random.Random(1)
     for _ in range(count):
         method, path, parameters = random_request(rng)
         client.keys(method, path, **parameters)
@@ -83,6 +88,32 @@ def unapplied_requests_stop_the_start_until_the_import(folder, flags):
     expect(WARNING in member.log(), False)
     client.ok("POST", "/queue", value="new")
     expect([node["value"] for node in client.get("/queue", sorted=True)["nodes"]], ["old", "new"])
+
+
+def the_import_has_what_the_last_release_served(folder, versions, snapshot):
+    """etcd 3.5 refuses to update a directory, also in a WAL of 3.4, and so counts other indexes."""
+    member = harness.Member(folder)
+    programs = {"3.4": etcd_34(), "3.5": upstream("ETCD_35")}
+
+    def run(version, *flags):
+        member.program, member.flags = programs[version], ("--enable-v2", *flags)
+        member.start()
+        until(lambda: f'"etcdcluster":"{version}' in member.http("/version")[2], "the version")
+        return Client(member)
+
+    if snapshot:  # which then has the version instead of the WAL
+        client = run(versions[0], "--snapshot-count=10")
+        until(lambda: client.put("/k") and glob.glob(f"{member.data}/member/snap/*.snap"), "a snap")
+        member.stop()
+    for version in versions:
+        client = run(version)
+        client.put(f"/{version}", dir=True)
+        client.keys("PUT", f"/{version}", dir=True, prevExist=True, ttl=100000)
+        client.ok("DELETE", client.ok("POST", "/queue", value="done")["node"]["key"])
+        wanted = fill_at_random(client, 100)
+        member.stop()
+    utl("import-v2", member.data)
+    expect(content(Client(as_ours(member).start())), wanted)
 
 
 def a_snapshot_at_the_last_request_leaves_none_unapplied(folder):
@@ -235,6 +266,10 @@ def add(tap):
     for name, flags in (("the WAL", ()), ("a snapshot", ("--snapshot-count=150",))):
         title = f"old keys in {name} stop the start until the import"
         tap.long_case(title, unapplied_requests_stop_the_start_until_the_import, flags)
+    for versions, snapshot in ((["3.5"], False), (["3.5"], True), (["3.4", "3.5"], True)):
+        title = f"the import has what {' and then '.join(versions)} served"
+        title += " after a snapshot" if snapshot else ""
+        tap.long_case(title, the_import_has_what_the_last_release_served, versions, snapshot)
     add_cases(
         tap.long_case,
         a_snapshot_at_the_last_request_leaves_none_unapplied,
