@@ -107,6 +107,8 @@ static int replay_request(struct v2_legacy *l, const struct membership *members,
     int rc = v2__store_decode(request, &q);
     if (rc < 0 || membership_is_removed(members, v2__id_below(q.path, "/0/members"))) return rc;
     if (!v2_path_below(q.path, bytes_str("/0"))) l->last_request = e->index;
+    if (v2_path_depth(q.path) > 0 && bytes_eq(v2_path_prefix(q.path, 1), KEYS_ROOT))
+        l->store->written |= !bytes_eq(q.method, bytes_str("QGET"));
     return v2__store_apply(l->store, &q);
 }
 
@@ -141,6 +143,7 @@ static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot
     const raft_index commit = wal.hard_state.commit > applied ? wal.hard_state.commit : applied;
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];
+        if (l->store->index >= l->store->index_max) break;
         if (e->index > commit && membership_count(members) > 1) break;
         rc = e->type == RAFT_ENTRY_NORMAL ? replay_request(l, members, e)
                                           : replay_change(l->store, &members, rcbuf_bytes(e->data));
@@ -185,17 +188,25 @@ static int load_newest_snap(const struct v2_legacy_dir *d, struct v2_store *s,
     return rc;
 }
 
-int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
-                   struct v2_legacy *out, struct errmsg *em)
+/* Replays until the old store has reached `index_max`; with 0, the WAL is not read. */
+static int scan(const struct v2_legacy_dir *d, uint64_t index_max, raft_index applied,
+                struct v2_legacy *out, struct errmsg *em)
 {
     const struct wal_opts wal = {.disk = d->disk, .alloc = d->alloc};
     struct wal_snapshot start;
     *out = (struct v2_legacy){.store = v2__store_new(d->alloc)};
     int rc = load_newest_snap(d, out->store, &start, em);
-    if (rc == 0 && with_wal) rc = replay(&wal, d->dir->wal, start, applied, out, em);
+    if (rc == 0) out->store->index_max = index_max;
+    if (rc == 0 && index_max > 0) rc = replay(&wal, d->dir->wal, start, applied, out, em);
     if (rc == 0) rc = list_keys(out);
     if (rc == E_NOMEM) errmsg_set(em, "%s", err_text(rc));
     return rc;
+}
+
+int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
+                   struct v2_legacy *out, struct errmsg *em)
+{
+    return scan(d, with_wal ? UINT64_MAX : 0, applied, out, em);
 }
 
 int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *stored,
@@ -293,23 +304,61 @@ static int decode_saved(struct bytes file, struct v2_legacy *l)
     return rc < 0 ? rc : list_keys(l);
 }
 
-int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_legacy *out,
-                   struct errmsg *em)
+static int load_saved(const struct v2_legacy_dir *d, struct v2_legacy *out, struct errmsg *em)
 {
-    int rc = v2_legacy_scan(d, true, applied, out, em);
-    if ((rc == 0 && out->node_count > 0) || !v2_legacy_pending(d, NULL)) return rc;
     const struct path path = saved_path(d);
     struct buf file;
-    v2_legacy_deinit(out);
-    out->store = v2__store_new(d->alloc);
+    *out = (struct v2_legacy){.store = v2__store_new(d->alloc)};
     buf_init(&file, d->alloc, FILE_BYTES_MAX);
-    rc = file_read_all(d->disk, path.text, &file, em);
+    int rc = file_read_all(d->disk, path.text, &file, em);
     if (rc == 0) {
         rc = out->store == NULL ? E_NOMEM : decode_saved(buf_bytes(&file), out);
         if (rc < 0) errmsg_set(em, "%s: %s", path.text, err_text(rc));
     }
     buf_deinit(&file);
     return rc;
+}
+
+/* `then` is a replay up to the saved index. It is past that if its snapshot is a later one. */
+static bool covers(const struct v2_legacy *then, const struct v2_legacy *saved)
+{
+    if (then->index > saved->index) return then->node_count > 0;
+    if (then->node_count != saved->node_count) return false;
+    for (size_t i = 0; i < saved->node_count; i++) {
+        if (!bytes_eq(then->nodes[i].path, saved->nodes[i].path)) return false;
+    }
+    return true;
+}
+
+/* Our snapshots have no v2 keys, so a replay from one has only what old members wrote afterwards.
+ * The saved keys lack the modified indexes that a replay on top of them would need. */
+static int check_replay(const struct v2_legacy_dir *d, raft_index applied, struct errmsg *em)
+{
+    struct v2_legacy saved;
+    struct v2_legacy then = {.store = NULL};
+    int rc = load_saved(d, &saved, em);
+    if (rc == 0) rc = scan(d, saved.index, applied, &then, em);
+    if (rc == 0 && !covers(&then, &saved)) {
+        errmsg_set(em,
+                   "the v2 writes in the WAL cannot be combined with the keys in %s; import from a "
+                   "member that has run only the old release, or from the copy of this directory",
+                   saved_path(d).text);
+        rc = E_UNSUPPORTED;
+    }
+    v2_legacy_deinit(&saved);
+    v2_legacy_deinit(&then);
+    return rc;
+}
+
+int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_legacy *out,
+                   struct errmsg *em)
+{
+    int rc = v2_legacy_scan(d, true, applied, out, em);
+    if (!v2_legacy_pending(d, NULL)) return rc;
+    if (rc == 0 && out->store->written) return check_replay(d, applied, em);
+    if (rc == 0 && out->node_count > 0) return 0;
+    v2_legacy_deinit(out);
+    return load_saved(d, out, em);
 }
 
 void v2_legacy_command(const struct v2_legacy_dir *d, struct errmsg *out)

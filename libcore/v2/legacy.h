@@ -39,7 +39,8 @@ struct v2_legacy {
 int v2_legacy_scan(const struct v2_legacy_dir *d, bool with_wal, raft_index applied,
                    struct v2_legacy *out, struct errmsg *em);
 
-/* As v2_legacy_scan(), but if that finds no keys, reads the saved ones. */
+/* As v2_legacy_scan(), but if that finds neither keys nor writes, reads the saved keys.
+ * Errors: also E_UNSUPPORTED the writes follow a snapshot that lacks the saved keys. */
 int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_legacy *out,
                    struct errmsg *em);
 

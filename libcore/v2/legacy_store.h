@@ -27,6 +27,8 @@ struct v2_store {
     struct heap expiries;
     struct buf path; /* working memory */
     uint64_t index;
+    uint64_t index_max;       /* at which a replay ends */
+    bool written;             /* a replay has had a write to a key, perhaps a refused one */
     bool refuses_dir_updates; /* as etcd 3.5 does, unlike older releases */
 };
 

@@ -219,6 +219,22 @@ def a_cluster_is_restored_from_the_output(folder):
     expect((content(Client(cluster[2])), cluster[1].ctl("get", "v3")), (wanted, "v3\nkept\n"))
 
 
+def a_write_after_the_take_over_does_not_hide_the_saved_keys(folder):
+    cluster = Cluster(folder, "--enable-v2", programs=[upstream("ETCD_35")] * 3).start()
+    old, new, output = cluster[0], cluster[2], f"--output={folder}/with-v2.db"
+    cluster.make_leader(old)
+    Client(old).put("/before", "1")
+    new.insist("put", "v3", "kept")
+    new.stop()
+    as_ours(new).spawn()
+    until(lambda: "saved snapshot" in new.log(), "a snapshot without v2 keys")
+    Client(old).put("/after", "2")
+    until(lambda: new.child.poll() is not None, "the end of the new member")
+    old.kill()
+    expect_in("only the old release", utl("import-v2", new.data, output, status=1))
+    expect_in("Imported 2 of 2", utl("import-v2", old.data, output))
+
+
 def keys_past_the_commit_index_of_the_wal_are_not_lost(folder):
     cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
     member = cluster[0]
@@ -278,5 +294,6 @@ def add(tap):
         a_replay_stops_at_an_import,
         migrate_warns_and_deep_keys_need_force,
         a_cluster_is_restored_from_the_output,
+        a_write_after_the_take_over_does_not_hide_the_saved_keys,
         keys_past_the_commit_index_of_the_wal_are_not_lost,
     )
