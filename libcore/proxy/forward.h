@@ -62,6 +62,7 @@ struct forward_opts {
     bool contends;               /* for a lock, so its cancellation must not be delayed */
     bool impatient;              /* fails after a few seconds without any connection */
     bool own; /* has the proxy's own token instead of `origin`; it must hold no client's request */
+    bool needs_leader;    /* even if `origin` does not, or the call has none */
     bool avoids_silent;   /* if the deadline passes, other endpoints are preferred for a while */
     int64_t revision_min; /* unary: a response with a lower revision is not accepted */
     const struct forward_events *events;

@@ -355,6 +355,7 @@ int proxy__forward(struct proxy *p, const struct forward_opts *opts, struct forw
     *f = (struct forward){.p = p, .opts = *opts, .slot = slot, .bytes = bytes};
     f->opts.request = proxy__store(opts->request, &space);
     f->origin = proxy__origin_copy(origin, space);
+    f->origin.needs_leader = origin->needs_leader || opts->needs_leader;
     f->opts.origin = &f->origin;
     if (opts->deadline_ns == 0) f->opts.deadline_ns = GRPC_NEVER;
     list_init(&f->link);

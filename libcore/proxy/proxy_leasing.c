@@ -444,7 +444,8 @@ static void on_watch_end(void *arg, const struct outcome *o)
     ((struct leasing *)arg)->failed = true;
 }
 
-/* A watch continues after its client has ended its side. */
+/* A watch continues after its client has ended its side. It must not stay at an isolated member:
+ * the other members renew the lease, so writers would wait for as long as the partition lasts. */
 static void start_watch(struct leasing *l)
 {
     static const struct forward_events EVENTS = {.end = on_watch_end, .message = on_watch_message};
@@ -457,7 +458,9 @@ static void start_watch(struct leasing *l)
     const struct forward_opts opts = {.path = PATH_WATCH,
                                       .kind = GRPC_SERVER_STREAM,
                                       .request = buf_bytes(&w.buf),
+                                      .read = true,
                                       .own = true,
+                                      .needs_leader = true,
                                       .events = &EVENTS,
                                       .arg = l};
     if (w.rc == 0) (void)proxy__forward(l->session.p, &opts, &l->watch);

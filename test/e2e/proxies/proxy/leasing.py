@@ -4,7 +4,7 @@ import itertools
 
 import cluster
 from harness import expect, until
-from proxied import Proxy, client, pairs, rolled_back, setup
+from proxied import SETTINGS, Proxy, client, pairs, rolled_back, setup, watches_at
 from raw import kvs, message, one, op_put
 
 FLAG = "--experimental-leasing-prefix=owner/"
@@ -107,6 +107,21 @@ def a_revocation_that_fails_is_repeated_before_the_next_lease(folder):
     expect(pairs(direct.range("owner/old")), [])
 
 
+def an_isolated_member_does_not_keep_writers_waiting(folder):
+    members = cluster.Cluster(folder, programs=[SETTINGS["member"]] * 3, proxied=True).start()
+    proxy = Proxy(folder, members.members, FLAG).start().wait_for("connected to an endpoint", 3)
+    watched = until(lambda: next(filter(watches_at, members.members), None), "the proxy's watch")
+    others = members.others(watched)
+    members.make_leader(others[0])
+    owner, writer = client(proxy), client(Proxy(folder, others, FLAG).start())
+    own(owner, client(others[0]), "k")
+    members.isolate(watched)
+    until(lambda: writer.put("k", "new", grpc_timeout="10S").code == 0, "a write to the key")
+    members.heal()
+    read = until(lambda: (answer := owner.range("k")).code == 0 and answer, "a read")
+    expect(pairs(read), [("k", "new")])
+
+
 def check_no_stale_reads(m, proxies, rounds):
     """A read must see each write that was acknowledged before it began."""
     acknowledged, done = [0], []
@@ -149,4 +164,5 @@ SHORT = [an_owned_key_is_read_without_the_cluster, a_write_through_another_proxy
          writes_respond_as_without_leasing, a_key_with_a_lease_is_not_served_locally,
          a_proxy_that_stops_gives_up_its_keys, a_restore_ends_the_ownership_of_all_keys]
 LONG = [reads_are_linearizable_across_proxies, upstreams_proxy_shares_the_prefix,
-        a_revocation_that_fails_is_repeated_before_the_next_lease]
+        a_revocation_that_fails_is_repeated_before_the_next_lease,
+        an_isolated_member_does_not_keep_writers_waiting]
