@@ -126,7 +126,8 @@ static void read_and_check(struct rpc_call *c)
 }
 
 /* After a linearizable read, since another member may have confirmed a change that this one had yet
- * to apply: two changes that are safe one by one can together cost the majority. */
+ * to apply: two changes that are safe one by one can together cost the majority. The caller may
+ * also have lost the role root, which apply does not check. */
 static void check_again(struct rpc_call *c)
 {
     const struct rpc_member *m = c->t->member;
@@ -142,6 +143,7 @@ static void check_again(struct rpc_call *c)
     /* The errors of the change itself, had it found no leader. */
     if (rc == E_TIMEOUT && !rpc__has_leader(c->t))
         rc = promotes ? E_NO_LEADER : E_DEADLINE_EXCEEDED;
+    if (rc == 0) rc = rpc__permit_root(c);
     struct membership *members = m->members(m->arg);
     if (rc == 0) rc = pb_conf_change_decode(rcbuf_bytes(entry), &cc);
     const struct member_context context = {{.id = cc.node_id}, .is_promote = promotes};
@@ -304,6 +306,7 @@ static void downgrade_read(struct rpc_call *c)
     bool enables = d->action == ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE;
     struct membership *members = m->members(m->arg);
     int *rc = &c->job.wait.rc;
+    if (*rc == 0) *rc = rpc__permit_root(c); /* the gate may have seen outdated users */
     if (*rc == 0 && !cancels) *rc = node_downgrade_check(members, d->target);
     bool changes = cancels ? membership_downgrade(members).enabled : enables;
     membership_unref(members);

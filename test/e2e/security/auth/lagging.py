@@ -4,12 +4,12 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import v2_api
-from auth_api import BAD_TOKEN, CHEAP, OK, Api
+from auth_api import BAD_TOKEN, CHEAP, DENIED, OK, Api
 from cluster import Cluster
 from harness import expect, until
 from jwts import key_flag
 from raw import CLUSTER, message
-from replicated import Patient
+from replicated import UNAVAILABLE, Patient
 
 
 @contextlib.contextmanager
@@ -61,6 +61,23 @@ def v2_refuses_the_old_password(folder):
             expect(response.status, 401, f"request {number}: {response.body}")
 
 
+def a_former_root_cannot_change_the_cluster(folder):
+    with with_follower(folder) as (cluster, api, follower), Api(follower) as bob:
+        api.add_user("bob")
+        bob.token = api.login("bob")
+        update = message((1, cluster[0].id), (2, cluster[0].peer_url))
+        for request in ((CLUSTER + "MemberUpdate", update),
+                        ("/etcdserverpb.Maintenance/Downgrade", message((1, 1), (2, "3.6")))):
+            def outcome(request=request):
+                api.must("UserGrantRole", (1, "bob"), (2, "root"))
+                until(lambda: bob.range("a").status == OK, "the follower knows the role")
+                status = sent_while_it_lags(
+                    cluster, follower, lambda: api.must("UserRevokeRole", (1, "bob"), (2, "root")),
+                    lambda _: bob.call(*request)).status
+                return status[0] != UNAVAILABLE and status
+            expect(until(outcome, "a response in time"), DENIED, request[0])
+
+
 def a_fresh_jwt_reads(folder):
     with with_follower(folder, key_flag(folder, "HS256")) as (cluster, api, follower):
         def change():
@@ -94,4 +111,6 @@ def register(tap):
     tap.case("lagging: a leader names the token that it has forgotten",
              a_leader_names_the_token_that_it_has_forgotten)
     tap.case("lagging: v2 refuses the old password", v2_refuses_the_old_password)
+    tap.case("lagging: a former root cannot change the cluster",
+             a_former_root_cannot_change_the_cluster)
     tap.case("lagging: a fresh JWT reads", a_fresh_jwt_reads)
