@@ -8,6 +8,7 @@
 
 #include "apply/apply_int.h"
 #include "apply/bad_value.h"
+#include "base/upstream.h"
 #include "env/failpoint.h"
 
 /* ---- birth ----------------------------------------------------------------------------------- */
@@ -336,6 +337,22 @@ static void judge_quota(struct apply *a)
     }
 }
 
+enum { DENIAL_BURST = 100, DENIAL_INTERVAL_NS = 100000000 };
+
+/* Older releases of etcd check fewer permissions, and an entry does not record its outcome. Up to
+ * 3.5 they set the cluster version by a v2 request, so a rebuild from their WAL has no version. */
+static void warn_of_old_denial(struct apply *a)
+{
+    if (a->answer != E_PERMISSION_DENIED || a->result != NULL) return;
+    if (etcd_version_parse(membership_version(a->members)) >= ETCD_VERSION(3, 7)) return;
+    if (!log_limit_admit(&a->denials, (uint64_t)a->now_ns, DENIAL_INTERVAL_NS, DENIAL_BURST))
+        return;
+    LOG(a->config.log, LOG_WARN, "denied an entry that an older etcd may have permitted",
+        LOGF_UINT("index", a->entry.index),
+        LOGF_STR("advice", "find the entry with `etcd-wal dump`, and check its keys"),
+        LOGF_UINT("suppressed", log_limit_take_suppressed(&a->denials)));
+}
+
 static void result_end(struct apply *a)
 {
     struct apply_result *r = a->result;
@@ -364,6 +381,7 @@ static void entry_seal(struct apply *a)
     out->request_id = a->request.id;
     if (a->request.kind != NULL) out->kind = (int)(a->request.kind - apply__kinds);
     judge_quota(a);
+    warn_of_old_denial(a);
     out->error = a->answer;
     result_end(a);
     if (mvcc_entry_revision(a->config.mvcc) != a->revision_before) FAILPOINT("beforeWritebackBuf");

@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/log_limit.h"
 #include "base/stack.h"
 #include "etcdserverpb.pb-c.h"
 #include "lease/lease.h"
@@ -268,6 +269,7 @@ struct apply {
     struct errmsg em;         /* of a fatal end */
 
     atomic_uint_least64_t store_bytes;
+    struct log_limit denials;
     struct apply_counts counts;
 };
 

@@ -8,7 +8,7 @@ from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice,
 from cluster import upstream
 from handover import alone, go_on
 from harness import LONG, Member, expect, unpack_golden, until
-from raw import kvs
+from raw import kvs, op_put
 
 
 def state_of(member):
@@ -118,7 +118,30 @@ def the_passwords_in_a_wal_of_34_are_kept(folder):
         os.unlink(store)
 
 
+def a_rebuild_reports_what_only_34_permitted(folder):
+    """3.4 does not check the keys of a lease that a txn's put names."""
+    def put_with_lease(api):
+        api.token = api.login("alice")
+        return api.txn([], [op_put("b", "1", (3, 1))]).status
+    with secured(folder, program=upstream("ETCD_34")) as (member, api):
+        api.lease("Grant", (1, 3600), (2, 1))
+        api.put("z", "", (3, 1))
+        expect(put_with_lease(api), OK)
+    member.program = Member(folder).program
+    member.stop()
+    with Api(member.start()) as api:
+        until(lambda: '"etcdcluster":"3.7' in member.http("/version")[2], "cluster version 3.7")
+        expect(put_with_lease(api), DENIED)
+    member.stop()
+    os.unlink(os.path.join(member.data, "member/snap/db"))
+    expect_alice(member.start())
+    member.stop()
+    expect(member.log().count("denied an entry that an older etcd may have permitted"), 1)
+
+
 def register(tap):
+    tap.long_case("durable: a rebuild reports what only 3.4 permitted",
+                  a_rebuild_reports_what_only_34_permitted)
     tap.long_case("durable: the passwords in a WAL of 3.4 are kept",
                   the_passwords_in_a_wal_of_34_are_kept)
     for case in (restarts_keep_the_state, long_names_are_stored, a_restored_backup_has_the_state,
