@@ -289,7 +289,11 @@ int lease_renew(struct lease_table *t, lease_id id, int64_t now_ns, int64_t *ttl
     if (l == NULL) return E_LEASE_NOT_FOUND;
     if (l->expiry_ns <= now_ns) return E_AGAIN;
     if (t->config.checkpoint_interval_ns > 0 && l->remaining_s > 0) return E_BUSY;
-    /* A promotion's extension stays: it covers renewals that the former leader may still answer. */
+    /* A promotion's extension stays: it covers renewals that the former leader may still answer.
+     * The delay of promote_spread() does not, since it can be many times the TTL. */
+    const struct lease_promotion *p = &t->promotion;
+    if (expiry_at(p->now_ns, p->extend_ns, l->ttl_s) < l->expiry_ns)
+        lease_refresh(l, p->now_ns, p->extend_ns, l->ttl_s);
     if (expiry_at(now_ns, 0, l->ttl_s) > l->expiry_ns) lease_refresh(l, now_ns, 0, l->ttl_s);
     heap_fix(t, &t->expiries, l->heap_pos);
     t->stats.renewed_total++;

@@ -30,6 +30,7 @@ struct world {
     struct lease_config config;
     struct lease_table *t;
     int64_t now_ns;
+    int64_t extended_ns; /* when the last promotion's extension ends */
     struct known leases[LEASES_MAX];
     size_t count;
     lease_id holder[KEYS];
@@ -243,7 +244,7 @@ static void renew(struct world *w, struct input *in)
     lease_id id = pick(w, in);
     int64_t ttl_s = -1;
     int64_t left_s = 0;
-    int64_t before_s = 0; /* a promotion's extension outlasts a renewal */
+    int64_t before_s = 0; /* only a promotion's extension outlasts a renewal */
     struct known *k = find(w, id);
     (void)lease_time_to_live(w->t, id, w->now_ns, &before_s);
     int rc = lease_renew(w->t, id, w->now_ns, &ttl_s);
@@ -256,6 +257,8 @@ static void renew(struct world *w, struct input *in)
     ASSERT(ttl_s == k->ttl_s);
     rc = lease_time_to_live(w->t, id, w->now_ns, &left_s);
     ASSERT(rc == 0);
+    const int64_t extra_s = w->extended_ns > w->now_ns ? (w->extended_ns - w->now_ns) / S : 0;
+    if (before_s - extra_s > ttl_s) before_s = ttl_s + extra_s;
     ASSERT(left_s >= before_s);
     ASSERT(left_s <= ttl_s || left_s == before_s);
 }
@@ -328,7 +331,8 @@ static void lead(struct world *w, struct input *in)
         lease_demote(w->t);
         return;
     }
-    lease_promote(w->t, (int64_t)(how / 4) * S, w->now_ns);
+    w->extended_ns = w->now_ns + (int64_t)(how / 4) * S;
+    lease_promote(w->t, w->extended_ns - w->now_ns, w->now_ns);
     while (!lease_promote_step(w->t, how % 4)) {}
     ASSERT(lease_is_primary(w->t));
 }

@@ -231,6 +231,38 @@ static void test_many_leases_are_spread(void **state)
     world_close(&w);
 }
 
+static void renew_all(struct world *w, lease_id count, int64_t expiry_ns)
+{
+    for (lease_id id = 1; id <= count; id++) {
+        int64_t ttl_s;
+        struct lease_info info;
+        assert_int_equal(lease_renew(w->t, id, w->now_ns, &ttl_s), 0);
+        assert_true(lease_find(w->t, id, &info));
+        assert_int_equal(info.expiry_ns, expiry_ns);
+    }
+}
+
+static void test_renewal_keeps_the_extension_but_not_the_spread(void **state)
+{
+    struct world w;
+    world_open(&w, 0);
+    enum { N = 7500 };
+    for (lease_id id = 1; id <= N; id++) {
+        grant(&w, id, 10);
+    }
+    promote(&w, 2 * S);
+    w.now_ns += S;
+    renew_all(&w, N / 2, w.now_ns + 11 * S);
+    w.now_ns += 2 * S;
+    renew_all(&w, N, w.now_ns + 10 * S);
+    w.now_ns += 10 * S;
+    lease_id out[SCAN];
+    for (size_t n = 0; n < N; n += SCAN) {
+        assert_int_equal(expired(&w, out), SCAN);
+    }
+    world_close(&w);
+}
+
 static void test_promotion_may_start_anew(void **state)
 {
     struct world w;
@@ -352,6 +384,7 @@ int main(void)
         cmocka_unit_test(test_without_checkpoints_renewal_takes_the_full_ttl),
         cmocka_unit_test(test_few_leases_are_not_spread),
         cmocka_unit_test(test_many_leases_are_spread),
+        cmocka_unit_test(test_renewal_keeps_the_extension_but_not_the_spread),
         cmocka_unit_test(test_promotion_may_start_anew),
         cmocka_unit_test(test_random_times_match_a_model),
         cmocka_unit_test(test_a_million_leases_fit),
