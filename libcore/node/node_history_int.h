@@ -72,7 +72,14 @@ struct node__history {
 };
 
 /* One round of comparing at a time. */
+/* A committed entry that the leader of `leader_term` has from another term. */
+struct node__conflict {
+    raft_term leader_term, term, remote_term;
+    raft_index index;
+};
+
 struct node__comparison {
+    struct node__conflict conflict;
     uint64_t round;
     raft_index index; /* of the last round */
     struct mvcc_digest digest;
@@ -164,7 +171,7 @@ bool node__may(const struct node_raft *n, enum node_permission permission);
 /* --- node_raft_compare.c --- */
 
 void node__compare_tick(struct node_raft *n);
-/* Steps aside if an append that raft has refused shows two different committed entries. */
+/* Steps aside if the leader's appends and heartbeats show two different committed entries. */
 void node__compare_logs(struct node_raft *n, const struct raft_message *m);
 /* Returns what the next report to `r` says. */
 struct node_evidence node__evidence_for(const struct node_raft *n, const struct node__reporter *r);

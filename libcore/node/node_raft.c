@@ -456,10 +456,11 @@ static int step_abstaining(struct node_raft *n, const struct raft_message *m)
     return raft_step(n->core, &bare);
 }
 
-static void examine_refused(struct node_raft *n, const struct raft_message *m)
+/* `rc` is what raft has returned for the message. */
+static void examine(struct node_raft *n, const struct raft_message *m, int rc)
 {
-    if (m->type == RAFT_MSG_HEARTBEAT) check_heartbeat(n, m);
-    if (m->type == RAFT_MSG_APP) node__compare_logs(n, m);
+    if (m->type == RAFT_MSG_HEARTBEAT && rc == E_INVAL) check_heartbeat(n, m);
+    if (m->type == RAFT_MSG_HEARTBEAT || m->type == RAFT_MSG_APP) node__compare_logs(n, m);
 }
 
 static int step_message(struct node_raft *n, const struct raft_message *m)
@@ -481,7 +482,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
     }
     int rc = raft_step(n->core, m);
     if (rc == 0) node__removal_hear(n, m);
-    if (rc == E_INVAL) examine_refused(n, m);
+    examine(n, m, rc);
     return rc;
 }
 

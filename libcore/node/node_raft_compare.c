@@ -160,20 +160,32 @@ static void end_round(struct node_raft *n)
     if (k->strikes >= STRIKES_MAX) node__judge(n, NODE_DIVERGED_DATA);
 }
 
+/* raft acknowledges an append below its commit index without looking at it. */
+static struct node__conflict conflict_in(const struct node_raft *n, const struct raft_message *m,
+                                         raft_index commit)
+{
+    if (m->type != RAFT_MSG_APP || m->index > commit) return (struct node__conflict){0};
+    const size_t count = commit - m->index < m->entry_count ? commit - m->index : m->entry_count;
+    const raft_term remote = count == 0 ? m->log_term : m->entries[count - 1].term;
+    const raft_term own = raft_term_of(n->core, m->index + count);
+    if (own == 0 || remote == 0 || own == remote) return (struct node__conflict){0};
+    return (struct node__conflict){m->term, own, remote, m->index + count};
+}
+
 /* Such a member never catches up, so no round would judge it. The leader's commit index stands for
  * a majority that has the other entry. */
 void node__compare_logs(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_status st;
-    ASSERT(m->type == RAFT_MSG_APP);
+    struct node__conflict *c = &n->comparison.conflict;
+    ASSERT(m->type == RAFT_MSG_APP || m->type == RAFT_MSG_HEARTBEAT);
     raft_status(n->core, &st);
     if (m->from != st.lead || m->term != st.hard_state.term) return;
-    if (m->index != st.hard_state.commit || m->commit < m->index) return;
-    const raft_term term = raft_term_of(n->core, m->index);
-    if (term == 0 || m->log_term == 0 || term == m->log_term) return;
+    if (c->leader_term != m->term) *c = conflict_in(n, m, st.hard_state.commit);
+    if (c->index == 0 || m->commit < c->index) return;
     LOG(n->opts.log, LOG_ERROR, "this member's data differs from that of a majority",
-        LOGF_HEX("remote-peer-id", m->from), LOGF_UINT("commit-index", m->index),
-        LOGF_UINT("term", term), LOGF_UINT("remote-peer-term", m->log_term),
+        LOGF_HEX("remote-peer-id", m->from), LOGF_UINT("commit-index", c->index),
+        LOGF_UINT("term", c->term), LOGF_UINT("remote-peer-term", c->remote_term),
         LOGF_STR("cause", "they have committed different entries, as after volumes were rolled "
                           "back"),
         LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "

@@ -536,9 +536,35 @@ static void another_committed_entry_of_its_leader_stops_a_follower(void **state)
     struct raft_message stray = append;
     uncommitted.commit--;
     stray.from = 99;
+    odd->cut = true; /* a heartbeat would report that index as committed */
     assert_int_equal(after_refused(odd, &uncommitted), NODE_NOT_DIVERGED);
     assert_int_equal(after_refused(odd, &stray), NODE_NOT_DIVERGED);
     assert_int_equal(after_refused(odd, &append), NODE_DIVERGED_DATA);
+    cluster_end();
+}
+
+static void another_entry_below_its_commit_stops_a_follower_at_a_heartbeat(void **state)
+{
+    struct peer *odd = other(begin_alike(), 0);
+    const raft_index commit = atomic_load(&odd->w.status.commit);
+    struct raft_entry entry = {.index = commit, .term = atomic_load(&odd->w.status.term) + 1};
+    struct raft_message m = {.type = RAFT_MSG_APP,
+                             .from = atomic_load(&odd->w.status.lead),
+                             .term = entry.term,
+                             .index = commit - 1,
+                             .log_term = entry.term - 1,
+                             .commit = commit - 1,
+                             .entries = &entry,
+                             .entry_count = 1};
+    odd->cut = true;
+    assert_int_equal(node_raft_message(odd->w.raft, &m), 0);
+    pass(1);
+    assert_int_equal(divergence(odd), NODE_NOT_DIVERGED);
+    m = (struct raft_message){
+        .type = RAFT_MSG_HEARTBEAT, .from = m.from, .term = m.term, .commit = commit};
+    assert_int_equal(node_raft_message(odd->w.raft, &m), 0);
+    pass(1);
+    assert_int_equal(divergence(odd), NODE_DIVERGED_DATA);
     cluster_end();
 }
 
@@ -566,6 +592,7 @@ int main(void)
         cmocka_unit_test(an_empty_majority_stops_while_a_voter_has_data),
         cmocka_unit_test(an_entry_that_cannot_commit_keeps_no_empty_member_serving),
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
+        cmocka_unit_test(another_entry_below_its_commit_stops_a_follower_at_a_heartbeat),
         cmocka_unit_test(another_committed_entry_of_its_leader_stops_a_follower),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
         cmocka_unit_test(three_kinds_of_data_stop_nobody)};
