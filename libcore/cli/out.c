@@ -199,10 +199,11 @@ static void put_special(struct cli_out *o, struct bytes s, size_t *used)
     static const char FROM[] = "\n\r\t\\";
     static const char *const TO[] = {"\\n", "\\r", "\\t", "\\\\"};
     const char *at = memchr(FROM, s.data[0], sizeof FROM - 1);
-    *used = 1;
+    const uint32_t rune = text_rune(s, used);
     if (at != NULL) {
         cli_put(o, TO[at - FROM]);
-    } else if (text_rune(s, used) < 0xA0 || *used == 1) { /* C0, DEL, C1, or not UTF-8 */
+    } else if (rune < 0xA0 || *used == 1 || rune == 0xFEFF) {
+        /* C0, DEL, C1, not UTF-8, or a byte order mark, which readers drop from the first key. */
         cli_put_escaped(o, bytes_of(s.data, *used));
     } else {
         cli_put_bytes(o, bytes_of(s.data, *used));

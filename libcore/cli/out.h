@@ -41,7 +41,7 @@ void cli_put_visible(struct cli_out *o, struct bytes s); /* as text_put_visible(
 void cli_put_quoted(struct cli_out *o, struct bytes s);  /* as Go's %q */
 void cli_put_json(struct cli_out *o, struct bytes s);    /* a JSON string */
 void cli_put_escaped(struct cli_out *o, struct bytes s); /* \xHH for every byte */
-/* \n \r \t \\, and \xHH for other control bytes and what is not UTF-8; all else as it is. */
+/* \n \r \t \\, and \xHH for other control bytes, U+FEFF and invalid UTF-8; all else as it is. */
 void cli_put_plain(struct cli_out *o, struct bytes s);
 
 /* Prints one line or part of one, with control characters escaped as by cli_put_visible(), except

@@ -224,6 +224,15 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_failure 128
 }
 
+@test "--escape keeps a byte order mark that begins the first key" {
+    mark=$'\xef\xbb\xbf'
+    ctl put k plain
+    ctl put "${mark}k" marked
+    ctl get "$mark" --prefix --escape | ctl put --escape
+    ctl get "$mark" --prefix --keys-only --escape | ctl del --escape
+    assert_equal "$(ctl get '' --prefix --escape)" $'k\tplain'
+}
+
 @test "-w jsonl: leases, members, alarms and endpoints are lines that filters can take apart" {
     local lease
     lease=$(ctl lease grant 60 -w jsonl | sed 's/.*"lease":"\([0-9a-f]*\)".*/\1/')
