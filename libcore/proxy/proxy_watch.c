@@ -107,6 +107,7 @@ void proxy__watcher_announce(struct watcher *w, int64_t live_next)
     struct stream *s = w->stream;
     if (w != s->creating) return;
     if (s->header.revision < live_next - 1) s->header.revision = live_next - 1;
+    w->reached = s->header.revision;
     if (w->from_now) w->next = s->header.revision + 1;
     if (w->id == 0) {
         while (map_u64_get(&s->watchers, (uint64_t)s->next_id) != NULL)
@@ -130,6 +131,30 @@ static const char *objection(const struct watcher *w)
     return NULL;
 }
 
+static void on_revision(void *arg, const struct outcome *o)
+{
+    struct watcher *w = arg;
+    if (o->code != GRPC_OK) {
+        proxy__watcher_break(w); /* a watch outlasts the loss of a quorum */
+    } else if (proxy__revision(o->response) < w->reached) {
+        proxy__stream_fail(w->stream, bytes_str("grpc-proxy: the cluster's revision went back, as "
+                                                "after a restore; read the keys and watch again"));
+    } else {
+        proxy__watcher_place(w);
+    }
+}
+
+/* A member that is behind the watcher either lags or was restored. Only in the second case is a
+ * linearizable read behind too. The client must then reconnect, as it would without a proxy. */
+static void check_revision(struct watcher *w)
+{
+    static const struct forward_events EVENTS = {.end = on_revision};
+    struct call *c = w->stream->call;
+    struct forward_opts opts = {
+        .origin = &c->origin, .impatient = true, .events = &EVENTS, .arg = w};
+    if (proxy__probe(c->p, w->group->range, true, &opts, &w->probe) < 0) proxy__watcher_break(w);
+}
+
 static void on_probed(void *arg, const struct outcome *o)
 {
     struct watcher *w = arg;
@@ -142,6 +167,8 @@ static void on_probed(void *arg, const struct outcome *o)
     const char *reason = w == s->creating ? objection(w) : NULL;
     if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
+    } else if (s->header.revision < w->reached) {
+        check_revision(w);
     } else {
         proxy__watcher_place(w);
     }

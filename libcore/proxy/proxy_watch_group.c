@@ -124,6 +124,7 @@ void proxy__watcher_detach(struct watcher *w)
     if (f == NULL) return;
     (void)batches_from(f, w->next, &unsent);
     if (unsent == 0 && w->next >= f->floor && w->next < f->next) w->next = f->next;
+    if (w->reached < f->next - 1) w->reached = f->next - 1;
     f->watcher_count--;
     w->feed = NULL;
     defer_group(w->group);
@@ -149,6 +150,11 @@ void proxy__watcher_serve(struct watcher *w)
 {
     struct feed *f = w->feed;
     struct stream *s = w->stream;
+    const struct feed *live = w->group->live;
+    if (f == NULL && (live == NULL || live->next <= w->reached)) {
+        proxy__watcher_break(w); /* it was parked, so it may have missed a restore */
+        return;
+    }
     if (f == NULL || w->next < f->floor) {
         proxy__watcher_place(w);
         return;

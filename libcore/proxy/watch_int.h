@@ -73,7 +73,8 @@ struct watcher {
     struct feed *feed;
     struct forward *probe;
     int64_t id;
-    int64_t next; /* all events before this revision are sent or unwanted */
+    int64_t next;    /* all events before this revision are sent or unwanted */
+    int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
     bool from_now;
     bool progress;
     bool fragment;

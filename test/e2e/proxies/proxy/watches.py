@@ -3,10 +3,10 @@ import os
 import random
 
 import h2
-from cluster import upstream
+from cluster import Cluster, upstream
 from harness import Member, expect, expect_in, until
-from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Watch, client, metric,
-                     paused, revision, setup, three, watches_at)
+from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Ended, Proxy, Watch, client,
+                     metric, paused, revision, rolled_back, setup, three, watches_at)
 from raw import message, op_put
 
 
@@ -117,6 +117,63 @@ def watchers_resume_when_the_member_restarts(folder):
     direct.put("k", "3")
     expect([watch.values(3) for watch in watches], [list("123")] * 2)
     until(lambda: watches_at(m) == 1, "one watch at the cluster")
+
+
+def a_restore_ends_the_streams_that_were_ahead_of_it(folder):
+    m, proxy, direct, _ = setup(folder)
+    with rolled_back(m, proxy):
+        busy = Watch(proxy).create("k")
+        direct.put("k", "lost")
+        expect(busy.values(1), ["lost"])
+        quiet = Watch(proxy).create("quiet")
+    expect([busy.end()[0], quiet.end()[0]], [14, 14])
+
+
+def a_restore_ends_the_streams_that_were_not_read(folder):
+    m, proxy, _, _ = setup(folder)
+    with rolled_back(m, proxy):
+        for i in range(30):
+            m.ctl("put", "k", input=f"{i:<300000}")
+        unread = [Watch(proxy).create("k", start=2, end=f"l{i}") for i in range(16)]
+        until(lambda: watches_at(m) <= 16 + 8, "watchers without a watch at the cluster")
+    for watch in unread:
+        try:
+            raise AssertionError(f"more events than writes: {len(watch.values(31))}")
+        except Ended as ended:
+            expect(ended.args[0], 14)
+
+
+def a_watcher_of_a_future_revision_survives_a_restart(folder):
+    m, proxy, direct, _ = setup(folder)
+    watch = Watch(proxy).create("k", start=revision(direct.put("k")) + 2)
+    with paused(proxy):
+        m.kill()
+        direct = client(m.start())
+    until(lambda: watches_at(m) == 1, "the watch resumes")
+    for value in "12":
+        direct.put("k", value)
+    expect(watch.values(1), ["2"])
+
+
+def a_member_that_lags_is_not_taken_for_a_restored_one(folder):
+    """Two proxies in between decide which member is reachable."""
+    group = Cluster(folder, programs=[SETTINGS["member"]] * 3, proxied=True).start()
+    leader = group.leader()
+    lagging = group.others(leader)[0]
+    first, second = Proxy(folder, [leader]).start(), Proxy(folder, [lagging])
+    proxy = Proxy(folder, [first, second]).start()
+    watch = Watch(proxy).create("k")
+    group.isolate(lagging)
+    until(lambda: client(leader).put("k", "0").code == 0, "a write")
+    expect(watch.values(1), ["0"])
+    second.start()
+    proxy.wait_for("connected to an endpoint", 2)
+    first.kill()
+    checks = 'grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Txn"'
+    until(lambda: second.metric(checks) > 0, "a linearizable check fails")
+    group.heal()
+    until(lambda: client(leader).put("k", "1").code == 0, "a write")
+    until(lambda: watch.next().events[-1].value == "1", "its event")
 
 
 def watchers_that_cannot_resume_are_canceled(folder):
@@ -322,8 +379,12 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
          many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream,
          clients_that_do_not_read_keep_no_other_out,
+         a_restore_ends_the_streams_that_were_ahead_of_it,
+         a_watcher_of_a_future_revision_survives_a_restart,
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
         a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
         an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches,
-        progress_that_overtakes_events_loses_none]
+        progress_that_overtakes_events_loses_none,
+        a_member_that_lags_is_not_taken_for_a_restored_one,
+        a_restore_ends_the_streams_that_were_not_read]
