@@ -43,6 +43,7 @@ void watch__large_collect(const struct watch_shard *s)
 static bool is_same(const struct watch_large_key *a, const struct watch_large_key *b)
 {
     if (a->rev != b->rev || a->store != b->store || a->events.len != b->events.len) return false;
+    if (!watch_choice_eq(a->choice, b->choice)) return false;
     return a->events.data == b->events.data || bytes_eq(a->events, b->events);
 }
 

@@ -21,12 +21,25 @@ struct watch_paired {
     size_t used, count;
 };
 
-/* What is encoded: a whole revision, or the previous values of `events`. */
+/* Selects from a run of events those of some types whose keys lie in a range. Zero selects all. */
+struct watch_choice {
+    size_t lowest, highest; /* the events with the range's ends, counted from the run's first */
+    bool puts, deletions;
+};
+
+static inline bool watch_choice_eq(struct watch_choice a, struct watch_choice b)
+{
+    return a.lowest == b.lowest && a.highest == b.highest && a.puts == b.puts &&
+           a.deletions == b.deletions;
+}
+
+/* What is encoded: a whole revision, or the previous values of a choice of `events`. */
 struct watch_large_key {
     enum watch_large_kind kind;
     const void *store;
     int64_t rev;
     struct bytes events;
+    struct watch_choice choice;
     struct rcbuf *source; /* holds `events` */
 };
 

@@ -215,17 +215,17 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
         s->pieces[i].shared = NULL;
 }
 
-/* Appends event `e` of those up to `last`. A previous value is mostly as long as the new one, so
- * the buffer begins with twice the events' length. */
+/* Appends `e`, one of events that have `all_bytes`. A previous value is mostly as long as the new
+ * one, so the buffer begins with twice the events' length. */
 static int append_paired(struct watch_shard *s, struct watch_group *g, const struct watch_event *e,
-                         const struct watch_event *last, struct weight *sum)
+                         size_t all_bytes, struct weight *sum)
 {
     struct watch_paired *out = &g->with_prev;
     struct paired p;
     int rc = pair_with_prev(s, g, e, &p);
     if (rc < 0) return rc;
     if (out->bytes == NULL || out->bytes->len - out->used < p.len) {
-        const size_t later = last->at + last->len - e->at - e->len;
+        const size_t later = all_bytes - sum->event_bytes - e->len;
         const size_t more = later == 0 ? 0 : 2 * later + out->used;
         rc = rcbuf_resize(s->alloc, &out->bytes, out->used + p.len + more);
         if (rc < 0) return rc;
@@ -247,6 +247,7 @@ static int join_prev(struct watch_shard *s, struct watch_group *g, struct watch_
         .kind = WATCH_LARGE_PREV,
         .rev = first->main,
         .events = bytes_of(g->batch->bytes->data + first->at, last->at + last->len - first->at),
+        .choice = g->with_prev_choice,
         .source = g->batch->bytes};
     const enum watch_role role = watch__large_join(s, g, key);
     g->deferred = role == WATCH_WAITS;
@@ -261,23 +262,39 @@ static int join_prev(struct watch_shard *s, struct watch_group *g, struct watch_
     return 1;
 }
 
+static size_t gathered_bytes(const struct watch_group *g, const struct watch_watcher *w)
+{
+    size_t bytes = 0;
+    for (size_t at = w->hit_first; at != 0; at = g->hits[at - 1].next) {
+        const struct watch_event *last = &g->batch->events[g->hits[at - 1].last];
+        bytes += last->at + last->len - g->batch->events[g->hits[at - 1].first].at;
+    }
+    return bytes;
+}
+
 /* Writes straight into the buffer that the streams will share. */
-static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
+static int encode_with_prev(struct watch_shard *s, struct watch_group *g,
+                            const struct watch_watcher *w)
 {
     const struct watch_event *events = g->batch->events;
+    const struct watch__hit *h = &g->hits[w->hit_first - 1];
+    const size_t all_bytes = gathered_bytes(g, w);
     struct watch_paired *out = &g->with_prev;
     struct weight sum = {0};
     bool large = false;
     watch__group_forget_prev(g);
-    g->with_prev_of = h;
-    int rc = append_paired(s, g, &events[h.first], &events[h.last], &sum);
-    for (size_t i = h.first + 1; i <= h.last && rc == 0; i++) {
+    int rc = append_paired(s, g, &events[h->first], all_bytes, &sum);
+    for (size_t i = h->first + 1; i <= g->with_prev_of.last && rc == 0; i++) {
+        if (i > h->last) {
+            h = &g->hits[h->next - 1];
+            i = h->first;
+        }
         if (ends_before(&sum, &events[i], false)) break;
         if (!large && watch__is_large(s, sum.deletion_bytes)) {
             large = true;
-            rc = join_prev(s, g, h);
+            rc = join_prev(s, g, g->with_prev_of);
         }
-        if (rc == 0) rc = append_paired(s, g, &events[i], &events[h.last], &sum);
+        if (rc == 0) rc = append_paired(s, g, &events[i], all_bytes, &sum);
     }
     if (rc == 0 && out->used < out->bytes->len - out->bytes->len / 4)
         rc = rcbuf_resize(s->alloc, &out->bytes, out->used);
@@ -286,13 +303,40 @@ static int encode_with_prev(struct watch_shard *s, struct watch_group *g, struct
     return rc < 0 ? rc : 0;
 }
 
-/* Watchers of the same keys come one behind the other: what a deletion of a range has taken away is read and kept once for all. */
-static int share_with_prev(struct watch_shard *s, struct watch_group *g, struct watch__hit h)
+static int compare_keys(const struct watch_batch *b, size_t i, size_t j)
 {
+    return bytes_cmp(watch_event_key(b, &b->events[i]), watch_event_key(b, &b->events[j]));
+}
+
+/* Describes what the watcher has gathered, of the run from its first event to its last. */
+static struct watch_choice choice_of(const struct watch_group *g, const struct watch_watcher *w)
+{
+    const size_t first = g->hits[w->hit_first - 1].first;
+    struct watch_choice c = {0};
+    if (w->hit_first == w->hit_last) return c;
+    for (size_t at = w->hit_first; at != 0; at = g->hits[at - 1].next) {
+        for (size_t i = g->hits[at - 1].first; i <= g->hits[at - 1].last; i++) {
+            if (compare_keys(g->batch, i, first + c.lowest) < 0) c.lowest = i - first;
+            if (compare_keys(g->batch, i, first + c.highest) > 0) c.highest = i - first;
+            c.deletions |= g->batch->events[i].deletion;
+            c.puts |= !g->batch->events[i].deletion;
+        }
+    }
+    return c;
+}
+
+/* Watchers of the same keys come one behind the other: what a deletion of a range has taken away is read and kept once for all. */
+static int share_with_prev(struct watch_shard *s, const struct watch_watcher *w,
+                           struct watch__hit h)
+{
+    struct watch_group *g = w->group;
+    const struct watch_choice choice = choice_of(g, w);
     const struct watch_paired *made = &g->with_prev;
     bool known = made->bytes != NULL && g->with_prev_of.first == h.first &&
-                 g->with_prev_of.last == h.last;
-    int rc = known ? 0 : encode_with_prev(s, g, h);
+                 g->with_prev_of.last == h.last && watch_choice_eq(g->with_prev_choice, choice);
+    g->with_prev_of = h;
+    g->with_prev_choice = choice;
+    int rc = known ? 0 : encode_with_prev(s, g, w);
     if (rc < 0) return rc;
     s->event_count = made->count;
     return push_piece(s, bytes_of(made->bytes->data, made->used), made->bytes);
@@ -317,11 +361,14 @@ static int add_pieces(struct watch_shard *s, const struct watch_watcher *w,
 static int make_pieces(struct watch_shard *s, const struct watch_watcher *w,
                        const struct watch_batch *b)
 {
-    struct watch_group *g = w->group;
+    const struct watch__hit *hits = w->group->hits;
+    const struct watch__hit run = {.first = hits[w->hit_first - 1].first,
+                                   .last = hits[w->hit_last - 1].last};
     s->piece_count = s->event_count = 0;
     buf_reset(&s->scratch);
-    if (w->prev_kv && w->hit_first == w->hit_last)
-        return share_with_prev(s, g, g->hits[w->hit_first - 1]);
+    if (w->prev_kv &&
+        (w->hit_first == w->hit_last || b->events[run.first].main == b->events[run.last].main))
+        return share_with_prev(s, w, run);
     int rc = add_pieces(s, w, b);
     if (rc < 0) return rc;
     settle_scratch(s);

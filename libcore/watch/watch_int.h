@@ -119,6 +119,7 @@ struct watch_group {
     bool deferred;                 /* another group is making that response */
     struct watch_paired with_prev; /* one response of `with_prev_of`, for the next watcher */
     struct watch__hit with_prev_of;
+    struct watch_choice with_prev_choice;
 
     /* Of a sweep. */
     struct watch_stream *stream; /* of all its watchers; NULL: they have several */

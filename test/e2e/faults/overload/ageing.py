@@ -152,7 +152,7 @@ def compressed_lists_share_one_budget(folder):
     assert int(re.search(r"\((\d+)\) data", load.output())[1]) > 8 * 10 * MIB, load.output()
 
 
-def threads_share_a_large_deletion(folder, prev_kv):
+def threads_share_a_large_deletion(folder, prev_kv, split=False):
     """Eight watchers leave their responses unread. Each has 8 MB, or 16 with previous values."""
     m = start(folder, "--memory-limit=256MiB", "--io-threads=8")
     fill(m, (f"k{n:0400}" for n in range(20000)))
@@ -164,20 +164,43 @@ def threads_share_a_large_deletion(folder, prev_kv):
                    for link in links]
         for stream in streams:
             next(stream)
-        expect(m.ctl("del", "k", "l", "--command-timeout=60s").split(), ["20000"])
+        if split:
+            middle = f"k{10000:0400}"
+            m.ctl("txn", "--command-timeout=60s",
+                  input=f"\ndel k {middle}\nput z 1\ndel {middle} l\n\n\n")
+        else:
+            expect(m.ctl("del", "k", "l", "--command-timeout=60s").split(), ["20000"])
         for stream in streams:
             assert int.from_bytes(next(stream)[1:5], "big") > 8000000 * (1 + prev_kv)
         settles(m, 60 * MIB)
+
+
+def only_equal_deletions_are_shared(folder):
+    """The watchers' first and last events are the same, but not those between."""
+    m = start(folder, "--io-threads=1")
+    fill(m, (f"key-{c}" for c in "abcde"))
+    wanted = {"bd": b"bbcc", "ad": b"bbaacc", "be": b"bbddcc", "af": b"bbaaeeddcc"}
+    with ExitStack() as stack:
+        streams = []
+        for key, end in wanted:
+            watch = message((1, message((1, f"key-{key}"), (2, f"key-{end}"), (6, 1))))
+            link = stack.enter_context(ask(m, "Watch/Watch", watch, ends=False))
+            streams.append(data for kind, _, _, data in frames(link.makefile("rb")) if kind == DATA)
+            next(streams[-1])
+        m.ctl("txn", input="\n" + "".join(f"del key-{c}\n" for c in "baedc") + "\n\n")
+        expect([b"".join(re.findall(b"key-(.)", next(s))) for s in streams], list(wanted.values()))
 
 
 def register(tap):
     for run in (sorted_lists_leave_nothing, threads_share_a_few_arenas,
                 idle_threads_keep_no_request, idle_json_watchers_keep_no_event,
                 the_index_gives_its_holes_back, old_entries_and_events_leave_memory,
-                compressed_lists_share_one_budget):
+                compressed_lists_share_one_budget, only_equal_deletions_are_shared):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
     for prev_kv, more in enumerate(("", " with its previous values")):
         tap.case(f"ageing: threads share a large deletion{more}", threads_share_a_large_deletion,
                  prev_kv)
+    tap.case("ageing: threads share a large deletion around another key's event",
+             threads_share_a_large_deletion, 1, True)
     tap.long_case("ageing: the index gives back the holes of 19 keys in 20",
                   the_index_gives_its_holes_back, 20, 20 * MIB)
