@@ -74,22 +74,30 @@ static void leave(struct watch_group *g, enum watch_large_kind kind)
     g->large[kind] = NULL;
 }
 
+static enum watch_role role_at(const struct watch_large *e, struct watch_group *g)
+{
+    if (e->paired.bytes != NULL || (e->batch != NULL && e->batch->sifted == 0)) return WATCH_TAKES;
+    if (e->batch == NULL || g->part_rev == e->key.rev)
+        return atomic_load(&e->maker) != NULL ? WATCH_WAITS : WATCH_MAKES;
+    g->part_rev = e->key.rev;
+    g->part_events_max = e->rows / WATCH_SHARE_PART;
+    return WATCH_ALONE;
+}
+
 enum watch_role watch__large_join(const struct watch_shard *s, struct watch_group *g,
                                   struct watch_large_key key)
 {
     struct watch_large_set *set = s->opts.large;
-    enum watch_role role = WATCH_ALONE;
     ASSERT(key.rev > 0 && (key.kind == WATCH_LARGE_PREV) == (key.events.len > 0));
     key.store = mvcc_identity(s->mvcc);
     watch__large_collect(s);
     set->lock->write(set->lock->arg);
     leave(g, key.kind);
-    struct watch_large *e = g->large[key.kind] = find_or_add(set, &key);
-    if (e != NULL) {
+    struct watch_large *e = find_or_add(set, &key);
+    const enum watch_role role = e != NULL ? role_at(e, g) : WATCH_ALONE;
+    if (role != WATCH_ALONE) {
+        g->large[key.kind] = e;
         e->users++;
-        role = e->batch != NULL || e->paired.bytes != NULL ? WATCH_TAKES
-               : atomic_load(&e->maker) != NULL            ? WATCH_WAITS
-                                                           : WATCH_MAKES;
     }
     if (role == WATCH_MAKES) atomic_store(&e->maker, g);
     set->lock->write_done(set->lock->arg);
@@ -104,7 +112,9 @@ void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
     const struct rwlock *lock = s->opts.large->lock;
     lock->write(lock->arg);
     if (kind == WATCH_LARGE_BATCH) {
-        ASSERT(g->batch->from == e->key.rev && g->batch->sifted == 0);
+        ASSERT(g->batch->from == e->key.rev && g->batch->to == e->key.rev);
+        watch_batch_unref(e->batch);
+        e->rows = g->builder.rows;
         e->batch = watch_batch_ref(g->batch);
     } else {
         e->paired = g->with_prev;

@@ -4,6 +4,9 @@
  * with the threads. The first shard that needs a large one encodes it. The others wait about as
  * long as they would have worked, and send the same bytes.
  *
+ * The first shard reads little more than its watchers need. If that is not all, the others read
+ * their own parts, up to an eighth of the events. Beyond that, one reads all for the rest.
+ *
  * Thread: any, under `lock`. */
 #ifndef WATCH_LARGE_H
 #define WATCH_LARGE_H
@@ -43,12 +46,13 @@ struct watch_large_key {
     struct rcbuf *source; /* holds `events` */
 };
 
-/* Free if its revision is 0. A result does not change while it has users. */
+/* Free if its revision is 0. A result that can be taken does not change while it has users. */
 struct watch_large {
     struct watch_large_key key;
     size_t users;                /* groups */
     _Atomic(const void *) maker; /* the group that is encoding it, or NULL */
-    struct watch_batch *batch;
+    struct watch_batch *batch;   /* cannot be taken if it is sifted */
+    size_t rows;                 /* of its revision */
     struct watch_paired paired;
 };
 

@@ -9,7 +9,7 @@
 
 #include "pb/wire.h"
 
-enum { FIELD_PREV_KV = 3, HITS_FIRST = 64, SHARE_PART = 8, KEPT_BYTES = 64 * 1024 };
+enum { FIELD_PREV_KV = 3, HITS_FIRST = 64, KEPT_BYTES = 64 * 1024 };
 
 /* --- gathering ----------------------------------------------------------------------------------- */
 
@@ -208,9 +208,9 @@ static void share_or_copy(struct watch_shard *s, const struct watch_batch *b)
     size_t shared = 0;
     for (size_t i = 0; i < s->piece_count; i++)
         shared += s->pieces[i].shared != NULL ? s->pieces[i].bytes.len : 0;
-    if (shared * SHARE_PART >= watch_batch_bytes(b)) return;
+    if (shared * WATCH_SHARE_PART >= watch_batch_bytes(b)) return;
     /* A large deletion is not sifted, and a copy for each watcher of a part could cost more. */
-    if (watch__is_large(s, shared * SHARE_PART) && b->from == b->to) return;
+    if (watch__is_large(s, shared * WATCH_SHARE_PART) && b->from == b->to) return;
     for (size_t i = 0; i < s->piece_count; i++)
         s->pieces[i].shared = NULL;
 }

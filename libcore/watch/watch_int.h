@@ -41,6 +41,8 @@ enum {
     WATCH_RESPONSE_REVISIONS = 1000,
     /* A watcher that is this far ahead of a sweep rather waits for one of its own. */
     WATCH_SWEEP_AHEAD_MAX = 10000,
+    /* A stream may keep a batch alive that is so many times as large as its own part. */
+    WATCH_SHARE_PART = 8,
     WATCH_RING_BATCHES = 1024
 };
 
@@ -110,6 +112,9 @@ struct watch_group {
     size_t last_bytes;   /* of its previous slice */
 
     struct watch_large *large[WATCH_LARGE_KINDS]; /* that it makes, awaits or gives; or NULL */
+    int64_t part_rev;       /* a large deletion of which another group has needed only a part */
+    size_t part_events_max; /* that this group reads of it for itself */
+    size_t spare_bytes;     /* of unneeded events that it may still read for others */
 
     /* While a portion of the batch is given: what each touched watcher gets. */
     struct list touched;
@@ -223,7 +228,7 @@ void watch__wake_sweeps(struct watch_stream *st);
 enum watch_role { WATCH_ALONE, WATCH_MAKES, WATCH_WAITS, WATCH_TAKES };
 
 bool watch__is_large(const struct watch_shard *s, size_t deletion_bytes);
-/* Puts the entry for `key` into the group's `large`, unless the set is full. Fills in the store. */
+/* Puts the entry for `key` into the group's `large`, unless it is alone. Fills in the store. */
 enum watch_role watch__large_join(const struct watch_shard *s, struct watch_group *g,
                                   struct watch_large_key key);
 /* If the group is the maker, publishes its `batch`, or its `with_prev`, which may be empty. */

@@ -129,7 +129,17 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
     return 1;
 }
 
-/* The revision is read whole, since the other shards' watchers may need other events of it. */
+/* A few events that no watcher here needs are cheaper than a second reading for other shards. */
+static enum watch_need need_or_spare(void *arg, struct bytes key, const struct mvcc_change *change)
+{
+    struct watch_group *g = arg;
+    const enum watch_need need = need_of(g, key, change);
+    const size_t bytes = change->brief.whole_bytes + sizeof(struct watch_event);
+    if (need == WATCH_NEED_ALL || bytes > g->spare_bytes) return need;
+    g->spare_bytes -= bytes;
+    return WATCH_NEED_ALL;
+}
+
 static int open_large(struct watch_shard *s, struct watch_group *g)
 {
     const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = g->pos};
@@ -138,7 +148,11 @@ static int open_large(struct watch_shard *s, struct watch_group *g)
     if (role == WATCH_TAKES) take_batch(g, watch_batch_ref(g->large[key.kind]->batch));
     if (role != WATCH_MAKES) return 1;
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, g->pos);
-    return rc < 0 ? refused(s, g, rc) : 1;
+    if (rc < 0) return refused(s, g, rc);
+    if (g->part_rev != g->pos && g->pos > g->whole_until) g->builder.need = need_or_spare;
+    g->spare_bytes = s->opts.deletion_bytes_max;
+    g->builder.arg = g;
+    return 1;
 }
 
 /* A slice ends before a large deletion, or gives way to the shared batch of it. Returns whether the
@@ -150,6 +164,7 @@ static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool com
         return complete;
     if (watch__batch_cut(b)) return true;
     const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = b->events[0].main};
+    if (key.rev == g->part_rev && b->count <= g->part_events_max) return complete;
     if (watch__large_join(s, g, key) == WATCH_ALONE) return complete;
     watch__group_drop_slice(g);
     g->pos = key.rev;

@@ -175,6 +175,25 @@ def threads_share_a_large_deletion(folder, prev_kv, split=False):
         settles(m, 60 * MIB)
 
 
+def watchers_of_a_small_part_keep_only_that(folder):
+    """Two threads each watch 2 MB of a deletion of 20, and their clients do not read."""
+    m = Cluster(folder, "--unsafe-no-fsync", "--io-threads=8", size=1).start()[0]
+    fill(m, (f"k{n % 10}{n:01000}" for n in range(20000)))
+    watch = message((1, message((1, "k3"), (2, "k4"))))
+    with ExitStack() as stack:
+        links = [stack.enter_context(ask(m, "Watch/Watch", watch, ends=False)) for _ in range(2)]
+        streams = [(data for kind, _, _, data in frames(link.makefile("rb")) if kind == DATA)
+                   for link in links]
+        for stream in streams:
+            next(stream)
+        m.ctl("del", "k", "l", "--command-timeout=60s")
+        for stream in streams:
+            assert int.from_bytes(next(stream)[1:5], "big") > 2000000
+        with Raw(m.endpoint) as raw:
+            raw.compact(raw.put("z").header[3], physical=True)
+        until(lambda: m.metric(IN_USE) < 20 * MIB, "the other events are freed", pause_s=0.2)
+
+
 def only_equal_deletions_are_shared(folder):
     """The watchers' first and last events are the same, but not those between."""
     m = start(folder, "--io-threads=1")
@@ -195,7 +214,8 @@ def register(tap):
     for run in (sorted_lists_leave_nothing, threads_share_a_few_arenas,
                 idle_threads_keep_no_request, idle_json_watchers_keep_no_event,
                 the_index_gives_its_holes_back, old_entries_and_events_leave_memory,
-                compressed_lists_share_one_budget, only_equal_deletions_are_shared):
+                compressed_lists_share_one_budget, only_equal_deletions_are_shared,
+                watchers_of_a_small_part_keep_only_that):
         tap.case("ageing: " + run.__name__.replace("_", " "), run)
     for prev_kv, more in enumerate(("", " with its previous values")):
         tap.case(f"ageing: threads share a large deletion{more}", threads_share_a_large_deletion,
