@@ -95,6 +95,8 @@ static int replay_change(struct v2_store *s, struct membership **members, struct
     if (pb_conf_change_decode(data, &cc) < 0) return E_CORRUPT;
     int rc = v2__members_change(members, &cc, MEMBERSHIP_LEARNERS_MAX_DEFAULT);
     if (rc > 0) s->index += cc.type == PB_REMOVE_NODE ? 2 : 1;
+    if (rc > 0 && cc.type == PB_UPDATE_NODE && !s->is_3_5)
+        rc = v2__members_promote(members, cc.node_id);
     return rc < 0 ? rc : 0;
 }
 
@@ -139,7 +141,7 @@ static int replay(const struct wal_opts *o, const char *dir, struct wal_snapshot
     int rc = v2__members_of(l->store, &members);
     if (rc == 0) rc = wal_read(o, dir, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
-    if (rc == 0) l->store->refuses_dir_updates = last_version(l->store, &wal) >= ETCD_VERSION(3, 5);
+    if (rc == 0) l->store->is_3_5 = last_version(l->store, &wal) >= ETCD_VERSION(3, 5);
     const raft_index commit = wal.hard_state.commit > applied ? wal.hard_state.commit : applied;
     for (size_t i = 0; rc == 0 && i < wal.entry_count; i++) {
         const struct raft_entry *e = &wal.entries[i];

@@ -67,7 +67,7 @@ int v2__members_change(struct membership **members, const struct pb_conf_change 
 
 /* When 3.4 updates the URLs of a learner, it also lists it as a voter. A member whose .snap file
  * is later has no trace of the learner, so the others must follow the store too. */
-static int promote(struct membership **members, uint64_t id)
+int v2__members_promote(struct membership **members, uint64_t id)
 {
     char context[sizeof "{\"id\":18446744073709551615,\"isPromote\":true}"];
     (void)snprintf(context, sizeof context, "{\"id\":%" PRIu64 ",\"isPromote\":true}", id);
@@ -91,7 +91,7 @@ static int replay(const struct wal_contents *wal, const struct raft_entry *e,
     const int rc = v2__members_change(members, &cc, learners_max);
     if (rc < 0) return rc;
     if (cc.type == PB_UPDATE_NODE && row != NULL && !row->is_learner)
-        return promote(members, cc.node_id);
+        return v2__members_promote(members, cc.node_id);
     return rc > 0 && cc.type == PB_REMOVE_NODE && gone && e->index > wal->hard_state.commit;
 }
 

@@ -18,6 +18,9 @@ int v2__members_of(const struct v2_store *s, struct membership **out);
 int v2__members_change(struct membership **members, const struct pb_conf_change *cc,
                        size_t learners_max);
 
+/* As v2__members_change(), for the promotion of a learner. */
+int v2__members_promote(struct membership **members, uint64_t id);
+
 /* Gives the members for a store that has applied `wal` up to `applied`, and lists `stored`. `first`
  * are those before the first entry. Borrows all. Errors: E_CORRUPT, E_NOMEM. */
 int v2__members_at(struct membership *first, const struct wal_contents *wal,

@@ -197,12 +197,12 @@ static bool matches(const struct v2_store_node *n, const struct v2_store_request
            (q->prev_value.len == 0 || bytes_eq(q->prev_value, n->record.value));
 }
 
-/* Of a directory, only the TTL can be changed, and only with prevExist. */
+/* Of a directory, only the TTL can be changed, only with prevExist, and not in 3.5. */
 static bool may_write(const struct v2_store *s, const struct v2_store_node *n,
                       const struct v2_store_request *q)
 {
     if (!n->record.dir) return true;
-    return q->has_prev_exist && q->record.value.len == 0 && !s->refuses_dir_updates;
+    return q->has_prev_exist && q->record.value.len == 0 && !s->is_3_5;
 }
 
 static int put(struct v2_store *s, struct v2_store_node *n, const struct v2_store_request *q)

@@ -29,7 +29,7 @@ struct v2_store {
     uint64_t index;
     uint64_t index_max;       /* at which a replay ends */
     bool written;             /* a replay has had a write to a key, perhaps a refused one */
-    bool refuses_dir_updates; /* as etcd 3.5 does, unlike older releases */
+    bool is_3_5; /* or else 3.4 or older */
 };
 
 /* An etcdserverpb.Request; it borrows the encoded message. */

@@ -12,6 +12,7 @@ import harness
 from cluster import Cluster, upstream
 from handover import go_on
 from harness import BIN, expect, expect_in, until
+from ports import free_port
 from random_requests import random_request
 from tool_runs import forget_commits
 from v2_api import Client, add_cases, etcd_34, start, start_34
@@ -273,6 +274,23 @@ def an_output_has_the_writes_past_the_commit_index(folder):
     expect(utl("get", output, "late"), "late\nacknowledged\n")
 
 
+def a_learner_that_3_4_has_updated_counts_as_a_voter(folder):
+    member = start_34(folder, "--strict-reconfig-check=false")
+    ids = []
+    for name in ("first", "second"):
+        old, new = (f"--peer-urls=http://127.0.0.1:{free_port()}" for _ in range(2))
+        added = json.loads(member.ctl("member", "add", name, old, "--learner", "-wjson"))
+        ids.append(f"{added['member']['ID']:x}")
+        member.ctl("member", "update", ids[-1], new)
+    for id_ in ids:
+        member.ctl("member", "remove", id_)
+    member.ctl("put", "v3", "kept")
+    wanted = fill_at_random(Client(member), 0)
+    member.stop()
+    utl("import-v2", member.data)
+    expect(content(Client(as_ours(member).start())), wanted)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -288,6 +306,7 @@ def add(tap):
         tap.long_case(title, the_import_has_what_the_last_release_served, versions, snapshot)
     add_cases(
         tap.long_case,
+        a_learner_that_3_4_has_updated_counts_as_a_voter,
         a_snapshot_at_the_last_request_leaves_none_unapplied,
         applied_keys_are_saved_and_each_start_warns,
         v2_users_stop_a_compaction_but_not_an_import,
