@@ -347,8 +347,12 @@ static int keep_v2_keys(struct utl *u, const struct convert_dir_opts *o, struct 
         *em = text;
         return rc;
     }
-    if (rc > 0 && v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version)))
-        cli_printf_visible(&u->err, "warning: cannot check for v2 keys: %s\n", text.text);
+    if (rc > 0 && v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version))) {
+        cli_printf_visible(&u->err,
+                           "warning: cannot check for v2 keys: %s; if the member has any, run "
+                           "`etcd-utl import-v2` before you start it, or they are lost\n",
+                           text.text);
+    }
     if (v2_legacy_pending(&dir, &text))
         cli_printf_visible(&u->err, "warning: the directory holds v2 keys; %s\n", text.text);
     return 0;

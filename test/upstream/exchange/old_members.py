@@ -53,6 +53,7 @@ def members_that_cannot_be_checked_are_warned_of(folder):
             shutil.rmtree(f"{copy}/member/wal")
         said = run("etcd-utl", "migrate", copy, "--to-storage=lmdb").stderr
         expect((said.count(UNCHECKED), said.count("cannot check for v2 keys")), (warnings,) * 2)
+        expect(said.count("`etcd-utl import-v2` before you start it"), warnings)
     with open(f"{member.data}/member/snap/{9:016x}-{9:016x}.snap", "wb") as snap:
         snap.write(b"damaged")
     expect_in(UNCHECKED, member.start().log())
