@@ -108,10 +108,12 @@ int v2__store_add(struct v2_store *s, struct bytes path, const struct v2_record 
     const struct bytes above = v2_path_prefix(path, v2_path_depth(path) - 1);
     struct v2_store_node *parent = map_bytes_get(&s->nodes, above);
     if (above.len > 0 && (parent == NULL || !parent->record.dir)) return E_CORRUPT;
-    if (map_bytes_get(&s->nodes, path) != NULL) return E_CORRUPT;
     if (map_bytes_reserve(&s->nodes, 1) < 0) return E_NOMEM;
     struct v2_store_node *n = alloc_zero(s->alloc, sizeof *n + path.len);
     if (n == NULL) return E_NOMEM;
+    /* Go writes invalid UTF-8 to a .snap file as U+FFFD, and loads the last of equal names. */
+    struct v2_store_node *earlier = map_bytes_get(&s->nodes, path);
+    if (earlier != NULL) remove_tree(s, earlier);
     n->path = bytes_of(memcpy(n->text, path.data, path.len), path.len);
     n->record = (struct v2_record){.dir = r->dir, .created = r->created};
     n->modified = modified;

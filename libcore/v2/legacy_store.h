@@ -27,9 +27,9 @@ struct v2_store {
     struct heap expiries;
     struct buf path; /* working memory */
     uint64_t index;
-    uint64_t index_max;       /* at which a replay ends */
-    bool written;             /* a replay has had a write to a key, perhaps a refused one */
-    bool is_3_5; /* or else 3.4 or older */
+    uint64_t index_max; /* at which a replay ends */
+    bool written;       /* a replay has had a write to a key, perhaps a refused one */
+    bool is_3_5;        /* or else 3.4 or older */
 };
 
 /* An etcdserverpb.Request; it borrows the encoded message. */
@@ -50,7 +50,7 @@ struct v2_store *v2__store_new(const struct alloc *alloc);
 /* A NULL `s` is allowed. */
 void v2__store_free(struct v2_store *s);
 
-/* Adds a copy of a node. Errors: E_NOMEM; E_CORRUPT it exists, or its parent is not a directory. */
+/* Copies a node over any tree at `path`. Errors: E_NOMEM; E_CORRUPT no parent directory. */
 int v2__store_add(struct v2_store *s, struct bytes path, const struct v2_record *r,
                   uint64_t modified);
 

@@ -291,6 +291,23 @@ def a_learner_that_3_4_has_updated_counts_as_a_voter(folder):
     expect(content(Client(as_ours(member).start())), wanted)
 
 
+def names_that_a_snapshot_made_equal_keep_the_last_node(folder):
+    member = start_34(folder, "--snapshot-count=10")
+    for path in ("k%ff", "k%fe", "d%fe/a", "d%ff/b", "e%fe/a", "e%ff", "f%fe", "f%ff/b"):
+        url = f"http://{member.endpoint}/v2/keys/{path}?value={path.replace('%', '')}"
+        urllib.request.urlopen(urllib.request.Request(url, method="PUT")).close()
+    client = Client(member)
+    until(lambda: client.put("/k") and glob.glob(f"{member.data}/member/snap/*.snap")[1:], "snaps")
+    member.stop()
+    wanted = Client(member.start()).tree()
+    member.ctl("put", "v3", "kept")
+    member.stop()
+    expect_in(WARNING, as_ours(member).start().log())
+    member.stop()
+    utl("import-v2", member.data)
+    expect(Client(member.start()).tree(), wanted)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -307,6 +324,7 @@ def add(tap):
     add_cases(
         tap.long_case,
         a_learner_that_3_4_has_updated_counts_as_a_voter,
+        names_that_a_snapshot_made_equal_keep_the_last_node,
         a_snapshot_at_the_last_request_leaves_none_unapplied,
         applied_keys_are_saved_and_each_start_warns,
         v2_users_stop_a_compaction_but_not_an_import,
