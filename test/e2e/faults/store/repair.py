@@ -235,7 +235,13 @@ def all_damaged(folder):
 
 
 def a_damaged_cluster_goes_on_and_a_compaction_heals_it(folder):
+    def a_read_advises_it():
+        cluster[0].ctl("--command-timeout=1s", "get", "/noise/0", check=False)
+        return any("the store is damaged" in line and "keep,compact,rescue" in line
+                   for line in cluster[0].log().splitlines())
+
     cluster, pairs = all_damaged(folder)
+    until(a_read_advises_it, "a read of the row advises the compaction", pause_s=0.2)
     lease = cluster[0].insist("lease", "grant", "1").split()[1]
     until(lambda: lease not in cluster[0].insist("lease", "list"), "the lease expires")
     cluster[1].insist("put", "--ignore-value", "/noise/0")
