@@ -8,9 +8,10 @@
 
 #define NO_ACTION "none; it continues by itself", "wait"
 #define MAJORITY                                                                                   \
-    "start the members that have their data; if no majority has it, restore a backup, or start "   \
-    "only one of them, once, with --force-new-cluster and then add the others",                    \
-        "start-peers,force,restore"
+    "start the members that have their data; if no majority has it, start only one of them, "      \
+    "once, with --force-new-cluster and then add the others, or move their data away and "         \
+    "restore a backup",                                                                            \
+        "keep,start-peers,force,restore"
 
 static const struct node_lobby_reason REASONS[NODE_REJOIN_VERDICTS] = {
     [NODE_REJOIN_SILENT] = {"silent", "a member of --initial-cluster does not respond",

@@ -468,6 +468,7 @@ def two_of_three(folder, thorough):
     survivor.spawn()
     for member in lost:
         (stays if thorough else waits_for)(member, "no_leader")
+        expect_in('"keep,start-peers,force,restore"', member.log())
         expect_idle(member)
     if not thorough:
         return
