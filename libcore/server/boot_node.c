@@ -71,7 +71,10 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
         .first_count = st->first.count,
         .force_new_cluster = s->rejoin.forces};
     os_rand.fill(os_rand.arg, &o.node.seed, sizeof o.node.seed);
-    return storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
+    rc = storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
+    const bool forces_non_voter = rc == E_CONFIG && o.force_new_cluster;
+    if (forces_non_voter) server__advise(s, "keep,force,restore");
+    return rc;
 }
 
 static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)

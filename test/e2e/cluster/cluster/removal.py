@@ -73,6 +73,16 @@ def the_member_runs_until_a_refusal(folder):
     follower.insist("put", "a", "2")
 
 
+def a_forced_learner_advises_a_restore(folder):
+    learner = Cluster(folder, LAX, size=1).start().add(learner=True).start()
+    learner.stop()
+    learner.flags += ("--force-new-cluster",)
+    learner.spawn()
+    until(lambda: not learner.running, f"{learner} exits")
+    expect_in("this member is not a voter", learner.log())
+    expect_in('"advice-code":"keep,force,restore"', learner.log())
+
+
 def a_forced_member_at_a_learners_url_stops_the_others(folder):
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
     forced, *others = cluster.members
@@ -136,6 +146,7 @@ def register(tap):
     tap.long_case("removal: it outlasts an election", a_removal_outlasts_an_election)
     tap.long_case("removal: a forced member at a learner's URL stops the others",
                   a_forced_member_at_a_learners_url_stops_the_others)
+    tap.case("removal: a forced learner advises a restore", a_forced_learner_advises_a_restore)
     tap.case("removal: a peer's refusal stops the member", a_refusal_stops_the_member)
     for variable in ("ETCD_PEER", "ETCD_36"):
         tap.long_case(f"removal: a refusal by {variable} stops the member",
