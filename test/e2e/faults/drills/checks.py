@@ -26,6 +26,7 @@ def split(_fleet, survey):
 def lost(fleet, survey):
     """A write is not lost while a member waits with it in another cluster than those that serve."""
     missing = survey.owed.difference(*(view.data for view in survey.serving))
+    missing -= fleet.ledger.unguarded_writes()
     for view in survey.views:
         if missing and not view.serves and not survey.serving_with(view.machine):
             missing -= usable(read_tree(view.machine.volume.path))

@@ -4,6 +4,7 @@ Copies are found by searching the files for the values, so no program under test
 """
 import collections
 import contextlib
+import itertools
 import re
 
 from clients import ORIGIN
@@ -53,10 +54,14 @@ class Ledger:
         self.since_force = set()  # the writes that they cannot have
         self.refounded = set()  # the writes that a store without the origin has acknowledged
         self.kept = set()  # the writes in directories that the operator has moved away
+        self.sent = collections.defaultdict(set)  # by machine: the writes of its client
+        self.shadowed = set()  # on a late volume, in whose place an action has put older data
+        self.unguarded = set()  # restored machines that no lineage separates from the others
         self.origin_exists = True
 
     def attempt(self, key, machine):
         self.attempted.add(key)
+        self.sent[machine].add(key)
         if machine in self.outcasts:
             self.forfeited.add(key)
         elif self.outcasts:
@@ -95,12 +100,30 @@ class Ledger:
             self.stored[machine].clear()
         copies = self.take_stock()
         self.origin_exists = any(ORIGIN in keys for keys in copies.values())
+        for machine in (m for m in self.machines if not m.volume.mounted):
+            if ORIGIN in (shown := usable(read_tree(machine.volume.path))):  # it votes with these
+                hidden = (copies[machine] & self.destroyed[machine]) - shown
+                copies[machine] -= hidden
+                self.shadowed |= hidden
         voters = [m for m in self.machines if not m.removed and m not in self.outcasts]
         for key in self.attempted - self.forfeited:
             left = sum(key in copies[m] for m in voters)
             gone = sum(key in self.destroyed[m] and key not in copies[m] for m in voters)
             if gone >= max(left, 1):
                 self.forfeited.add(key)
+
+    def forget_lineages(self, victims):
+        """Precedes the deletion of their records, after which they match any lineage."""
+        for machine, other in itertools.permutations(self.machines, 2):
+            if (machine.restored_in or 0) > (other.restored_in or 0) and ORIGIN in held(other) \
+                    and machine.token == other.token and machine.is_foreign_to(other) \
+                    and (machine in victims or other in victims):
+                self.unguarded.add(machine)
+
+    def unguarded_writes(self):
+        """Returns the writes that the leader of the others may replace, since they lack them."""
+        return set().union(*(self.sent[m] - m.restored_keys for m in self.unguarded)).difference(
+            *(self.stored[m] for m in self.machines if m not in self.unguarded))
 
     def force(self, survivors):
         """Forcing a new cluster gives up every copy but what the survivors have applied."""
@@ -117,6 +140,9 @@ class Ledger:
     def continue_from(self, keys):
         """The operator begins a cluster from one copy, all of which is owed."""
         self.forfeited = self.attempted - keys
+        replaced, self.unguarded = self.unguarded_writes() - keys, set()
+        for stored in self.stored.values():
+            stored.difference_update(replaced)
         self.outcasts, self.since_force, self.origin_exists = set(), set(), ORIGIN in keys
 
     def overwritten(self):
@@ -125,4 +151,4 @@ class Ledger:
         for files in (files for machine in self.machines for files in trees(machine)):
             owed -= keys_in(files, ANY_FILE)
             stored -= keys_in(files, ANY_STORE)
-        return owed | stored
+        return (owed | stored) - (self.shadowed & self.forfeited) - self.unguarded_writes()

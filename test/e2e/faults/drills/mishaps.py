@@ -80,6 +80,7 @@ def copy(fleet, machines, options):
         return {path: file for path, file in files.items() if re.search(PARTS[name], path)}
 
     with changing_files(fleet, machines):
+        fleet.ledger.forget_lineages(machines)
         for machine in machines:
             files = read_tree(machine.volume.path)
             files = part(files, "snap") | part(files, "wal")

@@ -29,6 +29,11 @@ def without_a_wal(code):
 PLANTED = [
     ("lost", "found a; stop a", "a", "mv volumes/a/member volumes/a/aside"),
     ("overwritten", "found a; stop a", "a", "rm -rf volumes/a/member; exit 1"),
+    # Neither a copy after a restore of all members nor a late volume excuses a loss.
+    ("overwritten", "found a; restore a; copy a", "a",
+     "mkdir once 2>/dev/null || { rm -rf volumes/a/member; exit 1; }"),
+    ("overwritten", "found a; unmount a; rewind a; mount a", "a",
+     "mountpoint -q volumes/a && rm -rf volumes/a/member; exit 1"),
     ("crash", "found a; stop a", "a", "kill -ABRT $$"),
     ("stuck", "found a; stop a", "a", "exit 1"),
     ("split", "found a b c; stop a", "a", GO_ASTRAY),
