@@ -430,6 +430,27 @@ static void the_cluster_version_rises_to_the_lowest_server_version(void **state)
     cluster_end();
 }
 
+static bool lose_all_after_their_versions(struct member_world *w, struct node_apply_output *o)
+{
+    const bool rc = cluster_apply_hook(w, o);
+    for (size_t i = 0; i < CLUSTER_SIZE && o->kind == NODE_APPLY_ASK_VERSIONS; i++) {
+        peers[i].disk_stuck = peers[i].version != 0; /* until the second question */
+        peers[i].version = 0;
+    }
+    return rc;
+}
+
+static void the_fallback_does_not_follow_the_first_version(void **state)
+{
+    cluster_init();
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        peers[i].w.apply_hook = lose_all_after_their_versions;
+    struct peer *first = cluster_start();
+    ticks(45);
+    assert_int_equal(cluster_version(first), ETCD_VERSION(3, 7));
+    cluster_end();
+}
+
 static bool has_snapshot_record(const struct peer *p)
 {
     bool found = false;
@@ -603,6 +624,7 @@ int main(void)
         cmocka_unit_test(a_snapshots_database_must_not_be_older_than_its_message),
         cmocka_unit_test(appends_in_reverse_order_are_taken_within_bounds),
         cmocka_unit_test(a_member_that_has_lost_entries_stops),
+        cmocka_unit_test(the_fallback_does_not_follow_the_first_version),
         cmocka_unit_test(the_cluster_version_rises_to_the_lowest_server_version),
         cmocka_unit_test(a_downgrade_lowers_the_version_after_a_snapshot),
         cmocka_unit_test(the_leader_clears_only_the_alarms_of_removed_members),
