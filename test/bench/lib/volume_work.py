@@ -119,6 +119,20 @@ def watching(site, members, seen):
     seen.update(failed_probes=len(failures), handovers=changes() - before)
 
 
+@contextlib.contextmanager
+def processors(seen):
+    """Notes the shares of the machine's CPU time that were used, and that its host withheld."""
+    def ticks():
+        with open("/proc/stat") as stat:
+            return [int(word) for word in stat.readline().split()[1:9]]
+    before = ticks()
+    yield
+    spent = [now - then for now, then in zip(ticks(), before)]
+    total, idle, stolen = max(sum(spent), 1), spent[3] + spent[4], spent[7]
+    seen.update(busy_percent=100 * (total - idle - stolen) / total,
+                steal_percent=100 * stolen / total)
+
+
 def latencies(trace, began):
     """Returns (seconds after `began` at which it was due, ms of latency) of each write."""
     with open(trace) as lines:
@@ -148,7 +162,8 @@ def beside_writes(stack, program, row, flags):
     time.sleep(WARM_S)
     with watching(site, members, seen):
         began, before = time.monotonic(), site.volumes[0].counts()
-        own = JOBS[row.work](site, leader) or {}
+        with processors(seen):
+            own = JOBS[row.work](site, leader) or {}
         seconds, used = time.monotonic() - began, site.volumes[0].counts() - before
         time.sleep(WARM_S)
         result = writes.finish()
