@@ -74,14 +74,11 @@ static void leave(struct watch_group *g, enum watch_large_kind kind)
     g->large[kind] = NULL;
 }
 
-static enum watch_role role_at(const struct watch_large *e, struct watch_group *g)
+static enum watch_role role_at(const struct watch_large *e)
 {
     if (e->paired.bytes != NULL || (e->batch != NULL && e->batch->sifted == 0)) return WATCH_TAKES;
-    if (e->batch == NULL || g->part_rev == e->key.rev)
-        return atomic_load(&e->maker) != NULL ? WATCH_WAITS : WATCH_MAKES;
-    g->part_rev = e->key.rev;
-    g->part_events_max = e->rows / WATCH_SHARE_PART;
-    return WATCH_ALONE;
+    if (atomic_load(&e->maker) != NULL) return WATCH_WAITS;
+    return atomic_load(&e->parts_left) > 0 ? WATCH_READS_PART : WATCH_MAKES;
 }
 
 enum watch_role watch__large_join(const struct watch_shard *s, struct watch_group *g,
@@ -94,7 +91,7 @@ enum watch_role watch__large_join(const struct watch_shard *s, struct watch_grou
     set->lock->write(set->lock->arg);
     leave(g, key.kind);
     struct watch_large *e = find_or_add(set, &key);
-    const enum watch_role role = e != NULL ? role_at(e, g) : WATCH_ALONE;
+    const enum watch_role role = e != NULL ? role_at(e) : WATCH_ALONE;
     if (role != WATCH_ALONE) {
         g->large[key.kind] = e;
         e->users++;
@@ -114,7 +111,7 @@ void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
     if (kind == WATCH_LARGE_BATCH) {
         ASSERT(g->batch->from == e->key.rev && g->batch->to == e->key.rev);
         watch_batch_unref(e->batch);
-        e->rows = g->builder.rows;
+        if (g->batch->sifted != 0) atomic_store(&e->parts_left, (int64_t)g->builder.rows);
         e->batch = watch_batch_ref(g->batch);
     } else {
         e->paired = g->with_prev;
@@ -122,6 +119,13 @@ void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
     }
     atomic_store(&e->maker, NULL);
     lock->write_done(lock->arg);
+}
+
+bool watch__large_charge(const struct watch_group *g, size_t events)
+{
+    struct watch_large *e = g->large[WATCH_LARGE_BATCH];
+    if (e == NULL || events == 0 || atomic_load(&e->maker) == g) return true;
+    return atomic_fetch_sub(&e->parts_left, (int64_t)events) >= (int64_t)events;
 }
 
 void watch__large_leave(const struct watch_shard *s, struct watch_group *g)

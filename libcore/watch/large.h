@@ -5,7 +5,7 @@
  * long as they would have worked, and send the same bytes.
  *
  * The first shard reads little more than its watchers need. If that is not all, the others read
- * their own parts, up to an eighth of the events. Beyond that, one reads all for the rest.
+ * their own parts. Once those together exceed the whole, one reads all for the rest.
  *
  * Thread: any, under `lock`. */
 #ifndef WATCH_LARGE_H
@@ -52,7 +52,7 @@ struct watch_large {
     size_t users;                /* groups */
     _Atomic(const void *) maker; /* the group that is encoding it, or NULL */
     struct watch_batch *batch;   /* cannot be taken if it is sifted */
-    size_t rows;                 /* of its revision */
+    _Atomic int64_t parts_left;  /* events that groups may then read for themselves */
     struct watch_paired paired;
 };
 

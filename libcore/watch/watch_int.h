@@ -43,6 +43,8 @@ enum {
     WATCH_SWEEP_AHEAD_MAX = 10000,
     /* A stream may keep a batch alive that is so many times as large as its own part. */
     WATCH_SHARE_PART = 8,
+    /* Of an array that is kept for the next step. */
+    WATCH_KEPT_BYTES = 64 * 1024,
     WATCH_RING_BATCHES = 1024
 };
 
@@ -112,9 +114,7 @@ struct watch_group {
     size_t last_bytes;   /* of its previous slice */
 
     struct watch_large *large[WATCH_LARGE_KINDS]; /* that it makes, awaits or gives; or NULL */
-    int64_t part_rev;       /* a large deletion of which another group has needed only a part */
-    size_t part_events_max; /* that this group reads of it for itself */
-    size_t spare_bytes;     /* of unneeded events that it may still read for others */
+    size_t spare_bytes; /* of unneeded events that it may still read for others */
 
     /* While a portion of the batch is given: what each touched watcher gets. */
     struct list touched;
@@ -198,6 +198,22 @@ struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, i
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
 void watch__ring_clear(struct watch_shard *s);
 
+/* --- watch_pieces.c --- */
+
+/* Doubles an array with items of `size`. Errors: E_NOMEM. */
+int watch__grow(const struct alloc *a, void **block, size_t *cap, size_t size);
+/* Puts the next response of what the watcher has gathered into the shard's `pieces`.
+ * Errors: E_AGAIN if the group is now `deferred`; E_NOMEM, E_INTR, and those of the store. */
+int watch__pieces_make(struct watch_shard *s, const struct watch_watcher *w,
+                       const struct watch_batch *b);
+/* Ends a step: closes the view of previous values, and frees large buffers. */
+void watch__pieces_release(struct watch_shard *s, bool more_slices);
+
+/* --- watch_pause.c --- */
+
+/* Asserts what the group may hold between two steps. */
+void watch__assert_paused(const struct watch_group *g);
+
 /* --- watch_give.c -------------------------------------------------------------------------------------- */
 
 /* Gives events of g->batch up to revision `until`, as much as one step may; 1 while there are more. */
@@ -225,7 +241,7 @@ void watch__wake_sweeps(struct watch_stream *st);
 
 /* --- large.c --- */
 
-enum watch_role { WATCH_ALONE, WATCH_MAKES, WATCH_WAITS, WATCH_TAKES };
+enum watch_role { WATCH_ALONE, WATCH_MAKES, WATCH_WAITS, WATCH_TAKES, WATCH_READS_PART };
 
 bool watch__is_large(const struct watch_shard *s, size_t deletion_bytes);
 /* Puts the entry for `key` into the group's `large`, unless it is alone. Fills in the store. */
@@ -234,6 +250,8 @@ enum watch_role watch__large_join(const struct watch_shard *s, struct watch_grou
 /* If the group is the maker, publishes its `batch`, or its `with_prev`, which may be empty. */
 void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
                         enum watch_large_kind kind);
+/* Counts events that the group has read. Returns false if it must give up its own part. */
+bool watch__large_charge(const struct watch_group *g, size_t events);
 /* Gives up the group's entries. One of those that wait then makes what is unfinished. */
 void watch__large_leave(const struct watch_shard *s, struct watch_group *g);
 /* Frees the results that nobody uses. */

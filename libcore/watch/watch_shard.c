@@ -174,6 +174,7 @@ int watch_shard_step(struct watch_shard *s)
     if (s->live.large[WATCH_LARGE_PREV] == NULL) answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
     ASSERT(s->prev_rev == 0); /* only a slice that is being read keeps a view across steps */
+    watch__assert_paused(&s->live);
     if (s->starved) return E_NOMEM;
     const int rc = work_left(s);
     if (rc == 0) watch__large_collect(s);

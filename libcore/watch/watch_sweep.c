@@ -146,11 +146,12 @@ static int open_large(struct watch_shard *s, struct watch_group *g)
     const enum watch_role role = watch__large_join(s, g, key);
     g->begun = true;
     if (role == WATCH_TAKES) take_batch(g, watch_batch_ref(g->large[key.kind]->batch));
-    if (role != WATCH_MAKES) return 1;
+    if (role != WATCH_MAKES && role != WATCH_READS_PART) return 1;
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, g->pos);
     if (rc < 0) return refused(s, g, rc);
-    if (g->part_rev != g->pos && g->pos > g->whole_until) g->builder.need = need_or_spare;
-    g->spare_bytes = s->opts.deletion_bytes_max;
+    const bool for_the_rest = role == WATCH_MAKES && g->large[key.kind]->batch != NULL;
+    if (!for_the_rest && g->pos > g->whole_until) g->builder.need = need_or_spare;
+    g->spare_bytes = role == WATCH_MAKES ? s->opts.deletion_bytes_max : 0;
     g->builder.arg = g;
     return 1;
 }
@@ -164,7 +165,6 @@ static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool com
         return complete;
     if (watch__batch_cut(b)) return true;
     const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = b->events[0].main};
-    if (key.rev == g->part_rev && b->count <= g->part_events_max) return complete;
     if (watch__large_join(s, g, key) == WATCH_ALONE) return complete;
     watch__group_drop_slice(g);
     g->pos = key.rev;
@@ -174,8 +174,13 @@ static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool com
 static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
     const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
+    const size_t before = g->builder.batch->count;
     int rc = watch_builder_step(&g->builder, rows, NULL);
     if (rc < 0) return refused(s, g, rc);
+    if (!watch__large_charge(g, g->builder.batch->count - before)) {
+        watch__group_drop_slice(g);
+        return 1;
+    }
     if (!stop_at_large(s, g, rc == 0)) return 1;
     take_batch(g, watch_builder_take(&g->builder));
     watch__large_offer(s, g, WATCH_LARGE_BATCH);
@@ -253,6 +258,7 @@ void watch__sweep_step(struct watch_shard *s)
     if (!has_slice(g) && g->pos < compacted && watch__ring_find(s, g->pos) == NULL)
         overtake(s, g, compacted);
     if (g->count > 0 && watch__advance(s, g, sweep_until(s)) == 0) join(s, g);
+    watch__assert_paused(g);
     if (g->count == 0) {
         watch__sweep_free(s, g);
     } else if (!g->asleep && (gives || !has_slice(g))) {

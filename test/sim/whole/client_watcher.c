@@ -158,11 +158,12 @@ static void draw_watch(struct sim *s, struct client_watch *cw)
     struct world *w = &s->world;
     *cw = (struct client_watch){.next = world_chance(w, 70) ? client_revision(s) : 0};
     client_range(s, &cw->watcher.key, &cw->watcher.end);
-    if (world_chance(w, 30)) {
+    const bool of_all = world_chance(w, 50);
+    if (of_all) {
         cw->watcher.key = bytes_str("a");
         cw->watcher.end = bytes_str("d");
     }
-    cw->watcher.prev_kv = world_chance(w, 30);
+    cw->watcher.prev_kv = world_chance(w, of_all ? 70 : 30);
     cw->watcher.no_put = world_chance(w, 10);
     cw->watcher.no_delete = !cw->watcher.no_put && world_chance(w, 10);
 }
@@ -203,7 +204,8 @@ static void reconnect(struct client *c, struct host *h)
     if (c->streaming && client_is_connected(c)) watch_stream_close(&c->stream);
     c->blocked = false;
     c->streaming = h != NULL ? client_connect_to(c, h) : client_connect(c);
-    if (c->streaming) watch_stream_open(&c->stream, c->host->p->shard);
+    if (!c->streaming) return;
+    watch_stream_open(&c->stream, c->host->p->shards[(c - c->sim->clients) % HOST_SHARDS]);
 }
 
 static void tend_watch(struct client *c, struct client_watch *cw)
@@ -216,11 +218,11 @@ static void tend_watch(struct client *c, struct client_watch *cw)
     if (adds) add_watch(c, cw);
     const struct process *p = c->host->p;
     if (cw->added && !c->blocked && watch_is_current(&cw->watcher) &&
-        watch_shard_position(p->shard) == mvcc_revision(p->mvcc))
+        watch_shard_position(c->stream.shard) == mvcc_revision(p->mvcc))
         cw->current_in = p->tables;
     /* The periodic notice of a single watch, which may be due as soon as it is added. */
     if (cw->added && watch_is_current(&cw->watcher) && world_chance(w, adds ? 80 : 20))
-        take_progress(c, cw, watch_shard_position(c->host->p->shard));
+        take_progress(c, cw, watch_shard_position(c->stream.shard));
 }
 
 void watchers_move_to(struct host *h)
@@ -235,11 +237,22 @@ void watchers_move_to(struct host *h)
     host_wake(h, LANE_IO);
 }
 
+/* Watchers often meet at one host, where their threads share work. Returns NULL for any host. */
+static struct host *draw_host(struct sim *s, const struct client *self)
+{
+    if (s->healing || world_chance(&s->world, 30)) return NULL;
+    for (const struct client *c = s->clients; c < s->clients + s->client_count; c++) {
+        if (c != self && c->step == watcher_step && c->streaming && client_is_connected(c))
+            return c->host->paused ? NULL : c->host;
+    }
+    return NULL;
+}
+
 void watcher_step(struct client *c)
 {
     struct world *w = &c->sim->world;
     bool moves = !c->sim->healing && world_chance(w, 10);
-    if (!c->streaming || !client_is_connected(c) || moves) reconnect(c, NULL);
+    if (!c->streaming || !client_is_connected(c) || moves) reconnect(c, draw_host(c->sim, c));
     if (!c->streaming || c->host->paused) return;
     for (size_t i = 0; i < CLIENT_WATCHES; i++)
         tend_watch(c, &c->watches[i]);

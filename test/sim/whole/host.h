@@ -28,6 +28,7 @@ struct sim;
 struct host;
 struct transfer;
 
+enum { HOST_SHARDS = 2 };
 enum lane_id { LANE_RAFT, LANE_APPLY, LANE_IO, LANE_WAL, LANE_STORE, LANE_WORKER, LANE_COUNT };
 
 struct job {
@@ -136,7 +137,10 @@ struct process {
     struct auth_live *auth;
     struct clock clock;
     struct node_apply_observer observer;
-    struct watch_shard *shard;
+    struct watch_shard *shards[HOST_SHARDS];
+    bool in_step[HOST_SHARDS];
+    struct watch_large_set large;
+    struct rwlock large_lock;
     struct watch_publisher publisher;
     size_t learners_max;
     uint32_t peers;   /* that the transport can send to */
@@ -231,7 +235,7 @@ void host_send(struct host *h, const struct raft_message *m);
 /* Reports a broken connection to `peer`; `refused` if a new one was refused too. */
 void host_lose_peer(struct host *h, raft_id peer, bool refused);
 struct node_peers host_peers(struct host *h);
-struct watch_publisher host_publisher(struct host *h);
+int host_start_watches(struct host *h);
 void host_stop(struct host *h);
 void host_raft_flush(struct host *h);
 void host_apply_flush(struct host *h);

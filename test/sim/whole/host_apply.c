@@ -1,9 +1,7 @@
-/* The apply actor of a host, and the I/O thread that serves its watches. */
+/* The apply actor of a host. */
 #include "alarm/alarm.h"
 #include "node/node_pause.h"
 #include "sim.h"
-
-enum { BATCH_EVENTS_MAX = 16, WATCH_STEPS_MAX = 6 };
 
 static void step_note(struct host *h, struct job *job)
 {
@@ -97,35 +95,6 @@ static void carry_out(struct host *h, struct node_apply_output *o)
     }
 }
 
-static void step_news(struct host *h, struct job *job)
-{
-    watch_shard_publish(h->p->shard, job->u.news.revision, job->u.news.batch);
-}
-
-static void *next_shard(void *arg, size_t *at)
-{
-    struct host *h = arg;
-    return (*at)++ == 0 && watch_shard_watchers(h->p->shard) > 0 ? h : NULL;
-}
-
-static void feed_shard(void *owner, int64_t to, struct watch_batch *batch)
-{
-    struct job *job = host_post(owner, LANE_IO, step_news);
-    job->u.news.revision = to;
-    job->u.news.batch = batch;
-}
-
-struct watch_publisher host_publisher(struct host *h)
-{
-    return (struct watch_publisher){.mvcc = h->p->mvcc,
-                                    .alloc = &h->region.alloc,
-                                    .events_max = BATCH_EVENTS_MAX,
-                                    .published = mvcc_revision(h->p->mvcc),
-                                    .next = next_shard,
-                                    .arg = h,
-                                    .feed = feed_shard};
-}
-
 static enum node_space disk_space(const struct host *h)
 {
     if (h->wal_full || h->store_full) return NODE_SPACE_NONE;
@@ -146,12 +115,4 @@ void host_apply_flush(struct host *h)
     while ((q = node_apply_answered(apply)) != NULL)
         call_answered(h, q);
     if (host_index(h) > h->applied) h->applied = host_index(h);
-}
-
-void host_io_flush(struct host *h)
-{
-    int rc = 1;
-    for (uint64_t n = 1 + world_below(&h->sim->world, WATCH_STEPS_MAX); n > 0 && rc > 0; n--)
-        rc = watch_shard_step(h->p->shard);
-    if (rc > 0) host_wake(h, LANE_IO);
 }

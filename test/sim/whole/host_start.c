@@ -173,16 +173,6 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
     return rc < 0 ? rc : storage_new_apply(st, &p->tables->state, &o, &p->apply, em);
 }
 
-static int new_shard(struct host *h)
-{
-    const struct watch_opts o = {.mvcc = h->p->mvcc,
-                                 .alloc = &h->region.alloc,
-                                 .sink = watcher_sink(h->sim),
-                                 .ring_bytes_max = h->sim->plan.ring_bytes_max};
-    h->p->publisher = host_publisher(h);
-    return watch_shard_new(&o, &h->p->shard);
-}
-
 static void come_up(struct host *h, const struct storage_start *st)
 {
     struct sim *s = h->sim;
@@ -227,7 +217,7 @@ void host_start(struct host *h)
     if (rc == 0) rc = new_raft(h, &st, &em);
     if (rc == 0) rc = host_open_marks(h, &em);
     if (rc == 0) rc = new_apply(h, &st, &em);
-    if (rc == 0) rc = new_shard(h);
+    if (rc == 0) rc = host_start_watches(h);
     if (rc == 0) come_up(h, &st);
     storage_start_deinit(&st);
     if (rc == 0) return;

@@ -1,5 +1,5 @@
-/* The apply half of a member of two, with one watcher. The test stands for raft and for the other
- * threads, so it decides at which step each thing happens. */
+/* The apply half of a member of two, and three shards with a watcher each. The test stands for
+ * raft and for the other threads, so it decides at which step each thing happens. */
 #ifndef TEST_UNIT_RPC_STEPPED_H
 #define TEST_UNIT_RPC_STEPPED_H
 
@@ -17,10 +17,11 @@
 #include "test_heap.h"
 #include "watch/publish.h"
 #include "watch/watch.h"
+#include "watch/watch_pause.h"
 
 #define MUST(call) assert_int_equal(call, 0)
 
-enum { SELF = 1, UNSLICED = 1 << 20, TEXT_BYTES_MAX = 1 << 20, STEPS_MAX = 10000 };
+enum { SELF = 1, SHARDS = 3, UNSLICED = 1 << 20, TEXT_BYTES_MAX = 1 << 20, STEPS_MAX = 10000 };
 #define STEPPED_TICK_NS INT64_C(100000000)
 
 struct tables {
@@ -33,6 +34,13 @@ struct call {
     bool answered;
     int error;
     struct apply_result *result;
+};
+
+struct watching {
+    struct watch_shard *shard;
+    struct watch_stream stream;
+    struct watch_watcher watcher;
+    struct buf events;
 };
 
 static struct stepped {
@@ -55,10 +63,10 @@ static struct stepped {
     bool loses_rows; /* the apply half finds no row in the store */
 
     struct watch_publisher publisher;
-    struct watch_shard *shard;
-    struct watch_stream stream;
-    struct watch_watcher watcher;
-    struct buf events;
+    struct watch_large_set large;
+    struct watching watching[SHARDS];
+    struct watch_shard *stepping;
+    bool watchers_rest; /* their threads do not run */
 } m;
 
 /* --- stores --- */
@@ -146,7 +154,7 @@ static inline struct mvcc *store(void)
     return m.first.store.mvcc;
 }
 
-/* --- the watcher --- */
+/* --- the watchers --- */
 
 static inline bool is_writable(void *arg, struct watch_stream *stream)
 {
@@ -156,13 +164,13 @@ static inline bool is_writable(void *arg, struct watch_stream *stream)
 static inline int on_events(void *arg, struct watch_watcher *w, const struct watch_out *out)
 {
     for (size_t i = 0; i < out->piece_count; i++)
-        MUST(buf_put_bytes(&m.events, out->pieces[i].bytes));
+        MUST(buf_put_bytes(arg, out->pieces[i].bytes));
     return 0;
 }
 
 static inline int on_overtaken(void *arg, struct watch_watcher *w, int64_t compacted)
 {
-    return buf_put_bytes(&m.events, bytes_str("compacted"));
+    return buf_put_bytes(arg, bytes_str("compacted"));
 }
 
 static inline void on_failed(void *arg, struct watch_watcher *w, int rc)
@@ -170,9 +178,9 @@ static inline void on_failed(void *arg, struct watch_watcher *w, int rc)
     fail_msg("the watcher fails with %s", err_symbol(rc));
 }
 
-static inline void *only_shard(void *arg, size_t *at)
+static inline void *next_shard(void *arg, size_t *at)
 {
-    return (*at)++ == 0 ? m.shard : NULL;
+    return *at < SHARDS ? m.watching[(*at)++].shard : NULL;
 }
 
 static inline void feed(void *owner, int64_t to, struct watch_batch *batch)
@@ -180,25 +188,66 @@ static inline void feed(void *owner, int64_t to, struct watch_batch *batch)
     watch_shard_publish(owner, to, batch);
 }
 
-static inline void watch_all(void)
+/* Previous values are encoded within a step, so the other shards run inside that step. */
+static inline void on_large_unlock(void *arg)
+{
+    struct watch_shard *outer = m.stepping;
+    bool encodes = false;
+    for (const struct watch_large *e = m.large.at; e < m.large.at + WATCH_LARGE_MAX; e++)
+        encodes |= e->key.kind == WATCH_LARGE_PREV && e->maker != NULL;
+    if (outer == NULL || !encodes) return;
+    m.stepping = NULL;
+    for (const struct watching *w = m.watching; w < m.watching + SHARDS; w++) {
+        while (w->shard != outer && watch_shard_step(w->shard) > 0)
+            continue;
+    }
+}
+
+/* Every deletion counts as large. */
+static inline void watch_from(struct watching *w, const char *key, bool prev_kv)
 {
     const struct watch_opts opts = {
         .mvcc = store(),
         .alloc = &m.heap.alloc,
-        .sink = {NULL, is_writable, on_events, on_overtaken, NULL, on_failed}};
+        .large = &m.large,
+        .deletion_bytes_max = 1,
+        .sink = {&w->events, is_writable, on_events, on_overtaken, NULL, on_failed}};
     int64_t revision = 0;
-    MUST(watch_shard_new(&opts, &m.shard));
-    watch_stream_open(&m.stream, m.shard);
-    m.watcher =
-        (struct watch_watcher){.key = bytes_str("a"), .end = bytes_str("z"), .prev_kv = true};
-    MUST(watch_add(&m.watcher, &m.stream, &revision));
+    MUST(watch_shard_new(&opts, &w->shard));
+    watch_stream_open(&w->stream, w->shard);
+    w->watcher =
+        (struct watch_watcher){.key = bytes_str(key), .end = bytes_str("z"), .prev_kv = prev_kv};
+    MUST(watch_add(&w->watcher, &w->stream, &revision));
+    buf_init(&w->events, &m.heap.alloc, TEXT_BYTES_MAX);
+}
+
+static inline void watch_all(void)
+{
+    static const struct rwlock LOCK = {.write = no_lock, .write_done = on_large_unlock};
+    m.large.lock = &LOCK;
+    for (size_t i = 0; i < SHARDS; i++)
+        watch_from(&m.watching[i], i == 0 ? "k5" : "a", i > 0);
     m.publisher = (struct watch_publisher){.mvcc = store(),
                                            .alloc = &m.heap.alloc,
                                            .events_max = 4,
-                                           .published = revision,
-                                           .next = only_shard,
+                                           .published = mvcc_revision(store()),
+                                           .next = next_shard,
                                            .feed = feed};
-    buf_init(&m.events, &m.heap.alloc, TEXT_BYTES_MAX);
+}
+
+/* Returns true if there is more. */
+static inline bool step_watchers(void)
+{
+    bool more = false;
+    for (const struct watching *w = m.watching; w < m.watching + SHARDS; w++) {
+        const int64_t position = watch_shard_position(w->shard);
+        m.stepping = w->shard;
+        more |= watch_shard_step(w->shard) != 0 || position != watch_shard_position(w->shard);
+        const bool others_ran = m.stepping == NULL;
+        m.stepping = NULL;
+        if (others_ran) return true;
+    }
+    return more;
 }
 
 /* --- steps --- */
@@ -278,7 +327,7 @@ static inline int get_nothing(struct backend_read *r, enum table t, struct bytes
     return E_NOTFOUND;
 }
 
-/* Runs the apply half once, and the watcher's thread briefly. Returns true if there is more. */
+/* Runs the apply half once, and the watchers' threads briefly. Returns true if there is more. */
 static inline bool step(void)
 {
     struct backend *b = &m.tables->backend.face;
@@ -292,9 +341,7 @@ static inline bool step(void)
     for (; node_apply_take(m.apply, &o) > 0; more = true)
         take_output(&o);
     watch_publish(&m.publisher);
-    const int64_t position = watch_shard_position(m.shard);
-    more |= watch_shard_step(m.shard) != 0;
-    return more || position != watch_shard_position(m.shard);
+    return (!m.watchers_rest && step_watchers()) || more;
 }
 
 static inline void settle(void)
@@ -397,10 +444,13 @@ static inline void stop(struct fake_backend *rows)
     assert_true(m.stopped);
     fake_backend_init(rows);
     copy_rows(&m.tables->backend.face, &rows->face);
-    watch_remove(&m.watcher);
-    watch_stream_close(&m.stream);
-    watch_shard_free(m.shard);
-    buf_deinit(&m.events);
+    for (struct watching *w = m.watching; w < m.watching + SHARDS; w++) {
+        watch_remove(&w->watcher);
+        watch_stream_close(&w->stream);
+        watch_shard_free(w->shard);
+        buf_deinit(&w->events);
+    }
+    watch_large_set_deinit(&m.large);
     node_apply_free(m.apply);
     tables_close(&m.first);
     tables_close(&m.second);

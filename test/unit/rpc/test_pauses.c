@@ -1,5 +1,5 @@
 /* Every kind of sliced job, with the smallest budget, and every kind of event at each of its
- * pauses. The response, the watcher's events and the store must be as if the job had run in one
+ * pauses. The response, the watchers' events and the store must be as if the job had run in one
  * step and the event had followed it. */
 #include "stepped.h"
 
@@ -24,12 +24,13 @@ static struct {
     struct apply_read *read;
     struct mvcc_hash hash;
     bool hashes, promotes;
+    bool watched; /* it lasts until the watchers have its events */
 } job;
 
 static struct call defragmentation;
 static struct mvcc_view reader;   /* holds a compaction back */
 static struct fake_backend donor; /* has applied the job and one more entry */
-static uint32_t pauses_seen;
+static uint32_t pauses_seen, watch_pauses_seen;
 
 /* --- requests --- */
 
@@ -163,6 +164,12 @@ static void a_deletion(void)
     APPEND(&job.call, .delete_range = request);
 }
 
+static void the_events_of_a_deletion(void)
+{
+    job.watched = true;
+    APPEND(&job.call, .delete_range = delete_of(&m.arena, "k", "l"));
+}
+
 static void a_range_in_the_log(void)
 {
     const request_op *op = sorted_range(ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD, 0);
@@ -281,6 +288,7 @@ static const struct kind KINDS[] = {
     KIND(a_put, true),
     KIND(a_txn_that_keeps_values_and_leases, true),
     KIND(a_deletion, true),
+    KIND(the_events_of_a_deletion, true),
     KIND(a_range_in_the_log, true),
     KIND(a_nested_txn, true),
     KIND(a_txn_that_sorts_by_value, true),
@@ -306,10 +314,18 @@ static void step_read(void)
     if (rc == 0 && !job.hashes) job.call.result = apply_read_take(job.read);
 }
 
-/* Returns false once the job has its response. */
+static bool step_events(void)
+{
+    const bool more = step();
+    for (size_t i = 0; i < SHARDS; i++)
+        watch_pauses_seen |= watch_shard_pauses(m.watching[i].shard);
+    return more;
+}
+
+/* Returns false once the job has ended. */
 static bool step_job(void)
 {
-    if (job.call.answered) return false;
+    if (job.call.answered) return job.watched && step_events();
     if (job.read != NULL || job.hashes) step_read();
     (void)step();
     pauses_seen |= node_apply_pauses(m.apply);
@@ -317,7 +333,7 @@ static bool step_job(void)
         job.call.answered = true;
     if (node_apply_answered(m.apply) != NULL)
         job.call = (struct call){.answered = true, .error = job.question.error};
-    return !job.call.answered;
+    return !job.call.answered || job.watched;
 }
 
 /* --- events --- */
@@ -347,14 +363,16 @@ static void a_portion_is_committed(void)
     end_commit();
 }
 
-/* All rows get another address. That waits for open read transactions, of which a hash and the
+/* All rows get another address. That waits for open read transactions, of which a hash and a
  * watcher's slice may have one; the apply half asserts that it has none. */
 static void the_map_grows(void)
 {
     struct fake_backend *b = &m.tables->backend;
     struct fake_backend copy;
-    while (watch_shard_step(m.shard) != 0)
-        continue;
+    for (const struct watching *w = m.watching; w < m.watching + SHARDS; w++) {
+        while ((watch_shard_pauses(w->shard) & 1U << WATCH_PAUSE_READ) != 0)
+            (void)watch_shard_step(w->shard);
+    }
     if (job.hashes && b->open_reads == 1) return;
     fake_backend_init(&copy);
     copy_rows(&b->face, &copy.face);
@@ -466,6 +484,7 @@ static void writes_and_a_compaction_follow(void)
 static void an_install_and_a_compaction_follow(void)
 {
     a_snapshot_is_installed();
+    m.watchers_rest = false;
     writes_and_a_compaction_follow();
 }
 
@@ -583,7 +602,8 @@ static void observe(struct outcome *o)
     finish_job();
     end_job(o);
     commit_all();
-    MUST(buf_put_bytes(&o->events, buf_bytes(&m.events)));
+    for (size_t i = 0; i < SHARDS; i++)
+        MUST(buf_put_bytes(&o->events, buf_bytes(&m.watching[i].events)));
     if (!m.stopped) put_tables(&o->tables);
     stop(&rows);
     start(&rows);
@@ -638,7 +658,9 @@ static bool play(const struct kind *kind, const struct event *event, uint32_t bu
     bool paused = true;
     for (unsigned i = 0; i < steps && paused; i++)
         paused = step_job();
+    m.watchers_rest = job.watched;
     event->happen();
+    m.watchers_rest = false;
     observe(o);
     return paused;
 }
@@ -691,6 +713,7 @@ static void every_kind_of_pause_was_taken(void **state)
     for (unsigned pause = NODE_PAUSE_FIRST; pause < NODE_PAUSE_END; pause++) {
         if ((pauses_seen & 1U << pause) == 0) fail_msg("no pause in %s", node_pause_name(pause));
     }
+    assert_int_equal(watch_pauses_seen, (1U << WATCH_PAUSE_COUNT) - 1);
 }
 
 int main(void)
