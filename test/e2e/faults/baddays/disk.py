@@ -8,10 +8,12 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import h2
+from bad_disk import fault, with_shim
 from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, member_on, revision,
                    status, tool, utl, volume)
 from harness import BIN, ROOT, Member, expect, expect_in, until
-from raw import Raw
+from raw import KV, Raw, message, op_put, txn
 
 REFUSED = (8, NO_SPACE)
 
@@ -377,6 +379,19 @@ def root_uses_the_reserve_of_ext4(folder):
         takes_writes_across_a_restart(folder, path)
 
 
+def finished_requests_hold_no_space_while_the_wal_is_busy(folder):
+    """Each transaction counts as a megabyte, and is then rejected for its number of operations."""
+    invalid = txn(success=[op_put("k")] * 4000)
+    with volume(folder, "tmpfs", 200) as path:
+        member = with_shim(member_on(folder, path)).start()
+        with fault("hung-wal", member), Raw(member.endpoint) as raw, \
+                h2.ask(member, "KV/Put", message((1, "waits"))):
+            for _ in range(200):
+                assert raw.call(KV + "Txn", invalid).status != REFUSED, f"{free_bytes(path)} free"
+        until(lambda: member.ctl("put", "k", "v", check=False).returncode == 0, "a put")
+        expect(member.ctl("alarm", "list"), "")
+
+
 CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
 LONG = [
     *((writes_fill_the_disk, "tmpfs", mb, 100000, 16) for mb in (90, 120, 145, 170, 200, 230, 300)),
@@ -393,6 +408,7 @@ LONG = [
     btrfs_copies_only_backups_on_write,
     *((a_tmpfs_that_barely_holds_a_segment, mb) for mb in (64, 80)),
     root_uses_the_reserve_of_ext4,
+    finished_requests_hold_no_space_while_the_wal_is_busy,
     without_fallocate_segments_grow_in_steps,
     a_new_store_fits_into_13_pages,
     another_program_fills_the_disk_during_an_import,
