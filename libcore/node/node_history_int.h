@@ -71,13 +71,13 @@ struct node__history {
     struct node__founder founder;
 };
 
-/* One round of comparing at a time. */
 /* A committed entry that the leader of `leader_term` has from another term. */
 struct node__conflict {
     raft_term leader_term, term, remote_term;
     raft_index index;
 };
 
+/* One round of comparing at a time. */
 struct node__comparison {
     struct node__conflict conflict;
     uint64_t round;

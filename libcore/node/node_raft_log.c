@@ -232,5 +232,6 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
     node_log_sizes_reset(&n->sizes, n->kept_index);
+    n->comparison.conflict = (struct node__conflict){0}; /* that entry is replaced */
     return true;
 }

@@ -543,9 +543,9 @@ static void another_committed_entry_of_its_leader_stops_a_follower(void **state)
     cluster_end();
 }
 
-static void another_entry_below_its_commit_stops_a_follower_at_a_heartbeat(void **state)
+/* Returns the heartbeat that reports the conflicting entry as committed. */
+static struct raft_message append_conflict_below_commit(struct peer *odd)
 {
-    struct peer *odd = other(begin_alike(), 0);
     const raft_index commit = atomic_load(&odd->w.status.commit);
     struct raft_entry entry = {.index = commit, .term = atomic_load(&odd->w.status.term) + 1};
     struct raft_message m = {.type = RAFT_MSG_APP,
@@ -560,11 +560,31 @@ static void another_entry_below_its_commit_stops_a_follower_at_a_heartbeat(void 
     assert_int_equal(node_raft_message(odd->w.raft, &m), 0);
     pass(1);
     assert_int_equal(divergence(odd), NODE_NOT_DIVERGED);
-    m = (struct raft_message){
+    return (struct raft_message){
         .type = RAFT_MSG_HEARTBEAT, .from = m.from, .term = m.term, .commit = commit};
+}
+
+static void another_entry_below_its_commit_stops_a_follower_at_a_heartbeat(void **state)
+{
+    struct peer *odd = other(begin_alike(), 0);
+    const struct raft_message m = append_conflict_below_commit(odd);
     assert_int_equal(node_raft_message(odd->w.raft, &m), 0);
     pass(1);
     assert_int_equal(divergence(odd), NODE_DIVERGED_DATA);
+    cluster_end();
+}
+
+static void the_leaders_snapshot_ends_a_conflict(void **state)
+{
+    struct peer *odd = other(begin_alike(), 0);
+    const struct raft_message heartbeat = append_conflict_below_commit(odd);
+    struct raft_snapshot s = {
+        .meta = {heartbeat.commit + 1, heartbeat.term, {.voters = {1, 2, 3}, .voter_count = 3}}};
+    const struct raft_message m = {
+        .type = RAFT_MSG_SNAP, .from = heartbeat.from, .term = heartbeat.term, .snapshot = &s};
+    assert_true(node_raft_snapshot(odd->w.raft, &m));
+    assert_int_equal(node_raft_message(odd->w.raft, &heartbeat), 0);
+    assert_int_equal(node_divergence(&odd->w.status), NODE_NOT_DIVERGED);
     cluster_end();
 }
 
@@ -594,6 +614,7 @@ int main(void)
         cmocka_unit_test(a_verdict_is_confirmed_twice_also_against_the_leader),
         cmocka_unit_test(another_entry_below_its_commit_stops_a_follower_at_a_heartbeat),
         cmocka_unit_test(another_committed_entry_of_its_leader_stops_a_follower),
+        cmocka_unit_test(the_leaders_snapshot_ends_a_conflict),
         cmocka_unit_test(the_leaders_word_alone_stops_nobody),
         cmocka_unit_test(three_kinds_of_data_stop_nobody)};
     return cmocka_run_group_tests_name("history", tests, NULL, NULL);
