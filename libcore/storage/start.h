@@ -129,7 +129,8 @@ struct storage_raft_opts {
     bool force_new_cluster;
 };
 
-/* Gives the raft half. Errors: E_NOMEM, E_CORRUPT, E_CONFIG, E_TOOBIG, those of the WAL. */
+/* Gives the raft half.
+ * Errors: E_CONFIG a forced member is not a voter; E_NOMEM, E_CORRUPT, E_TOOBIG; of the WAL. */
 int storage_new_raft(const struct storage_start *st, const struct storage_state *state,
                      const struct storage_raft_opts *opts, struct node_raft **out,
                      struct errmsg *em);
