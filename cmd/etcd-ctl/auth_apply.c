@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "base/upstream.h"
 #include "key_call.h"
 #include "os/file_util.h"
 
@@ -177,7 +178,6 @@ static const char *base64_of(struct applying *a, struct bytes raw)
 /* A server before 3.5 ignores the hash in UserChangePassword, and so sets an empty password. */
 static int check_hash_support(struct applying *a)
 {
-    static const char *const TOO_OLD[] = {"3.0.", "3.1.", "3.2.", "3.3.", "3.4."};
     const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     struct ctl *ctl = a->ctl;
     struct ctl_rpc rpc = ctl_rpc_status;
@@ -185,15 +185,14 @@ static int check_hash_support(struct applying *a)
     rpc.no_timeout = true; /* as the other requests of apply */
     int status =
         ctl_call(ctl, ctl->client, &rpc, &request.base, &ctl->arena, &response, a->em, NULL);
+    if (status != CLI_OK) return status;
     const Etcdserverpb__StatusResponse *r = (const void *)response;
-    for (size_t i = 0; status == CLI_OK && i < sizeof TOO_OLD / sizeof *TOO_OLD; i++) {
-        if (!key_has_prefix(bytes_str(r->version), bytes_str(TOO_OLD[i]))) continue;
-        status = cli_fail(a->em, CLI_ERROR,
-                          "\"password_hash\" needs etcd 3.5 or later, but the server is %sx; "
-                          "use \"password\"",
-                          TOO_OLD[i]);
-    }
-    return status;
+    const etcd_version version = etcd_version_parse(bytes_str(r->version));
+    if (version < ETCD_VERSION_MIN || version >= ETCD_VERSION(3, 5)) return CLI_OK;
+    return cli_fail(a->em, CLI_ERROR,
+                    "\"password_hash\" needs etcd 3.5 or later, but the server is %u.%u.x; "
+                    "use \"password\"",
+                    etcd_version_major(version), etcd_version_minor(version));
 }
 
 /* UserAdd always sets a password, even an empty one, so a user without a given password gets one
