@@ -42,6 +42,13 @@ static int read_members(const struct preflight_opts *o, struct membership **out)
     return rc;
 }
 
+int preflight_members(const struct preflight_opts *o, struct pb_metadata *own,
+                      struct membership **out)
+{
+    int rc = wal_read_owner(o->wal, o->wal_dir, own);
+    return rc < 0 ? rc : read_members(o, out);
+}
+
 static void add_urls(struct preflight_urls *urls, const struct member *m)
 {
     for (size_t i = 0; i < m->peer_url_count && urls->count < PREFLIGHT_URLS_MAX; i++) {
@@ -57,8 +64,7 @@ static int find_cluster(const struct preflight_opts *o, struct cluster *out)
 {
     struct membership *members = NULL;
     struct pb_metadata own = {0, 0};
-    int rc = wal_read_owner(o->wal, o->wal_dir, &own);
-    if (rc == 0) rc = read_members(o, &members);
+    int rc = preflight_members(o, &own, &members);
     for (size_t i = 0; rc == 0 && i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         add_urls(m->id == own.node_id ? &out->own : &out->peers, m);

@@ -4,7 +4,9 @@
 #define PREFLIGHT_PREFLIGHT_H
 
 #include "base/errmsg.h"
+#include "membership/membership.h"
 #include "os/sock.h"
+#include "pb/raftpb.h"
 #include "tls/tls.h"
 #include "wal/wal.h"
 
@@ -26,5 +28,10 @@ struct preflight_opts {
  * Thread: any. Blocks for about a minute at most, except while it waits for a peer.
  * Errors: E_CONFIG, with the reason and the next step in `em`; E_NOMEM, E_FILES. */
 int preflight_check(const struct preflight_opts *o, struct errmsg *em);
+
+/* Reads the IDs of this member and its cluster from the WAL, and gives the store's members, which
+ * can be stale for etcd 3.5 and older. Any thread. Errors: those of the WAL and of bbolt_open(). */
+int preflight_members(const struct preflight_opts *o, struct pb_metadata *own,
+                      struct membership **out);
 
 #endif

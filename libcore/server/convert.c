@@ -16,6 +16,7 @@
 #include "os/filelock.h"
 #include "preflight/preflight.h"
 #include "server/convert_check.h"
+#include "server/peer_call.h"
 #include "server/server_int.h"
 #include "server/store_format.h"
 #include "v2/legacy.h"
@@ -144,6 +145,24 @@ static int convert_and_adopt(struct server *s, enum convert_kind left, struct er
     return rc == 0 && left == CONVERT_BBOLT ? adopt(s, em) : rc;
 }
 
+/* Files that cannot be read pass; the conversion reports those. */
+static int check_peer_releases(struct server *s, const struct preflight_opts *o, struct errmsg *em)
+{
+    struct pb_metadata own;
+    struct membership *members = NULL;
+    if (preflight_members(o, &own, &members) < 0) return 0;
+    const etcd_version cluster = etcd_version_parse(membership_version(members));
+    const bool is_old = cluster != 0 && cluster < ETCD_VERSION_PEER_MIN;
+    int rc = 0;
+    for (size_t i = 0; is_old && rc == 0 && i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (m->id != own.node_id) rc = server__check_peer_release(s, m, own.cluster_id, em);
+    }
+    if (rc < 0) errmsg_prefix(em, "the store was not converted");
+    membership_unref(members);
+    return rc;
+}
+
 /* The later steps of the start that could still refuse it, and the peers. */
 static int check_start(struct server *s, struct errmsg *em)
 {
@@ -154,7 +173,9 @@ static int check_start(struct server *s, struct errmsg *em)
                                      .dialing = s->net.tls.peer_dial,
                                      .source = s->peers.source};
     int rc = server__descriptors_start(s, em);
-    return rc < 0 || s->config->force_new_cluster ? rc : preflight_check(&o, em);
+    if (rc < 0 || s->config->force_new_cluster) return rc;
+    rc = preflight_check(&o, em);
+    return rc < 0 ? rc : check_peer_releases(s, &o, em);
 }
 
 static int convert_if_needed(struct server *s, struct errmsg *em)

@@ -230,6 +230,9 @@ int server__check_versions(struct server *s, const struct membership *members, s
         if (m->id == s->member_id) continue;
         etcd_version cluster = server__peer_version(s, m, "etcdcluster");
         if (cluster == 0) continue;
+        if (cluster < ETCD_VERSION_PEER_MIN &&
+            server__check_peer_release(s, m, s->cluster_id, em) < 0)
+            return E_UNSUPPORTED;
         decided = true;
         etcd_version_text(cluster, text);
         /* Asking for a downgrade takes a quorum, which a cluster that grows to two lacks. */

@@ -1,11 +1,16 @@
 /* Blocking requests to other members (server/peer_call.h). */
 #include "server/peer_call.h"
 
+#include <inttypes.h>
+
 #include "base/err.h"
 #include "server/role.h"
 #include "server/server_int.h"
 
 enum { REPLY_BYTES_MAX = 16 * 1024 * 1024 }; /* a list of members is the largest */
+
+/* A peer that is starting too listens, but does not respond yet. */
+enum { RELEASE_CHECK_MS = 5000 };
 
 struct pending {
     struct peer_reply *reply;
@@ -105,6 +110,25 @@ etcd_version server__peer_version(struct server *s, const struct member *m, cons
     }
     buf_deinit(&reply.body);
     return version;
+}
+
+int server__check_peer_release(struct server *s, const struct member *m, uint64_t cluster_id,
+                               struct errmsg *em)
+{
+    /* The response to /version does not name the cluster. */
+    const struct peer_request req = {
+        .method = "GET", .path = "/members", .timeout_ms = RELEASE_CHECK_MS};
+    struct peer_reply reply = server__peer_call(s, m, req);
+    buf_deinit(&reply.body);
+    if (reply.status != 200 || reply.cluster_id != cluster_id) return 0;
+    const etcd_version version = server__peer_version(s, m, "etcdserver");
+    if (version == 0 || version >= ETCD_VERSION_PEER_MIN) return 0;
+    errmsg_set(em,
+               "member %" PRIx64 " runs etcd %u.%u, which would crash beside this server; stop "
+               "all members before you replace their servers, or move the cluster through a "
+               "snapshot",
+               m->id, etcd_version_major(version), etcd_version_minor(version));
+    return E_UNSUPPORTED;
 }
 
 struct version_poll {

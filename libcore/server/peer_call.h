@@ -8,6 +8,9 @@
 #include "peer/exchange.h"
 #include "raft/raft_types.h"
 
+/* Older servers panic at the entry in which a member publishes its attributes. */
+#define ETCD_VERSION_PEER_MIN ETCD_VERSION(3, 5)
+
 struct server;
 
 struct peer_reply {
@@ -31,6 +34,11 @@ int server__parse_members(struct bytes json, struct arena *arena,
 
 /* Returns the field "etcdserver" or "etcdcluster" of a member's /version, or 0. */
 etcd_version server__peer_version(struct server *s, const struct member *m, const char *field);
+
+/* Returns E_UNSUPPORTED if `m` responds as a member of that cluster whose server is older than
+ * ETCD_VERSION_PEER_MIN. */
+int server__check_peer_release(struct server *s, const struct member *m, uint64_t cluster_id,
+                               struct errmsg *em);
 
 /* Sends the questions of a blank member, without blocking (vouch.c). Raft actor. */
 void server__ask_peers(struct server *s);

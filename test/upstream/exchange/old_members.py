@@ -269,6 +269,34 @@ def members_agree_on_an_updated_learner(folder, writes):
     expect([members_of(member) for member in cluster.start().members], [before] * 2)
 
 
+def running_34(folder):
+    cluster = Cluster(folder, programs=[upstream("ETCD_34")] * 3).start()
+    until(lambda: all(m.has_cluster_version() for m in cluster.members), "the cluster's version")
+    return cluster
+
+
+def expect_only_34_starts(cluster, member):
+    member.program = OURS
+    expect_in("runs etcd 3.4, which would crash", member.fails()[1])
+    member.program = upstream("ETCD_34")
+    member.start()
+    for each in cluster.members:
+        each.insist("put", "key", each.name)
+
+
+def no_conversion_beside_34(folder):
+    cluster = running_34(folder)
+    cluster[0].stop()
+    expect_only_34_starts(cluster, cluster[0])
+    take_over(cluster)
+    cluster.expect_equal_hashes()
+
+
+def no_join_beside_34(folder):
+    cluster = running_34(folder)
+    expect_only_34_starts(cluster, cluster.add())
+
+
 def register(tap):
     for name, steps in (("a voter", ["add_a_voter_at_a_used_url", "remove"]),
                         ("a learner that is added later", ["add", "remove", "add"])):
@@ -287,7 +315,8 @@ def register(tap):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,
                       size, has_run)
     for case in (a_restore_by_34_brings_a_removed_id_back, v2_keys_of_34_on_our_backup,
-                 a_stale_removal_skips_no_write, a_removed_voter_is_not_needed_again):
+                 a_stale_removal_skips_no_write, a_removed_voter_is_not_needed_again,
+                 no_conversion_beside_34, no_join_beside_34):
         tap.long_case(f"old members: {case.__name__.replace('_', ' ')}", case)
     for name, writes in (("a write", True), ("no write", False)):
         tap.long_case(f"old members: members agree on an updated learner, {name} after it",
