@@ -260,6 +260,8 @@ static void clear_stale_readers(struct server *s)
 {
     if (now_ns(s) < s->store.readers_due_ns) return;
     s->store.readers_due_ns = now_ns(s) + READERS_MS * 1000000ULL;
+    /* server__old_store_drop() may have come before the last read of a replaced store ended. */
+    (void)backend_defrag_close_old(s->store.lmdb);
     unsigned count = backend_lmdb_clear_stale_readers(s->store.lmdb);
     if (count > 0)
         LOG(s->log, LOG_WARN, "cleared store readers of dead processes", LOGF_UINT("count", count));

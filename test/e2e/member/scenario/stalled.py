@@ -87,12 +87,14 @@ def deleted_files(m):
     return {name for name in names if name.endswith("(deleted)")}
 
 
-def the_old_store_goes_with_its_last_reader(folder):
+def the_old_store_goes_with_its_last_reader(folder, repeated):
     m = filled(folder, 20, MIB)
     with ask(m, "Maintenance/Snapshot", b""):
         until(lambda: "sending database snapshot" in m.log(), "a snapshot under way")
         m.ctl("defrag")
         expect("db (deleted)" in deleted_files(m), True)
+        if repeated:
+            m.ctl("defrag", check=False)  # refused while the snapshot is open
     until(lambda: "db (deleted)" not in deleted_files(m), "the old file is let go")
 
 
@@ -153,4 +155,7 @@ def add(tap):
     tap.long_case("stalled: at the memory limit unread answers end",
                   at_the_limit_unread_answers_end)
     tap.case("stalled: at the memory limit a txn of many lists is given up", at_the_limit_a_txn_is_given_up)
-    tap.case("stalled: the old store goes with its last reader, on an idle member", the_old_store_goes_with_its_last_reader)
+    tap.case("stalled: the old store goes with its last reader, on an idle member",
+             the_old_store_goes_with_its_last_reader, False)
+    tap.case("stalled: the old store goes with its last reader, after a refused defragmentation",
+             the_old_store_goes_with_its_last_reader, True)
