@@ -144,7 +144,9 @@ static uint64_t half_said_ns(const struct grpc_conn *c)
 static uint64_t keepalive_ns(const struct grpc_conn *c)
 {
     if (c->ping_sent_ns != 0) return later(c->ping_sent_ns, c->opts.keepalive_timeout_ns);
-    return later(c->read_ns, c->opts.keepalive_time_ns);
+    /* grpc-go's KeepaliveParams() also raises the interval to a second. */
+    const uint64_t interval_ns = c->opts.keepalive_time_ns;
+    return later(c->read_ns, interval_ns < SECOND_NS ? SECOND_NS : interval_ns);
 }
 
 static uint64_t min_ns(uint64_t a, uint64_t b)

@@ -175,6 +175,17 @@ static void pings_a_silent_client(void **state)
     rig_free(r);
 }
 
+static void waits_a_second_before_a_ping(void **state)
+{
+    struct rig *r = malloc(sizeof *r);
+    rig_init_opts(r);
+    r->opts.keepalive_time_ns = 7200;
+    rig_open(r);
+    rig_run(r);
+    assert_int_equal(grpc_conn_tick(r->conn, r->now_ns), RIG_START_NS + RIG_SECOND);
+    rig_free(r);
+}
+
 static void drains(void **state)
 {
     struct rig *r = rig_new();
@@ -321,6 +332,7 @@ int main(void)
         RIG_TEST(pings_without_calls_must_be_hours_apart),
         RIG_TEST(what_we_send_clears_the_strikes),
         RIG_TEST(pings_a_silent_client),
+        RIG_TEST(waits_a_second_before_a_ping),
         RIG_TEST(drains),
         RIG_TEST(drains_without_an_answer_to_its_ping),
         RIG_TEST(bounds_rapid_resets),
