@@ -445,7 +445,7 @@ static void check_memory(struct exam *x)
         char use[MEMORY_USE_TEXT_BYTES];
         memory_use_text(m, use);
         exam_find(x, stage < 2 ? DOCTOR_WARNING : DOCTOR_BROKEN, p,
-                  "raise --memory-limit, or delete keys and compact, or close watchers",
+                  "raise --memory-limit, or delete keys, compact and defragment, or close watchers",
                   "%s are refused at its memory limit of %s; it %s",
                   stage < 2 ? "large requests and new watchers" : "writes, ranges and new watchers",
                   size_of((int64_t)metrics_sum(m, "etcd_server_memory_limit_bytes", "")).text, use);

@@ -218,7 +218,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} rejects requests because of its memory limit."
-          description: Delete keys and compact, or raise --memory-limit.
+          description: Delete keys, compact and defragment, or raise --memory-limit.
           runbook: troubleshooting.md#memory-is-short
 
       - alert: EtcdClientCertificateExpiry

@@ -6,6 +6,7 @@
 #define NOT_HELD       INT64_C(-1)
 #define DISK_DISARM_NS INT64_C(1000000000)
 #define MARGIN_BYTES   (INT64_C(16) << 20) /* for the writes that arrive during the copy */
+#define KEPT_BYTES_MIN (INT64_C(16) << 20) /* less is not why memory is short */
 
 enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
 
@@ -83,7 +84,10 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN;
     const bool cures = f->alarm && !near_quota(f, f->copy);
-    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f);
+    /* LMDB keeps the memory of its largest commit, such as a deletion's, until it is closed. */
+    const bool frees_memory = f->short_of_memory && half && free_bytes >= KEPT_BYTES_MIN;
+    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f) ||
+                         frees_memory;
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
     if (!sparse && !pressed) {

@@ -5,6 +5,7 @@
  *   - half of the store, and at least 256 MiB, has been free for 15 minutes,
  *   - or for one minute in which the revision has not changed,
  *   - or, for one minute, the store has been near its quota and half of it free,
+ *   - or, for one minute, memory has been short and half of the store, at least 16 MiB, free,
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
  *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
@@ -47,6 +48,7 @@ struct maintenance_facts {
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t room;                /* node_space_store_room() */
     bool ample;                  /* node_space_ample() */
+    bool short_of_memory;        /* --memory-limit rejects requests */
     bool alarm;                  /* NOSPACE, of any member */
     bool own_alarm;              /* and of this one */
     bool disk_relieved; /* it was raised for this member's disk, which no longer needs it */

@@ -133,6 +133,7 @@ static struct maintenance_facts observe(struct server *s)
                                   .aside = node_condition(&s->status).reasons != 0};
     const bool expands = atomic_load(&s->store.format) == 2 &&
                          server__store_encoding(s) != BACKEND_ZSTD;
+    f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
     if (f.alarm) {

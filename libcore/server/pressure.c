@@ -134,7 +134,8 @@ static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
         [RPC_SHED_LARGE] = "memory use is approaching the limit; rejecting new streams, new "
                            "watchers, large ranges and large writes",
         [RPC_SHED_GROWTH] = "memory use has reached the limit; also rejecting requests that grow "
-                            "the store, and cancelling unread responses; delete keys and compact"};
+                            "the store, and cancelling unread responses; delete keys and compact, "
+                            "then defragment"};
     LOG(s->log, shed == RPC_SHED_NOTHING ? LOG_INFO : LOG_WARN, TEXT[shed],
         LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->pressure.limit));
 }

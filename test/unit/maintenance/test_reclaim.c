@@ -133,6 +133,17 @@ static void near_the_quota_half_and_one_minute_suffice(void **state)
     expect_defragment(&m, MINUTE_S);
 }
 
+static void short_of_memory_half_and_16_mib_suffice(void **state)
+{
+    struct member m = busy_member(16, 1);
+    m.f.short_of_memory = true;
+    expect_nothing(&m, DAY_S);
+    resize(&m, 80, 41);
+    expect_nothing(&m, DAY_S);
+    resize(&m, 32, 16);
+    expect_defragment(&m, MINUTE_S);
+}
+
 static void without_a_quota_no_store_is_near_it(void **state)
 {
     struct member m = busy_member(100, 1);
@@ -294,6 +305,7 @@ int main(void)
         cmocka_unit_test(a_moment_of_use_starts_the_time_again),
         cmocka_unit_test(an_idle_member_waits_one_minute),
         cmocka_unit_test(near_the_quota_half_and_one_minute_suffice),
+        cmocka_unit_test(short_of_memory_half_and_16_mib_suffice),
         cmocka_unit_test(without_a_quota_no_store_is_near_it),
         cmocka_unit_test(under_an_alarm_less_than_half_suffices_if_it_helps),
         cmocka_unit_test(a_steady_cycle_of_writes_and_compaction_is_left_alone),

@@ -8,6 +8,7 @@ from base64 import b64encode
 from bad_disk import SHIM, fault, with_shim
 from cluster import Cluster
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
+from raw import Raw, op_put
 from sample import db, get_all, metric, noise, put_all, text
 
 MB = 1 << 20
@@ -151,6 +152,21 @@ def kubernetes_cycle_leaves_less_than_half_free(folder):
         previous = json.loads(m.ctl("get", "none", "-w", "json"))["header"]["revision"]
 
 
+def an_emptied_member_leaves_its_memory_limit(folder):
+    """LMDB keeps the pages of one commit that is larger than the limit."""
+    m = Member(folder, "--memory-limit=64MiB", QUICK).start()
+    keys, value, ignore_value = [f"/{n}" for n in range(70)], noise(MB), (5, True)
+    with Raw(m.endpoint) as raw:
+        for key in keys:
+            until(lambda key=key: raw.put(key, value).status == (0, ""), "an accepted put")
+        rewrites = [op_put(key, "", ignore_value) for key in keys]
+        until(lambda: raw.txn(success=rewrites).status == (0, ""), "an accepted transaction")
+    until(lambda: metric(m, "etcd_server_memory_shedding") > 0, "a member at its limit")
+    m.ctl("del", "/", "--prefix")
+    compact(m)
+    until(lambda: metric(m, "etcd_server_memory_shedding") == 0, "a member below its limit")
+
+
 def register(tap):
     for case in (
         a_cluster_that_filled_its_quota_with_history_recovers,
@@ -161,6 +177,7 @@ def register(tap):
     for case in (
         a_large_store_shrinks_and_a_clients_defrag_succeeds_beside_an_old_read,
         a_request_and_a_stop_cancel_the_automatic_copy,
+        an_emptied_member_leaves_its_memory_limit,
         with_the_real_times_it_recovers_within_two_minutes,
         kubernetes_cycle_leaves_less_than_half_free,
     ):
