@@ -51,8 +51,9 @@ int tls_context_new(const struct tls_opts *opts, struct tls_context **out, struc
 void tls_context_free(struct tls_context *t);
 
 /* Reads the files and puts them in force; a context that was never loaded does so at its first
- * handshake. Blocks. Any thread. On an error the previous files stay in force and `em` names the
- * file and the fault. Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
+ * handshake. Blocks. Any thread. On an error `em` names the file and the fault. The faulty part
+ * (the certificate with its key, the CAs, or the CRLs) then stays as it was, and the others are
+ * still updated. Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
 int tls_context_load(struct tls_context *t, struct errmsg *em);
 
 /* Verifies the certificate of `other` as `t` would in a handshake with it, except for its names.

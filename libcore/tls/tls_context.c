@@ -1,5 +1,8 @@
 /* Builds an SSL_CTX from the options and the files. Each load builds a new one and swaps it in, so
- * a handshake never sees a mixture of old and new files. */
+ * the files never change during a handshake.
+ *
+ * A part that cannot be read is taken from the previous load. Otherwise an unreadable key would
+ * hold back a revocation, and a damaged CRL a renewal. */
 #include <openssl/err.h>
 #include <string.h>
 
@@ -12,6 +15,14 @@
 enum {
     SUITES_BYTES_MAX = 16 * 1024,
     SECURITY_LEVEL = 1 /* as Go: RSA from 1024 bits, and no SHA-1 in handshakes */
+};
+
+enum part { PART_IDENTITY, PART_TRUST, PART_CRLS, PART_COUNT };
+
+struct loading {
+    const struct tls_files *kept[PART_COUNT]; /* the source of a part, or NULL to read it */
+    enum part failed;                         /* PART_COUNT if no part has failed */
+    struct tls_warnings warnings;
 };
 
 static const char DEFAULT_SUITES[] = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:"
@@ -137,9 +148,6 @@ static int add_root(struct tls_files *f, const struct tls_opts *o, X509 *ca)
 static int load_trust(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
                       struct errmsg *em)
 {
-    if (o->verify)
-        SSL_CTX_set_verify(f->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
     if (!tls__is_set(o->ca_file)) return o->verify ? tls__read_system_roots(&f->roots, em) : 0;
     f->roots = sk_X509_new_null();
     int rc = f->roots == NULL ? E_NOMEM : tls__read_trusted(o->ca_file, &f->trusted, w, em);
@@ -148,7 +156,39 @@ static int load_trust(struct tls_files *f, const struct tls_opts *o, struct tls_
     return rc;
 }
 
-static int load(struct tls_files *f, const struct tls_opts *o, struct errmsg *em)
+static int keep_trust(struct tls_files *f, const struct tls_opts *o, const struct tls_files *old)
+{
+    f->roots = X509_chain_up_ref(old->roots);
+    if (f->roots == NULL) return E_NOMEM;
+    if (old->trusted == NULL) return 0;
+    f->trusted = X509_chain_up_ref(old->trusted);
+    bool ok = f->trusted != NULL;
+    for (int i = 0; ok && o->server && i < sk_X509_num(f->roots); i++)
+        ok = SSL_CTX_add_client_CA(f->ssl, sk_X509_value(f->roots, i)) == 1;
+    return ok ? 0 : E_NOMEM;
+}
+
+static int keep_crls(struct tls_files *f, const struct tls_files *old)
+{
+    f->crls = sk_X509_CRL_dup(old->crls);
+    for (int i = 0; i < sk_X509_CRL_num(f->crls); i++)
+        (void)X509_CRL_up_ref(sk_X509_CRL_value(f->crls, i));
+    return f->crls != NULL ? 0 : E_NOMEM;
+}
+
+static int load_part(struct tls_files *f, const struct tls_opts *o, enum part part,
+                     struct loading *l, struct errmsg *em)
+{
+    const struct tls_files *old = l->kept[part];
+    struct tls_warnings *w = &l->warnings;
+    if (part == PART_IDENTITY)
+        return old != NULL ? tls__keep_identity(f, o, old, em) : tls__load_identity(f, o, w, em);
+    if (part == PART_TRUST) return old != NULL ? keep_trust(f, o, old) : load_trust(f, o, w, em);
+    if (!tls__is_set(o->crl_file)) return 0;
+    return old != NULL ? keep_crls(f, old) : tls__read_crls(o->crl_file, &f->crls, w, em);
+}
+
+static int load(struct tls_files *f, const struct tls_opts *o, struct loading *l, struct errmsg *em)
 {
     f->ssl = SSL_CTX_new(o->server ? TLS_server_method() : TLS_client_method());
     f->transport = tls__transport_new();
@@ -156,12 +196,14 @@ static int load(struct tls_files *f, const struct tls_opts *o, struct errmsg *em
         errmsg_set(em, "cannot initialize OpenSSL: %s", tls__take_error());
         return E_NOMEM;
     }
-    struct tls_warnings w = {.count = 0};
     int rc = set_protocol(f->ssl, o, em);
-    if (rc == 0) rc = tls__load_identity(f, o, &w, em);
-    if (rc == 0) rc = load_trust(f, o, &w, em);
-    if (rc == 0 && tls__is_set(o->crl_file)) rc = tls__read_crls(o->crl_file, &f->crls, &w, em);
-    if (rc == 0 && o->log != NULL) log_warnings(o->log, &w);
+    for (enum part part = PART_IDENTITY; part < PART_COUNT && rc == 0; part++) {
+        rc = load_part(f, o, part, l, em);
+        if (rc < 0) l->failed = part;
+    }
+    if (o->verify)
+        SSL_CTX_set_verify(f->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    SSL_CTX_set_cert_verify_callback(f->ssl, tls__on_verify, NULL);
     ERR_clear_error();
     return rc;
 }
@@ -178,26 +220,39 @@ void tls__files_unref(struct tls_files *f)
     alloc_free(&os_heap, f, sizeof *f);
 }
 
-/* --- contexts --------------------------------------------------------------------------------- */
-
-int tls_context_load(struct tls_context *t, struct errmsg *em)
+/* Gives the result of one attempt. */
+static int files_new(const struct tls_opts *o, struct loading *l, struct tls_files **out,
+                     struct errmsg *em)
 {
     struct tls_files *f = alloc_zero(&os_heap, sizeof *f);
+    l->failed = PART_COUNT;
+    l->warnings.count = 0;
     errmsg_set(em, "cannot load the TLS files: %s", err_text(E_NOMEM)); /* unless more is said */
     if (f == NULL) return E_NOMEM;
     atomic_init(&f->refs, 1);
-    int rc = load(f, &t->opts, em);
-    if (rc == 0) {
-        errmsg_set(em, "%s", "");
-        mutex_lock(&t->mutex);
-        struct tls_files *old = t->files;
-        t->files = f;
-        f = old;
-        mutex_unlock(&t->mutex);
-    }
-    tls__files_unref(f);
+    int rc = load(f, o, l, em);
+    if (rc == 0) *out = f;
+    if (rc < 0) tls__files_unref(f);
     return rc;
 }
+
+static bool same_certificates(const STACK_OF(X509) * a, const STACK_OF(X509) * b)
+{
+    bool same = sk_X509_num(a) == sk_X509_num(b);
+    for (int i = 0; same && i < sk_X509_num(a); i++)
+        same = X509_cmp(sk_X509_value(a, i), sk_X509_value(b, i)) == 0;
+    return same;
+}
+
+static bool same_files(const struct tls_files *a, const struct tls_files *b)
+{
+    bool same = sk_X509_CRL_num(a->crls) == sk_X509_CRL_num(b->crls);
+    for (int i = 0; same && i < sk_X509_CRL_num(a->crls); i++)
+        same = X509_CRL_match(sk_X509_CRL_value(a->crls, i), sk_X509_CRL_value(b->crls, i)) == 0;
+    return same && same_certificates(a->chain, b->chain) && same_certificates(a->roots, b->roots);
+}
+
+/* --- contexts --------------------------------------------------------------------------------- */
 
 /* Gives a reference to the files in force, or NULL. */
 static struct tls_files *files_in_force(struct tls_context *t)
@@ -207,6 +262,37 @@ static struct tls_files *files_in_force(struct tls_context *t)
     if (f != NULL) atomic_fetch_add(&f->refs, 1);
     mutex_unlock(&t->mutex);
     return f;
+}
+
+/* Takes `f`, and gives the files that were in force. */
+static struct tls_files *swap_files(struct tls_context *t, struct tls_files *f)
+{
+    mutex_lock(&t->mutex);
+    struct tls_files *old = t->files;
+    t->files = f;
+    mutex_unlock(&t->mutex);
+    return old;
+}
+
+int tls_context_load(struct tls_context *t, struct errmsg *em)
+{
+    struct tls_files *old = files_in_force(t), *f = NULL;
+    struct loading l = {.failed = PART_COUNT};
+    int rc = files_new(&t->opts, &l, &f, em);
+    if (rc == 0) errmsg_set(em, "%s", "");
+    while (old != NULL && l.failed < PART_COUNT && l.kept[l.failed] == NULL) {
+        struct errmsg why;
+        l.kept[l.failed] = old;
+        if (files_new(&t->opts, &l, &f, &why) < 0) errmsg_prefix(em, "%s; also", why.text);
+    }
+    /* A failed load is repeated every second, and each copy would stay with its connections. */
+    if (f != NULL && (rc == 0 || old == NULL || !same_files(f, old))) {
+        if (t->opts.log != NULL) log_warnings(t->opts.log, &l.warnings);
+        f = swap_files(t, f);
+    }
+    tls__files_unref(f);
+    tls__files_unref(old);
+    return rc;
 }
 
 int tls__files_get(struct tls_context *t, struct tls_files **out, struct errmsg *em)

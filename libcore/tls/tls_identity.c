@@ -18,6 +18,13 @@ static int on_security(const SSL *ssl, const SSL_CTX *ctx, int op, int bits, int
     return ((const struct tls_files *)files)->is_secure(ssl, ctx, op, bits, nid, other, NULL);
 }
 
+static void allow_weak_chain(struct tls_files *f)
+{
+    f->is_secure = SSL_CTX_get_security_callback(f->ssl);
+    SSL_CTX_set0_security_ex_data(f->ssl, f);
+    SSL_CTX_set_security_callback(f->ssl, on_security);
+}
+
 /* Returns whether a client completes a handshake with this server. Whether a rare kind of key works
  * depends on the version of OpenSSL. */
 static bool handshake_works(SSL_CTX *ssl)
@@ -143,13 +150,19 @@ int tls__load_identity(struct tls_files *f, const struct tls_opts *o, struct tls
 {
     EVP_PKEY *key = NULL;
     if (!tls__is_set(o->cert_file)) return 0;
-    f->is_secure = SSL_CTX_get_security_callback(f->ssl);
-    SSL_CTX_set0_security_ex_data(f->ssl, f);
-    SSL_CTX_set_security_callback(f->ssl, on_security);
+    allow_weak_chain(f);
     int rc = tls__read_chain(o, &f->chain, w, em);
     if (rc == 0) rc = tls__read_key(o->key_file, &key, em);
     if (rc == 0) rc = use_if_supported(f, o, key, w, em);
     if (rc == 0) warn_of_flaws(f, o, w);
     EVP_PKEY_free(key);
     return rc;
+}
+
+int tls__keep_identity(struct tls_files *f, const struct tls_opts *o, const struct tls_files *old,
+                       struct errmsg *em)
+{
+    allow_weak_chain(f);
+    f->chain = X509_chain_up_ref(old->chain);
+    return f->chain == NULL ? E_NOMEM : use_identity(f, o, SSL_CTX_get0_privatekey(old->ssl), em);
 }

@@ -88,6 +88,10 @@ struct errmsg *tls__warn(struct tls_warnings *w, const char *message, const char
 int tls__load_identity(struct tls_files *f, const struct tls_opts *o, struct tls_warnings *w,
                        struct errmsg *em);
 
+/* Puts the certificate and key of `old`, which is borrowed and must have them, into `f`. */
+int tls__keep_identity(struct tls_files *f, const struct tls_opts *o, const struct tls_files *old,
+                       struct errmsg *em);
+
 /* Makes OpenSSL take a newly decoded leaf for one that may sign, as Go does. */
 void tls__overlook_key_usage(X509 *leaf);
 

@@ -66,6 +66,36 @@ def a_half_replaced_pair_leaves_the_old_one(folder):
         expect_in("200 OK", get(established))
 
 
+def a_bad_file_holds_back_no_other(folder, *bad):
+    ca, old, new = Authority(folder, "clients"), identity(), identity("renewed")
+    thief, former = ca.revoke(ca.issue("thief")), identity("stranger", by="other")
+    cas, crl = read(authority().cert) + read(ca.cert), read(revoked()[2])
+    versions = {"cert": (read(old.cert), read(new.cert)), "key": (read(old.key), read(new.key)),
+                "trusted-ca": (cas + read(authority("other").cert), cas),
+                "client-crl": (crl, crl + read(ca.crl()))}
+    m = TlsMember(folder, *(f"--{name}-file={write(f'{folder}/{name}', before)}"
+                            for name, (before, _) in versions.items())).start()
+
+    def updated():
+        return {"key": presented(m) == "renewed",
+                "trusted-ca": not served(m.port, client_context(former)),
+                "client-crl": not served(m.port, client_context(thief))}
+
+    for name in bad:
+        os.remove(f"{folder}/{name}")
+        until(lambda name=name: f"open {folder}/{name}" in m.log(), f"{name} is reported")
+    for name in sorted(versions.keys() - bad):
+        write(f"{folder}/{name}", versions[name][1])
+    until(lambda: all(done != (name in bad) for name, done in updated().items()),
+          "only the other files are updated")
+    expect([served(m.port, client_context(who)) for who in (old, revoked()[0], None)],
+           [True, False, False])
+    for name in bad:
+        write(f"{folder}/{name}", versions[name][1])
+    m.child.send_signal(signal.SIGHUP)
+    until(lambda: all(updated().values()), "all files are updated")
+
+
 def a_bad_file_is_logged_once(folder):
     ca = write(f"{folder}/ca", read(authority().cert))
     peer_ca = write(f"{folder}/peer-ca", read(authority().cert))
@@ -214,6 +244,9 @@ def register(tap):
     tap.case("files: a bad file at the start is named", bad_files_are_named)
     tap.case("files: TLS URLs need a certificate", tls_urls_need_a_certificate)
     tap.case("files: a half-replaced pair leaves the old", a_half_replaced_pair_leaves_the_old_one)
+    for bad in (("key",), ("client-crl",), ("key", "trusted-ca")):
+        tap.case(f"files: a missing {' and '.join(bad)} file holds back no other",
+                 a_bad_file_holds_back_no_other, *bad)
     tap.case("files: a bad file is logged once", a_bad_file_is_logged_once)
     tap.case("files: a swapped link replaces the CA", a_swapped_link_replaces_the_ca)
     tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
