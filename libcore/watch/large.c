@@ -1,6 +1,8 @@
 /* Who encodes a large deletion, and how long the result is kept (watch/large.h). */
 #include "watch/watch_int.h"
 
+enum { EVENT_FRAME_BYTES = 16 }; /* about what an event has beside its row */
+
 static void clear(struct watch_large_set *set, struct watch_large *e)
 {
     ASSERT(e->users == 0);
@@ -74,9 +76,20 @@ static void leave(struct watch_group *g, enum watch_large_kind kind)
     g->large[kind] = NULL;
 }
 
-static enum watch_role role_at(const struct watch_large *e)
+static bool batch_suffices(const struct watch_large *e, const struct watch_group *g)
 {
-    if (e->paired.bytes != NULL || (e->batch != NULL && e->batch->sifted == 0)) return WATCH_TAKES;
+    if (e->batch->sifted == 0) return true;
+    if (e->key.rev <= g->whole_until) return false;
+    for (const struct list *at = g->watchers.next; at != &g->watchers; at = at->next) {
+        const struct watch_watcher *w = LIST_OBJECT(at, const struct watch_watcher, link);
+        if (w->next <= e->key.rev && watch_gaps_meet(&e->gaps, w->key, w->end)) return false;
+    }
+    return true;
+}
+
+static enum watch_role role_at(const struct watch_large *e, const struct watch_group *g)
+{
+    if (e->paired.bytes != NULL || (e->batch != NULL && batch_suffices(e, g))) return WATCH_TAKES;
     if (atomic_load(&e->maker) != NULL) return WATCH_WAITS;
     return atomic_load(&e->parts_left) > 0 ? WATCH_READS_PART : WATCH_MAKES;
 }
@@ -91,7 +104,7 @@ enum watch_role watch__large_join(const struct watch_shard *s, struct watch_grou
     set->lock->write(set->lock->arg);
     leave(g, key.kind);
     struct watch_large *e = find_or_add(set, &key);
-    const enum watch_role role = e != NULL ? role_at(e) : WATCH_ALONE;
+    const enum watch_role role = e != NULL ? role_at(e, g) : WATCH_ALONE;
     if (role != WATCH_ALONE) {
         g->large[key.kind] = e;
         e->users++;
@@ -99,6 +112,15 @@ enum watch_role watch__large_join(const struct watch_shard *s, struct watch_grou
     if (role == WATCH_MAKES) atomic_store(&e->maker, g);
     set->lock->write_done(set->lock->arg);
     return role;
+}
+
+struct watch_batch *watch__large_take(const struct watch_shard *s, const struct watch_group *g)
+{
+    const struct rwlock *lock = s->opts.large->lock;
+    lock->write(lock->arg);
+    struct watch_batch *b = watch_batch_ref(g->large[WATCH_LARGE_BATCH]->batch);
+    lock->write_done(lock->arg);
+    return b;
 }
 
 void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
@@ -111,7 +133,8 @@ void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
     if (kind == WATCH_LARGE_BATCH) {
         ASSERT(g->batch->from == e->key.rev && g->batch->to == e->key.rev);
         watch_batch_unref(e->batch);
-        if (g->batch->sifted != 0) atomic_store(&e->parts_left, (int64_t)g->builder.rows);
+        const size_t whole_bytes = g->builder.row_bytes + g->builder.rows * EVENT_FRAME_BYTES;
+        if (g->batch->sifted != 0) atomic_store(&e->parts_left, (int64_t)whole_bytes);
         e->batch = watch_batch_ref(g->batch);
     } else {
         e->paired = g->with_prev;
@@ -121,11 +144,11 @@ void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
     lock->write_done(lock->arg);
 }
 
-bool watch__large_charge(const struct watch_group *g, size_t events)
+bool watch__large_charge(const struct watch_group *g, size_t bytes)
 {
     struct watch_large *e = g->large[WATCH_LARGE_BATCH];
-    if (e == NULL || events == 0 || atomic_load(&e->maker) == g) return true;
-    return atomic_fetch_sub(&e->parts_left, (int64_t)events) >= (int64_t)events;
+    if (e == NULL || bytes == 0 || atomic_load(&e->maker) == g) return true;
+    return atomic_fetch_sub(&e->parts_left, (int64_t)bytes) >= (int64_t)bytes;
 }
 
 void watch__large_leave(const struct watch_shard *s, struct watch_group *g)

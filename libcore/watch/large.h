@@ -4,7 +4,7 @@
  * with the threads. The first shard that needs a large one encodes it. The others wait about as
  * long as they would have worked, and send the same bytes.
  *
- * The first shard reads little more than its watchers need. If that is not all, the others read
+ * The first shard reads little more than its watchers need. Those that need something else read
  * their own parts. Once those together exceed the whole, one reads all for the rest.
  *
  * Thread: any, under `lock`. */
@@ -13,6 +13,7 @@
 
 #include "env/lock.h"
 #include "watch/batch.h"
+#include "watch/gaps.h"
 
 enum { WATCH_LARGE_MAX = 32 }; /* while so many are being given, a shard encodes for itself */
 
@@ -46,13 +47,14 @@ struct watch_large_key {
     struct rcbuf *source; /* holds `events` */
 };
 
-/* Free if its revision is 0. A result that can be taken does not change while it has users. */
+/* Free if its revision is 0. `paired` does not change once it is made. */
 struct watch_large {
     struct watch_large_key key;
     size_t users;                /* groups */
     _Atomic(const void *) maker; /* the group that is encoding it, or NULL */
-    struct watch_batch *batch;   /* cannot be taken if it is sifted */
-    _Atomic int64_t parts_left;  /* events that groups may then read for themselves */
+    struct watch_batch *batch;   /* a sifted one may be replaced by the whole */
+    struct watch_gaps gaps;      /* of a sifted batch; its maker writes them without the lock */
+    _Atomic int64_t parts_left;  /* bytes that groups may then read for themselves */
     struct watch_paired paired;
 };
 

@@ -247,11 +247,13 @@ bool watch__is_large(const struct watch_shard *s, size_t deletion_bytes);
 /* Puts the entry for `key` into the group's `large`, unless it is alone. Fills in the store. */
 enum watch_role watch__large_join(const struct watch_shard *s, struct watch_group *g,
                                   struct watch_large_key key);
+/* Gives a reference to the batch, for a group whose role is WATCH_TAKES. */
+struct watch_batch *watch__large_take(const struct watch_shard *s, const struct watch_group *g);
 /* If the group is the maker, publishes its `batch`, or its `with_prev`, which may be empty. */
 void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
                         enum watch_large_kind kind);
-/* Counts events that the group has read. Returns false if it must give up its own part. */
-bool watch__large_charge(const struct watch_group *g, size_t events);
+/* Counts what the group has read. Returns false if it must give up its own part. */
+bool watch__large_charge(const struct watch_group *g, size_t bytes);
 /* Gives up the group's entries. One of those that wait then makes what is unfinished. */
 void watch__large_leave(const struct watch_shard *s, struct watch_group *g);
 /* Frees the results that nobody uses. */

@@ -135,9 +135,10 @@ static enum watch_need need_or_spare(void *arg, struct bytes key, const struct m
     struct watch_group *g = arg;
     const enum watch_need need = need_of(g, key, change);
     const size_t bytes = change->brief.whole_bytes + sizeof(struct watch_event);
-    if (need == WATCH_NEED_ALL || bytes > g->spare_bytes) return need;
-    g->spare_bytes -= bytes;
-    return WATCH_NEED_ALL;
+    const bool spared = need != WATCH_NEED_ALL && bytes <= g->spare_bytes;
+    if (spared) g->spare_bytes -= bytes;
+    watch_gaps_note(&g->large[WATCH_LARGE_BATCH]->gaps, key, need != WATCH_NEED_ALL && !spared);
+    return spared ? WATCH_NEED_ALL : need;
 }
 
 static int open_large(struct watch_shard *s, struct watch_group *g)
@@ -145,14 +146,19 @@ static int open_large(struct watch_shard *s, struct watch_group *g)
     const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = g->pos};
     const enum watch_role role = watch__large_join(s, g, key);
     g->begun = true;
-    if (role == WATCH_TAKES) take_batch(g, watch_batch_ref(g->large[key.kind]->batch));
+    if (role == WATCH_TAKES) take_batch(g, watch__large_take(s, g));
     if (role != WATCH_MAKES && role != WATCH_READS_PART) return 1;
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, g->pos);
     if (rc < 0) return refused(s, g, rc);
-    const bool for_the_rest = role == WATCH_MAKES && g->large[key.kind]->batch != NULL;
-    if (!for_the_rest && g->pos > g->whole_until) g->builder.need = need_or_spare;
-    g->spare_bytes = role == WATCH_MAKES ? s->opts.deletion_bytes_max : 0;
     g->builder.arg = g;
+    if (g->pos <= g->whole_until) return 1;
+    if (role == WATCH_READS_PART) {
+        g->builder.need = need_of;
+    } else if (g->large[key.kind]->batch == NULL) {
+        g->builder.need = need_or_spare;
+        g->spare_bytes = s->opts.deletion_bytes_max;
+        g->large[key.kind]->gaps = (struct watch_gaps){0};
+    }
     return 1;
 }
 
@@ -174,10 +180,10 @@ static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool com
 static int read_slice(struct watch_shard *s, struct watch_group *g)
 {
     const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
-    const size_t before = g->builder.batch->count;
+    const size_t before = g->builder.batch->used;
     int rc = watch_builder_step(&g->builder, rows, NULL);
     if (rc < 0) return refused(s, g, rc);
-    if (!watch__large_charge(g, g->builder.batch->count - before)) {
+    if (!watch__large_charge(g, g->builder.batch->used - before)) {
         watch__group_drop_slice(g);
         return 1;
     }

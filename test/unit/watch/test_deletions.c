@@ -129,10 +129,41 @@ static void separate_parts_are_not_read_as_a_whole(void **state)
 static void overlapping_parts_share_the_whole(void **state)
 {
     for (unsigned i = 0; i < 16; i++)
-        watch(i, KEYS / 2);
+        watch(0, KEYS / 2 + 50 * i);
     erase(0, KEYS);
     run_in_turns();
     assert_int_equal(distinct_buffers(), 2);
+}
+
+static void a_part_serves_the_watchers_within_it(void **state)
+{
+    for (unsigned i = 0; i < 4; i++)
+        watch(KEYS / 4 + i, KEYS / 2);
+    watch(KEYS / 4 - 1, KEYS / 2);
+    watch(KEYS / 4, KEYS / 2 + 1);
+    erase(0, KEYS);
+    run_in_turns();
+    assert_int_equal(distinct_buffers(), 3);
+    assert_ptr_equal(threads[3].kept, threads[0].kept);
+}
+
+/* Long keys, in any order, with more gaps than are kept. */
+static void gaps_have_every_key_that_was_left_out(void **state)
+{
+    uint8_t keys[20][WATCH_GAP_KEY_BYTES + 2] = {{0}};
+    struct watch_gaps gaps = {0};
+    for (unsigned i = 0; i < 20; i++) {
+        keys[i][0] = (uint8_t)('b' + i * 7 % 20);
+        watch_gaps_note(&gaps, bytes_of(keys[i], sizeof *keys - 1), i % 2 == 0);
+    }
+    for (unsigned i = 0; i < 20; i += 2) {
+        const struct bytes key = bytes_of(keys[i], sizeof *keys - 1);
+        assert_true(watch_gaps_meet(&gaps, key, BYTES_EMPTY));
+        assert_true(watch_gaps_meet(&gaps, key, ALL_KEYS));
+        assert_true(watch_gaps_meet(&gaps, key, bytes_of(keys[i], sizeof *keys)));
+    }
+    assert_false(watch_gaps_meet(&gaps, S("a"), S("b")));
+    assert_false(watch_gaps_meet(&gaps, S("z"), ALL_KEYS));
 }
 
 static void more_deletions_than_can_be_shared(void **state)
@@ -151,6 +182,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(separate_parts_are_not_read_as_a_whole, fill, clean),
         cmocka_unit_test_setup_teardown(overlapping_parts_share_the_whole, fill, clean),
+        cmocka_unit_test_setup_teardown(a_part_serves_the_watchers_within_it, fill, clean),
+        cmocka_unit_test(gaps_have_every_key_that_was_left_out),
         cmocka_unit_test_setup_teardown(more_deletions_than_can_be_shared, fill, clean),
     };
     return cmocka_run_group_tests_name("watch deletions", tests, NULL, NULL);
