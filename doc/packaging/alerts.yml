@@ -21,8 +21,11 @@ groups:
           description: Start the member again, or replace it if its data is lost.
           runbook: troubleshooting.md#a-member-is-down
 
+      # Once the metrics are a day old, the job is recognized by this alert itself.
       - alert: EtcdAllMembersDown
-        expr: max by (job) (up) == 0 and on (job) last_over_time(etcd_server_has_leader[1d])
+        expr: >-
+          max by (job) (up) == 0 and on (job) (last_over_time(etcd_server_has_leader[1d])
+          or last_over_time(ALERTS{alertname="EtcdAllMembersDown"}[1d]))
         for: 1m
         labels: {severity: critical}
         annotations:

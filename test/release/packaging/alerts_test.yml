@@ -167,3 +167,19 @@ tests:
           - {labels: '{Remote="unseen"}', value: 1}
           - {labels: '{Remote="moved"}', value: 1}
           - {labels: '{Remote="static"}', value: 1}
+
+  # An outage of more than a day is reported until a member responds or the job is removed.
+  - interval: 5m
+    input_series:
+      - {series: 'up{job="dead"}', values: 1 0x320}
+      - {series: 'etcd_server_has_leader{job="dead"}', values: 1 stale}
+      - {series: 'up{job="back"}', values: 1 0x300 1x20}
+      - {series: 'etcd_server_has_leader{job="back"}', values: 1 stale _x300 1x20}
+      - {series: 'up{job="retired"}', values: 1 0x300 stale}
+      - {series: 'etcd_server_has_leader{job="retired"}', values: 1 stale}
+      - {series: 'up{job="other"}', values: 0x320}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 26h
+        exp_samples:
+          - {labels: '{alertname="EtcdAllMembersDown", job="dead"}', value: 1}
