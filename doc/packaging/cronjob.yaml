@@ -1,5 +1,6 @@
 # Backups of the cluster of statefulset.yaml: every six hours, kept for a week.
 # The image has no shell, which --filter and --then need.
+# With auth enabled, the certificate's CommonName must be a user with the role root.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
