@@ -16,6 +16,7 @@
 struct apply_hazard {
     bool always;          /* a v2 request */
     struct bytes version; /* that it sets for the cluster, and older servers refuse; or empty */
+    bool only_puts;       /* it is a put, and needs no further check */
 };
 
 /* Returns the hazard of `e`, into whose data the result points. An entry that does not parse has

@@ -12,6 +12,7 @@
 /* Fields of an InternalRaftRequest that are looked at by number. */
 enum { FIELD_ID = 1, FIELD_V2 = 2, FIELD_PUT = 4, FIELD_TXN = 6, FIELD_HEADER = 100 };
 enum { FIELD_VERSION_SET = 1300, VERSION_SET_TEXT = 1 };
+enum { OP_PUT = 2 }; /* of a RequestOp */
 /* Fields of a v2 Request. */
 enum { V2_METHOD = 2, V2_PATH = 3 };
 
@@ -146,7 +147,9 @@ struct apply_hazard apply_hazard_of(const struct pb_entry *e)
     if (e->type != PB_ENTRY_NORMAL) return hazard;
     struct pb_reader r = pb_reader_of(e->data);
     struct pb_field f;
+    hazard.only_puts = true;
     while (pb_next(&r, &f) == 1) {
+        hazard.only_puts &= f.number == FIELD_PUT || f.number == FIELD_HEADER;
         if (f.wire != PB_WIRE_LEN) continue;
         if (f.number == FIELD_V2) hazard.always = true;
         if (f.number == FIELD_VERSION_SET) hazard.version = field_of(f.data, VERSION_SET_TEXT);
@@ -188,11 +191,27 @@ static bool has_open_range_end(struct bytes txn)
     return false;
 }
 
+/* The same without reading the values of puts, which are most of a WAL. */
+static bool may_delete_onwards(struct bytes txn)
+{
+    struct pb_reader ops = pb_reader_of(txn);
+    struct pb_field op;
+    struct pb_field f;
+    while (pb_next(&ops, &op) == 1) {
+        struct pb_reader r = pb_reader_of(op.wire == PB_WIRE_LEN ? op.data : BYTES_EMPTY);
+        while (pb_next(&r, &f) == 1) {
+            if (f.number != OP_PUT && f.wire == PB_WIRE_LEN && has_open_range_end(f.data))
+                return true;
+        }
+    }
+    return false;
+}
+
 bool apply_may_keep_deleted(const struct pb_entry *e, const struct alloc *alloc)
 {
     const struct bytes txn = e->type == PB_ENTRY_NORMAL ? field_of(e->data, FIELD_TXN)
                                                         : BYTES_EMPTY;
-    if (!has_open_range_end(txn)) return false;
+    if (!may_delete_onwards(txn)) return false;
     struct arena arena;
     ProtobufCMessage *base = NULL;
     arena_init(&arena, alloc, APPLY_ARENA_BYTES_MAX);

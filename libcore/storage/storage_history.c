@@ -54,6 +54,7 @@ static void note_hazard(struct storage_history *h, const struct pb_entry *e)
 {
     const struct apply_hazard hazard = apply_hazard_of(e);
     rows_cut(&h->hazards, e->index);
+    if (hazard.only_puts) return;
     if (hazard.always || apply_has_bad_value(e, h->alloc) || apply_may_keep_deleted(e, h->alloc))
         rows_add(&h->hazards, e->index, NO_VERSION_READS);
     else if (hazard.version.len > 0)
