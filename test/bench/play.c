@@ -2,13 +2,14 @@
  *
  * Usage: play --port P --file F --path /SERVICE/METHOD --count N [--conns C] [--inflight M]
  *             [--gzip 1] [--streams 1] [--replies N] [--events N] [--stalled 1] [--pause-us T]
- *             [--in-turn 1]
+ *             [--in-turn 1] [--round-trip-us T]
  *
  * The file is a protobuf message whose fields are the requests; they are repeated up to the count.
  * Each is a call, or with --streams a message on one of the C x M streams. The program ends when
  * all calls have ended, or, with --replies, when it has that many messages without watch events,
  * and the events. It prints "ready" when it has the replies, and its figures at the end, as JSON.
- * With --in-turn, only as many messages as there are streams await their replies.
+ * With --in-turn, only as many messages as there are streams await their replies, and each
+ * waits for --round-trip-us before it is sent.
  *
  * With --stalled it reads only the beginning of each response. With --pause-us it sleeps after each
  * round of C x M calls. Both print "ready" at once, and end with their standard input. */
@@ -29,7 +30,7 @@ enum { FIELD_EVENT = 11, SILENCE_MS_MAX = 120000, CONNS_MAX = 1000, STREAMS_MAX 
 struct player {
     const char *path;
     uint64_t port, count, conns, inflight, gzip, streams, replies, events, stalled, pause_us;
-    uint64_t in_turn;
+    uint64_t in_turn, round_trip_us;
     struct bytes requests, next;
     struct pb_reader rest;
     struct h2 *conn[CONNS_MAX];
@@ -108,6 +109,7 @@ static bool queue_next(struct player *p)
     size_t turn = p->sent % (p->conns * p->inflight);
     if (p->in_turn && p->sent >= p->replied + p->conns * p->inflight) return false;
     if (p->pause_us > 0 && turn == 0 && p->ended < p->sent) return false;
+    if (p->round_trip_us > 0) usleep((useconds_t)p->round_trip_us);
     if (p->streams) return h2_send(p->conn[turn % p->conns], p->stream[turn], p->next);
     for (size_t i = 0; i < p->conns; i++) {
         struct h2 *c = p->conn[(turn + i) % p->conns];
@@ -150,14 +152,21 @@ int main(int argc, char **argv)
 {
     static struct player p = {.path = "", .conns = 1, .inflight = 1};
     const char *file = "";
-    const struct tool_option options[] = {
-        {"port", &p.port, NULL},       {"file", NULL, &file},
-        {"path", NULL, &p.path},       {"count", &p.count, NULL},
-        {"conns", &p.conns, NULL},     {"inflight", &p.inflight, NULL},
-        {"gzip", &p.gzip, NULL},       {"streams", &p.streams, NULL},
-        {"replies", &p.replies, NULL}, {"events", &p.events, NULL},
-        {"stalled", &p.stalled, NULL}, {"pause-us", &p.pause_us, NULL},
-        {"in-turn", &p.in_turn, NULL}, {NULL, NULL, NULL}};
+    const struct tool_option options[] = {{"port", &p.port, NULL},
+                                          {"file", NULL, &file},
+                                          {"path", NULL, &p.path},
+                                          {"count", &p.count, NULL},
+                                          {"conns", &p.conns, NULL},
+                                          {"inflight", &p.inflight, NULL},
+                                          {"gzip", &p.gzip, NULL},
+                                          {"streams", &p.streams, NULL},
+                                          {"replies", &p.replies, NULL},
+                                          {"events", &p.events, NULL},
+                                          {"stalled", &p.stalled, NULL},
+                                          {"pause-us", &p.pause_us, NULL},
+                                          {"in-turn", &p.in_turn, NULL},
+                                          {"round-trip-us", &p.round_trip_us, NULL},
+                                          {NULL, NULL, NULL}};
     tool_parse(argc, argv, options);
     if (p.conns == 0 || p.conns > CONNS_MAX || p.inflight == 0 ||
         p.inflight > STREAMS_MAX / p.conns)

@@ -219,9 +219,10 @@ def watch_resume(site, shape, in_turn, *fields):
         site.finish(watch(site, watchers, shape.keys, in_turn=in_turn))
 
 
-@operation({"watch-reconnect-far": (5000, False), "watch-reconnect-recent": (800, True)},
-           writes=True)
-def watch_reconnect(site, shape, revisions, watched):
+@operation({"watch-reconnect-far": (5000, False), "watch-reconnect-recent": (800, True),
+            "watch-reconnect-far-1ms": (5000, False, 1000),
+            "watch-reconnect-recent-1ms": (800, True, 1000)}, writes=True)
+def watch_reconnect(site, shape, revisions, watched, round_trip_us=0):
     """The same in turn, with a revision for each put. Only while another client watches does the
     server keep the recent events in memory."""
     count, revisions = shape.scaled(500), shape.scaled(revisions)
@@ -231,7 +232,7 @@ def watch_reconnect(site, shape, revisions, watched):
     watchers = [((1, key(n)), start) for n in range(count)]
     site.arrange("KV/Put", puts)
     with site.measured():
-        site.finish(watch(site, watchers, revisions, in_turn=True))
+        site.finish(watch(site, watchers, revisions, in_turn=True, round_trip_us=round_trip_us))
     if other:
         site.arrange("KV/Put", puts[:1])
         other.result()
