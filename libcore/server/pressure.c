@@ -100,7 +100,7 @@ struct node_admit *server__admit_init(struct server *s)
             "rejected before it begins; raise --quota-reserve or --quota-backend-bytes",
             LOGF_UINT("reserve-bytes", reserve));
     }
-    return &s->pressure.admit;
+    return reserve > 0 || memory_bytes > 0 ? &s->pressure.admit : NULL;
 }
 
 static void note_reserve(struct server *s, uint64_t now_ns)

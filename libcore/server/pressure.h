@@ -50,7 +50,7 @@ unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
  * can gain only what it has grown by. `*least_slack` is the least since the last trim. Pure. */
 bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used);
 
-/* Sets `admit` up, once the node exists, and returns it. */
+/* Sets `admit` up, once the node exists. Returns it, or NULL if it would never refuse a write. */
 struct node_admit *server__admit_init(struct server *s);
 
 /* Reports the stage of the quota's reserve. Every few seconds it empties the pools, and returns

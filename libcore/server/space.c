@@ -84,27 +84,15 @@ struct node_space_facts server__space_measure(struct server *s)
 
 /* --- admission -------------------------------------------------------------------------------- */
 
-/* Returns what the admitted requests that are not in the WAL yet may take in the store. Until the
- * WAL thread is idle, `space.admitted` also keeps those that have failed or were overestimated, so
- * the writes in flight bound it. The factors cover node_space_entry_bytes() of each. */
-static int64_t unwritten_bytes(const struct server *s)
-{
-    const struct node_admit *a = &s->pressure.admit;
-    const int64_t in_flight =
-        (int64_t)(atomic_load(&a->small_bytes) * 5 / 2 + atomic_load(&a->large_bytes) * 3 / 2);
-    const int64_t admitted = atomic_load(&s->space.admitted);
-    /* The WAL thread subtracts first, and only then raises a negative result to zero. */
-    if (admitted < 0) return 0;
-    return admitted < in_flight ? admitted : in_flight;
-}
-
 enum rpc_space server__space_admit(void *server, uint64_t cost)
 {
     struct server *s = server;
     struct space *sp = &s->space;
     int64_t bytes = node_space_entry_bytes(cost);
     ASSERT(cost > 0);
-    struct node_growth g = {.bytes = unwritten_bytes(s) + bytes,
+    /* The WAL thread subtracts first, and only then raises a negative result to zero. */
+    const int64_t admitted = atomic_load(&sp->admitted);
+    struct node_growth g = {.bytes = (admitted > 0 ? admitted : 0) + bytes,
                             .room = atomic_load(&sp->room),
                             .wal_stalled = atomic_load(&sp->wal_stalled),
                             .consent = node_condition(&s->status).consent,

@@ -8,12 +8,11 @@ import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-import h2
 from bad_disk import fault, with_shim
 from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, member_on, revision,
                    status, tool, utl, volume)
 from harness import BIN, ROOT, Member, expect, expect_in, until
-from raw import KV, Raw, message, op_put, txn
+from raw import KV, Raw, message
 
 REFUSED = (8, NO_SPACE)
 
@@ -379,17 +378,17 @@ def root_uses_the_reserve_of_ext4(folder):
         takes_writes_across_a_restart(folder, path)
 
 
-def finished_requests_hold_no_space_while_the_wal_is_busy(folder):
-    """Each transaction counts as a megabyte, and is then rejected for its number of operations."""
-    invalid = txn(success=[op_put("k")] * 4000)
-    with volume(folder, "tmpfs", 200) as path:
+def puts_that_have_timed_out_still_count(folder):
+    """They wait for the hung WAL. One wave has room, but all of them together do not."""
+    def put(n):
+        with Raw(member.endpoint) as raw:
+            return raw.call(KV + "Put", message((1, f"k{n}"), (2, os.urandom(MB)))).status
+    with volume(folder, "tmpfs", 90) as path, ThreadPoolExecutor(5) as pool:
         member = with_shim(member_on(folder, path)).start()
-        with fault("hung-wal", member), Raw(member.endpoint) as raw, \
-                h2.ask(member, "KV/Put", message((1, "waits"))):
-            for _ in range(200):
-                assert raw.call(KV + "Txn", invalid).status != REFUSED, f"{free_bytes(path)} free"
-        until(lambda: member.ctl("put", "k", "v", check=False).returncode == 0, "a put")
-        expect(member.ctl("alarm", "list"), "")
+        with fault("hung-wal", member):
+            assert REFUSED not in list(pool.map(put, range(5)))
+            assert any(REFUSED in list(pool.map(put, range(5))) for _ in range(5))
+        until(lambda: member.ctl("del", "k0", check=False).returncode == 0, "a deletion")
 
 
 CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
@@ -408,7 +407,7 @@ LONG = [
     btrfs_copies_only_backups_on_write,
     *((a_tmpfs_that_barely_holds_a_segment, mb) for mb in (64, 80)),
     root_uses_the_reserve_of_ext4,
-    finished_requests_hold_no_space_while_the_wal_is_busy,
+    puts_that_have_timed_out_still_count,
     without_fallocate_segments_grow_in_steps,
     a_new_store_fits_into_13_pages,
     another_program_fills_the_disk_during_an_import,
