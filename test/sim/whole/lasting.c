@@ -128,12 +128,18 @@ static void arm(struct sim *s, int64_t steps_max)
     s->lasting.steps_left = world_scale(&s->world, 1, steps_max);
 }
 
+/* Only a write that leaves on a stream is repeated, and streams open at a member's next tick. */
 static bool all_are_ready(struct sim *s)
 {
+    const struct host *leader = sim_leader(s);
+    if (leader == NULL) return false;
     for (raft_id id = 1; id <= s->plan.founders; id++) {
-        if (s->hosts[id].p == NULL || !s->hosts[id].p->ready) return false;
+        const struct process *p = s->hosts[id].p;
+        if (p == NULL || !p->ready) return false;
+        if (s->plan.lasting->loses_no_write && id != leader->id && !p->streams[leader->id].open)
+            return false;
     }
-    return sim_leader(s) != NULL;
+    return true;
 }
 
 static void change_members(struct client *c)
