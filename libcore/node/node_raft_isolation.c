@@ -209,6 +209,8 @@ static void set_isolated(struct node_raft *n, const char *why)
     LOG(n->opts.log, LOG_WARN, "this member is isolated", LOGF_STR("cause", why),
         LOGF_STR("advice", "unless `etcd-ctl doctor` names another cause, check that the other "
                            "members run, and the links to them for loss, bandwidth and MTU; "
+                           "if they serve but no longer list this member, set its data aside, "
+                           "and add it again; "
                            "if half of the voters have lost their data, start the most recent "
                            "survivor once with --force-new-cluster, and add the others"),
         LOGF_STR("advice-code", "start-peers,force"));

@@ -308,6 +308,13 @@ class Round:
             return True
         return membership.join(self.fleet, guide, machine, voter=False)
 
+    def add_again(self):
+        """A rollback of the others can undo an addition. The member then logs its isolation."""
+        listed = self.keepers[0].listed if self.keepers and "rewind" in self.fleet.done else None
+        self.keeps = True
+        return [machine for machine in self.others() if listed and machine.peer_url not in listed
+                and ["start-peers", "force"] in advice_of(machine) and self.replace(machine)]
+
     def leave_strays(self):
         """Members that the operator has restored or forced apart are none of this cluster's."""
         listed = self.keepers[0].listed if self.keepers else None

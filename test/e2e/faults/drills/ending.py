@@ -28,7 +28,7 @@ def is_met(fleet, now):
 def act(now, may_advise, taken):
     steps = now.follow() if may_advise else []
     taken += steps
-    return now.finish_changes() or steps or (may_advise and now.leave_strays())
+    return now.finish_changes() or steps or (may_advise and (now.leave_strays() or now.add_again()))
 
 
 def settle(fleet, may_advise):
