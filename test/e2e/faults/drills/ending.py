@@ -28,7 +28,11 @@ def is_met(fleet, now):
 def act(now, may_advise, taken):
     steps = now.follow() if may_advise else []
     taken += steps
-    return now.finish_changes() or steps or (may_advise and (now.leave_strays() or now.add_again()))
+    if now.finish_changes() or steps or (may_advise and now.leave_strays()):
+        return True
+    added = now.add_again() if may_advise else []
+    taken += [f"replace {machine}" for machine in added]
+    return bool(added)
 
 
 def settle(fleet, may_advise):

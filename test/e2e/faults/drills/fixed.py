@@ -42,6 +42,7 @@ ADVISED = {
     "found a b c; restore a +apart": "replace-peer",
     # b applies the whole log of a on top of the backup, and so has its keys at other revisions.
     "found a b; stop b; copy a; restore b": "replace-peer",
+    "found a b c +careful; add d; stop d; rewind a b c; start d": "replace",
 }
 
 
