@@ -31,6 +31,12 @@ static void meet_extent(struct backend_cursor *c, const void *key, const void *v
     extents_meet_map(e, value);
 }
 
+static void ask_ahead(const struct backend_cursor *c, const void *key, unsigned blocks)
+{
+    const struct bytes map = backend__map_around(mdb_txn_env(c->read->txn), key);
+    read_ahead_ask(&c->ahead, blocks, (uintptr_t)map.data + map.len);
+}
+
 static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, struct record *out)
 {
     MDB_val k = backend__val(key);
@@ -38,7 +44,8 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
     int rc = mdb_cursor_get(c->mdb, &k, &v, op);
     if (rc == 0) {
         if (c->extents != NULL) meet_extent(c, k.mv_data, v.mv_data);
-        read_ahead_note(&c->ahead, v.mv_data);
+        const unsigned blocks = read_ahead_note(&c->ahead, v.mv_data);
+        if (blocks > 0) ask_ahead(c, k.mv_data, blocks);
         const enum row_want want = c->rows.reader.want;
         if (v.mv_size > READ_AHEAD_BLOCK_BYTES &&
             (row_wants_all(want) || want == ROW_WANT_VERIFIED))

@@ -28,23 +28,18 @@ unsigned read_ahead_move(struct read_ahead *a, uintptr_t block)
     return count;
 }
 
-static void ask(uintptr_t block, uintptr_t until)
+void read_ahead_ask(const struct read_ahead *a, unsigned count, uintptr_t end)
 {
-    extents_ask_map(block * READ_AHEAD_BLOCK_BYTES, (until - block) * READ_AHEAD_BLOCK_BYTES);
-}
-
-void read_ahead_enter(struct read_ahead *a, uintptr_t block)
-{
-    const unsigned count = read_ahead_move(a, block);
-    const uintptr_t first = a->until - count;
-    const size_t bytes = (size_t)count * READ_AHEAD_BLOCK_BYTES;
-    if (count > 0 && !extents_are_cached(first * READ_AHEAD_BLOCK_BYTES, bytes))
-        ask(first, a->until);
+    const uintptr_t from = (a->until - count) * READ_AHEAD_BLOCK_BYTES;
+    const uintptr_t until = a->until * READ_AHEAD_BLOCK_BYTES;
+    if (end > until) end = until;
+    if (from < end && !extents_are_cached(from, end - from)) extents_ask_map(from, end - from);
 }
 
 void read_ahead_whole(const void *record, size_t bytes)
 {
     ASSERT(bytes > 0);
-    const uintptr_t at = (uintptr_t)record;
-    ask(at / READ_AHEAD_BLOCK_BYTES, (at + bytes - 1) / READ_AHEAD_BLOCK_BYTES + 1);
+    const uintptr_t first = (uintptr_t)record / READ_AHEAD_BLOCK_BYTES;
+    const uintptr_t last = ((uintptr_t)record + bytes - 1) / READ_AHEAD_BLOCK_BYTES;
+    extents_ask_map(first * READ_AHEAD_BLOCK_BYTES, (last - first + 1) * READ_AHEAD_BLOCK_BYTES);
 }

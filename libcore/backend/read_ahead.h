@@ -26,17 +26,18 @@ struct read_ahead {
 /* Notes a move to another block. Returns the number of blocks before `a->until` to ask for. */
 unsigned read_ahead_move(struct read_ahead *a, uintptr_t block);
 
-/* Makes that move, and starts the reads as extents_ask_map() does. */
-void read_ahead_enter(struct read_ahead *a, uintptr_t block);
+/* Starts the reads of those blocks as extents_ask_map() does, but not beyond the address `end` of
+ * the used pages. A hole follows them, which would fill the page cache with zeros. */
+void read_ahead_ask(const struct read_ahead *a, unsigned count, uintptr_t end);
 
 /* Starts the reads for one long record in the map, as format 1 has them. */
 void read_ahead_whole(const void *record, size_t bytes);
 
-/* To be called for each record, with an address in the map. */
-static inline void read_ahead_note(struct read_ahead *a, const void *record)
+/* To be called for each record, with an address in the map. Returns as read_ahead_move(). */
+static inline unsigned read_ahead_note(struct read_ahead *a, const void *record)
 {
     const uintptr_t block = (uintptr_t)record / READ_AHEAD_BLOCK_BYTES;
-    if (block != a->block) read_ahead_enter(a, block);
+    return block != a->block ? read_ahead_move(a, block) : 0;
 }
 
 #endif

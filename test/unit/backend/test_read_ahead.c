@@ -225,7 +225,7 @@ static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state
     store_deinit(&s);
 }
 
-static void a_scan_of_cached_pages_asks_only_beyond_their_end(void **state)
+static void a_scan_of_cached_pages_asks_for_nothing(void **state)
 {
     struct store s;
     uint8_t key[17];
@@ -242,7 +242,7 @@ static void a_scan_of_cached_pages_asks_only_beyond_their_end(void **state)
     s.face.read_end(r);
     asked_bytes = 0;
     scan(&s.face, false);
-    assert_in_range(asked_bytes, 0, (size_t)READ_AHEAD_BLOCKS_MAX * READ_AHEAD_BLOCK_BYTES * 3 / 2);
+    assert_int_equal(asked_bytes, 0);
     resident = BYTES_EMPTY;
     store_deinit(&s);
 }
@@ -256,7 +256,7 @@ int main(void)
         cmocka_unit_test(a_job_reads_ahead_in_steps_for_as_long_as_it_yields),
         cmocka_unit_test(the_map_is_random_and_a_cursor_reads_ahead),
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
-        cmocka_unit_test(a_scan_of_cached_pages_asks_only_beyond_their_end),
+        cmocka_unit_test(a_scan_of_cached_pages_asks_for_nothing),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
     };
     extents_use_mincore();
