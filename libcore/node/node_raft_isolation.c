@@ -213,7 +213,7 @@ static void set_isolated(struct node_raft *n, const char *why)
                            "and add it again; "
                            "if half of the voters have lost their data, start the most recent "
                            "survivor once with --force-new-cluster, and add the others"),
-        LOGF_STR("advice-code", "start-peers,force"));
+        LOGF_STR("advice-code", "start-peers,add-again,force"));
 }
 
 static void judge(struct node_raft *n)

@@ -313,7 +313,8 @@ class Round:
         listed = self.keepers[0].listed if self.keepers and "rewind" in self.fleet.done else None
         self.keeps = True
         return [machine for machine in self.others() if listed and machine.peer_url not in listed
-                and ["start-peers", "force"] in advice_of(machine) and self.replace(machine)]
+                and any("add-again" in codes for codes in advice_of(machine))
+                and self.replace(machine)]
 
     def leave_strays(self):
         """Members that the operator has restored or forced apart are none of this cluster's."""
@@ -326,9 +327,10 @@ class Round:
 
 
 # The causes have ended by now, so every volume is mounted and every member is started. The flag
-# --auto-rejoin is always offered beside a replacement, which does the same.
+# --auto-rejoin is always offered beside a replacement, which does the same. A member is added again
+# only when no other step is left (ending.py).
 STEPS = {
-    "keep": None, "mount": None, "start-peers": None, "rejoin": None,
+    "keep": None, "mount": None, "start-peers": None, "rejoin": None, "add-again": None,
     "restart": Round.restart_once, "list-peers": Round.list_peers, "join": Round.join,
     "empty": Round.empty, "promote": Round.promote, "replace": Round.replace,
     "replace-peer": Round.replace_peers, "compact": Round.compact, "disarm": Round.disarm,
