@@ -67,13 +67,14 @@ static void on_large_unlock(void *arg)
 
 int host_start_watches(struct host *h)
 {
+    enum { FEW_EVENTS_BYTES = 1000 }; /* at the other members, every deletion counts as large */
     struct process *p = h->p;
     const struct watch_opts o = {.mvcc = p->mvcc,
                                  .alloc = &h->region.alloc,
                                  .sink = watcher_sink(h->sim),
                                  .ring_bytes_max = h->sim->plan.ring_bytes_max,
                                  .large = &p->large,
-                                 .deletion_bytes_max = h->id % 3 == 0 ? 1000 : 1};
+                                 .deletion_bytes_max = h->id % 3 == 0 ? FEW_EVENTS_BYTES : 1};
     p->large_lock =
         (struct rwlock){.write = host_lock.write, .write_done = on_large_unlock, .arg = h};
     p->large.lock = &p->large_lock;
