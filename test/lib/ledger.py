@@ -12,7 +12,7 @@ import re
 from pathlib import Path
 
 SUITE = re.compile(r"test/(?:e2e/\w+|upstream|release)/\w+/")
-MANUAL = re.compile(r"(?!doc/spec/).*\.md")
+MANUAL = re.compile(r"(?!doc/spec/).*\.(?:md|svg)")
 PAGE_NAME = re.compile(r'(doc/[\w/-]+\.md)"')
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
 # These settings name programs, data and compiler flags. Any other may narrow a run to fewer cases.

@@ -27,7 +27,8 @@ def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
     for name in "ab":
         suite(folder, name, PASSES)
     expect([*run(folder)[0]], ["a", "b"])
-    for path, parts in (("doc/page.md", ""), ("test/upstream/b/x.py", "b"), ("libcore/x.c", "ab")):
+    for path, parts in (("doc/page.md", ""), ("doc/plot.svg", ""),
+                        ("test/upstream/b/x.py", "b"), ("libcore/x.c", "ab")):
         write(f"{folder}/{path}", "new")
         ran, results = run(folder)
         expect(("".join(ran), results), (parts, ["passed", "passed"]), path)
