@@ -209,6 +209,15 @@ def records_a_mirrors_checkpoint(folder, kind):
         scene.history.load(scene.source, 20)
 
 
+def records_a_watchs_revision(folder, kind):
+    scene = Scene(folder, kind)
+    command = "ctl watch watched --rev=1 --count=1 --resume-file=OUT --endpoints=SOURCE"
+    with scene.crashing(command, lambda _: scene.expect_old_or_new(["out"])):
+        scene.run("ctl put watched old --endpoints=SOURCE")
+        scene.run(command)
+        scene.run("ctl put watched new --endpoints=SOURCE")
+
+
 def imports_v2_keys(folder, kind):
     def check(ended):
         if not ended:
@@ -233,4 +242,5 @@ CASES = [(case, kind, *arguments) for case, *arguments in (
         "utl compact OUT --rev=30", "snap extract --force -o OUT LATE")),
     (restores, "LATE"), (restores, "EARLY --replay=STOPPED"), (installs,), (repairs_a_wal,),
     (archives, "first"), (archives, "again"), (backs_up_and_prunes,), (exports_files,),
-    (records_a_mirrors_checkpoint,), (imports_v2_keys,)) for kind in KINDS]
+    (records_a_mirrors_checkpoint,), (records_a_watchs_revision,), (imports_v2_keys,))
+    for kind in KINDS]
