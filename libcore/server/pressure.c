@@ -151,7 +151,7 @@ static void trim(struct work *w)
     const bool can_read = proc_anonymous_bytes(&resident) == 0;
     if (can_read && s->config->memory_limit_follows)
         p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
-    if (p->urgent || !can_read ||
+    if (atomic_exchange(&p->store_closed, false) || p->urgent || !can_read ||
         pressure_wants_trim(&p->least_slack, resident, os_heap_used_bytes())) {
         os_heap_trim();
         if (proc_anonymous_bytes(&resident) == 0)

@@ -36,6 +36,9 @@ struct pressure {
     bool urgent;         /* likewise: memory is short, so any gain counts */
     int64_t least_slack; /* likewise; see pressure_wants_trim() */
     atomic_bool trimming;
+    /* Any thread sets it. LMDB's pages count as slack whether it holds them or has freed them, so
+     * pressure_wants_trim() does not notice when a replaced store is closed. */
+    atomic_bool store_closed;
 };
 
 struct server;

@@ -6,7 +6,7 @@ import socket
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Cluster
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster
 from h2 import DATA, ask, frames
 from harness import Member, expect, until
 from kit import MIB, flood, noise
@@ -119,6 +119,43 @@ def the_index_gives_its_holes_back(folder, every=4, most=48 * MIB):
         settles(m, most)
 
 
+def send_a_snapshot(m):
+    """A new leader has no entries on their way to the old one."""
+    cluster, before = m.cluster, m.log().count("applied snapshot")
+
+    def has_got_one():
+        cluster.make_leader(m)
+        cluster.isolate(m)
+        leader = cluster.leader(among=cluster.others(m))
+        for _ in range(SNAPSHOT_LAG):
+            leader.insist("put", "z", "v")
+        cluster.heal()
+        m.insist("get", "z")
+        return m.log().count("applied snapshot") > before
+
+    until(has_got_one, f"{m} gets a snapshot", deadline_s=180)
+
+
+def a_replaced_store_leaves_memory(folder, replace):
+    """LMDB keeps the pages of a large deletion, and the members have nothing else to free.
+    Each is tried, since glibc returns pages by itself that happen to lie at the top of an arena."""
+    cluster = Cluster(folder, "--unsafe-no-fsync", "--memory-limit=auto", *EARLY_SNAPSHOTS,
+                      proxied=True)
+    for m in cluster:
+        m.wrap = in_cgroup(folder, "max")
+    leader = cluster.start().leader()
+    fill(leader, (f"k{n:0900}" for n in range(30000)))
+    leader.ctl("del", "k", "l", "--command-timeout=60s")
+    with Raw(leader.endpoint) as raw:
+        raw.compact(raw.put("z").header[3], physical=True)
+    until(lambda: all(m.metric(IN_USE) < 8 * MIB for m in cluster), "free buffers", pause_s=0.5)
+    resize(folder, 1024 * MIB)  # the job that trims the heap notices this
+    until(lambda: all("limit has changed" in m.log() for m in cluster), "a trim", pause_s=0.1)
+    for m in cluster:
+        replace(m)
+        settles(m, 20 * MIB)
+
+
 def old_entries_and_events_leave_memory(folder):
     leader = Cluster(folder, "--unsafe-no-fsync", size=2).start().leader()
     value = noise(MIB // 2).hex()
@@ -224,3 +261,7 @@ def register(tap):
              threads_share_a_large_deletion, 1, True)
     tap.long_case("ageing: the index gives back the holes of 19 keys in 20",
                   the_index_gives_its_holes_back, 20, 20 * MIB)
+    for cause, replace in (("defragmentation", lambda m: m.ctl("defrag")),
+                           ("snapshot", send_a_snapshot)):
+        tap.long_case(f"ageing: a store that a {cause} replaces leaves memory",
+                      a_replaced_store_leaves_memory, replace)
