@@ -50,6 +50,9 @@ struct backend_lmdb_opts {
     /* Called on the reader's thread whenever a read finds damage. May be NULL. */
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
+    /* Set whenever LMDB has freed the pages that it kept for a file, which are not from `alloc`.
+     * Outlives the store; may be NULL. */
+    _Atomic bool *pages_freed;
     const struct log *log; /* outlives the store; may be NULL */
 };
 

@@ -20,7 +20,7 @@ static void close_if_unused(struct backend_lmdb *b, MDB_env **env)
     for (unsigned i = 0; i < b->reader_count; i++) {
         if (b->readers[i].env == *env) return;
     }
-    mdb_env_close(*env);
+    backend__env_close(b, *env);
     *env = NULL;
 }
 

@@ -472,7 +472,7 @@ static void drop_states(struct backend_defrag *d)
 static void drop_copy(struct backend_defrag *d)
 {
     ASSERT(d->env == NULL || d->env != d->b->env);
-    if (d->env != NULL) mdb_env_close(d->env);
+    backend__env_close(d->b, d->env);
     if (d->file != NULL) d->b->disk->close(d->b->disk->arg, d->file);
     d->env = NULL;
 }

@@ -96,6 +96,7 @@ struct backend_lmdb {
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
     const struct log *log;
+    _Atomic bool *pages_freed;
     /* For messages on other threads: the name at the opening, or `path` after the one rename. */
     const char *_Atomic shown_path;
     char opened_as[BACKEND_PATH_BYTES_MAX];
@@ -233,6 +234,9 @@ void backend__unlock_memory(struct backend_lmdb *b);
 
 /* Closes the retired environment if no reader touches it any more. The writer only. */
 void backend__retired_close(struct backend_lmdb *b);
+
+/* Closes `env`, unless it is NULL, and sets `pages_freed`. */
+void backend__env_close(const struct backend_lmdb *b, MDB_env *env);
 /* Moves the table of readers of the environment just opened at `store` into memory. If that fails,
  * as without /proc, the table stays in its file, and `log` gets a warning. */
 void backend__lock_detach(const char *store, const struct log *log);

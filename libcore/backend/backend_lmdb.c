@@ -275,6 +275,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->damaged = o->damaged;
     b->damaged_arg = o->damaged_arg;
     b->log = o->log;
+    b->pages_freed = o->pages_freed;
     b->shown_path = b->opened_as;
     row_tx_init(&b->tx.rows, &b->alloc);
     atomic_flag_clear(&b->size_busy);
@@ -295,6 +296,13 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     return rc;
 }
 
+void backend__env_close(const struct backend_lmdb *b, MDB_env *env)
+{
+    if (env == NULL) return;
+    mdb_env_close(env);
+    if (b->pages_freed != NULL) *b->pages_freed = true;
+}
+
 void backend_lmdb_close(struct backend_lmdb *b)
 {
     if (b == NULL) return;
@@ -303,9 +311,9 @@ void backend_lmdb_close(struct backend_lmdb *b)
     backend__readers_deinit(b);
     backend__shorten(b);
     row_tx_deinit(&b->tx.rows);
-    if (b->retired != NULL) mdb_env_close(b->retired);
-    if (b->retired_auto != NULL) mdb_env_close(b->retired_auto);
-    if (b->env != NULL) mdb_env_close(b->env);
+    backend__env_close(b, b->retired);
+    backend__env_close(b, b->retired_auto);
+    backend__env_close(b, b->env);
     b->disk->close(b->disk->arg, b->file);
     struct alloc a = b->alloc;
     alloc_free(&a, b, sizeof *b);

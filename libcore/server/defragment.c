@@ -105,10 +105,7 @@ static void work_copy(struct work *w)
 void server__old_store_drop(struct server *s, struct old_store *old)
 {
     ASSERT(server__has_role(ROLE_STORE));
-    if (old->file != NULL) {
-        s->disk->close(s->disk->arg, old->file);
-        atomic_store(&s->pressure.store_closed, true);
-    }
+    if (old->file != NULL) s->disk->close(s->disk->arg, old->file);
     *old = (struct old_store){0};
 }
 

@@ -121,7 +121,6 @@ static void release_tables(struct work *w)
     t->locked = NULL;
     t->leases = NULL;
     t->lmdb = NULL;
-    atomic_store(&t->s->pressure.store_closed, true);
     atomic_fetch_sub(&t->s->install.unreleased, 1);
 }
 

@@ -96,6 +96,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .dense_bytes = server__dense_bytes(s),
                                   .roomy_bytes = quota_bytes / ROOMY_PART,
                                   .lengthens = true,
+                                  .pages_freed = &s->pressure.store_closed,
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,

@@ -140,7 +140,7 @@ def a_replaced_store_leaves_memory(folder, replace):
     """LMDB keeps the pages of a large deletion, and the members have nothing else to free.
     Each is tried, since glibc returns pages by itself that happen to lie at the top of an arena."""
     cluster = Cluster(folder, "--unsafe-no-fsync", "--memory-limit=auto", *EARLY_SNAPSHOTS,
-                      proxied=True)
+                      "--election-timeout=3000", proxied=True)
     for m in cluster:
         m.wrap = in_cgroup(folder, "max")
     leader = cluster.start().leader()
