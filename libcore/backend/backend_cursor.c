@@ -275,6 +275,14 @@ int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v)
     return step_end(c, row_cursor_next(&c->rows), k, v);
 }
 
+int backend__cursor_whole(struct backend_cursor *c, uint8_t *to)
+{
+    struct errmsg doubt UNZEROED;
+    doubt_begin(c->read, &doubt);
+    const int rc = row_part_read_all(&c->rows, to);
+    return doubt_end(c->read, (struct reading){TABLE_KEY, c->rows.row.key, NULL}, rc);
+}
+
 int backend__get(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
 {
     struct backend_brief whole;

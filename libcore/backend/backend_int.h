@@ -188,6 +188,7 @@ int backend__read_tally(struct backend_read *r, struct tally *out);
 void backend__cursor_free(struct backend_cursor *c); /* NULL is allowed */
 void backend__cursor_brief(struct backend_cursor *c, enum backend_need need,
                            const struct backend_brief **current);
+int backend__cursor_whole(struct backend_cursor *c, uint8_t *to);
 int backend__cursor_open(struct backend_read *r, enum table t, struct backend_cursor **out);
 void backend__cursor_close(struct backend_cursor *c);
 int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v);

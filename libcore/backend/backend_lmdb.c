@@ -344,6 +344,7 @@ struct backend backend_lmdb_face(struct backend_lmdb *b)
         .get_brief = backend__get_brief,
         .get_part = backend__get_part,
         .cursor_brief = backend__cursor_brief,
+        .cursor_whole = backend__cursor_whole,
         .fault = backend__fault,
         .damaged = backend__read_damaged,
         .arg = b,

@@ -177,6 +177,9 @@ static inline enum row_want row_want_of(enum backend_need need)
     return need == BACKEND_NEED_VERIFIED ? ROW_WANT_VERIFIED : ROW_WANT_BRIEF;
 }
 
+/* At most this much is reserved for a body before its records are verified. */
+enum { ROW_RESERVED_BYTES_MAX = 2 * 1024 * 1024 };
+
 struct row_reader {
     unsigned format; /* these three may be changed between rows */
     enum table table;
@@ -209,12 +212,13 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
 const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
                              struct bytes *payload);
 
-/* zstd copies in strides, and is slower near the end of its buffer. */
-enum { ROW_SLACK_BYTES = 64 };
-
-/* Decompresses whole frames to exactly `len` bytes, and may overwrite ROW_SLACK_BYTES after them.
- * Errors: E_CORRUPT; E_NOMEM. */
+/* Decompresses whole frames to exactly `len` bytes, and may overwrite BACKEND_SLACK_BYTES after
+ * them. Errors: E_CORRUPT; E_NOMEM. */
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len);
+
+/* Writes the value of the last row with a head to `to`, from the two halves of its verified body.
+ * Slack and errors are as above. */
+int row_expand(struct row_reader *r, const uint8_t *brief, struct bytes stored, uint8_t *to);
 
 /* Decompresses the complete blocks of a frame's beginning, until `len` bytes are out. Returns their
  * number, which is 0 after any error. */

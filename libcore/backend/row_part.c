@@ -93,7 +93,7 @@ static int append_frame(struct row_cursor *c, size_t *at, size_t left)
     const uint64_t len =
         *at == r->head.body_bytes ? left : ZSTD_getFrameContentSize(r->frame.data, packed);
     if (len > left) return damaged(c, "the row's lengths disagree");
-    if (buf_reserve(&r->value, len + r->head.back_bytes + ROW_SLACK_BYTES) < 0) return E_NOMEM;
+    if (buf_reserve(&r->value, len + r->head.back_bytes + BACKEND_SLACK_BYTES) < 0) return E_NOMEM;
     int rc = row_decompress(r, bytes_of(r->frame.data, packed), r->value.data + r->value.len, len);
     if (rc == 0) r->value.len += len;
     return rc == E_CORRUPT ? damaged(c, "the value does not decompress") : rc;
@@ -174,4 +174,27 @@ int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part
     p.bytes = bytes_of(c->reader.value.data + (offset - p.start.value_at), p.end.value_at - offset);
     *part = p;
     return 0;
+}
+
+int row_part_read_all(struct row_cursor *c, uint8_t *to)
+{
+    struct row_reader *r = &c->reader;
+    const struct bytes brief = c->row.value.bytes;
+    struct bytes stored = BYTES_EMPTY;
+    ASSERT(r->want == ROW_WANT_BRIEF && brief.len < c->row.value.whole_bytes);
+    if (r->first_body.len == r->head.body_bytes) {
+        stored = bytes_of(r->first_body.data + brief.len, r->first_body.len - brief.len);
+    } else {
+        bool follows = r->body_seen == r->first_body.len;
+        const size_t len = r->head.body_bytes - brief.len;
+        buf_reset(&r->frame);
+        if (len <= ROW_RESERVED_BYTES_MAX) (void)buf_reserve(&r->frame, len);
+        for (size_t at = brief.len; at < r->head.body_bytes;) {
+            const int rc = append_record(c, &at, &follows, &r->frame);
+            if (rc < 0) return rc;
+        }
+        stored = buf_bytes(&r->frame);
+    }
+    const int rc = row_expand(r, brief.data, stored, to);
+    return rc == E_CORRUPT ? damaged(c, "the value does not decompress") : rc;
 }

@@ -11,4 +11,8 @@
  * Errors: E_CORRUPT; E_NOMEM; those of the source. */
 int row_part_read(struct row_cursor *c, size_t offset, struct backend_part *part);
 
+/* Writes the whole value of `c->row`, which is brief and incomplete, as row_expand() does. The
+ * cursor can then go on to the next row. Errors: E_CORRUPT; E_NOMEM; those of the source. */
+int row_part_read_all(struct row_cursor *c, uint8_t *to);
+
 #endif

@@ -14,7 +14,6 @@
 #include "base/err.h"
 
 enum { KEPT_BYTES_MAX = 4 * BACKEND_PART_BYTES, NAME_BYTES_MAX = 160, KEY_FIELD_TAG = 0x0a };
-enum { RESERVED_BYTES_MAX = 2 * 1024 * 1024 }; /* for a body, before its records are verified */
 
 void row_reader_init(struct row_reader *r, const struct alloc *alloc)
 {
@@ -173,8 +172,22 @@ int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_
     if (r->zstd == NULL) return E_NOMEM;
     count_decompressed(r, len);
     const size_t n =
-        ZSTD_decompressDCtx(r->zstd, to, len + ROW_SLACK_BYTES, packed.data, packed.len);
+        ZSTD_decompressDCtx(r->zstd, to, len + BACKEND_SLACK_BYTES, packed.data, packed.len);
     return n == len ? 0 : E_CORRUPT;
+}
+
+int row_expand(struct row_reader *r, const uint8_t *brief, struct bytes stored, uint8_t *to)
+{
+    const struct row_head *h = &r->head;
+    const size_t middle = h->value_bytes - h->front_bytes - h->back_bytes;
+    const bool packed = h->codec != ROW_CODEC_NONE;
+    ASSERT(stored.len == h->body_bytes - h->front_bytes - h->back_bytes);
+    int rc = packed ? row_decompress(r, stored, to + h->front_bytes, middle) : 0;
+    if (rc < 0) return rc;
+    if (!packed) memcpy(to + h->front_bytes, stored.data, middle);
+    memcpy(to, brief, h->front_bytes);
+    memcpy(to + h->front_bytes + middle, brief + h->front_bytes, h->back_bytes);
+    return packed && crc32c(bytes_of(to, h->value_bytes)) != h->value_crc ? E_CORRUPT : 0;
 }
 
 /* Makes the value from the complete body. */
@@ -182,22 +195,13 @@ static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
 {
     const struct row_head *h = &r->head;
     const size_t brief = (size_t)h->front_bytes + h->back_bytes;
-    const size_t middle = h->value_bytes - brief;
     ASSERT(body.len == h->body_bytes);
     *out = body;
     if (h->codec == ROW_CODEC_NONE && h->back_bytes == 0) return 0;
     buf_reset(&r->value);
-    if (buf_reserve(&r->value, (size_t)h->value_bytes + ROW_SLACK_BYTES) < 0) return E_NOMEM;
-    uint8_t *to = r->value.data;
-    const struct bytes stored = bytes_of(body.data + brief, body.len - brief);
-    const bool packed = h->codec != ROW_CODEC_NONE;
-    int rc = packed ? row_decompress(r, stored, to + h->front_bytes, middle) : 0;
-    if (rc < 0) return rc;
-    if (!packed) memcpy(to + h->front_bytes, stored.data, middle);
-    memcpy(to, body.data, h->front_bytes);
-    memcpy(to + h->front_bytes + middle, body.data + h->front_bytes, h->back_bytes);
-    *out = bytes_of(to, h->value_bytes);
-    return packed && crc32c(*out) != h->value_crc ? E_CORRUPT : 0;
+    if (buf_reserve(&r->value, (size_t)h->value_bytes + BACKEND_SLACK_BYTES) < 0) return E_NOMEM;
+    *out = bytes_of(r->value.data, h->value_bytes);
+    return row_expand(r, body.data, bytes_of(body.data + brief, body.len - brief), r->value.data);
 }
 
 /* Returns how much of the body the caller gets to see. */
@@ -235,7 +239,7 @@ static int add_body(struct row_reader *r, struct bytes part, struct row *out, st
     ASSERT(r->body_seen <= r->head.body_bytes);
     if (first && r->body_seen >= needed) return finish(r, part, out, em);
     size_t n = wanted - r->body.len < part.len ? wanted - r->body.len : part.len;
-    if (first && wanted <= RESERVED_BYTES_MAX) (void)buf_reserve(&r->body, wanted);
+    if (first && wanted <= ROW_RESERVED_BYTES_MAX) (void)buf_reserve(&r->body, wanted);
     if (buf_put(&r->body, part.data, n) < 0) {
         r->open = false;
         return E_NOMEM;

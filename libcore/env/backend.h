@@ -57,6 +57,8 @@ enum backend_need {
 enum { BACKEND_PART_BYTES = 64 * 1024 };
 /* About so many bytes at the start of the field `value` can be had at little cost. */
 enum { BACKEND_GLANCE_BYTES = 384 };
+/* Space after a decompressed value: zstd copies in strides, and is slower near a buffer's end. */
+enum { BACKEND_SLACK_BYTES = 64 };
 
 /* Where a part begins or ends. Only the backend looks inside. */
 struct backend_mark {
@@ -118,13 +120,17 @@ struct backend {
 
     int (*size)(void *arg, struct backend_size *out); /* any thread; of the last committed state */
 
-    /* --- optional, may be NULL: call them through the functions below --- */
+    /* --- optional, may be NULL; most have a function below that allows for that --- */
     int (*get_brief)(struct backend_read *r, struct bytes key, enum backend_need need,
                      struct backend_brief *out);
     int (*get_part)(struct backend_read *r, struct bytes key, size_t offset,
                     struct backend_part *part);
     void (*cursor_brief)(struct backend_cursor *c, enum backend_need need,
                          const struct backend_brief **current);
+    /* Writes all of the incomplete value that a brief cursor gave last to `to`, which has space for
+     * BACKEND_SLACK_BYTES more. Once for a row; after an error the cursor can only be closed.
+     * Errors: as get(). */
+    int (*cursor_whole)(struct backend_cursor *c, uint8_t *to);
     const char *(*fault)(struct backend_read *r);
     void (*damaged)(struct backend_read *r, const char *what);
     void *arg;

@@ -163,13 +163,19 @@ int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct er
     return rc;
 }
 
-int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, struct bytes *kv,
+int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, uint8_t *to,
                     struct errmsg *em)
 {
-    if (c->kv.len == c->brief.whole_bytes) {
-        *kv = c->kv;
-        return 0;
+    const struct backend *b = h->v->m->backend;
+    ASSERT(!c->deletion && c->kv.len < c->brief.whole_bytes);
+    if (h->cursor != NULL && b->cursor_whole != NULL) {
+        const int rc = b->cursor_whole(h->cursor, to);
+        return rc < 0 ? backend_read_failed(b, h->v->read, rc, em) : 0;
     }
-    ASSERT(!c->deletion);
-    return mvcc_view_kv(h->v, &(struct mvcc_row){.mod = c->main, .sub = c->sub}, kv, em);
+    struct bytes kv = BYTES_EMPTY;
+    const int rc = mvcc_view_kv(h->v, &(struct mvcc_row){.mod = c->main, .sub = c->sub}, &kv, em);
+    if (rc < 0) return rc;
+    if (kv.len != c->brief.whole_bytes) return E_CORRUPT;
+    memcpy(to, kv.data, kv.len);
+    return 0;
 }

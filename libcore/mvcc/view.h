@@ -260,9 +260,9 @@ bool mvcc_history_narrow(struct mvcc_history *h, const struct map_bytes *keys);
 #define MVCC_HISTORY_KEYS_MAX 1024
 /* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. */
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
-/* Gives the whole KeyValue of the latest change, valid until the history moves or its view reads
- * another row. Errors: as mvcc_view_kv(). */
-int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, struct bytes *kv,
+/* Writes the whole KeyValue of the latest change, whose `kv` is incomplete and now becomes invalid.
+ * `to` has space for BACKEND_SLACK_BYTES more. Errors, which end the history: as mvcc_view_kv(). */
+int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, uint8_t *to,
                     struct errmsg *em);
 /* Closes the cursor; call it before suspend, then init again from the next revision. */
 void mvcc_history_deinit(struct mvcc_history *h);

@@ -87,24 +87,44 @@ static int reserve_bytes(struct watch_batch *b, size_t more)
 /* A stored deletion names its key only; its event tells the revision too. */
 static size_t kv_size(const struct mvcc_change *c)
 {
-    return c->kv.len + (c->deletion ? pb_uint_size(FIELD_MOD_REVISION, (uint64_t)c->main) : 0);
+    return c->brief.whole_bytes +
+           (c->deletion ? pb_uint_size(FIELD_MOD_REVISION, (uint64_t)c->main) : 0);
 }
 
-static int add(struct watch_batch *b, const struct mvcc_change *c, const struct pb_kv *kv)
+/* Writes the change's KeyValue to `to`, and makes `c->kv` and `*kv` describe all of it. A value is
+ * decompressed straight into that place. */
+static int write_kv(struct mvcc_history *h, struct mvcc_change *c, struct pb_kv *kv, uint8_t *to,
+                    struct errmsg *em)
 {
+    if (c->kv.len == c->brief.whole_bytes) {
+        memcpy(to, c->kv.data, c->kv.len);
+        return 0;
+    }
+    const int rc = mvcc_history_kv(h, c, to, em);
+    if (rc < 0) return rc;
+    c->kv = bytes_of(to, c->brief.whole_bytes);
+    return pb_kv_decode(c->kv, kv) < 0 ? E_CORRUPT : 0;
+}
+
+static int add(struct watch_builder *builder, struct mvcc_change *c, struct pb_kv *kv,
+               struct errmsg *em)
+{
+    struct watch_batch *b = builder->batch;
+    const size_t slack = c->kv.len < c->brief.whole_bytes ? BACKEND_SLACK_BYTES : 0;
     size_t inner = kv_size(c);
     size_t body = (c->deletion ? pb_uint_size(FIELD_TYPE, TYPE_DELETE) : 0) +
                   pb_len_size(FIELD_KV, inner);
     size_t len = pb_len_size(WATCH_FIELD_EVENT, body);
     if (len > UINT32_MAX) return E_CORRUPT;
     int rc = reserve_event(b);
-    if (rc == 0) rc = reserve_bytes(b, len);
+    if (rc == 0) rc = reserve_bytes(b, len + slack);
     if (rc < 0) return rc;
     uint8_t *piece = b->bytes->data + b->used;
     uint8_t *start = pb_write_len(piece, WATCH_FIELD_EVENT, body);
     uint8_t *at = c->deletion ? pb_write_uint(start, FIELD_TYPE, TYPE_DELETE) : start;
     uint8_t *stored = pb_write_len(at, FIELD_KV, inner);
-    memcpy(stored, c->kv.data, c->kv.len);
+    rc = write_kv(&builder->history, c, kv, stored, em);
+    if (rc < 0) return rc;
     if (c->deletion) (void)pb_write_uint(stored + c->kv.len, FIELD_MOD_REVISION, (uint64_t)c->main);
     size_t key_at =
         kv->key.len == 0 ? 0 : (size_t)(stored - piece) + (size_t)(kv->key.data - c->kv.data);
@@ -230,16 +250,14 @@ static int sift(struct watch_builder *b, struct mvcc_change *c, struct errmsg *e
     enum watch_need need = b->need == NULL ? WATCH_NEED_ALL : b->need(b->arg, kv.key, c);
     if (need != WATCH_NEED_ALL && !b->history.narrow) b->batch->sifted = c->main;
     if (need == WATCH_NEED_NOTHING) return 0;
-    int rc = 0;
     if (need == WATCH_NEED_KEY) {
         c->kv = kv.key; /* its piece is never sent */
-    } else if (c->kv.len < c->brief.whole_bytes) {
-        rc = mvcc_history_kv(&b->history, c, &c->kv, em);
-        if (rc == 0 && pb_kv_decode(c->kv, &kv) < 0) rc = E_CORRUPT;
+        c->brief = backend_brief_of(kv.key);
     }
-    if (rc == 0 && b->batch->bytes == NULL && c->kv.len < b->expected_bytes)
+    int rc = 0;
+    if (b->batch->bytes == NULL && c->brief.whole_bytes < b->expected_bytes)
         rc = reserve_bytes(b->batch, b->expected_bytes);
-    return rc < 0 ? rc : add(b->batch, c, &kv);
+    return rc < 0 ? rc : add(b, c, &kv, em);
 }
 
 /* 1: a row was read; 0: the batch is complete. */

@@ -98,6 +98,41 @@ UNUSED_FN int scan_table(const struct backend *b, struct backend_read *r, const 
     return 0;
 }
 
+/* Fails the test unless the brief cursor's row becomes `want`. Returns 0 or the error. */
+UNUSED_FN int complete_row(const struct backend *b, struct backend_cursor *c,
+                           const struct backend_brief *brief, struct bytes want)
+{
+    assert_int_equal(brief->whole_bytes, want.len);
+    if (brief->bytes.len == want.len) return 0;
+    uint8_t *to = malloc(want.len + BACKEND_SLACK_BYTES);
+    const int rc = b->cursor_whole(c, to);
+    if (rc == 0) assert_memory_equal(to, want.data, want.len);
+    free(to);
+    return rc;
+}
+
+/* Scans the revisions briefly, and completes every `nth`. Returns as scan_table(). */
+UNUSED_FN int scan_completing(const struct backend *b, struct backend_read *r,
+                              const struct model *m, size_t nth)
+{
+    struct backend_cursor *c = NULL;
+    struct bytes k = BYTES_EMPTY;
+    size_t at = model_find(m, TABLE_KEY, BYTES_EMPTY);
+    int rc = b->cursor_open(r, TABLE_KEY, &c);
+    if (rc < 0) return rc;
+    const struct backend_brief *brief = backend_cursor_brief(b, c);
+    for (rc = b->seek(c, BYTES_EMPTY, &k, NULL); rc == 0; at++) {
+        assert_true(at < m->count && model_cmp(m->row[at], TABLE_KEY, k) == 0);
+        if (at % nth == 0)
+            rc = complete_row(b, c, brief, bytes_of(m->row[at]->value, m->row[at]->value_bytes));
+        if (rc == 0) rc = b->next(c, &k, NULL);
+    }
+    b->cursor_close(c);
+    if (rc != E_NOTFOUND) return rc;
+    assert_true(at == m->count || m->row[at]->table > TABLE_KEY);
+    return 0;
+}
+
 /* Scans all tables and looks up every row. Returns the first error; fails the test on a wrong
  * value. */
 UNUSED_FN int read_all(const struct backend *b, const struct model *m, struct errmsg *em)
@@ -107,6 +142,8 @@ UNUSED_FN int read_all(const struct backend *b, const struct model *m, struct er
     if (first < 0) return first;
     for (unsigned t = 0; t < TABLE_COUNT && first == 0; t++)
         first = scan_table(b, r, m, (enum table)t);
+    for (size_t nth = 1; nth <= 2 && first == 0 && b->cursor_whole != NULL; nth++)
+        first = scan_completing(b, r, m, nth);
     for (size_t i = 0; i < m->count; i++) {
         const struct model_row *row = m->row[i];
         struct bytes v = BYTES_EMPTY;

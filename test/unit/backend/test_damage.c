@@ -193,6 +193,17 @@ static void a_read_names_file_table_revision_and_key(void **state)
     sample_free(x);
 }
 
+static void so_does_a_brief_cursor_that_completes_the_row(void **state)
+{
+    struct sample *x = sample_new();
+    damage_revision_12(x);
+    struct backend_read *r = read_begin(&x->s);
+    assert_int_equal(scan_completing(&x->s.face, r, &x->model, 1), E_CORRUPT);
+    x->s.face.read_end(r);
+    expect_text_in(&x->s.damage, "revision 12,0, key \"/k/12\": checksum mismatch");
+    sample_free(x);
+}
+
 /* Gives a read that began before a commit copied the row's page. Only the old copy is damaged. */
 static struct backend_read *read_with_a_damaged_old_copy(struct sample *x)
 {
@@ -320,6 +331,7 @@ int main(void)
         cmocka_unit_test(no_zeroed_page_gives_a_wrong_value),
         cmocka_unit_test(no_stale_page_gives_a_wrong_value),
         cmocka_unit_test(a_read_names_file_table_revision_and_key),
+        cmocka_unit_test(so_does_a_brief_cursor_that_completes_the_row),
         cmocka_unit_test(a_row_is_read_in_a_new_transaction_before_it_counts_as_damage),
         cmocka_unit_test(so_is_a_scan),
         cmocka_unit_test(a_scan_notices_an_older_row_with_a_valid_checksum),

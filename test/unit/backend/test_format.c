@@ -70,6 +70,19 @@ static void expect_brief(const struct backend_brief *brief, struct bytes whole)
     assert_int_equal(brief->in_place ? crc32c(brief->bytes) : brief->whole_crc, crc32c(whole));
 }
 
+/* Expects that `key` is the last row. */
+static void expect_completed(struct store *s, struct backend_read *r, struct bytes key,
+                             struct bytes whole)
+{
+    struct backend_cursor *c = NULL;
+    assert_int_equal(s->face.cursor_open(r, TABLE_KEY, &c), 0);
+    const struct backend_brief *brief = backend_cursor_brief(&s->face, c);
+    assert_int_equal(s->face.seek(c, key, NULL, NULL), 0);
+    assert_int_equal(complete_row(&s->face, c, brief, whole), 0);
+    assert_int_equal(s->face.next(c, NULL, NULL), E_NOTFOUND);
+    s->face.cursor_close(c);
+}
+
 static void lengths_around_each_limit_come_back(void **state)
 {
     static const size_t limits[] = {500, 2000, 4060, 8120, 1500000};
@@ -88,6 +101,7 @@ static void lengths_around_each_limit_come_back(void **state)
             backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_FIELDS, &brief),
             0);
         expect_brief(&brief, kv);
+        expect_completed(&s, r, bytes_of(key, sizeof key), kv);
         assert_int_equal(
             backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_LENGTH, &brief),
             0);
@@ -117,6 +131,7 @@ static void a_key_longer_than_a_page_is_in_the_brief_value(void **state)
     assert_int_equal(
         backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_FIELDS, &brief), 0);
     expect_brief(&brief, row);
+    expect_completed(&s, r, bytes_of(key, sizeof key), row);
     s.face.read_end(r);
     store_deinit(&s);
 }
