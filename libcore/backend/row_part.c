@@ -180,7 +180,7 @@ int row_part_read_all(struct row_cursor *c, uint8_t *to)
 {
     struct row_reader *r = &c->reader;
     const struct bytes brief = c->row.value.bytes;
-    struct bytes stored = BYTES_EMPTY;
+    struct bytes stored;
     ASSERT(r->want == ROW_WANT_BRIEF && brief.len < c->row.value.whole_bytes);
     if (r->first_body.len == r->head.body_bytes) {
         stored = bytes_of(r->first_body.data + brief.len, r->first_body.len - brief.len);
