@@ -175,7 +175,11 @@ int mvcc_history_kv(struct mvcc_history *h, const struct mvcc_change *c, uint8_t
     struct bytes kv = BYTES_EMPTY;
     const int rc = mvcc_view_kv(h->v, &(struct mvcc_row){.mod = c->main, .sub = c->sub}, &kv, em);
     if (rc < 0) return rc;
-    if (kv.len != c->brief.whole_bytes) return E_CORRUPT;
+    if (kv.len != c->brief.whole_bytes) {
+        errmsg_set(em, "table \"key\": two reads of revision %lld,%u differ in length",
+                   (long long)c->main, c->sub);
+        return E_CORRUPT;
+    }
     memcpy(to, kv.data, kv.len);
     return 0;
 }

@@ -9,7 +9,8 @@ enum { VALUE_BYTES = 4000, WATCHERS = 500, ROWS = 2000 };
 static struct {
     struct backend inner;
     struct backend_brief brief;
-    size_t scanned, decoded;
+    struct bytes whole; /* of the cursor's row */
+    size_t scanned, decoded, completed;
     bool briefly;
 } store;
 
@@ -22,6 +23,7 @@ static int scanned(int rc, struct bytes *v)
     if (rc < 0 || v == NULL) return rc;
     store.scanned++;
     store.decoded += !store.briefly;
+    store.whole = *v;
     store.brief = (struct backend_brief){.whole_bytes = v->len};
     if (store.briefly) rc = mvcc_kv_strip(*v, v, &lease);
     store.brief.bytes = *v;
@@ -149,6 +151,53 @@ static void test_watchers_of_the_same_keys_share_the_rows(void **state)
     read_slowly(&r, &r.st);
     assert_int_equal(store.decoded, ROWS);
     end(&r, 200, (size_t)200 * ROWS);
+}
+
+static int complete(struct backend_cursor *c, uint8_t *to)
+{
+    store.completed++;
+    memcpy(to, store.whole.data, store.whole.len);
+    return 0;
+}
+
+static void test_a_cursor_that_completes_its_rows_saves_their_look_up(void **state)
+{
+    struct rig r;
+    begin(&r, NULL);
+    r.k.backend.face.cursor_whole = complete;
+    add(&r, 0, "k", "", 1);
+    rig_rest(&r);
+    assert_int_equal(store.completed, ROWS);
+    assert_int_equal(store.decoded, 0);
+    end(&r, 1, ROWS);
+}
+
+static int get_less(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    assert_int_equal(store.inner.get(r, t, key, value), 0);
+    value->len--;
+    return 0;
+}
+
+static void test_a_row_whose_length_changes_between_two_reads_is_named(void **state)
+{
+    static uint8_t to[2 * VALUE_BYTES];
+    struct rig r;
+    struct mvcc_view v;
+    struct mvcc_history h;
+    struct mvcc_change c;
+    struct errmsg em = {0};
+    begin(&r, NULL);
+    r.k.backend.face.get = get_less;
+    assert_int_equal(mvcc_view_open_history(r.k.m, 7, &v), 0);
+    mvcc_history_init(&h, &v, 7, 7);
+    h.mode = MVCC_HISTORY_BRIEF;
+    assert_int_equal(mvcc_history_next(&h, &c, &em), 0);
+    assert_int_equal(mvcc_history_kv(&h, &c, to, &em), E_CORRUPT);
+    assert_string_equal(em.text, "table \"key\": two reads of revision 7,0 differ in length");
+    mvcc_history_deinit(&h);
+    mvcc_view_close(&v);
+    end(&r, 0, 0);
 }
 
 static void test_they_share_previous_values_while_their_stream_is_full(void **state)
@@ -438,6 +487,8 @@ int main(void)
         cmocka_unit_test(test_resuming_watchers_of_one_stream_read_each_row_once),
         cmocka_unit_test(test_the_index_is_not_asked_again_for_each_slice_of_a_scan),
         cmocka_unit_test(test_watchers_of_the_same_keys_share_the_rows),
+        cmocka_unit_test(test_a_cursor_that_completes_its_rows_saves_their_look_up),
+        cmocka_unit_test(test_a_row_whose_length_changes_between_two_reads_is_named),
         cmocka_unit_test(test_they_share_previous_values_while_their_stream_is_full),
         cmocka_unit_test(test_previous_values_end_a_response),
         cmocka_unit_test(test_previous_values_do_not_split_a_revision),
