@@ -19,23 +19,25 @@ static uint64_t step_ns(uint64_t usual_ns)
 }
 
 /* The usual time falls quickly and rises slowly, so it stays near the quickest syncs. A sync beside
- * a step never raises it, or longer steps would justify themselves. */
-static uint64_t next_usual_ns(uint64_t usual_ns, uint64_t took_ns, bool beside_step)
+ * a step never raises it, or longer steps would justify themselves. Nor does a large one, which
+ * takes long on any disk. */
+static uint64_t next_usual_ns(uint64_t usual_ns, uint64_t took_ns, bool may_raise)
 {
     enum { FALL = 4, RISE = 32 };
     if (usual_ns == 0) return took_ns;
     if (took_ns < usual_ns) return usual_ns - (usual_ns - took_ns) / FALL;
-    if (beside_step) return usual_ns;
+    if (!may_raise) return usual_ns;
     return usual_ns + (took_ns < 2 * usual_ns ? took_ns - usual_ns : usual_ns) / RISE;
 }
 
-void pace_synced(struct pace_budget *b, uint64_t now_ns, uint64_t took_ns, bool serves)
+void pace_synced(struct pace_budget *b, uint64_t now_ns, struct pace_sync sync)
 {
     const uint64_t usual_ns = atomic_load(&b->usual_ns);
     const bool beside_step = atomic_exchange(&b->stepped, false);
-    atomic_store(&b->usual_ns, next_usual_ns(usual_ns, took_ns, beside_step));
-    if (serves) atomic_store(&b->serves_until_ns, now_ns + SERVES_NS);
-    if (usual_ns != 0 && took_ns > step_ns(usual_ns))
+    const bool may_raise = !beside_step && sync.bytes < PACE_UNIT_BYTES;
+    atomic_store(&b->usual_ns, next_usual_ns(usual_ns, sync.took_ns, may_raise));
+    if (sync.serves) atomic_store(&b->serves_until_ns, now_ns + SERVES_NS);
+    if (usual_ns != 0 && sync.took_ns > step_ns(usual_ns))
         atomic_store(&b->late_until_ns, now_ns + LATE_NS);
 }
 
@@ -49,6 +51,13 @@ bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk)
 {
     if (!same_disk || now_ns >= atomic_load(&b->serves_until_ns)) return false;
     return pace_is_slow(b) || now_ns < atomic_load(&b->late_until_ns);
+}
+
+/* A flood of large values makes syncs late by itself. On a fast disk, yielding would then only fill
+ * the write buffers. The margin is for the syncs of a start, which may be the only small ones. */
+bool pace_bulk_yields(const struct pace_budget *b)
+{
+    return atomic_load(&b->usual_ns) / 2 >= SLOW_NS;
 }
 
 unsigned pace_units(const struct pace_budget *b, enum pace_io io)

@@ -27,9 +27,14 @@ struct pace_budget {
     atomic_bool stepped;              /* since the last WAL sync */
 };
 
-/* Notes a WAL sync that has just ended. `serves`: an entry has committed since the one before.
- * Thread: the WAL's. */
-void pace_synced(struct pace_budget *b, uint64_t now_ns, uint64_t took_ns, bool serves);
+struct pace_sync {
+    uint64_t took_ns;
+    uint64_t bytes; /* that it has made durable */
+    bool serves;    /* an entry has committed since the sync before */
+};
+
+/* Notes a WAL sync that has just ended. Thread: the WAL's. */
+void pace_synced(struct pace_budget *b, uint64_t now_ns, struct pace_sync sync);
 
 /* Returns true if the WAL's disk is so slow that a queue of requests would be felt. */
 bool pace_is_slow(const struct pace_budget *b);
@@ -37,6 +42,9 @@ bool pace_is_slow(const struct pace_budget *b);
 /* Returns true if clients write, and their syncs would wait behind a job's requests. `same_disk`:
  * the WAL and the store are on one file system. */
 bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk);
+
+/* Returns true if the disk is so slow that pace_yields() also applies to a bulk load. */
+bool pace_bulk_yields(const struct pace_budget *b);
 
 /* Returns the size of a step that yields, from 1 to PACE_UNITS_MAX. */
 unsigned pace_units(const struct pace_budget *b, enum pace_io io);

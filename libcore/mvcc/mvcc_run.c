@@ -244,6 +244,14 @@ bool mvcc_run_is_trivial(const struct mvcc_run *run)
     return run->sealed_rows == 0 && run->sealed_ops == 0;
 }
 
+bool mvcc_run_is_bulk(const struct mvcc_run *run)
+{
+    for (size_t i = 0; i < run->sealed_rows; i++) {
+        if (mvcc__run_at(run, i).kv.len < MVCC_BULK_ROW_BYTES) return false;
+    }
+    return run->sealed_rows > 0 && run->sealed_ops == 0;
+}
+
 static int write_rows(const struct mvcc_run *run, const struct backend *b, struct backend_tx *tx,
                       struct errmsg *em)
 {

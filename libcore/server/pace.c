@@ -28,7 +28,8 @@ static unsigned step_units(void *arg, enum pace_io io)
 {
     struct server_job *job = arg;
     struct server *s = job->s;
-    job->yields = job->calls != &s->wal.calls && may_yield(s);
+    job->yields = job->calls != &s->wal.calls && (!job->bulk || pace_bulk_yields(&s->pace)) &&
+                  may_yield(s);
     if (job->yields) return pace_units(&s->pace, io);
     return job->calls != NULL && io == PACE_WRITES ? PACE_UNITS_MAX : 0;
 }

@@ -11,6 +11,7 @@ struct server;
 /* A stretch of work on one thread. In the caller's storage, and not to be moved. */
 struct server_job {
     uint64_t yielded_ns; /* in steps that were kept small for the WAL */
+    bool bulk;           /* the caller sets it if the job commits only large values */
     /* Private. */
     struct pace_steps steps;
     struct server *s;

@@ -14,19 +14,31 @@
 static void sync_often(struct pace_budget *b, uint64_t took_ns)
 {
     for (int i = 0; i < 300; i++)
-        pace_synced(b, SECOND, took_ns, true);
+        pace_synced(b, SECOND, (struct pace_sync){took_ns, 300, true});
 }
 
 static void a_fast_disk_is_yielded_only_after_a_late_sync(void **state)
 {
     struct pace_budget b = {0};
     sync_often(&b, 150 * US);
-    pace_synced(&b, SECOND, 2 * MS, true);
+    pace_synced(&b, SECOND, (struct pace_sync){2 * MS, 300, true});
     assert_false(pace_yields(&b, SECOND, true));
-    pace_synced(&b, SECOND, 20 * MS, true);
+    pace_synced(&b, SECOND, (struct pace_sync){20 * MS, 300, true});
     assert_true(pace_yields(&b, SECOND, true));
-    pace_synced(&b, 12 * SECOND, 150 * US, true);
+    pace_synced(&b, 12 * SECOND, (struct pace_sync){150 * US, 300, true});
     assert_false(pace_yields(&b, 12 * SECOND, true));
+}
+
+static void a_bulk_load_yields_only_if_small_syncs_are_slow(void **state)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 700 * US);
+    for (int i = 0; i < 300; i++)
+        pace_synced(&b, SECOND, (struct pace_sync){5 * MS, 500000, true});
+    assert_true(pace_yields(&b, SECOND, true));
+    assert_false(pace_bulk_yields(&b));
+    sync_often(&b, 1100 * US);
+    assert_true(pace_bulk_yields(&b));
 }
 
 static void a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it(void **state)
@@ -41,7 +53,7 @@ static void nothing_yields_to_a_wal_on_another_disk(void **state)
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
     assert_false(pace_yields(&b, SECOND, false));
-    pace_synced(&b, SECOND, 20 * MS, true);
+    pace_synced(&b, SECOND, (struct pace_sync){20 * MS, 300, true});
     assert_false(pace_yields(&b, SECOND, false));
 }
 
@@ -49,7 +61,7 @@ static void nothing_yields_while_no_entry_commits(void **state)
 {
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
-    pace_synced(&b, 4 * SECOND, 50 * MS, false);
+    pace_synced(&b, 4 * SECOND, (struct pace_sync){50 * MS, 300, false});
     assert_false(pace_yields(&b, 4 * SECOND, true));
 }
 
@@ -60,7 +72,7 @@ static uint64_t longest_step_ns(struct pace_budget *b, uint64_t latency_ns, uint
     for (int i = 0; i < 2000; i++) {
         const uint64_t took_ns = latency_ns + (pace_units(b, PACE_WRITES) - 1) * SECOND / iops;
         pace_stepped(b, PACE_WRITES, took_ns);
-        pace_synced(b, SECOND, latency_ns + took_ns, true);
+        pace_synced(b, SECOND, (struct pace_sync){latency_ns + took_ns, 300, true});
         if (i > 100 && took_ns > longest_ns) longest_ns = took_ns;
     }
     return longest_ns;
@@ -97,7 +109,7 @@ static void the_usual_time_follows_the_disk(void **state)
 {
     struct pace_budget b = {0};
     sync_often(&b, 150 * US);
-    pace_synced(&b, SECOND, SECOND, true);
+    pace_synced(&b, SECOND, (struct pace_sync){SECOND, 300, true});
     assert_false(pace_is_slow(&b));
     sync_often(&b, 3 * MS);
     assert_true(pace_is_slow(&b));
@@ -144,6 +156,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_fast_disk_is_yielded_only_after_a_late_sync),
+        cmocka_unit_test(a_bulk_load_yields_only_if_small_syncs_are_slow),
         cmocka_unit_test(a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it),
         cmocka_unit_test(nothing_yields_to_a_wal_on_another_disk),
         cmocka_unit_test(nothing_yields_while_no_entry_commits),

@@ -391,6 +391,35 @@ static void a_run_moves_to_the_backend(void **state)
     assert_int_equal(mvcc_applied_index(k->m), 2);
 }
 
+static bool commits_bulk(struct kit *k)
+{
+    kit_swap(k);
+    const bool bulk = mvcc_run_is_bulk(k->run);
+    kit_commit(k);
+    return bulk;
+}
+
+static void a_run_of_nothing_but_large_rows_is_bulk(void **state)
+{
+    static char large[MVCC_BULK_ROW_BYTES];
+    struct kit *k = *state;
+    memset(large, 'v', sizeof large - 1);
+    kit_put(k, "a", large);
+    kit_put(k, "b", large);
+    assert_true(commits_bulk(k));
+    kit_put(k, "a", large);
+    kit_put(k, "b", "small");
+    assert_false(commits_bulk(k));
+    mvcc_entry_begin(k->m);
+    kit_write(k, "a", large);
+    assert_int_equal(mvcc_table_put(k->m, TABLE_ALARM, S("x"), BYTES_EMPTY), 0);
+    kit_seal(k);
+    assert_false(commits_bulk(k));
+    mvcc_entry_begin(k->m);
+    kit_seal(k);
+    assert_false(commits_bulk(k));
+}
+
 static void a_held_run_outlives_its_retirement(void **state)
 {
     struct kit *k = *state;
@@ -574,6 +603,7 @@ int main(void)
         T(ten_thousand_rows_sort_in_slices),
         T(keys_only_strips_value_and_lease),
         T(a_run_moves_to_the_backend),
+        T(a_run_of_nothing_but_large_rows_is_bulk),
         T(a_held_run_outlives_its_retirement),
         T(apply_pauses_when_both_runs_are_full),
         T(a_view_survives_suspension),

@@ -7,6 +7,7 @@ import subprocess
 
 from bad_disk import SHIM
 from disks import member_on
+from disks import volume as mounted
 from emulated import UNLIMITED, Profile, Volume
 from harness import ROOT, Member, Skip, expect, expect_in, until
 from sample import db
@@ -77,6 +78,34 @@ def commits_yield_on_a_slow_disk(folder):
     check_steps(calls, UNITS_MAX * UNIT)
 
 
+def on_a_fast_disk_large_values_do_not_yield_to_late_syncs(folder):
+    late = pathlib.Path(folder, "late")
+    env = {"LD_PRELOAD": SHIM.replace("baddisk", "slowsync"), "SLOWSYNC_FILE": str(late)}
+
+    def yielded_s():
+        return metric(m, "etcd_disk_background_yield_seconds_total")
+
+    def commit_large():
+        size = metric(m, "etcd_mvcc_db_total_size_in_bytes")
+        m.ctl("put", "large", input=VALUE)
+        until(lambda: metric(m, "etcd_mvcc_db_total_size_in_bytes") > size + 0.9 * len(VALUE),
+              "its commit")
+
+    with mounted(folder, "tmpfs", 1024) as path:
+        m = member_on(folder, path, "--store-compression=none", env=env).start()
+        for _ in range(30):
+            m.ctl("put", "small", "v")
+        commit_large()
+        late.touch()
+        before = yielded_s()
+        commit_large()
+        commit_large()
+        expect(yielded_s(), before)
+        until(lambda: m.ctl("put", "smaller", input=VALUE[:60000]) and yielded_s() > before,
+              "a commit of smaller values that yields")
+        m.stop()
+
+
 def a_failed_step_ends_the_member_and_loses_nothing(folder):
     m, _ = traced(folder, "-einject=sync_file_range:error=EIO:when=1")
     put_megabytes(m, check=False)
@@ -118,6 +147,7 @@ def register(tap):
     tap.long_case("steps: a disk that makes progress is not hung",
                   a_disk_that_makes_progress_is_not_hung)
     for case in (a_large_commit_shows_progress, commits_yield_on_a_slow_disk,
+                 on_a_fast_disk_large_values_do_not_yield_to_late_syncs,
                  a_failed_step_ends_the_member_and_loses_nothing,
                  a_system_that_refuses_steps_commits_all_the_same,
                  a_packagers_flags_leave_the_wrappers_visible_to_lmdb):
