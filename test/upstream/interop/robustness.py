@@ -2,7 +2,7 @@
 """Runs upstream's tests/robustness on the FAILPOINTS=1 build, and prints TAP.
 
   UPSTREAM_SOURCE       a checkout of upstream
-  ROBUSTNESS_TESTS      its test program, if it is already built; see patient_proxy()
+  ROBUSTNESS_TESTS      its test program, if it is already built; see CORRECTIONS
   GOFAIL_36, GOFAIL_37  upstream's servers, built with gofail: adds mixed clusters and downgrades
   LAZYFS                the LazyFS program: adds power loss, and crashes in a compaction
   ROUNDS                how often each exploratory scenario runs in each setup; default 4
@@ -48,6 +48,18 @@ OURS_WITHOUT_SNAPSHOTS = rf'(?s)\A(?!.*({MIXED}|--snapshot-catchup-entries=100")
 # member sends through new connections and stays current. Upstream's timeout has no effect, and the
 # suite can need longer than the default 5 s to make the member need a snapshot.
 PATIENT_STREAMS = {"ETCD_RAFT_READ_TIMEOUT": "2m"}
+# Faults of the suite itself: the file, a text in it, and its replacement.
+CORRECTIONS = [
+    # Nothing reads this queue, so after 16 dials to a member that does not listen yet, the proxy
+    # blocks for good. A member that was founded late and is then replaced gets more of them.
+    ("pkg/proxy/server.go", "chan error, 16", "chan error, 65536"),
+    # Each founder writes the entries of term 1 itself. 3.6 begins them with an ID of 0, which 3.7
+    # omits. If a replaced member lacks them, the suite finds no majority for either form.
+    ("tests/robustness/report/wal.go", "bytes.Equal(e1.GetData(), e2.GetData())",
+     """(bytes.Equal(e1.GetData(), e2.GetData()) ||
+         e1.GetTerm() == 1 && e1.GetType() == raftpb.EntryConfChange &&
+         bytes.Equal(bytes.TrimPrefix(e1.GetData(), []byte{8, 0}),
+                     bytes.TrimPrefix(e2.GetData(), []byte{8, 0})))""")]
 
 TRAFFIC = ("EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic",
            "KubernetesLowTraffic")
@@ -97,17 +109,16 @@ SETUPS = [Setup("one", ONE, OF_ANY_MEMBER, impossible=WAL_STALLS),
           Setup("3.7", THREE, [], "GOFAIL_37", "etcd-last-release", tuple(DOWNGRADES))]
 
 
-def patient_proxy(source, scratch):
-    """Returns the flag for Go that lengthens the queue of errors in the suite's peer proxy.
-
-    Nothing reads that queue, so after 16 dials to a member that does not listen yet, the proxy
-    blocks for good. A member that was founded late and is then replaced gets more of them.
-    """
-    original, copy = os.path.realpath(f"{source}/pkg/proxy/server.go"), f"{scratch}/server.go"
-    text, count = re.subn(r"(?<=chan error, )16\b", "65536", Path(original).read_text())
-    assert count == 1, f"{original} is not that of v3.7.1"
-    Path(copy).write_text(text)
-    Path(scratch, "overlay.json").write_text(json.dumps({"Replace": {original: copy}}))
+def corrections(source, scratch):
+    """Returns the flag with which Go compiles the suite with CORRECTIONS."""
+    copies = {}
+    for path, wrong, right in CORRECTIONS:
+        original = os.path.realpath(f"{source}/{path}")
+        text = Path(original).read_text()
+        assert text.count(wrong) == 1, f"{original} is not that of v3.7.1"
+        copies[original] = os.path.join(scratch, os.path.basename(path))
+        Path(copies[original]).write_text(text.replace(wrong, right))
+    Path(scratch, "overlay.json").write_text(json.dumps({"Replace": copies}))
     return f"-overlay={scratch}/overlay.json"
 
 
@@ -184,7 +195,7 @@ class Suite:
     def __init__(self, source, scratch):
         self.folder, self.scratch = os.path.join(source, "tests/robustness"), scratch
         self.program = os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
-            source, "robustness", directory=scratch, flags=[patient_proxy(source, scratch)])
+            source, "robustness", directory=scratch, flags=[corrections(source, scratch)])
         alone = upstream.alone()
         self.wrap = alone and ["unshare", "--mount", *alone]  # LazyFS's mounts end with the run
         self.links, self.env = None, {}
