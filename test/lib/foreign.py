@@ -68,3 +68,11 @@ def environment(root):
 
 def debians_etcdctl():
     return f"{unpacked('etcd-client')}/usr/bin/etcdctl"
+
+
+def debians_etcd():
+    """Debian 12's 3.4.23. It accepts requests and stores that later releases of 3.4 refuse."""
+    program = f"{unpacked('etcd-server')}/usr/bin/etcd"
+    version = subprocess.check_output([program, "--version"], text=True)
+    assert version.startswith("etcd Version: 3.4."), version
+    return program

@@ -2,16 +2,13 @@
 
 import base64
 import collections
-import fcntl
-import glob
 import http.client
 import json
 import os
-import subprocess
-import tempfile
 import urllib.parse
 
-from harness import BIN, DEADLINE_S, Member, expect, until
+from foreign import debians_etcd
+from harness import DEADLINE_S, Member, expect, until
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 Response = collections.namedtuple("Response", "status headers body")
@@ -116,29 +113,9 @@ class Wait:
         self.conn.close()
 
 
-def etcd_34():
-    """Returns the path of Debian's etcd 3.4. It is unpacked, since installing starts a service."""
-    build = os.path.dirname(os.path.dirname(BIN))
-    top = os.path.join(build, "etcd-3.4")
-    with open(f"{top}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not os.path.exists(top):
-            with tempfile.TemporaryDirectory(dir=build) as work:
-                download = ["apt-get", "download", "-qq", "etcd-server"]
-                done = subprocess.run(download, cwd=work, capture_output=True, text=True)
-                expect(done.returncode, 0, done.stderr)
-                [package] = glob.glob(f"{work}/*.deb")
-                subprocess.run(["dpkg", "-x", package, f"{work}/root"], check=True)
-                os.rename(f"{work}/root", top)
-    program = os.path.join(top, "usr/bin/etcd")
-    version = subprocess.check_output([program, "--version"], text=True)
-    expect(version.startswith("etcd Version: 3.4."), True, version)
-    return program
-
-
 def start_34(folder, *flags):
     folder = os.path.join(folder, "3.4")
     os.makedirs(folder, exist_ok=True)
-    member = Member(folder, "--enable-v2", *flags, program=etcd_34()).start()
+    member = Member(folder, "--enable-v2", *flags, program=debians_etcd()).start()
     until(lambda: '"etcdcluster":"3.4' in member.http("/version")[2], "the cluster version")
     return member

@@ -8,7 +8,7 @@ import urllib.error
 import urllib.request
 
 from cluster import QUICK_ELECTIONS, Cluster, upstream
-from foreign import debians_etcdctl
+from foreign import debians_etcd, debians_etcdctl
 from handover import OURS, change, go_on, join, leave
 from harness import expect, expect_in, fresh_seed, until
 from helpers import UTL, output
@@ -165,7 +165,7 @@ def a_removed_voter_is_not_needed_again(folder):
 
 def v2_keys_of_34_on_our_backup(folder):
     """The store still has our storage version."""
-    theirs = upstream("ETCD_34")
+    theirs = debians_etcd()
     cluster = Cluster(folder, "--enable-v2", size=1).start()
     await_storage_version(cluster.members, "3.7.0")
     member = cluster[0]

@@ -10,12 +10,13 @@ import urllib.request
 
 import harness
 from cluster import Cluster, upstream
+from foreign import debians_etcd
 from handover import go_on
 from harness import BIN, expect, expect_in, until
 from ports import free_port
 from random_requests import random_request
 from tool_runs import forget_commits
-from v2_api import Client, add_cases, etcd_34, start, start_34
+from v2_api import Client, add_cases, start, start_34
 
 WARNING = "holds v2 keys that are not served"
 
@@ -94,7 +95,7 @@ def unapplied_requests_stop_the_start_until_the_import(folder, flags):
 def the_import_has_what_the_last_release_served(folder, versions, snapshot):
     """etcd 3.5 refuses to update a directory, also in a WAL of 3.4, and so counts other indexes."""
     member = harness.Member(folder)
-    programs = {"3.4": etcd_34(), "3.5": upstream("ETCD_35")}
+    programs = {"3.4": debians_etcd(), "3.5": upstream("ETCD_35")}
 
     def run(version, *flags):
         member.program, member.flags = programs[version], ("--enable-v2", *flags)
@@ -132,7 +133,7 @@ def a_snapshot_at_the_last_request_leaves_none_unapplied(folder):
 
 
 def applied_keys_are_saved_and_each_start_warns(folder):
-    cluster = Cluster(folder, programs=[etcd_34()])
+    cluster = Cluster(folder, programs=[debians_etcd()])
     member = cluster[0]
     member.flags = ("--enable-v2",)
     cluster.start()
@@ -203,7 +204,7 @@ def migrate_warns_and_deep_keys_need_force(folder):
 
 
 def a_cluster_is_restored_from_the_output(folder):
-    cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
+    cluster = Cluster(folder, "--enable-v2", programs=[debians_etcd()] * 3).start()
     wanted = fill(cluster[0], 50)
     cluster[0].ctl("put", "v3", "kept")
     for member in cluster.members:
@@ -237,7 +238,7 @@ def a_write_after_the_take_over_does_not_hide_the_saved_keys(folder):
 
 
 def keys_past_the_commit_index_of_the_wal_are_not_lost(folder):
-    cluster = Cluster(folder, "--enable-v2", programs=[etcd_34()] * 3).start()
+    cluster = Cluster(folder, "--enable-v2", programs=[debians_etcd()] * 3).start()
     member = cluster[0]
     until(lambda: '"etcdcluster":"3.4' in member.http("/version")[2], "the cluster version")
     Client(member).put("/first", "1")

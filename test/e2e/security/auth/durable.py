@@ -6,7 +6,7 @@ import shutil
 import kinds
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
 from cluster import upstream
-from foreign import unpacked
+from foreign import debians_etcd
 from handover import alone, go_on
 from harness import LONG, Member, expect, unpack_golden, until
 from raw import kvs, op_put
@@ -97,15 +97,10 @@ def upstream_takes_over_and_hands_back(folder):
     go_on(alone(member))
 
 
-def early_34():
-    """Debian 12's etcd 3.4.23. It accepts requests that later releases of 3.4 refuse."""
-    return f"{unpacked('etcd-server')}/usr/bin/etcd"
-
-
 def the_passwords_in_a_wal_of_34_are_kept(folder):
     """3.4 proposes them in clear text. The first start applies one entry, and the second all."""
     password = "long" * 20
-    with secured(folder, program=early_34()) as (member, api):
+    with secured(folder, program=debians_etcd()) as (member, api):
         store = os.path.join(member.data, "member/snap/db")
         member.stop()
     shutil.copy(store, f"{folder}/before")
@@ -129,7 +124,7 @@ def a_rebuild_reports_what_only_34_permitted(folder):
     def put_with_lease(api):
         api.token = api.login("alice")
         return api.txn([], [op_put("b", "1", (3, 1))]).status
-    with secured(folder, program=early_34()) as (member, api):
+    with secured(folder, program=debians_etcd()) as (member, api):
         api.lease("Grant", (1, 3600), (2, 1))
         api.put("z", "", (3, 1))
         expect(put_with_lease(api), OK)
