@@ -28,6 +28,8 @@ PATIENT_TICKS = 70  # seven election timeouts; a replacement begins after three
 def started(folder, *flags, **options):
     cluster = Cluster(folder, FLAG, *QUICK_ELECTIONS, *flags, **options).start()
     cluster[0].insist("put", "key", "value")
+    for member in cluster.members:  # nobody can join a restore of a backup that lacks it
+        until(member.has_cluster_version, "the cluster's version")
     return cluster
 
 
