@@ -8,6 +8,7 @@
 
 enum {
     SLOW_NS = 500 * 1000,          /* of a usual sync; a local SSD is below it */
+    BULK_SLOW_NS = 2 * SLOW_NS,    /* the slower syncs of a start may be the only small ones */
     STEP_NS_MIN = 3 * 1000 * 1000, /* shorter steps gain less than scheduling costs */
     FIRST_UNITS = 4
 };
@@ -46,18 +47,14 @@ bool pace_is_slow(const struct pace_budget *b)
     return atomic_load(&b->usual_ns) >= SLOW_NS;
 }
 
-/* On a slow disk, the first late sync would already be the stall that is to be avoided. */
-bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk)
+/* On a slow disk, the first late sync would already be the stall that is to be avoided. A flood of
+ * large values makes syncs late by itself, so on a fast disk it would yield only to fill the write
+ * buffers. */
+bool pace_yields(const struct pace_budget *b, uint64_t now_ns, struct pace_work work)
 {
-    if (!same_disk || now_ns >= atomic_load(&b->serves_until_ns)) return false;
+    if (!work.same_disk || now_ns >= atomic_load(&b->serves_until_ns)) return false;
+    if (work.bulk) return atomic_load(&b->usual_ns) >= BULK_SLOW_NS;
     return pace_is_slow(b) || now_ns < atomic_load(&b->late_until_ns);
-}
-
-/* A flood of large values makes syncs late by itself. On a fast disk, yielding would then only fill
- * the write buffers. The margin is for the syncs of a start, which may be the only small ones. */
-bool pace_bulk_yields(const struct pace_budget *b)
-{
-    return atomic_load(&b->usual_ns) / 2 >= SLOW_NS;
 }
 
 unsigned pace_units(const struct pace_budget *b, enum pace_io io)

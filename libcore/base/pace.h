@@ -39,12 +39,13 @@ void pace_synced(struct pace_budget *b, uint64_t now_ns, struct pace_sync sync);
 /* Returns true if the WAL's disk is so slow that a queue of requests would be felt. */
 bool pace_is_slow(const struct pace_budget *b);
 
-/* Returns true if clients write, and their syncs would wait behind a job's requests. `same_disk`:
- * the WAL and the store are on one file system. */
-bool pace_yields(const struct pace_budget *b, uint64_t now_ns, bool same_disk);
+struct pace_work {
+    bool same_disk; /* the WAL and the store are on one file system */
+    bool bulk;      /* it commits nothing but values of PACE_UNIT_BYTES or more */
+};
 
-/* Returns true if the disk is so slow that pace_yields() also applies to a bulk load. */
-bool pace_bulk_yields(const struct pace_budget *b);
+/* Returns true if clients write, and their syncs would wait behind the requests of `work`. */
+bool pace_yields(const struct pace_budget *b, uint64_t now_ns, struct pace_work work);
 
 /* Returns the size of a step that yields, from 1 to PACE_UNITS_MAX. */
 unsigned pace_units(const struct pace_budget *b, enum pace_io io);

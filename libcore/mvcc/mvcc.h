@@ -230,9 +230,8 @@ int mvcc_run_write(const struct mvcc_run *run, const struct backend *b, struct b
 uint64_t mvcc_run_index(const struct mvcc_run *run); /* of the last seal in it */
 uint64_t mvcc_run_term(const struct mvcc_run *run);
 bool mvcc_run_is_trivial(const struct mvcc_run *run); /* holds index and term only */
-/* Returns true if a frozen run holds rows of at least this size, and nothing else. Any thread. */
-enum { MVCC_BULK_ROW_BYTES = 64 * 1024 };
-bool mvcc_run_is_bulk(const struct mvcc_run *run);
+/* Returns true if a frozen run holds rows of `row_bytes` or more, and nothing else. Any thread. */
+bool mvcc_run_is_bulk(const struct mvcc_run *run, size_t row_bytes);
 
 /* The active run holds sealed changes other than index and term. Apply actor. */
 bool mvcc_active_is_trivial(const struct mvcc *m);

@@ -244,10 +244,10 @@ bool mvcc_run_is_trivial(const struct mvcc_run *run)
     return run->sealed_rows == 0 && run->sealed_ops == 0;
 }
 
-bool mvcc_run_is_bulk(const struct mvcc_run *run)
+bool mvcc_run_is_bulk(const struct mvcc_run *run, size_t row_bytes)
 {
     for (size_t i = 0; i < run->sealed_rows; i++) {
-        if (mvcc__run_at(run, i).kv.len < MVCC_BULK_ROW_BYTES) return false;
+        if (mvcc__run_at(run, i).kv.len < row_bytes) return false;
     }
     return run->sealed_rows > 0 && run->sealed_ops == 0;
 }

@@ -18,9 +18,10 @@ bool server__hurries(const struct server *s)
 }
 
 /* Once the write buffers fill up, clients wait for the store rather than for the WAL. */
-static bool may_yield(const struct server *s)
+static bool may_yield(const struct server *s, bool bulk)
 {
-    if (!pace_yields(&s->pace, now_ns(s), s->space.same_disk) || server__hurries(s)) return false;
+    const struct pace_work work = {.same_disk = s->space.same_disk, .bulk = bulk};
+    if (!pace_yields(&s->pace, now_ns(s), work) || server__hurries(s)) return false;
     return mvcc_run_bytes(s->mvcc) < node_buffer_bytes(s->config->memory_limit, RUN_BYTES_MAX) / 2;
 }
 
@@ -28,8 +29,7 @@ static unsigned step_units(void *arg, enum pace_io io)
 {
     struct server_job *job = arg;
     struct server *s = job->s;
-    job->yields = job->calls != &s->wal.calls && (!job->bulk || pace_bulk_yields(&s->pace)) &&
-                  may_yield(s);
+    job->yields = job->calls != &s->wal.calls && may_yield(s, job->bulk);
     if (job->yields) return pace_units(&s->pace, io);
     return job->calls != NULL && io == PACE_WRITES ? PACE_UNITS_MAX : 0;
 }

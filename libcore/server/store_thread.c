@@ -213,7 +213,8 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
         uint64_t start_ns = now_ns(s);
         struct server_job job;
         server__job_begin(s, &job, &s->store.calls);
-        job.bulk = item->run != NULL && item->portion == NULL && mvcc_run_is_bulk(item->run);
+        job.bulk = item->run != NULL && item->portion == NULL &&
+                   mvcc_run_is_bulk(item->run, PACE_UNIT_BYTES);
         server__space_record_alarm(s);
         int rc = commit_once(s, item, &times, &em);
         server__disk_synced(&s->store.calls, (uint64_t)server__disk_running_ns(s, &s->store.calls));

@@ -58,15 +58,13 @@ static void note_sync(struct server *s, uint64_t start_ns)
 {
     const uint64_t end_ns = s->clock.mono_ns(s->clock.arg);
     const raft_index commit = atomic_load(&s->status.commit);
-    const uint64_t bytes = wal_written_bytes(s->wal.writer.wal);
     histogram_add_own(&s->counts.wal_fsync, &HISTOGRAM_1MS_14, end_ns - start_ns);
     recent_add(&s->counts.recent_wal_fsyncs, end_ns - start_ns);
     server__disk_synced(&s->wal.calls, end_ns - start_ns);
     pace_synced(&s->pace, end_ns,
                 (struct pace_sync){.took_ns = end_ns - start_ns,
-                                   .bytes = bytes - atomic_load(&s->counts.wal_bytes),
+                                   .bytes = wal_batch_bytes(s->wal.writer.wal),
                                    .serves = commit > s->wal.commit_seen});
-    atomic_store_explicit(&s->counts.wal_bytes, bytes, memory_order_relaxed);
     s->wal.commit_seen = commit;
 }
 
@@ -82,6 +80,8 @@ static int write_batch(struct server *s, struct list *waiting, struct list *batc
     FAILPOINT("walBeforeSync");
     rc = storage_sync(&s->wal.writer, em);
     note_sync(s, written_ns);
+    atomic_store_explicit(&s->counts.wal_bytes, wal_written_bytes(s->wal.writer.wal),
+                          memory_order_relaxed);
     FAILPOINT("walAfterSync");
     return rc;
 }

@@ -60,14 +60,22 @@ int wal__write_direct(struct wal *w)
 void wal__note_batch(struct wal *w)
 {
     ASSERT(w->written_bytes >= w->synced_bytes);
-    w->recent_bytes -= w->recent_bytes / AVERAGED_BATCHES;
-    w->recent_bytes += w->written_bytes - w->synced_bytes;
+    w->batch_bytes = w->written_bytes - w->synced_bytes;
     w->synced_bytes = w->written_bytes;
+    w->recent_bytes -= w->recent_bytes / AVERAGED_BATCHES;
+    w->recent_bytes += w->batch_bytes;
+}
+
+uint64_t wal_batch_bytes(const struct wal *w)
+{
+    return w->batch_bytes;
 }
 
 static bool wants_zeros(const struct wal *w, bool slow)
 {
     if (w->failed || w->o.unsafe_no_sync || w->o.disk->direct_block == NULL) return false;
+    /* The average lags behind a flood of large values, which would overwrite the zeros at once. */
+    if (w->batch_bytes > SLOW_BATCH_BYTES_MAX) return false;
     const uint64_t batch_bytes = w->recent_bytes / AVERAGED_BATCHES;
     const uint64_t ahead = 3 * batch_bytes > AHEAD_BYTES_MIN ? 3 * batch_bytes : AHEAD_BYTES_MIN;
     return w->buffered == 0 && w->zeroed < w->offset + ahead &&

@@ -127,6 +127,7 @@ struct wal {
     unsigned next_count;    /* prepared so far; its parity names the file */
     uint64_t written_bytes;
     uint64_t synced_bytes; /* `written_bytes` at the last sync */
+    uint64_t batch_bytes;  /* of the last sync */
     uint64_t recent_bytes; /* a decaying sum of the bytes of each sync */
     uint64_t zeroed;       /* the end of the zeros that were written ahead, or 0 */
     size_t block_bytes;    /* of direct writes */

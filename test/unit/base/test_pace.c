@@ -11,6 +11,10 @@
 #define MS     (1000 * US)
 #define SECOND (1000 * MS)
 
+static const struct pace_work ORDINARY = {.same_disk = true};
+static const struct pace_work BULK = {.same_disk = true, .bulk = true};
+static const struct pace_work ELSEWHERE = {.same_disk = false};
+
 static void sync_often(struct pace_budget *b, uint64_t took_ns)
 {
     for (int i = 0; i < 300; i++)
@@ -22,11 +26,11 @@ static void a_fast_disk_is_yielded_only_after_a_late_sync(void **state)
     struct pace_budget b = {0};
     sync_often(&b, 150 * US);
     pace_synced(&b, SECOND, (struct pace_sync){2 * MS, 300, true});
-    assert_false(pace_yields(&b, SECOND, true));
+    assert_false(pace_yields(&b, SECOND, ORDINARY));
     pace_synced(&b, SECOND, (struct pace_sync){20 * MS, 300, true});
-    assert_true(pace_yields(&b, SECOND, true));
+    assert_true(pace_yields(&b, SECOND, ORDINARY));
     pace_synced(&b, 12 * SECOND, (struct pace_sync){150 * US, 300, true});
-    assert_false(pace_yields(&b, 12 * SECOND, true));
+    assert_false(pace_yields(&b, 12 * SECOND, ORDINARY));
 }
 
 static void a_bulk_load_yields_only_if_small_syncs_are_slow(void **state)
@@ -35,26 +39,26 @@ static void a_bulk_load_yields_only_if_small_syncs_are_slow(void **state)
     sync_often(&b, 700 * US);
     for (int i = 0; i < 300; i++)
         pace_synced(&b, SECOND, (struct pace_sync){5 * MS, 500000, true});
-    assert_true(pace_yields(&b, SECOND, true));
-    assert_false(pace_bulk_yields(&b));
+    assert_true(pace_yields(&b, SECOND, ORDINARY));
+    assert_false(pace_yields(&b, SECOND, BULK));
     sync_often(&b, 1100 * US);
-    assert_true(pace_bulk_yields(&b));
+    assert_true(pace_yields(&b, SECOND, BULK));
 }
 
 static void a_slow_disk_is_yielded_at_once_if_the_wal_is_on_it(void **state)
 {
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
-    assert_true(pace_yields(&b, SECOND, true));
+    assert_true(pace_yields(&b, SECOND, ORDINARY));
 }
 
 static void nothing_yields_to_a_wal_on_another_disk(void **state)
 {
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
-    assert_false(pace_yields(&b, SECOND, false));
+    assert_false(pace_yields(&b, SECOND, ELSEWHERE));
     pace_synced(&b, SECOND, (struct pace_sync){20 * MS, 300, true});
-    assert_false(pace_yields(&b, SECOND, false));
+    assert_false(pace_yields(&b, SECOND, ELSEWHERE));
 }
 
 static void nothing_yields_while_no_entry_commits(void **state)
@@ -62,7 +66,7 @@ static void nothing_yields_while_no_entry_commits(void **state)
     struct pace_budget b = {0};
     sync_often(&b, 3 * MS);
     pace_synced(&b, 4 * SECOND, (struct pace_sync){50 * MS, 300, false});
-    assert_false(pace_yields(&b, 4 * SECOND, true));
+    assert_false(pace_yields(&b, 4 * SECOND, ORDINARY));
 }
 
 /* Each sync waits for a whole step. Returns the longest of the later steps. */

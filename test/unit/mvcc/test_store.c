@@ -391,17 +391,19 @@ static void a_run_moves_to_the_backend(void **state)
     assert_int_equal(mvcc_applied_index(k->m), 2);
 }
 
+enum { BULK_ROW_BYTES = 4096 };
+
 static bool commits_bulk(struct kit *k)
 {
     kit_swap(k);
-    const bool bulk = mvcc_run_is_bulk(k->run);
+    const bool bulk = mvcc_run_is_bulk(k->run, BULK_ROW_BYTES);
     kit_commit(k);
     return bulk;
 }
 
 static void a_run_of_nothing_but_large_rows_is_bulk(void **state)
 {
-    static char large[MVCC_BULK_ROW_BYTES];
+    static char large[BULK_ROW_BYTES];
     struct kit *k = *state;
     memset(large, 'v', sizeof large - 1);
     kit_put(k, "a", large);

@@ -84,6 +84,20 @@ static void a_slow_disk_gets_zeros_for_larger_batches_in_few_writes(void **state
     writer_close(w);
 }
 
+static void a_flood_of_large_batches_gets_no_zeros_after_its_first(void **state)
+{
+    struct writer w = writer_open(DISK_PAGE_BYTES, false);
+    w.slow = true;
+    append(w, 20, 100);
+    append(w, 1, LARGE_BYTES);
+    assert_in_range(wal_batch_bytes(w.wal), LARGE_BYTES, LARGE_BYTES + 100);
+    assert_int_equal(append(w, 4, LARGE_BYTES), 0);
+    append(w, 1, 100);
+    assert_in_range(wal_batch_bytes(w.wal), 100, 200);
+    assert_int_equal(append(w, 1, 100), 1 + 1);
+    writer_close(w);
+}
+
 static void nothing_is_direct_without_syncs(void **state)
 {
     struct writer w = writer_open(DISK_PAGE_BYTES, true);
@@ -149,6 +163,7 @@ int main(void)
         cmocka_unit_test(small_batches_are_direct_and_share_their_zeros),
         cmocka_unit_test(large_batches_use_the_page_cache_until_small_ones_return),
         cmocka_unit_test(a_slow_disk_gets_zeros_for_larger_batches_in_few_writes),
+        cmocka_unit_test(a_flood_of_large_batches_gets_no_zeros_after_its_first),
         cmocka_unit_test(nothing_is_direct_without_syncs),
         cmocka_unit_test(zeros_that_find_no_space_are_left_out),
         cmocka_unit_test(an_io_error_of_the_zeros_is_final),
