@@ -185,7 +185,7 @@ uint64_t wal_offset(const struct wal *w);
 uint64_t wal_segment_seq(const struct wal *w);
 /* Bytes handed to the disk since the handle was opened. */
 uint64_t wal_written_bytes(const struct wal *w);
-/* Returns how many of them the last sync made durable. */
+/* Returns how many of them the last sync covered. A sync without new records does not count. */
 uint64_t wal_batch_bytes(const struct wal *w);
 
 /* Syncs what is buffered (unless the handle has failed), removes the unused next segment, drops all locks and frees

@@ -95,6 +95,7 @@ static void adopt_next(struct wal *w)
     w->next = NULL;
     w->offset = 0;
     w->zeroed = 0;
+    w->direct = false;
     w->allocated = w->next_bytes;
 }
 

@@ -6,8 +6,8 @@
  * device the same bytes, so a power loss leaves the same states: each sector is old or new, and
  * both have all that was synced.
  *
- * While `offset` < `zeroed`, `blocks` starts with the file's last partial block, and `buffer`
- * points to its end. */
+ * While `direct` is set, `blocks` starts with the file's last partial block, and `buffer` points to
+ * its end. A write through the page cache clears it, but leaves the zeros beyond it usable. */
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
@@ -36,7 +36,7 @@ static uint64_t block_end(const struct wal *w, uint64_t offset)
 
 bool wal__is_direct(const struct wal *w)
 {
-    return w->offset < w->zeroed && block_end(w, wal_offset(w)) <= w->allocated;
+    return w->direct && w->offset < w->zeroed && block_end(w, wal_offset(w)) <= w->allocated;
 }
 
 int wal__write_direct(struct wal *w)
@@ -71,15 +71,17 @@ uint64_t wal_batch_bytes(const struct wal *w)
     return w->batch_bytes;
 }
 
-static bool wants_zeros(const struct wal *w, bool slow)
+static bool wants_direct(const struct wal *w, bool slow)
 {
     if (w->failed || w->o.unsafe_no_sync || w->o.disk->direct_block == NULL) return false;
-    /* The average lags behind a flood of large values, which would overwrite the zeros at once. */
-    if (w->batch_bytes > SLOW_BATCH_BYTES_MAX) return false;
     const uint64_t batch_bytes = w->recent_bytes / AVERAGED_BATCHES;
-    const uint64_t ahead = 3 * batch_bytes > AHEAD_BYTES_MIN ? 3 * batch_bytes : AHEAD_BYTES_MIN;
-    return w->buffered == 0 && w->zeroed < w->offset + ahead &&
-           batch_bytes <= (slow ? SLOW_BATCH_BYTES_MAX : SMALL_BATCH_BYTES_MAX);
+    return w->buffered == 0 && batch_bytes <= (slow ? SLOW_BATCH_BYTES_MAX : SMALL_BATCH_BYTES_MAX);
+}
+
+static bool has_enough_zeros(const struct wal *w)
+{
+    const uint64_t bytes = w->recent_bytes / AVERAGED_BATCHES * 3;
+    return w->zeroed >= w->offset + (bytes > AHEAD_BYTES_MIN ? bytes : AHEAD_BYTES_MIN);
 }
 
 static uint64_t zeros_bytes(const struct wal *w, bool slow)
@@ -122,7 +124,9 @@ static bool begin_direct(struct wal *w)
 
 int wal_zero_ahead(struct wal *w, bool slow, struct errmsg *em)
 {
-    if (!wants_zeros(w, slow) || (w->offset >= w->zeroed && !begin_direct(w))) return 0;
+    if (!wants_direct(w, slow)) return 0;
+    w->direct = w->direct || begin_direct(w);
+    if (!w->direct || has_enough_zeros(w)) return 0;
     const uint64_t from = w->offset < w->zeroed ? w->zeroed : block_end(w, w->offset);
     uint64_t to = from + zeros_bytes(w, slow);
     if (to > w->allocated) to = w->allocated;

@@ -58,7 +58,7 @@ static int written(struct wal *w, int rc, size_t bytes, struct errmsg *em)
 
 static int hand_over(struct wal *w, struct bytes data, struct errmsg *em)
 {
-    w->zeroed = 0;
+    w->direct = false;
     int rc = w->o.disk->write(w->o.disk->arg, wal__tail(w)->file, w->offset, data);
     return written(w, rc, data.len, em);
 }
@@ -339,8 +339,8 @@ int wal_sync(struct wal *w, struct errmsg *em)
     if (w->unsynced && !w->o.unsafe_no_sync) {
         rc = w->o.disk->datasync(w->o.disk->arg, wal__tail(w)->file);
         if (rc < 0) return wal__fail(w, rc, "sync", em);
-        wal__note_batch(w);
     }
+    if (w->unsynced) wal__note_batch(w);
     w->unsynced = false;
     w->sync_due = false;
     return 0;

@@ -84,18 +84,30 @@ static void a_slow_disk_gets_zeros_for_larger_batches_in_few_writes(void **state
     writer_close(w);
 }
 
-static void a_flood_of_large_batches_gets_no_zeros_after_its_first(void **state)
+static void a_large_batch_leaves_the_zeros_beyond_it_usable(void **state)
 {
     struct writer w = writer_open(DISK_PAGE_BYTES, false);
     w.slow = true;
-    append(w, 20, 100);
-    append(w, 1, LARGE_BYTES);
-    assert_in_range(wal_batch_bytes(w.wal), LARGE_BYTES, LARGE_BYTES + 100);
-    assert_int_equal(append(w, 4, LARGE_BYTES), 0);
-    append(w, 1, 100);
-    assert_in_range(wal_batch_bytes(w.wal), 100, 200);
-    assert_int_equal(append(w, 1, 100), 1 + 1);
+    append(w, 40, 20000);
+    for (int i = 0; append(w, 1, 20000) == 1; i++) /* until it has just written zeros */
+        assert_true(i < 100);
+    for (int i = 0; i < 2; i++) {
+        append(w, 1, LARGE_BYTES);
+        assert_int_equal(append(w, 1, 100), 1);
+    }
     writer_close(w);
+}
+
+static void the_size_of_the_last_batch_is_known_with_and_without_syncs(void **state)
+{
+    for (int no_sync = 0; no_sync < 2; no_sync++) {
+        struct writer w = writer_open(DISK_PAGE_BYTES, no_sync == 1);
+        append(w, 2, LARGE_BYTES);
+        assert_in_range(wal_batch_bytes(w.wal), LARGE_BYTES, LARGE_BYTES + 100);
+        append(w, 1, 100);
+        assert_in_range(wal_batch_bytes(w.wal), 100, 200);
+        writer_close(w);
+    }
 }
 
 static void nothing_is_direct_without_syncs(void **state)
@@ -163,7 +175,8 @@ int main(void)
         cmocka_unit_test(small_batches_are_direct_and_share_their_zeros),
         cmocka_unit_test(large_batches_use_the_page_cache_until_small_ones_return),
         cmocka_unit_test(a_slow_disk_gets_zeros_for_larger_batches_in_few_writes),
-        cmocka_unit_test(a_flood_of_large_batches_gets_no_zeros_after_its_first),
+        cmocka_unit_test(a_large_batch_leaves_the_zeros_beyond_it_usable),
+        cmocka_unit_test(the_size_of_the_last_batch_is_known_with_and_without_syncs),
         cmocka_unit_test(nothing_is_direct_without_syncs),
         cmocka_unit_test(zeros_that_find_no_space_are_left_out),
         cmocka_unit_test(an_io_error_of_the_zeros_is_final),
