@@ -144,7 +144,7 @@ int wal_prepare_next(struct wal *w, struct errmsg *em);
 /* Writes zeros after the last record if recent batches were small, so that the next ones can bypass
  * the page cache. Usually does nothing. For idle moments of the WAL thread; on a `slow` disk,
  * where the zeros pay for larger batches too, for any moment between two batches.
- * Errors: E_IO; `w` takes no more. A full disk or a lack of memory is not an error. */
+ * Errors: E_IO; `w` takes no more. A full disk is not an error. */
 int wal_zero_ahead(struct wal *w, bool slow, struct errmsg *em);
 
 /* ---- disk space: a full disk is met here, where it leaves the handle usable ---- */

@@ -14,7 +14,7 @@
 #include "wal/wal_int.h"
 
 enum {
-    ZEROS_BYTES = WAL__BUFFER_BYTES, /* in one write, which a request may have to wait for */
+    ZEROS_BYTES = 128 * 1024, /* in one write, which a request may have to wait for */
     AHEAD_BYTES_MIN = 32 * 1024,
     /* For larger batches, the zeros cost more than the metadata. */
     SMALL_BATCH_BYTES_MAX = 8 * 1024,
@@ -91,21 +91,13 @@ static uint64_t zeros_bytes(const struct wal *w, bool slow)
     return bytes < SLOW_ZEROS_BYTES_MAX ? bytes : SLOW_ZEROS_BYTES_MAX;
 }
 
-/* The empty buffer holds a few zeros. More get memory of their own, for this write only. */
 static int write_zeros(struct wal *w, uint64_t from, size_t bytes)
 {
+    /* Never written, so it takes no memory. As a constant it would take space in each program. */
+    static _Alignas(WAL__PAGE_BYTES) uint8_t zeros[SLOW_ZEROS_BYTES_MAX];
     const struct disk *d = w->o.disk;
-    uint8_t *zeros = w->blocks + WAL__PAGE_BYTES;
-    uint8_t *own = NULL;
-    if (bytes > ZEROS_BYTES) {
-        own = alloc_new(w->o.alloc, bytes + WAL__PAGE_BYTES);
-        if (own == NULL) return E_NOMEM;
-        zeros = own + WAL__PAGE_BYTES - (uintptr_t)own % WAL__PAGE_BYTES;
-    }
-    memset(zeros, 0, bytes);
-    const int rc = d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, bytes));
-    alloc_free(w->o.alloc, own, bytes + WAL__PAGE_BYTES);
-    return rc;
+    ASSERT(bytes <= sizeof zeros);
+    return d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, bytes));
 }
 
 /* Reads the last partial block. Returns false if the segment gets no direct writes. */
@@ -135,7 +127,6 @@ int wal_zero_ahead(struct wal *w, bool slow, struct errmsg *em)
     ASSERT(from >= w->offset);
     const int rc = write_zeros(w, from, (size_t)(to - from));
     if (rc == 0) w->zeroed = to;
-    if (rc == E_NOMEM) return 0;
     /* However much of it was written, the range still reads as zeros. */
     return rc == 0 || err_kind(rc) == E_NOSPACE ? 0 : wal__fail(w, rc, "write", em);
 }
