@@ -433,12 +433,16 @@ static int disk_sync_dir(void *arg, const char *path)
     return rc;
 }
 
-/* Root of a user namespace is an ordinary user to the file system. */
+/* Root of a user namespace is an ordinary user to the file system. The look-up is slow, and no
+ * program changes its namespace. */
 static bool is_real_root(void)
 {
     const ino_t first_namespace = 0xEFFFFFFD; /* the kernel's PROC_USER_INIT_INO */
+    static _Atomic ino_t known; /* 0: not yet */
     struct stat ns;
-    return geteuid() == 0 && (stat("/proc/self/ns/user", &ns) != 0 || ns.st_ino == first_namespace);
+    if (geteuid() != 0) return false;
+    if (known == 0) known = stat("/proc/self/ns/user", &ns) == 0 ? ns.st_ino : first_namespace;
+    return known == first_namespace;
 }
 
 /* Root may use the reserve of ext4, but for the part that the file system keeps for itself. */
