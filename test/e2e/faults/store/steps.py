@@ -13,7 +13,8 @@ from harness import ROOT, Member, Skip, expect, expect_in, until
 from sample import db
 
 UNIT, UNITS_MAX, PAGE = 64 * 1024, 64, 4096
-CALL = re.compile(r"(?m)^\d+ +(pwrite64|writev|sync_file_range|fdatasync)\(.*\) += (\d+)")
+# Another thread's event can split a call over two lines; the second begins with "<...".
+CALL = re.compile(r"(?m)^\d+ +(?:<\.+ )?(pwrite64|writev|sync_file_range|fdatasync)\b.* = (\d+)")
 LARGE_REQUESTS = "--max-request-bytes=40000000"
 VALUE = "v" * 1000000
 
