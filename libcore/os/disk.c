@@ -438,7 +438,7 @@ static int disk_sync_dir(void *arg, const char *path)
 static bool is_real_root(void)
 {
     const ino_t first_namespace = 0xEFFFFFFD; /* the kernel's PROC_USER_INIT_INO */
-    static _Atomic ino_t known; /* 0: not yet */
+    static _Atomic ino_t known;               /* 0: not yet */
     struct stat ns;
     if (geteuid() != 0) return false;
     if (known == 0) known = stat("/proc/self/ns/user", &ns) == 0 ? ns.st_ino : first_namespace;
