@@ -107,7 +107,8 @@ int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
     c->m = m;
     c->rev = mark->rev;
     c->prev = mark->prev;
-    c->remember = mark->remember;
+    /* Jobs run in order, so the hash does not depend on how far the last one was at the mark. */
+    c->remember = mark->remember && m->finished == mark->prev;
     c->keep = (struct mvcc_keep){.rev = mark->rev, .tombs = true, .known = mark->prev < 0};
     c->crc = crc32c(bytes_str(table_name(TABLE_KEY)));
     c->known = m->stretches;

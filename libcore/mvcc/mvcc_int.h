@@ -60,7 +60,7 @@ struct mvcc_mark {
     int64_t rev;
     int64_t prev;  /* the compact revision before */
     uint64_t seq;  /* of the run with the mark: to be durable first */
-    bool remember; /* the hash will be complete */
+    bool remember; /* its hash: it is neither resumed nor merged with another */
     int64_t sealed_ms;
 };
 

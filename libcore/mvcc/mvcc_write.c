@@ -280,14 +280,13 @@ int mvcc_write_compact(struct mvcc *m, int64_t rev)
 static void seal_mark(struct mvcc *m)
 {
     int64_t prev = mvcc_compacted(m);
-    bool complete = m->job == NULL && m->mark_count == 0 && m->finished == prev;
     uint64_t seq = m->pair->active->seq;
     if (m->mark_count == MARKS_MAX) {
         struct mvcc_mark *last = &m->marks[MARKS_MAX - 1];
         *last = (struct mvcc_mark){.rev = m->mark_rev, .prev = last->prev, .seq = seq};
     } else {
         m->marks[m->mark_count++] =
-            (struct mvcc_mark){.rev = m->mark_rev, .prev = prev, .seq = seq, .remember = complete};
+            (struct mvcc_mark){.rev = m->mark_rev, .prev = prev, .seq = seq, .remember = true};
     }
     m->marks[m->mark_count - 1].sealed_ms = atomic_load(&m->now_ms);
     mvcc__write_lock(m);

@@ -144,6 +144,27 @@ static void a_compaction_hash_is_remembered(void **state)
     assert_int_equal(kept[9].hash_rev, 6);
 }
 
+/* A slower member must answer HashKV at the second revision as the others do. */
+static void the_hash_of_a_compaction_that_had_to_wait_is_remembered(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer before, after;
+    kit_put(k, "a", "1");
+    kit_put(k, "a", "2");
+    kit_put(k, "b", "1");
+    kit_del(k, "a");
+    kit_put(k, "b", "2");
+    kit_compact(k, 5);
+    assert_int_equal(kit_hash(k, 6, &before), 0);
+    kit_compact(k, 6);
+    kit_commit(k);
+    assert_true(kit_work(k));
+    assert_true(kit_work(k));
+    assert_int_equal(kit_hash(k, 6, &after), 0);
+    assert_int_equal(after.compact_rev, 5);
+    assert_int_equal(after.hash, before.hash);
+}
+
 static void a_hash_holds_back_compaction(void **state)
 {
     struct kit *k = *state;
@@ -361,6 +382,7 @@ int main(void)
         T(a_put_behind_a_delete_of_the_same_txn_survives),
         T(an_interrupted_compaction_is_resumed),
         T(a_compaction_hash_is_remembered),
+        T(the_hash_of_a_compaction_that_had_to_wait_is_remembered),
         T(a_hash_holds_back_compaction),
         T(marks_queue_up),
         T(rows_that_share_pages_go_in_one_portion),
