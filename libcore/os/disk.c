@@ -441,8 +441,8 @@ static bool is_real_root(void)
     static _Atomic ino_t known;               /* 0: not yet */
     struct stat ns;
     if (geteuid() != 0) return false;
-    if (known == 0) known = stat("/proc/self/ns/user", &ns) == 0 ? ns.st_ino : first_namespace;
-    return known == first_namespace;
+    if (known == 0 && stat("/proc/self/ns/user", &ns) == 0) known = ns.st_ino;
+    return known == 0 || known == first_namespace;
 }
 
 /* Root may use the reserve of ext4, but for the part that the file system keeps for itself. */
