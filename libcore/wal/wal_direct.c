@@ -16,6 +16,7 @@
 enum {
     ZEROS_BYTES = 128 * 1024, /* in one write, which a request may have to wait for */
     AHEAD_BYTES_MIN = 32 * 1024,
+    AHEAD_BATCHES = 3,
     /* For larger batches, the zeros cost more than the metadata. */
     SMALL_BATCH_BYTES_MAX = 8 * 1024,
     /* A slow disk counts requests, and the metadata takes several. So it gets zeros for larger
@@ -71,22 +72,27 @@ uint64_t wal_batch_bytes(const struct wal *w)
     return w->batch_bytes;
 }
 
+static uint64_t average_batch_bytes(const struct wal *w)
+{
+    return w->recent_bytes / AVERAGED_BATCHES;
+}
+
 static bool wants_direct(const struct wal *w, bool slow)
 {
     if (w->failed || w->o.unsafe_no_sync || w->o.disk->direct_block == NULL) return false;
-    const uint64_t batch_bytes = w->recent_bytes / AVERAGED_BATCHES;
+    const uint64_t batch_bytes = average_batch_bytes(w);
     return w->buffered == 0 && batch_bytes <= (slow ? SLOW_BATCH_BYTES_MAX : SMALL_BATCH_BYTES_MAX);
 }
 
 static bool has_enough_zeros(const struct wal *w)
 {
-    const uint64_t bytes = w->recent_bytes / AVERAGED_BATCHES * 3;
+    const uint64_t bytes = average_batch_bytes(w) * AHEAD_BATCHES;
     return w->zeroed >= w->offset + (bytes > AHEAD_BYTES_MIN ? bytes : AHEAD_BYTES_MIN);
 }
 
 static uint64_t zeros_bytes(const struct wal *w, bool slow)
 {
-    const uint64_t bytes = w->recent_bytes / AVERAGED_BATCHES * SLOW_ZEROS_BATCHES;
+    const uint64_t bytes = average_batch_bytes(w) * SLOW_ZEROS_BATCHES;
     if (!slow || bytes < ZEROS_BYTES) return ZEROS_BYTES;
     return bytes < SLOW_ZEROS_BYTES_MAX ? bytes : SLOW_ZEROS_BYTES_MAX;
 }
