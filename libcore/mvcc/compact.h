@@ -59,6 +59,9 @@ void mvcc_compact_abandon(struct mvcc_compact *c);
 
 struct mvcc_hash_answer {
     uint32_t hash;
+    /* What a compaction at `hash_rev` remembers. By upstream's rules it differs from `hash` if no
+     * key is left there: only the compaction then omits the rows up to `compact_rev`. */
+    uint32_t compaction_hash;
     int64_t compact_rev; /* -1: never */
     int64_t hash_rev;
     int64_t current_rev; /* for the header */
@@ -80,6 +83,7 @@ struct mvcc_hash {
     struct mvcc_hash_answer answer;
     struct mvcc_keep keep;
     uint32_t crc;
+    uint32_t later_crc; /* with an empty keep set: of the rows after the compact revision */
     bool cached;
 };
 

@@ -538,8 +538,10 @@ void mvcc_compact_end(struct mvcc_compact *c)
     ASSERT(c->pruned);
     ASSERT(c->open == NULL);
     if (c->remember && c->damaged_count == 0) {
-        hash_remember(m, (struct mvcc_hash_answer){
-                             .hash = c->crc, .compact_rev = c->prev, .hash_rev = c->rev});
+        hash_remember(m, (struct mvcc_hash_answer){.hash = c->crc,
+                                                   .compaction_hash = c->crc,
+                                                   .compact_rev = c->prev,
+                                                   .hash_rev = c->rev});
     }
     if (!m->compaction_reads_all && !c->made.lost && c->damaged_count == 0) {
         m->stretches = c->made;

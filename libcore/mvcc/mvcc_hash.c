@@ -167,7 +167,7 @@ int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out)
     h.answer = (struct mvcc_hash_answer){
         .compact_rev = h.v.compacted, .hash_rev = h.v.rev, .current_rev = h.v.current};
     h.keep = (struct mvcc_keep){.rev = h.v.rev, .known = h.v.compacted < 0};
-    h.crc = crc32c(bytes_str(table_name(TABLE_KEY)));
+    h.crc = h.later_crc = crc32c(bytes_str(table_name(TABLE_KEY)));
     *out = h;
     mvcc_history_init(&out->h, &out->v, 0, out->v.rev);
     out->h.mode = MVCC_HISTORY_VERIFIED;
@@ -196,6 +196,8 @@ static int hash_batch(struct mvcc_hash *h, struct mvcc_batch *b, struct errmsg *
     if (need) mvcc__batch_look_up(h->v.m, b, kept_at, h->answer.compact_rev);
     for (size_t i = 0; i < b->count; i++)
         h->crc = mvcc__hash_row(h->crc, b, i, h->answer.compact_rev, b->rows[i].kept);
+    for (size_t i = 0; h->keep.empty && i < b->count; i++)
+        h->later_crc = mvcc__hash_row(h->later_crc, b, i, h->answer.compact_rev, false);
     return rc;
 }
 
@@ -217,6 +219,7 @@ int mvcc_hash_step(struct mvcc_hash *h, size_t rows_max, struct errmsg *em)
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     if (mvcc__pin_broken(h->v.pin)) return E_INTR;
     h->answer.hash = h->crc;
+    h->answer.compaction_hash = h->keep.empty ? h->later_crc : h->crc;
     return rc == E_NOTFOUND ? 0 : 1;
 }
 

@@ -104,6 +104,8 @@ static void check_hashes(struct world *w)
         if (want < 0) continue;
         assert_int_equal(a.hash, model_hash(&w->now, rev, w->now.compacted, false));
         assert_int_equal(a.compact_rev, w->now.compacted);
+        if (rev == w->now.compacted) continue;
+        assert_int_equal(a.compaction_hash, model_hash(&w->now, rev, w->now.compacted, true));
     }
     assert_int_equal(kit_hash(&w->k, 0, &a), 0);
     assert_int_equal(a.hash, model_hash(&w->now, w->now.current, w->now.compacted, false));

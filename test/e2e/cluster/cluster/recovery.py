@@ -223,6 +223,28 @@ def the_initial_check_stops_the_damaged_member(folder):
     expect_in("initial corruption checking passed", intact.start().log())
 
 
+def the_initial_check_passes_after_all_keys_were_deleted(folder, peers=lambda: None):
+    """The others have compacted at the deletion, which changes their hash of that revision."""
+    cluster = Cluster(folder, "--feature-gates=InitialCorruptCheck=true",
+                      programs=[None, peers(), peers()]).start()
+    absent = cluster[0]
+    cluster.make_leader(cluster[1])
+    absent.ctl("put", "a", "1")
+    absent.ctl("put", "a", "2")
+    absent.ctl("compaction", "--physical", "3")
+    absent.ctl("del", "a")
+    absent.stop()
+    cluster[1].ctl("compaction", "--physical", "4")
+
+    def compact_revision(member):
+        answer = json.loads(member.ctl("endpoint", "hashkv", "--rev=4", "-w", "json"))[0]["HashKV"]
+        return answer["compact_revision"]
+    cluster[2].ctl("get", "a")  # it has applied the compaction
+    for member in cluster.others(absent):
+        until(lambda m=member: compact_revision(m) == 3, "the hash of the compaction")
+    expect_in('no corruption","peers-checked":2', absent.start().log())
+
+
 def a_check_raises_the_alarm(folder, *flags):
     cluster, damaged = with_a_damaged_follower(folder, *flags)
     leader = cluster.leader()
@@ -340,6 +362,10 @@ def register(tap):
     tap.case("recovery: --force-new-cluster, and growing again", force_new_cluster)
     tap.case("recovery: repair --force keeps a voter's entries", repair_keeps_a_voters_entries)
     tap.case("integrity: the initial check", the_initial_check_stops_the_damaged_member)
+    tap.case("integrity: the initial check after all keys were deleted",
+             the_initial_check_passes_after_all_keys_were_deleted)
+    tap.long_case("integrity: the same among upstream members",
+                  the_initial_check_passes_after_all_keys_were_deleted, upstream)
     tap.case("integrity: the periodic check", a_check_raises_the_alarm,
              "--corrupt-check-time=200ms")
     tap.case("integrity: the compaction check", a_check_raises_the_alarm,
