@@ -59,12 +59,13 @@ void mvcc_compact_abandon(struct mvcc_compact *c);
 
 struct mvcc_hash_answer {
     uint32_t hash;
-    /* What a compaction at `hash_rev` remembers. By upstream's rules it differs from `hash` if no
-     * key is left there: only the compaction then omits the rows up to `compact_rev`. */
-    uint32_t compaction_hash;
     int64_t compact_rev; /* -1: never */
     int64_t hash_rev;
     int64_t current_rev; /* for the header */
+    /* If no key exists at `hash_rev`, upstream's rules give two hashes: a compaction there omits
+     * the rows up to `compact_rev`, and a request before it does not. Then this is the one that
+     * `hash` is not; otherwise it equals `hash`. */
+    uint32_t other_hash;
 };
 
 /* The search for one member of the keep set: whether that set is empty is part of the rules. */

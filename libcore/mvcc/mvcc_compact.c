@@ -60,6 +60,8 @@ struct mvcc_compact {
     size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
+    uint32_t whole_crc; /* of all rows, until a key is found to stay */
+    bool key_stays;
     uint32_t damaged_count; /* of rows, which `crc` lacks */
     bool listed;
     /* the apply actor's */
@@ -110,7 +112,7 @@ int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out)
     /* Jobs run in order, so the hash does not depend on how far the last one was at the mark. */
     c->remember = mark->remember && m->finished == mark->prev;
     c->keep = (struct mvcc_keep){.rev = mark->rev, .tombs = true, .known = mark->prev < 0};
-    c->crc = crc32c(bytes_str(table_name(TABLE_KEY)));
+    c->crc = c->whole_crc = crc32c(bytes_str(table_name(TABLE_KEY)));
     c->known = m->stretches;
     m->stretches = (struct mvcc_stretches){0};
     c->marked = c->known.all.len == 0;
@@ -166,6 +168,7 @@ static bool skip_known(struct mvcc_compact *c)
         mvcc__stretches_add(&c->made, *s, c->crc);
         c->crc = crc32c_combine(c->crc, s->crc, s->bytes);
         c->passed_bytes += s->bytes;
+        c->key_stays = true;
         c->next = s->end;
     }
 }
@@ -276,6 +279,8 @@ static void list_batch(struct mvcc_compact *c, const struct mvcc_batch *b)
         /* A configured limit paces the reading too, so it counts the rows that stay. */
         c->charged += !kept || c->m->portion_rows != 0;
         c->crc = mvcc__hash_row(c->crc, b, i, c->prev, kept || c->keep.empty);
+        c->key_stays |= row->kept;
+        if (!c->key_stays) c->whole_crc = mvcc__hash_row(c->whole_crc, b, i, c->prev, true);
     }
     if (c->m->portion_rows == 0 && copies_enough(c)) c->charged = portion_max(c);
 }
@@ -538,10 +543,11 @@ void mvcc_compact_end(struct mvcc_compact *c)
     ASSERT(c->pruned);
     ASSERT(c->open == NULL);
     if (c->remember && c->damaged_count == 0) {
+        const uint32_t other = c->key_stays ? c->crc : c->whole_crc;
         hash_remember(m, (struct mvcc_hash_answer){.hash = c->crc,
-                                                   .compaction_hash = c->crc,
                                                    .compact_rev = c->prev,
-                                                   .hash_rev = c->rev});
+                                                   .hash_rev = c->rev,
+                                                   .other_hash = other});
     }
     if (!m->compaction_reads_all && !c->made.lost && c->damaged_count == 0) {
         m->stretches = c->made;

@@ -219,7 +219,7 @@ int mvcc_hash_step(struct mvcc_hash *h, size_t rows_max, struct errmsg *em)
     if (rc < 0 && rc != E_NOTFOUND) return rc;
     if (mvcc__pin_broken(h->v.pin)) return E_INTR;
     h->answer.hash = h->crc;
-    h->answer.compaction_hash = h->keep.empty ? h->later_crc : h->crc;
+    h->answer.other_hash = h->keep.empty ? h->later_crc : h->crc;
     return rc == E_NOTFOUND ? 0 : 1;
 }
 

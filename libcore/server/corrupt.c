@@ -73,9 +73,9 @@ static void ask_member(struct server *s, const struct member *m, struct hashes *
     struct peer_reply reply = server__peer_call(s, m, req);
     struct bytes json = buf_bytes(&reply.body);
     if (reply.status == 200 && number_of(json, "revision") > 0) {
-        /* A peer that has compacted at the revision gives another form of the same hash. */
+        /* The peer may be on the other side of a compaction at this revision. */
         uint32_t hash = (uint32_t)number_of(json, "hash");
-        if (hash == h->own.answer.compaction_hash) hash = h->own.answer.hash;
+        if (hash == h->own.answer.other_hash) hash = h->own.answer.hash;
         h->peers[h->count++] =
             (struct node_hash){m->id,
                                {.hash = hash,

@@ -165,6 +165,24 @@ static void the_hash_of_a_compaction_that_had_to_wait_is_remembered(void **state
     assert_int_equal(after.hash, before.hash);
 }
 
+static void an_emptied_store_knows_both_of_its_hashes(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer before, after;
+    kit_put(k, "a", "1");
+    kit_compact(k, 2);
+    kit_del(k, "a");
+    assert_int_equal(kit_hash(k, 3, &before), 0);
+    kit_compact(k, 3);
+    kit_commit(k);
+    assert_true(kit_work(k));
+    assert_true(kit_work(k));
+    assert_int_equal(kit_hash(k, 3, &after), 0);
+    assert_int_not_equal(after.hash, before.hash);
+    assert_int_equal(after.other_hash, before.hash);
+    assert_int_equal(after.hash, before.other_hash);
+}
+
 static void a_hash_holds_back_compaction(void **state)
 {
     struct kit *k = *state;
@@ -383,6 +401,7 @@ int main(void)
         T(an_interrupted_compaction_is_resumed),
         T(a_compaction_hash_is_remembered),
         T(the_hash_of_a_compaction_that_had_to_wait_is_remembered),
+        T(an_emptied_store_knows_both_of_its_hashes),
         T(a_hash_holds_back_compaction),
         T(marks_queue_up),
         T(rows_that_share_pages_go_in_one_portion),

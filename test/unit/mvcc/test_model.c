@@ -12,7 +12,8 @@ struct world {
     struct mvcc_compact *job;
     struct mvcc_portion *last;
     uint32_t job_hash; /* what the job is to remember, if it does */
-    uint64_t seed;     /* 0 when all went well */
+    uint32_t job_other_hash;
+    uint64_t seed; /* 0 when all went well */
     uint64_t rand;
     uint64_t value;
 };
@@ -105,7 +106,7 @@ static void check_hashes(struct world *w)
         assert_int_equal(a.hash, model_hash(&w->now, rev, w->now.compacted, false));
         assert_int_equal(a.compact_rev, w->now.compacted);
         if (rev == w->now.compacted) continue;
-        assert_int_equal(a.compaction_hash, model_hash(&w->now, rev, w->now.compacted, true));
+        assert_int_equal(a.other_hash, model_hash(&w->now, rev, w->now.compacted, true));
     }
     assert_int_equal(kit_hash(&w->k, 0, &a), 0);
     assert_int_equal(a.hash, model_hash(&w->now, w->now.current, w->now.compacted, false));
@@ -223,6 +224,7 @@ static void act_list(struct world *w)
     assert_int_equal(mvcc_compact_begin(w->k.m, &w->job), 0);
     if (w->job == NULL) return;
     w->job_hash = model_hash(&w->now, mvcc_compact_rev(w->job), w->now.finished, true);
+    w->job_other_hash = model_hash(&w->now, mvcc_compact_rev(w->job), w->now.finished, false);
     int rc = 1;
     while (rc == 1) {
         rc = mvcc_compact_list(w->job, 1 + draw(w, 50), &w->last, &w->k.em);
@@ -245,6 +247,7 @@ static void act_finish(struct world *w)
     if (rev < 1 || !is_remembered(w, rev)) return;
     assert_int_equal(kit_hash(&w->k, rev, &a), 0);
     assert_int_equal(a.hash, w->job_hash);
+    assert_int_equal(a.other_hash, w->job_other_hash);
 }
 
 static void act_crash(struct world *w)

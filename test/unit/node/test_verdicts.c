@@ -61,14 +61,14 @@ static void a_downgrade_goes_one_minor_version_down_once(void **state)
 
 static struct node_hash hash_of(uint64_t id, uint32_t hash, int64_t compact_rev, int64_t rev)
 {
-    return (struct node_hash){id, {hash, compact_rev, 10, rev}};
+    return (struct node_hash){id, {hash, compact_rev, 10, rev, hash}};
 }
 
 static void the_periodic_check_blames_the_member_that_cannot_be_right(void **state)
 {
     const struct node_hash own = hash_of(1, 7, 3, 10);
-    const struct mvcc_hash_answer later = {9, 5, 12, 12};
-    const struct mvcc_hash_answer changed = {8, 3, 10, 10};
+    const struct mvcc_hash_answer later = {9, 5, 12, 12, 9};
+    const struct mvcc_hash_answer changed = {8, 3, 10, 10, 8};
     const struct node_hash fine[] = {hash_of(2, 7, 3, 12), hash_of(3, 8, 5, 11)};
     const struct {
         struct node_hash peers[2];
