@@ -9,7 +9,7 @@ import time
 
 import foreign
 import power_loss as replay
-from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
+from cluster import QUICK_ELECTIONS, Cluster, release_0_1
 from handover import go_on
 from harness import BIN, LONG, expect, expect_in, fresh_seed, until
 from ports import free_port
@@ -137,7 +137,7 @@ def a_term_that_etcd_34_left_in_the_store_is_ignored(folder, signum):
                     f"--initial-cluster={cluster.initial_cluster()}",
                     f"--initial-advertise-peer-urls={member.peer_url}"],
                    check=True, capture_output=True)
-    member.program = upstream("ETCD_34")
+    member.program = foreign.debians_etcd()
     member.spawn().insist("put", "a", "1")
     member.ctl("snapshot", "save", backup)  # commits its store
     member.stop(signum)
