@@ -165,6 +165,24 @@ static void the_hash_of_a_compaction_that_had_to_wait_is_remembered(void **state
     assert_int_equal(after.hash, before.hash);
 }
 
+static void a_compaction_after_an_abandoned_one_remembers_no_hash(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_compact *first = NULL;
+    struct mvcc_hash_answer kept[MVCC_HASHES_KEPT];
+    kit_put(k, "a", "1");
+    kit_put(k, "a", "2");
+    kit_put(k, "a", "3");
+    kit_compact(k, 3);
+    kit_compact(k, 4);
+    kit_commit(k);
+    assert_int_equal(mvcc_compact_begin(k->m, &first), 0);
+    assert_non_null(first);
+    mvcc_compact_abandon(first);
+    assert_true(kit_work(k));
+    assert_int_equal(mvcc_hash_remembered(k->m, kept), 0);
+}
+
 static void an_emptied_store_knows_both_of_its_hashes(void **state)
 {
     struct kit *k = *state;
@@ -401,6 +419,7 @@ int main(void)
         T(an_interrupted_compaction_is_resumed),
         T(a_compaction_hash_is_remembered),
         T(the_hash_of_a_compaction_that_had_to_wait_is_remembered),
+        T(a_compaction_after_an_abandoned_one_remembers_no_hash),
         T(an_emptied_store_knows_both_of_its_hashes),
         T(a_hash_holds_back_compaction),
         T(marks_queue_up),

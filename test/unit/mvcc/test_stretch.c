@@ -80,6 +80,19 @@ static void all_rows_are_read_on_request(void **state)
     assert_int_equal(rows_read_for_one_deletion(true), KEYS + 1);
 }
 
+static void a_store_whose_keys_are_all_skipped_has_one_hash(void **state)
+{
+    struct kit k;
+    struct mvcc_hash_answer answer;
+    fill(&k, false);
+    kit_put(&k, "brief", "1");
+    kit_del(&k, "brief");
+    const uint32_t hash = compact(&k, 0);
+    assert_int_equal(kit_hash(&k, mvcc_revision(k.m), &answer), 0);
+    assert_int_equal(answer.other_hash, hash);
+    kit_deinit(&k);
+}
+
 /* A few transactions, on hot keys or on any; rarely, the deletion of many keys or of all. */
 static uint32_t random_round(struct kit *k, uint64_t round)
 {
@@ -150,6 +163,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_deletion_reads_one_stretch),
         cmocka_unit_test(all_rows_are_read_on_request),
+        cmocka_unit_test(a_store_whose_keys_are_all_skipped_has_one_hash),
         cmocka_unit_test(skipping_changes_neither_hash_nor_rows_nor_index),
         cmocka_unit_test(a_replaced_store_keeps_no_sums),
     };
