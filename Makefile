@@ -222,7 +222,7 @@ TIDY_FLAGS += -DBUILD_VERSION=__FILE__ -DBUILD_COMMIT=__FILE__
 # SOURCE:TARGET:MODE below PREFIX, and NAME:LINK; uninstalling removes exactly these.
 STRIP ?=
 UNIT_FOLDER := lib/systemd/system
-MANUAL := SECURITY.md $(wildcard doc/*.md doc/*.svg doc/decisions/* doc/formats/* doc/spec/* \
+MANUAL := CHANGELOG.md SECURITY.md $(wildcard doc/*.md doc/*.svg doc/decisions/* doc/formats/* doc/spec/* \
     $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
 INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
     $(foreach p,$(PAGES),$(p):$(p:$(B)/%=%):644) \
