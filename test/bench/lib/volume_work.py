@@ -18,6 +18,8 @@ JOB_S_MAX = 1800
 RATES = {"gp3": 300, "P10": 50, "slow": 15}
 PROBES, PROBE_S = ("/livez", "/readyz", "/health"), 5
 PLOT_STEP_S = 0.25
+STEAL_PERCENT_MAX, TRIES_MAX = 1, 4
+FAILURES = ("failed", "overloaded", "failed_probes", "handovers")
 
 
 class Row(collections.namedtuple("Row", "work volume size options")):
@@ -225,6 +227,22 @@ WORK = {**dict.fromkeys(JOBS, beside_writes), "burst": burst, "growth": growth,
         "writer": lambda *arguments: small_puts(1, *arguments)}
 
 
+def least_disturbed(attempt):
+    """Repeats attempt() while the host withholds CPU time, and returns the try that lost least.
+
+    The choice never depends on a latency. A failure counts even if its try is not chosen.
+    """
+    tries = [attempt()]
+    while tries[-1]["steal_percent"] > STEAL_PERCENT_MAX and len(tries) < TRIES_MAX:
+        tries.append(attempt())
+    chosen = min(tries, key=lambda seen: seen["steal_percent"])
+    failures = {name: max(seen[name] for seen in tries) for name in FAILURES}
+    return chosen | failures | {"tries": len(tries),
+                                "worst_try_p99_ms": max(seen["p99_ms"] for seen in tries)}
+
+
 def measure(program, row, flags=()):
-    with contextlib.ExitStack() as stack:
-        return WORK[row.work](stack, program, row, flags)
+    def attempt():
+        with contextlib.ExitStack() as stack:
+            return WORK[row.work](stack, program, row, flags)
+    return least_disturbed(attempt) if row.work in JOBS else attempt()
