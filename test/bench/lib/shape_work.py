@@ -225,7 +225,8 @@ def watch_resume(site, shape, in_turn, *fields):
 def watch_reconnect(site, shape, revisions, watched, round_trip_us=0):
     """The same in turn, with a revision for each put. Only while another client watches does the
     server keep the recent events in memory."""
-    count, revisions = shape.scaled(500), shape.scaled(revisions)
+    revisions = min(shape.scaled(revisions), 2 * shape.keys)  # Large values would fill gigabytes.
+    count = min(shape.scaled(500), revisions)
     puts = [message((1, key(n % count)), (2, shape.value(n))) for n in range(revisions)]
     other = watched and watch(site, [ALL] * 4, 4 * (revisions + 1), conns=4)
     start = 3, site.revision() + 1
