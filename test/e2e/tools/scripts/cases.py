@@ -4,9 +4,10 @@ import deliver
 import doctor
 import guards
 import harness
+import hazards
 import top
 
 tap = harness.Tap()
-for module in (guards, deliver, doctor, top):
+for module in (guards, hazards, deliver, doctor, top):
     module.add(tap)
 harness.main(tap)

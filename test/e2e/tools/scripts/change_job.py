@@ -1,0 +1,87 @@
+"""One job for every command that changes many keys: to turn what is stored into what is wanted."""
+import json
+import subprocess
+from pathlib import Path
+
+from harness import DEADLINE_S, PATIENCE, Member
+
+
+def lines_of(pairs, prefix="d/"):
+    return "".join(json.dumps({"key": prefix + name, "value": value}) + "\n"
+                   for name, value in pairs.items())
+
+
+class Job:
+    """The destination is the prefix d/, or for `files` a directory. Both sides map names to values.
+
+    `column` is one of hazards.COLUMNS. A command that reads standard input gets the file `input`.
+    """
+
+    def __init__(self, folder, column, wanted, stored, *server_flags):
+        self.column, self.wanted, self.stored = column, wanted, stored
+        self.member = Member(folder, *server_flags).start()
+        self.input, self.directory = Path(folder, "input"), Path(folder, "files")
+        self.directory.mkdir()
+        self.input.write_text(lines_of({name: "" for name in stored if name not in wanted}
+                                       if column == "del" else wanted))
+        self.words = self.prepare()
+        self.fill(wanted if column == "files" else stored)
+
+    def fill(self, pairs, prefix="d/"):
+        """Returns the revision."""
+        self.member.ctl("del", prefix, "--prefix")
+        self.member.ctl("import", input=lines_of(pairs, prefix))
+        return self.revision()
+
+    def revision(self):
+        return json.loads(self.member.ctl("get", "none", "-w", "json"))["header"]["revision"]
+
+    def prepare(self):
+        """Makes the source, and returns the command."""
+        sync = ["import", "--prefix=d/", "--sync"]
+        if self.column == "back":
+            return ["rollback", "--prefix=d/", f"--rev={self.fill(self.wanted)}"]
+        if self.column == "once":
+            self.fill(self.wanted, "s/")
+            return ["make-mirror", "ENDPOINT", "--prefix=s/", "--dest-prefix=d/", "--once",
+                    "--delete-extra"]
+        if self.column == "files":
+            words = ["export", "d/", f"--dir={self.directory}", "--sync"]
+            self.fill(self.stored)
+            self.member.ctl(*words)
+            return words
+        if self.column == "dir":
+            for name, value in self.wanted.items():
+                (self.directory / name).write_text(value)
+            return [*sync, f"--dir={self.directory}"]
+        return {"import": ["import"], "put": ["put", "--jsonl"], "del": ["del", "--jsonl"],
+                "sync": sync, "atomic": [*sync, "--atomic"]}[self.column]
+
+    def command(self, *flags, endpoint=None):
+        endpoint = endpoint or self.member.endpoint
+        return ["etcd-ctl", f"--endpoints={endpoint}", *PATIENCE,
+                *(endpoint if word == "ENDPOINT" else word for word in self.words), *flags]
+
+    def run(self, *flags, endpoint=None, under=(), **options):
+        """With the option `input`, standard input is a pipe."""
+        with self.input.open() as file:
+            streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE,
+                       **({} if "input" in options else {"stdin": file})}
+            return subprocess.run([*under, *self.command(*flags, endpoint=endpoint)], text=True,
+                                  timeout=2 * DEADLINE_S, check=False, **{**streams, **options})
+
+    def keys(self, field="value", *flags):
+        pairs = map(json.loads, self.member.ctl("export", "d/", *flags).splitlines())
+        return {pair["key"][2:]: pair[field] for pair in pairs if field in pair}
+
+    def result(self):
+        if self.column != "files":
+            return self.keys()
+        return {path.name: path.read_text() for path in self.directory.iterdir()
+                if not path.name.startswith(".")}
+
+    def goal(self):
+        """Returns the result of a run that meets no hazard."""
+        if self.column == "del":
+            return {name: value for name, value in self.stored.items() if name in self.wanted}
+        return {**self.stored, **self.wanted} if self.column in ("import", "put") else self.wanted
