@@ -12,7 +12,7 @@
 #include "pb/raftpb.h"
 #include "pb/wire.h"
 #include "wal/wal_fs.h"
-#include "wal/wal_read.h"
+#include "wal/wal_log.h"
 
 enum {
     VERSION_TEST_FIELD = 9900, /* InternalRaftRequest.downgrade_version_test, since 3.6 */
@@ -109,13 +109,17 @@ static int entry_needs(struct bytes request, etcd_version *out)
     return rc < 0 ? E_CORRUPT : 0;
 }
 
-static int record_needs(const struct wal_view *v, raft_index behind, etcd_version *out)
+static int entries_need(struct wal_log_reader *log, const char *dir, etcd_version *out,
+                        struct errmsg *em)
 {
     struct pb_entry e;
-    if (v->type != WAL_ENTRY) return 0;
-    if (pb_entry_decode(v->data, &e) < 0) return E_CORRUPT;
-    if (e.index <= behind || e.type != PB_ENTRY_NORMAL) return 0;
-    return entry_needs(e.data, out);
+    int rc = 0;
+    while ((rc = wal_log_next(log, &e, NULL, em)) == 0) {
+        if (e.type != PB_ENTRY_NORMAL || entry_needs(e.data, out) == 0) continue;
+        errmsg_set(em, "entry %llu in %s cannot be read", (unsigned long long)e.index, dir);
+        return E_CORRUPT;
+    }
+    return rc == E_NOTFOUND ? 0 : rc;
 }
 
 /* Of the entries behind the last snapshot; a torn end is fine. */
@@ -123,23 +127,20 @@ static int log_needs(const struct convert_dir_opts *o, etcd_version *out, struct
 {
     const struct wal_opts wo = {.disk = o->base.disk, .alloc = o->base.alloc};
     struct wal_snapshot *list = NULL, start = {0, 0};
-    struct wal_reader *reader = NULL;
-    struct wal_view v;
+    struct wal_log_reader log;
     size_t n = 0;
     int rc = wal_snapshots(&wo, o->dir->wal, &list, &n, em);
     if (rc < 0) return rc;
     if (n > 0) start = list[n - 1];
     wal_snapshots_free(&wo, list, n);
-    rc = wal_reader_open(&wo, o->dir->wal, start.index, &reader, em);
-    if (rc < 0) return rc;
-    while ((rc = wal_reader_next(reader, &v, em)) == 0) {
-        rc = record_needs(&v, start.index, out);
-        if (rc == 0) continue;
-        errmsg_set(em, "an entry in %s of %s cannot be read", v.segment, o->dir->wal);
-        break;
+    rc = wal_log_open(&log, &wo, o->dir->wal, start.index, em);
+    if (rc == 0) rc = wal_log_scan(&log, NULL, NULL, em);
+    if (rc == 0 || rc == E_EOF) {
+        wal_log_rewind(&log, start.index);
+        rc = entries_need(&log, o->dir->wal, out, em);
     }
-    wal_reader_close(reader);
-    return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
+    wal_log_close(&log);
+    return rc;
 }
 
 static int check_log(etcd_version needs, etcd_version to, struct errmsg *em)

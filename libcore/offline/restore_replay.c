@@ -66,10 +66,11 @@ static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
 
 /* --force-new-cluster writes its removals in the old term, in place of entries that other members,
  * and so a snapshot, may have. */
-static int check_member(const struct recovery *c, struct errmsg *em)
+static int check_member(struct recovery *c, struct errmsg *em)
 {
     const struct backend *b = offline_db_face(c->snapshot);
     const uint64_t id = c->history.member_id;
+    const uint64_t removed = offline__history_removal(&c->history, c->replay->from_index);
     struct backend_read *read = NULL;
     struct membership *members = NULL;
     int rc = b->read_begin(b->arg, &read, em);
@@ -79,7 +80,7 @@ static int check_member(const struct recovery *c, struct errmsg *em)
     if (rc == 0 && membership_find(members, id) == NULL) {
         errmsg_set(em, "the WAL is that of member %" PRIx64 ", which is not in the snapshot", id);
         rc = refuse(c, em);
-    } else if (rc == 0 && membership_find(members, c->history.removed) != NULL) {
+    } else if (rc == 0 && membership_find(members, removed) != NULL) {
         errmsg_set(em,
                    "the histories differ: entry %" PRIu64 " removes a member that the snapshot "
                    "has, as after --force-new-cluster, which only an earlier snapshot can cross",
@@ -90,7 +91,7 @@ static int check_member(const struct recovery *c, struct errmsg *em)
     return rc;
 }
 
-static int check_start(const struct recovery *c, struct errmsg *em)
+static int check_start(struct recovery *c, struct errmsg *em)
 {
     const struct offline__history *h = &c->history;
     const raft_index index = c->replay->from_index;
@@ -114,14 +115,14 @@ static int check_start(const struct recovery *c, struct errmsg *em)
 
 /* Two histories of one member ID often have the same terms, and a volume that was rolled back even
  * keeps its history ID. */
-static int check_content(const struct recovery *c, struct errmsg *em)
+static int check_content(struct recovery *c, struct errmsg *em)
 {
     struct offline_restore_replay *r = c->replay;
     struct errmsg text;
     /* No entry has made the revisions of an import. */
     if (offline__history_changes(&c->history, r->from_index).imported == r->from_revision) return 0;
     const enum offline_wal_fit fit =
-        offline_wal_fit(r->wal_dir, c->snapshot, r->from_index, r->from_revision);
+        offline_wal_fit(&c->history, c->snapshot, r->from_index, r->from_revision);
     if (fit == OFFLINE_WAL_MAY_FIT) return 0;
     if (fit == OFFLINE_WAL_DIFFERS) {
         errmsg_set(em,
@@ -189,11 +190,15 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
                    c->done.index);
         return E_CORRUPT;
     }
-    int rc = offline__history_next(&c->history, out, em);
-    if (rc == 0) repeat_compaction(c, change.compacted, out);
-    if (rc == 0 && c->o->progress != NULL && out->index % ENTRIES_PER_PROGRESS == 0)
-        c->o->progress(c->o->progress_arg, out->index - from, c->history.last - from);
-    return rc;
+    struct pb_entry e;
+    if (c->done.index >= c->history.last) return E_NOTFOUND;
+    const int rc = wal_log_next(&c->history.reader, &e, NULL, em);
+    if (rc < 0) return rc;
+    *out = (struct apply_entry){e.index, e.term, e.type, e.data};
+    repeat_compaction(c, change.compacted, out);
+    if (c->o->progress != NULL && e.index % ENTRIES_PER_PROGRESS == 0)
+        c->o->progress(c->o->progress_arg, e.index - from, c->history.last - from);
+    return 0;
 }
 
 static bool has_started(void *arg, uint64_t member_id)
@@ -215,6 +220,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
         .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
         .to_index = r->to_index >= r->from_index ? r->to_index : 0,
         .compact = true};
+    wal_log_rewind(&c->history.reader, r->from_index);
     int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
     if (rc == 0 || rc == E_INTR) return rc;
     if (rc == E_CORRUPT && c->done.revision > 0) return refuse(c, em);

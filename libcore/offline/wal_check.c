@@ -11,9 +11,6 @@
 #include "pb/raftpb.h"
 #include "wal/wal_fs.h"
 
-/* Changes of leader that one log may hold. */
-enum { RUNS_MAX = 1 << 20 };
-
 struct pass {
     const struct wal_opts *o;
     const char *dir;
@@ -127,7 +124,7 @@ static void count(struct pass *p, const struct wal_view *v)
     if (v->type != WAL_ENTRY && v->type != WAL_STATE) return;
     if (v->type == WAL_ENTRY) {
         /* A segment's own range: its entries come one after the other. */
-        uint64_t last = p->rules.last;
+        uint64_t last = p->rules.log.last;
         if (p->sum.first_index == 0 || last < p->sum.first_index) p->sum.first_index = last;
         if (last > p->sum.last_index) p->sum.last_index = last;
     }
@@ -223,7 +220,7 @@ static int look_behind(struct pass *p, struct errmsg *em)
 static int finish(struct pass *p, struct errmsg *em)
 {
     struct offline_wal_report *out = p->report;
-    out->last_index = p->rules.last;
+    out->last_index = wal_log_reach(&p->rules.log);
     uint64_t known = out->committed_index;
     if (out->fault == OFFLINE_WAL_SOUND && offline__rules_end(&p->rules) == E_CORRUPT)
         place(out, p, wal_reader_segment_count(p->r) - 1, p->sum.used_bytes);
@@ -255,7 +252,7 @@ static int run(struct pass *p, struct errmsg *em)
     struct wal_view v;
     struct wal_segment_info first = wal_reader_segment(p->r, 0);
     p->rules.start_needed = first.first;
-    p->rules.last = first.first > 0 ? first.first - 1 : 0;
+    wal_log_init(&p->rules.log, p->o->alloc, first.first);
     int rc = segment_begin(p, 0, em);
     while (rc == 0)
         rc = next(p, &v, em);
@@ -275,9 +272,8 @@ int offline_wal_check(const struct wal_opts *o, const char *dir, uint64_t commit
     int rc = wal_reader_open_all(o, dir, &p.r, em);
     if (rc < 0) return rc;
     arena_init(&p.rules.arena, o->alloc, SIZE_MAX / 2);
-    buf_init(&p.rules.runs, o->alloc, RUNS_MAX * sizeof(struct offline__run));
     rc = run(&p, em);
-    buf_deinit(&p.rules.runs);
+    wal_log_deinit(&p.rules.log);
     arena_deinit(&p.rules.arena);
     wal_reader_close(p.r);
     return rc;

@@ -3,22 +3,14 @@
 #define OFFLINE_WAL_CHECK_INT_H
 
 #include "base/arena.h"
-#include "base/buf.h"
 #include "offline/wal_check.h"
-
-/* Entries of one term in a row: where they begin. */
-struct offline__run {
-    uint64_t index;
-    uint64_t term;
-};
+#include "wal/wal_log.h"
 
 /* The state of the rules (wal_rules.c). */
 struct offline__rules {
     struct offline_wal_report *report;
     struct arena arena; /* of one record */
-    struct buf runs;    /* struct offline__run, as the log stands */
-    uint64_t
-        last; /* of the last entry, or of a later snapshot; at first what the first segment's name says */
+    struct wal_log log;
     bool has_state;
     uint64_t start_needed; /* a snapshot at or above this index must be there; 0: none */
     uint64_t start_found;  /* the highest index of a snapshot record */

@@ -1,9 +1,4 @@
-/* The dump of the entries behind a snapshot or an index.
- *
- * A record for an index that is there already replaces that entry and drops those behind it, so only what comes later tells
- * whether an entry stands. The first pass notes where the log was cut short that way: of such places only those count
- * that no later one goes below, so a handful is kept. The second pass prints entry p of index i when no noted place
- * behind p has an index <= i. */
+/* The dump of the entries of the resolved log (wal/wal_log.h) after a snapshot or an index. */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,23 +11,18 @@
 #include "offline/wal_secrets.h"
 #include "snap/snap.h"
 #include "wal/wal_fs.h"
+#include "wal/wal_log.h"
 
-/* Places where a log was cut short, of which no later one goes below: one a change of leader at most. */
-enum { CUTS_MAX = 1 << 20, SAY_BYTES_MAX = 2048 };
-
-struct cut {
-    uint64_t record; /* the number of the record that cut */
-    uint64_t index;
-};
+enum { SAY_BYTES_MAX = 2048 };
 
 struct survey {
+    struct wal_log_reader reader;
+    struct wal_snapshot start;
+    bool from_index; /* `start` has no term */
     struct pb_metadata metadata;
     bool has_metadata;
-    struct pb_hard_state state;
+    struct raft_hard_state state;
     bool start_found;
-    uint64_t records;
-    uint64_t last; /* index of the last entry behind the start; the start's when there is none */
-    struct buf cuts;
     struct errmsg cut_short; /* set if an earlier segment ends inside a record */
 };
 
@@ -60,58 +50,27 @@ int offline__dump_line(struct offline__dump *d)
 
 /* ---- pass one --------------------------------------------------------------------------------------- */
 
-static struct cut *cuts(const struct survey *s, size_t *count)
+/* Returns the index of the last entry after the start, or that of the start. */
+static raft_index last_of(const struct survey *s)
 {
-    *count = s->cuts.len / sizeof(struct cut);
-    return (struct cut *)(void *)s->cuts.data;
+    return s->reader.log.last > s->start.index ? s->reader.log.last : s->start.index;
 }
 
-static int note_cut(struct survey *s, uint64_t index)
+static int on_entry(const struct survey *s, const struct wal_step *step, struct errmsg *em)
 {
-    size_t count;
-    struct cut *v = cuts(s, &count);
-    while (count > 0 && v[count - 1].index >= index)
-        count--;
-    s->cuts.len = count * sizeof *v;
-    struct cut c = {s->records, index};
-    return buf_put(&s->cuts, &c, sizeof c);
+    if (!wal_step_is_gap(step, s->start.index)) return 0;
+    errmsg_set(em,
+               "%s, snapshot[Index: %" PRIu64 ", Term: %" PRIu64 "], current entry[Index: %" PRIu64
+               ", Term: %" PRIu64 "], len(ents): %" PRIu64,
+               err_text(E_WAL_HOLE), s->start.index, s->start.term, step->entry.index,
+               step->entry.term, last_of(s) - s->start.index);
+    return E_WAL_HOLE;
 }
 
-static int on_entry(struct survey *s, const struct wal_view *v, struct wal_snapshot start,
-                    struct errmsg *em)
+static int on_snapshot(struct survey *s, struct wal_snapshot snap, struct errmsg *em)
 {
-    struct pb_entry e;
-    if (pb_entry_decode(v->data, &e) < 0) {
-        errmsg_set(em, "entry does not parse: in file '%s' at position: %" PRIu64, v->segment,
-                   v->offset);
-        return E_CORRUPT;
-    }
-    if (e.index <= start.index) { /* it overwrites all entries after the start */
-        int rc = s->last > start.index ? note_cut(s, e.index) : 0;
-        s->last = start.index;
-        return rc;
-    }
-    if (e.index > s->last + 1) {
-        errmsg_set(em,
-                   "%s, snapshot[Index: %" PRIu64 ", Term: %" PRIu64
-                   "], current entry[Index: %" PRIu64 ", Term: %" PRIu64 "], len(ents): %" PRIu64,
-                   err_text(E_WAL_HOLE), start.index, start.term, e.index, e.term,
-                   s->last - start.index);
-        return E_WAL_HOLE;
-    }
-    int rc = e.index <= s->last ? note_cut(s, e.index) : 0;
-    if (rc == 0) s->last = e.index;
-    return rc;
-}
-
-static int on_snapshot(struct survey *s, struct offline__dump *d, const struct wal_view *v,
-                       struct wal_snapshot start, struct errmsg *em)
-{
-    struct pb_wal_snapshot snap;
-    int rc = pb_wal_snapshot_decode(v->data, &d->arena, &snap);
-    arena_reset(&d->arena);
-    if (rc < 0 || snap.index != start.index) return rc == E_NOMEM ? rc : 0;
-    if (!d->o->from_index && snap.term != start.term) { /* an index comes without a term */
+    if (snap.index != s->start.index) return 0;
+    if (!s->from_index && snap.term != s->start.term) {
         errmsg_set(em, "%s", err_text(E_WAL_SNAPSHOT_MISMATCH));
         return E_WAL_SNAPSHOT_MISMATCH;
     }
@@ -133,52 +92,29 @@ static int on_metadata(struct survey *s, const struct wal_view *v, struct errmsg
     return 0;
 }
 
-static int on_record(struct survey *s, struct offline__dump *d, const struct wal_view *v,
-                     struct wal_snapshot start, struct errmsg *em)
+static int on_step(void *arg, const struct wal_step *step, struct errmsg *em)
 {
-    switch (v->type) {
-    case WAL_METADATA: return on_metadata(s, v, em);
-    case WAL_ENTRY: return on_entry(s, v, start, em);
-    case WAL_STATE: return pb_hard_state_decode(v->data, &s->state) < 0 ? E_CORRUPT : 0;
-    case WAL_SNAPSHOT: return on_snapshot(s, d, v, start, em);
-    case WAL_CRC: return 0;
-    }
-    errmsg_set(em, "unexpected block type %" PRId64, v->type);
-    return E_CORRUPT;
-}
-
-static int survey_records(struct survey *s, struct offline__dump *d, struct wal_reader *r,
-                          struct wal_snapshot start, struct errmsg *em)
-{
-    struct wal_view v;
-    int rc;
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        rc = on_record(s, d, &v, start, em);
-        if (rc < 0) return rc;
-        s->records++;
-    }
-    /* A live log may end inside a record, but only in its last segment. */
-    const bool in_last = wal_reader_at(r) + 1 == wal_reader_segment_count(r);
-    return rc == E_NOTFOUND || (rc == E_EOF && in_last) ? 0 : rc;
+    struct survey *s = arg;
+    const int64_t type = step->record.type;
+    if (type == WAL_STATE) s->state = step->state;
+    if (type == WAL_METADATA) return on_metadata(s, &step->record, em);
+    if (type == WAL_SNAPSHOT) return on_snapshot(s, step->snapshot, em);
+    return type == WAL_ENTRY ? on_entry(s, step, em) : 0;
 }
 
 /* Reads the log once. As upstream: without a record of the start snapshot only a dump from an index goes on, with a hole
  * only one that has an end. */
-static int survey(struct survey *s, struct offline__dump *d, struct wal_snapshot start,
-                  struct errmsg *em)
+static int survey(struct survey *s, struct offline__dump *d, struct errmsg *em)
 {
-    struct wal_reader *r;
-    int rc = wal_reader_open(&d->wal, d->o->wal_dir, start.index, &r, em);
+    int rc = wal_log_open(&s->reader, &d->wal, d->o->wal_dir, s->start.index, em);
     if (rc < 0) {
         if (rc == E_WAL_FILE_NOT_FOUND || rc == E_WAL_SEQUENCE)
             errmsg_prefix(em, "[openAtIndex] selectWALFiles failed");
         errmsg_prefix(em, "Failed opening WAL");
         return rc;
     }
-    s->last = start.index;
     struct errmsg why = {"data is corrupt"};
-    rc = survey_records(s, d, r, start, &why);
-    wal_reader_close(r);
+    rc = wal_log_scan(&s->reader, on_step, s, &why);
     if (rc == 0 && !s->start_found && !d->o->from_index) {
         errmsg_set(&why, "%s", err_text(E_WAL_SNAPSHOT_NOT_FOUND));
         rc = E_WAL_SNAPSHOT_NOT_FOUND;
@@ -349,35 +285,18 @@ static int show(struct offline__dump *d, const struct wal_view *v, const struct 
 }
 
 struct listing {
-    const struct survey *s;
-    uint64_t start;
     unsigned filters;
     uint64_t shown;
-    uint64_t record; /* number of the one at hand */
-    size_t cut;      /* the next one that counts */
 };
 
-/* Whether the entry stands at the end of the log. */
-static bool stands(struct listing *l, uint64_t index)
-{
-    size_t count;
-    const struct cut *v = cuts(l->s, &count);
-    while (l->cut < count && v[l->cut].record <= l->record)
-        l->cut++;
-    return index > l->start && (l->cut == count || index < v[l->cut].index);
-}
-
-static int list_record(struct listing *l, struct offline__dump *d, const struct wal_view *v,
-                       struct errmsg *em)
+static int list_entry(struct listing *l, struct offline__dump *d, struct wal_view *v,
+                      struct errmsg *em)
 {
     struct pb_entry e;
     struct offline_entry entry;
-    if (v->type != WAL_ENTRY || pb_entry_decode(v->data, &e) < 0) return 0;
-    if (!stands(l, e.index) || e.index >= d->o->end_index) {
-        arena_reset(&d->arena);
-        return 0;
-    }
-    int rc = offline_entry_open(&e, &d->arena, &entry);
+    int rc = d->o->show_secrets ? 0 : offline_hide_secrets(v, &d->arena);
+    if (rc == 0) rc = pb_entry_decode(v->data, &e);
+    if (rc == 0) rc = offline_entry_open(&e, &d->arena, &entry);
     if (rc < 0 || (entry_bits(&entry) & l->filters) == 0) {
         arena_reset(&d->arena);
         return rc;
@@ -386,19 +305,16 @@ static int list_record(struct listing *l, struct offline__dump *d, const struct 
     return show(d, v, &entry, em);
 }
 
-static int list_entries(struct listing *l, struct offline__dump *d, struct errmsg *em)
+static int list_entries(struct listing *l, struct offline__dump *d, struct survey *s,
+                        struct errmsg *em)
 {
-    struct wal_reader *r;
+    struct pb_entry e;
     struct wal_view v;
-    int rc = wal_reader_open(&d->wal, d->o->wal_dir, l->start, &r, em);
-    if (rc < 0) return rc;
-    for (; l->record < l->s->records && rc == 0; l->record++) {
-        rc = wal_reader_next(r, &v, em);
-        if (rc == 0 && !d->o->show_secrets) rc = offline_hide_secrets(&v, &d->arena);
-        if (rc == 0) rc = list_record(l, d, &v, em);
-    }
-    wal_reader_close(r);
-    return rc;
+    int rc = 0;
+    wal_log_rewind(&s->reader, s->start.index);
+    while (rc == 0 && (rc = wal_log_next(&s->reader, &e, &v, em)) == 0 && e.index < d->o->end_index)
+        rc = list_entry(l, d, &v, em);
+    return rc == E_NOTFOUND ? 0 : rc;
 }
 
 /* ---- the head --------------------------------------------------------------------------------------- */
@@ -406,7 +322,7 @@ static int list_entries(struct listing *l, struct offline__dump *d, struct errms
 static uint64_t end_of(const struct offline__dump *d, const struct survey *s, uint64_t start)
 {
     uint64_t end = d->o->end_index;
-    if (end > s->last) return s->last;
+    if (end > last_of(s)) return last_of(s);
     return end > start + 1 ? end - 1 : start;
 }
 
@@ -442,17 +358,18 @@ static int head_json(struct offline__dump *d, const struct survey *s, uint64_t s
     return w.rc < 0 ? w.rc : offline__dump_line(d);
 }
 
-static int list(struct offline__dump *d, const struct survey *s, uint64_t start, struct errmsg *em)
+static int list(struct offline__dump *d, struct survey *s, struct errmsg *em)
 {
+    const uint64_t start = s->start.index;
     const char *types = d->o->entry_types == NULL ? OFFLINE_ENTRY_TYPES_DEFAULT : d->o->entry_types;
-    struct listing l = {.s = s, .start = start, .filters = filters_parse(d, types)};
+    struct listing l = {.filters = filters_parse(d, types)};
     int rc = 0;
     if (d->o->json) {
         rc = head_json(d, s, start);
     } else {
         head_text(d, s, start);
     }
-    if (rc == 0) rc = list_entries(&l, d, em);
+    if (rc == 0) rc = list_entries(&l, d, s, em);
     if (rc < 0 || d->o->json) return rc;
     cli_put(d->out, "\nEntry types (");
     cli_put(d->out, types);
@@ -542,27 +459,25 @@ static int find_start(struct offline__dump *d, struct wal_snapshot *start, struc
 
 static int dump_entries(struct offline__dump *d, struct errmsg *em)
 {
-    struct wal_snapshot start = {0, 0};
-    struct survey s = {0};
+    struct survey s = {.from_index = d->o->from_index};
     int rc = 0;
     if (d->o->from_index) {
         if (!d->o->json)
             cli_printf(d->out, "Start dumping log entries from index %" PRIu64 ".\n",
                        d->o->start_index);
         bool with_it = !d->o->as_upstream && d->o->start_index > 0;
-        start.index = d->o->start_index - with_it;
+        s.start.index = d->o->start_index - with_it;
     } else {
-        rc = find_start(d, &start, em);
+        rc = find_start(d, &s.start, em);
     }
-    buf_init(&s.cuts, d->o->alloc, CUTS_MAX * sizeof(struct cut));
-    if (rc == 0) rc = survey(&s, d, start, em);
-    if (rc == 0) rc = list(d, &s, start.index, em);
+    if (rc == 0) rc = survey(&s, d, em);
+    if (rc == 0) rc = list(d, &s, em);
     if (rc == 0 && s.cut_short.text[0] != '\0') {
         errmsg_set(em, "Failed reading all WAL: %s; later segments are not shown",
                    s.cut_short.text);
         rc = E_CORRUPT;
     }
-    buf_deinit(&s.cuts);
+    wal_log_close(&s.reader);
     return rc;
 }
 

@@ -33,11 +33,13 @@ static struct pb_field request_of(int64_t type, struct bytes data)
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from, raft_index to)
 {
     struct offline__history h;
-    struct apply_entry e = {.index = from};
+    struct pb_entry e = {.index = from};
     struct errmsg ignored = {""};
-    bool quiet = offline__history_open(&h, o, dir, from, &ignored) == 0 && h.start_term != 0;
+    bool quiet = offline__history_open(&h, o, dir, from, &ignored) == 0 && h.start_term != 0 &&
+                 (to <= from || to <= h.last);
+    if (quiet) wal_log_rewind(&h.reader, from);
     while (quiet && e.index < to)
-        quiet = offline__history_next(&h, &e, &ignored) == 0 &&
+        quiet = wal_log_next(&h.reader, &e, NULL, NULL) == 0 &&
                 request_of(e.type, e.data).number == 0;
     offline__history_close(&h);
     return quiet;
@@ -84,7 +86,6 @@ struct inquiry {
     bool auth;                  /* any request may have been denied */
     bool explained;             /* some entry may have made that revision */
     enum offline_wal_fit fit;
-    raft_index shown_by; /* the entry that `fit` rests on */
 };
 
 struct effect {
@@ -132,7 +133,6 @@ static void weigh_entry(struct inquiry *q, const struct pb_entry *entry)
 {
     const struct pb_field request = request_of(entry->type, entry->data);
     struct effect e = {.may_fail = q->auth};
-    if (entry->index <= q->shown_by) q->fit = OFFLINE_WAL_MAY_FIT; /* that entry is replaced */
     if (request.number == 0 || request.wire != PB_WIRE_LEN) return;
     switch (request.number) {
     case PUT: weigh_put(q, request.data, &e); break;
@@ -150,30 +150,20 @@ static void weigh_entry(struct inquiry *q, const struct pb_entry *entry)
         q->fit = OFFLINE_WAL_MAY_FIT;
     } else if (e.puts && q->fit != OFFLINE_WAL_DIFFERS && !(e.may_fail && q->explained)) {
         q->fit = e.may_fail ? OFFLINE_WAL_DOUBTFUL : OFFLINE_WAL_DIFFERS;
-        q->shown_by = entry->index;
     }
 }
 
-static enum offline_wal_fit inquire(struct inquiry *q, const struct wal_opts *o, const char *dir,
-                                    raft_index index)
+static enum offline_wal_fit inquire(struct inquiry *q, struct offline__history *h, raft_index index)
 {
-    struct wal_reader *r = NULL;
-    struct wal_view v;
-    raft_index last = 0;
-    if (wal_reader_open(o, dir, index, &r, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
-    while (wal_reader_next(r, &v, NULL) == 0) {
-        struct pb_entry e;
-        struct pb_hard_state state;
-        if (v.type == WAL_STATE && pb_hard_state_decode(v.data, &state) == 0 &&
-            state.commit >= index && last == index)
-            break;
-        if (v.type == WAL_SNAPSHOT) q->fit = OFFLINE_WAL_MAY_FIT; /* it may replace the entries */
-        if (v.type != WAL_ENTRY || pb_entry_decode(v.data, &e) < 0 || e.index > index) continue;
+    struct pb_entry e = {.index = h->reader.log.first - 1};
+    wal_log_rewind(&h->reader, e.index);
+    while (e.index < index) {
+        if (wal_log_next(&h->reader, &e, NULL, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
         weigh_entry(q, &e);
-        last = e.index;
+        /* A tool may have changed the store at a snapshot. */
+        if (e.index == h->snapshot) q->fit = OFFLINE_WAL_MAY_FIT;
     }
-    wal_reader_close(r);
-    return last == index ? q->fit : OFFLINE_WAL_MAY_FIT;
+    return q->fit;
 }
 
 static bool accepts_puts(const struct alloc *a, const struct backend *b, struct backend_read *read,
@@ -190,11 +180,10 @@ static bool accepts_puts(const struct alloc *a, const struct backend *b, struct 
     return accepts;
 }
 
-enum offline_wal_fit offline_wal_fit(const char *dir, struct offline_db *snapshot, raft_index index,
-                                     int64_t latest)
+enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_db *snapshot,
+                                     raft_index index, int64_t latest)
 {
     const struct offline_opts *o = offline_db_opts(snapshot);
-    const struct wal_opts wal = {.disk = o->disk, .alloc = o->alloc};
     const struct backend *b = offline_db_face(snapshot);
     const struct offline__rev revision = {.main = latest};
     uint8_t key[OFFLINE_REV_TOMB_BYTES];
@@ -210,7 +199,7 @@ enum offline_wal_fit offline_wal_fit(const char *dir, struct offline_db *snapsho
     if (rc == 0) q.newest = &newest;
     /* No entry makes the first revision, or the empty row of --bump-revision. */
     q.explained = latest <= 1 || (rc == 0 && newest.key.len == 0);
-    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, &wal, dir, index);
+    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, h, index);
     b->read_end(read);
     return q.fit;
 }

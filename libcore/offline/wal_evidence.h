@@ -6,6 +6,8 @@
 #include "offline/db_file.h"
 #include "wal/wal.h"
 
+struct offline__history;
+
 /* Returns true if the WAL in `dir` has the entries after `from` up to `to`, and none of them
  * changes what a restore keeps: they are those of elections, starts and membership changes. */
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from,
@@ -22,8 +24,8 @@ enum offline_wal_fit {
 };
 
 /* Compares the last revision, `latest`, of a snapshot that was saved at `index` with the entries up
- * to there in that segment of the WAL. What cannot be read may fit. */
-enum offline_wal_fit offline_wal_fit(const char *dir, struct offline_db *snapshot, raft_index index,
-                                     int64_t latest);
+ * to there in `h`, which was opened at that index and is rewound. What cannot be read may fit. */
+enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_db *snapshot,
+                                     raft_index index, int64_t latest);
 
 #endif

@@ -6,11 +6,9 @@
 
 #include "base/err.h"
 #include "convert/convert.h"
-#include "pb/raftpb.h"
 #include "server/server_int.h"
 #include "storage/start.h"
-
-enum { SNAP_RECORD_BYTES_MAX = 1024 * 1024 }; /* of its conf state */
+#include "wal/wal_log.h"
 
 /* How far a log leads. */
 struct reach {
@@ -26,27 +24,23 @@ static int read_failed(const struct server *s, int rc, struct errmsg *em)
     return rc;
 }
 
+static int note_snapshot(void *arg, const struct wal_step *step, struct errmsg *em)
+{
+    struct reach *reach = arg;
+    if (step->snapshot.index > reach->snapshot) reach->snapshot = step->snapshot.index;
+    return 0;
+}
+
 /* From the segment on that holds `index`: those before it say nothing of what lies behind. Not all of these snapshots need be
  * committed. */
 static int look_behind(struct server *s, raft_index index, struct reach *out, struct errmsg *em)
 {
-    struct wal_reader *r = NULL;
-    struct wal_view v;
-    struct pb_entry e;
-    struct pb_wal_snapshot snap;
-    struct arena arena;
-    int rc = wal_reader_open(&s->wal.opts, s->dir.wal, index, &r, em);
-    if (rc < 0) return read_failed(s, rc, em);
-    arena_init(&arena, s->alloc, SNAP_RECORD_BYTES_MAX);
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        if (v.type == WAL_ENTRY && pb_entry_decode(v.data, &e) == 0) out->last = e.index;
-        if (v.type != WAL_SNAPSHOT || pb_wal_snapshot_decode(v.data, &arena, &snap) < 0) continue;
-        if (snap.index > out->snapshot) out->snapshot = snap.index;
-        arena_reset(&arena);
-    }
-    arena_deinit(&arena);
-    wal_reader_close(r);
-    return rc == E_NOTFOUND || rc == E_EOF ? 0 : read_failed(s, rc, em);
+    struct wal_log_reader r;
+    int rc = wal_log_open(&r, &s->wal.opts, s->dir.wal, index, em);
+    if (rc == 0) rc = wal_log_scan(&r, note_snapshot, out, em);
+    out->last = r.log.last;
+    wal_log_close(&r);
+    return rc == 0 || rc == E_EOF ? 0 : read_failed(s, rc, em);
 }
 
 /* All of it; of the snapshots those that are committed. */

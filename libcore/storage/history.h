@@ -32,11 +32,9 @@ struct storage_history_rows {
 /* Begins zeroed, and owns nothing. */
 struct storage_history {
     const struct alloc *alloc;
-    raft_index floor; /* entries up to it are never sent */
-    raft_index last;
+    raft_index floor;                     /* entries up to it are never sent */
     raft_index snapshot;                  /* of the last snapshot record */
     bool has_request;                     /* a normal entry with data was met */
-    struct storage_history_rows terms;    /* where each begins */
     struct storage_history_rows learners; /* the IDs that entries add */
     struct storage_history_rows hazards;  /* the version that a reader of each must have */
     struct node_log_sizes sizes;

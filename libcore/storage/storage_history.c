@@ -11,6 +11,7 @@
 #include "node/node_version.h"
 #include "pb/raftpb.h"
 #include "snap/marker.h"
+#include "wal/wal_log.h"
 
 /* The file holds the index in decimal, padded so that a torn write shows, and a newline. */
 enum { FLOOR_DIGITS = 20 };
@@ -41,19 +42,9 @@ static void rows_cut(struct storage_history_rows *r, raft_index from)
         r->count--;
 }
 
-/* Returns 0 if it is not known. */
-static raft_term term_at(const struct storage_history *h, raft_index index)
-{
-    for (size_t i = h->terms.count; i > 0; i--) {
-        if (h->terms.v[i - 1].index <= index) return h->terms.v[i - 1].value;
-    }
-    return 0;
-}
-
 static void note_hazard(struct storage_history *h, const struct pb_entry *e)
 {
     const struct apply_hazard hazard = apply_hazard_of(e);
-    rows_cut(&h->hazards, e->index);
     if (hazard.only_puts) return;
     if (hazard.always || apply_has_bad_value(e, h->alloc) || apply_may_keep_deleted(e, h->alloc))
         rows_add(&h->hazards, e->index, NO_VERSION_READS);
@@ -61,45 +52,45 @@ static void note_hazard(struct storage_history *h, const struct pb_entry *e)
         rows_add(&h->hazards, e->index, etcd_version_parse(hazard.version));
 }
 
-static void on_entry(void *arg, const struct pb_entry *e)
+static void on_entry(struct storage_history *h, const struct pb_entry *e)
 {
-    struct storage_history *h = arg;
     struct pb_conf_change cc;
     if (e->index == 0) return;
-    rows_cut(&h->terms, e->index);
-    rows_cut(&h->learners, e->index);
-    if (term_at(h, e->index) != e->term) rows_add(&h->terms, e->index, e->term);
     if (e->type == PB_ENTRY_CONF_CHANGE && pb_conf_change_decode(e->data, &cc) == 0 &&
         cc.type == PB_ADD_LEARNER_NODE)
         rows_add(&h->learners, e->index, cc.node_id);
     note_hazard(h, e);
     h->has_request |= e->type == PB_ENTRY_NORMAL && e->data.len > 0;
-    h->last = e->index;
     node_log_sizes_add(&h->sizes, e->index, e->data.len);
 }
 
 /* A member's own snapshot is of an entry that its WAL has. A restored one is too, but comes before
  * any request. */
-static void on_snapshot(void *arg, struct wal_snapshot s)
+static void on_snapshot(struct storage_history *h, const struct wal_step *s)
+{
+    const raft_index index = s->snapshot.index;
+    const bool changed = index == h->snapshot;
+    h->snapshot = index;
+    if (s->received || changed || s->known_term == 0 || !h->has_request) raise_floor(h, index);
+    if (s->received) node_log_sizes_reset(&h->sizes, index);
+}
+
+static void on_step(void *arg, const struct wal_step *s)
 {
     struct storage_history *h = arg;
-    raft_term term = term_at(h, s.index);
-    bool installed = s.index > h->last || (term != 0 && term != s.term);
-    bool changed = s.index == h->snapshot;
-    h->snapshot = s.index;
-    if (installed || changed || term == 0 || !h->has_request) raise_floor(h, s.index);
-    if (!installed) return;
-    h->terms.count = 0;
-    h->last = s.index;
-    rows_add(&h->terms, s.index, s.term);
-    node_log_sizes_reset(&h->sizes, s.index);
+    if (s->void_from != 0) {
+        rows_cut(&h->learners, s->void_from);
+        rows_cut(&h->hazards, s->void_from);
+    }
+    if (s->record.type == WAL_ENTRY) on_entry(h, &s->entry);
+    if (s->record.type == WAL_SNAPSHOT) on_snapshot(h, s);
 }
 
 struct wal_observer storage_history_observer(struct storage_history *h, const struct alloc *alloc)
 {
     memset(h, 0, sizeof *h);
     h->alloc = alloc;
-    return (struct wal_observer){.entry = on_entry, .snapshot = on_snapshot, .arg = h};
+    return (struct wal_observer){.step = on_step, .arg = h};
 }
 
 raft_index storage_history_refusal(const struct storage_history *h,

@@ -5,99 +5,44 @@
  * the first normal entry, as in a restored or joined directory, none that a leader has sent, and
  * no change that a tool has made to the store (storage/history.h).
  * Otherwise a member of a cluster starts without it, and gets another (node/node_repair.h). */
-#include "base/arena.h"
-#include "base/buf.h"
 #include "base/err.h"
 #include "node/node_repair.h"
 #include "pb/raftpb.h"
 #include "snap/marker.h"
 #include "storage/start.h"
 #include "wal/wal_fs.h"
-
-enum { SNAPSHOT_RECORDS_BYTES_MAX = 16 * 1024 * 1024, TERM_RUNS_BYTES_MAX = 16 * 1024 * 1024 };
+#include "wal/wal_log.h"
 
 /* --- rebuilding a lost store ------------------------------------------------------------------ */
 
-/* The entries from `first` on that have one term. */
-struct term_run {
-    uint64_t first, term;
-};
-
 struct whole {
-    struct arena arena;
-    struct buf runs;    /* of the log so far, in order */
-    uint64_t next;      /* the highest index that the next entry may have */
-    uint64_t installed; /* the index of a snapshot that the entries do not lead to, or 0 */
-    uint64_t snapshot;  /* the index of the last snapshot record */
-    bool normal;        /* a normal entry was met */
+    raft_index snapshot; /* the index of the last record of the member's own snapshots */
+    bool normal;         /* a normal entry was met */
 };
 
-/* Returns how many bytes of runs begin at or below `index`, and the term of the last of them. */
-static size_t runs_up_to(const struct whole *w, uint64_t index, uint64_t *term)
+/* Returns 1 if the step shows that the WAL lacks a part of the history. */
+static int lacks_history(void *arg, const struct wal_step *s, struct errmsg *em)
 {
-    struct term_run run;
-    for (size_t end = w->runs.len; end > 0; end -= sizeof run) {
-        memcpy(&run, w->runs.data + end - sizeof run, sizeof run);
-        *term = run.term;
-        if (run.first <= index) return end;
-    }
-    *term = 0;
-    return 0;
-}
-
-static bool take_snapshot(struct whole *w, struct bytes record)
-{
-    struct pb_wal_snapshot snap;
-    uint64_t term = 0;
-    if (pb_wal_snapshot_decode(record, &w->arena, &snap) < 0) return false;
-    if (snap.index == 0) return true;
-    if (snap.index == w->snapshot && w->installed == 0) return false;
-    w->snapshot = snap.index;
-    (void)runs_up_to(w, snap.index, &term);
-    if (w->installed == 0 && (snap.index >= w->next || term != snap.term))
-        w->installed = snap.index;
-    return w->normal;
-}
-
-static bool take_entry(struct whole *w, struct bytes record)
-{
-    struct pb_entry e;
-    uint64_t term = 0;
-    if (pb_entry_decode(record, &e) < 0 || e.index == 0 || e.index > w->next) return false;
-    w->next = e.index + 1;
-    w->normal |= e.type == PB_ENTRY_NORMAL && e.data.len > 0;
-    /* A crash had cut the installation short. */
-    if (e.index <= w->installed) w->installed = w->snapshot = 0;
-    w->runs.len = runs_up_to(w, e.index - 1, &term);
-    const struct term_run run = {e.index, e.term};
-    return term == e.term || buf_put(&w->runs, &run, sizeof run) == 0;
-}
-
-/* Returns false if the record shows that the WAL lacks a part of the history. */
-static bool whole_takes(struct whole *w, const struct wal_view *v)
-{
-    if (v->type == WAL_SNAPSHOT) return take_snapshot(w, v->data);
-    return v->type != WAL_ENTRY || take_entry(w, v->data);
+    struct whole *w = arg;
+    if (s->hole || s->installs != 0) return 1;
+    if (s->record.type == WAL_ENTRY)
+        w->normal |= s->entry.type == PB_ENTRY_NORMAL && s->entry.data.len > 0;
+    if (s->record.type != WAL_SNAPSHOT || s->snapshot.index == 0 || s->received) return 0;
+    const bool changed = s->snapshot.index == w->snapshot;
+    w->snapshot = s->snapshot.index;
+    return changed || !w->normal;
 }
 
 /* A WAL without any entry counts as whole, since there is nothing to lose. */
 static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
 {
-    struct wal_reader *r = NULL;
-    struct whole w = {.next = 1};
-    struct wal_view v;
-    bool good = true;
-    int rc = wal_reader_open_all(s->opts, s->dir->wal, &r, em);
-    if (rc < 0) return rc;
-    arena_init(&w.arena, s->opts->alloc, SNAPSHOT_RECORDS_BYTES_MAX);
-    buf_init(&w.runs, s->opts->alloc, TERM_RUNS_BYTES_MAX);
-    while (good && (rc = wal_reader_next(r, &v, em)) == 0)
-        good = whole_takes(&w, &v);
-    buf_deinit(&w.runs);
-    arena_deinit(&w.arena);
-    wal_reader_close(r);
-    *whole = good && w.installed == 0;
-    return rc == E_NOTFOUND || rc == E_EOF || !good ? 0 : rc;
+    struct wal_log_reader r;
+    struct whole w = {.normal = false};
+    int rc = wal_log_open_partial(&r, s->opts, s->dir->wal, 0, em);
+    if (rc == 0) rc = wal_log_scan(&r, lacks_history, &w, em);
+    *whole = rc == 0 && r.log.received.index == 0;
+    wal_log_close(&r);
+    return rc > 0 || rc == E_WAL_SEQUENCE || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
 }
 
 static int refuse_lost(struct storage_start *st, const char *why, struct errmsg *em)

@@ -15,11 +15,7 @@
 #include "wal/wal_fs.h"
 #include "wal/wal_read.h"
 
-enum {
-    TICKET_BYTES_MAX = 32,
-    HEAD_RECORDS = 2, /* of a segment: a CRC, then the metadata */
-    GENERATIONS_MAX = 1000000
-};
+enum { TICKET_BYTES_MAX = 32, GENERATIONS_MAX = 1000000 };
 
 bool storage_is_beyond_repair(const struct storage_start *st, int rc)
 {
@@ -102,18 +98,12 @@ int storage_drop_ticket(const struct storage *s, struct errmsg *em)
 
 void storage_read_identity(const struct storage *s, struct node_rejoin_question *q)
 {
-    struct wal_reader *r = NULL;
-    struct wal_view v;
     struct pb_metadata meta;
     const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
     q->history = node_history_id((struct node_history){h.origin, h.branch});
-    if (wal_reader_open_all(s->opts, s->dir->wal, &r, NULL) < 0) return;
-    for (int i = 0; i < HEAD_RECORDS && wal_reader_next(r, &v, NULL) == 0; i++) {
-        if (v.type != WAL_METADATA || pb_metadata_decode(v.data, &meta) < 0) continue;
-        q->ran_id = meta.node_id;
-        q->cluster_id = meta.cluster_id;
-    }
-    wal_reader_close(r);
+    if (wal_read_first_owner(s->opts, s->dir->wal, &meta) < 0) return;
+    q->ran_id = meta.node_id;
+    q->cluster_id = meta.cluster_id;
 }
 
 static int rename_aside(const struct storage *s, const char *path, unsigned generation,

@@ -45,12 +45,11 @@ struct wal_snapshot {
     raft_term term;
 };
 
-struct pb_entry;
+struct wal_step; /* wal/wal_log.h */
 
-/* Is shown the entries and snapshot records of a log in their order, overwritten ones included. */
+/* Is shown what each record does to the raft log, in their order. */
 struct wal_observer {
-    void (*entry)(void *arg, const struct pb_entry *e);
-    void (*snapshot)(void *arg, struct wal_snapshot s);
+    void (*step)(void *arg, const struct wal_step *step);
     void *arg;
 };
 

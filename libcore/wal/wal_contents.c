@@ -1,10 +1,7 @@
-/* What the records of a log amount to: for a restart, for a check.
- *
- * Entries behind the start snapshot form a list without holes; a record for a position that is there already drops
- * that entry and all behind it first, as after a change of leader (disk-format.md 2.8). */
+/* The raft log after a start snapshot (wal/wal_log.h) as a list in memory, for a restart or a
+ * check. */
 #include "base/assert.h"
 #include "base/err.h"
-#include "pb/wire.h"
 #include "wal/wal_int.h"
 
 static void contents_drop_from(struct wal_contents *c, size_t keep)
@@ -26,13 +23,6 @@ void wal_contents_deinit(struct wal_contents *c)
 
 /* ---- one record each ---------------------------------------------------------------------------------- */
 
-static int bad(struct errmsg *em, int rc, const struct wal_view *v, const char *what)
-{
-    errmsg_set(em, "%s: in file '%s' at position: %llu", what, v->segment,
-               (unsigned long long)v->offset);
-    return rc;
-}
-
 static int entries_reserve(struct wal_contents *c)
 {
     if (c->entry_count < c->entry_cap) return 0;
@@ -45,11 +35,8 @@ static int entries_reserve(struct wal_contents *c)
     return 0;
 }
 
-static int entry_keep(struct wal_contents *c, const struct pb_entry *e, uint64_t position,
-                      uint64_t bytes_max)
+static int entry_keep(struct wal_contents *c, const struct pb_entry *e, uint64_t bytes_max)
 {
-    ASSERT(position <= c->entry_count);
-    contents_drop_from(c, (size_t)position);
     int rc = entries_reserve(c);
     if (rc < 0) return rc;
     if (e->data.len > bytes_max - c->entry_bytes) return E_TOOBIG;
@@ -79,36 +66,52 @@ static bool skips(const struct wal_reader *r, const struct wal_contents *c,
                WAL_APPLIED_BYTES_MAX;
 }
 
-static int on_entry(struct wal_reader *r, const struct wal_view *v, raft_index start,
+static void drop_void(struct wal_contents *c, raft_index start, const struct wal_step *s)
+{
+    const raft_index base = base_of(c, start);
+    if (s->void_from > base) {
+        contents_drop_from(c, (size_t)(s->void_from - base - 1));
+        return;
+    }
+    contents_drop_from(c, 0);
+    c->skipped = (struct wal_snapshot){0, 0};
+    if (s->void_from - 1 > start)
+        c->skipped = (struct wal_snapshot){s->void_from - 1, s->remaining_term};
+}
+
+static int add_entry(const struct wal_reader *r, const struct wal_step *s, raft_index start,
+                     struct wal_contents *c, struct errmsg *em)
+{
+    const struct pb_entry *e = &s->entry;
+    if (e->index != base_of(c, start) + c->entry_count + 1) {
+        errmsg_set(em, "%s, snapshot[Index: %llu], current entry[Index: %llu, Term: %llu]",
+                   err_text(E_WAL_HOLE), (unsigned long long)start, (unsigned long long)e->index,
+                   (unsigned long long)e->term);
+        return E_WAL_HOLE;
+    }
+    if (skips(r, c, e)) {
+        contents_drop_from(c, 0);
+        c->skipped = (struct wal_snapshot){e->index, e->term};
+        return 0;
+    }
+    const uint64_t max = r->o.contents_bytes_max;
+    const int rc = entry_keep(c, e, max == 0 ? WAL_CONTENTS_BYTES_MAX : max);
+    return rc < 0 ? wal__record_fault(&s->record, rc, "the WAL's entries do not fit in memory", em)
+                  : 0;
+}
+
+static int on_entry(const struct wal_reader *r, const struct wal_step *s, raft_index start,
                     struct wal_contents *c, struct errmsg *em)
 {
-    struct pb_entry e;
-    if (pb_entry_decode(v->data, &e) < 0) return bad(em, E_CORRUPT, v, "entry does not parse");
-    if (e.type < RAFT_ENTRY_NORMAL || e.type > RAFT_ENTRY_CONF_CHANGE_V2)
-        return bad(em, E_CORRUPT, v, "entry of unknown type");
-    if (e.index > start) {
-        raft_index base = base_of(c, start);
-        if (e.index > base + c->entry_count + 1) {
-            errmsg_set(em, "%s, snapshot[Index: %llu], current entry[Index: %llu, Term: %llu]",
-                       err_text(E_WAL_HOLE), (unsigned long long)start, (unsigned long long)e.index,
-                       (unsigned long long)e.term);
-            return E_WAL_HOLE;
-        }
-        uint64_t max = r->o.contents_bytes_max;
-        int rc = 0;
-        if (skips(r, c, &e)) {
-            contents_drop_from(c, 0);
-            c->skipped = (struct wal_snapshot){e.index, e.term};
-        } else {
-            rc = entry_keep(c, &e, e.index - base - 1, max == 0 ? WAL_CONTENTS_BYTES_MAX : max);
-        }
-        if (rc < 0) return bad(em, rc, v, "the WAL's entries do not fit in memory");
-    } else {
-        contents_drop_from(c, 0); /* those behind it were overwritten with it */
-        c->skipped = (struct wal_snapshot){0, 0};
-        c->start_term = e.index == start ? e.term : 0;
-    }
-    c->last_index = e.index;
+    const struct pb_entry *e = &s->entry;
+    const struct wal_view *v = &s->record;
+    if (e->type < RAFT_ENTRY_NORMAL || e->type > RAFT_ENTRY_CONF_CHANGE_V2)
+        return wal__record_fault(v, E_CORRUPT, "entry of unknown type", em);
+    const int rc = e->index > start ? add_entry(r, s, start, c, em) : 0;
+    if (rc < 0) return rc;
+    c->last_index = e->index;
+    if (e->index <= r->o.applied)
+        c->applied = (struct wal_place){e->index, v->seq, v->offset, r->crc_before};
     return 0;
 }
 
@@ -116,7 +119,7 @@ static int on_metadata(const struct wal_view *v, struct wal_contents *c, struct 
 {
     if (c->metadata != NULL) {
         if (bytes_eq(bytes_of(c->metadata, c->metadata_len), v->data)) return 0;
-        return bad(em, E_WAL_METADATA, v, err_text(E_WAL_METADATA));
+        return wal__record_fault(v, E_WAL_METADATA, err_text(E_WAL_METADATA), em);
     }
     if (v->data.len == 0) return 0;
     c->metadata = alloc_new(c->alloc, v->data.len);
@@ -126,94 +129,40 @@ static int on_metadata(const struct wal_view *v, struct wal_contents *c, struct 
     return 0;
 }
 
-int wal__state_decode(const struct wal_view *v, struct raft_hard_state *out, struct errmsg *em)
-{
-    struct pb_hard_state s;
-    if (pb_hard_state_decode(v->data, &s) < 0) return bad(em, E_CORRUPT, v, "state does not parse");
-    *out = (struct raft_hard_state){s.term, s.vote, s.commit};
-    return 0;
-}
-
-/* Index and term of a snapshot record; its conf state is not looked at. */
-int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em)
-{
-    struct wal_snapshot s = {0};
-    struct pb_reader in = pb_reader_of(v->data);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&in, &f)) == 1) {
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 1) s.index = f.value;
-        if (f.number == 2) s.term = f.value;
-    }
-    if (rc < 0) return bad(em, E_CORRUPT, v, "snapshot record does not parse");
-    *out = s;
-    return 0;
-}
-
-/* A snapshot of our own is of an entry that the log has, be it known here as committed or not yet. At the index of one that
- * was received it has another entry or none: the snapshot took the place of the log, and what an old leader had left
- * here is void from that entry on. Upstream keeps it, and so may read a log whose entries never stood behind each
- * other. */
-static void drop_replaced(struct wal_contents *c, raft_index start, struct wal_snapshot s)
-{
-    raft_index base = base_of(c, start);
-    if (s.index == start && c->start_term != 0 && c->start_term != s.term) {
-        contents_drop_from(c, 0);
-        c->skipped = (struct wal_snapshot){0, 0};
-    }
-    if (s.index <= base || s.index - base > c->entry_count) return;
-    size_t at = (size_t)(s.index - base - 1);
-    if (c->entries[at].term != 0 && c->entries[at].term != s.term) contents_drop_from(c, at);
-}
-
-static int on_snapshot(const struct wal_view *v, struct wal_snapshot start, struct wal_contents *c,
+static int on_snapshot(const struct wal_step *s, struct wal_snapshot start, struct wal_contents *c,
                        struct errmsg *em)
 {
-    struct wal_snapshot s;
-    int rc = wal__snapshot_decode(v, &s, em);
-    if (rc < 0) return rc;
-    drop_replaced(c, start.index, s);
-    if (s.index != start.index) return 0;
-    if (s.term != start.term)
-        return bad(em, E_WAL_SNAPSHOT_MISMATCH, v, err_text(E_WAL_SNAPSHOT_MISMATCH));
+    const int mismatch = E_WAL_SNAPSHOT_MISMATCH;
+    if (s->snapshot.index != start.index) return 0;
+    if (s->snapshot.term != start.term)
+        return wal__record_fault(&s->record, mismatch, err_text(mismatch), em);
     c->start_found = true;
     return 0;
 }
 
-/* Passes on `rc`, with which the entry was collected. */
-static int note_applied(const struct wal_reader *r, const struct wal_view *v,
-                        struct wal_contents *c, int rc)
+int wal__collect_step(const struct wal_reader *r, const struct wal_step *s,
+                      struct wal_snapshot start, struct wal_contents *c, struct errmsg *em)
 {
-    if (rc == 0 && c->last_index <= r->o.applied)
-        c->applied = (struct wal_place){c->last_index, v->seq, v->offset, r->crc_before};
-    return rc;
-}
-
-int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
-                        struct wal_contents *c, struct errmsg *em)
-{
+    const struct wal_view *v = &s->record;
+    ASSERT(s->fault == NULL);
     c->has_head = v->type == WAL_METADATA || (c->has_head && v->offset > 0);
-    switch (v->type) {
-    case WAL_METADATA: return on_metadata(v, c, em);
-    case WAL_ENTRY: return note_applied(r, v, c, on_entry(r, v, start.index, c, em));
-    case WAL_STATE: return wal__state_decode(v, &c->hard_state, em);
-    case WAL_SNAPSHOT: return on_snapshot(v, start, c, em);
-    case WAL_CRC: return 0;
-    }
-    errmsg_set(em, "unexpected block type %lld", (long long)v->type);
-    return E_CORRUPT;
+    if (s->void_from != 0) drop_void(c, start.index, s);
+    if (v->type == WAL_STATE) c->hard_state = s->state;
+    if (v->type == WAL_METADATA) return on_metadata(v, c, em);
+    if (v->type == WAL_SNAPSHOT) return on_snapshot(s, start, c, em);
+    return v->type == WAL_ENTRY ? on_entry(r, s, start.index, c, em) : 0;
 }
 
 int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_contents *c,
                  struct errmsg *em)
 {
-    struct wal_view v;
-    int rc;
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        rc = wal__collect_record(r, &v, start, c, em);
-        if (rc < 0) return rc;
-    }
+    struct wal_log log;
+    struct wal_step step;
+    int rc = 0;
+    wal__log_init_at(&log, r);
+    while (rc == 0 && (rc = wal__log_step(&log, r, &step, em)) == 0)
+        rc = wal__collect_step(r, &step, start, c, em);
+    wal_log_deinit(&log);
     return rc == E_NOTFOUND ? 0 : rc;
 }
 

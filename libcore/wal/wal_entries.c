@@ -4,7 +4,6 @@
  * one that counts. So reading goes on until such a state is met, which is soon behind the entries. */
 #include "base/assert.h"
 #include "base/err.h"
-#include "pb/wire.h"
 #include "wal/wal_int.h"
 
 struct slice {
@@ -33,7 +32,7 @@ static int take(struct slice *s, const struct pb_entry *e, struct wal_place plac
     size_t at = (size_t)(e->index - s->lo);
     if (at > s->count)
         return E_NOTFOUND; /* a snapshot was received: those between never were here */
-    drop_from(s, at);
+    ASSERT(at == s->count);
     if (at >= 2 &&
         e->data.len > s->bytes_max - (s->bytes < s->bytes_max ? s->bytes : s->bytes_max)) {
         s->hi = e->index;
@@ -51,38 +50,37 @@ static int take(struct slice *s, const struct pb_entry *e, struct wal_place plac
     return 0;
 }
 
-static int on_entry(struct slice *s, const struct wal_view *v, struct wal_place place)
+static int on_step(struct slice *s, const struct wal_reader *r, const struct wal_step *step)
 {
-    struct pb_entry e;
-    if (pb_entry_decode(v->data, &e) < 0 || e.type < RAFT_ENTRY_NORMAL ||
-        e.type > RAFT_ENTRY_CONF_CHANGE_V2)
-        return E_CORRUPT;
-    if (e.index >= s->hi) return 0;
-    if (e.index >= s->lo) return take(s, &e, place);
-    drop_from(s, 0); /* what came behind it is void */
-    return 0;
+    const struct pb_entry *e = &step->entry;
+    const struct wal_place place = {
+        .seq = step->record.seq, .offset = step->record.offset, .crc = r->crc_before};
+    if (step->void_from != 0)
+        drop_from(s, step->void_from > s->lo ? (size_t)(step->void_from - s->lo) : 0);
+    if (step->record.type != WAL_ENTRY) return 0;
+    if (e->type < RAFT_ENTRY_NORMAL || e->type > RAFT_ENTRY_CONF_CHANGE_V2) return E_CORRUPT;
+    return e->index >= s->lo && e->index < s->hi ? take(s, e, place) : 0;
 }
 
 /* Nothing changes the slice any more. */
-static bool committed(const struct slice *s, const struct wal_view *v)
+static bool committed(const struct slice *s, const struct wal_step *step)
 {
-    struct pb_hard_state state;
     if (s->count == 0 || s->count < s->hi - s->lo) return false;
-    return pb_hard_state_decode(v->data, &state) == 0 && state.commit + 1 >= s->hi;
+    return step->record.type == WAL_STATE && step->state.commit + 1 >= s->hi;
 }
 
 static int collect(struct wal_reader *r, struct slice *s, struct errmsg *em)
 {
-    struct wal_view v;
-    int rc;
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        const struct wal_place place = {.seq = v.seq, .offset = v.offset, .crc = r->crc_before};
-        if (v.type == WAL_ENTRY) rc = on_entry(s, &v, place);
-        if (rc < 0) return rc;
-        if (v.type == WAL_STATE && committed(s, &v)) return 0;
-    }
+    struct wal_log log;
+    struct wal_step step;
+    int rc = 0;
+    int taken = 0;
+    wal__log_init_at(&log, r);
+    while (taken == 0 && (rc = wal__log_step(&log, r, &step, em)) == 0 && !committed(s, &step))
+        taken = on_step(s, r, &step);
+    wal_log_deinit(&log);
     /* Behind the end the writer may be in the middle of a record. */
-    return rc == E_NOTFOUND || rc == E_EOF ? 0 : rc;
+    return rc == 0 || rc == E_NOTFOUND || rc == E_EOF ? taken : rc;
 }
 
 struct wal_place wal_places_find(const struct wal_places *p, raft_index index)

@@ -6,6 +6,7 @@
 #include "pb/raftpb.h"
 #include "wal/wal.h"
 #include "wal/wal_fs.h"
+#include "wal/wal_log.h"
 #include "wal/wal_read.h"
 
 enum {
@@ -87,14 +88,43 @@ struct wal_reader {
 int wal__reader_over(const struct wal_opts *o, const char *dir, const struct wal__segments *segs,
                      struct wal_reader **out);
 
+/* Describes what is wrong with a record, and where it is. Returns `rc`. */
+int wal__record_fault(const struct wal_view *v, int rc, const char *what, struct errmsg *em);
+
+/* ---- the raft log (wal_log.c) ---- */
+
+/* Consecutive entries with one term. A run may also begin with an installed snapshot. */
+struct wal__run {
+    raft_index first;
+    raft_term term;
+    uint64_t ordinal; /* of the record that began it */
+};
+
+static inline size_t wal__run_count(const struct wal_log *log)
+{
+    return log->runs.len / sizeof(struct wal__run);
+}
+
+static inline const struct wal__run *wal__run(const struct wal_log *log, size_t i)
+{
+    return (const struct wal__run *)(const void *)log->runs.data + i;
+}
+
+/* Begins a log at the segment that `r` is in. */
+static inline void wal__log_init_at(struct wal_log *log, const struct wal_reader *r)
+{
+    wal_log_init(log, r->o.alloc, r->segs.v[r->at].first);
+}
+
+/* Reads, judges and applies the next record. Errors: those of the three. */
+int wal__log_step(struct wal_log *log, struct wal_reader *r, struct wal_step *out,
+                  struct errmsg *em);
+
 /* ---- what a reader's records amount to (wal_contents.c) ---- */
 
-/* The data of a record; E_CORRUPT with its place. */
-int wal__state_decode(const struct wal_view *v, struct raft_hard_state *out, struct errmsg *em);
-int wal__snapshot_decode(const struct wal_view *v, struct wal_snapshot *out, struct errmsg *em);
-/* Adds the record that was just read. */
-int wal__collect_record(struct wal_reader *r, const struct wal_view *v, struct wal_snapshot start,
-                        struct wal_contents *c, struct errmsg *em);
+/* Adds the step that was just read. */
+int wal__collect_step(const struct wal_reader *r, const struct wal_step *s,
+                      struct wal_snapshot start, struct wal_contents *c, struct errmsg *em);
 /* Reads to the end. 0 at a clean end, else what ended it. */
 int wal__collect(struct wal_reader *r, struct wal_snapshot start, struct wal_contents *c,
                  struct errmsg *em);

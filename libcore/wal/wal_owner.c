@@ -29,13 +29,24 @@ int wal__find_metadata(struct wal_reader *r, struct wal_view *out, struct errmsg
     return rc == 1 ? E_NOTFOUND : rc;
 }
 
-int wal_read_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out)
+static int read_owner(const struct wal_opts *o, const char *dir, bool of_first,
+                      struct pb_metadata *out)
 {
     struct wal_reader *r = NULL;
     struct wal_view v;
     int rc = wal_reader_open_all(o, dir, &r, NULL);
-    if (rc == 0) rc = wal__find_metadata(r, &v, NULL);
+    if (rc == 0) rc = of_first ? search_segment(r, 0, &v, NULL) : wal__find_metadata(r, &v, NULL);
     if (rc == 0) rc = pb_metadata_decode(v.data, out);
     wal_reader_close(r);
-    return rc;
+    return rc > 0 ? E_NOTFOUND : rc;
+}
+
+int wal_read_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out)
+{
+    return read_owner(o, dir, false, out);
+}
+
+int wal_read_first_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out)
+{
+    return read_owner(o, dir, true, out);
 }

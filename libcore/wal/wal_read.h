@@ -90,6 +90,9 @@ void wal_reader_close(struct wal_reader *r); /* NULL is allowed */
  * the segment before it tells. Errors: E_NOTFOUND there is no metadata; those of the reader. */
 int wal_read_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out);
 
+/* The same of the first segment, for a WAL whose end may be damaged. */
+int wal_read_first_owner(const struct wal_opts *o, const char *dir, struct pb_metadata *out);
+
 /* Where the record of a committed entry is. All zero: nowhere. */
 struct wal_place {
     raft_index index;
@@ -128,7 +131,6 @@ struct wal_contents {
     size_t entry_cap;
     uint64_t entry_bytes;  /* of all entries' data */
     raft_index last_index; /* of the last entry record met, also one at or below the start */
-    raft_term start_term;  /* of the entry that the start snapshot covers last; 0: not met */
     /* The last entry up to `applied` of the options. It was synced before the store took it. */
     struct wal_place applied;
     bool start_found; /* the start snapshot's record was met */

@@ -289,6 +289,13 @@ int wal_reader_next(struct wal_reader *r, struct wal_view *out, struct errmsg *e
     }
 }
 
+int wal__record_fault(const struct wal_view *v, int rc, const char *what, struct errmsg *em)
+{
+    errmsg_set(em, "%s: in file '%s' at position: %llu", what, v->segment,
+               (unsigned long long)v->offset);
+    return rc;
+}
+
 const char *wal_reader_cause(const struct wal_reader *r)
 {
     return r->cause;

@@ -39,11 +39,12 @@ static void gather_begin(struct wal_survey *s, struct wal_snapshot start)
     if (wal__lock_from(&s->opts, s->dir, start.index, &g->segs, NULL) < 0) gathered_drop(s);
 }
 
-static void gather(struct wal_survey *s, struct wal_reader *r, const struct wal_view *v)
+static void gather(struct wal_survey *s, struct wal_reader *r, const struct wal_step *step)
 {
     struct wal_gathered *g = s->gathered;
     if (g == NULL || wal_reader_at(r) + g->segs.count < wal_reader_segment_count(r)) return;
-    if (wal__collect_record(r, v, g->start, &g->contents, NULL) < 0) gathered_drop(s);
+    if (step->fault != NULL || wal__collect_step(r, step, g->start, &g->contents, NULL) < 0)
+        gathered_drop(s);
 }
 
 /* The reader has listed the folder later than the locks were taken: its last segment must be theirs. */
@@ -97,24 +98,28 @@ static int snapshot_trim(struct snapshot_list *l, raft_index commit, struct wal_
     return 0;
 }
 
-/* Like upstream's scan: records of other types are not judged here. */
-static int note_record(struct wal_survey *s, const struct wal_view *v, struct snapshot_list *l,
-                       struct raft_hard_state *state, struct errmsg *em)
+/* As in upstream's scan, only a state or a snapshot that does not parse is an error here. */
+static int next_step(struct wal_log *log, struct wal_reader *r, struct wal_step *step,
+                     struct errmsg *em)
+{
+    const int rc = wal__log_step(log, r, step, em);
+    if (step->fault == NULL || step->record.type == WAL_STATE || step->record.type == WAL_SNAPSHOT)
+        return rc;
+    errmsg_set(em, "%s", "");
+    return 0;
+}
+
+static int note_step(struct wal_survey *s, const struct wal_step *step, struct snapshot_list *l,
+                     raft_index *commit)
 {
     const struct wal_observer *observer = s->opts.observer;
-    struct pb_entry e;
-    struct wal_snapshot snap;
-    if (v->type == WAL_STATE) return wal__state_decode(v, state, em);
-    if (v->type == WAL_ENTRY && pb_entry_decode(v->data, &e) == 0) {
-        s->last_index = e.index;
-        if (observer != NULL) observer->entry(observer->arg, &e);
-    }
-    if (v->type != WAL_SNAPSHOT) return 0;
-    int rc = wal__snapshot_decode(v, &snap, em);
-    if (rc < 0) return rc;
-    if (snap.index > s->last_index) s->last_index = snap.index;
-    if (observer != NULL) observer->snapshot(observer->arg, snap);
-    return snapshot_add(l, snap);
+    if (step->fault != NULL) return 0;
+    if (observer != NULL) observer->step(observer->arg, step);
+    if (step->record.type == WAL_STATE) *commit = step->state.commit;
+    if (step->record.type == WAL_ENTRY) s->last_index = step->entry.index;
+    if (step->record.type != WAL_SNAPSHOT) return 0;
+    if (step->snapshot.index > s->last_index) s->last_index = step->snapshot.index;
+    return snapshot_add(l, step->snapshot);
 }
 
 enum { TIMED_BYTES = 128 * 1024, PROGRESS_NS = 1000 * 1000 * 1000 };
@@ -141,19 +146,21 @@ static void tell_progress(const struct wal_survey *s, const struct wal_reader *r
 static int scan(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l,
                 struct errmsg *em)
 {
-    struct raft_hard_state state = {0};
+    raft_index commit = 0;
     struct progress progress = {0};
-    struct wal_view v;
-    int rc;
-    while ((rc = wal_reader_next(r, &v, em)) == 0) {
-        rc = note_record(s, &v, l, &state, em);
-        if (rc < 0) return rc;
-        gather(s, r, &v);
-        tell_progress(s, r, &progress, v.data.len);
+    struct wal_log log;
+    struct wal_step step;
+    int rc = 0;
+    wal__log_init_at(&log, r);
+    while (rc == 0 && (rc = next_step(&log, r, &step, em)) == 0) {
+        rc = note_step(s, &step, l, &commit);
+        gather(s, r, &step);
+        tell_progress(s, r, &progress, step.record.data.len);
     }
+    wal_log_deinit(&log);
     if (rc != E_NOTFOUND && rc != E_EOF) return rc;
     gather_end(s, r, rc == E_EOF);
-    return snapshot_trim(l, state.commit, &s->snapshots, &s->snapshot_count);
+    return snapshot_trim(l, commit, &s->snapshots, &s->snapshot_count);
 }
 
 /* ---- the face ---------------------------------------------------------------------------------------------- */

@@ -69,11 +69,12 @@ static void replay(struct simdisk *d, raft_index start)
 {
     const struct wal_opts wal = {.disk = simdisk_face(d), .alloc = &os_heap};
     struct offline__history h;
-    struct apply_entry e;
+    struct pb_entry e;
     struct errmsg em = {""};
     int rc = offline__history_open(&h, &wal, DIR, start, &em);
-    (void)offline__history_has_started(&h, h.removed);
-    while (rc == 0 && h.start_term != 0 && (rc = offline__history_next(&h, &e, &em)) == 0) {
+    if (rc == 0) (void)offline__history_has_started(&h, offline__history_removal(&h, start));
+    if (rc == 0) wal_log_rewind(&h.reader, start);
+    while (rc == 0 && h.start_term != 0 && (rc = wal_log_next(&h.reader, &e, NULL, &em)) == 0) {
         ASSERT(e.index == ++start);
         (void)offline_wal_is_conditional(e.type, e.data);
     }

@@ -175,6 +175,39 @@ def check_banned(tree):
                     tree.say(path, number, f"{found.group(1)}() is banned here")
 
 
+# Functions that bypass a decision, the files of libcore that may name them, and what others use.
+RESERVED = [
+    (
+        "wal_reader_next|wal_log_judge|offline__behind_each",
+        (
+            # The reader itself, the raft log, and the metadata, which no record replaces.
+            "wal/wal_read.h wal/wal_reader.c wal/wal_log.h wal/wal_log.c wal/wal_log_reader.c",
+            "wal/wal_owner.c",
+            # Repair.
+            "wal/wal_repair.c wal/wal_rewrite.c offline/wal_fix.c offline/wal_voters.c",
+            # Archiving.
+            "offline/wal_archive.c backup/archive.c",
+            # Verification, and the commands that show records: `dump --raw` and `tail`.
+            "offline/wal_check.c offline/wal_check_int.h offline/wal_rules.c offline/wal_behind.c",
+            "scrub/scrub_wal.c offline/wal_dump_raw.c offline/wal_follow.c",
+        ),
+        "is for repair, archiving and verification; read the raft log with wal/wal_log.h",
+    ),
+]
+
+
+def check_reserved(tree):
+    for path in tree.files(["libcore", "cmd"], (".c", ".h")):
+        place = os.path.relpath(path, os.path.join(tree.root, "libcore"))
+        with open(path) as file:
+            text = strip_comments(file.read())
+        for names, allowed, advice in RESERVED:
+            if place in " ".join(allowed).split():
+                continue
+            for found in re.finditer(rf"\b({names})\b", text):
+                tree.say(path, text.count("\n", 0, found.start()) + 1, f"{found[1]}() {advice}")
+
+
 def check_headers(tree):
     compiler = os.environ.get("CC", "gcc")
     flags = subprocess.run(["pkg-config", "--cflags", "libprotobuf-c", "lmdb", "libnghttp2", "libuv"],
@@ -277,7 +310,7 @@ def check_text(tree):
 
 CHECKS = dict(layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
               format=check_format, errors=check_errors, exceptions=check_exceptions,
-              text=check_text)
+              reserved=check_reserved, text=check_text)
 
 
 def main():

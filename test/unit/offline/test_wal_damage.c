@@ -171,7 +171,7 @@ static void each_failing_allocation_is_told(void **state)
     small_log(&k);
     replace(&k, k.file.data, k.file.len);
     assert_true(test_heap_every_failure(check_with_heap, &k) > 5);
-    assert_true(test_heap_every_failure(dump_with_heap, &k) > 10);
+    assert_true(test_heap_every_failure(dump_with_heap, &k) > 7);
     kit_deinit(&k);
 }
 

@@ -12,22 +12,42 @@
 #include "simdisk.h"
 #include "storage/history.h"
 #include "test_heap.h"
+#include "wal/wal_log.h"
 
 static struct storage_history history;
 static struct wal_observer wal;
+static struct wal_log raft_log;
 
 static int begin(void **state)
 {
     static struct test_heap heap;
+    wal_log_deinit(&raft_log);
     test_heap_init(&heap);
+    wal_log_init(&raft_log, &heap.alloc, 0);
     wal = storage_history_observer(&history, &heap.alloc);
     return 0;
+}
+
+static void observe(enum wal_type type, const uint8_t *data, const uint8_t *end)
+{
+    const struct wal_view record = {.type = type, .data = bytes_of(data, (size_t)(end - data))};
+    struct wal_step step;
+    assert_int_equal(wal_log_judge(&raft_log, &record, &step, NULL), 0);
+    assert_int_equal(wal_log_apply(&raft_log, &step), 0);
+    wal.step(wal.arg, &step);
+}
+
+static void entry(const struct pb_entry *e)
+{
+    static uint8_t data[4 * AUTH_NAME_BYTES_MAX];
+    assert_true(e->data.len <= sizeof data / 2);
+    observe(WAL_ENTRY, data, pb_entry_write(e, data));
 }
 
 static void requests(raft_term term, raft_index from, raft_index to)
 {
     for (raft_index i = from; i <= to; i++)
-        wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, term, i, bytes_str("request")});
+        entry(&(struct pb_entry){PB_ENTRY_NORMAL, term, i, bytes_str("request")});
 }
 
 static void change(raft_index index, int32_t type, raft_id id)
@@ -35,12 +55,14 @@ static void change(raft_index index, int32_t type, raft_id id)
     const struct pb_conf_change cc = {.type = type, .node_id = id};
     uint8_t data[64];
     size_t len = (size_t)(pb_conf_change_write(&cc, data) - data);
-    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
+    entry(&(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
 }
 
 static void snapshot(raft_term term, raft_index index)
 {
-    wal.snapshot(wal.arg, (struct wal_snapshot){index, term});
+    uint8_t data[64];
+    const struct pb_wal_snapshot s = {.index = index, .term = term};
+    observe(WAL_SNAPSHOT, data, pb_wal_snapshot_write(&s, data));
 }
 
 static void the_members_own_snapshots_hide_nothing(void **state)
@@ -115,7 +137,7 @@ static void a_learner_that_never_was_a_member_was_refused(void **state)
 
 static void request(raft_index index, const char *data)
 {
-    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_str(data)});
+    entry(&(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_str(data)});
 }
 
 static raft_index hazard_at(const char *version, raft_index applied)
@@ -165,8 +187,7 @@ static void named(raft_index index, uint32_t field, uint8_t letter, size_t lengt
     memset(name, letter, length);
     uint8_t *end = pb_write_len(data, field, pb_len_size(1, length));
     end = pb_write_bytes(end, 1, bytes_of(name, length));
-    wal.entry(wal.arg,
-              &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, (size_t)(end - data))});
+    entry(&(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, (size_t)(end - data))});
 }
 
 static void update(raft_index index, const char *json)
@@ -174,7 +195,7 @@ static void update(raft_index index, const char *json)
     const struct pb_conf_change cc = {.type = PB_UPDATE_NODE, .context = bytes_str(json)};
     uint8_t data[128];
     size_t len = (size_t)(pb_conf_change_write(&cc, data) - data);
-    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
+    entry(&(struct pb_entry){PB_ENTRY_CONF_CHANGE, 1, index, bytes_of(data, len)});
 }
 
 static void so_are_names_and_urls_that_upstream_cannot_use(void **state)
@@ -200,7 +221,7 @@ static void delete_and_put(raft_index index, uint8_t end, uint8_t key, uint8_t f
     const uint8_t data[] = {0x32, 19,  0x12, 8, 0x1a, 6, 0x0a, 1, 'k', 0x12,
                             1,    end, 0x12, 7, 0x12, 5, 0x0a, 1, key, (uint8_t)(flag << 3),
                             1};
-    wal.entry(wal.arg, &(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, sizeof data)});
+    entry(&(struct pb_entry){PB_ENTRY_NORMAL, 1, index, bytes_of(data, sizeof data)});
 }
 
 static void so_is_a_put_that_keeps_what_its_txn_has_deleted(void **state)
