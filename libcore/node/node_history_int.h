@@ -67,6 +67,8 @@ struct node__history {
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
     int64_t settled_ns;  /* an earlier report that a member has no history proves nothing */
+    bool beside_added;   /* is the verdict */
+    uint64_t beside_added_ticks;
     struct node__blank blank;
     struct node__founder founder;
 };
@@ -166,6 +168,8 @@ void node__blank_facts(const struct node_raft *n, struct node_facts *f);
 
 /* Gathers the facts for a member with `mark`, and carries out and logs their verdict. */
 void node__judge(struct node_raft *n, enum node_divergence mark);
+/* Returns true while the verdict is one that a correct start can pass through, and so no error. */
+bool node__verdict_is_tentative(const struct node_raft *n);
 bool node__may(const struct node_raft *n, enum node_permission permission);
 
 /* --- node_raft_compare.c --- */

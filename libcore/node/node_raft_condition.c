@@ -44,6 +44,7 @@ static void set_reason(struct node_raft *n, enum node_reason reason, bool presen
         LOG(n->opts.log, LOG_INFO, "a reason to step aside is gone", LOGF_STR("reason", row->name));
         return;
     }
+    if (reason == NODE_DIVERGED && node__verdict_is_tentative(n)) return;
     LOG(n->opts.log, row->check != NULL ? LOG_ERROR : LOG_WARN, "this member steps aside",
         LOGF_STR("reason", row->name), LOGF_STR("cause", row->text),
         LOGF_STR("path", path != NULL ? path : ""), LOGF_STR("advice", row->advice));

@@ -255,14 +255,18 @@ static bool is_strange(const struct node_raft *n, const struct node_contact *unl
            node__founder_heeds_calls(n) || founds_beside(n, unlisted);
 }
 
+static bool stays_strange(const struct node_raft *n)
+{
+    return node__is_alone(n) || is_strange(n, &n->history.stranger);
+}
+
 /* The peer with the highest revision stands for the other side. */
 static void mark_foreign(struct node_raft *n)
 {
     struct node__condition *c = &n->condition;
     struct node__history *h = &n->history;
     struct node_history_status *status = &n->opts.status->history;
-    if (!node__is_alone(n) && !is_strange(n, &h->stranger))
-        h->stranger = (struct node_contact){.id = 0};
+    if (!stays_strange(n)) h->stranger = (struct node_contact){.id = 0};
     struct node_contact other = h->stranger;
     const size_t before = h->foreign_count;
     h->foreign_count = other.id != 0;
@@ -362,7 +366,9 @@ void node__history_facts(const struct node_raft *n, struct node_facts *f)
     f->in_majority = in_majority && !(f->mark == NODE_DIVERGED_HISTORY && replays(n));
     f->outvoted = is_outvoted(n);
     f->beside_data = voter_has_data(n, true) && history_is_empty(n);
-    f->sides = sides_with(n, &h->other);
+    /* Between two contacts, a leader may have shown that the unlisted peer is of this cluster. */
+    const bool cleared = h->other.id == h->stranger.id && !stays_strange(n);
+    f->sides = cleared ? NODE_NO_CAUSE : sides_with(n, &h->other);
 }
 
 void node_raft_contact(struct node_raft *n, const struct node_contact *contact)
@@ -413,6 +419,7 @@ void node__history_tick(struct node_raft *n)
         if (is_forgotten(n, r->witness.heard_ns, r->witness.foreign)) r->witness.heard_ns = 0;
     }
     if (is_forgotten(n, h->stranger_ns, true)) h->stranger = (struct node_contact){.id = 0};
+    h->beside_added_ticks = h->beside_added ? h->beside_added_ticks + 1 : 0;
     node__founder_tick(n);
     if (is_damaged(n)) node__history_skipped(n);
     mark_foreign(n);

@@ -6,6 +6,18 @@ bool node__may(const struct node_raft *n, enum node_permission permission)
     return node_permits(n->history.verdict, permission);
 }
 
+/* In election timeouts. A founder that is merely late hears a leader or a founder well within it. */
+enum { TENTATIVE_FOR = 10 };
+
+static const char TENTATIVE[] =
+    "this member is empty, and awaits a leader or a founder with data";
+
+bool node__verdict_is_tentative(const struct node_raft *n)
+{
+    const struct node__history *h = &n->history;
+    return h->beside_added && h->beside_added_ticks < TENTATIVE_FOR * n->opts.election_ticks;
+}
+
 /* The rule `late` also holds for a moment at a correct start, so only its reminder warns. */
 static void log_verdict(const struct node_raft *n, bool news)
 {
@@ -39,7 +51,10 @@ static void report(struct node_raft *n, struct node_verdict before)
     struct node__history *h = &n->history;
     const struct node_verdict now = h->verdict;
     const bool news = now.cause != before.cause || now.mark != before.mark;
-    if (now.cause != NODE_NO_CAUSE && (news || n->now_ns >= h->remind_ns)) {
+    if (node__verdict_is_tentative(n)) {
+        if (news) LOG(n->opts.log, LOG_INFO, TENTATIVE, LOGF_STR("verdict", now.name));
+        h->remind_ns = 0;
+    } else if (now.cause != NODE_NO_CAUSE && (news || n->now_ns >= h->remind_ns)) {
         h->remind_ns = n->now_ns + NODE__REMIND_AFTER * node__raft_election_ns(n);
         log_verdict(n, news);
     } else if (news) {
@@ -59,6 +74,7 @@ void node__judge(struct node_raft *n, enum node_divergence mark)
     node__blank_facts(n, &facts);
     const struct node_verdict before = h->verdict;
     h->verdict = node_judge(&facts);
+    h->beside_added = strcmp(h->verdict.name, "beside_added") == 0;
     mark = h->verdict.mark;
     h->wanted.divergence = mark == NODE_DIVERGED_EMPTY ? NODE_NOT_DIVERGED : mark;
     atomic_store(&status->divergence, (int)mark);

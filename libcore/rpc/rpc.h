@@ -161,13 +161,14 @@ struct rpc_member {
     uint64_t spooled_bytes_max;
     const char *spool_dir; /* rpc/rpc_spool_file.h; NULL: none is copied to a file */
     _Atomic uint64_t *spooled_file_bytes;
-    uint64_t thread_memory_bytes; /* --memory-limit divided by the I/O threads; 0: no limit */
-    const _Atomic bool *learner;  /* NULL: never */
-    uint64_t learners_max;        /* --max-learners */
-    bool strict_reconfig;         /* --strict-reconfig-check */
-    uint32_t request_bytes_max;   /* --max-request-bytes */
-    uint32_t txn_ops_max;         /* --max-txn-ops */
-    const char *const *cors;      /* --cors; "*" allows all origins */
+    uint64_t thread_memory_bytes;  /* --memory-limit divided by the I/O threads; 0: no limit */
+    const _Atomic bool *learner;   /* NULL: never */
+    const _Atomic bool *published; /* see rpc_is_catching_up(); NULL: always */
+    uint64_t learners_max;         /* --max-learners */
+    bool strict_reconfig;          /* --strict-reconfig-check */
+    uint32_t request_bytes_max;    /* --max-request-bytes */
+    uint32_t txn_ops_max;          /* --max-txn-ops */
+    const char *const *cors;       /* --cors; "*" allows all origins */
     size_t cors_count;
     const char *const *hosts; /* --host-whitelist; none or "*" allows all */
     size_t host_count;

@@ -161,7 +161,6 @@ bool rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
-    c->id.unknowable = c->t->member->node != NULL && atomic_load(&c->t->member->node->stand_in);
     if (c->id.refusal != 0) {
         (void)rpc__identify(c);
         rpc__fail(c, c->id.refusal);

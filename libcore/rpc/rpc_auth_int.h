@@ -8,6 +8,7 @@
 
 #include "apply/permit.h"
 #include "node/node_lease.h"
+#include "rpc/rpc_admit.h"
 #include "rpc/rpc_auth.h"
 
 struct rpc_call;
@@ -29,8 +30,8 @@ struct rpc_identity {
     uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
     uint64_t checked_at;    /* `auth_revision` of struct rpc_local_opts */
     int error;
-    int refusal;        /* that of struct rpc_local_opts */
-    bool unknowable;    /* an empty store stood in for the one with the users, at the gate */
+    int refusal; /* that of struct rpc_local_opts */
+    enum rpc_state admitted_in;
     bool gated;         /* the first message has passed the gate */
     bool caught_up;     /* the member has, since the call began */
     bool token_pending; /* the token is unknown, and its entry is not applied here yet */

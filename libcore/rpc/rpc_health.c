@@ -20,7 +20,7 @@ static uint8_t status_of(const struct rpc_thread *t)
 {
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
-    if (rpc__isolation(t).others_led) return NOT_SERVING;
+    if (rpc__isolation(t).others_led || rpc_is_catching_up(t->member)) return NOT_SERVING;
     return s.stopping || s.defragmenting || !node_is_ready(s.condition) ? NOT_SERVING : SERVING;
 }
 

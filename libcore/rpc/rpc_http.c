@@ -13,6 +13,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "rpc/rpc_http.h"
+#include "rpc/rpc_local.h"
 
 enum { BODY_BYTES_MAX = 16 * 1024 * 1024, TARGET_BYTES_MAX = 4096, NS_PER_S = 1000000000 };
 
@@ -246,6 +247,8 @@ static bool asks_liveness(const struct question *q)
 static const struct node_reason_row *failing_reason(const struct rpc_member *m,
                                                     const struct question *q)
 {
+    static const struct node_reason_row CATCHING_UP = {
+        .text = "it has not caught up since its start", .check = "caught_up"};
     struct rpc_status s;
     m->status(m->arg, &s);
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {
@@ -255,7 +258,8 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
         if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;
         if (!query_has(q->query, "exclude", row->check)) return row;
     }
-    return NULL;
+    const bool only_behind = node_is_ready(s.condition) && rpc_is_catching_up(m);
+    return only_behind && !asks_liveness(q) ? &CATCHING_UP : NULL;
 }
 
 /* Returns the text of the reason for which a client's read of that kind would be refused, or "". */
@@ -264,8 +268,9 @@ static const char *read_refusal(const struct rpc_thread *t, const struct questio
 {
     const struct node_reason_row *row = failing_reason(t->member, q);
     if (row == NULL) return "";
-    const bool refused = rpc__refuses_ranges(t) ||
-                         (linearizable && node_condition(t->member->node).refuses);
+    const enum rpc_state state = rpc_state(t);
+    const bool refused = rpc_admit(state, rpc_method_find("etcdserverpb.KV", "Range")) < 0 ||
+                         (linearizable && state != RPC_SERVING);
     return refused ? row->text : "";
 }
 

@@ -205,8 +205,6 @@ bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what);
 /* Likewise for a request that puts. One is admitted after a compaction at the current revision,
  * because only a compaction at a later one frees the tombstones of that revision. */
 bool rpc__sheds_put(const struct rpc_thread *t);
-/* Returns true if the member's condition refuses even a serializable Range. */
-bool rpc__refuses_ranges(const struct rpc_thread *t);
 
 /* The quota's word on what a request may add. When it is no the call is on its way: it raises the alarm, each time
  * (walkthroughs.md 5), and is refused once that is applied. */

@@ -194,7 +194,7 @@ static void fill_history(const struct node_status *node, Etcdserverpb__StatusRes
     out->historycase = (uint32_t)atomic_load(&node->history.cause);
 }
 
-/* The users are in the store that is damaged, so anybody may be asking. */
+/* The member lacks its users, so anybody may be asking. */
 static void reply_condition(struct rpc_call *c, struct node_condition condition, bool all)
 {
     char *errors[NODE_REASONS];
@@ -206,6 +206,7 @@ static void reply_condition(struct rpc_call *c, struct node_condition condition,
     out.errors = errors;
     out.dbsize = out.dbsizeinuse = 1; /* etcdctl divides by it */
     const int rc = reason_texts(condition, all, &c->t->scratch, errors, &out.n_errors);
+    if (out.n_errors == 0) errors[out.n_errors++] = (char *)(uintptr_t)err_text(E_STEPPED_ASIDE);
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
@@ -222,7 +223,7 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     if (q == NULL) return;
     struct rpc_status s;
     m->status(m->arg, &s);
-    if (c->id.unknowable) {
+    if (c->id.admitted_in == RPC_UNKNOWING) {
         reply_condition(c, s.condition, q->allreasons);
         return;
     }
@@ -253,7 +254,7 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     int rc = fill_downgrade(members, a, &downgrade);
     if (rc == 0) rc = reason_texts(s.condition, q->allreasons, a, errors, &out.n_errors);
     if (rc == 0) rc = alarm_texts(c, a, errors, &out.n_errors);
-    if (rc == 0 && q->countclientsseconds > 0)
+    if (rc == 0 && q->countclientsseconds > 0 && rpc_knows_users(c->id.admitted_in))
         rc = rpc__clients_report(c, q->countclientsseconds, a, &out);
     membership_unref(members);
     if (rc < 0) {

@@ -371,49 +371,15 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return lasts && rpc__sheds(t, RPC_SHED_LARGE);
 }
 
-static bool has_stepped_aside(const struct rpc_thread *t)
-{
-    struct rpc_status s;
-    t->member->status(t->member->arg, &s);
-    return s.condition.refuses;
-}
-
-/* Writes and linearizable reads among these fail when they reach the raft half. */
-static bool serves_intact_keys(struct node_condition c, const struct rpc_method *m)
-{
-    if (!c.no_donor || c.blocked || node_has_reason(c, NODE_DIVERGED)) return false;
-    return m->handle == rpc__kv_range || m->handle == rpc__kv_range_stream ||
-           m->handle == rpc__kv_txn;
-}
-
-/* A member whose data is in doubt still tells its state, and a diverged one also how it differs. */
-static bool is_closed_to(const struct rpc_thread *t, const struct rpc_method *m)
-{
-    if (t->member->node == NULL) return false;
-    const struct node_condition c = node_condition(t->member->node);
-    if (!node_is_closed(c) && !c.blocked) return false;
-    if (serves_intact_keys(c, m)) return false;
-    bool tells = m->handle == rpc__status || m->handle == rpc__health_check ||
-                 m->handle == rpc__health_list || m->handle == rpc__health_watch;
-    bool compares = m->handle == rpc__hash || m->handle == rpc__hash_kv ||
-                    m->handle == rpc__member_list;
-    return !tells && (!compares || c.blocked || node_has_reason(c, NODE_STORE_DAMAGED));
-}
-
-bool rpc__refuses_ranges(const struct rpc_thread *t)
-{
-    return is_closed_to(t, &(struct rpc_method){.handle = rpc__kv_range});
-}
-
 /* Returns the error that refuses a call on its metadata alone, or 0. */
-static int admit(const struct rpc_thread *t, const struct rpc_method *method,
+static int admit(const struct rpc_thread *t, enum rpc_state state, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
-    if (is_closed_to(t, method)) return E_STEPPED_ASIDE;
+    const int rc = rpc_admit(state, (size_t)(method - rpc__methods));
+    if (rc < 0) return rc;
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
-    if (method->handle == rpc__watch && has_stepped_aside(t)) return E_STEPPED_ASIDE;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
     if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
     return 0;
@@ -422,7 +388,8 @@ static int admit(const struct rpc_thread *t, const struct rpc_method *method,
 int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
                     const struct rpc_metadata *metadata, struct rpc_call **out)
 {
-    int rc = admit(t, method, metadata);
+    const enum rpc_state state = rpc_state(t);
+    int rc = admit(t, state, method, metadata);
     if (rc < 0) return rc;
     const struct bytes token = metadata->token;
     struct rpc_call *c = grpc_pool_get(t->pool, sizeof *c + token.len);
@@ -432,6 +399,7 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     c->method = method;
     if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
     c->wants_leader = metadata->wants_leader;
+    c->id.admitted_in = state;
     rpc__failover_begin(c, metadata);
     c->timed.start_ns = rpc__now(t);
     rpc__count_started(t, method, metadata->api_version);

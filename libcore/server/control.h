@@ -51,7 +51,8 @@ struct control {
     _Atomic int64_t stalled_ns; /* node_stall.longest_ns at the last tick */
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
-    bool published;      /* clients are served once the initial corruption check has passed, too */
+    atomic_bool
+        published;       /* clients are served once the initial corruption check has passed, too */
     bool said_ready;     /* in the log output */
     uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
     bool removal_logged; /* it has said why it still runs */

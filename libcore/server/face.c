@@ -200,6 +200,7 @@ void server__face_init(struct server *s)
                                          .hosts = c->host_whitelist.items,
                                          .host_count = c->host_whitelist.count,
                                          .learner = &s->status.learner,
+                                         .published = &s->control.published,
                                          .strict_reconfig = c->strict_reconfig_check,
                                          .learners_max = (uint64_t)c->max_learners,
                                          .connected_ns = server__connected_ns,

@@ -73,10 +73,12 @@ static void serve_if_ready(struct server *s)
 {
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
-    /* A member that serves no data cannot publish itself, but must answer probes. */
+    /* A member that serves no data cannot publish itself, but must answer probes. What
+     * else it answers is up to rpc/rpc_admit.h. */
     const struct node_condition condition = node_condition(&s->status);
     bool closed = node_is_closed(condition) || node_has_reason(condition, NODE_FILES_GONE);
-    if (!(s->control.published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
+    const bool published = atomic_load(&s->control.published);
+    if (!(published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
     if (!closed && !s->control.said_ready && server__awaits_promotion(s)) return;
     if (!closed && !s->control.said_ready && atomic_load(&s->phase) <= SERVER_SERVING) say_ready(s);
     if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
@@ -125,7 +127,8 @@ static void on_arm(struct task *t)
 static void on_ready(struct task *t)
 {
     struct server *s = LIST_OBJECT(t, struct server, control.ready_task);
-    s->control.published = true;
+    atomic_store(&s->control.published, true);
+    if (atomic_load(&s->phase) == SERVER_SERVING) server__call_io(s, conn_set_health_changed);
     serve_if_ready(s);
 }
 

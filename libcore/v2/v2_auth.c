@@ -136,11 +136,11 @@ static void log_in(struct v2_exchange *x, struct bytes password)
 
 void v2__authenticate(struct v2_exchange *x)
 {
-    const struct node_status *node = x->v->opts.member->node;
     x->user = BYTES_EMPTY;
     x->on_failure = NULL;
-    if (node != NULL && atomic_load(&node->stand_in)) {
-        v2__reply_failure(x, E_STEPPED_ASIDE);
+    const int rc = v2__admit(x);
+    if (rc < 0) {
+        v2__reply_failure(x, rc);
         return;
     }
     if (!auth_enabled(newest(x->v))) {

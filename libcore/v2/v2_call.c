@@ -1,5 +1,6 @@
 /* In-process calls: starting one, and decoding its response or its failure. */
 #include "pb/unpack.h"
+#include "rpc/rpc_admit.h"
 #include "v2/v2_int.h"
 
 enum { KEPT_BYTES_MAX = 256 * 1024 };
@@ -178,6 +179,14 @@ static size_t method_like(const struct v2_exchange *x)
     if (reads) return rpc_method_find("etcdserverpb.Cluster", "MemberList");
     if (deletes) return x->v->methods[V2_RPC_MEMBER_REMOVE];
     return x->v->methods[v2__method_is(x, "POST") ? V2_RPC_MEMBER_ADD : V2_RPC_MEMBER_UPDATE];
+}
+
+/* Unlike Status, the statistics have no form that anybody may see. */
+int v2__admit(const struct v2_exchange *x)
+{
+    const enum rpc_state state = rpc_state(x->v->opts.rpc);
+    if (state == RPC_SERVING) return 0;
+    return rpc_knows_users(state) ? rpc_admit(state, method_like(x)) : E_STEPPED_ASIDE;
 }
 
 void v2__report_denial(struct v2_exchange *x, int rc)

@@ -150,6 +150,9 @@ int v2__call_read(struct v2 *v, struct v2_call *c, const void **out);
 void v2__send(struct v2_exchange *x, enum v2_rpc rpc, int rc,
               void (*on_response)(struct v2_exchange *x, const void *response));
 
+/* Returns 0, or E_STEPPED_ASIDE if the member would refuse the most similar v3 request. */
+int v2__admit(const struct v2_exchange *x);
+
 /* Reports a denial that v2 has decided, as the v3 request that is most like the client's. */
 void v2__report_denial(struct v2_exchange *x, int rc);
 

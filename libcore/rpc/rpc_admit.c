@@ -1,0 +1,71 @@
+/* Decides what a member may answer; see rpc_admit.h. */
+#include "rpc/rpc_admit.h"
+
+#include "base/assert.h"
+#include "rpc/rpc_int.h"
+
+bool rpc_is_catching_up(const struct rpc_member *m)
+{
+    return m->published != NULL && !atomic_load(m->published);
+}
+
+static enum rpc_state state_of(struct node_condition c)
+{
+    const bool diverged = node_has_reason(c, NODE_DIVERGED);
+    if (c.blocked || (diverged && node_has_reason(c, NODE_STORE_DAMAGED))) return RPC_CLOSED;
+    if (diverged) return RPC_DIVERGED;
+    if (node_is_closed(c)) return c.no_donor ? RPC_INTACT_KEYS : RPC_CLOSED;
+    return c.refuses ? RPC_FROZEN : RPC_SERVING;
+}
+
+/* A member that has stopped at its start applies nothing new, so its own users guard its own data.
+ * Once that stop ends, it applies what was written since, and must first catch up. */
+enum rpc_state rpc_state(const struct rpc_thread *t)
+{
+    const struct node_status *node = t->member->node;
+    if (node == NULL) return RPC_SERVING;
+    const struct node_condition c = node_condition(node);
+    if (atomic_load(&node->stand_in)) return RPC_UNKNOWING;
+    if (!rpc_is_catching_up(t->member)) return state_of(c);
+    if (node_has_reason(c, NODE_STORE_DAMAGED)) return c.goes_on ? RPC_INTACT_KEYS : state_of(c);
+    if (!node_holding(&node->history.holding).written) return RPC_EMPTY;
+    const bool stopped = node_has_reason(c, NODE_DIVERGED) || node_has_reason(c, NODE_FILES_GONE);
+    return stopped ? state_of(c) : RPC_UNKNOWING;
+}
+
+static bool tells_state(const struct rpc_method *m)
+{
+    return m->handle == rpc__status || m->handle == rpc__health_check ||
+           m->handle == rpc__health_list || m->handle == rpc__health_watch;
+}
+
+static bool reads_keys(const struct rpc_method *m)
+{
+    return m->handle == rpc__kv_range || m->handle == rpc__kv_range_stream ||
+           m->handle == rpc__kv_txn;
+}
+
+static bool compares(const struct rpc_method *m)
+{
+    return m->handle == rpc__hash || m->handle == rpc__hash_kv || m->handle == rpc__member_list;
+}
+
+static bool admits(enum rpc_state state, const struct rpc_method *m)
+{
+    switch (state) {
+    case RPC_SERVING: return true;
+    case RPC_FROZEN: return m->handle != rpc__watch;
+    case RPC_INTACT_KEYS: return tells_state(m) || reads_keys(m);
+    case RPC_DIVERGED: return tells_state(m) || compares(m);
+    case RPC_CLOSED:
+    case RPC_EMPTY:
+    case RPC_UNKNOWING: break;
+    }
+    return tells_state(m);
+}
+
+int rpc_admit(enum rpc_state state, size_t method)
+{
+    ASSERT(method < rpc__method_count);
+    return admits(state, &rpc__methods[method]) ? 0 : E_STEPPED_ASIDE;
+}

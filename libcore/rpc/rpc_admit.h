@@ -1,0 +1,38 @@
+/* What a member may answer in each of its states (doc/decisions/admission.md).
+ *
+ * An open port admits nothing: every request over gRPC, JSON or v2 passes rpc_admit() first. All
+ * functions belong to the I/O thread of `t`. */
+#ifndef RPC_RPC_ADMIT_H
+#define RPC_RPC_ADMIT_H
+
+#include "rpc/rpc.h"
+
+/* Each state admits a part of what the one before it does, but for RPC_DIVERGED. */
+enum rpc_state {
+    RPC_SERVING,
+    RPC_FROZEN,      /* its data is sound, but it cannot follow the log */
+    RPC_INTACT_KEYS, /* its store is damaged, and no member can replace that */
+    RPC_DIVERGED,    /* its data may be compared with the others' */
+    RPC_CLOSED,      /* its store is damaged or does not respond */
+    RPC_EMPTY,       /* it has not caught up since its start, and has no client's write */
+    RPC_UNKNOWING    /* it has a part of the data, or none that it can read, so it lacks users */
+};
+
+/* Returns the member's present state. */
+enum rpc_state rpc_state(const struct rpc_thread *t);
+
+/* Returns false in the states in which the member cannot tell whether authentication is enabled. */
+static inline bool rpc_knows_users(enum rpc_state state)
+{
+    return state < RPC_EMPTY;
+}
+
+/* Returns 0 if a member in `state` answers calls of the method with that index, or else
+ * E_STEPPED_ASIDE. A frozen member also refuses, later, whatever turns out to need the log. */
+int rpc_admit(enum rpc_state state, size_t method);
+
+/* Returns true until the member has published itself through raft, which proves that it has applied
+ * all that was committed before its start. Any thread. */
+bool rpc_is_catching_up(const struct rpc_member *m);
+
+#endif

@@ -1,0 +1,161 @@
+/* Each state of a member, and each way out of it, against each row of rpc.def. */
+#include "node/node_condition_int.h"
+#include "rpc/rpc_hub.h"
+#include "rpc/rpc_int.h"
+#include "rpc/rpc_local.h"
+#include "wire.h"
+
+#define TELLS    " Maintenance/Status Health/Check Health/List Health/Watch "
+#define KEYS     TELLS "KV/Range KV/RangeStream KV/Txn "
+#define COMPARES TELLS "Maintenance/Hash Maintenance/HashKV Cluster/MemberList "
+#define NO_WATCH "- Watch/Watch " /* all but these */
+#define ALL      "-"
+
+enum {
+    FULL = 1 << NODE_DISK_FULL,
+    DAMAGED = 1 << NODE_STORE_DAMAGED,
+    DIVERGED = 1 << NODE_DIVERGED,
+    GONE = 1 << NODE_FILES_GONE
+};
+
+enum start { CAUGHT_UP, WITH_DATA, EMPTY, STAND_IN };
+
+static const struct row {
+    enum start start;
+    struct node_condition condition;
+    const char *admitted;
+} ROWS[] = {
+    {CAUGHT_UP, {0}, ALL},
+    {CAUGHT_UP, {.reasons = FULL}, ALL},
+    {CAUGHT_UP, {.reasons = FULL, .refuses = true}, NO_WATCH},
+    {CAUGHT_UP, {.reasons = GONE, .refuses = true}, NO_WATCH},
+    {CAUGHT_UP, {.reasons = DIVERGED, .refuses = true}, COMPARES},
+    {CAUGHT_UP, {.reasons = DAMAGED, .refuses = true}, TELLS},
+    {CAUGHT_UP, {.reasons = DAMAGED, .refuses = true, .no_donor = true}, KEYS},
+    {CAUGHT_UP, {.reasons = DAMAGED, .no_donor = true, .goes_on = true}, ALL},
+    {CAUGHT_UP, {.reasons = DAMAGED | DIVERGED, .refuses = true, .no_donor = true}, TELLS},
+    {CAUGHT_UP, {.blocked = true}, TELLS},
+    {WITH_DATA, {0}, TELLS},
+    {WITH_DATA, {.reasons = FULL, .refuses = true}, TELLS},
+    {WITH_DATA, {.reasons = GONE, .refuses = true}, NO_WATCH},
+    {WITH_DATA, {.reasons = DIVERGED, .refuses = true}, COMPARES},
+    {WITH_DATA, {.reasons = DAMAGED, .refuses = true}, TELLS},
+    {WITH_DATA, {.reasons = DAMAGED, .refuses = true, .no_donor = true}, KEYS},
+    {WITH_DATA, {.reasons = DAMAGED, .no_donor = true, .goes_on = true}, KEYS},
+    {EMPTY, {0}, TELLS},
+    {EMPTY, {.reasons = GONE, .refuses = true}, TELLS},
+    {EMPTY, {.reasons = DIVERGED, .refuses = true}, TELLS},
+    {STAND_IN, {0}, TELLS},
+    {STAND_IN, {.reasons = DAMAGED, .refuses = true, .no_donor = true}, TELLS},
+};
+
+static struct {
+    struct test_heap heap;
+    struct fake_backend store;
+    struct node_status node;
+    atomic_bool published;
+    struct rpc_member member;
+    struct wire wire;
+} w;
+
+static uint64_t now(void *arg)
+{
+    return 1;
+}
+
+static void ignore(void *arg)
+{
+    /* The test reads a response without being told of it. */
+}
+
+static void enter(const struct row *r)
+{
+    atomic_store(&w.published, r->start == CAUGHT_UP);
+    atomic_store(&w.node.history.holding.written, r->start <= WITH_DATA);
+    atomic_store(&w.node.stand_in, r->start == STAND_IN);
+    node__condition_publish(&w.node, r->condition);
+    const struct node_stall stall = {INT64_MAX, INT64_MAX};
+    node_condition_stall(&w.node, r->condition.blocked ? stall : (struct node_stall){0}, 1);
+}
+
+static void expect_row(const struct row *r)
+{
+    enter(r);
+    for (size_t i = 0; i < rpc_method_count(); i++) {
+        const struct rpc_method_name m = rpc_method_name(i);
+        struct rpc_local *call = NULL;
+        char name[64];
+        (void)snprintf(name, sizeof name, " %s/%s ", strrchr(m.service, '.') + 1, m.name);
+        const bool admitted = (strstr(r->admitted, name) != NULL) != (r->admitted[0] == '-');
+        const struct rpc_local_opts opts = {.method = i, .on_ready = ignore};
+        const int rc = rpc_local_open(w.wire.thread, &opts, &call);
+        rpc_local_close(call);
+        if (rc != (admitted ? 0 : E_STEPPED_ASIDE)) fail_msg("row %td,%s: %d", r - ROWS, name, rc);
+    }
+}
+
+static void each_state_admits_its_methods_after_any_other(void **state)
+{
+    const struct row *end = ROWS + sizeof ROWS / sizeof *ROWS;
+    for (const struct row *from = ROWS; from < end; from++) {
+        for (const struct row *to = ROWS; to < end; to++) {
+            expect_row(from);
+            expect_row(to);
+        }
+    }
+}
+
+static void a_part_of_the_data_shows_nothing_in_the_status(void **state)
+{
+    const struct rpc_local_opts opts = {
+        .method = rpc_method_find("etcdserverpb.Maintenance", "Status"), .on_ready = ignore};
+    struct rpc_local *call = NULL;
+    struct rpc_piece piece;
+    enter(&(struct row){.start = WITH_DATA});
+    assert_int_equal(rpc_local_open(w.wire.thread, &opts, &call), 0);
+    rpc_local_send(call, BYTES_EMPTY);
+    assert_int_equal(rpc_local_read(call, &piece), 1);
+    Etcdserverpb__StatusResponse *status =
+        etcdserverpb__status_response__unpack(NULL, piece.bytes.len, piece.bytes.data);
+    assert_int_equal(status->leader + (uint64_t)status->header->revision, 0);
+    assert_int_equal(status->n_errors, 1);
+    assert_string_equal(status->errors[0], err_text(E_STEPPED_ASIDE));
+    etcdserverpb__status_response__free_unpacked(status, NULL);
+    rpc_local_close(call);
+}
+
+static int begin(void **state)
+{
+    static const struct clock CLOCK = {.mono_ns = now};
+    memset(&w, 0, sizeof w);
+    test_heap_init(&w.heap);
+    fake_backend_init(&w.store);
+    w.member = (struct rpc_member){
+        .clock = &CLOCK, .node = &w.node, .published = &w.published, .status = wire_status};
+    const struct mvcc_opts mo = {
+        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
+    assert_int_equal(mvcc_open(&mo, &w.member.mvcc, NULL), 0);
+    assert_int_equal(rpc_hub_new(w.member.mvcc, &w.heap.alloc, &w.member.hub), 0);
+    wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
+    return 0;
+}
+
+static int end(void **state)
+{
+    wire_cut(&w.wire);
+    wire_end(&w.wire);
+    rpc_hub_free(w.member.hub);
+    mvcc_free(w.member.mvcc);
+    fake_backend_deinit(&w.store);
+    test_heap_check_empty(&w.heap);
+    return 0;
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(each_state_admits_its_methods_after_any_other, begin, end),
+        cmocka_unit_test_setup_teardown(a_part_of_the_data_shows_nothing_in_the_status, begin, end),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
