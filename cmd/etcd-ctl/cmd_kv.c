@@ -99,11 +99,11 @@ static void revoke_unused(struct ctl *ctl, int64_t lease)
 static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_put_values *v = call->values;
-    struct bulk_opts o = {.ignore_lease = v->ignore_lease, .lists_conflicts = true};
+    struct bulk_opts o = {.plan.leases = v->ignore_lease ? PLAN_LEASES_STORED : PLAN_LEASES_COPIED};
     bool other = v->prev_kv || v->ignore_value || compares(call);
     int status = bulk_opts_of(&v->bulk, &call->args, "put", other, &o, em);
-    if (status == CLI_OK) status = cli_put_lease(v, &o.lease, em);
-    if (status == CLI_OK && v->ttl_s > 0) status = prepare_put(ctl, call, &o.lease, em);
+    if (status == CLI_OK) status = cli_put_lease(v, &o.plan.lease, em);
+    if (status == CLI_OK && v->ttl_s > 0) status = prepare_put(ctl, call, &o.plan.lease, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
@@ -171,7 +171,7 @@ static const struct ctl_rpc DEL = {.path = "/etcdserverpb.KV/DeleteRange",
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
-    struct bulk_opts o = {.keys_only = true, .lists_conflicts = true};
+    struct bulk_opts o = {.keys_only = true};
     bool other = v->prefix || v->from_key || v->prev_kv || v->range || compares(call);
     int status = bulk_opts_of(&v->bulk, &call->args, "del", other, &o, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;

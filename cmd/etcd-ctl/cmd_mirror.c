@@ -5,7 +5,6 @@
 #include "key_pager.h"
 #include "mirror.h"
 #include "os/clock.h"
-#include "os/heap.h"
 
 /* As upstream, --rev 1 copies everything. */
 static bool only_follows(const struct mirror_values *v)
@@ -194,9 +193,9 @@ static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
     if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
         m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
     m.reported_ns = os_clock.mono_ns(os_clock.arg);
-    buf_init(&m.txn, &os_heap, INT32_MAX);
+    mirror_init(&m);
     status = run(&m);
-    buf_deinit(&m.txn);
+    mirror_deinit(&m);
     client_free(m.dest);
     return status;
 }

@@ -1,22 +1,12 @@
-/* rollback: gives the keys of a prefix the values that they had at an earlier revision.
- *
- * The prefix is read twice, page by page, at that revision and at the current one, and the two
- * sorted streams are merged. Each difference becomes an operation in a txn of bounded size, guarded
- * by the key's modification revision, so that a concurrent write is never overwritten. */
+/* rollback: gives the keys of a prefix the values that they had at an earlier revision. Each change
+ * requires the key to be as it was read, so that a concurrent write is never overwritten. */
 #include <inttypes.h>
 
-#include "base/err.h"
+#include "change/plan.h"
 #include "key_call.h"
 #include "key_pager.h"
-#include "offline/key_diff.h"
-#include "os/heap.h"
-#include "pb/compare.h"
 
-enum {
-    ARENA_BYTES_MAX = INT32_MAX,
-    BATCH_KEYS_MAX = 100,    /* servers accept 128 operations by default */
-    BATCH_BYTES = 512 * 1024 /* of a txn with more than one key; servers accept 1.5 MiB */
-};
+enum { BATCH_KEYS_MAX = 100 /* servers accept 128 operations by default */ };
 
 struct ctl_rollback_values {
     struct bytes prefix;
@@ -24,196 +14,38 @@ struct ctl_rollback_values {
     bool dry_run, no_leases;
 };
 
-struct change {
-    Etcdserverpb__Compare guard;
-    Etcdserverpb__RequestOp op;
-    Etcdserverpb__PutRequest put;
-    Etcdserverpb__DeleteRangeRequest del;
-};
-
-struct rollback {
-    struct ctl *ctl;
-    const struct ctl_rollback_values *v;
-    struct key_pager past, present;
-    struct errmsg *em;
-    int status;         /* of the last key */
-    struct arena arena; /* of the batch */
-    Etcdserverpb__Compare *guards[BATCH_KEYS_MAX];
-    Etcdserverpb__RequestOp *ops[BATCH_KEYS_MAX];
-    size_t count, bytes; /* of the batch */
-    uint64_t changed, skipped;
-    int64_t lease; /* the last one that was looked up */
-    bool lease_exists;
-};
-
-static struct bytes span(ProtobufCBinaryData d)
+static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struct errmsg *em)
 {
-    return bytes_of(d.data, d.len);
-}
-
-static ProtobufCBinaryData binary(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
-static int no_memory(struct errmsg *em)
-{
-    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-}
-
-/* --- reading ---------------------------------------------------------------------------------- */
-
-static int look_up_lease(struct rollback *r, int64_t id, struct errmsg *em)
-{
-    static const struct ctl_rpc RPC = {
-        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
-        .answer = &etcdserverpb__lease_time_to_live_response__descriptor,
-        .read = true};
-    Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    struct arena arena;
-    if (id == r->lease) return CLI_OK;
-    request.id = r->lease = id;
-    arena_init(&arena, &os_heap, ARENA_BYTES_MAX);
-    int status = ctl_call(r->ctl, r->ctl->client, &RPC, &request.base, &arena, &answer, em, NULL);
-    if (status == CLI_OK)
-        r->lease_exists = ((const Etcdserverpb__LeaseTimeToLiveResponse *)(void *)answer)->ttl >= 0;
-    arena_deinit(&arena);
-    return status;
-}
-
-/* --- writing ---------------------------------------------------------------------------------- */
-
-static void print_change(struct rollback *r, size_t i)
-{
-    struct cli_out *out = &r->ctl->out;
-    Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
-    bool deletes = r->ops[i]->request_case ==
-                   ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-    bool creates = r->guards[i]->mod_revision == 0;
-    kv.key = r->guards[i]->key;
-    if (r->ctl->printer.format == CLI_SIMPLE) {
-        cli_put(out, deletes ? "- " : creates ? "+ " : "! ");
-        cli_put_plain(out, span(kv.key));
-        cli_put(out, "\n");
-        return;
-    }
-    struct json_writer w = cli_json_begin(out);
-    json_put_str(&w, "change", deletes ? "delete" : creates ? "create" : "update");
-    json_put_raw(&w, "kv", BYTES_EMPTY);
-    cli_put_pair(out, &kv, false);
-    cli_json_end(out, &w);
-}
-
-static int send_batch(struct rollback *r, struct errmsg *em)
-{
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    txn.n_compare = txn.n_success = r->count;
-    txn.compare = r->guards;
-    txn.success = r->ops;
-    int status =
-        ctl_call(r->ctl, r->ctl->client, &ctl_rpc_txn, &txn.base, &r->arena, &answer, em, NULL);
-    if (status != CLI_OK) key_note_doubt(r->ctl, em);
-    if (status != CLI_OK || ((const Etcdserverpb__TxnResponse *)(void *)answer)->succeeded)
-        return status;
-    return cli_fail(em, CLI_CONDITION_FALSE,
-                    "another client changed a key during the rollback; stop it and run this again");
-}
-
-static int finish_batch(struct rollback *r, struct errmsg *em)
-{
-    int status = r->count == 0 || r->v->dry_run ? CLI_OK : send_batch(r, em);
-    if (status != CLI_OK) return status;
-    for (size_t i = 0; i < r->count; i++)
-        print_change(r, i);
-    r->changed += r->count;
-    r->count = r->bytes = 0;
-    arena_reset(&r->arena);
-    return CLI_OK;
-}
-
-/* Adds the operation that turns `present` into `past`; one of them may be NULL. */
-static int add_change(struct rollback *r, const struct pb_kv *past, const struct pb_kv *present,
-                      struct errmsg *em)
-{
-    struct bytes key = past != NULL ? past->key : present->key;
-    struct bytes value = past != NULL ? past->value : BYTES_EMPTY;
-    size_t bytes = 2 * key.len + value.len;
-    bool full = r->count == (size_t)r->v->batch || r->bytes + bytes > BATCH_BYTES;
-    int status = full ? finish_batch(r, em) : CLI_OK;
-    if (status != CLI_OK) return status;
-    struct change *c = arena_new(&r->arena, sizeof *c);
-    key = arena_copy(&r->arena, key);
-    value = arena_copy(&r->arena, value);
-    if (c == NULL || key.data == NULL || value.data == NULL) return no_memory(em);
-    *c = (struct change){pb_modified_at(key, present != NULL ? present->mod_revision : 0),
-                         ETCDSERVERPB__REQUEST_OP__INIT, ETCDSERVERPB__PUT_REQUEST__INIT,
-                         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT};
-    c->put.key = c->del.key = binary(key);
-    if (past != NULL) {
-        c->put.value = binary(value);
-        c->put.lease = r->v->no_leases ? 0 : past->lease;
-        c->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        c->op.request_put = &c->put;
-    } else {
-        c->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-        c->op.request_delete_range = &c->del;
-    }
-    r->guards[r->count] = &c->guard;
-    r->ops[r->count++] = &c->op;
-    r->bytes += bytes;
-    return CLI_OK;
-}
-
-/* --- merging ---------------------------------------------------------------------------------- */
-
-static int restore_key(struct rollback *r, const struct pb_kv *past, const struct pb_kv *present,
-                       struct errmsg *em)
-{
-    int64_t lease = r->v->no_leases ? 0 : past->lease;
-    if (present != NULL && (present->mod_revision == past->mod_revision ||
-                            (present->lease == lease && bytes_eq(present->value, past->value))))
-        return CLI_OK;
-    int status = lease != 0 ? look_up_lease(r, lease, em) : CLI_OK;
-    if (status != CLI_OK) return status;
-    if (lease == 0 || r->lease_exists) return add_change(r, past, present, em);
-    r->skipped++;
-    return CLI_OK;
-}
-
-static int on_difference(void *arg, const struct pb_kv *past, const struct pb_kv *present)
-{
-    struct rollback *r = arg;
-    const struct pb_kv *kv = past != NULL ? past : present;
-    if (key_is_of_own_lock(kv->key, kv->lease)) return 0;
-    r->status = past == NULL ? add_change(r, NULL, present, r->em)
-                             : restore_key(r, past, present, r->em);
-    return r->status == CLI_OK ? 0 : E_CANCELED;
-}
-
-static int roll_back(struct rollback *r, struct errmsg *em)
-{
-    struct ctl *ctl = r->ctl;
-    const struct offline_key_stream sides[2] = {{key_pager_next, &r->past},
-                                                {key_pager_next, &r->present}};
-    int rc = key_pager_open(&r->past, em);
-    if (rc == 0) rc = key_pager_open(&r->present, em);
-    if (rc == 0) rc = offline_diff(sides, false, on_difference, r, em);
-    int status = rc < 0 && r->status == CLI_OK ? CLI_ERROR : r->status;
-    if (status == CLI_OK) status = finish_batch(r, em);
-    if (r->skipped > 0) {
+    struct key_pager past = {
+        .ctl = ctl, .client = ctl->client, .prefix = v->prefix, .revision = v->revision};
+    struct plan p = {.rules = {.prefix = v->prefix,
+                               .compares = true,
+                               .deletes = true,
+                               .dry_run = v->dry_run,
+                               .lists = true,
+                               .catches_signals = true,
+                               .guard = PLAN_IF_AS_COMPARED,
+                               .leases = v->no_leases ? PLAN_LEASES_REMOVED : PLAN_LEASES_IF_ALIVE},
+                     .out = {.ctl = ctl,
+                             .client = ctl->client,
+                             .em = em,
+                             .mode = WRITER_ORDERED,
+                             .keys_max = (size_t)v->batch,
+                             .bar = cli_bar_for(&ctl->err)}};
+    int rc = plan_init(&p);
+    if (rc == 0) rc = key_pager_open(&past, em);
+    if (rc == 0)
+        rc = plan_compare(&p, (struct offline_key_stream){key_pager_next, &past},
+                          (uint64_t)past.total);
+    rc = plan_finish(&p, rc);
+    if (p.out.doubt_until > 0) key_note_doubt(ctl, em);
+    if (rc < 0 && p.out.done + p.out.doubt_until > 0)
         cli_printf(&ctl->err,
-                   "Warning: skipped %" PRIu64 " key(s) whose lease has ended; "
-                   "--no-leases restores them\n",
-                   r->skipped);
-    }
-    if (status != CLI_OK && r->changed > 0 && !r->v->dry_run) {
-        cli_printf(&ctl->err,
-                   "%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
-                   r->changed, r->present.revision);
-    }
-    if (status != CLI_OK || r->skipped == 0) return status;
+                   "%s%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
+                   p.out.doubt_until > 0 ? "at least " : "", p.out.done, p.stored_revision);
+    key_pager_close(&past);
+    plan_deinit(&p);
+    if (rc < 0 || p.skipped == 0) return plan_status(&p, rc);
     return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
 }
 
@@ -233,21 +65,12 @@ static int check_arguments(const struct cli_call *call, struct errmsg *em)
 static int ctl_rollback(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    struct rollback r = {.ctl = ctl, .v = call->values, .em = em};
     int status = check_arguments(call, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "rollback supports the formats simple and jsonl");
-    r.past = r.present =
-        (struct key_pager){.ctl = ctl, .client = ctl->client, .prefix = r.v->prefix};
-    r.past.revision = r.v->revision;
-    arena_init(&r.arena, &os_heap, ARENA_BYTES_MAX);
-    status = roll_back(&r, em);
-    arena_deinit(&r.arena);
-    key_pager_close(&r.present);
-    key_pager_close(&r.past);
-    return status;
+    return roll_back(ctl, call->values, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

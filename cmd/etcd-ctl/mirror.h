@@ -5,7 +5,7 @@
 #ifndef ETCD_CTL_MIRROR_H
 #define ETCD_CTL_MIRROR_H
 
-#include "ctl.h"
+#include "change/writer.h"
 
 struct mirror_values {
     struct bytes prefix, dest_prefix, checkpoint_file;
@@ -27,12 +27,16 @@ struct mirror {
     bool copying;     /* the destination has only a part of `revision` so far */
     int64_t saved;    /* the revision in the checkpoint file */
 
-    struct buf txn; /* the TxnRequest being filled */
-    int64_t ops;
+    struct writer revisions; /* that come after the copy */
+    struct buf key;          /* the last one, with the destination's prefix */
     uint64_t written, reported_ns;
 };
 
 /* --- mirror_write.c --- */
+
+/* Needs `dest`. `m` must not move. */
+void mirror_init(struct mirror *m);
+void mirror_deinit(struct mirror *m);
 
 /* Adds a put of `*value`, or without one a deletion, for the key that has `suffix` after the
  * prefix. Sends the transaction first if it has --max-txn-ops operations. */

@@ -53,8 +53,8 @@ struct cli_del_values {
 enum { CLI_GET_ROWS = 15, CLI_PUT_ROWS = 4, CLI_DEL_ROWS = 4 };
 enum {
     CLI_GET_ALL_ROWS = CLI_GET_ROWS + 6,
-    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 12,
-    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 12
+    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 13,
+    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 13
 };
 extern const struct cli_flag cli_get_rows[CLI_GET_ALL_ROWS];
 extern const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS];

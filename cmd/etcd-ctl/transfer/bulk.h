@@ -1,8 +1,9 @@
-/* Many keys from standard input: reading them (bulk_in.c) and sending them in batches (bulk.c). */
+/* Many keys from a file or a pipe: reading them (bulk_in.c), and giving them to the engine
+ * (bulk.c). One thread. */
 #ifndef ETCD_CTL_BULK_H
 #define ETCD_CTL_BULK_H
 
-#include "../ctl.h"
+#include "../change/plan.h"
 #include "../input.h"
 #include "cli/kv.h"
 #include "print/jsonl.h"
@@ -15,38 +16,26 @@ enum bulk_form {
     BULK_ENV      /* NAME=VALUE */
 };
 
-/* What each key's modification revision must be. */
-enum bulk_condition {
-    BULK_ALWAYS,
-    BULK_IF_ABSENT,
-    BULK_IF_UNCHANGED, /* that of its record */
-    BULK_IF_NOT_NEWER  /* at most `revision` of the options */
-};
-
 struct bulk_rule {
     struct bytes from, to; /* prefixes */
 };
 
-struct key_sort;
-
 struct bulk_opts {
-    bool keys_only; /* there are no values; bulk_run() then deletes the keys */
+    const char *file; /* that bulk_run() reads, and that warnings name; NULL: standard input */
+    const char *dir;  /* that bulk_run() reads instead; may be NULL */
+    bool keys_only;   /* there are no values; bulk_run() then deletes the keys */
     enum bulk_form form;
-    struct key_sort *sorted; /* is read instead of standard input; may be NULL */
     bool base64;
-    bool no_leases, ignore_lease;
-    enum bulk_condition condition;
-    int64_t revision;
-    bool takes_new;       /* for BULK_IF_UNCHANGED, a record without a revision has 0 */
-    bool lists_conflicts; /* a false condition is reported; otherwise its key is just skipped */
+    bool takes_new;                /* for PLAN_IF_UNCHANGED, a record without a revision has 0 */
     const struct bulk_rule *rules; /* of --prefix-map */
     size_t rule_count;
     bool refuses_unmapped;
-    struct bytes prefix; /* that every key must have; it is added to the names of BULK_ENV */
-    int64_t lease;       /* of every pair; 0: that of its line */
-    size_t batch;
     uint64_t skip;
-    const char *file; /* that warnings name; may be NULL */
+    /* Every key must have its prefix, which is added to the names of BULK_ENV and of `dir`. */
+    struct plan_rules plan;
+    size_t batch;
+    bool atomic;
+    bool skips_present; /* with PLAN_IF_ABSENT, a key that exists is not a conflict */
 };
 
 struct bulk_result {
@@ -62,7 +51,8 @@ struct bulk_in {
     struct cli_out *warnings;
     struct input input;
     struct cli_jsonl json;
-    struct buf mapped; /* the last key, with its prefix replaced */
+    struct buf mapped;    /* the last key, with its prefix replaced */
+    struct bytes old_key; /* the same before that; empty if it was not renamed */
     /* Of the last record, or of the one that failed; from 1. Every line counts, and of a line
      * that holds a list, each pair instead. */
     uint64_t number;
@@ -99,35 +89,22 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
  * 1, or 0 for a blank line or a comment. Errors: as bulk_next(). */
 int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em);
 
-/* --- dry run (bulk_dry_run.c) ----------------------------------------------------------------- */
+/* Gives the plan each file below `dir`, with the plan's prefix before its relative path
+ * (import_dir.c). Errors, with the path in the plan's `em`: E_INVAL an entry is neither a file nor
+ * a directory, or a mounted volume has changed; those of the file system and of the plan. */
+int import_dir(const char *dir, struct plan *plan);
 
-/* Lists the keys that bulk_send() would write. Needs the settings, and with a condition also
- * `ctl->client`. Returns an exit code. */
-int bulk_dry_run(struct ctl *ctl, const struct bulk_opts *o, struct errmsg *em);
-
-/* --- signals (bulk_signal.c) ------------------------------------------------------------------ */
-
-/* From now on SIGINT, SIGTERM and SIGHUP only interrupt the wait of `client` and are noted. */
-void bulk_signals_catch(struct client *client);
-bool bulk_signals_caught(void);
-/* Restores the default actions. If a signal was caught, it now ends the process. */
-void bulk_signals_release(void);
-
-/* --- sending (bulk.c) ------------------------------------------------------------------------- */
+/* --- the command (bulk.c) --------------------------------------------------------------------- */
 
 /* Fails unless bulk_report() supports the output format. Returns an exit code. */
 int bulk_check_format(const struct ctl *ctl, struct errmsg *em);
-
-/* Sends the input through `ctl->client`, and counts in `result`. Returns an exit code, which
- * conflicts do not affect. After a failure, standard error has what was written. */
-int bulk_send(struct ctl *ctl, const struct bulk_opts *o, struct bulk_result *result,
-              struct errmsg *em);
 
 /* Prints the results, of which one may be NULL. Returns an exit code: 9 if there are conflicts. */
 int bulk_report(struct ctl *ctl, const struct bulk_result *written,
                 const struct bulk_result *deleted, struct errmsg *em);
 
-/* Connects unless that has been done, and calls the three functions above. */
+/* Connects unless that has been done, makes the changes, and prints the result. Returns an exit
+ * code. After a failure, standard error has what was written. */
 int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em);
 
 /* Checks the flags of bulk and the arguments against them; `other`: a flag that does not go with them was given. Returns an exit

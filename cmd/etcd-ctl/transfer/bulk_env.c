@@ -77,7 +77,7 @@ static int take_name(struct parser *p)
     if (name.len == 0 || peek(p, 0) != '=')
         return invalid(p, "expected NAME=VALUE, with a name of letters, digits and _ . -");
     (void)take(p, 1);
-    int rc = buf_put_bytes(p->out, p->in->o->prefix);
+    int rc = buf_put_bytes(p->out, p->in->o->plan.prefix);
     return rc < 0 ? rc : buf_put_bytes(p->out, name);
 }
 

@@ -1,6 +1,7 @@
 /* Records from standard input, in each of the forms of enum bulk_form. */
+#include <inttypes.h>
+
 #include "../key_call.h"
-#include "../key_sort.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"
@@ -62,14 +63,28 @@ static int begin_list(struct bulk_in *in, bool skipped, struct errmsg *em)
     return 0;
 }
 
+static bool contains(struct bytes line, const char *text)
+{
+    return memmem(line.data, line.len, text, strlen(text)) != NULL;
+}
+
+/* A bad line can be skipped, but not the mark of a producer that has failed: a last line that is
+ * cut, or CLI_JSONL_INCOMPLETE. */
+static bool may_skip(const struct bulk_in *in, struct bytes line)
+{
+    return in->number <= in->o->skip && !in->input.unterminated &&
+           !(in->o->form == BULK_JSONL && contains(line, "\"incomplete\"") &&
+             !contains(line, "\"key"));
+}
+
 static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
-    /* Of skipped lines only lists are parsed, to count their pairs; a bad line can be skipped. */
-    bool skipped = in->number <= in->o->skip;
-    if (skipped && memmem(line.data, line.len, "kvs\"", strlen("kvs\"")) == NULL) return 0;
+    /* Of skipped lines only lists are parsed, to count their pairs. */
+    const bool skipped = in->number <= in->o->skip;
+    if (may_skip(in, line) && !contains(line, "kvs\"")) return 0;
     if (line.len == 0 || (line.data[0] != '{' && text_trim(line).len == 0)) return 0;
     int kind = cli_jsonl_line(&in->json, line, out, em);
-    if (kind < 0) return skipped ? 0 : kind;
+    if (kind < 0) return may_skip(in, line) ? 0 : kind;
     if (kind == CLI_JSONL_NOTHING) return 0;
     if (kind == CLI_JSONL_LIST) return begin_list(in, skipped, em);
     if (!in->had_pair && !skipped && cli_jsonl_looks_base64(&in->json, out))
@@ -97,27 +112,13 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
 static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     if (in->o->form == BULK_JSONL) return take_json(in, line, out, em);
-    if (line.len == 0 || in->number <= in->o->skip) return 0;
+    if (line.len == 0 || may_skip(in, line)) return 0;
     if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
     if (rc == 0 && !out->has_value && !in->o->keys_only)
         return invalid(em, "no tab between key and value");
     return rc < 0 ? rc : 1;
-}
-
-static int take_sorted(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
-{
-    struct pb_kv kv;
-    int rc = key_sort_next(in->o->sorted, &kv, em);
-    if (rc < 0) return rc == E_NOTFOUND ? E_EOF : rc;
-    *out = (struct cli_pair){.key = kv.key,
-                             .value = kv.value,
-                             .has_value = true,
-                             .lease = kv.lease,
-                             .mod_revision = kv.mod_revision,
-                             .has_mod_revision = true};
-    return 1;
 }
 
 /* As the take functions, but E_EOF stands for the end of the input. */
@@ -127,7 +128,6 @@ static int take_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em
     int rc = 0;
     in->number += 1 + in->continued;
     in->continued = 0;
-    if (in->o->sorted != NULL) return take_sorted(in, out, em);
     if (in->listing) {
         rc = cli_jsonl_listed(&in->json, out, em);
         in->listing = rc != 0;
@@ -210,6 +210,7 @@ static int map_prefix(struct bulk_in *in, struct bytes *key, struct errmsg *em)
         const struct bulk_rule *rule = &in->o->rules[i];
         const size_t len = rule->from.len;
         if (!key_has_prefix(*key, rule->from)) continue;
+        in->old_key = *key;
         buf_reset(&in->mapped);
         int rc = buf_put_bytes(&in->mapped, rule->to);
         if (rc == 0 && key->len > len) rc = buf_put(&in->mapped, key->data + len, key->len - len);
@@ -224,13 +225,19 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
     int rc = 0;
     while (rc == 0 || (rc > 0 && in->number <= in->o->skip))
         rc = take_next(in, out, em);
+    if (rc == E_EOF && in->number <= in->o->skip) {
+        errmsg_set(em, "the input ends here, before --skip %" PRIu64 "; omit that flag",
+                   in->o->skip);
+        return E_INVAL;
+    }
     if (rc < 0) return rc == E_EOF ? 0 : rc;
+    in->old_key = BYTES_EMPTY;
     if (!in->o->keys_only && !out->has_value) return invalid(em, "no \"value\"");
-    if (in->o->condition == BULK_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
+    if (in->o->plan.guard == PLAN_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
         return invalid(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
     rc = map_prefix(in, &out->key, em);
     if (rc < 0) return rc;
-    if (key_has_prefix(out->key, in->o->prefix)) return 1;
+    if (key_has_prefix(out->key, in->o->plan.prefix)) return 1;
     errmsg_set(em, "it does not begin with --prefix; --prefix-map renames keys");
     key_blame(em, out->key);
     return E_INVAL;

@@ -1,6 +1,15 @@
-/* import: its flags, and the choice between streaming and reading all input first. */
+/* import: its flags, and the rules that they choose. */
 #include "../key_call.h"
-#include "import.h"
+#include "bulk.h"
+
+struct import_values {
+    struct cli_bulk_values bulk;
+    struct bytes dir, prefix, max_deletes;
+    struct cli_words prefix_map;
+    struct name_filter filter;
+    int64_t revision;
+    bool dry_run, refuse_unmapped, env, sync, atomic, allow_empty, allow_root, keep_leased;
+};
 
 /* Returns whether the input has names, which the prefix turns into keys. */
 static bool has_names(const struct import_values *v)
@@ -20,8 +29,8 @@ static const char *check_input(const struct import_values *v, struct cli_call *c
     if (v->prefix.len == 0 && ctl_flag_given(call, "prefix")) return "`--prefix` must not be empty";
     if ((v->dir.len > 0) + v->env + bulk_wanted(&v->bulk) > 1)
         return "the input has one format: choose `--dir`, `--env` or another";
-    if (has_names(v) && call->args.count > 0)
-        return "import takes no arguments: use `--prefix P`, with `--dir D` or `--env < FILE`";
+    if (call->args.count > (v->dir.len > 0 ? 0U : 1U))
+        return "import takes one file or `--dir D`; a prefix goes into `--prefix P`";
     if (has_names(v) && v->prefix_map.count > 0)
         return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
     if (v->refuse_unmapped && v->prefix_map.count == 0)
@@ -44,7 +53,7 @@ static const char *check_guards(const struct import_values *v, struct cli_call *
     uint64_t limit = 0;
     if ((limited || v->keep_leased) && !v->sync)
         return "`--max-deletes` and `--keep-leased` need `--sync`";
-    if (limited && import_delete_limit(v->max_deletes, 0, &limit) < 0)
+    if (limited && plan_delete_limit(v->max_deletes, 0, &limit) < 0)
         return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
     if (ctl_flag_given(call, "rev") && (v->revision <= 0 || !v->sync || !v->bulk.if_unchanged))
         return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
@@ -67,14 +76,11 @@ static const char *check_mode(const struct import_values *v)
     if (v->sync && v->prefix.len == 0) return "`--sync` needs a `--prefix`";
     if ((v->allow_empty || v->allow_root) && !v->sync)
         return "`--allow-empty` and `--allow-root` need `--sync`";
-    if (v->sync && !v->allow_root && bytes_eq(v->prefix, bytes_str("/")))
-        return "`--prefix` is just /, as \"$UNSET/\" would be; to replace all keys below /, add "
-               "`--allow-root`";
     if (v->bulk.if_absent && (v->sync || v->atomic))
         return "`--if-absent` cannot be combined with `--sync` or `--atomic`";
     if (v->bulk.skip != 0 && reads_whole(v))
         return "`--skip` cannot be combined with `--dir`, `--env`, `--sync` or `--atomic`";
-    return NULL;
+    return v->sync ? plan_check_prefix(v->prefix, v->allow_root) : NULL;
 }
 
 static const char *check_flags(const struct import_values *v, struct cli_call *call)
@@ -90,22 +96,31 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct import_values *v = call->values;
-    struct bulk_opts o = {.prefix = v->prefix,
-                          .refuses_unmapped = v->refuse_unmapped,
-                          .takes_new = true,
-                          .lists_conflicts = v->bulk.if_unchanged};
+    struct bulk_opts o = {
+        .dir = v->dir.len > 0 ? cli_text(v->dir) : NULL,
+        .takes_new = true,
+        .refuses_unmapped = v->refuse_unmapped,
+        .plan = {.prefix = v->prefix,
+                 .filter = v->filter,
+                 .holds = reads_whole(v),
+                 .compares = v->sync,
+                 .deletes = v->sync,
+                 .dry_run = v->dry_run,
+                 .keep_leased = v->keep_leased,
+                 .on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT,
+                 .revision = v->revision,
+                 .max_deletes = v->max_deletes},
+        .atomic = v->atomic,
+        .skips_present = v->bulk.if_absent};
     const char *problem = check_flags(v, call);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
-    int status = bulk_opts_of(&v->bulk, &call->args, "import", false, &o, em);
+    if (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")))
+        o.file = cli_text(call->args.items[0]);
+    int status = bulk_opts_of(&v->bulk, &(struct cli_words){NULL, 0}, "import", false, &o, em);
     if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
-    if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.prefix, em);
-    if (status != CLI_OK) return status;
+    if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.plan.prefix, em);
     if (v->env) o.form = BULK_ENV;
-    if (!v->dry_run && !reads_whole(v)) return bulk_run(ctl, call, &o, em);
-    const bool offline = v->dry_run && !v->sync && !v->bulk.if_absent;
-    status = offline ? ctl_settings(ctl, call, em) : ctl_connect(ctl, call, em);
-    if (status != CLI_OK) return status;
-    return reads_whole(v) ? import_whole(ctl, v, &o, em) : bulk_dry_run(ctl, &o, em);
+    return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
 
 #define AT(field) offsetof(struct import_values, field)
@@ -131,11 +146,15 @@ static const struct cli_flag ROWS[] = {
      "keep the keys that exist; of a repeated key the first value counts", NULL},
     {"if-unchanged", CLI_BOOL, 0, AT(bulk.if_unchanged), NULL,
      "keep the keys that have changed since the export, and exit with 9", NULL},
-    {"keep-leased", CLI_BOOL, 0, AT(keep_leased), NULL, "let --sync delete no key that has a lease",
+    {"jsonl", CLI_BOOL, 0, AT(bulk.jsonl), NULL, "read one JSON object per line, as is the default",
      NULL},
+    {"keep-leased", CLI_BOOL, 0, AT(keep_leased), NULL,
+     "let --sync neither delete a leased key nor remove its lease", NULL},
     {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL, "ignore the leases in the input", NULL},
+    {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
+     "read NUL-terminated keys and values instead of JSON", NULL},
     {"prefix", CLI_STRING, 0, AT(prefix), NULL,
      "goes before the names of --dir and --env; other input must have it", NULL},
     {"prefix-map", CLI_LIST, 0, AT(prefix_map), NULL,
@@ -144,23 +163,22 @@ static const struct cli_flag ROWS[] = {
      "fail at a key that no --prefix-map matches", NULL},
     {"rev", CLI_INT, 0, AT(revision), NULL, "revision of the export, for --sync --if-unchanged",
      NULL},
-    {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs", NULL},
+    {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs of a file", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
      "let --dir --sync keep the keys that cannot be files", NULL},
-    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL,
-     "read NUL-terminated keys and values instead of JSON", NULL},
+    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, "the same as --null", NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,
      "skip equal keys, and delete those of --prefix that the input lacks", NULL}};
 
 const struct cli_command ctl_import_command = {
     .name = "import",
-    .usage = "[options]",
-    .brief = "Write keys and values from standard input or a directory",
+    .usage = "[options] [file]",
+    .brief = "Write keys and values from a file, a pipe or a directory",
     .details =
-        "Put keys and values in batches, and print the number of keys changed. Standard input "
-        "is the output of export or get -w json; of a repeated key the last value counts. With "
-        "--dir, --env, --sync or --atomic, nothing is written until all input has been read. "
-        "--sync does not delete a key that is written meanwhile, but lists it and exits with 9.\n\n"
+        "Put the keys that export or get -w json has printed, from a file or standard input, and "
+        "print the number changed. Of a repeated key the last value counts. --dir, --env, --sync "
+        "and --atomic read all input first. --sync keeps a key that is written meanwhile, and "
+        "exits with 9.\n\n"
         "Examples:\n"
         "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
         "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "

@@ -3,6 +3,7 @@
 
 #include <limits.h>
 
+#include "../change/plan.h"
 #include "os/heap.h"
 
 /* The pass that checks all names. */
@@ -90,36 +91,41 @@ static int write_key(void *arg, struct bytes name, struct bytes value, struct er
     return rc <= 0 ? rc : export_tree_put(&w->d->tree, name, value, &w->error);
 }
 
-/* Appends the listed files that no key stands for, each followed by NUL. */
-static int find_extra(const struct export_dir *d, struct buf *out)
-{
-    struct bytes name;
-    void *entry = NULL;
-    int rc = 0;
-    for (size_t at = 0; rc == 0 && map_bytes_next(&d->list.entries, &at, &name, &entry);) {
-        if (((const struct export_entry *)entry)->seen || name.data[name.len - 1] == '/' ||
-            names_excluded(&d->job->v->filter, name))
-            continue;
-        rc = buf_put_bytes(out, name);
-        if (rc == 0) rc = buf_put_u8(out, 0);
-    }
-    return rc;
-}
-
 static int status_of(int rc, struct errmsg *em)
 {
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
 
-static int check_empty(const struct export_dir *d, bool deletes, struct errmsg *em)
+static int add_extra(void *extra, const struct pb_kv *file, const struct pb_kv *none)
+{
+    const int rc = buf_put_bytes(extra, file->key);
+    return rc < 0 ? rc : buf_put_u8(extra, 0);
+}
+
+/* Appends the files to remove, each followed by NUL. Returns an exit code. */
+static int plan_removals(const struct export_dir *d, struct buf *extra, struct errmsg *em)
 {
     const struct export_values *v = d->job->v;
-    if (d->key_count > 0 || v->allow_empty) return CLI_OK;
-    if (deletes)
-        return cli_fail(em, CLI_NOT_FOUND,
-                        "the prefix has no keys; to delete all their files, add --allow-empty");
-    return v->follow ? CLI_OK : ctl_fail_if_strict(d->job->ctl, CLI_NOT_FOUND, "key not found", em);
+    struct plan p = {
+        .rules = {.filter = v->filter,
+                  .deletes = v->sync,
+                  .on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_NOT_FOUND},
+        .out = {.ctl = d->job->ctl, .em = em},
+        .divert = add_extra,
+        .arg = extra,
+        .source_count = d->key_count};
+    struct pb_kv file = {.lease = 0};
+    void *entry = NULL;
+    int rc = plan_init(&p);
+    for (size_t at = 0; rc == 0 && map_bytes_next(&d->list.entries, &at, &file.key, &entry);) {
+        if (!((const struct export_entry *)entry)->seen && file.key.data[file.key.len - 1] != '/')
+            rc = plan_add(&p, &file, NULL);
+    }
+    const int status = plan_status(&p, plan_finish(&p, rc));
+    plan_deinit(&p);
+    if (status != CLI_OK || d->key_count > 0 || v->allow_empty || v->follow) return status;
+    return ctl_fail_if_strict(d->job->ctl, CLI_NOT_FOUND, "key not found", em);
 }
 
 /* Removes first, since a file may have to make way for a directory. */
@@ -146,17 +152,19 @@ int export_dir_compare(struct export_dir *d, struct errmsg *em)
 {
     struct check c = {.d = d};
     struct buf extra;
+    struct cli_bar bar = cli_bar_for(&d->job->ctl->err);
     /* The directory may have been replaced, or an error may have kept the list unwritten. */
     export_tree_close(&d->tree);
     d->key_count = 0;
     d->job->keys.keys_only = true;
+    d->job->keys.bar = &bar;
     buf_init(&extra, &os_heap, EXPORT_LIST_BYTES_MAX);
     int status = status_of(export_tree_open(&d->tree, false, em), em);
     if (status != CLI_OK) d->is_whole = false;
     if (status == CLI_OK) status = export_pass(d->job, em, check_key, &c);
-    if (status == CLI_OK && d->job->v->sync) status = status_of(find_extra(d, &extra), em);
-    if (status == CLI_OK) status = check_empty(d, extra.len > 0, em);
+    if (status == CLI_OK) status = plan_removals(d, &extra, em);
     if (status == CLI_OK) status = change_files(d, buf_bytes(&extra), em);
+    d->job->keys.bar = NULL;
     buf_deinit(&extra);
     return status;
 }

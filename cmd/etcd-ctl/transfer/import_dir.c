@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "import.h"
+#include "bulk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 
@@ -23,10 +23,8 @@ struct walk {
     size_t depth;
     struct buf key, value;
     size_t prefix_len;
-    const struct name_filter *filter;
     struct cli_out *warnings; /* NULL once .git has been reported */
-    import_take_fn take;
-    void *arg;
+    struct plan *plan;
     struct errmsg *em;
 };
 
@@ -93,7 +91,7 @@ static int read_file(struct walk *w, int parent, const char *name)
     if (rc == E_TOOBIG)
         errmsg_set(w->em, "longer than %d MiB, the limit", INPUT_REQUEST_BYTES_MAX / INPUT_MIB);
     const struct pb_kv kv = {.key = buf_bytes(&w->key), .value = buf_bytes(&w->value)};
-    return rc < 0 ? rc : w->take(w->arg, &kv, w->em);
+    return rc < 0 ? rc : plan_take(w->plan, &kv, BYTES_EMPTY);
 }
 
 static int visit(struct walk *w, int parent, const char *name)
@@ -125,7 +123,7 @@ static int take_entry(struct walk *w, const struct level *level, const char *nam
     int rc = buf_put_str(&w->key, name);
     if (rc < 0) return rc;
     const struct bytes path = bytes_of(w->key.data + w->prefix_len, w->key.len - w->prefix_len);
-    if (names_excluded(w->filter, path)) return 0;
+    if (names_excluded(&w->plan->rules.filter, path)) return 0;
     names_warn_of_git(&w->warnings, path);
     if (mounted && links_to(dirfd(level->dir), name, "..data/", target))
         return visit(w, level->data, target + sizeof DATA);
@@ -148,16 +146,12 @@ static int step(struct walk *w)
     return take_entry(w, level, entry->d_name);
 }
 
-int import_dir(const struct import_values *v, struct bytes prefix, struct cli_out *warnings,
-               struct errmsg *em, import_take_fn take, void *arg)
+int import_dir(const char *dir, struct plan *plan)
 {
-    const char *dir = cli_text(v->dir);
-    struct walk w = {.prefix_len = prefix.len,
-                     .filter = &v->filter,
-                     .warnings = warnings,
-                     .take = take,
-                     .arg = arg,
-                     .em = em};
+    const struct bytes prefix = plan->rules.prefix;
+    struct errmsg *em = plan->out.em;
+    struct walk w = {
+        .prefix_len = prefix.len, .warnings = &plan->out.ctl->err, .plan = plan, .em = em};
     buf_init(&w.key, &os_heap, INPUT_REQUEST_BYTES_MAX);
     buf_init(&w.value, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int rc = buf_put_bytes(&w.key, prefix);

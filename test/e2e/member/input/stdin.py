@@ -78,8 +78,9 @@ def a_bad_pair_of_a_list_can_be_skipped(folder):
     m = Member(folder).start()
     kvs = [{"key": k, "value": "MQ=="} for k in ("YQ==", "!", "Yw==")]
     document = json.dumps({"kvs": kvs}).encode()
-    fails(ctl(m, "import", data=document), 3, "record 2: bad base64", "--skip 1")
-    succeeds(ctl(m, "import", "--skip=2", data=document))
+    file = write(folder, "in", document)
+    fails(ctl(m, "import", file), 3, "record 2: bad base64", "--skip 1")
+    succeeds(ctl(m, "import", "--skip=2", file))
     expect(stored(m), {b"a": b"1", b"c": b"1"})
 
 
@@ -206,16 +207,16 @@ def a_repeated_key_shares_batches(folder):
 def a_refused_batch_with_repeats_is_written_up_to_the_bad_line(folder):
     m = Member(folder).start()
     data = lines_of([(b"k", b"1"), (b"k", b"2"), (b"", b"bad"), (b"k", b"3")])
-    fails(ctl(m, "import", data=data), 1, "2 keys were written", "--skip 2")
+    fails(ctl(m, "import", write(folder, "in", data)), 1, "2 keys were written", "--skip 2")
     expect(stored(m), {b"k": b"2"})
 
 
 def a_cycle_of_keys_continues_after_a_bad_line(folder):
     m = Member(folder).start()
     pairs = [(b"k%d" % (i % 5), b"%d" % i) for i in range(40)]
-    data = lines_of([*pairs[:23], (b"", b"bad"), *pairs[23:]])
-    fails(ctl(m, "import", "--batch=2", data=data), 1, "line 24", "--skip 23")
-    succeeds(ctl(m, "import", "--batch=2", "--skip=24", data=data))
+    file = write(folder, "in", lines_of([*pairs[:23], (b"", b"bad"), *pairs[23:]]))
+    fails(ctl(m, "import", "--batch=2", file), 1, "line 24", "--skip 23")
+    succeeds(ctl(m, "import", "--batch=2", "--skip=24", file))
     expect(stored(m), dict(pairs))
 
 
@@ -228,9 +229,9 @@ def a_signal_reports_how_to_continue(folder):
             until(lambda: stored(m) == PAIRS, "the first four keys")
             child.send_signal(signum)
             expect(child.wait(DEADLINE_S), -signum)
-            skip = re.search(rb"(\d) keys were written.*--skip \1\n", child.stderr.read())
+            told = re.search(rb"(\d) keys were written.* line (\d); a pipe", child.stderr.read())
         # On a stalled machine the responses may miss the grace period; 0 is then the safe answer.
-        expect_in(skip.group(1), (b"4", b"0"))
+        expect_in(told.groups(), ((b"4", b"5"), (b"0", b"1")))
 
 
 def register(tap):

@@ -147,7 +147,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "bulk: without a server it says that nothing was written" {
     run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --stdin0 < <(printf 'a\0b\0')
     assert_failure 1
-    assert_equal "${stderr_lines[-2]}" "0 keys were written, including all before pair 1; continue with --skip 0"
+    assert_equal "${stderr_lines[-2]}" "0 keys were written, including all before pair 1; a pipe cannot be resumed, so repeat it all if that is harmless"
     assert_equal "${stderr_lines[-1]}" "Error: pair 1: context deadline exceeded"
 }
 
@@ -220,8 +220,30 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_output 2
     run ctl export a b
     assert_failure 128
-    run ctl import file </dev/null
+    run ctl import one two </dev/null
     assert_failure 128
+}
+
+@test "import takes a file, and a format has the same spellings in import, put and del" {
+    cd "$BATS_TEST_TMPDIR"
+    echo '{"key":"a","value":"1"}' >lines
+    printf 'b\0002\0' >zeros
+    echo C=3 >vars
+    for words in "import lines" "import --jsonl lines" "import -0 zeros" "import --env vars"; do
+        assert_equal "$(ctl $words </dev/null)" 1
+    done
+    assert_equal "$(ctl import - <lines) $(ctl import <(cat lines) </dev/null)" "1 1"
+    assert_equal "$(ctl get '' --prefix --escape)" $'C\t3\na\t1\nb\t2'
+    for flag in -0 --null --stdin0; do
+        assert_equal "$(ctl import $flag <zeros) $(ctl put $flag <zeros)" "1 1"
+        assert_equal "$(printf 'b\0' | ctl del $flag)" 1
+    done
+    run -1 ctl import missing
+    assert_output "Error: missing: no such file or directory"
+    run -128 ctl import .
+    assert_output --partial "use \`--dir\`"
+    run -128 ctl import lines --dir .
+    run -128 ctl import lines --jsonl -0
 }
 
 @test "--escape keeps a byte order mark that begins the first key" {

@@ -132,7 +132,7 @@ END
     printf 's/%s\t%s\n' same 0 'same\x00' 1 changed 2 leased 1 same 1 >input
     run -0 --separate-stderr etcd-ctl import --escape --prefix s/ --sync --dry-run <input
     assert_equal "${lines[*]}" '! s/changed - s/gone ! s/leased + s/same\x00'
-    run -0 etcd-ctl import --escape --prefix s/ --sync -w json <input
+    run -0 --separate-stderr etcd-ctl import --escape --prefix s/ --sync -w json <input
     assert_output "{\"written\":3,\"deleted\":1,\"revision\":$(revision)}"
     assert_equal "$(field s/same V) $(field s/changed v) $(field s/leased l)" "1 2 0"
     assert_equal "$(etcd-ctl export s/ | etcd-ctl import --prefix s/ --sync)" 0
@@ -233,9 +233,19 @@ input_around() {
     done
     run -9 etcd-ctl import --prefix u/ --if-unchanged --sync <input
     assert_equal "$(grep ^conflict <<<"$output" | cut -d/ -f2 | xargs)" "created deleted updated"
+    assert_output --partial "nothing is deleted"
     run -9 etcd-ctl import --if-unchanged <input
-    assert_equal "$(pairs u/)" "u/added=mine u/created=theirs u/edited=mine u/updated=theirs"
+    assert_equal "$(pairs u/)" \
+        "u/added=mine u/created=theirs u/edited=mine u/removed=1 u/updated=theirs"
     run -128 etcd-ctl import --prefix u/ --if-unchanged --env <<<A=1
+}
+
+@test "--if-unchanged: a key that was only updated does not prevent deletions" {
+    fill only/{updated,removed}=1
+    etcd-ctl export only/updated >input
+    fill only/updated=theirs
+    run -9 etcd-ctl import --prefix only/ --sync --if-unchanged input
+    assert_equal "$(pairs only/)" only/updated=theirs
 }
 
 @test "--if-unchanged: removing the newest key needs the revision of the export" {

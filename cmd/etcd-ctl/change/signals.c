@@ -1,22 +1,19 @@
-/* Lets a bulk command report its progress before SIGINT, SIGTERM or SIGHUP ends it. */
+/* Signals during changes; see signals.h. */
+#include "signals.h"
+
 #include <signal.h>
 #include <stdatomic.h>
+#include <unistd.h>
 
-#include "bulk.h"
 #include "os/terminate.h"
+
+enum { REPORT_S_MAX = 10 /* from a signal to the end, since the output may be blocked */ };
 
 static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
 
 /* A signal handler can reach nothing but static variables. */
 static atomic_int caught;
 static struct client *_Atomic waiting;
-
-static void on_signal(int signum)
-{
-    struct client *client = waiting;
-    caught = signum;
-    if (client != NULL) client_interrupt(client); /* sets a flag and writes to an eventfd */
-}
 
 static void set_handler(void (*handler)(int))
 {
@@ -28,20 +25,36 @@ static void set_handler(void (*handler)(int))
     }
 }
 
-void bulk_signals_catch(struct client *client)
+static void on_alarm(int signum)
+{
+    signals_release();
+}
+
+static void on_signal(int signum)
+{
+    struct client *client = waiting;
+    if (atomic_exchange(&caught, signum) == 0) {
+        (void)signal(SIGALRM, on_alarm);
+        (void)alarm(REPORT_S_MAX);
+    }
+    if (client != NULL) client_interrupt(client); /* sets a flag and writes to an eventfd */
+}
+
+void signals_catch(struct client *client)
 {
     waiting = client;
     set_handler(on_signal);
+    (void)signal(SIGPIPE, SIG_IGN);
 }
 
-bool bulk_signals_caught(void)
+bool signals_caught(void)
 {
     return caught != 0;
 }
 
-void bulk_signals_release(void)
+void signals_release(void)
 {
+    if (atomic_exchange(&waiting, NULL) == NULL) return;
     set_handler(terminate_action());
-    waiting = NULL;
     if (caught != 0) (void)raise(caught);
 }

@@ -1,0 +1,232 @@
+/* What becomes of a planned change: it is listed, sent, or held until the plan has been checked.
+ * Held puts are sent first, and only after they have all succeeded, the deletions. */
+#include <inttypes.h>
+
+#include "../get_show.h"
+#include "../key_call.h"
+#include "cli/kv.h"
+#include "os/heap.h"
+#include "pb/compare.h"
+#include "pb/pack.h"
+#include "pb/wire.h"
+#include "plan_int.h"
+#include "signals.h"
+
+enum {
+    PROBED_BYTES_MIN = 512 * 1024, /* a server accepts smaller puts unless its limit was lowered */
+    TXN_FAILURE = 3                /* field number */
+};
+
+/* --- listing ---------------------------------------------------------------------------------- */
+
+/* Lists a key alone if nothing was compared, and otherwise with its kind of change. */
+static void list(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    struct ctl *ctl = p->out.ctl;
+    struct pb_kv shown = wanted != NULL ? *wanted : *stored;
+    Mvccpb__KeyValue key = MVCCPB__KEY_VALUE__INIT;
+    key.key = key_data(shown.key);
+    shown.mod_revision = shown.create_revision = shown.version = 0;
+    if (p->shares_terminal) cli_bar_end(&p->out.bar);
+    if (!p->rules.compares) {
+        get_show_only_keys(&ctl->printer);
+        (void)cli_range_pair(&ctl->printer, &key, p->listed == 0, p->out.em);
+    } else if (p->rules.lists && ctl->printer.format != CLI_SIMPLE) {
+        struct json_writer w = cli_json_begin(&ctl->out);
+        json_put_str(&w, "change",
+                     wanted == NULL   ? "delete"
+                     : stored == NULL ? "create"
+                                      : "update");
+        json_put_raw(&w, "kv", BYTES_EMPTY);
+        cli_put_pair(&ctl->out, &key, false);
+        cli_json_end(&ctl->out, &w);
+    } else {
+        struct offline_diff_out out = {.out = &ctl->out, .format = ctl->printer.format};
+        (void)offline_put_difference(&out, stored, wanted != NULL ? &shown : NULL);
+    }
+    p->listed++;
+    if (p->shares_terminal) (void)cli_out_flush(&ctl->out);
+}
+
+void plan__list_applied(void *plan, struct bytes ops, size_t count)
+{
+    struct plan *p = plan;
+    while (ops.len > 0) {
+        const struct op op = op_first(op_take(&ops, 1));
+        const struct pb_kv kv = {.key = op.key};
+        list(p, op.deletes || op.revision != 0 ? &kv : NULL, op.deletes ? NULL : &kv);
+    }
+    (void)cli_out_flush(&p->out.ctl->out);
+}
+
+/* Returns 1 if the key exists, 0, or an error. */
+static int exists(struct plan *p, struct bytes key)
+{
+    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    int rc = 0;
+    range.key = key_data(key);
+    range.count_only = true;
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    if (ctl_call(p->out.ctl, p->out.client, &ctl_rpc_range, &range.base, &arena, &response,
+                 p->out.em, &rc) == CLI_OK)
+        rc = ((const Etcdserverpb__RangeResponse *)(void *)response)->count > 0;
+    arena_deinit(&arena);
+    return rc;
+}
+
+static void end_dry_run(struct plan *p)
+{
+    struct ctl *ctl = p->out.ctl;
+    cli_bar_end(&p->out.bar);
+    if (p->rules.lists || cli_out_flush(&ctl->out) < 0) return;
+    cli_printf(&ctl->err, "%" PRIu64 " key(s) would be written", p->listed - p->deletions);
+    if (p->rules.compares) cli_printf(&ctl->err, " and %" PRIu64 " deleted", p->deletions);
+    cli_put(&ctl->err, "\n");
+}
+
+/* --- sending ---------------------------------------------------------------------------------- */
+
+/* `kv->mod_revision` is the revision that a guard requires. */
+static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
+{
+    const struct plan_rules *r = &p->rules;
+    struct op op = {.key = kv->key,
+                    .value = kv->value,
+                    .lease = kv->lease,
+                    .revision = r->guard == PLAN_IF_ABSENT ? 0 : kv->mod_revision,
+                    .guard = r->guard == PLAN_UNGUARDED ? OP_ALWAYS : OP_IF_AT,
+                    .deletes = deletes,
+                    .keeps_lease = r->leases == PLAN_LEASES_STORED};
+    if (r->dry_run) {
+        const int rc = r->guard == PLAN_IF_ABSENT ? exists(p, kv->key) : 0;
+        if (rc == 0) list(p, NULL, kv);
+        return rc < 0 ? rc : 0;
+    }
+    if (deletes && r->holds) {
+        op.guard = p->out.mode == WRITER_ATOMIC ? OP_ALWAYS : OP_IF_NOT_AFTER;
+        op.revision = p->stored_revision;
+    }
+    return writer_add(&p->out, &op);
+}
+
+static int hold_put(struct plan *p, const struct pb_kv *kv)
+{
+    const struct op op = {.key = kv->key, .value = kv->value};
+    const size_t size = op_size(&op, false);
+    const int rc = key_sort_put(&p->held_puts, kv, p->out.em);
+    if (rc < 0 || size < PROBED_BYTES_MIN || size <= p->largest.len) return rc;
+    buf_reset(&p->largest);
+    return op_put(&op, false, &p->largest);
+}
+
+int plan__submit(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    const struct plan_rules *r = &p->rules;
+    struct pb_kv kv = wanted != NULL ? *wanted : *stored;
+    *(wanted != NULL ? &p->puts : &p->deletions) += 1;
+    if (p->divert != NULL) return p->divert(p->arg, stored, wanted);
+    if (r->dry_run && r->compares) {
+        list(p, stored, wanted);
+        return 0;
+    }
+    if (r->guard == PLAN_IF_AS_COMPARED)
+        kv.mod_revision = stored != NULL ? stored->mod_revision : 0;
+    if (!r->holds) return send(p, &kv, wanted == NULL);
+    if (wanted != NULL) return hold_put(p, wanted);
+    return key_sort_put(&p->held_deletions, &(struct pb_kv){.key = kv.key}, p->out.em);
+}
+
+static int send_held(struct plan *p, bool deletes)
+{
+    struct key_sort *held = deletes ? &p->held_deletions : &p->held_puts;
+    struct pb_kv kv;
+    int rc = 0;
+    while (rc == 0 && (rc = key_sort_next(held, &kv, p->out.em)) == 0)
+        rc = send(p, &kv, deletes);
+    key_sort_deinit(held);
+    return rc == E_NOTFOUND && p->out.rc == 0 ? 0 : rc;
+}
+
+/* Finds out whether the server accepts the size of the largest put. In the failure list of a txn
+ * without comparisons, it is never applied. */
+static int probe_largest(struct plan *p)
+{
+    struct ctl *ctl = p->out.ctl;
+    ProtobufCMessage *response = NULL;
+    int rc = 0;
+    if (p->largest.len == 0) return 0;
+    const struct bytes key = op_first(buf_bytes(&p->largest)).key;
+    (void)pb_write_tag(p->largest.data, TXN_FAILURE, PB_WIRE_LEN);
+    if (ctl_call_packed(ctl, p->out.client, &ctl_rpc_txn, buf_bytes(&p->largest), &ctl->arena,
+                        &response, p->out.em, &rc) != CLI_OK)
+        key_blame(p->out.em, key);
+    return rc;
+}
+
+/* Requires the whole prefix to be no newer than the start. */
+static int guard_prefix(struct plan *p)
+{
+    Etcdserverpb__Compare older = pb_modified_at(p->rules.prefix, p->stored_revision + 1);
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    struct bytes end = BYTES_EMPTY;
+    int rc = cli_prefix_end(p->rules.prefix, &p->out.ctl->arena, &end);
+    older.range_end = key_data(end);
+    older.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
+    txn.n_compare = 1;
+    txn.compare = (Etcdserverpb__Compare *[]){&older};
+    buf_reset(&p->largest); /* a single txn needs no probe */
+    if (rc == 0) rc = pb_pack(&txn.base, &p->largest);
+    return rc < 0 ? rc : writer_require(&p->out, buf_bytes(&p->largest));
+}
+
+static int apply_atomically(struct plan *p)
+{
+    int rc = p->rules.compares ? guard_prefix(p) : 0;
+    if (rc == 0) rc = send_held(p, false);
+    if (rc == 0) rc = send_held(p, true);
+    if (rc == 0) rc = writer_flush(&p->out);
+    p->written = p->out.done - p->out.counts.deleted;
+    if (rc != E_TOO_MANY_OPS && rc != E_REQUEST_TOO_LARGE && rc != E_TOOBIG &&
+        (p->out.ctl->error->code != GRPC_RESOURCE_EXHAUSTED || rc == E_QUOTA))
+        return rc;
+    errmsg_prefix(p->out.em, "one transaction of %" PRIu64 " change(s)", p->out.total);
+    errmsg_advise(p->out.em, rc,
+                  "omit --atomic, or raise the server's --max-txn-ops or --max-request-bytes");
+    return rc;
+}
+
+/* Waits for the writer even after a failure, so that its counts are final. */
+static int flush(struct plan *p, int rc)
+{
+    if (rc < 0) (void)writer_fail(&p->out, CLI_ERROR, rc);
+    return writer_flush(&p->out);
+}
+
+int plan__apply(struct plan *p)
+{
+    const struct plan_rules *r = &p->rules;
+    struct writer *w = &p->out;
+    if (p->divert != NULL) return 0;
+    if (r->dry_run) {
+        const int rc = send_held(p, false);
+        if (rc == 0) end_dry_run(p);
+        return rc;
+    }
+    if (r->holds) w->total = p->puts + p->deletions;
+    if (w->mode == WRITER_ATOMIC) return apply_atomically(p);
+    int rc = probe_largest(p);
+    if (rc < 0) return rc;
+    if (r->catches_signals) signals_catch(w->client);
+    rc = flush(p, send_held(p, false));
+    p->written = w->done - w->counts.unmet;
+    if (rc < 0 || p->held_deletions.count == 0) return rc;
+    if (!p->spares_all && w->counts.unmet == 0) return flush(p, send_held(p, true));
+    cli_printf(&w->ctl->err,
+               "Warning: nothing is deleted, since a key in conflict may be the new name of one of "
+               "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
+               "mod_revision\n",
+               p->deletions);
+    return 0;
+}

@@ -1,0 +1,123 @@
+/* Whether a key may get a lease.
+ *
+ * A user can renew a lease only while that user may write all of its keys. So a copy of a leased
+ * key under a name that the holder may not write makes the original expire. The holder is not
+ * known, and every user who may write the original counts. */
+#include "../auth.h"
+#include "../key_call.h"
+#include "os/heap.h"
+#include "plan_int.h"
+
+int plan__lease_lives(struct plan *p, int64_t id)
+{
+    static const struct ctl_rpc RPC = {
+        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
+        .answer = &etcdserverpb__lease_time_to_live_response__descriptor,
+        .read = true};
+    Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    ProtobufCMessage *r = NULL;
+    struct arena arena;
+    int rc = 0;
+    if (id == 0) return 1;
+    if (id == p->last_lease) return p->last_lease_lives;
+    request.id = p->last_lease = id;
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    (void)ctl_call(p->out.ctl, p->out.client, &RPC, &request.base, &arena, &r, p->out.em, &rc);
+    p->last_lease_lives = rc == 0 &&
+                          ((const Etcdserverpb__LeaseTimeToLiveResponse *)(void *)r)->ttl >= 0;
+    arena_deinit(&arena);
+    return rc < 0 ? rc : p->last_lease_lives;
+}
+
+/* An element of `plan.grants`: a role of a user. Those of one user are adjacent. Both live in the
+ * run's arena. */
+struct grant {
+    const char *user;
+    const Etcdserverpb__AuthRoleGetResponse *role; /* NULL: root */
+};
+
+static int add_grants(struct plan *p, const char *user, struct errmsg *why)
+{
+    const Etcdserverpb__AuthUserGetResponse *r = NULL;
+    int rc = 0;
+    (void)auth_call(p->out.ctl, &(struct auth_request){.method = "UserGet", .user = user}, &r, &rc,
+                    why);
+    for (size_t i = 0; rc == 0 && i < r->n_roles; i++) {
+        const struct auth_request q = {.method = "RoleGet", .role = r->roles[i]};
+        struct grant g = {.user = user};
+        if (strcmp(q.role, "root") != 0) (void)auth_call(p->out.ctl, &q, &g.role, &rc, why);
+        if (rc == 0) rc = buf_put(&p->grants, &g, sizeof g);
+    }
+    return rc;
+}
+
+static int read_grants(struct plan *p, struct errmsg *why)
+{
+    const Etcdserverpb__AuthStatusResponse *status = NULL;
+    const Etcdserverpb__AuthUserListResponse *r = NULL;
+    int rc = 0;
+    (void)auth_call(p->out.ctl, &(struct auth_request){.method = "AuthStatus"}, &status, &rc, why);
+    /* etcd 3.4 lacks that call. */
+    if (rc == 0 ? !status->enabled : rc != E_PROTO) return rc;
+    (void)auth_call(p->out.ctl, &(struct auth_request){.method = "UserList"}, &r, &rc, why);
+    for (size_t i = 0; rc == 0 && i < r->n_users; i++)
+        rc = add_grants(p, r->users[i], why);
+    return rc;
+}
+
+static bool may_write(const struct grant *g, struct bytes key)
+{
+    for (size_t i = 0; g->role != NULL && i < g->role->n_perm; i++) {
+        const Authpb__Permission *perm = g->role->perm[i];
+        const struct bytes end = bytes_of(perm->range_end.data, perm->range_end.len);
+        const int order = bytes_cmp(key, bytes_of(perm->key.data, perm->key.len));
+        if (perm->permtype == AUTHPB__PERMISSION__TYPE__READ || order < 0) continue;
+        if (end.len == 0 ? order == 0 : bytes_eq(end, bytes_of("", 1)) || bytes_cmp(key, end) < 0)
+            return true;
+    }
+    return g->role == NULL;
+}
+
+/* Returns a user who may write `old_key` but not `key`, or NULL. */
+static const char *find_victim(const struct plan *p, struct bytes old_key, struct bytes key)
+{
+    const struct grant *grants = (const void *)p->grants.data;
+    const size_t count = p->grants.len / sizeof *grants;
+    for (size_t i = 0; i < count;) {
+        const char *user = grants[i].user;
+        bool writes_old = false;
+        bool writes_new = false;
+        for (; i < count && grants[i].user == user; i++) {
+            writes_old |= may_write(&grants[i], old_key);
+            writes_new |= may_write(&grants[i], key);
+        }
+        if (writes_old && !writes_new) return user;
+    }
+    return NULL;
+}
+
+int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key)
+{
+    if (p->out.client == NULL) return 0; /* a dry run without a server */
+    if (!p->has_grants) {
+        struct errmsg why = {""};
+        p->has_grants = true;
+        if (read_grants(p, &why) < 0) {
+            buf_reset(&p->grants);
+            key_blame(&why, old_key);
+            cli_printf(&p->out.ctl->err,
+                       "Warning: cannot read the roles for the lease of %s; a holder who may not "
+                       "write its new name cannot renew the lease; --no-leases avoids that\n",
+                       why.text);
+            (void)cli_out_flush(&p->out.ctl->err);
+        }
+    }
+    const char *user = find_victim(p, old_key, key);
+    if (user == NULL) return 0;
+    errmsg_set(p->out.em,
+               "it has a lease, which user \"%s\" could not renew any more without the permission "
+               "to write the new name; add --no-leases",
+               user);
+    key_blame(p->out.em, old_key);
+    return E_INVAL;
+}

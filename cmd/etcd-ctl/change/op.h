@@ -1,0 +1,48 @@
+/* The change of one key, and its form on the wire. A sequence of operations is a TxnRequest, and so
+ * is each part of it, since protobuf lets comparisons and requests alternate. Any thread; results
+ * point into the arguments. */
+#ifndef ETCD_CTL_CHANGE_OP_H
+#define ETCD_CTL_CHANGE_OP_H
+
+#include "client/client.h"
+
+/* What the modification revision of the key must be. That of an absent key is 0. */
+enum op_guard { OP_ALWAYS, OP_IF_AT, OP_IF_NOT_AFTER };
+
+struct op {
+    struct bytes key, value;
+    int64_t lease;
+    int64_t revision; /* of the guard */
+    enum op_guard guard;
+    bool deletes, keeps_lease;
+};
+
+/* What the responses have reported. */
+struct op_counts {
+    uint64_t unmet;   /* operations whose own guard was false */
+    uint64_t deleted; /* keys */
+    int64_t revision; /* the highest */
+};
+
+/* Returns the number of bytes that op_put() appends. */
+size_t op_size(const struct op *op, bool nests);
+
+/* Appends `op` to a TxnRequest. With `nests`, a guarded operation is a txn of its own; otherwise
+ * its guard is one of the whole request. Errors: as buf_put(). */
+int op_put(const struct op *op, bool nests, struct buf *txn);
+
+/* Removes up to `count` operations from the start of `*ops`, and returns them. */
+struct bytes op_take(struct bytes *ops, size_t count);
+
+/* Returns `key`, `deletes` and, of a guard that is not nested, `revision` of the first of `ops`. */
+struct op op_first(struct bytes ops);
+
+/* Returns the call for `ops`. A single operation is sent as the request that it contains. */
+struct client_request op_request(struct bytes ops, uint64_t timeout_ns);
+
+/* Adds the response to that call to `counts`, and calls `on_unmet` for each nested guard that was
+ * false. Returns false if a guard of the whole request was, so that nothing was applied. */
+bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
+              void (*on_unmet)(void *arg, struct bytes key), void *arg);
+
+#endif

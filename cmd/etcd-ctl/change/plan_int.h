@@ -1,0 +1,23 @@
+/* What the files of the engine share. Results are as in plan.h. */
+#ifndef ETCD_CTL_CHANGE_PLAN_INT_H
+#define ETCD_CTL_CHANGE_PLAN_INT_H
+
+#include "plan.h"
+
+/* --- apply.c --- */
+
+/* Passes on a change that the rules have accepted: it is listed, held or sent. */
+int plan__submit(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted);
+/* Sends what is held or not yet sent. */
+int plan__apply(struct plan *p);
+/* The writer's `on_applied` for `lists`. */
+void plan__list_applied(void *plan, struct bytes ops, size_t count);
+
+/* --- lease.c --- */
+
+/* Returns 1 if the lease has not ended or is 0; otherwise 0 or an error. */
+int plan__lease_lives(struct plan *p, int64_t id);
+/* Fails with E_INVAL if some user could not renew the lease of `old_key` once `key` has it too. */
+int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key);
+
+#endif
