@@ -134,6 +134,36 @@ static void test_a_slow_success_is_remembered_for_its_query_alone(void **state)
     assert_int_equal(look_up(*state, -1), 3);
 }
 
+static atomic_int silent_count;
+static atomic_bool silence_ended;
+
+static bool work_after_silence(void *copy)
+{
+    silent_count++;
+    while (!silence_ended)
+        thread_pause(1000000);
+    ((struct job *)copy)->serial = -1;
+    return false;
+}
+
+static void test_equal_lookups_without_an_answer_share_their_threads(void **state)
+{
+    struct world *w = *state;
+    const struct job j = {.query = 7};
+    const struct sock_lookup_opts opts = {&j,      sizeof j,  sizeof j.query, work_after_silence,
+                                          on_done, &w->server};
+    struct sock_lookup *lookup = NULL;
+    for (int i = 0; i < 2 * SOCK_LOOKUPS_MAX; i++) {
+        sock_lookup_close(lookup);
+        assert_int_equal(sock_lookup_start(w->loop, &opts, &lookup), 0);
+    }
+    assert_true(look_up(w, 2) > 0);
+    silence_ended = true;
+    RUN_UNTIL(w, w->server.rc == -1);
+    assert_in_range(silent_count, 1, SOCK_LOOKUPS_EQUAL_MAX);
+    sock_lookup_close(lookup);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, world_open, world_close)
 
 int main(void)
@@ -145,6 +175,7 @@ int main(void)
         CASE(test_any_allocation_of_a_start_may_fail),
         cmocka_unit_test(test_exceptions_cover_networks_and_ports),
         CASE(test_a_slow_success_is_remembered_for_its_query_alone),
+        CASE(test_equal_lookups_without_an_answer_share_their_threads),
     };
     return cmocka_run_group_tests_name("net: routes", tests, NULL, NULL);
 }
