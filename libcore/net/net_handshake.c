@@ -3,6 +3,7 @@
  * Accepted connections queue for their steps. A thread beside the loop does one at a time
  * (net_step.c) and works at most half of the time, however many clients connect. Our own dials are
  * few; they do not queue, and their steps run on the loop. */
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -138,11 +139,22 @@ static void finish(struct net_handshake *h)
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
+/* The first step is the expensive one, and no client ends its output before it has the answer. */
+static bool has_caller_left(const struct net_handshake *h)
+{
+    struct pollfd p = {.fd = h->conn->fd, .events = POLLRDHUP};
+    return h->conn->accepted && h->step_count == 0 && poll(&p, 1, 0) > 0;
+}
+
 /* Returns whether a step can begin; otherwise the handshake has failed. */
 static bool prepare_step(struct net_handshake *h)
 {
     struct net_conn *c = h->conn;
     struct errmsg em = {""};
+    if (has_caller_left(h)) {
+        fail(c, E_EOF, "connection closed during the TLS handshake");
+        return false;
+    }
     h->step_count++;
     int rc = c->tls->session == NULL ? net__tls_start(c, h->host, &em) : 0;
     if (rc < 0) fail(c, rc, em.text[0] != '\0' ? em.text : err_text(rc));

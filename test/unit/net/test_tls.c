@@ -187,6 +187,20 @@ static void the_oldest_handshake_gives_way(void **state)
     crowd_close(&crowd);
 }
 
+/* A step would have refused the hello with E_PROTO. */
+static void test_no_step_is_spent_on_a_caller_that_has_left(void **state)
+{
+    struct world *w = *state;
+    struct crowd crowd;
+    crowd_open(w, &crowd);
+    crowd_speak(&crowd);
+    assert_int_equal(shutdown(crowd.fds[0], SHUT_WR), 0);
+    RUN_UNTIL(w, crowd_failures(&crowd) == CROWD);
+    assert_int_equal(crowd.ends[0].rc, E_EOF);
+    assert_int_equal(crowd.ends[1].rc, E_PROTO);
+    crowd_close(&crowd);
+}
+
 static void a_round_does_one_step(void **state)
 {
     struct world *w = *state;
@@ -266,6 +280,7 @@ int main(void)
         CASE(an_https_address_is_never_dialled_in_plain_text),
         CASE(a_silent_client_times_out),
         CASE(the_oldest_handshake_gives_way),
+        CASE(test_no_step_is_spent_on_a_caller_that_has_left),
         CASE(a_round_does_one_step),
         CASE(a_connection_may_be_closed_while_the_thread_does_its_step),
         CASE(steps_wait_for_credit_and_established_connections_do_not),
