@@ -9,7 +9,12 @@
 #include "net/net.h"
 #include "peer/exchange.h"
 
-enum { PEER_URL_BYTES_MAX = NET_PLACE_BYTES_MAX + 16 };
+enum {
+    PEER_URL_BYTES_MAX = NET_PLACE_BYTES_MAX + 16,
+    PEER_STATUS_MISDIRECTED = 421 /* the request has reached another member than its `to` */
+};
+
+#define PEER_TO_HEADER "X-Raft-To"
 
 /* What is needed to dial. */
 struct peer_dialer {
@@ -36,6 +41,8 @@ struct peer_link_handler {
     void (*read_done)(void *arg);
     /* All queued output has left. */
     void (*drained)(void *arg);
+    /* The dial and the TLS handshake have succeeded. */
+    void (*opened)(void *arg);
 };
 
 /* Starts to connect, and gives a link. Errors: E_NOMEM, E_INVAL a bad URL. */
@@ -50,7 +57,8 @@ int peer__link_request(struct peer_link *l, struct http1_request_head head);
 struct net_conn *peer__link_net(const struct peer_link *l);
 
 /* Fails the link with E_DEADLINE_EXCEEDED after `ms` of awake time, unless this is called again;
- * 0: never. */
+ * 0: never. The time starts again when the link opens, and cannot end during a TLS handshake,
+ * which has its own limit: on a starved machine, an abandoned handshake only adds load. */
 void peer__link_deadline(struct peer_link *l, uint64_t ms);
 
 /* Returns whether any byte has arrived since the last request. */
@@ -86,6 +94,8 @@ struct peer_call {
     struct peer_host *host;
     struct peer_slot *slot; /* NULL while it waits for a connection */
     struct loop_timer *timer;
+    uint64_t started_ns;
+    uint64_t waited_ms;   /* for its connection */
     uint64_t extended_ms; /* of its timeout, for name lookups */
     bool rerouted;        /* it was repeated because of the proxy */
 };

@@ -35,6 +35,9 @@ struct peer_request {
     uint64_t timeout_ms;            /* for everything, from the call to the end of the response */
     const struct sock_addr *source; /* for peer_request_blocking(): as in struct peer_opts */
     bool for_client;                /* a client waits, so a pause of this process counts too */
+    /* The member that `url` should lead to, or 0 for any. Another member of ours responds with 421,
+     * and the connections to `url` are then dialled again. */
+    raft_id to;
 };
 
 struct peer_response {

@@ -16,6 +16,8 @@ struct peer_link {
     struct loop_timer *timer;
     struct http1_reader *reader;
     struct buf body;
+    uint64_t deadline_ms; /* the last argument of peer__link_deadline() */
+    bool opened;
     bool awaiting; /* a request was sent and its response is not complete */
     bool responded;
     bool accepted; /* a response has shown that the peer accepts this connection */
@@ -105,6 +107,14 @@ static void on_received(void *arg, struct bytes data)
     if (l->closed) link_free(l);
 }
 
+static void on_opened(void *arg)
+{
+    struct peer_link *l = arg;
+    l->opened = true;
+    peer__link_deadline(l, l->deadline_ms);
+    if (l->handler->opened != NULL) l->handler->opened(l->arg);
+}
+
 static void on_drained(void *arg)
 {
     struct peer_link *l = arg;
@@ -128,14 +138,16 @@ static void on_proxy_failed(void *arg, const char *proxy, const char *why)
 
 static void on_timer(void *arg)
 {
-    fail(arg, E_DEADLINE_EXCEEDED, "i/o timeout");
+    struct peer_link *l = arg;
+    if (l->opened || !net_is_connected(l->net)) fail(l, E_DEADLINE_EXCEEDED, "i/o timeout");
 }
 
 int peer__link_open(const struct peer_dialer *d, const char *url,
                     const struct peer_link_handler *handler, void *arg, struct peer_link **out,
                     struct errmsg *em)
 {
-    static const struct net_handler EVENTS = {.received = on_received,
+    static const struct net_handler EVENTS = {.opened = on_opened,
+                                              .received = on_received,
                                               .drained = on_drained,
                                               .closed = on_closed,
                                               .proxy_failed = on_proxy_failed};
@@ -180,6 +192,7 @@ struct net_conn *peer__link_net(const struct peer_link *l)
 
 void peer__link_deadline(struct peer_link *l, uint64_t ms)
 {
+    l->deadline_ms = ms;
     if (ms == 0) {
         loop_timer_stop(l->timer);
     } else {

@@ -101,8 +101,11 @@ static void on_timer(void *arg)
     if (m->probe_began_ns != 0) return;
     char url[PEER_URL_BYTES_MAX];
     peer__member_url(m, m->url_index, url);
-    const struct peer_request req = {
-        .url = url, .method = "GET", .path = "/raft/probing", .timeout_ms = PROBE_INTERVAL_MS};
+    const struct peer_request req = {.url = url,
+                                     .method = "GET",
+                                     .path = "/raft/probing",
+                                     .timeout_ms = PROBE_INTERVAL_MS,
+                                     .to = m->id};
     struct peer_call *c = peer__call_new(m->t->opts.alloc, &req, on_response, NULL);
     if (c == NULL) return;
     c->arg = c;

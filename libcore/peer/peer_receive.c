@@ -370,7 +370,7 @@ static int dial(struct peer_reader *r, struct errmsg *em)
     char to[PEER_ID_TEXT_BYTES];
     peer__id_text(r->member->id, to);
     struct http1_field fields[PEER_FIELDS_MAX + 1];
-    size_t count = peer__fields(t, "X-Raft-To", to, fields);
+    size_t count = peer__fields(t, PEER_TO_HEADER, to, fields);
     if (r->kind == PEER_STREAM_MESSAGE && t->opts.handler.on_promise != NULL) {
         fields[count++] =
             (struct http1_field){bytes_str(PEER_PROMISE_HEADER), bytes_str(PEER_PROMISE)};

@@ -172,6 +172,16 @@ static bool admit(struct peer_conn *c)
     return false;
 }
 
+/* Returns whether the request names another member as its addressee, and then refuses it. Upstream
+ * sends the header only for streams. The sender has dialled a stale address, and dials again. */
+static bool refuse_if_misdirected(struct peer_conn *c)
+{
+    const struct bytes to = http1_request_get(c->req, PEER_TO_HEADER);
+    if (to.len == 0 || c->t->opts.id == 0 || bytes_eq(to, bytes_str(c->t->id_text))) return false;
+    peer__respond(c, PEER_STATUS_MISDIRECTED, "to field mismatch");
+    return true;
+}
+
 /* --- routes ----------------------------------------------------------------------------------- */
 
 static void serve_pipeline(struct peer_conn *c)
@@ -197,6 +207,7 @@ static void serve_pipeline(struct peer_conn *c)
     }
     int status = forbidden != NULL ? peer__forbidden_status(t, &m) : 500;
     raft_message_deinit(&m, t->opts.alloc);
+    if (status == 412 && refuse_if_misdirected(c)) return;
     peer__respond(c, status, forbidden != NULL ? forbidden : "error processing raft message");
 }
 
@@ -230,8 +241,8 @@ static void serve_stream(struct peer_conn *c)
     } else if (m == NULL || m->role != PEER_ROLE_PEER) {
         peer__note_remote(t, from, http1_request_get(c->req, "X-PeerURLs"));
         peer__respond(c, 404, "error sender not found");
-    } else if (!bytes_eq(http1_request_get(c->req, "X-Raft-To"), bytes_str(t->id_text))) {
-        log_mismatch(c, "ignored streaming request; ID mismatch", "X-Raft-To");
+    } else if (!bytes_eq(http1_request_get(c->req, PEER_TO_HEADER), bytes_str(t->id_text))) {
+        log_mismatch(c, "ignored streaming request; ID mismatch", PEER_TO_HEADER);
         peer__respond(c, 412, "to field mismatch");
     } else if (c->req->minor == 0) {
         peer__respond(c, 505, "a raft stream needs HTTP/1.1");
@@ -242,6 +253,7 @@ static void serve_stream(struct peer_conn *c)
 
 static void serve_probe(struct peer_conn *c)
 {
+    if (refuse_if_misdirected(c)) return;
     char body[PEER_PROBE_BYTES_MAX];
     const struct http1_field type = field("Content-Type", "text/plain; charset=utf-8");
     const struct http1_response r = {
@@ -251,6 +263,7 @@ static void serve_probe(struct peer_conn *c)
 
 static void serve_other(struct peer_conn *c)
 {
+    if (refuse_if_misdirected(c)) return;
     if (peer__exchange_begin(c) < 0) peer__respond(c, 503, err_text(E_NOMEM));
 }
 

@@ -169,7 +169,8 @@ static bool pipeline_send(struct peer_member *to, const struct raft_message *m)
         .fields = fields,
         .field_count = peer__fields(t, "Content-Type", "application/protobuf", fields),
         .body = buf_bytes(&body),
-        .timeout_ms = t->opts.dial_timeout_ms + t->opts.write_timeout_ms};
+        .timeout_ms = t->opts.dial_timeout_ms + t->opts.write_timeout_ms,
+        .to = to->id};
     struct peer_call *c = peer__call_new(t->opts.alloc, &req, on_posted, NULL);
     buf_deinit(&body);
     if (c == NULL) return false;

@@ -159,7 +159,8 @@ static int post_report(struct server *s, struct report_item *item)
                                      .fields = &field,
                                      .field_count = 1,
                                      .body = node_report_encode(&item->report, body),
-                                     .timeout_ms = 1000 + 2 * s->config->election_timeout};
+                                     .timeout_ms = 1000 + 2 * s->config->election_timeout,
+                                     .to = item->report.to};
     return peer_request(s->peers.transport, &req, on_response, item);
 }
 

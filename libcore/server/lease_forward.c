@@ -191,7 +191,8 @@ static void send_request(struct forward *f, const char *url, uint64_t timeout_ms
                                      .field_count = sizeof fields / sizeof *fields,
                                      .body = bytes_of(body, (size_t)(at - body)),
                                      .timeout_ms = timeout_ms,
-                                     .for_client = true};
+                                     .for_client = true,
+                                     .to = q->leader};
     f->requests[i].forward = f;
     atomic_fetch_add(&f->open, 1);
     if (peer_request(f->s->peers.transport, &req, renews ? on_renewed : on_time_to_live,

@@ -102,7 +102,7 @@ static void request_refused(const struct member *to, const struct refusal *r, st
                                          {bytes_str("X-Min-Cluster-Version"), bytes_str("3.0.0")},
                                          {bytes_str("X-Etcd-Cluster-Id"), bytes_str("c1")}};
     const struct peer_request req = {to->url, r->method,   r->path, fields, 4,
-                                     r->body, PATIENCE_MS, NULL,    false};
+                                     r->body, PATIENCE_MS, NULL,    false,  0};
     assert_int_equal(peer_request_blocking(&os_heap, NULL, &req, on_response, o), 0);
 }
 
@@ -128,7 +128,8 @@ static struct peer_request request_to(const struct member *m, const char *path, 
 {
     static const struct http1_field field = {{(const uint8_t *)"Allow", 5},
                                              {(const uint8_t *)"it", 2}};
-    return (struct peer_request){m->url, "POST", path, &field, 1, body, PATIENCE_MS, NULL, false};
+    return (struct peer_request){m->url, "POST",      path, &field, 1,
+                                 body,   PATIENCE_MS, NULL, false,  0};
 }
 
 static void probes_and_oversized_bodies_do_not_reach_the_owner(void **state)
