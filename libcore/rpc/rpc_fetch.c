@@ -166,6 +166,21 @@ bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads)
     return true;
 }
 
+void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard)
+{
+    ASSERT(f->job == NULL);
+    f->asked = 0; /* a step has many rows */
+    struct rpc_fetch_job *j = rpc__fetch_is_due(f) ? job_new(f, 0) : NULL;
+    if (j != NULL) j->row_count = watch_shard_prev_rows(shard, j->rows, JOB_ROWS_MAX);
+    const bool fetches = j != NULL && j->row_count > 0;
+    watch_shard_allow_prev(shard, fetches ? 0 : WATCH_PREV_ANY);
+    if (fetches) {
+        job_start(f, j);
+    } else {
+        alloc_free(f->t->alloc, j, sizeof *j);
+    }
+}
+
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c))
 {
     f->call = c;

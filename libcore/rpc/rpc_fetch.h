@@ -46,6 +46,10 @@ bool rpc__fetch_first(struct rpc_fetch *f);
 /* To be called before a sweep's step. Returns true if that has to wait for `wake`. */
 bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads);
 
+/* To be called when the shard wants previous values. Lets it read them, or holds it until `wake`,
+ * when `until` is the number of rows that have been fetched. */
+void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard);
+
 /* As rpc__yield(), but only when no job is out any more. */
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c));
 

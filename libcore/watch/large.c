@@ -65,6 +65,13 @@ static struct watch_large *find_or_add(struct watch_large_set *set,
     return spare;
 }
 
+/* Needs no lock: only the maker itself clears the field, and it publishes nothing here. */
+void watch__large_resign(const struct watch_group *g, enum watch_large_kind kind)
+{
+    struct watch_large *e = g->large[kind];
+    if (e != NULL && atomic_load(&e->maker) == g) atomic_store(&e->maker, NULL);
+}
+
 /* Needs the lock. */
 static void leave(struct watch_group *g, enum watch_large_kind kind)
 {
@@ -72,7 +79,7 @@ static void leave(struct watch_group *g, enum watch_large_kind kind)
     if (e == NULL) return;
     ASSERT(e->users > 0);
     e->users--;
-    if (atomic_load(&e->maker) == g) atomic_store(&e->maker, NULL);
+    watch__large_resign(g, kind);
     g->large[kind] = NULL;
 }
 

@@ -129,6 +129,7 @@ struct watch_opts {
     size_t ring_bytes_max;     /* 0: WATCH_RING_BYTES_MAX */
     size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
     uint64_t seed;             /* of hash tables and trees; best an unknown one */
+    size_t prev_rows_max;      /* previous values read in a step; 0: a few dozen */
     bool gathers;              /* the caller will call watch_shard_admit() */
 
     struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */
@@ -174,6 +175,15 @@ struct watch_reads {
 struct watch_reads watch_shard_reads(const struct watch_shard *s);
 /* While held, sweeps neither advance nor count as work, so that their rows can be fetched. */
 void watch_shard_hold(struct watch_shard *s, bool held);
+
+/* Previous values can be fetched first too. When watch_shard_wants_prev() returns true, the caller
+ * may list the rows that will be read next, allow none until it has fetched them, and then allow as
+ * many as it has fetched. Or it allows WATCH_PREV_ANY, as at the beginning. After a call with 0, a
+ * group that waits for previous values does not count as work. */
+#define WATCH_PREV_ANY SIZE_MAX
+bool watch_shard_wants_prev(const struct watch_shard *s);
+size_t watch_shard_prev_rows(const struct watch_shard *s, struct mvcc_row *rows, size_t count_max);
+void watch_shard_allow_prev(struct watch_shard *s, size_t rows);
 
 /* p: every live watcher has all events up to here. */
 int64_t watch_shard_position(const struct watch_shard *s);

@@ -4,7 +4,8 @@
  * gathered at the end of each revision, those of a sweep at the end of the portion, or when they have a thousand
  * revisions: so the events of a revision are always one response, and a history is few. A portion
  * with too many bytes is given in several responses.
- * A sweep may fall asleep between two watchers; its position moves when all have their portion. */
+ * A sweep may fall asleep between two watchers; its position moves when all have their portion.
+ * Any group may pause while it reads previous values (watch_prev.c). */
 #include "watch/watch_int.h"
 
 /* --- gathering ----------------------------------------------------------------------------------- */
@@ -49,23 +50,18 @@ static int push_hit(struct watch_shard *s, struct watch_group *g, struct watch_w
 
 /* --- giving -------------------------------------------------------------------------------------- */
 
-/* One of the events that a watcher has gathered. */
-struct spot {
-    size_t hit; /* + 1 */
-    size_t event;
-};
-
-static struct spot spot_of(const struct watch_group *g, const struct watch_watcher *w, size_t n)
+static struct watch__spot spot_of(const struct watch_group *g, const struct watch_watcher *w,
+                                  size_t n)
 {
     for (size_t at = w->hit_first;; at = g->hits[at - 1].next) {
         ASSERT(at != 0);
         const struct watch__hit *h = &g->hits[at - 1];
-        if (n <= h->last - h->first) return (struct spot){at, h->first + n};
+        if (n <= h->last - h->first) return (struct watch__spot){at, h->first + n};
         n -= h->last - h->first + 1;
     }
 }
 
-static void forget_through(struct watch_group *g, struct watch_watcher *w, struct spot last)
+static void forget_through(struct watch_group *g, struct watch_watcher *w, struct watch__spot last)
 {
     struct watch__hit *h = &g->hits[last.hit - 1];
     w->hit_first = last.event == h->last ? h->next : last.hit;
@@ -75,7 +71,7 @@ static void forget_through(struct watch_group *g, struct watch_watcher *w, struc
 
 static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
-    const struct spot last = spot_of(g, w, s->event_count - 1);
+    const struct watch__spot last = spot_of(g, w, s->event_count - 1);
     const int64_t rev = g->batch->events[last.event].main;
     const struct watch_out out = {.revision = g->live ? rev : mvcc_revision(s->mvcc),
                                   .last = rev,
@@ -87,14 +83,25 @@ static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watc
     return rc;
 }
 
-/* Gives one response. Returns false if the group has to sleep, or is deferred. */
+/* A response that has paused is finished even if its stream has filled up since. Otherwise a busy
+ * stream could make it start again and again. */
+static int make_pieces(struct watch_shard *s, struct watch_group *g, const struct watch_watcher *w)
+{
+    const struct watch_sink *sink = &s->opts.sink;
+    const bool resumes = g->pairing.watcher != NULL;
+    if (!resumes && !sink->writable(sink->arg, w->stream)) return E_AGAIN;
+    int rc = watch__pieces_make(s, w, g->batch);
+    return rc == 0 && resumes && !sink->writable(sink->arg, w->stream) ? E_AGAIN : rc;
+}
+
+/* Gives one response. Returns false if the group has to sleep or pause, or is deferred. */
 static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     if (w->hit_first == 0 || w->leaving) return true;
-    const struct watch_sink *sink = &s->opts.sink;
     const struct watch_batch *b = g->batch;
     int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
-    int rc = sink->writable(sink->arg, w->stream) ? watch__pieces_make(s, w, b) : E_AGAIN;
+    int rc = make_pieces(s, g, w);
+    if (g->pairing.watcher != NULL) return false;
     if (rc == 0) rc = send_pieces(s, g, w);
     if (rc == E_AGAIN && (g->deferred || watch__may_sleep(g))) return false;
     if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
@@ -184,13 +191,15 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     const struct watch_batch *b = g->batch;
     ASSERT(b != NULL);
+    s->prev.rows = s->prev.bytes = 0;
     if (list_empty(&g->touched)) gather(s, g, until);
     bool given = !g->deferred && give_touched(s, g);
-    watch__pieces_release(s, b->to < until);
-    if (g->deferred) {
+    watch__pieces_release(s);
+    watch__prev_rest(g);
+    if (g->deferred || g->pairing.watcher != NULL) {
+        if (g->live) g->pos = s->begun_rev = b->events[g->at - 1].main;
+        if (g->deferred) watch__group_drop_slice(g);
         g->deferred = false;
-        if (g->live) g->pos = b->events[g->at - 1].main;
-        watch__group_drop_slice(g);
         return 1;
     }
     watch__large_leave(s, g);

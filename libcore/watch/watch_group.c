@@ -20,7 +20,7 @@ void watch__group_forget_prev(struct watch_group *g)
 
 void watch__group_drop_slice(struct watch_group *g)
 {
-    watch__group_forget_prev(g);
+    watch__prev_abandon(g);
     watch_builder_close(&g->builder);
     while (!list_empty(&g->touched))
         list_remove(g->touched.next);
@@ -56,6 +56,13 @@ static void unsift(struct watch_group *g, const struct watch_watcher *w)
     watch__group_drop_slice(g);
 }
 
+int64_t watch__live_from(const struct watch_shard *s)
+{
+    const struct watch_group *g = &s->live;
+    const int64_t matched = g->batch != NULL && g->at > 0 ? g->batch->events[g->at - 1].main : 0;
+    return matched >= g->pos ? matched + 1 : g->pos;
+}
+
 int watch__group_add(struct watch_group *g, struct watch_watcher *w)
 {
     ASSERT(w->group == NULL);
@@ -75,6 +82,7 @@ void watch__group_drop(struct watch_watcher *w)
 {
     struct watch_group *g = w->group;
     ASSERT(g != NULL && g->count > 0);
+    if (g->pairing.watcher == w) watch__prev_abandon(g);
     watch__index_remove(&g->index, w);
     list_remove(&w->link);
     list_remove(&w->touched);

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "mvcc/replace.h"
+#include "watch/response_int.h"
 #include "watch/watch.h"
 
 enum {
@@ -26,6 +27,8 @@ enum {
     /* Rows, and bytes of them, read in one step: about 100 us. */
     WATCH_STEP_ROWS = 512,
     WATCH_STEP_BYTES = 256 * 1024,
+    /* Previous values read in one step. They lie apart, and each may wait for the disk. */
+    WATCH_STEP_PREV_ROWS = 32,
     /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
     WATCH_STEP_LISTED_ROWS = 16,
     /* Asking the index costs a lookup for each key, so a refusal holds for so many revisions. */
@@ -93,11 +96,6 @@ bool watch__builder_open_keys(const struct watch_shard *s, struct watch_group *g
 
 /* --- groups --------------------------------------------------------------------------------------- */
 
-struct watch__hit {
-    size_t first, last; /* events, inclusive */
-    size_t next;        /* + 1; 0: none */
-};
-
 /* Watchers that are given the same events at the same time. */
 struct watch_group {
     struct watch_index index;
@@ -125,6 +123,8 @@ struct watch_group {
     struct watch_paired with_prev; /* one response of `with_prev_of`, for the next watcher */
     struct watch__hit with_prev_of;
     struct watch_choice with_prev_choice;
+    struct watch__pairing pairing;
+    struct watch__prev_view prev_view;
 
     /* Of a sweep. */
     struct watch_stream *stream; /* of all its watchers; NULL: they have several */
@@ -150,6 +150,9 @@ struct watch_shard {
     struct list asking;   /* streams with an open progress request */
     struct heap future;
     int64_t published;
+    /* The last revision within which the live group has stopped. Some watchers may have got it, so
+     * a progress notice with an earlier one would take their clients back. */
+    int64_t begun_rev;
     struct mvcc_hold hold; /* at the position, while there are watchers */
     size_t watcher_count, behind_count;
     bool held;    /* see watch_shard_hold() */
@@ -167,9 +170,12 @@ struct watch_shard {
     struct watch_piece *pieces;
     size_t piece_count, piece_cap;
     size_t event_count;
-    struct buf scratch; /* pieces with prev_kv */
-    struct mvcc_view prev_view;
-    int64_t prev_rev; /* of prev_view; 0: closed */
+
+    struct {
+        size_t rows, bytes; /* that the group has read in this step */
+        size_t allowed;     /* see watch_shard_allow_prev() */
+        bool held;
+    } prev;
 };
 
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
@@ -180,6 +186,9 @@ void watch__group_forget_prev(struct watch_group *g);
 void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
 void watch__group_drop_slice(struct watch_group *g);
+/* Returns the first revision that a watcher gets if it joins the live group now. That is the
+ * group's position, or the next revision while the group has paused within one. */
+int64_t watch__live_from(const struct watch_shard *s);
 int watch__group_add(struct watch_group *g, struct watch_watcher *w);
 /* Takes a watcher out of its group; it is then in no list. */
 void watch__group_drop(struct watch_watcher *w);
@@ -197,17 +206,6 @@ struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, i
                                      size_t bytes_max, const struct watch_index *only);
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
 void watch__ring_clear(struct watch_shard *s);
-
-/* --- watch_pieces.c --- */
-
-/* Doubles an array with items of `size`. Errors: E_NOMEM. */
-int watch__grow(const struct alloc *a, void **block, size_t *cap, size_t size);
-/* Puts the next response of what the watcher has gathered into the shard's `pieces`.
- * Errors: E_AGAIN if the group is now `deferred`; E_NOMEM, E_INTR, and those of the store. */
-int watch__pieces_make(struct watch_shard *s, const struct watch_watcher *w,
-                       const struct watch_batch *b);
-/* Ends a step: closes the view of previous values, and frees large buffers. */
-void watch__pieces_release(struct watch_shard *s, bool more_slices);
 
 /* --- watch_pause.c --- */
 
@@ -252,6 +250,8 @@ struct watch_batch *watch__large_take(const struct watch_shard *s, const struct 
 /* If the group is the maker, publishes its `batch`, or its `with_prev`, which may be empty. */
 void watch__large_offer(const struct watch_shard *s, struct watch_group *g,
                         enum watch_large_kind kind);
+/* If the group is the maker, leaves the work to one of those that wait. */
+void watch__large_resign(const struct watch_group *g, enum watch_large_kind kind);
 /* Counts what the group has read. Returns false if it must give up its own part. */
 bool watch__large_charge(const struct watch_group *g, size_t bytes);
 /* Gives up the group's entries. One of those that wait then makes what is unfinished. */

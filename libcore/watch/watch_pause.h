@@ -14,6 +14,7 @@ enum watch_pause {
     WATCH_PAUSE_GIVE,        /* a batch is being given */
     WATCH_PAUSE_AWAIT_BATCH, /* another group encodes a large deletion, or has just done so */
     WATCH_PAUSE_AWAIT_PREV,  /* the same, for its previous values */
+    WATCH_PAUSE_READ_PREV,   /* the previous values of a response are being read */
     WATCH_PAUSE_COUNT
 };
 

@@ -179,7 +179,7 @@ static void place_one(struct watch_shard *s, struct watch_watcher *w)
 {
     if (w->place == WATCH_OVERTAKEN) { /* memory was short when it was to be told */
         watch__tell_overtaken(w);
-    } else if (w->next < s->live.pos) {
+    } else if (w->next < watch__live_from(s)) {
         place_in_sweep(s, w);
     } else {
         int rc = watch__group_add(&s->live, w);

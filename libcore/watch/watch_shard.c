@@ -14,6 +14,7 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     s->opts = *opts;
     if (s->opts.ring_bytes_max == 0) s->opts.ring_bytes_max = WATCH_RING_BYTES_MAX;
     if (s->opts.sleeping_bytes_max == 0) s->opts.sleeping_bytes_max = WATCH_SLEEPING_BYTES_MAX;
+    if (s->opts.prev_rows_max == 0) s->opts.prev_rows_max = WATCH_STEP_PREV_ROWS;
     s->alloc = opts->alloc;
     s->mvcc = opts->mvcc;
     watch__group_init(&s->live, s, true);
@@ -24,7 +25,7 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     list_init(&s->waiting);
     list_init(&s->asking);
     heap_init(&s->future, s->alloc, starts_before);
-    buf_init(&s->scratch, s->alloc, INT32_MAX);
+    s->prev.allowed = WATCH_PREV_ANY;
     s->published = mvcc_revision(s->mvcc);
     s->live.pos = s->published + 1;
     *out = s;
@@ -39,7 +40,6 @@ void watch_shard_free(struct watch_shard *s)
     watch__group_deinit(s, &s->live);
     watch__ring_clear(s);
     heap_deinit(&s->future);
-    buf_deinit(&s->scratch);
     alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
     alloc_free(s->alloc, s, sizeof *s);
 }
@@ -145,15 +145,23 @@ static int hold_position(struct watch_shard *s)
     return mvcc_hold_keep(s->mvcc, watch_shard_position(s), &s->hold);
 }
 
+static bool is_held(const struct watch_shard *s, const struct watch_group *g)
+{
+    return s->prev.held && g->pairing.watcher != NULL;
+}
+
 /* Returns 1 if there is work, E_AGAIN if all of it waits for other shards, else 0. */
 static int work_left(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
     const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
-    int rc = !due ? 0 : watch__waits(g) ? E_AGAIN : 1;
+    int rc = !due || is_held(s, g) ? 0 : watch__waits(g) ? E_AGAIN : 1;
     for (const struct list *at = s->sweeps.next; at != &s->sweeps && rc != 1 && !s->held;
-         at = at->next)
-        rc = watch__waits(LIST_OBJECT(at, const struct watch_group, link)) ? E_AGAIN : 1;
+         at = at->next) {
+        g = LIST_OBJECT(at, const struct watch_group, link);
+        if (is_held(s, g)) break; /* it keeps the turn */
+        rc = watch__waits(g) ? E_AGAIN : 1;
+    }
     return list_empty(&s->pending) ? rc : 1;
 }
 
@@ -170,10 +178,8 @@ int watch_shard_step(struct watch_shard *s)
     watch__place_pending(s);
     /* Those who come together are to be swept together; but a steady stream of newcomers must not hold up the others. */
     if (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0) watch__sweep_step(s);
-    /* While previous values are awaited, other watchers may be past the position. */
-    if (s->live.large[WATCH_LARGE_PREV] == NULL) answer_progress(s);
+    if (s->live.pos > s->begun_rev) answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
-    ASSERT(s->prev_rev == 0); /* only a slice that is being read keeps a view across steps */
     watch__assert_paused(&s->live);
     if (s->starved) return E_NOMEM;
     const int rc = work_left(s);
@@ -284,7 +290,7 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     if (w->start > 0 && w->start < mvcc_compacted(s->mvcc)) { /* also when the ring still has it */
         watch__set_place(w, WATCH_OVERTAKEN);
         list_push_back(&s->pending, &w->link);
-    } else if (w->next >= s->live.pos) {
+    } else if (w->next >= watch__live_from(s)) {
         rc = watch__group_add(&s->live, w);
         ASSERT(rc == 0);
         if (w->start >= s->live.pos) {

@@ -215,7 +215,7 @@ int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until)
 /* The sweep stands where the live watchers stand: what it has given ends exactly where they go on. */
 static void join(struct watch_shard *s, struct watch_group *g)
 {
-    ASSERT(g->pos >= s->live.pos);
+    ASSERT(g->pos >= watch__live_from(s));
     for (int i = 0; i < WATCH_STEP_WATCHERS && !list_empty(&g->watchers); i++) {
         struct watch_watcher *w = LIST_OBJECT(g->watchers.next, struct watch_watcher, link);
         watch__group_drop(w);
@@ -226,7 +226,7 @@ static void join(struct watch_shard *s, struct watch_group *g)
 
 static int64_t sweep_until(const struct watch_shard *s)
 {
-    return s->live.pos - 1;
+    return watch__live_from(s) - 1;
 }
 
 static bool has_slice(const struct watch_group *g)
@@ -267,7 +267,7 @@ void watch__sweep_step(struct watch_shard *s)
     watch__assert_paused(g);
     if (g->count == 0) {
         watch__sweep_free(s, g);
-    } else if (!g->asleep && (gives || !has_slice(g))) {
+    } else if (!g->asleep && g->pairing.watcher == NULL && (gives || !has_slice(g))) {
         list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
     }
 }

@@ -34,7 +34,8 @@ static void count_pauses(uint64_t *counts, uint32_t pauses)
     static const size_t COUNTERS[] = {[WATCH_PAUSE_READ] = COUNT_WATCH_READS,
                                       [WATCH_PAUSE_GIVE] = COUNT_WATCH_GIVES,
                                       [WATCH_PAUSE_AWAIT_BATCH] = COUNT_AWAITED_BATCHES,
-                                      [WATCH_PAUSE_AWAIT_PREV] = COUNT_AWAITED_PREVS};
+                                      [WATCH_PAUSE_AWAIT_PREV] = COUNT_AWAITED_PREVS,
+                                      [WATCH_PAUSE_READ_PREV] = COUNT_PREV_READS};
     _Static_assert(sizeof COUNTERS / sizeof *COUNTERS == WATCH_PAUSE_COUNT, "one for each pause");
     for (; pauses != 0; pauses &= pauses - 1)
         counts[COUNTERS[__builtin_ctz(pauses)]]++;
@@ -73,6 +74,7 @@ int host_start_watches(struct host *h)
                                  .alloc = &h->region.alloc,
                                  .sink = watcher_sink(h->sim),
                                  .ring_bytes_max = h->sim->plan.ring_bytes_max,
+                                 .prev_rows_max = 1 + h->id % 4,
                                  .large = &p->large,
                                  .deletion_bytes_max = h->id % 3 == 0 ? FEW_EVENTS_BYTES : 1};
     p->large_lock =

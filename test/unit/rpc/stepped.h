@@ -211,6 +211,7 @@ static inline void watch_from(struct watching *w, const char *key, bool prev_kv)
         .alloc = &m.heap.alloc,
         .large = &m.large,
         .deletion_bytes_max = 1,
+        .prev_rows_max = 2,
         .sink = {&w->events, is_writable, on_events, on_overtaken, NULL, on_failed}};
     int64_t revision = 0;
     MUST(watch_shard_new(&opts, &w->shard));

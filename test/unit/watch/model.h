@@ -488,6 +488,7 @@ static void model_init(struct model *m, uint64_t seed)
                            .ring_bytes_max = 4096 << (seed % 4),
                            .large = seed % 2 == 1 ? &m->large : NULL,
                            .deletion_bytes_max = seed % 4 == 1 ? 1 : 50,
+                           .prev_rows_max = seed % 3,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,

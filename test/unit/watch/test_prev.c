@@ -1,0 +1,169 @@
+/* Previous values are read in short steps, and what may happen between two of those. */
+#include "rig.h"
+
+#include "watch/watch_int.h"
+#include "watch/watch_pause.h"
+
+enum { KEYS = 10 * WATCH_STEP_PREV_ROWS, NAME_BYTES = 8 };
+
+static struct rig r;
+static struct backend inner;
+static size_t reads;
+static char names[KEYS][NAME_BYTES];
+static struct rig_watcher watchers[KEYS];
+static size_t watcher_count;
+
+static int count_get(struct backend_read *read, enum table t, struct bytes key, struct bytes *value)
+{
+    reads++;
+    return inner.get(read, t, key, value);
+}
+
+static int fill(void **state)
+{
+    assert_int_equal(rig_init(&r, NULL), 0);
+    mvcc_entry_begin(r.k.m);
+    for (unsigned i = 0; i < KEYS; i++) {
+        (void)snprintf(names[i], NAME_BYTES, "k%03u", i);
+        (void)kit_write(&r.k, names[i], "v");
+    }
+    kit_seal(&r.k);
+    kit_commit(&r.k);
+    inner = r.k.backend.face;
+    r.k.backend.face.get = count_get;
+    r.quiet = true;
+    reads = 0;
+    return 0;
+}
+
+static int clean(void **state)
+{
+    for (; watcher_count > 0; watcher_count--)
+        watch_remove(&watchers[watcher_count - 1].w);
+    rig_deinit(&r);
+    return 0;
+}
+
+static void watch(const char *key, const char *end, int64_t start, bool prev_kv)
+{
+    struct rig_watcher *w = &watchers[watcher_count++];
+    *w = rig_watcher((int)watcher_count, key, end, start);
+    w->w.prev_kv = prev_kv;
+    rig_add(&r, w);
+}
+
+/* Returns the revision. */
+static int64_t erase_all(void)
+{
+    mvcc_entry_begin(r.k.m);
+    assert_int_equal(kit_erase(&r.k, S("k"), S("l")), KEYS);
+    kit_seal(&r.k);
+    rig_publish(&r, NULL, false);
+    return mvcc_revision(r.k.m);
+}
+
+static int short_step(void)
+{
+    const size_t before = reads;
+    const int rc = watch_shard_step(r.shard);
+    assert_in_range(reads - before, 0, WATCH_STEP_PREV_ROWS);
+    return rc;
+}
+
+static void finish(void)
+{
+    while (short_step() != 0) {}
+}
+
+static void step_to_a_pause(void)
+{
+    while ((watch_shard_pauses(r.shard) & 1U << WATCH_PAUSE_READ_PREV) == 0)
+        assert_int_equal(short_step(), 1);
+}
+
+static void test_a_large_deletion_is_one_response_of_many_steps(void **state)
+{
+    watch("k", "l", 0, true);
+    (void)erase_all();
+    finish();
+    assert_int_equal(reads, KEYS);
+    assert_int_equal(r.responses, 1);
+    assert_int_equal(r.events, KEYS);
+}
+
+static void test_watchers_of_single_keys_share_the_budget_of_a_step(void **state)
+{
+    for (unsigned i = 0; i < KEYS; i++)
+        watch(names[i], NULL, 0, true);
+    (void)erase_all();
+    finish();
+    assert_int_equal(reads, KEYS);
+    assert_int_equal(r.responses, KEYS);
+}
+
+static void test_a_watcher_that_comes_in_a_pause_gets_that_revision(void **state)
+{
+    watch("k", "l", 0, true);
+    const int64_t rev = erase_all();
+    step_to_a_pause();
+    watch("k", "l", rev, false);
+    watch_remove(&watchers[0].w); /* the group has then nobody left to give to */
+    watchers[0] = rig_watcher(1, "k", "l", rev);
+    rig_add(&r, &watchers[0]);
+    finish();
+    assert_int_equal(r.events, 2 * KEYS);
+}
+
+static void test_no_progress_notice_takes_a_watcher_back(void **state)
+{
+    watch(names[0], NULL, 0, false);
+    watch(names[1], "l", 0, true);
+    watch_stream_progress(&r.st);
+    r.room = 0;
+    finish();
+    (void)erase_all();
+    while (r.responses == 0) {
+        r.room = (watch_shard_pauses(r.shard) & 1U << WATCH_PAUSE_GIVE) != 0 ? KEYS : 0;
+        assert_int_equal(short_step(), 1);
+    }
+    assert_int_equal(r.st.asked, 1);
+    finish();
+    assert_int_equal(r.st.asked, 0);
+}
+
+static void test_a_held_shard_reads_only_what_has_been_fetched(void **state)
+{
+    struct mvcc_row rows[KEYS];
+    for (unsigned i = 0; i < KEYS; i++)
+        watch(names[i], NULL, 0, true);
+    (void)erase_all();
+    step_to_a_pause();
+    while (reads < KEYS) {
+        const size_t before = reads;
+        assert_true(watch_shard_wants_prev(r.shard));
+        const size_t count = watch_shard_prev_rows(r.shard, rows, 50);
+        assert_int_equal(count, KEYS - before < 50 ? KEYS - before : 50);
+        assert_int_equal(rows[0].sub, before);
+        watch_shard_allow_prev(r.shard, 0);
+        assert_int_equal(short_step(), 0);
+        assert_int_equal(reads, before);
+        watch_shard_allow_prev(r.shard, count);
+        while (!watch_shard_wants_prev(r.shard) && short_step() != 0) {}
+        assert_int_equal(reads, before + count);
+    }
+    assert_int_equal(r.responses, KEYS);
+}
+
+#define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(test_a_large_deletion_is_one_response_of_many_steps),
+        CASE(test_watchers_of_single_keys_share_the_budget_of_a_step),
+        CASE(test_a_watcher_that_comes_in_a_pause_gets_that_revision),
+        CASE(test_no_progress_notice_takes_a_watcher_back),
+        CASE(test_a_held_shard_reads_only_what_has_been_fetched),
+    };
+    return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
+}
