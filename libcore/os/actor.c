@@ -13,7 +13,41 @@ static void walk_to_end(struct actor *a, struct actor_walk w)
 
 static void carry_on(struct task *t)
 {
-    walk_to_end(LIST_OBJECT(t, struct actor, continuation), actor_walk_continue());
+    struct actor_seat *seat = LIST_OBJECT(t, struct actor_seat, task);
+    struct actor *a = seat->actor;
+    atomic_store(&seat->posted, false);
+    if (atomic_exchange(&a->scheduled_ns, 0) == 0) return; /* another loop was faster */
+    a->last = seat;
+    walk_to_end(a, actor_walk_continue());
+}
+
+/* Returns false if the loop has not even reached the previous offer, which then stands. */
+static bool offer(struct actor_seat *seat)
+{
+    if (atomic_exchange(&seat->posted, true)) return false;
+    loop_post(seat->loop, &seat->task);
+    return true;
+}
+
+void actor_schedule(struct actor *a)
+{
+    struct actor_seat *last = a->last; /* the next line gives the actor away */
+    atomic_store(&a->scheduled_ns, actor_now_ns(a) | 1);
+    if (!offer(&a->home)) (void)offer(last);
+}
+
+void actor_rescue(struct actor *a)
+{
+    const uint64_t since_ns = atomic_load(&a->scheduled_ns);
+    if (since_ns == 0 || actor_now_ns(a) < since_ns + ACTOR_OVERDUE_NS) return;
+    for (size_t i = 0; i < a->opts.seat_count; i++) {
+        if (a->opts.seats[i].loop != a->home.loop) (void)offer(&a->opts.seats[i]);
+    }
+}
+
+static void seat_init(struct actor_seat *seat, struct actor *a, struct loop *loop)
+{
+    *seat = (struct actor_seat){.loop = loop, .actor = a, .task.run = carry_on};
 }
 
 void actor_init(struct actor *a, const struct actor_opts *opts)
@@ -21,7 +55,10 @@ void actor_init(struct actor *a, const struct actor_opts *opts)
     ASSERT(opts->handle != NULL);
     ASSERT(opts->loop != NULL);
     ASSERT(opts->clock != NULL);
-    *a = (struct actor){.continuation.run = carry_on, .opts = *opts};
+    *a = (struct actor){.last = &a->home, .opts = *opts};
+    seat_init(&a->home, a, opts->loop);
+    for (size_t i = 0; i < opts->seat_count; i++)
+        seat_init(&opts->seats[i], a, opts->seats[i].loop);
     mpsc_init(&a->queue);
     atomic_init(&a->busy, false);
     if (opts->run_inputs_max == 0) a->opts.run_inputs_max = ACTOR_RUN_INPUTS_MAX;
@@ -38,6 +75,15 @@ void actor_deinit(struct actor *a)
 void actor_post(struct actor *a, struct actor_input *input, bool may_run)
 {
     walk_to_end(a, actor_walk_post(input, may_run));
+    actor_rescue(a);
+}
+
+bool actor_defer(struct actor *a, struct actor_input *input)
+{
+    ASSERT(atomic_load(&a->busy));
+    if (a->batch == NULL && mpsc_empty(&a->queue)) return false;
+    (void)mpsc_push(&a->queue, &input->link);
+    return true;
 }
 
 /* Order matters: whoever takes the last input has set the flag before. */

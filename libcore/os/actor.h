@@ -10,6 +10,9 @@
  * looks at the queue once more: an input whose poster saw the flag still set, just before it was
  * cleared, is found by that look.
  *
+ * A continuation that the actor's loop has not begun after a few milliseconds is offered to the
+ * other loops too, and the first of them takes it. So no actor depends on one particular thread.
+ *
  * The protocol is a machine of single atomic steps in actor_core.h; the test that walks through
  * every interleaving of several posters calls the very same step function as the server. */
 #ifndef OS_ACTOR_H
@@ -27,6 +30,14 @@ struct actor_input {
     struct mpsc_link link; /* first; the queue's */
 };
 
+/* A loop on which an actor may continue. In the owner's storage, which sets only `loop`. */
+struct actor_seat {
+    struct loop *loop;
+    struct actor *actor;
+    struct task task;
+    atomic_bool posted; /* `task` is in the loop's queue */
+};
+
 struct actor_opts {
     /* Handles one input, never two at a time for one actor; the input is the handler's again.
      * Called by whichever thread runs the actor; must not block. */
@@ -39,15 +50,24 @@ struct actor_opts {
     const struct clock *clock; /* for the end of a run */
     uint32_t run_inputs_max;   /* 0: ACTOR_RUN_INPUTS_MAX */
     uint64_t run_ns_max;       /* 0: ACTOR_RUN_NS_MAX */
+    struct actor_seat *seats;  /* for when `loop` is held up; must last as long as their loops */
+    size_t seat_count;
 };
 
-enum { ACTOR_RUN_INPUTS_MAX = 256, ACTOR_RUN_NS_MAX = 200 * 1000 };
+enum {
+    ACTOR_RUN_INPUTS_MAX = 256,
+    ACTOR_RUN_NS_MAX = 200 * 1000,
+    ACTOR_OVERDUE_NS = 5 * 1000 * 1000 /* above the round of a loop that is merely busy */
+};
 
 struct actor {
     struct mpsc queue;
     atomic_bool busy;        /* someone runs it, or its continuation is posted */
     struct mpsc_link *batch; /* taken from the queue, not yet handled; of whoever set `busy` */
-    struct task continuation;
+    /* When the continuation was posted; 0: none waits. The seat that clears this runs it. */
+    _Atomic uint64_t scheduled_ns;
+    struct actor_seat home;
+    struct actor_seat *last; /* that has run a continuation; belongs to the owner of `busy` */
     struct actor_opts opts;
 };
 
@@ -63,6 +83,14 @@ void actor_deinit(struct actor *a);
  * returns; so the caller must hold nothing that the handler may want. Borrows `input` until it is
  * handled. Any thread. */
 void actor_post(struct actor *a, struct actor_input *input, bool may_run);
+
+/* Offers an overdue continuation to all seats. actor_post() does so too; this is for a timer that
+ * has nothing to post. Any thread. */
+void actor_rescue(struct actor *a);
+
+/* If other inputs are queued, puts the one that is being handled after them and returns true. Only
+ * from `handle`. */
+bool actor_defer(struct actor *a, struct actor_input *input);
 
 /* Whether nothing runs or waits at this moment. Any thread; for drains and metrics. */
 bool actor_idle(struct actor *a);

@@ -44,6 +44,9 @@ struct actor_walk {
     uint64_t started_ns;
 };
 
+/* Has exactly one actor_walk_continue() run later, on some loop. */
+void actor_schedule(struct actor *a);
+
 static inline struct actor_walk actor_walk_post(struct actor_input *input, bool may_run)
 {
     return (struct actor_walk){.step = ACTOR_PUSH, .may_run = may_run, .input = input};
@@ -114,7 +117,7 @@ static inline void actor_step(struct actor *a, struct actor_walk *w)
     case ACTOR_RECLAIM: w->step = atomic_exchange(&a->busy, true) ? ACTOR_DONE : ACTOR_TAKE; break;
     case ACTOR_SCHEDULE:
         w->step = ACTOR_DONE;
-        loop_post(a->opts.loop, &a->continuation);
+        actor_schedule(a);
         break;
     case ACTOR_DONE: break;
     }

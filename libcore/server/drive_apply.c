@@ -172,6 +172,17 @@ static void take_portion(struct server *s, struct compact_item *item)
     alloc_free(s->alloc, item, sizeof *item);
 }
 
+/* A tick may expire leases, so the renewals that are queued after it go first. */
+static void take_tick(struct server *s, struct lone_input *tick)
+{
+    s->apply.tick_deferred = !s->apply.tick_deferred &&
+                             actor_defer(&s->apply.actor, &tick->input.link);
+    if (s->apply.tick_deferred) return;
+    atomic_store(&tick->queued, false);
+    node_apply_tick(s->apply.node, now_ns(s));
+    server__release_replaced(s);
+}
+
 static void handle(void *arg, struct actor_input *link)
 {
     struct server *s = arg;
@@ -179,11 +190,7 @@ static void handle(void *arg, struct actor_input *link)
     struct lone_input *lone = (struct lone_input *)(void *)in;
     switch ((enum apply_input)in->kind) {
     case APPLY_IN_NOTE: take_note(s, (struct note_item *)(void *)in); break;
-    case APPLY_IN_TICK:
-        atomic_store(&lone->queued, false);
-        node_apply_tick(s->apply.node, now_ns(s));
-        server__release_replaced(s);
-        break;
+    case APPLY_IN_TICK: take_tick(s, lone); break;
     case APPLY_IN_CONTINUE: atomic_store(&lone->queued, false); break;
     case APPLY_IN_COMMITTED: take_committed(s, (struct store_item *)(void *)in); break;
     case APPLY_IN_PORTION: take_portion(s, (struct compact_item *)(void *)in); break;
@@ -428,11 +435,15 @@ static void on_flush(void *arg)
 void server__apply_init(struct server *s)
 {
     list_init(&s->apply.forwards);
+    for (unsigned i = 0; i < s->net.io_regular; i++)
+        s->apply.seats[i].loop = s->net.io[i].loop;
     actor_init(&s->apply.actor, &(struct actor_opts){.handle = on_input,
                                                      .flush = on_flush,
                                                      .arg = s,
                                                      .loop = s->net.io[s->net.io_count - 1].loop,
-                                                     .clock = &s->clock});
+                                                     .clock = &s->clock,
+                                                     .seats = s->apply.seats,
+                                                     .seat_count = s->net.io_regular});
 }
 
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run)
@@ -454,8 +465,9 @@ void server__apply_call(struct server *s, struct call_item *call,
 
 void server__lone_post(struct server *s, struct lone_input *in, bool raft, int kind, bool may_run)
 {
-    if (atomic_exchange(&in->queued, true)) return;
-    if (raft) {
+    if (atomic_exchange(&in->queued, true)) {
+        actor_rescue(raft ? &s->raft.actor : &s->apply.actor);
+    } else if (raft) {
         server__raft_post(s, &in->input, kind, may_run);
     } else {
         server__apply_post(s, &in->input, kind, may_run);

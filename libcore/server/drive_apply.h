@@ -7,6 +7,7 @@
 #include "os/actor.h"
 #include "os/stall.h"
 #include "server/item.h"
+#include "server/listen.h"
 #include "server/store_open.h"
 
 struct server;
@@ -29,6 +30,8 @@ struct apply_driver {
     struct store_tables *tables; /* in use; the replaced ones hang on it */
     struct bytes *client_urls;   /* lent to the apply half */
     struct actor actor;
+    struct actor_seat seats[IO_THREADS_MAX];
+    bool tick_deferred; /* the queued tick has let other inputs go first */
     struct stall stall; /* around applying, which reads the store */
     struct lone_input tick, resume;
     struct server_compaction compaction; /* the one that runs */

@@ -191,11 +191,15 @@ static void on_flush(void *arg)
 
 void server__raft_init(struct server *s)
 {
+    for (unsigned i = 0; i < s->net.io_regular; i++)
+        s->raft.seats[i].loop = s->net.io[i].loop;
     actor_init(&s->raft.actor, &(struct actor_opts){.handle = on_input,
                                                     .flush = on_flush,
                                                     .arg = s,
                                                     .loop = s->net.io[0].loop,
-                                                    .clock = &s->clock});
+                                                    .clock = &s->clock,
+                                                    .seats = s->raft.seats,
+                                                    .seat_count = s->net.io_regular});
 }
 
 void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool may_run)

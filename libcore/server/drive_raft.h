@@ -6,6 +6,7 @@
 #include "node/node_raft.h"
 #include "os/actor.h"
 #include "server/item.h"
+#include "server/listen.h"
 #include "wal/wal_read.h"
 
 struct server;
@@ -23,6 +24,7 @@ enum raft_input {
 struct raft_driver {
     struct node_raft *node;
     struct actor actor;
+    struct actor_seat seats[IO_THREADS_MAX];
     struct wal_places places; /* of read_back.c */
     struct lone_input tick, hand_over, stop;
     uint32_t isolation_told;

@@ -100,6 +100,53 @@ static void without_permission_it_runs_on_its_loop(void **state)
     teardown(&f);
 }
 
+static void test_another_loop_takes_over_while_its_own_is_held_up(void **state)
+{
+    struct fixture f;
+    struct actor_seat seat;
+    setup(&f, 1);
+    assert_int_equal(loop_new(&os_heap, &seat.loop, NULL), 0);
+    struct actor_opts opts = f.actor.opts;
+    opts.seats = &seat;
+    opts.seat_count = 1;
+    actor_init(&f.actor, &opts);
+    for (unsigned i = 0; i < 3; i++)
+        actor_post(&f.actor, &f.items[i].input, false);
+    loop_run_once(seat.loop);
+    assert_int_equal(f.handled, 0);
+    f.now_ns += ACTOR_OVERDUE_NS;
+    actor_post(&f.actor, &f.items[3].input, false);
+    for (unsigned i = 1; i <= 2; i++) { /* the second run needs no further delay */
+        loop_run_once(seat.loop);
+        assert_int_equal(f.handled, i);
+    }
+    for (unsigned i = 0; i < 3; i++) /* its own loop is back */
+        loop_run_once(f.loop);
+    loop_run_once(seat.loop);
+    assert_int_equal(f.handled, 4);
+    loop_free(seat.loop);
+    teardown(&f);
+}
+
+/* The input with the number 2 is posted first. */
+static void defer_or_count(void *arg, struct actor_input *input)
+{
+    struct fixture *f = arg;
+    if (input != &f->items[2].input || !actor_defer(&f->actor, input)) count_one(arg, input);
+}
+
+static void test_a_deferred_input_follows_those_that_were_queued(void **state)
+{
+    struct fixture f;
+    setup(&f, 0);
+    f.actor.opts.handle = defer_or_count;
+    for (unsigned i = 2; i < 5; i++)
+        actor_post(&f.actor, &f.items[i % 3].input, false);
+    loop_run_once(f.loop);
+    assert_int_equal(f.handled, 3);
+    teardown(&f);
+}
+
 static void a_run_ends_after_its_inputs(void **state)
 {
     (void)state;
@@ -240,6 +287,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_idle_actor_runs_in_the_posters_thread),
         cmocka_unit_test(without_permission_it_runs_on_its_loop),
+        cmocka_unit_test(test_another_loop_takes_over_while_its_own_is_held_up),
+        cmocka_unit_test(test_a_deferred_input_follows_those_that_were_queued),
         cmocka_unit_test(a_run_ends_after_its_inputs),
         cmocka_unit_test(a_run_ends_after_its_time),
         cmocka_unit_test(a_handler_may_post_to_its_own_actor),

@@ -18,10 +18,9 @@
 #include "base/map.h"
 #include "os/loop.h"
 
-static void world_loop_post(struct loop *l, struct task *t);
-#define loop_post world_loop_post
+#define actor_schedule world_schedule
 #include "os/actor_core.h"
-#undef loop_post
+#undef actor_schedule
 
 enum {
     POSTERS_MAX = 3,
@@ -64,10 +63,9 @@ static struct world world; /* in place, because of its pointers */
 
 /* --- what the actor calls --------------------------------------------------------------------- */
 
-static void world_loop_post(struct loop *l, struct task *t)
+void world_schedule(struct actor *a)
 {
-    (void)l;
-    if (t != &world.actor.continuation) world.breach = "a foreign task was posted";
+    if (a != &world.actor) world.breach = "a foreign actor was scheduled";
     world.continuations++;
 }
 
