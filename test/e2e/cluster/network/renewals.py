@@ -1,14 +1,14 @@
 """Renewals at a follower, which forwards them to the leader, while names do not resolve."""
 import json
 import socket
-import urllib.request
+import subprocess
 
 import resolver
 from harness import DEADLINE_S, expect, until
 from hosts import await_cluster, members
 from resolver import DOMAIN
 
-LEASES = 12
+LEASES = 24
 TTL_S = 600
 
 
@@ -22,9 +22,10 @@ def follower_of(cluster):
 def renew(m, leases):
     """Returns the TTLs that one stream gets for the leases."""
     body = "".join(json.dumps({"ID": lease}) for lease in leases).encode()
-    with urllib.request.urlopen(f"http://{m.endpoint}/v3/lease/keepalive", body,
-                                DEADLINE_S) as answer:
-        return [json.loads(line).get("result", {}).get("TTL") for line in answer]
+    done = subprocess.run(["curl", "-sS", f"-m{DEADLINE_S}", "-d@-",
+                           f"http://{m.endpoint}/v3/lease/keepalive"], input=body,
+                          stdout=subprocess.PIPE, check=True)
+    return [json.loads(line).get("result", {}).get("TTL") for line in done.stdout.splitlines()]
 
 
 def name_server_falls_silent(folder):
