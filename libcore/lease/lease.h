@@ -134,11 +134,15 @@ bool lease_promote_step(struct lease_table *t, size_t steps);
 void lease_demote(struct lease_table *t);
 bool lease_is_primary(const struct lease_table *t);
 
-/* Renews: at least a full TTL from now; `*ttl_s` is the granted TTL.
- * Errors: E_NOT_PRIMARY; E_LEASE_NOT_FOUND; E_AGAIN the lease has run out and its revocation is
- * under way: answer when it is gone (then with TTL 0); E_BUSY a checkpoint {id, 0} must be
+/* Renews: at least a full TTL from now; `*ttl_s` is the granted TTL. An overdue lease can still be
+ * renewed, because the renewal may have waited in a queue.
+ * Errors: E_NOT_PRIMARY; E_LEASE_NOT_FOUND; E_AGAIN lease_expired() has handed the lease out for
+ * its revocation: answer when it is gone (then with TTL 0); E_BUSY a checkpoint {id, 0} must be
  * replicated first, then call again. */
 int lease_renew(struct lease_table *t, lease_id id, int64_t now_ns, int64_t *ttl_s);
+
+/* Keeps lease_expired() at `now_ns` from handing the lease out, unless it has done so before. */
+void lease_spare(struct lease_table *t, lease_id id, int64_t now_ns);
 
 /* Whole seconds left, rounded towards 0, negative when overdue. Errors: E_NOT_PRIMARY,
  * E_LEASE_NOT_FOUND. */

@@ -282,12 +282,26 @@ bool lease_is_primary(const struct lease_table *t)
 
 /* ---- what a primary does --------------------------------------------------------------------- */
 
+/* Returns whether lease_expired() has handed the lease out for its revocation. */
+static bool is_condemned(const struct lease *l)
+{
+    return l->wake_ns != l->expiry_ns;
+}
+
+void lease_spare(struct lease_table *t, lease_id id, int64_t now_ns)
+{
+    struct lease *l = t->phase == LEASE_PRIMARY ? lease__lookup(t, id) : NULL;
+    if (l == NULL || is_condemned(l) || l->expiry_ns > now_ns) return;
+    lease_refresh(l, now_ns, 1, 0);
+    heap_fix(t, &t->expiries, l->heap_pos);
+}
+
 int lease_renew(struct lease_table *t, lease_id id, int64_t now_ns, int64_t *ttl_s)
 {
     if (t->phase != LEASE_PRIMARY) return E_NOT_PRIMARY;
     struct lease *l = lease__lookup(t, id);
     if (l == NULL) return E_LEASE_NOT_FOUND;
-    if (l->expiry_ns <= now_ns) return E_AGAIN;
+    if (is_condemned(l)) return E_AGAIN;
     if (t->config.checkpoint_interval_ns > 0 && l->remaining_s > 0) return E_BUSY;
     /* A promotion's extension stays: it covers renewals that the former leader may still answer.
      * The delay of promote_spread() does not, since it can be many times the TTL. */

@@ -162,11 +162,27 @@ static size_t scan_max(const struct node_apply *n)
     return n->opts.expired_per_scan > 0 ? n->opts.expired_per_scan : LEASE_EXPIRED_PER_SCAN_MAX;
 }
 
+/* A renewal that this member has received must not lose its lease by waiting for its turn. */
+static void spare_renewed(struct node_apply *n, const struct list *questions)
+{
+    ASSERT(n->lead_term != 0);
+    for (const struct list *at = questions->next; at != questions; at = at->next) {
+        const struct node_lease_question *q =
+            LIST_OBJECT(at, const struct node_lease_question, link);
+        for (size_t i = q->done; q->ask == NODE_LEASE_RENEW && i < q->count; i++)
+            lease_spare(n->leases, q->renewals[i].id, n->now_ns);
+    }
+}
+
 static void scan_expired(struct node_apply *n)
 {
     struct node__revokes *r = &n->revokes;
     ASSERT(r->at <= r->count);
     if (r->at < r->count) return; /* the last scan's are not all proposed yet */
+    if (lease_next_expiry(n->leases) <= n->now_ns) {
+        spare_renewed(n, &n->questions);
+        spare_renewed(n, &n->waiting);
+    }
     r->at = 0;
     r->count = lease_expired(n->leases, n->now_ns, r->ids, scan_max(n));
 }

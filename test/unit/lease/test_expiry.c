@@ -86,12 +86,20 @@ static void test_renewal(void **state)
     assert_int_equal(lease_renew(w.t, 1, w.now_ns, &ttl), 0);
     assert_int_equal(ttl, 5);
     assert_int_equal(lease_next_expiry(w.t), w.now_ns + 5 * S);
+    w.now_ns += 6 * S;
+    assert_int_equal(lease_renew(w.t, 1, w.now_ns, &ttl), 0); /* overdue, but not handed out */
     w.now_ns += 5 * S;
+    lease_id out[SCAN];
+    lease_spare(w.t, 1, w.now_ns);
+    assert_int_equal(expired(&w, out), 0);
+    w.now_ns++;
+    assert_int_equal(expired(&w, out), 1);
+    lease_spare(w.t, 1, w.now_ns);
     assert_int_equal(lease_renew(w.t, 1, w.now_ns, &ttl), E_AGAIN);
     assert_int_equal(lease_renew(w.t, 2, w.now_ns, &ttl), E_LEASE_NOT_FOUND);
     struct lease_stats s;
     lease_get_stats(w.t, &s);
-    assert_int_equal(s.renewed_total, 1);
+    assert_int_equal(s.renewed_total, 2);
     world_close(&w);
 }
 
@@ -330,7 +338,7 @@ static void times_step(struct world *w, struct times *m, struct prng *p)
     default: {
         int64_t got;
         int rc = lease_renew(w->t, id, w->now_ns, &got);
-        bool alive = m->ttl[i] != 0 && m->expiry[i] > w->now_ns;
+        bool alive = m->ttl[i] != 0 && m->expiry[i] == m->wake[i];
         assert_int_equal(rc, alive ? 0 : m->ttl[i] == 0 ? E_LEASE_NOT_FOUND : E_AGAIN);
         if (alive) m->expiry[i] = m->wake[i] = w->now_ns + m->ttl[i] * S;
         break;

@@ -247,6 +247,34 @@ static void what_runs_out_is_revoked_with_its_keys(void **state)
     end();
 }
 
+/* Each tick has the time for one of the earlier questions, and then scans for expired leases. */
+static void test_a_renewal_that_waits_for_its_turn_saves_its_lease(void **state)
+{
+    enum { EARLIER = 3 * SECOND_NS / MEMBER_TICK_NS, BATCH = 1024 };
+    static struct node_renewal batch[BATCH];
+    static struct node_lease_question questions[EARLIER + 1];
+    struct node_renewal r = {.id = 1};
+    begin(7);
+    grant_many(3, 2);
+    for (size_t i = 0; i < BATCH; i++)
+        batch[i].id = 3;
+    for (size_t i = 0; i < EARLIER; i++)
+        ask_renewals(&questions[i], batch, BATCH);
+    ask_renewals(&questions[EARLIER], &r, 1);
+    for (size_t i = 0; i < EARLIER; i++) {
+        w.now_ns += MEMBER_TICK_NS;
+        node_apply_tick(w.apply, w.now_ns);
+    }
+    assert_int_equal(questions[EARLIER].done, 0);
+    member_settle(&w);
+    for (size_t i = 0; i <= EARLIER; i++)
+        assert_true(answered(&questions[i]));
+    assert_int_equal(r.ttl_s, 2);
+    assert_true(lease_find(w.leases, 1, NULL));
+    assert_false(lease_find(w.leases, 2, NULL));
+    end();
+}
+
 static void a_lease_that_is_renewed_lives(void **state)
 {
     (void)state;
@@ -499,6 +527,7 @@ int main(void)
         cmocka_unit_test(many_keys_are_listed_in_slices),
         cmocka_unit_test(the_list_has_every_lease_and_needs_no_leader),
         cmocka_unit_test(what_runs_out_is_revoked_with_its_keys),
+        cmocka_unit_test(test_a_renewal_that_waits_for_its_turn_saves_its_lease),
         cmocka_unit_test(a_lease_that_is_renewed_lives),
         cmocka_unit_test(at_most_sixteen_revocations_are_under_way),
         cmocka_unit_test(only_prompt_revocations_raise_the_pace),
