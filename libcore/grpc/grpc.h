@@ -91,7 +91,7 @@ struct grpc_conn_opts {
     uint32_t streams_max;        /* announced as MAX_CONCURRENT_STREAMS; UINT32_MAX: unannounced */
     size_t header_bytes_max;     /* of one header list, names and values and 32 a field */
     size_t call_queue_bytes;     /* a call with more queued to send is not writable */
-    size_t conn_queue_bytes_max; /* above it new calls are refused (REFUSED_STREAM) */
+    size_t conn_queue_bytes_max; /* above it new calls wait; REFUSED_STREAM if nothing is read */
     size_t assembly_bytes_max;   /* of request messages larger than a window, all calls */
     size_t gzip_bytes_max;       /* for compressing sources, in all connections of the pool */
     uint64_t handshake_timeout_ns;  /* preface and SETTINGS, and any header block once begun */

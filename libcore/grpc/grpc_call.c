@@ -400,6 +400,7 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap)
     size_t before = call->out.bytes;
     int n = grpc__queue_read(&call->out, c->opts.pool, out, cap);
     c->queued_bytes -= before - call->out.bytes;
+    grpc__park_note_sent(c, before - call->out.bytes);
     grpc__call_moved(call);
     call_note_room(call);
     return n;

@@ -233,6 +233,7 @@ struct grpc_conn *grpc_conn_new(const struct grpc_conn_opts *opts,
                             .first_out = true};
     list_init(&c->calls);
     list_init(&c->waiting);
+    list_init(&c->parked.calls);
     list_init(&c->writable);
     list_init(&c->zipping);
     for (size_t i = 0; i < GRPC_LANES; i++)
@@ -280,6 +281,7 @@ int grpc_conn_feed(struct grpc_conn *c, const uint8_t *data, size_t len, uint64_
     ssize_t n = nghttp2_session_mem_recv(c->session, data, len);
     if (n < 0) return feed_failed(c, n);
     grpc__run_waiting(c);
+    grpc__park_run(c);
     return c->dead ? E_CLOSED : 0;
 }
 
@@ -359,6 +361,7 @@ size_t grpc_conn_pull(struct grpc_conn *c, uint8_t *out, size_t cap, uint64_t no
     grpc__out_begin(&c->out, out, cap);
     if (grpc_conn_busy(c)) grpc__zip_step(c);
     out_all(c);
+    grpc__park_run(c);
     tell_writable(c);
     return c->out.len;
 }
@@ -377,7 +380,9 @@ uint64_t grpc_conn_tick(struct grpc_conn *c, uint64_t now_ns)
         grpc__call_expire(call);
     }
     grpc__live_tick(c);
+    grpc__park_run(c);
     uint64_t next = grpc__live_next(c);
+    if (grpc__park_next_ns(c) < next) next = grpc__park_next_ns(c);
     const struct heap_item *first = heap_first(&c->deadlines);
     return first != NULL && deadline_of(first) < next ? deadline_of(first) : next;
 }

@@ -51,7 +51,7 @@ struct grpc_call {
     void *data;
     struct heap_item timer;      /* in conn->deadlines while a deadline runs */
     struct list link;            /* in conn->calls */
-    struct list wait_link;       /* in conn->waiting */
+    struct list wait_link;       /* in conn->waiting, or among the parked calls */
     struct list writable_link;   /* in conn->writable */
     struct list turn_link;       /* in lane->waiting */
     struct list zip_link;        /* in conn->zipping */
@@ -85,6 +85,7 @@ struct grpc_call {
     bool parsing;     /* inside the loop over its bytes */
     bool held;
     bool waiting;                   /* for the assembly budget */
+    bool parked;                    /* see grpc_park.c */
     bool unwritable;                /* the handler was told so */
     uint8_t type_len;               /* 0: plain "application/grpc" */
     char type[CALL_TYPE_BYTES_MAX]; /* the answer's content type, with the request's suffix */
@@ -110,6 +111,12 @@ struct grpc_conn {
     size_t queued_bytes;
     size_t assembling_bytes;
     size_t waiting_count;
+    struct {
+        struct list calls;         /* oldest first */
+        size_t bytes;              /* of their backlogs */
+        uint64_t patient_until_ns; /* 0: no call was parked since the queue last had room */
+        size_t sent_bytes;         /* since that time was set */
+    } parked;
 
     struct grpc__out out;
     bool payload_placed; /* of the DATA frame that nghttp2 is making, in `out` */
@@ -201,10 +208,27 @@ void grpc__zip_step(struct grpc_conn *c);
 void grpc__call_data(struct grpc_call *call, struct bytes chunk);
 void grpc__call_padding(struct grpc_call *call, size_t bytes);
 void grpc__call_half_close(struct grpc_call *call);
-/* Gives back what the call reserved, and its place among the waiting. */
+/* Continues with what was set aside; at most as much again is set aside. */
+void grpc__call_go_on(struct grpc_call *call);
+/* Gives back what the call reserved, and its place among the waiting or parked calls. */
 void grpc__call_unreserve(struct grpc_call *call);
 /* Lets calls go on that waited for the assembly budget, as far as it reaches now. */
 void grpc__run_waiting(struct grpc_conn *c);
+
+/* ---- grpc_park.c: calls that wait for the output queue to drain ---- */
+
+/* Return whether a new call must be parked, and whether it must rather be refused. */
+bool grpc__park_is_due(const struct grpc_conn *c);
+bool grpc__park_is_hopeless(const struct grpc_conn *c);
+void grpc__park(struct grpc_call *call);
+/* Sets input of a parked call aside, or refuses the call if too much is held. */
+void grpc__park_data(struct grpc_call *call, struct bytes chunk);
+void grpc__park_leave(struct grpc_call *call);
+void grpc__park_note_sent(struct grpc_conn *c, size_t bytes);
+/* Lets parked calls continue while there is room, or refuses them if the client does not read. */
+void grpc__park_run(struct grpc_conn *c);
+/* Returns when that is due at the latest. */
+uint64_t grpc__park_next_ns(const struct grpc_conn *c);
 
 /* ---- grpc_live.c: pings, floods, draining ------------------------------------------------------ */
 

@@ -215,6 +215,7 @@ static int call_begin(struct grpc_conn *c, struct grpc_head *head, struct bytes 
     call->kind = (uint8_t)kind;
     call->begun = true;
     call_encoding(call, r->encoding);
+    if (call->stage == CALL_OPEN && grpc__park_is_due(c)) grpc__park(call);
     if (end_stream) grpc__call_half_close(call);
     return 0;
 }
@@ -236,11 +237,9 @@ static bool request_refused(struct grpc_conn *c, int32_t id, int *rc)
     return true;
 }
 
-static bool request_over_limit(struct grpc_conn *c, int32_t id, int *rc)
+static bool request_over_limit(struct grpc_conn *c, int32_t id, bool cannot_wait, int *rc)
 {
-    if (c->call_count < calls_max(c) && c->queued_bytes <= c->opts.conn_queue_bytes_max) {
-        return false;
-    }
+    if (c->call_count < calls_max(c) && !cannot_wait) return false;
     *rc = reset_stream(c, id, NGHTTP2_REFUSED_STREAM);
     grpc__live_reset(c);
     return true;
@@ -276,7 +275,8 @@ static int request_start(struct grpc_conn *c, int32_t id, struct bytes suffix, u
 static int request_start_http(struct grpc_conn *c, int32_t id, bool end_stream)
 {
     int rc = 0;
-    if (c->drained || request_over_limit(c, id, &rc)) return rc;
+    /* A plain request begins with its headers, so it cannot be parked. */
+    if (c->drained || request_over_limit(c, id, grpc__park_is_due(c), &rc)) return rc;
     struct grpc_call *call = grpc__call_new(c, id, GRPC_NEVER);
     if (call == NULL) return reset_stream(c, id, NGHTTP2_REFUSED_STREAM);
     grpc__http_begin(call, end_stream);
@@ -306,7 +306,7 @@ static int request_judge(struct grpc_conn *c, int32_t id, bool end_stream)
         return abort_timeout(c, id, suffix, &em);
     }
     if (c->drained) return 0; /* above the last stream that the second GOAWAY named */
-    if (request_over_limit(c, id, &rc)) return rc;
+    if (request_over_limit(c, id, grpc__park_is_hopeless(c), &rc)) return rc;
     return request_start(c, id, suffix, timeout_ns, end_stream);
 }
 

@@ -64,6 +64,7 @@ void grpc__call_unreserve(struct grpc_call *call)
     ASSERT(c->assembling_bytes >= call->reserved);
     c->assembling_bytes -= call->reserved;
     call->reserved = 0;
+    grpc__park_leave(call);
     if (!call->waiting) return;
     call->waiting = false;
     list_remove(&call->wait_link);
@@ -194,7 +195,7 @@ static struct bytes call_parse(struct grpc_call *call, struct bytes input)
 
 static bool call_stalled(const struct grpc_call *call)
 {
-    return call->stage == CALL_OPEN && (call->held || call->waiting);
+    return call->stage == CALL_OPEN && (call->held || call->waiting || call->parked);
 }
 
 /* Lets the client send as much as was used up, where more than one message may come. */
@@ -235,6 +236,10 @@ static void call_settle(struct grpc_call *call)
 void grpc__call_data(struct grpc_call *call, struct bytes chunk)
 {
     if (call->stage != CALL_OPEN) return;
+    if (call->parked) {
+        grpc__park_data(call, chunk);
+        return;
+    }
     struct bytes left = call_stalled(call) ? chunk : call_parse(call, chunk);
     call_extend(call, chunk.len - left.len);
     if (!call_stalled(call) || left.len == 0) return;
@@ -260,8 +265,7 @@ void grpc__call_half_close(struct grpc_call *call)
     call_settle(call);
 }
 
-/* Goes on with what was set aside; at most as much again is set aside. */
-static void call_go_on(struct grpc_call *call)
+void grpc__call_go_on(struct grpc_call *call)
 {
     struct buf old = call->backlog;
     buf_init(&call->backlog, old.alloc, old.bytes_max);
@@ -281,24 +285,27 @@ void grpc__run_waiting(struct grpc_conn *c)
         if (!budget_allows(c, call->in.need)) return;
         grpc__call_unreserve(call); /* leaves the line */
         call_reserve(call);
-        if (!call->held) call_go_on(call);
+        if (!call->held) grpc__call_go_on(call);
     }
 }
 
 size_t grpc_conn_unfinished_bytes(const struct grpc_conn *c)
 {
-    return c->assembling_bytes + (size_t)c->waiting_count * GRPC_STREAM_WINDOW;
+    return c->assembling_bytes + c->parked.bytes + (size_t)c->waiting_count * GRPC_STREAM_WINDOW;
 }
 
 size_t grpc_conn_refuse_unfinished(struct grpc_conn *c, size_t bytes, struct bytes text)
 {
     size_t count = 0;
-    if (c->assembling_bytes == 0) return 0;
+    if (c->assembling_bytes == 0 && c->parked.bytes == 0) return 0;
     for (struct list *at = c->calls.next; at != &c->calls; at = at->next) {
         struct grpc_call *call = LIST_OBJECT(at, struct grpc_call, link);
-        const size_t need = call->waiting ? call->in.need : call->reserved;
+        const size_t need = call->parked    ? call->backlog.len
+                            : call->waiting ? call->in.need
+                                            : call->reserved;
         if (call->stage != CALL_OPEN || need <= bytes) continue;
         grpc__call_fail(call, GRPC_RESOURCE_EXHAUSTED, text);
+        grpc__park_leave(call);
         grpc__in_deinit(&call->in, c->opts.pool);
         buf_deinit(&call->backlog);
         count++;
@@ -318,5 +325,5 @@ void grpc_call_release(struct grpc_call *call)
 {
     if (!call->held) return;
     call->held = false;
-    if (call->begun && !call->parsing && !call->waiting) call_go_on(call);
+    if (call->begun && !call->parsing && !call->waiting && !call->parked) grpc__call_go_on(call);
 }

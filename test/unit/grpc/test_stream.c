@@ -163,7 +163,8 @@ static void a_slow_reader_costs_bounded_memory(void **state)
     rig_free(r);
 }
 
-static void refuses_calls_while_too_much_is_queued(void **state)
+/* Returns a connection whose client reads nothing, and has begun a call beside a full queue. */
+static struct rig *crowded_rig(void)
 {
     struct rig *r = malloc(sizeof *r);
     rig_init_opts(r);
@@ -176,10 +177,34 @@ static void refuses_calls_while_too_much_is_queued(void **state)
     assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
     wire_call(r, "/t.S/Echo", NULL, NULL, framed(room, 0, "b", 1), true);
     rig_run(r);
-    EXPECT_LOG(&r->seen, "");
+    assert_null(strstr(r->seen.text, "msg"));
+    return r;
+}
+
+static void test_a_call_waits_while_too_much_is_queued(void **state)
+{
+    struct rig *r = crowded_rig();
+    r->now_ns += 9 * UINT64_C(1000000000);
+    rig_run(r);
     r->deaf = false;
     rig_run(r);
+    assert_non_null(strstr(r->seen.text, "msg"));
+    assert_null(strstr(r->frames.text, "RST 3"));
+    rig_free(r);
+}
+
+static void test_the_calls_of_a_client_that_does_not_read_are_refused(void **state)
+{
+    struct rig *r = crowded_rig();
+    r->now_ns += 10 * UINT64_C(1000000000);
+    rig_run(r);
+    wire_call(r, "/t.S/Echo", NULL, NULL, framed(room, 0, "c", 1), true);
+    rig_run(r);
+    r->deaf = false;
+    rig_run(r);
+    assert_null(strstr(r->seen.text, "msg"));
     assert_non_null(strstr(r->frames.text, "RST 3 7\n"));
+    assert_non_null(strstr(r->frames.text, "RST 5 7\n"));
     rig_free(r);
 }
 
@@ -422,7 +447,8 @@ int main(void)
         RIG_TEST(a_failing_source_resets_its_stream),
         RIG_TEST(releases_sources_of_cancelled_calls),
         RIG_TEST(a_slow_reader_costs_bounded_memory),
-        RIG_TEST(refuses_calls_while_too_much_is_queued),
+        RIG_TEST(test_a_call_waits_while_too_much_is_queued),
+        RIG_TEST(test_the_calls_of_a_client_that_does_not_read_are_refused),
         RIG_TEST(serves_streams_by_bytes),
         RIG_TEST(holds_back_what_the_handler_does_not_take),
         RIG_TEST(large_requests_wait_for_their_budget),
