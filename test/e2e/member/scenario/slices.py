@@ -97,7 +97,33 @@ def an_up_to_date_watcher_is_not_compacted(folder: str) -> None:
                 expect(len(all_of(next(responses), 11)), 1, f"an event up to {revision}")
 
 
+def a_put_waits_beside_responses_that_are_being_read(folder: str) -> None:
+    """The gets queue 60 MB, which is more than a connection may hold."""
+    gets, window = 2000, (2**31 - 1).to_bytes(4, "big")
+    m = Member(folder).start()
+    m.ctl("put", "k", "v" * 30_000)
+    get = message((1, "k"), (7, True))
+    calls = [h2.call(KV + "Range", get, 2 * i + 1) for i in range(gets)]
+    calls.append(h2.call(KV + "Put", message((1, "put")), 2 * gets + 1))
+    with h2.connect(m, h2.PREFACE + h2.frame(h2.SETTINGS) + b"".join(calls)) as link:
+        link.sendall(
+            h2.frame(h2.SETTINGS, payload=b"\0\4" + window)
+            + h2.frame(h2.WINDOW_UPDATE, payload=(2**30).to_bytes(4, "big"))
+        )
+        ends = (
+            kind
+            for kind, flags, stream, _ in h2.frames(link.makefile("rb"))
+            if stream != 0 and (kind not in (h2.DATA, h2.HEADERS) or flags & h2.END_STREAM)
+        )
+        expect(set(itertools.islice(ends, len(calls))), {h2.HEADERS}, "no call is reset")
+    expect(m.ctl("get", "put", "--keys-only"), "put\n\n")
+
+
 def add(tap: Tap) -> None:
+    tap.case(
+        "slices: a put waits beside responses that are being read",
+        a_put_waits_beside_responses_that_are_being_read,
+    )
     tap.case(
         "slices: txns keep values and leases beside commits",
         txns_keep_values_and_leases_beside_commits,
