@@ -253,6 +253,11 @@ void watch_shard_hold(struct watch_shard *s, bool held)
     s->held = held;
 }
 
+static bool ends_turn(const struct watch_group *g, bool has_given)
+{
+    return !g->asleep && g->pairing.watcher == NULL && (has_given || !has_slice(g));
+}
+
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
@@ -267,7 +272,7 @@ void watch__sweep_step(struct watch_shard *s)
     watch__assert_paused(g);
     if (g->count == 0) {
         watch__sweep_free(s, g);
-    } else if (!g->asleep && g->pairing.watcher == NULL && (gives || !has_slice(g))) {
+    } else if (ends_turn(g, gives)) {
         list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
     }
 }
