@@ -4,7 +4,7 @@
  * put the same key under a lease of its own therefore keeps it. */
 #include <sys/wait.h>
 
-#include "key_await.h"
+#include "follow/key_await.h"
 #include "key_call.h"
 #include "os/heap.h"
 #include "os/seed.h"

@@ -1,6 +1,6 @@
 /* wait: waits until a key exists, has a value, or is absent. */
 #include "base/text.h"
-#include "key_await.h"
+#include "follow/key_await.h"
 #include "key_call.h"
 #include "session.h"
 

@@ -7,7 +7,7 @@
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
-#include "watch.h"
+#include "../watch.h"
 
 enum { FILE_BYTES_MAX = 64 };
 

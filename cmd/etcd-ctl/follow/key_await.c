@@ -2,7 +2,7 @@
 #include "key_await.h"
 
 #include "client/watch.h"
-#include "key_call.h"
+#include "../key_call.h"
 #include "os/heap.h"
 #include "os/thread.h"
 

@@ -2,7 +2,7 @@
 #ifndef ETCD_CTL_KEY_AWAIT_H
 #define ETCD_CTL_KEY_AWAIT_H
 
-#include "ctl.h"
+#include "../ctl.h"
 
 struct key_goal {
     struct bytes key;
