@@ -212,22 +212,14 @@ static int claim(struct backup_run *b, char real[PATH_MAX], struct disk_file **l
     return backup_lock(&b->dir, lock, em);
 }
 
-/* Reads a duration that may begin with whole days, as 7d or 1d12h. */
 static int parse_age(struct bytes text, int64_t *out_ms, struct errmsg *em)
 {
-    enum { DAY_DIGITS_MAX = 5, DAY_MS = 24 * 3600 * 1000 };
-    const char *rest = cli_text(text);
-    const size_t digits = strspn(rest, "0123456789");
-    int64_t days = 0;
     int64_t ns = 0;
-    if (digits <= DAY_DIGITS_MAX && rest[digits] == 'd' &&
-        text_parse_int(bytes_of(rest, digits), 10, &days, NULL) == 0)
-        rest = rest[digits + 1] != '\0' ? rest + digits + 1 : "0";
-    if (text_parse_duration(bytes_str(rest), &ns, NULL) < 0)
+    if (cli_parse_duration(text, &ns, NULL) < 0)
         return cli_fail(em, CLI_ERROR,
                         "--keep-for must be a duration such as 7d or 36h, not \"%s\"",
                         cli_text(text));
-    *out_ms = ns < 0 ? 0 : days * DAY_MS + ns / 1000000 + (ns > 0);
+    *out_ms = ns / 1000000 + (ns % 1000000 > 0);
     return *out_ms > 0 ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "--keep-for must be above 0");
 }
 

@@ -50,7 +50,7 @@ static int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
     struct errmsg cause = {""};
     if (call->args.count != 1)
         return cli_fail(em, CLI_BAD_ARGS, "lease grant command needs TTL argument");
-    if (text_parse_int(call->args.items[0], 10, &request.ttl, &cause) < 0)
+    if (cli_parse_ttl(call->args.items[0], 10, &request.ttl, &cause) < 0)
         return cli_fail(em, CLI_BAD_ARGS, "bad TTL (%s)", cause.text);
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
@@ -168,8 +168,8 @@ static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",
      .usage = "<ttl>",
      .brief = "Create a lease with a TTL in seconds",
-     .details = "Create a lease with a TTL in seconds, and print its ID. Keys attached to the "
-                "lease are deleted when it expires.\n\n"
+     .details = "Create a lease with a TTL in seconds, or such as 1h, and print its ID. Keys "
+                "attached to the lease are deleted when it expires.\n\n"
                 "Examples:\n"
                 "  etcd-ctl lease grant 60",
      .run = ctl_lease_grant},

@@ -106,9 +106,10 @@ static bool is_plain_word(struct bytes name)
     return true;
 }
 
-static void offer(struct cli_out *out, struct bytes name)
+static void offer(struct cli_out *out, const char *typed, struct bytes name)
 {
     if (!is_plain_word(name)) return;
+    cli_put(out, typed);
     cli_put_bytes(out, name);
     cli_put(out, "\n");
 }
@@ -128,7 +129,7 @@ void key_complete(void *arg, struct cli_call *call, struct bytes word)
     for (size_t i = 0; rc == 0 && i <= CANDIDATES_MAX; i++) {
         rc = next_name(&p, &name, &ignored);
         /* The word itself keeps a shell from inserting what only the first names have in common. */
-        if (rc == 0) offer(&ctl->out, i < CANDIDATES_MAX ? name : word);
+        if (rc == 0) offer(&ctl->out, call->typed, i < CANDIDATES_MAX ? name : word);
     }
     key_pager_close(&p);
 }

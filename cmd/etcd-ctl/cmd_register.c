@@ -170,7 +170,7 @@ static int ctl_register(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag ROWS[] = {
     {"ttl", CLI_INT, 0, offsetof(struct register_values, ttl_s), "10",
-     "seconds for which the key outlives a crash of this machine", NULL}};
+     "how long the key outlives a crash of this machine: seconds, or as 1m", NULL}};
 
 const struct cli_command ctl_register_command = {
     .name = "register",

@@ -162,7 +162,7 @@ const struct cli_command ctl_update_command = {
                "whose outcome is unknown is reported, and never repeated.\n\n"
                "Examples:\n"
                "  etcd-ctl update /app/config -- jq '.replicas = 3'\n"
-               "  etcd-ctl update /counter --trim -- sh -c 'read -r n; echo $((n + 1))'",
+               "  etcd-ctl update /counter --trim -- jq -s 'add + 1'",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -7,6 +7,7 @@
 #include "base/secret.h"
 #include "context.h"
 #include "ctl.h"
+#include "key_call.h"
 #include "os/heap.h"
 
 extern char **environ;
@@ -39,6 +40,7 @@ int main(int argc, char **argv)
                                   .values = &ctl.globals,
                                   .groups_in_margin = true,
                                   .choices = context_choices,
+                                  .complete_prefix = key_complete,
                                   .failure = &failure,
                                   .arg = &ctl,
                                   .arena = &ctl.arena,

@@ -59,6 +59,8 @@ struct cli_program {
      * if that is NULL, an argument; or NULL. May be NULL. */
     const char *(*choices)(void *arg, const struct cli_command *command,
                            const struct cli_flag *flag, struct bytes word);
+    /* As a command's `complete`, for the value of --prefix in all commands. May be NULL. */
+    void (*complete_prefix)(void *arg, struct cli_call *call, struct bytes word);
 };
 
 /* The tables of a call's flags. */
@@ -75,6 +77,7 @@ struct cli_call {
     bool help;                /* --help was given */
     bool show_usage;          /* set by a command that fails: its usage helps */
     struct cli_words args;
+    const char *typed; /* in a completion, what goes before each candidate: "--prefix=" or "" */
 };
 
 /* Runs the command that `argv` (from the first word behind the program's name) asks for, and says on `err` why it did

@@ -100,6 +100,15 @@ static void offer_argument(const struct search *s, struct cli_call *call, struct
     if (c->complete != NULL) c->complete(s->p->arg, call, s->word);
 }
 
+/* A prefix is a key, never a file. The other flags say where the keys are. */
+static void offer_prefix(const struct search *s, struct cli_call *call, struct cli_words before)
+{
+    struct errmsg em;
+    if (*s->before == '\0') before.count--; /* --prefix itself */
+    if (s->p->complete_prefix != NULL && cli_flags_parse(&call->flags, &before, &em) == 0)
+        s->p->complete_prefix(s->p->arg, call, s->word);
+}
+
 static const char *choices_of(const struct search *s, const struct cli_call *call,
                               const struct cli_flag *flag)
 {
@@ -116,6 +125,11 @@ static bool search(struct search *s, struct cli_call *call, const struct cli_wor
     if (flag == NULL && !plain) {
         flag = typed_flag(f, &s->word, s->prefix);
         if (flag != NULL) s->before = s->prefix;
+    }
+    call->typed = s->before;
+    if (flag != NULL && flag->kind == CLI_STRING && strcmp(flag->name, "prefix") == 0) {
+        offer_prefix(s, call, *before);
+        return true;
     }
     const char *choices = choices_of(s, call, flag);
     if (choices != NULL) offer_choices(s, choices);

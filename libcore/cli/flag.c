@@ -12,6 +12,9 @@
 
 enum { QUOTED_BYTES_MAX = 64 * 1024 };
 
+#define NS_PER_S   INT64_C(1000000000)
+#define NS_PER_DAY (86400 * NS_PER_S)
+
 /* --- tables --------------------------------------------------------------------------------------- */
 
 static void *value_at(const struct cli_table *t, const struct cli_flag *flag)
@@ -168,9 +171,34 @@ static int set_list(struct cli_flags *f, struct cli_table *t, const struct cli_f
     return 0;
 }
 
+int cli_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em)
+{
+    const uint8_t *d = text.len > 0 ? memchr(text.data, 'd', text.len) : NULL;
+    if (d == NULL) return text_parse_duration(text, out_ns, em);
+    const struct bytes count = bytes_of(text.data, (size_t)(d - text.data));
+    const struct bytes rest = bytes_of(d + 1, text.len - count.len - 1);
+    uint64_t days = 0;
+    int64_t ns = 0;
+    if (text_parse_uint(count, 10, &days, NULL) < 0 ||
+        (rest.len > 0 && text_parse_duration(rest, &ns, NULL) < 0) || ns < 0 ||
+        days > (uint64_t)((INT64_MAX - ns) / NS_PER_DAY))
+        return text_parse_duration(text, out_ns, em);
+    *out_ns = (int64_t)days * NS_PER_DAY + ns;
+    return 0;
+}
+
+int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errmsg *em)
+{
+    int64_t ns = 0;
+    if (cli_parse_duration(text, &ns, NULL) < 0) return text_parse_int(text, base, out_s, em);
+    *out_s = ns / NS_PER_S + (ns % NS_PER_S > 0);
+    return 0;
+}
+
 /* A text that does not even begin as a number gets only pflag's error. */
 static int set_int(const struct cli_flag *flag, struct bytes text, int64_t *out, struct errmsg *em)
 {
+    if (strcmp(flag->name, "ttl") == 0) return cli_parse_ttl(text, 0, out, em);
     const bool numeric = text.len > 0 && text.data[0] >= '0' && text.data[0] <= '9';
     if (!numeric || !size_is_flag(flag->name)) return text_parse_int(text, 0, out, em);
     struct errmsg why = {""};
@@ -192,7 +220,7 @@ int cli_flag_set(struct cli_flags *f, struct cli_table *t, const struct cli_flag
     case CLI_BOOL: rc = text_parse_bool(text, value_at(t, flag), em); break;
     case CLI_INT: rc = set_int(flag, text, value_at(t, flag), em); break;
     case CLI_STRING: *(struct bytes *)value_at(t, flag) = text; break;
-    case CLI_DURATION: rc = text_parse_duration(text, value_at(t, flag), em); break;
+    case CLI_DURATION: rc = cli_parse_duration(text, value_at(t, flag), em); break;
     case CLI_LIST: rc = set_list(f, t, flag, text, em); break;
     }
     if (rc == 0) t->changed |= bit_of(t, flag);

@@ -64,6 +64,14 @@ bool cli_flag_changed(const struct cli_table *t, const struct cli_flag *flag);
 int cli_flag_set(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
                  struct bytes text, struct errmsg *em);
 
+/* Reads a duration as Go does; it may also begin with whole days, as 7d or 1d12h. Errors: E_INVAL
+ * with Go's words in `em`, which may be NULL. */
+int cli_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em);
+
+/* Reads a TTL: a number of seconds in `base`, or a duration, which is rounded up to seconds. This is
+ * also how an integer flag named "ttl" is read. Errors: as text_parse_int(). */
+int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errmsg *em);
+
 /* Takes all flags out of `words`; what is left are the arguments, in order. Errors: E_INVAL with pflag's words. */
 int cli_flags_parse(struct cli_flags *f, struct cli_words *words, struct errmsg *em);
 

@@ -245,6 +245,42 @@ offers() {
     assert_output $'/tab/dir/\n/tab/host\\:80'
 }
 
+@test "completion: the value of --prefix is a key, not a file" {
+    fill /pre/dir/x= /pre/key=
+    for command in import rollback make-mirror diff; do
+        assert_equal "$(etcd-ctl __complete "$command" --prefix /pre/ 2>/dev/null | xargs)" \
+            "/pre/dir/ /pre/key :4"
+    done
+    assert_equal "$(offers 'etcd-ctl import --sync --prefix=/pre/k')" /pre/key
+    assert_equal "$(unreachable __complete import --prefix /)" :4
+    assert_equal "$(etcd-utl __complete export --prefix / 2>/dev/null)" :4
+}
+
+@test "a duration has the same spellings everywhere" {
+    granted() { etcd-ctl lease timetolive "$1" -w json | jq '."granted-ttl"'; }
+    for pair in 90:90 1h:3600 1d12h:129600 60500ms:61; do
+        etcd-ctl put timed v --ttl "${pair%:*}"
+        assert_equal "$(granted "$(field timed l)")" "${pair#*:}"
+        assert_equal "$(etcd-ctl lease grant "${pair%:*}" -w jsonl | jq .ttl)" "${pair#*:}"
+    done
+    run -0 etcd-ctl lock timed --ttl 1h --wait-timeout 1d -- \
+        etcd-ctl register timed/r v --ttl 2m -- etcd-ctl get timed/ --prefix --count-only
+    assert_output 2
+    for bad in 1x d 1d1 1d-1h 999999d; do run -1 etcd-ctl put timed v --ttl "$bad"; done
+}
+
+@test "update: the counter of the help counts, and does not evaluate its value" {
+    example=$(etcd-ctl update --help | grep '^ *etcd-ctl update /counter')
+    etcd-ctl del /counter
+    eval "$example; $example"
+    assert_equal "$(field /counter v)" 2
+    etcd-ctl put /counter 'x[$(touch ran)]'
+    mkdir bin
+    ln -s "$(command -v bash)" bin/sh
+    run ! env PATH="$PWD/bin:$PATH" bash -c "$example"
+    [ ! -e ran ]
+}
+
 @test "abbreviations mean what they do upstream" {
     for pair in w:watch wa:watch u:user r:role; do
         run -0 etcd-ctl "${pair%:*}" --help
