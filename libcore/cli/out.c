@@ -1,13 +1,16 @@
 /* Output that is gathered and written in large pieces. */
 #include "cli/out.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/err.h"
 #include "base/secret.h"
 #include "base/text.h"
 #include "os/file_util.h"
@@ -23,6 +26,7 @@ void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 
 void cli_out_deinit(struct cli_out *o)
 {
+    (void)cli_out_discard(o);
     buf_deinit(&o->buf);
 }
 
@@ -76,9 +80,81 @@ static void write_unclosed(struct cli_out *o)
     o->buf.len = rest.len;
 }
 
+bool cli_out_is_pipe(const struct cli_out *o)
+{
+    struct stat st;
+    return fstat(o->fd, &st) == 0 && (S_ISFIFO(st.st_mode) || S_ISSOCK(st.st_mode));
+}
+
+void cli_out_hold(struct cli_out *o, const char *dir)
+{
+    o->hold_dir = dir;
+}
+
+bool cli_out_discard(struct cli_out *o)
+{
+    if (o->hold_dir == NULL) return false;
+    if (o->held_bytes > 0) (void)close(o->held_fd);
+    o->hold_dir = NULL;
+    o->held_bytes = 0;
+    buf_reset(&o->buf);
+    return true;
+}
+
+/* Moves what was gathered to the file, or returns false. To pass RLIMIT_FSIZE would raise a signal. */
+static bool hold_piece(struct cli_out *o)
+{
+    struct rlimit limit;
+    const size_t total = o->held_bytes + o->buf.len;
+    if (total > CLI_OUT_HELD_BYTES_MAX || getrlimit(RLIMIT_FSIZE, &limit) < 0 ||
+        total > limit.rlim_cur)
+        return false;
+    if (o->held_bytes == 0 && file_open_nameless(o->hold_dir, &o->held_fd, NULL) < 0) return false;
+    if (file_write_fd(o->held_fd, buf_bytes(&o->buf)) < 0) {
+        if (o->held_bytes == 0) (void)close(o->held_fd);
+        return false;
+    }
+    o->held_bytes = total;
+    buf_reset(&o->buf);
+    return true;
+}
+
+static int read_held(struct cli_out *o, size_t *at)
+{
+    const size_t len = o->held_bytes - *at < PIECE_BYTES ? o->held_bytes - *at : PIECE_BYTES;
+    const int rc = buf_reserve(&o->buf, len);
+    if (rc < 0) return rc;
+    const ssize_t got = pread(o->held_fd, o->buf.data + o->buf.len, len, (off_t)*at);
+    if (got <= 0) return got < 0 ? err_from_errno(errno) : E_IO;
+    o->buf.len += (size_t)got;
+    *at += (size_t)got;
+    return 0;
+}
+
+/* Ends the holding: writes the file, and leaves what was gathered after it in `buf`. */
+static void release(struct cli_out *o)
+{
+    struct buf later = o->buf;
+    buf_init(&o->buf, later.alloc, later.bytes_max);
+    for (size_t at = 0; at < o->held_bytes && o->rc == 0;) {
+        o->rc = read_held(o, &at);
+        if (o->rc == 0 && o->closer != NULL) write_unclosed(o);
+        if (o->rc != 0 || o->closer != NULL) continue;
+        o->rc = file_write_fd(o->fd, buf_bytes(&o->buf));
+        buf_reset(&o->buf);
+    }
+    if (o->rc == 0) o->rc = buf_put_bytes(&o->buf, buf_bytes(&later));
+    if (o->rc < 0) buf_reset(&o->buf);
+    buf_deinit(&later);
+    if (o->held_bytes > 0) (void)close(o->held_fd);
+    o->hold_dir = NULL;
+    o->held_bytes = 0;
+}
+
 int cli_out_flush(struct cli_out *o)
 {
     if (o->fd < 0) return o->rc;
+    if (o->hold_dir != NULL) release(o);
     if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
     if (o->closer != NULL && o->buf.len > PIPE_BUF) write_unclosed(o);
     if (o->buf.len > 0) {
@@ -100,8 +176,9 @@ void cli_out_break_off(struct cli_out *o)
 static void note(struct cli_out *o, int rc)
 {
     if (rc < 0 && o->rc == 0) o->rc = rc;
-    if (o->buf.len < PIECE_BYTES) return;
-    if (o->closer != NULL && o->fd >= 0) {
+    if (o->buf.len < PIECE_BYTES || (o->hold_dir != NULL && hold_piece(o))) return;
+    if (o->hold_dir != NULL) release(o);
+    if (o->closer != NULL && o->fd >= 0 && o->buf.len > 0) {
         write_unclosed(o);
     } else {
         (void)cli_out_flush(o);

@@ -22,7 +22,13 @@ struct cli_out {
     /* NULL, or the byte that closes a record or a key. Each write but the last of cli_out_flush()
      * then stops before it, so that a reader is not misled if the program is killed. */
     const char *closer;
+    /* private: of cli_out_hold() */
+    const char *hold_dir; /* NULL: nothing is held back */
+    int held_fd;          /* open if `held_bytes` is not 0 */
+    size_t held_bytes;
 };
+
+enum { CLI_OUT_HELD_BYTES_MAX = 128 * 1024 * 1024 };
 
 /* `alloc` must outlive it. The descriptor stays the caller's. */
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd);
@@ -32,6 +38,14 @@ void cli_out_deinit(struct cli_out *o);
 int cli_out_flush(struct cli_out *o);
 /* After a failure: drops the `closer` if it is the last byte, so that a reader notices. */
 void cli_out_break_off(struct cli_out *o);
+
+/* Returns whether the descriptor is a pipe or a socket. */
+bool cli_out_is_pipe(const struct cli_out *o);
+/* Holds back what is printed until cli_out_flush(), in a private file without a name in the
+ * borrowed `dir`. Beyond CLI_OUT_HELD_BYTES_MAX, or without space there, writing begins anyway. */
+void cli_out_hold(struct cli_out *o, const char *dir);
+/* Forgets what is held back. Returns false, and does nothing, if writing has begun. */
+bool cli_out_discard(struct cli_out *o);
 
 void cli_put(struct cli_out *o, const char *text);
 void cli_put_bytes(struct cli_out *o, struct bytes s);

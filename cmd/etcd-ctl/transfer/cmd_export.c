@@ -1,5 +1,6 @@
 /* export: the keys of a prefix at one revision, in a form that import reads. */
 #include "../key_call.h"
+#include "../key_sort.h"
 #include "bulk.h"
 #include "export.h"
 
@@ -38,21 +39,40 @@ int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void 
     return CLI_OK;
 }
 
+void export_hold_output(struct ctl *ctl)
+{
+    if (cli_out_is_pipe(&ctl->out)) cli_out_hold(&ctl->out, key_sort_opts().temp_dir);
+}
+
+/* Returns what import rejects, since a pipe does not pass on the exit code. After a part of the
+ * output, -0 needs nothing more: its last pair lacks the NUL. */
+static const char *failure_marker(const struct cli_printer *p, bool has_printed)
+{
+    if (p->format == CLI_JSONL) return CLI_JSONL_INCOMPLETE;
+    if (p->format != CLI_SIMPLE) return "";
+    if (p->style == CLI_ESCAPED) return "\\";
+    return has_printed || p->keys_only ? "" : "incomplete";
+}
+
 static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cli_get_values *v,
                          const Etcdserverpb__RangeRequest *request, struct errmsg *em)
 {
     struct cli_printer *p = &ctl->printer;
     uint64_t count = 0;
     int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK && v->null && p->format != CLI_SIMPLE)
-        return cli_fail(em, CLI_BAD_ARGS, "`--null` is only for `--write-out=simple`");
+    if (status == CLI_OK && (v->null || v->escape) && p->format != CLI_SIMPLE)
+        return cli_fail(em, CLI_BAD_ARGS, "`--%s` is only for `--write-out=simple`",
+                        v->null ? "null" : "escape");
     p->keys_only = v->keys_only;
-    p->style = v->null ? CLI_NULS : CLI_LINES;
-    if (p->format == CLI_SIMPLE && !v->null) p->format = CLI_JSONL;
+    p->style = v->null ? CLI_NULS : v->escape ? CLI_ESCAPED : CLI_LINES;
+    if (p->format == CLI_SIMPLE && p->style == CLI_LINES) p->format = CLI_JSONL;
+    export_hold_output(ctl);
     if (status == CLI_OK) status = ctl_print_range(ctl, request, &count, em);
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
-    /* A pipe does not pass on the exit code. */
-    if (status != CLI_OK && p->format == CLI_JSONL) cli_put(&ctl->out, CLI_JSONL_INCOMPLETE);
+    if (status != CLI_OK) {
+        const bool has_printed = !cli_out_discard(&ctl->out) && count > 0;
+        cli_put(&ctl->out, failure_marker(p, has_printed));
+    }
     return status;
 }
 
@@ -61,7 +81,10 @@ static const char *check_output(const struct export_values *v, struct cli_call *
 {
     const bool has_names = v->dir.len > 0 || v->env;
     if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
-    if ((v->dir.len > 0) + v->env + (v->get.null || v->get.keys_only) > 1)
+    if (!v->get.prefix && ctl_flag_given(call, "prefix"))
+        return "export always takes a prefix; for one key, use get";
+    if (v->get.null && v->get.escape) return "`--null` and `--escape` cannot be combined";
+    if ((v->dir.len > 0) + v->env + (v->get.null || v->get.escape || v->get.keys_only) > 1)
         return "`--dir` and `--env` cannot be combined with other output flags";
     if (v->allowed.count > 0 && !v->env) return "`--allow-name` needs `--env`";
     if ((v->filter.excluded.count > 0 || v->filter.skips_invalid) && !has_names)
@@ -106,12 +129,12 @@ static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
     struct export_job job = {.ctl = ctl, .v = &v, .keys = {.ctl = ctl, .prefix = bytes_str("")}};
     struct bytes *prefix = &job.keys.prefix;
     Etcdserverpb__RangeRequest request;
-    v.get.prefix = true;
     v.env |= ctl_flag_given(call, "env-format");
     const char *problem = take_arguments(&job, call);
     if (problem == NULL) problem = check_output(&v, call);
     if (problem == NULL) problem = check_sync(&v, *prefix);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
+    v.get.prefix = true;
     int status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
     if (status != CLI_OK) return status;
     if (!v.env && v.dir.len == 0) return export_stream(ctl, call, &v.get, &request, em);
@@ -137,12 +160,16 @@ static const struct cli_flag ROWS[] = {
      NULL},
     {"env-format", CLI_STRING, 0, AT(env_format), "shell",
      "print variables for: shell, systemd or docker", "shell systemd docker"},
+    {"escape", CLI_BOOL, 0, AT(get.escape), NULL, "print KEY<tab>VALUE lines, as get --escape does",
+     NULL},
     {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
      "neither write nor delete names that match, such as .git or '*.bak'", NULL},
     {"follow", CLI_BOOL, 0, AT(follow), NULL, "keep --dir up to date until a signal arrives", NULL},
     {"keys-only", CLI_BOOL, 0, AT(get.keys_only), NULL, "omit the values", NULL},
     {"null", CLI_BOOL, '0', AT(get.null), NULL,
      "end each key and value with NUL instead of printing JSON", NULL},
+    {"prefix", CLI_BOOL, 0, AT(get.prefix), NULL,
+     "accepted as by get; the argument is always a prefix", NULL},
     {"rev", CLI_INT, 0, AT(get.revision), NULL, "revision to read at; 0 means the latest", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
      "skip the keys that cannot name a file or a variable", NULL},

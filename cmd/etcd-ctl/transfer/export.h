@@ -32,6 +32,10 @@ typedef int (*export_fn)(void *arg, struct bytes name, struct bytes value, struc
  * Returns an exit code; an error names the key (cmd_export.c). */
 int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg);
 
+/* Keeps what is printed from a pipe until it is complete, since a filter there may drop the marker
+ * of a failure and pass on a part of the keys (cmd_export.c). */
+void export_hold_output(struct ctl *ctl);
+
 /* Connects, writes the keys as files, and runs the command; with --follow, until a signal arrives
  * (export_follow.c). Returns an exit code. */
 int export_files(struct export_job *job, struct cli_call *call, struct errmsg *em);

@@ -31,7 +31,10 @@ static const char SPECIAL_NAMES[] =
     /* The value decides how commands are parsed, or which code they load. */
     "BASHOPTS CDPATH EXECIGNORE FPATH GCONV_PATH GLOBIGNORE HISTFILE HOME IFS LD_AUDIT "
     "LD_LIBRARY_PATH LD_PRELOAD MODULE_PATH PATH SHELL SHELLOPTS ZDOTDIR cdpath fpath module_path "
-    "path ";
+    "path fish_complete_path fish_function_path fish_user_paths ";
+
+/* Ends the output of an export that has failed. A shell fails with it, and import rejects it. */
+static const char INCOMPLETE[] = "false the export is incomplete\n";
 
 static bool is_word(struct bytes s, const char *marks)
 {
@@ -80,17 +83,26 @@ static void put_escaped(struct cli_out *out, struct bytes value, const char *mar
     }
 }
 
+/* Returns what stands for the byte at `i` inside single quotes, or NULL for the byte itself. */
+static const char *shell_spelling(struct bytes value, size_t i)
+{
+    const uint8_t next = i + 1 < value.len ? value.data[i + 1] : '\'';
+    if (value.data[i] == '\'') return "'\\''";
+    if (value.data[i] == '\r') return "\r'\"\"'"; /* import would drop a CR at the end of a line */
+    /* In fish, \\ and \' are escapes even there. */
+    return value.data[i] == '\\' && (next == '\\' || next == '\'') ? "'\"\\\\\"'" : NULL;
+}
+
 static void put_for_shell(struct cli_out *out, struct bytes name, struct bytes value)
 {
     cli_put(out, "export ");
     cli_put_bytes(out, name);
     cli_put(out, "='");
     for (size_t from = 0, i = 0; i < value.len; i++) {
-        const uint8_t c = value.data[i];
-        if (c != '\'' && c != '\r' && i + 1 < value.len) continue;
-        cli_put_bytes(out, bytes_of(value.data + from, i + 1 - from));
-        if (c == '\'') cli_put(out, "\\''");
-        if (c == '\r') cli_put(out, "'\"\"'"); /* import would drop a CR at the end of a line */
+        const char *spelling = shell_spelling(value, i);
+        if (spelling == NULL && i + 1 < value.len) continue;
+        cli_put_bytes(out, bytes_of(value.data + from, i - from + (spelling == NULL)));
+        if (spelling != NULL) cli_put(out, spelling);
         from = i + 1;
     }
     cli_put(out, "'\n");
@@ -148,6 +160,7 @@ struct variables {
     struct export_job *job;
     const struct format *format;
     size_t count;
+    bool has_refused;    /* a key, before anything was printed */
     struct buf settings; /* for a command: each NAME=VALUE and a NUL */
 };
 
@@ -194,6 +207,7 @@ static int count_variable(void *arg, struct bytes name, struct bytes value, stru
     struct variables *v = arg;
     int rc = check_variable(v, name, value, em);
     v->count += rc > 0;
+    v->has_refused = rc < 0;
     return rc < 0 ? rc : 0;
 }
 
@@ -268,8 +282,14 @@ int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
     int status = ctl_connect(ctl, call, em);
     job->keys.client = ctl->client;
     if (status == CLI_OK) status = export_pass(job, em, runs ? keep_variable : count_variable, &v);
-    if (status == CLI_OK && v.count == 0)
-        status = ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em);
-    if (status != CLI_OK) return status;
-    return runs ? run_command(&v, em) : export_pass(job, em, print_variable, &v);
+    if (status == CLI_OK && v.count == 0 &&
+        ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em) != CLI_OK)
+        return CLI_NOT_FOUND;
+    if (runs || v.has_refused) return status == CLI_OK ? run_command(&v, em) : status;
+    ctl->out.closer = "="; /* import rejects a line without it, and an open quote */
+    export_hold_output(ctl);
+    if (status == CLI_OK) status = export_pass(job, em, print_variable, &v);
+    if (status != CLI_OK) (void)cli_out_discard(&ctl->out);
+    if (status != CLI_OK) cli_put(&ctl->out, INCOMPLETE);
+    return status;
 }

@@ -75,7 +75,8 @@ def a_cut_export_deletes_nothing(folder, importer):
         cut = subprocess.run([CTL, f"--endpoints={Relay(m, on_request).endpoint}",
                               f"--command-timeout={DEADLINE_S}s", *words],
                              capture_output=True, text=True, check=False)
-        expect((cut.returncode, cut.stdout.count('"key"')), (1, 16), cut.stderr)
+        expect((cut.returncode, cut.stdout.count('"key"')), (1, 16 * (words[0] == "get")),
+               cut.stderr)
         done = subprocess.run([importer(), f"--endpoints={m.endpoint}", "import", "--sync",
                                f"--command-timeout={DEADLINE_S}s", "--prefix=p/"],
                               input=cut.stdout, capture_output=True, text=True, check=False)

@@ -113,6 +113,16 @@ END
     assert_output 0
 }
 
+@test "export: takes the spellings of get" {
+    fill 'words/a=1\n' words/b=2
+    assert_equal "$(etcd-ctl export words/ --escape)" "$(etcd-ctl get words/ --prefix --escape)"
+    assert_equal "$(etcd-ctl export words/ --prefix)" "$(etcd-ctl export words/)"
+    assert_equal "$(etcd-ctl export --prefix words/ --escape --keys-only)" $'words/a\nwords/b'
+    for flag in -0 --env --dir=out --write-out=json --prefix=false; do
+        run -128 etcd-ctl export words/ --escape "$flag"
+    done
+}
+
 @test "export --env: prints nothing if a name or value is unfit" {
     n=0
     for pair in 'x;id=' x/y= 1x= 'NUL=\x00' 'RANDOM=a[$(id)]' 'ENV=$(id)' BASH_ENV= PATH=/x; do
