@@ -1,8 +1,8 @@
 /* elect: campaigns in an election, or follows its leader. */
-#include "client/watch.h"
 #include "contend.h"
+#include "follow/follower.h"
 #include "hangup.h"
-#include "os/heap.h"
+#include "key_call.h"
 
 struct elect_values {
     bool listen;
@@ -14,16 +14,12 @@ enum {
     MEMORY_BYTES_MAX = INT32_MAX
 };
 
-#define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
-#define REREAD_PAUSE_NS      (100 * UINT64_C(1000000))
-
 /* It reads and watches the election's keys: a proxy's namespace does not apply to Observe. */
 struct observer {
     struct ctl *ctl;
-    struct lock_claim claim;       /* only its range is used */
-    struct client_watcher watcher; /* of that range */
-    struct buf leader_key;         /* empty without a leader */
-    int64_t leader_revision;       /* the mod revision that was printed last */
+    struct lock_claim claim; /* only its range is used */
+    struct buf leader_key;   /* empty without a leader */
+    int64_t leader_revision; /* the mod revision that was printed last */
 };
 
 static bool is_leader_key(const struct observer *o, const Mvccpb__KeyValue *kv)
@@ -48,80 +44,40 @@ static int show(struct observer *o, Etcdserverpb__ResponseHeader *header, Mvccpb
     return status == CLI_OK && rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : status;
 }
 
-/* Shows the present leader, and has the watch begin after that. Returns an exit code. */
-static int read_leader(struct observer *o, struct errmsg *em)
+static int show_leader(void *arg, const Etcdserverpb__RangeResponse *r, struct errmsg *em)
 {
-    struct ctl_rpc rpc = ctl_rpc_range;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
-    struct buf request;
-    rpc.needs_leader = rpc.persists = true;
-    arena_init(&arena, &os_heap, MEMORY_BYTES_MAX);
-    buf_init(&request, &os_heap, MEMORY_BYTES_MAX);
-    int rc = lock_put_owner(&o->claim, &request);
-    int status = rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc))
-                        : ctl_call_packed(o->ctl, o->ctl->client, &rpc, buf_bytes(&request), &arena,
-                                          &response, em, NULL);
-    if (rc == 0 && status == CLI_OK) {
-        const Etcdserverpb__RangeResponse *r = (const void *)response;
-        o->watcher.next = r->header != NULL ? r->header->revision + 1 : 0;
-        if (r->n_kvs == 0) buf_reset(&o->leader_key);
-        if (r->n_kvs > 0) status = show(o, r->header, r->kvs[0], em);
-    }
-    buf_deinit(&request);
-    arena_deinit(&arena);
-    return status;
+    struct observer *o = arg;
+    if (r->n_kvs > 0) return show(o, r->header, r->kvs[0], em);
+    buf_reset(&o->leader_key);
+    return CLI_OK;
 }
 
-/* Shows the leader's changes. Sets `*ended` if the leader must be read again. */
-static int take_response(struct observer *o, const Etcdserverpb__WatchResponse *r, bool *ended,
-                         struct errmsg *em)
+static int show_change(void *arg, const Etcdserverpb__ResponseHeader *of_response,
+                       const Mvccpb__Event *event, struct errmsg *em)
 {
-    int status = CLI_OK;
-    /* The member lags, or the cluster was restored; a linearizable read finds out which. */
-    *ended = r->created && r->header->revision > 0 && r->header->revision < o->watcher.next - 1;
-    if (*ended) thread_pause(REREAD_PAUSE_NS);
-    for (size_t i = 0; i < r->n_events && status == CLI_OK && !*ended; i++) {
-        const Mvccpb__Event *event = r->events[i];
-        const bool vacant = o->leader_key.len == 0;
-        if (!vacant && !is_leader_key(o, event->kv)) continue;
-        Etcdserverpb__ResponseHeader header = *r->header;
-        if (vacant) header.revision = event->kv->mod_revision;
-        *ended = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-        if (!*ended) status = show(o, &header, event->kv, em);
-    }
-    return status;
-}
-
-/* Returns an exit code, which is CLI_OK when the leader must be read again. */
-static int follow(struct observer *o, struct errmsg *em)
-{
-    struct client_watch watch;
-    struct client_status st;
-    int status = CLI_OK;
-    int rc = 0;
-    client_watch_init(&watch, o->ctl->client);
-    watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
-    client_watch_add(&watch, &o->watcher);
-    for (bool ended = false; rc == 0 && status == CLI_OK && !ended;) {
-        rc = client_watch_next(&watch, 0, &st);
-        if (rc == 0 && watch.response->canceled) rc = client_status_error(&st);
-        if (rc == 0) status = take_response(o, watch.response, &ended, em);
-    }
-    client_watch_deinit(&watch);
-    return rc < 0 && rc != E_COMPACTED ? ctl_fail(o->ctl, rc, &st, em) : status;
+    struct observer *o = arg;
+    Etcdserverpb__ResponseHeader header = *of_response;
+    const bool vacant = o->leader_key.len == 0;
+    if (!vacant && !is_leader_key(o, event->kv)) return CLI_OK;
+    if (event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) return FOLLOW_LIST_AGAIN;
+    if (vacant) header.revision = event->kv->mod_revision;
+    return show(o, &header, event->kv, em);
 }
 
 /* A job: follows the leader, on another member if one fails. */
 static int observe(struct session *s, void *arg, struct errmsg *em)
 {
     struct observer *o = arg;
+    Etcdserverpb__RangeRequest oldest = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    oldest.key = key_data(o->claim.prefix);
+    oldest.range_end = key_data(o->claim.prefix_end);
+    oldest.limit = 1;
+    oldest.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
+    oldest.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
+    const struct follow_reader reader = {&oldest, show_leader, show_change, o, NULL};
     int status = session_reach(s, em);
     if (status != CLI_OK) return status;
-    while (status == CLI_OK) {
-        status = read_leader(o, em);
-        if (status == CLI_OK) status = follow(o, em);
-    }
+    status = follow_keys(o->ctl, &reader, em);
     if (o->ctl->out.rc == 0) errmsg_prefix(em, "elect: observer lost");
     return status;
 }
@@ -132,7 +88,6 @@ static int listen_to(struct session *s, struct bytes name, struct errmsg *em)
     struct alloc alloc = arena_alloc(&s->ctl->arena);
     int rc = lock_claim_init(&o.claim, name, 0, &s->ctl->arena);
     if (rc < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-    o.watcher = (struct client_watcher){.key = o.claim.prefix, .end = o.claim.prefix_end};
     buf_init(&o.leader_key, &alloc, MEMORY_BYTES_MAX);
     struct hangup hangup;
     hangup_start(&hangup, s->ctl->client);
@@ -167,7 +122,7 @@ static int ctl_elect(void *arg, struct cli_call *call, struct errmsg *em)
                           .shows_key = true};
     status = contend_acquire(&s, &c, em);
     if (status == CLI_OK) status = contend_hold(&s, &c, em);
-    return contend_release(&s, status, em);
+    return contend_release(&s, &c, status, em);
 }
 
 static const struct cli_flag ROWS[] = {

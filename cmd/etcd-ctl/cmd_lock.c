@@ -53,7 +53,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
 {
     struct supervisor v = {.session = s};
     int status = start_command(&v, s, c, call, em);
-    if (status != CLI_OK) return contend_release(s, status, em);
+    if (status != CLI_OK) return contend_release(s, c, status, em);
     contend_guard(s, c);
     await_command(&v, kills);
     const int end = v.family.status;
@@ -61,7 +61,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
         child_describe_end(end, em);
         status = WIFSIGNALED(end) ? EXIT_SIGNALED : WEXITSTATUS(end);
     }
-    status = contend_release(s, status, em);
+    status = contend_release(s, c, status, em);
     return s->lost && kills ? cli_fail(em, CLI_ERROR, "session expired") : status;
 }
 
@@ -88,7 +88,7 @@ static int ctl_lock(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = contend_acquire(&s, &c, em);
     if (status == CLI_OK && has_command) return run_locked(&s, &c, call, kills, em);
     if (status == CLI_OK) status = contend_hold(&s, &c, em);
-    return contend_release(&s, status, em);
+    return contend_release(&s, &c, status, em);
 }
 
 static const struct cli_flag ROWS[] = {
@@ -99,7 +99,7 @@ static const struct cli_flag ROWS[] = {
     {"try", CLI_BOOL, 0, offsetof(struct lock_values, only_tries), NULL,
      "exit with 9 instead of waiting if the lock is held", NULL},
     {"ttl", CLI_INT, 0, offsetof(struct lock_values, ttl_s), "10",
-     "seconds for which the lock outlives a holder that has crashed", NULL},
+     "how long the lock outlives a crashed holder: seconds, or as 1m", NULL},
     {"wait-timeout", CLI_DURATION, 0, offsetof(struct lock_values, wait_timeout_ns), NULL,
      "give up waiting after this time, with exit code 9", NULL}};
 

@@ -76,8 +76,9 @@ static int dial_destination(struct mirror *m, struct bytes endpoints)
     return key_dial_list(&settings, endpoints, &ctl->arena, &m->dest, m->em);
 }
 
-/* Learns both cluster IDs, and the current revision of the source. */
-static int probe(struct mirror *m, int64_t *current)
+/* Learns both cluster IDs and the current revision of the source, and whether only the source has
+ * keys. */
+static int probe(struct mirror *m, int64_t *current, bool *lacks_all)
 {
     struct key_pager source = {
         .ctl = m->ctl, .client = m->ctl->client, .prefix = m->v->prefix, .no_timeout = !m->v->once};
@@ -91,6 +92,7 @@ static int probe(struct mirror *m, int64_t *current)
     m->source_id = source.cluster_id;
     m->dest_id = dest.cluster_id;
     *current = source.revision;
+    *lacks_all = source.total > 0 && dest.total == 0;
     key_pager_close(&source);
     key_pager_close(&dest);
     return rc;
@@ -132,6 +134,22 @@ static int check_checkpoint(const struct mirror *m, int64_t current)
 
 /* --- the phases ------------------------------------------------------------------------------- */
 
+/* A destination without keys has lost them, unless the source had none at the checkpoint either. */
+static int start_over_if_lost(struct mirror *m, int64_t current)
+{
+    int64_t count = 0;
+    const int rc = mirror_count(m, m->saved, &count);
+    if (rc != E_COMPACTED && count == 0) return rc;
+    ctl_forget_error(m->ctl, m->em);
+    cli_printf_visible(&m->ctl->err, "Warning: the destination has no keys, in spite of %s; %s\n",
+                       cli_text(m->v->checkpoint_file),
+                       only_follows(m->v) ? "omit --rev to copy them" : "copying them again");
+    (void)cli_out_flush(&m->ctl->err);
+    m->copying = !only_follows(m->v);
+    if (m->copying) m->revision = current;
+    return 0;
+}
+
 /* Brings the destination to a revision from which it can follow. */
 static int begin(struct mirror *m, int64_t current)
 {
@@ -155,7 +173,8 @@ static int follow_for_ever(struct mirror *m)
     while ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
         ctl_forget_error(m->ctl, m->em);
         m->revision = 0;
-        rc = mirror_copy(m, true);
+        rc = check_overlap(m);
+        if (rc == 0) rc = mirror_copy(m, true);
         if (rc < 0) break;
         rc = mirror_follow(m, INT64_MAX);
     }
@@ -165,12 +184,15 @@ static int follow_for_ever(struct mirror *m)
 static int run(struct mirror *m)
 {
     int64_t current = 0;
-    int rc = compares(m->v) ? probe(m, &current) : 0;
+    bool lacks_all = false;
+    int rc = compares(m->v) ? probe(m, &current, &lacks_all) : 0;
     if (rc == 0) rc = check_overlap(m);
     if (rc == 0) rc = check_start(m, current);
     if (rc == 0) rc = mirror_load(m);
     if (rc == 0) rc = mirror_check_loss(m, current);
     if (rc == 0) rc = check_checkpoint(m, current);
+    if (rc == 0 && lacks_all && m->saved > 0 && !m->copying && !m->v->delete_extra)
+        rc = start_over_if_lost(m, current);
     if (rc == 0) rc = begin(m, current);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
     if (rc == 0) return CLI_OK;

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "cli/txn.h"
+#include "follow/resume.h"
 #include "hangup.h"
 #include "input.h"
 #include "key_call.h"
@@ -14,16 +15,13 @@ enum {
     INPUT_POLL_NS = 20 * 1000 * 1000 /* interactive: how often standard input is looked at */
 };
 
-/* Of a quiet watch; each may rewrite the resume file. */
-#define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
-
 static const char CANCELED[] = "watch is canceled by the server";
 
 struct watching {
     struct ctl *ctl;
-    struct client_watch watch;
+    struct follower follower;
     struct arena arena; /* of one line of input */
-    struct watch_resume resume;
+    struct resume resume;
     struct hangup hangup;
     uint64_t events, events_max; /* handled so far; of --count, or 0 */
 };
@@ -33,16 +31,16 @@ static int add_target(struct watching *w, const struct watch_target *t, struct e
     struct watch_target *kept = arena_new(&w->ctl->arena, sizeof *kept);
     if (kept == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     *kept = *t;
-    client_watch_add(&w->watch, &kept->watcher);
+    client_watch_add(&w->follower.watch, &kept->watcher);
     return CLI_OK;
 }
 
 /* --- responses ----------------------------------------------------------------------------------- */
 
 /* Prints why a watcher has ended, in the words of `reason` unless that is NULL. */
-static void tell_canceled(struct watching *w, int rc, const struct client_status *st,
-                          const char *reason)
+static void tell_canceled(struct watching *w, int rc, const char *reason)
 {
+    const struct client_status *st = &w->follower.status;
     struct ctl *ctl = w->ctl;
     (void)ctl_fail(ctl, rc, st, &ctl->cause);
     if (reason != NULL) errmsg_set(&ctl->cause, "%s", reason);
@@ -77,7 +75,7 @@ static int run_commands(struct watching *w, const struct watch_target *t,
     for (size_t i = 0; t->command.count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(w->ctl, &t->command, r->header->revision, r->events[i]);
         if (status == CLI_OK && ends_revision(r, i))
-            status = watch_resume_save(&w->resume, revision_of(r->events[i]), em);
+            status = resume_save(&w->resume, &w->follower, revision_of(r->events[i]), em);
     }
     return status;
 }
@@ -116,69 +114,72 @@ static int rewind_resume(struct watching *w, const Etcdserverpb__WatchResponse *
                          struct errmsg *em)
 {
     if (r->n_events == 0 || revision_of(r->events[0]) > w->resume.revision) return CLI_OK;
-    return watch_resume_save(&w->resume, revision_of(r->events[0]) - 1, em);
+    return resume_save(&w->resume, &w->follower, revision_of(r->events[0]) - 1, em);
 }
 
 static int show(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
-    const Etcdserverpb__WatchResponse *whole = w->watch.response;
+    const Etcdserverpb__WatchResponse *whole = w->follower.response;
     Etcdserverpb__WatchResponse r = *whole;
     bool notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
-    bool by_user = r.watch_id == -1 ? w->watch.progress_interval_ns == 0 : t->progress_notify;
+    bool by_user = r.watch_id == -1 ? w->follower.watch.progress_interval_ns == 0
+                                    : t->progress_notify;
     bool unasked = notice && !by_user;
     r.n_events = admit_events(w, whole);
     int64_t handled = r.n_events > 0 ? revision_of(r.events[r.n_events - 1]) : t->watcher.next - 1;
     int status = rewind_resume(w, whole, em);
     if (status == CLI_OK && !unasked) status = print_response(w, &r, notice, em);
     if (status == CLI_OK) status = run_commands(w, t, &r, em);
-    return status == CLI_OK && !r.canceled ? watch_resume_save(&w->resume, handled, em) : status;
+    return status == CLI_OK && !r.canceled ? resume_save(&w->resume, &w->follower, handled, em)
+                                           : status;
 }
 
-static int on_response(struct watching *w, const struct client_status *st, struct errmsg *em)
+static int on_response(struct watching *w, int rc, struct errmsg *em)
 {
-    const Etcdserverpb__WatchResponse *r = w->watch.response;
-    const struct watch_target *t = (const void *)w->watch.watcher;
+    const Etcdserverpb__WatchResponse *r = w->follower.response;
+    const struct watch_target *t = (const void *)w->follower.watch.watcher;
     bool is_status = r->canceled && strncmp(r->cancel_reason, "rpc error:", 10) == 0;
-    if (r->canceled)
-        tell_canceled(w, client_status_error(st), st, is_status ? r->cancel_reason : NULL);
+    if (r->canceled) tell_canceled(w, rc, is_status ? r->cancel_reason : NULL);
     if (is_status && r->created) return print_canceled(w, em);
     if (!r->created || r->canceled) return show(w, t, em);
-    if (r->header->revision < w->resume.revision)
-        return watch_resume_check(w->ctl, &w->resume, t->watcher.key, em);
     /* A watch that ends before its first event must not miss what happens until it runs again. */
-    return watch_resume_save(&w->resume, t->watcher.next - 1, em);
+    return resume_save(&w->resume, &w->follower, t->watcher.next - 1, em);
 }
 
-/* Waits for one response, at most `timeout_ns` (0: as long as it takes), and shows it. Returns an exit code. */
-static int hear(struct watching *w, uint64_t timeout_ns, struct errmsg *em)
+/* Waits for one response until `until_ns`, and shows it. Returns an exit code. */
+static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
 {
-    struct client_status st;
+    struct follower *f = &w->follower;
+    struct errmsg why = {""};
     int status = CLI_OK;
-    int rc = w->hangup.seen ? E_INTR : client_watch_next(&w->watch, timeout_ns, &st);
+    int rc = w->hangup.seen ? E_INTR : follow_next(f, until_ns, &why);
     if (w->hangup.seen && rc < 0) return CLI_ERROR;
-    if (rc == 0) return on_response(w, &st, em);
-    while (rc != E_AGAIN && status == CLI_OK && !list_empty(&w->watch.watchers)) {
-        (void)list_pop_front(&w->watch.watchers);
-        tell_canceled(w, rc, &st, NULL);
+    if (f->response != NULL) status = on_response(w, rc, em);
+    if (status == CLI_OK && f->gap != FOLLOW_NO_GAP && w->resume.path != NULL) {
+        *em = why;
+        return resume_refuse(&w->resume, f, em);
+    }
+    if (f->response != NULL || rc == E_AGAIN) return status;
+    if (f->gap != FOLLOW_NO_GAP) { /* upstream continues too, but in silence */
+        cli_printf(&w->ctl->err, "Warning: %s; changes may have been missed\n", why.text);
+        (void)cli_out_flush(&w->ctl->err);
+    }
+    while (f->gap == FOLLOW_NO_GAP && status == CLI_OK && !list_empty(&f->watch.watchers)) {
+        (void)list_pop_front(&f->watch.watchers);
+        tell_canceled(w, rc, NULL);
         status = print_canceled(w, em);
     }
     return status;
 }
 
-static int watch_one(struct watching *w, const struct watch_target *t, struct errmsg *em)
+static int watch_one(struct watching *w, struct watch_target *t, struct errmsg *em)
 {
-    int status = add_target(w, t, em);
-    w->watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
-    while (status == CLI_OK && !list_empty(&w->watch.watchers) && !count_reached(w))
-        status = hear(w, 0, em);
+    int status = CLI_OK;
+    client_watch_add(&w->follower.watch, &t->watcher);
+    while (status == CLI_OK && !list_empty(&w->follower.watch.watchers) && !count_reached(w))
+        status = hear(w, SESSION_NEVER, em);
     if (status != CLI_OK || count_reached(w)) return status;
     (void)cli_out_flush(&w->ctl->out);
-    if (w->ctl->cause_rc == E_COMPACTED && w->resume.path != NULL) {
-        return cli_fail(
-            em, CLI_BAD_REVISION,
-            "the revision to resume at has been compacted; read the keys again and remove %s",
-            w->resume.path);
-    }
     return cli_fail(em, CLI_INTERRUPTED, "%s", CANCELED);
 }
 
@@ -248,7 +249,7 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
     }
     if (bytes_eq(words.items[0], bytes_str("watch"))) return watch_line(w, line, words, env, em);
     if (bytes_eq(words.items[0], bytes_str("progress"))) {
-        w->watch.wants_progress = !list_empty(&w->watch.watchers);
+        w->follower.watch.wants_progress = !list_empty(&w->follower.watch.watchers);
         return CLI_OK;
     }
     invalid(w, line, "only support watch");
@@ -279,13 +280,14 @@ static int interact(struct watching *w, const struct watch_env *env, struct errm
     int status = CLI_OK;
     input_init(&in, LINE_BYTES_MAX);
     in.wait = input_never_wait;
+    w->follower.watch.progress_interval_ns = 0; /* the user requests progress */
     while (status == CLI_OK) {
-        bool idle = list_empty(&w->watch.watchers);
+        bool idle = list_empty(&w->follower.watch.watchers);
         if (idle) (void)cli_out_flush(&w->ctl->out);
         if (input_ready(idle ? -1 : 0)) {
             status = read_lines(w, &in, &number, env, em);
         } else if (!idle) {
-            status = hear(w, INPUT_POLL_NS, em);
+            status = hear(w, session_now_ns() + INPUT_POLL_NS, em);
         }
     }
     input_deinit(&in);
@@ -306,10 +308,13 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (!resumes) return CLI_OK;
     if (v->resume_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
-    w->resume.path = cli_text(v->resume_file);
-    int status = watch_resume_load(&w->resume, em);
-    if (w->resume.revision > 0) t->watcher.next = w->resume.revision + 1;
-    return status;
+    w->resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
+    if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out)) {
+        cli_put(&w->ctl->err, "Warning: --resume-file counts an event as handled once it is in the "
+                              "pipe; only `-- COMMAND` handles each event at least once\n");
+        (void)cli_out_flush(&w->ctl->err);
+    }
+    return resume_load(&w->resume, &t->watcher, em);
 }
 
 static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
@@ -328,13 +333,15 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     arena_init(&w.arena, ctl->arena.alloc, SIZE_MAX / 2);
-    client_watch_init(&w.watch, ctl->client);
+    follow_init(&w.follower, ctl);
+    w.follower.known = w.resume.revision;
+    w.follower.cluster_id = w.resume.cluster_id;
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
-    w.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
+    w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
     hangup_start(&w.hangup, ctl->client);
     status = v->interactive ? interact(&w, &env, em) : watch_one(&w, &t, em);
     hangup_stop(&w.hangup, status);
-    client_watch_deinit(&w.watch);
+    follow_deinit(&w.follower);
     arena_deinit(&w.arena);
     return status;
 }
@@ -354,9 +361,10 @@ const struct cli_command ctl_watch_command = {
         "contain NUL. A variable above 128 KiB is unset; the file $ETCD_WATCH_VALUE_FILE always "
         "has the value. With --interactive, each line of standard input is `watch ...` or "
         "`progress`.\n\n"
-        "With --resume-file, every event is handled at least once, even across restarts. An "
-        "existing file overrides --rev, --count completes its last revision, and the exit code is "
-        "8 if the history was compacted.\n\n"
+        "With --resume-file, the command handles every event at least once, even across restarts; "
+        "the reader of a pipe may not. An existing file overrides --rev, --count completes its "
+        "last revision, and the exit code is 8 if the history was compacted or is another "
+        "cluster's.\n\n"
         "Examples:\n"
         "  etcd-ctl watch /app/ --prefix\n"
         "  etcd-ctl watch /app/config --resume-file app.rev -- systemctl reload app",

@@ -5,7 +5,8 @@
 #include "contend.h"
 
 #include "base/text.h"
-#include "client/watch.h"
+#include "follow/follower.h"
+#include "key_call.h"
 #include "os/seed.h"
 #include "pb/pack.h"
 
@@ -70,20 +71,20 @@ static int call(struct wait *w, const struct ctl_rpc *rpc, int rc, struct errmsg
  * the job is cancelled. */
 static bool await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
 {
-    struct client_watcher own = {
-        .key = w->contender->claim.key, .next = revision + 1, .deletions_only = true};
-    struct client_watcher other = {.key = predecessor, .next = own.next, .deletions_only = true};
-    struct client_watch watch;
-    struct client_status st;
+    struct client_watcher other = {
+        .key = predecessor, .next = revision + 1, .deletions_only = true};
+    struct errmsg ignored = {""};
+    struct follower f;
     int rc = 0;
-    client_watch_init(&watch, w->session->ctl->client);
-    if (predecessor.len > 0) client_watch_add(&watch, &other);
-    client_watch_add(&watch, &own);
-    do {
-        rc = client_watch_next(&watch, 0, &st);
-    } while (rc == 0 && watch.response->n_events == 0 && !watch.response->canceled);
-    client_watch_deinit(&watch);
-    if (rc != E_INTR && st.code != GRPC_OK) thread_pause(backoff_next_ms(&w->pause) * 1000000);
+    follow_init(&f, w->session->ctl);
+    f.watch.progress_interval_ns = 0; /* after a compaction, one check is enough */
+    if (predecessor.len > 0) client_watch_add(&f.watch, &other);
+    follow_range(&f, w->contender->claim.key, BYTES_EMPTY, revision);
+    f.range.deletions_only = true;
+    while ((rc = follow_next(&f, SESSION_NEVER, &ignored)) == 0 && f.response->n_events == 0)
+        continue;
+    follow_deinit(&f);
+    if (rc < 0 && rc != E_INTR) thread_pause(backoff_next_ms(&w->pause) * 1000000);
     return rc != E_INTR;
 }
 
@@ -134,7 +135,7 @@ static int show_key(struct wait *w, struct errmsg *em)
     struct ctl *ctl = w->session->ctl;
     const struct bytes key = w->contender->claim.key;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = (ProtobufCBinaryData){key.len, (uint8_t *)(uintptr_t)key.data};
+    request.key = key_data(key);
     int status = call(w, &RANGE, pb_pack(&request.base, new_request(w)), em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__RangeResponse *r = (const void *)w->response;
@@ -167,8 +168,15 @@ static int expired(const struct contender *c, struct errmsg *em)
 
 int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
 {
+    const struct ctl_globals *g = &s->ctl->globals;
     uint64_t deadline_ns = SESSION_NEVER;
-    if (c->wait_timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)c->wait_timeout_ns;
+    if (c->wait_timeout_ns > 0) {
+        deadline_ns = session_now_ns() + (uint64_t)c->wait_timeout_ns;
+    } else if (c->only_tries) { /* the renewer logs in too */
+        deadline_ns = session_now_ns() +
+                      (uint64_t)(g->command_timeout_ns > 0 ? g->command_timeout_ns : 0) +
+                      (uint64_t)(g->dial_timeout_ns > 0 ? g->dial_timeout_ns : 0);
+    }
     enum session_event event = session_run(s, acquire, c, deadline_ns, em);
     if (s->lost || event != SESSION_DONE) ctl_forget_error(s->ctl, em);
     if (s->lost) return expired(c, em);
@@ -179,6 +187,14 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
         return CLI_OK;
     }
     if (event == SESSION_SIGNAL) return cli_fail(em, CLI_ERROR, "context canceled");
+    s->hurries = c->only_tries;
+    if (c->wait_timeout_ns <= 0) {
+        (void)ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
+        errmsg_prefix(em,
+                      "cannot tell whether \"%s\" is held (--try); the cluster may lack a majority",
+                      cli_text(c->name));
+        return CLI_ERROR;
+    }
     char timeout[TEXT_DURATION_BYTES_MAX];
     (void)text_duration(c->wait_timeout_ns, timeout);
     errmsg_set(em, "\"%s\" was not acquired within %s (--wait-timeout)", cli_text(c->name),
@@ -219,10 +235,33 @@ int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
     return event == SESSION_LOST ? expired(c, em) : CLI_OK;
 }
 
-int contend_release(struct session *s, int status, struct errmsg *em)
+/* A job. The key outlives its lease if another client, such as an import, has put it without one. */
+static int delete_key(struct session *s, void *arg, struct errmsg *em)
+{
+    static const struct ctl_rpc DELETE = {
+        .path = "/etcdserverpb.KV/DeleteRange",
+        .answer = &etcdserverpb__delete_range_response__descriptor,
+        .read = true, /* no other contender has this key */
+        .needs_leader = true};
+    const struct contender *c = arg;
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    request.key = key_data(c->claim.key);
+    return ctl_call(s->ctl, s->ctl->client, &DELETE, &request.base, &s->ctl->arena, &response, em,
+                    NULL);
+}
+
+int contend_release(struct session *s, struct contender *c, int status, struct errmsg *em)
 {
     struct errmsg ignored = {""};
     int released = session_close(s, status == CLI_OK ? em : &ignored);
+    if (released == CLI_OK && c->claim.revision != 0 &&
+        session_run(s, delete_key, c, SESSION_NEVER, &ignored) == SESSION_DONE &&
+        s->job_status != CLI_OK) {
+        cli_printf_visible(&s->ctl->err, "Warning: cannot make sure that %s is deleted: %s\n",
+                           cli_text(c->claim.key), ignored.text);
+        (void)cli_out_flush(&s->ctl->err);
+    }
     if (status != CLI_OK) return status;
     if (released == CLI_OK || s->lost) {
         ctl_forget_error(s->ctl, em);

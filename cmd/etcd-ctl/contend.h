@@ -31,8 +31,8 @@ void contend_guard(struct session *s, struct contender *c);
 /* Waits for a signal. Returns an exit code, which is an error if the lease is lost first. */
 int contend_hold(struct session *s, struct contender *c, struct errmsg *em);
 
-/* Closes the session, which releases the lock. Returns `status`, or if that is CLI_OK the result of
- * the release. */
-int contend_release(struct session *s, int status, struct errmsg *em);
+/* Closes the session, which releases the lock, and deletes the key in case it has lost its lease.
+ * Returns `status`, or if that is CLI_OK the result of the release. */
+int contend_release(struct session *s, struct contender *c, int status, struct errmsg *em);
 
 #endif

@@ -60,8 +60,12 @@ int mirror_verify(struct mirror *m);
  * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);
 
+/* Counts the source's keys at `revision`. */
+int mirror_count(struct mirror *m, int64_t revision, int64_t *count);
+
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
- * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`; others. */
+ * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`, or is
+ * another cluster, which `m->source_id` then names; others. */
 int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- mirror_checkpoint.c; both do nothing without --checkpoint-file --- */

@@ -7,10 +7,9 @@
  * still to come. So --once checks the answer, and otherwise the mirror asks only after silence. */
 #include <inttypes.h>
 
-#include "client/watch.h"
+#include "follow/follower.h"
 #include "key_pager.h"
 #include "mirror.h"
-#include "os/clock.h"
 
 enum {
     POLL_NS = 100 * 1000 * 1000, /* the longest wait for a response */
@@ -20,15 +19,9 @@ enum {
 struct following {
     struct mirror *m;
     int64_t until;
-    struct client_watch watch;
-    struct client_watcher watcher;
+    struct follower source;
     uint64_t heard_ns, saved_ns;
 };
-
-static uint64_t now_ns(void)
-{
-    return os_clock.mono_ns(os_clock.arg);
-}
 
 static int apply_event(struct mirror *m, const Mvccpb__Event *event)
 {
@@ -72,26 +65,20 @@ int mirror_check_loss(struct mirror *m, int64_t current)
     return E_INVAL;
 }
 
-/* A member that is behind the mirror either lags or was restored; a linearizable read tells. */
-static int check_source_revision(struct mirror *m, int64_t of_member)
+/* Describes a source that was restored or replaced. Returns the error. */
+static int explain_gap(struct mirror *m, const struct follower *source)
 {
-    const bool awaits_rev = m->saved == 0 && m->revision < m->v->revision;
-    if (of_member >= m->revision || awaits_rev) return 0;
-    struct key_pager source = {
-        .ctl = m->ctl, .client = m->ctl->client, .prefix = m->v->prefix, .persists = !m->v->once};
-    int rc = key_pager_open(&source, m->em);
-    const int64_t current = source.revision;
-    key_pager_close(&source);
-    if (rc == 0) rc = mirror_check_loss(m, current);
-    if (rc < 0 || current >= m->revision) return rc;
-    errmsg_set(m->em,
-               "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64
-               "; if it was restored, --delete-extra copies it again",
-               m->revision, current);
+    if (mirror_check_loss(m, source->known) < 0) return E_INVAL;
+    if (source->gap == FOLLOW_RESTORED)
+        errmsg_set(m->em,
+                   "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64,
+                   m->revision, source->known);
+    errmsg_advise(m->em, E_FUTURE_REV, "if it was restored, --delete-extra copies it again");
+    m->source_id = source->cluster_id;
     return E_FUTURE_REV;
 }
 
-static int count_keys(struct mirror *m, int64_t revision, int64_t *count)
+int mirror_count(struct mirror *m, int64_t revision, int64_t *count)
 {
     struct key_pager keys = {.ctl = m->ctl,
                              .client = m->ctl->client,
@@ -114,10 +101,10 @@ static int is_unchanged(struct mirror *m, int64_t revision)
                              .keys_only = true};
     struct pb_kv kv;
     int64_t count = 0;
-    int rc = count_keys(m, m->revision, &count);
+    int rc = mirror_count(m, m->revision, &count);
     if (rc == E_COMPACTED) { /* a watch may begin at the revision of the compaction */
         ctl_forget_error(m->ctl, m->em);
-        rc = count_keys(m, m->revision + 1, &count);
+        rc = mirror_count(m, m->revision + 1, &count);
     }
     if (rc == 0) rc = key_pager_open(&keys, m->em);
     bool same = keys.total == count;
@@ -135,7 +122,7 @@ static int take_progress(struct following *f, int64_t revision)
     const int rc = m->v->once ? is_unchanged(m, revision) : 1;
     if (rc < 0) return rc;
     if (rc > 0) m->revision = revision;
-    f->watcher.next = m->revision + 1;
+    f->source.range.next = m->revision + 1;
     return rc > 0 ? 0 : E_AGAIN;
 }
 
@@ -143,26 +130,21 @@ static int take_progress(struct following *f, int64_t revision)
 static int step(struct following *f)
 {
     struct mirror *m = f->m;
-    struct client_status st;
     client_poll(m->dest);
-    int rc = client_watch_next(&f->watch, POLL_NS, &st);
-    if (rc < 0 && rc != E_AGAIN) (void)ctl_fail(m->ctl, rc, &st, m->em);
-    if (rc < 0) return rc;
-    const Etcdserverpb__WatchResponse *r = f->watch.response;
+    int rc = follow_next(&f->source, session_now_ns() + POLL_NS, m->em);
+    const Etcdserverpb__WatchResponse *r = f->source.response;
+    if (r == NULL) return f->source.gap == FOLLOW_NO_GAP ? rc : explain_gap(m, &f->source);
     if (r->canceled) {
-        rc = client_status_error(&st);
-        (void)ctl_fail(m->ctl, rc, &st, m->em);
         if (rc != E_COMPACTED)
             errmsg_set(m->em, "the source canceled the watch: %s", r->cancel_reason);
     } else if (r->created) {
-        f->watch.wants_progress = m->v->once;
-        rc = check_source_revision(m, r->header->revision);
+        f->source.watch.wants_progress = m->v->once;
     } else if (r->n_events > 0) {
         rc = apply_events(f, r);
     } else if (r->header->revision > m->revision) {
         rc = take_progress(f, r->header->revision);
     }
-    if (rc == 0) f->heard_ns = now_ns();
+    if (rc == 0) f->heard_ns = session_now_ns();
     return rc;
 }
 
@@ -175,14 +157,14 @@ static int keep_following(struct following *f)
         bool idle = rc == E_AGAIN;
         if (idle) rc = 0;
         mirror_report(m);
-        if (rc == 0 && m->v->once && now_ns() - f->heard_ns > m->timeout_ns) {
+        if (rc == 0 && m->v->once && session_now_ns() - f->heard_ns > m->timeout_ns) {
             rc = E_DEADLINE_EXCEEDED;
             (void)ctl_fail_as(m->ctl, CLI_ERROR, rc, m->em);
         }
         if (rc < 0 || m->revision == m->saved) continue;
-        if (idle || m->revision == f->until || now_ns() - f->saved_ns > TICK_NS) {
+        if (idle || m->revision == f->until || session_now_ns() - f->saved_ns > TICK_NS) {
             rc = mirror_save(m);
-            f->saved_ns = now_ns();
+            f->saved_ns = session_now_ns();
         }
     }
     return rc;
@@ -190,14 +172,17 @@ static int keep_following(struct following *f)
 
 int mirror_follow(struct mirror *m, int64_t until)
 {
-    struct following f = {.m = m, .until = until, .heard_ns = now_ns()};
-    f.watcher.next = m->revision + 1;
-    client_watch_init(&f.watch, m->ctl->client);
-    client_watch_add(&f.watch, &f.watcher);
-    f.watch.connect_timeout_ns = m->timeout_ns;
-    f.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;
-    int rc = key_range_of(m->v->prefix, &m->ctl->arena, &f.watcher.key, &f.watcher.end);
-    if (rc == 0) rc = keep_following(&f);
-    client_watch_deinit(&f.watch);
+    struct following f = {.m = m, .until = until, .heard_ns = session_now_ns()};
+    struct bytes key, end;
+    if (key_range_of(m->v->prefix, &m->ctl->arena, &key, &end) < 0) return E_NOMEM;
+    follow_init(&f.source, m->ctl);
+    follow_range(&f.source, key, end, m->revision);
+    if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */
+    f.source.cluster_id = m->source_id;
+    f.source.impatient = m->v->once;
+    f.source.watch.connect_timeout_ns = m->timeout_ns;
+    f.source.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;
+    const int rc = keep_following(&f);
+    follow_deinit(&f.source);
     return rc;
 }

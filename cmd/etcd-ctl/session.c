@@ -199,8 +199,9 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
 {
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     struct client_status st = {GRPC_OK, ""};
+    const bool once = s->lost || s->hurries;
     struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS,
-                                 .until_ns = s->lost ? 1 : s->keeper.expiry_ns};
+                                 .until_ns = once ? 1 : s->keeper.expiry_ns};
     struct alloc alloc = arena_alloc(&s->ctl->arena);
     struct buf in;
     uint8_t body[16];
@@ -209,7 +210,7 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
     const struct client_request req = {
         .path = "/etcdserverpb.Lease/LeaseRevoke",
         .body = bytes_of(body, protobuf_c_message_pack(&request.base, body)),
-        .timeout_ns = s->lost ? NS_PER_S : command_timeout_ns(s),
+        .timeout_ns = once ? NS_PER_S : command_timeout_ns(s),
         .retry = &retry,
         .require_leader = true};
     int rc = client_unary(s->ctl->client, &req, &in, &st);

@@ -51,6 +51,7 @@ struct session {
     atomic_bool closing;
     atomic_bool lost;
     bool loss_reported;
+    bool hurries; /* session_close() gives the revocation one short try */
 };
 
 /* Makes one more signal an event, unless it is ignored. */

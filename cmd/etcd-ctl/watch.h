@@ -37,21 +37,4 @@ int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const str
 int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision,
               const Mvccpb__Event *event);
 
-/* The file of --resume-file, which holds the last revision that was handled (watch_resume.c). */
-struct watch_resume {
-    const char *path; /* NULL: there is none */
-    int64_t revision; /* in the file; 0: none yet */
-};
-
-/* Reads the file, if it exists. Returns an exit code. */
-int watch_resume_load(struct watch_resume *r, struct errmsg *em);
-
-/* Durably records `revision`, if there is a file and it has another one. Returns an exit code. */
-int watch_resume_save(struct watch_resume *r, int64_t revision, struct errmsg *em);
-
-/* Fails if the cluster has not reached the recorded revision, as after a restore: the watch would
- * silently miss events. `key` must be readable. Returns an exit code. */
-int watch_resume_check(struct ctl *ctl, const struct watch_resume *r, struct bytes key,
-                       struct errmsg *em);
-
 #endif

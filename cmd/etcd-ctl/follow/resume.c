@@ -1,63 +1,143 @@
-/* The file of watch --resume-file: one decimal revision and a newline, replaced atomically. */
-#include <inttypes.h>
-#include <stdio.h>
+/* The resume file and its identity. That is one line of five hexadecimal numbers of 16 digits:
+ *
+ *   the cluster ID; a checksum of the range;
+ *   the revision that the file had, and the one that it was about to get;
+ *   0, or the file's modification time when a watch refused it in another cluster.
+ *
+ * The identity does not apply to a file that a script has written since, which these revisions and
+ * this time reveal. Otherwise a script that starts over in another cluster would never succeed. */
+#include "resume.h"
 
-#include "base/err.h"
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/crc32c.h"
 #include "base/text.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
-#include "../watch.h"
 
-enum { FILE_BYTES_MAX = 64 };
+enum { FILE_BYTES_MAX = 64, DIGITS = 16, IDENTITY_BYTES = RESUME_FIELDS * (DIGITS + 1) };
 
-int watch_resume_load(struct watch_resume *r, struct errmsg *em)
+static int open_identity(const struct resume *r, int flags)
+{
+    char path[PATH_MAX + 1]; /* a name that is cut is still too long */
+    (void)snprintf(path, sizeof path, "%s.identity", r->path);
+    return open(path, flags | O_NOFOLLOW | O_CLOEXEC, 0644);
+}
+
+/* An identity that is absent or damaged stays unknown. */
+static void read_identity(struct resume *r)
+{
+    uint8_t text[IDENTITY_BYTES];
+    const int fd = open_identity(r, O_RDONLY);
+    bool valid = fd >= 0 && read(fd, text, sizeof text) == sizeof text;
+    for (size_t i = 0; i < RESUME_FIELDS && valid; i++) {
+        const struct bytes digits = bytes_of(text + i * (DIGITS + 1), DIGITS);
+        valid = text_parse_uint(digits, 16, &r->identity[i], NULL) == 0;
+    }
+    if (!valid) memset(r->identity, 0, sizeof r->identity);
+    if (fd >= 0) (void)close(fd);
+}
+
+/* Writes in place, which costs one sync instead of two. The line lies within one sector. */
+static int write_identity(const struct resume *r, struct errmsg *em)
+{
+    char text[IDENTITY_BYTES + 1];
+    for (size_t i = 0; i < RESUME_FIELDS; i++)
+        (void)snprintf(text + i * (DIGITS + 1), DIGITS + 2, "%016" PRIx64 "%c", r->identity[i],
+                       i + 1 < RESUME_FIELDS ? ' ' : '\n');
+    const int fd = open_identity(r, O_WRONLY | O_CREAT | O_DSYNC);
+    const int rc = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, bytes_str(text));
+    if (fd >= 0) (void)close(fd);
+    if (rc < 0) errmsg_set(em, "%s.identity: %s", r->path, err_text(rc));
+    return rc;
+}
+
+static uint64_t modified_ns(const struct resume *r)
+{
+    struct stat st;
+    if (stat(r->path, &st) < 0) return 0;
+    return (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+}
+
+static void warn(const struct resume *r, const char *other)
+{
+    cli_printf_visible(r->warnings, "Warning: %s was last used for %s; continuing after it\n",
+                       r->path, other);
+    (void)cli_out_flush(r->warnings);
+}
+
+static int read_revision(struct resume *r, struct errmsg *em)
 {
     struct buf text;
     struct errmsg why = {""};
-    int64_t revision = 0;
     buf_init(&text, &os_heap, FILE_BYTES_MAX);
     int rc = file_read_all(os_disk(), r->path, &text, &why);
-    if (rc == 0) rc = text_parse_int(text_trim(buf_bytes(&text)), 10, &revision, NULL);
+    if (rc == 0) rc = text_parse_int(text_trim(buf_bytes(&text)), 10, &r->revision, NULL);
     buf_deinit(&text);
-    if (rc == E_NOENT) return CLI_OK;
-    if (rc == 0 && revision > 0 && revision < INT64_MAX) {
-        r->revision = revision;
-        return CLI_OK;
-    }
+    if (rc == E_NOENT || (rc == 0 && r->revision > 0 && r->revision < INT64_MAX)) return CLI_OK;
     if (rc != 0 && rc != E_INVAL && rc != E_TOOBIG) return cli_fail(em, CLI_ERROR, "%s", why.text);
     return cli_fail(em, CLI_BAD_INPUT,
                     "%s does not hold a revision; remove it or name another file", r->path);
 }
 
-int watch_resume_save(struct watch_resume *r, int64_t revision, struct errmsg *em)
+int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
 {
-    char text[FILE_BYTES_MAX];
-    if (r->path == NULL || revision <= 0 || revision == r->revision) return CLI_OK;
-    (void)snprintf(text, sizeof text, "%" PRId64 "\n", revision);
-    if (file_write_atomic(os_disk(), r->path, bytes_str(text), 0644, em) < 0) {
-        errmsg_prefix(em, "cannot write the resume file");
-        return CLI_ERROR;
+    uint64_t *id = r->identity;
+    const uint64_t range = (uint64_t)crc32c(w->key) << 32 | crc32c(w->end);
+    const int status = read_revision(r, em);
+    if (status == CLI_OK && r->revision > 0) {
+        const uint64_t revision = (uint64_t)r->revision;
+        read_identity(r);
+        w->next = r->revision + 1;
+        if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
+            (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {
+            r->cluster_id = id[RESUME_CLUSTER];
+            if (range != id[RESUME_RANGE]) warn(r, "other keys");
+        }
     }
-    r->revision = revision;
-    return CLI_OK;
+    id[RESUME_RANGE] = range;
+    return status;
 }
 
-int watch_resume_check(struct ctl *ctl, const struct watch_resume *r, struct bytes key,
-                       struct errmsg *em)
+int resume_save(struct resume *r, const struct follower *f, int64_t revision, struct errmsg *em)
 {
-    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    struct errmsg why = {""};
-    int rc = 0;
-    range.key = (ProtobufCBinaryData){key.len, (uint8_t *)(uintptr_t)key.data};
-    range.revision = r->revision;
-    range.count_only = true;
-    /* A member that only lags catches up for this read. Other errors are the watch's to report. */
-    (void)ctl_call(ctl, ctl->client, &ctl_rpc_range, &range.base, &ctl->arena, &answer, &why, &rc);
-    if (rc != E_FUTURE_REV) return CLI_OK;
-    return cli_fail(em, CLI_BAD_REVISION,
-                    "the cluster has not reached revision %" PRId64 ", as after a restore; read "
-                    "the keys again and remove %s",
-                    r->revision, r->path);
+    uint64_t *id = r->identity;
+    char text[FILE_BYTES_MAX];
+    if (r->path == NULL || revision <= 0) return CLI_OK;
+    const bool moved = id[RESUME_CLUSTER] != f->cluster_id;
+    if (revision == r->revision && r->is_saved && !moved) return CLI_OK;
+    if (moved && id[RESUME_REFUSED] == 0 && id[RESUME_CLUSTER] != 0 && f->cluster_id != 0)
+        warn(r, "another cluster");
+    id[RESUME_CLUSTER] = f->cluster_id;
+    id[RESUME_OLD] = (uint64_t)r->revision;
+    id[RESUME_NEW] = (uint64_t)revision;
+    id[RESUME_REFUSED] = 0;
+    r->is_saved = true;
+    (void)snprintf(text, sizeof text, "%" PRId64 "\n", revision);
+    int rc = write_identity(r, em);
+    if (rc == 0 && revision != r->revision)
+        rc = file_write_atomic(os_disk(), r->path, bytes_str(text), 0644, em);
+    if (rc == 0) r->revision = revision;
+    if (rc < 0) errmsg_prefix(em, "cannot write the resume file");
+    return rc < 0 ? CLI_ERROR : CLI_OK;
+}
+
+int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em)
+{
+    struct errmsg gap = *em;
+    if (f->gap == FOLLOW_COMPACTED)
+        errmsg_set(&gap, "the revision to resume at has been compacted");
+    if (f->gap == FOLLOW_OTHER_CLUSTER) {
+        r->identity[RESUME_REFUSED] = modified_ns(r);
+        (void)write_identity(r, em);
+    }
+    return cli_fail(em, CLI_BAD_REVISION, "%s; read the keys again and remove %s", gap.text,
+                    r->path);
 }

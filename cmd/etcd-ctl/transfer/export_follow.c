@@ -1,6 +1,6 @@
 /* export --dir: its command, and --follow.
  *
- * A follower opens a watch, compares all keys, and then applies the events after that revision. A
+ * --follow opens a watch, compares all keys, and then applies the events after that revision. A
  * broken stream or any other failure makes it start over in this way. Resuming the watch would be
  * cheaper, but nothing reveals that a cluster was restored once it has passed its old revision.
  *
@@ -11,10 +11,10 @@
 #include <sys/wait.h>
 
 #include "../child.h"
+#include "../follow/follower.h"
 #include "../key_call.h"
 #include "../supervise.h"
 #include "bulk.h"
-#include "client/watch.h"
 #include "export_dir.h"
 #include "os/heap.h"
 #include "os/seed.h"
@@ -25,24 +25,22 @@ enum {
     QUIET_MS = 200,                 /* without an event, which ends a burst */
     BURST_MS_MAX = 2000,            /* after which a burst is applied although it continues */
     BURST_BYTES = 32 * 1024 * 1024, /* likewise; one response may exceed it */
-    PROGRESS_MS = 5000,             /* between requests for the revision of a quiet stream */
     RETRY_MS = 200,                 /* after the first failure of a step or of the command */
     STEP_RETRY_MS_MAX = 5000,
     COMMAND_RETRY_MS_MAX = 60 * 1000
 };
 
-struct follower {
+struct delivery {
     struct export_job *job;
     struct export_dir dir;
     struct session session;
     struct supervisor supervisor;
-    struct client_watch watch;
-    struct client_watcher watcher;
-    bool is_stale;    /* the next step starts over */
-    bool has_started; /* the files have been complete once */
-    int signal;       /* that ends the run; 0: none yet */
-    int64_t revision; /* of the files */
-    int64_t heard;    /* the highest revision on this stream */
+    struct follower follower;
+    struct bytes key, end; /* the range of the prefix */
+    bool is_stale;         /* the next step starts over */
+    bool has_started;      /* the files have been complete once */
+    int signal;            /* that ends the run; 0: none yet */
+    int64_t revision;      /* of the files */
     /* A burst: name -> struct export_change, both in `arena`. */
     struct map_bytes changes;
     struct arena arena;
@@ -63,7 +61,7 @@ static uint64_t after_ms(uint64_t ms)
     return session_now_ns() + ms * NS_PER_MS;
 }
 
-static int report(struct follower *f, struct errmsg *em)
+static int report(struct delivery *f, struct errmsg *em)
 {
     struct export_tree *t = &f->dir.tree;
     const bool counts_changes = f->job->v->sync || f->job->v->follow;
@@ -76,7 +74,7 @@ static int report(struct follower *f, struct errmsg *em)
     return status;
 }
 
-static int compare(struct follower *f, struct errmsg *em)
+static int compare(struct delivery *f, struct errmsg *em)
 {
     int status = export_dir_compare(&f->dir, em);
     if (status == CLI_OK) f->revision = f->job->keys.revision;
@@ -85,13 +83,13 @@ static int compare(struct follower *f, struct errmsg *em)
 
 /* --- the command ------------------------------------------------------------------------------ */
 
-static bool is_due(const struct follower *f)
+static bool is_due(const struct delivery *f)
 {
     return f->job->command.count > 0 && f->dir.is_whole && f->dir.list.due;
 }
 
 /* Returns an exit code, which is the command's if that has failed. It stays due after a signal. */
-static int run_command(struct follower *f, struct errmsg *em)
+static int run_command(struct delivery *f, struct errmsg *em)
 {
     struct supervisor *v = &f->supervisor;
     char revision[sizeof "ETCD_EXPORT_REV=-9223372036854775808"];
@@ -117,7 +115,7 @@ static int run_command(struct follower *f, struct errmsg *em)
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
 
-static void try_command(struct follower *f)
+static void try_command(struct delivery *f)
 {
     struct errmsg why = {""};
     if (run_command(f, &why) == CLI_OK) return;
@@ -128,43 +126,26 @@ static void try_command(struct follower *f)
 
 /* --- steps ------------------------------------------------------------------------------------ */
 
-/* Waits for a response until `until_ns`. Errors: E_AGAIN there was none; others with `em`. */
-static int receive(struct follower *f, uint64_t until_ns, struct errmsg *em)
-{
-    struct client_status st = {GRPC_OK, ""};
-    uint64_t now_ns = session_now_ns();
-    int rc = 0;
-    do { /* at least once, so that a delay of this process does not pass for silence */
-        const uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 1;
-        rc = client_watch_next(&f->watch, min_ns(left_ns, PROGRESS_MS * NS_PER_MS), &st);
-        now_ns = session_now_ns();
-    } while (rc == E_AGAIN && now_ns < until_ns);
-    if (rc == 0 && f->watch.response->canceled) rc = client_status_error(&st);
-    if (rc < 0 && rc != E_AGAIN) (void)ctl_fail(f->job->ctl, rc, &st, em);
-    return rc;
-}
-
 /* A job. The watch comes first, so that whatever happens after the comparison shows on it. */
 static int start_over(struct session *s, void *arg, struct errmsg *em)
 {
-    struct follower *f = arg;
+    struct delivery *f = arg;
     const int64_t timeout_ns = s->ctl->globals.command_timeout_ns;
-    client_watch_deinit(&f->watch);
-    client_watch_init(&f->watch, s->ctl->client);
-    f->watcher.next = 0;
-    client_watch_add(&f->watch, &f->watcher);
-    f->watch.connect_timeout_ns = timeout_ns > 0 ? (uint64_t)timeout_ns : 1;
-    f->watch.progress_interval_ns = PROGRESS_MS * NS_PER_MS;
-    int rc = receive(f, session_now_ns() + f->watch.connect_timeout_ns, em);
+    const uint64_t patience_ns = timeout_ns > 0 ? (uint64_t)timeout_ns : 1;
+    follow_deinit(&f->follower);
+    follow_init(&f->follower, s->ctl);
+    follow_range(&f->follower, f->key, f->end, 0);
+    f->follower.wary = true;
+    f->follower.watch.connect_timeout_ns = patience_ns;
+    int rc = follow_next(&f->follower, session_now_ns() + patience_ns, em);
     if (rc == E_AGAIN) return ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
     if (rc < 0) return CLI_ERROR;
-    f->heard = f->watch.response->header->revision;
     f->job->keys.revision = 0;
     f->is_stale = false;
     return compare(f, em);
 }
 
-static int take_event(struct follower *f, const Mvccpb__Event *event)
+static int take_event(struct delivery *f, const Mvccpb__Event *event)
 {
     const struct bytes key = bytes_of(event->kv->key.data, event->kv->key.len);
     const struct bytes value = bytes_of(event->kv->value.data, event->kv->value.len);
@@ -181,13 +162,9 @@ static int take_event(struct follower *f, const Mvccpb__Event *event)
     return map_bytes_put(&f->changes, name, change);
 }
 
-/* Adds the events of the last response, which holds whole revisions, to the burst. Through a proxy,
- * a stream outlives its cluster, and only a falling revision shows a restore. */
-static void take_response(struct follower *f)
+/* Adds the events of a response, which holds whole revisions, to the burst. */
+static void take_response(struct delivery *f, const Etcdserverpb__WatchResponse *r)
 {
-    const Etcdserverpb__WatchResponse *r = f->watch.response;
-    f->is_stale |= r->created || r->header->revision < f->heard;
-    f->heard = r->header->revision;
     for (size_t i = 0; i < r->n_events && !f->is_stale; i++) {
         if (r->events[i]->kv->mod_revision <= f->revision) continue;
         f->is_stale = take_event(f, r->events[i]) < 0;
@@ -198,7 +175,7 @@ static void take_response(struct follower *f)
 /* A job: waits for a burst of changes and applies it, unless the command's time comes first. */
 static int take_burst(struct session *s, void *arg, struct errmsg *em)
 {
-    struct follower *f = arg;
+    struct delivery *f = arg;
     uint64_t until_ns = is_due(f) ? f->command_ns : SESSION_NEVER;
     uint64_t latest_ns = SESSION_NEVER;
     int rc = 0;
@@ -206,14 +183,16 @@ static int take_burst(struct session *s, void *arg, struct errmsg *em)
     arena_init(&f->arena, &os_heap, (size_t)BURST_BYTES + KEY_RESPONSE_BYTES_MAX);
     f->burst_bytes = 0;
     while (!f->is_stale && f->burst_bytes < BURST_BYTES && session_now_ns() < latest_ns &&
-           (rc = receive(f, until_ns, em)) == 0) {
+           (rc = follow_next(&f->follower, until_ns, em)) == 0) {
         const size_t before = f->burst_bytes;
-        take_response(f);
+        take_response(f, f->follower.response);
         if (f->burst_bytes == before) continue;
         latest_ns = min_ns(latest_ns, after_ms(BURST_MS_MAX));
         until_ns = min_ns(latest_ns, after_ms(QUIET_MS));
     }
-    const bool failed = rc < 0 && rc != E_AGAIN;
+    f->is_stale |= f->follower.gap != FOLLOW_NO_GAP;
+    const bool failed = rc < 0 && rc != E_AGAIN && !f->is_stale;
+    if (!failed) ctl_forget_error(s->ctl, em);
     if (!failed && !f->is_stale && f->changes.count > 0) {
         f->is_stale = !export_dir_apply(&f->dir, &f->changes);
         if (!f->is_stale) f->revision = f->burst_revision;
@@ -236,7 +215,7 @@ static bool may_pass(const struct ctl *ctl, int status)
 }
 
 /* Warns unless the reason is that of the last warning, and sets the time of the next step. */
-static void put_off(struct follower *f, struct errmsg *em)
+static void put_off(struct delivery *f, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
     if (strcmp(em->text, f->warned.text) != 0) {
@@ -249,7 +228,7 @@ static void put_off(struct follower *f, struct errmsg *em)
     f->step_ns = after_ms(backoff_next_ms(&f->step_pause));
 }
 
-static void note_success(struct follower *f, struct errmsg *em)
+static void note_success(struct delivery *f, struct errmsg *em)
 {
     const bool changed = f->dir.tree.written + f->dir.tree.deleted > 0;
     if (f->warned.text[0] != '\0') {
@@ -266,7 +245,7 @@ static void note_success(struct follower *f, struct errmsg *em)
 }
 
 /* Takes the next step, or waits for its time. Only the first step can fail for good. */
-static int step(struct follower *f, struct errmsg *em)
+static int step(struct delivery *f, struct errmsg *em)
 {
     struct session *s = &f->session;
     const bool waits = session_now_ns() < f->step_ns;
@@ -285,7 +264,7 @@ static int step(struct follower *f, struct errmsg *em)
 }
 
 /* A login needs the cluster, which may start later than this machine. */
-static int dial(struct follower *f, struct errmsg *em)
+static int dial(struct delivery *f, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
     for (;;) {
@@ -298,7 +277,7 @@ static int dial(struct follower *f, struct errmsg *em)
     }
 }
 
-static int follow(struct follower *f, struct errmsg *em)
+static int follow(struct delivery *f, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
     sigset_t pipe;
@@ -307,17 +286,17 @@ static int follow(struct follower *f, struct errmsg *em)
     (void)sigemptyset(&pipe);
     (void)sigaddset(&pipe, SIGPIPE);
     (void)pthread_sigmask(SIG_BLOCK, &pipe, NULL);
-    if (key_range_of(f->job->keys.prefix, &ctl->arena, &f->watcher.key, &f->watcher.end) < 0)
+    if (key_range_of(f->job->keys.prefix, &ctl->arena, &f->key, &f->end) < 0)
         return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     while (status == CLI_OK && f->signal == 0) {
         status = step(f, em);
         if (f->signal == 0 && is_due(f) && session_now_ns() >= f->command_ns) try_command(f);
     }
-    client_watch_deinit(&f->watch);
+    follow_deinit(&f->follower);
     return status;
 }
 
-static int run(struct follower *f, struct cli_call *call, struct errmsg *em)
+static int run(struct delivery *f, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
     int status = ctl_settings(ctl, call, em);
@@ -335,7 +314,7 @@ static int run(struct follower *f, struct cli_call *call, struct errmsg *em)
 
 int export_files(struct export_job *job, struct cli_call *call, struct errmsg *em)
 {
-    struct follower f = {.job = job, .is_stale = true};
+    struct delivery f = {.job = job, .is_stale = true};
     export_dir_init(&f.dir, job);
     backoff_init(&f.step_pause, RETRY_MS, STEP_RETRY_MS_MAX, os_seed());
     backoff_init(&f.command_pause, RETRY_MS, COMMAND_RETRY_MS_MAX, os_seed());

@@ -2,12 +2,13 @@
 """The cases of this suite that need more than a shell. `run` starts it."""
 import deliver
 import doctor
+import following
 import guards
 import harness
 import hazards
 import top
 
 tap = harness.Tap()
-for module in (guards, hazards, deliver, doctor, top):
+for module in (guards, hazards, following, deliver, doctor, top):
     module.add(tap)
 harness.main(tap)

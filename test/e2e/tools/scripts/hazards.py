@@ -15,9 +15,10 @@ import re
 from pathlib import Path
 
 import hazards_change
+import hazards_read
 from harness import ROOT, expect
 
-MODULES = (hazards_change,)
+MODULES = (hazards_change, hazards_read)
 
 COLUMNS = {
     "import": "import",

@@ -1,0 +1,185 @@
+/* Following keys, and finding the gaps in their history; see follower.h. */
+#include "follower.h"
+
+#include <inttypes.h>
+
+#include "../key_call.h"
+#include "os/heap.h"
+
+/* Progress notices keep the position of quiet keys ahead of compactions. */
+#define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
+#define GAP_PAUSE_NS         (100 * UINT64_C(1000000))
+
+void follow_init(struct follower *f, const struct ctl *ctl)
+{
+    *f = (struct follower){.ctl = ctl};
+    client_watch_init(&f->watch, ctl->client);
+    f->watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
+}
+
+void follow_deinit(struct follower *f)
+{
+    client_watch_deinit(&f->watch);
+    f->watch.watcher = NULL;
+    f->response = NULL;
+}
+
+void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_t revision)
+{
+    f->known = revision;
+    f->range = (struct client_watcher){.key = key, .end = end, .next = revision + (revision > 0)};
+    client_watch_add(&f->watch, &f->range);
+}
+
+/* Makes a linearizable read at `*revision`, and sets that to the present one. */
+static int read_at(struct follower *f, int64_t *revision)
+{
+    const struct bytes key = f->watch.watcher->key;
+    struct ctl_rpc rpc = ctl_rpc_range;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    ProtobufCMessage *response = NULL;
+    struct errmsg ignored = {""};
+    struct arena arena;
+    int rc = 0;
+    rpc.persists = !f->impatient;
+    request.key = key_data(key.len > 0 ? key : bytes_of("", 1));
+    request.revision = *revision;
+    request.count_only = true;
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    (void)ctl_try(f->ctl, f->ctl->client, &rpc, &request.base, &arena, &response, &ignored, &rc);
+    const Etcdserverpb__RangeResponse *r = (const void *)response;
+    if (rc == 0 && r->header != NULL) *revision = r->header->revision;
+    arena_deinit(&arena);
+    return rc;
+}
+
+/* Sets `gap` if the response does not continue the history up to `position`. */
+static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
+{
+    const Etcdserverpb__ResponseHeader *h = f->response->header;
+    int64_t reached = position < f->known ? position : f->known;
+    if (f->wary && f->has_started && (f->response->created || h->revision < f->known)) {
+        f->gap = FOLLOW_UNSURE;
+        errmsg_set(em, "the cluster may have been restored");
+    } else if (f->cluster_id != 0 && h->cluster_id != 0 && h->cluster_id != f->cluster_id) {
+        f->gap = FOLLOW_OTHER_CLUSTER;
+        errmsg_set(em,
+                   "revision %" PRId64 " is of cluster %" PRIx64 ", but this is cluster %" PRIx64,
+                   position, f->cluster_id, h->cluster_id);
+    } else if (h->revision < reached) {
+        /* A member that only lags catches up for this read. */
+        const int rc = read_at(f, &reached);
+        if (rc != E_FUTURE_REV) return rc == E_COMPACTED ? 0 : rc;
+        f->gap = FOLLOW_RESTORED;
+        errmsg_set(em, "the cluster has not reached revision %" PRId64 ", as after a restore",
+                   reached);
+    }
+    return 0;
+}
+
+/* Takes back the response, and moves the watchers that are beyond the cluster to its present. */
+static int cross_gap(struct follower *f, int64_t position)
+{
+    int64_t present = 0;
+    const int rc = f->wary ? 0 : read_at(f, &present);
+    if (rc < 0) return rc;
+    f->watch.watcher->next = position + 1;
+    for (struct list *l = f->watch.watchers.next; l != &f->watch.watchers; l = l->next) {
+        struct client_watcher *w = LIST_OBJECT(l, struct client_watcher, link);
+        if (w->next > present && w->next - 1 <= f->known) w->next = present + 1;
+    }
+    f->known = present;
+    follow_deinit(f);
+    return 0;
+}
+
+static int take_response(struct follower *f, struct errmsg *em)
+{
+    const Etcdserverpb__WatchResponse *r = f->response;
+    const int64_t next = r->n_events > 0 ? r->events[0]->kv->mod_revision : f->watch.watcher->next;
+    int rc = find_gap(f, next - 1, em);
+    f->has_started = true;
+    if (r->header->cluster_id != 0) f->cluster_id = r->header->cluster_id;
+    if (f->gap != FOLLOW_NO_GAP) {
+        rc = cross_gap(f, next - 1);
+    } else if (r->header->revision > f->known) {
+        f->known = r->header->revision;
+    }
+    if (rc == 0) return f->gap == FOLLOW_NO_GAP ? 0 : E_FUTURE_REV;
+    f->gap = FOLLOW_NO_GAP;
+    f->response = NULL;
+    return client_status_set(&f->status, rc);
+}
+
+int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em)
+{
+    int rc = 0;
+    do { /* at least once, so that a delay of this process does not pass for silence */
+        const uint64_t now_ns = session_now_ns();
+        uint64_t wait_ns = until_ns > now_ns ? until_ns - now_ns : 1;
+        if (wait_ns > PROGRESS_INTERVAL_NS) wait_ns = PROGRESS_INTERVAL_NS;
+        rc = client_watch_next(&f->watch, until_ns == SESSION_NEVER ? 0 : wait_ns, &f->status);
+    } while (rc == E_AGAIN && session_now_ns() < until_ns);
+    f->gap = FOLLOW_NO_GAP;
+    f->response = rc == 0 ? f->watch.response : NULL;
+    if (rc == 0)
+        rc = f->response->canceled ? client_status_error(&f->status) : take_response(f, em);
+    if (rc < 0 && rc != E_AGAIN && f->gap == FOLLOW_NO_GAP)
+        (void)ctl_fail(f->ctl, rc, &f->status, em);
+    if (rc == E_COMPACTED) f->gap = FOLLOW_COMPACTED;
+    return rc;
+}
+
+/* --- listing and watching --------------------------------------------------------------------- */
+
+static int list_keys(struct follower *f, const struct follow_reader *reader, struct errmsg *em)
+{
+    const Etcdserverpb__RangeRequest *q = reader->request;
+    struct ctl_rpc rpc = ctl_rpc_range;
+    ProtobufCMessage *response = NULL;
+    struct arena arena;
+    rpc.needs_leader = rpc.persists = true;
+    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
+    int status = ctl_call(f->ctl, f->ctl->client, &rpc, &q->base, &arena, &response, em, NULL);
+    if (status == CLI_OK) {
+        const Etcdserverpb__RangeResponse *r = (const void *)response;
+        f->cluster_id = r->header != NULL ? r->header->cluster_id : 0;
+        follow_range(f, bytes_of(q->key.data, q->key.len),
+                     bytes_of(q->range_end.data, q->range_end.len),
+                     r->header != NULL ? r->header->revision : 0);
+        status = reader->listed(reader->arg, r, em);
+    }
+    arena_deinit(&arena);
+    return status;
+}
+
+static int pass_changes(struct follower *f, const struct follow_reader *reader, struct errmsg *em)
+{
+    int status = follow_next(f, SESSION_NEVER, em) == 0 ? CLI_OK : CLI_ERROR;
+    for (size_t i = 0; status == CLI_OK && i < f->response->n_events; i++)
+        status = reader->changed(reader->arg, f->response->header, f->response->events[i], em);
+    if (f->gap == FOLLOW_NO_GAP) return status;
+    if (f->gap == FOLLOW_COMPACTED)
+        errmsg_set(em, "revisions were compacted before they could be watched");
+    if (reader->warnings != NULL) {
+        cli_printf(reader->warnings, "Warning: %s; continuing with the present state\n", em->text);
+        (void)cli_out_flush(reader->warnings);
+    }
+    ctl_forget_error(f->ctl, em);
+    thread_pause(GAP_PAUSE_NS);
+    return FOLLOW_LIST_AGAIN;
+}
+
+int follow_keys(const struct ctl *ctl, const struct follow_reader *reader, struct errmsg *em)
+{
+    int status = FOLLOW_LIST_AGAIN;
+    while (status == FOLLOW_LIST_AGAIN) {
+        struct follower f;
+        follow_init(&f, ctl);
+        status = list_keys(&f, reader, em);
+        while (status == CLI_OK)
+            status = pass_changes(&f, reader, em);
+        follow_deinit(&f);
+    }
+    return status == FOLLOW_DONE ? CLI_OK : status;
+}

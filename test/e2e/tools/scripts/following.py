@@ -1,0 +1,132 @@
+"""Positions, held output and locks, beyond the cells of hazards_read.py."""
+import filecmp
+import os
+import subprocess
+from pathlib import Path
+
+from background import Background
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from deliver import fill
+from disks import revision
+from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
+from hazards_read import Following, another_cluster, ctl, read_and_fail, started
+
+
+def a_script_may_replace_the_resume_file(folder):
+    first, second, path = started(folder, "first"), started(folder, "second"), Path(folder, "rev")
+    for member in (first, second):
+        for value in "abcd":  # at the revisions 2 to 5
+            member.ctl("put", "key", value)
+
+    def watch(member, *flags):
+        done = ctl(member.endpoint, "watch", "key", "--count=1", f"--resume-file={path}", *flags,
+                   "--", "true")
+        return done.returncode, path.read_text(), done.stderr
+
+    expect(watch(first, "--rev=2"), (0, "2\n", ""))
+    expect(watch(second)[:2], (8, "2\n"))
+    expect(watch(first), (0, "3\n", ""), "back in its own cluster")
+    expect(watch(second)[:2], (8, "3\n"))
+    path.write_text("3\n")
+    os.utime(path, (1, 1))  # the clock of a file system can be coarse
+    expect(watch(second), (0, "4\n", ""), "started over at the same number")
+    path.write_text("1\n")
+    status, text, warning = watch(first)
+    expect((status, text), (0, "2\n"))
+    expect_in("was last used for another cluster", warning)
+    expect_in("was last used for other keys", watch(first, "--prefix")[2])
+    Path(f"{path}.identity").unlink()
+    expect(watch(second), (0, "4\n", ""), "a file of an earlier release")
+    path.unlink()
+    expect(watch(first, "--rev=2"), (0, "2\n", ""))
+
+
+def a_plain_watch_continues_in_another_cluster(folder):
+    """That cluster is behind, so upstream's watch would skip its next events."""
+    f = Following(folder, "plain watch")
+    other = another_cluster(folder, 0)
+    with f.away():
+        f.source = other
+    f.command.wait_for("changes may have been missed")
+    other.ctl("put", "p/c", "new")
+    f.await_source()
+
+
+def delete_extra_follows_into_another_cluster(folder):
+    f = Following(folder, "mirror")
+    f.command.kill()
+    f.start("--delete-extra")
+    f.source.ctl("put", "p/c", "old")
+    f.await_source()
+    other = another_cluster(folder, 5)
+    with f.away():
+        f.source = other
+    f.await_source()
+    f.command.kill()
+    f.start()
+    other.ctl("put", "p/d", "new")
+    f.await_source()
+
+
+def elect_follows_into_another_cluster(folder):
+    f = Following(folder, "elect")
+    other = another_cluster(folder, 5)
+    f.command.wait_for("p/a")
+    with f.away():
+        f.source = other
+    f.command.wait_for("p/goal\n4")
+
+
+def other_formats_have_a_marker(folder, flag, marker):
+    expect(read_and_fail(folder, "export", flag).stdout, marker)
+
+
+def a_large_export_streams(folder):
+    """135 MB exceed what is held back."""
+    m = Member(folder).start()
+    fill(m, {f"p/{n}": "v" * 1_000_000 for n in range(135)})
+    export = " ".join(["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "export"])
+    subprocess.run(f"{export} >direct && {export} | cat >piped", shell=True, cwd=folder, check=True)
+    expect(filecmp.cmp(f"{folder}/direct", f"{folder}/piped", shallow=False), True)
+
+
+def a_key_without_its_lease_is_deleted(folder, words, server):
+    m = Member(folder, program=server()).start()
+    holder = Background(folder, ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, *words])
+    key = until(lambda: m.ctl("get", "l/", "--prefix", "--keys-only").strip(), "the holder's key")
+    holder.wait_for("l/")
+    m.ctl("put", key, "")
+    before = revision(m)
+    holder.child.terminate()
+    holder.child.wait(DEADLINE_S)
+    expect((m.ctl("get", "l/", "--prefix"), revision(m)), ("", before + 1), holder.output())
+
+
+def try_ends_without_a_majority(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    for member in cluster.members[1:]:
+        member.kill()
+    for flags, status in (((), 1), (("--strict-exit",), 2)):
+        done = subprocess.run(["etcd-ctl", f"--endpoints={cluster[0].endpoint}", *flags,
+                               "--command-timeout=300ms", "--dial-timeout=300ms", "lock", "l",
+                               "--try", "--ttl=1h", "--", "echo", "ran"],
+                              capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+        expect((done.returncode, done.stdout), (status, ""), done.stderr)
+        expect_in("deadline exceeded", done.stderr)
+
+
+def add(tap):
+    for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
+                 delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
+                 try_ends_without_a_majority):
+        tap.case("following: " + case.__name__.replace("_", " "), case)
+    for flag, marker in (("-0", "incomplete"), ("--escape", "\\")):
+        tap.case(f"following: export {flag} has a marker", other_formats_have_a_marker, flag, marker)
+    tap.long_case("following: a large export streams", a_large_export_streams)
+    command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
+    for name, words in (("lock", ["lock", "l", "--ttl=3600"]), ("lock with a command", command),
+                        ("elect", ["elect", "l", "v"])):
+        tap.case(f"following: {name} deletes a key that has lost its lease",
+                 a_key_without_its_lease_is_deleted, words, lambda: None)
+    tap.long_case("following: lock deletes that key at upstream's server",
+                  a_key_without_its_lease_is_deleted, command, upstream)

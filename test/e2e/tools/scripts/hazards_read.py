@@ -1,0 +1,285 @@
+"""The rows of hazards.py for the commands that read or follow keys."""
+import contextlib
+import json
+import os
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+
+from background import Background
+from cluster import QUICK_ELECTIONS
+from deliver import files, fill
+from disks import revision
+from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
+from relay import Relay
+
+# --- reading --------------------------------------------------------------------------------------
+
+READERS = {"export": ["export", "p/"], "env": ["export", "p/", "--env"],
+           "get": ["get", "p/", "--prefix", "-w", "jsonl"]}
+MARKERS = {"export": '{"incomplete":true}\n', "env": "false the export is incomplete\n"}
+KEYS = {f"p/K{n:03}": "v" * 5000 for n in range(100)}  # the first page exceeds a buffer
+
+
+def ctl(endpoint, *words, under=(), **options):
+    return subprocess.run([*under, "etcd-ctl", f"--endpoints={endpoint}", *PATIENCE, *words],
+                          capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False,
+                          **options)
+
+
+def failing_relay(member):
+    """The revision is compacted once a page of values has been sent."""
+    sent = []
+
+    def on_request(data):
+        if sent and b"p/K" in data:
+            member.ctl("put", "other", "1")
+            member.ctl("compaction", str(revision(member)))
+        return data
+
+    def on_response(data):
+        sent.extend([True] if b"v" * 100 in data else [])
+        return data
+    return Relay(member, on_request, on_response)
+
+
+def read_and_fail(folder, column, *flags, **options):
+    """Checks that import takes none of the output."""
+    m = Member(folder).start()
+    fill(m, KEYS)
+    relay = failing_relay(m)
+    if column == "env":  # its first pass prints nothing
+        passes, on_response = [], relay.on_response
+
+        def count_passes(data):
+            passes.extend([True] if b"p/K000" in data else [])
+            return on_response(data) if len(passes) > 1 else data
+        relay.on_response = count_passes
+    done = ctl(relay.endpoint, *READERS[column], *flags, **options)
+    form = ["--env"] if column == "env" else [{"-0": "--stdin0"}.get(flag, flag) for flag in flags]
+    taken = ctl(m.endpoint, "import", "--sync", "--prefix=p/", "--allow-empty", *form,
+                input=done.stdout)
+    expect((taken.returncode, m.ctl("get", "p/", "--prefix", "--count-only")), (3, "100\n"))
+    return done
+
+
+def source_fails_midway(folder, column):
+    """For what prints keys. No filter can make a part of the keys out of what export prints."""
+    done = read_and_fail(folder, column)
+    if column in MARKERS:
+        expect(done.stdout, MARKERS[column])
+    return done
+
+
+def source_is_down(folder, column):
+    """For export, whose marker keeps `import --sync --allow-empty` from deleting everything."""
+    done = subprocess.run(["etcd-ctl", f"--endpoints={Member(folder).endpoint}",
+                           "--command-timeout=50ms", *READERS[column]],
+                          capture_output=True, text=True, check=False)
+    expect(done.stdout, MARKERS[column])
+    return done
+
+
+def no_temporary_space(folder, column):
+    """For export, which then streams: all keys, or a part that import rejects."""
+    m = Member(folder).start()
+    fill(m, KEYS)
+    whole = Path(folder, "whole")
+    with whole.open("w") as file:
+        subprocess.run(["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, *READERS[column]],
+                       stdout=file, check=True)
+    missing = ["env", f"TMPDIR={folder}/missing"]
+    for under in ([], missing, ["prlimit", "--fsize=200000"]):
+        done = ctl(m.endpoint, *READERS[column], under=under)
+        expect((done.returncode, done.stdout == whole.read_text()), (0, True), str(under))
+    os.mkdir(f"{folder}/failing")
+    expect_in("K000", read_and_fail(f"{folder}/failing", column, under=missing).stdout)
+    return done
+
+
+def values_look_like_code(folder, column):
+    """For what a shell reads."""
+    m = Member(folder).start()
+    values = {"A": "C:\\dir\\", "B": "; touch ran #", "C": "\\'; touch ran #", "D": "\\\\\\n\n\n",
+              "E": "x[$(touch ran)](touch ran)=", "F": "\\\r\n'\\"}
+    m.ctl("import", input="".join(json.dumps({"key": f"p/{name}", "value": value}) + "\n"
+                                  for name, value in values.items()))
+    command = ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, *READERS[column]]
+    text = subprocess.run(command, capture_output=True, check=True).stdout
+    for shell in (["sh"], ["bash"], ["zsh", "-f"], ["fish", "--no-config"]):
+        load = "source" if shell[0] == "fish" else 'eval "$(cat)"'
+        seen = subprocess.run([*shell, "-c", f"{load}; printenv -0 {' '.join(values)}"], cwd=folder,
+                              input=text, capture_output=True, check=False)
+        expect((seen.stdout.decode().split("\0")[:-1], os.path.exists(f"{folder}/ran")),
+               (list(values.values()), False), shell[0])
+    unchanged = subprocess.run([*command[:-3], "import", "--env", "--prefix=p/", "--sync"],
+                               input=text, capture_output=True, check=True)
+    expect((unchanged.stdout, unchanged.stderr), (b"0\n", b""))
+
+
+# --- following ------------------------------------------------------------------------------------
+
+def started(folder, name):
+    os.mkdir(f"{folder}/{name}")
+    return Member(f"{folder}/{name}", *QUICK_ELECTIONS).start()
+
+
+class Following:
+    """A command that follows p/ through a relay, and has seen p/a and p/b. `wait` awaits p/goal."""
+
+    def __init__(self, folder, column, source=None):
+        self.folder, self.column = folder, column
+        self.source = source or started(folder, "source")
+        self.dest = started(folder, "dest") if column == "mirror" else None
+        self.relay = Relay(self.source)
+        self.position = Path(folder, "position")
+        self.source.ctl("put", "p/a", "old")
+        self.start()
+        until(lambda: "mvcc_watcher_total 1\n" in self.source.http("/metrics")[2], "its watch")
+        self.source.ctl("put", "p/b", "old")
+        self.await_source()
+        self.reached = self.saved()
+
+    def start(self, *flags):
+        words = {"mirror": ["make-mirror", self.dest and self.dest.endpoint, "--prefix=p/",
+                            "--no-dest-prefix", "--checkpoint-file=position"],
+                 "follow": ["export", "p/", "--dir=out", "--sync", "--follow"],
+                 "watch": ["watch", "p/", "--prefix", "--resume-file=position"],
+                 "plain watch": ["watch", "p/", "--prefix"],
+                 "elect": ["elect", "--listen", "p"],
+                 "wait": ["wait", "p/goal"]}[self.column]
+        # With two endpoints, a watch outlasts an election.
+        endpoints = f"--endpoints={self.relay.endpoint},{self.relay.endpoint}"
+        self.command = Background(self.folder, ["etcd-ctl", endpoints, *PATIENCE, *words, *flags])
+
+    def saved(self):
+        found = json.loads(self.position.read_text()) if self.position.exists() else None
+        return found["revision"] if isinstance(found, dict) else found
+
+    def await_source(self):
+        def pairs(member, prefix):
+            lines = member.ctl("get", prefix, "--prefix", "--escape").splitlines()
+            return dict(line.removeprefix(prefix).split("\t") for line in lines)
+        wanted, last = pairs(self.source, "p/"), revision(self.source)
+        if self.column in ("mirror", "watch"):
+            until(lambda: self.saved() == last, f"the position {last}")
+        if self.column == "mirror":
+            until(lambda: pairs(self.dest, "") == wanted, f"the keys {wanted}")
+        if self.column == "follow":
+            until(lambda: files(f"{self.folder}/out") == wanted, f"the files {wanted}")
+        if "watch" in self.column:
+            self.command.wait_for("\n".join(max(wanted.items())))
+
+    @contextlib.contextmanager
+    def away(self):
+        """The command has no connection meanwhile. Afterwards, the relay leads to `source`."""
+        self.relay.member = Member(self.folder)
+        for client in self.relay.clients:
+            with contextlib.suppress(OSError):
+                client.shutdown(socket.SHUT_RDWR)
+        yield
+        self.relay.member = self.source
+
+    def result(self):
+        status = self.command.child.wait(DEADLINE_S)
+        return subprocess.CompletedProcess([], status, "", self.command.output())
+
+    def outcome(self, reason):
+        """--follow starts over. The others end, and say why."""
+        if self.column == "follow":
+            return self.await_source()
+        done = self.result()
+        expect_in(reason, done.stderr)
+        expect(self.saved(), self.reached)
+        return done
+
+
+def another_cluster(folder, writes):
+    other = started(folder, "other")
+    for n in range(writes):
+        other.ctl("put", "p/goal", str(n))
+    return other
+
+
+def connection_is_lost(folder, column):
+    """For all that follow, as are the next three. This one leaves no gap."""
+    f = Following(folder, column)
+    with f.away():
+        f.source.ctl("del", "p/a")
+        f.source.ctl("put", "p/goal", "new")
+    return f.result() if column == "wait" else f.await_source()
+
+
+def history_is_compacted(folder, column):
+    f = Following(folder, column)
+    with f.away():
+        f.source.ctl("del", "p/a")
+        f.source.ctl("put", "p/goal", "new")
+        f.source.ctl("compaction", str(revision(f.source)))
+    return f.outcome("compacted")
+
+
+def source_is_restored(folder, column):
+    source = started(folder, "source")
+    source.stop()
+    shutil.copytree(source.data, f"{folder}/backup")
+    source.start().ctl("put", "lost", "1")
+    f = Following(folder, column, source)
+    with f.away():
+        source.kill()
+        shutil.rmtree(source.data)
+        shutil.copytree(f"{folder}/backup", source.data)
+        source.start().ctl("put", "p/goal", "new")
+    return f.outcome("restore")
+
+
+def cluster_is_replaced(folder, column):
+    """The other cluster is ahead, so only its ID reveals it."""
+    f = Following(folder, column)
+    other = another_cluster(folder, 5)
+    with f.away():
+        f.source = other
+    return f.outcome("but this is cluster")
+
+
+def resumes_elsewhere(folder, column):
+    """For those that keep a position or files between runs. A second try fares no better."""
+    f = Following(folder, column)
+    f.command.kill()
+    f.source = f.relay.member = another_cluster(folder, 5)
+    for _ in range(1 if column == "follow" else 2):
+        f.start()
+        done = f.outcome("cluster")
+    return done
+
+
+def destination_is_lost(folder, column):
+    """For those that keep a copy between runs."""
+    f = Following(folder, column)
+    f.command.kill()
+    if column == "mirror":
+        f.dest.ctl("del", "", "--prefix")
+    else:
+        shutil.rmtree(f"{folder}/out")
+    f.source.ctl("put", "p/c", "new")
+    f.start()
+    f.await_source()
+    expect("copying them again" in f.command.output(), column == "mirror")
+
+
+def reader_is_a_pipe(folder, _column):
+    """For watch, whose position passes what the reader of a pipe has yet to handle."""
+    m = Member(folder).start()
+    m.ctl("put", "key", "1")
+    words = ("watch", "key", "--rev=1", "--count=1")
+    for more in ((), (f"--resume-file={folder}/first", "--", "true")):
+        expect(ctl(m.endpoint, *words, *more).stderr, "")
+    done = ctl(m.endpoint, *words, f"--resume-file={folder}/second")
+    expect_in("only `-- COMMAND`", done.stderr)
+    return done
+
+
+HAZARDS = (source_fails_midway, source_is_down, no_temporary_space, values_look_like_code,
+           connection_is_lost, history_is_compacted, source_is_restored, cluster_is_replaced,
+           resumes_elsewhere, destination_is_lost, reader_is_a_pipe)
