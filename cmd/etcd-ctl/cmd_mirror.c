@@ -138,6 +138,7 @@ static int check_checkpoint(const struct mirror *m, int64_t current)
 static int start_over_if_lost(struct mirror *m, int64_t current)
 {
     int64_t count = 0;
+    if (m->saved == 0 || m->copying || m->v->delete_extra) return 0;
     const int rc = mirror_count(m, m->saved, &count);
     if (rc != E_COMPACTED && count == 0) return rc;
     ctl_forget_error(m->ctl, m->em);
@@ -181,18 +182,23 @@ static int follow_for_ever(struct mirror *m)
     return rc;
 }
 
+/* Finds the position to resume at, and the current revision of the source. */
+static int prepare(struct mirror *m, int64_t *current)
+{
+    bool lacks_all = false;
+    int rc = compares(m->v) ? probe(m, current, &lacks_all) : 0;
+    if (rc == 0) rc = check_overlap(m);
+    if (rc == 0) rc = check_start(m, *current);
+    if (rc == 0) rc = mirror_load(m);
+    if (rc == 0) rc = mirror_check_loss(m, *current);
+    if (rc == 0) rc = check_checkpoint(m, *current);
+    return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
+}
+
 static int run(struct mirror *m)
 {
     int64_t current = 0;
-    bool lacks_all = false;
-    int rc = compares(m->v) ? probe(m, &current, &lacks_all) : 0;
-    if (rc == 0) rc = check_overlap(m);
-    if (rc == 0) rc = check_start(m, current);
-    if (rc == 0) rc = mirror_load(m);
-    if (rc == 0) rc = mirror_check_loss(m, current);
-    if (rc == 0) rc = check_checkpoint(m, current);
-    if (rc == 0 && lacks_all && m->saved > 0 && !m->copying && !m->v->delete_extra)
-        rc = start_over_if_lost(m, current);
+    int rc = prepare(m, &current);
     if (rc == 0) rc = begin(m, current);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
     if (rc == 0) return CLI_OK;

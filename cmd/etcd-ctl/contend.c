@@ -235,7 +235,7 @@ int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
     return event == SESSION_LOST ? expired(c, em) : CLI_OK;
 }
 
-/* A job. The key outlives its lease if another client, such as an import, has put it without one. */
+/* A job. The key outlives its lease if another client has put it without one. */
 static int delete_key(struct session *s, void *arg, struct errmsg *em)
 {
     static const struct ctl_rpc DELETE = {

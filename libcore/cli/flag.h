@@ -68,8 +68,8 @@ int cli_flag_set(struct cli_flags *f, struct cli_table *t, const struct cli_flag
  * with Go's words in `em`, which may be NULL. */
 int cli_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em);
 
-/* Reads a TTL: a number of seconds in `base`, or a duration, which is rounded up to seconds. This is
- * also how an integer flag named "ttl" is read. Errors: as text_parse_int(). */
+/* Reads a TTL: a number of seconds in `base`, or a duration, which is rounded up to seconds. This
+ * is also how an integer flag named "ttl" is read. Errors: as text_parse_int(). */
 int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errmsg *em);
 
 /* Takes all flags out of `words`; what is left are the arguments, in order. Errors: E_INVAL with pflag's words. */

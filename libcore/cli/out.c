@@ -101,7 +101,7 @@ bool cli_out_discard(struct cli_out *o)
     return true;
 }
 
-/* Moves what was gathered to the file, or returns false. To pass RLIMIT_FSIZE would raise a signal. */
+/* Moves what was gathered to the file, or returns false. Passing RLIMIT_FSIZE is fatal. */
 static bool hold_piece(struct cli_out *o)
 {
     struct rlimit limit;

@@ -21,7 +21,8 @@ struct resume {
 /* Reads the file, if it exists, and has `w` begin after its revision. Returns an exit code. */
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em);
 
-/* Durably records `revision` of the follower's cluster, if there is a file. Returns an exit code. */
+/* Durably records `revision` of the follower's cluster, if there is a file.
+ * Returns an exit code. */
 int resume_save(struct resume *r, const struct follower *f, int64_t revision, struct errmsg *em);
 
 /* Describes the follower's gap, whose error is in `em`, and returns CLI_BAD_REVISION. */

@@ -81,8 +81,6 @@ static const char *check_output(const struct export_values *v, struct cli_call *
 {
     const bool has_names = v->dir.len > 0 || v->env;
     if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
-    if (!v->get.prefix && ctl_flag_given(call, "prefix"))
-        return "export always takes a prefix; for one key, use get";
     if (v->get.null && v->get.escape) return "`--null` and `--escape` cannot be combined";
     if ((v->dir.len > 0) + v->env + (v->get.null || v->get.escape || v->get.keys_only) > 1)
         return "`--dir` and `--env` cannot be combined with other output flags";
@@ -110,6 +108,8 @@ static const char *check_sync(const struct export_values *v, struct bytes prefix
 static const char *take_arguments(struct export_job *job, struct cli_call *call)
 {
     const struct cli_words args = call->args;
+    if (!job->v->get.prefix && ctl_flag_given(call, "prefix"))
+        return "export always takes a prefix; for one key, use get";
     if (args.count > 0) job->keys.prefix = args.items[0];
     job->prefix_may_be_command = args.count > 0 && call->flags.dashed &&
                                  call->flags.before_dash == 0;

@@ -220,6 +220,19 @@ static int print_variable(void *arg, struct bytes name, struct bytes value, stru
     return rc < 0 ? rc : 0;
 }
 
+/* `status` is the result of the first pass. Returns an exit code. */
+static int print_variables(struct variables *v, int status, struct errmsg *em)
+{
+    struct cli_out *out = &v->job->ctl->out;
+    out->closer = "="; /* import rejects a line without it, and an open quote */
+    export_hold_output(v->job->ctl);
+    if (status == CLI_OK) status = export_pass(v->job, em, print_variable, v);
+    if (status == CLI_OK) return CLI_OK;
+    (void)cli_out_discard(out);
+    cli_put(out, INCOMPLETE);
+    return status;
+}
+
 /* --- the command ------------------------------------------------------------------------------ */
 
 static int keep_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
@@ -286,10 +299,5 @@ int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
         ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em) != CLI_OK)
         return CLI_NOT_FOUND;
     if (runs || v.has_refused) return status == CLI_OK ? run_command(&v, em) : status;
-    ctl->out.closer = "="; /* import rejects a line without it, and an open quote */
-    export_hold_output(ctl);
-    if (status == CLI_OK) status = export_pass(job, em, print_variable, &v);
-    if (status != CLI_OK) (void)cli_out_discard(&ctl->out);
-    if (status != CLI_OK) cli_put(&ctl->out, INCOMPLETE);
-    return status;
+    return print_variables(&v, status, em);
 }

@@ -121,7 +121,8 @@ def add(tap):
                  try_ends_without_a_majority):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     for flag, marker in (("-0", "incomplete"), ("--escape", "\\")):
-        tap.case(f"following: export {flag} has a marker", other_formats_have_a_marker, flag, marker)
+        tap.case(f"following: export {flag} has a marker", other_formats_have_a_marker, flag,
+                 marker)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
     for name, words in (("lock", ["lock", "l", "--ttl=3600"]), ("lock with a command", command),
