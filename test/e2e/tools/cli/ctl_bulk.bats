@@ -282,10 +282,11 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "-0 refuses what holds a zero byte itself, and leaves the last pair open" {
     printf '{"key":"a","value":"1"}\n{"key":"b","value_b64":"eAB5"}\n{"key":"c","value":"3"}\n' | ctl import
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT export -0 2>'$BATS_TEST_TMPDIR/words' | od -An -c | tr -d ' \n'; echo; cat '$BATS_TEST_TMPDIR/words'"
-    assert_line --index 0 'a\01'
+    assert_line --index 0 incomplete
     assert_line --index 1 'Error: the value of "b" contains NUL, which --null uses as the terminator: use -w jsonl'
-    run ctl export -0
+    run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT export -0 >'$BATS_TEST_TMPDIR/pairs'"
     assert_failure 1
+    printf 'a\0%s' 1 | cmp - "$BATS_TEST_TMPDIR/pairs"
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get '' --prefix --keys-only -0 | od -An -c | tr -d ' \n'"
     assert_output 'a\0b\0c\0'
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get b --raw | od -An -c | tr -d ' \n'"
