@@ -166,23 +166,6 @@ def an_interrupted_datascale_has_no_result(folder):
     expect(left["header"]["revision"] > 1, True, "keys were written")
 
 
-def a_saved_revision_goes_back_for_overtaken_events(folder):
-    """The relay has the watches begin at 3 instead of 5, as if a notice of 4 had come first."""
-    m = Member(folder).start()
-    for value in ("1", "x" * 2000, "3"):
-        m.ctl("put", "key", value)
-    relay = Relay(m, lambda data: data.replace(b"kez\x18\x05", b"kez\x18\x03"))
-    ctl = ["etcd-ctl", f"--endpoints={relay.endpoint}", f"--command-timeout={DEADLINE_S}s"]
-    resume, checkpoint = Path(folder, "resume"), Path(folder, "checkpoint")
-    resume.write_text("4\n")
-    mirror = ["make-mirror", m.endpoint, "--prefix=key", "--dest-prefix=copy", "--rev=5",
-              f"--checkpoint-file={checkpoint}", "--max-request-bytes=1000"]
-    for failing in (["watch", "key", "--prefix", f"--resume-file={resume}", "--", "false"], mirror):
-        done = subprocess.run(ctl + failing, capture_output=True, timeout=DEADLINE_S, check=False)
-        expect(done.returncode, 1, done.stderr)
-    expect((resume.read_text(), json.loads(checkpoint.read_text())["revision"]), ("2\n", 2))
-
-
 def wait_sees_what_happens_before_its_watch(folder):
     m = Member(folder).start()
     sent = []
@@ -232,6 +215,4 @@ def add(tap):
     tap.case("an interrupted datascale has no result", an_interrupted_datascale_has_no_result)
     tap.case("--strict-exit is 7 when denied", strict_exit_is_7_when_denied)
     tap.case("update does not repeat an unknown outcome", update_does_not_repeat_an_unknown_outcome)
-    tap.case("a saved revision goes back for overtaken events",
-             a_saved_revision_goes_back_for_overtaken_events)
     tap.case("wait sees what happens before its watch", wait_sees_what_happens_before_its_watch)

@@ -125,6 +125,12 @@ def started(folder, name):
     return Member(f"{folder}/{name}", *QUICK_ELECTIONS).start()
 
 
+def saved_in(path):
+    """Returns the revision of a resume file or a checkpoint, or None."""
+    found = json.loads(path.read_text()) if path.exists() else None
+    return found["revision"] if isinstance(found, dict) else found
+
+
 class Following:
     """A command that follows p/ through a relay, and has seen p/a and p/b. `wait` awaits p/goal."""
 
@@ -139,7 +145,7 @@ class Following:
         until(lambda: "mvcc_watcher_total 1\n" in self.source.http("/metrics")[2], "its watch")
         self.source.ctl("put", "p/b", "old")
         self.await_source()
-        self.reached = self.saved()
+        self.reached = saved_in(self.position)
 
     def start(self, *flags):
         words = {"mirror": ["make-mirror", self.dest and self.dest.endpoint, "--prefix=p/",
@@ -153,17 +159,13 @@ class Following:
         endpoints = f"--endpoints={self.relay.endpoint},{self.relay.endpoint}"
         self.command = Background(self.folder, ["etcd-ctl", endpoints, *PATIENCE, *words, *flags])
 
-    def saved(self):
-        found = json.loads(self.position.read_text()) if self.position.exists() else None
-        return found["revision"] if isinstance(found, dict) else found
-
     def await_source(self):
         def pairs(member, prefix):
             lines = member.ctl("get", prefix, "--prefix", "--escape").splitlines()
             return dict(line.removeprefix(prefix).split("\t") for line in lines)
         wanted, last = pairs(self.source, "p/"), revision(self.source)
         if self.column in ("mirror", "watch"):
-            until(lambda: self.saved() == last, f"the position {last}")
+            until(lambda: saved_in(self.position) == last, f"the position {last}")
         if self.column == "mirror":
             until(lambda: pairs(self.dest, "") == wanted, f"the keys {wanted}")
         if self.column == "follow":
@@ -191,7 +193,7 @@ class Following:
             return self.await_source()
         done = self.result()
         expect_in(reason, done.stderr)
-        expect(self.saved(), self.reached)
+        expect(saved_in(self.position), self.reached)
         return done
 
 
@@ -203,7 +205,7 @@ def another_cluster(folder, writes):
 
 
 def connection_is_lost(folder, column):
-    """For all that follow, as are the next three. This one leaves no gap."""
+    """For all that follow, as are the next four. This one leaves no gap."""
     f = Following(folder, column)
     with f.away():
         f.source.ctl("del", "p/a")
@@ -232,6 +234,22 @@ def source_is_restored(folder, column):
         shutil.copytree(f"{folder}/backup", source.data)
         source.start().ctl("put", "p/goal", "new")
     return f.outcome("restore")
+
+
+def source_has_lost_all(folder, column):
+    """No copy is emptied, and no position moves."""
+    f = Following(folder, column)
+    with f.away():
+        f.source.kill()
+        shutil.rmtree(f.source.data)
+        f.source.start()
+    if column == "follow":
+        f.command.wait_for("the prefix has no keys")
+        return expect(files(f"{folder}/out"), {"a": "old", "b": "old"})
+    if column == "wait":
+        f.command.wait_for("as after a restore")
+        f.source.ctl("put", "p/goal", "new")
+    return f.outcome("new and empty" if column == "mirror" else "restore")
 
 
 def cluster_is_replaced(folder, column):
@@ -268,6 +286,23 @@ def destination_is_lost(folder, column):
     expect("copying them again" in f.command.output(), column == "mirror")
 
 
+def events_come_late(folder, column):
+    """For those with a position, which must go back if a notice has overtaken events, as one of
+    upstream 3.4 can. The relay has the watch begin at 3 instead of 5, and the event fails."""
+    m, position = Member(folder).start(), Path(folder, "position")
+    for value in ("1", "x" * 2000, "3"):
+        m.ctl("put", "key", value)
+    relay = Relay(m, lambda data: data.replace(b"kez\x18\x05", b"kez\x18\x03"))
+    words = ["make-mirror", m.endpoint, "--prefix=key", "--dest-prefix=copy", "--rev=5",
+             f"--checkpoint-file={position}", "--max-request-bytes=1000"]
+    if column == "watch":
+        position.write_text("4\n")
+        words = ["watch", "key", "--prefix", f"--resume-file={position}", "--", "false"]
+    done = ctl(relay.endpoint, *words)
+    expect(saved_in(position), 2, done.stderr)
+    return done
+
+
 def reader_is_a_pipe(folder, _column):
     """For watch, whose position passes what the reader of a pipe has yet to handle."""
     m = Member(folder).start()
@@ -281,5 +316,6 @@ def reader_is_a_pipe(folder, _column):
 
 
 HAZARDS = (source_fails_midway, source_is_down, no_temporary_space, values_look_like_code,
-           connection_is_lost, history_is_compacted, source_is_restored, cluster_is_replaced,
-           resumes_elsewhere, destination_is_lost, reader_is_a_pipe)
+           connection_is_lost, history_is_compacted, source_is_restored, source_has_lost_all,
+           cluster_is_replaced, resumes_elsewhere, destination_is_lost, events_come_late,
+           reader_is_a_pipe)
