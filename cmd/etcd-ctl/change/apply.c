@@ -215,10 +215,10 @@ int plan__apply(struct plan *p)
         return rc;
     }
     if (r->holds) w->total = p->puts + p->deletions;
+    if (r->catches_signals) signals_catch(w->client);
     if (w->mode == WRITER_ATOMIC) return apply_atomically(p);
     int rc = probe_largest(p);
     if (rc < 0) return rc;
-    if (r->catches_signals) signals_catch(w->client);
     rc = flush(p, send_held(p, false));
     p->written = w->done - w->counts.unmet;
     if (rc < 0 || p->held_deletions.count == 0) return rc;

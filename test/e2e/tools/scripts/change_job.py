@@ -20,6 +20,7 @@ class Job:
     def __init__(self, folder, column, wanted, stored, *server_flags):
         self.column, self.wanted, self.stored = column, wanted, stored
         self.member = Member(folder, *server_flags).start()
+        self.login = []  # flags for reading the result
         self.input, self.directory = Path(folder, "input"), Path(folder, "files")
         self.directory.mkdir()
         self.input.write_text(lines_of({name: "" for name in stored if name not in wanted}
@@ -70,15 +71,15 @@ class Job:
             return subprocess.run([*under, *self.command(*flags, endpoint=endpoint)], text=True,
                                   timeout=2 * DEADLINE_S, check=False, **{**streams, **options})
 
-    def keys(self, field="value", *flags):
-        pairs = map(json.loads, self.member.ctl("export", "d/", *flags).splitlines())
+    def keys(self, field="value"):
+        pairs = map(json.loads, self.member.ctl("export", "d/", *self.login).splitlines())
         return {pair["key"][2:]: pair[field] for pair in pairs if field in pair}
 
     def result(self):
         if self.column != "files":
             return self.keys()
         return {path.name: path.read_text() for path in self.directory.iterdir()
-                if not path.name.startswith(".")}
+                if path.is_file() and not path.name.startswith(".")}
 
     def goal(self):
         """Returns the result of a run that meets no hazard."""

@@ -91,6 +91,8 @@ def run_cell(folder, hazard, column, cell):
 
 def add(tap):
     tap.case("hazards: the table is complete", the_table_is_complete)
+    tap.long_case("hazards: an import crosses a link of 8 Mbit/s",
+                  hazards_change.an_import_crosses_8_mbit)
     head, table = rows()
     for name, hazard in hazards().items():
         for column, cell in zip(head, table.get(name, ()), strict=False):

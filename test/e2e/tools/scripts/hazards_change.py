@@ -1,17 +1,462 @@
 """The rows of hazards.py for the commands that change many keys."""
-from change_job import Job
-from harness import expect
+import contextlib
+import json
+import os
+import pty
+import re
+import shutil
+import socket
+import subprocess
+import threading
+import time
+
+import kinds
+from change_job import Job, lines_of
+from deliver import expect_durable, traced
+from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
+from relay import Relay
 
 WANTED = {"added": "new", "changed": "new", "same": "old"}
 STORED = {"changed": "old", "extra": "old", "same": "old"}
+MANY = {f"{n:03}": "new" for n in range(300)}
+INCOMPLETE = '{"incomplete":true}\n'
+
+
+def ends_at(expected, job, *flags, **options):
+    """Runs the job, and checks the destination."""
+    done = job.run(*flags, **options)
+    expect(job.result(), expected, done.stderr)
+    return done
+
+
+def succeeds(job, *flags, **options):
+    return ends_at(job.goal(), job, *flags, **options)
 
 
 def no_hazard(folder, column):
     """For every command that ends by itself and changes something."""
-    job = Job(folder, column, WANTED, STORED)
-    done = job.run()
-    expect(job.result(), job.goal(), done.stderr)
+    return succeeds(Job(folder, column, WANTED, STORED))
+
+
+def dry_run(folder, column):
+    """For the commands with that flag."""
+    done = ends_at(STORED, Job(folder, column, WANTED, STORED), "--dry-run")
+    expect(done.stdout, "d/added\nd/changed\nd/same\n" if column == "import"
+           else "+ d/added\n! d/changed\n- d/extra\n")
     return done
 
 
-HAZARDS = (no_hazard,)
+def too_many_deletions(folder, column):
+    """For the commands with --max-deletes."""
+    return ends_at(STORED, Job(folder, column, WANTED, STORED), "--max-deletes=0")
+
+
+# --- leases and locks -----------------------------------------------------------------------------
+
+def lease(job, key, value):
+    """Gives the key a new lease, and returns that."""
+    granted = json.loads(job.member.ctl("lease", "grant", "3600", "-w", "jsonl"))["lease"]
+    job.member.ctl("put", key, value, f"--lease={granted}")
+    return granted
+
+
+def own_lock(folder, column):
+    """The command runs under a lock in the prefix that it changes."""
+    job = Job(folder, column, WANTED, STORED)
+    ctl = f"etcd-ctl --endpoints={job.member.endpoint} {' '.join(PATIENCE)}"
+    script = f'"$@" && {ctl} get "$ETCD_LOCK_KEY" --must-exist'
+    return succeeds(job, under=[*ctl.split(), "lock", "d/lock", "--ttl=3600", "--stdin", "--", "sh",
+                                "-c", script, "sh"])
+
+
+def leased_key_is_extra(folder, column):
+    """For the commands that delete keys."""
+    job = Job(folder, column, WANTED, STORED)
+    lease(job, "d/extra", "old")
+    return succeeds(job)
+
+
+def stored_lease(folder, column):
+    """The source has the key without its lease. For the commands that write keys."""
+    job = Job(folder, column, WANTED, STORED)
+    lease(job, "d/changed", "old")
+    done = succeeds(job)
+    expect(job.keys("lease"), {})
+    return done
+
+
+def keep_leased(folder, column):
+    """For the commands with that flag."""
+    job = Job(folder, column, WANTED, STORED)
+    leases = {name: lease(job, f"d/{name}", "old") for name in STORED}
+    done = ends_at({**STORED, **WANTED}, job, "--keep-leased")
+    expect((job.keys("lease"), done.stdout), (leases, "2\n"))
+    return done
+
+
+def lease_has_ended(folder, column):
+    """For the commands that copy leases."""
+    job = Job(folder, column, {}, {})
+    ended = lease(job, "d/key", "v")
+    job.input.write_text(job.member.ctl("export", "d/"))
+    flags = [f"--rev={job.revision()}"] * (column == "back")
+    job.member.ctl("lease", "revoke", ended)
+    return ends_at({}, job, *flags)
+
+
+def copy_of_a_lock(folder, column, *permissions, auth=True):
+    """The user `app` has a lock in p/, of which the job's input is an export."""
+    job = Job(folder, column, {"lock": "v"}, {}, "--bcrypt-cost=4")
+    held = lease(job, "p/lock", "v")
+    job.input.write_text(job.member.ctl("export", "p/"))
+    job.words += ["--prefix-map=p/=d/", "--user=root:secret"]
+    for words in ("user add root:secret", "user add app:secret", "user add idle:secret",
+                  *(f"role {verb}" for n, permission in enumerate(permissions)
+                    for verb in (f"add {n}", f"grant-permission {n} {permission}")),
+                  *(f"user grant-role app {n}" for n in range(len(permissions))),
+                  *["auth enable"] * auth):
+        job.member.ctl(*words.split())
+    job.login = ["--user=root:secret"] * auth
+    return job, held
+
+
+def renamed_lease(folder, column):
+    """The holder may not write the new name. For the commands with --prefix-map."""
+    job, held = copy_of_a_lock(folder, column, "readwrite p/ --prefix", "read d/ --prefix")
+    done = ends_at({}, job)
+    expect_in('key "p/lock": it has a lease, which user "app"', done.stderr)
+    expect_in("--no-leases", done.stderr)
+    expect(succeeds(job, "--no-leases").returncode, 0)
+    job.member.ctl("lease", "keep-alive", "--once", held, "--user=app:secret")
+    return done
+
+
+def renamed_lease_is_safe(folder, column):
+    """As above, but another role of the holder permits the new name."""
+    job, held = copy_of_a_lock(folder, column, "readwrite p/lock", "write c --from-key")
+    done = succeeds(job)
+    expect(job.keys("lease"), {"lock": held})
+    return done
+
+
+def renamed_lease_no_auth(folder, column):
+    """As above, with roles that are not in force."""
+    return succeeds(copy_of_a_lock(folder, column, "readwrite p/ --prefix", auth=False)[0])
+
+
+def roles_are_unreadable(folder, column):
+    """As above, by a user other than root."""
+    job, _ = copy_of_a_lock(folder, column, "readwrite a z")
+    done = succeeds(job, "--user=app:secret")
+    expect_in("--no-leases", done.stderr)
+    return done
+
+
+# --- the source -----------------------------------------------------------------------------------
+
+def source_is_empty(folder, column):
+    """For the commands that delete what the source lacks."""
+    job = Job(folder, column, {}, STORED)
+    done = job.run()
+    expect(job.result(), STORED if done.returncode else {}, done.stderr)
+    return done
+
+
+def source_lost_its_data(folder, column):
+    """A mirror that has a checkpoint knows that its source was not always empty."""
+    job = Job(folder, column, WANTED, STORED)
+    checkpoint = f"--checkpoint-file={folder}/checkpoint"
+    job.words[1] = job.member.endpoint
+    os.mkdir(f"{folder}/source")
+    source = Member(f"{folder}/source").start()
+    source.ctl("import", input=lines_of(WANTED, "s/"))
+    expect(succeeds(job, checkpoint, endpoint=source.endpoint).returncode, 0)
+    source.kill()
+    shutil.rmtree(source.data)
+    return ends_at(WANTED, job, checkpoint, endpoint=source.start().endpoint)
+
+
+def with_an_ending(folder, column, ending, *flags):
+    """For the commands that read records. A stream applies those before the failure."""
+    job = Job(folder, column, WANTED, STORED)
+    job.input.write_text(job.input.read_text() + ending)
+    return ends_at(STORED if flags or column in ("sync", "atomic") else job.goal(), job, *flags)
+
+
+def producer_has_failed(folder, column):
+    return with_an_ending(folder, column, INCOMPLETE)
+
+
+def producer_was_killed(folder, column):
+    return with_an_ending(folder, column, '{"key":"d/same","value":"ne')
+
+
+def escaped(job, text):
+    job.words = [word for word in job.words if word != "--jsonl"] + ["--escape"]
+    job.input.write_text(text)
+    return job
+
+
+def escaped_input_is_cut(folder, column):
+    """A failed `get --escape` ends with a backslash. For the commands that read that format."""
+    return ends_at(STORED, escaped(Job(folder, column, WANTED, STORED), "d/same\\"))
+
+
+def first_key_has_a_bom(folder, column):
+    """Its byte order mark is not that of the input. For the commands that need no prefix."""
+    job = Job(folder, column, {}, STORED)
+    job.member.ctl("put", "\ufeffd/same", "marked")
+    text = job.member.ctl("get", "\ufeff", "--prefix", "--escape", f"--keys-only={column == 'del'}")
+    done = ends_at(STORED, escaped(job, text))
+    expect(done.stdout, "1\n")
+    return done
+
+
+def keys_are_renamed(folder, column):
+    """The new names cannot be created. For the commands that write with --if-unchanged."""
+    job = Job(folder, column, {}, STORED)
+    job.input.write_text(job.member.ctl("export", "d/").replace('"d/', '"d/new-'))
+    return ends_at(STORED, job, "--if-unchanged")
+
+
+def new_name_is_taken(folder, column):
+    """As above, where an older key has the new name."""
+    job = Job(folder, column, {}, {"new": "other"})
+    job.member.ctl("put", "d/old", "value")
+    job.input.write_text(job.member.ctl("export", "d/old").replace("d/old", "d/new"))
+    return ends_at({"new": "other", "old": "value"}, job, "--if-unchanged")
+
+
+# --- --skip, which the streaming commands have ----------------------------------------------------
+
+def failure_in_a_file(folder, column):
+    job = Job(folder, column, WANTED, STORED)
+    good = job.input.read_text()
+    job.input.write_text(good.splitlines()[0] + "\nbad\n" + good)
+    done = job.run()
+    expect_in("continue with --skip 1\n", done.stderr)
+    expect(succeeds(job, "--skip=2").stderr, "")
+    return done
+
+
+def failure_in_a_pipe(folder, column):
+    job = Job(folder, column, WANTED, STORED)
+    done = succeeds(job, input=job.input.read_text() + "bad\n")
+    expect(("--skip" in done.stderr, "including all before" in done.stderr), (False, True))
+    return done
+
+
+def skip_in_a_pipe(folder, column):
+    job = Job(folder, column, WANTED, STORED)
+    return succeeds(job, "--skip=1", input="bad\n" + job.input.read_text())
+
+
+def skip_over_a_failure(folder, column):
+    job = Job(folder, column, WANTED, STORED)
+    first = job.input.read_text().splitlines()[0]
+    for ending in (INCOMPLETE, first[:-1]):
+        job.input.write_text(f"{first}\n{ending}")
+        expect(ends_at(STORED, job, "--skip=2").returncode, 3, ending)
+    return ends_at(STORED, escaped(job, "d/same\tnew\n\\"), "--skip=2")
+
+
+def skip_past_the_end(folder, column):
+    job = Job(folder, column, WANTED, STORED)
+    count = len(job.input.read_text().splitlines())
+    expect(ends_at(STORED, job, f"--skip={count}").returncode, 0)
+    done = ends_at(STORED, job, f"--skip={count + 1}")
+    expect(("the input ends here" in done.stderr, "continue" in done.stderr), (True, False))
+    return done
+
+
+# --- other clients, the server and the network ----------------------------------------------------
+
+def at_first_write(job, act):
+    """Returns a relay that calls `act` before the member gets the first change of WANTED."""
+    needles = [b"d/extra" if job.column == "del" else b"d/added"]
+
+    def on_request(data):
+        if needles and needles[0] in data:
+            needles.clear()
+            act()
+        return data
+    return Relay(job.member, on_request)
+
+
+def extra_key_is_written(folder, column):
+    """Another client writes a key after the comparison. For the commands that guard deletions."""
+    job = Job(folder, column, WANTED, STORED)
+    relay = at_first_write(job, lambda: job.member.ctl("put", "d/extra", "theirs"))
+    whole = column in ("atomic", "back")  # one transaction
+    return ends_at({**(STORED if whole else WANTED), "extra": "theirs"}, job,
+                   endpoint=relay.endpoint)
+
+
+def new_name_is_written(folder, column):
+    """As keys_are_renamed, but another client takes the name after the comparison."""
+    job = Job(folder, column, {"added": "old"}, {"extra": "old"})
+    relay = at_first_write(job, lambda: job.member.ctl("put", "d/added", "theirs"))
+    return ends_at({"added": "theirs", "extra": "old"}, job, "--if-unchanged",
+                   f"--rev={job.revision()}", endpoint=relay.endpoint)
+
+
+def response_is_lost(folder, column):
+    """For the commands that write keys. The write must not be repeated."""
+    job = Job(folder, column, WANTED, STORED)
+    before = job.revision()
+
+    def on_response(data):
+        if job.revision() > before and not cut:
+            cut.append(True)
+            for client in relay.clients:
+                client.shutdown(socket.SHUT_RDWR)
+        return data
+    cut, relay = [], Relay(job.member, on_response=on_response)
+    done = job.run(endpoint=relay.endpoint)
+    expect(job.revision(), before + 1, done.stderr)
+    expect("may or may not" in done.stderr, column != "once", done.stderr)  # upstream's text
+    return done
+
+
+def server_limits_txns(folder, column):
+    """For the commands that write keys."""
+    job = Job(folder, column, dict(list(MANY.items())[:30]), {f"x{n}": "old" for n in range(30)},
+              "--max-txn-ops=8")
+    return ends_at(job.stored if column == "atomic" else job.goal(), job)
+
+
+def link_is_slow(folder, column):
+    """Calls that share a slow link would all time out, so only two may start before one ends. For
+    the commands that write many values."""
+    job = Job(folder, column, {str(n): "v" * 400_000 for n in range(8)}, {})
+    unread, sent, started, ended = bytearray(), [0], [], []
+
+    def on_request(data):
+        sent[0] += len(data)
+        unread.extend(data.removeprefix(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
+        while len(unread) >= 9 + (size := int.from_bytes(unread[:3], "big")):
+            if unread[3] == 0 and size > 1000 and not ended:  # a DATA frame of a write
+                started.append(bytes(unread[5:9]))
+            del unread[:9 + size]
+        return data
+
+    def on_response(data):
+        if sent[0] > 400_000 and job.revision() > before:
+            ended.append(True)
+        return data
+    before = job.revision()
+    if column == "once":  # the frames are those of one connection
+        job.words[1] = Relay(job.member, on_request, on_response).endpoint
+    done = succeeds(job, endpoint=None if column == "once"
+                    else Relay(job.member, on_request, on_response).endpoint)
+    expect(len(set(started)) in (1, 2), True, f"calls before the first response: {set(started)}")
+    return done
+
+
+@kinds.timing
+def an_import_crosses_8_mbit(folder):
+    """With the default timeout."""
+    job = Job(folder, "import", {str(n): "v" * 10_000 for n in range(1200)}, {})
+
+    def throttle(data):
+        time.sleep(len(data) * 8 / 8e6)
+        return data
+    done = succeeds(job, "--command-timeout=5s", endpoint=Relay(job.member, throttle).endpoint)
+    expect(done.returncode, 0)
+
+
+# --- the process ----------------------------------------------------------------------------------
+
+def reader_has_left(folder, column):
+    """As after `2>&1 | head`, with more output than one write. A command that prints only a count
+    may die of that."""
+    names = list(MANY)[:100 if column == "atomic" else None]
+    job = Job(folder, column, {name + "x" * 240: "new" for name in names}, STORED)
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "w") as closed:
+        done = succeeds(job, stdout=closed, stderr=closed)
+    done.stderr = ""
+    return done
+
+
+def signal_arrives(folder, column):
+    """For the commands that write keys. All but upstream's say how far they have come."""
+    job = Job(folder, column, WANTED, STORED)
+    started, ended = threading.Event(), threading.Event()
+
+    def interrupt():
+        started.wait(DEADLINE_S)
+        child.terminate()
+        ended.wait(DEADLINE_S)
+    command = job.command(endpoint=at_first_write(job, interrupt).endpoint)
+    with job.input.open() as file, subprocess.Popen(command, stdin=file, stderr=subprocess.PIPE,
+                                                    text=True) as child:
+        started.set()
+        errors = child.communicate(timeout=DEADLINE_S)[1]
+    ended.set()
+    expect_in({"back": "undoes that", "sync": "run the import again", "dir": "run the import again",
+               "atomic": "", "once": ""}.get(column, "continue with --skip 0"), errors)
+    return subprocess.CompletedProcess(command, child.returncode, "", errors)
+
+
+def screen_of(output):
+    """Returns the lines that a terminal shows in the end."""
+    lines = []
+    for line in output.split("\n"):
+        shown = ""
+        for part in line.split("\r"):
+            text, erases, after = part.partition("\033[K")
+            shown = text + after if erases else text + shown[len(text):]
+        lines.append(shown)
+    return lines
+
+
+def on_a_terminal(folder, column):
+    """A long run shows its progress, and leaves only its result. The relay makes the run long by
+    holding each response for a while, until progress is shown."""
+    others = {f"{name}x": "old" for name in MANY}
+    job = Job(folder, column, MANY, others if column in ("del", "back") else {**MANY, "000": "old"})
+    output, shown = bytearray(), threading.Event()
+    ours, theirs = pty.openpty()
+
+    def read():
+        with contextlib.suppress(OSError):
+            while data := os.read(ours, 1 << 16):
+                output.extend(data)
+                if re.search(rb"\d (%|keys)", output):
+                    shown.set()
+
+    def on_response(data):
+        shown.wait(0.6)
+        return data
+    reader = threading.Thread(target=read)
+    reader.start()
+    flags = ["--batch=1"] * (column in ("import", "put", "del"))
+    done = succeeds(job, *flags, endpoint=Relay(job.member, on_response=on_response).endpoint,
+                    stdout=subprocess.PIPE if column == "back" else theirs, stderr=theirs)
+    os.close(theirs)
+    reader.join()
+    os.close(ours)
+    result = [] if column == "back" else ["300" if flags else "1"]
+    expect((shown.is_set(), screen_of(output.decode())), (True, [*result, ""]), output)
+    done.stderr = ""
+    return done
+
+
+def power_is_lost(folder, column):
+    """For the command that writes files: exit 0 means that they are on disk."""
+    job = Job(folder, column, WANTED, STORED)
+    status, calls = traced(folder, job.command())
+    expect_durable(calls, 2)
+    return subprocess.CompletedProcess([], status, "", "")
+
+
+HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
+           keep_leased, lease_has_ended, renamed_lease, renamed_lease_is_safe,
+           renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
+           producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
+           keys_are_renamed, new_name_is_taken, failure_in_a_file, failure_in_a_pipe,
+           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
+           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow,
+           reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
