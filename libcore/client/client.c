@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/crc32c.h"
 #include "client/client_int.h"
 #include "grpc/grpc_failover.h"
 #include "pb/pack.h"
@@ -38,12 +37,9 @@ static void on_wait_timer(void *arg)
     loop_stop(c->loop);
 }
 
-/* Returns an arbitrary start for the round robin. The endpoint that is dialled first usually gets
- * the first call, so with a fixed start all short-lived clients would use the same member. */
-static size_t first_turn(const struct client *c)
+static struct bytes text_or_empty(const char *text)
 {
-    uint64_t now_ns = client__now(c);
-    return crc32c(bytes_of(&now_ns, sizeof now_ns));
+    return text != NULL ? bytes_str(text) : BYTES_EMPTY;
 }
 
 int client_new(const struct client_opts *opts, struct client **out, struct errmsg *em)
@@ -53,7 +49,8 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     list_init(&c->pending);
     list_init(&c->ended);
     c->opts = *opts;
-    c->next = first_turn(c);
+    client_user_init(&c->user, opts->alloc, text_or_empty(opts->user),
+                     text_or_empty(opts->password), opts->password_file);
     if (c->opts.send_bytes_max == 0) c->opts.send_bytes_max = SEND_BYTES_MAX;
     if (c->opts.recv_bytes_max == 0) c->opts.recv_bytes_max = INT32_MAX;
     int rc = loop_new(opts->alloc, &c->loop, em);
@@ -61,14 +58,8 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     if (rc == 0) rc = net_new(c->loop, opts->alloc, &c->net);
     c->pool = rc < 0 ? NULL : grpc_pool_new(opts->alloc, POOL_BYTES_MAX);
     c->pull_buffer = alloc_new(opts->alloc, GRPC_PULL_BYTES);
-    c->endpoints = alloc_zero(opts->alloc, (opts->endpoint_count + 1) * sizeof *c->endpoints);
-    if (rc == 0 && (c->pool == NULL || c->pull_buffer == NULL || c->endpoints == NULL))
-        rc = E_NOMEM;
-    for (size_t i = 0; i < opts->endpoint_count && rc == 0; i++) {
-        rc = client__endpoint_init(c, &c->endpoints[i], opts->endpoints[i], em);
-        c->endpoint_count++;
-    }
-    if (rc == 0) rc = client__tls_init(c, em);
+    if (rc == 0 && (c->pool == NULL || c->pull_buffer == NULL)) rc = E_NOMEM;
+    if (rc == 0) rc = client__open_channel(c, em);
     if (rc < 0) {
         client_free(c);
         return rc;
@@ -77,27 +68,19 @@ int client_new(const struct client_opts *opts, struct client **out, struct errms
     return 0;
 }
 
-void client__drop_token(struct client *c)
-{
-    alloc_free(c->opts.alloc, c->token, c->token_bytes);
-    c->token = NULL;
-}
-
 void client_free(struct client *c)
 {
     if (c == NULL) return;
     const struct alloc *a = c->opts.alloc;
     client__drop_pending(c);
-    for (size_t i = 0; i < c->endpoint_count; i++)
-        client__endpoint_deinit(&c->endpoints[i]);
+    client_channel_close(&c->channel);
     if (c->wait_timer != NULL) loop_timer_close(c->wait_timer);
-    alloc_free(a, c->endpoints, (c->opts.endpoint_count + 1) * sizeof *c->endpoints);
     alloc_free(a, c->pull_buffer, GRPC_PULL_BYTES);
     net_free(c->net);
     tls_context_free(c->tls);
     if (c->pool != NULL) grpc_pool_free(c->pool);
     if (c->loop != NULL) loop_free(c->loop);
-    client__drop_token(c);
+    client_user_deinit(&c->user);
     alloc_free(a, c, sizeof *c);
 }
 
@@ -193,15 +176,20 @@ int client_status_set(struct client_status *st, int rc)
     return rc;
 }
 
-int client_status_error(const struct client_status *st)
+int client_error(enum grpc_code code, struct bytes text)
 {
-    if (st->code == GRPC_OK) return 0;
+    if (code == GRPC_OK) return 0;
     for (int rc = -1; rc > -ERR_ORDINAL_END; rc--) {
         if (rc == E_AGAIN || rc == E_INTR || rc == E_EOF) continue; /* results of a wait */
-        if (err_grpc_code(rc) == st->code && strcmp(err_text(rc), st->text) == 0) return rc;
+        if (err_grpc_code(rc) == code && bytes_eq(bytes_str(err_text(rc)), text)) return rc;
     }
-    if (st->code == GRPC_DEADLINE_EXCEEDED) return E_DEADLINE_EXCEEDED;
-    return st->code == GRPC_UNAVAILABLE ? E_CLOSED : E_PROTO;
+    if (code == GRPC_DEADLINE_EXCEEDED) return E_DEADLINE_EXCEEDED;
+    return code == GRPC_UNAVAILABLE ? E_CLOSED : E_PROTO;
+}
+
+int client_status_error(const struct client_status *st)
+{
+    return client_error(st->code, bytes_str(st->text));
 }
 
 /* --- streams: what unary calls are made of, too ------------------------------------------------------------ */
@@ -314,8 +302,10 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
     s->call = NULL;
     s->ended = true;
     s->unprocessed = status->unprocessed;
-    if (status->code == GRPC_UNAVAILABLE || client_try_elsewhere(status->code, status->text))
-        s->e->refused_ns = client__now(s->c);
+    client_link_note_end(s->link, status);
+    if (s->notes_silence && status->code == GRPC_DEADLINE_EXCEEDED)
+        client_link_note_silence(s->link);
+    s->link = NULL;
     if (s->status.code == GRPC_OK) set_status(&s->status, status->code, status->text);
     client__wake(s->c);
 }
@@ -337,14 +327,14 @@ static size_t put_fields(const struct client *c, const struct client_request *re
                          struct grpc_field out[4])
 {
     size_t n = 0;
-    const char *token = c->token != NULL ? c->token : c->opts.token;
+    const struct bytes token = c->opts.token != NULL ? bytes_str(c->opts.token)
+                                                     : buf_bytes(&c->user.token);
     out[n++] =
         (struct grpc_field){bytes_str("client-api-version"), bytes_str(UPSTREAM_API_VERSION)};
-    if (token != NULL && token[0] != '\0' && !c->logging_in)
-        out[n++] = (struct grpc_field){bytes_str("token"), bytes_str(token)};
+    if (token.len > 0 && !c->logging_in) out[n++] = (struct grpc_field){bytes_str("token"), token};
     if (req->require_leader)
         out[n++] = (struct grpc_field){bytes_str("hasleader"), bytes_str("true")};
-    if (c->endpoint_count > 1)
+    if (c->channel.count > 1)
         out[n++] = (struct grpc_field){bytes_str(GRPC_FAILOVER_FIELD), bytes_str("true")};
     return n;
 }
@@ -360,22 +350,22 @@ static int start_on(struct client_stream *s, const struct client_request *req, e
                                       .kind = kind,
                                       .events = events,
                                       .arg = s};
-    return grpc_client_start(s->e->conn, &o, client__now(s->c), &s->call);
+    return grpc_client_start(s->link->grpc, &o, client__now(s->c), &s->call);
 }
 
 /* Finds a connection that is up, within the deadline; `*st` says why not. */
-int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoint **out,
+int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct client_link **out,
                           struct client_status *st)
 {
-    if (c->endpoint_count == 0) {
+    if (c->channel.count == 0) {
         set_status(st, GRPC_UNAVAILABLE, bytes_str("etcdclient: no available endpoints"));
         return E_NOTFOUND;
     }
     /* A write on a connection that the server has closed meanwhile could not be repeated. */
     if (c->was_connected && client__now(c) - c->ran_ns > POLL_AFTER_NS) client_poll(c);
+    client_channel_connect(&c->channel);
     for (;;) {
-        client__connect_all(c);
-        *out = client__pick(c);
+        *out = client_channel_pick(&c->channel);
         if (*out != NULL) return 0;
         if (client__interrupted(c, st) < 0) return E_INTR;
         if (!client__wait_for_endpoint(c, deadline_ns))
@@ -385,8 +375,8 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoin
 
 int client_connect(struct client *c, uint64_t timeout_ns, struct client_status *st)
 {
-    struct endpoint *e = NULL;
-    return client__find_endpoint(c, client__deadline(c, timeout_ns), &e, st);
+    struct client_link *link = NULL;
+    return client__find_endpoint(c, client__deadline(c, timeout_ns), &link, st);
 }
 
 void client__stream_init(struct client_stream *s, struct client *c)
@@ -401,13 +391,9 @@ void client__stream_init(struct client_stream *s, struct client *c)
 void client__stream_deinit(struct client_stream *s)
 {
     if (s->call != NULL) {
-        struct endpoint *e = s->e;
-        ASSERT(e->conn != NULL);
         grpc_client_cancel(s->call);
-        /* The tick tells the end of what was cancelled. */
-        (void)grpc_client_conn_tick(e->conn, client__now(s->c));
+        client_link_flush(s->link);
         ASSERT(s->ended);
-        client__flush(e);
     }
     while (!list_empty(&s->messages))
         message_free(s, message_of(list_pop_front(&s->messages)));
@@ -448,7 +434,7 @@ int client__start_unary(struct client_stream *s, const struct client_request *re
         return rc;
     }
     send_one(s, req->body);
-    client__flush(s->e);
+    client_link_flush(s->link);
     return 0;
 }
 
@@ -459,8 +445,9 @@ int client__unary_once(struct client *c, const struct client_request *req, uint6
     size_t before = answer->len;
     client__stream_init(&s, c);
     s.answer = answer;
+    s.notes_silence = true;
     *unprocessed = false;
-    int rc = client__find_endpoint(c, deadline_ns, &s.e, st);
+    int rc = client__find_endpoint(c, deadline_ns, &s.link, st);
     if (rc < 0) return rc;
     rc = client__start_unary(&s, req, false, deadline_ns, st);
     if (rc < 0) {
@@ -474,7 +461,6 @@ int client__unary_once(struct client *c, const struct client_request *req, uint6
         *st = s.status;
     }
     rc = s.ended ? client_status_error(st) : client__interrupted(c, st);
-    if (rc == E_DEADLINE_EXCEEDED) s.e->silent_ns = client__now(c);
     client__stream_deinit(&s);
     if (rc < 0) answer->len = before;
     return rc;
@@ -490,7 +476,7 @@ int client_stream_open(struct client *c, const struct client_request *req, bool 
     client__stream_init(s, c);
     uint64_t deadline = client__deadline(c, req->timeout_ns);
     *st = (struct client_status){GRPC_OK, ""};
-    int rc = client__find_endpoint(c, deadline, &s->e, st);
+    int rc = client__find_endpoint(c, deadline, &s->link, st);
     if (rc == 0) {
         rc = start_on(s, req, send_body ? GRPC_SERVER_STREAM : GRPC_BIDI, &STREAM,
                       req->wait_only ? GRPC_NEVER : deadline);
@@ -504,7 +490,7 @@ int client_stream_open(struct client *c, const struct client_request *req, bool 
         client_stream_close(s);
         return rc;
     }
-    client__flush(s->e);
+    client_link_flush(s->link);
     *out = s;
     return 0;
 }
@@ -514,11 +500,11 @@ int client_stream_send(struct client_stream *s, struct bytes msg)
     if (s->call == NULL) return E_CLOSED;
     int rc = grpc_client_send(s->call, msg);
     while (rc == E_AGAIN && !s->ended) {
-        client__flush(s->e);
+        client_link_flush(s->link);
         (void)client__wait(s->c, client__now(s->c) + 10000000ULL);
         rc = s->ended ? E_CLOSED : grpc_client_send(s->call, msg);
     }
-    client__flush(s->e);
+    client_link_flush(s->link);
     return rc;
 }
 
@@ -557,7 +543,7 @@ static int take_message(struct client_stream *s, struct buf *msg)
     if (s->held && s->call != NULL && s->queued_bytes < STREAM_QUEUE_BYTES_MAX / 2) {
         s->held = false;
         grpc_client_release(s->call);
-        client__flush(s->e);
+        client_link_flush(s->link);
     }
     return rc < 0 ? rc : 1;
 }

@@ -4,8 +4,9 @@
  * the loop until their answer is there, so a program reads top to bottom. Connections are made when first needed, to all
  * endpoints at once; calls go round robin over those that are up, and wait (within their deadline) while none is.
  *
- * One function, client_retry(), decides what is tried again and logs in again. client/watch.h and
- * client/lease.h build on it. */
+ * One function, client_retry(), tries again and logs in again. client/watch.h and client/lease.h
+ * build on it. The gRPC proxy cannot wait, but shares the decisions: client/channel.h chooses the
+ * endpoint, client/login.h says when to log in, and client_may_repeat() what is repeated. */
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
@@ -36,6 +37,7 @@ struct client_opts {
     const char *token; /* sent as it is; NULL: none */
     const char *user;  /* NULL: none; then with a password: client_login() gets a token */
     const char *password;
+    const char *password_file; /* has that password, and is read again at each login; may be NULL */
     uint64_t keepalive_time_ns;
     uint64_t keepalive_timeout_ns;
     uint64_t dial_timeout_ns;  /* of the login; 0: none */
@@ -60,6 +62,7 @@ struct client_status {
 
 /* Returns the row of base/err.def with this code and text, and otherwise E_DEADLINE_EXCEEDED for a
  * timeout, E_CLOSED for Unavailable, and E_PROTO for the rest. Returns 0 for OK. */
+int client_error(enum grpc_code code, struct bytes text);
 int client_status_error(const struct client_status *st);
 /* Sets `*st` to the code and text of `rc`, and returns `rc`. */
 int client_status_set(struct client_status *st, int rc);
@@ -100,16 +103,34 @@ uint64_t client_login_count(const struct client *c);
 enum client_repeat {
     CLIENT_REPEAT_REFUSED, /* the server has surely not begun it */
     CLIENT_REPEAT_READ,    /* the member or the connection is unavailable */
-    CLIENT_REPEAT_STREAM,  /* the stream was reset or has ended */
+    CLIENT_REPEAT_STREAM,  /* the stream was reset or canceled, or has ended */
     CLIENT_REPEAT_ALWAYS   /* it has timed out, or failed without a reason */
 };
+
+/* How a call has failed. The code of a stream that has ended without an error is OK. */
+struct client_failure {
+    enum grpc_code code;
+    struct bytes text;
+    bool unprocessed; /* the server has surely not begun it */
+    bool alone;       /* the client has no other endpoint */
+};
+
+/* Returns whether a call that is repeated as `repeat` says may be made again. Any thread. */
+bool client_may_repeat(enum client_repeat repeat, const struct client_failure *f);
+
+/* Decides about a stream that requires a leader, and has worked before, after a try that began at
+ * `tried_ns` has ended with E_NO_LEADER. Members refuse new streams during an election, which their
+ * open streams outlast, so this returns true, for another try, until an election has had its time.
+ * `*until_ns` is the state; set it to 0 at first and after each success. Any thread. */
+bool client_awaits_election(uint64_t *until_ns, uint64_t tried_ns, uint64_t now_ns);
 
 /* A run of failures. The caller sets the first fields and zeroes the rest, again after each
  * success. */
 struct client_retry {
     enum client_repeat repeat;
-    uint64_t until_ns; /* of the monotonic clock; 0: no limit */
-    bool unprocessed;  /* of the last try: the server has surely not begun it */
+    uint64_t until_ns;    /* of the monotonic clock; 0: no limit */
+    bool revision_exists; /* as in struct client_request */
+    bool unprocessed;     /* of the last try: the server has surely not begun it */
     /* Set by client_retry(): */
     bool unsure; /* an earlier try may have been applied */
     unsigned tries, logins;
@@ -124,8 +145,8 @@ int client_retry(struct client *c, struct client_retry *r, int rc, struct client
 /* Returns whether a member has refused a call, without acting on it, that another one may serve. */
 bool client_try_elsewhere(enum grpc_code code, struct bytes text);
 
-/* Returns whether a new login can cure `rc`: the token has expired or is older than the
- * permissions, or there is none. */
+/* Returns whether a new login can cure `rc`: the client has a password, and
+ * client_login_cures() says so. */
 bool client_needs_login(const struct client *c, int rc);
 
 struct client_request {
@@ -136,6 +157,9 @@ struct client_request {
     /* Of a unary call: replaces `read`, and makes the timeout that of each try. May be NULL. */
     struct client_retry *retry;
     bool require_leader;
+    /* A member has reported the revision that this reads, so one that calls it a future revision
+     * only lags, and the read is repeated. */
+    bool revision_exists;
     bool
         wait_only; /* of a stream: the timeout is for finding a connection, not for the stream's life */
 };

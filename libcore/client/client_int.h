@@ -1,46 +1,23 @@
-/* Inside client: one endpoint's connection, one call in flight. */
+/* Inside client: the client's state, and one call in flight. */
 #ifndef CLIENT_CLIENT_INT_H
 #define CLIENT_CLIENT_INT_H
 
 #include <stdatomic.h>
 
 #include "base/list.h"
+#include "client/channel.h"
 #include "client/client.h"
-#include "grpc/grpc_client.h"
-#include "net/net.h"
-
-enum endpoint_state { ENDPOINT_IDLE, ENDPOINT_CONNECTING, ENDPOINT_READY, ENDPOINT_WAITING };
-
-struct endpoint {
-    struct client *c;
-    struct net_address address;
-    enum endpoint_state state;
-    struct net_conn *socket;
-    bool dialled;          /* at least once */
-    uint64_t silent_ns;    /* when a request timed out; 0 if anything has arrived since */
-    uint64_t refused_ns;   /* when it last failed a call that another member may serve; or 0 */
-    uint32_t reported;     /* checksum of the last failure that was reported */
-    struct errmsg failure; /* of the last attempt to connect; empty after a success */
-    struct grpc_client_conn *conn;
-    struct loop_timer *timer; /* the protocol's next tick, or the end of a pause */
-    unsigned failures;        /* in a row */
-    struct backoff pause;
-};
+#include "client/login.h"
 
 struct client {
     struct client_opts opts;
     struct loop *loop;
     struct grpc_pool *pool;
-    struct endpoint *endpoints;
-    size_t endpoint_count;
-    size_t next; /* round robin */
-    char *token; /* of a login; NULL */
-    size_t token_bytes;
-    uint64_t login_count;
+    struct client_channel channel;
+    struct client_user user;
     struct net *net;
     struct tls_context *tls; /* NULL if neither the options nor an endpoint ask for TLS */
-    bool tls_has_files;
-    uint8_t *pull_buffer; /* GRPC_PULL_BYTES, lent to the connection being written */
+    uint8_t *pull_buffer;    /* GRPC_PULL_BYTES, lent to the connection being written */
     struct loop_timer *wait_timer;
     struct list pending; /* of struct pending: started, not ended */
     struct list ended;   /* of struct pending: to be told */
@@ -54,8 +31,9 @@ struct client {
 struct client_stream {
     struct client *c;
     struct grpc_client_call *call; /* NULL: ended */
-    struct endpoint *e;
-    struct buf *answer;   /* of a unary call: where its message goes */
+    struct client_link *link;      /* likewise */
+    bool notes_silence;            /* its member is avoided if its deadline passes */
+    struct buf *answer;            /* of a unary call: where its message goes */
     struct list messages; /* of struct message, of a stream: whole, and not asked for yet */
     size_t queued_bytes;
     size_t message_bytes_max; /* the bound of the buffer that the reader gave last */
@@ -82,7 +60,7 @@ struct pending {
 /* What unary calls and those of client_start() share (client.c). */
 void client__stream_init(struct client_stream *s, struct client *c);
 void client__stream_deinit(struct client_stream *s);
-int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct endpoint **out,
+int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct client_link **out,
                           struct client_status *st);
 /* Starts the call and sends its one message. `async`: its end is told by client__on_async_end(). */
 int client__start_unary(struct client_stream *s, const struct client_request *req, bool async,
@@ -99,29 +77,18 @@ int client__unary_once(struct client *c, const struct client_request *req, uint6
                        struct buf *answer, struct client_status *st, bool *unprocessed);
 /* Returns the time at which a timeout ends; GRPC_NEVER for 0. */
 uint64_t client__deadline(const struct client *c, uint64_t timeout_ns);
-void client__drop_token(struct client *c);
 void client__on_async_end(struct client_stream *s);
 void client__drop_pending(struct client *c);
 
-/* Starts connecting wherever nothing is under way. */
-void client__connect_all(struct client *c);
+/* Opens the channel and makes its TLS context. Errors: as client_new(). */
+int client__open_channel(struct client *c, struct errmsg *em);
 /* Waits as client__wait() for a change of the endpoints, and reports why they are down when the
  * deadline passes or, without one, when the first connection takes long. */
 bool client__wait_for_endpoint(struct client *c, uint64_t deadline_ns);
 /* Waits up to `lookup_wait_ns` while no endpoint is up and the name of one is being looked up. */
 void client__await_lookups(struct client *c);
-/* The next endpoint that is up, or NULL. If all are silent or have just refused a call, it is the
- * one whose trouble is the oldest. */
-struct endpoint *client__pick(struct client *c);
 /* Something changed that a waiting call may want to see. */
 void client__wake(struct client *c);
-/* Sends what the connection has made. */
-void client__flush(struct endpoint *e);
-int client__endpoint_init(struct client *c, struct endpoint *e, const char *text,
-                          struct errmsg *em);
-/* Makes the TLS context, after the endpoints. Errors: E_CONFIG, E_NOMEM. */
-int client__tls_init(struct client *c, struct errmsg *em);
-void client__endpoint_deinit(struct endpoint *e);
 uint64_t client__now(const struct client *c);
 
 /* Runs the loop until something happened or `deadline_ns` is reached: false then. */

@@ -69,7 +69,7 @@ static int take_result(struct client_keeper *k, struct client_renewal *r, struct
 /* Has the next renewal go elsewhere than `r`, which is late. */
 static void avoid_member(const struct client_renewal *r)
 {
-    if (r->stream != NULL) r->stream->e->silent_ns = client__now(r->stream->c);
+    if (r->stream != NULL && r->stream->link != NULL) client_link_note_silence(r->stream->link);
 }
 
 /* Sends a renewal, and returns the next result of any. Errors: E_AGAIN none in `patience_ns`. */

@@ -49,7 +49,7 @@ int client_start(struct client *c, const struct client_request *req, client_done
     *st = (struct client_status){GRPC_OK, ""};
     /* Before the call begins, since it may end while it is being written. */
     list_push_back(&c->pending, &p->link);
-    int rc = client__find_endpoint(c, deadline, &p->s.e, st);
+    int rc = client__find_endpoint(c, deadline, &p->s.link, st);
     if (rc == 0) rc = client__start_unary(&p->s, req, true, deadline, st);
     if (rc == 0) return 0;
     list_remove(&p->link);

@@ -1,30 +1,28 @@
 /* What is tried again, and logging in. Every retry loop of a client goes through client_retry(). */
-#include <string.h>
-
 #include "client/client_int.h"
 #include "os/seed.h"
-#include "pb/login.h"
-#include "pb/wire.h"
 
 enum {
     TRIES_MAX = 100,
     LOGINS_MAX = 5, /* in a row, whose tokens were all refused */
     PAUSE_MS = 32,  /* 100 of them take as long as upstream's tries */
     PAUSE_MS_MAX = 500,
-    LOGIN_BYTES_MAX = 64 * 1024
+    LOGIN_BYTES_MAX = 2 * CLIENT_SECRET_BYTES_MAX
 };
 
-static bool has_password(const struct client_opts *o)
+/* An election with a few split votes, at the default election timeout. */
+#define ELECTION_NS (5 * UINT64_C(1000000000))
+/* Longer than any pause between two tries of a stream. */
+#define NEXT_ELECTION_NS (2 * UINT64_C(1000000000))
+
+static bool has_password(const struct client *c)
 {
-    return o->token == NULL && o->user != NULL && o->user[0] != '\0' && o->password != NULL &&
-           o->password[0] != '\0';
+    return c->opts.token == NULL && c->user.name.len > 0 && c->user.password.len > 0;
 }
 
 bool client_needs_login(const struct client *c, int rc)
 {
-    if (!has_password(&c->opts) || c->logging_in) return false;
-    return rc == E_INVALID_AUTH_TOKEN || rc == E_AUTH_OLD_REVISION ||
-           (rc == E_USER_EMPTY && c->token == NULL);
+    return has_password(c) && !c->logging_in && client_login_cures(rc, c->user.token.len > 0);
 }
 
 static bool is_error(enum grpc_code code, struct bytes text, int rc)
@@ -38,22 +36,45 @@ bool client_try_elsewhere(enum grpc_code code, struct bytes text)
            is_error(code, text, E_STEPPED_ASIDE);
 }
 
-/* Returns whether a member has refused a request, which it or another one may accept later. */
-static bool is_refused_for_now(const struct client *c, int rc, const struct client_status *st)
+bool client_may_repeat(enum client_repeat repeat, const struct client_failure *f)
 {
-    /* Without a token the identity is a certificate's, which is looked up at each request. */
-    if (rc == E_AUTH_OLD_REVISION) return c->token == NULL && c->opts.token == NULL;
-    return client_try_elsewhere(st->code, bytes_str(st->text)) && c->endpoint_count > 1;
+    if (f->unprocessed || (!f->alone && client_try_elsewhere(f->code, f->text))) return true;
+    if (f->code == GRPC_UNAVAILABLE) return repeat >= CLIENT_REPEAT_READ;
+    if (f->code == GRPC_OK || f->code == GRPC_INTERNAL || f->code == GRPC_CANCELED)
+        return repeat >= CLIENT_REPEAT_STREAM;
+    /* Unknown is what upstream reports when it drops a proposal during an election. */
+    const bool vague = f->code == GRPC_DEADLINE_EXCEEDED || f->code == GRPC_UNKNOWN;
+    return vague && repeat == CLIENT_REPEAT_ALWAYS;
 }
 
-static bool may_pass(enum client_repeat repeat, int rc, enum grpc_code code)
+/* The time counts from the start of the try, so a member that has itself waited in vain is believed
+ * at once. The refusals that follow its verdict belong to the same outage. */
+bool client_awaits_election(uint64_t *until_ns, uint64_t tried_ns, uint64_t now_ns)
 {
-    if (rc == E_INTR || rc == E_NO_PASSWORD_USER) return false;
-    if (code == GRPC_UNAVAILABLE) return repeat >= CLIENT_REPEAT_READ;
-    if (code == GRPC_INTERNAL || rc == E_EOF) return repeat >= CLIENT_REPEAT_STREAM;
-    /* Unknown is what upstream reports when it drops a proposal during an election. */
-    bool vague = code == GRPC_DEADLINE_EXCEEDED || code == GRPC_CANCELED || code == GRPC_UNKNOWN;
-    return vague && repeat == CLIENT_REPEAT_ALWAYS;
+    if (*until_ns == 0 || tried_ns > *until_ns + NEXT_ELECTION_NS)
+        *until_ns = tried_ns + ELECTION_NS;
+    if (now_ns < *until_ns) return true;
+    *until_ns = now_ns;
+    return false;
+}
+
+static bool may_pass(const struct client *c, enum client_repeat repeat, int rc,
+                     const struct client_status *st)
+{
+    const bool local = rc == E_INTR || (st->code == GRPC_OK && rc != E_EOF);
+    const struct client_failure f = {
+        .code = st->code, .text = bytes_str(st->text), .alone = c->channel.count == 1};
+    return !local && rc != E_NO_PASSWORD_USER && client_may_repeat(repeat, &f);
+}
+
+/* Returns whether a member has refused a request, which it or another one may accept later. */
+static bool is_refused_for_now(const struct client *c, const struct client_retry *r, int rc,
+                               const struct client_status *st)
+{
+    /* Without a token the identity is a certificate's, which is looked up at each request. */
+    if (rc == E_AUTH_OLD_REVISION) return c->user.token.len == 0 && c->opts.token == NULL;
+    if (rc == E_FUTURE_REV) return r->revision_exists;
+    return may_pass(c, CLIENT_REPEAT_REFUSED, rc, st);
 }
 
 static int back_off(struct client *c, struct client_retry *r, struct client_status *st)
@@ -77,22 +98,25 @@ static uint64_t login_timeout_ns(const struct client *c, const struct client_ret
     const uint64_t now_ns = client__now(c);
     if (r->until_ns == 0) return dial_ns;
     uint64_t left_ns = r->until_ns > now_ns ? r->until_ns - now_ns : 0;
-    if (c->endpoint_count > 1 && r->repeat == CLIENT_REPEAT_ALWAYS) left_ns /= 2;
+    if (c->channel.count > 1 && r->repeat == CLIENT_REPEAT_ALWAYS) left_ns /= 2;
     return dial_ns != 0 && dial_ns <= left_ns ? dial_ns : left_ns + 1;
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): a login does not log in again, so the depth is two. */
 int client_retry(struct client *c, struct client_retry *r, int rc, struct client_status *st)
 {
-    if (rc == E_INTR || c->endpoint_count == 0) return rc;
+    if (rc == E_INTR || c->channel.count == 0) return rc;
     if (client_needs_login(c, rc)) {
         if (r->logins++ == LOGINS_MAX) return rc;
+        const bool had_token = c->user.token.len > 0;
         rc = log_in(c, login_timeout_ns(c, r), st);
+        /* Authentication is off, so a further login would change nothing. */
+        if (rc == 0 && !had_token && c->user.token.len == 0) r->logins = LOGINS_MAX;
         /* The request itself was refused, so it is safe to repeat whatever became of the login. */
-        if (rc == 0 || !may_pass(CLIENT_REPEAT_ALWAYS, rc, st->code)) return rc;
+        if (rc == 0 || !may_pass(c, CLIENT_REPEAT_ALWAYS, rc, st)) return rc;
         r->logins--;
-    } else if (!r->unprocessed && !is_refused_for_now(c, rc, st)) {
-        if (!may_pass(r->repeat, rc, st->code)) return rc;
+    } else if (!r->unprocessed && !is_refused_for_now(c, r, rc, st)) {
+        if (!may_pass(c, r->repeat, rc, st)) return rc;
         r->unsure = true;
     }
     if (r->repeat < CLIENT_REPEAT_STREAM && r->tries + 1 >= TRIES_MAX) return rc;
@@ -107,6 +131,7 @@ int client_unary(struct client *c, const struct client_request *req, struct buf 
                                .until_ns = req->timeout_ns > 0 ? client__now(c) + req->timeout_ns
                                                                : 0};
     struct client_retry *r = req->retry != NULL ? req->retry : &own;
+    r->revision_exists = req->revision_exists;
     for (;;) {
         bool one_deadline = r == &own && own.until_ns != 0;
         uint64_t deadline_ns = one_deadline ? own.until_ns : client__deadline(c, req->timeout_ns);
@@ -118,25 +143,9 @@ int client_unary(struct client *c, const struct client_request *req, struct buf 
     }
 }
 
-static int take_token(struct client *c, struct bytes answer)
-{
-    struct pb_reader r = pb_reader_of(answer);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number != 2 || f.wire != PB_WIRE_LEN) continue;
-        char *token = alloc_zero(c->opts.alloc, f.data.len + 1);
-        if (token == NULL) return E_NOMEM;
-        client__drop_token(c);
-        c->token = memcpy(token, f.data.data, f.data.len);
-        c->token_bytes = f.data.len + 1;
-        c->login_count++;
-    }
-    return 0;
-}
-
 uint64_t client_login_count(const struct client *c)
 {
-    return c->login_count;
+    return c->user.token_count;
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): see client_retry(). */
@@ -148,27 +157,24 @@ static int log_in(struct client *c, uint64_t timeout_ns, struct client_status *s
     struct buf answer;
     buf_init(&body, o->alloc, LOGIN_BYTES_MAX);
     buf_init(&answer, o->alloc, LOGIN_BYTES_MAX);
-    int rc = pb_put_bytes(&body, 1, bytes_str(o->user));
-    if (rc == 0) rc = pb_put_bytes(&body, 2, bytes_str(o->password));
-    if (rc == 0 && c->endpoint_count == 1) rc = pb_put_uint(&body, PB_LOGIN_ONE_ENDPOINT, 1);
-    const struct client_request req = {.path = "/etcdserverpb.Auth/Authenticate",
+    int rc = client_user_put_login(&c->user, c->channel.count == 1, &body);
+    const struct client_request req = {.path = CLIENT_LOGIN_PATH,
                                        .body = buf_bytes(&body),
                                        .timeout_ns = timeout_ns,
                                        .read = true};
     c->logging_in = true;
     if (rc == 0) rc = client_unary(c, &req, &answer, st);
     c->logging_in = false;
-    if (rc == 0) rc = take_token(c, buf_bytes(&answer));
-    if (rc == E_AUTH_NOT_ENABLED) client__drop_token(c);
+    rc = client_user_take_login(&c->user, rc, buf_bytes(&answer));
     buf_deinit(&body);
     buf_deinit(&answer);
-    return rc == E_AUTH_NOT_ENABLED ? 0 : rc;
+    return rc;
 }
 
 int client_login(struct client *c, struct client_status *st)
 {
     *st = (struct client_status){GRPC_OK, ""};
-    if (!has_password(&c->opts)) return 0;
+    if (!has_password(c)) return 0;
     client__await_lookups(c);
     return log_in(c, c->opts.dial_timeout_ns, st);
 }

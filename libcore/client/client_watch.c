@@ -87,6 +87,7 @@ static int subscribe(struct client_watch *w, struct client_status *st)
                                            .wait_only = true};
     bool fresh = w->stream == NULL;
     int rc = fresh ? client_stream_open(w->client, &request, false, &w->stream, st) : 0;
+    if (fresh) w->opened_ns = client__now(w->client);
     for (struct client_watcher *t = after(w, NULL); t != NULL && rc == 0; t = after(w, t)) {
         if (fresh) t->sent = t->created = false;
         if (!t->sent) rc = send_create(w, t);
@@ -135,6 +136,8 @@ static int receive(struct client_watch *w, uint64_t timeout_ns, struct client_st
     if (client_needs_login(w->client, rc)) return rc;
     w->response = r;
     w->retry.logins = 0;
+    w->election_ns = 0;
+    w->has_worked = true;
     w->ignored_requests = 0;
     schedule_progress(w);
     /* A member that accepts watches and then fails them is not retried at full speed. */
@@ -178,6 +181,13 @@ static bool deliver_again(struct client_watch *w)
     return !w->response->created && !w->response->canceled && deliver(w);
 }
 
+static bool gives_up_on_leader(struct client_watch *w)
+{
+    if (!w->ends_without_leader) return false;
+    return !w->has_worked ||
+           !client_awaits_election(&w->election_ns, w->opened_ns, client__now(w->client));
+}
+
 int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client_status *st)
 {
     if (deliver_again(w)) return 0;
@@ -190,7 +200,7 @@ int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client
         if (rc == 0 && deliver(w)) return 0;
         if (rc == 0 || rc == E_AGAIN) continue;
         client_watch_deinit(w);
-        if (rc == E_NO_LEADER && w->ends_without_leader) return rc;
+        if (rc == E_NO_LEADER && gives_up_on_leader(w)) return rc;
         rc = client_retry(w->client, &w->retry, rc, st);
         if (rc < 0) return rc;
     } while (timeout_ns == 0);

@@ -13,4 +13,8 @@ int client_endpoint_parse(struct net_address *out, const char *text, bool tls, s
  * socket's path. The result points into `a`. */
 const char *client_endpoint_authority(const struct net_address *a);
 
+/* Returns whether a client that was given an endpoint with TLS would connect to `url` without. It
+ * must not send credentials to such a URL that it has only learned from the cluster. */
+bool client_endpoint_drops_tls(const char *url);
+
 #endif

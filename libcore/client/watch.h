@@ -20,7 +20,7 @@ struct client_watcher {
 struct client_watch {
     struct client *client;
     uint64_t connect_timeout_ns; /* how long no endpoint may be up; 0: for ever */
-    bool ends_without_leader;    /* E_NO_LEADER is returned rather than waited out */
+    bool ends_without_leader;    /* E_NO_LEADER is returned, unless an election ends it */
     bool wants_progress; /* the next call requests a progress notice; a server may ignore that */
     /* If not 0, notices are also requested after this much silence. Otherwise they come every ten
      * minutes, and a compaction in between ends a quiet watcher whose stream then fails. */
@@ -33,6 +33,8 @@ struct client_watch {
     struct client_stream *stream;
     struct client_retry retry;
     uint64_t progress_due_ns;
+    uint64_t opened_ns, election_ns; /* for client_awaits_election() */
+    bool has_worked;
     unsigned ignored_requests; /* for progress, since the last response */
 };
 

@@ -327,19 +327,9 @@ uint64_t grpc_client_conn_tick(struct grpc_client_conn *c, uint64_t now_ns)
     return first != NULL && deadline_of(first) < next ? deadline_of(first) : next;
 }
 
-static bool awaits_a_call(const struct grpc_client_conn *c)
-{
-    for (const struct list *at = c->calls.next; at != &c->calls; at = at->next) {
-        const void *call = (const char *)at - offsetof(struct grpc_client_call, link);
-        if (c->opts.outlives_ids || ((const struct grpc_client_call *)call)->kind == GRPC_UNARY)
-            return true;
-    }
-    return false;
-}
-
 bool grpc_client_conn_done(const struct grpc_client_conn *c)
 {
-    if (c->spent && !awaits_a_call(c)) return true;
+    if (c->spent && c->call_count == 0) return true;
     return c->lost || nghttp2_session_want_read(c->session) == 0;
 }
 

@@ -26,10 +26,6 @@ struct grpc_client_opts {
         keepalive_time_ns; /* silence after which we ping; raised to 10 s; GRPC_NEVER: no pings */
     uint64_t keepalive_timeout_ns; /* and then give up */
     bool keepalive_without_calls;
-    /* When the stream IDs are used up, the connection is done after its last unary call, and its
-     * streams end as at a loss. With this, for an owner that can keep two connections to one
-     * endpoint, it waits for the streams too. */
-    bool outlives_ids;
 };
 
 /* The defaults of upstream's client; pool and authority are NULL. */

@@ -34,10 +34,17 @@ struct outcome {
     struct bytes response; /* of a unary call that succeeded, unless it came in pieces */
     bool uncertain;        /* it failed, but may have been executed or may still be */
     bool unreachable;      /* it was impatient, and found no connection */
+    uint64_t tried_ns;     /* with E_NO_LEADER: when the first attempt that ended so began */
 };
 
 /* Returns whether the call failed with the status of the error `rc`. */
 bool proxy__failed_with(const struct outcome *o, int rc);
+/* These return what client_login_cures() and, for a stream, client_may_repeat() decide. */
+bool proxy__needs_login(const struct outcome *o, bool had_token);
+bool proxy__may_resume(const struct proxy *p, const struct outcome *o);
+/* Returns whether a stream that has worked, and now lacks a leader, should be tried again. The
+ * state `*until_ns` is that of client_awaits_election(). */
+bool proxy__awaits_election(uint64_t *until_ns, const struct outcome *o);
 
 struct forward_events {
     void (*end)(void *arg, const struct outcome *o);

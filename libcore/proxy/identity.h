@@ -3,9 +3,8 @@
 #ifndef PROXY_IDENTITY_H
 #define PROXY_IDENTITY_H
 
+#include "client/login.h"
 #include "proxy/proxy_int.h"
-
-#define PATH_AUTHENTICATE "/etcdserverpb.Auth/Authenticate"
 
 /* --- proxy_login.c ---------------------------------------------------------------------------- */
 
@@ -20,8 +19,6 @@ bool proxy__login_ready(struct proxy *p);
 struct bytes proxy__own_token(const struct proxy *p, uint64_t *generation);
 /* Has the token of that generation replaced before the next call. */
 void proxy__token_refused(struct proxy *p, uint64_t generation);
-/* Returns whether a call was refused for the lack of a valid token, and so not executed. */
-bool proxy__needs_login(const struct outcome *o);
 
 /* --- proxy_anonymous.c ------------------------------------------------------------------------ */
 

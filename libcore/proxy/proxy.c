@@ -115,7 +115,7 @@ static void begin_serving(struct proxy *p)
 static void on_first_read(void *arg, const struct outcome *o)
 {
     struct proxy *p = arg;
-    p->ordered = o->code == GRPC_OK || proxy__failed_with(o, E_USER_EMPTY);
+    p->ordered = o->code == GRPC_OK || proxy__needs_login(o, false);
     p->highest_revision = proxy__revision(o->response);
     if (!p->ordered) proxy__warn(p, "ordering recovery failed, retrying in 1s", o);
     loop_timer_start(p->timer, p->ordered ? 0 : backoff_next_ms(&p->first_read_pauses), 0);
@@ -165,8 +165,10 @@ static int open_parts(struct proxy *p, struct errmsg *em)
     if (rc == 0) rc = proxy__members_open(p);
     if (rc == 0) rc = proxy__leasing_open(p);
     if (rc == 0) rc = proxy__listen(p, em);
-    if (rc == 0) loop_timer_start(p->timer, 0, 0);
-    return rc;
+    if (rc < 0) return rc;
+    client_channel_connect(&p->channel);
+    loop_timer_start(p->timer, 0, 0);
+    return 0;
 }
 
 int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **out,
@@ -229,7 +231,7 @@ void proxy_close(struct proxy *p)
     while (!list_empty(&p->jobs)) /* they free shared watches and keep-alive streams */
         run_jobs(p);
     proxy__watches_close(p);
-    proxy__endpoints_close(p);
+    client_channel_close(&p->channel);
     proxy__forwards_close(p);
     if (p->timer != NULL) loop_timer_close(p->timer);
     net_free(p->net);

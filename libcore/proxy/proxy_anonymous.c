@@ -36,7 +36,7 @@ struct anonymous {
 static bool is_silent(const struct anonymous *a)
 {
     if (!proxy__connected(a->p)) return true;
-    return a->failures >= proxy__endpoint_count(a->p) && a->timeout_ms == TIMEOUT_MS_MAX;
+    return a->failures >= a->p->channel.count && a->timeout_ms == TIMEOUT_MS_MAX;
 }
 
 /* Handles the calls again, from the start. */
@@ -135,11 +135,11 @@ static bool shows_auth(const char *path, const struct outcome *o)
     enum { STATUS_ENABLED = 2 };
     static const char SERVICE[] = "/etcdserverpb.Auth/";
     if (o->code != GRPC_OK) {
-        return o->code == GRPC_PERMISSION_DENIED || proxy__needs_login(o) ||
-               proxy__failed_with(o, E_AUTH_FAILED);
+        return o->code == GRPC_PERMISSION_DENIED || proxy__needs_login(o, true) ||
+               proxy__failed_with(o, E_USER_EMPTY) || proxy__failed_with(o, E_AUTH_FAILED);
     }
     if (strncmp(path, SERVICE, sizeof SERVICE - 1) != 0) return false;
-    if (strcmp(path, PATH_AUTHENTICATE) == 0) return true;
+    if (strcmp(path, CLIENT_LOGIN_PATH) == 0) return true;
     return strcmp(path + sizeof SERVICE - 1, "AuthStatus") == 0 &&
            proxy__number(o->response, STATUS_ENABLED) != 0;
 }

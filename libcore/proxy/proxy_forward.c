@@ -17,8 +17,6 @@ enum {
     PATIENCE_MS = 5000,       /* of an impatient call, for a connection */
     YOUNG_MS = 200,           /* above what a server counts as cancelled at once */
     YOUNG_CANCELS_PER_S = 50, /* below what a server tolerates */
-    AVOID_MS = 1000,          /* for an endpoint that could not serve a call */
-    AVOID_SILENT_MS = 5000,   /* and for one that has not responded at all */
     ATTEMPTS_PER_ENDPOINT = 2,
     ORDERING_ATTEMPTS_PER_ENDPOINT = 5, /* as upstream */
     FIELDS_MAX = 5,
@@ -42,13 +40,15 @@ struct forward {
     struct forward_opts opts; /* its origin and request are stored in this block */
     struct origin origin;
     struct forward **slot; /* NULL: the owner has had its last event */
-    struct link *on;
+    struct client_link *on;
     struct grpc_client_call *call;
     struct buf response; /* of a call that asks for pieces, while it is assembled */
     uint64_t since_ns;   /* of the wait or of the attempt */
     size_t bytes;
     unsigned attempts;
     uint64_t token_generation; /* of an own call's attempt */
+    uint64_t leaderless_ns;    /* `tried_ns` of the outcome; 0 after any other end */
+    bool had_token;
     bool logged_in_again;
     bool starved;   /* there was no memory for its response */
     bool responded; /* the owner has had a response, or a part of one */
@@ -83,6 +83,29 @@ bool proxy__failed_with(const struct outcome *o, int rc)
     return o->code == err_grpc_code(rc) && bytes_eq(o->text, bytes_str(err_text(rc)));
 }
 
+bool proxy__needs_login(const struct outcome *o, bool had_token)
+{
+    return client_login_cures(client_error(o->code, o->text), had_token);
+}
+
+static bool may_pass(const struct proxy *p, enum client_repeat repeat, const struct outcome *o,
+                     bool unprocessed)
+{
+    const struct client_failure failure = {o->code, o->text, unprocessed, p->channel.count == 1};
+    return client_may_repeat(repeat, &failure);
+}
+
+bool proxy__may_resume(const struct proxy *p, const struct outcome *o)
+{
+    return may_pass(p, CLIENT_REPEAT_STREAM, o, false);
+}
+
+bool proxy__awaits_election(uint64_t *until_ns, const struct outcome *o)
+{
+    return proxy__failed_with(o, E_NO_LEADER) && !o->unreachable &&
+           client_awaits_election(until_ns, o->tried_ns, proxy__now());
+}
+
 /* --- ending ----------------------------------------------------------------------------------- */
 
 static void forward_free(struct forward *f)
@@ -114,7 +137,7 @@ static void give_up(struct forward *f, enum grpc_code code, const char *text)
 static void reset(struct forward *f)
 {
     grpc_client_cancel(f->call);
-    proxy__defer(f->p, &f->on->flush);
+    client_link_flush(f->on);
 }
 
 static void enlist(struct forward *f, struct list *list)
@@ -149,11 +172,6 @@ void proxy__forward_cancel(struct forward **slot)
 }
 
 /* --- events of the connection ----------------------------------------------------------------- */
-
-static void avoid_endpoint(struct forward *f, uint64_t ms)
-{
-    f->on->avoid_until_ns = proxy__now() + ms * PROXY_MS_NS;
-}
 
 static void on_message(void *arg, struct grpc_client_call *call, struct bytes msg)
 {
@@ -197,17 +215,18 @@ static void on_writable(void *arg, struct grpc_client_call *call)
 
 static bool may_repeat(struct forward *f, const struct outcome *o, bool unprocessed)
 {
-    size_t endpoints = proxy__endpoint_count(f->p);
+    size_t endpoints = f->p->channel.count;
     if (f->slot == NULL || f->responded || f->opts.kind == GRPC_BIDI) return false;
-    if (f->opts.own && f->p->login != NULL && proxy__needs_login(o) && !f->logged_in_again) {
+    if (f->opts.own && f->p->login != NULL && !f->logged_in_again &&
+        proxy__needs_login(o, f->had_token)) {
         proxy__token_refused(f->p, f->token_generation);
         f->logged_in_again = true;
         return true;
     }
     if (f->stale) return f->attempts <= ORDERING_ATTEMPTS_PER_ENDPOINT * endpoints;
     if (f->attempts > ATTEMPTS_PER_ENDPOINT * endpoints) return false;
-    return unprocessed || client_try_elsewhere(o->code, o->text) ||
-           (f->opts.read && o->code == GRPC_UNAVAILABLE);
+    return may_pass(f->p, f->opts.read ? CLIENT_REPEAT_READ : CLIENT_REPEAT_REFUSED, o,
+                    unprocessed);
 }
 
 static struct outcome outcome_of(const struct forward *f, const struct grpc_status *status)
@@ -232,12 +251,12 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
 {
     struct forward *f = arg;
     struct outcome o = outcome_of(f, status);
-    if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED)
-        avoid_endpoint(f, AVOID_SILENT_MS);
-    if (f->stale || client_try_elsewhere(o.code, o.text) || proxy__failed_with(&o, E_NO_LEADER))
-        avoid_endpoint(f, AVOID_MS);
-    if (status->unprocessed && o.code == GRPC_UNAVAILABLE && !f->responded)
-        proxy__link_refused(f->on);
+    client_link_note_end(f->on, status);
+    if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED) client_link_note_silence(f->on);
+    if (f->stale) client_link_note_lag(f->on);
+    if (f->leaderless_ns == 0) f->leaderless_ns = f->since_ns;
+    if (!proxy__failed_with(&o, E_NO_LEADER)) f->leaderless_ns = 0;
+    o.tried_ns = f->leaderless_ns;
     o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
                                            o.code == GRPC_DEADLINE_EXCEEDED ||
                                            o.code == GRPC_CANCELED || o.code == GRPC_UNKNOWN);
@@ -257,7 +276,7 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
  * unless the client can try another proxy. */
 static bool may_move(const struct forward *f)
 {
-    const size_t endpoints = proxy__endpoint_count(f->p);
+    const size_t endpoints = f->p->channel.count;
     return f->origin.failover != GRPC_FAILOVER_NONE ||
            (endpoints > 1 && f->attempts < ATTEMPTS_PER_ENDPOINT * endpoints);
 }
@@ -277,7 +296,7 @@ static size_t fields_of(const struct origin *o, bool moves, struct grpc_field ou
     return count;
 }
 
-static int start_on(struct forward *f, struct link *l)
+static int start_on(struct forward *f, struct client_link *l)
 {
     static const struct grpc_client_events WHOLE = {
         .on_message = on_message, .on_writable = on_writable, .on_end = on_end};
@@ -286,6 +305,7 @@ static int start_on(struct forward *f, struct link *l)
     struct grpc_field fields[FIELDS_MAX];
     struct origin origin = f->origin;
     if (f->opts.own) origin.token = proxy__own_token(f->p, &f->token_generation);
+    f->had_token = origin.token.len > 0;
     uint64_t soonest_ns = f->since_ns + YOUNG_MS * PROXY_MS_NS; /* a deadline cancels too */
     const struct grpc_client_call_opts opts = {
         .path = f->opts.path,
@@ -300,7 +320,7 @@ static int start_on(struct forward *f, struct link *l)
     f->on = l;
     f->attempts++;
     f->stale = f->paused = false;
-    proxy__defer(f->p, &l->flush);
+    client_link_flush(l);
     if (f->opts.kind == GRPC_BIDI) return 0;
     proxy__forward_send(f, f->opts.request);
     grpc_client_half_close(f->call);
@@ -316,7 +336,7 @@ static void start(struct forward *f)
         give_up(f, GRPC_RESOURCE_EXHAUSTED, text);
         return;
     }
-    struct link *l = proxy__pick(f->p);
+    struct client_link *l = client_channel_pick(&f->p->channel);
     f->since_ns = proxy__now();
     if (l == NULL || (f->opts.own && !proxy__login_ready(f->p))) {
         enlist(f, &f->p->forwards->waiting);
@@ -337,7 +357,7 @@ static void on_job(struct job *job)
         start(f);
     } else if (f->paused && !f->held) {
         f->paused = false;
-        proxy__defer(f->p, &f->on->flush);
+        client_link_flush(f->on);
         grpc_client_release(f->call);
     }
 }
@@ -378,7 +398,7 @@ void proxy__forward_send(struct forward *f, struct bytes msg)
 {
     int rc = grpc_client_send(f->call, msg);
     if (rc < 0 && rc != E_CLOSED) grpc_client_cancel(f->call);
-    proxy__defer(f->p, &f->on->flush);
+    client_link_flush(f->on);
 }
 
 void proxy__forward_hold(struct forward *f, bool held)

@@ -7,7 +7,7 @@
 
 #include "base/arena.h"
 #include "base/backoff.h"
-#include "grpc/grpc_client.h"
+#include "client/channel.h"
 #include "http1/http1.h"
 #include "net/net.h"
 #include "os/seed.h"
@@ -127,7 +127,8 @@ struct proxy {
     struct method methods[PROXY_METHODS_MAX];
     size_t method_count;
 
-    struct endpoints *endpoints;
+    struct client_channel channel;
+    struct job flush; /* of the channel */
     struct forwards *forwards;
     struct watches *watches;
     struct map_bytes keepers; /* of keep-alives, by credentials */

@@ -19,6 +19,8 @@ struct keeper {
     struct job job;
     struct loop_timer *pause; /* before a stream is opened again */
     struct backoff pauses;
+    uint64_t election_ns; /* for proxy__awaits_election() */
+    bool has_worked;
     bool singly; /* one renewal at a time, to find the one that the server rejects */
     size_t bytes;
 };
@@ -122,6 +124,8 @@ static void on_renewed(void *arg, struct bytes msg)
     struct keeper *k = arg;
     struct renewal *r = map_u64_get(&k->renewals, (uint64_t)proxy__number(msg, LEASE_ID));
     backoff_reset(&k->pauses);
+    k->election_ns = 0;
+    k->has_worked = true;
     if (r == NULL) return;
     while (!list_empty(&r->waiters)) {
         struct client *c = first_waiter(r)->client;
@@ -150,12 +154,17 @@ static void fail_culprit(struct keeper *k, const struct outcome *o)
     renewal_free(k, r);
 }
 
+static bool gives_up_on_leader(struct keeper *k, const struct outcome *o)
+{
+    return proxy__failed_with(o, E_NO_LEADER) &&
+           !(k->has_worked && proxy__awaits_election(&k->election_ns, o));
+}
+
 static void on_keeper_end(void *arg, const struct outcome *o)
 {
     struct keeper *k = arg;
-    bool broke = o->code == GRPC_OK || o->code == GRPC_CANCELED || o->code == GRPC_UNAVAILABLE ||
-                 proxy__failed_with(o, E_NOT_SUPPORTED_FOR_LEARNER);
-    if (proxy__failed_with(o, E_NO_LEADER) || o->unreachable || (!broke && list_empty(&k->sent))) {
+    const bool broke = proxy__may_resume(k->p, o);
+    if (gives_up_on_leader(k, o) || o->unreachable || (!broke && list_empty(&k->sent))) {
         fail_clients(k, o);
     } else if (!broke) {
         fail_culprit(k, o);
@@ -173,7 +182,7 @@ static void on_sentinel_message(void *arg, struct bytes msg)
 static void on_sentinel_end(void *arg, const struct outcome *o)
 {
     struct keeper *k = arg;
-    if (proxy__failed_with(o, E_NO_LEADER)) fail_clients(k, o);
+    if (gives_up_on_leader(k, o)) fail_clients(k, o);
     /* The two streams break together, and share one pause. */
     if (k->forward != NULL) loop_timer_start(k->pause, backoff_next_ms(&k->pauses), 0);
 }

@@ -5,60 +5,16 @@
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
-#include "os/disk.h"
-#include "os/file_util.h"
+#include "client/client.h"
 
-enum {
-    NAME_FIELD = 1,
-    PASSWORD_FIELD = 2,
-    TOKEN_FIELD = 2,
-    SECRET_BYTES_MAX = 64 * 1024,
-    TIMEOUT_S = 10,
-    PAUSE_MS_MIN = 500,
-    PAUSE_MS_MAX = 8000
-};
+enum { TIMEOUT_S = 10, PAUSE_MS_MIN = 500, PAUSE_MS_MAX = 8000 };
 
 struct login {
-    struct buf token;    /* empty: authentication is off, or the login has failed */
-    uint64_t generation; /* of the token */
-    uint64_t due_ns;     /* from then on, a call first needs a login */
+    struct client_user user;
+    uint64_t due_ns; /* from then on, a call first needs a login */
     struct forward *call;
     struct backoff pauses;
 };
-
-/* Writes the first line of the password file, which is read each time so that it can be changed. */
-static int put_password(const struct proxy *p, struct pb_writer *w, struct errmsg *em)
-{
-    struct bytes password = p->opts.password;
-    struct buf file;
-    int rc = 0;
-    buf_init(&file, p->alloc, SECRET_BYTES_MAX);
-    if (p->opts.password_file[0] != '\0') {
-        rc = file_read_all(os_disk(), p->opts.password_file, &file, em);
-        password = bytes_of(file.data, 0);
-        while (password.len < file.len && file.data[password.len] != '\n')
-            password.len++;
-        if (password.len > 0 && file.data[password.len - 1] == '\r') password.len--;
-    }
-    if (rc == 0 && password.len == 0) {
-        errmsg_set(em, "%s has no password in its first line", p->opts.password_file);
-        rc = E_CONFIG;
-    } else if (rc == 0 && memchr(password.data, '\0', password.len) != NULL) {
-        errmsg_set(em, "the password in %s contains NUL; save it as UTF-8", p->opts.password_file);
-        rc = E_CONFIG;
-    }
-    if (rc < 0) errmsg_prefix(em, "--password-file");
-    if (rc == 0) pb_add_bytes(w, PASSWORD_FIELD, password);
-    if (file.len > 0) explicit_bzero(file.data, file.len);
-    buf_deinit(&file);
-    return rc < 0 ? rc : w->rc;
-}
-
-static void writer_wipe(struct pb_writer *w)
-{
-    if (w->buf.len > 0) explicit_bzero(w->buf.data, w->buf.len);
-    buf_deinit(&w->buf);
-}
 
 /* Until the next attempt, calls go without a token, and report what the cluster says to that. */
 static void fail(struct proxy *p, const struct outcome *o)
@@ -71,8 +27,7 @@ static void on_logged_in(void *arg, const struct outcome *o)
 {
     struct proxy *p = arg;
     struct login *l = p->login;
-    bool valid = o->code == GRPC_OK || proxy__failed_with(o, E_AUTH_NOT_ENABLED);
-    if (valid && buf_put_bytes(&l->token, proxy__field(o->response, TOKEN_FIELD)) == 0) {
+    if (client_user_take_login(&l->user, client_error(o->code, o->text), o->response) == 0) {
         l->due_ns = GRPC_NEVER;
         backoff_reset(&l->pauses);
     } else {
@@ -85,24 +40,20 @@ static void log_in(struct proxy *p)
 {
     static const struct forward_events EVENTS = {.end = on_logged_in};
     struct login *l = p->login;
-    struct errmsg em = {""};
     struct pb_writer w = proxy__writer(p->alloc);
-    buf_reset(&l->token);
-    l->generation++;
-    pb_add_bytes(&w, NAME_FIELD, p->opts.user);
-    int rc = put_password(p, &w, &em);
-    const struct forward_opts opts = {.path = PATH_AUTHENTICATE,
+    buf_reset(&l->user.token);
+    int rc = client_user_put_login(&l->user, false, &w.buf);
+    const struct forward_opts opts = {.path = CLIENT_LOGIN_PATH,
                                       .request = buf_bytes(&w.buf),
                                       .deadline_ns = proxy__now() + TIMEOUT_S * PROXY_SECOND_NS,
                                       .read = true,
                                       .events = &EVENTS,
                                       .arg = p};
     if (rc == 0) rc = proxy__forward(p, &opts, &l->call);
-    writer_wipe(&w);
-    if (rc < 0) {
-        fail(p, &(struct outcome){.code = err_grpc_code(rc),
-                                  .text = bytes_str(em.text[0] != '\0' ? em.text : err_text(rc))});
-    }
+    if (w.buf.len > 0) explicit_bzero(w.buf.data, w.buf.len);
+    buf_deinit(&w.buf);
+    if (rc < 0)
+        fail(p, &(struct outcome){.code = err_grpc_code(rc), .text = bytes_str(err_text(rc))});
 }
 
 bool proxy__login_ready(struct proxy *p)
@@ -116,20 +67,14 @@ bool proxy__login_ready(struct proxy *p)
 struct bytes proxy__own_token(const struct proxy *p, uint64_t *generation)
 {
     if (p->login == NULL) return BYTES_EMPTY;
-    *generation = p->login->generation;
-    return buf_bytes(&p->login->token);
+    *generation = p->login->user.token_count;
+    return buf_bytes(&p->login->user.token);
 }
 
 void proxy__token_refused(struct proxy *p, uint64_t generation)
 {
     struct login *l = p->login;
-    if (l != NULL && l->generation == generation && l->due_ns == GRPC_NEVER) l->due_ns = 0;
-}
-
-bool proxy__needs_login(const struct outcome *o)
-{
-    return proxy__failed_with(o, E_USER_EMPTY) || proxy__failed_with(o, E_INVALID_AUTH_TOKEN) ||
-           proxy__failed_with(o, E_AUTH_OLD_REVISION);
+    if (l != NULL && l->user.token_count == generation && l->due_ns == GRPC_NEVER) l->due_ns = 0;
 }
 
 int proxy__login_open(struct proxy *p, struct errmsg *em)
@@ -137,11 +82,10 @@ int proxy__login_open(struct proxy *p, struct errmsg *em)
     if (p->opts.user.len == 0) return 0;
     struct login *l = p->login = alloc_zero(p->alloc, sizeof *l);
     if (l == NULL) return E_NOMEM;
-    buf_init(&l->token, p->alloc, SECRET_BYTES_MAX);
+    client_user_init(&l->user, p->alloc, p->opts.user, p->opts.password, p->opts.password_file);
     backoff_init(&l->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
-    struct pb_writer w = proxy__writer(p->alloc);
-    int rc = put_password(p, &w, em);
-    writer_wipe(&w);
+    int rc = l->user.password_file != NULL ? client_user_read_password(&l->user, em) : 0;
+    if (rc < 0) errmsg_prefix(em, "--password-file");
     return rc;
 }
 
@@ -150,7 +94,7 @@ void proxy__login_close(struct proxy *p)
     struct login *l = p->login;
     if (l == NULL) return;
     proxy__forward_cancel(&l->call);
-    buf_deinit(&l->token);
+    client_user_deinit(&l->user);
     alloc_free(p->alloc, l, sizeof *l);
     p->login = NULL;
 }

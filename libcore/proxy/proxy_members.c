@@ -174,7 +174,7 @@ static void on_synced(void *arg, const struct outcome *o)
     struct arena arena;
     arena_init(&arena, p->opts.alloc, URLS_BYTES_MAX);
     size_t count = urls_of(o->response, &arena, urls);
-    if (proxy__endpoints_set(p, urls, count, &em) < 0) {
+    if (proxy__endpoints_follow(p, urls, &count, &em) < 0) {
         LOG(p->opts.log, LOG_WARN, FAILED, LOGF_STR("error", em.text));
     } else {
         log_endpoints(p, urls, count);

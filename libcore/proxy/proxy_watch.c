@@ -64,12 +64,6 @@ void proxy__watcher_compacted(struct watcher *w, int64_t revision)
     watcher_end(w, (struct notice){.compacted = revision});
 }
 
-static bool is_token_error(const struct outcome *o)
-{
-    return proxy__failed_with(o, E_INVALID_AUTH_TOKEN) || proxy__failed_with(o, E_USER_EMPTY) ||
-           proxy__failed_with(o, E_AUTH_OLD_REVISION);
-}
-
 /* A token may expire long after its watch began. A client gets a new one when it reconnects. */
 void proxy__watcher_fail(struct watcher *w, const struct outcome *o)
 {
@@ -78,7 +72,7 @@ void proxy__watcher_fail(struct watcher *w, const struct outcome *o)
     proxy__watcher_detach(w);
     if (o->code == GRPC_UNAVAILABLE) {
         proxy__stream_fail(s, o->text);
-    } else if (w != s->creating && is_token_error(o)) {
+    } else if (w != s->creating && proxy__needs_login(o, s->call->origin.token.len > 0)) {
         proxy__stream_fail(s, bytes_str("grpc-proxy: the token of this stream is no longer valid; "
                                         "authenticate and watch again"));
     } else {
@@ -158,11 +152,16 @@ static void check_revision(struct watcher *w)
 static void on_probed(void *arg, const struct outcome *o)
 {
     struct watcher *w = arg;
+    struct stream *s = w->stream;
+    if (s->watchers.count > 0 && proxy__awaits_election(&w->election_ns, o)) {
+        proxy__watcher_break(w);
+        return;
+    }
     if (o->code != GRPC_OK) {
         proxy__watcher_fail(w, o);
         return;
     }
-    struct stream *s = w->stream;
+    w->election_ns = 0;
     s->header = proxy__header_parse(o->response);
     const char *reason = w == s->creating ? objection(w) : NULL;
     if (reason != NULL) {

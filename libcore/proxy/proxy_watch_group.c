@@ -243,7 +243,7 @@ static void feed_dissolve(struct feed *f, struct list *out)
     defer_group(g);
 }
 
-void proxy__feed_broken(struct feed *f, const struct outcome *fatal)
+void proxy__feed_broken(struct feed *f, const struct outcome *o, bool resumes)
 {
     struct list watchers;
     struct list *at = NULL;
@@ -251,8 +251,10 @@ void proxy__feed_broken(struct feed *f, const struct outcome *fatal)
     const int64_t failed = f->start != 0 ? f->next : INT64_MAX;
     feed_dissolve(f, &watchers);
     while ((at = list_pop_front(&watchers)) != NULL) {
-        if (fatal != NULL && watcher_at(at)->next <= failed) {
-            proxy__watcher_fail(watcher_at(at), fatal);
+        /* If the member has waited for a leader, the watcher's next check does not wait again. */
+        (void)proxy__awaits_election(&watcher_at(at)->election_ns, o);
+        if (!resumes && watcher_at(at)->next <= failed) {
+            proxy__watcher_fail(watcher_at(at), o);
         } else {
             proxy__watcher_break(watcher_at(at));
         }
@@ -325,7 +327,7 @@ static void lose_events(struct feed *f, int rc)
                               .text = bytes_str(PROXY_SHORT_OF_MEMORY)};
     const bool too_large = rc != E_PROTO;
     if (too_large) proxy__warn(f->group->hub->p, "cannot keep the events of a watch", &o);
-    proxy__feed_broken(f, too_large && f->start != 0 ? &o : NULL);
+    proxy__feed_broken(f, &o, !too_large || f->start == 0);
 }
 
 static void pass_events(struct feed *f, struct bytes response)

@@ -7,7 +7,6 @@
 #include "proxy/watch_int.h"
 
 #include "base/assert.h"
-#include "client/client.h"
 
 struct trunk {
     struct watches *hub;
@@ -95,7 +94,7 @@ static void put_next_request(struct trunk *t, struct pb_writer *w)
     }
 }
 
-static void trunk_break(struct trunk *t, const struct outcome *fatal)
+static void trunk_break(struct trunk *t, const struct outcome *o, bool resumes)
 {
     struct list *const lists[] = {&t->outbox, &t->sent, &t->created};
     struct list all;
@@ -105,7 +104,7 @@ static void trunk_break(struct trunk *t, const struct outcome *fatal)
     while (!list_empty(&all)) {
         struct feed *f = feed_at(all.next);
         move(f, &t->sent);
-        if (f->group != NULL) proxy__feed_broken(f, fatal);
+        if (f->group != NULL) proxy__feed_broken(f, o, resumes);
     }
     trunk_free(t);
 }
@@ -125,7 +124,7 @@ static void on_job(struct job *job)
         if (w.rc == 0) proxy__forward_send(t->forward, buf_bytes(&w.buf));
     }
     buf_deinit(&w.buf);
-    if (w.rc < 0) trunk_break(t, NULL);
+    if (w.rc < 0) trunk_break(t, &(struct outcome){.code = GRPC_RESOURCE_EXHAUSTED}, true);
 }
 
 static void on_writable(void *arg)
@@ -190,11 +189,9 @@ static void on_message(void *arg, struct bytes msg)
 static void on_end(void *arg, const struct outcome *o)
 {
     struct trunk *t = arg;
-    bool passing = o->code == GRPC_OK || o->code == GRPC_UNAVAILABLE || o->code == GRPC_CANCELED ||
-                   client_try_elsewhere(o->code, o->text);
     bool shared = t->name.len > 0 && t->worked;
     proxy__warn(t->hub->p, "a watch stream to the cluster has ended", o);
-    trunk_break(t, passing || shared ? NULL : o);
+    trunk_break(t, o, shared || proxy__may_resume(t->hub->p, o));
 }
 
 /* --- the interface ---------------------------------------------------------------------------- */

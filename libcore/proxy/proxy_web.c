@@ -109,8 +109,7 @@ static void on_read(void *arg, const struct outcome *o)
     static const struct forward_events EVENTS = {.end = on_watch_end, .message = on_watch_message};
     struct exchange *x = arg;
     char reason[ERRMSG_BYTES_MAX];
-    if (o->code != GRPC_OK && o->code != GRPC_PERMISSION_DENIED &&
-        !proxy__failed_with(o, E_USER_EMPTY)) {
+    if (o->code != GRPC_OK && !proxy__needs_login(o, false)) {
         (void)snprintf(reason, sizeof reason, "GET ERROR:%.*s", (int)o->text.len,
                        o->text.len > 0 ? (const char *)o->text.data : "");
         report_health(x, reason);

@@ -75,6 +75,7 @@ struct watcher {
     int64_t id;
     int64_t next;    /* all events before this revision are sent or unwanted */
     int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
+    uint64_t election_ns; /* for proxy__awaits_election() */
     bool from_now;
     bool progress;
     bool fragment;
@@ -174,8 +175,8 @@ void proxy__feed_created(struct feed *f, int64_t revision);
 void proxy__feed_refused(struct feed *f, struct bytes reason, struct bytes token);
 void proxy__feed_response(struct feed *f, struct bytes response);
 void proxy__feed_advance(struct feed *f, int64_t revision);
-/* `fatal` is NULL if the watchers may resume. */
-void proxy__feed_broken(struct feed *f, const struct outcome *fatal);
+/* Unless it `resumes`, the watchers that needed the next response fail with `o`. */
+void proxy__feed_broken(struct feed *f, const struct outcome *o, bool resumes);
 
 /* --- proxy_watch_trunk.c ---------------------------------------------------------------------- */
 

@@ -78,10 +78,11 @@ static void new_clients_begin_at_every_endpoint(void **state)
     for (int i = 0; chosen != 7; i++) {
         assert_true(i < 200);
         struct kit *k = kit_new(f->address, f->address, f->address);
-        struct endpoint *e = NULL;
+        struct client_link *l = NULL;
         kit_open(k);
-        assert_int_equal(client__find_endpoint(k->c, GRPC_NEVER, &e, &k->st), 0);
-        chosen |= 1U << (e - k->c->endpoints);
+        assert_int_equal(client__find_endpoint(k->c, GRPC_NEVER, &l, &k->st), 0);
+        for (unsigned at = 0; at < 3; at++)
+            chosen |= (unsigned)(k->c->channel.endpoints[at] == l->endpoint) << at;
         kit_free(k);
     }
     fake_stop(f);
@@ -150,7 +151,7 @@ static void a_member_that_refuses_does_not_hide_one_that_was_late(void **state)
     while (atomic_load(&late->calls) < 2 || atomic_load(&refuser->calls) < 2)
         kit_echo(k, "connected");
     client_poll(k->c);
-    k->c->endpoints[0].silent_ns = fake_now();
+    k->c->channel.endpoints[0]->silent_ns = fake_now();
     atomic_store(&refuser->failures_left, 1000);
     assert_int_equal(kit_call(k, "/t.T/Busy", READ, bytes_str(""), 0), 0);
     kit_free(k);
@@ -225,6 +226,61 @@ static void connects_anew_after_goaway(void **state)
     fake_stop(f);
 }
 
+static void an_open_stream_does_not_delay_the_next_connection(void **state)
+{
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = kit_of(f->address);
+    struct client_stream *s = NULL;
+    const struct client_request hang = {.path = "/t.T/Hang"};
+    assert_int_equal(client_stream_open(k->c, &hang, true, &s, &k->st), 0);
+    kit_echo(k, "before");
+    fake_drain_all(f);
+    while (atomic_load(&f->accepted) < 2)
+        kit_echo(k, "x");
+    assert_false(s->ended);
+    client_stream_close(s);
+    kit_free(k);
+    fake_stop(f);
+}
+
+static void follow(struct test_heap *h, void *arg)
+{
+    const char *given[] = {"unixs:/no/a", "unixs:/no/a", "unixs:/no/b"};
+    const char *urls[] = {"http://127.0.0.1:1", "unixs:/no/b", "unixs:/no/b", "unixs:/no/c"};
+    const struct client_opts o = {
+        .endpoints = given, .endpoint_count = 3, .user_agent = "test", .alloc = &h->alloc};
+    struct client *c = NULL;
+    struct errmsg em = {""};
+    size_t count = 1;
+    if (client_new(&o, &c, &em) < 0) return;
+    const struct client_endpoint *kept = c->channel.endpoints[2];
+    assert_int_equal(client_channel_follow(&c->channel, urls, &count, &em), E_NOTFOUND);
+    count = 4;
+    const bool followed = client_channel_follow(&c->channel, urls, &count, &em) == 0;
+    assert_int_equal(count, 3);
+    assert_int_equal(c->channel.count, followed ? 2 : 3);
+    assert_ptr_equal(c->channel.endpoints[followed ? 0 : 2], kept);
+    client_free(c);
+}
+
+static void advertised_endpoints_replace_the_given_ones_and_keep_tls(void **state)
+{
+    assert_true(test_heap_every_failure(follow, NULL) > 10);
+}
+
+static void an_election_has_its_time_once(void **state)
+{
+    const uint64_t s = 1000 * MS;
+    uint64_t until_ns = 0;
+    assert_true(client_awaits_election(&until_ns, 100 * s, 100 * s));
+    assert_true(client_awaits_election(&until_ns, 104 * s, 104 * s));
+    assert_false(client_awaits_election(&until_ns, 106 * s, 106 * s));
+    assert_true(client_awaits_election(&until_ns, 200 * s, 200 * s));
+    /* The member has had this stream for long, and has waited itself. */
+    assert_false(client_awaits_election(&until_ns, 300 * s, 400 * s));
+    assert_false(client_awaits_election(&until_ns, 401 * s, 401 * s));
+}
+
 static void finds_a_server_that_comes_back(void **state)
 {
     char address[FAKE_ADDRESS_BYTES];
@@ -285,6 +341,9 @@ int main(void)
         cmocka_unit_test(a_write_leaves_a_member_that_has_stepped_aside),
         cmocka_unit_test(an_old_auth_revision_is_retried_without_a_token),
         cmocka_unit_test(connects_anew_after_goaway),
+        cmocka_unit_test(an_open_stream_does_not_delay_the_next_connection),
+        cmocka_unit_test(advertised_endpoints_replace_the_given_ones_and_keep_tls),
+        cmocka_unit_test(an_election_has_its_time_once),
         cmocka_unit_test(finds_a_server_that_comes_back),
         cmocka_unit_test(every_allocation_may_fail),
     };

@@ -568,23 +568,20 @@ static void survives_any_failing_allocation(void **state)
 
 static void is_done_after_the_call_with_the_last_stream_id(void **state)
 {
-    for (int outlives = 0; outlives < 2; outlives++) {
-        struct pair *p = pair_new();
-        p->client->opts.outlives_ids = outlives;
-        assert_int_equal(nghttp2_session_set_next_stream_id(p->client->session, INT32_MAX - 2), 0);
-        struct grpc_client_call *stream = start(p, "/t.S/Bidi", GRPC_BIDI, GRPC_NEVER);
-        assert_false(grpc_client_conn_draining(p->client));
-        unary(p, "/t.S/Echo", "last", GRPC_NEVER);
-        assert_true(grpc_client_conn_draining(p->client));
-        assert_false(grpc_client_conn_done(p->client));
-        run(p);
-        assert_int_equal(grpc_client_conn_call_count(p->client), 1);
-        assert_int_equal(grpc_client_conn_done(p->client), !outlives);
-        grpc_client_cancel(stream);
-        run(p);
-        assert_true(grpc_client_conn_done(p->client));
-        pair_free(p);
-    }
+    struct pair *p = pair_new();
+    assert_int_equal(nghttp2_session_set_next_stream_id(p->client->session, INT32_MAX - 2), 0);
+    struct grpc_client_call *stream = start(p, "/t.S/Bidi", GRPC_BIDI, GRPC_NEVER);
+    assert_false(grpc_client_conn_draining(p->client));
+    unary(p, "/t.S/Echo", "last", GRPC_NEVER);
+    assert_true(grpc_client_conn_draining(p->client));
+    assert_false(grpc_client_conn_done(p->client));
+    run(p);
+    assert_int_equal(grpc_client_conn_call_count(p->client), 1);
+    assert_false(grpc_client_conn_done(p->client));
+    grpc_client_cancel(stream);
+    run(p);
+    assert_true(grpc_client_conn_done(p->client));
+    pair_free(p);
 }
 
 int main(void)

@@ -1,7 +1,7 @@
 """--user: the proxy's own calls work with authentication, and lend no right to a client."""
-from auth_api import CHEAP, DENIED, NO_USER, READ, READWRITE
+from auth_api import CHEAP, DENIED, READ, READWRITE
 from harness import expect, expect_in, until
-from proxied import Proxy, Watch, cached, client, member, metric, pairs
+from proxied import Proxy, Watch, cached, client, member, metric, no_user, pairs
 from raw import all_of, one
 
 LEASING = "--experimental-leasing-prefix=owner/"
@@ -69,7 +69,7 @@ def even_root_lends_nothing(folder):
     Proxy(folder, [m], *REGISTERS, ROOT).start().wait_for("registered session")
     proxy = Proxy(folder, [m], LEASING, *REGISTERS, ROOT).start().wait_for("registered session")
     own(as_user(proxy, "alice"), root, "k")
-    for caller, refusal in ((client(proxy), NO_USER), (as_user(proxy, "nobody"), DENIED)):
+    for caller, refusal in ((client(proxy), no_user()), (as_user(proxy, "nobody"), DENIED)):
         for answer in (caller.range("k"), cached(caller, "k"), caller.range("k2"),
                        caller.range("owner/k"), caller.put("k", "x"), caller.delete("k")):
             expect((answer.status, answer.messages), (refusal, []))

@@ -12,6 +12,8 @@ import auth_api as api
 import cluster
 import harness
 from harness import BIN, DEADLINE_S, Member, expect, until
+from pki import Authority
+from ports import free_port
 from raw import all_of, kvs, message, one
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
@@ -19,7 +21,8 @@ STREAM = os.path.join(BUILD, "test/e2e/proxies/proxy/stream")
 SERIALIZABLE = (7, True)
 NO_LEADER = (14, "etcdserver: no leader")
 PUT, DELETE = 0, 1
-SETTINGS = {"proxy": None, "member": None}  # the programs; None: ours
+# The programs (None: ours), and the certificates between them (None: no TLS).
+SETTINGS = {"proxy": None, "member": None, "authority": None}
 CLIENTS = contextlib.ExitStack()
 
 
@@ -40,6 +43,33 @@ def sanitized(folder, case):
 def before_upstream(folder, case):
     with mock.patch.dict(SETTINGS, member=cluster.upstream()):
         plain(folder, case)
+
+
+Certificates = collections.namedtuple("Certificates", "ca server nameless")
+
+
+def certified(folder, case):
+    """Members also listen with TLS, and proxies reach them there, with a client certificate."""
+    ca = Authority(folder, "between")
+    nameless = ca.sign("nameless", "/O=proxy", "extendedKeyUsage=clientAuth\n", "ecdsa", (-1, 1))
+    files = Certificates(ca.cert, ca.issue("server", ["127.0.0.1"]), nameless)
+    with mock.patch.dict(SETTINGS, authority=files):
+        plain(folder, case)
+
+
+def no_user():
+    """Returns the status of a call without a token, which may have the proxy's certificate."""
+    return api.DENIED if SETTINGS["authority"] else api.NO_USER
+
+
+def certify(m):
+    if files := SETTINGS["authority"]:
+        m.secure_url = f"https://127.0.0.1:{free_port()}"
+        urls = f"http://{m.endpoint},{m.secure_url}"
+        m.flags = (f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}",
+                   f"--cert-file={files.server.cert}", f"--key-file={files.server.key}",
+                   f"--trusted-ca-file={files.ca}", "--client-cert-auth", *m.flags)
+    return m
 
 
 def metric(server, name, path="/metrics"):
@@ -68,7 +98,11 @@ class Proxy(Member):
     def __init__(self, folder, members, *flags):
         super().__init__(folder, *flags, program=SETTINGS["proxy"])
         self.log_path = os.path.join(folder, f"proxy-{self.port}.log")
-        self.members = ",".join(getattr(m, "endpoint", m) for m in members)
+        self.members = ",".join(getattr(m, "secure_url", getattr(m, "endpoint", m))
+                                for m in members)
+        if "https" in self.members and (files := SETTINGS["authority"]):
+            self.flags = (f"--cacert={files.ca}", f"--cert={files.nameless.cert}",
+                          f"--key={files.nameless.key}", *flags)
 
     def command(self):
         return [self.program, "grpc-proxy", "start", f"--listen-addr={self.endpoint}",
@@ -99,12 +133,15 @@ class Proxy(Member):
 
 def member(folder, *flags, name="default"):
     os.makedirs(os.path.join(folder, name))
-    return Member(os.path.join(folder, name), api.CHEAP, *flags, name=name,
-                  program=SETTINGS["member"]).start()
+    return certify(Member(os.path.join(folder, name), api.CHEAP, *flags, name=name,
+                          program=SETTINGS["member"])).start()
 
 
-def three(folder, *flags):
-    return cluster.Cluster(folder, *flags, programs=[SETTINGS["member"]] * 3).start()
+def three(folder, *flags, env=None):
+    group = cluster.Cluster(folder, *flags, programs=[SETTINGS["member"]] * 3, env=env)
+    for m in group.members:
+        certify(m)
+    return group.start()
 
 
 def client(server):

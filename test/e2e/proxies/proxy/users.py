@@ -1,8 +1,9 @@
 """With authentication, no user gets from the proxy what only another may read."""
-from auth_api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
+from auth_api import BAD_TOKEN, DENIED, READ, READWRITE
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
-from proxied import Proxy, Watch, cached, client, member, metric, pairs, paused, setup, watches_at
+from proxied import (Proxy, Watch, cached, client, member, metric, no_user, pairs, paused, setup,
+                     watches_at)
 from raw import KV, op_range, txn
 
 REFUSED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
@@ -29,7 +30,7 @@ def the_cache_checks_every_reader(folder):
         expect(fill().status, (0, ""))
         expect(cached(through, "secret", token=bob).status, DENIED)
         expect(cached(through, "secret", token="forged.1").status, BAD_TOKEN)
-        expect(cached(through, "secret").status, NO_USER)
+        expect(cached(through, "secret").status, no_user())
     expect(pairs(cached(through, "secret", token=carol)), [("secret", "1")])
     expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
     revoke(root, "alice")
@@ -45,7 +46,7 @@ def a_lagging_member_does_not_open_newer_entries(folder):
     through = client(proxy)
     until(lambda: pairs(through.range("secret", token=root.token)), "a read at the current member")
     answer = cached(through, "secret")  # in turn, its check goes to the lagging member
-    expect((answer.status, answer.messages), (NO_USER, []))
+    expect((answer.status, answer.messages), (no_user(), []))
 
 
 def enabling_authentication_closes_the_cache(folder):
@@ -54,12 +55,12 @@ def enabling_authentication_closes_the_cache(folder):
     token = direct.enable().token
     direct.put("new", "secret")
     through.range("new", token=token)
-    expect(cached(through, "new").status, NO_USER, "what only a user has read, at once")
-    expect(cached(through, "old").status, NO_USER, "what was public before")
+    expect(cached(through, "new").status, no_user(), "what only a user has read, at once")
+    expect(cached(through, "old").status, no_user(), "what was public before")
     direct.must("AuthDisable")
     through.range("old")
     through.must("AuthEnable")
-    expect(cached(through, "old").status, NO_USER, "at once if the proxy sees the change")
+    expect(cached(through, "old").status, no_user(), "at once if the proxy sees the change")
 
 
 def the_first_read_after_enabling_authentication_is_refused(folder):
@@ -71,7 +72,7 @@ def the_first_read_after_enabling_authentication_is_refused(folder):
         direct.must("UserGrantRole", (1, "root"), (2, "root"))
         expect([read("k").status for _ in range(2)], [(0, "")] * 2)
         direct.must("AuthEnable")
-        expect(read("k").status, NO_USER)
+        expect(read("k").status, no_user())
 
 
 def an_outage_does_not_reopen_the_cache(folder):
@@ -91,7 +92,7 @@ def the_cache_opens_again_without_authentication(folder):
     m, _, direct, through = setup(folder)
     through.range("k")
     direct.enable()
-    expect(cached(through, "k").status, NO_USER)
+    expect(cached(through, "k").status, no_user())
     direct.must("AuthDisable")
     checks = 'grpc_server_handled_total{grpc_code="OK",grpc_method="Txn"'
     before = metric(m, checks)
@@ -179,7 +180,7 @@ def leasing_serves_no_user_from_its_keys(folder):
     direct.enable()
     bob = through.login("bob")
     expect(through.range("secret", token=bob).status, DENIED)
-    until(lambda: through.range("secret").status == NO_USER, "a refusal without a token")
+    until(lambda: through.range("secret").status == no_user(), "a refusal without a token")
     expect(through.put("public", "2", token=bob).status, (0, ""), "without access to owner/")
     expect(through.put("secret", "2", token=bob).status, DENIED)
 

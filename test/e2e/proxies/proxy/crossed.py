@@ -1,0 +1,189 @@
+"""All that a proxy does at once, crossed with how it reaches the cluster and what happens there."""
+import itertools
+import os
+from unittest import mock
+
+from auth_api import CHEAP, ROOT, Background
+from cluster import QUICK_ELECTIONS
+from harness import expect, expect_in, until
+from keep_alives import KeepAlive, grant
+from own_user import LEASING, own
+from proxied import (BUILD, CLIENTS, SETTINGS, Proxy, Watch, cached, certified, client,
+                     member, no_user, pairs, paused, plain, three)
+from raw import kvs, message, one
+
+SLOW_SYNCS = {"LD_PRELOAD": os.path.join(BUILD, "test/lib/programs/slowsync.so"),
+              "SLOWSYNC_MS": "30"}
+REFUSED = 'grpc_server_handled_total{grpc_code="Unavailable",grpc_method="%s"'
+LOCK = "/v3lockpb.Lock/Lock"
+SYNCS = "--endpoints-auto-sync-interval=30ms"
+
+
+def insist(call):
+    return until(lambda: (answer := call()).code == 0 and answer, "a call that succeeds")
+
+
+class Scene:
+    """A proxy with every feature, and clients of it that hold streams."""
+
+    def __init__(self, folder):
+        self.group = three(folder, CHEAP, env=SLOW_SYNCS)
+        self.proxy = Proxy(folder, [self.group[0]], ROOT, LEASING, SYNCS, "--resolver-ttl=6",
+                           "--resolver-prefix=proxies").start()
+        self.proxy.wait_for("registered session").wait_for("connected to an endpoint", 3)
+        self.through, self.serial = client(self.proxy), 0
+        grant(self.through, 1)
+        self.open_streams()
+
+    def open_streams(self):
+        token = {"token": self.through.token} if self.through.token else {}
+        self.watches = [Watch(self.proxy, hasleader="true", **token).create("k") for _ in range(2)]
+        self.keeper = KeepAlive(self.proxy, hasleader="true", **token)
+        expect(self.keeper.ask(1).next(), (1, 600))
+
+    def enable_authentication(self):
+        self.through.token = client(self.group.leader()).enable().token
+        CLIENTS.enter_context(mock.patch.dict(os.environ, ETCDCTL_USER="root:root-secret"))
+        self.group.expect_equal_hashes()  # each member knows of it
+        expect(cached(client(self.proxy), "k").status, no_user())
+        self.open_streams()
+
+    def kill_the_leader(self):
+        """Several times, since the streams may be at another member."""
+        for _ in range(3):
+            self.group.leader().kill()
+            self.group.leader()
+            self.check()
+            self.group.start()
+            # A restarted member may not know the simple tokens of before.
+            if self.through.token:
+                self.through.token = one(insist(lambda: self.through.try_login("root")).body,
+                                         2).decode()
+                self.open_streams()
+
+    def check(self):
+        self.serial += 1
+        value = str(self.serial)
+        insist(lambda: self.through.put("k", value))
+        for watch in self.watches:
+            until(lambda w=watch: w.next().events[-1].value == value, "the event")
+        expect(self.keeper.ask(1).next(), (1, 600))
+        expect(pairs(insist(lambda: self.through.range("k"))), [("k", value)])
+        expect(pairs(insist(lambda: cached(self.through, "k"))), [("k", value)])
+        key = one(insist(lambda: self.through.call(LOCK, message((1, value), (2, 1)))).body, 2)
+        expect(key, f"{value}/1".encode())
+        until(lambda: self.proxy.http("/proxy/health")[0] == 200, "a healthy proxy")
+
+    def check_own_calls(self):
+        """The proxy needs its own user to register again, and to take a key."""
+        root = client(self.group.leader())
+        root.token = self.through.token
+
+        def leases():
+            return [kv[5] for kv in kvs(insist(lambda: root.range("proxies/", "proxies0")).body)]
+
+        (first,) = until(leases, "the registration")
+        root.lease("Revoke", (1, first))
+        until(lambda: leases() not in ([], [first]), "another registration")
+        own(self.through, root, "leased")
+
+
+def everything_works_after(folder, *events):
+    scene = Scene(folder)
+    scene.check()
+    for event in events:
+        event(scene)
+        scene.check()
+    scene.check_own_calls()
+    if SETTINGS["authority"]:
+        expect([m for m in scene.group.members if m.endpoint in scene.proxy.log()], [])
+
+
+def no_advertised_endpoint_drops_tls(folder):
+    m = member(folder)
+    proxy = Proxy(folder, [m], SYNCS).start().wait_for("set etcd endpoints by autoSync")
+    expect_in(f'"endpoints":["{m.secure_url}"]', proxy.log())
+    bare = member(folder, "--advertise-client-urls=http://127.0.0.1:1", name="bare")
+    proxy = Proxy(folder, [bare], SYNCS).start().wait_for("advertises a client URL with TLS")
+    expect(client(proxy).put("k").status, (0, ""), "the given endpoint stays")
+
+
+def ordering_starts_with_authentication(folder):
+    m = member(folder)
+    client(m).enable()
+    expect(Proxy(folder, [m], "--experimental-serializable-ordering").start().ctl(ROOT, "get", "k"),
+           "")
+
+
+def clients_log_in_once_authentication_is_enabled(folder):
+    m = member(folder)
+    proxy = Proxy(folder, [m]).start()
+    direct = client(m)
+    direct.put("k", "before")
+    with Background(proxy, ROOT, "watch", "k", "--rev=1") as watch:
+        watch.wait_for("before")
+        direct.enable()
+        with paused(proxy):
+            m.kill()
+            m.start().ctl(ROOT, "put", "k", "after")
+        watch.wait_for("after")
+
+
+def streams_outlast_an_election(folder):
+    """The streams lose their member, and the other one has no leader until it has refused them. A
+    proxy in between decides when that one is reachable, and counts its refusals."""
+    group = three(folder, *QUICK_ELECTIONS)
+    first, second, third = group.members
+    between = Proxy(folder, [second])
+    proxy = Proxy(folder, [first, between]).start()
+    lease = one(insist(lambda: client(first).lease("Grant", (1, 600))).body, 2)
+    watch = Watch(proxy, hasleader="true").create("k")
+    keeper = KeepAlive(proxy, hasleader="true")
+    expect(keeper.ask(lease).next(), (lease, 600))
+    with paused(proxy):
+        first.kill()
+        third.pause()
+        until(lambda: not second.status().get("leader"), "a member without a leader")
+        between.start()
+    keeper.ask(lease)
+    for method in ("Txn", "LeaseKeepAlive"):
+        until(lambda m=method: between.metric(REFUSED % m) > 0, f"a refusal of {method}")
+    with paused(proxy):
+        third.resume()
+        second.insist("put", "k", "v")
+    expect(watch.values(1), ["v"])
+    expect(keeper.next(), (lease, 600))
+
+
+def the_watch_of_etcd_ctl_outlasts_an_election(folder):
+    group = three(folder, *QUICK_ELECTIONS)
+    group[0].insist("put", "k", "before")
+    proxy = Proxy(folder, [group[0]]).start()
+    watch = CLIENTS.enter_context(Background(proxy, "watch", "k", "--rev=1"))
+    watch.wait_for("before")
+    proxy.kill()
+    for other in group.others(group[0]):
+        other.pause()
+    until(lambda: not group[0].status().get("leader"), "a member without a leader")
+    proxy.start()
+    until(lambda: proxy.metric(REFUSED % "Watch") > 0, "a refusal")
+    with paused(watch):
+        for other in group.others(group[0]):
+            other.resume()
+        group[0].insist("put", "k", "after")
+    watch.wait_for("after")
+
+
+def register(tap):
+    for case in (no_advertised_endpoint_drops_tls, ordering_starts_with_authentication,
+                 clients_log_in_once_authentication_is_enabled):
+        tap.case(f"crossed: certificates: {case.__name__.replace('_', ' ')}", certified, case)
+    tap.case("crossed: streams outlast an election", plain, streams_outlast_an_election)
+    tap.long_case("crossed: the watch of etcd-ctl outlasts an election", plain,
+                  the_watch_of_etcd_ctl_outlasts_an_election)
+    enable, elect = Scene.enable_authentication, Scene.kill_the_leader
+    for way, events in itertools.product((plain, certified), ([enable], [elect], [enable, elect],
+                                                              [elect, enable])):
+        names = ", ".join(event.__name__.replace("_", " ") for event in events)
+        tap.long_case(f"crossed: {way.__name__}: {names}", way,
+                      lambda folder, e=events: everything_works_after(folder, *e))
