@@ -124,10 +124,18 @@ static bool is_passing(enum grpc_code code)
     return code == GRPC_UNAVAILABLE || code == GRPC_DEADLINE_EXCEEDED;
 }
 
+static bool is_denial(enum grpc_code code, struct bytes text)
+{
+    return code == GRPC_UNAUTHENTICATED || code == GRPC_PERMISSION_DENIED ||
+           bytes_eq(text, bytes_str(err_text(E_USER_EMPTY))) ||
+           bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION)));
+}
+
 static void step_failed(struct rpc_errand *e, enum grpc_code code, struct bytes text)
 {
     rpc__errand_set_error(e, code, text);
     e->passing = is_passing(code);
+    e->denied = is_denial(code, text);
     (e->step->on_failure != NULL ? e->step->on_failure : rpc__errand_fail)(e);
 }
 

@@ -1,7 +1,7 @@
 /* Inside rpc: an errand is a sequence of in-process calls that a handler makes for its client.
  *
  * The calls carry the client's token and CommonName, so they have the client's permissions. An
- * errand outlives a client that goes away, because it may have to delete a key that it created.
+ * errand outlives a client that goes away, and its rights too, to delete a key that it created.
  * It runs one call at a time. A function that starts a step or ends the errand may free it, so it
  * must be the last thing that a handler or a step does. */
 #ifndef RPC_RPC_ERRAND_H
@@ -48,6 +48,7 @@ struct rpc_errand {
     enum grpc_code code; /* of the first failure */
     struct errmsg error;
     bool passing; /* the latest failure was a timeout or Unavailable */
+    bool denied;  /* it was about the caller's token or rights */
 
     /* The state of the Lock and Election services. */
     struct lock_claim claim;
