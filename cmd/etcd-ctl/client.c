@@ -250,7 +250,7 @@ bool ctl_flag_given(struct cli_call *call, const char *name)
 {
     struct cli_table *t = NULL;
     const struct cli_flag *flag = cli_flags_named(&call->flags, bytes_str(name), &t);
-    return cli_flag_changed(t, flag);
+    return flag != NULL && cli_flag_changed(t, flag);
 }
 
 static int set_formats(struct ctl *ctl, struct errmsg *em)
@@ -277,6 +277,7 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = context_apply(ctl, call, has_context, em);
     if (status != CLI_OK) return status;
     ctl->timeout_given = ctl_flag_given(call, "command-timeout");
+    ctl->prompts_aside = ctl_has_own_output(ctl, call);
     if (g->debug) show_settings(ctl, call);
     status = ctl_resolve_endpoints(ctl, em);
     if (status == CLI_OK) status = check_tls_flags(ctl, call, em);
@@ -311,21 +312,23 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);
-    struct client_opts o = {.endpoints = texts,
-                            .endpoint_count = endpoints->count,
-                            .user_agent = "etcd-ctl/" CTL_VERSION,
-                            .token = g->token.len > 0 ? cli_text(g->token) : NULL,
-                            .user = ctl->user,
-                            .password = ctl->password,
-                            .keepalive_time_ns = at_least_zero(g->keepalive_time_ns),
-                            .keepalive_timeout_ns = at_least_zero(g->keepalive_timeout_ns),
-                            .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
-                            .lookup_wait_ns = at_least_zero(g->command_timeout_ns),
-                            .send_bytes_max = size_limit(g->max_request_bytes),
-                            .recv_bytes_max = size_limit(g->max_recv_bytes),
-                            .alloc = &os_heap,
-                            .tls = ctl_tls_settings(g, &tls),
-                            .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
+    struct client_opts o = {
+        .endpoints = texts,
+        .endpoint_count = endpoints->count,
+        .user_agent = "etcd-ctl/" CTL_VERSION,
+        .token = g->token.len > 0 ? cli_text(g->token) : NULL,
+        .user = ctl->user,
+        .password = ctl->password,
+        .password_file = ctl->password == ctl->filed_password ? ctl->password_file : NULL,
+        .keepalive_time_ns = at_least_zero(g->keepalive_time_ns),
+        .keepalive_timeout_ns = at_least_zero(g->keepalive_timeout_ns),
+        .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
+        .lookup_wait_ns = at_least_zero(g->command_timeout_ns),
+        .send_bytes_max = size_limit(g->max_request_bytes),
+        .recv_bytes_max = size_limit(g->max_recv_bytes),
+        .alloc = &os_heap,
+        .tls = ctl_tls_settings(g, &tls),
+        .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = client_new(&o, out, em);
     if (rc < 0) {
@@ -347,9 +350,13 @@ out:
 
 int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
+    int rc = 0;
     int status = ctl_settings(ctl, call, em);
-    return status == CLI_OK ? ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL)
-                            : status;
+    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, &rc);
+    const bool unproven = status == CLI_OK ? client_login_count(ctl->client) == 0
+                                           : rc == E_AUTH_FAILED;
+    const int refusal = unproven ? ctl_refuse_piped_record(ctl, call, em) : CLI_OK;
+    return status != CLI_OK ? status : refusal;
 }
 
 /* --- calls ------------------------------------------------------------------------------------------------ */
@@ -373,7 +380,8 @@ int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rp
         .timeout_ns = timed ? at_least_zero(ctl->globals.command_timeout_ns) : 0,
         .read = rpc->read,
         .retry = rpc->persists ? &retry : NULL,
-        .require_leader = rpc->needs_leader};
+        .require_leader = rpc->needs_leader,
+        .revision_exists = rpc->revision_exists};
     buf_init(&in, &alloc, SIZE_MAX / 2);
     int result = timed && req.timeout_ns == 0 ? client_status_set(&st, E_DEADLINE_EXCEEDED)
                                               : client_unary(c, &req, &in, &st);

@@ -190,7 +190,9 @@ static int stream_once(struct reading *r, int *rc, struct errmsg *em)
 /* `*paged`: the server cannot do this, or its chunks are too large. */
 static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 {
-    struct client_retry retry = {.repeat = CLIENT_REPEAT_READ};
+    const struct client_retry fresh = {.repeat = CLIENT_REPEAT_READ,
+                                       .revision_exists = key_page_may_lag(&r->request)};
+    struct client_retry retry = fresh;
     while (!r->done) {
         uint64_t before = r->pairs;
         int rc = 0;
@@ -202,7 +204,7 @@ static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
             *paged = true;
             return CLI_OK;
         }
-        if (r->pairs > before) retry = (struct client_retry){.repeat = CLIENT_REPEAT_READ};
+        if (r->pairs > before) retry = fresh;
         rc = client_retry(r->ctl->client, &retry, rc, &r->st);
         if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
     }
@@ -223,7 +225,8 @@ static int read_page(struct reading *r, struct errmsg *em)
     struct client_request req = {.path = ctl_rpc_range.path,
                                  .body = buf_bytes(&body),
                                  .timeout_ns = (uint64_t)r->ctl->globals.command_timeout_ns,
-                                 .read = true};
+                                 .read = true,
+                                 .revision_exists = key_page_may_lag(&r->request)};
     buf_reset(&r->in);
     r->in.bytes_max = rows > FIRST_ROWS ? KEY_PAGE_BYTES_MAX : MESSAGE_BYTES_MAX;
     int rc = status == CLI_OK ? client_unary(r->ctl->client, &req, &r->in, &r->st) : 0;

@@ -35,6 +35,7 @@ enum { CLUSTER_FLAG_COUNT = sizeof CLUSTER_FLAGS / sizeof *CLUSTER_FLAGS };
 struct context {
     struct ctl_globals values;
     struct cli_flags flags;
+    bool blank; /* its ETCDCTL_ENDPOINTS is empty */
 };
 
 /* Returns 0 for a flag that does not belong to a cluster. */
@@ -77,7 +78,7 @@ static int load(struct ctl *ctl, const struct bytes *name, struct context *c, st
     *c = (struct context){.flags.arena = &ctl->arena};
     if (cli_flags_add(&c->flags, ctl_global_rows, CTL_GLOBAL_ROWS, &c->values) < 0)
         return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    return name != NULL ? context_read(ctl, *name, &c->flags, em) : CLI_OK;
+    return name != NULL ? context_read(ctl, *name, &c->flags, &c->blank, em) : CLI_OK;
 }
 
 static void copy_value(struct ctl_globals *to, const struct context *c, const struct cli_flag *row)
@@ -128,6 +129,18 @@ static void check_places(struct ctl *ctl, struct cli_call *call, const struct ct
     }
 }
 
+/* An empty line is what a template leaves of an unset variable. */
+static void check_blank(struct ctl *ctl, struct context *c, struct bytes name)
+{
+    struct cli_table *t = NULL;
+    const struct cli_flag *row = cli_flags_named(&c->flags, bytes_str("endpoints"), &t);
+    if (!c->blank || cli_flag_changed(t, row) || c->values.discovery_srv.len > 0) return;
+    cli_printf_visible(&ctl->err,
+                       "Warning: ETCDCTL_ENDPOINTS is empty in context %s, so %s is used\n",
+                       cli_text(name), cli_text(c->values.endpoints.items[0]));
+    (void)cli_out_flush(&ctl->err);
+}
+
 /* --- the run's context ------------------------------------------------------------------------ */
 
 /* A script that names its own cluster must not get the credentials of the shell's context. */
@@ -164,6 +177,7 @@ int context_apply(struct ctl *ctl, struct cli_call *call, bool by_flag, struct e
     if (status != CLI_OK) return status;
     check_places(ctl, call, &c.values);
     const unsigned replaced = replaced_kinds(t);
+    if ((replaced & PLACE) == 0) check_blank(ctl, &c, ctl->globals.context);
     for (size_t i = 0; i < t->count; i++) {
         const struct cli_flag *row = &t->rows[i];
         if (!cli_flag_changed(&c.flags.tables[0], row) || cli_flag_changed(t, row) ||
@@ -200,6 +214,7 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
     struct context c;
     int status = load(ctl, named ? &name : NULL, &c, em);
     if (status != CLI_OK) return status;
+    check_blank(ctl, &c, name);
     for (size_t i = 0; i < CTL_GLOBAL_ROWS; i++) {
         if (kind_of(&ctl_global_rows[i]) != 0) copy_value(&ctl->globals, &c, &ctl_global_rows[i]);
     }
@@ -211,5 +226,7 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
     ctl->globals = run.globals;
     ctl->user = run.user;
     ctl->password = run.password;
+    ctl->filed_password = run.filed_password;
+    ctl->password_file = run.password_file;
     return status;
 }

@@ -30,8 +30,10 @@ void context_unset_credentials(void);
 /* --- files (context_file.c) ------------------------------------------------------------------- */
 
 /* Sets the flags of the one table of `flags` from the context `name`. The values live in the run's
- * arena. Returns an exit code. */
-int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, struct errmsg *em);
+ * arena. An empty value sets nothing; `*blank` reports one for the endpoints. Returns an exit
+ * code. */
+int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, bool *blank,
+                 struct errmsg *em);
 
 /* The `choices` function of the program: the names of the contexts, for --context and after @. */
 const char *context_choices(void *arg, const struct cli_command *command,

@@ -25,6 +25,7 @@ struct reading {
     const char *path;
     struct cli_flags *flags;
     struct bulk_in in;
+    bool blank;
 };
 
 /* --- finding ---------------------------------------------------------------------------------- */
@@ -122,6 +123,7 @@ static int take_setting(struct reading *r, const struct cli_pair *pair, struct e
                    (const char *)pair->key.data);
         return E_INVAL;
     }
+    r->blank = r->blank || (value.len == 0 && is_named(row, "endpoints"));
     if (value.len == 0) return 0;
     t->changed &= ~(UINT64_C(1) << (row - t->rows)); /* a repeated list is replaced */
     int rc = keep_value(r, row, &value);
@@ -145,7 +147,8 @@ static int read_settings(struct reading *r, int fd, struct errmsg *em)
     return rc < 0 ? CLI_BAD_ARGS : CLI_OK;
 }
 
-int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, struct errmsg *em)
+int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, bool *blank,
+                 struct errmsg *em)
 {
     char path[PATH_MAX];
     struct reading r = {.ctl = ctl, .path = path, .flags = flags};
@@ -156,6 +159,7 @@ int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, st
         return cli_fail(em, CLI_BAD_ARGS, "context %s: %s", path, err_text(err_from_errno(errno)));
     status = read_settings(&r, fd, em);
     (void)close(fd);
+    *blank = r.blank;
     if (status != CLI_OK || flags->tables[0].changed != 0) return status;
     return cli_fail(em, CLI_BAD_ARGS,
                     "context %s sets nothing; it needs lines such as ETCDCTL_ENDPOINTS=host:2379",

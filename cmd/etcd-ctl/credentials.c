@@ -1,4 +1,5 @@
 /* Where the password of --user comes from, and how secrets are kept out of the process list. */
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -6,6 +7,7 @@
 
 #include "base/secret.h"
 #include "ctl.h"
+#include "key_call.h"
 #include "os/file_util.h"
 #include "os/tty.h"
 
@@ -34,6 +36,63 @@ void ctl_hide_argument(struct ctl *ctl, const char *word)
     }
 }
 
+/* ---- prompts ---- */
+
+bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call)
+{
+    static const char *const FLAGS[] = {"null", "raw", "escape", "format"};
+    const struct cli_command *c = call->command;
+    for (size_t i = 0; i < sizeof FLAGS / sizeof *FLAGS; i++) {
+        if (ctl_flag_given(call, FLAGS[i])) return true;
+    }
+    if (call->group != NULL && strcmp(call->group->name, "snapshot") == 0)
+        return call->args.count == 1 && bytes_eq(call->args.items[0], bytes_str("-"));
+    return c->exact || c->run == ctl_export_command.run || c->run == ctl_import_command.run ||
+           bytes_eq(ctl->globals.write_out, bytes_str("jsonl"));
+}
+
+/* A program that reads the errors as JSON gets no prompt among them. */
+static void put_prompt(struct ctl *ctl, struct bytes text)
+{
+    if (!ctl->prompts_aside) {
+        cli_put_bytes(&ctl->out, text);
+        (void)cli_out_flush(&ctl->out);
+    } else if (!ctl->err.json_messages || isatty(STDIN_FILENO) == 1) {
+        (void)file_write_fd(STDERR_FILENO, text);
+    }
+}
+
+static bool is_assignment(struct bytes line)
+{
+    size_t at = key_has_prefix(line, bytes_str("export ")) ? strlen("export ") : 0;
+    const size_t start = at;
+    while (at < line.len && (isalnum(line.data[at]) || strchr("_.- ", line.data[at]) != NULL))
+        at++;
+    return at > start && at < line.len && line.data[at] == '=';
+}
+
+static bool is_record(struct bytes line, struct cli_call *call)
+{
+    if (ctl_flag_given(call, "escape")) return memchr(line.data, '\t', line.len) != NULL;
+    line = ctl_trim(line);
+    if (key_has_prefix(line, bytes_str("\xef\xbb\xbf")))
+        line = bytes_of(line.data + 3, line.len - 3);
+    if (ctl_flag_given(call, "env")) return is_assignment(line);
+    return key_has_prefix(line, bytes_str("{")) && line.data[line.len - 1] == '}';
+}
+
+/* The commands that read records are those that write them in batches. */
+int ctl_refuse_piped_record(const struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+{
+    if (ctl->piped_line.len == 0 ||
+        cli_flags_named(&call->flags, bytes_str("batch"), NULL) == NULL ||
+        ctl_flag_given(call, "dir") || !is_record(ctl->piped_line, call))
+        return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS,
+                    "--user takes the first line of standard input for its password, but that line "
+                    "is a record; give the password with --password-file");
+}
+
 /* ---- reading ---- */
 
 /* Gives one line of `fd`, without its line end, followed by a NUL. */
@@ -53,10 +112,10 @@ static int read_line(struct ctl *ctl, int fd, struct bytes *out)
 int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em)
 {
     if (ctl->never_prompts) return cli_fail(em, CLI_BAD_ARGS, "a password is needed");
-    cli_put_bytes(&ctl->out, prompt);
-    (void)cli_out_flush(&ctl->out);
+    put_prompt(ctl, prompt);
     int rc = read_line(ctl, STDIN_FILENO, out);
-    if (prompt.len > 0) cli_put(&ctl->out, "\n");
+    if (prompt.len > 0) put_prompt(ctl, bytes_str("\n"));
+    if (rc == 0 && isatty(STDIN_FILENO) != 1) ctl->piped_line = *out;
     if (rc == 0 && prompt.len > 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
     if (rc == 0 && out->data == NULL) rc = E_NOMEM;
     if (rc == E_TOOBIG)
@@ -126,6 +185,8 @@ static int load_password(struct ctl *ctl, struct errmsg *em)
                        : read_password(ctl, flag, fd, &g->password, em);
     if (status != CLI_OK) return status;
     if (!named) ctl->password_fd = fd;
+    ctl->filed_password = named ? cli_text(g->password) : NULL;
+    ctl->password_file = named ? cli_text(g->password_file) : NULL;
     g->password_file = BYTES_EMPTY;
     g->password_fd = -1;
     return CLI_OK;
@@ -149,7 +210,7 @@ int ctl_credentials(struct ctl *ctl, struct errmsg *em)
         if (status != CLI_OK) return status;
     }
     ctl->user = (const char *)arena_copy(&ctl->arena, user).data;
-    ctl->password = (const char *)arena_copy(&ctl->arena, password).data;
-    if (ctl->user != NULL && ctl->password != NULL) return CLI_OK;
+    ctl->password = cli_text(password); /* each of its sources ends with a NUL */
+    if (ctl->user != NULL) return CLI_OK;
     return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
 }

@@ -53,9 +53,14 @@ struct ctl {
     bool timeout_given;          /* --command-timeout, or its variable */
     const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
     int password_fd;             /* from which that password was read; 0 also stands for none */
-    struct client *client;       /* of ctl_connect(); NULL before */
-    bool quiet_connects;         /* the command reports failures to connect itself */
-    bool never_prompts;          /* a missing password is an error */
+    /* The password that --password-file gave, and that file. They count only while `password` is
+     * this pointer, so a copy of the settings for another user never sends what the file holds. */
+    const char *filed_password, *password_file;
+    struct bytes piped_line; /* that a prompt has read from a pipe or file, untrimmed */
+    bool prompts_aside;      /* on standard error; set by ctl_settings() */
+    struct client *client;   /* of ctl_connect(); NULL before */
+    bool quiet_connects;     /* the command reports failures to connect itself */
+    bool never_prompts;      /* a missing password is an error */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
     int cause_rc;              /* of a request, or 0 */
@@ -102,7 +107,7 @@ int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 /* Fills in `out`, and returns it if a flag asks for TLS; otherwise returns NULL. */
 const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_opts *out);
 
-/* Returns whether the flag `name` is on the command line. */
+/* Returns whether the command has the flag `name`, and it is on the command line. */
 bool ctl_flag_given(struct cli_call *call, const char *name);
 
 /* --- the end of a run (finish.c) --- */
@@ -135,6 +140,14 @@ int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *
  * code. */
 int ctl_credentials(struct ctl *ctl, struct errmsg *em);
 
+/* Returns whether the command prints data in a form that upstream lacks. Upstream's prompt on
+ * standard output would become a part of that. */
+bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call);
+
+/* Fails if the prompt has taken the first record of the command's input for the password. Call it
+ * unless a login has shown the password to be right. Returns an exit code. */
+int ctl_refuse_piped_record(const struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
 /* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,
  * trimmed if there was a prompt. Returns an exit code. */
 int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em);
@@ -161,6 +174,7 @@ struct ctl_rpc {
     bool read;       /* may be tried again */
     bool no_timeout; /* --command-timeout counts only when it was given */
     bool needs_leader;
+    bool revision_exists; /* as in struct client_request */
     bool persists; /* it is repeated until the cluster responds; the timeout is that of each try */
 };
 

@@ -46,11 +46,6 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
 
 static int request_page(struct key_pager *p, struct errmsg *em)
 {
-    const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                                .answer = &etcdserverpb__range_response__descriptor,
-                                .read = true,
-                                .no_timeout = p->no_timeout,
-                                .persists = p->persists};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     int rc = 0;
@@ -60,6 +55,12 @@ static int request_page(struct key_pager *p, struct errmsg *em)
     request.limit = p->rows;
     request.keys_only = p->keys_only;
     request.serializable = p->serializable;
+    const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
+                                .answer = &etcdserverpb__range_response__descriptor,
+                                .read = true,
+                                .revision_exists = key_page_may_lag(&request),
+                                .no_timeout = p->no_timeout,
+                                .persists = p->persists};
     arena_deinit(&p->arena);
     arena_init(&p->arena, &os_heap, p->rows > FIRST_ROWS ? KEY_PAGE_BYTES_MAX : SIZE_MAX / 2);
     p->page = NULL;

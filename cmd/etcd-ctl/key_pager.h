@@ -54,6 +54,13 @@ struct bytes key_pager_whole_key(const struct key_pager *p);
  * beyond the present page are not fetched. */
 void key_pager_skip(struct key_pager *p, struct bytes directory);
 
+/* Returns the `revision_exists` of a request that continues a read at the revision of its first
+ * page. A serializable request may reach another member, which has not applied that one yet. */
+static inline bool key_page_may_lag(const Etcdserverpb__RangeRequest *request)
+{
+    return request->serializable && request->revision > 0;
+}
+
 /* Gives the range of the keys with `prefix`, in `arena`. Errors: E_NOMEM. */
 int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end);
 

@@ -1,9 +1,12 @@
 """What etcd-ctl adds to upstream's commands; the golden transcripts cover the rest."""
+import hashlib
 import json
+import os
+import subprocess
 
 from auth_api import BAD_TOKEN, CHEAP, OK, ROOT, WRONG_PASSWORD, Api, Background, secured
 from cluster import upstream
-from harness import DEADLINE_S, Member, expect, expect_in, until
+from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from jwts import key_flag, subfolder, write
 
 ALICE = "--user=alice:alice-secret"
@@ -30,6 +33,63 @@ def passwords_come_from_files(folder):
             done = member.ctl(*flags, "get", "a", check=False)
             expect_in(text, done.stderr)
             expect(done.returncode, 128)
+
+
+def a_password_file_is_read_at_each_login(folder):
+    with secured(folder) as (member, api):
+        path, copy = write(f"{folder}/password", b"alice-secret\n"), f"{folder}/copy"
+        expect(api.put("a/first").status, OK)
+        with Background(member, "--user=alice", f"--password-file={path}", "export", "a/",
+                        f"--dir={copy}", "--follow"):
+            until(lambda: os.path.exists(f"{copy}/first"), "the first file")
+            api.must("UserChangePassword", (1, "alice"), (2, "rotated"))
+            member.stop()
+            member.start().ctl(ROOT, "put", "a/second", "")
+            until(lambda: "authentication failed" in member.log(), "a login that fails")
+            write(path, b"rotated\n")
+            until(lambda: os.path.exists(f"{copy}/second"), "the second file")
+
+
+def a_prompt_stays_out_of_our_outputs(folder):
+    def prompted(*words):
+        done = subprocess.run([f"{BIN}/etcd-ctl", f"--endpoints={member.endpoint}", *PATIENCE,
+                               "--user=root", *words], input=b"root-secret\n", capture_output=True,
+                              timeout=DEADLINE_S, check=False)
+        expect(done.returncode, 0, done.stderr)
+        return done
+
+    with secured(folder) as (member, api):
+        expect(api.put("a/k", "v").status, OK)
+        snapshot = prompted("snapshot", "save", "-").stdout
+        expect(hashlib.sha256(snapshot[:-32]).digest(), snapshot[-32:])
+        for words in (["export"], ["export", "a/", "--env"], ["ls"], ["du"], ["auth", "export"],
+                      *(["get", "a/k", flag] for flag in ("--raw", "-0", "--escape", "-wjsonl"))):
+            done = prompted(*words)
+            expect((done.stdout.decode(), done.stderr),
+                   (member.ctl(ROOT, *words), b"Password: \n"), str(words))
+        expect(prompted("export", "--error-format=json").stderr, b"")
+        expect(prompted("get", "a/k").stdout, b"Password: \na/k\nv\n", "as upstream")
+
+
+def a_record_is_not_taken_for_the_password(folder):
+    pairs = lines({"key": "a", "value": "1"}, {"key": "b", "value": "2"})
+    inputs = ((["import"], pairs), (["import", "--atomic"], pairs), (["put", "--jsonl"], pairs),
+              (["import", "--escape"], "a\t\nb\t2\n"),
+              (["import", "--env", "--prefix=p/"], "A=1\nB=2\n"))
+    member = Member(folder, CHEAP).start()
+    for words, text in inputs:
+        done = member.ctl(*PATIENCE, "--user=root", *words, input=text, check=False)
+        expect_in("that line is a record", done.stderr)
+        expect(done.returncode, 128)
+    expect(member.ctl("get", "--prefix", ""), "")
+    for words, text in inputs:
+        member.ctl("--user=root", *words, input="password\n" + text)
+    with Api(member) as api:
+        api.enable().must("UserChangePassword", (1, "root"), (2, "A=1"))
+    member.ctl("--user=root", "import", "--env", "--prefix=q/", input="A=1\nB=2\n")
+    expect(member.ctl("--user=root:A=1", "get", "--prefix", "q/"), "q/B\n2\n")
+    done = member.ctl(*PATIENCE, "--user=root", "import", input=pairs, check=False)
+    expect_in("that line is a record", done.stderr)
 
 
 def the_process_list_shows_no_password(folder):
@@ -193,6 +253,8 @@ def a_bad_file_changes_nothing(folder):
 
 def register(tap):
     for case in (passwords_come_from_files, the_process_list_shows_no_password,
+                 a_password_file_is_read_at_each_login, a_prompt_stays_out_of_our_outputs,
+                 a_record_is_not_taken_for_the_password,
                  a_watch_logs_in_again, keep_alive_logs_in_again, export_and_apply_move_everything,
                  apply_narrows_and_sets_passwords, a_bad_file_changes_nothing):
         tap.case("ctl: " + case.__name__.replace("_", " "), case)

@@ -38,6 +38,18 @@ logins() { metric 'grpc_server_started_total.*Authenticate'; }
     assert_equal "$(HOME=$PWD where --context ./c)" prod
 }
 
+@test "context: empty endpoints get a warning, unless something else names the cluster" {
+    printf 'ETCDCTL_%s\n' ENDPOINTS= HEX=true >blank
+    # A dry run connects to nothing.
+    run -0 etcd-ctl --context ./blank import --dry-run </dev/null
+    assert_line "Warning: ETCDCTL_ENDPOINTS is empty in context ./blank, so 127.0.0.1:2379 is used"
+    run -0 etcd-ctl --context ./blank --endpoints "$ENDPOINT" get where
+    refute_output --partial "is empty"
+    echo "ETCDCTL_ENDPOINTS=$ENDPOINT" >>blank
+    run -0 etcd-ctl --context ./blank get where
+    refute_output --partial Warning
+}
+
 @test "context: --context ignores the cluster of the environment, and the variable refuses it" {
     run -0 env ETCDCTL_ENDPOINTS="$ENDPOINT" ETCDCTL_AUTH_JWT_TOKEN=x ETCDCTL_CACERT=missing \
         ETCDCTL_CONTEXT=open etcd-ctl --context prod get where --raw
