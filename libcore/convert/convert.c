@@ -1,8 +1,9 @@
-/* The file of a copy: how it is created, named and taken back (convert/copy.h). */
+/* The file of a copy: how it is created and taken back (convert/copy.h). */
 #include "convert/convert.h"
 
 #include "base/err.h"
 #include "convert/convert_int.h"
+#include "convert/publish.h"
 #include "wal/wal_fs.h"
 
 enum { OWNER_MODE = 0600 /* what a store needs in any case */ };
@@ -27,8 +28,9 @@ static int create(const struct convert_copy *c, const char *path, struct disk_fi
     return rc < 0 ? rc : d->open(d->arg, path, flags | DISK_EXACT_MODE, st.mode | OWNER_MODE, out);
 }
 
-int convert_copy(const struct convert_copy *c, const char *path, struct convert_result *result,
-                 struct errmsg *em)
+int convert__write(const struct convert_copy *c, const char *path,
+                   struct convert__expected *expected, struct convert_result *result,
+                   struct errmsg *em)
 {
     const struct disk *d = c->from->o->disk;
     struct convert_result counted = {.bytes = 0};
@@ -38,7 +40,8 @@ int convert_copy(const struct convert_copy *c, const char *path, struct convert_
     if (rc < 0) return wal_fs_fail(em, rc, "create", path);
     if (c->like != NULL) rc = d->own_like(d->arg, file, c->like);
     if (rc == 0)
-        rc = (c->to_bbolt ? convert__fill_bbolt : convert__fill_lmdb)(c, file, &counted, &why);
+        rc = (c->to_bbolt ? convert__fill_bbolt : convert__fill_lmdb)(c, file, expected, &counted,
+                                                                      &why);
     d->close(d->arg, file);
     if (rc == 0) {
         if (result != NULL) *result = counted;
@@ -52,46 +55,34 @@ int convert_copy(const struct convert_copy *c, const char *path, struct convert_
     return rc;
 }
 
-int convert_replace(const struct convert_copy *c, const char *path, const char *temp,
-                    struct convert_result *result, struct errmsg *em)
+int convert_copy(const struct convert_copy *c, const char *path, struct convert_result *result,
+                 struct errmsg *em)
 {
-    const struct disk *d = c->from->o->disk;
-    struct convert_copy copy = *c;
-    copy.like = path;
-    int rc = d->unlink(d->arg, temp);
-    if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "delete", temp);
-    rc = convert_copy(&copy, temp, result, em);
-    if (rc < 0) return rc;
-    rc = c->ready != NULL ? c->ready(c->ready_arg, em) : 0;
-    if (rc < 0) {
-        (void)d->unlink(d->arg, temp);
-        return rc;
-    }
-    rc = d->rename(d->arg, temp, path);
-    if (rc == 0) return convert__sync_folder(d, path, em);
-    (void)d->unlink(d->arg, temp);
-    return wal_fs_fail(em, rc, "rename", temp);
+    return convert__write(c, path, NULL, result, em);
 }
 
 /* --- by path ---------------------------------------------------------------------------------- */
 
-static struct convert_copy copy_of(struct convert_source *s, bool to_bbolt)
+struct convert_copy convert__copy_of(struct convert_source *s, bool to_bbolt)
 {
     return (struct convert_copy){.from = s,
                                  .to_bbolt = to_bbolt,
                                  .encoding = s->o->encoding,
                                  .overlay = s->o->overlay,
                                  .overlay_count = s->o->overlay_count,
-                                 .like = s->path};
+                                 .like = s->path,
+                                 .intent = s->o->intent};
 }
 
-static int convert(struct convert_source s, const char *to, bool to_bbolt,
+enum way { TO_LMDB, TO_BBOLT, TO_CHECKED_LMDB };
+
+static int convert(struct convert_source s, const char *to, enum way way,
                    struct convert_result *result, struct errmsg *em)
 {
     const struct disk *d = s.o->disk;
-    const struct convert_copy c = copy_of(&s, to_bbolt);
+    const struct convert_copy c = convert__copy_of(&s, way == TO_BBOLT);
     int rc = convert_source_open(&s, em);
-    if (rc == 0) rc = convert_copy(&c, to, result, em);
+    if (rc == 0) rc = (way == TO_CHECKED_LMDB ? convert_stage : convert_copy)(&c, to, result, em);
     convert_source_close(&s);
     if (rc < 0) return rc;
     rc = convert__sync_folder(d, to, em);
@@ -102,22 +93,28 @@ static int convert(struct convert_source s, const char *to, bool to_bbolt,
 int convert_to_lmdb(const struct convert_opts *o, const char *from, const char *to,
                     struct convert_result *result, struct errmsg *em)
 {
-    return convert((struct convert_source){.o = o, .path = from}, to, false, result, em);
+    return convert((struct convert_source){.o = o, .path = from}, to, TO_LMDB, result, em);
 }
 
 int convert_to_bbolt(const struct convert_opts *o, const char *from, const char *to,
                      struct convert_result *result, struct errmsg *em)
 {
-    return convert((struct convert_source){.o = o, .path = from}, to, true, result, em);
+    return convert((struct convert_source){.o = o, .path = from}, to, TO_BBOLT, result, em);
+}
+
+int convert_stage_lmdb(const struct convert_opts *o, const char *from, const char *to,
+                       struct errmsg *em)
+{
+    return convert((struct convert_source){.o = o, .path = from}, to, TO_CHECKED_LMDB, NULL, em);
 }
 
 int convert__replace_by_bbolt(const struct convert_opts *o, const char *path, const char *temp,
                               struct convert_result *result, struct errmsg *em)
 {
     struct convert_source s = {.o = o, .path = path};
-    const struct convert_copy c = copy_of(&s, true);
+    const struct convert_copy c = convert__copy_of(&s, true);
     int rc = convert_source_open(&s, em);
-    if (rc == 0) rc = convert_replace(&c, path, temp, result, em);
+    if (rc == 0) rc = convert_publish(&c, path, temp, result, em);
     convert_source_close(&s);
     return rc;
 }

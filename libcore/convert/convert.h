@@ -1,8 +1,8 @@
 /* From the store of upstream to ours and back: files, and whole data directories.
  *
  * The ten tables are the same on both sides, so nothing is translated; rows are checked on the way (the whole
- * reading side is validated page by page), and nothing is lost. A result is written under another name, synced, and
- * only then renamed: at every moment the old file or the new one is there, whole.
+ * reading side is validated page by page), and nothing is lost. A result is written under another name, synced,
+ * checked (publish.h), and only then renamed: at every moment the old file or the new one is there, whole.
  *
  * Thread: any that may block; nothing is kept between calls. */
 #ifndef CONVERT_CONVERT_H
@@ -22,6 +22,15 @@
 #include "env/disk.h"
 #include "snap/datadir.h"
 
+struct member;
+
+/* What a command means a new store to say. It is checked before the store is used (publish.h). */
+struct convert_intent {
+    uint64_t index;               /* the consistent index; 0: that of the source */
+    const struct member *members; /* borrowed; NULL: those of the source */
+    size_t member_count;
+};
+
 struct convert_opts {
     const struct disk *disk;
     const struct alloc *alloc;
@@ -34,6 +43,7 @@ struct convert_opts {
      * row out. */
     const struct bbolt_overlay *overlay;
     size_t overlay_count;
+    struct convert_intent intent;
     enum backend_encoding encoding; /* of a new LMDB file */
     uint64_t dense_bytes;           /* only a larger source is compressed densely */
 };
@@ -58,7 +68,8 @@ struct convert_result {
     uint64_t bytes; /* size of the new file; of a dry run, an estimate or 0 */
 };
 
-/* Either kind to LMDB, in one pass. `to` must not exist; on an error it does not. It gets permissions, and
+/* Either kind to LMDB, in one pass and unchecked, as convert_copy().
+ * `to` must not exist; on an error it does not. It gets permissions, and
  * as far as may be the owner, of `from`. `result` may be NULL.
  *
  * Errors: those of bbolt_open() and bbolt_walk(), or backend_walk(); E_UNSUPPORTED a bucket that has no place in our store; E_EXIST;

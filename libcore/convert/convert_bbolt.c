@@ -2,6 +2,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
+#include "convert/check.h"
 #include "convert/convert_int.h"
 
 enum { STREAM_BYTES = 1 << 20, ROWS_PER_STEP = 4096 };
@@ -9,6 +10,7 @@ enum { STREAM_BYTES = 1 << 20, ROWS_PER_STEP = 4096 };
 /* The source's rows with those left out that are to go. */
 struct rows {
     const struct convert_copy *c;
+    struct convert__expected *expected;
     struct convert_result *result;
     struct bbolt_tables tables;
     struct bbolt_source source;
@@ -22,6 +24,7 @@ static int rows_rewind(void *arg, size_t bucket, struct errmsg *em)
 {
     struct rows *r = arg;
     r->table = bucket;
+    convert__expect_again(r->expected, (enum table)bucket);
     r->row = r->result->row_count[bucket] = 0;
     return r->tables.source.rewind(&r->tables, bucket, em);
 }
@@ -32,6 +35,8 @@ static int rows_next(void *arg, struct bytes *key, struct bytes *value, struct e
     do {
         int rc = r->tables.source.next(&r->tables, key, value, em);
         if (rc < 0) return rc;
+        if (!r->tables.lengths_only)
+            convert__expect(r->expected, (enum table)r->table, *key, *value);
     } while (r->table == TABLE_KEY && convert__drops(r->c, r->row++));
     r->result->row_count[r->table]++;
     return 0;
@@ -139,10 +144,11 @@ static int into_file(void *arg, struct bytes piece)
 
 /* A trailer shows that the file is whole. Without one, the meta pages are written last. */
 int convert__fill_bbolt(const struct convert_copy *c, struct disk_file *file,
-                        struct convert_result *result, struct convert__faults *why)
+                        struct convert__expected *expected, struct convert_result *result,
+                        struct convert__faults *why)
 {
     const struct convert_opts *o = c->from->o;
-    struct rows r = {.c = c, .result = result};
+    struct rows r = {.c = c, .expected = expected, .result = result};
     struct disk_stat st;
     int rc = rows_open(&r, &why->source);
     if (rc < 0) return rc;

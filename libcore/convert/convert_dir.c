@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "convert/convert.h"
 #include "convert/convert_int.h"
+#include "convert/publish.h"
 #include "pb/wire.h"
 #include "snap/marker.h"
 #include "wal/wal_fs.h"
@@ -150,22 +151,31 @@ static int remove_own_files(struct job *j)
     return snap_markers_end(j->disk, j->o->dir->member, SNAP_AT_CONVERSION, j->em);
 }
 
+/* Frees the name db for the new store. A crash from here on leaves db.upstream to start from. */
+static int make_way(void *arg, struct errmsg *em)
+{
+    struct job *j = arg;
+    char broken[CONVERT_PATH_BYTES_MAX];
+    int rc = sync_folder(j);
+    if (rc == 0) rc = remove_own_files(j);
+    if (rc < 0) return rc;
+    if (j->upstream_kind != CONVERT_BBOLT) return rename_file(j, j->db, j->upstream);
+    snprintf(broken, sizeof broken, "%s.broken", j->db);
+    return j->db_kind == CONVERT_ABSENT ? 0 : rename_file(j, j->db, broken);
+}
+
 /* Makes the new store from `from`, and puts it in the place of whatever is called db. */
 static int make_lmdb(struct job *j, const char *from)
 {
-    char broken[CONVERT_PATH_BYTES_MAX];
-    int rc = convert_to_lmdb(j->base, from, j->temp, j->result, j->em);
-    if (rc == 0) rc = remove_own_files(j);
-    if (rc < 0) return rc;
-    /* In whatever order these reach the disk: the new store is durable under its temporary name. */
-    if (from == j->db) {
-        rc = rename_file(j, j->db, j->upstream);
-    } else if (j->db_kind != CONVERT_ABSENT) {
-        snprintf(broken, sizeof broken, "%s.broken", j->db);
-        rc = rename_file(j, j->db, broken);
-    }
-    if (rc == 0) rc = rename_file(j, j->temp, j->db);
-    return rc == 0 ? finish_to_lmdb(j) : rc;
+    ASSERT(from == (j->upstream_kind == CONVERT_BBOLT ? j->upstream : j->db));
+    struct convert_source s = {.o = j->base, .path = from};
+    struct convert_copy c = convert__copy_of(&s, false);
+    c.ready = make_way;
+    c.ready_arg = j;
+    int rc = convert_source_open(&s, j->em);
+    if (rc == 0) rc = convert_publish(&c, j->db, j->temp, j->result, j->em);
+    convert_source_close(&s);
+    return rc == 0 ? remove_file(j, j->upstream) : rc;
 }
 
 /* What a dry run can tell: that the source is sound and fits. */

@@ -9,9 +9,19 @@ enum { CONVERT_PATH_BYTES_MAX = DATADIR_PATH_BYTES_MAX + 32 };
 /* Syncs the folder that holds `path`. */
 int convert__sync_folder(const struct disk *disk, const char *path, struct errmsg *em);
 
-/* As convert_replace(), with a bbolt copy of `path` itself. */
+/* As convert_publish(), with a bbolt copy of `path` itself. */
 int convert__replace_by_bbolt(const struct convert_opts *o, const char *path, const char *temp,
                               struct convert_result *result, struct errmsg *em);
+
+/* Returns a copy of `s` with the overlay and the encoding of its options, and with its owner. */
+struct convert_copy convert__copy_of(struct convert_source *s, bool to_bbolt);
+
+struct convert__expected; /* convert/check.h */
+
+/* As convert_copy(), and notes the source's rows in `expected`, unless that is NULL. */
+int convert__write(const struct convert_copy *c, const char *path,
+                   struct convert__expected *expected, struct convert_result *result,
+                   struct errmsg *em);
 
 /* Why a copy failed. Only the text about the source names its file. */
 struct convert__faults {
@@ -20,9 +30,11 @@ struct convert__faults {
 
 /* Each writes and syncs the empty `file`. `result` starts as zeros. */
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
-                       struct convert_result *result, struct convert__faults *why);
+                       struct convert__expected *expected, struct convert_result *result,
+                       struct convert__faults *why);
 int convert__fill_bbolt(const struct convert_copy *c, struct disk_file *file,
-                        struct convert_result *result, struct convert__faults *why);
+                        struct convert__expected *expected, struct convert_result *result,
+                        struct convert__faults *why);
 
 static inline bool convert__drops(const struct convert_copy *c, uint64_t key_row)
 {

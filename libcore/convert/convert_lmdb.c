@@ -2,6 +2,7 @@
 #include "backend/build.h"
 #include "backend/row.h"
 #include "base/err.h"
+#include "convert/check.h"
 #include "convert/convert_int.h"
 #include "convert/packer.h"
 
@@ -10,6 +11,7 @@ struct pusher {
     const struct convert_copy *c;
     struct backend_build *build;
     struct convert__packer *packer; /* NULL: the builder compresses */
+    struct convert__expected *expected;
     struct convert_result *result;
     struct errmsg *em, *source_em;
     uint32_t begun; /* tables: bits */
@@ -79,13 +81,16 @@ static int reach(struct pusher *p, enum table t, struct bytes key)
 
 static int push(void *arg, enum table t, struct bytes key, struct bytes value)
 {
-    int rc = reach(arg, t, key);
-    return rc <= 0 ? rc : put(arg, key, value);
+    struct pusher *p = arg;
+    convert__expect(p->expected, t, key, value);
+    int rc = reach(p, t, key);
+    return rc <= 0 ? rc : put(p, key, value);
 }
 
 static int push_packed(void *arg, const struct row *row, const struct row_head *head)
 {
     struct pusher *p = arg;
+    convert__expect_packed(p->expected, row);
     int rc = reach(p, TABLE_KEY, row->key);
     if (rc <= 0) return rc;
     p->result->row_count[TABLE_KEY]++;
@@ -103,10 +108,15 @@ static int push_rest(struct pusher *p)
 }
 
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
-                       struct convert_result *result, struct convert__faults *why)
+                       struct convert__expected *expected, struct convert_result *result,
+                       struct convert__faults *why)
 {
     const struct convert_opts *o = c->from->o;
-    struct pusher p = {.c = c, .result = result, .em = &why->target, .source_em = &why->source};
+    struct pusher p = {.c = c,
+                       .expected = expected,
+                       .result = result,
+                       .em = &why->target,
+                       .source_em = &why->source};
     const struct convert_scan scan = {.row = push,
                                       .packed = c->encoding == BACKEND_ZSTD ? push_packed : NULL,
                                       .arg = &p,

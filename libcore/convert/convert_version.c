@@ -5,10 +5,10 @@
  * LMDB one gets a transaction. */
 #include <stdio.h>
 
-#include "backend/backend.h"
 #include "base/err.h"
 #include "convert/convert.h"
 #include "convert/convert_int.h"
+#include "convert/publish.h"
 #include "pb/raftpb.h"
 #include "pb/wire.h"
 #include "wal/wal_fs.h"
@@ -173,25 +173,10 @@ static int give_lock(const struct convert_dir_opts *o, struct errmsg *em)
 
 static int write_lmdb(const struct convert_dir_opts *o, struct bytes value, struct errmsg *em)
 {
-    const struct backend_lmdb_opts lo = {
-        .alloc = o->base.alloc, .disk = o->base.disk, .path = o->dir->db};
-    struct backend_lmdb *store = NULL;
-    struct backend_tx *tx = NULL;
-    int rc = backend_lmdb_open(&lo, &store, em);
-    if (rc < 0) return rc;
-    struct backend face = backend_lmdb_face(store);
-    rc = face.begin(face.arg, &tx, em);
-    if (rc == 0) {
-        struct bytes key = bytes_str(version_key);
-        rc = value.data != NULL ? face.put(tx, TABLE_META, key, value, em)
-                                : face.del(tx, TABLE_META, key, em);
-        if (rc == 0)
-            rc = face.commit(tx, em);
-        else
-            face.abort(tx);
-    }
-    backend_lmdb_close(store);
-    return rc == 0 ? give_lock(o, em) : rc;
+    const struct bbolt_overlay row = {TABLE_META, bytes_str(version_key), value};
+    const int rc = convert_publish_row(&o->base, o->dir->db, &row, em);
+    const int given = rc == E_LOCKED ? 0 : give_lock(o, rc == 0 ? em : NULL);
+    return rc < 0 ? rc : given;
 }
 
 static int write_bbolt(const struct convert_dir_opts *o, struct bytes value, struct errmsg *em)

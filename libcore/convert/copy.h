@@ -27,14 +27,16 @@ struct convert_copy {
     const uint8_t *drop;
     uint64_t drop_rows;
     const char *like; /* the file whose owner and mode the copy gets; NULL: 0600 less the umask */
-    /* convert_replace() only: called when the copy is durable, before it gets its name. An error
-     * leaves the old store. May be NULL. */
+    struct convert_intent intent;
+    /* convert_publish() only: called when the copy is durable and checked, before it gets its name.
+     * An error leaves the old store. May be NULL. */
     int (*ready)(void *arg, struct errmsg *em);
     void *ready_arg;
 };
 
 /* Creates `path` and syncs it, but not its directory. After an error it is deleted again. `result`
- * may be NULL. Errors: those of convert_scan(); E_EXIST, E_NOSPACE, E_IO, E_NOMEM. */
+ * may be NULL. The file is not read back, so this is for scratch copies; see publish.h.
+ * Errors: those of convert_scan(); E_EXIST, E_NOSPACE, E_IO, E_NOMEM. */
 int convert_copy(const struct convert_copy *c, const char *path, struct convert_result *result,
                  struct errmsg *em);
 
@@ -44,11 +46,5 @@ typedef int (*convert_put_fn)(void *arg, struct bytes piece);
 /* Hands the bytes of a bbolt file to `put` instead. Errors: as above, and those of `put`. */
 int convert_copy_out(const struct convert_copy *c, struct convert_result *result, struct errmsg *em,
                      convert_put_fn put, void *arg);
-
-/* Replaces the store `path` by the copy, durably and in one step, and keeps its owner and mode. The
- * copy grows beside it as `temp`, which may be left from a run that was killed.
- * Errors: as convert_copy(); `path` is then the old store or the new one. */
-int convert_replace(const struct convert_copy *c, const char *path, const char *temp,
-                    struct convert_result *result, struct errmsg *em);
 
 #endif

@@ -69,7 +69,7 @@ int offline__target_replace(struct offline__target *t, const struct convert_copy
     char temp[sizeof t->found + 32];
     struct convert_result result;
     (void)snprintf(temp, sizeof temp, "%s.tmp.%s", t->path, suffix);
-    int rc = convert_replace(c, t->path, temp, &result, em);
+    int rc = convert_publish(c, t->path, temp, &result, em);
     if (rc == 0 && bytes != NULL) *bytes = result.bytes;
     return rc;
 }

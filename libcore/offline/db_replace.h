@@ -2,7 +2,7 @@
 #ifndef OFFLINE_DB_REPLACE_H
 #define OFFLINE_DB_REPLACE_H
 
-#include "convert/copy.h"
+#include "convert/publish.h"
 #include "offline/db_file.h"
 #include "os/filelock.h"
 
@@ -29,7 +29,7 @@ int offline__target_check(struct offline__target *t, const struct convert_scan *
 /* Returns a copy with the kind and format of the store, and with a SHA-256 if it has one. */
 struct convert_copy offline__target_copy(const struct offline__target *t);
 
-/* As convert_replace(), through PATH.tmp.<suffix>. `bytes` may be NULL. */
+/* As convert_publish(), through PATH.tmp.<suffix>. `bytes` may be NULL. */
 int offline__target_replace(struct offline__target *t, const struct convert_copy *c,
                             const char *suffix, uint64_t *bytes, struct errmsg *em);
 

@@ -4,7 +4,7 @@
  * are these, and a start after any of them finds the old data or the new:
  *
  *   1. The WAL is synced, and the store is replaced by one with all committed entries.
- *   2. The changed store is written under a temporary name.
+ *   2. The changed store is written under a temporary name, and checked.
  *   3. A raft snapshot is recorded, so that a joiner gets the store and not the entries.
  *   4. The changed store gets its name. */
 #include "base/assert.h"
@@ -99,6 +99,7 @@ static int apply(struct changing *c, struct errmsg *em)
     if (d->current == d->store.db) return 0;
     struct convert_copy copy = offline__target_copy(&d->store);
     copy.from = offline_db_source(d->current);
+    copy.intent = convert_intent_of(d->applied.index, d->members);
     int rc = open_wal(c, c->d->applied, em);
     if (rc == 0) rc = wal_save_commit(c->writer.wal, d->applied.index, em);
     if (rc == 0) rc = wal_sync(c->writer.wal, em);
@@ -123,6 +124,7 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
     ASSERT(d->current != NULL);
     struct changing c = {.d = d, .members = change->members, .what = change->what};
     struct convert_copy copy = change->copy;
+    copy.intent = convert_intent_of(d->applied.index, change->members);
     copy.ready = record_snapshot;
     copy.ready_arg = &c;
     int rc = apply(&c, em);

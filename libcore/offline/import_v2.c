@@ -187,7 +187,8 @@ static int write_result(struct import *m, struct errmsg *em)
     if (m->what->output == NULL) return replace_store(m, &copy, em);
     copy.to_bbolt = true;
     copy.trailer = &offline_snap_trailer;
-    return convert_copy(&copy, m->what->output, NULL, em);
+    copy.intent = convert_intent_of(m->member.applied.index, m->member.members);
+    return convert_stage(&copy, m->what->output, NULL, em);
 }
 
 static void warn_of_uncommitted(const struct offline_dir *d)

@@ -391,7 +391,7 @@ static int make_all(const struct offline_restore *r, const struct convert_copy *
 {
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
-        rc = convert_copy(copy, dirs[i].db, NULL, em);
+        rc = convert_stage(copy, dirs[i].db, NULL, em);
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
     return rc;
@@ -407,11 +407,13 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
     if (rc == E_CORRUPT) (void)scan(db, &latest, em); /* a cursor does not name the page */
     if (rc < 0 || r->dry_run) return rc;
+    const struct config_cluster *c = r->cluster;
     const struct convert_copy copy = {.from = offline_db_source(db),
                                       .to_bbolt = r->to_bbolt,
                                       .is_revision = is_revision,
                                       .overlay = rows.rows,
-                                      .overlay_count = rows.count};
+                                      .overlay_count = rows.count,
+                                      .intent = {c->count, c->members, c->count}};
     return make_all(r, &copy, t, dirs, count, em);
 }
 

@@ -12,6 +12,7 @@
 
 #include "base/err.h"
 #include "base/log_limit.h"
+#include "convert/publish.h"
 #include "os/crew.h"
 #include "os/filelock.h"
 #include "preflight/preflight.h"
@@ -118,7 +119,7 @@ static int convert_received(void *arg, const char *from, const char *to, struct 
     int rc = server__convert_check(s, from, em);
     if (rc == 0) rc = convert_kind(s->disk, from, &kind, em);
     if (rc < 0) return rc;
-    if (kind != CONVERT_LMDB) return convert_to_lmdb(&o, from, to, NULL, em);
+    if (kind != CONVERT_LMDB) return convert_stage_lmdb(&o, from, to, em);
     rc = backend_walk(s->disk, from, s->alloc, NULL, NULL, em);
     return rc < 0 ? rc : 1;
 }

@@ -6,14 +6,15 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "convert/source.h"
+#include "convert/publish.h"
 #include "v2/legacy.h"
 
 enum { ROWS_BYTES_MAX = 16 * 1024 * 1024 };
 
 struct rows {
-    struct arena arena; /* of keys and values */
-    struct buf list;    /* of struct bbolt_overlay */
+    struct arena arena;      /* of keys and values */
+    struct buf list;         /* of struct bbolt_overlay */
+    struct membership *real; /* the members that the rows make */
 };
 
 static bool cluster_is_old(struct bytes text)
@@ -101,7 +102,6 @@ static int find_rows(const struct convert_dir_opts *o, struct rows *r, struct er
     char path[DATADIR_PATH_BYTES_MAX + sizeof ".upstream"];
     struct convert_peek peek;
     struct membership *stored = NULL;
-    struct membership *real = NULL;
     enum convert_kind kind = CONVERT_OTHER;
     int rc = convert_dir_takes_leftover(o, em);
     (void)snprintf(path, sizeof path, "%s%s", o->dir->db, rc > 0 ? ".upstream" : "");
@@ -110,10 +110,9 @@ static int find_rows(const struct convert_dir_opts *o, struct rows *r, struct er
     rc = convert_peek(&o->base, path, &peek, em);
     if (rc < 0 || !cluster_is_old(bytes_str(peek.cluster_version))) return rc;
     rc = load_members(&o->base, path, &stored, em);
-    if (rc == 0) rc = v2_legacy_members(&dir, stored, peek.consistent_index, &real, em);
-    if (rc == 0) rc = add_rows(r, stored, real);
+    if (rc == 0) rc = v2_legacy_members(&dir, stored, peek.consistent_index, &r->real, em);
+    if (rc == 0) rc = add_rows(r, stored, r->real);
     membership_unref(stored);
-    membership_unref(real);
     return rc;
 }
 
@@ -122,7 +121,7 @@ int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_
 {
     struct convert_dir_opts corrected = *o;
     struct errmsg why = {""};
-    struct rows r;
+    struct rows r = {.real = NULL};
     ASSERT(o->base.overlay_count == 0);
     arena_init(&r.arena, o->base.alloc, ROWS_BYTES_MAX);
     buf_init(&r.list, o->base.alloc, ROWS_BYTES_MAX);
@@ -130,6 +129,7 @@ int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_
     doubt->text[0] = '\0';
     if (rc < 0) errmsg_set(doubt, "%s", why.text[0] != '\0' ? why.text : err_text(rc));
     if (rc == 0 && r.list.len > 0) {
+        corrected.base.intent = convert_intent_of(0, r.real);
         corrected.base.overlay = (const void *)r.list.data;
         corrected.base.overlay_count = r.list.len / sizeof(struct bbolt_overlay);
         qsort(r.list.data, corrected.base.overlay_count, sizeof(struct bbolt_overlay),
@@ -139,6 +139,7 @@ int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_
         errmsg_set(em, "cannot read the members in %s: %s", o->dir->root, err_text(rc));
     else
         rc = convert_dir_to_lmdb(&corrected, changed, result, em);
+    membership_unref(r.real);
     buf_deinit(&r.list);
     arena_deinit(&r.arena);
     return rc;

@@ -193,6 +193,16 @@ RESERVED = [
         ),
         "is for repair, archiving and verification; read the raft log with wal/wal_log.h",
     ),
+    (
+        "convert_copy|convert_to_lmdb|convert_to_bbolt|convert__write",
+        (
+            "convert/copy.h convert/convert.h convert/convert_int.h convert/convert.c",
+            "convert/publish.c",
+            # A scratch copy, and the running server, which loads a store before it uses it.
+            "offline/db_replay.c server/snapshot_receive.c",
+        ),
+        "writes a store that is not read back; use convert/publish.h",
+    ),
 ]
 
 
@@ -204,7 +214,7 @@ def check_reserved(tree):
         for names, allowed, advice in RESERVED:
             if place in " ".join(allowed).split():
                 continue
-            for found in re.finditer(rf"\b({names})\b", text):
+            for found in re.finditer(rf"(?<!struct )\b({names})\b", text):
                 tree.say(path, text.count("\n", 0, found.start()) + 1, f"{found[1]}() {advice}")
 
 

@@ -1,0 +1,294 @@
+/* Reading a new store back; see check.h. */
+#include "convert/check.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/endian.h"
+#include "base/err.h"
+#include "bbolt/bbolt.h"
+#include "convert/convert_int.h"
+
+enum { PIECE_BYTES = 1 << 18 };
+enum { ANY_HEARTBEAT_MS = 100, ANY_ELECTION_MS = 1000 }; /* no check depends on them */
+
+/* --- the rows that a copy must have ----------------------------------------------------------- */
+
+static struct row row_of(enum table t, struct bytes key, struct bytes value)
+{
+    return (struct row){.key = key,
+                        .value = backend_brief_of(value),
+                        .sum = row_sum(t, key, crc32c_update(0, value.data, value.len))};
+}
+
+static int by_place(const void *a, const void *b)
+{
+    const struct bbolt_overlay *x = a;
+    const struct bbolt_overlay *y = b;
+    if (x->table != y->table) return x->table < y->table ? -1 : 1;
+    return bytes_cmp(x->key, y->key);
+}
+
+static bool remains(struct convert__expected *x, enum table t, struct bytes key)
+{
+    const struct convert_copy *c = x->copy;
+    const struct bbolt_overlay place = {.table = t, .key = key};
+    if (t == TABLE_KEY && convert__drops(c, x->key_rows++)) return false;
+    return c->overlay_count == 0 ||
+           bsearch(&place, c->overlay, c->overlay_count, sizeof place, by_place) == NULL;
+}
+
+void convert__expect(struct convert__expected *x, enum table t, struct bytes key,
+                     struct bytes value)
+{
+    if (x == NULL || !remains(x, t, key)) return;
+    const struct row row = row_of(t, key, value);
+    tally_add(&x->kept.table[t], &row);
+}
+
+void convert__expect_packed(struct convert__expected *x, const struct row *row)
+{
+    if (x != NULL && remains(x, TABLE_KEY, row->key)) tally_add(&x->kept.table[TABLE_KEY], row);
+}
+
+void convert__expect_again(struct convert__expected *x, enum table t)
+{
+    if (x == NULL) return;
+    x->kept.table[t] = (struct table_tally){.rows = 0};
+    if (t == TABLE_KEY) x->key_rows = 0;
+}
+
+static struct tally tally_meant(const struct convert__expected *x)
+{
+    const struct convert_copy *c = x->copy;
+    struct tally all = x->kept;
+    for (size_t i = 0; i < c->overlay_count; i++) {
+        const struct bbolt_overlay *over = &c->overlay[i];
+        ASSERT(i == 0 || by_place(over - 1, over) < 0);
+        if (over->value.data == NULL) continue;
+        const struct row row = row_of(over->table, over->key, over->value);
+        tally_add(&all.table[over->table], &row);
+    }
+    return all;
+}
+
+/* --- what a start makes of a store ------------------------------------------------------------ */
+
+static void no_other_thread(void *arg)
+{
+}
+
+int convert__exam_begin(struct convert__exam *e, const struct alloc *alloc)
+{
+    static const struct rwlock unshared = {no_other_thread, no_other_thread, no_other_thread,
+                                           no_other_thread, NULL};
+    *e = (struct convert__exam){.faults = {0}};
+    const struct storage_load_opts opts = {
+        .mvcc = {.alloc = alloc, .index_lock = &unshared, .backend = &e->face},
+        .heartbeat_ms = ANY_HEARTBEAT_MS,
+        .election_ms = ANY_ELECTION_MS};
+    return storage_load_begin(&e->load, &opts, &e->state);
+}
+
+/* Counts `rc` if it is a fault of the store, and otherwise returns it. */
+static int note(struct convert__exam *e, enum convert__part part, int rc, const struct errmsg *why)
+{
+    if (rc != E_CORRUPT && rc != E_TOOBIG) return rc;
+    if (e->faults[part]++ == 0)
+        errmsg_set(&e->first[part], "%s", why->text[0] != '\0' ? why->text : err_text(rc));
+    return 0;
+}
+
+int convert__exam_row(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    struct convert__exam *e = arg;
+    struct mvcc_load_change change;
+    struct errmsg why;
+    const struct row row = row_of(t, key, value);
+    why.text[0] = '\0';
+    tally_add(&e->seen.table[t], &row);
+    if (t == TABLE_KEY)
+        return note(e, CONVERT__REVISIONS, mvcc_load_parse(key, value, &change, &why), &why);
+    return note(e, t == TABLE_LEASE ? CONVERT__LEASES : CONVERT__OTHER_TABLES,
+                storage_load_row(&e->load, t, key, value, &why), &why);
+}
+
+int convert__exam_end(struct convert__exam *e, const struct backend *face, struct errmsg *em)
+{
+    struct errmsg why = {""};
+    e->face = *face;
+    const int rc = note(e, CONVERT__OTHER_TABLES, storage_load_end(&e->load, &why), &why);
+    if (rc < 0) *em = why;
+    return rc;
+}
+
+void convert__exam_deinit(struct convert__exam *e)
+{
+    mvcc_free(e->load.mvcc);
+    lease_free(e->load.leases);
+    storage_load_deinit(&e->load);
+    storage_state_deinit(&e->state);
+}
+
+static int examine(struct convert_source *s, struct convert__exam *e, struct errmsg *em)
+{
+    const struct convert_scan scan = {
+        .row = convert__exam_row, .arg = e, .tables = CONVERT_ALL_TABLES, .for_copy = true};
+    int rc = convert__exam_begin(e, s->o->alloc);
+    if (rc == 0) rc = convert_scan(s, &scan, em);
+    return rc < 0 ? rc : convert__exam_end(e, &s->face, em);
+}
+
+/* --- comparing: E_CORRUPT is a fault of the result -------------------------------------------- */
+
+static int compare_rows(const struct convert__expected *x, const struct tally *seen,
+                        struct errmsg *em)
+{
+    const struct tally meant = tally_meant(x);
+    for (enum table t = 0; t < TABLE_COUNT; t++) {
+        const struct table_tally *a = &seen->table[t];
+        const struct table_tally *b = &meant.table[t];
+        if (a->rows == b->rows && a->digest == b->digest) continue;
+        errmsg_set(em,
+                   "table \"%s\" has %" PRIu64 " rows with digest %" PRIx64 ", not %" PRIu64
+                   " with %" PRIx64,
+                   table_name(t), a->rows, a->digest, b->rows, b->digest);
+        return E_CORRUPT;
+    }
+    return 0;
+}
+
+static bool has_members(const struct membership *seen, const struct convert_intent *meant)
+{
+    if (seen == NULL || membership_count(seen) != meant->member_count) return false;
+    for (size_t i = 0; i < meant->member_count; i++) {
+        const struct member *m = membership_find(seen, meant->members[i].id);
+        if (m == NULL || m->is_learner != meant->members[i].is_learner) return false;
+    }
+    return true;
+}
+
+static bool overlays(const struct convert_copy *c, enum table t, struct bytes key)
+{
+    for (size_t i = 0; i < c->overlay_count; i++) {
+        if (c->overlay[i].table == t && (key.len == 0 || bytes_eq(c->overlay[i].key, key)))
+            return true;
+    }
+    return false;
+}
+
+/* What the intent leaves open stays as in the source. The digest has shown that already, unless the
+ * overlay changes it. */
+static int compare_intent(const struct convert_copy *c, const struct storage_state *seen,
+                          struct errmsg *em)
+{
+    const struct convert_intent *meant = &c->intent;
+    if (meant->index != 0 ? seen->consistent_index != meant->index
+                          : overlays(c, TABLE_META, bytes_str("consistent_index"))) {
+        errmsg_set(em, "its consistent index, %" PRIu64 ", is not the intended one",
+                   seen->consistent_index);
+        return E_CORRUPT;
+    }
+    if (meant->members != NULL ? !has_members(seen->members, meant)
+                               : overlays(c, TABLE_MEMBERS, BYTES_EMPTY)) {
+        errmsg_set(em, "its members are not the intended ones");
+        return E_CORRUPT;
+    }
+    return 0;
+}
+
+static int compare_faults(const struct convert__exam *before, const struct convert__exam *after,
+                          struct errmsg *em)
+{
+    for (enum convert__part p = 0; p < CONVERT__PARTS; p++) {
+        if (after->faults[p] <= (before != NULL ? before->faults[p] : 0)) continue;
+        errmsg_set(em, "a start would refuse it: %s", after->first[p].text);
+        return E_CORRUPT;
+    }
+    return 0;
+}
+
+static int compare_with_source(struct convert_source *source, const struct convert__exam *after,
+                               struct errmsg *em)
+{
+    struct convert__exam before;
+    if (compare_faults(NULL, after, NULL) == 0) return 0;
+    int rc = examine(source, &before, em);
+    if (rc == 0) rc = compare_faults(&before, after, em);
+    convert__exam_deinit(&before);
+    return rc;
+}
+
+static int hash_pages(const struct convert_source *s, const struct convert_digest *trailer,
+                      uint8_t *piece, uint8_t out[BBOLT_SHA256_BYTES])
+{
+    const struct disk *d = s->o->disk;
+    void *state = trailer->begin();
+    if (state == NULL) return E_NOMEM;
+    size_t got = 1;
+    int rc = 0;
+    for (uint64_t at = 0; rc == 0 && got > 0 && at < s->total_bytes; at += got) {
+        const uint64_t left = s->total_bytes - at;
+        rc = d->read(d->arg, s->file, at, piece, left < PIECE_BYTES ? left : PIECE_BYTES, &got);
+        if (rc == 0) trailer->put(state, bytes_of(piece, got));
+    }
+    trailer->end(state, out);
+    return rc;
+}
+
+static int compare_trailer(const struct convert_source *s, const struct convert_digest *trailer,
+                           struct errmsg *em)
+{
+    const struct disk *d = s->o->disk;
+    uint8_t computed[BBOLT_SHA256_BYTES];
+    size_t got = 0;
+    uint8_t *piece = alloc_new(s->o->alloc, PIECE_BYTES);
+    int rc = piece == NULL ? E_NOMEM : hash_pages(s, trailer, piece, computed);
+    if (rc == 0) rc = d->read(d->arg, s->file, s->total_bytes, piece, PIECE_BYTES, &got);
+    if (rc == 0 && !bytes_eq(bytes_of(piece, got), bytes_of(computed, sizeof computed))) {
+        errmsg_set(em, "it does not end with its SHA-256");
+        rc = E_CORRUPT;
+    }
+    alloc_free(s->o->alloc, piece, PIECE_BYTES);
+    return rc;
+}
+
+static int compare(struct convert_source *result, const struct convert__expected *x,
+                   const struct convert__exam *before, struct errmsg *em)
+{
+    const struct convert_copy *c = x->copy;
+    struct convert__exam after;
+    int rc = examine(result, &after, em);
+    if (rc == 0) rc = compare_rows(x, &after.seen, em);
+    if (rc == 0)
+        rc = before != NULL ? compare_faults(before, &after, em)
+                            : compare_with_source(c->from, &after, em);
+    if (rc == 0) rc = compare_intent(c, &after.state, em);
+    convert__exam_deinit(&after);
+    return rc == 0 && c->trailer != NULL ? compare_trailer(result, c->trailer, em) : rc;
+}
+
+int convert__check(const struct convert_opts *o, const char *path,
+                   const struct convert__expected *x, const struct convert__exam *before,
+                   struct errmsg *em)
+{
+    ASSERT(before != NULL || x->copy->from != NULL);
+    const struct convert_opts quiet = {.disk = o->disk, .alloc = o->alloc};
+    struct convert_source result = {.o = &quiet, .path = path};
+    struct errmsg why = {""};
+    int rc = convert_source_open(&result, &why);
+    if (rc == 0) rc = compare(&result, x, before, &why);
+    convert_source_close(&result);
+    if (rc == 0) return 0;
+    if (rc != E_CORRUPT && rc != E_EOF && rc != E_UNSUPPORTED) {
+        errmsg_set(em, "cannot read %s back: %s", path, why.text[0] ? why.text : err_text(rc));
+        return rc;
+    }
+    errmsg_set(em,
+               "the new store does not read back as it was meant, and is not used: %s; check the "
+               "disk and the memory, and repeat the command",
+               why.text);
+    return E_IO;
+}
