@@ -345,7 +345,7 @@ static int64_t mono_ms(const struct archive *a)
 
 static struct backup_pass observe(struct archive *a)
 {
-    if (a->job->follow) pulse_want(&a->pulse, a->job->source);
+    if (a->job->follow) pulse_want(&a->pulse, a->job->source, a->at.seq);
     struct backup_pass p = {.interval_ms = pulse_interval_ms(&a->pulse),
                             .beat = pulse_read(&a->pulse)};
     if (p.interval_ms == 0) pulse_close(&a->pulse); /* a stopped member's disk can be unmounted */

@@ -7,6 +7,8 @@
 /* Each slot has a range of offsets with at most one lock of a process in it. */
 enum slot { WANTED, INTERVAL, HISTORY, BEAT };
 
+enum { ARCHIVERS_MAX = 16 }; /* of one member, whose positions are compared */
+
 #define SLOT_BYTES (INT64_C(1) << 60)
 #define NUMBER_MAX ((uint64_t)SLOT_BYTES / 4)
 
@@ -31,15 +33,22 @@ static void put(const struct pulse *p, enum slot slot, struct pair pair)
     (void)fcntl(p->fd, F_OFD_SETLK, &range);
 }
 
-/* Returns zeros for an empty slot, and for another program's lock on the whole directory. */
-static struct pair get(const struct pulse *p, enum slot slot)
+/* Returns any pair of the slot whose first number is less than `below`. Returns zeros if there is
+ * none, and for another program's lock on the whole directory. */
+static struct pair get_below(const struct pulse *p, enum slot slot, uint64_t below)
 {
     struct flock range = whole(slot, F_WRLCK);
+    range.l_len = (off_t)below;
     const off_t base = range.l_start;
     if (!p->is_open || fcntl(p->fd, F_OFD_GETLK, &range) < 0 || range.l_type == F_UNLCK ||
         range.l_start < base || range.l_len <= 0)
         return (struct pair){0, 0};
     return (struct pair){(uint64_t)(range.l_start - base), (uint64_t)range.l_len - 1};
+}
+
+static struct pair get(const struct pulse *p, enum slot slot)
+{
+    return get_below(p, slot, SLOT_BYTES);
 }
 
 static void open_with(struct pulse *p, const char *dir, enum slot slot, uint64_t number)
@@ -62,9 +71,16 @@ void pulse_offer(struct pulse *p, const char *wal_dir, uint32_t interval_ms)
     open_with(p, wal_dir, INTERVAL, interval_ms);
 }
 
-bool pulse_is_wanted(const struct pulse *p)
+/* The kernel reports any one lock, so each further query excludes those that were found. */
+bool pulse_wanted(const struct pulse *p, uint64_t *segment)
 {
-    return get(p, WANTED).first != 0;
+    uint64_t found = get(p, WANTED).first;
+    const bool wanted = found != 0;
+    for (int i = 0; found != 0 && i < ARCHIVERS_MAX; i++) {
+        *segment = found - 1;
+        found = get_below(p, WANTED, found).first;
+    }
+    return wanted;
 }
 
 void pulse_publish(const struct pulse *p, struct pulse_beat beat)
@@ -73,9 +89,9 @@ void pulse_publish(const struct pulse *p, struct pulse_beat beat)
     put(p, BEAT, (struct pair){(uint64_t)beat.mono_ms, beat.index});
 }
 
-void pulse_want(struct pulse *p, const char *wal_dir)
+void pulse_want(struct pulse *p, const char *wal_dir, uint64_t segment)
 {
-    open_with(p, wal_dir, WANTED, 1);
+    open_with(p, wal_dir, WANTED, segment + 1);
 }
 
 int64_t pulse_interval_ms(const struct pulse *p)

@@ -1,4 +1,5 @@
-/* How a running member tells an archiver on its machine how current its WAL is.
+/* How a running member tells an archiver on its machine how current its WAL is, and
+ * learns which segments that archiver has not copied yet.
  *
  * The numbers are the ranges of read locks on the WAL directory (doc/formats/backup.md). Unlike a
  * file, these never wait for a disk, need no write access, and end with their process.
@@ -27,15 +28,17 @@ void pulse_close(struct pulse *p);
 
 /* --- the member --- */
 
-/* Announces a member that checks pulse_is_wanted() every `interval_ms`. */
+/* Announces a member that calls pulse_wanted() every `interval_ms`. */
 void pulse_offer(struct pulse *p, const char *wal_dir, uint32_t interval_ms);
-bool pulse_is_wanted(const struct pulse *p);
+/* Returns whether an archiver wants beats, and then the oldest segment that any of them needs. */
+bool pulse_wanted(const struct pulse *p, uint64_t *segment);
 void pulse_publish(const struct pulse *p, struct pulse_beat beat);
 
 /* --- the archiver --- */
 
-/* Requests beats until the handle is closed. Another call finds the directory by its name again. */
-void pulse_want(struct pulse *p, const char *wal_dir);
+/* Requests beats, and that the segments from number `segment` on stay, until the handle is closed.
+ * Another call finds the directory by its name again. */
+void pulse_want(struct pulse *p, const char *wal_dir, uint64_t segment);
 
 /* Returns the member's interval, or 0 if no running member offers beats. */
 int64_t pulse_interval_ms(const struct pulse *p);

@@ -31,6 +31,16 @@ struct upkeep {
     struct rpc_wait compact, defragment, disarm;
 };
 
+/* The WAL segments that stay for an archiver (purge.c). Positions are a segment's number plus 1. */
+struct archiver {
+    bool follows;      /* at the last tick */
+    uint64_t position; /* when it was last seen; 0: never */
+    uint64_t seen_ns;
+    uint64_t harmless_ns;      /* when there last was space, or no segment was kept */
+    _Atomic uint64_t granted;  /* the position from which segments stay; 0: none do */
+    _Atomic uint64_t kept_for; /* `granted` at the last purge, if that kept any; otherwise 0 */
+};
+
 struct control {
     struct loop *loop;
     struct loop_timer *tick_timer, *deadline_timer, *stop_timer;
@@ -42,6 +52,7 @@ struct control {
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
     struct upkeep upkeep;
     struct pulse pulse; /* for an archiver; see pulse.c */
+    struct archiver archiver;
     struct rpc_wait pulse_read;
     int64_t pulse_read_ms; /* when that began; 0: none is in flight */
     struct work purge;     /* of old .snap files */

@@ -20,7 +20,7 @@ void server__pulse_tick(struct server *s)
     struct control *c = &s->control;
     const bool can_read = atomic_load(&s->phase) == SERVER_SERVING &&
                           atomic_load(&s->status.lead) != 0 && !node_condition(&s->status).refuses;
-    if (!can_read || c->pulse_read_ms != 0 || !pulse_is_wanted(&c->pulse)) return;
+    if (!can_read || c->pulse_read_ms != 0 || !c->archiver.follows) return;
     c->pulse_read_ms = (int64_t)(s->clock.mono_ns(s->clock.arg) / 1000000);
     c->pulse_read = (struct rpc_wait){.task = {.run = on_read},
                                       .loop = c->loop,

@@ -184,7 +184,7 @@ static int set_frugal(struct server *s, bool frugal, struct errmsg *em)
     LOG(s->log, frugal ? LOG_WARN : LOG_INFO,
         frugal ? "disk space is short; keeping only the newest WAL segment"
                : "disk space is plentiful again; keeping --max-wals segments");
-    if (frugal) (void)purge_wal(s);
+    if (frugal) server__purge_wal(s);
     return wal_set_segment_bytes(s->wal.writer.wal, frugal ? NODE_FRUGAL_SEGMENT_BYTES : 0, em);
 }
 

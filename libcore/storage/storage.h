@@ -73,7 +73,7 @@ void storage_end_rebuild(const struct storage *s);
 /* These delete the oldest .snap files, or released segments, down to `count` (0: keep all).
  * Failures are only logged, since they cost nothing but space. Any thread. */
 void storage_purge_snaps(const struct storage *s, size_t count);
-/* The segments with the entries from `from` on (0: none) stay. Returns whether that kept one. */
-bool storage_purge_wal(const struct storage *s, size_t count, raft_index from);
+/* Returns as wal_purge_except() does, but 0 after an error. */
+int storage_purge_wal(const struct storage *s, struct wal_keep keep);
 
 #endif

@@ -87,11 +87,11 @@ void storage_purge_snaps(const struct storage *s, size_t count)
         LOG(o.log, LOG_WARN, "failed to remove old snapshot files", LOGF_STR("error", em.text));
 }
 
-bool storage_purge_wal(const struct storage *s, size_t count, raft_index from)
+int storage_purge_wal(const struct storage *s, struct wal_keep keep)
 {
     struct errmsg em = {""};
-    int rc = wal_purge_before(s->opts, s->dir->wal, count, from, NULL, &em);
+    int rc = wal_purge_except(s->opts, s->dir->wal, keep, NULL, &em);
     if (rc < 0)
         LOG(s->opts->log, LOG_WARN, "failed to remove old WAL files", LOGF_STR("error", em.text));
-    return rc > 0;
+    return rc > 0 ? rc : 0;
 }

@@ -227,4 +227,18 @@ int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *re
 int wal_purge_before(const struct wal_opts *o, const char *dir, size_t keep, raft_index from,
                      size_t *removed, struct errmsg *em);
 
+/* The segments that a purge leaves. */
+struct wal_keep {
+    size_t count;    /* the newest ones; 0: all */
+    raft_index from; /* those with the entries from here on; 0: none */
+    /* Those from this number on, as far as the newest of them fit into so many bytes. */
+    uint64_t seq, seq_bytes_max;
+};
+
+enum { WAL_KEPT_BY_INDEX = 1, WAL_KEPT_BY_SEQ = 2 };
+
+/* The general purge. Returns which of those rules would keep more than `count`, or an error. */
+int wal_purge_except(const struct wal_opts *o, const char *dir, struct wal_keep keep,
+                     size_t *removed, struct errmsg *em);
+
 #endif

@@ -171,23 +171,51 @@ static size_t count_before(const struct wal_fs_names *names, raft_index index)
     return before;
 }
 
-int wal_purge_before(const struct wal_opts *o, const char *dir, size_t keep, raft_index from,
+/* Returns how many of the newest segments stay for their numbers. */
+static size_t count_by_seq(const struct wal_opts *o, const char *dir,
+                           const struct wal_fs_names *names, struct wal_keep keep)
+{
+    uint64_t left = keep.seq_bytes_max;
+    size_t count = 0;
+    for (size_t i = names->count; i-- > 0 && left > 0;) {
+        struct wal__segment s;
+        struct wal_path path;
+        struct disk_stat st;
+        if (!wal__name_parse(names->v[i], &s)) continue;
+        if (s.seq < keep.seq || wal_fs_join(dir, names->v[i], &path, NULL) < 0 ||
+            o->disk->stat(o->disk->arg, path.text, &st) < 0 || st.size_bytes > left)
+            break;
+        left -= st.size_bytes;
+        count++;
+    }
+    return count;
+}
+
+int wal_purge_except(const struct wal_opts *o, const char *dir, struct wal_keep keep,
                      size_t *removed, struct errmsg *em)
 {
     struct wal_fs_names names = {0};
     size_t done = 0;
-    int rc = keep == 0 ? 0 : wal_fs_list(o->disk, o->alloc, dir, &names, em);
+    int rc = keep.count == 0 ? 0 : wal_fs_list(o->disk, o->alloc, dir, &names, em);
     if (rc < 0) return rc;
     size_t count = 0;
     for (size_t i = 0; i < names.count; i++)
         count += wal_fs_has_suffix(names.v[i], "wal");
-    size_t excess = count > keep ? count - keep : 0;
-    size_t unneeded = from == 0 ? excess : count_before(&names, from);
-    bool kept = unneeded < excess;
-    rc = purge_names(o, dir, &names, kept ? unneeded : excess, &done, em);
+    const size_t excess = count > keep.count ? count - keep.count : 0;
+    const size_t by_index = keep.from == 0 ? excess : count_before(&names, keep.from);
+    const size_t by_seq = count - count_by_seq(o, dir, &names, keep);
+    const size_t unneeded = by_index < by_seq ? by_index : by_seq;
+    rc = purge_names(o, dir, &names, unneeded < excess ? unneeded : excess, &done, em);
     wal_fs_names_deinit(&names);
     if (removed != NULL) *removed = done;
-    return rc < 0 ? rc : kept;
+    if (rc < 0) return rc;
+    return (by_index < excess ? WAL_KEPT_BY_INDEX : 0) | (by_seq < excess ? WAL_KEPT_BY_SEQ : 0);
+}
+
+int wal_purge_before(const struct wal_opts *o, const char *dir, size_t keep, raft_index from,
+                     size_t *removed, struct errmsg *em)
+{
+    return wal_purge_except(o, dir, (struct wal_keep){.count = keep, .from = from}, removed, em);
 }
 
 int wal_purge(const struct wal_opts *o, const char *dir, size_t keep, size_t *removed,

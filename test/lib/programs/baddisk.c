@@ -7,7 +7,8 @@
  *   hung-rename  rename() does not return
  *   bad-read     the scrubber's reads of the store fail
  *   bad-read-db, bad-read-wal  its next read of that file fails, which ends the fault
- *   full         statvfs() reports no free space; writes still succeed */
+ *   full         statvfs() reports no free space; writes still succeed
+ *   nearly-full  likewise 256 MiB */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -120,6 +121,7 @@ int statvfs(const char *path, struct statvfs *out)
 {
     struct statfs fs;
     if (statfs(path, &fs) != 0) return -1;
+    if (is_set("nearly-full")) fs.f_bavail = (256U << 20) / (unsigned long)fs.f_frsize;
     *out = (struct statvfs){.f_frsize = (unsigned long)fs.f_frsize,
                             .f_blocks = fs.f_blocks,
                             .f_bavail = is_set("full") ? 0 : fs.f_bavail};

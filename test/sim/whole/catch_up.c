@@ -67,8 +67,8 @@ void catch_up_purge(struct host *h)
     raft_index owed = roomy && !h->disk_fault ? owed_from(h) : 0;
     bool had = owed != 0 && !wal_lacks(h, owed);
     raft_index from = node_wal_kept_from(&h->p->status, roomy ? INT64_MAX : 0);
-    s->counts[COUNT_KEPT_SEGMENTS] +=
-        storage_purge_wal(&h->p->storage, 1 + world_below(&s->world, 2), from);
+    const struct wal_keep keep = {.count = 1 + world_below(&s->world, 2), .from = from};
+    s->counts[COUNT_KEPT_SEGMENTS] += storage_purge_wal(&h->p->storage, keep) != 0;
     if (!had || !wal_lacks(h, owed)) return;
     world_fail(&s->world, "catch-up: member %" PRIu64 " deletes entry %" PRIu64, h->id, owed);
 }

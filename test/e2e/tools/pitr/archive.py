@@ -5,8 +5,9 @@ import resource
 import shutil
 import signal
 
+from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, upstream
-from harness import LONG, expect, expect_in, tree, until
+from harness import LONG, Member, expect, expect_in, tree, until
 from tool_runs import Background, Wal, member, overwrite, put, records, refused, run, segments
 
 MEGABYTE = "x" * 1_000_000
@@ -149,6 +150,68 @@ def a_paused_follower_notices_a_purge(folder):
     expect_in("was purged before it was copied", err)
 
 
+def short_of_space(folder):
+    """Returns a member that keeps one small segment, its archive, and the archiver."""
+    server, archive = with_shim(Member(folder, *QUICK_ELECTIONS)), f"{folder}/archive"
+    with open(f"{folder}/nearly-full", "w"):
+        server.start().ctl("snapshot", "save", f"{folder}/backup.db")
+    follower = Background("etcd-wal", "archive", "--follow", server.data, archive)
+
+    def is_followed():  # the member has seen the archiver once that has recorded a beat
+        words = ("snapshot", "restore", f"{folder}/backup.db", "--replay", archive, "--dry-run")
+        return "may lack the writes since" in run("etcd-utl", *words, cwd=folder).stderr
+
+    caught_up(server.data, archive)
+    until(is_followed, "a beat in the archive")
+    with fault("full", server):
+        until(lambda: "keeping only the newest WAL segment" in server.log(), "a frugal member")
+    until(lambda: server.ctl("put", "k", "v", check=False).returncode == 0, "a put")
+    return server, archive, follower
+
+
+def pass_segments(server):
+    """Writes until the member has closed two more segments, and taken a snapshot after them."""
+    def snapshot_index():
+        names = [name for name in os.listdir(f"{server.data}/member/snap") if ".snap" in name]
+        return max((int(name[17:33], 16) for name in names if name.endswith(".snap")), default=0)
+
+    def newest():
+        return [int(part, 16) for part in os.path.basename(segments(server.data)[-1])[:33].split("-")]
+
+    for _ in range(2):
+        seq = newest()[0]
+        until(lambda seq=seq: put(server, "big", MEGABYTE) and newest()[0] > seq, "a new segment")
+        until(lambda: put(server, "small") and snapshot_index() >= newest()[1], "a snapshot")
+
+
+def continues_when_space_is_short(folder, restarts):
+    server, archive, follower = short_of_space(folder)
+    if restarts:
+        follower.kill()
+    else:
+        follower.child.send_signal(signal.SIGSTOP)
+    pass_segments(server)
+    if restarts:
+        follower = Background("etcd-wal", "archive", "--follow", server.data, archive)
+    follower.child.send_signal(signal.SIGCONT)
+    revision = put(server, "last")
+    until(lambda: len(segments(server.data)) == 1, "the purge of what was copied")
+    server.stop()
+    expect(follower.stop(), (0, ""))
+    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", archive,
+               "--dry-run", cwd=folder)
+    expect_in(f'"revision":{revision},', done.stderr.replace(" ", ""))
+
+
+def a_full_disk_does_not_wait_for_an_archiver(folder):
+    server, _, follower = short_of_space(folder)
+    follower.child.send_signal(signal.SIGSTOP)
+    pass_segments(server)
+    expect(len(segments(server.data)) > 2, True, "segments that stay for the archiver")
+    with fault("full", server):
+        until(lambda: len(segments(server.data)) == 1, "the purge")
+
+
 def refuses_a_different_history(folder):
     archive = f"{folder}/archive"
     run("etcd-wal", "archive", written(folder).folder, archive)
@@ -285,6 +348,10 @@ def add(tap):
     tap.long_case("archive: refuses zeros that hide committed entries", refuses_damage,
                   lambda at: (at, bytes(16)))
     tap.case("archive: refuses a wrong checksum", refuses_damage, lambda at: (at + 60, b"!"))
+    tap.case("archive: continues when space is short", continues_when_space_is_short, False)
+    tap.long_case("archive: restarts when space is short", continues_when_space_is_short, True)
+    tap.long_case("archive: a full disk does not wait for it",
+                  a_full_disk_does_not_wait_for_an_archiver)
     tap.long_case("archive: a paused follower notices a purge", a_paused_follower_notices_a_purge)
     tap.long_case("archive: both restore after a rejoin", both_archives_restore_after_a_rejoin)
     tap.long_case("archive: follows upstream", follows_a_member, "ETCD_PEER")
