@@ -23,23 +23,38 @@ static void note_check(void *arg, const struct backup_check *c)
     *copied = c->index;
 }
 
+int offline__archive_copied(const struct backup_dir *archive, uint64_t *out, struct errmsg *em)
+{
+    const struct backup_times_reader reader = {skip_sighting, note_check, out, 0};
+    *out = 0;
+    return backup_times_read(archive, &reader, em);
+}
+
+bool offline__archive_is_cut(const struct offline__archive_end *end, struct errmsg *em)
+{
+    if (end->last < end->copied && end->highest < end->copied) {
+        errmsg_set(em,
+                   "it has been truncated: it ends at index %" PRIu64
+                   ", but the archiver had reached %" PRIu64,
+                   end->last, end->copied);
+        return true;
+    }
+    if (end->torn != NULL)
+        errmsg_set(em, "%s ends inside a record, and no archiver is running", end->torn);
+    return end->torn != NULL;
+}
+
 static int judge(const struct offline_wal_report *r, uint64_t copied, bool running,
                  struct errmsg *em)
 {
     /* A pruned archive begins at a backup, which need not be at a raft snapshot. */
     const bool whole = r->fault == OFFLINE_WAL_SOUND || r->fault == OFFLINE_WAL_START;
-    if (!whole && r->fault != OFFLINE_WAL_TORN) {
+    const struct offline__archive_end end = {copied, r->last_index, r->all.last_index,
+                                             whole || running ? NULL : r->file};
+    if (!whole && r->fault != OFFLINE_WAL_TORN)
         errmsg_set(em, "%s, offset %" PRIu64 ": %s", r->file, r->offset, r->words);
-    } else if (r->last_index < copied && r->all.last_index < copied) {
-        errmsg_set(em,
-                   "it has been truncated: it ends at index %" PRIu64
-                   ", but the archiver had reached %" PRIu64,
-                   r->last_index, copied);
-    } else if (!whole && !running) {
-        errmsg_set(em, "%s ends inside a record, and no archiver is running", r->file);
-    } else {
+    else if (!offline__archive_is_cut(&end, em))
         return 0;
-    }
     errmsg_advise(em, E_CORRUPT, "run `etcd-wal archive` again, and take a backup");
     return E_CORRUPT;
 }
@@ -49,8 +64,7 @@ int offline_archive_check(const struct backup_dir *archive, struct errmsg *em)
     const struct wal_opts o = {.disk = archive->disk, .alloc = archive->alloc};
     struct offline_wal_report report = {.fault = OFFLINE_WAL_SOUND};
     uint64_t copied = 0;
-    const struct backup_times_reader reader = {skip_sighting, note_check, &copied, 0};
-    int rc = backup_times_read(archive, &reader, em);
+    int rc = offline__archive_copied(archive, &copied, em);
     if (rc == 0) rc = offline_wal_check(&o, archive->path, 0, NULL, NULL, &report, em);
     if (rc == E_WAL_FILE_NOT_FOUND) {
         errmsg_set(em, "its segments are missing; run `etcd-wal archive` again, and take a backup");

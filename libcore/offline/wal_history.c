@@ -3,10 +3,14 @@
 
 #include <inttypes.h>
 
+#include "backup/times.h"
 #include "base/err.h"
+#include "offline/archive_check.h"
 #include "offline/wal_check_int.h"
+#include "os/filelock.h"
 #include "pb/raftpb.h"
 #include "pb/wire.h"
+#include "wal/wal_fs.h"
 
 enum { CHANGES_BYTES_MAX = 1 << 20, STARTED_BYTES_MAX = 1 << 20 };
 enum { MEMBER_ATTRIBUTES = 1301, ATTRIBUTES_MEMBER_ID = 1 }; /* fields of the request */
@@ -21,6 +25,8 @@ struct survey {
     const struct wal_opts *o;
     const char *dir;
     raft_index start;
+    struct offline__archive_end archive;
+    bool is_archive;
     raft_index claimed; /* the highest commit index, also one beyond the entries */
 };
 
@@ -81,6 +87,7 @@ static int on_entry(struct survey *s, const struct wal_step *step)
                    h->reader.log.last);
         return 1;
     }
+    if (e->index > s->archive.highest) s->archive.highest = e->index;
     if (e->index > h->commit) return e->type == PB_ENTRY_NORMAL ? note_start(h, e) : 0;
     h->last = h->commit = e->index - 1;
     return bad_record(s, &step->record, "a committed entry is overwritten");
@@ -141,11 +148,35 @@ static int check_end(struct survey *s, struct errmsg *em)
     return 1;
 }
 
+/* A member's own WAL has no times, and may end in a torn write. */
+static int read_times(struct survey *s, struct errmsg *em)
+{
+    const struct backup_dir dir = {s->o->disk, s->o->alloc, s->dir};
+    struct wal_path times;
+    struct disk_stat st;
+    s->is_archive = wal_fs_join(s->dir, BACKUP_TIMES_DIR, &times, NULL) == 0 &&
+                    dir.disk->stat(dir.disk->arg, times.text, &st) == 0;
+    return s->is_archive ? offline__archive_copied(&dir, &s->archive.copied, em) : 0;
+}
+
+/* An archiver may have completed a torn record and ended since. */
+static int check_archive(struct survey *s)
+{
+    struct wal_log_reader *r = &s->h->reader;
+    s->archive.last = wal_log_reach(&r->log);
+    if (r->torn && filelock_test(s->dir) != E_LOCKED && !wal_log_has_grown(r))
+        s->archive.torn = r->segment;
+    return offline__archive_is_cut(&s->archive, &s->h->gap);
+}
+
 static int survey_all(struct survey *s, struct errmsg *em)
 {
     struct errmsg why = {""};
-    const int rc = wal_log_scan(&s->h->reader, on_step, s, &why);
-    if (rc == 0) return check_end(s, em);
+    int rc = wal_log_scan(&s->h->reader, on_step, s, &why);
+    if (rc == 0) {
+        rc = check_end(s, em);
+        return rc == 0 && s->is_archive ? check_archive(s) : rc;
+    }
     if (rc != E_WAL_SEQUENCE && !offline__wal_is_damage(rc)) {
         if (rc < 0) *em = why;
         return rc;
@@ -164,7 +195,8 @@ int offline__history_open(struct offline__history *h, const struct wal_opts *o, 
     *h = (struct offline__history){.last = UINT64_MAX};
     buf_init(&h->changes, o->alloc, CHANGES_BYTES_MAX);
     buf_init(&h->started, o->alloc, STARTED_BYTES_MAX);
-    int rc = wal_log_open_partial(&h->reader, o, dir, start, em);
+    int rc = read_times(&s, em);
+    if (rc == 0) rc = wal_log_open_partial(&h->reader, o, dir, start, em);
     if (rc == 0) rc = survey_all(&s, em);
     if (rc == 0 && h->member_id == 0 && wal_read_owner(o, dir, &owner) == 0)
         h->member_id = owner.node_id;

@@ -77,6 +77,7 @@ struct wal_log_reader {
     /* Where wal_log_scan() has ended. The name lives until wal_log_close(). */
     const char *segment;
     uint64_t offset;
+    bool torn; /* an incomplete record begins there */
 
     /* private */
     struct wal_reader *records;
@@ -111,7 +112,7 @@ typedef int (*wal_step_fn)(void *arg, const struct wal_step *step, struct errmsg
  *         missing; those of wal_reader_next(), wal_log_judge() and wal_log_apply(). */
 int wal_log_scan(struct wal_log_reader *r, wal_step_fn each, void *arg, struct errmsg *em);
 
-/* Directly after a scan that returned 0: returns whether a record has been appended since. */
+/* After a scan that returned 0, and before a rewind: returns whether a record has been appended. */
 bool wal_log_has_grown(struct wal_log_reader *r);
 
 /* Begins another pass after the scan, with the entry that follows `after`. */

@@ -86,6 +86,7 @@ int wal_log_scan(struct wal_log_reader *r, wal_step_fn each, void *arg, struct e
     }
     wal_reader_again(r->records);
     r->segment = wal_reader_segment(r->records, at).name;
+    r->torn = rc == E_EOF;
     r->offset = wal_reader_offset(r->records);
     return 0;
 }
@@ -94,7 +95,9 @@ bool wal_log_has_grown(struct wal_log_reader *r)
 {
     struct wal_view record;
     ASSERT(r->segment != NULL);
-    return wal_reader_next(r->records, &record, NULL) == 0;
+    const bool grown = wal_reader_next(r->records, &record, NULL) == 0;
+    wal_reader_again(r->records);
+    return grown;
 }
 
 /* --- later passes ----------------------------------------------------------------------------- */
