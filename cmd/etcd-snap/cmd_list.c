@@ -117,14 +117,13 @@ static int find_folder(struct lister *l, const char *given, struct errmsg *em)
     const struct wal_opts wal = {.disk = d, .alloc = &os_heap};
     struct wal_path log;
     struct disk_stat st;
-    int rc = wal_fs_join(given, "member/snap", &l->dir, em);
+    struct datadir dir;
+    int rc = offline_dir_paths(d, given, NULL, &dir, em);
     if (rc < 0) return rc;
-    if (d->stat(d->arg, l->dir.text, &st) < 0 || !st.is_dir) {
-        size_t len = strlen(given);
-        if (len >= sizeof l->dir.text) return E_TOOBIG;
-        memcpy(l->dir.text, given, len + 1);
-    }
-    rc = wal_fs_join(l->dir.text, "../wal", &log, em);
+    const bool is_member = d->stat(d->arg, dir.snap, &st) == 0 && st.is_dir;
+    memcpy(l->dir.text, is_member ? dir.snap : dir.root, sizeof l->dir.text);
+    memcpy(log.text, dir.wal, sizeof log.text);
+    rc = is_member ? 0 : wal_fs_join(given, "../wal", &log, em);
     if (rc < 0) return rc;
     struct errmsg why = {""};
     l->has_log = wal_snapshots(&wal, log.text, &l->records, &l->record_count, &why) == 0;

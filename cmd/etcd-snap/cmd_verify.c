@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "offline/archive_check.h"
 #include "offline/check.h"
+#include "offline/dir_paths.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/sha256.h"
@@ -206,16 +207,17 @@ static bool is_snapshot(const char *dir, const char *name)
 
 static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
 {
-    struct wal_path dir, path;
+    struct datadir dir;
+    struct wal_path path;
     struct disk_stat st;
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
     int rc = verify_backups(v, given, NULL, em);
     bool has_backups = rc > 0;
     bool any = has_backups;
-    if (rc >= 0) rc = wal_fs_join(given, "member/snap", &dir, em);
+    if (rc >= 0) rc = offline_dir_paths(d, given, NULL, &dir, em);
     if (rc < 0) return rc;
-    const char *where = d->stat(d->arg, dir.text, &st) == 0 && st.is_dir ? dir.text : given;
+    const char *where = d->stat(d->arg, dir.snap, &st) == 0 && st.is_dir ? dir.snap : given;
     rc = wal_fs_list(d, &os_heap, where, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         const char *name = names.v[i];

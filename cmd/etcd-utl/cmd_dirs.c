@@ -91,7 +91,7 @@ static int check_data_dir(const struct utl *u, const char *path, struct errmsg *
 static void log_defragmented(struct utl *u, const char *path, const struct offline_defrag_result *r)
 {
     struct datadir dir;
-    if (datadir_init(&dir, path, NULL) < 0) return;
+    if (offline_dir_paths(u->tool.opts.disk, path, NULL, &dir, NULL) < 0) return;
     utl_progress_end(u);
     LOG(utl_log(u), LOG_INFO, "finished defragmenting directory", LOGF_STR("path", dir.db),
         LOGF_INT("current-db-size-bytes-diff", (int64_t)(r->after_bytes - r->before_bytes)),

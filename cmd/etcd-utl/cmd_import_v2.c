@@ -1,5 +1,6 @@
 /* `import-v2`: the flags and the report of offline/import_v2.h. */
 #include "base/err.h"
+#include "offline/dir_paths.h"
 #include "offline/import_v2.h"
 #include "utl.h"
 
@@ -41,9 +42,8 @@ int utl_import_v2(void *arg, struct cli_call *call, struct errmsg *em)
     if (root.len == 0 || (utl_given(call, "output") && v->output.len == 0)) {
         return cli_fail(em, CLI_BAD_ARGS, "--data-dir and --output must not be empty");
     }
-    if (datadir_init(&dir, cli_text(root), cli_text(v->wal_dir)) < 0) {
-        return cli_fail(em, CLI_ERROR, "the path is too long: %s", cli_text(root));
-    }
+    if (offline_dir_paths(u->tool.opts.disk, cli_text(root), cli_text(v->wal_dir), &dir, em) < 0)
+        return CLI_ERROR;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
     const struct offline_import what = {&dir, v->output.len > 0 ? cli_text(v->output) : NULL,

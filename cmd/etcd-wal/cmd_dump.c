@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "offline/dir_paths.h"
 #include "offline/wal_dump.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -31,23 +32,6 @@ static void say_plain(void *arg, const char *text)
     struct wal_tool *tool = arg;
     cli_put(&tool->err, text);
     cli_put(&tool->err, "\n");
-}
-
-/* Where the job looks. `wal_dir` may be empty. */
-struct places {
-    struct wal_path wal;
-    struct wal_path snap;
-};
-
-static int places_of(const char *data_dir, const char *wal_dir, struct places *p, struct errmsg *em)
-{
-    int rc = wal_fs_join(data_dir, "member/snap", &p->snap, em);
-    if (rc == 0 && *wal_dir == '\0') rc = wal_fs_join(data_dir, "member/wal", &p->wal, em);
-    if (rc == 0 && *wal_dir != '\0') {
-        int n = snprintf(p->wal.text, sizeof p->wal.text, "%s", wal_dir);
-        if (n < 0 || (size_t)n >= sizeof p->wal.text) rc = E_TOOBIG;
-    }
-    return rc;
 }
 
 /* Runs the job, with its decoder. Returns an exit code. */
@@ -96,7 +80,7 @@ int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
     const struct wal_dump_values *v = call->values;
     const char *dir;
     enum wal_format format;
-    struct places p;
+    struct datadir p;
     int status = wal_format_get(tool, 1u << WAL_SIMPLE | 1u << WAL_JSON, &format, em);
     if (status == CLI_OK) status = wal_one_argument(call, &dir, em);
     if (status != CLI_OK) return status;
@@ -105,12 +89,12 @@ int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
     if (v->start_index < 0 || v->end_index < 0)
         return cli_fail(em, CLI_BAD_ARGS, "an index cannot be negative");
     if (raw_conflict(v)) return cli_fail(em, CLI_BAD_ARGS, "%s", RAW_ALONE);
-    if (places_of(dir, cli_text(v->wal_dir), &p, em) < 0) return CLI_ERROR;
+    if (offline_dir_paths(os_disk(), dir, cli_text(v->wal_dir), &p, em) < 0) return CLI_ERROR;
     struct offline_wal_dump o = {
         .disk = os_disk(),
         .alloc = &os_heap,
-        .wal_dir = p.wal.text,
-        .snap_dir = p.snap.text,
+        .wal_dir = p.wal,
+        .snap_dir = p.snap,
         .start_snap = v->start_snap.len > 0 ? cli_text(v->start_snap) : NULL,
         .from_index = from_index,
         .start_index = (uint64_t)v->start_index,
@@ -249,16 +233,16 @@ static int old_run(struct wal_tool *tool, const struct old_flags *f, uint64_t st
                    const char *dir)
 {
     struct errmsg em = {""};
-    struct places p;
+    struct datadir p;
     if (f->start_snap != NULL && *f->start_snap != '\0' && start != 0)
         return die(tool, SNAP_OR_INDEX);
-    if (places_of(dir, f->wal_dir == NULL ? "" : f->wal_dir, &p, &em) < 0)
+    if (offline_dir_paths(os_disk(), dir, f->wal_dir == NULL ? "" : f->wal_dir, &p, &em) < 0)
         return die(tool, em.text);
     struct offline_wal_dump o = {
         .disk = os_disk(),
         .alloc = &os_heap,
-        .wal_dir = p.wal.text,
-        .snap_dir = p.snap.text,
+        .wal_dir = p.wal,
+        .snap_dir = p.snap,
         .start_snap = f->start_snap != NULL && *f->start_snap != '\0' ? f->start_snap : NULL,
         .from_index = f->start_index != NULL,
         .start_index = start,

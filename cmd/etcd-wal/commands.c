@@ -292,7 +292,9 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
     size_t len = strlen(dir);
     if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such directory:", dir, "");
     if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
-    if (wal_fs_join(dir, "member/wal", out, em) < 0) return WAL_EXIT_TROUBLE;
+    struct datadir paths;
+    if (offline_dir_paths(d, dir, NULL, &paths, em) < 0) return WAL_EXIT_TROUBLE;
+    memcpy(out->text, paths.wal, sizeof paths.wal);
     if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
         if (store != NULL) look_at_store(tool, dir, out->text, store);
         return CLI_OK;

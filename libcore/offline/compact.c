@@ -181,12 +181,24 @@ static int run(struct offline__target *t, struct compact *c, bool dry_run,
     return dry_run ? 0 : write_compacted(t, c, &out->after_bytes, em);
 }
 
+/* Without its WAL and its markers, a change would not reach the members that join. */
+static int check_copy(const struct offline__target *t, struct errmsg *em)
+{
+    if (!offline_is_members_store(offline_db_opts(t->db)->disk, t->path)) return 0;
+    errmsg_set(em,
+               "%s is a member's store, as the files beside it show; name its data directory, or "
+               "compact a copy in another directory",
+               t->path);
+    return E_UNSUPPORTED;
+}
+
 static int compact_file(const struct offline_opts *o, const char *file, struct compact *c,
                         bool dry_run, struct offline_compact_result *out)
 {
     struct offline__target t;
     int rc = offline__target_open(o, file, &t, c->em);
     if (rc == 0) rc = check_file(&t, c->em);
+    if (rc == 0) rc = check_copy(&t, c->em);
     if (rc == 0) rc = run(&t, c, dry_run, out, c->em);
     offline__target_close(&t);
     return rc;

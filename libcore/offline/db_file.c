@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
-#include "offline/dir.h"
+#include "offline/dir_paths.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
 #include "os/crew.h"
@@ -40,8 +40,9 @@ int offline_db_path(const struct disk *disk, const char *given, char *out, struc
     struct disk_stat st;
     int rc = disk->stat(disk->arg, given, &st);
     if (rc < 0) return no_file(given, rc, em);
-    int n =
-        snprintf(out, DATADIR_PATH_BYTES_MAX, "%s%s", given, st.is_dir ? "/member/snap/db" : "");
+    struct datadir dir;
+    if (st.is_dir && offline_dir_paths(disk, given, NULL, &dir, em) < 0) return E_TOOBIG;
+    const int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%s", st.is_dir ? dir.db : given);
     if (n < 0 || n >= DATADIR_PATH_BYTES_MAX) {
         errmsg_set(em, "the path is too long: %s", given);
         return E_TOOBIG;
@@ -281,10 +282,9 @@ bool offline_db_was_rewritten(const struct offline_db *db)
 int offline_db_check_digest(struct offline_db *db, struct errmsg *em)
 {
     const uint64_t rest = db->info.file_bytes % BBOLT_TRAILER_MODULO;
-    char root[DATADIR_PATH_BYTES_MAX];
     if (db->info.kind != OFFLINE_BBOLT || rest == 0) return 0;
     /* A snapshot that was copied into a member's place keeps its SHA-256 while upstream writes. */
-    if (may_be_rewritten(db) && offline_dir_of(db->o->disk, db->path, root)) return 0;
+    if (may_be_rewritten(db) && offline_is_members_store(db->o->disk, db->path)) return 0;
     if (!db->info.has_trailer) {
         errmsg_set(em, "the snapshot does not end with its SHA-256: it was cut short, or has bytes "
                        "after its end");

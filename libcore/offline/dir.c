@@ -1,19 +1,14 @@
 /* Opening a data directory, in the order of a server's start; see dir.h. */
 #include "offline/dir.h"
 
-#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/err.h"
 #include "offline/db_rows.h"
 #include "offline/dir_int.h"
 #include "snap/marker.h"
-#include "wal/wal_fs.h"
-
-#define STORE_SUFFIX "/member/snap/db"
 
 /* --- the store -------------------------------------------------------------------------------- */
 
@@ -120,10 +115,7 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
                               .store.lock = FILELOCK_NONE,
                               .wal = {.disk = o->disk, .alloc = o->alloc},
                               .start.storage = {&d->paths, &d->wal}};
-    if (datadir_init(&d->paths, root, wal_dir) < 0) {
-        errmsg_set(em, "the path is too long: %s", root);
-        return E_TOOBIG;
-    }
+    if (offline_dir_paths(o->disk, root, wal_dir, &d->paths, em) < 0) return E_TOOBIG;
     (void)snprintf(d->store_path, sizeof d->store_path, "%s", d->paths.db);
     d->diverged = snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_DIVERGED) ||
                   snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_EMPTIED);
@@ -165,30 +157,9 @@ bool offline_dir_is_unused_restore(const struct offline_dir *d)
 
 /* --- paths and messages ----------------------------------------------------------------------- */
 
-static bool strip_store(const char *path, char root[DATADIR_PATH_BYTES_MAX])
-{
-    if (!wal_fs_has_suffix(path, STORE_SUFFIX)) return false;
-    size_t len = strlen(path) - strlen(STORE_SUFFIX);
-    (void)snprintf(root, DATADIR_PATH_BYTES_MAX, "%.*s", len > 0 ? (int)len : 1, path);
-    return true;
-}
-
-bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR_PATH_BYTES_MAX])
-{
-    char real[PATH_MAX];
-    struct disk_stat st;
-    if (strlen(path) >= DATADIR_PATH_BYTES_MAX) return false;
-    if (disk->stat(disk->arg, path, &st) == 0 && st.is_dir) {
-        memcpy(root, path, strlen(path) + 1);
-        return true;
-    }
-    return strip_store(path, root) || (realpath(path, real) != NULL && strip_store(real, root));
-}
-
 bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir)
 {
-    char root[DATADIR_PATH_BYTES_MAX];
-    return wal_dir != NULL && wal_dir[0] != '\0' && offline_dir_of(disk, file, root);
+    return wal_dir != NULL && wal_dir[0] != '\0' && offline_is_members_store(disk, file);
 }
 
 const char *offline_dir_work_text(const struct offline_dir *d)

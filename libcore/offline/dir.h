@@ -7,6 +7,7 @@
 #define OFFLINE_DIR_H
 
 #include "offline/db_replace.h"
+#include "offline/dir_paths.h"
 #include "storage/start.h"
 #include "storage/transfer.h"
 
@@ -63,8 +64,8 @@ struct offline_dir {
     struct storage_start start;
 };
 
-/* Opens the data directory `root`, with the WAL in `wal_dir`, or in member/wal if that is NULL or
- * "". Call offline_dir_close() also after an error.
+/* Opens the data directory `root` (dir_paths.h), with the WAL in `wal_dir`, or in member/wal if
+ * that is NULL or "". Call offline_dir_close() also after an error.
  *
  * Owner:  borrows `o` until then.
  * Errors: those of offline_db_open(); E_CONFIG a restore has not finished; E_EXIST there are two
@@ -74,10 +75,6 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
 
 void offline_dir_unlock(struct offline_dir *d);
 void offline_dir_close(struct offline_dir *d);
-
-/* Returns true if `path` is a data directory or its member/snap/db, and then names that directory
- * in `root`. */
-bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR_PATH_BYTES_MAX]);
 
 /* Reads the consistent index, the versions and the members of a store into the zeroed `*out`, for
  * which storage_state_deinit() follows in any case. Errors: E_CORRUPT, E_NOMEM, E_IO. */
@@ -134,7 +131,7 @@ int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, stru
 
 /* Puts `current` in the place of the store, if they differ. The WAL is synced first, and a
  * snapshot follows if the entries call for one, as in offline_dir_cover_hazards().
- * Errors: those of the WAL and of convert_replace(). */
+ * Errors: those of the WAL and of convert_publish(). */
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em);
 
 struct offline_change {

@@ -408,21 +408,49 @@ static int print_snap(struct offline__dump *d, const struct snap *s)
     return 0;
 }
 
-/* The newest one that can be read. E_SNAP_NONE. */
+/* The committed snapshot records; `v` is NULL if the WAL cannot be read, which the dump reports. */
+struct records {
+    struct wal_snapshot *v;
+    size_t count;
+};
+
+/* A .snap file is written before its record, so a crash can leave one that no start uses. */
+static bool is_recorded(const struct records *r, const struct snap *s)
+{
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->v[i].index == s->index && r->v[i].term == s->term) return true;
+    }
+    return r->v == NULL;
+}
+
+static int read_if_usable(const struct offline__dump *d, const struct records *records,
+                          const char *name, struct snap *out, struct errmsg *em)
+{
+    const struct snap_opts so = {.disk = d->o->disk, .alloc = d->o->alloc};
+    struct wal_path path;
+    int rc = wal_fs_join(d->o->snap_dir, name, &path, em);
+    if (rc == 0) rc = snap_read(&so, path.text, out, em);
+    if (rc < 0) offline__dump_say(d, "Warning: skipped %s: %s", name, err_text(rc));
+    if (rc < 0 || is_recorded(records, out)) return rc;
+    offline__dump_say(d, "Warning: skipped %s: the WAL has no committed record of it", name);
+    snap_deinit(out);
+    return E_SNAP_NONE;
+}
+
+/* The newest one that a start could use. E_SNAP_NONE. */
 static int newest_snap(const struct offline__dump *d, const struct snap_opts *so, struct snap *out,
                        struct errmsg *em)
 {
+    struct records records = {NULL, 0};
     struct snap_list l = {0};
     int rc = snap_list(so, d->o->snap_dir, &l, em);
     if (rc == E_NOENT) errmsg_set(em, "open %s: %s", d->o->snap_dir, err_text(rc));
     if (rc < 0) return rc;
-    rc = E_SNAP_NONE;
-    for (size_t i = 0; i < l.count && rc != 0 && rc != E_NOMEM; i++) {
-        struct wal_path path;
-        rc = wal_fs_join(d->o->snap_dir, l.names[i].text, &path, em);
-        if (rc == 0) rc = snap_read(so, path.text, out, em);
-        if (rc < 0) offline__dump_say(d, "Warning: skipped %s: %s", l.names[i].text, err_text(rc));
-    }
+    if (l.count > 0) rc = wal_snapshots(&d->wal, d->o->wal_dir, &records.v, &records.count, NULL);
+    if (rc != E_NOMEM) rc = E_SNAP_NONE;
+    for (size_t i = 0; i < l.count && rc != 0 && rc != E_NOMEM; i++)
+        rc = read_if_usable(d, &records, l.names[i].text, out, em);
+    wal_snapshots_free(&d->wal, records.v, records.count);
     snap_list_deinit(&l);
     return rc < 0 && rc != E_NOMEM ? E_SNAP_NONE : rc;
 }

@@ -21,7 +21,7 @@ struct offline_wal_dump {
     const struct alloc *alloc;
     const char *wal_dir;    /* where the segments lie */
     const char *snap_dir;   /* where the .snap files lie; not looked at with `from_index` */
-    const char *start_snap; /* NULL: the newest readable one */
+    const char *start_snap; /* NULL: the newest one that a start could use */
     bool from_index; /* start at `start_index` instead of a snapshot; entries below are left out */
     uint64_t start_index; /* inclusive */
     /* As 3.6 does it: the entry at `start_index` is left out but when raw, and a raw dump that a broken record ends is no

@@ -473,7 +473,7 @@ static void *new_world(void)
     if (w == NULL) return NULL;
     test_heap_init(&w->heap);
     realdisk_folder("store", w->folder);
-    (void)snprintf(w->path[0], sizeof w->path[0], "%s/db", w->folder);
+    (void)snprintf(w->path[0], sizeof w->path[0], "%s/copy.db", w->folder);
     (void)snprintf(w->path[1], sizeof w->path[1], "%s/snapshot", w->folder);
     w->opts =
         (struct offline_opts){.disk = os_disk(), .alloc = &w->heap.alloc, .temp_dir = w->folder};

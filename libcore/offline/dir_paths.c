@@ -1,0 +1,132 @@
+/* From a user's path to a member's files; see dir_paths.h. */
+#include "offline/dir_paths.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/err.h"
+#include "os/heap.h"
+#include "wal/wal_fs.h"
+
+#define STORE_SUFFIX "/member/snap/db"
+
+_Static_assert(WAL_PATH_BYTES_MAX >= PATH_MAX, "realpath() needs that much");
+_Static_assert((int)WAL_PATH_BYTES_MAX == (int)DATADIR_PATH_BYTES_MAX, "paths are copied whole");
+
+/* Returns whether `dir` has a directory `name`, and only then names it in `out`, if given. */
+static bool has_dir(const struct disk *disk, const char *dir, const char *name, char *out)
+{
+    struct wal_path path;
+    struct disk_stat st;
+    if (wal_fs_join(dir, name, &path, NULL) < 0 || disk->stat(disk->arg, path.text, &st) < 0 ||
+        !st.is_dir)
+        return false;
+    if (out != NULL) memcpy(out, path.text, strlen(path.text) + 1);
+    return true;
+}
+
+/* --- from a directory ------------------------------------------------------------------------- */
+
+/* Returns the ".replaced.N" of member.replaced.N, which lies in `real`, or NULL. */
+static const char *generation_of(const char *given, struct wal_path *real)
+{
+    if (realpath(given, real->text) == NULL) return NULL;
+    const char *name = strrchr(real->text, '/') + 1;
+    return wal_fs_has_prefix(name, "member" WAL_FS_REPLACED) ? name + strlen("member") : NULL;
+}
+
+/* Finds `place`, which is snap or wal. If that was on a volume of its own, a generation has it
+ * there (offline/swap.h). */
+static bool find_place(const struct disk *disk, const char *given, const char *generation,
+                       const char *place, char *out)
+{
+    static const char *const MEMBERS[] = {"../member", ".."};
+    char name[NAME_MAX + 32];
+    if (has_dir(disk, given, place, out)) return true;
+    for (size_t i = 0; generation != NULL && i < sizeof MEMBERS / sizeof *MEMBERS; i++) {
+        (void)snprintf(name, sizeof name, "%s/%s/%s%s", MEMBERS[i], place, place, generation);
+        if (has_dir(disk, given, name, out)) return true;
+    }
+    return false;
+}
+
+static int use_as_member(const struct disk *disk, const char *given, const char *wal_dir,
+                         struct datadir *out)
+{
+    struct wal_path real;
+    char name[NAME_MAX + 32];
+    const char *generation = generation_of(given, &real);
+    if (!find_place(disk, given, generation, "snap", out->snap)) return 0;
+    memcpy(out->member, out->root, sizeof out->member);
+    if (snprintf(out->db, sizeof out->db, "%s/db", out->snap) >= (int)sizeof out->db)
+        return E_TOOBIG;
+    if (wal_dir == NULL || wal_dir[0] == '\0') {
+        (void)snprintf(out->wal, sizeof out->wal, "%s/wal", given);
+        (void)find_place(disk, given, generation, "wal", out->wal);
+    } else if (generation != NULL) {
+        (void)snprintf(name, sizeof name, "wal%s", generation);
+        (void)has_dir(disk, wal_dir, name, out->wal);
+    }
+    return 0;
+}
+
+int offline_dir_paths(const struct disk *disk, const char *given, const char *wal_dir,
+                      struct datadir *out, struct errmsg *em)
+{
+    int rc = datadir_init(out, given, wal_dir);
+    if (rc == 0 && !has_dir(disk, given, "member", NULL))
+        rc = use_as_member(disk, given, wal_dir, out);
+    if (rc < 0) errmsg_set(em, "the path is too long: %s", given);
+    return rc;
+}
+
+/* --- from a store ----------------------------------------------------------------------------- */
+
+static bool strip(const char *path, const char *suffix, char root[DATADIR_PATH_BYTES_MAX])
+{
+    if (!wal_fs_has_suffix(path, suffix)) return false;
+    const size_t len = strlen(path) - strlen(suffix);
+    (void)snprintf(root, DATADIR_PATH_BYTES_MAX, "%.*s", len > 0 ? (int)len : 1, path);
+    return true;
+}
+
+/* `real` has no links. */
+static bool has_members_files_beside(const struct disk *disk, const char *real)
+{
+    char dir[DATADIR_PATH_BYTES_MAX];
+    struct wal_fs_names names = {0};
+    if (!strip(real, "/db", dir) && !strip(real, "/db.upstream", dir)) return false;
+    /* What cannot be listed may be a member's. */
+    bool any = wal_fs_list(disk, &os_heap, dir, &names, NULL) < 0;
+    for (size_t i = 0; i < names.count; i++)
+        any |= strcmp(names.v[i], "db-lock") == 0 || wal_fs_has_suffix(names.v[i], ".snap");
+    wal_fs_names_deinit(&names);
+    return any;
+}
+
+/* Upstream keeps nothing beside its store before the first snapshot, so the name counts too. */
+bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR_PATH_BYTES_MAX])
+{
+    struct wal_path real;
+    struct disk_stat st;
+    if (strlen(path) >= DATADIR_PATH_BYTES_MAX) return false;
+    if (disk->stat(disk->arg, path, &st) == 0 && st.is_dir) {
+        memcpy(root, path, strlen(path) + 1);
+        return true;
+    }
+    if (strip(path, STORE_SUFFIX, root)) return true;
+    if (realpath(path, real.text) == NULL) return false;
+    if (strip(real.text, STORE_SUFFIX, root)) return true;
+    return strip(real.text, "/snap/db", root) && has_dir(disk, root, "wal", NULL) &&
+           !has_dir(disk, root, "member", NULL);
+}
+
+bool offline_is_members_store(const struct disk *disk, const char *file)
+{
+    char root[DATADIR_PATH_BYTES_MAX];
+    struct wal_path real;
+    return offline_dir_of(disk, file, root) ||
+           (realpath(file, real.text) != NULL && has_members_files_beside(disk, real.text));
+}

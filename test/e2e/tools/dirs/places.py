@@ -1,0 +1,110 @@
+"""A member's files under other names: behind links, and set aside by an installation."""
+
+import glob
+import os
+import shutil
+
+from harness import expect, expect_in, tree, until
+from kit import add_cases, db, keys, single, utl
+from raw import fields
+from tool_runs import SNAPSHOT, records, refused, run, segments
+
+
+def move_behind_link(path, volume):
+    shutil.move(path, volume)
+    os.symlink(volume, path)
+
+
+def a_store_behind_a_link_is_still_a_members(folder):
+    member = single(folder)
+    member.stop()
+    move_behind_link(f"{member.data}/member/snap", f"{folder}/volume")
+    os.symlink(f"{folder}/volume/db", f"{folder}/alias")
+
+    def expect_refusals():
+        before = tree(f"{folder}/volume")
+        for path in (f"{folder}/volume/db", f"{folder}/alias"):
+            refused(1, "name its data directory", "etcd-utl", "compact", path, "--rev=5")
+        expect(tree(f"{folder}/volume") == before, True, "the store is as it was")
+
+    expect_refusals()
+    utl("compact", db(member), "--rev=4")
+    utl("migrate", member.data, "--to-storage=bbolt")  # upstream has only .snap files there
+    expect_refusals()
+    os.mkdir(f"{folder}/elsewhere")
+    for copy in (f"{folder}/elsewhere/db", f"{folder}/volume/copy"):
+        shutil.copy(db(member), copy)
+        utl("compact", copy, "--rev=5")
+
+
+def a_member_behind_a_link_gets_its_wal_applied(folder):
+    member = single(folder)
+    member.ctl("put", "last", "1")
+    member.kill()
+    move_behind_link(f"{member.data}/member", f"{folder}/volume")
+    utl("compact", f"{folder}/volume/snap/db", "--rev=12")
+    expect(len(glob.glob(f"{member.data}/member/snap/*.snap")), 1, "snapshots of the change")
+    expect(member.start().ctl("get", "last"), "last\n1\n")
+
+
+def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
+    flags = ("--wal-dir", f"{folder}/wal") * wal_dir
+    member = single(folder, *flags)
+    member.ctl("snapshot", "save", f"{folder}/s.db")
+    member.ctl("put", "last", "1")
+    member.kill()
+    if linked is not None:
+        move_behind_link(f"{member.data}/member/{linked}".rstrip("/"), f"{folder}/volume")
+    utl("snapshot", "restore", f"{folder}/s.db", f"--data-dir={folder}/new", "--bump-revision=auto")
+    utl("snapshot", "install", f"{folder}/new", "--data-dir", member.data, *flags)
+    old = f"{folder}/volume/member.replaced.1" if linked == "" else f"{member.data}/member.replaced.1"
+    expect((keys(old, *flags), keys(member.data, *flags)), (["last", "old"], ["old"]))
+    expect_in("together", utl("check", old, *flags).stdout)
+    expect_in('key:"last"', run("etcd-wal", "dump", old, *flags).stdout)
+    expect_in("db", run("etcd-snap", "list", old).stdout)
+    run("etcd-snap", "verify", old)
+    utl("snapshot", "save", f"{folder}/old.db", old, *flags)
+    expect(keys(f"{folder}/old.db"), ["last", "old"])
+    if wal_dir:
+        said = utl("export", f"{old}/snap/db", *flags).stderr
+        expect_in("--wal-dir is ignored for a file", said)
+    else:
+        run("etcd-wal", "verify", old)
+
+
+def a_snap_file_without_its_record_is_not_dumped_from(folder):
+    member = single(folder, "--snapshot-count=20")
+    for wanted in (1, 2):
+        until(lambda n=wanted: member.ctl("put", "k", "v") and snaps(member) >= n, "a .snap file")
+    member.stop()
+    segment = segments(member.data)[0]
+    frames = records(segment)
+    at = [number for number, frame in enumerate(frames) if kind_of(frame) == SNAPSHOT]
+    for end, start in ((at[-1], "index="), (at[1], "Snapshot:\nempty")):
+        os.truncate(segment, sum(map(len, frames[:end])))
+        done = run("etcd-wal", "dump", member.data)
+        expect_in("the WAL has no committed record of it", done.stderr)
+        expect_in(start, done.stdout)
+        expect_in('key:"k"', done.stdout)
+
+
+def kind_of(frame):
+    return dict(fields(frame[8 : 8 + int.from_bytes(frame[:7], "little")]))[1]
+
+
+def snaps(member):
+    return len(glob.glob(f"{member.data}/member/snap/*.snap"))
+
+
+def add(tap):
+    add_cases(
+        tap.case,
+        a_store_behind_a_link_is_still_a_members,
+        a_member_behind_a_link_gets_its_wal_applied,
+        replaced_data_opens_like_a_directory,
+        a_snap_file_without_its_record_is_not_dumped_from,
+    )
+    name = "replaced data opens like a directory"
+    tap.case(f"{name}: --wal-dir", replaced_data_opens_like_a_directory, None, True)
+    for part in ("", "snap", "wal"):
+        tap.long_case(f"{name}: member/{part} is a link", replaced_data_opens_like_a_directory, part)
