@@ -1,8 +1,9 @@
 /* From the store of upstream to ours and back: files, and whole data directories.
  *
  * The ten tables are the same on both sides, so nothing is translated; rows are checked on the way (the whole
- * reading side is validated page by page), and nothing is lost. A result is written under another name, synced,
- * checked (publish.h), and only then renamed: at every moment the old file or the new one is there, whole.
+ * reading side is validated page by page), and nothing is lost. A result is written under another
+ * name, synced, checked (publish.h), and only then renamed: at every moment the old file or the new
+ * one is there, whole.
  *
  * Thread: any that may block; nothing is kept between calls. */
 #ifndef CONVERT_CONVERT_H

@@ -16,7 +16,8 @@ struct offline__history {
     raft_index last;      /* the entries after the start are continuous up to here */
     raft_index commit;    /* the last commit index that refers to these entries */
     /* Why the log cannot be followed past `last` although it goes on: missing segments, an
-     * installed snapshot, damage, or a truncated archive. Empty when `last` is the end of the WAL. */
+     * installed snapshot, damage, or a truncated archive.
+     * Empty when `last` is the end of the WAL. */
     struct errmsg gap;
 
     struct wal_log_reader reader; /* returns the entries */

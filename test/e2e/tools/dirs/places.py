@@ -57,7 +57,7 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
         move_behind_link(f"{member.data}/member/{linked}".rstrip("/"), f"{folder}/volume")
     utl("snapshot", "restore", f"{folder}/s.db", f"--data-dir={folder}/new", "--bump-revision=auto")
     utl("snapshot", "install", f"{folder}/new", "--data-dir", member.data, *flags)
-    old = f"{folder}/volume/member.replaced.1" if linked == "" else f"{member.data}/member.replaced.1"
+    old = (f"{folder}/volume" if linked == "" else member.data) + "/member.replaced.1"
     expect((keys(old, *flags), keys(member.data, *flags)), (["last", "old"], ["old"]))
     expect_in("together", utl("check", old, *flags).stdout)
     expect_in('key:"last"', run("etcd-wal", "dump", old, *flags).stdout)
@@ -104,7 +104,7 @@ def add(tap):
         replaced_data_opens_like_a_directory,
         a_snap_file_without_its_record_is_not_dumped_from,
     )
-    name = "replaced data opens like a directory"
-    tap.case(f"{name}: --wal-dir", replaced_data_opens_like_a_directory, None, True)
+    name, case = "replaced data opens like a directory", replaced_data_opens_like_a_directory
+    tap.case(f"{name}: --wal-dir", case, None, True)
     for part in ("", "snap", "wal"):
-        tap.long_case(f"{name}: member/{part} is a link", replaced_data_opens_like_a_directory, part)
+        tap.long_case(f"{name}: linked member/{part}", case, part)

@@ -172,11 +172,12 @@ def short_of_space(folder):
 def pass_segments(server):
     """Writes until the member has closed two more segments, and taken a snapshot after them."""
     def snapshot_index():
-        names = [name for name in os.listdir(f"{server.data}/member/snap") if ".snap" in name]
+        names = os.listdir(f"{server.data}/member/snap")
         return max((int(name[17:33], 16) for name in names if name.endswith(".snap")), default=0)
 
     def newest():
-        return [int(part, 16) for part in os.path.basename(segments(server.data)[-1])[:33].split("-")]
+        name = os.path.basename(segments(server.data)[-1])
+        return int(name[:16], 16), int(name[17:33], 16)
 
     for _ in range(2):
         seq = newest()[0]
