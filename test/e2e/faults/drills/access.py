@@ -3,7 +3,9 @@ import functools
 import os
 import ssl
 
+import names
 import pki
+from story import NAMES
 
 ROOT = {"name": "root", "password": "root"}
 
@@ -12,7 +14,8 @@ ROOT = {"name": "root", "password": "root"}
 def certificates():
     """Returns the authority, and the identity that all members share."""
     authority = pki.Authority(os.getcwd(), "ca")
-    return authority, authority.issue("member", names=["127.0.0.1"])
+    hosts = ["127.0.0.1", f"*.{names.DOMAIN}", *map(names.address_of, NAMES)]
+    return authority, authority.issue("member", names=hosts)
 
 
 @functools.cache

@@ -28,7 +28,7 @@ class SecurePeers(Cluster):
 
 
 def is_due(steps):
-    return {"upstream", "etcdutl"} & story.options_of(steps)
+    return story.HANDED_OVER & story.options_of(steps)
 
 
 def use(fleet, earlier):

@@ -67,7 +67,7 @@ class Api:
 
     def post(self, method, request):
         content = self.fetch(f"/v3/{method}", json.dumps(request).encode())
-        return json.loads(content) if content else None
+        return json.loads(content.partition("\n")[0]) if content else None  # a stream's first
 
     def put(self, key, value):
         return self.call("kv/put", **encoded(key=key, value=value))

@@ -48,8 +48,12 @@ def overwritten(fleet, _survey):
     return keys and f"the last copy of {some(keys)} is gone"
 
 
-AFTER_EACH_STEP = (crash, split, wrong)
-AT_THE_END = (crash, split, lost, wrong, overwritten)
+def lease(fleet, _survey):
+    return next((lessee.loss for lessee in fleet.lessees if lessee.loss), None)
+
+
+AFTER_EACH_STEP = (crash, split, wrong, lease)
+AT_THE_END = (crash, split, lost, wrong, overwritten, lease)
 
 
 def violation(fleet, survey, checks=AT_THE_END):

@@ -27,6 +27,7 @@ class Client(threading.Thread):
         self.api = machine.api()
         self.keys = (f"w/{machine}{number}" for number in itertools.count())
         self.latest = None  # the key of the last acknowledged write
+        self.written_at = []  # the real times of the writes to the store that has the origin
         self.served_at = self.empty_at = -math.inf  # when the last such request was sent
 
     def write(self):
@@ -51,6 +52,8 @@ class Client(threading.Thread):
             has_origin = self.write() if self.machine.child else None
             if has_origin is not None:
                 self.served_at = began
+            if has_origin:
+                self.written_at.append(time.monotonic())
             if has_origin is False:
                 self.empty_at = began
             time.sleep(PAUSE_S)

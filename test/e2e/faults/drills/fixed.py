@@ -14,6 +14,8 @@ SHORT = [
 LONG = [
     "found a; fill a; kill a; start a; free a",
     "found a b c; fill a b c; free a b c",
+    "found a b c +names; mute a b c",
+    "found a b c +names +tls; stale b; skew c",
     "found a b c +rejoin; unmount b; mount b",
     "found a b c +rejoin +existing; unmount a b; mount a b +live",
     "found a b c +rejoin; unmount a; unmount b; mount a b",

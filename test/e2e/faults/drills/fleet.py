@@ -7,6 +7,7 @@ import threading
 from clients import ORIGIN, Client
 from clock import Clock
 from copies import Ledger
+from lessee import Lessee
 from supervised import Machine
 
 REST_S = 2.5
@@ -27,6 +28,7 @@ class Fleet:
         self.options, self.may_advise, self.patience_s = options, may_advise, patience_s
         self.clock, self.machines, self.clients = Clock(), [], {}
         self.ledger = Ledger(self.machines)
+        self.lessees, self.has_lessees = [], False
         self.done = []  # the verbs that have taken effect, in order
         self.step_checks = []  # to be called before the next step
         self.unchecked_rows = set()  # damaged in a store without checksums
@@ -44,6 +46,9 @@ class Fleet:
         machine = Machine(name, self.options, version, self.clock)
         self.clients[machine] = Client(machine, self.ledger, "careful" in self.options)
         self.machines.append(machine)
+        if self.has_lessees:
+            self.lessees.append(Lessee(self, self.clients[machine]))
+            self.lessees[-1].start()
         return machine
 
     def members(self):

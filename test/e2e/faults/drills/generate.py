@@ -1,10 +1,11 @@
 """Draws a story from a seed."""
 import random
 
-from story import NAMES, OPTIONS, Step
+from story import HANDED_OVER, NAMES, OPTIONS, Step, options_of
 
 WEIGHTS = {"stop": 3, "kill": 2, "wipe": 4, "unmount": 3, "rewind": 2, "copy": 2, "restore": 4,
-           "force": 2, "add": 2, "remove": 2, "upgrade": 1, "rollback": 1, "fill": 2, "damage": 3}
+           "force": 2, "add": 2, "remove": 2, "upgrade": 1, "rollback": 1, "fill": 2, "damage": 3,
+           "mute": 1, "stale": 1, "skew": 1}
 # The step that ends a lasting action. It comes at any later point.
 ENDINGS = {"stop": "start", "kill": "start", "unmount": "mount", "fill": "free"}
 CHANCES = {"rejoin": 0.5, "careful": 0.5, "scrub": 0.5, "lax": 0.4, "live": 0.3, "hasty": 0.15,
@@ -48,6 +49,8 @@ def generate(seed, lacking=()):
     options = draw_options(rng, "found", (*lacking, "hasty"))
     if "upgrade" in verbs:
         options += (rng.choice([option for option in EARLIER if option not in lacking]),)
+    if {"mute", "stale"} & set(verbs) and "names" not in options:
+        options += ("names",)
     steps, endings = [Step(rng.choice(["found", "found", "grow"]), tuple(names), options)], []
     for verb in verbs:
         steps.append(draw_action(rng, verb, names, steps[-1].names, lacking))
@@ -56,4 +59,6 @@ def generate(seed, lacking=()):
             endings.append(Step(ending, steps[-1].names, draw_options(rng, ending, lacking)))
         while endings and rng.random() < 0.4:
             steps.append(endings.pop(rng.randrange(len(endings))))
+    if HANDED_OVER & options_of(steps):
+        steps[0] = steps[0]._replace(options=tuple(o for o in options if o != "names"))
     return steps + endings

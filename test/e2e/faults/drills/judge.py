@@ -13,7 +13,8 @@ PLAY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "play.py")
 ISOLATED = ("unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc")
 DRAWN_PATIENCE_S, FIXED_PATIENCE_S = 15, 2 * DEADLINE_S
 PLAY_LIMIT_S = 900
-CORRECT = {"stop", "kill", "start", "fill", "free", "upgrade", "rollback", "add", "remove"}
+CORRECT = {"stop", "kill", "start", "fill", "free", "upgrade", "rollback", "add", "remove",
+           "mute", "stale", "skew"}
 REJOINED = {"wipe", "unmount", "mount", "rewind", "copy"}
 
 

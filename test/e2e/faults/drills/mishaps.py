@@ -5,6 +5,7 @@ import re
 import signal
 
 import founding
+import wallclock
 from clients import OVERWRITTEN, ROWS
 from fleet import note
 from copies import WAL
@@ -100,6 +101,15 @@ def fill(fleet, machines, _options):
 def free(_fleet, machines, _options):
     for machine in machines:
         machine.volume.free()
+
+
+def skew(fleet, machines, _options):
+    """Restarts the members with a clock that is a minute ahead, until the end of the story."""
+    running = [machine for machine in machines if machine.enabled]
+    fleet.stop(running)
+    for machine in machines:
+        machine.env |= wallclock.shifted(60)
+    fleet.start(running)
 
 
 def flip(path, value, width):

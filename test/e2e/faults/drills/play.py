@@ -15,6 +15,7 @@ import checks
 import ending
 import membership
 import mishaps
+import names
 import recoveries
 import story
 import volume
@@ -26,6 +27,7 @@ from survey import Survey
 ACTIONS = {action.__name__: action for action in (
     mishaps.stop, mishaps.kill, mishaps.start, mishaps.wipe, mishaps.unmount, mishaps.mount,
     mishaps.rewind, mishaps.copy, mishaps.fill, mishaps.free, mishaps.damage, membership.remove,
+    mishaps.skew, names.mute, names.stale,
     recoveries.restore, recoveries.force, recoveries.upgrade, recoveries.rollback)}
 
 
@@ -111,6 +113,9 @@ def main(text, mode, patience_s):
     volume.mount("-t", "tmpfs", "tmpfs", "volumes")
     steps = story.parse(text)
     fleet = Fleet(steps[0].options, mode == "advised", float(patience_s))
+    fleet.has_lessees = not aftermath.is_due(steps)  # expiries would disturb its comparisons
+    if "names" in fleet.options:
+        names.set_up()
     note("story:", text)
     try:
         prepare(fleet, steps)

@@ -15,6 +15,8 @@ from shrink import shrink
 MANUAL = os.path.join(os.path.dirname(__file__), "../../../../doc/troubleshooting.md")
 GO_ASTRAY = ('set -- "$@" --data-dir=volumes/other --initial-cluster=a=http://127.0.0.1:12001 '
              '--listen-peer-urls=http://127.0.0.1:12099')
+REVOKE_ALL = ('c="$(dirname "$0")/etcd-ctl --endpoints=127.0.0.1:12000"; (while kill -0 $$; do '
+              'for l in $($c lease list | tail -n +2); do $c lease revoke $l; done; done) &  :')
 
 
 def refusal(error, code):
@@ -36,6 +38,7 @@ PLANTED = [
      "mountpoint -q volumes/a && rm -rf volumes/a/member; exit 1"),
     ("crash", "found a; stop a", "a", "kill -ABRT $$"),
     ("stuck", "found a; stop a", "a", "exit 1"),
+    ("lease", "found a +names; kill a; start a; mute a", "a", REVOKE_ALL),
     ("split", "found a b c; stop a", "a", GO_ASTRAY),
     # A step waits only briefly for a member to serve; the further starts prolong that.
     ("split", "found a b c; stop a; " + "start a; " * 60 + "stop a", "a",

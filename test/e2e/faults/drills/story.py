@@ -6,8 +6,10 @@ from typing import NamedTuple
 
 NAMES = "abcdef"
 SETUP = ("rejoin", "existing", "listed", "careful", "initial-check", "periodic-check", "snapshots",
-         "compaction", "scrub", "wal-dir", "lax", "no-pre-vote", "tls", "auth",
+         "compaction", "scrub", "wal-dir", "lax", "no-pre-vote", "tls", "auth", "names",
          "format1", "release", "upstream")
+# After a story with one of these, the cluster must pass go_on(), which knows no names.
+HANDED_OVER = {"upstream", "etcdutl"}
 OPTIONS = {
     "found": SETUP, "grow": SETUP,
     "stop": (), "kill": (), "start": (),
@@ -20,6 +22,7 @@ OPTIONS = {
     "add": ("voter",), "remove": (),
     "upgrade": (), "rollback": ("release", "upstream"),
     "fill": (), "free": (),
+    "mute": (), "stale": (), "skew": (),
     "damage": ("live", "overwritten", "same", "wide"),
 }
 
@@ -56,4 +59,6 @@ def parse(source):
     steps = [parse_step(part) for part in source.split(";")]
     if [n for n, step in enumerate(steps) if step.verb in ("found", "grow")] != [0]:
         raise ValueError("the first step of a story, and no other, must be `found` or `grow`")
+    if "names" in steps[0].options and HANDED_OVER & options_of(steps):
+        raise ValueError("+names cannot be combined with +upstream or +etcdutl")
     return steps

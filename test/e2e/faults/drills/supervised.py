@@ -6,6 +6,7 @@ import subprocess
 import threading
 
 import access
+import names
 import programs
 from api import Api
 from story import NAMES
@@ -35,7 +36,11 @@ class Machine:
         self.port = FIRST_PORT + 2 * NAMES.index(name)
         scheme = "https" if "tls" in options else "http"
         self.url = f"{scheme}://127.0.0.1:{self.port}"
-        self.peer_url = f"{scheme}://127.0.0.1:{self.port + 1}"
+        self.peer_url = self.listen_peer_url = f"{scheme}://127.0.0.1:{self.port + 1}"
+        if "names" in options:
+            self.peer_url = f"{scheme}://{names.name_of(name)}:{FIRST_PORT + 1}"
+            self.listen_peer_url = f"{scheme}://{names.address_of(name)}:{FIRST_PORT + 1}"
+        self.env = {"GOMAXPROCS": "1"}
         self.volume = Volume(os.path.abspath(f"volumes/{name}"))
         self.data = self.volume.path + ("/data" if "wal-dir" in options else "")
         self.peers, self.state, self.token, self.forced = [self], "new", "drill", False
@@ -89,7 +94,8 @@ class Machine:
         known = FLAGS if self.version == "upstream" else FLAGS | OUR_FLAGS
         return [programs.server(self.version), *self.places(), *self.identity(),
                 f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}",
-                f"--listen-peer-urls={self.peer_url}", f"--initial-cluster-state={self.state}",
+                f"--listen-peer-urls={self.listen_peer_url}",
+                f"--initial-cluster-state={self.state}",
                 "--heartbeat-interval=80", "--election-timeout=400",
                 *(flag for option in self.options for flag in known.get(option, [])),
                 *(access.server_flags() if "tls" in self.options else []),
@@ -108,7 +114,7 @@ class Machine:
                 with open(f"{self}.log", "ab") as log:
                     self.log_starts.append(log.tell())
                     self.child = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL,
-                                                  stdout=log, stderr=log, env={"GOMAXPROCS": "1"})
+                                                  stdout=log, stderr=log, env=self.env)
 
     def reap(self):
         number = -self.child.returncode
