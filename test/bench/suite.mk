@@ -24,6 +24,7 @@
 ## make bench-soak   SOAK_S=3600 seconds of writes and compaction beside clients that do not read
 ## make bench-memory-soak   an hour of churn of every kind; memory must follow the data
 ## make bench-shapes some 160 shapes of work beside ETCD_PEER, worst first; BENCH_ROWS selects
+## make bench-bystanders    what small clients notice of one heavy request; needs root
 ## make bench-smoke  all benchmarks at tiny sizes, to show that they still work
 
 LONG_ONLY += bench
@@ -31,7 +32,7 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
-    kubernetes kubernetes-large kubernetes-apiserver memory-soak pairs h2load shapes volumes report
+    kubernetes kubernetes-large kubernetes-apiserver memory-soak pairs h2load shapes bystanders volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run
