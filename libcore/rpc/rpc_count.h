@@ -61,7 +61,7 @@ void rpc_thread_times(const struct rpc_thread *t, struct rpc_times *sum);
 void rpc_thread_handling(const struct rpc_thread *t, size_t method, struct histogram *sum);
 
 /* Bytes of the answer to what was applied, as upstream sizes it before it knows its header; 0 without memory.
- * Any thread. */
+ * Also 0 if that would take more than a few reads of the store. Any thread. */
 size_t rpc_result_bytes(const struct apply_result *r, const struct alloc *alloc);
 
 /* Calls by the client-api-version they named; the last row takes what found no row of its own. */

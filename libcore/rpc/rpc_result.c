@@ -134,14 +134,17 @@ static void set_body(struct encoder *e, size_t i, size_t rows_bytes)
     e->body[i] = size;
 }
 
-static int measure_all(struct encoder *e)
+/* With `from_index`, a row whose length the index knows is not read. */
+static int measure_all(struct encoder *e, bool from_index)
 {
     int rc = 0;
     for (size_t i = e->result->op_count; i-- > 0 && rc == 0;) {
         const struct apply_op *op = &e->result->ops[i];
+        struct rpc_rows rows = rows_of(op);
         uint64_t rows_bytes = 0;
+        rows.were_read = from_index;
         if (op->row_count > 0)
-            rc = measure_rows(rows_of(op), &(struct rpc_place){0}, SIZE_MAX, &rows_bytes);
+            rc = measure_rows(rows, &(struct rpc_place){0}, SIZE_MAX, &rows_bytes);
         set_body(e, i, rows_bytes);
     }
     return rc;
@@ -219,13 +222,23 @@ static int result_put(const struct encoder *e, struct buf *out)
     return rc;
 }
 
+static bool is_cheap_to_measure(const struct apply_result *r)
+{
+    size_t reads = 0;
+    for (const struct apply_op *op = r->ops; op < r->ops + r->op_count; op++) {
+        for (size_t i = 0; i < op->row_count && reads <= RPC_ONE_PIECE_ROWS_MAX; i++)
+            reads += op->rows[i].kv_bytes == 0 || op->keys_only;
+    }
+    return reads <= RPC_ONE_PIECE_ROWS_MAX;
+}
+
 size_t rpc_result_bytes(const struct apply_result *r, const struct alloc *alloc)
 {
-    if (r->error != 0 || r->op_count == 0) return 0;
+    if (r->error != 0 || r->op_count == 0 || !is_cheap_to_measure(r)) return 0;
     struct encoder e = {.result = r, .top = {.revision = r->revision}};
     e.body = alloc_new(alloc, r->op_count * sizeof *e.body);
     if (e.body == NULL) return 0;
-    size_t bytes = measure_all(&e) == 0 ? e.body[0] : 0;
+    size_t bytes = measure_all(&e, true) == 0 ? e.body[0] : 0;
     alloc_free(alloc, e.body, r->op_count * sizeof *e.body);
     return bytes;
 }
@@ -360,7 +373,7 @@ static int make_one_piece(struct rpc_thread *t, const struct apply_result *r)
     if (rows > RPC_ONE_PIECE_ROWS_MAX || (rows > 0 && rpc__fetch_is_cold(t))) return 1;
     e.body = r->op_count == 1 ? &one : arena_new(&t->scratch, r->op_count * sizeof *e.body);
     if (e.body == NULL) return E_NOMEM;
-    int rc = measure_all(&e);
+    int rc = measure_all(&e, false);
     if (rc < 0) return rc;
     if (rows > 0 && e.body[0] > RPC_ONE_PIECE_BYTES_MAX) return 1;
     buf_reset(&t->out);

@@ -239,8 +239,9 @@ static void say_slow(struct server *s, const struct node_apply_seen *seen)
     int rc = pb_describe(&etcdserverpb__internal_raft_request__descriptor, seen->request,
                          SLOW_TEXT_BYTES_MAX, &text);
     if (rc < 0 || buf_put_u8(&text, 0) < 0) buf_reset(&text);
-    if (seen->result != NULL && seen->error == 0)
-        snprintf(answer, sizeof answer, "size:%zu", rpc_result_bytes(seen->result, s->alloc));
+    const bool answers = seen->result != NULL && seen->error == 0;
+    const size_t bytes = answers ? rpc_result_bytes(seen->result, s->alloc) : 0;
+    if (bytes > 0) (void)snprintf(answer, sizeof answer, "size:%zu", bytes);
     const struct log_field fields[] = {
         LOGF_DURATION("took", seen->took_ns),
         LOGF_DURATION("expected-duration", s->config->warning_apply_duration),
