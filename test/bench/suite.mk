@@ -1,6 +1,7 @@
 # Benchmarks. `make check-long` runs them at tiny sizes, to show that they still work.
 #
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
+## make bench-guard  a dozen rows beside our last release, in ten minutes: all that a release needs
 ## make bench-report measure and rewrite the tables of doc/performance.md; needs ETCD_PEER
 ## make bench-pairs  small differences from the release of ours that ETCD_PEER names
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
@@ -39,6 +40,10 @@ bench: all test-programs
 	@$(SUITE_ENV) test/bench/secure
 $(BENCHES:%=bench-%): bench-%: all test-programs
 	@$(SUITE_ENV) test/bench/$*
+LAST_RELEASE := $(CURDIR)/build/releases/57ca01e8
+.PHONY: bench-guard
+bench-guard: all test-programs $(LAST_RELEASE)
+	@$(SUITE_ENV) ETCD_PEER=$(LAST_RELEASE)/etcd-server test/bench/guard
 bench-smoke: all test-programs
 	@$(RUN_LONG) $(call job,bench)
 TEST_PACKAGES += nghttp2-client nghttp2-server linux-perf
