@@ -3,6 +3,7 @@
 #include "backend/row_part.h"
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/poison.h"
 #include "base/unzeroed.h"
 
 enum { PAGE_BYTES = 4096, LINE_BYTES = 64 };
@@ -114,6 +115,7 @@ static const struct record_source lmdb_source = {source_seek, source_next, sourc
 void backend__cursor_free(struct backend_cursor *c)
 {
     if (c == NULL) return;
+    poison_lift(c, sizeof *c);
     if (c->mdb != NULL) mdb_cursor_close(c->mdb);
     row_cursor_deinit(&c->rows);
     alloc_free(&c->read->store->alloc, c, sizeof *c);
@@ -131,6 +133,7 @@ static int bind(struct backend_read *r, enum table t, struct backend_cursor **sl
         row_cursor_init(&c->rows, &r->store->alloc, &lmdb_source, c);
         c->rows.reader.decompressed_bytes = &r->decompressed_bytes;
     }
+    poison_lift(c, sizeof *c);
     int rc = c->mdb != NULL ? mdb_cursor_renew(r->txn, c->mdb)
                             : mdb_cursor_open(r->txn, r->store->dbi[t], &c->mdb);
     if (rc != 0) {
@@ -166,6 +169,7 @@ void backend__cursor_close(struct backend_cursor *c)
         return;
     }
     row_reader_trim(&c->rows.reader);
+    poison(c, sizeof *c);
     *spare = c;
 }
 

@@ -149,14 +149,15 @@ static int write_pieces(struct row_writer *w, struct bytes revision, const struc
     const size_t total = (size_t)ROW_HEAD_BYTES + head->body_bytes;
     uint8_t name[ROW_PIECE_KEY_BYTES];
     uint32_t first = 0;
-    buf_reset(&w->record);
-    int rc = buf_reserve(&w->record, ROW_PAGE_ROOM);
+    int rc = 0;
     for (size_t at = 0; rc == 0 && at < total;) {
         struct bytes key = at == 0 ? revision : row_piece_key(revision.data, (uint32_t)at, name);
         size_t n =
             piece_bytes(total - at, key.len, head->codec != ROW_CODEC_NONE, sink->room(sink->arg));
         uint32_t checksum = first;
         buf_reset(&w->record);
+        rc = buf_reserve(&w->record, ROW_PAGE_ROOM);
+        if (rc < 0) break;
         take(parts, n, &w->record);
         rc = emit(w, key, tag_of(TABLE_KEY, at == 0 ? ROW_FIRST : ROW_PIECE), &checksum, sink);
         if (at == 0) first = checksum;

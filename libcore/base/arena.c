@@ -3,14 +3,18 @@
  *
  * A block larger than the next chunk would be gets a chunk of its own size. Nothing moves, nothing
  * is freed singly. The oldest chunk survives a reset, so that a steady round of work allocates
- * nothing. */
+ * nothing.
+ *
+ * Under AddressSanitizer, a poisoned gap follows each block, and no chunk survives a reset. */
 #include "base/arena.h"
 
 #include <stdalign.h>
 
 #include "base/assert.h"
+#include "base/poison.h"
 
 enum { CHUNK_BYTES_MIN = 4096, CHUNK_BYTES_MAX = 1024 * 1024 };
+enum { GAP_BYTES = POISON_ON ? alignof(max_align_t) : 0 };
 
 struct arena_chunk {
     struct arena_chunk *next; /* older */
@@ -27,6 +31,7 @@ void arena_init(struct arena *a, const struct alloc *alloc, size_t bytes_max)
 
 static void chunk_free(struct arena *a, struct arena_chunk *c)
 {
+    poison_lift(c->data, c->cap);
     alloc_free(a->alloc, c, sizeof *c + c->cap);
 }
 
@@ -42,7 +47,7 @@ void arena_deinit(struct arena *a)
 
 void arena_reset(struct arena *a)
 {
-    while (a->chunks != NULL && a->chunks->next != NULL) {
+    while (a->chunks != NULL && (POISON_ON || a->chunks->next != NULL)) {
         struct arena_chunk *c = a->chunks;
         a->chunks = c->next;
         chunk_free(a, c);
@@ -69,6 +74,7 @@ static struct arena_chunk *chunk_new(struct arena *a, size_t bytes)
     struct arena_chunk *c = alloc_new(a->alloc, sizeof *c + cap);
     if (c == NULL) return NULL;
     *c = (struct arena_chunk){.next = a->chunks, .cap = cap};
+    poison(c->data, cap);
     a->chunks = c;
     return c;
 }
@@ -81,10 +87,11 @@ void *arena_new(struct arena *a, size_t bytes)
     size_t step = (bytes + alignof(max_align_t) - 1) & ~(alignof(max_align_t) - 1);
     if (step < alignof(max_align_t)) step = alignof(max_align_t);
     struct arena_chunk *c = a->chunks;
-    if (c == NULL || c->cap - c->used < step) c = chunk_new(a, step);
+    if (c == NULL || c->cap - c->used < step + GAP_BYTES) c = chunk_new(a, step + GAP_BYTES);
     if (c == NULL) return NULL;
     void *block = c->data + c->used;
-    c->used += step;
+    poison_lift(block, bytes);
+    c->used += step + GAP_BYTES;
     a->used_bytes += step < left ? step : left;
     return block;
 }
@@ -109,10 +116,14 @@ struct bytes arena_copy(struct arena *a, struct bytes s)
 static void *arena_resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
     struct arena *a = arg;
-    if (new_bytes == 0) return NULL;
-    if (old != NULL && new_bytes <= old_bytes) return old;
-    void *block = arena_new(a, new_bytes);
-    if (block != NULL && old != NULL) memcpy(block, old, old_bytes);
+    if (old != NULL && new_bytes <= old_bytes) {
+        poison((uint8_t *)old + new_bytes, old_bytes - new_bytes);
+        return new_bytes == 0 ? NULL : old;
+    }
+    void *block = new_bytes == 0 ? NULL : arena_new(a, new_bytes);
+    if (block == NULL || old == NULL) return block;
+    memcpy(block, old, old_bytes);
+    poison(old, old_bytes);
     return block;
 }
 

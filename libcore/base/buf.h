@@ -22,7 +22,7 @@ struct buf {
 void buf_init(struct buf *b, const struct alloc *alloc, size_t bytes_max);
 void buf_deinit(struct buf *b);
 
-/* Makes room for `more` bytes behind len. Errors: E_TOOBIG, E_NOMEM. */
+/* Makes room for `more` bytes behind len, until a reset or consume. Errors: E_TOOBIG, E_NOMEM. */
 int buf_reserve(struct buf *b, size_t more);
 
 /* Appends. Errors as buf_reserve(). */
@@ -45,5 +45,11 @@ static inline struct bytes buf_bytes(const struct buf *b)
 {
     return bytes_of(b->data, b->len);
 }
+
+/* AddressSanitizer then reports any use of the old content. */
+#ifdef __SANITIZE_ADDRESS__
+void buf_reset_and_poison(struct buf *b);
+#define buf_reset buf_reset_and_poison
+#endif
 
 #endif

@@ -4,13 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-
-#if __has_include(<sanitizer/asan_interface.h>)
-#include <sanitizer/asan_interface.h> /* its macros do nothing without AddressSanitizer */
-#else
-#define ASAN_POISON_MEMORY_REGION(at, bytes)   ((void)0)
-#define ASAN_UNPOISON_MEMORY_REGION(at, bytes) ((void)0)
-#endif
+#include "base/poison.h"
 
 typedef uint16_t slot_offset;
 _Static_assert(SLAB_BYTES <= UINT16_MAX, "an offset fits");
@@ -57,7 +51,7 @@ static bool add_slab(struct slabs *s, size_t slot_bytes)
     *slab = (struct slab){.slot_bytes = (uint16_t)slot_bytes,
                           .slots = (uint16_t)((SLAB_BYTES - sizeof *slab) / slot_bytes),
                           .fresh = sizeof *slab};
-    ASAN_POISON_MEMORY_REGION(slab + 1, SLAB_BYTES - sizeof *slab);
+    poison(slab + 1, SLAB_BYTES - sizeof *slab);
     list_push_front(open_slabs(s, slot_bytes), &slab->link);
     s->bytes += SLAB_BYTES;
     return true;
@@ -81,7 +75,7 @@ static void *take(struct slabs *s, size_t bytes)
     struct slab *slab = slab_at(open->next);
     const slot_offset at = slab->hole != 0 ? slab->hole : slab->fresh;
     uint8_t *block = (uint8_t *)slab + at;
-    ASAN_UNPOISON_MEMORY_REGION(block, slot_bytes);
+    poison_lift(block, slot_bytes);
     if (slab->hole != 0) {
         memcpy(&slab->hole, block, sizeof slab->hole);
     } else {
@@ -89,7 +83,7 @@ static void *take(struct slabs *s, size_t bytes)
         memcpy(block + slot_bytes - sizeof at, &at, sizeof at);
     }
     const size_t open_bytes = bytes > sizeof slab->hole ? bytes : sizeof slab->hole;
-    ASAN_POISON_MEMORY_REGION(block + open_bytes, slot_bytes - open_bytes);
+    poison(block + open_bytes, slot_bytes - open_bytes);
     if (++slab->used == slab->slots) list_remove(&slab->link);
     s->used_bytes += slot_bytes;
     return block;
@@ -107,13 +101,13 @@ static void give(struct slabs *s, void *block, size_t bytes)
     ASSERT(slab->used > 0);
     memcpy(block, &slab->hole, sizeof slab->hole);
     slab->hole = (slot_offset)((uint8_t *)block - (uint8_t *)slab);
-    ASAN_POISON_MEMORY_REGION(block, slab->slot_bytes);
+    poison(block, slab->slot_bytes);
     s->used_bytes -= slab->slot_bytes;
     if (slab->used-- == slab->slots) list_push_front(open_slabs(s, slab->slot_bytes), &slab->link);
     if (slab->used > 0) return;
     list_remove(&slab->link);
     s->bytes -= SLAB_BYTES;
-    ASAN_UNPOISON_MEMORY_REGION(slab, SLAB_BYTES);
+    poison_lift(slab, SLAB_BYTES);
     alloc_free(s->heap, slab, SLAB_BYTES);
 }
 

@@ -21,8 +21,11 @@ const char *text__quote_go(struct text__quote *q, struct bytes s)
     struct buf b;
     buf_init(&b, &fixed, sizeof q->text - 1);
     q->text[0] = 0;
-    if (text_put_quoted(&b, s) < 0) return "\"...\"";
-    q->text[b.len] = 0;
+    const int rc = text_put_quoted(&b, s);
+    const size_t len = b.len;
+    buf_deinit(&b);
+    if (rc < 0) return "\"...\"";
+    q->text[len] = 0;
     return q->text;
 }
 

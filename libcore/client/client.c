@@ -236,7 +236,6 @@ static struct message *message_new(struct client_stream *s, size_t len)
     if (s->spare_count > 0) {
         s->spare_count--;
         m = message_of(list_pop_front(&s->spares));
-        buf_reset(&m->body);
     } else {
         m = alloc_new(s->c->opts.alloc, sizeof *m);
         if (m == NULL) return NULL;
@@ -253,6 +252,7 @@ static void message_spare(struct client_stream *s, struct message *m)
         message_free(s, m);
         return;
     }
+    buf_reset(&m->body);
     s->spare_count++;
     list_push_front(&s->spares, &m->link);
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/poison.h"
 
 enum {
     POOL_SHIFT_MIN = 6,
@@ -30,8 +31,10 @@ struct grpc_pool {
     struct pool_block *idle[POOL_CLASSES];
 };
 
+/* Under AddressSanitizer no size has a class, so every block is the allocator's own. */
 static unsigned pool_class(size_t bytes)
 {
+    if (POISON_ON) return POOL_CLASSES;
     if (bytes <= (size_t)1 << POOL_SHIFT_MIN) return 0;
     return 64U - (unsigned)__builtin_clzll(bytes - 1) - POOL_SHIFT_MIN;
 }

@@ -1,5 +1,6 @@
 /* The replicated part of the table: leases by id, and their rows. */
 #include "base/err.h"
+#include "base/poison.h"
 #include "lease/lease_int.h"
 #include "pb/kv.h"
 
@@ -98,19 +99,25 @@ static void ids_delete(struct lease_table *t, struct lease *l)
 
 /* ---- the pool -------------------------------------------------------------------------------- */
 
+/* Of a free place, only the ID and the link may be read. */
+static void pool_put(struct lease_table *t, struct lease *l)
+{
+    *l = (struct lease){.id = LEASE_NONE, .chain = t->free};
+    poison(&l->ttl_s, sizeof *l - offsetof(struct lease, ttl_s));
+    t->free = l;
+}
+
 /* Makes sure that a free place exists. */
 static int pool_reserve(struct lease_table *t)
 {
     if (t->free != NULL) return 0;
     int rc = lease__vec_reserve(t->alloc, &t->pool, t->pool_chunks + 1);
     if (rc < 0) return rc;
-    struct lease *chunk = alloc_zero(t->alloc, LEASE_POOL_CHUNK * sizeof *chunk);
+    struct lease *chunk = alloc_new(t->alloc, LEASE_POOL_CHUNK * sizeof *chunk);
     if (chunk == NULL) return E_NOMEM;
     *lease__vec_at(&t->pool, t->pool_chunks++) = chunk;
-    for (size_t i = LEASE_POOL_CHUNK; i-- > 0;) {
-        chunk[i].chain = t->free;
-        t->free = &chunk[i];
-    }
+    for (size_t i = LEASE_POOL_CHUNK; i-- > 0;)
+        pool_put(t, &chunk[i]);
     return 0;
 }
 
@@ -129,6 +136,7 @@ static struct lease *table_insert(struct lease_table *t, const struct pb_lease *
     struct lease *l = t->free;
     ASSERT(l != NULL);
     t->free = l->chain;
+    poison_lift(l, sizeof *l);
     int64_t ttl_s = row->ttl_s < t->config.ttl_s_min ? t->config.ttl_s_min : row->ttl_s;
     *l = (struct lease){.id = row->id, .ttl_s = ttl_s, .remaining_s = row->remaining_ttl_s};
     l->heap_pos = LEASE_POS_NONE;
@@ -181,8 +189,7 @@ void lease_remove(struct lease_table *t, lease_id id)
     ASSERT(l->key_count == 0);
     lease__expiry_del(t, l);
     ids_delete(t, l);
-    *l = (struct lease){.id = LEASE_NONE, .chain = t->free};
-    t->free = l;
+    pool_put(t, l);
     t->stats.revoked_total++;
 }
 

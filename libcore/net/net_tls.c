@@ -47,17 +47,21 @@ static void put_records(void *arg, struct bytes records)
     }
 }
 
-void net__tls_transmit(struct net_conn *c)
+static void send_or_queue(struct net_conn *c, struct bytes out)
 {
     struct net_queue *sealed = &c->tls->sealed;
-    struct bytes out = buf_bytes(&c->net->tls_output);
-    buf_reset(&c->net->tls_output);
     if (out.len == 0 || c->error != 0) return;
     size_t done = sealed->bytes == 0 ? net__transmit(c, &out, 1) : 0;
     if (done == out.len || c->error != 0) return;
     int rc = net__queue_put(sealed, c->net->alloc, NULL, bytes_of(out.data + done, out.len - done));
     if (rc < 0) (void)net__fail(c, rc, NULL);
     c->blocked = true;
+}
+
+void net__tls_transmit(struct net_conn *c)
+{
+    send_or_queue(c, buf_bytes(&c->net->tls_output));
+    buf_reset(&c->net->tls_output);
 }
 
 void net__tls_transmit_last(struct net_conn *c)

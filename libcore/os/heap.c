@@ -7,6 +7,7 @@
 #include <sys/resource.h>
 
 #include "base/assert.h"
+#include "base/poison.h"
 
 enum {
     /* Left alone, glibc raises these two up to 32 and 64 MiB. Each thread's arena then keeps that
@@ -39,7 +40,7 @@ static void *heap_resize(void *arg, void *old, size_t old_bytes, size_t new_byte
 {
     (void)arg;
     /* A pool believes the size that a block comes back with. AddressSanitizer knows the true one. */
-    if (OS_HEAP_WATCHED && old != NULL) ASSERT(malloc_usable_size(old) == old_bytes);
+    if (POISON_ON && old != NULL) ASSERT(malloc_usable_size(old) == old_bytes);
     if (old == NULL) old_bytes = 0;
     if (new_bytes == 0) {
         count(old_bytes, 0);

@@ -6,12 +6,12 @@
 
 #include "base/alloc.h"
 
-/* Whether AddressSanitizer watches the heap; a pool in front of it would hide from it what is used after it was freed. */
-#ifndef OS_HEAP_WATCHED
-#define OS_HEAP_WATCHED 0
-#endif
-
-/* Any thread. Sizes handed to frees are not checked. */
+/* The allocator below all others.
+ *
+ * Thread: any.
+ * Sizes:  only a build with AddressSanitizer checks the size that a block comes back with. The
+ *         pools believe it, so it must be the size that was asked for.
+ */
 extern const struct alloc os_heap;
 
 /* Bounds the freed memory that os_heap_trim() cannot give back, for a process that runs for long,

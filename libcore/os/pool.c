@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/poison.h"
 #include "os/spares.h"
 #include "os/thread.h"
 
@@ -229,5 +230,5 @@ void pool_free(struct pool *p)
 
 const struct alloc *pool_alloc(const struct pool *p)
 {
-    return &p->face;
+    return POISON_ON ? p->heap : &p->face;
 }

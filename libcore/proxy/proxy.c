@@ -182,7 +182,7 @@ int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **
     p->round_end.run = on_round_end;
     int rc = proxy__memory_open(p);
     opts = &p->opts;
-    p->pool = grpc_pool_new(opts->alloc, OS_HEAP_WATCHED ? 0 : POOL_IDLE_BYTES);
+    p->pool = grpc_pool_new(opts->alloc, POOL_IDLE_BYTES);
     p->alloc = p->pool != NULL ? grpc_pool_alloc(p->pool) : opts->alloc;
     p->pull_buffer = alloc_new(opts->alloc, GRPC_PULL_BYTES);
     os_rand.fill(os_rand.arg, &p->seed, sizeof p->seed);

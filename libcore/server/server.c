@@ -252,7 +252,7 @@ static int init(struct server *s, const struct config *config, const struct log 
                 struct errmsg *em)
 {
     s->config = config;
-    s->alloc = OS_HEAP_WATCHED ? &os_heap : pool_alloc(s->pool);
+    s->alloc = pool_alloc(s->pool);
     s->log = log;
     s->clock = os_clock;
     disk_guard_init(&s->guard);

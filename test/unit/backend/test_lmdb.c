@@ -1,5 +1,6 @@
 /* What only the LMDB store promises: one opener, bounded readers, a full map, a whole new file, the ballast. */
 #include "fixture.h"
+#include "planted.h"
 
 #include <fcntl.h>
 #include <lmdb.h>
@@ -156,6 +157,19 @@ static void cursor_without_memory(void **state)
     assert_int_equal(s.face.cursor_open(r, TABLE_KEY, &c), E_NOMEM);
     assert_int_equal(s.face.cursor_open(r, TABLE_KEY, &c), 0);
     s.face.cursor_close(c);
+    s.face.read_end(r);
+    store_deinit(&s);
+}
+
+static void asan_reports_a_closed_cursor(void **state)
+{
+    struct store s;
+    store_init(&s, KIND_LMDB);
+    struct backend_read *r = read_begin(&s);
+    struct backend_cursor *c = NULL;
+    assert_int_equal(s.face.cursor_open(r, TABLE_KEY, &c), 0);
+    s.face.cursor_close(c);
+    assert_read_is_reported(c);
     s.face.read_end(r);
     store_deinit(&s);
 }
@@ -459,6 +473,7 @@ int main(void)
         cmocka_unit_test(a_read_that_has_ended_holds_no_pages),
         cmocka_unit_test(a_read_that_met_a_zeroed_page_does_not_fail_the_next),
         cmocka_unit_test(cursor_without_memory),
+        cmocka_unit_test(asan_reports_a_closed_cursor),
         cmocka_unit_test(full_map_is_no_space_and_deletes_go_on),
         cmocka_unit_test(lmdb_readers_see_whole_commits),
         cmocka_unit_test(memory_readers_see_whole_commits),

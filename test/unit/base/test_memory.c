@@ -11,6 +11,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/rcbuf.h"
+#include "planted.h"
 #include "test_heap.h"
 
 /* --- arena ------------------------------------------------------------------------------------ */
@@ -38,6 +39,7 @@ static void arena_blocks_are_aligned_and_apart(void **state)
     test_heap_check_empty(&h);
 }
 
+#if !POISON_ON
 static void arena_reset_keeps_one_chunk(void **state)
 {
     (void)state;
@@ -57,6 +59,28 @@ static void arena_reset_keeps_one_chunk(void **state)
     assert_int_equal(h.allocation_count, before);
     arena_deinit(&a);
     test_heap_check_empty(&h);
+}
+#endif
+
+static void arena_hides_no_error_from_asan(void **state)
+{
+    struct test_heap h;
+    struct arena a;
+    test_heap_init(&h);
+    arena_init(&a, &h.alloc, SIZE_MAX);
+    const struct alloc view = arena_alloc(&a);
+    uint8_t *first = arena_new(&a, 32);
+    uint8_t *moved = alloc_new(&view, 5);
+    assert_read_is_reported(first + 32);
+    assert_read_is_reported(moved + 5);
+    uint8_t *freed = view.resize(view.arg, moved, 5, 50);
+    assert_read_is_reported(moved);
+    alloc_free(&view, freed, 50);
+    assert_read_is_reported(freed);
+    arena_reset(&a);
+    assert_non_null(arena_new(&a, 32));
+    assert_read_is_reported(first);
+    arena_deinit(&a);
 }
 
 static void arena_bound_is_exact(void **state)
@@ -131,6 +155,25 @@ static void arena_survives_every_failing_allocation(void **state)
 }
 
 /* --- buf -------------------------------------------------------------------------------------- */
+
+static void buf_hides_no_error_from_asan(void **state)
+{
+    struct test_heap h;
+    struct buf b;
+    test_heap_init(&h);
+    buf_init(&b, &h.alloc, SIZE_MAX);
+    assert_int_equal(buf_put_str(&b, "abc"), 0);
+    assert_read_is_reported(b.data + 3);
+    buf_consume(&b, 1);
+    assert_read_is_reported(b.data + 2);
+    assert_int_equal(buf_reserve(&b, 20), 0);
+    b.data[21] = 0;
+    assert_read_is_reported(b.data + 22);
+    buf_reset(&b);
+    assert_read_is_reported(b.data);
+    assert_read_is_reported(b.data + 21);
+    buf_deinit(&b);
+}
 
 static void buf_appends_and_consumes(void **state)
 {
@@ -276,7 +319,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lined_blocks_begin_on_a_cache_line),
         cmocka_unit_test(arena_blocks_are_aligned_and_apart),
+#if !POISON_ON
         cmocka_unit_test(arena_reset_keeps_one_chunk),
+#endif
+        cmocka_unit_test(arena_hides_no_error_from_asan),
+        cmocka_unit_test(buf_hides_no_error_from_asan),
         cmocka_unit_test(arena_bound_is_exact),
         cmocka_unit_test(arena_copies_end_in_zero),
         cmocka_unit_test(arena_serves_as_an_allocator),

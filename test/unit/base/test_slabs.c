@@ -4,12 +4,12 @@
 #include <string.h>
 
 #include "base/slabs.h"
+#include "planted.h"
 #include "test_heap.h"
 
 #include <cmocka.h>
 
-#ifdef __SANITIZE_ADDRESS__
-#include <sanitizer/asan_interface.h>
+#if POISON_ON
 #define assert_poisoned(at) assert_true(__asan_address_is_poisoned(at))
 #else
 #define assert_poisoned(at) ((void)0)
@@ -100,6 +100,16 @@ static void slabs_that_were_not_emptied_are_used_again(void **state)
     end();
 }
 
+static void slabs_hide_no_error_from_asan(void **state)
+{
+    begin(1);
+    const uint8_t *freed = w.blocks[0];
+    assert_read_is_reported(freed + bytes_of_block(0));
+    drop(0);
+    assert_read_is_reported(freed);
+    end();
+}
+
 static void grow(struct test_heap *h, void *arg)
 {
     struct slabs s;
@@ -127,6 +137,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(shrinking_closes_the_holes_without_a_new_slab),
+        cmocka_unit_test(slabs_hide_no_error_from_asan),
         cmocka_unit_test(slabs_that_were_not_emptied_are_used_again),
         cmocka_unit_test(a_block_grows_into_the_heap_or_stays_as_it_is)};
     return cmocka_run_group_tests_name("base/slabs", tests, NULL, NULL);

@@ -2,6 +2,7 @@
 #include "rig.h"
 
 #include "grpc/grpc_int.h"
+#include "planted.h"
 
 struct parts {
     struct test_heap heap;
@@ -26,6 +27,18 @@ static int teardown(void **state)
     return 0;
 }
 
+static void the_pool_hides_no_error_from_asan(void **state)
+{
+    struct parts *p = *state;
+    uint8_t *freed = grpc_pool_get(p->pool, 100);
+    assert_read_is_reported(freed + 100);
+    grpc_pool_put(p->pool, freed, 100);
+    void *next = grpc_pool_get(p->pool, 100);
+    assert_read_is_reported(freed);
+    grpc_pool_put(p->pool, next, 100);
+}
+
+#if !POISON_ON
 static void the_pool_gives_a_block_again(void **state)
 {
     struct parts *p = *state;
@@ -53,6 +66,7 @@ static void the_pool_keeps_no_more_than_its_bound(void **state)
     grpc_pool_put(p->pool, large, 1000000);
     assert_int_equal(grpc_pool_idle_bytes(p->pool), 512);
 }
+#endif
 
 static void a_trimmed_pool_keeps_nothing(void **state)
 {
@@ -70,8 +84,9 @@ static void the_pool_resizes(void **state)
     const struct alloc *a = grpc_pool_alloc(p->pool);
     char *b = a->resize(a->arg, NULL, 0, 10);
     memcpy(b, "123456789", 10);
-    assert_ptr_equal(a->resize(a->arg, b, 10, 64), b);
-    b = a->resize(a->arg, b, 64, 5000);
+    char *grown = a->resize(a->arg, b, 10, 64);
+    assert_true(POISON_ON || grown == b);
+    b = a->resize(a->arg, grown, 64, 5000);
     assert_string_equal(b, "123456789");
     nghttp2_mem mem = grpc__pool_mem(p->pool);
     char *c = mem.calloc(3, 7, mem.mem_user_data);
@@ -206,8 +221,11 @@ static void content_types_are_told_apart(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        PART_TEST(the_pool_hides_no_error_from_asan),
+#if !POISON_ON
         PART_TEST(the_pool_gives_a_block_again),
         PART_TEST(the_pool_keeps_no_more_than_its_bound),
+#endif
         PART_TEST(a_trimmed_pool_keeps_nothing),
         PART_TEST(the_pool_resizes),
         PART_TEST(timeouts_are_read),

@@ -1,5 +1,7 @@
 /* The replicated part: grants, rows, keys. */
 #include "fixture.h"
+#include "lease/lease_int.h"
+#include "planted.h"
 
 static void test_grant_raises_short_ttls(void **state)
 {
@@ -295,6 +297,17 @@ static void test_random_steps_match_a_model(void **state)
     }
 }
 
+static void test_asan_reports_a_removed_lease(void **state)
+{
+    struct world w;
+    world_open(&w, 0);
+    grant(&w, 1, 10);
+    const struct lease *l = lease__lookup(w.t, 1);
+    lease_remove(w.t, 1);
+    assert_read_is_reported(&l->ttl_s);
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -307,6 +320,7 @@ int main(void)
         cmocka_unit_test(test_remove_wants_an_empty_lease),
         cmocka_unit_test(test_next_meets_each_lease_once),
         cmocka_unit_test(test_reset_empties),
+        cmocka_unit_test(test_asan_reports_a_removed_lease),
         cmocka_unit_test(test_every_failed_allocation_changes_nothing),
         cmocka_unit_test(test_random_steps_match_a_model),
     };

@@ -11,10 +11,27 @@
 #include "os/pool.h"
 #include "os/spares.h"
 #include "os/thread.h"
+#include "planted.h"
 #include "test_heap.h"
 
 enum { BLOCKS = 1000, THREADS = 4 };
 
+static void the_pool_hides_no_error_from_asan(void **state)
+{
+    struct pool *p = NULL;
+    assert_int_equal(pool_new(&os_heap, &p), 0);
+    pool_tick(p, SIZE_MAX);
+    const size_t sizes[] = {30, SPARE_BYTES_MIN + 1};
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        uint8_t *block = alloc_new(pool_alloc(p), sizes[i]);
+        assert_read_is_reported(block + sizes[i]);
+        alloc_free(pool_alloc(p), block, sizes[i]);
+        assert_read_is_reported(block);
+    }
+    pool_free(p);
+}
+
+#if !POISON_ON
 struct blocks {
     const struct alloc *alloc;
     size_t bytes;
@@ -99,6 +116,7 @@ static void idle_blocks_are_bounded(void **state)
     pool_free(p);
     test_heap_check_empty(&h);
 }
+#endif
 
 /* Takes, resizes and gives back by dice; each block is filled with its number, and must keep it. */
 static void churn(const struct alloc *a, unsigned turns)
@@ -157,9 +175,12 @@ static void any_allocation_may_fail(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_pool_hides_no_error_from_asan),
+#if !POISON_ON
         cmocka_unit_test(what_another_thread_gives_back_is_used_again),
         cmocka_unit_test(large_blocks_are_used_again_for_a_few_ticks),
         cmocka_unit_test(idle_blocks_are_bounded),
+#endif
         cmocka_unit_test(threads_share_no_block),
         cmocka_unit_test(any_allocation_may_fail),
     };
