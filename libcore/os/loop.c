@@ -26,6 +26,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/poison.h"
 #include "base/prefetch.h"
 #include "os/stall.h"
 #include "os/thread.h"
@@ -46,7 +47,8 @@ struct loop {
     struct stall stall;       /* around callbacks and tasks */
     _Atomic pthread_t runner; /* valid while `running` */
     atomic_bool running;
-    size_t open_count; /* watches and timers whose memory is not yet freed */
+    size_t open_count;   /* watches and timers whose memory is not yet freed */
+    atomic_uint posters; /* see note_poster() */
 };
 
 struct loop_watch {
@@ -68,6 +70,56 @@ struct loop_timer {
 static int from_uv(int uv_rc)
 {
     return uv_rc >= 0 ? 0 : err_from_errno(-uv_rc);
+}
+
+/* --- who posts -------------------------------------------------------------------------------- */
+
+/* A post still reads the loop when its task may have run, so a loop must outlive the threads that
+ * post to it. A breach shows only if a thread is preempted just there. The build with
+ * AddressSanitizer finds every one: it counts the living threads that have posted to each loop. */
+
+enum { POSTED_LOOPS_MAX = 128 }; /* for one thread; a server has 64 I/O threads at most */
+
+static _Thread_local struct loop *posted[POSTED_LOOPS_MAX];
+static pthread_key_t poster_key;
+
+static struct loop **posted_slot(const struct loop *l)
+{
+    for (size_t i = 0; i < POSTED_LOOPS_MAX; i++) {
+        if (posted[i] == l) return &posted[i];
+    }
+    return NULL;
+}
+
+static void forget_poster(struct loop **slot)
+{
+    if (slot == NULL || *slot == NULL) return;
+    atomic_fetch_sub(&(*slot)->posters, 1);
+    *slot = NULL;
+}
+
+static void on_poster_end(void *arg)
+{
+    for (size_t i = 0; i < POSTED_LOOPS_MAX; i++)
+        forget_poster(&posted[i]);
+}
+
+static void make_poster_key(void)
+{
+    const int rc = pthread_key_create(&poster_key, on_poster_end);
+    ASSERT(rc == 0);
+}
+
+static void note_poster(struct loop *l)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    if (!POISON_ON || posted_slot(l) != NULL) return;
+    struct loop **slot = posted_slot(NULL);
+    ASSERT(slot != NULL);
+    (void)pthread_once(&once, make_poster_key);
+    (void)pthread_setspecific(poster_key, posted);
+    *slot = l;
+    atomic_fetch_add(&l->posters, 1);
 }
 
 /* --- life ------------------------------------------------------------------------------------- */
@@ -187,6 +239,8 @@ int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em)
 void loop_free(struct loop *l)
 {
     if (l == NULL) return;
+    if (POISON_ON) forget_poster(posted_slot(l));
+    ASSERT(atomic_load(&l->posters) == 0);
     uv_close((uv_handle_t *)&l->door, NULL);
     uv_close((uv_handle_t *)&l->before, NULL);
     uv_close((uv_handle_t *)&l->behind, NULL);
@@ -221,6 +275,7 @@ void loop_run_once(struct loop *l)
 
 void loop_stop(struct loop *l)
 {
+    note_poster(l);
     atomic_store(&l->stop, true);
     wake(l);
 }
@@ -242,6 +297,7 @@ uint32_t loop_stall_look(struct loop *l)
 
 void loop_post(struct loop *l, struct task *t)
 {
+    note_poster(l);
     bool first = mpsc_push(&l->tasks, &t->link);
     if (first && atomic_load(&l->waits)) wake(l);
 }
@@ -260,6 +316,7 @@ void loop_batch_post(struct loop_batch *b)
 {
     struct loop *l = b->loop;
     if (l == NULL) return;
+    note_poster(l);
     bool first = mpsc_push_chain(&l->tasks, b->oldest, b->newest);
     if (first && atomic_load(&l->waits)) wake(l);
     *b = (struct loop_batch){0};
@@ -272,6 +329,7 @@ void loop_post_end(struct loop *l, struct task *t)
 
 bool loop_borrow(struct loop *l)
 {
+    note_poster(l);
     if (!atomic_load(&l->waits)) return false;
     mutex_lock(&l->lending);
     if (atomic_load(&l->waits) && mpsc_empty(&l->tasks)) return true;

@@ -21,8 +21,8 @@ struct loop;
 /* Gives a loop, loop_free() frees it. Errors: E_NOMEM, E_FILES (no descriptors left), E_IO. */
 int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em);
 
-/* After loop_run() has returned, with no watch and no timer left open. Tasks still queued are
- * dropped unseen. */
+/* After loop_run() has returned, with no watch and no timer left open, and after every other
+ * thread that has posted to it, stopped or borrowed it has ended. Queued tasks are dropped. */
 void loop_free(struct loop *l);
 
 /* Runs until loop_stop(); then may be called again. */

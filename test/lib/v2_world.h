@@ -226,9 +226,9 @@ static inline void world_deinit(struct world *w)
     world_settle(w);
     v2_free(w->v2);
     v2_shared_free(w->shared);
+    login_pool_free(w->auth.pool);
     rpc_thread_free(w->rpc);
     loop_free(w->loop);
-    login_pool_free(w->auth.pool);
     rpc_hub_free(w->member.hub);
     apply_free(w->member.apply);
     auth_live_free(w->auth.live);

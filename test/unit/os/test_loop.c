@@ -6,8 +6,10 @@
 
 #include <cmocka.h>
 
+#include "assert_failed.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/poison.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "os/loop.h"
@@ -432,6 +434,34 @@ static void every_failing_allocation_is_answered(void **state)
     assert_true(test_heap_every_failure(set_up_and_down, NULL) >= 4);
 }
 
+#if POISON_ON
+static struct thread_queue leave;
+
+static void post_and_stay(void *arg)
+{
+    struct numbered *n = arg;
+    struct list none;
+    list_init(&none);
+    loop_post(n->order->loop, &n->task);
+    (void)thread_queue_take(&leave, &none);
+}
+
+static void a_loop_is_not_freed_before_a_thread_that_has_posted(void **state)
+{
+    struct order o = {.loop = loop_ok()};
+    struct numbered n = {.task.run = stop_now, .order = &o};
+    struct thread thread;
+    thread_queue_init(&leave);
+    assert_int_equal(thread_start(&thread, "poster", post_and_stay, &n, NULL), 0);
+    loop_run(o.loop);
+    EXPECT_ASSERT(loop_free(o.loop));
+    thread_queue_close(&leave);
+    thread_join(&thread);
+    thread_queue_deinit(&leave);
+    loop_free(o.loop);
+}
+#endif
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -444,6 +474,9 @@ int main(void)
         cmocka_unit_test(a_loop_is_lent_only_while_it_waits),
         cmocka_unit_test(what_a_borrower_leaves_runs_once_it_wakes_the_loop),
         cmocka_unit_test(posts_from_many_threads_all_arrive),
+#if POISON_ON
+        cmocka_unit_test(a_loop_is_not_freed_before_a_thread_that_has_posted),
+#endif
         cmocka_unit_test(a_watch_tells_what_a_socket_can_do),
         cmocka_unit_test(a_watch_sees_the_other_side_close),
         cmocka_unit_test(a_watch_may_be_closed_in_its_own_call),
