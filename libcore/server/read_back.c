@@ -37,7 +37,7 @@ static void read_entries(struct work *w)
 void server__read_back(struct server *s, const struct raft_load *load)
 {
     ASSERT(server__has_role(ROLE_RAFT));
-    if (atomic_load(&s->status.stopped)) return; /* the workers may have ended */
+    if (atomic_load(&s->status.stopped)) return;
     struct read_back *r = server__need(s, sizeof *r);
     *r = (struct read_back){.work = {.run = read_entries}, .s = s, .load = *load};
     r->place = wal_places_find(&s->raft.places, load->lo);

@@ -3,8 +3,9 @@
  * A signal drains the clients (GOAWAY; running calls may finish, at most T; whoever has no call open is waited for a
  * second only), then raft is stopped, apply answers what waits and commits what is left, and the control loop ends. Then
  * the threads end one kind after the other: io threads first, so that nothing new is asked; workers; the WAL's; the
- * store's. What they posted meanwhile is run here, by the one thread that is left, until all is quiet. Only then is
- * memory freed. Whatever does not get quiet is left as it is: a process that ends needs no memory back, and the log
+ * store's. The tasks and jobs that they left, and those that these cause, are run here by the one
+ * thread that is left, until all is quiet. Only then is memory freed.
+ * Whatever does not get quiet is left as it is: a process that ends needs no memory back, and the log
  * holds every acknowledged change. */
 #include <signal.h>
 
@@ -255,6 +256,7 @@ static bool is_quiet(struct server *s)
         struct conn_set *set = s->net.io[i].conns;
         if (set != NULL && (conn_set_pending(set) > 0 || conn_set_open(set) > 0)) return false;
     }
+    if (!workers_idle(s->workers)) return false;
     return !s->actors_ready || (actor_idle(&s->raft.actor) && actor_idle(&s->apply.actor));
 }
 
@@ -263,6 +265,7 @@ static bool run_rest(struct server *s)
 {
     int round = 0;
     do {
+        workers_run_late(s->workers);
         for (unsigned i = 0; i < s->net.io_count; i++)
             loop_run_once(s->net.io[i].loop);
         if (s->control.loop != NULL) loop_run_once(s->control.loop);
@@ -284,13 +287,13 @@ bool server__take_down(struct server *s)
     end_io(s);
     server__auth_join(s);
     workers_stop(s->workers);
-    s->workers = NULL;
     server__wal_stop(s);
     server__store_stop(s);
     if (!run_rest(s)) {
         LOG(s->log, LOG_WARN, "some tasks have not finished; exiting without freeing their memory");
         return false;
     }
+    workers_free(s->workers);
     if (s->actors_ready) {
         actor_deinit(&s->raft.actor);
         actor_deinit(&s->apply.actor);

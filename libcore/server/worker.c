@@ -2,6 +2,7 @@
  * the lock is never hot. */
 #include "server/worker.h"
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "os/thread.h"
 
@@ -31,12 +32,16 @@ static struct work *next_job(struct crew *w)
     return at == NULL ? NULL : (struct work *)(void *)((char *)at - offsetof(struct work, link));
 }
 
-static void run(void *arg)
+static void run_jobs(struct crew *w)
 {
-    struct crew *w = arg;
-    thread_give_way();
     for (struct work *job = next_job(w); job != NULL; job = next_job(w))
         job->run(job);
+}
+
+static void run(void *arg)
+{
+    thread_give_way();
+    run_jobs(arg);
 }
 
 static void crew_init(struct crew *w)
@@ -72,6 +77,13 @@ static void crew_stop(struct crew *w)
     mutex_unlock(&w->mutex);
     for (unsigned i = 0; i < w->count; i++)
         thread_join(&w->threads[i]);
+    w->count = 0;
+}
+
+static void crew_deinit(struct crew *w)
+{
+    ASSERT(w->count == 0);
+    ASSERT(list_empty(&w->jobs));
     cond_deinit(&w->filled);
     mutex_deinit(&w->mutex);
 }
@@ -88,6 +100,7 @@ int workers_start(const struct alloc *alloc, unsigned cores, struct workers **ou
     if (rc == 0) rc = crew_start(&w->requests, cores, em);
     if (rc < 0) {
         workers_stop(w);
+        workers_free(w);
         return rc;
     }
     *out = w;
@@ -109,5 +122,25 @@ void workers_stop(struct workers *w)
     if (w == NULL) return;
     crew_stop(&w->requests);
     crew_stop(&w->member);
+}
+
+void workers_run_late(struct workers *w)
+{
+    if (w == NULL) return;
+    ASSERT(w->member.count + w->requests.count == 0);
+    run_jobs(&w->requests);
+    run_jobs(&w->member);
+}
+
+bool workers_idle(const struct workers *w)
+{
+    return w == NULL || (list_empty(&w->member.jobs) && list_empty(&w->requests.jobs));
+}
+
+void workers_free(struct workers *w)
+{
+    if (w == NULL) return;
+    crew_deinit(&w->requests);
+    crew_deinit(&w->member);
     alloc_free(w->alloc, w, sizeof *w);
 }

@@ -25,7 +25,17 @@ int workers_start(const struct alloc *alloc, unsigned cores, struct workers **ou
 void workers_put(struct workers *w, struct work *job);
 void workers_put_request(struct workers *w, struct work *job);
 
-/* Finishes all queued jobs, then ends the threads. NULL is allowed. */
+/* The functions below are for one thread, and allow NULL. */
+
+/* Finishes the queued jobs, then ends the threads. Jobs may still be queued afterwards. */
 void workers_stop(struct workers *w);
+
+/* After the stop, when no other thread is left to queue a job: runs the late jobs on the caller's
+ * thread, and tells whether there are none. */
+void workers_run_late(struct workers *w);
+bool workers_idle(const struct workers *w);
+
+/* The workers must be stopped and idle. */
+void workers_free(struct workers *w);
 
 #endif

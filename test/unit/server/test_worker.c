@@ -55,6 +55,13 @@ static void expect_pools(unsigned cores, unsigned for_requests, unsigned for_mem
     mutex_unlock(&mutex);
     workers_stop(w);
     assert_int_equal(begun, 2 * JOBS);
+    workers_put(w, &jobs[0]);
+    workers_put_request(w, &jobs[1]);
+    assert_false(workers_idle(w));
+    workers_run_late(w);
+    assert_true(workers_idle(w));
+    assert_int_equal(begun, 2 * JOBS + 2);
+    workers_free(w);
 }
 
 static void each_pool_grows_with_the_cores(void **state)

@@ -143,7 +143,24 @@ def a_defragmentation_passes_lists_beyond_the_memory_for_copies(folder):
         expect(m.stop(), -signal.SIGTERM)
 
 
+def a_stop_interrupts_copies_to_files(folder):
+    """When a worker has written a part of a copy, the completion of its job submits the next."""
+    m = filled(folder, 20, MIB, "--memory-limit=64MiB", "--election-timeout=30000")
+    with contextlib.ExitStack() as links, Raw(m.endpoint) as raw:
+        for _ in range(6):
+            link = links.enter_context(ask(m, "KV/Range", message((1, "k"), (2, "l"))))
+            next(kind for kind, *_ in frames(link.makefile("rb")) if kind == DATA)
+        revision = raw.delete("k", "l").header[3]
+        links.enter_context(ask(m, "KV/Compact", message((1, revision), (2, True))))
+        until(lambda: spool_files(m), "a copy", pause_s=0.001)
+        m.child.send_signal(signal.SIGINT)
+        expect(m.stop() in (-signal.SIGINT, -signal.SIGTERM), True, m.log()[-3000:])
+    expect("have not finished" in m.log(), False, m.log()[-3000:])
+    expect(m.start().ctl("get", "--prefix", "k"), "")
+
+
 def add(tap):
+    tap.case("stalled: a stop interrupts copies to files", a_stop_interrupts_copies_to_files)
     tap.case("stalled: a defragmentation passes lists beyond the memory for copies",
              a_defragmentation_passes_lists_beyond_the_memory_for_copies)
     tap.case("stalled: a defragmentation passes an unread list, which stays whole",
