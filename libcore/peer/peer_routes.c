@@ -72,6 +72,7 @@ void peer__respond(struct peer_conn *c, int status, const char *text)
     struct http1_field fields[RESPONSE_FIELDS_MAX];
     char body[PEER_ERROR_BYTES_MAX];
     struct http1_response r = {.status = status, .fields = fields};
+    peer__snapshot_abort(c, text); /* a transfer must not outlive its request */
     if (status == 403) {
         (void)snprintf(body, sizeof body, "{\"message\":\"%.900s\"}", text);
         fields[r.field_count++] = field("Content-Type", "application/json");

@@ -19,8 +19,15 @@ static struct peer_conn *conn_at(struct list *link)
     return LIST_OBJECT(link, struct peer_conn, link);
 }
 
+static void detach_request(struct peer_conn *c)
+{
+    peer__exchange_abort(c);
+    peer__snapshot_abort(c, "the connection was closed");
+}
+
 static void conn_free(struct peer_conn *c, const char *why)
 {
+    detach_request(c);
     if (c->writer != NULL) peer__writer_lost(c->writer, why);
     http1_conn_free(c->http);
     net_close(c->net);
@@ -127,9 +134,7 @@ static void on_body_end(void *arg, struct http1_conn *http)
 
 static void on_abort(void *arg, struct http1_conn *http)
 {
-    struct peer_conn *c = http1_conn_data(http);
-    peer__exchange_abort(c);
-    peer__snapshot_abort(c);
+    detach_request(http1_conn_data(http));
 }
 
 /* --- events of the socket and the timer ------------------------------------------------------- */

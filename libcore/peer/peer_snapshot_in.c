@@ -185,9 +185,9 @@ void peer__snapshot_end(struct peer_conn *c)
     mutex_unlock(&in->window.lock);
 }
 
-void peer__snapshot_abort(struct peer_conn *c)
+void peer__snapshot_abort(struct peer_conn *c, const char *why)
 {
-    if (c->snapshot != NULL) conclude(c->snapshot, 0, "the connection was closed");
+    if (c->snapshot != NULL) conclude(c->snapshot, 0, why);
 }
 
 /* --- the owner's side ------------------------------------------------------------------------- */

@@ -68,6 +68,7 @@ void peer__exchange_abort(struct peer_conn *c);
 
 void peer__snapshot_body(struct peer_conn *c, struct bytes piece);
 void peer__snapshot_end(struct peer_conn *c);
-void peer__snapshot_abort(struct peer_conn *c);
+/* Ends the connection's transfer, if it has one, without a response. */
+void peer__snapshot_abort(struct peer_conn *c, const char *why);
 
 #endif

@@ -38,6 +38,7 @@ struct member {
     _Atomic raft_index last_index;
     atomic_uint unreachable, refused, removed, streams_written;
     atomic_bool promised;
+    atomic_bool estranged; /* it admits no raft traffic */
     _Atomic(struct peer_snapshot_in *) snapshot;
     _Atomic(struct peer_exchange *) exchange; /* a request for /later */
     struct log log;
@@ -88,6 +89,11 @@ static inline void member_on_snapshot(void *arg, struct peer_snapshot_in *in)
     ((struct member *)arg)->snapshot = in;
 }
 
+static inline bool member_admits(void *arg, const struct peer_contact *contact)
+{
+    return !((struct member *)arg)->estranged;
+}
+
 /* Echoes /echo, keeps /later for the test, and knows no other path. */
 static inline void member_on_request(void *arg, struct peer_exchange *x,
                                      const struct http1_request *req)
@@ -135,6 +141,7 @@ static inline void member_start_as(struct member *m, raft_id id, uint64_t timeou
                                    .write_timeout_ms = timeout_ms == 0 ? PATIENCE_MS : timeout_ms,
                                    .listeners = &l,
                                    .listener_count = 1,
+                                   .admits = member_admits,
                                    .handler = {m, member_on_messages, member_on_unreachable,
                                                member_on_refused, member_on_removed,
                                                member_on_snapshot, member_on_request,

@@ -138,6 +138,24 @@ static void an_abort_fails_the_reader(void **state)
     assert_int_equal(sender_result(&s), E_PROTO);
 }
 
+/* The file is larger than what can be under way before its reader begins. */
+static void a_refusal_at_the_end_of_the_body_ends_the_transfer(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    struct sender s = {.bytes = 20 << 20};
+    sender_start(&s, &p->a, 2);
+    EVENTUALLY(p->b.snapshot != NULL);
+    p->b.estranged = true;
+    struct bytes piece = BYTES_EMPTY;
+    for (size_t at = 0; at < s.bytes && peer_snapshot_read(p->b.snapshot, &piece) == 0;)
+        at += piece.len;
+    assert_true(sender_result(&s) < 0);
+    assert_true(member_has_metric(&p->b, "snapshot_receive_inflights_total{From=\"1\"} 0"));
+    assert_int_equal(peer_snapshot_read(p->b.snapshot, &piece), E_CLOSED);
+    peer_snapshot_in_finish(p->b.snapshot, 500, "aborted");
+}
+
 static void stop_in_the_middle(struct pair *p, struct member *stopped)
 {
     pair_connect(p);
@@ -178,6 +196,7 @@ int main(void)
         PAIR_CASE(a_failed_source_never_looks_like_a_complete_file),
         PAIR_CASE(a_cancel_unblocks_the_writer_and_ends_the_receiver),
         PAIR_CASE(an_abort_fails_the_reader),
+        PAIR_CASE(a_refusal_at_the_end_of_the_body_ends_the_transfer),
         PAIR_CASE(a_stop_of_the_sender_ends_both_sides),
         PAIR_CASE(a_stop_of_the_receiver_ends_both_sides),
         PAIR_CASE(a_snapshot_for_an_unknown_member_completes_with_an_error),
