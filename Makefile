@@ -65,15 +65,18 @@ B   := build/$(FLAVOUR)
 GEN := build/gen
 
 # ---- flags --------------------------------------------------------------------------------------
+# HTTP/1.1 is read by llhttp where the system has it, and by http-parser otherwise.
+LLHTTP := $(shell $(PKG_CONFIG) --atleast-version=9.2 libllhttp 2>/dev/null && echo libllhttp)
 PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares \
-    libseccomp
-PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null)
+    libseccomp $(LLHTTP)
+PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null) $(if $(LLHTTP),-DHTTP1_LLHTTP=1)
 # CROSS_ROOT has the libraries of another architecture; doc/packaging/sysroot makes it.
 ifneq ($(CROSS_ROOT),)
 PKG_CFLAGS += -isystem $(CROSS_ROOT)/usr/include -isystem $(CROSS_ROOT)/usr/include/$(CROSS:-=)
 endif
 # The loader searches libraries in this order, and most of the symbols that a start binds are libcrypto's.
-PKG_LIBS   := $(shell $(PKG_CONFIG) --libs libcrypto 2>/dev/null) $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) -lhttp_parser -lm
+PKG_LIBS   := $(shell $(PKG_CONFIG) --libs libcrypto 2>/dev/null) $(shell $(PKG_CONFIG) --libs $(PKGS) 2>/dev/null) \
+    $(if $(LLHTTP),,-lhttp_parser) -lm
 
 WARN := -Wall -Wextra -Wpedantic -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition \
         -Wpointer-arith -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough -Wswitch-enum \
@@ -109,7 +112,7 @@ endif
 ifneq ($(FAILPOINTS),)
 DEFS += -DFAILPOINTS=1
 endif
-DEFS += -D_GNU_SOURCE $(if $(findstring address,$(SANITIZE)),-DOS_HEAP_WATCHED=1)
+DEFS += -D_GNU_SOURCE
 CFLAGS_ALL := -std=c17 $(OPT) $(WARN) $(WERROR) $(HARDEN) $(SAN) $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) -pthread $(CFLAGS)
 GENFLAGS   := -std=c17 $(OPT) -w -DNDEBUG $(HARDEN) $(SAN) $(DEFS) -I$(GEN) $(PKG_CFLAGS) $(CFLAGS)
 LDFLAGS_ALL := $(LDHARDEN) $(SAN) -pthread $(LDFLAGS)
@@ -139,8 +142,8 @@ all: $(B)/libcore.a $(BINS)
 
 # ---- rules --------------------------------------------------------------------------------------
 .PHONY: FORCE
-# This file is rewritten only when the caller's flags have changed, which then rebuilds everything.
-GIVEN_FLAGS := $(strip CFLAGS=$(CFLAGS) LDFLAGS=$(LDFLAGS))
+# This file is rewritten only when the caller's flags or the parser have changed, which then rebuilds everything.
+GIVEN_FLAGS := $(strip CFLAGS=$(CFLAGS) LDFLAGS=$(LDFLAGS) $(LLHTTP))
 ifneq ($(GIVEN_FLAGS),$(strip $(file <$(B)/flags)))
 $(B)/flags: FORCE
 endif
@@ -250,9 +253,11 @@ uninstall:
 
 # ---- packages -----------------------------------------------------------------------------------
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
+# Debian has llhttp since version 13.
+HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9])\b' /etc/debian_version)
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
-    libnghttp2-dev libssl-dev libuv1-dev libhttp-parser-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
-    libzstd-dev libseccomp-dev scdoc
+    libnghttp2-dev libssl-dev libuv1-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
+    libzstd-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
 
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test

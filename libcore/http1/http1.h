@@ -1,6 +1,6 @@
 /* HTTP/1.x, the server's side of one connection: bytes in, bytes out.
  *
- * Parsing is http-parser's; bounds, framing of answers, keep-alive, Expect and the order of pipelined
+ * Parsing is a library's; bounds, framing of answers, keep-alive, Expect and the order of pipelined
  * requests are ours. One request at a time: while one is being answered, further bytes are kept (up to
  * a bound, then refused to be read) and parsed when the answer is complete. The connection owns no
  * socket, thread or clock; all its functions belong to one thread. Times are nanoseconds of any

@@ -1,4 +1,4 @@
-/* The client's side. Each callback of http-parser records its event and pauses the parser, which
+/* The client's side. Each callback of the parser records its event and pauses it, which
  * turns the callbacks into return values. */
 #include "http1/client.h"
 
@@ -51,7 +51,7 @@ struct bytes http1_chunk_head(size_t len, char out[HTTP1_CHUNK_HEAD_BYTES_MAX])
 
 struct http1_reader {
     const struct alloc *alloc;
-    http_parser parser;
+    struct http1__parser parser;
     int failed; /* 0 or the final error */
     enum http1_read event;
     struct bytes piece;
@@ -63,64 +63,61 @@ struct http1_reader {
     struct http1_response_head head;
 };
 
-static int fail(struct http1_reader *r, int rc)
+static enum http1__next fail(struct http1_reader *r, int rc)
 {
     r->failed = rc;
-    return -1;
+    return HTTP1__STOP;
 }
 
-static int report(http_parser *p, enum http1_read event)
+static enum http1__next report(struct http1_reader *r, enum http1_read event)
 {
-    struct http1_reader *r = p->data;
-    if (p->status_code / 100 == 1) return 0;
+    if (r->parser.status / 100 == 1) return HTTP1__GO_ON;
     r->event = event;
-    http_parser_pause(p, 1);
-    return 0;
+    return HTTP1__PAUSE;
 }
 
-static int on_message_begin(http_parser *p)
+static void on_begin(void *arg)
 {
-    struct http1_reader *r = p->data;
+    struct http1_reader *r = arg;
     buf_reset(&r->text);
     r->head = (struct http1_response_head){.fields = r->fields};
     r->in_value = true;
     r->in_body = false;
-    return 0;
 }
 
-static int put_text(struct http1_reader *r, const char *at, size_t len)
+static enum http1__next put_text(struct http1_reader *r, struct bytes part)
 {
-    int rc = buf_put(&r->text, at, len);
-    return rc < 0 ? fail(r, rc) : 0;
+    int rc = buf_put_bytes(&r->text, part);
+    return rc < 0 ? fail(r, rc) : HTTP1__GO_ON;
 }
 
-static int on_header_field(http_parser *p, const char *at, size_t len)
+static enum http1__next on_name(void *arg, struct bytes part)
 {
-    struct http1_reader *r = p->data;
-    if (r->in_body) return 0;
+    struct http1_reader *r = arg;
+    if (r->in_body) return HTTP1__GO_ON;
     if (r->in_value) {
         if (r->head.field_count == HTTP1_RESPONSE_FIELDS_MAX) return fail(r, E_TOOBIG);
         r->fields[r->head.field_count++] = (struct http1_field){0};
         r->in_value = false;
     }
-    r->fields[r->head.field_count - 1].name.len += len;
-    return put_text(r, at, len);
+    r->fields[r->head.field_count - 1].name.len += part.len;
+    return put_text(r, part);
 }
 
-static int on_header_value(http_parser *p, const char *at, size_t len)
+static enum http1__next on_value(void *arg, struct bytes part)
 {
-    struct http1_reader *r = p->data;
-    if (r->in_body) return 0;
+    struct http1_reader *r = arg;
+    if (r->in_body) return HTTP1__GO_ON;
     ASSERT(r->head.field_count > 0);
     r->in_value = true;
-    r->fields[r->head.field_count - 1].value.len += len;
-    return put_text(r, at, len);
+    r->fields[r->head.field_count - 1].value.len += part.len;
+    return put_text(r, part);
 }
 
-static int on_headers_complete(http_parser *p)
+static enum http1__next on_head(void *arg)
 {
-    struct http1_reader *r = p->data;
-    if (p->http_major != 1 || p->status_code < 100 || p->status_code == 101) {
+    struct http1_reader *r = arg;
+    if (r->parser.major != 1 || r->parser.status < 100 || r->parser.status == 101) {
         return fail(r, E_PROTO);
     }
     const uint8_t *at = r->text.data;
@@ -131,31 +128,31 @@ static int on_headers_complete(http_parser *p)
         at += f->name.len + f->value.len;
     }
     r->in_body = true;
-    r->head.status = (int)p->status_code;
-    r->head.keep_alive = http_should_keep_alive(p) != 0;
-    p->upgrade = 0;
-    return report(p, HTTP1_READ_HEAD);
+    r->head.status = (int)r->parser.status;
+    r->head.keep_alive = r->parser.keep_alive;
+    return report(r, HTTP1_READ_HEAD);
 }
 
-static int on_body(http_parser *p, const char *at, size_t len)
+static enum http1__next on_body(void *arg, struct bytes part)
 {
-    struct http1_reader *r = p->data;
-    r->piece = bytes_of(at, len);
-    return report(p, HTTP1_READ_PIECE);
+    struct http1_reader *r = arg;
+    r->piece = part;
+    return report(r, HTTP1_READ_PIECE);
 }
 
-static int on_message_complete(http_parser *p)
+static enum http1__next on_end(void *arg)
 {
-    return report(p, HTTP1_READ_END);
+    return report(arg, HTTP1_READ_END);
 }
 
-static const http_parser_settings SETTINGS = {
-    .on_message_begin = on_message_begin,
-    .on_header_field = on_header_field,
-    .on_header_value = on_header_value,
-    .on_headers_complete = on_headers_complete,
+static const struct http1__parser_handler HANDLER = {
+    .responses = true,
+    .on_begin = on_begin,
+    .on_name = on_name,
+    .on_value = on_value,
+    .on_head = on_head,
     .on_body = on_body,
-    .on_message_complete = on_message_complete,
+    .on_end = on_end,
 };
 
 struct http1_reader *http1_reader_new(const struct alloc *alloc)
@@ -164,8 +161,7 @@ struct http1_reader *http1_reader_new(const struct alloc *alloc)
     if (r == NULL) return NULL;
     r->alloc = alloc;
     buf_init(&r->text, alloc, HTTP1_RESPONSE_HEAD_BYTES_MAX);
-    http_parser_init(&r->parser, HTTP_RESPONSE);
-    r->parser.data = r;
+    http1__parser_init(&r->parser, &HANDLER, r);
     return r;
 }
 
@@ -176,26 +172,14 @@ void http1_reader_free(struct http1_reader *r)
     alloc_free(r->alloc, r, sizeof *r);
 }
 
-/* Runs the parser; empty input means the end of the connection. */
-static size_t parse(struct http1_reader *r, struct bytes input)
-{
-    r->event = HTTP1_READ_MORE;
-    size_t n = http_parser_execute(&r->parser, &SETTINGS, (const char *)input.data, input.len);
-    enum http_errno rc = HTTP_PARSER_ERRNO(&r->parser);
-    if (rc == HPE_PAUSED) {
-        http_parser_pause(&r->parser, 0);
-    } else if (r->failed == 0 && rc != HPE_OK) {
-        r->failed = rc == HPE_HEADER_OVERFLOW ? E_TOOBIG : E_PROTO;
-    }
-    return n;
-}
-
 int http1_reader_next(struct http1_reader *r, struct bytes *input, struct bytes *piece)
 {
     if (r->failed < 0) return r->failed;
     if (input->len == 0) return HTTP1_READ_MORE;
-    size_t n = parse(r, *input);
-    if (r->failed == 0 && r->event == HTTP1_READ_MORE && n < input->len) r->failed = E_PROTO;
+    size_t n = 0;
+    r->event = HTTP1_READ_MORE;
+    const int rc = http1__parser_run(&r->parser, *input, &n);
+    if (r->failed == 0) r->failed = rc;
     if (r->failed < 0) return r->failed;
     *input = bytes_of(input->data + n, input->len - n);
     if (r->event == HTTP1_READ_PIECE) *piece = r->piece;
@@ -205,7 +189,8 @@ int http1_reader_next(struct http1_reader *r, struct bytes *input, struct bytes 
 bool http1_reader_eof(struct http1_reader *r)
 {
     if (r->failed < 0) return false;
-    (void)parse(r, BYTES_EMPTY);
+    r->event = HTTP1_READ_MORE;
+    http1__parser_eof(&r->parser);
     return r->event == HTTP1_READ_END;
 }
 

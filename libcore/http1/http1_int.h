@@ -2,11 +2,10 @@
 #ifndef HTTP1_HTTP1_INT_H
 #define HTTP1_HTTP1_INT_H
 
-#include <http_parser.h>
-
 #include "base/buf.h"
 #include "base/err.h"
 #include "http1/http1.h"
+#include "http1/parser_int.h"
 
 /* Unparsed bytes behind a request that is being answered; above it the socket is not read. */
 #define HTTP1_BACKLOG_BYTES 65536
@@ -41,7 +40,7 @@ struct http1_conn {
     const struct alloc *alloc;
     struct http1_opts opts;
     const struct http1_handler *handler;
-    http_parser parser;
+    struct http1__parser parser;
     uint8_t state; /* enum http1__state */
     bool feeding;  /* inside the loop that parses */
     bool draining;
@@ -86,7 +85,7 @@ struct http1_conn {
 /* The one setter of the state. */
 void http1__move(struct http1_conn *c, enum http1__state to);
 
-/* Parses `input`; returns how much was used: all of it unless c->event or c->failed is set. */
+/* Parses `input`; returns how much was used, and may set c->event or c->failed. */
 size_t http1__parse(struct http1_conn *c, struct bytes input);
 /* Checks the announced body and handles Expect, after on_head; may set c->failed. */
 void http1__await_body(struct http1_conn *c);

@@ -1,4 +1,4 @@
-/* Requests: http-parser's callbacks, with bounds.
+/* Requests: the parser's callbacks, with bounds.
  *
  * A refused request is remembered as the HTTP status it deserves; the callback then stops the parser. The
  * parser is also stopped, by its pause, behind each whole request: what is pipelined waits until the
@@ -13,40 +13,36 @@
 
 enum { BODY_KEPT_BYTES_MAX = 64 * 1024 }; /* by an idle connection */
 
-static int refuse(http_parser *p, int status)
+static enum http1__next refuse(struct http1_conn *c, int status)
 {
-    struct http1_conn *c = p->data;
     if (c->failed == 0) c->failed = status;
-    return -1; /* 1 would mean "without a body" from on_headers_complete */
+    return HTTP1__STOP;
 }
 
 /* Appends to the head; the bounds of target and headers together are those of the buffer. */
-static int head_put(http_parser *p, const char *at, size_t len)
+static enum http1__next head_put(struct http1_conn *c, struct bytes part)
 {
-    struct http1_conn *c = p->data;
-    return buf_put(&c->head, at, len) == 0 ? 0 : refuse(p, 503);
+    return buf_put_bytes(&c->head, part) == 0 ? HTTP1__GO_ON : refuse(c, 503);
 }
 
-static int header_put(http_parser *p, const char *at, size_t len)
+static enum http1__next header_put(struct http1_conn *c, struct bytes part)
 {
-    const struct http1_conn *c = p->data;
     size_t used = c->head.len - c->target_len;
-    if (len > c->opts.header_bytes_max - used) return refuse(p, 431);
-    return head_put(p, at, len);
+    if (part.len > c->opts.header_bytes_max - used) return refuse(c, 431);
+    return head_put(c, part);
 }
 
-static int on_message_begin(http_parser *p)
+static void on_begin(void *arg)
 {
-    http1__move(p->data, HTTP1__HEAD);
-    return 0;
+    http1__move(arg, HTTP1__HEAD);
 }
 
-static int on_url(http_parser *p, const char *at, size_t len)
+static enum http1__next on_target(void *arg, struct bytes part)
 {
-    struct http1_conn *c = p->data;
-    if (len > c->opts.target_bytes_max - c->target_len) return refuse(p, 414);
-    c->target_len += len;
-    return head_put(p, at, len);
+    struct http1_conn *c = arg;
+    if (part.len > c->opts.target_bytes_max - c->target_len) return refuse(c, 414);
+    c->target_len += part.len;
+    return head_put(c, part);
 }
 
 static int spans_grow(struct http1_conn *c)
@@ -75,32 +71,32 @@ static int spans_grow(struct http1_conn *c)
     return 0;
 }
 
-static int on_header_field(http_parser *p, const char *at, size_t len)
+static enum http1__next on_name(void *arg, struct bytes part)
 {
-    struct http1_conn *c = p->data;
-    /* The parser lets spaces into a name, and then obeys it (RFC 9112, section 5.1). */
-    if (memchr(at, ' ', len) != NULL) return refuse(p, 400);
-    if (c->in_trailer) return 0;
+    struct http1_conn *c = arg;
+    /* http-parser lets spaces into a name, and then obeys it (RFC 9112, section 5.1). */
+    if (memchr(part.data, ' ', part.len) != NULL) return refuse(c, 400);
+    if (c->in_trailer) return HTTP1__GO_ON;
     if (c->span_count == 0 || c->in_value) {
-        if (c->span_count == c->opts.header_count_max) return refuse(p, 431);
-        if (c->span_count == c->span_cap && spans_grow(c) < 0) return refuse(p, 503);
+        if (c->span_count == c->opts.header_count_max) return refuse(c, 431);
+        if (c->span_count == c->span_cap && spans_grow(c) < 0) return refuse(c, 503);
         c->spans[c->span_count++] = (struct http1__span){.name_at = c->head.len};
         c->in_value = false;
     }
-    c->spans[c->span_count - 1].name_len += len;
-    return header_put(p, at, len);
+    c->spans[c->span_count - 1].name_len += part.len;
+    return header_put(c, part);
 }
 
-static int on_header_value(http_parser *p, const char *at, size_t len)
+static enum http1__next on_value(void *arg, struct bytes part)
 {
-    struct http1_conn *c = p->data;
-    if (c->in_trailer) return 0;
+    struct http1_conn *c = arg;
+    if (c->in_trailer) return HTTP1__GO_ON;
     ASSERT(c->span_count > 0);
     struct http1__span *s = &c->spans[c->span_count - 1];
     if (!c->in_value) s->value_at = c->head.len;
     c->in_value = true;
-    s->value_len += len;
-    return header_put(p, at, len);
+    s->value_len += part.len;
+    return header_put(c, part);
 }
 
 /* How many headers have this name; `*first` becomes the value of the first. */
@@ -124,24 +120,23 @@ static bool bytes_is_nocase(struct bytes s, const char *text)
 }
 
 /* The client may wait for a word before it sends the body (RFC 9110, 10.1.1). */
-static int expectation(http_parser *p)
+static void meet_expectation(struct http1_conn *c)
 {
-    struct http1_conn *c = p->data;
+    const struct http1__parser *p = &c->parser;
     struct bytes expect;
-    if (head_find(c, "expect", &expect) == 0 || p->http_minor == 0) return 0;
-    if (!bytes_is_nocase(expect, "100-continue")) return refuse(p, 417);
-    bool body = (p->flags & F_CHUNKED) != 0 ||
-                (p->content_length > 0 && p->content_length != UINT64_MAX);
-    if (body && buf_put_str(&c->out, "HTTP/1.1 100 Continue\r\n\r\n") < 0) return refuse(p, 503);
-    return 0;
+    if (head_find(c, "expect", &expect) == 0 || p->minor == 0) return;
+    const bool body = p->chunked || (p->content_length > 0 && p->content_length != HTTP1_NO_LENGTH);
+    if (!bytes_is_nocase(expect, "100-continue")) {
+        (void)refuse(c, 417);
+    } else if (body && buf_put_str(&c->out, "HTTP/1.1 100 Continue\r\n\r\n") < 0) {
+        (void)refuse(c, 503);
+    }
 }
 
-static int pause_at(http_parser *p, enum http1__event event)
+static enum http1__next pause_at(struct http1_conn *c, enum http1__event event)
 {
-    struct http1_conn *c = p->data;
     c->event = event;
-    http_parser_pause(p, 1);
-    return 0;
+    return HTTP1__PAUSE;
 }
 
 /* White space after a value is not part of it (RFC 9110, section 5.5). */
@@ -155,74 +150,71 @@ static void trim_values(struct http1_conn *c)
 
 /* Returns the status that refuses a framing which an intermediary may read differently, or 0 (RFC
  * 9112, section 6.1). */
-static int framing_fault(const http_parser *p)
+static int framing_fault(const struct http1_conn *c)
 {
     struct bytes coding;
-    size_t count = head_find(p->data, "transfer-encoding", &coding);
+    size_t count = head_find(c, "transfer-encoding", &coding);
     if (count == 0) return 0;
-    if (p->http_minor == 0) return 400;
+    if (c->parser.minor == 0) return 400;
     return count == 1 && bytes_is_nocase(coding, "chunked") ? 0 : 501;
 }
 
-static int on_headers_complete(http_parser *p)
+static enum http1__next on_head(void *arg)
 {
-    struct http1_conn *c = p->data;
+    struct http1_conn *c = arg;
     struct bytes host;
-    if (p->http_major != 1) return refuse(p, 505);
-    if (p->method == HTTP_CONNECT) return refuse(p, 400);
+    if (c->parser.major != 1) return refuse(c, 505);
+    if (strcmp(c->parser.method, "CONNECT") == 0) return refuse(c, 400);
     if (c->span_count > 0) trim_values(c);
-    int fault = framing_fault(p);
-    if (fault != 0) return refuse(p, fault);
+    int fault = framing_fault(c);
+    if (fault != 0) return refuse(c, fault);
     size_t hosts = head_find(c, "host", &host);
-    if (hosts > 1 || (hosts == 0 && p->http_minor > 0)) return refuse(p, 400);
-    p->upgrade = 0; /* a request like others; its handler may look at the header */
+    if (hosts > 1 || (hosts == 0 && c->parser.minor > 0)) return refuse(c, 400);
     http1__move(c, HTTP1__BODY);
     c->in_trailer = true;
-    c->close = http_should_keep_alive(p) == 0;
-    return pause_at(p, HTTP1__GOT_HEAD);
+    c->close = !c->parser.keep_alive;
+    return pause_at(c, HTTP1__GOT_HEAD);
 }
 
 void http1__await_body(struct http1_conn *c)
 {
-    http_parser *p = &c->parser;
-    bool limited = !c->body_open && p->content_length != UINT64_MAX;
-    if (limited && p->content_length > c->opts.body_bytes_max)
-        (void)refuse(p, 413);
+    bool limited = !c->body_open && c->parser.content_length != HTTP1_NO_LENGTH;
+    if (limited && c->parser.content_length > c->opts.body_bytes_max)
+        (void)refuse(c, 413);
     else
-        (void)expectation(p);
+        meet_expectation(c);
 }
 
-static int on_body(http_parser *p, const char *at, size_t len)
+static enum http1__next on_body(void *arg, struct bytes part)
 {
-    struct http1_conn *c = p->data;
+    struct http1_conn *c = arg;
     if (c->body_open) {
-        c->piece = bytes_of(at, len);
-        return pause_at(p, HTTP1__GOT_PIECE);
+        c->piece = part;
+        return pause_at(c, HTTP1__GOT_PIECE);
     }
-    int rc = buf_put(&c->body, at, len);
-    if (rc == 0) return 0;
-    return refuse(p, rc == E_NOMEM ? 503 : 413);
+    int rc = buf_put_bytes(&c->body, part);
+    if (rc == 0) return HTTP1__GO_ON;
+    return refuse(c, rc == E_NOMEM ? 503 : 413);
 }
 
-static int on_message_complete(http_parser *p)
+static enum http1__next on_end(void *arg)
 {
-    return pause_at(p, HTTP1__GOT_END);
+    return pause_at(arg, HTTP1__GOT_END);
 }
 
-static const http_parser_settings SETTINGS = {
-    .on_message_begin = on_message_begin,
-    .on_url = on_url,
-    .on_header_field = on_header_field,
-    .on_header_value = on_header_value,
-    .on_headers_complete = on_headers_complete,
+static const struct http1__parser_handler HANDLER = {
+    .on_begin = on_begin,
+    .on_target = on_target,
+    .on_name = on_name,
+    .on_value = on_value,
+    .on_head = on_head,
     .on_body = on_body,
-    .on_message_complete = on_message_complete,
+    .on_end = on_end,
 };
 
 void http1__parse_reset(struct http1_conn *c)
 {
-    http_parser_init(&c->parser, HTTP_REQUEST);
-    c->parser.data = c;
+    http1__parser_init(&c->parser, &HANDLER, c);
     c->span_count = 0;
     c->target_len = 0;
     c->in_value = false;
@@ -242,49 +234,54 @@ void http1__parse_reset(struct http1_conn *c)
 size_t http1__parse(struct http1_conn *c, struct bytes input)
 {
     c->event = HTTP1__NOTHING;
-    size_t n = http_parser_execute(&c->parser, &SETTINGS, (const char *)input.data, input.len);
-    enum http_errno rc = HTTP_PARSER_ERRNO(&c->parser);
-    if (rc == HPE_PAUSED) {
-        http_parser_pause(&c->parser, 0);
-        return n;
-    }
-    if (c->failed == 0 && rc == HPE_HEADER_OVERFLOW) c->failed = 431;
-    if (c->failed == 0 && rc != HPE_OK) c->failed = 400;
-    return n;
+    size_t used = 0;
+    const int rc = http1__parser_run(&c->parser, input, &used);
+    if (c->failed == 0 && rc < 0) c->failed = rc == E_TOOBIG ? 431 : 400;
+    return used;
 }
 
-static struct bytes url_part(struct bytes target, const struct http_parser_url *url,
-                             enum http_parser_url_fields part)
+/* Returns the offset of the first of the `stops` in `text` from `at` on, or its length. */
+static size_t find_any(struct bytes text, size_t at, const char *stops)
 {
-    if ((url->field_set & 1U << part) == 0) return BYTES_EMPTY;
-    return bytes_of(target.data + url->field_data[part].off, url->field_data[part].len);
+    while (at < text.len && strchr(stops, text.data[at]) == NULL)
+        at++;
+    return at;
+}
+
+/* The parser has accepted the target as a path, as "*", or as a URL (RFC 9112, section 3.2). */
+static void split_target(struct http1_request *req)
+{
+    const struct bytes t = req->target;
+    size_t path = 0;
+    if (t.len > 0 && isalpha(t.data[0])) {
+        const size_t host = find_any(t, 0, ":") + strlen("://");
+        if (host >= t.len) return;
+        path = find_any(t, host, "/?#");
+    }
+    const size_t mark = find_any(t, path, "?#");
+    const size_t end = find_any(t, mark, "#");
+    if (mark > path) req->path = bytes_of(t.data + path, mark - path);
+    if (end > mark + 1) req->query = bytes_of(t.data + mark + 1, end - mark - 1);
 }
 
 void http1__request_build(struct http1_conn *c)
 {
-    const char *method = http_method_str((enum http_method)c->parser.method);
-    struct bytes target = bytes_of(c->head.data, c->target_len);
-    struct http_parser_url url;
-    http_parser_url_init(&url);
-    if (http_parser_parse_url((const char *)target.data, target.len, 0, &url) != 0)
-        url.field_set = 0;
     for (size_t i = 0; i < c->span_count; i++) {
         const struct http1__span *s = &c->spans[i];
         c->fields[i] = (struct http1_field){bytes_of(c->head.data + s->name_at, s->name_len),
                                             bytes_of(c->head.data + s->value_at, s->value_len)};
     }
     c->req = (struct http1_request){
-        .method = bytes_str(method),
-        .target = target,
-        .path = url_part(target, &url, UF_PATH),
-        .query = url_part(target, &url, UF_QUERY),
+        .method = bytes_str(c->parser.method),
+        .target = bytes_of(c->head.data, c->target_len),
         .fields = c->fields,
         .field_count = c->span_count,
         .body = buf_bytes(&c->body),
-        .head = c->parser.method == HTTP_HEAD,
+        .head = strcmp(c->parser.method, "HEAD") == 0,
         .keep_alive = !c->close,
-        .minor = c->parser.http_minor == 0 ? 0 : 1,
+        .minor = c->parser.minor == 0 ? 0 : 1,
     };
+    split_target(&c->req);
 }
 
 struct bytes http1_request_get(const struct http1_request *req, const char *name)

@@ -16,7 +16,7 @@ WIDE = "--conns 100 --inflight 10"
 ENTRY_BYTES = 310  # of a put with a key of 8 bytes and a value of 256
 PARTS = {"HTTP/2 and gRPC": "libnghttp2 grpc",
          "decoding, checks and responses": "rpc pb libprotobuf-c gen",
-         "raft and the peer protocol": "raft node peer http1 libhttp_parser",
+         "raft and the peer protocol": "raft node peer http1 libhttp_parser libllhttp",
          "applying": "apply mvcc watch lease",
          "WAL and store": "wal storage backend liblmdb",
          "kernel: disk": "kernel:wal kernel:store kernel:worker",

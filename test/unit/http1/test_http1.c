@@ -207,6 +207,27 @@ static const struct talk TALKS[] = {
     {"two hosts", "GET /a HTTP/1.1\r\n" H H "\r\n", "", REFUSED("400 Bad Request"), true},
     {"a target for proxies", "GET http://a:1/b?c=/d HTTP/1.1\r\n" H "\r\n", "GET /b ?c=/d\n", HELLO,
      false},
+    {"a URL without a path", "GET http://a?b HTTP/1.1\r\n" H "\r\n", "GET  ?b\n", HELLO, false},
+    {"an asterisk", "OPTIONS * HTTP/1.1\r\n" H "\r\n", "OPTIONS *\n", HELLO, false},
+    {"a fragment", "GET /a?b?c#d?e HTTP/1.1\r\n" H "\r\n", "GET /a ?b?c\n", HELLO, false},
+    {"a target beyond ASCII", "GET /\xc3\xa9?v=\xc3\xa9 HTTP/1.1\r\n" H "X-Token: \xc3\xa9\r\n\r\n",
+     "GET /\xc3\xa9 ?v=\xc3\xa9 token=\xc3\xa9\n", HELLO, false},
+    {"a method beyond ASCII", "G\xc3T / HTTP/1.1\r\n" H "\r\n", "", REFUSED("400 Bad Request"),
+     true},
+    {"no carriage returns", "PUT /a HTTP/1.1\nHost: a\nContent-Length: 1\n\nx", "PUT /a body=x\n",
+     HELLO, false},
+    {"an empty value", "GET /a HTTP/1.1\r\n" H "A:\r\nX-Token: s\r\n\r\n", "GET /a token=s\n",
+     HELLO, false},
+    {"an empty body", "PUT /a HTTP/1.1\r\n" H "Content-Length: 0\r\n\r\n", "PUT /a\n", HELLO,
+     false},
+    {"a folded value", "GET /a HTTP/1.1\r\n" H "X-Token: s\r\n t\r\n\r\n", "GET /a token=s t\n",
+     HELLO, false},
+    {"a chunk's size without a carriage return",
+     "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\r\n\r\n1\nx\r\n0\r\n\r\n", "",
+     REFUSED("400 Bad Request"), true},
+    {"a coding after chunked",
+     "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked, gzip\r\n\r\n0\r\n\r\n", "",
+     REFUSED("501 Not Implemented"), true},
     {"garbage", "\x16\x03\x01\r\n\r\n", "", REFUSED("400 Bad Request"), true},
     {"connect", "CONNECT a:1 HTTP/1.1\r\n" H "\r\n", "", REFUSED("400 Bad Request"), true},
     {"two lengths", "POST /a HTTP/1.1\r\n" H "Content-Length: 1\r\nContent-Length: 2\r\n\r\nx", "",
@@ -271,6 +292,18 @@ static void converses(void **state)
             rig_free(r);
         }
     }
+}
+
+static void endless_trailers_are_refused(void **state)
+{
+    static const char HEAD[] = "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\r\n\r\n0\r\n";
+    struct rig *r = rig_new();
+    rig_open(r);
+    (void)feed(r, HEAD, strlen(HEAD));
+    for (int i = 0; i < 20000; i++)
+        (void)feed(r, "A: b\r\n", 6);
+    assert_string_equal(r->out, REFUSED("431 Request Header Fields Too Large"));
+    rig_free(r);
 }
 
 static void keeps_pipelined_requests_until_the_answer(void **state)
@@ -458,6 +491,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(converses),
+        cmocka_unit_test(endless_trailers_are_refused),
         cmocka_unit_test(keeps_pipelined_requests_until_the_answer),
         cmocka_unit_test(stops_reading_behind_an_unanswered_request),
         cmocka_unit_test(aborts_when_freed),
