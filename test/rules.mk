@@ -44,9 +44,25 @@ SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
 ASAN := address,undefined
 ASAN_B := build/$(notdir $(CC))-address-undefined
 TSAN_B := build/$(notdir $(CC))-thread
+ASAN_ENV = SANITIZED=1 BIN=$(CURDIR)/$(ASAN_B)/bin BUILD=$(CURDIR)/$(B)
+$(if $(findstring address,$(SANITIZE)),$(BINS)): $(B)/test/lib/linked/traced.o
+
+# These suites run all five programs under ASan and UBSan. In the long run, every end-to-end suite
+# does. The cases that test/unsanitized lists run in a second job, with the ordinary programs.
+SANITIZED_SUITES := $(if $(COVERAGE),,auth gateway v2 tls proxy)
+ifneq ($(filter check-long search,$(MAKECMDGOALS)),)
+SANITIZED_SUITES := $(notdir $(patsubst %/run,%,$(wildcard test/e2e/*/*/run))) stories
+endif
+UNSANITIZED_ROWS := $(shell awk '/^[a-z]/ {print $$1}' test/unsanitized)
+needs = $($(1)_NEEDS) $(if $(filter $(1),$(SANITIZED_SUITES)),asan-programs)
 
 # The argument of test/run.py that runs a suite or a part.
-job = $(1)="$(SUITE_ENV) $(or $($(1)_COMMAND),$($(1)_DIR)/run)" $($(1)_MORE_JOBS)
+job = $(call jobs,$(1),$(1),) $($(1)_MORE_JOBS)
+command = $(or $($(1)_COMMAND),$($(1)_DIR)/run)
+# The jobs of the part $(1) that run the suite $(2) with the variables $(3).
+jobs = $(if $(filter $(2),$(SANITIZED_SUITES)),$(1)="$(ASAN_ENV) $(3) $(call command,$(2))" \
+    $(if $(filter $(2),$(UNSANITIZED_ROWS)),$(1)="SANITIZED=0 $(SUITE_ENV) $(3) $(call command,$(2))"),\
+    $(1)="$(strip $(3) $(SUITE_ENV)) $(call command,$(2))")
 suite_objects = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard $($(1)_DIR)/lib/*.c)))
 RUN = test/run.py --jobs $(JOBS) --logs build/logs
 RUN_LONG = test/run.py --long
@@ -82,18 +98,22 @@ THREADED := $(sort $(shell grep -lE 'pthread.h|os/thread.h|os/actor.h' $(UNIT_C)
     $(wildcard test/unit/client/test_*.c))
 TSAN_UNITS := $(THREADED:%.c=$(TSAN_B)/%)
 ASAN_UNITS := $(UNIT_C:%.c=$(ASAN_B)/%)
+# An allocator that steps aside for ASan is tested in the ordinary build too.
+PLAIN_UNITS := $(patsubst %.c,$(B)/%,$(shell grep -l '!POISON_ON' $(UNIT_C) /dev/null))
 
 # ---- other flavours -----------------------------------------------------------------------------
 # Two makes must not build one flavour at the same time, so each holds a lock on its directory.
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
 # The target asan-NAME builds the files in asan-NAME_FILES; asan-gate those that `make check` needs.
-ASAN_TARGETS := asan-server asan-ctl asan-units asan-replays asan-gate
+ASAN_TARGETS := asan-programs asan-planted asan-server asan-ctl asan-units asan-replays asan-gate
+asan-programs_FILES = $(PROGRAMS:%=$(ASAN_B)/bin/%)
+asan-planted_FILES = $(ASAN_B)/test/lib/programs/planted
 asan-server_FILES = $(ASAN_B)/bin/etcd-server
 asan-ctl_FILES = $(ASAN_B)/bin/etcd-ctl
 asan-units_FILES = $(ASAN_UNITS)
 asan-replays_FILES = $(FUZZ_C:%.c=$(ASAN_B)/%)
 asan-gate_FILES = $(foreach t,$(sort $(filter $(ASAN_TARGETS),$(CHECK_NEEDS))),$($(t)_FILES))
-.PHONY: $(ASAN_TARGETS) tsan-server tsan-units failpoints-server clang-units
+.PHONY: $(ASAN_TARGETS) tsan-server tsan-units failpoints-server asan-failpoints-server clang-units
 $(ASAN_TARGETS): $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) --silent SANITIZE=$(ASAN) $($@_FILES)
 tsan-server: $(GEN_H)
@@ -102,6 +122,8 @@ tsan-units: $(GEN_H)
 	+@$(call flavour,$(TSAN_B)) SANITIZE=thread $(TSAN_UNITS)
 failpoints-server: $(GEN_H)
 	+@$(SUBMAKE) FAILPOINTS=1 build/$(notdir $(CC))-failpoints/bin/etcd-server
+asan-failpoints-server: $(GEN_H)
+	+@$(SUBMAKE) SANITIZE=$(ASAN) FAILPOINTS=1 $(ASAN_B)-failpoints/bin/etcd-server
 clang-units: $(GEN_H)
 	+@$(SUBMAKE) CC=clang all units
 
@@ -134,7 +156,7 @@ $(foreach d,$(SUITE_DIRS),$(eval $(call directory_rule,$(d))))
 define suite_rule
 ifeq ($(filter $(1),$(OWN_TARGET)),)
 .PHONY: $(1)
-$(1): all test-programs $($(1)_NEEDS)
+$(1): all test-programs $(call needs,$(1))
 	@test/run.py $(call job,$(1))
 endif
 endef
@@ -196,16 +218,13 @@ HAS_GOLDEN = $(wildcard $(SHARED)/golden)
 # The suites that have a case of the kind $(1); test/lib/kinds.py explains the kinds.
 suites_with = $(foreach f,$(shell grep -rlIE 'kinds(\.| import .*)$(1)' $(SUITE_DIRS)),\
     $(foreach s,$(SUITES),$(if $(filter $(or $($(s)_DIR),none)/%,$(f)),$(s))))
-only = $(1)="KINDS=$(2) $(SUITE_ENV) $(or $($(3)_COMMAND),$($(3)_DIR)/run)"
 # All cases of the first unit tests need the data, and some of the others.
 GOLDEN_UNITS := $(filter %/test_golden $(addprefix %/,wal/test_rewrite server/test_replay \
     convert/test_dir convert/test_version),$(ASAN_UNITS))
 MIXED_UNITS = $(patsubst %.c,$(ASAN_B)/%,$(shell grep -l shared_select_cases $(UNIT_C)))
 GOLDEN_SUITES = $(filter-out $(LONG_ONLY),$(sort cli raft $(call suites_with,golden)))
-GOLDEN_NEEDS = all test-programs asan-units asan-server
-GOLDEN_JOBS = $(foreach s,$(GOLDEN_SUITES),$(if $(filter $(s),$(SANITIZED_SUITES)),\
-    golden="KINDS=golden $(SUITE_ENV) SANITIZED_SERVER=$(CURDIR)/$(ASAN_B)/bin/etcd-server $($(s)_DIR)/run",\
-    $(call only,golden,golden,$(s)))) \
+GOLDEN_NEEDS = all test-programs asan-units asan-programs
+GOLDEN_JOBS = $(foreach s,$(GOLDEN_SUITES),$(call jobs,golden,$(s),KINDS=golden)) \
     golden="KINDS=golden test/lint/new.py go-vet" golden="KINDS=golden test/lint/new.py --added go-vet" \
     $(GOLDEN_UNITS:%=golden=%) $(foreach u,$(MIXED_UNITS),golden="KINDS=golden $(u)")
 NO_GOLDEN = it needs upstream's files, which 'make golden UPSTREAM=DIR' makes
@@ -229,18 +248,19 @@ $(CURDIR)/build/releases/%:
 
 # ---- the gates ----------------------------------------------------------------------------------
 # The longest suites start first, so that the jobs end together.
-SHORT_SUITES := $(filter-out $(LONG_ONLY) $(if $(COVERAGE),,$(SANITIZED_SUITES)),$(SUITES))
+SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-CHECK_NEEDS = all docs test-programs asan-units $(LINT_NEEDS) $(foreach s,$(CHECK_SUITES),$($(s)_NEEDS))
+CHECK_NEEDS = all docs test-programs asan-units $(PLAIN_UNITS) $(LINT_NEEDS) \
+    $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
 # Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
 # has no deadlines, and takes the CPU time that is still idle.
 .PHONY: check check-build check-long search
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
-LATE_SUITES = golden unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$($(s)_NEEDS)),$(s)))
+LATE_SUITES = golden unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$(call needs,$(s))),$(s)))
 LATE_BUILD = $(SUBMAKE) -k -j$(JOBS) $(MAKEOVERRIDES) WERROR=-Werror asan-gate
 check: deps
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
@@ -249,7 +269,7 @@ check: deps
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
 	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) \
 	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS)) \
-	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)))
+	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)) $(PLAIN_UNITS))
 
 # The parts of `make check-long` that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan
@@ -268,7 +288,7 @@ asan-simulators: $(GEN_H)
 # The timing cases of a suite form the part SUITE-timing, which PARTS=SUITE includes. With CASE, a
 # suite runs the matching cases of every kind.
 TIMED_SUITES := $(sort sanitized $(call suites_with,timing))
-$(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_JOBS = $$(call only,$(s)-timing,timing,$(s))))
+$(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_JOBS = $(s)-timing="KINDS=timing $$(SUITE_ENV) $$(call command,$(s))"))
 $(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_NEEDS = $$($(s)_NEEDS) $$($(s)_LONG_NEEDS)))
 ALONE += $(TIMED_SUITES:%=%-timing)
 ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS) $(TIMED_SUITES:%=%-timing))
@@ -284,6 +304,6 @@ check-long search: deps $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
-	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(foreach p,$(PARTS),$($(p)_NEEDS) $($(p)_LONG_NEEDS))
+	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(foreach p,$(PARTS),$(call needs,$(p)) $($(p)_LONG_NEEDS))
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) --alone '$(ALONE)' $(LONG_RUN) \
 	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(ORDERED),$(or $($(p)_JOBS),$(call job,$(p))))

@@ -4,7 +4,8 @@
 Each SUITE=COMMAND is given to the shell; a suite may have several commands. A suite's counts and
 times are printed when it is done. A failed case is shown with its output, and again briefly at
 the end. These count as failures too: a command that exits with an error, stops before its plan
-is done, runs no case or exceeds the timeout, and a skip that test/skips does not allow.
+is done, runs no case or exceeds the timeout, a skip that test/skips does not allow, and a report
+of a sanitizer.
 """
 import argparse
 import atexit
@@ -29,6 +30,7 @@ sys.path.insert(0, os.path.join(HERE, "lib"))
 import kernel
 import ledger
 import named
+import sanitizers
 from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
@@ -39,11 +41,13 @@ SHOWN_LINES, TOLD_LINES = 80, 12
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
                       r"|SCRIPTS|FAULT_.*"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
-                      r"|SANITIZED.*|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
+                      r"|SANITIZED|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
                       r"|CHAINS|STORY|STORIES|KINDS|CASE_JOBS")
 # A recorded result holds only for the same values of those and of these.
 LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
                            r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
+# A command that begins so may run no case, because another command of its suite has them all.
+SELECTIONS = ("KINDS=", "SANITIZED=")
 UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
@@ -262,16 +266,22 @@ def run(suite, command, options):
         return
     start = time.monotonic()
     case_jobs = 1 if suite.name in options.alone else options.case_jobs
-    code, lines, cpu_seconds = execute(command, options, suite.name == options.background,
-                                       SEED=suite.seed, CASE_JOBS=case_jobs)
+    in_background = suite.name == options.background
+    with sanitizers.report_folder() as reports:
+        code, lines, cpu_seconds = execute(
+            command, options, in_background, SEED=suite.seed, CASE_JOBS=case_jobs,
+            **sanitizers.variables(reports), **({} if in_background else sanitizers.PERTURB))
+        report = sanitizers.reports_in(reports).splitlines()
     seconds = time.monotonic() - start
     with LOCK:
         if options.logs:
             with open(os.path.join(options.logs, f"{suite.name}.log"), "a") as log:
-                print(f"$ {command}", *lines, f"# {seconds:.1f} s, {cpu_seconds:.1f} s of CPU\n",
-                      sep="\n", file=log)
+                print(f"$ {command}", *lines, *report,
+                      f"# {seconds:.1f} s, {cpu_seconds:.1f} s of CPU\n", sep="\n", file=log)
         failed_before = suite.failed
         planned, seen, noise = read_tap(suite, lines, options)
+        if report:
+            suite.fail(f"{command}: a sanitizer has reported an error", report[:SHOWN_LINES])
         wrong = None
         if code == -signal.SIGKILL and seconds >= options.timeout:
             wrong = f"timed out after {options.timeout:g} s and {seen} cases"
@@ -281,7 +291,7 @@ def run(suite, command, options):
             wrong = f"stopped after {seen} of {planned} cases (exit {code})"
         elif any(line.startswith("Bail out!") for line in lines):
             wrong = f"bailed out after {seen} cases"
-        elif seen == 0 and not command.startswith("KINDS="):  # the other form may have them all
+        elif seen == 0 and not command.startswith(SELECTIONS):
             wrong = "ran no case"
         elif code != 0 and suite.failed == failed_before:
             wrong = f"ended with exit {code} though no case failed"

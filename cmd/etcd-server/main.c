@@ -42,6 +42,14 @@ static void print_error(const char *prefix, const struct errmsg *em, int rc)
     buf_deinit(&text);
 }
 
+/* LeakSanitizer's own check does not run in a process that ends by a signal. */
+static void check_leaks(void)
+{
+#ifdef __SANITIZE_ADDRESS__
+    __lsan_do_leak_check();
+#endif
+}
+
 /* Ends as the signal would have ended it; process 1 cannot, and exits with 0. */
 static int end_by_signal(int signum)
 {
@@ -99,9 +107,7 @@ static int run(struct config *c)
     os_log_flush(log);
     if (end.threads_left) _exit(rc < 0 ? 1 : end_by_signal(end.stop_signal));
     os_log_close(log);
-#ifdef __SANITIZE_ADDRESS__
-    __lsan_do_leak_check(); /* a signal leaves no time for it */
-#endif
+    check_leaks();
     return rc < 0 ? 1 : end_by_signal(end.stop_signal);
 }
 
@@ -115,6 +121,7 @@ static int run_arguments(int argc, char **argv, char **shown)
     if (argc > 1 && subcommand_exists(argv[1])) {
         int stop_signal = 0;
         status = subcommand_run(argc, argv, shown, &stop_signal);
+        check_leaks();
         return status != 0 ? status : end_by_signal(stop_signal);
     }
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);

@@ -57,6 +57,8 @@ def release_0_1():
 
 def flavour(suffix):
     """Returns the server of another build: "address-undefined", "thread" or "failpoints"."""
+    if suffix == "failpoints" and harness.SANITIZED:
+        suffix = "address-undefined-failpoints"
     build = os.path.dirname(BIN)
     compiler = os.path.basename(build).split("-")[0]
     return os.path.join(os.path.dirname(build), f"{compiler}-{suffix}", "bin", "etcd-server")

@@ -13,8 +13,7 @@ import harness
 SHIM = os.path.abspath(os.path.join(os.environ.get("BUILD", os.path.dirname(harness.BIN)),
                                     "test/lib/programs/cores.so"))
 # Unless a program limits its arenas, glibc makes MALLOC_ARENA_TEST of them before it counts cores.
-OURS = {"LD_PRELOAD": SHIM, "MALLOC_ARENA_TEST": str(8 * 64),
-        "ASAN_OPTIONS": "verify_asan_link_order=0"}
+OURS = {"LD_PRELOAD": SHIM, "MALLOC_ARENA_TEST": str(8 * 64)}
 
 
 def imitate():

@@ -27,8 +27,8 @@ from ports import free_ports
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
 LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
-# runs in place of $BIN/etcd-server; see sanitizers.py
-SANITIZED_SERVER = os.environ.get("SANITIZED_SERVER")
+SANITIZED = os.environ.get("SANITIZED") == "1"  # see sanitizers.py
+SERVER = os.path.join(BIN, "etcd-server")  # of a Member that names no other
 DEADLINE_S = 60
 # For an etcd-ctl that is to fail for another reason than a timeout; a login has 2 s by default.
 PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
@@ -101,9 +101,13 @@ class Tap:
 
     def chosen(self, only=None):
         return [(name, run, arguments) for name, run, arguments in self.cases
-                if (only or "") in name and kinds.is_wanted(kinds.kind_of(run, *arguments))]
+                if (only or "") in name and kinds.is_wanted(kinds.kind_of(run, *arguments))
+                and sanitizers.is_wanted(name)]
 
     def run(self, only=None):
+        if LONG and os.environ.get("SANITIZED") == "0":
+            expect(sanitizers.stale_patterns([case[0] for case in self.cases]), [],
+                   "patterns of test/unsanitized that match no case")
         chosen = self.chosen(only)
         print(f"1..{len(chosen)}", flush=True)
 
@@ -120,8 +124,9 @@ class Tap:
 def run_case(number, name, run, arguments):
     """Prints the result; returns False if the case has failed."""
     folder, began, passed = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic(), True
+    measures = sanitizers.builds_of(name) or kinds.kind_of(run, *arguments) == "timing"
     try:
-        with sanitizers.watching(SANITIZED_SERVER, folder, RUNNING):
+        with sanitizers.watching(folder, RUNNING, perturbs=not measures):
             run(folder, *arguments)
         print(f"ok {number} - {name}", flush=True)
     except Skip as skip:
@@ -211,9 +216,8 @@ MACHINE = {}  # variables for every member; see cores.py
 def member_env(own):
     assert all(map(os.path.exists, MACHINE.get("LD_PRELOAD", "").split())), "make test-programs"
     env = {**MACHINE, **os.environ, **own}
-    for name in MACHINE.keys() & {"LD_PRELOAD", "ASAN_OPTIONS"}:  # these are lists
-        if env[name] != MACHINE[name]:
-            env[name] += ":" + MACHINE[name]
+    if "LD_PRELOAD" in MACHINE and env["LD_PRELOAD"] != MACHINE["LD_PRELOAD"]:
+        env["LD_PRELOAD"] += ":" + MACHINE["LD_PRELOAD"]
     return env
 
 
@@ -227,7 +231,7 @@ class Member:
 
     def __init__(self, folder, *flags, name="default", env=None, program=None, wrap=()):
         self.folder, self.flags, self.name, self.env = folder, flags, name, env or {}
-        self.program = program or SANITIZED_SERVER or os.path.join(BIN, "etcd-server")
+        self.program = program or SERVER
         self.wrap = list(wrap)
         self.data = os.path.join(folder, "data")
         self.log_path = os.path.join(folder, f"{name}.log")

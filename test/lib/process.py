@@ -28,7 +28,7 @@ class Process(harness.Member):
 def gateway(folder, *flags, env=None, wrap=()):
     """Starts `etcd-server gateway`; its ctl() goes through it."""
     port = free_port()
-    command = [*wrap, f"{BIN}/etcd-server", "gateway", "start", f"--listen-addr=127.0.0.1:{port}"]
+    command = [*wrap, harness.SERVER, "gateway", "start", f"--listen-addr=127.0.0.1:{port}"]
     process = Process(folder, f"gateway-{port}", [*command, *flags], env)
     process.port = port
     return process.start("ready to proxy client requests")

@@ -18,7 +18,6 @@ from harness import BIN, LONG, expect, fresh_seed, until
 from lost_leader import REPEATED
 from workload import Workload, check
 
-SANITIZER_ENV = {"ASAN_OPTIONS": "abort_on_error=1", "TSAN_OPTIONS": "halt_on_error=1"}
 RECEIVED = "etcd_network_snapshot_receive_success"
 
 
@@ -32,7 +31,7 @@ class Run:
     def __init__(self, folder, seed, programs=None, flags=(), locks=True):
         self.random = random.Random(seed)
         self.cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, *flags,
-                               programs=programs, env=SANITIZER_ENV, proxied=True).start()
+                               programs=programs, proxied=True).start()
         self.load = Workload(self.cluster, seed)
         # Upstream's members may withdraw the key of a repeated call.
         self.contenders = Contenders(self.ours(), seed) if locks else None
@@ -219,7 +218,6 @@ def register(tap):
     with cores.for_cases(tap):
         tap.case("faults: each kind once", fault_run, len(EACH_ONCE))
         tap.long_case("faults: 300 at random", fault_run, 300)
-        tap.long_case("faults: under AddressSanitizer", sanitized_run, 40, "address-undefined")
         tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")
     tap.long_case("faults: while members swap programs", swapping_run, 12)
     for ours in (1, 2):

@@ -1,2 +1,2 @@
-cluster_LONG_NEEDS = asan-server tsan-server failpoints-server
+cluster_LONG_NEEDS = tsan-server failpoints-server asan-failpoints-server
 TEST_PACKAGES += iproute2 util-linux

@@ -1,10 +1,9 @@
 """Unary calls through the gateway: limits, errors, headers and large responses."""
 
 import json
-import os
 import socket
 
-from harness import BIN, Member, expect, expect_in
+from harness import SANITIZED, Member, expect, expect_in
 from web import add_cases, b64, call, connect, grant, post, put, raw, read_all, receive, send
 
 
@@ -142,7 +141,7 @@ def anonymous_kib(member):
 
 
 def large_ranges_are_streamed_in_bounded_memory(folder):
-    m = Member(folder, program=os.path.join(BIN, "etcd-server")).start()  # never a sanitized one
+    m = Member(folder).start()
     values = [bytes([i]) * (500_000 + i) for i in range(40)]
     for i, value in enumerate(values):
         put(m, f"k{i:02}", value)
@@ -154,7 +153,8 @@ def large_ranges_are_streamed_in_bounded_memory(folder):
     expect((status, response["count"]), (200, "40"))
     expect([kv["value"] for kv in response["kvs"]] == list(map(b64, values)), True, "the values")
     grown_kib = anonymous_kib(m) - before_kib
-    expect(grown_kib < 80_000, True, f"8 unread responses of 26 MB each hold {grown_kib} KiB")
+    if not SANITIZED:
+        expect(grown_kib < 80_000, True, f"8 unread responses of 26 MB each hold {grown_kib} KiB")
     expect(json.load(stalled[0]) == response, True, "a response that was read late")
 
 

@@ -96,8 +96,6 @@ def shim(m, folder, **settings):
     library = os.path.join(BUILD, "test/lib/programs/iotrace.so")
     if not os.path.exists(library):
         raise Skip("needs test/lib/programs/iotrace.so, which test-programs builds")
-    if os.environ.get("SANITIZED"):
-        raise Skip("the shim and a sanitizer do not go together")
     m.env = {"LD_PRELOAD": library, "IOTRACE_FILE": folder + "/trace", "IOTRACE_DIR": folder,
              **{f"IOTRACE_{name}": str(value) for name, value in settings.items()}}
     return m

@@ -4,12 +4,10 @@ SHIM_C += $(scenario_DIR)/counts.c
 SUITES += sanitized
 sanitized_COMMAND = $(scenario_DIR)/sanitized
 # The short form runs the server under ASan and UBSan; the long form also under TSan.
-sanitized_NEEDS = asan-server
+sanitized_NEEDS = asan-programs asan-planted
 sanitized_LONG_NEEDS = tsan-server
 
-# Other suites, or some of their cases, with the server under ASan and UBSan.
-# The gate runs these three in that way only.
-SANITIZED_SUITES := auth gateway v2
-under_asan = sanitized="$(SUITE_ENV) SANITIZED_SERVER=$(CURDIR)/$(ASAN_B)/bin/etcd-server LONG= $(1)"
-sanitized_MORE_JOBS = $(foreach s,$(SANITIZED_SUITES),$(call under_asan,$($(s)_DIR)/run)) \
-    $(foreach c,catch-up: life: peer.port: learners:,$(call under_asan,CASE='$(subst ., ,$(c))' $(cluster_DIR)/run))
+# Some cases of `cluster`, which the long run sanitizes as a whole.
+sanitized_MORE_JOBS = $(if $(filter cluster,$(SANITIZED_SUITES)),,\
+    $(foreach c,catch-up: life: peer.port: learners:,\
+        sanitized="CASE='$(subst ., ,$(c))' $(ASAN_ENV) $(cluster_DIR)/run"))

@@ -7,23 +7,22 @@ import os
 import re
 import socket
 
-from harness import BIN, DEADLINE_S, Member, expect, until
+from harness import DEADLINE_S, Member, expect, until
 from v2_api import Client, add_cases, decode
 
 MIB = 1 << 20
-SERVER = os.path.join(BIN, "etcd-server")  # without sanitizers, whose memory would count
 WEBSOCKET = ("Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
              "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n")  # fmt: skip
 
 
 def filled(folder, count, value_bytes, *flags):
     """Returns a member with files below /d, restarted so that none of them is in memory."""
-    member = Member(folder, "--enable-v2", program=SERVER).start()
+    member = Member(folder, "--enable-v2").start()
     rows = "".join(f"/_v2/keys/d//k{i:04}\0{'v' * value_bytes}\0" for i in range(count))
     Client(member).ok("PUT", "/d", dir=True)
     member.ctl("import", "--stdin0", f"--batch={min(100, MIB // value_bytes)}", input=rows)
     member.stop()
-    return Member(folder, "--enable-v2", "--io-threads=1", *flags, program=SERVER).start()
+    return Member(folder, "--enable-v2", "--io-threads=1", *flags).start()
 
 
 def memory_mib(member):

@@ -7,7 +7,7 @@ import subprocess
 
 import h2
 from cluster import Cluster
-from harness import BIN, DEADLINE_S, expect, expect_in, free_ports, until
+from harness import BIN, DEADLINE_S, SANITIZED, expect, expect_in, free_ports, until
 from proxied import (BUILD, CLIENTS, DELETE, Proxy, Stream, Watch, cached, client, member, metric,
                      pairs, paused, setup, three)
 from raw import CLUSTER, KV, all_of, kvs, message, one, op_delete, op_put, op_range, op_txn, txn
@@ -158,7 +158,7 @@ def large_responses_wait_for_a_slow_client(folder):
     expect([len(kv[1]) for kv in kvs(unary.receive())], [1000000] * 40)
     proxy.ctl("snapshot", "save", saved)
     expect(os.path.getsize(saved) > 40000000, True)
-    if "address" not in proxy.program:  # ASan keeps freed memory
+    if not SANITIZED:  # ASan keeps freed memory
         expect(proxy.memory_mib() - before < 20, True, f"{before} to {proxy.memory_mib()} MiB")
     expect(proxy.ctl("get", "--prefix", "k") == m.ctl("get", "--prefix", "k"), True)
 

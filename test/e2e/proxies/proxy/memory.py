@@ -1,7 +1,7 @@
 """The proxy's memory limit, against clients that ask for much and read nothing."""
 import h2
-from harness import expect, expect_in, until
-from proxied import CLIENTS, SETTINGS, Proxy, Watch, client, member, metric, pairs, setup
+from harness import SANITIZED, expect, expect_in, until
+from proxied import CLIENTS, Proxy, Watch, client, member, metric, pairs, setup
 from raw import KV, message
 
 MIB = 1 << 20
@@ -22,7 +22,7 @@ def ask_without_reading(proxy, count):
 
 
 def expect_peak_below(proxy, mib):
-    if SETTINGS["proxy"] is None:  # the memory of sanitizers would count
+    if not SANITIZED:  # the memory of sanitizers would count
         expect(proxy.memory_mib() < mib, True, f"{proxy.memory_mib()} MiB")
 
 

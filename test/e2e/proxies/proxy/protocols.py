@@ -10,8 +10,7 @@ import h2
 from harness import BIN, DEADLINE_S, expect
 from proxied import BUILD, CLIENTS, Proxy, cached, client, member
 
-LAST_IDS = {"LD_PRELOAD": os.path.join(BUILD, "test/e2e/proxies/proxy/last_ids.so"),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+LAST_IDS = {"LD_PRELOAD": os.path.join(BUILD, "test/e2e/proxies/proxy/last_ids.so")}
 
 
 def a_connection_without_stream_ids_is_replaced(folder):

@@ -21,8 +21,8 @@ STREAM = os.path.join(BUILD, "test/e2e/proxies/proxy/stream")
 SERIALIZABLE = (7, True)
 NO_LEADER = (14, "etcdserver: no leader")
 PUT, DELETE = 0, 1
-# The programs (None: ours), and the certificates between them (None: no TLS).
-SETTINGS = {"proxy": None, "member": None, "authority": None}
+# The member's program (None: ours), and the certificates towards it (None: no TLS).
+SETTINGS = {"member": None, "authority": None}
 CLIENTS = contextlib.ExitStack()
 
 
@@ -32,12 +32,6 @@ def plain(folder, case):
         case(folder)
         for proxy in [p for p in harness.RUNNING if isinstance(p, Proxy)]:
             expect(proxy.stop(), -signal.SIGTERM, proxy.log()[-6000:])
-            expect("Sanitizer" in proxy.log(), False, proxy.log()[-6000:])
-
-
-def sanitized(folder, case):
-    with mock.patch.dict(SETTINGS, proxy=cluster.flavour("address-undefined")):
-        plain(folder, case)
 
 
 def before_upstream(folder, case):
@@ -96,7 +90,7 @@ class Proxy(Member):
     """`members` are servers or endpoints."""
 
     def __init__(self, folder, members, *flags):
-        super().__init__(folder, *flags, program=SETTINGS["proxy"])
+        super().__init__(folder, *flags)
         self.log_path = os.path.join(folder, f"proxy-{self.port}.log")
         self.members = ",".join(getattr(m, "secure_url", getattr(m, "endpoint", m))
                                 for m in members)

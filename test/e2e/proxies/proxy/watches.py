@@ -293,8 +293,8 @@ def a_slow_watcher_loses_nothing(folder):
 
 def a_slow_watcher_costs_bounded_memory(folder):
     growth = check_slow_watcher(folder, 200)
-    # ASan keeps freed memory, and upstream's server sends the whole history as one response.
-    if not SETTINGS["proxy"] and not SETTINGS["member"]:
+    # Upstream's server sends the whole history as one response.
+    if not SETTINGS["member"]:
         expect(growth < 80, True, f"{growth} MiB for 100 MB of events")
 
 

@@ -1,5 +1,4 @@
 TEST_PACKAGES += openssl
 # For the long form.
 TEST_PACKAGES += golang-cfssl
-tls_NEEDS = asan-server
 tls_LONG_NEEDS = tsan-server

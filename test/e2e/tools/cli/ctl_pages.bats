@@ -19,7 +19,7 @@ teardown() { no_way; }
 frugal_ctl() {
     local limit=32
     ! grep -q '__[atm]san_init' "$BIN/etcd-ctl" || limit=inf
-    python3 -Sc 'import os, sys
+    MALLOC_PERTURB_=0 python3 -Sc 'import os, sys
 _, status, usage = os.wait4(os.spawnv(os.P_NOWAIT, sys.argv[2], sys.argv[2:]), 0)
 mib = usage.ru_maxrss >> 10
 sys.exit(f"{mib} MiB" if mib > float(sys.argv[1]) else status != 0)' \

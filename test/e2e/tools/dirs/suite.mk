@@ -1,2 +1,2 @@
-dirs_LONG_NEEDS = failpoints-server
+dirs_LONG_NEEDS = asan-failpoints-server
 SHIM_C += test/e2e/tools/dirs/renames.c test/e2e/tools/dirs/garble.c

@@ -20,8 +20,6 @@ from relay import Relay
 CTL = os.path.join(BIN, "etcd-ctl")
 ACL = "system.posix_acl_access"
 NOBODY = 65534
-# LeakSanitizer does not work under strace, and another user cannot write a sanitizer's report.
-NO_LEAK_CHECK = {**os.environ, "ASAN_OPTIONS": "detect_leaks=0"}
 
 
 def fill(member, pairs, *flags):
@@ -91,7 +89,7 @@ def traced(folder, command, *options):
         raise Skip("strace may not trace here")
     calls = "trace=/^(fsync|fdatasync|syncfs|close|renameat2?|mkdir(at)?|unlinkat)$"
     done = subprocess.run(["strace", "-fyz", "-o", "trace", "-e", calls, *options, *command],
-                          cwd=folder, env=NO_LEAK_CHECK, capture_output=True, check=False)
+                          cwd=folder, capture_output=True, check=False)
     with open(f"{folder}/trace") as trace:
         found = re.findall(r"^\d+ +(\w+)\((.*)\) += 0", trace.read(), re.M)
     path = r'(?:<([^>]*)>)?(?:(?:, )?"([^"]*)")?'
@@ -229,7 +227,7 @@ def a_lost_owner_is_reported(folder):
     for path, mode in ((folder, 0o755), (out, 0o777), (f"{out}/a", 0o660)):
         os.chmod(path, mode)
     done = subprocess.run([shutil.copy(CTL, folder), *export_command(m, "p/", f"--dir={out}")[1:]],
-                          user=NOBODY, group=NOBODY, extra_groups=[], env=NO_LEAK_CHECK,
+                          user=NOBODY, group=NOBODY, extra_groups=[],
                           capture_output=True, text=True, check=True)
     expect_in("cannot keep the owner and group of", done.stderr)
     expect((files(out), os.stat(f"{out}/a").st_mode & 0o777), ({"a": "new"}, 0o600))
