@@ -29,6 +29,8 @@
 const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL, "data directory, unless it is the argument",
      NULL},
+    {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
+     "the member's WAL directory; accepted and ignored, since no WAL is needed", NULL},
     {"store-format", CLI_INT, 0, DIRS(format), NULL,
      "convert our store to this format, 1 or 2; by default it keeps its own", "1 2"},
     {"store-compression", CLI_STRING, 0, DIRS(compression), "zstd",

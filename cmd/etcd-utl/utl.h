@@ -137,7 +137,7 @@ struct utl_du_values {
 enum {
     UTL_DU_ROWS = 6,
     UTL_RESTORE_ROWS = 18,
-    UTL_DEFRAG_ROWS = 4,
+    UTL_DEFRAG_ROWS = 5,
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 4,
     UTL_CHECK_ROWS = 2,

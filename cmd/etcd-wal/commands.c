@@ -17,6 +17,8 @@ const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS] = {
     {"null", CLI_BOOL, '0', GLOBAL(null), NULL, "end lines with NUL instead of a newline", NULL},
     {"store", CLI_STRING, 0, GLOBAL(store), NULL,
      "data directory or store that shows what is committed, if it is not next to the WAL", NULL},
+    {"wal-dir", CLI_STRING, 0, GLOBAL(wal_dir), NULL,
+     "WAL directory, if it is not member/wal in the data directory", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json (one object per line), simple or table",
      "fields json simple table"}};
@@ -41,8 +43,6 @@ static const struct cli_flag DUMP_ROWS[] = {
     {"stream-decoder", CLI_STRING, 0, DUMP(decoder), NULL,
      "program that reads each entry's data as a line of hexadecimal digits and prints a line "
      "STATUS|DATA",
-     NULL},
-    {"wal-dir", CLI_STRING, 0, DUMP(wal_dir), NULL, "WAL directory, if it is not member/wal",
      NULL}};
 
 #define REPAIR(field) offsetof(struct wal_repair_values, field)
@@ -287,20 +287,24 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
 {
     const struct disk *d = os_disk();
     const struct wal_opts o = {.disk = d, .alloc = &os_heap};
+    const char *apart = cli_text(tool->globals.wal_dir);
     struct disk_stat st;
     bool here = false;
     size_t len = strlen(dir);
     if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such directory:", dir, "");
     if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
     struct datadir paths;
-    if (offline_dir_paths(d, dir, NULL, &paths, em) < 0) return WAL_EXIT_TROUBLE;
+    if (offline_dir_paths(d, dir, apart, &paths, em) < 0) return WAL_EXIT_TROUBLE;
     memcpy(out->text, paths.wal, sizeof paths.wal);
     if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
         if (store != NULL) look_at_store(tool, dir, out->text, store);
         return CLI_OK;
     }
+    if (apart[0] != '\0') return trouble(em, "no such directory:", out->text, "");
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
-    if (!here) return trouble(em, "no WAL found in", dir, " or in its member/wal");
+    if (!here)
+        return trouble(em, "no WAL found in", dir,
+                       " or in its member/wal; give --wal-dir if the member has it");
     if (wal_fs_join(dir, "../snap/db", out, em) < 0) return WAL_EXIT_TROUBLE;
     if (store != NULL) look_at_store(tool, out->text, dir, store);
     memcpy(out->text, dir, len + 1);

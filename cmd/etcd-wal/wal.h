@@ -20,6 +20,7 @@ enum wal_format { WAL_SIMPLE, WAL_TABLE, WAL_JSON, WAL_FIELDS };
 struct wal_globals {
     struct bytes write_out;
     struct bytes store;
+    struct bytes wal_dir;
     bool null; /* -0 */
 };
 
@@ -31,7 +32,6 @@ struct wal_tool {
 };
 
 struct wal_dump_values {
-    struct bytes wal_dir;
     struct bytes start_snap;
     int64_t start_index;
     int64_t end_index;
@@ -57,7 +57,7 @@ struct wal_archive_values {
     bool set_aside;
 };
 
-enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 3 };
+enum { WAL_GROUPS = 1, WAL_GLOBAL_ROWS = 4 };
 extern const char *const wal_groups[WAL_GROUPS];
 extern const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS];
 extern const struct cli_command wal_root;
@@ -74,9 +74,9 @@ char wal_line_end(const struct wal_tool *tool);
 
 struct storage_state;
 
-/* Finds the WAL that `dir` means: its member/wal, or itself if it holds segments. Unless `store` is
- * NULL, it also reads the store beside it, as offline_dir_read_state() does; one that cannot be
- * read is reported on standard error. Returns an exit code. */
+/* Finds the WAL that `dir` means: --wal-dir, its member/wal, or itself if it holds segments.
+ * Unless `store` is NULL, it also reads the member's store, as offline_dir_read_state() does; one
+ * that cannot be read is reported on standard error. Returns an exit code. */
 int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
                struct storage_state *store, struct errmsg *em);
 

@@ -25,8 +25,9 @@ def unit_command(text, settings):
     return re.sub(r"\$\{?(\w+)\}?", lambda name: variables[name[1]], command).split()
 
 
-def the_units_make_a_backup_that_restores(folder):
-    server, backups = member(folder), f"{folder}/backups"
+def the_units_make_a_backup_that_restores(folder, **variables):
+    flags = [f"--wal-dir={wal}" for wal in variables.values()]
+    server, backups = member(folder, "default", *flags), f"{folder}/backups"
     texts = [Path(f"{ROOT}/doc/packaging/{name}.in").read_text().replace("@BINDIR@", BIN)
              for name in UNITS]
     for name, text in zip(UNITS, texts):
@@ -34,7 +35,7 @@ def the_units_make_a_backup_that_restores(folder):
     verified = subprocess.run(["systemd-analyze", "verify", "--man=no", *UNITS], cwd=folder,
                               capture_output=True, text=True, check=False)
     expect(re.findall(r".*etcd-(?:archive|backup)\..*", verified.stderr), [])
-    settings = {"BACKUP_DIR": backups, "ETCD_DATA_DIR": server.data}
+    settings = {"BACKUP_DIR": backups, "ETCD_DATA_DIR": server.data, **variables}
     archiver = Background("etcd-wal", *unit_command(texts[0], settings)[1:])
     until(lambda: segments(f"{backups}/wal"), "the archiver has started")
     run("etcd-ctl", *unit_command(texts[1], settings)[1:],
@@ -42,6 +43,10 @@ def the_units_make_a_backup_that_restores(folder):
     put(server, "later")
     expect(archiver.stop(), (0, ""))
     expect(restored(folder, backups, "--replay", f"{backups}/wal")[0], {"later": "v"})
+
+
+def the_units_follow_a_wal_dir(folder):
+    the_units_make_a_backup_that_restores(folder, ETCD_WAL_DIR=f"{folder}/wal")
 
 
 class TlsMember(Member):
@@ -152,7 +157,7 @@ def members_of_upstream_that_differ_fail_the_backup(folder):
 
 
 def add(tap):
-    add_cases(tap, "others", [the_units_make_a_backup_that_restores],
+    add_cases(tap, "others", [the_units_make_a_backup_that_restores, the_units_follow_a_wal_dir],
               [the_cron_job_works_with_tls_and_a_login, backups_from_before_a_migration_are_pruned,
                a_container_without_a_shell_or_a_writable_tmp,
                members_of_upstream_that_differ_fail_the_backup])
