@@ -5,6 +5,8 @@
 #include "backup/receipt.h"
 #include "base/err.h"
 #include "confirm.h"
+#include "links.h"
+#include "os/clock.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -36,6 +38,7 @@ static int read_receipt(const char *given, struct backup_receipt *out, struct er
 static void read_from(void *arg, struct probe *p, size_t index)
 {
     if (probe_read(p) == E_NOT_SUPPORTED_FOR_LEARNER) errmsg_set(&p->why, "it is a learner");
+    probe_fetch_metrics(p);
 }
 
 enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, VERDICTS };
@@ -58,8 +61,14 @@ static enum verdict judge(struct probe *p, const struct backup_receipt *r)
     return OTHER;
 }
 
-static int report(struct ctl *ctl, const struct survey *s, const struct backup_receipt *r,
-                  struct errmsg *em)
+struct tally {
+    uint64_t endpoints[VERDICTS];
+    uint64_t voters;    /* of the member list, or else of the receipt */
+    uint64_t unreached; /* members that run, but not at their recorded peer URLs */
+};
+
+static void print_endpoints(struct cli_out *out, const struct survey *s,
+                            const struct backup_receipt *r, struct tally *t)
 {
     static const char *const TEXTS[VERDICTS] = {
         [SERVES] = "serves the restored data",
@@ -67,34 +76,80 @@ static int report(struct ctl *ctl, const struct survey *s, const struct backup_r
         [SILENT] = "is silent",
         [REFUSES] = "refuses the credentials",
         [OTHER] = "is not known to have the restored data"};
-    uint64_t count[VERDICTS] = {0};
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
         if (p->endpoint[0] == '\0') continue;
         const enum verdict v = judge(p, r);
-        count[v]++;
-        cli_printf_visible(&ctl->out, "%s %s%s%s\n", p->endpoint, TEXTS[v], v == SERVES ? "" : ": ",
+        t->endpoints[v]++;
+        cli_printf_visible(out, "%s %s%s%s\n", p->endpoint, TEXTS[v], v == SERVES ? "" : ": ",
                            v == SERVES ? "" : p->why.text);
     }
-    if (count[OTHER] > 0)
+}
+
+/* A voter that has not started since the restore has no endpoint, and appears only here. */
+static void print_members(struct cli_out *out, const struct survey *s,
+                          const struct backup_receipt *r, struct tally *t)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        struct errmsg why = {""};
+        if (p->id == 0) continue;
+        const bool missed = links_miss(s, p, &why);
+        const char *state = p->status == NULL && !missed ? "is absent" : "does not serve";
+        if (p->status != NULL && judge(p, r) == SERVES) state = "serves";
+        t->voters += !p->learner;
+        t->unreached += missed;
+        cli_printf_visible(out, "%s %s %s%s%s\n", p->learner ? "Learner" : "Voter", p->name, state,
+                           missed ? "; " : "", why.text);
+    }
+}
+
+static bool has_majority(const struct tally *t)
+{
+    return t->endpoints[SERVES] > t->voters / 2;
+}
+
+static int conclude(const struct survey *s, const struct tally *t, struct errmsg *em)
+{
+    if (t->endpoints[OTHER] > 0)
         return cli_fail(em, CLI_ERROR,
                         "%" PRIu64 " of the endpoints may still serve the old data; stop those "
                         "members, and run `etcd-utl snapshot install` with their settings",
-                        count[OTHER]);
-    if (count[REFUSES] > 0)
+                        t->endpoints[OTHER]);
+    if (t->endpoints[REFUSES] > 0)
         return cli_fail(em, CLI_ERROR,
-                        "not all endpoints could be checked; give credentials that were valid at "
-                        "the time of the backup");
+                        "not all endpoints could be checked; repeat only this command, with "
+                        "credentials that were valid at the time of the backup");
+    if (t->unreached > 0 && has_majority(t))
+        return cli_fail(em, CLI_ERROR,
+                        "the cluster serves, but may not survive a failure, since a member cannot "
+                        "be reached by its peers; " LINKS_ADVICE "; then repeat only this command");
     /* Without the list, the survey cannot tell that two endpoints are one member. */
-    if (count[SERVES] <= r->voters / 2 || !s->has_members)
-        return cli_fail(em, CLI_ERROR,
-                        "only %" PRIu64 " of the %" PRIu64 " restored members serve; start the "
-                        "others, or read their logs",
-                        count[SERVES], r->voters);
-    cli_printf(&ctl->out, "The restore is confirmed: cluster %" PRIx64 " serves.\n", r->cluster_id);
-    if (count[SILENT] > 0)
-        cli_put(&ctl->out, "Do not start a silent member on its old data: install the restore "
-                           "there first.\n");
+    if (has_majority(t) && s->has_members) return CLI_OK;
+    /* Members that have never reached a majority are silent, so the cause is not known here. */
+    return cli_fail(em, CLI_ERROR,
+                    "only %" PRIu64 " of the %" PRIu64 " restored members serve; start the others, "
+                    "or read their logs; if machines have new addresses or are gone, restore again "
+                    "with the present members in --initial-cluster",
+                    t->endpoints[SERVES], t->voters);
+}
+
+static int report(struct cli_out *out, const struct survey *s, const struct backup_receipt *r,
+                  struct errmsg *em)
+{
+    struct tally t = {.voters = s->has_members ? 0 : r->voters};
+    print_endpoints(out, s, r, &t);
+    if (s->has_members) print_members(out, s, r, &t);
+    const int status = conclude(s, &t, em);
+    if (status != CLI_OK) return status;
+    cli_printf(out, "%" PRIu64 " of %" PRIu64 " voters serve, so %" PRIu64 " more may fail.\n",
+               t.endpoints[SERVES], t.voters, t.endpoints[SERVES] - t.voters / 2 - 1);
+    cli_printf(out, "The restore is confirmed: cluster %" PRIx64 " serves.\n", r->cluster_id);
+    if (t.endpoints[SILENT] > 0)
+        cli_put(out, "Do not start a silent member on its old data: install the restore there "
+                     "first.\n");
+    if (t.endpoints[SERVES] < t.voters)
+        cli_put(out, "If an absent voter is gone for good, run `etcd-ctl member remove NAME`.\n");
     return CLI_OK;
 }
 
@@ -113,12 +168,16 @@ int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_FEATURE, "%s not supported as output format",
                         cli_text(ctl->globals.write_out));
     ctl->quiet_connects = true;
+    const int64_t timeout_ns = ctl->globals.command_timeout_ns;
+    const uint64_t end_ns = os_clock.mono_ns(os_clock.arg) +
+                            (uint64_t)(timeout_ns > 0 ? timeout_ns : 0);
     status = survey_init(&s, ctl, em);
     s.cluster_id = receipt.cluster_id;
     s.diagnoses_logins = true;
     if (status == CLI_OK) status = survey_refresh(&s, em);
     if (status == CLI_OK) survey_each(&s, read_from, NULL);
-    if (status == CLI_OK) status = report(ctl, &s, &receipt, em);
+    if (status == CLI_OK) links_await(&s, end_ns);
+    if (status == CLI_OK) status = report(&ctl->out, &s, &receipt, em);
     survey_deinit(&s);
     return status;
 }

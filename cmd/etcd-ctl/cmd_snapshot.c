@@ -306,9 +306,11 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .usage = "<directory>",
      .brief = "Check that a restored cluster has replaced the old one",
      .details =
-         "Check that a majority of the restored members serves a linearizable read, and that no "
-         "endpoint answers for another cluster. Give all endpoints of the old cluster; the silent "
-         "ones are listed.\n\n"
+         "Check that a majority of the restored members serves a linearizable read, that the "
+         "running "
+         "members reach each other, and that no endpoint answers for another cluster. Give all "
+         "endpoints of the old cluster, and those of new machines. It lists the silent ones, every "
+         "voter, and how many more may fail.\n\n"
          "The argument is the --output-dir of `snapshot restore --all --bump-revision auto`, "
          "its restore.json, or - for that file on standard input.\n\n"
          "Examples:\n  etcd-ctl snapshot confirm out --endpoints a:2379,b:2379,c:2379 "

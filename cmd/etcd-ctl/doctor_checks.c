@@ -107,11 +107,8 @@ static bool is_foreign_to_a_peer(const struct exam *x, const struct probe *p)
 /* `member add` records no name; --initial-cluster and a restore do. */
 static bool is_founder(const struct exam *x, const struct probe *p)
 {
-    const Etcdserverpb__MemberListResponse *list = survey_members(x->s);
-    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
-        if (list->members[i]->id == p->id) return list->members[i]->name[0] != '\0';
-    }
-    return false;
+    const Etcdserverpb__Member *m = survey_member(x->s, p);
+    return m != NULL && m->name[0] != '\0';
 }
 
 static void report_down(struct exam *x, const struct probe *p)

@@ -7,13 +7,16 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "doctor_exam.h"
+#include "links.h"
 #include "net/blocking.h"
+#include "os/clock.h"
 #include "os/heap.h"
 
 enum {
-    URLS_MAX = 8,       /* of one member that are tried */
-    DIAL_MS_MAX = 2000, /* the peer network often drops this machine's packets */
-    PROBES_MIN = 3,     /* with fewer, a round-trip time is mostly that of the first connection */
+    URLS_MAX = 8,         /* of one member that are tried */
+    DIAL_MS_MAX = 2000,   /* the peer network often drops this machine's packets */
+    LINKS_WAIT_MS = 3000, /* for members that have just started */
+    PROBES_MIN = 3,       /* with fewer, a round-trip time is mostly that of the first connection */
     NS_PER_MS = 1000 * 1000
 };
 
@@ -66,15 +69,21 @@ static void try_member(void *arg, struct probe *p, size_t index)
         t->rc[index][k] = try_url(p, t->members[index]->peerurls[k]);
 }
 
+static bool accepts_any(const struct tries *t, size_t index)
+{
+    for (size_t k = 0; k < url_count(t->members[index]); k++) {
+        if (t->rc[index][k] == 0) return true;
+    }
+    return false;
+}
+
 /* If a cluster works although every URL refuses, a firewall refuses this machine. */
 static bool is_shut_out(const struct exam *x, const struct tries *t)
 {
     size_t serving = 0;
     for (size_t i = 0; i < x->s->count; i++) {
         serving += x->s->probes[i]->serves;
-        for (size_t k = 0; k < url_count(t->members[i]); k++) {
-            if (t->rc[i][k] == 0) return false;
-        }
+        if (accepts_any(t, i)) return false;
     }
     return serving > 1;
 }
@@ -89,6 +98,24 @@ static void judge_url(struct exam *x, const struct probe *p, const char *url, bo
     } else {
         exam_find(x, DOCTOR_SKIPPED, p, "run doctor on the machine of a member",
                   "its peer URL %s cannot be tried from here", url);
+    }
+}
+
+/* What the other members report of a member outweighs the dials from this machine. */
+static void judge_member(struct exam *x, const struct tries *t, size_t index)
+{
+    const struct probe *p = x->s->probes[index];
+    struct errmsg why;
+    if (links_miss(x->s, p, &why)) {
+        exam_find(x, DOCTOR_WARNING, p, LINKS_ADVICE, "%s", why.text);
+        return;
+    }
+    if (links_reach(x->s, p) && !accepts_any(t, index)) return;
+    for (size_t k = 0; k < url_count(t->members[index]); k++) {
+        const int rc = t->rc[index][k];
+        if (rc < 0)
+            judge_url(x, p, t->members[index]->peerurls[k],
+                      rc == E_CONNREFUSED && !is_shut_out(x, t));
     }
 }
 
@@ -121,19 +148,15 @@ void exam_peer_urls(struct exam *x)
     }
     for (size_t i = 0; i < x->s->count; i++) {
         const struct probe *p = x->s->probes[i];
-        for (size_t k = 0; k < list->n_members && p->status != NULL; k++) {
-            if (list->members[k]->id == p->id) t.members[i] = list->members[k];
-        }
+        if (p->status != NULL) t.members[i] = survey_member(x->s, p);
     }
     judge_spelling(x, list);
+    const uint64_t end_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)LINKS_WAIT_MS * NS_PER_MS;
     survey_each(x->s, try_member, &t);
-    const bool shut_out = is_shut_out(x, &t);
+    links_await(x->s, end_ns);
     for (size_t i = 0; i < x->s->count; i++) {
-        for (size_t k = 0; k < url_count(t.members[i]); k++, count++) {
-            if (t.rc[i][k] == 0) continue;
-            judge_url(x, x->s->probes[i], t.members[i]->peerurls[k],
-                      t.rc[i][k] == E_CONNREFUSED && !shut_out);
-        }
+        judge_member(x, &t, i);
+        count += url_count(t.members[i]);
     }
     if (exam_found_nothing(x))
         exam_find(x, DOCTOR_OK, NULL, NULL, "%zu of %zu accept connections", count, count);

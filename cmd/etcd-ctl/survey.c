@@ -260,6 +260,15 @@ const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s)
     return source == NULL ? NULL : source->members;
 }
 
+const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p)
+{
+    const Etcdserverpb__MemberListResponse *list = survey_members(s);
+    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
+        if (list->members[i]->id == p->id) return list->members[i];
+    }
+    return NULL;
+}
+
 static const char *without_scheme(const char *url)
 {
     const char *end = strstr(url, "://");

@@ -59,6 +59,8 @@ int survey_refresh(struct survey *s, struct errmsg *em);
 const struct probe *survey_newest(const struct survey *s);
 /* Returns the newest member list since the last refresh that a probe still holds, or NULL. */
 const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s);
+/* Returns the member of that list for which `p` stands, or NULL. */
+const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p);
 
 /* For a probe with a status: whether its condition has the reason, and whether it has one that
  * makes its data worthless. */

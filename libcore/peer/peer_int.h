@@ -75,7 +75,10 @@ struct peer_counts {
     counter snapshots_receiving, snapshots_received, snapshot_receive_failures;
     counter snapshot_sends, snapshot_receives; /* begun */
     counter round_trip_ns;                     /* smoothed; 0 before the first probe */
-    counter foreign; /* 1 if its last response came from another cluster */
+    counter dialled;                           /* 1 while it has the role of a peer */
+    counter reachable; /* 1 if this member's last dial has opened the stream of messages */
+    counter inbound;   /* 1 if the peer has opened the stream of messages at this member */
+    counter foreign;   /* 1 if its last response came from another cluster */
     struct histogram round_trip, snapshot_send, snapshot_receive;
 };
 

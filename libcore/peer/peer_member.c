@@ -87,8 +87,17 @@ uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id)
     return since_ns;
 }
 
+/* Every dial of a stream ends by activating or deactivating the peer. So do the peer's own dials,
+ * which is why being active does not show that the peer's URL is right. */
+static void note_streams(struct peer_member *m)
+{
+    atomic_store(&m->counts.reachable, peer__reader_is_up(&m->readers[PEER_STREAM_MESSAGE]));
+    atomic_store(&m->counts.inbound, m->writers[PEER_STREAM_MESSAGE].conn != NULL);
+}
+
 void peer__activate(struct peer_member *m)
 {
+    note_streams(m);
     bool known = m->role == PEER_ROLE_PEER || m->role == PEER_ROLE_REMOTE;
     if (!known || atomic_load(&m->active_since_ns) != 0) return;
     atomic_store(&m->counts.active, 1);
@@ -99,6 +108,7 @@ void peer__activate(struct peer_member *m)
 
 static bool set_inactive(struct peer_member *m)
 {
+    note_streams(m);
     atomic_store(&m->counts.active, 0);
     return atomic_exchange(&m->active_since_ns, 0) != 0;
 }
@@ -213,6 +223,7 @@ static void member_change(struct peer_member *m, enum peer_role role, struct buf
     enum peer_role was = m->role;
     if (!may_become(was, role)) return;
     m->role = role;
+    atomic_store(&m->counts.dialled, role == PEER_ROLE_PEER);
     if (role == PEER_ROLE_REMOVED) {
         member_close(m);
         if (was == PEER_ROLE_PEER) log_change(m, "removed remote peer");
