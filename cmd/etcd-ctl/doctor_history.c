@@ -2,6 +2,7 @@
  * does not make a history the right one, so each finding says how much both sides hold. */
 #include <inttypes.h>
 
+#include "backup/revision.h"
 #include "doctor_exam.h"
 #include "node/node_verdict.h"
 
@@ -77,7 +78,7 @@ static void judge(struct exam *x, const struct probe *p)
     }
 }
 
-void exam_history(struct exam *x)
+static void compare_histories(struct exam *x)
 {
     const struct probe *p = NULL;
     uint64_t id = 0;
@@ -102,4 +103,14 @@ void exam_history(struct exam *x)
     } else {
         exam_find(x, DOCTOR_OK, NULL, NULL, "the members report history %016" PRIx64, id);
     }
+}
+
+void exam_history(struct exam *x)
+{
+    const int64_t revision = survey_newest(x->s)->status->header->revision;
+    compare_histories(x);
+    /* This is not a warning, because most clients work with such a revision. */
+    if (revision >= BACKUP_REVISION_LONG)
+        exam_find(x, DOCTOR_OK, NULL, NULL, "revision %" PRId64 " " BACKUP_REVISION_LONG_TEXT,
+                  revision);
 }

@@ -1,11 +1,10 @@
-/* snapshot install: finds the member's directories, installs, and prints how to undo that. */
-#include <inttypes.h>
+/* snapshot install: finds the member's directories, and installs. */
 #include <limits.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "config/env_file.h"
-#include "offline/install.h"
+#include "install_report.h"
 #include "utl.h"
 
 #define AT(field) offsetof(struct utl_install_values, field)
@@ -20,7 +19,9 @@ const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
      NULL},
     {"empty", CLI_BOOL, 0, AT(empty), NULL, "accept directories without a member or a WAL", NULL},
     {"undo", CLI_INT, 0, AT(undo), NULL, "bring back the files that were set aside as this number",
-     NULL}};
+     NULL},
+    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL,
+     "only set the files aside, so that the member starts empty", NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
@@ -29,16 +30,18 @@ static int check_flags(const struct utl_install_values *v, const struct cli_call
                        struct errmsg *em)
 {
     const bool undoes = utl_given(call, "undo");
-    if (call->args.count != (undoes ? 0 : 1))
+    if (call->args.count + undoes + v->set_aside != 1)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "snapshot install needs either a restored member's directory or --undo");
+                        "snapshot install needs either a restored member's directory, --undo or "
+                        "--set-aside");
     if (undoes && (v->undo < 1 || v->undo > INT_MAX))
         return cli_fail(em, CLI_BAD_ARGS, "--undo must be 1 or more");
     if (v->config_file.len > 0 && v->env_file.len > 0)
         return cli_fail(em, CLI_BAD_ARGS, "give only one of --config-file and --env-file");
     if (v->data_dir.len + v->config_file.len + v->env_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "give --data-dir, --config-file or --env-file");
-    if (!undoes && strcmp(cli_text(call->args.items[0]), "-") == 0 && isatty(STDIN_FILENO) == 1)
+    if (call->args.count > 0 && strcmp(cli_text(call->args.items[0]), "-") == 0 &&
+        isatty(STDIN_FILENO) == 1)
         return cli_fail(em, CLI_BAD_ARGS, "standard input is a terminal; pipe a tar archive in");
     return CLI_OK;
 }
@@ -83,32 +86,6 @@ static int read_settings(struct utl *u, const struct utl_install_values *v, stru
     return rc;
 }
 
-static void report(struct utl *u, const struct cli_call *call, const struct offline_install *job,
-                   const struct offline_installed *done)
-{
-    const struct offline_swap *s = &done->swap;
-    struct cli_out *out = &u->out;
-    if (job->undo != 0) {
-        cli_printf_visible(out, "Brought back the earlier data in %s\n", job->data_dir);
-    } else {
-        cli_printf_visible(out, "Installed member %s of cluster %" PRIx64 " in %s\n", done->name,
-                           done->cluster_id, job->data_dir);
-    }
-    if (done->aside == 0) return;
-    for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
-        const struct wal_path dir = offline_swap_path(s, p, done->aside);
-        if ((p == OFFLINE_MEMBER || s->apart[p]) && offline_swap_exists(s, dir.text))
-            cli_printf_visible(out, "The replaced files are in %s\n", dir.text);
-    }
-    cli_printf(out, "To undo this, stop the member and run:\n  %s snapshot install --undo %u",
-               call->program->name, done->aside);
-    cli_put(out, " --data-dir ");
-    utl_put_word(out, job->data_dir);
-    cli_put(out, job->wal_dir[0] != '\0' ? " --wal-dir " : "");
-    if (job->wal_dir[0] != '\0') utl_put_word(out, job->wal_dir);
-    cli_put(out, "\n");
-}
-
 int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
@@ -119,7 +96,8 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     utl_begin(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
     struct offline_install job = {.opts = &u->tool.opts,
-                                  .source = v->undo > 0 ? "" : cli_text(call->args.items[0]),
+                                  .source = call->args.count > 0 ? cli_text(call->args.items[0])
+                                                                 : NULL,
                                   .undo = (unsigned)v->undo,
                                   .data_dir = cli_text(v->data_dir),
                                   .wal_dir = cli_text(v->wal_dir),
@@ -132,7 +110,12 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     if (rc == 0 && has_file) rc = take_settings(v, &settings, &job, em);
     if (rc == 0) rc = offline_install(&job, &done, em);
     utl_progress_end(u);
-    if (rc == 0) report(u, call, &job, &done);
+    if (rc == 0) {
+        const struct install_report report = {u, call->program->name, &job, &done,
+                                              has_file ? &settings : NULL};
+        install_report_print(&report);
+        membership_unref(done.members);
+    }
     if (has_file) config_deinit(&settings);
     return utl_job_end(u, rc, em);
 }

@@ -1,6 +1,9 @@
 /* snapshot restore: one member, or with --all a whole cluster. */
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "backup/clock.h"
+#include "backup/revision.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "base/url.h"
@@ -244,7 +247,8 @@ struct job {
     struct config_cluster cluster;
     struct offline_restore_target targets[MEMBERS_MAX];
     size_t count;
-    int64_t revision; /* of the result */
+    int64_t saved_revision; /* of the backup, after any replay */
+    int64_t revision;       /* of the result */
 };
 
 static int find_source(void *arg, struct errmsg *em)
@@ -291,12 +295,14 @@ static int complete(void *arg, const struct offline_restore_content *content, si
         if (rc < 0) return rc;
         *count = j->count;
     }
+    j->revision = j->saved_revision = content->revision;
     if (is_auto(&j->v)) {
         rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
         if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->revision);
     } else if (r->bump_revision > 0 &&
                r->bump_revision <= (uint64_t)(INT64_MAX - content->revision)) {
-        restore_warn_of_low_revision(&j->source, content->revision + (int64_t)r->bump_revision);
+        j->revision += (int64_t)r->bump_revision;
+        restore_warn_of_low_revision(&j->source, j->revision);
     }
     return rc;
 }
@@ -320,17 +326,43 @@ static int prepare(struct job *j, struct errmsg *em)
     return rc < 0 || j->restore.wants_members ? rc : plan(j, em);
 }
 
-static int conclude(struct job *j, uint64_t replayed_to, struct errmsg *em)
+/* Shows what the operator has to check before any member is stopped. */
+static void summarize(const struct job *j, const struct offline_restore_replay *replay)
+{
+    struct cli_out *out = &j->source.u->err;
+    (void)cli_out_flush(&j->source.u->out);
+    restore_source_describe(&j->source);
+    const bool replays = replay->wal_dir != NULL;
+    cli_printf(out, "Revision: %" PRId64, replays ? replay->from_revision : j->saved_revision);
+    if (replays) cli_printf(out, ", replayed to %" PRId64, j->saved_revision);
+    if (j->revision != j->saved_revision) cli_printf(out, ", raised to %" PRId64, j->revision);
+    cli_put(out, "\n");
+    cli_printf_visible(out, "Voters:   %zu, %s\n", j->cluster.count,
+                       cli_text(j->v.initial_cluster));
+}
+
+/* A number that `snapshot install` suggests stands in for "auto", and is ahead of the clock. Other
+ * numeric restores leave only the members in the output directory, where scripts list them. */
+static bool needs_receipt(const struct job *j)
+{
+    const bool is_ahead = j->restore.bump_revision / BACKUP_REVISIONS_PER_MS >=
+                          (uint64_t)backup_time_now_ms();
+    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || is_ahead);
+}
+
+static int conclude(struct job *j, const struct offline_restore_replay *replay, struct errmsg *em)
 {
     struct utl *u = j->source.u;
     const struct utl_restore_values *v = &j->v;
-    if (v->all && is_auto(v) && !v->dry_run) {
+    if (needs_receipt(j)) {
         int rc = restore_auto_receipt(u, cli_text(v->output_dir), &j->cluster, j->revision, em);
         if (rc < 0) return rc;
     }
-    if (j->source.by_time) restore_time_report(&j->source, replayed_to);
+    if (j->source.by_time) restore_time_report(&j->source, replay->index);
     log_restored(u, &j->restore, j->targets, j->count);
-    if (v->all || is_auto(v)) say_members(u, v, j->targets, j->count);
+    if (!v->all && !is_auto(v)) return 0;
+    say_members(u, v, j->targets, j->count);
+    if (!u->globals.quiet) summarize(j, replay);
     return 0;
 }
 
@@ -363,7 +395,7 @@ static int restore(struct job *j, int64_t bump, struct errmsg *em)
     if (rc < 0) restore_source_advise(source, r, rc, em);
     if (rc == 0 && r->replay != NULL) log_replayed(u, &replay);
     r->replay = NULL;
-    return rc < 0 ? rc : conclude(j, replay.index, em);
+    return rc < 0 ? rc : conclude(j, &replay, em);
 }
 
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)

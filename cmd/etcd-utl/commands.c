@@ -34,7 +34,8 @@ static const char INSTALL_DETAILS[] =
     "all members first. The argument is OUT/NAME of `snapshot restore --all --output-dir OUT`, or "
     "- for a tar archive of that directory on standard input.\n\n"
     "It refuses a member that is running, has another name or has already run on this restore. If "
-    "it is interrupted, run it again.\n\n"
+    "it is interrupted, run it again. It lists the data that is set aside, and prints the command "
+    "that brings back the last data that has served.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot install out/a --data-dir /var/lib/etcd\n"
     "  tar -cC out/a . | ssh root@a etcd-utl snapshot install - --env-file /etc/default/etcd";

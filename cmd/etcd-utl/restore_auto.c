@@ -6,17 +6,26 @@
 
 #include "backup/clock.h"
 #include "backup/receipt.h"
+#include "backup/revision.h"
 #include "base/err.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/rand.h"
 
-enum { REVISIONS_PER_MS = 1000, CLUSTER_BYTES_MAX = 1024 * 1024 };
+enum { CLUSTER_BYTES_MAX = 1024 * 1024 };
 
-/* For the writes after the last backup, if the clock does not bound them. */
-#define MARGIN INT64_C(1000000000)
-/* Clients that read JSON numbers as doubles are exact below 2^53. A year of writes must fit too. */
-#define REVISION_MAX ((INT64_C(1) << 53) - INT64_C(365) * 86400 * 1000000)
+/* How revisions follow the clock. */
+struct scale {
+    int64_t per_ms, max;
+    const char *limit;
+};
+
+static const struct scale SHORT = {BACKUP_REVISIONS_PER_MS,
+                                   BACKUP_REVISION_LONG - BACKUP_REVISION_MARGIN, "10^14"};
+/* Release 0.4.0 chose revisions by this scale, and they must not fall. Clients that read JSON
+ * numbers as doubles are exact below 2^53. A year of writes must fit too. */
+static const struct scale LONG = {1000, (INT64_C(1) << 53) - INT64_C(365) * 86400 * 1000000,
+                                  "2^53"};
 
 struct bytes restore_auto_token(struct utl *u)
 {
@@ -106,16 +115,22 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
     const int64_t now_ms = backup_time_now_ms();
     const int64_t saved = highest_saved(s);
     const int64_t highest = saved > latest ? saved : latest;
-    if (now_ms > REVISION_MAX / REVISIONS_PER_MS || highest > REVISION_MAX - MARGIN) {
+    const struct scale *scale = highest < BACKUP_REVISION_LONG ? &SHORT : &LONG;
+    if (now_ms > scale->max / scale->per_ms || highest > scale->max - BACKUP_REVISION_MARGIN) {
         errmsg_set(em,
-                   "--bump-revision auto cannot stay below 2^53 at %s, after revision %" PRId64
+                   "--bump-revision auto cannot stay below %s at %s, after revision %" PRId64
                    "; check the clock, or give a number",
-                   backup_time_text(now_ms).text, highest);
+                   scale->limit, backup_time_text(now_ms).text, highest);
         return E_INVAL;
     }
-    *out = now_ms * REVISIONS_PER_MS;
+    if (scale == &LONG)
+        cli_printf(&s->u->err,
+                   "warning: the new revision stays above a backup's %" PRId64
+                   ", which " BACKUP_REVISION_LONG_TEXT "\n",
+                   highest);
+    *out = now_ms * scale->per_ms;
     if (*out > highest) return 0;
-    *out = highest + MARGIN;
+    *out = highest + BACKUP_REVISION_MARGIN;
     cli_printf(&s->u->err,
                "warning: a backup has revision %" PRId64 ", which is ahead of the clock, so the "
                "new revision is a billion above it; check the clock\n",

@@ -14,7 +14,7 @@ int restore_auto_members(struct utl *u, const struct membership *members, struct
                          struct errmsg *em);
 
 /* Chooses a revision above `latest` and above all that the old cluster can have reached.
- * Errors: E_INVAL that would be 2^53 or more. */
+ * Errors: E_INVAL that would be 10^14 or more, or 2^53 or more if the cluster has passed 10^14. */
 int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_t *out,
                           struct errmsg *em);
 

@@ -1,7 +1,6 @@
 /* The commands that a restore prints when the user has to choose, ready to paste into a shell. */
 #include <inttypes.h>
 
-#include "backup/archive.h"
 #include "backup/clock.h"
 #include "restore_source.h"
 
@@ -70,7 +69,9 @@ void restore_offer(void *source, struct backup_option option)
     struct restore_source *s = source;
     struct cli_out *out = &s->u->err;
     const struct backup_manifest *m = option.backup;
+    struct utl_restore_values values = *(const struct utl_restore_values *)s->call->values;
     struct wal_path path = {"-"};
+    if (s->replay_flag != NULL) values.replay = bytes_str(s->replay_flag);
     if (m != NULL && !m->filtered && wal_fs_join(s->given.path, m->file, &path, NULL) < 0) return;
     describe(s, option);
     cli_printf_visible(out, "  %s snapshot restore ", s->call->program->name);
@@ -78,7 +79,7 @@ void restore_offer(void *source, struct backup_option option)
     for (const struct cli_flag *f = utl_restore_rows; f < utl_restore_rows + UTL_RESTORE_ROWS;
          f++) {
         if (utl_given(s->call, f->name) && keeps(option, f->name))
-            put_flag(out, f, (const char *)s->call->values + f->at);
+            put_flag(out, f, (const char *)&values + f->at);
     }
     /* The last entries of an archive may not be committed, so its end is not named by index. */
     if (option.replay == BACKUP_TO_LOWER && !s->cut.at_end)
@@ -87,17 +88,4 @@ void restore_offer(void *source, struct backup_option option)
         cli_printf(out, " --to-index %" PRIu64, s->cut.upper_index);
     cli_put(out, "\n");
     s->offered++;
-}
-
-void restore_offer_earlier_archives(const struct restore_source *s)
-{
-    const struct backup_dir *a = &s->archive;
-    struct wal_fs_names names = {0};
-    if (a->path == NULL || wal_fs_list(a->disk, a->alloc, a->path, &names, NULL) < 0) return;
-    for (size_t i = 0; i < names.count; i++) {
-        if (!wal_fs_has_prefix(names.v[i], BACKUP_ASIDE_PREFIX)) continue;
-        cli_printf_visible(&s->u->err, "note: %s/%s is an earlier archive, which --replay takes\n",
-                           a->path, names.v[i]);
-    }
-    wal_fs_names_deinit(&names);
 }

@@ -7,6 +7,7 @@
 
 #include "backup/archive.h"
 #include "backup/clock.h"
+#include "backup/lineage.h"
 #include "base/err.h"
 #include "offline/wal_archive.h"
 
@@ -91,17 +92,22 @@ static int from_directory(struct restore_source *s, const struct backup_wish *wi
     return check_history(s, &wish->origin, m, em);
 }
 
+/* Reads the manifest beside the file that is named. */
+static bool find_manifest(const struct restore_source *s, struct backup_manifest *m)
+{
+    const char *slash = strrchr(s->given.path, '/');
+    struct wal_path parent;
+    const struct backup_dir dir = dir_of(s->u, parent.text);
+    return wal_fs_parent(s->given.path, &parent, NULL) == 0 &&
+           backup_manifest_of(&dir, slash != NULL ? slash + 1 : s->given.path, m) == 0;
+}
+
 /* A file that is named is never replaced by another, but its replay has to be right too. */
 static int check_named(struct restore_source *s, const struct backup_wish *wish, struct errmsg *em)
 {
-    const char *slash = strrchr(s->given.path, '/');
     struct backup_manifest m;
-    struct wal_path parent;
-    const struct backup_dir dir = dir_of(s->u, parent.text);
     if (wish->archive == NULL) return 0;
-    int rc = wal_fs_parent(s->given.path, &parent, NULL);
-    if (rc == 0) rc = backup_manifest_of(&dir, slash != NULL ? slash + 1 : s->given.path, &m);
-    rc = check_history(s, &wish->origin, rc == 0 ? &m : NULL, em);
+    const int rc = check_history(s, &wish->origin, find_manifest(s, &m) ? &m : NULL, em);
     if (rc < 0 || wish->cut == NULL || !backup_cut_is_open(wish->cut)) return rc;
     if (s->cut.index != 0) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_LOWER});
     if (!s->cut.at_end) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_UPPER});
@@ -120,7 +126,6 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     }
     wish->revision = replay->to_revision;
     wish->index = (int64_t)replay->to_index;
-    if (!s->by_time && wish->revision == 0 && wish->index == 0) restore_time_report_end(s);
     if (!s->by_time) return 0;
     int rc = restore_time_cut(s, em);
     wish->cut = &s->cut;
@@ -130,6 +135,88 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     replay->or_less = s->cut.verdict != BACKUP_CUT_CURRENT || s->cut.upper_index < s->cut.index;
     return rc;
 }
+
+/* --- archives that were set aside ------------------------------------------------------------- */
+
+static void ignore_skipped(void *source, bool expected, const char *text)
+{
+}
+
+/* A later history rivals the base of an earlier archive, which is then only offered. */
+static void keep_base(void *source, struct backup_option option)
+{
+    struct restore_source *s = source;
+    if (option.replay == BACKUP_AS_WISHED) s->chosen = *option.backup;
+}
+
+/* Returns whether the archive at `path` has the target and continues a backup, and sets `*s` to
+ * that choice. A revision is only known to be after the backup. */
+static bool finds_base(struct restore_source *s, const char *path,
+                       struct offline_restore_replay replay)
+{
+    struct backup_wish wish = {.skipped = ignore_skipped, .offer = keep_base, .arg = s};
+    struct errmsg ignored = {""};
+    int64_t end = 0;
+    replay.wal_dir = path;
+    s->chosen.file[0] = '\0';
+    if (wish_replay(s, &replay, &wish, &ignored) < 0 ||
+        backup_archive_end(&s->archive, &end, NULL) < 0 || wish.index > end)
+        return false;
+    if (!s->is_dir)
+        return find_manifest(s, &s->chosen) &&
+               backup_origin_match(&wish.origin, &s->chosen) == BACKUP_MATCH_YES;
+    (void)backup_choose(&s->given, &wish, &s->chosen, &ignored);
+    return s->chosen.file[0] != '\0';
+}
+
+/* Offers the replay of each archive that was set aside in the one of --replay. With `other_than`,
+ * only those of another history than that backup's; without, it also names the others. */
+static void offer_earlier_archives(struct restore_source *s,
+                                   const struct offline_restore_replay *replay,
+                                   const struct backup_manifest *other_than)
+{
+    const struct backup_dir *a = &s->archive;
+    struct wal_fs_names names = {0};
+    if (a->path == NULL || wal_fs_list(a->disk, a->alloc, a->path, &names, NULL) < 0) return;
+    for (size_t i = 0; i < names.count; i++) {
+        struct restore_source earlier = *s;
+        struct wal_path path;
+        if (!wal_fs_has_prefix(names.v[i], BACKUP_ASIDE_PREFIX) ||
+            wal_fs_join(a->path, names.v[i], &path, NULL) < 0)
+            continue;
+        if (other_than == NULL)
+            cli_printf_visible(&s->u->err, "note: %s is an earlier archive, which --replay takes\n",
+                               path.text);
+        if (!finds_base(&earlier, path.text, *replay) ||
+            (other_than != NULL && backup_same_branch(other_than, &earlier.chosen)))
+            continue;
+        earlier.replay_flag = path.text;
+        restore_offer(&earlier,
+                      (struct backup_option){s->is_dir ? &earlier.chosen : NULL, BACKUP_AS_WISHED});
+        s->offered++;
+    }
+    wal_fs_names_deinit(&names);
+}
+
+/* Indexes begin again after a restore, so a replay that is repeated after it may mean either the
+ * archive that it meant before, which has been set aside, or the new one. */
+static int check_index(struct restore_source *s, const struct offline_restore_replay *replay,
+                       struct errmsg *em)
+{
+    int64_t end = 0;
+    if (replay == NULL || s->by_time || replay->to_index == 0 ||
+        backup_archive_end(&s->archive, &end, NULL) < 0 || replay->to_index > (uint64_t)end)
+        return 0;
+    offer_earlier_archives(s, replay, &s->chosen);
+    if (s->offered == 0) return 0;
+    restore_offer(s, (struct backup_option){&s->chosen, BACKUP_AS_WISHED});
+    errmsg_set(em, "%s and an archive from before a restore both have index %" PRIu64,
+               s->archive.path, replay->to_index);
+    s->has_offered_earlier = true;
+    return E_INVAL;
+}
+
+/* --- the source ------------------------------------------------------------------------------- */
 
 int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
                         struct errmsg *em)
@@ -141,15 +228,34 @@ int restore_source_find(struct restore_source *s, const char *target, struct off
     s->given = dir_of(s->u, r->snapshot);
     r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
     const bool is_stdin = strcmp(r->snapshot, "-") == 0;
-    const bool is_dir = !is_stdin &&
-                        spooling.disk->stat(spooling.disk->arg, r->snapshot, &st) == 0 &&
-                        st.is_dir && !backup_dir_is_member(&s->given);
+    s->is_dir = !is_stdin && spooling.disk->stat(spooling.disk->arg, r->snapshot, &st) == 0 &&
+                st.is_dir && !backup_dir_is_member(&s->given);
     int rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
-    if (rc == 0) rc = is_dir ? from_directory(s, &wish, r, em) : check_named(s, &wish, em);
+    if (r->replay != NULL && !s->by_time && wish.revision == 0 && wish.index == 0)
+        restore_time_report_end(s);
+    if (rc == 0) rc = s->is_dir ? from_directory(s, &wish, r, em) : check_named(s, &wish, em);
+    if (rc == 0 && s->is_dir) rc = check_index(s, r->replay, em);
     if (rc < 0 || !is_stdin) return rc;
     r->snapshot = tool->input.path;
     r->name = "standard input";
     return offline_spool_stdin(&spooling, &tool->input, em);
+}
+
+void restore_source_describe(const struct restore_source *s)
+{
+    struct backup_manifest m = s->chosen;
+    const bool is_chosen = m.file[0] != '\0';
+    const char *path = is_chosen ? s->file.text : s->given.path;
+    struct cli_out *out = &s->u->err;
+    if (strcmp(path, "-") == 0) {
+        cli_put(out, "Backup:   standard input, of an unknown date\n");
+    } else if (is_chosen || find_manifest(s, &m)) {
+        cli_printf_visible(out, "Backup:   %s, taken at %s\n", path,
+                           backup_time_text(m.taken.time_ms).text);
+    } else {
+        cli_printf_visible(out, "Backup:   %s, last modified at %s\n", path,
+                           backup_time_text(backup_time_modified_ms(path)).text);
+    }
 }
 
 void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
@@ -160,6 +266,7 @@ void restore_source_advise(struct restore_source *s, const struct offline_restor
         restore_offer(s, (struct backup_option){&s->chosen, BACKUP_ALONE});
         restore_offer(s, (struct backup_option){&s->chosen, BACKUP_AS_WISHED});
     }
+    if ((rc == E_INVAL || rc == E_NOTFOUND) && r->replay != NULL && !s->has_offered_earlier)
+        offer_earlier_archives(s, r->replay, NULL);
     if (s->offered > 0) errmsg_advise(em, rc, "choose from the commands above");
-    if (rc == E_INVAL || rc == E_NOTFOUND) restore_offer_earlier_archives(s);
 }

@@ -16,6 +16,9 @@ struct restore_source {
     struct backup_dir given, archive; /* the argument, and the segments of --replay */
     struct backup_cut cut;            /* of --to-time */
     struct backup_manifest chosen;    /* of a directory */
+    bool is_dir;                      /* the argument is a directory of backups */
+    const char *replay_flag;          /* replaces --replay in an offer; may be NULL */
+    bool has_offered_earlier;         /* the archives that were set aside */
     size_t offered;                   /* commands that were printed */
     struct wal_path file, spool_dir;  /* the restore borrows these */
 };
@@ -27,6 +30,9 @@ struct restore_source {
  *         backup_cut_find(), backup_choose() and offline_spool_stdin(). */
 int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
                         struct errmsg *em);
+
+/* After that: prints a line with the backup's name and date. */
+void restore_source_describe(const struct restore_source *s);
 
 /* After the restore has failed with `rc`: prints what else can be restored, and refers to it. */
 void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
@@ -50,8 +56,5 @@ void restore_time_report_end(const struct restore_source *s);
 
 /* Prints the user's command, changed for `option`. Without a backup, it keeps its argument. */
 void restore_offer(void *source, struct backup_option option);
-
-/* Names the archives that were set aside in the one of --replay. */
-void restore_offer_earlier_archives(const struct restore_source *s);
 
 #endif

@@ -107,11 +107,11 @@ struct utl_restore_values {
 
 struct utl_install_values {
     struct bytes data_dir, wal_dir, name, config_file, env_file;
-    bool empty;
+    bool empty, set_aside;
     int64_t undo;
 };
 
-enum { UTL_INSTALL_ROWS = 7 };
+enum { UTL_INSTALL_ROWS = 8 };
 extern const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS];
 
 struct utl_import_values {

@@ -2,6 +2,7 @@
 #include "backup/clock.h"
 
 #include <stdio.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include "base/err.h"
@@ -10,6 +11,13 @@
 int64_t backup_time_now_ms(void)
 {
     return os_clock.wall_ns(os_clock.arg) / 1000000;
+}
+
+int64_t backup_time_modified_ms(const char *path)
+{
+    struct stat st;
+    if (stat(path, &st) < 0) return 0;
+    return (int64_t)st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000;
 }
 
 struct backup_time_text backup_time_text(int64_t ms)

@@ -12,6 +12,9 @@ struct backup_time_text {
 
 int64_t backup_time_now_ms(void);
 
+/* Returns when the file at `path` was last written, or 0 if that cannot be read. */
+int64_t backup_time_modified_ms(const char *path);
+
 /* Returns the time in UTC, as 2026-03-01T12:30:00.250Z. */
 struct backup_time_text backup_time_text(int64_t ms);
 

@@ -5,75 +5,31 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "backup/archive.h"
 #include "base/err.h"
 #include "offline/check.h"
-#include "offline/db_rows.h"
-#include "offline/dir.h"
 #include "offline/install_copy.h"
-#include "offline/restore_int.h"
+#include "offline/install_identity.h"
 #include "offline/snap_look.h"
 #include "offline/wal_check.h"
 #include "os/disk.h"
 #include "os/filelock.h"
 
-enum { COMPARE_BYTES = 32 * 1024, GENERATIONS_READ_MAX = 16 };
-
-/* What can be read of a member. The rest is zero. */
-struct identity {
-    struct pb_metadata ids;
-    int64_t wal_end;
-    bool has_store;
-    char name[OFFLINE_NAME_BYTES];
-    uint64_t applied, member_count;
-    int64_t compacted, revision;
-};
+enum { COMPARE_BYTES = 32 * 1024 };
 
 struct installation {
     const struct offline_install *job;
     struct offline_swap *swap;
-    struct identity old, new;
+    struct offline__identity old, new;
+    struct membership *members; /* of `new` */
     struct filelock marker, store, segment;
 };
 
 /* --- the two members -------------------------------------------------------------------------- */
 
-static void read_store(const struct offline_opts *o, const char *path, struct identity *out)
-{
-    struct offline_db *db = NULL;
-    struct storage_state state = {0};
-    struct offline__marks marks;
-    struct errmsg ignored = {""};
-    out->has_store = offline_db_open(o, path, &db, &ignored) == 0 &&
-                     offline_dir_read_state(db, &state, &ignored) == 0 &&
-                     offline__marks_read(db, &marks, &ignored) == 0;
-    if (out->has_store) {
-        const struct member *m = membership_find(state.members, out->ids.node_id);
-        if (m != NULL && m->name.len > 0)
-            (void)snprintf(out->name, sizeof out->name, "%.*s", (int)m->name.len, m->name.data);
-        out->applied = state.consistent_index;
-        out->member_count = membership_count(state.members);
-        out->compacted = marks.compacted;
-        (void)offline__seek_latest(offline_db_face(db), &out->revision);
-        if (out->revision < out->compacted) out->revision = out->compacted;
-    }
-    storage_state_deinit(&state);
-    offline_db_close(db);
-}
-
-static struct identity identify(const struct offline_opts *o, const char *store, const char *wal)
-{
-    const struct backup_dir dir = {o->disk, o->alloc, wal};
-    struct identity id = {.ids = backup_archive_owner(&dir)};
-    (void)backup_archive_end(&dir, &id.wal_end, NULL);
-    read_store(o, store, &id);
-    return id;
-}
-
 /* A restore writes one entry for each member. */
 static int check_source(const struct installation *in, struct errmsg *em)
 {
-    const struct identity *n = &in->new;
+    const struct offline__identity *n = &in->new;
     const char *source = in->job->source;
     if (n->name[0] != '\0' && n->applied == n->member_count && n->wal_end == (int64_t)n->applied)
         return 0;
@@ -87,7 +43,7 @@ static int check_source(const struct installation *in, struct errmsg *em)
 }
 
 /* A store whose compacted revision is below the restore's does not descend from it. */
-static bool has_run_on(const struct identity *old, const struct identity *new)
+static bool has_run_on(const struct offline__identity *old, const struct offline__identity *new)
 {
     if (old->has_store && old->compacted < new->compacted) return false;
     const bool same = old->ids.cluster_id != 0
@@ -123,11 +79,8 @@ static int check_set_aside(const struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
     const unsigned last = offline_swap_last(s);
-    for (unsigned n = last; n > 0 && last - n < GENERATIONS_READ_MAX; n--) {
-        struct wal_path store = {""};
-        (void)wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, n).text, "db", &store, NULL);
-        const struct identity aside =
-            identify(in->job->opts, store.text, offline_swap_path(s, s->wal, n).text);
+    for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
+        const struct offline__identity aside = offline__identify_aside(in->job->opts, s, n);
         if (!has_run_on(&aside, &in->new)) continue;
         errmsg_set(em,
                    "the member in %s has already run on this restore, and would lose writes that "
@@ -137,18 +90,6 @@ static int check_set_aside(const struct installation *in, struct errmsg *em)
         return E_CONFIG;
     }
     return 0;
-}
-
-static void warn_of_falling_revision(const struct installation *in)
-{
-    const struct offline_opts *o = in->job->opts;
-    struct errmsg text;
-    if (o->warn == NULL || in->new.revision >= in->old.revision) return;
-    errmsg_set(&text,
-               "the revision falls from %" PRId64 " to %" PRId64 ", so watchers may miss events; "
-               "to avoid that, restore all members again with --bump-revision auto",
-               in->old.revision, in->new.revision);
-    o->warn(o->warn_arg, text.text);
 }
 
 /* --- the directories -------------------------------------------------------------------------- */
@@ -173,6 +114,8 @@ static int check_target(const struct installation *in, struct errmsg *em)
     const int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
     if (in->job->empty || in->job->undo != 0) return 0;
+    /* A member that is replaced may have lost any of its files. */
+    if (in->job->source == NULL) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
         errmsg_set(em,
                    "%s has no member; give the server's --data-dir, or --empty if the machine or "
@@ -208,7 +151,7 @@ static int lock_member(struct installation *in, struct errmsg *em)
     const int64_t wait_ns = in->job->opts->lock_wait_ns;
     if (filelock_wait(s->paths.db, wait_ns) != E_LOCKED &&
         filelock_wait(last.text, wait_ns) != E_LOCKED) {
-        in->old = identify(in->job->opts, s->paths.db, s->paths.wal);
+        in->old = offline__identify(in->job->opts, s->paths.db, s->paths.wal, NULL);
         if (filelock_take(s->paths.db, &in->store) != E_LOCKED &&
             filelock_take(last.text, &in->segment) != E_LOCKED)
             return 0;
@@ -290,8 +233,8 @@ static bool are_equal(const struct disk *d, const char *const paths[2])
 /* Checks the new member at these paths. Returns 1 if it is in place already. */
 static int consider(struct installation *in, const char *store, const char *wal, struct errmsg *em)
 {
-    const struct identity *old = &in->old;
-    in->new = identify(in->job->opts, store, wal);
+    const struct offline__identity *old = &in->old;
+    in->new = offline__identify(in->job->opts, store, wal, &in->members);
     const int rc = check_pair(in, em);
     if (rc < 0) return rc;
     const char *const stores[2] = {store, in->swap->paths.db};
@@ -328,7 +271,6 @@ static int install(struct installation *in, struct errmsg *em)
     if (rc == 0) rc = lock_member(in, em);
     if (rc == 0) rc = check_pair(in, em);
     if (rc == 0) rc = offline_swap_run(s, OFFLINE_STAGED, em);
-    if (rc == 0) warn_of_falling_revision(in);
     return rc < 0 ? rc : 0;
 }
 
@@ -336,14 +278,18 @@ static int undo(const struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
     const unsigned from = in->job->undo;
-    const struct wal_path wal = offline_swap_path(s, s->wal, from);
-    if (offline_swap_exists(s, wal.text) && offline_swap_has_files(s, from))
-        return offline_swap_run(s, from, em);
+    if (offline__can_undo(s, from)) return offline_swap_run(s, from, em);
     errmsg_set(em,
                "nothing is set aside in %s; it is back in place already, or the flags differ from "
                "those that the installation has printed",
-               wal.text);
+               offline_swap_path(s, s->wal, from).text);
     return E_CONFIG;
+}
+
+static int set_aside(const struct installation *in, struct errmsg *em)
+{
+    const int rc = offline_swap_stage(in->swap, em);
+    return rc < 0 ? rc : offline_swap_run(in->swap, OFFLINE_STAGED, em);
 }
 
 /* A mark that was there before stays after a failure, so that no server starts empty. */
@@ -359,7 +305,8 @@ static int run(struct installation *in, struct errmsg *em)
     rc = offline_swap_resume(s, &resumed, em);
     if (rc > 0) rc = lock_member(in, em);
     if (rc == 0) rc = check_target(in, em);
-    if (rc == 0 && in->job->undo == 0) rc = install(in, em);
+    if (rc == 0 && in->job->undo == 0)
+        rc = in->job->source != NULL ? install(in, em) : set_aside(in, em);
     if (rc == 0 && in->job->undo != 0 && in->job->undo != resumed) rc = undo(in, em);
     offline_swap_clean(s, rc == 0 || !was_marked || offline_swap_exists(s, s->paths.db));
     return rc;
@@ -376,11 +323,16 @@ int offline_install(const struct offline_install *job, struct offline_installed 
                               .segment = FILELOCK_NONE};
     int rc = offline_swap_init(in.swap, &o, job->data_dir, job->wal_dir, os_disk_dir_is_fixed, em);
     if (rc == 0) rc = run(&in, em);
-    unlock_member(&in);
+    unlock_member(&in); /* the locks have moved with the old files, which are read next */
+    if (rc == 0) offline__list_generations(job->opts, out);
     filelock_drop(&in.marker);
-    if (rc < 0) return rc;
-    out->aside = offline_swap_last(in.swap);
+    if (rc < 0) {
+        membership_unref(in.members);
+        return rc;
+    }
+    out->members = in.members;
+    out->member_id = in.new.ids.node_id;
     out->cluster_id = in.new.ids.cluster_id;
-    memcpy(out->name, in.new.name, sizeof out->name);
+    out->revision = in.new.revision;
     return 0;
 }

@@ -92,7 +92,7 @@ def move_a_control_plane(site, page):
              "/etc/kubernetes/etcd-backup.db", A)
     for name in ("lost", "lost-too"):
         expect(api_works(site, name), ["before", name, "moved"])
-        site.run(page.block("Restoring a control plane"), A)
+        site.run(page.steps("Restoring a control plane"), A)
         eventually(site, f"{KUBECTL}kubectl get configmap moved", A)
 
     status = f"{CTL}etcd-ctl --endpoints https://{A}:2379 endpoint status --cluster -w json | jq -e"
@@ -191,7 +191,7 @@ def restores_with(folder, data_dir, has_wal_dir):
     ctl = f"{CTL}etcd-ctl --command-timeout 1m --endpoints https://{A}:2379"
     eventually(site, f"{ctl} put kept 1", A)
     site.run(f"{ctl} snapshot save /etc/kubernetes/etcd-backup.db", A)
-    recipe = Page("kubernetes").block("Restoring a control plane")
+    recipe = Page("kubernetes").steps("Restoring a control plane")
     for _ in range(2):
         site.run(f"{ctl} put lost 1", A)
         site.run(recipe.replace("--data-dir /var/lib/etcd", flags), A)
@@ -203,7 +203,7 @@ def the_page_works(folder):
     needs_programs()
     with Page("kubernetes") as page:
         for heading in RECOVERIES:  # they need pods, which manifests.py has
-            page.block(heading)
+            page.steps(heading)
         for walk in (run_a_stateful_set, move_a_control_plane):
             site = new_site(f"{folder}/{walk.__name__}")
             walk(site, page)

@@ -140,7 +140,8 @@ def the_stateful_set(folder):
 def the_stateful_set_recovers(folder):
     pods = stateful_set(folder)
     site = pods.site
-    lost_majority, restore = map(Page("kubernetes").block, RECOVERIES)
+    page = Page("kubernetes")
+    lost_majority, restore = page.block(RECOVERIES[0]), page.steps(RECOVERIES[1])
     site.env["PATH"] = f"{STANDINS}/pods:{site.env['PATH']}"
     pods.publish(*HOSTS)
     for name, command in pods.commands.items():
@@ -166,7 +167,7 @@ def the_stateful_set_recovers(folder):
     expect_everywhere("later")
     for _ in range(2):
         site.run(f"{pods.ctl} put key later", A)
-        site.run(f"{{\n{restore}}} || exit 1")
+        site.run(restore)
         expect_everywhere("saved")
 
 

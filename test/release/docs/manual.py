@@ -12,6 +12,11 @@ def text_of(name):
     return read(f"{ROOT}/doc/{name}.md")
 
 
+def checked(block):
+    """A failure inside a chain of && does not end a script."""
+    return f"{{\n{block}}} || exit 1\n"
+
+
 class Page:
     """Hands out the blocks of a page by their heading. As a context, it requires that all were."""
 
@@ -28,6 +33,11 @@ class Page:
         """Returns the commands of a block."""
         self.taken.add((heading, number))
         return self.blocks[heading][number][3]
+
+    def steps(self, heading, count=None):
+        """Returns the commands of the first `count` blocks, or of all, for one terminal."""
+        return "".join(checked(self.block(heading, number))
+                       for number in range(count or len(self.blocks[heading])))
 
     def section(self, heading):
         """Returns all blocks under a heading, in the form that examples.run_blocks() takes."""

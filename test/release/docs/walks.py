@@ -9,7 +9,7 @@ import re
 from examples import run_blocks
 from harness import expect, expect_in, until
 from hosts import A, B, C, Site, SystemdSite
-from manual import PAGES, Page, text_of
+from manual import PAGES, Page, checked, text_of
 
 EXAMPLE = "Three members with TLS"
 
@@ -21,11 +21,6 @@ def paste(site, script):
 
 def at(host):
     return f"export ETCDCTL_ENDPOINTS=https://{host}:2379\n"
-
-
-def checked(block):
-    """A failure inside a chain of && does not end a script."""
-    return f"{{\n{block}}} || exit 1\n"
 
 
 def prepare(site, page):
@@ -125,6 +120,40 @@ def recovery(site, page):
     site.run(copies + checked(page.block("Rescuing a damaged store", 1)), B)
 
 
+def revision(site):
+    return json.loads(paste(site, "etcd-ctl get greeting -w json"))["header"]["revision"]
+
+
+def from_the_timer(site, page):
+    """Uses another directory, since a Site's hosts share /var/backups with this machine."""
+    copy, resume = (checked(page.block("Restoring from the timer's directory", number))
+                    .replace("/var/backups/etcd", "/var/lib/backups") for number in range(2))
+    settings = re.search(r"### Scheduled backups\n.*?```ini\n(.*?)```", text_of("backup"), re.S)[1]
+    site.run(f"cat >/etc/default/etcd-backup <<END\n{settings}END", A)
+    paste(site, 'for end in crt key; do ssh root@$a "cat >/etc/etcd/admin.$end" <root.$end; done\n'
+          + resume + "etcd-ctl put greeting later\n" + copy
+          + page.steps("Restoring a cluster", 3).replace("restore backups", "restore copied")
+          + "etcd-ctl put restored yes\n" + resume)
+    expect_greeting(site, A, B, C)
+    site.run("etcd-utl snapshot restore /var/lib/backups --data-dir timer", A)
+    expect(site.run("etcd-utl get timer restored", A), "restored\nyes\n")
+
+
+def to_small_revisions(site, page):
+    """Begins with a revision as release 0.4.0 has chosen it."""
+    raised = ("$(date +%s)000000 --mark-compacted --initial-cluster $members "
+              "--initial-cluster-token raised")
+    paste(site, page.steps("Restoring a cluster").replace("revision auto", f"revision {raised}")
+          + "etcd-ctl role add app")
+    expect(revision(site) > 10**15, True)
+    paste(site, page.steps("Going back to small revisions") + "etcd-ctl role get app")
+    expect(revision(site) < 100, True)
+    paste(site, page.steps("Restoring a cluster", 3).replace("backups", "backups-2"))
+    expect(10**13 < revision(site) < 10**14, True)
+    expect_greeting(site, A, B, C)
+    paste(site, "rm -r backups; mv backups-2 backups")
+
+
 def backup(site, page):
     on_one_server(site, page.section("Undoing a `del --prefix`"))
     start(site)
@@ -133,16 +162,22 @@ def backup(site, page):
     paste(site, "mkdir offsite\n" + page.block("Encrypting and uploading")
           + page.block("Encrypting and uploading", 1) + "etcd-ctl put greeting later")
     before = voters(site)
-    paste(site, page.block("Restoring a cluster") * 2)  # as after an attempt that failed
+    prepare_data, install, confirm, _ = (checked(page.block("Restoring a cluster", number))
+                                         for number in range(4))
+    # The first attempt loses its connection to the last machine.
+    broken = page.block("Restoring a cluster", 1).replace("| ssh", "| ([ $m != c=$c ]; cat) | ssh")
+    paste(site, f"{prepare_data}{broken.rstrip()} &\nwait $! && exit 1\n{install}{confirm}")
     expect_greeting(site, A, B, C)
     expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
+    from_the_timer(site, page)
+    to_small_revisions(site, page)
 
     leave_one(site, Page("recovery"))
     paste(site, at(A) + f"""etcd-ctl put greeting hello; etcd-ctl snapshot save backup.db
           etcd-ctl put greeting later; tar -c backup.db ca.crt root.* env | ssh root@{A} tar -x""")
-    site.run(f". ./env; {at(A)}" + checked(page.block("Restoring a single member")), A)
+    site.run(f". ./env; {at(A)}" + page.steps("Restoring a single member", 3), A)
     expect_greeting(site, A)
-    paste(site, at(A) + page.block("Restoring a single member", 1) + """etcd-ctl put greeting again
+    paste(site, at(A) + page.block("Restoring a single member", 3) + """etcd-ctl put greeting again
           etcd-ctl backup backups
           etcd-utl snapshot restore backups --data-dir latest""")
     expect(paste(site, "etcd-utl get latest greeting"), "greeting\nagain\n")
@@ -156,14 +191,17 @@ def restores_with(folder, data_dir, wal_dir):
     paste(site, running_page.block(EXAMPLE, 1).replace("=$members", f"=$members$'\\n''{settings}'")
           + "etcd-ctl put greeting hello; etcd-ctl backup backups")
     for _ in range(2):
-        paste(site, "etcd-ctl put greeting later\n" + page.block("Restoring a cluster"))
+        paste(site, "etcd-ctl put greeting later\n" + page.steps("Restoring a cluster"))
         expect_greeting(site, A, B, C)
+    paste(site, checked(running_page.block("Replacing a member"))
+          + running_page.block("Adding a member").replace('added)"', f"added)\"$'\\n''{settings}'"))
+    expect_greeting(site, C)
 
     site.run("systemctl stop etcd; rm -rf /var/lib/{etcd/*,other,wal}", C)
     site.run(f"tar -cC cluster ca.crt root.crt root.key env | ssh root@{C} tar -x")
     on_c = f". ./env; {at(C)}NAME=c PEER_URL=https://{C}:2380\n"
     moving = Page("migration").block("Through a snapshot").replace("old-host", f"https://{A}")
-    for recipe in (moving, page.block("Restoring a single member")) * 2:
+    for recipe in (moving, page.steps("Restoring a single member", 3)) * 2:
         site.run(on_c + checked(recipe), C)
         expect_greeting(site, C)
         site.run(on_c + "etcd-ctl snapshot save backup.db; etcd-ctl put greeting later", C)

@@ -12,6 +12,7 @@ from cluster import QUICK_ELECTIONS, Cluster, upstream
 from disks import needs_root, revision, volume
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, backup, flip, manifests, newest_file
+from ports import free_port
 from tool_runs import member, put, refused, run, segments, values
 from world import HOUR_MS, machine, real_ms
 
@@ -67,7 +68,7 @@ def a_cluster_is_restored_and_confirmed(folder):
     expect(os.path.exists(f"{folder}/one"), False)
     printed = prepare(f"{folder}/backups", out).stdout
     expect(sorted(re.findall(r"--name=(\w+)", printed)), ["m1", "m2", "m3"])
-    expect(began_ms * 1000 <= receipt(out)["revision"] <= real_ms() * 1000, True)
+    expect(began_ms * 30 <= receipt(out)["revision"] <= real_ms() * 30, True)
     expect(confirm(out, *cluster.members, status=1).count("belongs to cluster"), 3)
 
     refused(1, "is running", *INSTALL, f"{out}/m2", "--data-dir", second.data)
@@ -143,8 +144,8 @@ def the_revision_never_falls(folder):
     log = prepare(early, f"{folder}/out", env=machine(folder)).stderr
     expect_in("ahead of the clock", log)
     expect(receipt(f"{folder}/out")["revision"], manifests(backups)[-1]["revision"] + 10**9)
-    Path(f"{folder}/offset").write_text(str(2**53 // 1000 - real_ms()))
-    expect_in("below 2^53", prepare(early, f"{folder}/late", env=machine(folder), status=1).stderr)
+    Path(f"{folder}/offset").write_text(str(10**14 // 30 - real_ms()))
+    expect_in("below 10^14", prepare(early, f"{folder}/late", env=machine(folder), status=1).stderr)
     refused(1, 'invalid argument "soon"', "etcd-utl", "snapshot", "restore", early,
             "--bump-revision=soon")
 
@@ -242,6 +243,139 @@ def an_earlier_output_gets_a_warning(folder):
               run(*INSTALL, source, "--data-dir", server.data).stderr)
 
 
+def the_backup_is_described(folder):
+    server, _ = saved_and_stopped(folder)
+    (manifest,), file = manifests(f"{folder}/backups"), newest_file(f"{folder}/backups")
+    alone = shutil.copy(file, f"{folder}/alone")
+    os.utime(alone, (86400, 86400))
+    taken = f"{file}, taken at {manifest['time']}"
+    for number, (source, line) in enumerate((
+            (f"{folder}/backups", taken), (file, taken),
+            (alone, f"{alone}, last modified at 1970-01-02T00:00:00.000Z"))):
+        out = f"{folder}/out{number}"
+        expect(prepare(source, out).stderr.splitlines()[-3:],
+               [f"Backup:   {line}", f"Revision: 2, raised to {receipt(out)['revision']}",
+                f"Voters:   1, default=http://127.0.0.1:{server.peer_port}"])
+
+
+def the_undo_skips_an_attempt_that_never_served(folder):
+    server, source = saved_and_stopped(folder)
+    flags = ("--data-dir", server.data)
+    os.utime(f"{server.data}/member/snap/db", (0, 0))
+    os.utime(segments(server.data)[-1], (86400, 86400))
+    run(*INSTALL, source, *flags)
+    prepare(f"{folder}/backups", f"{folder}/again")
+    done, first = run(*INSTALL, f"{folder}/again/default", *flags), receipt(f"{folder}/out")
+    old, attempt = re.findall(r"^Set aside as (.*)", done.stdout, re.M)
+    expect(old, f"1: cluster {manifests(f'{folder}/backups')[0]['cluster_id']}, revision 3, "
+                "last written at 1970-01-02T00:00:00.000Z")
+    expect_in(f"2: cluster {first['cluster_id']}, revision {first['revision']}, ", attempt)
+    expect((attempt.endswith("never served"), done.stderr), (True, ""))
+    undo(done.stdout)
+    expect(keys(server), ["later", "saved"])
+
+
+def expect_unreached(cluster, out, finding):
+    """Both commands fail, and print the cure."""
+    for command in (["snapshot", "confirm", out], ["doctor"]):
+        def finds_it(command=command):
+            done = cluster.ctl(*command, "--command-timeout=1s", "--dial-timeout=1s")
+            return (done.returncode == 1 and re.search(finding, done.stdout) and
+                    "member update NAME" in done.stdout + done.stderr)
+        until(finds_it, f"{command} reports that {finding}")
+
+
+def restored_but_for_one(folder, program=None):
+    """Returns a restored cluster whose second member has not started yet, and the output."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program] * 3).start()
+    out = f"{folder}/out"
+    backup(cluster, f"{folder}/backups")
+    prepare(f"{folder}/backups", out, *["--to-storage=bbolt"] * bool(program))
+    for server in cluster.members:
+        server.kill()
+        run(*INSTALL, f"{out}/{server.name}", "--data-dir", server.data)
+    cluster[0].spawn()
+    cluster[2].spawn().wait_ready()
+    expect_in("Voter m1 serves\nVoter m2 is absent\nVoter m3 serves\n"
+              "2 of 3 voters serve, so 0 more may fail.\n",
+              confirm(out, cluster[0].wait_ready(), cluster[2]))
+    return cluster, out
+
+
+def move(server):
+    """Gives a member another peer URL; returns the recorded one."""
+    recorded = server.peer_url
+    if server.running:
+        server.kill()
+    server.advertised_port = server.peer_port = free_port()
+    server.spawn()
+    return recorded
+
+
+def moved_members_are_found_by_their_peers(folder):
+    cluster, out = restored_but_for_one(folder)
+    first, second, third = cluster.members
+    expect_unreached(cluster, out, f"m1.* m3 cannot reach it at its peer URL {move(first)}")
+    third.insist("member", "update", "m1", f"--peer-urls={first.peer_url}")
+    # The leader and the second member then know only each other's old URL.
+    cluster.make_leader(first)
+    expect_unreached(cluster, out, f"m2.* m1, m3 cannot reach it at its peer URL {move(second)}")
+    third.insist("member", "update", "m2", f"--peer-urls={second.peer_url}")
+    expect_in("so 1 more may fail", confirm(out, first, second.wait_ready(), third))
+
+
+def moved_members_of_upstream_are_found(folder):
+    cluster, out = restored_but_for_one(folder, upstream())
+    cluster.start().make_leader(cluster[2])
+    recorded = move(cluster[0])
+    cluster[0].wait_ready()
+    move(cluster[1])
+    expect_unreached(cluster, out, f"m1.* m2(, m3)? cannot reach it at its peer URL {recorded}")
+
+
+def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
+    wal = f"--wal-dir={folder}/wal"
+    server, _ = saved_and_stopped(folder, wal)
+    refused(2, "give --wal-dir", "etcd-wal", "verify", server.data)
+    run("etcd-utl", "defrag", server.data, wal)
+    expect(run("etcd-wal", "verify", server.data, wal).stderr, "")
+    flags = ("--set-aside", "--data-dir", server.data, wal)
+    refused(1, "is running", *INSTALL, *flags[:2], server.start().data, wal)
+    server.stop()
+    printed = [run(*INSTALL, *flags).stdout for _ in range(2)]
+    expect((printed[1], keys(server)), (printed[0], []))
+    undo(printed[0])
+    expect(keys(server), ["later", "saved"])
+
+
+def a_repeated_replay_offers_both_archives(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    archive = ("etcd-wal", "archive", "--set-aside", server.data, f"{backups}/wal")
+
+    def live(name, *flags):
+        """Takes a backup, and archives some writes."""
+        backup(server, backups, *flags)
+        for number in range(6):
+            put(server, "key", f"{name}{number}")
+        server.stop()
+        run(*archive)
+    live("old")
+    prepare(backups, f"{folder}/out", f"--replay={backups}/wal")
+    run(*INSTALL, f"{folder}/out/default", "--data-dir", server.data)
+    server.start()
+    live("new", "--accept-shrink")
+    index = max(manifest["index"] for manifest in manifests(backups)) + 1
+    for target, wanted in ((f"--to-index={index}", ["old", "new"]), ("--to-revision=3", ["old"])):
+        log = prepare(backups, f"{folder}/again", f"--replay={backups}/wal", target,
+                      status=1).stderr
+        found = []
+        for command in re.findall(r"with the replay:\n  (.*)", log):
+            run(*shlex.split(command))
+            found += [run("etcd-utl", "get", f"{folder}/again/default", "key").stdout[4:7]]
+            shutil.rmtree(f"{folder}/again")
+        expect(found, wanted, log)
+
+
 def a_new_machine_needs_empty(folder):
     server, source = saved_and_stopped(folder, f"--wal-dir={folder}/wal")
     flags = ("--data-dir", server.data, f"--wal-dir={folder}/wal")
@@ -300,6 +434,8 @@ def volumes_and_owners_are_kept(folder):
         expect_in("member/wal/wal.replaced.1", run(*INSTALL, source, "--data-dir", data).stdout)
         owners = {path.lstat().st_uid for top in (data, wal) for path in Path(top).rglob("*")}
         expect((owners, keys(server)), ({1234}, ["saved"]))
+        run(*INSTALL, "--set-aside", "--data-dir", data)
+        expect(keys(server), [])
 
 
 def a_kill_at_each_step_is_finished_by_a_repeat(folder):
@@ -349,6 +485,11 @@ def add(tap):
                a_forgotten_wal_dir_is_made_up_for, a_refused_login_confirms_nothing,
                a_member_that_starts_during_the_copy_keeps_its_data,
                writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning,
-               a_wal_dir_inside_the_member_stays],
+               a_wal_dir_inside_the_member_stays, the_backup_is_described,
+               the_undo_skips_an_attempt_that_never_served,
+               moved_members_are_found_by_their_peers,
+               a_member_with_a_wal_dir_is_checked_and_set_aside,
+               a_repeated_replay_offers_both_archives],
               [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
-               a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too])
+               a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too,
+               moved_members_of_upstream_are_found])

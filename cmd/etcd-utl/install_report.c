@@ -1,0 +1,153 @@
+/* The result of an installation, its undo, and its warnings; see install_report.h. */
+#include "install_report.h"
+
+#include <inttypes.h>
+
+#include "backup/clock.h"
+#include "backup/revision.h"
+#include "base/assert.h"
+#include "config/cluster.h"
+#include "restore_auto.h"
+
+/* --- standard output -------------------------------------------------------------------------- */
+
+/* An undo is itself undone only by the files that it has set aside. */
+static const struct offline_generation *last_served(const struct install_report *r)
+{
+    for (size_t i = 0; i < r->done->generation_count && (i == 0 || r->job->undo == 0); i++) {
+        if (r->done->generations[i].has_served) return &r->done->generations[i];
+    }
+    return NULL;
+}
+
+static void print_generation(const struct install_report *r, const struct offline_generation *g)
+{
+    const struct offline_swap *s = &r->done->swap;
+    struct cli_out *out = &r->u->out;
+    cli_printf(out, "Set aside as %u: ", g->number);
+    if (g->cluster_id != 0) cli_printf(out, "cluster %" PRIx64 ", ", g->cluster_id);
+    if (g->revision != 0) cli_printf(out, "revision %" PRId64 ", ", g->revision);
+    cli_printf(out, "last written at %s%s\n", backup_time_text(g->written_ms).text,
+               g->has_served ? "" : ", never served");
+    for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
+        const struct wal_path dir = offline_swap_path(s, p, g->number);
+        if ((p == OFFLINE_MEMBER || s->apart[p]) && offline_swap_exists(s, dir.text))
+            cli_printf_visible(out, "  in %s\n", dir.text);
+    }
+}
+
+static void print_undo(const struct install_report *r, const struct offline_generation *g)
+{
+    struct cli_out *out = &r->u->out;
+    cli_put(out, "To go back to the last data that has served, stop the member and run:\n");
+    cli_printf(out, "  %s snapshot install --undo %u --data-dir ", r->program, g->number);
+    utl_put_word(out, r->job->data_dir);
+    if (r->job->wal_dir[0] != '\0') {
+        cli_put(out, " --wal-dir ");
+        utl_put_word(out, r->job->wal_dir);
+    }
+    cli_put(out, "\n");
+}
+
+/* --- warnings --------------------------------------------------------------------------------- */
+
+static void warn_of_served_restore(const struct install_report *r,
+                                   const struct offline_generation *g)
+{
+    if (!g->is_restore) return;
+    cli_printf(&r->u->err,
+               "warning: this replaces an earlier restore that has served, as cluster %" PRIx64
+               " until %s; its writes are set aside as %u, and are lost unless your backup has "
+               "them; if you meant to keep them, run the printed undo on every member\n",
+               g->cluster_id, backup_time_text(g->written_ms).text, g->number);
+}
+
+static void put_initial_cluster(const struct install_report *r)
+{
+    struct bytes text = BYTES_EMPTY;
+    struct errmsg ignored = {""};
+    const int rc = restore_auto_members(r->u, r->done->members, &text, &ignored);
+    utl_put_word(&r->u->err, rc == 0 ? cli_text(text) : "NAME=URL,...");
+}
+
+/* "auto" follows the clock, and so stays below a revision that is ahead of it. */
+static void warn_of_falling_revision(const struct install_report *r, int64_t before)
+{
+    struct cli_out *out = &r->u->err;
+    if (r->done->revision >= before) return;
+    cli_printf(out,
+               "warning: the revision falls from %" PRId64 " to %" PRId64 ", so watchers may miss "
+               "events; to avoid that, restore all members again with ",
+               before, r->done->revision);
+    if (before / BACKUP_REVISIONS_PER_MS < backup_time_now_ms()) {
+        cli_put(out, "--bump-revision auto\n");
+        return;
+    }
+    cli_printf(out,
+               "these flags in place of --bump-revision auto:\n  --bump-revision %" PRIu64
+               " --mark-compacted --initial-cluster-token after-%" PRIx64 " --initial-cluster ",
+               (uint64_t)before + BACKUP_REVISION_MARGIN, r->done->cluster_id);
+    put_initial_cluster(r);
+    cli_put(out, "\n");
+}
+
+static bool has_peer_urls(const struct install_report *r, const struct member *m,
+                          const struct config_list *given)
+{
+    struct bytes *urls = arena_new(&r->u->arena, given->count * sizeof *urls);
+    struct errmsg ignored = {""};
+    if (urls == NULL) return false;
+    for (size_t i = 0; i < given->count; i++)
+        urls[i] = bytes_str(given->items[i]);
+    return config_cluster_check_urls(m, urls, given->count, &ignored) == 0;
+}
+
+/* A member with data ignores --initial-advertise-peer-urls, and its peers dial the stored URLs. */
+static void warn_of_other_urls(const struct install_report *r, const struct member *m)
+{
+    const struct config *c = r->settings;
+    struct cli_out *out = &r->u->err;
+    if (c == NULL || c->origin[CONFIG_initial_advertise_peer_urls] == CONFIG_FROM_DEFAULT) return;
+    const struct config_list *given = &c->initial_advertise_peer_urls;
+    if (has_peer_urls(r, m, given)) return;
+    cli_put(out, "warning: the settings have other peer URLs than the restored member, whose peers "
+                 "will dial");
+    for (size_t i = 0; i < m->peer_url_count; i++) {
+        cli_put(out, " ");
+        cli_put_visible(out, m->peer_urls[i]);
+    }
+    cli_put(out, "; restore all members again with the new URLs in --initial-cluster, or run this "
+                 "once the cluster serves:\n");
+    cli_printf(out, "  etcd-ctl member update %" PRIx64 " --peer-urls ", m->id);
+    for (size_t i = 0; i < given->count; i++) {
+        cli_put(out, i == 0 ? "" : ",");
+        utl_put_word(out, given->items[i]);
+    }
+    cli_put(out, "\n");
+}
+
+void install_report_print(const struct install_report *r)
+{
+    const struct offline_installed *done = r->done;
+    const struct offline_generation *served = last_served(r);
+    const struct member *m = NULL;
+    struct cli_out *out = &r->u->out;
+    if (r->job->source != NULL) {
+        m = membership_find(done->members, done->member_id);
+        ASSERT(m != NULL);
+        cli_printf_visible(out, "Installed member %.*s of cluster %" PRIx64 " in %s\n",
+                           (int)m->name.len, m->name.data, done->cluster_id, r->job->data_dir);
+    } else if (r->job->undo != 0) {
+        cli_printf_visible(out, "Brought back the earlier data in %s\n", r->job->data_dir);
+    } else {
+        cli_printf_visible(out, "The member in %s is now empty\n", r->job->data_dir);
+    }
+    for (size_t i = done->generation_count; i-- > 0;)
+        print_generation(r, &done->generations[i]);
+    if (served != NULL) print_undo(r, served);
+    (void)cli_out_flush(out);
+    if (m == NULL) return;
+    if (served != NULL) warn_of_served_restore(r, served);
+    if (served != NULL) warn_of_falling_revision(r, served->revision);
+    warn_of_other_urls(r, m);
+}
