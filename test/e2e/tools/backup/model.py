@@ -1,7 +1,7 @@
 """Stories of writes, backups and mishaps. After each, restores must give the state that the model
 has for their request, or fail for a reason that the story has given.
 
-The long form draws STORIES of them from SEED.
+The long form draws STORIES of them from SEED, and a quarter as many disasters.
 """
 import datetime
 import os
@@ -11,6 +11,7 @@ import shutil
 import subprocess
 
 from cluster import upstream
+from disaster import STEPS, Plan, survives_each_stop
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect
 from tool_runs import pairs, run
@@ -25,7 +26,7 @@ MISHAPS = ["stop_member write", "stop_member write start_member", "freeze_member
            "delete_all prune register_again prune", "wipe", "restore_with_same_ids",
            "restore_with_same_ids new_archive register_again", "step_clock", "repeat_time write",
            "lose_a_file", "write replace_machine", "restore_in_vain write",
-           "restore_and_undo write"]
+           "restore_and_undo write", "restore_after_disaster write"]
 
 # (name, members, actions)
 FIXED = [
@@ -44,6 +45,19 @@ FIXED_LONG = [
     ("the clock repeats a time", 1, "write repeat_time write write"),
     ("the archived member is frozen", 3, "freeze_member write write start_member"),
     ("the new machine's clock is wrong", 1, "write backup write step_clock replace_machine"),
+]
+# (name, members of the backup, what has become of them)
+DISASTERS = [
+    ("two of three machines have new addresses", 3, Plan(3, replaced=(0, 1))),
+    ("every step fails for a single member", 1, Plan(1, failures=STEPS)),
+]
+DISASTERS_LONG = [
+    ("one machine has a new address", 3, Plan(3, replaced=(2,))),
+    ("all machines have new addresses", 3, Plan(3, replaced=(0, 1, 2))),
+    ("three of five machines are left", 5, Plan(3)),
+    ("one of three machines is left", 3, Plan(1)),
+    ("three machines with new names follow one", 1, Plan(3, renamed=(0, 1, 2))),
+    ("every step fails", 3, Plan(3, failures=STEPS)),
 ]
 
 
@@ -196,8 +210,24 @@ def tell(folder, seed, size, actions, variable=None):
     check_verdict(world)
     if world.faults:
         raise AssertionError("\nfault: ".join([f"{size} members: {actions}", *world.faults]))
+    if "restore" in actions:
+        world.start_member()
+        survives_each_stop(world.cluster)
     if variable and "restore" in actions:
         go_on(world.cluster)
+
+
+def recover(folder, size, plan):
+    world = World(folder, random.Random(1), size)
+    world.write()
+    world.restore_after_disaster(plan)
+    keys = {pair["key"]: pair["value"] for pair in pairs(world.cluster[0].insist("export"))}
+    expect((keys, world.faults), (world.state.keys, []))
+
+
+def draw_disaster(folder, seed):
+    tell(folder, seed, random.Random(seed).choice([1, 3, 3, 5]),
+         "write restore_after_disaster write")
 
 
 def draw(folder, seed):
@@ -213,8 +243,13 @@ def add(tap):
     for add_case, stories in ((tap.case, FIXED), (tap.long_case, FIXED_LONG)):
         for name, size, actions in stories:
             add_case(f"model: {name}", tell, 1, size, actions)
+    for add_case, disasters in ((tap.case, DISASTERS), (tap.long_case, DISASTERS_LONG)):
+        for name, size, plan in disasters:
+            add_case(f"model: disaster: {name}", recover, size, plan)
     for name, size, actions in FIXED[:4]:
         tap.long_case(f"model: with upstream, {name}", tell, 1, size, actions, "ETCD_PEER")
     first = int(os.environ.get("SEED", "1"))
     for seed in range(first, first + int(os.environ.get("STORIES", "40"))):
         tap.long_case(f"model: the story of seed {seed}", draw, seed)
+        if seed % 4 == 1:
+            tap.long_case(f"model: the disaster of seed {seed}", draw_disaster, seed)

@@ -17,6 +17,7 @@ import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
 
+import disaster
 import overlap
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, DEADLINE_S, until
@@ -372,7 +373,8 @@ class World:
         out = tempfile.mkdtemp(dir=self.folder)
         run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{self._earliest().file}", "--all",
             "--output-dir", out, "--bump-revision=auto",
-            *["--to-storage=bbolt"] * self.is_upstream)
+            *["--to-storage=bbolt"] * self.is_upstream,
+            *[f"--initial-cluster={self.cluster.initial_cluster()}"] * ("disaster" in self.mishaps))
         for server in self.cluster.members:
             if server.running:
                 server.kill()
@@ -413,6 +415,22 @@ class World:
         self.accept()
         if self.backups[-1].suspect:
             self.faults.append("a backup is suspect after the manual's restore")
+
+    def restore_after_disaster(self, plan=None):
+        backup, archives = self._earliest(), self.archiver
+        if not backup:
+            return
+        self.kill_archiver()  # it would archive the attempts too
+        self.mishaps |= {"disaster", "outage"}
+        self.start_member()
+        story = disaster.Disaster(self, f"{self.offsite}/{backup.file}",
+                                  plan or disaster.draw(self.random))
+        story.strike()
+        story.restore()
+        self._run_on(backup)
+        self.accept()
+        if archives:
+            self.start_archiver()
 
 
 def intact(world, directory):
