@@ -199,7 +199,7 @@ lint: $(LINT_NEEDS)
 lint-changed: $(GEN_H) $(RUFF)
 	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
 	    lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
-	    lint="test/lint/lint.py layers banned headers size format text --only $(F)"
+	    lint="test/lint/lint.py layers banned reserved headers size format text --only $(F)"
 tidy: $(GEN_H) $(RUFF)
 	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
 format: $(RUFF)
