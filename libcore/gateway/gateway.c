@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "gateway/gateway_int.h"
 #include "http1/cut_short.h"
+#include "rpc/rpc_away.h"
 
 enum {
     /* Upstream's limit for a response; one in pieces needs far less at a time. */
@@ -126,7 +127,11 @@ static void open_call(struct gateway_exchange *x, const struct http1_request *re
                                         .on_ready = gateway__advance,
                                         .arg = x};
     int rc = rpc_local_open(x->g->opts.rpc, &opts, &x->call);
-    if (rc < 0) gateway__fail_rc(x, rc);
+    if (rc == E_STEPPED_ASIDE && rpc_sends_away(x->g->opts.rpc)) {
+        gateway__send_away(x);
+    } else if (rc < 0) {
+        gateway__fail_rc(x, rc);
+    }
 }
 
 /* Completes the handshake; what the call reports, a refusal too, then travels as messages. */
@@ -142,6 +147,7 @@ static void open_websocket(struct gateway_exchange *x, const struct http1_reques
         return;
     }
     open_call(x, req);
+    if (x->over) return;
     struct buf *accept = &x->g->scratch;
     buf_reset(accept);
     if (websocket_put_accept(accept, key) == 0) {

@@ -69,6 +69,14 @@ void gateway__fail_rc(struct gateway_exchange *x, int rc)
     gateway__fail(x, err_grpc_code(rc), bytes_str(err_text(rc)));
 }
 
+void gateway__send_away(struct gateway_exchange *x)
+{
+    gateway__fail_rc(x, E_STEPPED_ASIDE);
+    if (x->begun) return;
+    http1_abort(x->conn);
+    x->over = true;
+}
+
 void gateway__fail_too_large(struct gateway_exchange *x)
 {
     struct errmsg em;
@@ -232,6 +240,8 @@ static bool reply_next(struct gateway_exchange *x)
     struct rpc_local_status status = rpc_local_status(x->call);
     if (status.code == GRPC_OK) {
         gateway__reply_end(x);
+    } else if (status.sent_away) {
+        gateway__send_away(x);
     } else {
         gateway__fail(x, status.code, status.text);
     }

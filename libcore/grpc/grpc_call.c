@@ -311,13 +311,18 @@ void grpc_call_may_repeat(struct grpc_call *call)
     call->may_repeat = true;
 }
 
-void grpc_call_reset(struct grpc_call *call, uint32_t http2_code)
+void grpc__call_abandon(struct grpc_call *call)
 {
     ASSERT(call->stage == CALL_OPEN);
     call->stage = CALL_RESET;
     call_stop_timer(call);
     grpc__call_unreserve(call);
     call_drop_queue(call);
+}
+
+void grpc_call_reset(struct grpc_call *call, uint32_t http2_code)
+{
+    grpc__call_abandon(call);
     call_rst(call, http2_code);
 }
 

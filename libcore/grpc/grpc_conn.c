@@ -358,6 +358,7 @@ size_t grpc_conn_pull(struct grpc_conn *c, uint8_t *out, size_t cap, uint64_t no
 {
     ASSERT(cap >= GRPC_PULL_BYTES_MIN);
     c->now_ns = now_ns;
+    if (now_ns < c->settings_ns) return 0;
     grpc__out_begin(&c->out, out, cap);
     if (grpc_conn_busy(c)) grpc__zip_step(c);
     out_all(c);
@@ -389,6 +390,7 @@ uint64_t grpc_conn_tick(struct grpc_conn *c, uint64_t now_ns)
 
 bool grpc_conn_want_write(const struct grpc_conn *c)
 {
+    if (c->now_ns < c->settings_ns) return false;
     if (c->out.rest_len > 0 || grpc_conn_busy(c)) return true;
     if (c->dead || c->told_off) return false;
     return nghttp2_session_want_write(c->session) != 0 || grpc__turn_due(c);
@@ -396,7 +398,7 @@ bool grpc_conn_want_write(const struct grpc_conn *c)
 
 bool grpc_conn_busy(const struct grpc_conn *c)
 {
-    return !list_empty(&c->zipping) && !c->dead && !c->told_off;
+    return !list_empty(&c->zipping) && !c->dead && !c->told_off && c->now_ns >= c->settings_ns;
 }
 
 bool grpc_conn_want_read(const struct grpc_conn *c)

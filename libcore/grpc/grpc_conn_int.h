@@ -117,6 +117,7 @@ struct grpc_conn {
         uint64_t patient_until_ns; /* 0: no call was parked since the queue last had room */
         size_t sent_bytes;         /* since that time was set */
     } parked;
+    int32_t given_ids[2]; /* the two highest streams of which the handler has had a request */
 
     struct grpc__out out;
     bool payload_placed; /* of the DATA frame that nghttp2 is making, in `out` */
@@ -128,6 +129,7 @@ struct grpc_conn {
     uint64_t ping_seen_ns; /* the client's last; 0: none yet */
     uint64_t close_ns;     /* a connection that was told off is closed then; GRPC_NEVER */
     uint64_t drain_ns;     /* the second GOAWAY goes then at the latest */
+    uint64_t settings_ns;  /* nothing is sent until then; 0: there is no such delay */
     uint64_t reset_ns;     /* when reset_credit was last topped up */
     uint64_t resume_ns;    /* reading pauses until then; 0: it does not */
     uint32_t reset_credit;
@@ -145,6 +147,18 @@ struct grpc_conn {
 static inline const struct grpc_handler *grpc__handler_of(const struct grpc_call *call)
 {
     return call->http ? &call->conn->http->events : call->conn->handler;
+}
+
+/* Notes that the call may have an effect from now on. */
+static inline void grpc__call_given(const struct grpc_call *call)
+{
+    int32_t *ids = call->conn->given_ids;
+    if (call->stream_id > ids[0]) {
+        ids[1] = ids[0];
+        ids[0] = call->stream_id;
+    } else if (call->stream_id < ids[0] && call->stream_id > ids[1]) {
+        ids[1] = call->stream_id;
+    }
 }
 
 /* Passes a new call, whose headers are in its connection's `req`, to the HTTP handler. */
@@ -167,6 +181,8 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
 void grpc__call_free(struct grpc_call *call);
 /* Makes the answer's content type from what stood behind "application/grpc" and its '+' or ';'. */
 void grpc__call_set_suffix(struct grpc_call *call, struct bytes suffix);
+/* Ends the call without a frame of its own; what was queued is dropped. */
+void grpc__call_abandon(struct grpc_call *call);
 /* The request's side is at fault: status to the client, on_cancel to the handler. */
 void grpc__call_fail(struct grpc_call *call, enum grpc_code code, struct bytes text);
 /* The handler loses the call; nothing when it has none. */

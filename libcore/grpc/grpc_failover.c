@@ -20,3 +20,14 @@ enum grpc_failover grpc_failover_of(const struct grpc_head *head)
     const bool own = bytes_eq(grpc_head_get(head, GRPC_FAILOVER_FIELD), bytes_str("true"));
     return own ? GRPC_FAILOVER_OWN : GRPC_FAILOVER_NONE;
 }
+
+enum grpc_library grpc_library_of(const struct grpc_head *head, enum grpc_failover kind)
+{
+    const struct bytes tool = bytes_str("etcd-ctl/");
+    const struct bytes agent = head->user_agent;
+    if (kind == GRPC_FAILOVER_GO) return GRPC_LIBRARY_GO;
+    if (bytes_eq(agent, bytes_str("etcd-c-grpc-proxy"))) return GRPC_LIBRARY_PROXY;
+    if (kind == GRPC_FAILOVER_OWN) return GRPC_LIBRARY_MOVES;
+    const bool is_tool = agent.len > tool.len && bytes_eq(bytes_of(agent.data, tool.len), tool);
+    return is_tool ? GRPC_LIBRARY_CTL : GRPC_LIBRARY_OTHER;
+}

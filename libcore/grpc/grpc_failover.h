@@ -20,4 +20,16 @@ enum grpc_failover {
 /* Returns the kind of client that has sent these headers, which it borrows. Any thread. */
 enum grpc_failover grpc_failover_of(const struct grpc_head *head);
 
+/* Clients by what makes them leave a member (doc/decisions/leaving-a-member.md). */
+enum grpc_library {
+    GRPC_LIBRARY_OTHER,
+    GRPC_LIBRARY_GO,
+    GRPC_LIBRARY_PROXY,
+    GRPC_LIBRARY_CTL,  /* etcd-ctl with one endpoint */
+    GRPC_LIBRARY_MOVES /* with several: an error is enough to move it */
+};
+
+/* Returns the library of a client of that kind, by its borrowed headers. Any thread. */
+enum grpc_library grpc_library_of(const struct grpc_head *head, enum grpc_failover kind);
+
 #endif

@@ -27,6 +27,7 @@ void grpc__http_begin(struct grpc_call *call, bool end_stream)
     };
     call->http = true;
     call->kind = GRPC_BIDI;
+    grpc__call_given(call);
     h->on_request(h->events.arg, call, &head);
     if (call->stage != CALL_OPEN) return;
     call->begun = true;

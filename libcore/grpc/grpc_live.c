@@ -158,6 +158,7 @@ uint64_t grpc__live_next(const struct grpc_conn *c)
 {
     uint64_t next = min_ns(half_said_ns(c), keepalive_ns(c));
     if (c->resume_ns != 0) next = min_ns(next, c->resume_ns);
+    if (c->first_out && c->settings_ns != 0) next = min_ns(next, c->settings_ns);
     return min_ns(next, min_ns(c->close_ns, c->drain_ns));
 }
 

@@ -89,6 +89,7 @@ static void call_wait(struct grpc_call *call)
 static void call_give(struct grpc_call *call, struct bytes msg)
 {
     const struct grpc_handler *h = grpc__handler_of(call);
+    grpc__call_given(call);
     if (call->kind != GRPC_SERVER_STREAM) {
         call->got_message = true;
         h->on_message(h->arg, call, call->data, msg);

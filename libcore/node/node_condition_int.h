@@ -24,6 +24,7 @@ struct node__reporter {
     bool voter;
     struct node_report heard; /* `from` is 0 if there is none, or it is too old */
     int64_t heard_ns;
+    int64_t led_ns; /* of its last report, of any history, if that had a working leader; else 0 */
     struct node_report told;
     int64_t tell_ns; /* when a report is due even without news */
     uint64_t served; /* its last request for a store that was met */

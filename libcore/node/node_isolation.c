@@ -3,14 +3,15 @@
 
 #include "base/assert.h"
 
-enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4, SLOW = 8 };
+enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4, SLOW = 8, LED_ELSEWHERE = 16 };
 
 void node__isolation_publish(struct node_status *status, struct node_isolation i)
 {
     ASSERT(i.isolated || (!i.others_led && !i.starved && !i.slow));
     atomic_store(&status->isolation, (i.isolated ? ISOLATED : 0U) |
                                          (i.others_led ? OTHERS_LED : 0U) |
-                                         (i.starved ? STARVED : 0U) | (i.slow ? SLOW : 0U));
+                                         (i.starved ? STARVED : 0U) | (i.slow ? SLOW : 0U) |
+                                         (i.led_elsewhere ? LED_ELSEWHERE : 0U));
 }
 
 struct node_isolation node_isolation(const struct node_status *status)
@@ -19,7 +20,8 @@ struct node_isolation node_isolation(const struct node_status *status)
     return (struct node_isolation){.isolated = (word & ISOLATED) != 0,
                                    .others_led = (word & OTHERS_LED) != 0,
                                    .starved = (word & STARVED) != 0,
-                                   .slow = (word & SLOW) != 0};
+                                   .slow = (word & SLOW) != 0,
+                                   .led_elsewhere = (word & LED_ELSEWHERE) != 0};
 }
 
 bool node_watcher_may_move(const struct node_status *status, int64_t revision)

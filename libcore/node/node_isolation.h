@@ -10,10 +10,11 @@
 struct node_raft;
 
 struct node_isolation {
-    bool isolated;   /* the other fields are false without it */
-    bool others_led; /* a peer has since reported a working leader */
-    bool starved;    /* it has got no entries for long, so streams that require a leader end */
-    bool slow;       /* it hears a leader or leads, so it may yet serve a call that stays */
+    bool isolated;      /* the next three are false without it */
+    bool others_led;    /* a peer has since reported a working leader */
+    bool starved;       /* it has got no entries for long, so streams that require a leader end */
+    bool slow;          /* it hears a leader or leads, so it may yet serve a call that stays */
+    bool led_elsewhere; /* other members, of any history, have a leader that works */
 };
 
 /* Returns what was last published. Any thread. */

@@ -168,6 +168,23 @@ static void read_reports(struct node_raft *n)
     atomic_store(&n->opts.status->others_compacted, compacted);
 }
 
+/* Upstream's members send no report, and a member of another history hears no leader. One that has
+ * founded a cluster again lists nobody, but the real leader addresses it. */
+static bool is_led_elsewhere(const struct node_raft *n)
+{
+    const struct node__condition *c = &n->condition;
+    const raft_id lead = n->isolation.lead;
+    const int64_t oldest_ns = n->now_ns - (int64_t)ticks_of(n, REPORT_COUNTS_FOR) * n->opts.tick_ns;
+    if (n->history.stranger.claims) return true;
+    if (lead != 0 && lead != n->opts.id && !leader_is_silent(n, DOUBTFUL_AFTER))
+        return node__standing_of(n, lead).votes;
+    for (const struct node__reporter *r = c->others; r < c->others + c->other_count; r++) {
+        const bool of_another = r->witness.foreign || lead != n->opts.id;
+        if (of_another && r->led_ns != 0 && r->led_ns >= oldest_ns) return true;
+    }
+    return false;
+}
+
 void node_raft_compacted(struct node_raft *n, int64_t revision)
 {
     n->isolation.compacted = revision > 0 ? revision : 0;
@@ -221,6 +238,7 @@ static void judge(struct node_raft *n)
     struct node__isolation *i = &n->isolation;
     set_isolated(n, cause(n));
     i->now.slow = i->now.isolated && i->lead != 0 && !leader_is_silent(n, ISOLATED_AFTER);
+    i->now.led_elsewhere = is_led_elsewhere(n);
     const uint64_t patience = ticks_of(n, STARVED_AFTER);
     const bool lasts = i->leaderless_ticks >= patience || i->ticks >= patience;
     i->now.others_led = i->led_ticks >= ticks_of(n, OTHERS_LED_AFTER);

@@ -213,6 +213,7 @@ void node_raft_report(struct node_raft *n, const struct node_report *report)
     const struct node_evidence *e = &report->evidence;
     node_raft_contact(
         n, &(struct node_contact){.id = r->id, .history = e->history, .holding = e->holding});
+    r->led_ns = report->led == NODE_LED ? n->now_ns : 0;
     if (r->witness.foreign) return;
     /* It has come back, or has been upgraded. */
     if (r->heard.from == 0) r->tell_ns = n->now_ns;

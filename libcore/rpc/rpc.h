@@ -148,6 +148,7 @@ struct rpc_member {
     struct tracer *tracer;       /* trace/trace.h; NULL: tracing is off */
     struct audit *audit;         /* audit/audit.h; NULL: there is no audit log */
     struct rpc_clients *clients; /* rpc/rpc_clients.h; NULL: they are never counted */
+    struct rpc_tries *tries;     /* rpc/rpc_away.h; NULL: they are never counted */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
     int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;         /* E */
@@ -206,6 +207,7 @@ struct rpc_metadata {
     bool wants_leader;        /* "hasleader" is "true" */
     bool logged_in;           /* its connection has had an Authenticate, with any outcome */
     enum grpc_failover failover;
+    enum grpc_library library;
 };
 
 struct rpc_thread;

@@ -31,6 +31,8 @@ static inline bool rpc_knows_users(enum rpc_state state)
  * E_STEPPED_ASIDE. A frozen member also refuses, later, whatever turns out to need the log. */
 int rpc_admit(enum rpc_state state, size_t method);
 
+#define RPC_CATCHING_UP_TEXT "it has not caught up since its start"
+
 /* Returns true until the member has published itself through raft, which proves that it has applied
  * all that was committed before its start. Any thread. */
 bool rpc_is_catching_up(const struct rpc_member *m);

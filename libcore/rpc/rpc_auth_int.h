@@ -30,7 +30,7 @@ struct rpc_identity {
     uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
     uint64_t checked_at;    /* `auth_revision` of struct rpc_local_opts */
     int error;
-    int refusal; /* that of struct rpc_local_opts */
+    int refusal; /* the gate fails the call with it */
     enum rpc_state admitted_in;
     bool gated;         /* the first message has passed the gate */
     bool caught_up;     /* the member has, since the call began */

@@ -87,6 +87,7 @@ static bool is_watched(const struct rpc_call *c)
 void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
 {
     c->failover.client = rpc__failover_client(c->method, md);
+    c->failover.library = md->library;
     c->failover.logs_in = c->method->kind == GRPC_BIDI && logs_in(md);
     list_init(&c->failover.link);
     if (!is_watched(c)) return;
@@ -106,19 +107,28 @@ static uint64_t hurried_client(struct rpc_call *c)
     return map_hash_bytes((uintptr_t)grpc_call_conn(c->call), bytes_str(address));
 }
 
-/* The tries of one call have the same connection, method, request and deadline. */
+uint64_t rpc__failover_key(const struct rpc_call *c, uint64_t origin, struct bytes msg)
+{
+    const uint64_t call = map_hash_u64(origin, (uintptr_t)c->method);
+    return map_hash_bytes(map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT),
+                          msg);
+}
+
+/* Unless they are sent away, the tries of one call have the same connection. */
 void rpc__failover_request(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_thread *t = c->t;
     struct rpc_failover_thread *f = &t->failover;
+    if (c->failover.away) {
+        rpc__away_count(c, msg);
+        return;
+    }
     if (c->failover.client == GRPC_FAILOVER_NONE || c->method->kind == GRPC_BIDI || !refuses(t))
         return;
     if (f->retries == NULL) f->retries = alloc_zero(t->alloc, sizeof *f->retries);
     if (f->retries == NULL) return;
     arm(t);
-    uint64_t call = map_hash_u64((uintptr_t)grpc_call_conn(c->call), (uintptr_t)c->method);
-    call = map_hash_u64(call, grpc_call_deadline_ns(c->call) >> DEADLINE_SHIFT);
-    call = map_hash_bytes(call, msg);
+    const uint64_t call = rpc__failover_key(c, (uintptr_t)grpc_call_conn(c->call), msg);
     const enum node_try fate = node_retry(f->retries, rpc__isolation(t), call, hurried_client(c),
                                           rpc__now(t), timeout_ns(t));
     if (fate == NODE_TRY_STAYS) c->failover.client = GRPC_FAILOVER_NONE;

@@ -16,12 +16,22 @@ struct rpc_failover {
     bool logs_in;              /* its client logs in before it opens a stream */
     bool unheld;               /* a refusal is sent at once */
     bool refused;              /* it has ended so that it can be repeated */
+    enum grpc_library library;
+    bool away;  /* it has begun while the member was sending its clients away */
+    bool stays; /* but its client seems to have no other member */
+};
+
+/* A call with `away`, while its first request is handled. Raft has seen nothing of it. */
+struct rpc_fresh {
+    struct rpc_call *call; /* NULL: there is none */
+    bool refused;          /* its wait needs the log, and was not passed on */
 };
 
 struct rpc_failover_thread {
     struct list watched;          /* streams and lease queries that an isolation may end */
     struct rpc_wait *held;        /* refusals, by `next` */
     struct node_retries *retries; /* NULL while the member serves */
+    struct rpc_fresh fresh;
     struct loop_timer *timer;
     bool armed;
     int64_t swept_ns;
@@ -53,8 +63,26 @@ void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md);
 /* Sees the request (borrowed) of a gRPC call, before its handler does. */
 void rpc__failover_request(struct rpc_call *c, struct bytes msg);
 
+/* Returns a hash that the tries of a gRPC call share, if those have the same `origin`. */
+uint64_t rpc__failover_key(const struct rpc_call *c, uint64_t origin, struct bytes msg);
+
 /* Sees each wait that comes back. Returns true if it keeps the wait, whose task runs again. */
 bool rpc__failover_holds(struct rpc_call *c);
+
+/* --- rpc_away.c --- */
+
+/* Returns true for a method whose every call needs the log. Others may, by their request. */
+bool rpc__needs_log(const struct rpc_method *m);
+
+/* Counts a try of a gRPC call with `away`, by its request (borrowed), and sets `stays`. */
+void rpc__away_count(struct rpc_call *c, struct bytes msg);
+
+/* Returns true if such calls are counted. Their clients repeat them for as long as they may. */
+bool rpc__away_counts(enum grpc_library library, const struct rpc_method *m);
+
+/* Ends a call that has had no effect, in the way that takes its client to another member. */
+void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
+                      const struct rpc_method *m, enum grpc_library library);
 
 /* Return whether a Watch call has watchers, and whether all may resume elsewhere (rpc_watch.c). */
 bool rpc__watch_has_watchers(const struct rpc_call *c);

@@ -2,6 +2,7 @@
 #include "rpc/rpc_int.h"
 
 #include "os/go_debug.h"
+#include "rpc/rpc_away.h"
 
 enum { HTTP2_INTERNAL_ERROR = 2 /* RFC 9113, 7 */ };
 
@@ -60,6 +61,15 @@ static void reset(struct rpc_call *c)
     grpc_call_reset(c->call, HTTP2_INTERNAL_ERROR);
 }
 
+static void send_away(struct rpc_call *c)
+{
+    if (c->failover.stays) {
+        grpc_call_finish_err(c->call, E_STEPPED_ASIDE);
+    } else {
+        rpc__away_refuse(c->t, c->call, c->method, c->failover.library);
+    }
+}
+
 static void address(const struct rpc_call *c, char out[RPC_REMOTE_BYTES_MAX])
 {
     if (c->t->remote != NULL) c->t->remote(grpc_call_conn(c->call), out);
@@ -82,6 +92,7 @@ static const struct rpc_transport TRANSPORT = {
     .output = output,
     .finish = finish,
     .reset = reset,
+    .send_away = send_away,
     .address = address,
     .common_name = common_name,
     .refuses_midway = true,
@@ -92,11 +103,13 @@ static const struct rpc_transport TRANSPORT = {
 static struct rpc_metadata read_metadata(const struct grpc_head *head)
 {
     struct bytes token = grpc_head_get(head, "token");
+    const enum grpc_failover failover = grpc_failover_of(head);
     return (struct rpc_metadata){
         .token = token.data != NULL ? token : grpc_head_get(head, "authorization"),
         .api_version = grpc_head_get(head, "client-api-version"),
         .wants_leader = bytes_eq(grpc_head_get(head, "hasleader"), bytes_str("true")),
-        .failover = grpc_failover_of(head),
+        .failover = failover,
+        .library = grpc_library_of(head, failover),
     };
 }
 
@@ -118,6 +131,10 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     if (t->member->tracer != NULL) metadata.traceparent = grpc_head_get(head, "traceparent");
     struct rpc_call *c = NULL;
     int rc = rpc__call_begin(t, method, &metadata, &c);
+    if (rc == E_STEPPED_ASIDE && rpc_sends_away(t)) {
+        rpc__away_refuse(t, call, method, metadata.library);
+        return GRPC_UNARY;
+    }
     if (rc < 0) {
         const char *text = rpc__failover_text(method, rpc__failover_client(method, &metadata), rc);
         grpc_call_finish(call, err_grpc_code(rc), bytes_str(text));

@@ -247,8 +247,8 @@ static bool asks_liveness(const struct question *q)
 static const struct node_reason_row *failing_reason(const struct rpc_member *m,
                                                     const struct question *q)
 {
-    static const struct node_reason_row CATCHING_UP = {
-        .text = "it has not caught up since its start", .check = "caught_up"};
+    static const struct node_reason_row CATCHING_UP = {.text = RPC_CATCHING_UP_TEXT,
+                                                       .check = "caught_up"};
     struct rpc_status s;
     m->status(m->arg, &s);
     for (enum node_reason r = 0; r < NODE_REASONS; r++) {

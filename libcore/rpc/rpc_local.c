@@ -43,7 +43,7 @@ struct rpc_local {
     struct buf text;
     struct rpc_origin origin;
     int64_t sent_ns; /* of the last request; 0: none yet */
-    bool refused;
+    bool refused, sent_away;
     bool has_common_name; /* which may be empty */
     size_t common_name_len;
     size_t address_len;
@@ -213,6 +213,13 @@ static void finish(struct rpc_call *c, enum grpc_code code, struct bytes text)
     mark_ready(l);
 }
 
+static void send_away(struct rpc_call *c)
+{
+    struct rpc_local *l = c->call;
+    l->sent_away = true;
+    finish(c, err_grpc_code(E_STEPPED_ASIDE), bytes_str(err_text(E_STEPPED_ASIDE)));
+}
+
 static struct bytes interrupted_text(void)
 {
     return bytes_str("etcdserver: the response could not be completed; send the request again");
@@ -250,6 +257,7 @@ static const struct rpc_transport TRANSPORT = {
     .output = output,
     .finish = finish,
     .reset = reset,
+    .send_away = send_away,
     .address = address,
     .common_name = common_name,
 };
@@ -423,5 +431,5 @@ int rpc_local_read_message(struct rpc_local *l, struct buf *msg)
 struct rpc_local_status rpc_local_status(const struct rpc_local *l)
 {
     ASSERT(l->c == NULL);
-    return (struct rpc_local_status){l->code, buf_bytes(&l->text), l->refused};
+    return (struct rpc_local_status){l->code, buf_bytes(&l->text), l->refused, l->sent_away};
 }

@@ -52,6 +52,7 @@ struct rpc_local_status {
     enum grpc_code code;
     struct bytes text; /* valid until rpc_local_close() */
     bool refused; /* by `metadata.failover`: it has had no effect, and belongs at another member */
+    bool sent_away; /* by rpc_sends_away(): likewise, and an HTTP connection is closed instead */
 };
 
 /* Returns the index of a method ("etcdserverpb.KV", "Range"), which must have a row in rpc.def. */

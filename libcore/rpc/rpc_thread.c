@@ -14,6 +14,7 @@
 #include "node/node_repair.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "rpc/rpc_away.h"
 #include "rpc/rpc_learner.h"
 #include "rpc/rpc_trace.h"
 
@@ -96,6 +97,8 @@ void rpc__finish(struct rpc_call *c, int rc)
     c->failover.refused = rc == E_STEPPED_ASIDE && c->failover.client != GRPC_FAILOVER_NONE;
     if (rc == E_INTR) {
         c->transport->reset(c);
+    } else if (rc == E_STEPPED_ASIDE && c == c->t->failover.fresh.call) {
+        c->transport->send_away(c);
     } else {
         c->transport->finish(c, err_grpc_code(rc),
                              bytes_str(rpc__failover_text(c->method, c->failover.client, rc)));
@@ -103,28 +106,35 @@ void rpc__finish(struct rpc_call *c, int rc)
     end(c, err_grpc_code(rc), rc == 0 ? "" : err_text(rc));
 }
 
-static void on_wait_done(struct task *task)
+static void end_wait(struct rpc_call *c)
 {
-    enum { TOUCHED_BYTES = 384 };
-    struct rpc_call *c = (struct rpc_call *)(void *)task;
-    /* With many calls in flight, what the response needs has left the cache during the wait. */
-    prefetch_range(c->call, TOUCHED_BYTES);
-    __builtin_prefetch(c->timed.entry);
-    if (rpc__failover_holds(c)) return;
+    struct rpc_thread *t = c->t;
     void (*resume)(struct rpc_call * c) = c->resume;
     c->resume = NULL;
-    rpc__pending_add(c->t, -1);
-    c->t->now_ns = 0;
+    rpc__pending_add(t, -1);
+    t->now_ns = 0;
     if (c->account.audit != NULL) rpc__audit_resume(c);
     if (c->call == NULL) {
         release(c);
     } else {
-        struct rpc_thread *t = c->t;
         if (c->trace != NULL) rpc__trace_resume(c);
         resume(c);
         arena_reset(&t->scratch);
-        rpc_thread_submit(t);
     }
+}
+
+static void on_wait_done(struct task *task)
+{
+    enum { TOUCHED_BYTES = 384 };
+    struct rpc_call *c = (struct rpc_call *)(void *)task;
+    struct rpc_thread *t = c->t;
+    /* With many calls in flight, what the response needs has left the cache during the wait. */
+    prefetch_range(c->call, TOUCHED_BYTES);
+    __builtin_prefetch(c->timed.entry);
+    if (rpc__failover_holds(c)) return;
+    const bool wanted = c->call != NULL;
+    end_wait(c);
+    if (wanted) rpc_thread_submit(t);
 }
 
 void rpc__wait(struct rpc_call *c, void (*resume)(struct rpc_call *c))
@@ -153,6 +163,12 @@ void rpc__chain(struct rpc_thread *t, struct rpc_wait *w)
     t->chain_end = &w->next;
 }
 
+static bool needs_log(enum rpc_ask ask)
+{
+    return ask == RPC_ASK_PROPOSE || ask == RPC_ASK_PROPOSE_REVOKE || ask == RPC_ASK_CONF_CHANGE ||
+           ask == RPC_ASK_PROMOTE || ask == RPC_ASK_READ;
+}
+
 void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_t id,
               void (*resume)(struct rpc_call *c))
 {
@@ -166,7 +182,11 @@ void rpc__ask(struct rpc_call *c, enum rpc_ask ask, struct rcbuf *entry, uint64_
     w->waiter.moves = c->failover.client != GRPC_FAILOVER_NONE && ask != RPC_ASK_LEASE;
     w->waiter.unwanted = &c->deserted;
     if (c->account.audit != NULL) rpc__audit_ask(c);
-    rpc__chain(c->t, w);
+    if (c == c->t->failover.fresh.call && needs_log(ask)) {
+        c->t->failover.fresh.refused = true;
+    } else {
+        rpc__chain(c->t, w);
+    }
 }
 
 bool rpc_thread_fed(struct rpc_thread *t)
@@ -389,8 +409,13 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
                     const struct rpc_metadata *metadata, struct rpc_call **out)
 {
     const enum rpc_state state = rpc_state(t);
-    int rc = admit(t, state, method, metadata);
-    if (rc < 0) return rc;
+    const bool away = state != RPC_SERVING && rpc_sends_away(t);
+    const int rc = away && rpc__needs_log(method) ? E_STEPPED_ASIDE
+                                                  : admit(t, state, method, metadata);
+    /* Its request tells which call this is a try of. The gate then refuses it. */
+    const bool counted = rc == E_STEPPED_ASIDE && away &&
+                         rpc__away_counts(metadata->library, method);
+    if (rc < 0 && !counted) return rc;
     const struct bytes token = metadata->token;
     struct rpc_call *c = grpc_pool_get(t->pool, sizeof *c + token.len);
     if (c == NULL) return E_NOMEM;
@@ -400,6 +425,8 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
     c->wants_leader = metadata->wants_leader;
     c->id.admitted_in = state;
+    c->id.refusal = rc;
+    c->failover.away = away;
     rpc__failover_begin(c, metadata);
     c->timed.start_ns = rpc__now(t);
     rpc__count_started(t, method, metadata->api_version);
@@ -408,9 +435,25 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     return 0;
 }
 
+/* Gives a fresh call the answer that the raft half would, before any later call is handled. */
+static void refuse_waits(struct rpc_fresh *fresh)
+{
+    while (fresh->refused) {
+        struct rpc_wait *w = &fresh->call->job.wait;
+        fresh->refused = false;
+        rcbuf_unref(w->entry);
+        w->entry = NULL;
+        w->waiter.moves = false;
+        w->rc = E_STEPPED_ASIDE;
+        end_wait(fresh->call);
+    }
+}
+
 void rpc__call_message(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_thread *t = c->t;
+    const struct rpc_fresh outer = t->failover.fresh; /* a handler may make a call of its own */
+    t->failover.fresh = (struct rpc_fresh){.call = c->failover.away && !c->id.gated ? c : NULL};
     rpc__count_received(c, msg.len);
     if (c->trace != NULL) rpc__trace_message(c, msg);
     if (t->member->audit != NULL) rpc__audit_begin(c, msg);
@@ -418,6 +461,8 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
     t->message = msg;
     if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);
     t->handling = NULL;
+    refuse_waits(&t->failover.fresh);
+    t->failover.fresh = outer;
     arena_reset(&t->scratch);
 }
 

@@ -26,6 +26,8 @@ struct rpc_transport {
     void (*output)(struct rpc_call *c);
     void (*finish)(struct rpc_call *c, enum grpc_code code, struct bytes text);
     void (*reset)(struct rpc_call *c);
+    /* Refuses a call that has had no effect, so that its client goes to another member. */
+    void (*send_away)(struct rpc_call *c);
     void (*address)(const struct rpc_call *c, char out[RPC_REMOTE_BYTES_MAX]);
     struct bytes (*common_name)(const struct rpc_call *c);
     bool refuses_midway; /* it can end a half-sent response so that the client repeats the call */

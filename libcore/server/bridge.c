@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/assert.h"
 #include "base/list.h"
+#include "grpc/grpc_away.h"
 #include "grpc/grpc_http.h"
 #include "http1/client.h"
 #include "http1/cut_short.h"
@@ -43,9 +44,10 @@ struct stream {
     size_t unfinished_bytes;
     bool has_body;
     bool body_ended;
-    bool refused; /* the status is an error */
-    bool held;    /* the request's body waits for the handler */
-    bool is_head; /* the method is HEAD */
+    bool answered; /* the head of the response has been passed on */
+    bool refused;  /* the status is an error */
+    bool held;     /* the request's body waits for the handler */
+    bool is_head;  /* the method is HEAD */
 };
 
 /* Returns whether a field belongs to one HTTP/1 connection or frames its body. */
@@ -204,6 +206,7 @@ static int send_head(struct stream *s)
         const struct http1_field *f = &head->fields[i];
         if (!is_hop_by_hop(f->name)) fields[count++] = (struct grpc_field){f->name, f->value};
     }
+    s->answered = true;
     s->refused = head->status >= 400;
     return grpc_http_respond(s->call, head->status, fields, count);
 }
@@ -265,6 +268,8 @@ static uint64_t pump(struct bridge *b, struct stream *s)
     if (rc == 0) {
         grpc_http_end(s->call);
     } else {
+        /* The handler has closed its connection in place of a response. */
+        if (rc == E_EOF && !s->answered) grpc_conn_see_off(grpc_call_conn(s->call));
         grpc_call_reset(s->call, H2_INTERNAL_ERROR);
     }
     stream_free(b, s);

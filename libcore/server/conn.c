@@ -10,11 +10,13 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "gateway/gateway.h"
+#include "grpc/grpc_away.h"
 #include "grpc/grpc_pool.h"
 #include "http1/cut_short.h"
 #include "http1/sniff.h"
 #include "net/half_close.h"
 #include "node/node_admit.h"
+#include "rpc/rpc_away.h"
 #include "server/bridge.h"
 #include "v2/v2.h"
 
@@ -251,10 +253,13 @@ static bool may_read(const struct conn *c)
 }
 
 /* Closes a connection that has sent all. Closing with input on its way would reset it, and a client
- * that reads only after it has sent its whole body would never see why that was refused. */
+ * that reads only after it has sent its whole body would never see why that was refused. One
+ * whose next call crosses the GOAWAY would not learn that its calls may be repeated. */
 static void conn_finish(struct conn *c)
 {
-    if (c->http == NULL || !http1_conn_cut_short(c->http) || c->eof || c->set->draining) {
+    const bool more_may_come = c->http != NULL ? http1_conn_cut_short(c->http)
+                                               : c->grpc != NULL && grpc_conn_is_draining(c->grpc);
+    if (!more_may_come || c->eof || c->set->draining) {
         conn_close(c);
         return;
     }
@@ -421,6 +426,8 @@ static int begin_grpc(struct conn *c, uint64_t now)
     if (c->grpc == NULL) return E_NOMEM;
     grpc_conn_set_data(c->grpc, c);
     if (s->draining) grpc_conn_drain(c->grpc, now);
+    if (c->face.grpc && rpc_sends_away(s->rpc))
+        grpc_conn_delay_settings(c->grpc, RPC_AWAY_DELAY_NS);
     if (!bridged) return 0;
     const struct bridge_opts bridge = {.alloc = s->alloc,
                                        .http = http_opts(c),

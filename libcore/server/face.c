@@ -183,6 +183,7 @@ void server__face_init(struct server *s)
                                          .tracer = otlp_tracer(s->face.exporter),
                                          .audit = s->face.audit,
                                          .clients = &s->face.clients,
+                                         .tries = &s->face.tries,
                                          .auth = &s->auth.shared,
                                          .timeout_ms = server__timeout_ms(s),
                                          .health = &s->face.health,

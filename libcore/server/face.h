@@ -5,6 +5,7 @@
 #include "audit/audit.h"
 #include "os/thread.h"
 #include "rpc/rpc.h"
+#include "rpc/rpc_away.h"
 #include "rpc/rpc_clients.h"
 
 struct server;
@@ -14,6 +15,7 @@ struct face {
     struct otlp *exporter; /* of spans; NULL without tracing */
     struct audit *audit;   /* NULL without --audit-log */
     struct rpc_clients clients;
+    struct rpc_tries tries;
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
     bool health_tells;         /* gate StopGRPCServiceOnDefrag */

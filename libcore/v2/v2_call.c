@@ -81,6 +81,7 @@ int v2__call_failure(struct v2_call *c)
         E_REQUEST_TOO_LARGE, E_MEMBER_EXIST,   E_MEMBER_NOT_FOUND,  E_PEER_URL_EXIST,
         E_COMPACTED};
     c->error = rpc_local_status(c->local).text;
+    if (rpc_local_status(c->local).sent_away) return E_STEPPED_ASIDE;
     for (size_t i = 0; i < sizeof KNOWN / sizeof *KNOWN; i++) {
         if (bytes_eq(c->error, bytes_str(err_text(KNOWN[i])))) return KNOWN[i];
     }

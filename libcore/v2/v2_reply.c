@@ -1,5 +1,6 @@
 /* Responses: their headers, and the two forms of errors. */
 #include "base/assert.h"
+#include "rpc/rpc_away.h"
 #include "v2/v2_int.h"
 
 enum { NUMBER_BYTES_MAX = 24 };
@@ -149,7 +150,10 @@ void v2__reply_failure(struct v2_exchange *x, int rc)
     static const char DENIED[] = "Insufficient credentials";
     bool denied = is_denial(rc);
     if (denied && x->call.error.len == 0) v2__report_denial(x, rc); /* a call reports its own */
-    if (!x->for_keys && rc == E_STEPPED_ASIDE) {
+    if (rc == E_STEPPED_ASIDE && rpc_sends_away(x->v->opts.rpc)) {
+        http1_abort(x->conn);
+        v2__finish(x);
+    } else if (!x->for_keys && rc == E_STEPPED_ASIDE) {
         v2__reply_message(x, 503, err_text(rc));
     } else if (!x->for_keys) {
         v2__reply_message(x, denied ? 401 : 500, denied ? DENIED : "Internal Server Error");

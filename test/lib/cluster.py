@@ -161,6 +161,16 @@ class ClusterMember(harness.Member):
             return done.returncode == 0 and done
         return until(attempt, f"etcd-ctl {' '.join(arguments)} at {self}").stdout
 
+    def http_status(self, path, method="GET"):
+        """Returns None if the member closes the connection instead, to send its client away."""
+        try:
+            return self.http(path, method)[0]
+        except ConnectionResetError:
+            return None
+
+    def refuses_json(self):
+        return self.http_status("/v3/kv/range", "POST") in (503, None)
+
     def metric(self, series):
         """Returns the sum of the samples of /metrics whose line starts with `series`."""
         lines = self.http("/metrics")[2].splitlines()

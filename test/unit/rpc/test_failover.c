@@ -1,11 +1,14 @@
 /* What the clients of an isolated member are told, and when. The test is the member. */
+#include "node/node_condition_int.h"
 #include "node/node_isolation_int.h"
+#include "rpc/rpc_away.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
 #include "wire.h"
 
 #define MS         INT64_C(1000000)
 #define DELETE     "/etcdserverpb.KV/DeleteRange"
+#define RANGE      "/etcdserverpb.KV/Range"
 #define WATCH      "/etcdserverpb.Watch/Watch"
 #define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
 
@@ -18,13 +21,16 @@ static struct {
     struct rpc_member member;
     struct wire wire;
     struct rpc_wait *asked;
+    struct rpc_tries tries;
     int64_t now_ns;
     bool leaderless;
+    bool may_close; /* the connection */
 } w;
 
 struct call {
     struct grpc_client_call *grpc;
     char text[96]; /* of its error */
+    bool unprocessed;
 };
 
 static uint64_t now(void *arg)
@@ -48,7 +54,7 @@ static void submit(void *arg, struct rpc_wait *wait)
 static void settle(void)
 {
     for (int i = 0; i < 4; i++)
-        assert_true(wire_exchange(&w.wire, false));
+        assert_true(wire_exchange(&w.wire, false) || w.may_close);
 }
 
 static void answer(int rc)
@@ -89,6 +95,7 @@ static void on_message(void *arg, struct grpc_client_call *call, struct bytes ms
 static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *st)
 {
     struct call *c = arg;
+    c->unprocessed = st->unprocessed;
     (void)snprintf(c->text, sizeof c->text, "%.*s", (int)st->text.len, (const char *)st->text.data);
 }
 
@@ -133,6 +140,7 @@ static int begin(void **state)
     fake_backend_init(&w.store);
     w.member = (struct rpc_member){.clock = &CLOCK,
                                    .node = &w.node,
+                                   .tries = &w.tries,
                                    .status = status,
                                    .submit = submit,
                                    .term = wire_term,
@@ -369,6 +377,71 @@ static void a_plain_watch_moves_only_if_it_can_resume(void **state)
     assert_string_equal(others[1]->text, "");
 }
 
+static void step_aside(bool led_elsewhere)
+{
+    node__condition_publish(&w.node, (struct node_condition){1 << NODE_DISK_FULL, .refuses = true});
+    isolate((struct node_isolation){.led_elsewhere = led_elsewhere});
+    w.may_close = led_elsewhere;
+}
+
+/* The new connection belongs to another I/O thread. */
+static void reconnect_after_ms(int64_t ms)
+{
+    wire_cut(&w.wire);
+    wire_end(&w.wire);
+    wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
+    w.now_ns += ms * MS;
+}
+
+static void a_linearizable_read_is_turned_away_before_raft_sees_it(void **state)
+{
+    step_aside(true);
+    assert_string_equal(start(RANGE, 0, "\n\1k\70\1")->text, ""); /* serializable */
+    assert_false(grpc_client_conn_draining(w.wire.client));
+    assert_true(start(RANGE, 0, KEY)->unprocessed);
+    assert_null(w.asked);
+}
+
+static void nobody_is_turned_away_without_a_leader_elsewhere(void **state)
+{
+    step_aside(false);
+    const struct call *c = start(DELETE, 0, KEY);
+    answer(E_STEPPED_ASIDE);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    assert_false(grpc_client_conn_draining(w.wire.client));
+}
+
+static void a_write_from_before_the_member_stepped_aside_is_not_turned_away(void **state)
+{
+    const struct call *earlier = start(DELETE, 0, KEY);
+    step_aside(true);
+    assert_true(start(DELETE, 0, NULL)->unprocessed);
+    answer(E_STEPPED_ASIDE);
+    assert_string_equal(earlier->text, err_text(E_STEPPED_ASIDE));
+    assert_false(earlier->unprocessed);
+}
+
+static void go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice(void **state)
+{
+    step_aside(true);
+    for (int tries = 1; tries <= 7; tries++) {
+        const struct call *c = start(DELETE, GO, KEY);
+        assert_string_equal(c->text,
+                            tries == 6 ? err_text(E_STEPPED_ASIDE) : GRPC_FAILOVER_GO_TEXT);
+        assert_int_equal(grpc_client_conn_draining(w.wire.client), tries != 6);
+        reconnect_after_ms(530);
+    }
+}
+
+static void equal_calls_at_another_pace_are_not_tries_of_one(void **state)
+{
+    step_aside(true);
+    for (int calls = 0; calls < 10; calls++) {
+        assert_string_equal(start(DELETE, GO, KEY)->text, GRPC_FAILOVER_GO_TEXT);
+        reconnect_after_ms(600);
+    }
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
@@ -387,6 +460,11 @@ int main(void)
         CASE(a_watch_stays_after_a_login_that_gave_no_token),
         CASE(a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start),
         CASE(a_plain_watch_moves_only_if_it_can_resume),
+        CASE(a_linearizable_read_is_turned_away_before_raft_sees_it),
+        CASE(nobody_is_turned_away_without_a_leader_elsewhere),
+        CASE(a_write_from_before_the_member_stepped_aside_is_not_turned_away),
+        CASE(go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice),
+        CASE(equal_calls_at_another_pace_are_not_tries_of_one),
     };
     return cmocka_run_group_tests_name("rpc/failover", tests, NULL, NULL);
 }

@@ -21,6 +21,7 @@ from peer_port import ask
 from raw import HEALTH, Raw, message, one
 
 ASIDE = (14, "etcdserver: member has stepped aside; use another endpoint")
+SENT_AWAY = (14, "the connection is draining")
 SERVING, NOT_SERVING = 1, 2
 MEGABYTE = base64.b64encode(random.Random(1).randbytes(750000)).decode()  # hardly compresses
 
@@ -254,10 +255,12 @@ def a_frozen_store_under_load(folder):
             expect(rss_mb(hung) < before + 20, True, "its memory is bounded")
             expect(reasons(hung), ["store_hung"])
             expect_in(ASIDE[1], watch.child.stdout.readline())
+            for method in ("KV/Put", "KV/Range", "Watch/Watch"):
+                with Raw(hung.endpoint) as raw:
+                    expect(raw.call(f"/etcdserverpb.{method}", message((1, "a"))).status, SENT_AWAY)
             with Raw(hung.endpoint) as raw:
-                expect([raw.put("a").status, raw.range("a").status], [ASIDE, ASIDE])
                 expect(raw.put("a", **GO).status, RETRY)
-                expect(raw.call("/etcdserverpb.Watch/Watch").status, ASIDE)
+            with Raw(hung.endpoint) as raw:
                 expect(raw.range("a", b"", (7, True)).code, 0, "a serializable read")
             for _ in range(10):
                 expect(cluster.ctl("put", "a client", "moves on").stderr, "")
@@ -344,7 +347,7 @@ def reads_of_the_store_hang(folder, threads):
         if threads == 1:
             with Raw(hung.endpoint) as raw:
                 answer = raw.range("a")
-            expect((answer.code, answer.text), ASIDE)
+            expect_in(answer.status, (ASIDE, SENT_AWAY), "by whether the others have a leader yet")
         put(another_leader(cluster, hung), "b")
         expect_alive(hung)
     expect_returns(cluster, hung)

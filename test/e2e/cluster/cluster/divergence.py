@@ -62,8 +62,7 @@ def expect_aside(member, cause):
     checks = ("", "/data_corruption", "/serializable_read", "/linearizable_read")
     expect([member.http(f"/readyz{check}")[0] for check in checks], [503] * 4)
     expect(member.http("/livez/serializable_read")[0], 200)
-    status, _, text = member.http("/v3/kv/range", method="POST")
-    expect(status, 503, text)
+    expect(member.refuses_json(), True)
 
 
 def utl(*arguments, program=None):

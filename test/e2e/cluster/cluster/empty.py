@@ -95,7 +95,7 @@ def the_first_of_two_is_wiped(folder, others=lambda: None):
     second.spawn()
     expect_logged(first.spawn(), "a member of a larger cluster with the same ID calls it")
     until(lambda: DIVERGED in history(first).get("errors", ()) and
-          first.http("/v3/kv/range", method="POST")[0] == 503, "it refuses clients")
+          first.refuses_json(), "it refuses clients")
     expect(mark(first), None)
     first.kill()
     second.kill()
@@ -202,7 +202,7 @@ def two_return_empty(folder, way_out):
     data = holding(survivor)
     for member in empty:
         until(lambda m=member: DIVERGED in history(m).get("errors", ()) and
-              m.http("/v3/kv/range", method="POST")[0] == 503, f"{member} stops")
+              m.refuses_json(), f"{member} stops")
         expect_logged(member, f'"remote-peer-data":"{data}"')
     expect_finding(empty[0], "keep the peer's data directory")
     advice = "keep this member's data directory; first stop the empty members"

@@ -168,7 +168,7 @@ def without_its_users_it_shows_only_its_condition(folder):
               if line.startswith("ok ")]
     expect(set(passed) - {"memory"}, {"certificates"}, "nothing else is known")
     cluster.start()
-    until(lambda: victim.http("/v2/members")[0] == 401, "the repair")
+    until(lambda: victim.http_status("/v2/members") == 401, "the repair")
     expect_in("version", victim.insist(root, "endpoint", "status", "-w", "json"))
 
 

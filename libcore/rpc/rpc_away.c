@@ -1,0 +1,113 @@
+/* Chooses how a refused gRPC call and its client leave; see rpc_away.h. */
+#include "rpc/rpc_away.h"
+
+#include <stdio.h>
+
+#include "base/map.h"
+#include "grpc/grpc_away.h"
+#include "rpc/rpc_int.h"
+
+/* After that many tries of one call, its client counts as having no other member. Each try takes
+ * half a second of the 5 s that the tools wait. They repeat a read for another 2.5 s before they
+ * report its error, and grpc-go repeats a stream only once. */
+enum { WRITE_TRIES = 6, READ_TRIES = 4, GO_STREAM_TRIES = 2 };
+
+/* Within which the next try arrives. Without a deadline, only the pace tells a call's tries from
+ * equal calls of a client with other endpoints. */
+#define RETURN_NS       (4 * RPC_AWAY_DELAY_NS)
+#define PACED_RETURN_NS (RPC_AWAY_DELAY_NS + UINT64_C(80000000))
+
+bool rpc_sends_away(const struct rpc_thread *t)
+{
+    return rpc__isolation(t).led_elsewhere && rpc_state(t) != RPC_SERVING;
+}
+
+bool rpc__needs_log(const struct rpc_method *m)
+{
+    return m->rule == RPC_RULE_APPLY || m->drop == rpc__errand_drop;
+}
+
+/* --- clients that have no other member -------------------------------------------------------- */
+
+bool rpc__away_counts(enum grpc_library library, const struct rpc_method *m)
+{
+    return library != GRPC_LIBRARY_OTHER && library != GRPC_LIBRARY_MOVES && m->kind != GRPC_BIDI;
+}
+
+static bool is_write(const struct rpc_method *m)
+{
+    return m->handle == rpc__kv_put || m->handle == rpc__kv_txn ||
+           m->handle == rpc__kv_delete_range;
+}
+
+static unsigned tries_max(const struct rpc_call *c)
+{
+    if (c->failover.library == GRPC_LIBRARY_GO && c->method->kind != GRPC_UNARY)
+        return GO_STREAM_TRIES;
+    return is_write(c->method) ? WRITE_TRIES : READ_TRIES;
+}
+
+static uint64_t host_of(const struct rpc_call *c)
+{
+    char address[RPC_REMOTE_BYTES_MAX] = "";
+    rpc__address(c, address);
+    const char *port = strrchr(address, ':');
+    return map_hash_bytes(0, bytes_of(address, port != NULL ? (size_t)(port - address) : 0));
+}
+
+void rpc__away_count(struct rpc_call *c, struct bytes msg)
+{
+    struct rpc_tries *tries = c->t->member->tries;
+    if (tries == NULL || !rpc__away_counts(c->failover.library, c->method)) return;
+    const uint64_t call = rpc__failover_key(c, host_of(c), msg);
+    const uint64_t now_ns = (uint64_t)rpc__now(c->t);
+    const uint64_t deadline_ns = grpc_call_deadline_ns(c->call);
+    struct rpc_try *slot = &tries->slots[call % RPC_TRIES_MAX];
+    const bool known = atomic_exchange(&slot->call, call) == call;
+    const unsigned count = known && now_ns < slot->until_ns ? slot->count + 1 : 1;
+    const bool last_chance = count > 1 && deadline_ns < now_ns + PACED_RETURN_NS;
+    c->failover.stays = last_chance || count >= tries_max(c);
+    /* A write ends with its error, so an equal one is another call. */
+    slot->count = c->failover.stays && is_write(c->method) ? 0 : count;
+    slot->until_ns = now_ns + (deadline_ns == GRPC_NEVER ? PACED_RETURN_NS : RETURN_NS);
+}
+
+/* --- the refusal ------------------------------------------------------------------------------ */
+
+static void turn_away(const struct rpc_thread *t, struct grpc_call *call)
+{
+    const struct node_condition c = node_condition(t->member->node);
+    const char *cause = RPC_CATCHING_UP_TEXT;
+    char reason[256];
+    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
+        const struct node_reason_row *row = node_reason_row(r);
+        if (node_has_reason(c, r) && row->check != NULL) cause = row->text;
+    }
+    (void)snprintf(reason, sizeof reason, "%s (%s)", err_text(E_STEPPED_ASIDE), cause);
+    grpc_call_turn_away(call, bytes_str(reason));
+}
+
+/* etcd-ctl keeps a connection until its last stream has ended, and makes no other meanwhile. */
+static bool keeps_connection(enum grpc_library library, const struct grpc_conn *conn)
+{
+    return library == GRPC_LIBRARY_MOVES ||
+           (library == GRPC_LIBRARY_CTL && grpc_conn_call_count(conn) > 1);
+}
+
+void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
+                      const struct rpc_method *m, enum grpc_library library)
+{
+    struct grpc_conn *conn = grpc_call_conn(call);
+    if (keeps_connection(library, conn)) {
+        grpc_call_finish_err(call, E_STEPPED_ASIDE);
+    } else if (library == GRPC_LIBRARY_GO && m->kind == GRPC_UNARY) {
+        grpc_conn_see_off(conn);
+        grpc_call_finish(call, GRPC_UNAVAILABLE, bytes_str(GRPC_FAILOVER_GO_TEXT));
+    } else if (library == GRPC_LIBRARY_PROXY ||
+               (library != GRPC_LIBRARY_OTHER && m->kind == GRPC_BIDI)) {
+        grpc_conn_see_off(conn); /* these clients repeat such a call themselves */
+        grpc_call_finish_err(call, E_STEPPED_ASIDE);
+    } else {
+        turn_away(t, call);
+    }
+}

@@ -1,0 +1,30 @@
+/* A member that cannot serve sends its clients away (doc/decisions/leaving-a-member.md). */
+#ifndef RPC_RPC_AWAY_H
+#define RPC_RPC_AWAY_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct rpc_thread;
+
+/* For how long such a member holds back its SETTINGS. A library repeats a call only once, and tries
+ * its next address after 250 ms. */
+#define RPC_AWAY_DELAY_NS UINT64_C(500000000)
+
+enum { RPC_TRIES_MAX = 4096 };
+
+/* The calls that were sent away lately. All zero at first. A call returns on a new connection, and
+ * so to any I/O thread: they share one table. A collision only restarts a count. */
+struct rpc_tries {
+    struct rpc_try {
+        _Atomic uint64_t call, until_ns;
+        atomic_uint count;
+    } slots[RPC_TRIES_MAX];
+};
+
+/* Returns true while the member does not serve and the others have a leader. A request that it then
+ * refuses before that has had any effect costs its connection. The I/O thread of `t`. */
+bool rpc_sends_away(const struct rpc_thread *t);
+
+#endif

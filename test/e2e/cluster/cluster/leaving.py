@@ -1,0 +1,242 @@
+"""A member that has stepped aside sends its clients away, while the others have a leader."""
+import contextlib
+import http.client
+import itertools
+import json
+import os
+import struct
+
+import h2
+from auth_api import CHEAP
+from bad_disk import fault, with_shim
+from cluster import QUICK_ELECTIONS, Cluster
+from condition import ASIDE, MEGABYTE, reasons
+from disks import fill, fill_under, volume
+from divergence import cluster_with_a_backup, restore_without_the_third
+from empty import grown, wipe
+from harness import expect, expect_in, until
+from isolation import GO, RETRY, RST_STREAM
+from process import gateway
+from raw import KV, Raw, message
+
+REFUSED_STREAM = 7
+# A busy machine must not make the others seem to have no leader.
+STEADY = ("--heartbeat-interval=30", "--election-timeout=3000")
+
+
+def closes(member, method, path):
+    """Returns whether the member closes an HTTP/1 connection in place of a response."""
+    with contextlib.closing(http.client.HTTPConnection(member.endpoint)) as connection:
+        connection.request(method, path, b'{"key":"YQ=="}' if method == "POST" else None)
+        try:
+            connection.getresponse().read()
+        except http.client.RemoteDisconnected:
+            return True
+    return False
+
+
+def await_sending_away(member):
+    until(lambda: closes(member, "POST", "/v3/kv/range"), f"{member} sends its clients away")
+
+
+# --- the reasons, each for good; they yield once the first member has stepped aside ---
+
+
+@contextlib.contextmanager
+def files_gone(cluster):
+    cluster.start().make_leader(cluster[1])
+    own = f"{cluster[0].data}/member"
+    os.rename(own, f"{cluster.folder}/away")
+    until(lambda: "files_gone" in cluster[0].log(), "it steps aside")
+    yield
+    os.rename(f"{cluster.folder}/away", own)
+
+
+def restart_with_a_flipped_bit(cluster, *flags):
+    odd, part = cluster[0], os.urandom(8).hex()
+    for member in cluster.members:
+        member.flags += flags
+    cluster.start().make_leader(cluster[1])
+    odd.insist("put", "a", part)
+    odd.stop()
+    with open(f"{odd.data}/member/snap/db", "r+b") as store:
+        content = store.read().replace(part.encode(), b"x" + part.encode()[1:])
+        store.seek(0)
+        store.write(content)
+
+
+@contextlib.contextmanager
+def diverged(cluster):
+    restart_with_a_flipped_bit(cluster, "--store-format=1")
+    cluster[0].spawn()
+    until(lambda: "diverged" in reasons(cluster[0]), "it steps aside")
+    yield
+
+
+@contextlib.contextmanager
+def store_damaged(cluster):
+    """Its disk has no space for the repair."""
+    restart_with_a_flipped_bit(cluster, "--snapshot-count=2", "--snapshot-catchup-entries=1")
+    with fault("full", with_shim(cluster[0])):
+        cluster[0].spawn()
+        until(lambda: "store_damaged" in reasons(cluster[0]), "it steps aside")
+        yield
+
+
+@contextlib.contextmanager
+def disk_full(cluster, before=lambda: None):
+    with volume(cluster.folder, "tmpfs", 200) as path:
+        cluster[0].data = path + "/data"
+        cluster.start().make_leader(cluster[1])
+        before()
+        fill_under(cluster[0], path)
+
+        def has_fallen_behind():
+            cluster[1].insist("put", "k", input=MEGABYTE)
+            fill(path)
+            return "the reserve is spent" in cluster[0].log()
+        until(has_fallen_behind, "it steps aside")
+        yield
+
+
+REASONS = (files_gone, diverged, store_damaged, disk_full)
+
+
+def steady_cluster(folder, *flags):
+    cluster = Cluster(folder, CHEAP, *STEADY, *flags)
+    cluster[2].flags += QUICK_ELECTIONS  # for the first election; it then hands over
+    return cluster
+
+
+# --- on the wire ---
+
+
+def exchange(member, requests):
+    """Sends the frames. Returns the GOAWAYs as (last stream, debug data), and the streams that were
+    answered and refused, once the member has closed the connection."""
+    goaways, answered, refused = [], set(), set()
+    with h2.connect(member, h2.PREFACE + h2.frame(h2.SETTINGS) + requests) as link:
+        for kind, flags, stream, payload in h2.frames(link.makefile("rb")):
+            if kind == h2.GOAWAY:
+                goaways.append((struct.unpack(">I", payload[:4])[0], payload[8:].decode()))
+            elif kind == h2.HEADERS and flags & h2.END_STREAM:
+                answered.add(stream)
+            elif kind == RST_STREAM and payload == struct.pack(">I", REFUSED_STREAM):
+                refused.add(stream)
+    return goaways, answered, refused
+
+
+def every_front_sends_away(folder):
+    cluster = steady_cluster(folder, "--enable-v2")
+    aside = cluster[0]
+    lease = cluster.start()[1].insist("lease", "grant", "600").split()[1]
+    with files_gone(cluster):
+        await_sending_away(aside)
+        calls = (("/etcdserverpb.Maintenance/Status", b""), (KV + "Put", message((1, "a"))),
+                 (KV + "Put", message((1, "b"))))
+        frames = b"".join(h2.call(*call, 1 + 2 * i) for i, call in enumerate(calls))
+        reason = f"{ASIDE[1]} (its files were deleted, moved or replaced)"
+        expect(exchange(aside, frames), ([(1, reason)], {1}, set()))
+        with Raw(aside.endpoint) as raw:
+            expect(raw.put("a", **GO).status, RETRY)
+            raw.child.stdin.write("wait\n")
+            raw.child.stdin.flush()
+            expect(raw.child.stdout.readline(), "closed\n")
+        for request in ("POST /v3/kv/put", "POST /v3/watch", "POST /v3/lock/lock", "PUT /v2/keys/a",
+                        "GET /v2/keys/a?quorum=true", "GET /v2/keys/a?wait=true"):
+            expect(closes(aside, *request.split()), True, request)
+        for request in ("GET /readyz", "GET /metrics", "POST /v3/maintenance/status"):
+            expect(closes(aside, *request.split()), False, request)
+        expect_in("TTL(600)", aside.ctl("lease", "keep-alive", "--once", lease))
+
+        balancer = gateway(folder, f"--endpoints={cluster.endpoints}")
+        for _ in range(3):
+            expect(balancer.ctl("put", "once", "v"), "OK\n")
+        expect(json.loads(cluster[1].insist("get", "once", "-w", "json"))["kvs"][0]["version"], 3)
+        done = aside.ctl("--command-timeout=60s", "put", "a", "v", check=False)
+        expect_in(ASIDE[1], done.stderr, "at its only endpoint")
+
+
+def nobody_is_sent_to_members_without_a_leader(folder):
+    cluster = steady_cluster(folder)
+    aside = cluster[0]
+    with files_gone(cluster):
+        await_sending_away(aside)
+        for member in cluster.others(aside):
+            member.kill()
+        until(lambda: not closes(aside, "POST", "/v3/kv/put"), "the others have no leader")
+        with Raw(aside.endpoint) as raw:
+            expect([raw.put("a").status, raw.put("a").status], [ASIDE, ASIDE])
+
+
+def put_until_sent_away(member, keys):
+    """Keeps puts in flight on one connection; each second one's message overtakes the one before.
+    Returns the keys that were declared unprocessed."""
+    sent, last, refused = {}, None, set()
+    with h2.connect(member, h2.PREFACE + h2.frame(h2.SETTINGS)) as link:
+        def send_pair():
+            streams = (2 * len(sent) + 1, 2 * len(sent) + 3)
+            sent.update((stream, next(keys)) for stream in streams)
+            heads, bodies = [], []
+            for stream in streams:
+                body = message((2, message((2, message((1, sent[stream]))))))
+                whole = h2.call(KV + "Txn", body, stream)
+                heads.append(whole[:-len(body) - 14])
+                bodies.append(whole[-len(body) - 14:])
+            link.sendall(b"".join(heads + bodies[::-1]))
+        for _ in range(8):
+            send_pair()
+        yield
+        for kind, flags, stream, payload in h2.frames(link.makefile("rb")):
+            if kind == h2.GOAWAY:
+                last = struct.unpack(">I", payload[:4])[0]
+            elif kind == RST_STREAM and payload == struct.pack(">I", REFUSED_STREAM):
+                refused.add(stream)
+            elif kind == h2.HEADERS and flags & h2.END_STREAM and stream % 4 == 1 and last is None:
+                link.sendall(h2.frame(h2.WINDOW_UPDATE, 0, 0, struct.pack(">I", 1000)))
+                send_pair()
+    yield [key for stream, key in sent.items() if stream > last or stream in refused]
+
+
+def no_write_is_applied_twice(folder, rounds):
+    cluster = steady_cluster(folder, "--unsafe-no-fsync").start()
+    aside, leader, repeated = cluster[0], cluster[1], 0
+    keys = (f"n/{n}" for n in itertools.count())
+    cluster.make_leader(leader)
+    for _ in range(rounds):
+        until(lambda: aside.http("/readyz")[0] == 200, "it serves")
+        writer = put_until_sent_away(aside, keys)
+        next(writer)
+        os.rename(f"{aside.data}/member", f"{folder}/away")
+        unprocessed = next(writer)
+        os.rename(f"{folder}/away", f"{aside.data}/member")
+        for key in unprocessed:
+            leader.ctl("put", key, "again")
+        repeated += len(unprocessed)
+    found = json.loads(leader.insist("get", "n/", "--prefix", "-w", "json"))["kvs"]
+    print(f"# {len(found)} keys, of which {repeated} were sent again")
+    expect(({kv["version"] for kv in found}, repeated >= rounds), ({1}, True))
+
+
+def a_member_of_another_history(folder, first_wiped):
+    """It hears no leader, but the others' reports, or their leader's call."""
+    if first_wiped:
+        _, odd = grown(folder, *QUICK_ELECTIONS)
+        wipe(odd)
+        odd.spawn()
+        until(lambda: "diverged" in reasons(odd), "it steps aside")
+    else:
+        cluster, path = cluster_with_a_backup(folder)
+        restore_without_the_third(cluster, path)
+        odd = cluster[2]
+    await_sending_away(odd)
+
+
+def register(tap):
+    tap.case("leaving: every front sends its clients away", every_front_sends_away)
+    tap.case("leaving: no write is applied twice", no_write_is_applied_twice, 2)
+    tap.long_case("leaving: no write is applied twice in 30 rounds", no_write_is_applied_twice, 30)
+    tap.long_case("leaving: nobody is sent to members without a leader",
+                  nobody_is_sent_to_members_without_a_leader)
+    tap.long_case("leaving: a member from before a restore", a_member_of_another_history, False)
+    tap.long_case("leaving: a wiped first member", a_member_of_another_history, True)
