@@ -37,4 +37,7 @@ int rpc_admit(enum rpc_state state, size_t method);
  * all that was committed before its start. Any thread. */
 bool rpc_is_catching_up(const struct rpc_member *m);
 
+/* Returns true if gRPC health reports SERVING. Any thread. */
+bool rpc_is_healthy(const struct rpc_member *m);
+
 #endif

@@ -16,12 +16,18 @@ struct health_watch {
     uint8_t told;
 };
 
-static uint8_t status_of(const struct rpc_thread *t)
+bool rpc_is_healthy(const struct rpc_member *m)
 {
     struct rpc_status s;
-    t->member->status(t->member->arg, &s);
-    if (rpc__isolation(t).others_led || rpc_is_catching_up(t->member)) return NOT_SERVING;
-    return s.stopping || s.defragmenting || !node_is_ready(s.condition) ? NOT_SERVING : SERVING;
+    m->status(m->arg, &s);
+    if (rpc_is_catching_up(m) || (m->node != NULL && node_isolation(m->node).others_led))
+        return false;
+    return !s.stopping && !s.defragmenting && node_is_ready(s.condition);
+}
+
+static uint8_t status_of(const struct rpc_thread *t)
+{
+    return rpc_is_healthy(t->member) ? SERVING : NOT_SERVING;
 }
 
 /* HealthCheckResponse{status}. */

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "peer/peer.h"
+#include "rpc/rpc_admit.h"
 #include "server/role.h"
 
 /* A socket on its way to its io thread. */
@@ -212,6 +213,38 @@ int server__accept(struct server *s, bool clients, struct errmsg *em)
             LOGF_STR("address", l->url));
     }
     return 0;
+}
+
+static void log_listener(const struct server *s, const struct listener *l)
+{
+    struct net_address address;
+    if (!serves_clients(l->face) || net_address_parse(&address, l->url, NULL) < 0) return;
+    const char *with_grpc = l->face.http ? "grpc+http" : "grpc";
+    const struct log_field traffic = LOGF_STR("traffic", l->face.grpc ? with_grpc : "http");
+    if (l->face.accept.tls == NULL || l->face.accept.plain_too) {
+        LOG(s->log, LOG_INFO, "serving client traffic insecurely; this is strongly discouraged!",
+            traffic, LOGF_STR("address", address.place));
+    }
+    if (l->face.accept.tls != NULL) {
+        LOG(s->log, LOG_INFO, "serving client traffic securely", traffic,
+            LOGF_STR("address", address.place));
+    }
+}
+
+/* These are upstream's lines, for which test harnesses wait. So an open port is not enough. */
+void server__log_service(struct server *s)
+{
+    ASSERT(server__has_role(ROLE_CONTROL));
+    if (!s->control.said_ready || atomic_load(&s->phase) != SERVER_SERVING) return;
+    const bool healthy = rpc_is_healthy(&s->face.member);
+    if (healthy != s->net.said_healthy) {
+        LOG(s->log, LOG_INFO, "grpc service status changed", LOGF_STR("service", ""),
+            LOGF_STR("status", healthy ? "SERVING" : "NOT_SERVING"));
+    }
+    s->net.said_healthy = healthy;
+    for (unsigned i = 0; !s->net.said_serving && i < s->net.listener_count; i++)
+        log_listener(s, &s->net.listeners[i]);
+    s->net.said_serving = true;
 }
 
 void server__unlisten(struct server *s)

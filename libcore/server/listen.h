@@ -42,6 +42,7 @@ struct network {
     atomic_size_t handed_out; /* accepted, and not yet with their io thread */
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;
+    bool said_serving, said_healthy; /* in the log output; control thread */
 };
 
 int server__listen(struct server *s, struct errmsg *em);
@@ -51,6 +52,8 @@ int server__listen_peers(struct server *s, struct errmsg *em);
 int server__listen_clients(struct server *s, struct errmsg *em);
 /* Lets connections in on listeners of this kind. */
 int server__accept(struct server *s, bool clients, struct errmsg *em);
+/* Logs that clients are served, once they are, and each change of gRPC health. At each tick. */
+void server__log_service(struct server *s);
 /* Starts the thread of `io`, whose loop exists. Errors: E_NOMEM, E_BUSY. */
 int server__io_start(struct io_thread *io, struct errmsg *em);
 /* Hands out the connections that have waited for a thread. At each tick. */

@@ -95,6 +95,7 @@ static void on_tick(void *arg)
     /* Without ticks a member whose store is still in doubt cannot become the leader. */
     if (atomic_load(&s->corrupt.initial_pending)) return;
     serve_if_ready(s);
+    server__log_service(s);
     server__corrupt_tick(s);
     server__store_format_tick(s);
     server__maintenance_tick(s);
@@ -130,6 +131,7 @@ static void on_ready(struct task *t)
     atomic_store(&s->control.published, true);
     if (atomic_load(&s->phase) == SERVER_SERVING) server__call_io(s, conn_set_health_changed);
     serve_if_ready(s);
+    server__log_service(s);
 }
 
 /* --- threads ------------------------------------------------------------------------------------------- */
@@ -244,6 +246,8 @@ static int start(struct server *s, struct errmsg *em)
     if (rc == 0) rc = server__descriptors_start(s, em);
     if (rc == 0) rc = server__accept(s, false, em);
     if (rc < 0) return rc;
+    LOG(s->log, LOG_INFO, "now serving peer/client/metrics",
+        LOGF_HEX("local-member-id", s->member_id));
     loop_timer_start(s->control.tick_timer, 0, s->config->heartbeat_interval);
     return 0;
 }
