@@ -77,7 +77,7 @@ void gateway__exchange_free(struct gateway_exchange *x);
 /* Cancels the call; gateway__advance() reports the error. Only the first failure counts. */
 void gateway__fail(struct gateway_exchange *x, enum grpc_code code, struct bytes text);
 void gateway__fail_rc(struct gateway_exchange *x, int rc);
-/* Fails with E_STEPPED_ASIDE, and closes the connection in place of a response that has not begun. */
+/* Fails with E_STEPPED_ASIDE, and closes the connection unless a response has begun. */
 void gateway__send_away(struct gateway_exchange *x);
 /* Fails with the error for a JSON request above gateway_body_bytes_max(). */
 void gateway__fail_too_large(struct gateway_exchange *x);

@@ -17,7 +17,6 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
-#include <sys/statvfs.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
@@ -25,6 +24,7 @@
 #include "base/err.h"
 #include "base/pace.h"
 #include "os/clock.h"
+#include "os/disk_reserve.h"
 #include "os/flusher.h"
 #include "os/heap.h"
 #include "os/thread.h"
@@ -433,37 +433,10 @@ static int disk_sync_dir(void *arg, const char *path)
     return rc;
 }
 
-/* Root of a user namespace is an ordinary user to the file system. The look-up is slow, and no
- * program changes its namespace. */
-static bool is_real_root(void)
-{
-    const ino_t first_namespace = 0xEFFFFFFD; /* the kernel's PROC_USER_INIT_INO */
-    static _Atomic ino_t known;               /* 0: not yet */
-    struct stat ns;
-    if (geteuid() != 0) return false;
-    if (known == 0 && stat("/proc/self/ns/user", &ns) == 0) known = ns.st_ino;
-    return known == 0 || known == first_namespace;
-}
-
-/* Root may use the reserve of ext4, but for the part that the file system keeps for itself. */
-static uint64_t usable_blocks(const char *path, const struct statvfs *fs)
-{
-    enum { KEPT_BLOCKS_MAX = 4096 };
-    struct statfs kind;
-    const bool has_reserve = fs->f_bfree > fs->f_bavail + KEPT_BLOCKS_MAX && is_real_root() &&
-                             statfs(path, &kind) == 0 && kind.f_type == EXT4_SUPER_MAGIC;
-    return has_reserve ? fs->f_bfree - KEPT_BLOCKS_MAX : fs->f_bavail;
-}
-
 static int disk_space(void *arg, const char *path, struct disk_space *out)
 {
-    struct stat st;
-    struct statvfs fs;
-    if (stat(path, &st) != 0 || statvfs(path, &fs) != 0) return err_from_errno(errno);
-    /* A file system without a size, such as ramfs, reports no blocks at all. */
-    uint64_t free_bytes = fs.f_blocks == 0 ? INT64_MAX / 4 : usable_blocks(path, &fs) * fs.f_frsize;
-    *out = (struct disk_space){.free_bytes = free_bytes, .device = st.st_dev};
-    return 0;
+    const uint64_t wanted_bytes = UINT64_C(128) << 20; /* a WAL segment, and a member's reserves */
+    return disk_reserve_space(path, wanted_bytes, out);
 }
 
 /* A directory is given away after its content, so its new owner cannot redirect the walk. */

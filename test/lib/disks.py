@@ -52,7 +52,7 @@ def needs_root():
 
 
 @contextlib.contextmanager
-def volume(folder, kind, megabytes, name="volume", reserved_percent=0):
+def volume(folder, kind, megabytes, name="volume", reserved_percent=0, mkfs=()):
     """Mounts a new tmpfs, ext3, ext4, XFS or btrfs file system; yields its path."""
     needs_root()
     path = os.path.join(folder, name)
@@ -64,7 +64,7 @@ def volume(folder, kind, megabytes, name="volume", reserved_percent=0):
         with open(image, "wb") as file:
             file.truncate(megabytes * MB)
         options = ["-m", str(reserved_percent), "-b", "4096"] if kind.startswith("ext") else []
-        make = [f"mkfs.{kind}", "-q", *options, image]
+        make = [f"mkfs.{kind}", "-q", *options, *mkfs, image]
         env = None
         if kind == "xfs":
             root = foreign.unpacked("xfsprogs")

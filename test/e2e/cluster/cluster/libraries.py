@@ -161,7 +161,8 @@ def etcdctl_moves(folder, reason):
         commands += [("get", "fresh"), ("member", "list"), ("lease", "grant", "60")] * 2
         expect_served("through a gateway", [etcdctl(through, *words) for words in commands])
         with ThreadPoolExecutor() as pool:
-            for error in pool.map(lambda words: etcdctl(cluster[0].endpoint, *words), commands[8:10]):
+            alone = cluster[0].endpoint
+            for error in pool.map(lambda words: etcdctl(alone, *words), commands[8:10]):
                 expect_in(ASIDE[1], error, "at its only endpoint")
 
 

@@ -378,6 +378,18 @@ def root_uses_the_reserve_of_ext4(folder):
         takes_writes_across_a_restart(folder, path)
 
 
+def root_fills_ext4_with_bigalloc(folder, reserved_percent):
+    """The kernel keeps 2 % for itself here, which is far more than 4,096 blocks."""
+    bigalloc = ("-O", "bigalloc", "-C", "65536")
+    with volume(folder, "ext4", 8000, reserved_percent=reserved_percent, mkfs=bigalloc) as path:
+        with open(f"{path}/filler", "wb") as filler:
+            os.posix_fallocate(filler.fileno(), 0, free_bytes(path) - 150 * MB)
+        member = member_on(folder, path).start()
+        keys = put_until_refused(member, 100000, 16)
+        expect(member.http("/readyz")[0], 200)
+        back_up_and_recover(folder, member, keys, 100000)
+
+
 def puts_that_have_timed_out_still_count(folder):
     """They wait for the hung WAL. One wave has room, but all of them together do not."""
     def put(n):
@@ -407,6 +419,7 @@ LONG = [
     btrfs_copies_only_backups_on_write,
     *((a_tmpfs_that_barely_holds_a_segment, mb) for mb in (64, 80)),
     root_uses_the_reserve_of_ext4,
+    *((root_fills_ext4_with_bigalloc, percent) for percent in (0, 1)),
     puts_that_have_timed_out_still_count,
     without_fallocate_segments_grow_in_steps,
     a_new_store_fits_into_13_pages,
