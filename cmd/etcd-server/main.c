@@ -14,6 +14,7 @@
 #include "config/size.h"
 #include "confine.h"
 #include "early_signals.h"
+#include "leaks.h"
 #include "member.h"
 #include "open_log.h"
 #include "os/failpoint.h"
@@ -24,10 +25,6 @@
 #include "subcommands.h"
 
 enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
-
-#ifdef __SANITIZE_ADDRESS__
-#include <sanitizer/lsan_interface.h>
-#endif
 
 extern char **environ;
 
@@ -40,14 +37,6 @@ static void print_error(const char *prefix, const struct errmsg *em, int rc)
     secret_hide_in_urls((char *)text.data, text.len);
     fprintf(stderr, "%s%.*s\n", prefix, (int)text.len, text.len > 0 ? (const char *)text.data : "");
     buf_deinit(&text);
-}
-
-/* LeakSanitizer's own check does not run in a process that ends by a signal. */
-static void check_leaks(void)
-{
-#ifdef __SANITIZE_ADDRESS__
-    __lsan_do_leak_check();
-#endif
 }
 
 /* Ends as the signal would have ended it; process 1 cannot, and exits with 0. */
@@ -107,7 +96,7 @@ static int run(struct config *c)
     os_log_flush(log);
     if (end.threads_left) _exit(rc < 0 ? 1 : end_by_signal(end.stop_signal));
     os_log_close(log);
-    check_leaks();
+    leaks_check();
     return rc < 0 ? 1 : end_by_signal(end.stop_signal);
 }
 
@@ -121,7 +110,7 @@ static int run_arguments(int argc, char **argv, char **shown)
     if (argc > 1 && subcommand_exists(argv[1])) {
         int stop_signal = 0;
         status = subcommand_run(argc, argv, shown, &stop_signal);
-        check_leaks();
+        leaks_check();
         return status != 0 ? status : end_by_signal(stop_signal);
     }
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);

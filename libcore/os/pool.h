@@ -22,8 +22,8 @@ int pool_new(const struct alloc *heap, struct pool **out);
 /* Every other thread that used it must have ended. NULL is allowed. */
 void pool_free(struct pool *p);
 
-/* The pool as an allocator for any thread; valid as long as the pool. A block comes back to it, with the size it was asked for.
- * Under AddressSanitizer this is the heap itself. */
+/* The pool as an allocator for any thread; valid as long as the pool. A block comes back to it,
+ * with the size it was asked for. Under AddressSanitizer this is the heap itself. */
 const struct alloc *pool_alloc(const struct pool *p);
 
 /* Gives the shared idle blocks back to the heap. Each thread does the same with its own when it

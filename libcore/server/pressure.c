@@ -2,6 +2,7 @@
 #include "server/pressure.h"
 
 #include "base/err.h"
+#include "base/poison.h"
 #include "config/size.h"
 #include "os/heap.h"
 #include "os/pool.h"
@@ -214,6 +215,9 @@ static void look(void *arg)
     struct server *s = arg;
     uint64_t used = 0;
     if (proc_anonymous_bytes(&used) < 0) return;
+#if POISON_ON || defined(__SANITIZE_THREAD__)
+    used = os_heap_used_bytes(); /* what the sanitizer keeps would exceed any small limit */
+#endif
     enum rpc_shed before = (enum rpc_shed)atomic_load(&s->pressure.shed);
     enum rpc_shed shed = pressure_shed(before, used, admitted_bytes(s->config, s->pressure.limit));
     const uint64_t refused = atomic_load(&s->pressure.refused);

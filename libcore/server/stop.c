@@ -4,9 +4,9 @@
  * second only), then raft is stopped, apply answers what waits and commits what is left, and the control loop ends. Then
  * the threads end one kind after the other: io threads first, so that nothing new is asked; workers; the WAL's; the
  * store's. The tasks and jobs that they left, and those that these cause, are run here by the one
- * thread that is left, until all is quiet. Only then is memory freed.
- * Whatever does not get quiet is left as it is: a process that ends needs no memory back, and the log
- * holds every acknowledged change. */
+ * thread that is left, until all is quiet. Only then is memory freed. Whatever does not get quiet
+ * is left as it is: a process that ends needs no memory back, and the log holds every acknowledged
+ * change. */
 #include <signal.h>
 
 #include "base/assert.h"

@@ -10,5 +10,4 @@ SHIM = os.path.abspath(os.path.join(os.environ.get("BUILD", f"{harness.ROOT}/bui
 def shifted(seconds):
     """Returns the environment of a program whose clock is that far ahead."""
     assert os.path.exists(SHIM), "make test-programs"
-    return {"LD_PRELOAD": SHIM, "WALL_CLOCK_OFFSET_S": str(seconds),
-            "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    return {"LD_PRELOAD": SHIM, "WALL_CLOCK_OFFSET_S": str(seconds)}

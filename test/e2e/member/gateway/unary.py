@@ -1,6 +1,7 @@
 """Unary calls through the gateway: limits, errors, headers and large responses."""
 
 import json
+import os
 import socket
 
 from harness import SANITIZED, Member, expect, expect_in
