@@ -10,6 +10,7 @@
 #include "base/secret.h"
 #include "base/text.h"
 #include "cli/env.h"
+#include "client/endpoint.h"
 #include "context.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
@@ -145,9 +146,12 @@ static int discover_endpoints(struct ctl *ctl, struct errmsg *em)
         return CLI_ERROR;
     struct cli_words kept = {arena_new(&ctl->arena, found.count * sizeof *kept.items), 0};
     if (kept.items == NULL) return fail_rc(em, E_NOMEM);
+    /* Records with TLS come first. A user who has asked for it sends no password to the others. */
+    const bool keeps_tls = found.items[0].tls && (g->user.len > 0 || g->token.len > 0) &&
+                           ctl_tls_settings(g, &(struct tls_opts){0}) != NULL;
     for (size_t i = 0; i < found.count; i++) {
         const char *url = found.items[i].url;
-        if (found.items[i].tls || g->insecure_discovery) {
+        if (found.items[i].tls || (g->insecure_discovery && !keeps_tls)) {
             kept.items[kept.count++] = bytes_str(url);
         } else {
             cli_printf(&ctl->err, "ignoring discovered insecure endpoint \"%s\"\n", url);
@@ -301,6 +305,42 @@ int ctl_need_endpoints(const struct cli_words *endpoints, struct errmsg *em)
     return cli_fail(em, CLI_BAD_CONNECTION, "etcdclient: no available endpoints");
 }
 
+bool ctl_drops_tls(const struct ctl *ctl, const char *url)
+{
+    const struct ctl_globals *g = &ctl->globals;
+    bool tls = ctl_tls_settings(g, &(struct tls_opts){0}) != NULL;
+    bool secure = false;
+    for (size_t i = 0; i < g->endpoints.count; i++) {
+        struct net_address given = {.tls = false};
+        if (bytes_eq(g->endpoints.items[i], bytes_str(url))) return false;
+        (void)client_endpoint_parse(&given, cli_text(g->endpoints.items[i]), tls, NULL);
+        if (i == 0) tls = given.tls;
+        secure = secure || given.tls;
+    }
+    return secure && (ctl->user != NULL || g->token.len > 0) && client_endpoint_drops_tls(url);
+}
+
+const char *ctl_member_url(const struct ctl *ctl, const Etcdserverpb__Member *m)
+{
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        if (!ctl_drops_tls(ctl, m->clienturls[i])) return m->clienturls[i];
+    }
+    return m->n_clienturls > 0 ? m->clienturls[0] : "";
+}
+
+static int check_endpoints(const struct ctl *ctl, const struct cli_words *endpoints,
+                           struct errmsg *em)
+{
+    for (size_t i = 0; i < endpoints->count; i++) {
+        const char *url = cli_text(endpoints->items[i]);
+        if (!ctl_drops_tls(ctl, url)) continue;
+        return cli_fail(
+            em, CLI_BAD_CONNECTION,
+            "%s would get the credentials without TLS; to allow that, add it to --endpoints", url);
+    }
+    return ctl_need_endpoints(endpoints, em);
+}
+
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
              struct errmsg *em, int *login_rc)
 {
@@ -308,7 +348,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     const char **texts =
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
     struct tls_opts tls;
-    int status = texts == NULL ? fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
+    int status = texts == NULL ? fail_rc(em, E_NOMEM) : check_endpoints(ctl, endpoints, em);
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);

@@ -28,8 +28,17 @@ static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse 
     if (out->items == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
     out->count = 0;
     for (size_t i = 0; i < r->n_members; i++) {
-        for (size_t k = 0; k < r->members[i]->n_clienturls; k++)
-            out->items[out->count++] = bytes_str(r->members[i]->clienturls[k]);
+        const Etcdserverpb__Member *m = r->members[i];
+        const bool has_choice = !ctl_drops_tls(ctl, ctl_member_url(ctl, m));
+        for (size_t k = 0; k < m->n_clienturls; k++) {
+            const char *url = m->clienturls[k];
+            if (has_choice && ctl_drops_tls(ctl, url)) {
+                cli_printf_visible(
+                    &ctl->err, "Skipped %s, which would get the credentials without TLS\n", url);
+            } else {
+                out->items[out->count++] = bytes_str(url);
+            }
+        }
     }
     return CLI_OK;
 }

@@ -41,7 +41,9 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
         from = i + 1;
     }
     if (failed) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    return ctl_dial(settings, &endpoints, out, em, NULL);
+    struct ctl given = *settings;
+    given.globals.endpoints = endpoints;
+    return ctl_dial(&given, &endpoints, out, em, NULL);
 }
 
 static int request_page(struct key_pager *p, struct errmsg *em)

@@ -294,8 +294,8 @@ static void describe(struct probe *p, const Etcdserverpb__Member *m)
 {
     p->id = m->id;
     p->learner = m->islearner;
-    if (p->endpoint[0] == '\0' && m->n_clienturls > 0)
-        (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", m->clienturls[0]);
+    if (p->endpoint[0] == '\0')
+        (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", ctl_member_url(p->ctl, m));
     if (m->name[0] == '\0') {
         (void)snprintf(p->name, sizeof p->name, "%" PRIx64, m->id);
     } else {

@@ -156,6 +156,8 @@ def ctl_distrusts_dns(folder):
                "--discovery-srv-name=good")
     expect((done.stdout, done.stderr),
            ("OK\n", f'ignoring discovered insecure endpoint "http://m0.{DOMAIN}.:1"\n'))
+    done = run("etcd-ctl", *flags, "--dial-timeout=1ms", "--user=a:b", "--discovery-srv-name=good")
+    expect_in("ignoring discovered insecure endpoint", done.stderr, "a password keeps TLS")
     expect(run("etcd-ctl", *flags, *PATIENT).stdout, "OK\n", "the host's own name is enough")
     strict = (*flags, "--insecure-discovery=false", "--command-timeout=300ms")
     until(lambda: f"not {DOMAIN}" in run("etcd-ctl", *strict).stderr, "a refused certificate")

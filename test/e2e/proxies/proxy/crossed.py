@@ -1,11 +1,12 @@
 """All that a proxy does at once, crossed with how it reaches the cluster and what happens there."""
 import itertools
 import os
+import subprocess
 from unittest import mock
 
 from auth_api import CHEAP, ROOT, Background
 from cluster import QUICK_ELECTIONS
-from harness import expect, expect_in, until
+from harness import BIN, PATIENCE, expect, expect_in, until
 from keep_alives import KeepAlive, grant
 from own_user import LEASING, own
 from proxied import (BUILD, CLIENTS, SETTINGS, Proxy, Watch, cached, certified, client,
@@ -108,6 +109,15 @@ def no_advertised_endpoint_drops_tls(folder):
     expect(client(proxy).put("k").status, (0, ""), "the given endpoint stays")
 
 
+def neither_does_one_that_etcd_ctl_finds(folder):
+    group, files = three(folder), SETTINGS["authority"]
+    command = [f"{BIN}/etcd-ctl", f"--endpoints={group[0].secure_url}", f"--cacert={files.ca}",
+               f"--cert={files.nameless.cert}", f"--key={files.nameless.key}", ROOT, *PATIENCE]
+    shown = subprocess.check_output([*command, "top", "--count=1", "-w", "jsonl"], text=True)
+    expect([(m.secure_url in shown, m.endpoint in shown) for m in group.members],
+           [(True, False)] * 3, shown)
+
+
 def ordering_starts_with_authentication(folder):
     m = member(folder)
     client(m).enable()
@@ -175,7 +185,8 @@ def the_watch_of_etcd_ctl_outlasts_an_election(folder):
 
 
 def register(tap):
-    for case in (no_advertised_endpoint_drops_tls, ordering_starts_with_authentication,
+    for case in (no_advertised_endpoint_drops_tls, neither_does_one_that_etcd_ctl_finds,
+                 ordering_starts_with_authentication,
                  clients_log_in_once_authentication_is_enabled):
         tap.case(f"crossed: certificates: {case.__name__.replace('_', ' ')}", certified, case)
     tap.case("crossed: streams outlast an election", plain, streams_outlast_an_election)

@@ -1,5 +1,5 @@
 """With authentication, no user gets from the proxy what only another may read."""
-from auth_api import BAD_TOKEN, DENIED, READ, READWRITE
+from auth_api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
 from proxied import (Proxy, Watch, cached, client, member, metric, no_user, pairs, paused, setup,
@@ -80,7 +80,8 @@ def an_outage_does_not_reopen_the_cache(folder):
     m, proxy, direct, through = setup(folder)
     through.range("k")
     direct.enable()
-    refused = 'grpc_server_handled_total{grpc_code="InvalidArgument",grpc_method="Txn"'
+    code = "InvalidArgument" if no_user() == NO_USER else "PermissionDenied"
+    refused = f'grpc_server_handled_total{{grpc_code="{code}",grpc_method="Txn"'
     until(lambda: metric(m, refused), "the proxy's own check")
     expect(through.call("/etcdserverpb.Maintenance/Status", token=direct.token).status, (0, ""))
     m.kill()

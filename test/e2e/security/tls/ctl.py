@@ -1,8 +1,11 @@
 """etcd-ctl over TLS, and the reason that each side gives when a connection is refused."""
 import os
+import select
+import socket
 import time
 
-from harness import BIN, DEADLINE_S, Member, expect, expect_in
+from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in
+from ports import free_port
 from tls_members import (TlsMember, authority, ctl_complaint, ctl_flags, file_flags, identity,
                          revoked, run)
 
@@ -95,6 +98,30 @@ def bad_files_are_bad_arguments(folder):
         expect_in(message, done.stderr)
 
 
+def no_password_follows_an_advertised_http_url(folder):
+    """The member advertises a socket of the test, which must get no connection."""
+    with socket.create_server(("127.0.0.1", 0)) as clear:
+        plain, user = f"http://127.0.0.1:{clear.getsockname()[1]}", "--user=root:secret"
+        m = TlsMember(folder)
+        m.add_flags(f"--advertise-client-urls={plain},{m.url}").start()
+        done = m.ctl(*PATIENCE, user, "endpoint", "status", "--cluster", check=False)
+        expect((done.returncode, [line.split(",")[0] for line in done.stdout.splitlines()]),
+               (0, [m.url]), done.stderr)
+        expect_in(f"Skipped {plain}", done.stderr)
+        m.stop()
+        m.add_flags(f"--advertise-client-urls={plain}").start()
+        for words in (["endpoint", "status"], ["endpoint", "health"], ["defrag"]):
+            done = m.ctl(*PATIENCE, user, *words, "--cluster", check=False)
+            expect_in(f"{plain} would get the credentials without TLS", done.stderr)
+            expect(done.returncode != 0, True)
+        expect(select.select([clear], [], [], 0)[0], [])
+    m.stop()
+    plain = f"http://127.0.0.1:{free_port()}"
+    m.add_flags(f"--listen-client-urls={plain},{m.url}", f"--advertise-client-urls={plain}").start()
+    for allowing in ([], [user, f"--endpoints={plain}"]):
+        expect_in(plain, m.ctl(*allowing, "endpoint", "status", "--cluster"))
+
+
 def libssl_is_loaded_on_demand(_):
     needed = run(["readelf", "--dynamic", os.path.join(BIN, "etcd-ctl")]).stdout
     expect_in("libc.so", needed)
@@ -108,5 +135,7 @@ def register(tap):
     tap.case("ctl: the peer port is explained", the_peer_port_is_explained)
     tap.case("ctl: variables and the system's CA store work", variables_and_the_system_store_work)
     tap.case("ctl: http:// drops TLS", http_drops_tls)
+    tap.case("ctl: no password follows an advertised http URL",
+             no_password_follows_an_advertised_http_url)
     tap.case("ctl: bad files are bad arguments", bad_files_are_bad_arguments)
     tap.case("ctl: libssl is loaded on demand", libssl_is_loaded_on_demand)
