@@ -27,13 +27,20 @@ static bool is_leader_key(const struct observer *o, const Mvccpb__KeyValue *kv)
     return bytes_eq(buf_bytes(&o->leader_key), bytes_of(kv->key.data, kv->key.len));
 }
 
-/* Prints a leader's key, unless that has been done. Returns an exit code. */
-static int show(struct observer *o, Etcdserverpb__ResponseHeader *header, Mvccpb__KeyValue *kv,
-                struct errmsg *em)
+/* Prints the leader's key whenever it has changed. */
+static int show(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *of_response,
+                Mvccpb__KeyValue *kv, struct errmsg *em)
 {
+    struct observer *o = arg;
+    const bool vacant = o->leader_key.len == 0;
+    if (kv == NULL) buf_reset(&o->leader_key);
+    if (kv == NULL || (event != FOLLOW_LISTED && !vacant && !is_leader_key(o, kv))) return CLI_OK;
+    if (event == FOLLOW_DELETED) return FOLLOW_LIST_AGAIN;
     if (is_leader_key(o, kv) && kv->mod_revision == o->leader_revision) return CLI_OK;
+    Etcdserverpb__ResponseHeader header = *of_response;
     Etcdserverpb__RangeResponse range = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    range.header = header;
+    if (vacant && event == FOLLOW_PUT) header.revision = kv->mod_revision;
+    range.header = &header;
     range.kvs = &kv;
     range.n_kvs = 1;
     o->leader_revision = kv->mod_revision;
@@ -42,26 +49,6 @@ static int show(struct observer *o, Etcdserverpb__ResponseHeader *header, Mvccpb
     int rc = buf_put(&o->leader_key, kv->key.data, kv->key.len);
     if (rc == 0) rc = cli_out_flush(&o->ctl->out);
     return status == CLI_OK && rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : status;
-}
-
-static int show_leader(void *arg, const Etcdserverpb__RangeResponse *r, struct errmsg *em)
-{
-    struct observer *o = arg;
-    if (r->n_kvs > 0) return show(o, r->header, r->kvs[0], em);
-    buf_reset(&o->leader_key);
-    return CLI_OK;
-}
-
-static int show_change(void *arg, const Etcdserverpb__ResponseHeader *of_response,
-                       const Mvccpb__Event *event, struct errmsg *em)
-{
-    struct observer *o = arg;
-    Etcdserverpb__ResponseHeader header = *of_response;
-    const bool vacant = o->leader_key.len == 0;
-    if (!vacant && !is_leader_key(o, event->kv)) return CLI_OK;
-    if (event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) return FOLLOW_LIST_AGAIN;
-    if (vacant) header.revision = event->kv->mod_revision;
-    return show(o, &header, event->kv, em);
 }
 
 /* A job: follows the leader, on another member if one fails. */
@@ -74,10 +61,9 @@ static int observe(struct session *s, void *arg, struct errmsg *em)
     oldest.limit = 1;
     oldest.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     oldest.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
-    const struct follow_reader reader = {&oldest, show_leader, show_change, o, NULL};
     int status = session_reach(s, em);
     if (status != CLI_OK) return status;
-    status = follow_keys(o->ctl, &reader, em);
+    status = follow_keys(o->ctl, &oldest, NULL, show, o, em);
     if (o->ctl->out.rc == 0) errmsg_prefix(em, "elect: observer lost");
     return status;
 }

@@ -4,7 +4,7 @@
  * put the same key under a lease of its own therefore keeps it. */
 #include <sys/wait.h>
 
-#include "follow/key_await.h"
+#include "follow/follower.h"
 #include "key_call.h"
 #include "os/heap.h"
 #include "os/seed.h"
@@ -56,15 +56,18 @@ static int announce(struct session *s, void *arg, struct errmsg *em)
     return status;
 }
 
-static void check_lease(void *arg, const Mvccpb__KeyValue *kv)
+static int check_key(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
+                     Mvccpb__KeyValue *kv, struct errmsg *em)
 {
     struct registration *r = arg;
+    if (kv == NULL || event == FOLLOW_DELETED) return FOLLOW_DONE;
     if (kv->lease == 0 && !r->unleased) {
         cli_put(r->warnings, "Warning: another client has put the key without a lease, so it will "
                              "outlive the command; delete the key to have it registered again\n");
         (void)cli_out_flush(r->warnings);
     }
     r->unleased = kv->lease == 0;
+    return CLI_OK;
 }
 
 /* A job: puts the key again whenever it is gone, and fails when that fails. If the key cannot be
@@ -72,9 +75,10 @@ static void check_lease(void *arg, const Mvccpb__KeyValue *kv)
 static int maintain(struct session *s, void *arg, struct errmsg *em)
 {
     struct registration *r = arg;
-    struct key_goal gone = {.key = r->key, .absent = true, .observe = check_lease, .arg = r};
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key_data(r->key); /* with its value: upstream omits the lease with keys_only */
     int status = r->announced ? CLI_OK : announce(s, r, em);
-    while (status == CLI_OK && key_await(s->ctl, &gone, em) == CLI_OK)
+    while (status == CLI_OK && follow_keys(s->ctl, &request, NULL, check_key, r, em) == CLI_OK)
         status = put_key(s, r, em);
     return status;
 }

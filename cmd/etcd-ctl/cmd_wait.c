@@ -1,8 +1,7 @@
 /* wait: waits until a key exists, has a value, or is absent. */
 #include "base/text.h"
-#include "follow/key_await.h"
+#include "follow/follower.h"
 #include "key_call.h"
-#include "session.h"
 
 enum { LOGIN_PAUSE_NS = 100 * 1000 * 1000 };
 
@@ -12,9 +11,31 @@ struct wait_values {
     int64_t timeout_ns;
 };
 
+struct key_goal {
+    struct bytes key;
+    bool absent;
+    const struct bytes *value; /* NULL: any */
+    bool was_read;             /* the cluster has responded */
+};
+
+static int check_goal(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
+                      Mvccpb__KeyValue *kv, struct errmsg *em)
+{
+    struct key_goal *goal = arg;
+    goal->was_read = true;
+    if (kv == NULL || event == FOLLOW_DELETED) return goal->absent ? FOLLOW_DONE : CLI_OK;
+    const struct bytes value = bytes_of(kv->value.data, kv->value.len);
+    const bool reached = !goal->absent && (goal->value == NULL || bytes_eq(*goal->value, value));
+    return reached ? FOLLOW_DONE : CLI_OK;
+}
+
 static int await_goal(struct session *s, void *arg, struct errmsg *em)
 {
-    return key_await(s->ctl, arg, em);
+    struct key_goal *goal = arg;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key_data(goal->key);
+    request.keys_only = goal->value == NULL;
+    return follow_keys(s->ctl, &request, &s->ctl->err, check_goal, goal, em);
 }
 
 /* A login needs the cluster, which may be what the caller waits for. Returns an exit code, which
@@ -74,8 +95,7 @@ static int ctl_wait(void *arg, struct cli_call *call, struct errmsg *em)
     if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "wait takes one key");
     struct key_goal goal = {.key = call->args.items[0],
                             .absent = v->absent,
-                            .value = ctl_flag_given(call, "value") ? &v->value : NULL,
-                            .warnings = &ctl->err};
+                            .value = ctl_flag_given(call, "value") ? &v->value : NULL};
     if (goal.absent && goal.value != NULL)
         return cli_fail(em, CLI_BAD_ARGS, "`--absent` and `--value` cannot be combined");
     if (v->timeout_ns < 0)

@@ -132,9 +132,10 @@ int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em)
 
 /* --- listing and watching --------------------------------------------------------------------- */
 
-static int list_keys(struct follower *f, const struct follow_reader *reader, struct errmsg *em)
+static int list_keys(struct follower *f, const Etcdserverpb__RangeRequest *q, follow_fn take,
+                     void *arg, struct errmsg *em)
 {
-    const Etcdserverpb__RangeRequest *q = reader->request;
+    Etcdserverpb__ResponseHeader none = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     struct ctl_rpc rpc = ctl_rpc_range;
     ProtobufCMessage *response = NULL;
     struct arena arena;
@@ -143,43 +144,45 @@ static int list_keys(struct follower *f, const struct follow_reader *reader, str
     int status = ctl_call(f->ctl, f->ctl->client, &rpc, &q->base, &arena, &response, em, NULL);
     if (status == CLI_OK) {
         const Etcdserverpb__RangeResponse *r = (const void *)response;
-        f->cluster_id = r->header != NULL ? r->header->cluster_id : 0;
+        Etcdserverpb__ResponseHeader *header = r->header != NULL ? r->header : &none;
+        f->cluster_id = header->cluster_id;
         follow_range(f, bytes_of(q->key.data, q->key.len),
-                     bytes_of(q->range_end.data, q->range_end.len),
-                     r->header != NULL ? r->header->revision : 0);
-        status = reader->listed(reader->arg, r, em);
+                     bytes_of(q->range_end.data, q->range_end.len), header->revision);
+        status = take(arg, FOLLOW_LISTED, header, r->n_kvs > 0 ? r->kvs[0] : NULL, em);
     }
     arena_deinit(&arena);
     return status;
 }
 
-static int pass_changes(struct follower *f, const struct follow_reader *reader, struct errmsg *em)
+static int pass_changes(struct follower *f, follow_fn take, void *arg, struct errmsg *em)
 {
     int status = follow_next(f, SESSION_NEVER, em) == 0 ? CLI_OK : CLI_ERROR;
-    for (size_t i = 0; status == CLI_OK && i < f->response->n_events; i++)
-        status = reader->changed(reader->arg, f->response->header, f->response->events[i], em);
-    if (f->gap == FOLLOW_NO_GAP) return status;
-    if (f->gap == FOLLOW_COMPACTED)
-        errmsg_set(em, "revisions were compacted before they could be watched");
-    if (reader->warnings != NULL) {
-        cli_printf(reader->warnings, "Warning: %s; continuing with the present state\n", em->text);
-        (void)cli_out_flush(reader->warnings);
+    for (size_t i = 0; status == CLI_OK && i < f->response->n_events; i++) {
+        const Mvccpb__Event *e = f->response->events[i];
+        const bool deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+        status = take(arg, deleted ? FOLLOW_DELETED : FOLLOW_PUT, f->response->header, e->kv, em);
     }
-    ctl_forget_error(f->ctl, em);
-    thread_pause(GAP_PAUSE_NS);
-    return FOLLOW_LIST_AGAIN;
+    return f->gap == FOLLOW_NO_GAP ? status : FOLLOW_LIST_AGAIN;
 }
 
-int follow_keys(const struct ctl *ctl, const struct follow_reader *reader, struct errmsg *em)
+int follow_keys(const struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
+                struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em)
 {
-    int status = FOLLOW_LIST_AGAIN;
-    while (status == FOLLOW_LIST_AGAIN) {
+    for (;;) {
         struct follower f;
         follow_init(&f, ctl);
-        status = list_keys(&f, reader, em);
+        int status = list_keys(&f, request, take, arg, em);
         while (status == CLI_OK)
-            status = pass_changes(&f, reader, em);
+            status = pass_changes(&f, take, arg, em);
         follow_deinit(&f);
+        if (status != FOLLOW_LIST_AGAIN) return status == FOLLOW_DONE ? CLI_OK : status;
+        if (f.gap == FOLLOW_COMPACTED)
+            errmsg_set(em, "revisions were compacted before they could be watched");
+        if (f.gap != FOLLOW_NO_GAP && warnings != NULL) {
+            cli_printf(warnings, "Warning: %s; continuing with the present state\n", em->text);
+            (void)cli_out_flush(warnings);
+        }
+        ctl_forget_error(ctl, em);
+        if (f.gap != FOLLOW_NO_GAP) thread_pause(GAP_PAUSE_NS);
     }
-    return status == FOLLOW_DONE ? CLI_OK : status;
 }

@@ -46,19 +46,18 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
  * further calls continue there, at the position or at `known`, whichever is earlier. */
 int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em);
 
-/* Its functions return one of these, or an exit code, of which CLI_OK continues. */
+enum follow_event { FOLLOW_LISTED, FOLLOW_PUT, FOLLOW_DELETED };
 enum { FOLLOW_LIST_AGAIN = -1, FOLLOW_DONE = -2 };
-struct follow_reader {
-    const Etcdserverpb__RangeRequest *request; /* whose whole range is watched */
-    int (*listed)(void *arg, const Etcdserverpb__RangeResponse *r, struct errmsg *em);
-    int (*changed)(void *arg, const Etcdserverpb__ResponseHeader *header,
-                   const Mvccpb__Event *event, struct errmsg *em);
-    void *arg;
-    struct cli_out *warnings; /* of gaps; may be NULL */
-};
 
-/* Lists the keys and passes on their changes; after a gap, it lists them again. It outlasts every
- * outage. Returns an exit code, which is CLI_OK after FOLLOW_DONE. */
-int follow_keys(const struct ctl *ctl, const struct follow_reader *reader, struct errmsg *em);
+/* Borrows the first key of a listing, NULL if there is none, or the key of a change. Returns one of
+ * the two values above, or an exit code, of which CLI_OK continues. */
+typedef int (*follow_fn)(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
+                         Mvccpb__KeyValue *kv, struct errmsg *em);
+
+/* Lists with `request`, and passes on the changes of its whole range. After a gap, it warns if
+ * `warnings` is not NULL, and lists again. It outlasts every outage. Returns an exit code, which is
+ * CLI_OK after FOLLOW_DONE. */
+int follow_keys(const struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
+                struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em);
 
 #endif
