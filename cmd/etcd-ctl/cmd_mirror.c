@@ -134,6 +134,16 @@ static int check_checkpoint(const struct mirror *m, int64_t current)
 
 /* --- the phases ------------------------------------------------------------------------------- */
 
+/* Makes the copy due again, unless the user has asked for none. */
+static void note_loss(struct mirror *m, const char *what)
+{
+    m->copying = !only_follows(m->v);
+    cli_printf(&m->ctl->err, "Warning: the destination %s; %s\n", what,
+               m->copying ? "copying the keys again"
+                          : "a mirror without --rev would copy the keys again");
+    (void)cli_out_flush(&m->ctl->err);
+}
+
 /* A destination without keys has lost them, unless the source had none at the checkpoint either. */
 static int start_over_if_lost(struct mirror *m, int64_t current)
 {
@@ -142,11 +152,7 @@ static int start_over_if_lost(struct mirror *m, int64_t current)
     const int rc = mirror_count(m, m->saved, &count);
     if (rc != E_COMPACTED && count == 0) return rc;
     ctl_forget_error(m->ctl, m->em);
-    cli_printf_visible(&m->ctl->err, "Warning: the destination has no keys, in spite of %s; %s\n",
-                       cli_text(m->v->checkpoint_file),
-                       only_follows(m->v) ? "omit --rev to copy them" : "copying them again");
-    (void)cli_out_flush(&m->ctl->err);
-    m->copying = !only_follows(m->v);
+    note_loss(m, "has no keys, in spite of the checkpoint");
     if (m->copying) m->revision = current;
     return 0;
 }
@@ -168,16 +174,35 @@ static int finish_once(struct mirror *m, int64_t current)
     return rc;
 }
 
+/* Only a mirror that compares may read the destination. Others learn from their first write. */
+static int read_dest_revision(struct mirror *m)
+{
+    struct key_pager dest = {.ctl = m->ctl,
+                             .client = m->dest,
+                             .prefix = m->dest_prefix,
+                             .keys_only = true,
+                             .no_timeout = true};
+    const int rc = compares(m->v) ? key_pager_open(&dest, m->em) : 0;
+    m->dest_revision = dest.revision;
+    m->dest_went_back = false;
+    key_pager_close(&dest);
+    return rc;
+}
+
 static int follow_for_ever(struct mirror *m)
 {
-    int rc = mirror_follow(m, INT64_MAX);
-    while ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
-        ctl_forget_error(m->ctl, m->em);
-        m->revision = 0;
-        rc = check_overlap(m);
-        if (rc == 0) rc = mirror_copy(m, true);
-        if (rc < 0) break;
+    int rc = 0;
+    while (rc == 0 && (rc = read_dest_revision(m)) == 0) {
         rc = mirror_follow(m, INT64_MAX);
+        if (m->dest_went_back) note_loss(m, "went back to an earlier revision");
+        if (rc < 0 && m->copying) (void)mirror_save(m);
+        if ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
+            ctl_forget_error(m->ctl, m->em);
+            m->revision = 0;
+            m->copying = true;
+            rc = check_overlap(m);
+        }
+        if (rc == 0 && m->copying) rc = mirror_copy(m, compares(m->v));
     }
     return rc;
 }

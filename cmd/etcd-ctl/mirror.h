@@ -23,9 +23,11 @@ struct mirror {
     uint64_t timeout_ns;      /* of a request; 0: none */
     uint64_t source_id, dest_id;
 
-    int64_t revision; /* of the source, up to which the destination is complete */
-    bool copying;     /* the destination has only a part of `revision` so far */
-    int64_t saved;    /* the revision in the checkpoint file */
+    int64_t revision;      /* of the source, up to which the destination is complete */
+    bool copying;          /* the destination has only a part of `revision` so far */
+    int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
+    bool dest_went_back;   /* since then, so it has lost writes */
+    int64_t saved;         /* the revision in the checkpoint file */
 
     struct writer revisions; /* that come after the copy */
     struct buf key;          /* the last one, with the destination's prefix */
@@ -64,7 +66,8 @@ int mirror_check_loss(struct mirror *m, int64_t current);
 int mirror_count(struct mirror *m, int64_t revision, int64_t *count);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
- * error. Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`, or is
+ * error or `m->dest_went_back`.
+ * Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`, or is
  * another cluster, which `m->source_id` then names; others. */
 int mirror_follow(struct mirror *m, int64_t until);
 

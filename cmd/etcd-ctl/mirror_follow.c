@@ -33,6 +33,18 @@ static int apply_event(struct mirror *m, const Mvccpb__Event *event)
                       event->type == MVCCPB__EVENT__EVENT_TYPE__PUT ? &value : NULL);
 }
 
+/* Sends a revision, and checks that the destination's own revision has not fallen. */
+static int flush(struct mirror *m, bool has_put)
+{
+    struct op_counts *counts = &m->revisions.counts;
+    counts->revision = 0;
+    const int rc = mirror_flush(m);
+    if (counts->revision == 0 || m->v->once) return rc; /* --once verifies */
+    m->dest_went_back |= counts->revision < m->dest_revision + has_put;
+    m->dest_revision = counts->revision;
+    return rc;
+}
+
 /* A response holds whole revisions. */
 static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *r)
 {
@@ -43,14 +55,17 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
         rc = mirror_save(m);
     }
     int64_t open = m->revision; /* the revision whose transaction is being filled */
+    bool has_put = false;
     for (size_t i = 0; i < r->n_events && rc == 0; i++) {
         const int64_t revision = r->events[i]->kv->mod_revision;
-        if (revision != open) rc = mirror_flush(m);
+        if (revision != open) rc = flush(m, has_put);
+        has_put = (has_put && revision == open) ||
+                  r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
         open = revision < f->until ? revision : f->until;
         if (revision > f->until) break;
         if (rc == 0) rc = apply_event(m, r->events[i]);
     }
-    if (rc == 0) rc = mirror_flush(m);
+    if (rc == 0) rc = flush(m, has_put);
     if (rc == 0) m->revision = open;
     return rc;
 }
@@ -154,6 +169,7 @@ static int keep_following(struct following *f)
     int rc = 0;
     while (rc == 0 && m->revision < f->until) {
         rc = step(f);
+        if (m->dest_went_back) break; /* before the checkpoint claims that it is complete */
         bool idle = rc == E_AGAIN;
         if (idle) rc = 0;
         mirror_report(m);

@@ -283,7 +283,20 @@ def destination_is_lost(folder, column):
     f.source.ctl("put", "p/c", "new")
     f.start()
     f.await_source()
-    expect("copying them again" in f.command.output(), column == "mirror")
+    expect("copying the keys again" in f.command.output(), column == "mirror")
+
+
+def copy_is_lost_meanwhile(folder, column):
+    """For those that keep a copy. The next change reveals the loss."""
+    f = Following(folder, column)
+    if column == "mirror":
+        f.dest.kill()
+        shutil.rmtree(f.dest.data)
+        f.dest.start()
+    else:
+        shutil.rmtree(f"{folder}/out")
+    f.source.ctl("put", "p/c", "new")
+    f.await_source()
 
 
 def events_come_late(folder, column):
@@ -317,5 +330,5 @@ def reader_is_a_pipe(folder, _column):
 
 HAZARDS = (source_fails_midway, source_is_down, no_temporary_space, values_look_like_code,
            connection_is_lost, history_is_compacted, source_is_restored, source_has_lost_all,
-           cluster_is_replaced, resumes_elsewhere, destination_is_lost, events_come_late,
-           reader_is_a_pipe)
+           cluster_is_replaced, resumes_elsewhere, destination_is_lost, copy_is_lost_meanwhile,
+           events_come_late, reader_is_a_pipe)
