@@ -3,7 +3,6 @@ import json
 import signal
 import socket
 import subprocess
-from pathlib import Path
 import threading
 
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
