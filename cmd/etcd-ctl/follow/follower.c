@@ -31,7 +31,8 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
     client_watch_add(&f->watch, &f->range);
 }
 
-/* Makes a linearizable read at `*revision`, and sets that to the present one. */
+/* Makes a linearizable read at `*revision`, and sets that to the present one. A refusal, as a
+ * learner's, tells nothing, and must not end a watch that works. */
 static int read_at(struct follower *f, int64_t *revision)
 {
     const struct bytes key = f->watch.watcher->key;
@@ -50,7 +51,7 @@ static int read_at(struct follower *f, int64_t *revision)
     const Etcdserverpb__RangeResponse *r = (const void *)response;
     if (rc == 0 && r->header != NULL) *revision = r->header->revision;
     arena_deinit(&arena);
-    return rc;
+    return rc == E_FUTURE_REV || rc == E_INTR || rc == E_DEADLINE_EXCEEDED ? rc : 0;
 }
 
 /* Sets `gap` if the response does not continue the history up to `position`. */
@@ -69,7 +70,7 @@ static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
     } else if (h->revision < reached) {
         /* A member that only lags catches up for this read. */
         const int rc = read_at(f, &reached);
-        if (rc != E_FUTURE_REV) return rc == E_COMPACTED ? 0 : rc;
+        if (rc != E_FUTURE_REV) return rc;
         f->gap = FOLLOW_RESTORED;
         errmsg_set(em, "the cluster has not reached revision %" PRId64 ", as after a restore",
                    reached);
@@ -83,6 +84,7 @@ static int cross_gap(struct follower *f, int64_t position)
     int64_t present = 0;
     const int rc = f->wary ? 0 : read_at(f, &present);
     if (rc < 0) return rc;
+    if (present == 0) present = f->response->header->revision;
     f->watch.watcher->next = position + 1;
     for (struct list *l = f->watch.watchers.next; l != &f->watch.watchers; l = l->next) {
         struct client_watcher *w = LIST_OBJECT(l, struct client_watcher, link);

@@ -1,5 +1,6 @@
 """What a learner serves, and how etcd-ctl treats ours and upstream's."""
 import json
+import os
 import subprocess
 
 from background import Background
@@ -50,6 +51,20 @@ def a_learner_serves_reads_and_maintenance(folder):
     denied = learner.ctl("watch", "k", check=False)
     expect_in("user name is empty", denied.stderr)
     expect(learner.http("/readyz")[0], 503)
+
+
+def a_watch_resumes_at_a_learner_that_lags(folder):
+    """The learner refuses the read that would tell a lag from a restore."""
+    _, voter, learner = with_a_learner(folder)
+    now = json.loads(voter.ctl("put", "k", "v", "-w", "json"))["header"]["revision"]
+    with open(f"{folder}/rev", "w") as file:
+        file.write(f"{now + 1}\n")
+    watch = Background(folder, [f"{BIN}/etcd-ctl", f"--endpoints={learner.endpoint}", "watch", "k",
+                                "--resume-file=rev"])
+    until(lambda: os.path.exists(f"{folder}/rev.identity") or watch.child.poll(), "its start")
+    for value in ("skipped", "seen"):
+        voter.ctl("put", "k", value)
+    expect(watch.wait_for("seen"), "PUT\nk\nseen\n")
 
 
 def a_learner_that_is_cut_off_feeds_no_watch(folder):
@@ -108,5 +123,6 @@ def a_stopped_learner_is_not_promoted(folder):
 def register(tap):
     tap.case("learners: a stopped one is not promoted", a_stopped_learner_is_not_promoted)
     tap.case("learners: reads, watches and maintenance", a_learner_serves_reads_and_maintenance)
+    tap.case("learners: a watch resumes at one that lags", a_watch_resumes_at_a_learner_that_lags)
     tap.long_case("learners: no watch while cut off", a_learner_that_is_cut_off_feeds_no_watch)
     tap.long_case("learners: the tools skip upstream's", the_tools_skip_upstreams_learner)
