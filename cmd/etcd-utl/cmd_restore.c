@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "base/url.h"
+#include "offline/dir_paths.h"
 #include "offline/restore.h"
 #include "os/heap.h"
 #include "restore_auto.h"
@@ -197,9 +198,13 @@ static void log_replayed(struct utl *u, const struct offline_restore_replay *r)
 static const char *segments_of(struct utl *u, struct bytes given)
 {
     const struct disk *d = u->tool.opts.disk;
-    const char *inner = path_of(u, given, "/member/wal", BYTES_EMPTY);
+    struct datadir dir;
     struct disk_stat st;
-    return inner != NULL && d->stat(d->arg, inner, &st) == 0 ? inner : cli_text(given);
+    if (offline_dir_paths(d, cli_text(given), NULL, &dir, NULL) < 0 ||
+        d->stat(d->arg, dir.wal, &st) < 0)
+        return cli_text(given);
+    const struct bytes inner = arena_copy(&u->arena, bytes_str(dir.wal));
+    return cli_text(inner.data != NULL ? inner : given);
 }
 
 static void log_restored(struct utl *u, const struct offline_restore *r,

@@ -48,6 +48,7 @@ static void describe(const struct restore_source *s, struct backup_option option
 {
     static const char *const REPLAYS[] = {[BACKUP_ALONE] = "without a replay",
                                           [BACKUP_AS_WISHED] = "with the replay",
+                                          [BACKUP_TO_GAP] = "replayed as far as the WAL is intact",
                                           [BACKUP_TO_LOWER] = "replayed to before that time",
                                           [BACKUP_TO_UPPER] = "replayed to after that time"};
     const struct backup_manifest *m = option.backup;
@@ -81,6 +82,7 @@ void restore_offer(void *source, struct backup_option option)
         if (utl_given(s->call, f->name) && keeps(option, f->name))
             put_flag(out, f, (const char *)&values + f->at);
     }
+    if (option.replay == BACKUP_TO_GAP) cli_printf(out, " --to-index %" PRIu64, s->intact_index);
     /* The last entries of an archive may not be committed, so its end is not named by index. */
     if (option.replay == BACKUP_TO_LOWER && !s->cut.at_end)
         cli_printf(out, " --to-index %" PRIu64, s->cut.index);

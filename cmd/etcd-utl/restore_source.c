@@ -258,6 +258,13 @@ void restore_source_describe(const struct restore_source *s)
     }
 }
 
+static void offer_up_to_gap(struct restore_source *s, const struct offline_restore_replay *replay)
+{
+    const struct backup_manifest *m = s->chosen.file[0] != '\0' ? &s->chosen : NULL;
+    s->intact_index = replay->index;
+    restore_offer(s, (struct backup_option){m, replay->index != 0 ? BACKUP_TO_GAP : BACKUP_ALONE});
+}
+
 void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
                            struct errmsg *em)
 {
@@ -266,6 +273,7 @@ void restore_source_advise(struct restore_source *s, const struct offline_restor
         restore_offer(s, (struct backup_option){&s->chosen, BACKUP_ALONE});
         restore_offer(s, (struct backup_option){&s->chosen, BACKUP_AS_WISHED});
     }
+    if (r->replay != NULL && r->replay->meets_gap) offer_up_to_gap(s, r->replay);
     if ((rc == E_INVAL || rc == E_NOTFOUND) && r->replay != NULL && !s->has_offered_earlier)
         offer_earlier_archives(s, r->replay, NULL);
     if (s->offered > 0) errmsg_advise(em, rc, "choose from the commands above");

@@ -15,6 +15,7 @@ struct restore_source {
     int64_t time_ms;
     struct backup_dir given, archive; /* the argument, and the segments of --replay */
     struct backup_cut cut;            /* of --to-time */
+    uint64_t intact_index;            /* up to which a replay that met a gap has come */
     struct backup_manifest chosen;    /* of a directory */
     bool is_dir;                      /* the argument is a directory of backups */
     const char *replay_flag;          /* replaces --replay in an offer; may be NULL */

@@ -12,6 +12,7 @@ struct backup_option {
     enum {
         BACKUP_ALONE,     /* without a replay */
         BACKUP_AS_WISHED, /* with the archive and the target of the wish */
+        BACKUP_TO_GAP,    /* replayed as far as the archive is intact */
         BACKUP_TO_LOWER,  /* replayed to the point before an open cut ... */
         BACKUP_TO_UPPER   /* ... or after it */
     } replay;

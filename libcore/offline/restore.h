@@ -25,7 +25,10 @@ struct offline_restore_replay {
     bool or_less;       /* with `to_index`: the committed entries may end before it */
     bool refuses_doubt; /* entries that suggest another history are an error, not a warning */
     /* Filled by offline_restore(): */
-    bool doubted;                    /* it has failed with E_INVAL for that reason */
+    bool doubted; /* it has failed with E_INVAL for that reason */
+    /* It has failed with E_INVAL, and the WAL has a gap or is truncated. A replay up to `index`
+     * would succeed; if that is 0, none would. */
+    bool meets_gap;
     int64_t from_revision, revision; /* of the snapshot, and of the result */
     uint64_t from_index, index;
 };

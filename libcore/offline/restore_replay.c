@@ -31,8 +31,10 @@ struct recovery {
 /* Completes the cause in `em` with what can be restored instead. */
 static int refuse(const struct recovery *c, struct errmsg *em)
 {
-    const struct offline_restore_replay *r = c->replay;
+    struct offline_restore_replay *r = c->replay;
     const struct errmsg cause = *em;
+    r->meets_gap = c->history.gap.text[0] != '\0';
+    r->index = c->done.index;
     if (c->done.revision == 0) {
         errmsg_set(em,
                    "cannot replay %s: %s; only revision %" PRId64 " (index %" PRIu64

@@ -70,6 +70,9 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
         expect_in("--wal-dir is ignored for a file", said)
     else:
         run("etcd-wal", "verify", old)
+        replay = ("snapshot", "restore", f"{folder}/s.db", "--replay", old)
+        utl(*replay, "--data-dir", f"{folder}/replayed")
+        expect(keys(f"{folder}/replayed"), ["last", "old"])
 
 
 def a_snap_file_without_its_record_is_not_dumped_from(folder):

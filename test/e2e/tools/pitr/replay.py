@@ -1,8 +1,10 @@
 """etcd-utl snapshot restore --replay."""
+import glob
 import json
 import os
 import random
 import re
+import shlex
 import shutil
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
@@ -10,7 +12,8 @@ from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in, until
 from raw import message
 from rows import Bolt, rows_of
-from tool_runs import Background, Wal, member, overwrite, pairs, put, refused, run, segments, values
+from tool_runs import (Background, Wal, member, overwrite, pairs, put, records, refused, run,
+                       segments, values)
 
 
 def restored(folder, wal, *flags):
@@ -188,6 +191,38 @@ def a_sole_voter_commits_what_it_writes(folder):
     restored(folder, server.data, "--bump-revision=100", "--mark-compacted")
     header = run("etcd-utl", "export", f"{folder}/restored").stdout.splitlines()[0]
     expect(json.loads(header)["revision"], revision + 100)
+
+
+def a_truncated_archive_is_not_taken_for_the_end(folder, of_directory, torn_bytes):
+    server, backups, target = member(folder), f"{folder}/backups", f"{folder}/restored"
+    put(server, "saved")
+    server.ctl("backup", backups)
+    source = backups if of_directory else min(glob.glob(f"{backups}/*.db*"), key=len)
+    revision = put(server, "before")
+    put(server, "after")
+    server.stop()
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    segment = segments(f"{backups}/wal")[0]
+    frames = records(segment)
+    restore = ("etcd-utl", "snapshot", "restore", source, "--replay", f"{backups}/wal",
+               "--data-dir", target)
+
+    def keys_after_the_advice(key, cause):
+        kept = next(at for at, frame in enumerate(frames) if key in frame)
+        os.truncate(segment, sum(map(len, frames[:kept])) + torn_bytes)
+        expect_in("truncated", run("etcd-snap", "verify", backups, status=3).stdout)
+        said = refused(1, cause, *restore).stderr
+        expect(os.path.exists(target), False)
+        command, = (line for line in said.splitlines() if line.startswith("  etcd-utl "))
+        run(*shlex.split(command))
+        keys = [pair["key"] for pair in pairs(run("etcd-utl", "export", target).stdout)]
+        shutil.rmtree(target)
+        return keys
+
+    expect(keys_after_the_advice(b"after", "it has been truncated"), ["before", "saved"])
+    refused(1, "it has been truncated", *restore, "--to-revision", revision + 1)
+    run(*restore, "--to-revision", revision, "--dry-run")
+    expect(keys_after_the_advice(b"saved", "without a replay"), ["saved"])
 
 
 def an_installed_snapshot_is_a_gap(folder, programs=(None, None, None)):
@@ -394,6 +429,10 @@ def add(tap):
     tap.case("replay: the result serves", the_result_serves)
     tap.case("replay: every compaction is run", every_compaction_is_run)
     tap.case("replay: a sole voter commits what it writes", a_sole_voter_commits_what_it_writes)
+    tap.case("replay: an archive that is cut between records",
+             a_truncated_archive_is_not_taken_for_the_end, True, 0)
+    tap.case("replay: an archive that is cut inside a record",
+             a_truncated_archive_is_not_taken_for_the_end, False, 20)
     add_histories(tap)
     tap.long_case("replay: a member that installed a snapshot", an_installed_snapshot_is_a_gap)
     for variable in ("ETCD_PEER", "ETCD_36"):
