@@ -132,7 +132,9 @@ def times_beyond_the_segments_claim_nothing(folder):
     await_current(archive)
     archiver.stop()
     os.truncate(segment, size)
-    log = restored(folder, backups, "--replay", archive)[1]
+    words = ("snapshot", "restore", backups, "--replay", archive, "--dry-run")
+    log = run("etcd-utl", *words, status=1, cwd=folder).stderr
+    expect_in("has been truncated", log)
     since = re.search(r"may lack the writes since (\S+)", log)[1]
     expect(datetime.fromisoformat(since) < datetime.fromisoformat(moment), True, log)
     expect_in("has been truncated", run("etcd-snap", "verify", backups, status=3).stdout)
