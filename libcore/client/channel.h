@@ -122,8 +122,9 @@ void client_link_flush(struct client_link *l);
 /* Writes the connections that have output. Not allowed in the event of a call. */
 void client_channel_flush(struct client_channel *ch);
 
-/* Draws the conclusions from the end of a call on `l`. Call it in on_end. */
-void client_link_note_end(struct client_link *l, const struct grpc_status *status);
+/* Draws the conclusions from the end of a call on `l`. Call it in on_end. Returns whether the call
+ * has surely had no effect, and another connection may serve it, even one to the same endpoint. */
+bool client_link_note_end(struct client_link *l, const struct grpc_status *status);
 /* Has other endpoints preferred, because the member lags, or has not responded in time. */
 void client_link_note_lag(struct client_link *l);
 void client_link_note_silence(struct client_link *l);

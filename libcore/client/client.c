@@ -301,8 +301,7 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
     (void)call;
     s->call = NULL;
     s->ended = true;
-    s->unprocessed = status->unprocessed;
-    client_link_note_end(s->link, status);
+    s->unprocessed = client_link_note_end(s->link, status);
     if (s->notes_silence && status->code == GRPC_DEADLINE_EXCEEDED)
         client_link_note_silence(s->link);
     s->link = NULL;

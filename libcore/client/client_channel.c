@@ -157,6 +157,7 @@ static void on_received(void *arg, struct bytes data)
         link_close(l, l->ready ? CLIENT_LOST : CLIENT_MISMATCH, problem);
         return;
     }
+    if (grpc_client_conn_sent_away(l->grpc)) retire(l, CLIENT_REFUSED, "");
     if (grpc_client_conn_draining(l->grpc) && !grpc_client_conn_spent(l->grpc))
         retire(l, CLIENT_LOST, "the server is stopping");
     struct client_endpoint *e = l->endpoint;
@@ -280,14 +281,18 @@ void client_link_note_silence(struct client_link *l)
     if (l->endpoint != NULL) l->endpoint->silent_ns = now_ns();
 }
 
-/* Our members refuse streams while a connection has too many unread responses. Those of a few calls
- * must not keep all others out, so new calls get a new connection. */
-void client_link_note_end(struct client_link *l, const struct grpc_status *status)
+/* A member that has stepped aside ends the connection along with its refusal, so that a balancer
+ * can choose another member. Our members also refuse streams while a connection has too many unread
+ * responses; those of a few calls must not keep all others out. Both get a new connection. */
+bool client_link_note_end(struct client_link *l, const struct grpc_status *status)
 {
     if (status->code != GRPC_UNAVAILABLE && !client_try_elsewhere(status->code, status->text))
-        return;
+        return status->unprocessed;
+    const bool draining = grpc_client_conn_draining(l->grpc);
+    const bool seen_off = draining && client_error(status->code, status->text) == E_STEPPED_ASIDE;
     client_link_note_lag(l);
-    if (status->unprocessed && !grpc_client_conn_draining(l->grpc)) retire(l, CLIENT_REFUSED, "");
+    if (seen_off || (status->unprocessed && !draining)) retire(l, CLIENT_REFUSED, "");
+    return seen_off || status->unprocessed;
 }
 
 /* --- the set of endpoints --------------------------------------------------------------------- */

@@ -64,6 +64,9 @@ static void saw_goaway(struct grpc_client_conn *c, const nghttp2_goaway *frame)
     if (frame->error_code == NGHTTP2_ENHANCE_YOUR_CALM && grpc__is(data, why)) {
         c->pinged_too_often = true;
     }
+    const struct bytes aside = bytes_str(err_text(E_STEPPED_ASIDE));
+    if (data.len >= aside.len && bytes_eq(bytes_of(data.data, aside.len), aside))
+        c->sent_away = true;
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
@@ -351,6 +354,11 @@ bool grpc_client_conn_draining(const struct grpc_client_conn *c)
 bool grpc_client_conn_pinged_too_often(const struct grpc_client_conn *c)
 {
     return c->pinged_too_often;
+}
+
+bool grpc_client_conn_sent_away(const struct grpc_client_conn *c)
+{
+    return c->sent_away;
 }
 
 size_t grpc_client_conn_call_count(const struct grpc_client_conn *c)

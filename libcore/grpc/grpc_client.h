@@ -93,6 +93,8 @@ bool grpc_client_conn_draining(const struct grpc_client_conn *c);
 bool grpc_client_conn_spent(const struct grpc_client_conn *c);
 /* Whether that GOAWAY said "too_many_pings": double the keepalive time of the next connection. */
 bool grpc_client_conn_pinged_too_often(const struct grpc_client_conn *c);
+/* Whether that GOAWAY said that the member has stepped aside; it is not stopping then. */
+bool grpc_client_conn_sent_away(const struct grpc_client_conn *c);
 size_t grpc_client_conn_call_count(const struct grpc_client_conn *c);
 
 /* Starts a call; its headers leave with the next pull (later, when the server's limit on concurrent

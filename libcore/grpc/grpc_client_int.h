@@ -68,6 +68,7 @@ struct grpc_client_conn {
     bool draining;
     bool spent; /* the last stream ID has been used */
     bool pinged_too_often;
+    bool sent_away;
     bool lost;
 };
 

@@ -251,18 +251,18 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
 {
     struct forward *f = arg;
     struct outcome o = outcome_of(f, status);
-    client_link_note_end(f->on, status);
+    const bool unprocessed = client_link_note_end(f->on, status);
     if (f->opts.avoids_silent && o.code == GRPC_DEADLINE_EXCEEDED) client_link_note_silence(f->on);
     if (f->stale) client_link_note_lag(f->on);
     if (f->leaderless_ns == 0) f->leaderless_ns = f->since_ns;
     if (!proxy__failed_with(&o, E_NO_LEADER)) f->leaderless_ns = 0;
     o.tried_ns = f->leaderless_ns;
-    o.uncertain = !status->unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
-                                           o.code == GRPC_DEADLINE_EXCEEDED ||
-                                           o.code == GRPC_CANCELED || o.code == GRPC_UNKNOWN);
+    o.uncertain = !unprocessed && (!status->from_server || o.code == GRPC_UNAVAILABLE ||
+                                   o.code == GRPC_DEADLINE_EXCEEDED || o.code == GRPC_CANCELED ||
+                                   o.code == GRPC_UNKNOWN);
     f->call = NULL;
     f->on = NULL;
-    if (may_repeat(f, &o, status->unprocessed)) {
+    if (may_repeat(f, &o, unprocessed)) {
         proxy__defer(f->p, &f->job);
         return;
     }

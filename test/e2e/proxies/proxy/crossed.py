@@ -1,4 +1,5 @@
 """All that a proxy does at once, crossed with how it reaches the cluster and what happens there."""
+import contextlib
 import itertools
 import os
 import subprocess
@@ -9,6 +10,7 @@ from cluster import QUICK_ELECTIONS
 from harness import BIN, PATIENCE, expect, expect_in, until
 from keep_alives import KeepAlive, grant
 from own_user import LEASING, own
+from process import gateway
 from proxied import (BUILD, CLIENTS, SETTINGS, Proxy, Watch, cached, certified, client,
                      member, no_user, pairs, paused, plain, three)
 from raw import kvs, message, one
@@ -22,6 +24,15 @@ SYNCS = "--endpoints-auto-sync-interval=30ms"
 
 def insist(call):
     return until(lambda: (answer := call()).code == 0 and answer, "a call that succeeds")
+
+
+@contextlib.contextmanager
+def stepped_aside(m):
+    """For a follower, which sends its clients away within the block."""
+    os.rename(f"{m.data}/member", f"{m.folder}/away")
+    until(lambda: m.http_status("/v3/lock/unlock", "POST") is None, "it sends its clients away")
+    yield
+    os.rename(f"{m.folder}/away", f"{m.data}/member")
 
 
 class Scene:
@@ -61,6 +72,14 @@ class Scene:
                 self.through.token = one(insist(lambda: self.through.try_login("root")).body,
                                          2).decode()
                 self.open_streams()
+
+    def step_aside(self):
+        for m in self.group.members:
+            self.group.make_leader(self.group.others(m)[0])
+            with stepped_aside(m):
+                for _ in range(3):
+                    self.check()
+            until(lambda m=m: m.http("/readyz")[0] == 200, "it serves again")
 
     def check(self):
         self.serial += 1
@@ -184,17 +203,38 @@ def the_watch_of_etcd_ctl_outlasts_an_election(folder):
     watch.wait_for("after")
 
 
+def calls_leave_a_member_that_has_stepped_aside(folder):
+    """One proxy knows all members; the other has one endpoint, which first leads to that member."""
+    group = three(folder, "--election-timeout=3000")  # a busy machine must not hide the leader
+    aside = group.followers()[0]
+    with stepped_aside(aside):
+        knowing = Proxy(folder, group.members).start().wait_for("connected to an endpoint", 3)
+        balancer = gateway(folder, "--endpoints=" + ",".join(
+            m.endpoint for m in (aside, *group.others(aside))))
+        for key, proxy in (("a", knowing), ("b", Proxy(folder, [balancer]).start())):
+            through = client(proxy)
+            expect([through.put(key).status for _ in range(6)], [(0, "")] * 6)
+            expect(kvs(through.range(key).body)[0][4], 6, "each is applied once")
+            proxy.wait_for("on which the member refuses calls")
+            expect("lost the connection" in proxy.log(), False, "that would empty the cache")
+        for _ in range(6):
+            expect(group.ctl("put", "c", "").stderr, "")
+        expect(kvs(through.range("c").body)[0][4], 6)
+
+
 def register(tap):
     for case in (no_advertised_endpoint_drops_tls, neither_does_one_that_etcd_ctl_finds,
                  ordering_starts_with_authentication,
                  clients_log_in_once_authentication_is_enabled):
         tap.case(f"crossed: certificates: {case.__name__.replace('_', ' ')}", certified, case)
     tap.case("crossed: streams outlast an election", plain, streams_outlast_an_election)
+    tap.case("crossed: calls leave a member that has stepped aside", plain,
+             calls_leave_a_member_that_has_stepped_aside)
     tap.long_case("crossed: the watch of etcd-ctl outlasts an election", plain,
                   the_watch_of_etcd_ctl_outlasts_an_election)
-    enable, elect = Scene.enable_authentication, Scene.kill_the_leader
-    for way, events in itertools.product((plain, certified), ([enable], [elect], [enable, elect],
-                                                              [elect, enable])):
+    enable, elect, aside = Scene.enable_authentication, Scene.kill_the_leader, Scene.step_aside
+    stories = ([enable], [elect], [enable, elect], [elect, enable], [enable, aside])
+    for way, events in itertools.product((plain, certified), stories):
         names = ", ".join(event.__name__.replace("_", " ") for event in events)
         tap.long_case(f"crossed: {way.__name__}: {names}", way,
                       lambda folder, e=events: everything_works_after(folder, *e))
