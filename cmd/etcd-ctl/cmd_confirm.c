@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "confirm.h"
 #include "links.h"
-#include "os/clock.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -168,15 +167,12 @@ int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_FEATURE, "%s not supported as output format",
                         cli_text(ctl->globals.write_out));
     ctl->quiet_connects = true;
-    const int64_t timeout_ns = ctl->globals.command_timeout_ns;
-    const uint64_t end_ns = os_clock.mono_ns(os_clock.arg) +
-                            (uint64_t)(timeout_ns > 0 ? timeout_ns : 0);
     status = survey_init(&s, ctl, em);
     s.cluster_id = receipt.cluster_id;
     s.diagnoses_logins = true;
     if (status == CLI_OK) status = survey_refresh(&s, em);
     if (status == CLI_OK) survey_each(&s, read_from, NULL);
-    if (status == CLI_OK) links_await(&s, end_ns);
+    if (status == CLI_OK) links_await(&s, ctl->globals.command_timeout_ns);
     if (status == CLI_OK) status = report(&ctl->out, &s, &receipt, em);
     survey_deinit(&s);
     return status;

@@ -9,7 +9,6 @@
 #include "doctor_exam.h"
 #include "links.h"
 #include "net/blocking.h"
-#include "os/clock.h"
 #include "os/heap.h"
 
 enum {
@@ -151,9 +150,8 @@ void exam_peer_urls(struct exam *x)
         if (p->status != NULL) t.members[i] = survey_member(x->s, p);
     }
     judge_spelling(x, list);
-    const uint64_t end_ns = os_clock.mono_ns(os_clock.arg) + (uint64_t)LINKS_WAIT_MS * NS_PER_MS;
     survey_each(x->s, try_member, &t);
-    links_await(x->s, end_ns);
+    links_await(x->s, (int64_t)LINKS_WAIT_MS * NS_PER_MS);
     for (size_t i = 0; i < x->s->count; i++) {
         judge_member(x, &t, i);
         count += url_count(t.members[i]);

@@ -58,9 +58,8 @@ static enum link link_of(const struct probe *from, const struct probe *to)
         if (bytes_eq(sample.labels, bytes_str(peer.text)))
             return sample.value > 0 ? LINK_UP : LINK_DOWN;
     }
-    const bool active = metrics_sum(m, "etcd_network_active_peers", label_of("Remote", to).text) >
-                        0;
-    return active ? LINK_UNKNOWN : LINK_DOWN;
+    const struct label remote = label_of("Remote", to);
+    return metrics_sum(m, "etcd_network_active_peers", remote.text) > 0 ? LINK_UNKNOWN : LINK_DOWN;
 }
 
 static bool has_link(const struct survey *s, const struct probe *to, enum link state)
@@ -85,9 +84,10 @@ static void fetch(void *arg, struct probe *p, size_t index)
     probe_fetch_metrics(p);
 }
 
-void links_await(struct survey *s, uint64_t end_ns)
+void links_await(struct survey *s, int64_t wait_ns)
 {
-    while (any_is_down(s) && os_clock.mono_ns(os_clock.arg) < end_ns) {
+    const uint64_t began_ns = os_clock.mono_ns(os_clock.arg);
+    while (any_is_down(s) && (int64_t)(os_clock.mono_ns(os_clock.arg) - began_ns) < wait_ns) {
         (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
         survey_each(s, fetch, NULL);
     }

@@ -13,8 +13,8 @@
     "otherwise check its --listen-peer-urls, the peer certificates and the network"
 
 /* Fetches the metrics again while they show a link that is down, since members that have just
- * started are still dialling. Gives up at `end_ns`, by os_clock's mono_ns. */
-void links_await(struct survey *s, uint64_t end_ns);
+ * started are still dialling. Gives up after `wait_ns`. */
+void links_await(struct survey *s, int64_t wait_ns);
 
 /* Returns true if running members cannot reach `p`, and then names them and its URLs in `why`. */
 bool links_miss(const struct survey *s, const struct probe *p, struct errmsg *why);

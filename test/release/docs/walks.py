@@ -8,7 +8,7 @@ import re
 
 from examples import run_blocks
 from harness import expect, expect_in, until
-from hosts import A, B, C, Site, SystemdSite
+from hosts import A, B, C, D, Site, SystemdSite
 from manual import PAGES, Page, checked, text_of
 
 EXAMPLE = "Three members with TLS"
@@ -197,7 +197,7 @@ def restores_with(folder, data_dir, wal_dir):
           + running_page.block("Adding a member").replace('added)"', f"added)\"$'\\n''{settings}'"))
     expect_greeting(site, C)
 
-    site.run("systemctl stop etcd; rm -rf /var/lib/{etcd/*,other,wal}", C)
+    site.run("systemctl stop etcd; rm -rf /var/lib/{etcd/*,other,wal,member*}", C)
     site.run(f"tar -cC cluster ca.crt root.crt root.key env | ssh root@{C} tar -x")
     on_c = f". ./env; {at(C)}NAME=c PEER_URL=https://{C}:2380\n"
     moving = Page("migration").block("Through a snapshot").replace("old-host", f"https://{A}")
@@ -205,6 +205,33 @@ def restores_with(folder, data_dir, wal_dir):
         site.run(on_c + checked(recipe), C)
         expect_greeting(site, C)
         site.run(on_c + "etcd-ctl snapshot save backup.db; etcd-ctl put greeting later", C)
+
+
+def restores_onto_new_machines(folder):
+    """The operator overlooks the printed voters, and cannot dial any peer URL."""
+    fifth = "10.0.0.5"
+    site, page = Site(folder, (A, B, C, D, fifth)), Page("backup")
+    start(site)
+    paste(site, "etcd-ctl backup backups; ip rule add dport 2380 unreachable")
+    for host in (A, B):
+        site.run("systemctl stop etcd", host)
+    site.run(f"sed -i 's/a={A} b={B}/a={D} b={fifth}/' cluster/env")
+    paste(site, "for m in a=$a b=$b; do deploy ${m/=/ } ETCD_INITIAL_CLUSTER=$members; done")
+    warnings = paste(site, "exec 2>&1\n" + page.steps("Restoring a cluster", 2)
+                     .replace("install -", "install - --empty") + "echo out=$out >>env")
+    cures = re.findall(r"^  (etcd-ctl member update .*)", warnings, re.M)
+    expect(len(cures), 2, warnings)
+    paste(site, at(C) + "etcd-ctl endpoint health --command-timeout 1m")
+    for command in ("snapshot confirm $out", "doctor"):
+        script = f"cd cluster; . ./env; etcd-ctl {command} --command-timeout 3s 2>&1"
+        until(lambda script=script: "member update NAME" in site.attempt(script).stdout, command)
+    paste(site, at(C) + "\n".join(cures))
+    paste(site, page.block("Restoring a cluster", 2))
+    findings = json.loads(paste(site, "etcd-ctl doctor -w json || true"))["findings"]
+    expect([f["severity"] for f in findings if f["check"] == "peer-urls"], ["ok"])
+    site.run("systemctl stop etcd", C)
+    until(lambda: site.attempt(f"cd cluster; . ./env; {at(D)}etcd-ctl put key value "
+                               "--command-timeout 3s").returncode == 0, "a write without c")
 
 
 def troubleshooting(site, page):
@@ -273,9 +300,10 @@ def a_forgotten_block_fails(_folder):
 def add(tap):
     for walk in WALKS:
         tap.case(f"every block of {walk.__name__}.md works", with_stand_in, walk)
-    for data_dir in ("", "/var/lib/etcd", "/var/lib/other/data"):
+    for data_dir in ("", "/var/lib/etcd", "/var/lib/other/data", "/var/lib"):  # the last is mounted
         for wal_dir in ("", "/var/lib/wal"):
             tap.long_case(f"the restores work with the data in {data_dir or 'its default place'}"
                           + " and --wal-dir" * bool(wal_dir), restores_with, data_dir, wal_dir)
+    tap.long_case("the restore works on two new machines of three", restores_onto_new_machines)
     tap.case("a block that no case runs is noticed", a_forgotten_block_fails)
     tap.long_case("systemd: the pages work on three machines with the packages", under_systemd)
