@@ -38,7 +38,8 @@ def restore(folder, prepare):
     run(machine, "systemctl enable --now etcd; etcdctl put key saved\n"
                  "etcdctl snapshot save backup.db; etcdctl put key later")
     expect(machine.run(f"stat -c %u /proc/{main_pid(machine)}") == "0\n", False, "it runs as root")
-    recipe = re.search(r"### Restoring a single member.*?```sh\n(.*?)```", MANUAL, re.S)[1]
+    section = MANUAL.split("### Restoring a single member")[1]
+    recipe = "".join(re.findall(r"```sh\n(.*?)```", section, re.S)[:3])
     run(machine, f"touch /etc/default/etcd\n{recipe}")
     expect(run(machine, "etcdctl get key"), "key\nsaved\n")
 
