@@ -19,6 +19,8 @@
 ## make golden       upstream's files for the part `golden`, from the programs in UPSTREAM=DIR
 ## make check-golden only that part of the gate
 ## make coverage     line coverage by module, from the gate's tests without golden data
+## make coverage ONLY=sanitized  the same from those that the long run sanitizes
+## make units-busy   the unit tests with threads, TIMES=50 times under ASan beside busy loops
 ## make lint-changed lint only the files that you changed
 ## make tidy M=wal   clang-tidy with its deep analysis over a module
 ## make docs-check   the manual's commands, links and quoted errors, and the help
@@ -49,9 +51,10 @@ $(if $(findstring address,$(SANITIZE)),$(BINS)): $(B)/test/lib/linked/traced.o
 
 # These suites run all five programs under ASan and UBSan. In the long run, every end-to-end suite
 # does. The cases that test/unsanitized lists run in a second job, with the ordinary programs.
+E2E_SUITES := $(notdir $(patsubst %/run,%,$(wildcard test/e2e/*/*/run)))
 SANITIZED_SUITES := $(if $(COVERAGE),,auth gateway v2 tls proxy)
 ifneq ($(filter check-long search,$(MAKECMDGOALS)),)
-SANITIZED_SUITES := $(notdir $(patsubst %/run,%,$(wildcard test/e2e/*/*/run))) stories
+SANITIZED_SUITES := $(E2E_SUITES) stories
 endif
 UNSANITIZED_ROWS := $(shell awk '/^[a-z]/ {print $$1}' test/unsanitized)
 needs = $($(1)_NEEDS) $(if $(filter $(1),$(SANITIZED_SUITES)),asan-programs)
@@ -101,16 +104,26 @@ ASAN_UNITS := $(UNIT_C:%.c=$(ASAN_B)/%)
 # An allocator that steps aside for ASan is tested in the ordinary build too.
 PLAIN_UNITS := $(patsubst %.c,$(B)/%,$(shell grep -l '!POISON_ON' $(UNIT_C) /dev/null))
 
+# These modules also start threads for tests that have none of their own.
+BUSY_C := $(sort $(THREADED) $(wildcard $(patsubst %,test/unit/%/test_*.c,login net peer server v2)))
+TIMES ?= 50
+.PHONY: units-busy
+units-busy: asan-busy
+	@trap 'kill $$(jobs -p)' EXIT; for _ in {0..$(JOBS)}; do while :; do :; done & done; \
+	    for _ in {1..$(TIMES)}; do test/run.py --jobs $(JOBS) $(asan-busy_FILES:%=unit=%) || exit; done
+
 # ---- other flavours -----------------------------------------------------------------------------
 # Two makes must not build one flavour at the same time, so each holds a lock on its directory.
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
 # The target asan-NAME builds the files in asan-NAME_FILES; asan-gate those that `make check` needs.
-ASAN_TARGETS := asan-programs asan-planted asan-server asan-ctl asan-units asan-replays asan-gate
+ASAN_TARGETS := asan-programs asan-planted asan-server asan-ctl asan-units asan-busy asan-replays \
+    asan-gate
 asan-programs_FILES = $(PROGRAMS:%=$(ASAN_B)/bin/%)
 asan-planted_FILES = $(ASAN_B)/test/lib/programs/planted
 asan-server_FILES = $(ASAN_B)/bin/etcd-server
 asan-ctl_FILES = $(ASAN_B)/bin/etcd-ctl
 asan-units_FILES = $(ASAN_UNITS)
+asan-busy_FILES = $(patsubst %.c,$(ASAN_B)/%,$(if $(M),$(filter $(M:%=test/unit/%/%),$(BUSY_C)),$(BUSY_C)))
 asan-replays_FILES = $(FUZZ_C:%.c=$(ASAN_B)/%)
 asan-gate_FILES = $(foreach t,$(sort $(filter $(ASAN_TARGETS),$(CHECK_NEEDS))),$($(t)_FILES))
 .PHONY: $(ASAN_TARGETS) tsan-server tsan-units failpoints-server asan-failpoints-server clang-units

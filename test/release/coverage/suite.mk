@@ -15,6 +15,12 @@ $(B)/cmd/%.o: CFLAGS_ALL += $(COVERAGE_CFLAGS)
 ASAN_B := $(B)-address-undefined
 # `packaging` makes builds of its own, and `sanitized` is about the sanitizers.
 COVERED = $(filter $(PARTS),$(filter-out coverage packaging sanitized,$(CHECK_SUITES)))
+ifeq ($(ONLY),sanitized)
+# The same cases as under the sanitizers, in their short form, but with this build's programs.
+COVERED = $(filter $(PARTS),$(filter $(E2E_SUITES) fuzz,$(CHECK_SUITES)))
+COVERED_WORKLOAD = sanitized="CASE=asan: $(SUITE_ENV) $(sanitized_COMMAND)"
+SUITE_ENV := SANITIZED=1 $(SUITE_ENV)
+endif
 COVERED_UNITS = $(if $(filter command,$(origin PARTS)),$(if $(M),$(unit_bins)),$(unit_bins))
 COVERED_HELPERS = $(TEST_PROGRAMS) $(REPLAYS) $(sim_NEEDS)
 
@@ -25,5 +31,5 @@ coverage:
 	@SHARED=$(CURDIR)/$(B)/no-golden-data test/release/coverage/measure $(if $(ADD),--add) $(B) \
 	    $(BINS) $(COVERED_UNITS) $(filter-out %.so $(sim_NEEDS),$(COVERED_HELPERS)) -- \
 	    test/run.py --jobs $(JOBS) --logs $(B)/logs --gate \
-	    $(foreach s,$(COVERED),$(call job,$(s))) $(COVERED_UNITS:%=unit=%)
+	    $(foreach s,$(COVERED),$(call job,$(s))) $(COVERED_WORKLOAD) $(COVERED_UNITS:%=unit=%)
 endif
