@@ -45,7 +45,7 @@ static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struc
                    p.out.doubt_until > 0 ? "at least " : "", p.out.done, p.stored_revision);
     key_pager_close(&past);
     plan_deinit(&p);
-    if (rc < 0 || p.skipped == 0) return plan_status(&p, rc);
+    if (rc < 0 || p.skipped == 0) return p.out.status;
     return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
 }
 

@@ -98,18 +98,6 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
     return rc < 0 ? rc : rename_key(s->m, &out->key);
 }
 
-static int take_all(struct plan *p, struct source *s)
-{
-    struct pb_kv kv;
-    int rc = 0;
-    while ((rc = next_key(s, &kv, p->out.em)) == 0) {
-        rc = plan_take(p, &kv, BYTES_EMPTY);
-        if (rc == 0) rc = writer_flush(&p->out); /* one put per key, as upstream */
-        if (rc < 0) return rc;
-    }
-    return rc == E_NOTFOUND ? 0 : rc;
-}
-
 /* Gives the source to `p`, of which the caller has set what differs between a copy and a check. */
 static int run_plan(struct mirror *m, struct plan *p)
 {
@@ -124,15 +112,14 @@ static int run_plan(struct mirror *m, struct plan *p)
     p->rules.deletes = m->v->delete_extra;
     p->rules.leases = PLAN_LEASES_IGNORED;
     p->out = writer_of(m);
+    if (!p->rules.compares) p->out.keys_max = 1; /* one put per key, as upstream */
     if (m->v->once) p->out.bar = cli_bar_for(&m->ctl->err);
     int rc = plan_init(p);
     if (rc == 0) rc = key_pager_open(&s.keys, m->em);
     m->revision = s.keys.revision;
     if (rc == 0 && m->copying) rc = mirror_save(m);
     if (rc == 0)
-        rc = p->rules.compares ? plan_compare(p, (struct offline_key_stream){next_key, &s},
-                                              (uint64_t)s.keys.total)
-                               : take_all(p, &s);
+        rc = plan_compare(p, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
     if (m->copying) rc = plan_finish(p, rc);
     key_pager_close(&s.keys);
     plan_deinit(p);

@@ -6,8 +6,6 @@
 #include "../key_call.h"
 #include "cli/kv.h"
 #include "os/heap.h"
-#include "pb/compare.h"
-#include "pb/pack.h"
 #include "pb/wire.h"
 #include "plan_int.h"
 #include "signals.h"
@@ -114,7 +112,7 @@ static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
 static int hold_put(struct plan *p, const struct pb_kv *kv)
 {
     const struct op op = {.key = kv->key, .value = kv->value};
-    const size_t size = op_size(&op, false);
+    const size_t size = op.key.len + op.value.len;
     const int rc = key_sort_put(&p->held_puts, kv, p->out.em);
     if (rc < 0 || size < PROBED_BYTES_MIN || size <= p->largest.len) return rc;
     buf_reset(&p->largest);
@@ -165,25 +163,14 @@ static int probe_largest(struct plan *p)
     return rc;
 }
 
-/* Requires the whole prefix to be no newer than the start. */
-static int guard_prefix(struct plan *p)
-{
-    Etcdserverpb__Compare older = pb_modified_at(p->rules.prefix, p->stored_revision + 1);
-    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    struct bytes end = BYTES_EMPTY;
-    int rc = cli_prefix_end(p->rules.prefix, &p->out.ctl->arena, &end);
-    older.range_end = key_data(end);
-    older.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
-    txn.n_compare = 1;
-    txn.compare = (Etcdserverpb__Compare *[]){&older};
-    buf_reset(&p->largest); /* a single txn needs no probe */
-    if (rc == 0) rc = pb_pack(&txn.base, &p->largest);
-    return rc < 0 ? rc : writer_require(&p->out, buf_bytes(&p->largest));
-}
-
+/* A comparison requires the whole prefix to be no newer than the start. */
 static int apply_atomically(struct plan *p)
 {
-    int rc = p->rules.compares ? guard_prefix(p) : 0;
+    struct op older = {
+        .key = p->rules.prefix, .revision = p->stored_revision, .guard = OP_IF_NOT_AFTER};
+    int rc = p->rules.compares ? cli_prefix_end(older.key, &p->out.ctl->arena, &older.guard_end)
+                               : 0;
+    if (rc == 0 && p->rules.compares) rc = writer_require(&p->out, &older);
     if (rc == 0) rc = send_held(p, false);
     if (rc == 0) rc = send_held(p, true);
     if (rc == 0) rc = writer_flush(&p->out);

@@ -1,86 +1,61 @@
 /* Encodes operations, and reads their results; see op.h. */
 #include "op.h"
 
-#include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
+#include "pb/writer.h"
 
 /* Field numbers. */
 enum { TXN_COMPARE = 1, TXN_SUCCESS = 2 };
 enum { COMPARE_RESULT = 1, COMPARE_TARGET = 2, COMPARE_KEY = 3, COMPARE_MOD_REVISION = 6 };
+enum { COMPARE_RANGE_END = 64 };
 enum { PUT = 2, DELETE = 3, TXN = 4 };
 enum { KEY = 1, VALUE = 2, LEASE = 3, IGNORE_LEASE = 6 };
 enum { HEADER = 1, HEADER_REVISION = 3, DELETED = 2, SUCCEEDED = 2, RESPONSES = 3 };
 
-static size_t request_size(const struct op *op)
+enum { FRAMING_BYTES_MAX = 96 /* the tags, lengths and numbers of an operation */ };
+
+size_t op_size_max(const struct op *op)
 {
-    size_t n = pb_len_size(KEY, op->key.len);
-    if (op->deletes) return n;
-    if (op->value.len > 0) n += pb_len_size(VALUE, op->value.len);
-    if (op->lease != 0) n += pb_uint_size(LEASE, (uint64_t)op->lease);
-    return op->keeps_lease ? n + pb_uint_size(IGNORE_LEASE, 1) : n;
+    return (op->guard != OP_ALWAYS ? 2 : 1) * op->key.len + op->value.len + FRAMING_BYTES_MAX;
 }
 
-static uint64_t compared_revision(const struct op *op)
+int op_put_guard(const struct op *op, struct buf *txn)
 {
-    return (uint64_t)op->revision + (op->guard == OP_IF_NOT_AFTER);
-}
-
-static size_t compare_size(const struct op *op)
-{
-    return pb_uint_size(COMPARE_RESULT, 0) + pb_uint_size(COMPARE_TARGET, 0) +
-           pb_len_size(COMPARE_KEY, op->key.len) +
-           pb_uint_size(COMPARE_MOD_REVISION, compared_revision(op));
-}
-
-/* Returns the size of a request of `bytes` as an element of a success list. */
-static size_t listed_size(size_t bytes)
-{
-    return pb_len_size(TXN_SUCCESS, pb_len_size(PUT, bytes));
-}
-
-size_t op_size(const struct op *op, bool nests)
-{
-    size_t n = listed_size(request_size(op));
-    if (op->guard == OP_ALWAYS) return n;
-    n += pb_len_size(TXN_COMPARE, compare_size(op));
-    return nests ? listed_size(n) : n;
-}
-
-static uint8_t *write_head(uint8_t *at, uint32_t kind, size_t bytes)
-{
-    return pb_write_len(pb_write_len(at, TXN_SUCCESS, pb_len_size(kind, bytes)), kind, bytes);
-}
-
-static uint8_t *write_guard(uint8_t *at, const struct op *op, bool nests)
-{
-    if (nests) at = write_head(at, TXN, op_size(op, false));
-    at = pb_write_len(at, TXN_COMPARE, compare_size(op));
-    at = pb_write_uint(at, COMPARE_RESULT,
-                       op->guard == OP_IF_NOT_AFTER ? ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS
-                                                    : ETCDSERVERPB__COMPARE__COMPARE_RESULT__EQUAL);
-    at = pb_write_uint(at, COMPARE_TARGET, ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
-    at = pb_write_bytes(at, COMPARE_KEY, op->key);
-    return pb_write_uint(at, COMPARE_MOD_REVISION, compared_revision(op));
+    const bool less = op->guard == OP_IF_NOT_AFTER;
+    struct pb_writer w = pb_writer_take(txn);
+    const size_t compare = pb_begin(&w, TXN_COMPARE);
+    if (less) pb_add_number(&w, COMPARE_RESULT, ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS);
+    pb_add_number(&w, COMPARE_TARGET, ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD);
+    pb_add_bytes(&w, COMPARE_KEY, op->key);
+    pb_add_number(&w, COMPARE_MOD_REVISION, op->revision + less);
+    if (op->guard_end.len > 0) pb_add_bytes(&w, COMPARE_RANGE_END, op->guard_end);
+    pb_end(&w, compare);
+    return pb_writer_give(&w, txn);
 }
 
 int op_put(const struct op *op, bool nests, struct buf *txn)
 {
-    const size_t size = op_size(op, nests);
-    int rc = buf_reserve(txn, size);
-    if (rc < 0) return rc;
-    uint8_t *at = txn->data + txn->len;
-    if (op->guard != OP_ALWAYS) at = write_guard(at, op, nests);
-    at = write_head(at, op->deletes ? DELETE : PUT, request_size(op));
-    at = pb_write_bytes(at, KEY, op->key);
+    const size_t before = txn->len;
+    const bool guarded = op->guard != OP_ALWAYS;
+    struct pb_writer w = pb_writer_take(txn);
+    const size_t outer = guarded && nests ? pb_begin(&w, TXN_SUCCESS) : 0;
+    const size_t inner = guarded && nests ? pb_begin(&w, TXN) : 0;
+    if (guarded && w.rc == 0) w.rc = op_put_guard(op, &w.buf);
+    const size_t element = pb_begin(&w, TXN_SUCCESS);
+    const size_t request = pb_begin(&w, op->deletes ? DELETE : PUT);
+    pb_add_bytes(&w, KEY, op->key);
     if (!op->deletes) {
-        if (op->value.len > 0) at = pb_write_bytes(at, VALUE, op->value);
-        if (op->lease != 0) at = pb_write_uint(at, LEASE, (uint64_t)op->lease);
-        if (op->keeps_lease) at = pb_write_uint(at, IGNORE_LEASE, 1);
+        if (op->value.len > 0) pb_add_bytes(&w, VALUE, op->value);
+        if (op->lease != 0) pb_add_number(&w, LEASE, op->lease);
+        if (op->keeps_lease) pb_add_number(&w, IGNORE_LEASE, 1);
     }
-    txn->len += size;
-    ASSERT(at == txn->data + txn->len);
-    return 0;
+    pb_end(&w, request);
+    pb_end(&w, element);
+    if (inner > 0) pb_end(&w, inner);
+    if (outer > 0) pb_end(&w, outer);
+    if (w.rc < 0) w.buf.len = before;
+    return pb_writer_give(&w, txn);
 }
 
 /* Returns the first field with this number (0: with any), or an empty one. */

@@ -11,6 +11,7 @@ enum op_guard { OP_ALWAYS, OP_IF_AT, OP_IF_NOT_AFTER };
 
 struct op {
     struct bytes key, value;
+    struct bytes guard_end; /* the guard is on the keys from `key` up to this; may be empty */
     int64_t lease;
     int64_t revision; /* of the guard */
     enum op_guard guard;
@@ -24,12 +25,14 @@ struct op_counts {
     int64_t revision; /* the highest */
 };
 
-/* Returns the number of bytes that op_put() appends. */
-size_t op_size(const struct op *op, bool nests);
+/* Returns the most bytes that op_put() appends. */
+size_t op_size_max(const struct op *op);
 
 /* Appends `op` to a TxnRequest. With `nests`, a guarded operation is a txn of its own; otherwise
- * its guard is one of the whole request. Errors: as buf_put(). */
+ * its guard is one of the whole request. Errors: as buf_put(), after which `txn` is as before. */
 int op_put(const struct op *op, bool nests, struct buf *txn);
+/* The same for only the guard, as one of the whole request. */
+int op_put_guard(const struct op *op, struct buf *txn);
 
 /* Removes up to `count` operations from the start of `*ops`, and returns them. */
 struct bytes op_take(struct bytes *ops, size_t count);

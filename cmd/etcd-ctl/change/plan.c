@@ -17,8 +17,7 @@ enum { NO_REVISION = -1 };
 /* `status` is the result of cli_fail(). */
 static int refuse(struct plan *p, int status)
 {
-    p->status = status;
-    return E_INVAL;
+    return writer_fail(&p->out, status, E_INVAL);
 }
 
 /* --- single keys ------------------------------------------------------------------------------ */
@@ -196,19 +195,19 @@ static int next_of_side(void *arg, struct pb_kv *out, struct errmsg *em)
     const struct side *s = arg;
     const uint64_t total = s->p->source_count + s->p->stored_count;
     if (*s->done < total) cli_bar_tell(&s->p->out.bar, (*s->done)++, total);
-    return s->keys.next(s->keys.arg, out, em);
+    return s->keys.next != NULL ? s->keys.next(s->keys.arg, out, em) : E_NOTFOUND;
 }
 
 int plan_compare(struct plan *p, struct offline_key_stream source, uint64_t count)
 {
     struct key_pager stored = stored_keys(p);
     uint64_t done = 0;
-    struct side a = {p, {key_pager_next, &stored}, &done};
+    struct side a = {p, {p->rules.compares ? key_pager_next : NULL, &stored}, &done};
     struct side b = {p, source, &done};
     const struct offline_key_stream sides[2] = {{next_of_side, &a}, {next_of_side, &b}};
     p->source_count = count;
     int rc = p->rules.on_empty == PLAN_EMPTY_BAD_INPUT ? check_empty(p) : 0;
-    if (rc == 0) rc = key_pager_open(&stored, p->out.em);
+    if (rc == 0 && p->rules.compares) rc = key_pager_open(&stored, p->out.em);
     if (p->stored_revision == 0) p->stored_revision = stored.revision;
     p->stored_count = (uint64_t)stored.total;
     if (rc == 0)
@@ -292,14 +291,7 @@ int plan_finish(struct plan *p, int rc)
     if (rc == 0) rc = plan__apply(p);
     cli_bar_end(&p->out.bar);
     if (!p->rules.holds) warn(p);
-    if (rc < 0 && p->out.em->text[0] == '\0') errmsg_set(p->out.em, "%s", err_text(rc));
-    return rc;
-}
-
-int plan_status(struct plan *p, int rc)
-{
-    if (rc == 0) return CLI_OK;
-    return p->out.rc < 0 ? p->out.status : p->status != CLI_OK ? p->status : CLI_ERROR;
+    return rc < 0 ? writer_fail(&p->out, CLI_ERROR, rc) : 0;
 }
 
 /* Whatever produces a held source cannot have known of a write after this revision. */

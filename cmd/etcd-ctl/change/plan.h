@@ -75,7 +75,6 @@ struct plan {
     uint64_t skipped;         /* keys whose lease has ended */
     int64_t stored_revision;  /* at which the destination was first read */
     /* private */
-    int status; /* of a refusal */
     uint64_t stored_count, listed;
     int64_t source_revision; /* the highest modification revision in the source */
     int64_t kept_revision;   /* the highest of a newer key that the source lacks */
@@ -99,18 +98,17 @@ void plan_deinit(struct plan *p);
  * earlier name if it was renamed, or else empty. Errors: E_INVAL the key is refused; others. */
 int plan_take(struct plan *p, const struct pb_kv *kv, struct bytes old_key);
 
-/* Merges the `count` keys of `source` with the stored ones, and plans each difference. */
+/* Merges the `count` keys of `source` with the stored ones, and plans each difference. Without
+ * `compares`, the destination counts as empty. */
 int plan_compare(struct plan *p, struct offline_key_stream source, uint64_t count);
 
 /* Plans one difference, for a destination that finds them itself. One side may be NULL. */
 int plan_add(void *plan, const struct pb_kv *stored, const struct pb_kv *wanted);
 
 /* Unless `rc`, the result so far, is an error: checks the plan, and applies what is left of it.
- * Prints the warnings. Returns the first error. */
+ * Prints the warnings. Returns the first error; `out.status` is then its exit code. Conflicts of
+ * single keys are not errors. */
 int plan_finish(struct plan *p, int rc);
-
-/* Returns the exit code for `rc`, the plan's result. Conflicts of single keys do not affect it. */
-int plan_status(struct plan *p, int rc);
 
 /* Gives the most deletions that `text`, a number or a percentage, allows among `keys` keys.
  * Errors: E_INVAL. */

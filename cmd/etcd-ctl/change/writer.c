@@ -434,10 +434,11 @@ static int make_space(struct writer *w, size_t bytes)
     return buf_reserve(&w->filling->body, BATCH_BYTES);
 }
 
-/* Appends `op`, which has `bytes`, and notes it as the latest of its key where that matters. */
-static int append(struct writer *w, const struct op *op, size_t bytes)
+/* Appends `op`, and notes it as the latest of its key where that matters. */
+static int append(struct writer *w, const struct op *op)
 {
     struct writer_batch *k = w->filling;
+    const size_t before = k->body.len;
     const bool parallel = w->mode == WRITER_PARALLEL;
     const uint64_t number = present_number(w);
     const uintptr_t earlier = (uintptr_t)map_bytes_get(&w->keys, op->key);
@@ -453,26 +454,26 @@ static int append(struct writer *w, const struct op *op, size_t bytes)
     uint8_t *end = k->body.data + k->body.len;
     k->follows |= !replaces && earlier != 0;
     k->replaced += replaces;
-    return map_bytes_put(&w->keys, op_first(bytes_of(end - bytes, bytes)).key, end);
+    return map_bytes_put(&w->keys,
+                         op_first(bytes_of(k->body.data + before, k->body.len - before)).key, end);
 }
 
 int writer_add(struct writer *w, const struct op *op)
 {
-    const size_t bytes = op_size(op, w->mode == WRITER_PARALLEL);
     if (op->guard != OP_ALWAYS && map_bytes_get(&w->keys, op->key) != NULL) {
         if (w->skips_unmet) return w->rc;
         (void)writer_flush(w);
     }
-    int rc = make_space(w, bytes);
-    if (rc == 0) rc = append(w, op, bytes);
+    int rc = make_space(w, op_size_max(op));
+    if (rc == 0) rc = append(w, op);
     return rc < 0 ? writer_fail(w, CLI_ERROR, rc) : 0;
 }
 
-int writer_require(struct writer *w, struct bytes txn)
+int writer_require(struct writer *w, const struct op *op)
 {
     ASSERT(w->mode == WRITER_ATOMIC);
-    int rc = make_space(w, txn.len);
-    if (rc == 0) rc = buf_put_bytes(&w->filling->body, txn);
+    int rc = make_space(w, 0);
+    if (rc == 0) rc = op_put_guard(op, &w->filling->body);
     return rc < 0 ? writer_fail(w, CLI_ERROR, rc) : 0;
 }
 

@@ -63,8 +63,8 @@ void writer_deinit(struct writer *w);
  * value counts; with guards, each depends on the outcome of the earlier ones. */
 int writer_add(struct writer *w, const struct op *op);
 
-/* Adds the comparisons of the TxnRequest `txn` to the txn of WRITER_ATOMIC. */
-int writer_require(struct writer *w, struct bytes txn);
+/* Adds only the guard of `op` to the txn of WRITER_ATOMIC. */
+int writer_require(struct writer *w, const struct op *op);
 
 /* Sends what has been added, and waits for all responses. */
 int writer_flush(struct writer *w);

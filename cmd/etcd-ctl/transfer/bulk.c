@@ -218,8 +218,8 @@ static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     int rc = plan_init(p);
     if (rc == 0) rc = o->dir != NULL ? import_dir(o->dir, p) : read_records(b);
     rc = plan_finish(p, rc);
-    if (p->out.rc < 0) tell_failure(b);
-    const int status = rc < 0 ? plan_status(p, rc) : report(p);
+    if (rc < 0) tell_failure(b);
+    const int status = rc < 0 ? p->out.status : report(p);
     plan_deinit(p);
     return status;
 }

@@ -95,13 +95,9 @@ static const char *check_sync(const struct export_values *v, struct bytes prefix
     if ((v->sync || v->follow) && v->dir.len == 0) return "`--sync` and `--follow` need `--dir`";
     if ((v->allow_empty || v->allow_root) && !v->sync)
         return "`--allow-empty` and `--allow-root` need `--sync`";
-    if (v->sync && prefix.len == 0) return "`--sync` needs a prefix that is not empty";
-    if (v->sync && !v->allow_root && bytes_eq(prefix, bytes_str("/")))
-        return "the prefix is just /, as \"$UNSET/\" would be; for all keys below /, add "
-               "`--allow-root`";
     if (v->follow && (v->get.revision != 0 || bytes_eq(v->get.consistency, bytes_str("s"))))
         return "`--follow` cannot be combined with `--rev` or `--consistency=s`";
-    return NULL;
+    return v->sync ? plan_check_prefix(prefix, v->allow_root) : NULL;
 }
 
 /* Finds the prefix and the command. A single argument is the prefix, even after --. */

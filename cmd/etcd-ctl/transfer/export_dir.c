@@ -122,9 +122,9 @@ static int plan_removals(const struct export_dir *d, struct buf *extra, struct e
         if (!((const struct export_entry *)entry)->seen && file.key.data[file.key.len - 1] != '/')
             rc = plan_add(&p, &file, NULL);
     }
-    const int status = plan_status(&p, plan_finish(&p, rc));
+    rc = plan_finish(&p, rc);
     plan_deinit(&p);
-    if (status != CLI_OK || d->key_count > 0 || v->allow_empty || v->follow) return status;
+    if (rc < 0 || d->key_count > 0 || v->allow_empty || v->follow) return p.out.status;
     return ctl_fail_if_strict(d->job->ctl, CLI_NOT_FOUND, "key not found", em);
 }
 
