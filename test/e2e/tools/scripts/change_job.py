@@ -3,7 +3,10 @@ import json
 import subprocess
 from pathlib import Path
 
-from harness import DEADLINE_S, PATIENCE, Member
+from harness import DEADLINE_S, PATIENCE, Member, until
+
+# The commands that keep running begin as these do.
+BEGINS_AS = {"mirror": "once", "follow": "files"}
 
 
 def lines_of(pairs, prefix="d/"):
@@ -15,10 +18,13 @@ class Job:
     """The destination is the prefix d/, or for `files` a directory. Both sides map names to values.
 
     `column` is one of hazards.COLUMNS. A command that reads standard input gets the file `input`.
+    One that keeps running gets SIGTERM after its first copy.
     """
 
     def __init__(self, folder, column, wanted, stored, *server_flags):
+        self.follows, column = column in BEGINS_AS, BEGINS_AS.get(column, column)
         self.column, self.wanted, self.stored = column, wanted, stored
+        self.checkpoint = Path(folder, "checkpoint")
         self.member = Member(folder, *server_flags).start()
         self.login = []  # flags for reading the result
         self.input, self.directory = Path(folder, "input"), Path(folder, "files")
@@ -44,13 +50,14 @@ class Job:
             return ["rollback", "--prefix=d/", f"--rev={self.fill(self.wanted)}"]
         if self.column == "once":
             self.fill(self.wanted, "s/")
-            return ["make-mirror", "ENDPOINT", "--prefix=s/", "--dest-prefix=d/", "--once",
-                    "--delete-extra"]
+            return ["make-mirror", "ENDPOINT", "--prefix=s/", "--dest-prefix=d/",
+                    "--delete-extra", f"--checkpoint-file={self.checkpoint}",
+                    f"--once={not self.follows}"]
         if self.column == "files":
             words = ["export", "d/", f"--dir={self.directory}", "--sync"]
             self.fill(self.stored)
             self.member.ctl(*words)
-            return words
+            return [*words, f"--follow={self.follows}"]
         if self.column == "dir":
             for name, value in self.wanted.items():
                 (self.directory / name).write_text(value)
@@ -65,11 +72,32 @@ class Job:
 
     def run(self, *flags, endpoint=None, under=(), **options):
         """With the option `input`, standard input is a pipe."""
+        if self.follows:
+            return self.follow([*under, *self.command(*flags, endpoint=endpoint)], **options)
         with self.input.open() as file:
             streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE,
                        **({} if "input" in options else {"stdin": file})}
             return subprocess.run([*under, *self.command(*flags, endpoint=endpoint)], text=True,
                                   timeout=2 * DEADLINE_S, check=False, **{**streams, **options})
+
+    def follow(self, command, meanwhile=lambda: None):
+        out, err = self.input.with_name("out"), self.input.with_name("err")
+
+        def has_copied():
+            if self.column == "files":
+                return out.read_text() or "Warning" in err.read_text()
+            return self.checkpoint.exists() and self.checkpoint.read_text() != before and not (
+                json.loads(self.checkpoint.read_text())["copying"])
+        before = self.checkpoint.exists() and self.checkpoint.read_text()
+        with out.open("w") as stdout, err.open("w") as stderr, subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr) as child:
+            try:
+                until(lambda: child.poll() is not None or has_copied(), "the first copy")
+                meanwhile()
+            finally:
+                child.terminate()
+        return subprocess.CompletedProcess(command, child.returncode, out.read_text(),
+                                           err.read_text())
 
     def keys(self, field="value"):
         pairs = map(json.loads, self.member.ctl("export", "d/", *self.login).splitlines())

@@ -34,7 +34,7 @@ def succeeds(job, *flags, **options):
 
 
 def no_hazard(folder, column):
-    """For every command that ends by itself and changes something."""
+    """For every command that changes something."""
     return succeeds(Job(folder, column, WANTED, STORED))
 
 
@@ -64,9 +64,12 @@ def own_lock(folder, column):
     """The command runs under a lock in the prefix that it changes."""
     job = Job(folder, column, WANTED, STORED)
     ctl = f"etcd-ctl --endpoints={job.member.endpoint} {' '.join(PATIENCE)}"
-    script = f'"$@" && {ctl} get "$ETCD_LOCK_KEY" --must-exist'
-    return succeeds(job, under=[*ctl.split(), "lock", "d/lock", "--ttl=3600", "--stdin", "--", "sh",
-                                "-c", script, "sh"])
+    lock = [*ctl.split(), "lock", "d/lock", "--ttl=3600", "--stdin", "--"]
+    if job.follows:
+        return succeeds(job, under=lock, meanwhile=lambda: job.member.ctl(
+            "get", "d/lock/", "--prefix", "--must-exist"))
+    return succeeds(job, under=[*lock, "sh", "-c",
+                                f'"$@" && {ctl} get "$ETCD_LOCK_KEY" --must-exist', "sh"])
 
 
 def leased_key_is_extra(folder, column):
@@ -158,22 +161,21 @@ def source_is_empty(folder, column):
     """For the commands that delete what the source lacks."""
     job = Job(folder, column, {}, STORED)
     done = job.run()
-    expect(job.result(), STORED if done.returncode else {}, done.stderr)
+    expect(job.result(), {} if column in ("back", "once", "mirror") else STORED, done.stderr)
     return done
 
 
 def source_lost_its_data(folder, column):
     """A mirror that has a checkpoint knows that its source was not always empty."""
     job = Job(folder, column, WANTED, STORED)
-    checkpoint = f"--checkpoint-file={folder}/checkpoint"
     job.words[1] = job.member.endpoint
     os.mkdir(f"{folder}/source")
     source = Member(f"{folder}/source").start()
     source.ctl("import", input=lines_of(WANTED, "s/"))
-    expect(succeeds(job, checkpoint, endpoint=source.endpoint).returncode, 0)
+    succeeds(job, endpoint=source.endpoint)
     source.kill()
     shutil.rmtree(source.data)
-    return ends_at(WANTED, job, checkpoint, endpoint=source.start().endpoint)
+    return ends_at(WANTED, job, endpoint=source.start().endpoint)
 
 
 def with_an_ending(folder, column, ending, *flags):
@@ -314,7 +316,7 @@ def response_is_lost(folder, column):
     cut, relay = [], Relay(job.member, on_response=on_response)
     done = job.run(endpoint=relay.endpoint)
     expect(job.revision(), before + 1, done.stderr)
-    expect("may or may not" in done.stderr, column != "once", done.stderr)  # upstream's text
+    expect("may or may not" in done.stderr, job.column != "once", done.stderr)  # upstream's text
     return done
 
 
@@ -345,9 +347,9 @@ def link_is_slow(folder, column):
             ended.append(True)
         return data
     before = job.revision()
-    if column == "once":  # the frames are those of one connection
+    if job.column == "once":  # the frames are those of one connection
         job.words[1] = Relay(job.member, on_request, on_response).endpoint
-    done = succeeds(job, endpoint=None if column == "once"
+    done = succeeds(job, endpoint=None if job.column == "once"
                     else Relay(job.member, on_request, on_response).endpoint)
     expect(len(set(started)) in (1, 2), True, f"calls before the first response: {set(started)}")
     return done
