@@ -81,12 +81,18 @@ static bool is_record(struct bytes line, struct cli_call *call)
     return key_has_prefix(line, bytes_str("{")) && line.data[line.len - 1] == '}';
 }
 
+static bool reads_files(struct cli_call *call)
+{
+    return ctl_flag_given(call, "dir") ||
+           (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")));
+}
+
 /* The commands that read records are those that write them in batches. */
 int ctl_refuse_piped_record(const struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     if (ctl->piped_line.len == 0 ||
-        cli_flags_named(&call->flags, bytes_str("batch"), NULL) == NULL ||
-        ctl_flag_given(call, "dir") || !is_record(ctl->piped_line, call))
+        cli_flags_named(&call->flags, bytes_str("batch"), NULL) == NULL || reads_files(call) ||
+        !is_record(ctl->piped_line, call))
         return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS,
                     "--user takes the first line of standard input for its password, but that line "

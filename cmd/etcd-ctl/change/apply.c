@@ -208,12 +208,5 @@ int plan__apply(struct plan *p)
     if (rc < 0) return rc;
     rc = flush(p, send_held(p, false));
     p->written = w->done - w->counts.unmet;
-    if (rc < 0 || p->held_deletions.count == 0) return rc;
-    if (!p->spares_all && w->counts.unmet == 0) return flush(p, send_held(p, true));
-    cli_printf(&w->ctl->err,
-               "Warning: nothing is deleted, since a key in conflict may be the new name of one of "
-               "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
-               "mod_revision\n",
-               p->deletions);
-    return 0;
+    return rc < 0 || plan__spares_all(p) ? rc : flush(p, send_held(p, true));
 }

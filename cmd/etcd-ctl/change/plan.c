@@ -263,6 +263,18 @@ static void warn(struct plan *p)
     (void)cli_out_flush(err);
 }
 
+bool plan__spares_all(struct plan *p)
+{
+    if (!p->rules.holds || p->deletions == 0 || (!p->spares_all && p->out.counts.unmet == 0))
+        return false;
+    cli_printf(&p->out.ctl->err,
+               "Warning: nothing is deleted, since a key in conflict may be the new name of one of "
+               "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
+               "mod_revision\n",
+               p->deletions);
+    return true;
+}
+
 /* Plans the changes for a held source, and decides whether they may be made. */
 static int check_held(struct plan *p)
 {
@@ -279,6 +291,7 @@ static int check_held(struct plan *p)
                                   "input and --prefix",
                                   p->deletions, p->stored_count, cli_text(r->max_deletes)));
     warn(p);
+    if (r->dry_run) (void)plan__spares_all(p);
     if (p->out.conflicts == 0 || !(p->out.mode == WRITER_ATOMIC || r->dry_run)) return 0;
     return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
                               "%" PRIu64 " key(s) had a conflict; nothing was changed",

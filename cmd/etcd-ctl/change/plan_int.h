@@ -4,6 +4,11 @@
 
 #include "plan.h"
 
+/* --- plan.c --- */
+
+/* Returns whether the conflicts of the puts forbid the held deletions, and then warns of that. */
+bool plan__spares_all(struct plan *p);
+
 /* --- apply.c --- */
 
 /* Passes on a change that the rules have accepted: it is listed, held or sent. */

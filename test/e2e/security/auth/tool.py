@@ -84,6 +84,7 @@ def a_record_is_not_taken_for_the_password(folder):
     expect(member.ctl("get", "--prefix", ""), "")
     for words, text in inputs:
         member.ctl("--user=root", *words, input="password\n" + text)
+    member.ctl("--user=root", "import", "--env", "/dev/null", input="A=1\n")  # a file is the input
     with Api(member) as api:
         api.enable().must("UserChangePassword", (1, "root"), (2, "A=1"))
     member.ctl("--user=root", "import", "--env", "--prefix=q/", input="A=1\nB=2\n")

@@ -218,6 +218,8 @@ def keys_are_renamed(folder, column):
     """The new names cannot be created. For the commands that write with --if-unchanged."""
     job = Job(folder, column, {}, STORED)
     job.input.write_text(job.member.ctl("export", "d/").replace('"d/', '"d/new-'))
+    if column == "sync":
+        expect_in("nothing is deleted", job.run("--if-unchanged", "--dry-run").stderr)
     return ends_at(STORED, job, "--if-unchanged")
 
 
