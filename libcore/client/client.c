@@ -333,8 +333,8 @@ static size_t put_fields(const struct client *c, const struct client_request *re
     if (token.len > 0 && !c->logging_in) out[n++] = (struct grpc_field){bytes_str("token"), token};
     if (req->require_leader)
         out[n++] = (struct grpc_field){bytes_str("hasleader"), bytes_str("true")};
-    if (c->channel.count > 1)
-        out[n++] = (struct grpc_field){bytes_str(GRPC_FAILOVER_FIELD), bytes_str("true")};
+    const char *has_choice = c->channel.count > 1 ? "true" : "false";
+    out[n++] = (struct grpc_field){bytes_str(GRPC_FAILOVER_FIELD), bytes_str(has_choice)};
     return n;
 }
 

@@ -87,11 +87,11 @@ static void turn_away(const struct rpc_thread *t, struct grpc_call *call)
     grpc_call_turn_away(call, bytes_str(reason));
 }
 
-/* etcd-ctl keeps a connection until its last stream has ended, and makes no other meanwhile. */
+/* An old etcd-ctl makes no other connection until the last stream of this one has ended. */
 static bool keeps_connection(enum grpc_library library, const struct grpc_conn *conn)
 {
     return library == GRPC_LIBRARY_MOVES ||
-           (library == GRPC_LIBRARY_CTL && grpc_conn_call_count(conn) > 1);
+           (library == GRPC_LIBRARY_OLD_CTL && grpc_conn_call_count(conn) > 1);
 }
 
 void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
