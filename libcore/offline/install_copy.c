@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "os/disk.h"
+#include "os/disk_reserve.h"
 
 enum { CHUNK_BYTES = 64 * 1024 };
 
@@ -65,6 +66,7 @@ static int check_space(const struct disk *d, const char *dir, uint64_t size, str
     struct disk_space space;
     char needed[TEXT_SIZE_BYTES_MAX];
     char available[TEXT_SIZE_BYTES_MAX];
+    (void)disk_reserve_space(dir, size, &space); /* root may have more than is known so far */
     if (d->space == NULL || d->space(d->arg, dir, &space) < 0 || space.free_bytes >= size) return 0;
     text_size(size, needed);
     text_size(space.free_bytes, available);

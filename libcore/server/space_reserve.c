@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "os/disk.h"
+#include "os/disk_reserve.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "snap/marker.h"
@@ -302,6 +303,9 @@ int server__space_lend(struct server *s, uint64_t bytes, struct errmsg *em)
     ASSERT(server__has_role(ROLE_STORE));
     struct space *sp = &s->space;
     int64_t wanted = (int64_t)bytes + backlog_bytes(s) + NODE_LEFT_FREE_BYTES;
+    struct disk_space unused;
+    /* Root may have far more of ext4's reserve than was needed so far. */
+    (void)disk_reserve_space(s->dir.member, (uint64_t)wanted, &unused);
     mutex_lock(&sp->mutex);
     int64_t lacking = wanted - server__space_measure(s).store_free;
     if (lacking > 0 && sp->same_disk && release_wal(s))
