@@ -275,7 +275,6 @@ void loop_run_once(struct loop *l)
 
 void loop_stop(struct loop *l)
 {
-    note_poster(l);
     atomic_store(&l->stop, true);
     wake(l);
 }

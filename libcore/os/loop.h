@@ -22,7 +22,7 @@ struct loop;
 int loop_new(const struct alloc *alloc, struct loop **out, struct errmsg *em);
 
 /* After loop_run() has returned, with no watch and no timer left open, and after every other
- * thread that has posted to it, stopped or borrowed it has ended. Queued tasks are dropped. */
+ * thread that has posted to it or has borrowed it has ended. Queued tasks are dropped. */
 void loop_free(struct loop *l);
 
 /* Runs until loop_stop(); then may be called again. */
