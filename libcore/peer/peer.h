@@ -102,6 +102,7 @@ struct peer_opts {
     size_t listener_count;
     struct tls_context *dial_tls;   /* for https and unixs URLs; may be NULL */
     const struct sock_addr *source; /* the local address of dials; NULL: any */
+    bool needs_clocks;              /* peer_wall_ns() is to work as soon as a peer is active */
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);
@@ -155,6 +156,10 @@ uint64_t peer_active_since_ns(struct peer_transport *t, raft_id id);
 /* Returns the time since which every dial of the peer has been refused for a different cluster ID,
  * or 0. */
 uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
+
+/* Estimates the time on the peer's wall clock, to within a round trip. A step of that clock shows
+ * at the next probe, within seconds. Returns false if the peer has not answered a probe yet. */
+bool peer_wall_ns(struct peer_transport *t, raft_id id, int64_t *out);
 
 /* Writes the URL to which posts for a peer or a remote go now. Returns false if it has none. */
 bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap);

@@ -104,6 +104,9 @@ struct peer_member {
     struct loop_timer *probe_timer;
     uint64_t probe_began_ns; /* 0: no probe is in flight */
     struct log_limit probe_lines;
+    /* Its wall clock less our monotonic one, which a step of our own wall clock does not move. */
+    _Atomic int64_t clock_offset_ms;
+    atomic_bool has_clock;
     struct peer_counts counts;
 };
 
@@ -243,6 +246,8 @@ enum { PEER_PROBE_BYTES_MAX = 80 };
 extern const struct histogram_scale peer__round_trip_scale;
 
 int peer__probe_start(struct peer_member *m);
+/* Probes at once if the owner needs the peer's clock, because the peer has just come up. */
+void peer__probe_hurry(struct peer_member *m);
 void peer__probe_stop(struct peer_member *m);
 /* Writes the body of a response to /raft/probing. */
 struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX]);

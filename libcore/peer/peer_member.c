@@ -103,6 +103,7 @@ void peer__activate(struct peer_member *m)
     atomic_store(&m->counts.active, 1);
     counter_add_own(&m->counts.activations, 1);
     atomic_store(&m->active_since_ns, peer__mono_ns());
+    peer__probe_hurry(m);
     LOG(m->t->opts.log, LOG_INFO, "peer became active", LOGF_HEX("peer-id", m->id));
 }
 

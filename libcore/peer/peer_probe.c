@@ -1,4 +1,5 @@
-/* The prober: measures the round trip to each peer and warns when its clock differs. */
+/* The prober: measures the round trip to each peer, estimates its clock, and warns when that
+ * differs. */
 #include <stdio.h>
 #include <time.h>
 
@@ -53,10 +54,38 @@ static bool may_log(struct peer_member *m, uint64_t now_ns)
     return log_limit_admit(&m->probe_lines, now_ns, LOG_INTERVAL_NS, 1);
 }
 
+/* The peer read its clock at some moment of the round trip, which bounds the offset. Within those
+ * bounds, the estimate stays as it is, so a slow probe cannot spoil it. It starts from our own
+ * clock. */
+static void estimate_clock(struct peer_member *m, int64_t remote_ms, uint64_t rtt_ns)
+{
+    const int64_t now_ms = (int64_t)(peer__mono_ns() / 1000000);
+    const int64_t least_ms = remote_ms - now_ms - 1;
+    const int64_t most_ms = least_ms + (int64_t)(rtt_ns / 1000000) + 3; /* for rounding */
+    int64_t offset_ms = atomic_load(&m->clock_offset_ms);
+    if (remote_ms <= 0 || remote_ms > INT64_MAX / 2000000) return;
+    if (!atomic_load(&m->has_clock)) offset_ms = os_clock.wall_ns(os_clock.arg) / 1000000 - now_ms;
+    if (offset_ms < least_ms) offset_ms = least_ms;
+    if (offset_ms > most_ms) offset_ms = most_ms;
+    atomic_store(&m->clock_offset_ms, offset_ms);
+    atomic_store(&m->has_clock, true);
+}
+
+bool peer_wall_ns(struct peer_transport *t, raft_id id, int64_t *out)
+{
+    mutex_lock(&t->members_lock);
+    const struct peer_member *m = peer__member_find(t, id);
+    const bool known = m != NULL && atomic_load(&m->has_clock);
+    if (known) *out = (int64_t)peer__mono_ns() + atomic_load(&m->clock_offset_ms) * 1000000;
+    mutex_unlock(&t->members_lock);
+    return known;
+}
+
 static void check_clock(struct peer_member *m, struct bytes body, uint64_t rtt_ns)
 {
     int64_t remote_ms = 0;
     if (!peer__probe_time_ms(body, &remote_ms)) return;
+    estimate_clock(m, remote_ms, rtt_ns);
     int64_t drift_ms = os_clock.wall_ns(os_clock.arg) / 1000000 - remote_ms;
     /* The peer read its clock at some moment of the round trip. */
     if (drift_ms >= -1000 && drift_ms <= 1000 + (int64_t)(rtt_ns / 1000000)) return;
@@ -119,6 +148,12 @@ int peer__probe_start(struct peer_member *m)
     int rc = loop_timer_open(m->t->dialer.loop, on_timer, m, &m->probe_timer);
     if (rc == 0) loop_timer_start(m->probe_timer, PROBE_INTERVAL_MS, PROBE_INTERVAL_MS);
     return rc;
+}
+
+void peer__probe_hurry(struct peer_member *m)
+{
+    if (m->t->opts.needs_clocks && m->probe_timer != NULL)
+        loop_timer_start(m->probe_timer, 0, PROBE_INTERVAL_MS);
 }
 
 void peer__probe_stop(struct peer_member *m)

@@ -161,6 +161,13 @@ int server__audit_open(struct server *s, struct errmsg *em)
     return rc < 0 ? rc : audit_open(&opts, &s->face.audit, em);
 }
 
+/* The transport exists before a leader is known. */
+static bool wall_ns_of_peer(void *arg, raft_id id, int64_t *out)
+{
+    const struct server *s = arg;
+    return peer_wall_ns(s->peers.transport, id, out);
+}
+
 void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
@@ -223,6 +230,8 @@ void server__face_init(struct server *s)
     s->face.member.spooled_file_bytes = &s->pressure.spooled_file_bytes;
     s->face.member.spares_space = spares_space;
     if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);
-    if (c->enable_v2 && v2_shared_new(s->alloc, &s->clock, c->name, &s->net.limits.v2) < 0)
+    if (!c->enable_v2) return;
+    if (v2_shared_new(s->alloc, &s->clock, c->name, &s->net.limits.v2) < 0)
         (void)server__need(s, SIZE_MAX);
+    v2_shared_set_clocks(s->net.limits.v2, (struct v2_peer_clocks){wall_ns_of_peer, s});
 }

@@ -14,10 +14,19 @@
 
 struct v2_shared;
 
+/* Estimates the wall clock of another member; returns false if it cannot. Called by any thread. */
+struct v2_peer_clocks {
+    bool (*wall_ns)(void *arg, raft_id id, int64_t *out);
+    void *arg;
+};
+
 /* Gives the shared state; v2_shared_free() frees it after its last user. Borrows all arguments for
  * its life; `name` is the member's. Errors: E_NOMEM. */
 int v2_shared_new(const struct alloc *alloc, const struct clock *clock, const char *name,
                   struct v2_shared **out);
+/* Makes nodes get their times from the leader's clock, and expire by it. Without this call, the
+ * member's own clock stands for the leader's. Before any `struct v2` uses `s`. */
+void v2_shared_set_clocks(struct v2_shared *s, struct v2_peer_clocks clocks);
 /* A NULL `s` is allowed. */
 void v2_shared_free(struct v2_shared *s);
 

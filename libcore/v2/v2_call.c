@@ -16,8 +16,9 @@ static const ProtobufCMessageDescriptor *const RESPONSES[V2_RPCS] = {
 
 int64_t v2__wall_ns(const struct v2 *v)
 {
-    const struct clock *clock = v->opts.member->clock;
-    return clock->wall_ns(clock->arg);
+    int64_t now_ns = 0;
+    (void)v2__leader_wall_ns(v, &now_ns); /* without an estimate, our own clock is the best guess */
+    return now_ns;
 }
 
 int64_t v2__mono_ns(const struct v2 *v)

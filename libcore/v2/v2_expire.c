@@ -1,7 +1,8 @@
 /* Deletes expired nodes, oldest first, each in a txn of its own so that it has its own index.
  *
  * A row of the TTL index holds the header of the node as it was written. The txn deletes the node
- * only if it still has that header, so any number of members may try at once. */
+ * only if it still has that header, so any number of members may try at once. All go by the
+ * leader's clock, so a member whose own is wrong deletes nothing early. */
 #include "v2/v2_int.h"
 
 enum { TICK_MS = 250, BATCH_NODES = 128 };
@@ -96,10 +97,11 @@ static void scan(struct v2_sweeper *s)
     struct v2 *v = s->v;
     struct v2_key end;
     const struct rpc_status status = v2__status(v);
-    if (status.leader == 0 || status.is_learner) return;
+    int64_t now_ns = 0;
+    if (status.leader == 0 || status.is_learner || !v2__leader_wall_ns(v, &now_ns)) return;
     int64_t delay_ns = status.leader == v->opts.member->member_id ? 0 : FOLLOWER_DELAY_NS;
     const struct v2_range due = {.key = bytes_str(V2_TTL_PREFIX),
-                                 .end = v2_ttl_key(&end, v2__wall_ns(v) - delay_ns, BYTES_EMPTY),
+                                 .end = v2_ttl_key(&end, now_ns - delay_ns, BYTES_EMPTY),
                                  .limit = BATCH_NODES};
     struct rpc_local_opts opts = {.common_name = AUTH_ROOT, .on_ready = on_scanned, .arg = s};
     if (v2_range_request(&v->message, &due) == 0) {

@@ -37,6 +37,7 @@ struct follower {
 struct v2_shared {
     const struct alloc *alloc;
     const struct clock *clock;
+    struct v2_peer_clocks peer_clocks;
     const char *name;
     int64_t started_ns; /* wall clock */
     atomic_bool has_sweeper;
@@ -78,6 +79,20 @@ int v2_shared_new(const struct alloc *alloc, const struct clock *clock, const ch
     mutex_init(&s->mutex);
     *out = s;
     return 0;
+}
+
+void v2_shared_set_clocks(struct v2_shared *s, struct v2_peer_clocks clocks)
+{
+    s->peer_clocks = clocks;
+}
+
+bool v2__leader_wall_ns(const struct v2 *v, int64_t *out)
+{
+    const struct v2_peer_clocks *peers = &v->opts.shared->peer_clocks;
+    const raft_id leader = v2__status(v).leader;
+    *out = v->opts.member->clock->wall_ns(v->opts.member->clock->arg);
+    if (peers->wall_ns == NULL || leader == v->opts.member->member_id) return true;
+    return leader != 0 && peers->wall_ns(peers->arg, leader, out);
 }
 
 void v2_shared_free(struct v2_shared *s)

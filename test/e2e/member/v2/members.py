@@ -1,7 +1,10 @@
 """Several members: atomic requests, /v2/members, /v2/stats, and a cluster with upstream's etcd."""
 
 import collections
+import datetime
+import time
 
+import wallclock
 from cluster import Cluster, upstream
 from harness import expect, until
 from keys import in_parallel
@@ -163,6 +166,25 @@ def without_a_quorum_only_local_reads_work(folder):
     expect([(r.status, r.body["errorCode"]) for r in responses], [(500, 300)] * 3)
 
 
+def keys_expire_by_the_clock_of_the_leader(folder):
+    """The followers' clocks are a day ahead and a day behind, and only they serve v2."""
+    cluster = Cluster(folder, "--unsafe-no-fsync", *STEADY, size=1)
+    followers = [cluster.new_member("--enable-v2") for _ in range(2)]
+    for member, shift_s in zip(followers, (86400, -86400)):
+        member.env = wallclock.shifted(shift_s)
+    cluster.start().make_leader(cluster[0])
+    clients = [Client(member) for member in followers]
+    for n, (member, client) in enumerate(zip(followers, clients)):
+        until(lambda m=member: any("high clock drift" in line and cluster[0].hex_id in line
+                                   for line in m.log().splitlines()), "a probe of the leader")
+        node = client.put(f"/lock{n}", "x", ttl=1000)
+        expiry = datetime.datetime.fromisoformat(node["expiration"][:19] + "+00:00").timestamp()
+        expect(abs(expiry - 1000 - time.time()) < 500, True, str(node))
+        client.put(f"/brief{n}", "x", ttl=0)
+    until(lambda: set(clients[0].tree()) <= {"/lock0", "/lock1"}, "the expiry of the brief keys")
+    expect(set(clients[1].tree()), {"/lock0", "/lock1"})
+
+
 def an_upstream_leader_replicates_the_tree(folder, variable):
     cluster = Cluster(folder, programs=[upstream(variable)])
     ours = [cluster.new_member("--enable-v2") for _ in range(2)]
@@ -182,6 +204,7 @@ def add(tap):
         tap.case,
         conflicting_requests_at_three_members_are_atomic,
         statistics_follow_the_traffic,
+        keys_expire_by_the_clock_of_the_leader,
         members_are_added_updated_and_removed,
     )
     add_cases(tap.long_case, without_a_quorum_only_local_reads_work)
