@@ -28,6 +28,7 @@
 #include "base/list.h"
 #include "base/poison.h"
 #include "base/prefetch.h"
+#include "os/meter.h"
 #include "os/stall.h"
 #include "os/thread.h"
 
@@ -134,6 +135,7 @@ static void run_tasks(struct loop *l, struct mpsc *queue)
         struct mpsc_link *next = link->next; /* the task is free once it is called */
         struct task *t = LIST_OBJECT(link, struct task, link);
         if (next != NULL) prefetch_range(next, REQUEST_BYTES);
+        meter_step();
         t->run(t);
         link = next;
     }
@@ -360,6 +362,7 @@ static void on_poll(uv_poll_t *poll, int status, int uv_events)
     }
     struct loop *l = w->loop;
     stall_enter(&l->stall);
+    meter_step();
     if (events != 0) w->fn(w->arg, events);
     stall_leave(&l->stall);
 }
@@ -417,6 +420,7 @@ static void on_timer(uv_timer_t *timer)
         return;
     }
     stall_enter(&l->stall);
+    meter_step();
     t->fn(t->arg);
     stall_leave(&l->stall);
 }

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "os/meter.h"
 #include "rpc/rpc_int.h"
 #include "rpc/rpc_spool_file.h"
 
@@ -101,7 +102,10 @@ static int pull(void *arg, uint8_t *out, size_t cap)
         if (c->at == c->len) free_first_chunk(s);
         if (n > 0) return (int)n;
     }
-    return pull_inner(s, out, cap < s->unmade_bytes ? cap : (size_t)s->unmade_bytes);
+    const struct meter outer = meter_enter(METER_FRAME);
+    const int rc = pull_inner(s, out, cap < s->unmade_bytes ? cap : (size_t)s->unmade_bytes);
+    meter_leave(outer);
+    return rc;
 }
 
 static void release(void *arg)

@@ -12,6 +12,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "node/node_admit.h"
 #include "node/node_repair.h"
+#include "os/meter.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "rpc/rpc_away.h"
@@ -109,6 +110,7 @@ void rpc__finish(struct rpc_call *c, int rc)
 static void end_wait(struct rpc_call *c)
 {
     struct rpc_thread *t = c->t;
+    meter_step();
     void (*resume)(struct rpc_call * c) = c->resume;
     c->resume = NULL;
     rpc__pending_add(t, -1);
@@ -457,6 +459,7 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
     rpc__count_received(c, msg.len);
     if (c->trace != NULL) rpc__trace_message(c, msg);
     if (t->member->audit != NULL) rpc__audit_begin(c, msg);
+    meter_step();
     t->handling = c;
     t->message = msg;
     if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);

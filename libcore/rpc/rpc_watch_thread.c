@@ -1,5 +1,6 @@
 /* A thread's part of the Watch service: news in, the shard's steps, timers. */
 #include "base/assert.h"
+#include "os/meter.h"
 #include "rpc/rpc_watch_int.h"
 
 enum {
@@ -68,6 +69,7 @@ static void run_steps(struct rpc_watch *rw)
         const struct watch_reads reads = watch_shard_reads(rw->shard);
         watch_shard_hold(rw->shard, reads.from > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
         if (watch_shard_wants_prev(rw->shard)) rpc__fetch_prev(&rw->fetch_prev, rw->shard);
+        meter_step(); /* the clock is read after each */
         rc = watch_shard_step(rw->shard);
         if (rc > 0 && now_ns(rw) >= end_ns) break;
     }

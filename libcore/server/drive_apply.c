@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_repair.h"
+#include "os/meter.h"
 #include "pb/describe.h"
 #include "pb/wire.h"
 #include "rpc/rpc_count.h"
@@ -422,14 +423,18 @@ static void flush(void *arg)
 static void on_input(void *arg, struct actor_input *link)
 {
     const enum server_role former = server__set_role(ROLE_APPLY);
+    const struct meter outer = meter_enter(METER_APPLY);
     handle(arg, link);
+    meter_leave(outer);
     (void)server__set_role(former);
 }
 
 static void on_flush(void *arg)
 {
     const enum server_role former = server__set_role(ROLE_APPLY);
+    const struct meter outer = meter_enter(METER_APPLY);
     flush(arg);
+    meter_leave(outer);
     (void)server__set_role(former);
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/meter.h"
 #include "peer/peer.h"
 #include "rpc/rpc_admit.h"
 #include "server/role.h"
@@ -131,6 +132,7 @@ static void on_handover(struct task *task)
 static void run_io(void *arg)
 {
     struct io_thread *io = arg;
+    (void)meter_enter(METER_IO);
     loop_run(io->loop);
 }
 

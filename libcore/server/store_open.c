@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/limits.h"
+#include "os/meter.h"
 #include "server/load.h"
 #include "server/role.h"
 #include "server/store_format.h"
@@ -114,6 +115,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
     if (rc == 0) rc = end_rows(l);
     if (rc < 0) return rc;
     t->backend = backend_lmdb_face(t->lmdb);
+    meter_wrap(&t->backend);
     return storage_load_end(&l->load, em);
 }
 

@@ -119,7 +119,23 @@ def a_put_waits_beside_responses_that_are_being_read(folder: str) -> None:
     expect(m.ctl("get", "put", "--keys-only"), "put\n\n")
 
 
+def previous_values_take_many_steps(folder: str) -> None:
+    """A metered build aborts if the watcher, the response or the warning reads them all at once."""
+    m = filled(folder, "--warning-apply-duration=1ns")
+    m.stop()  # the rows are then in the store
+    everything = (1, "k"), (2, "l")
+    request = message((1, message(*everything, (6, True))))
+    with h2.ask(m.start(), "Watch/Watch", request, ends=False) as watch, Raw(m.endpoint) as raw:
+        more = (1 << 24).to_bytes(4, "big")
+        watch.sendall(b"".join(h2.frame(h2.WINDOW_UPDATE, 0, stream, more) for stream in (0, 1)))
+        responses = watch_responses(watch)
+        expect(one(next(responses), 3), 1, "created")
+        expect(len(all_of(raw.delete("k", "l", (3, True)).body, 3)), KEYS)
+        expect(sum(len(all_of(event, 3)) for event in all_of(next(responses), 11)), KEYS)
+
+
 def add(tap: Tap) -> None:
+    tap.case("slices: previous values take many steps", previous_values_take_many_steps)
     tap.case(
         "slices: a put waits beside responses that are being read",
         a_put_waits_beside_responses_that_are_being_read,
