@@ -107,11 +107,10 @@ int client_retry(struct client *c, struct client_retry *r, int rc, struct client
 {
     if (rc == E_INTR || c->channel.count == 0) return rc;
     if (client_needs_login(c, rc)) {
-        if (r->logins++ == LOGINS_MAX) return rc;
-        const bool had_token = c->user.token.len > 0;
+        if (r->logins++ >= LOGINS_MAX) return rc;
+        /* That error may be about a user whom the request names, so one login is enough. */
+        if (rc == E_USER_NOT_FOUND) r->logins = LOGINS_MAX;
         rc = log_in(c, login_timeout_ns(c, r), st);
-        /* Authentication is off, so a further login would change nothing. */
-        if (rc == 0 && !had_token && c->user.token.len == 0) r->logins = LOGINS_MAX;
         /* The request itself was refused, so it is safe to repeat whatever became of the login. */
         if (rc == 0 || !may_pass(c, CLIENT_REPEAT_ALWAYS, rc, st)) return rc;
         r->logins--;

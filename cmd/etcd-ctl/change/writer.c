@@ -17,6 +17,7 @@
 #include "../input.h"
 #include "../key_call.h"
 #include "base/assert.h"
+#include "client/login.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "signals.h"
@@ -316,7 +317,7 @@ static bool may_send_again(struct writer_batch *k)
     struct client *c = k->w->client;
     struct client_status st = k->st;
     if (k->w->rc < 0) return false;
-    if (client_needs_login(c, k->rc) && k->login != client_login_count(c)) return true;
+    if (k->login != client_login_count(c) && client_login_cures(k->rc, k->login > 0)) return true;
     k->retry.unprocessed = k->unprocessed;
     return client_retry(c, &k->retry, k->rc, &st) == 0;
 }

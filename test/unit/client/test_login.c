@@ -91,6 +91,23 @@ static void a_refused_token_is_got_anew_once(void **state)
     fake_stop(f);
 }
 
+/* A member says this to the user of a certificate, once authentication has been enabled. */
+static void a_denial_without_a_token_is_answered_by_a_login(void **state)
+{
+    static const int DENIALS[] = {E_USER_EMPTY, E_PERMISSION_DENIED, E_USER_NOT_FOUND};
+    struct fake *f = fake_start("127.0.0.1:0");
+    for (int i = 0; i < 3; i++) {
+        struct kit *k = user(f, "root", "secret");
+        struct client_retry retry = {.repeat = CLIENT_REPEAT_REFUSED};
+        const int rc = DENIALS[i];
+        assert_int_equal(client_retry(k->c, &retry, client_status_set(&k->st, rc), &k->st), 0);
+        assert_int_equal(client_retry(k->c, &retry, client_status_set(&k->st, rc), &k->st), rc);
+        assert_int_equal(atomic_load(&f->logins), i + 1);
+        kit_free(k);
+    }
+    fake_stop(f);
+}
+
 static void the_login_has_a_time_of_its_own(void **state)
 {
     struct kit *k = kit_new("unix:/no/such/socket", NULL, NULL);
@@ -125,6 +142,7 @@ int main(void)
         cmocka_unit_test(without_name_or_password_nobody_is_asked),
         cmocka_unit_test(a_given_token_beats_a_login),
         cmocka_unit_test(a_refused_token_is_got_anew_once),
+        cmocka_unit_test(a_denial_without_a_token_is_answered_by_a_login),
         cmocka_unit_test(the_login_has_a_time_of_its_own),
         cmocka_unit_test(a_login_does_not_outlast_the_tries),
     };

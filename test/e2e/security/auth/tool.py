@@ -160,6 +160,19 @@ def an_import_logs_in_again(folder, method):
         expect(len(member.ctl(ROOT, "get", "b", "--prefix", "--keys-only").split()), 1000)
 
 
+def an_import_logs_in_once_authentication_is_enabled(folder):
+    """Several batches are in flight without a token."""
+    member = Member(folder, CHEAP).start()
+    with Api(member) as api, Background(member, ROOT, "import", "--batch=1") as bulk:
+        bulk.send(lines(*({"key": f"a{i}", "value": ""} for i in range(30))))
+        until(lambda: member.ctl("get", "a", "--prefix", "--count-only") == "30\n", "some keys")
+        api.enable()
+        bulk.send(lines(*({"key": f"b{i}", "value": ""} for i in range(30))))
+        bulk.child.stdin.close()
+        expect(bulk.child.wait(DEADLINE_S), 0, bulk.output())
+    expect(len(member.ctl(ROOT, "get", "b", "--prefix", "--keys-only").split()), 30)
+
+
 def outlive_tokens(api):
     """Returns when a new token has expired, and with it every earlier one that is not in use."""
     token = api.login("alice")
@@ -256,6 +269,7 @@ def register(tap):
     for case in (passwords_come_from_files, the_process_list_shows_no_password,
                  a_password_file_is_read_at_each_login, a_prompt_stays_out_of_our_outputs,
                  a_record_is_not_taken_for_the_password,
+                 an_import_logs_in_once_authentication_is_enabled,
                  a_watch_logs_in_again, keep_alive_logs_in_again, export_and_apply_move_everything,
                  apply_narrows_and_sets_passwords, a_bad_file_changes_nothing):
         tap.case("ctl: " + case.__name__.replace("_", " "), case)
