@@ -136,7 +136,8 @@ static int receive(struct client_watch *w, uint64_t timeout_ns, struct client_st
     if (client_needs_login(w->client, rc)) return rc;
     w->response = r;
     w->retry.logins = 0;
-    w->election_ns = 0;
+    /* A member that gets no entries still creates each watcher, and then ends the stream. */
+    if (!r->created) w->election_ns = 0;
     w->has_worked = true;
     w->ignored_requests = 0;
     schedule_progress(w);
