@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "rpc/rpc_away.h"
 #include "rpc/rpc_int.h"
 
 enum {
@@ -272,9 +273,17 @@ size_t rpc_method_find(const char *service, const char *name)
     return (size_t)(m - rpc__methods);
 }
 
+/* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not
+ * a watch, so a serializable read would keep its replicas on the frozen data for good. */
+static bool must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m)
+{
+    return (m->handle == rpc__kv_range || m->handle == rpc__kv_txn) && rpc_sends_away(t);
+}
+
 int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out)
 {
     ASSERT(opts->method < rpc__method_count);
+    if (must_read_elsewhere(t, &rpc__methods[opts->method])) return E_STEPPED_ASIDE;
     const struct bytes name = opts->common_name;
     struct rpc_local *l = grpc_pool_get(t->pool, sizeof *l + name.len + opts->address.len);
     if (l == NULL) return E_NOMEM;

@@ -22,12 +22,16 @@ from raw import KV, Raw, message
 REFUSED_STREAM = 7
 # A busy machine must not make the others seem to have no leader.
 STEADY = ("--heartbeat-interval=30", "--election-timeout=3000")
+STREAMS = ("POST /v3/watch HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n",
+           "GET /v3/watch HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n"
+           "Sec-WebSocket-Key: a\r\nSec-WebSocket-Version: 13\r\n\r\n")
 
 
 def closes(member, method, path):
     """Returns whether the member closes an HTTP/1 connection in place of a response."""
     with contextlib.closing(http.client.HTTPConnection(member.endpoint)) as connection:
-        connection.request(method, path, b'{"key":"YQ=="}' if method == "POST" else None)
+        body = b'{"key":"YQ==","serializable":true}' if "range" in path else b'{"key":"YQ=="}'
+        connection.request(method, path, body if method == "POST" else None)
         try:
             connection.getresponse().read()
         except http.client.RemoteDisconnected:
@@ -36,7 +40,7 @@ def closes(member, method, path):
 
 
 def await_sending_away(member):
-    until(lambda: closes(member, "POST", "/v3/kv/range"), f"{member} sends its clients away")
+    until(lambda: closes(member, "POST", "/v3/kv/put"), f"{member} sends its clients away")
 
 
 # --- the reasons, each for good; they yield once the first member has stepped aside ---
@@ -143,8 +147,11 @@ def every_front_sends_away(folder):
             raw.child.stdin.flush()
             expect(raw.child.stdout.readline(), "closed\n")
         for request in ("POST /v3/kv/put", "POST /v3/watch", "POST /v3/lock/lock", "PUT /v2/keys/a",
-                        "GET /v2/keys/a?quorum=true", "GET /v2/keys/a?wait=true"):
+                        "POST /v3/kv/range", "GET /v2/keys/a", "GET /v2/keys/a?wait=true"):
             expect(closes(aside, *request.split()), True, request)
+        for head in STREAMS:
+            with h2.connect(aside, head.encode()) as link:
+                expect(link.recv(100), b"", head)
         for request in ("GET /readyz", "GET /metrics", "POST /v3/maintenance/status"):
             expect(closes(aside, *request.split()), False, request)
         expect_in("TTL(600)", aside.ctl("lease", "keep-alive", "--once", lease))
