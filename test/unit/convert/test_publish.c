@@ -120,6 +120,8 @@ static void a_fault_of_the_source_passes_but_hides_no_other(void **state)
         lay_over(&s, &another);
         expect_rejected(&s, "a start would refuse it");
         s.copy.overlay_count = 0;
+        const struct member meant = {.id = 1};
+        s.copy.intent = (struct convert_intent){7, &meant, 1};
         expect_published(&s);
         end(&s);
     }
