@@ -27,6 +27,33 @@ static bool has_dir(const struct disk *disk, const char *dir, const char *name, 
     return true;
 }
 
+/* A user's backups may end in .snap too, but do not have a term and an index as their name. */
+static bool is_raft_snapshot(const char *name)
+{
+    static const char DIGITS[] = "0123456789abcdef";
+    enum { NUMBER_BYTES = 16 };
+    if (strspn(name, DIGITS) != NUMBER_BYTES || name[NUMBER_BYTES] != '-') return false;
+    const char *index = name + NUMBER_BYTES + 1;
+    return strspn(index, DIGITS) == NUMBER_BYTES && strcmp(index + NUMBER_BYTES, ".snap") == 0;
+}
+
+enum evidence { BESIDE_STORE, STORE_OR_BESIDE };
+
+/* Returns whether `dir` has files of member/snap. What cannot be listed may have them. */
+static bool has_members_files(const struct disk *disk, const char *dir, enum evidence evidence)
+{
+    struct wal_fs_names names = {0};
+    bool any = wal_fs_list(disk, &os_heap, dir, &names, NULL) < 0;
+    for (size_t i = 0; i < names.count; i++) {
+        const char *name = names.v[i];
+        any |= strcmp(name, "db-lock") == 0 || is_raft_snapshot(name);
+        if (evidence == STORE_OR_BESIDE)
+            any |= strcmp(name, "db") == 0 || strcmp(name, "db.upstream") == 0;
+    }
+    wal_fs_names_deinit(&names);
+    return any;
+}
+
 /* --- from a directory ------------------------------------------------------------------------- */
 
 /* Returns the ".replaced.N" of member.replaced.N, which lies in `real`, or NULL. */
@@ -52,13 +79,30 @@ static bool find_place(const struct disk *disk, const char *given, const char *g
     return false;
 }
 
+/* A member's --wal-dir has the WAL of its present data, which must never be applied to the store
+ * of a generation. So only a directory with the generation's name counts, even if it is missing. */
+static int name_set_aside_wal(const char *wal_dir, const char *generation, char *out)
+{
+    struct wal_path real;
+    char name[NAME_MAX + 32];
+    (void)snprintf(name, sizeof name, "wal%s", generation);
+    if (realpath(wal_dir, real.text) != NULL && strcmp(strrchr(real.text, '/') + 1, name) == 0)
+        return 0;
+    const int rc = wal_fs_join(wal_dir, name, &real, NULL);
+    if (rc == 0) memcpy(out, real.text, strlen(real.text) + 1);
+    return rc;
+}
+
 static int use_as_member(const struct disk *disk, const char *given, const char *wal_dir,
                          struct datadir *out)
 {
     struct wal_path real;
-    char name[NAME_MAX + 32];
+    char snap[DATADIR_PATH_BYTES_MAX];
     const char *generation = generation_of(given, &real);
-    if (!find_place(disk, given, generation, "snap", out->snap)) return 0;
+    if (!find_place(disk, given, generation, "snap", snap)) return 0;
+    /* Other directories have that name too, such as the one in each home directory of Ubuntu. */
+    if (generation == NULL && !has_members_files(disk, snap, STORE_OR_BESIDE)) return 0;
+    memcpy(out->snap, snap, strlen(snap) + 1);
     memcpy(out->member, out->root, sizeof out->member);
     if (snprintf(out->db, sizeof out->db, "%s/db", out->snap) >= (int)sizeof out->db)
         return E_TOOBIG;
@@ -66,8 +110,7 @@ static int use_as_member(const struct disk *disk, const char *given, const char 
         (void)snprintf(out->wal, sizeof out->wal, "%s/wal", given);
         (void)find_place(disk, given, generation, "wal", out->wal);
     } else if (generation != NULL) {
-        (void)snprintf(name, sizeof name, "wal%s", generation);
-        (void)has_dir(disk, wal_dir, name, out->wal);
+        return name_set_aside_wal(wal_dir, generation, out->wal);
     }
     return 0;
 }
@@ -96,14 +139,8 @@ static bool strip(const char *path, const char *suffix, char root[DATADIR_PATH_B
 static bool has_members_files_beside(const struct disk *disk, const char *real)
 {
     char dir[DATADIR_PATH_BYTES_MAX];
-    struct wal_fs_names names = {0};
     if (!strip(real, "/db", dir) && !strip(real, "/db.upstream", dir)) return false;
-    /* What cannot be listed may be a member's. */
-    bool any = wal_fs_list(disk, &os_heap, dir, &names, NULL) < 0;
-    for (size_t i = 0; i < names.count; i++)
-        any |= strcmp(names.v[i], "db-lock") == 0 || wal_fs_has_suffix(names.v[i], ".snap");
-    wal_fs_names_deinit(&names);
-    return any;
+    return has_members_files(disk, dir, BESIDE_STORE);
 }
 
 /* Upstream keeps nothing beside its store before the first snapshot, so the name counts too. */

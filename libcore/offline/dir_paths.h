@@ -7,7 +7,7 @@
 
 /* As datadir_init(), but `given` may also be what a data directory calls member, under any name.
  * For member.replaced.N, the parts that an installation has set aside on other volumes are found
- * too, also in `wal_dir`. Errors: E_TOOBIG. */
+ * too; its WAL is wal.replaced.N in `wal_dir`, never `wal_dir`'s own. Errors: E_TOOBIG. */
 int offline_dir_paths(const struct disk *disk, const char *given, const char *wal_dir,
                       struct datadir *out, struct errmsg *em);
 

@@ -32,6 +32,7 @@ def a_store_behind_a_link_is_still_a_members(folder):
     utl("migrate", member.data, "--to-storage=bbolt")  # upstream has only .snap files there
     expect_refusals()
     os.mkdir(f"{folder}/elsewhere")
+    shutil.copy(db(member), f"{folder}/elsewhere/monday.snap")
     for copy in (f"{folder}/elsewhere/db", f"{folder}/volume/copy"):
         shutil.copy(db(member), copy)
         utl("compact", copy, "--rev=5")
@@ -68,11 +69,23 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
     if wal_dir:
         said = utl("export", f"{old}/snap/db", *flags).stderr
         expect_in("--wal-dir is ignored for a file", said)
+        shutil.move(f"{folder}/wal/wal.replaced.1", folder)
+        expect(keys(old, f"--wal-dir={folder}/wal.replaced.1"), ["last", "old"])
+        missing = f"no WAL found in {folder}/wal/wal.replaced.1"
+        refused(1, missing, "etcd-utl", "export", old, *flags)
+        refused(2, "wal.replaced.1", "etcd-wal", "verify", old, *flags)
     else:
         run("etcd-wal", "verify", old)
         replay = ("snapshot", "restore", f"{folder}/s.db", "--replay", old)
         utl(*replay, "--data-dir", f"{folder}/replayed")
         expect(keys(f"{folder}/replayed"), ["last", "old"])
+
+
+def another_directory_called_snap_hides_no_file(folder):
+    os.makedirs(f"{folder}/home/snap/lxd")
+    single(folder).ctl("snapshot", "save", f"{folder}/home/db")
+    for command in ("list", "verify"):
+        expect_in("db", run("etcd-snap", command, f"{folder}/home").stdout)
 
 
 def a_snap_file_without_its_record_is_not_dumped_from(folder):
@@ -105,6 +118,7 @@ def add(tap):
         a_store_behind_a_link_is_still_a_members,
         a_member_behind_a_link_gets_its_wal_applied,
         replaced_data_opens_like_a_directory,
+        another_directory_called_snap_hides_no_file,
         a_snap_file_without_its_record_is_not_dumped_from,
     )
     name, case = "replaced data opens like a directory", replaced_data_opens_like_a_directory
