@@ -114,8 +114,6 @@ static int check_target(const struct installation *in, struct errmsg *em)
     const int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
     if (in->job->empty || in->job->undo != 0) return 0;
-    /* A member that is replaced may have lost any of its files. */
-    if (in->job->source == NULL) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
         errmsg_set(em,
                    "%s has no member; give the server's --data-dir, or --empty if the machine or "
@@ -124,6 +122,8 @@ static int check_target(const struct installation *in, struct errmsg *em)
         return E_CONFIG;
     }
     if (has_wal(s, s->paths.wal)) return 0;
+    /* Setting an emptied member aside again changes nothing. */
+    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db)) return 0;
     errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
                s->paths.wal);
     return E_CONFIG;

@@ -342,6 +342,10 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     flags = ("--set-aside", "--data-dir", server.data, wal)
     refused(1, "is running", *INSTALL, *flags[:2], server.start().data, wal)
     server.stop()
+    refused(1, "has no WAL", *INSTALL, *flags[:3])
+    refused(1, "has no member", *INSTALL, *flags[:2], f"{folder}/mistyped")
+    Path(f"{folder}/lost.env").write_text(f"ETCD_DATA_DIR={folder}/lost\n")
+    run(*INSTALL, "--set-aside", "--env-file", f"{folder}/lost.env")
     printed = [run(*INSTALL, *flags).stdout for _ in range(2)]
     expect((printed[1], keys(server)), (printed[0], []))
     undo(printed[0])
