@@ -3,6 +3,8 @@
 #include <time.h>
 
 #include "backup/clock.h"
+#include "base/err.h"
+#include "offline/archive_check.h"
 #include "offline/wal_evidence.h"
 #include "restore_source.h"
 
@@ -34,6 +36,12 @@ static struct errmsg point(uint64_t index, int64_t current_ms, const char *unkno
 static void explain(const struct restore_source *s, struct errmsg *em)
 {
     const struct backup_cut *cut = &s->cut;
+    /* Times beyond the segments are not read, so a lost end looks like an archiver that stopped. */
+    if (cut->at_end && offline_archive_check(&s->archive, em) == E_CORRUPT) {
+        errmsg_prefix(em, "%s cannot be placed in %s", backup_time_text(s->time_ms).text,
+                      s->archive.path);
+        return;
+    }
     errmsg_set(em, "%s cannot be placed in %s, because %s: it lies between %s and %s",
                backup_time_text(s->time_ms).text, s->archive.path,
                cut->verdict == BACKUP_CUT_CLOCK

@@ -137,6 +137,7 @@ def times_beyond_the_segments_claim_nothing(folder):
     expect_in("has been truncated", log)
     since = re.search(r"may lack the writes since (\S+)", log)[1]
     expect(datetime.fromisoformat(since) < datetime.fromisoformat(moment), True, log)
+    refused(1, "has been truncated", "etcd-utl", *words, "--to-time", now())
     expect_in("has been truncated", run("etcd-snap", "verify", backups, status=3).stdout)
 
 
