@@ -57,21 +57,22 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count)
     (void)cli_out_flush(&p->out.ctl->out);
 }
 
-/* Returns 1 if the key exists, 0, or an error. */
-static int exists(struct plan *p, struct bytes key)
+int64_t plan__mod_revision(struct plan *p, struct bytes key, int64_t revision)
 {
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
     struct arena arena;
     int rc = 0;
     range.key = key_data(key);
-    range.count_only = true;
+    range.revision = revision;
+    range.keys_only = true;
     arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    if (ctl_call(p->out.ctl, p->out.client, &ctl_rpc_range, &range.base, &arena, &response,
-                 p->out.em, &rc) == CLI_OK)
-        rc = ((const Etcdserverpb__RangeResponse *)(void *)response)->count > 0;
+    (void)ctl_call(p->out.ctl, p->out.client, &ctl_rpc_range, &range.base, &arena, &response,
+                   p->out.em, &rc);
+    const Etcdserverpb__RangeResponse *r = (const void *)response;
+    const int64_t result = rc == 0 && r->n_kvs > 0 ? r->kvs[0]->mod_revision : rc;
     arena_deinit(&arena);
-    return rc;
+    return result;
 }
 
 static void end_dry_run(struct plan *p)
@@ -98,9 +99,13 @@ static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
                     .deletes = deletes,
                     .keeps_lease = r->leases == PLAN_LEASES_STORED};
     if (r->dry_run) {
-        const int rc = r->guard == PLAN_IF_ABSENT ? exists(p, kv->key) : 0;
-        if (rc == 0) list(p, NULL, kv);
-        return rc < 0 ? rc : 0;
+        const int64_t stored = r->guard == PLAN_IF_ABSENT ? plan__mod_revision(p, kv->key, 0) : 0;
+        if (stored == 0) list(p, NULL, kv);
+        return stored < 0 ? (int)stored : 0;
+    }
+    if (op.revision > 0 && op.revision >= p->spared_min && op.revision <= p->spared_max) {
+        writer_conflict(&p->out, op.key);
+        return 0;
     }
     if (deletes && r->holds) {
         op.guard = p->out.mode == WRITER_ATOMIC ? OP_ALWAYS : OP_IF_NOT_AFTER;

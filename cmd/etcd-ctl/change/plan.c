@@ -58,13 +58,38 @@ static int64_t exported_revision(const struct plan *p)
     return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
 }
 
-/* Returns whether `stored` is the key that `put` was exported from, with a later value. Any other
- * conflict may be that of a renamed key, whose value is still under its old name. */
-static bool is_later_version(const struct plan *p, const struct pb_kv *stored,
-                             const struct pb_kv *put)
+/* Returns whether `put` was exported under its present name, so that another client has caused its
+ * conflict. After a compaction, that is known only of a key that was updated. */
+static bool has_its_old_name(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
 {
-    return stored != NULL && stored->create_revision == put->create_revision &&
-           stored->mod_revision > exported_revision(p);
+    if (stored != NULL && stored->create_revision == put->create_revision &&
+        stored->mod_revision > exported_revision(p))
+        return true;
+    if (put->mod_revision == 0 || p->spares_all) return false;
+    const int64_t then = plan__mod_revision(p, put->key, exported_revision(p));
+    if (then < 0) ctl_forget_error(p->out.ctl, p->out.em);
+    return then == put->mod_revision;
+}
+
+/* The value of a renamed key in conflict exists only under its old name, which is not known. The
+ * key of that name has the line's revision, unless the line has none. */
+static void note_conflict(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
+{
+    const int64_t revision = put->mod_revision;
+    writer_conflict(&p->out, put->key);
+    if (has_its_old_name(p, stored, put)) return;
+    p->spares_all = true;
+    if (revision > 0 && (p->spared_min == 0 || revision < p->spared_min)) p->spared_min = revision;
+    if (revision > p->spared_max) p->spared_max = revision;
+}
+
+static int64_t choose_lease(struct plan *p, int64_t stored, const struct pb_kv *wanted)
+{
+    const int64_t lease = copies_leases(&p->rules) ? wanted->lease : 0;
+    if (!p->rules.keep_leased || stored == 0) return lease;
+    if (lease != 0 && lease != stored)
+        doubt(&p->unmoved, wanted->key, "the input has another lease for it");
+    return stored;
 }
 
 static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted)
@@ -73,12 +98,10 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     const struct pb_kv was = stored != NULL ? *stored : (struct pb_kv){.lease = 0};
     struct pb_kv put = *wanted;
     if (put.mod_revision == NO_REVISION) put.mod_revision = 0;
-    if (!copies_leases(r)) put.lease = 0;
-    if (r->keep_leased && was.lease != 0) put.lease = was.lease;
+    put.lease = choose_lease(p, was.lease, wanted);
     if (stored != NULL && was.lease == put.lease && bytes_eq(was.value, put.value)) return 0;
     if (r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision) {
-        p->spares_all |= !is_later_version(p, stored, &put);
-        writer_conflict(&p->out, put.key);
+        note_conflict(p, stored, &put);
         return 0;
     }
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
@@ -255,6 +278,11 @@ static void warn(struct plan *p)
                    p->kept_revision);
     if (!p->spares_all) warn_of(p, "deletes", &p->leased);
     warn_of(p, "changes", &p->unleased);
+    if (p->unmoved.count > 0)
+        cli_printf(err,
+                   "Warning: --keep-leased keeps the stored lease of %s; there are %" PRIu64
+                   " such key(s)\n",
+                   p->unmoved.first.text, p->unmoved.count);
     if (p->skipped > 0)
         cli_printf(err,
                    "Warning: skipped %" PRIu64 " key(s) whose lease has ended; --no-leases "

@@ -79,9 +79,11 @@ struct plan {
     int64_t source_revision; /* the highest modification revision in the source */
     int64_t kept_revision;   /* the highest of a newer key that the source lacks */
     bool has_sibling;        /* in the source; see is_sibling() */
-    bool spares_all;         /* a value may exist only under a key that would be deleted */
     bool shares_terminal;    /* the listing and the bar */
-    struct plan_doubt leased, unleased;
+    bool spares_all;         /* a value may exist only under a key that would be deleted */
+    /* Stored keys with these modification revisions are not overwritten, for the same reason. */
+    int64_t spared_min, spared_max;
+    struct plan_doubt leased, unleased, unmoved;
     struct key_sort source, held_puts, held_deletions;
     struct buf largest; /* the largest held put, as an operation, if it is worth a probe */
     int64_t last_lease; /* that was looked up */

@@ -45,10 +45,11 @@ void export_hold_output(struct ctl *ctl)
 }
 
 /* Returns what import rejects, since a pipe does not pass on the exit code. After a part of the
- * output, -0 needs nothing more: its last pair lacks the NUL. */
+ * output, -0 and -w json need nothing more: they lack the last NUL or bracket. */
 static const char *failure_marker(const struct cli_printer *p, bool has_printed)
 {
-    if (p->format == CLI_JSONL) return CLI_JSONL_INCOMPLETE;
+    if (p->format == CLI_JSONL || (p->format == CLI_JSON && !has_printed))
+        return CLI_JSONL_INCOMPLETE;
     if (p->format != CLI_SIMPLE) return "";
     if (p->style == CLI_ESCAPED) return "\\";
     return has_printed || p->keys_only ? "" : "incomplete";
@@ -176,9 +177,11 @@ const struct cli_command ctl_export_command = {
     .usage = "[options] [prefix] [-- command [arguments]]",
     .brief = "Print keys and values for import, or write them to a directory",
     .details =
-        "Print the keys with a prefix, or all keys, at one revision, as JSON lines for import.\n\n"
+        "Print the keys with a prefix, or all keys, at one revision, as JSON lines (-w jsonl). "
+        "import reads those, and also -w json, -0 (--null), --escape, --env and --dir. -w fields, "
+        "-w protobuf and -w table print as get does.\n\n"
         "With --dir and --env, the rest of a key after the prefix names a file or a "
-        "variable. If a key cannot, nothing is written.\n\n"
+        "variable. If a key cannot, no key is written.\n\n"
         "Files are replaced atomically, and no link inside the directory is followed. The "
         "command runs after files have changed; if it fails, it runs again later, or in the "
         "next export. --sync removes only files that it has listed in .etcd-export.list.\n\n"

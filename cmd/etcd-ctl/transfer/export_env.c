@@ -160,7 +160,6 @@ struct variables {
     struct export_job *job;
     const struct format *format;
     size_t count;
-    bool has_refused;    /* a key, before anything was printed */
     struct buf settings; /* for a command: each NAME=VALUE and a NUL */
 };
 
@@ -207,7 +206,6 @@ static int count_variable(void *arg, struct bytes name, struct bytes value, stru
     struct variables *v = arg;
     int rc = check_variable(v, name, value, em);
     v->count += rc > 0;
-    v->has_refused = rc < 0;
     return rc < 0 ? rc : 0;
 }
 
@@ -298,6 +296,6 @@ int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK && v.count == 0 &&
         ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em) != CLI_OK)
         return CLI_NOT_FOUND;
-    if (runs || v.has_refused) return status == CLI_OK ? run_command(&v, em) : status;
+    if (runs) return status == CLI_OK ? run_command(&v, em) : status;
     return print_variables(&v, status, em);
 }

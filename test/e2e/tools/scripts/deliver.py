@@ -366,7 +366,8 @@ def systemd_reads_back_every_value(folder):
                        capture_output=True)
         done = subprocess.run(export_command(m, "bad/", "--env-format=systemd"),
                               capture_output=True, check=False)
-        expect((done.returncode, done.stdout), (1, b""), repr(value[:9]))
+        expect((done.returncode, done.stdout), (1, b"false the export is incomplete\n"),
+               repr(value[:9]))
 
 
 def ours():

@@ -9,7 +9,7 @@ from cluster import QUICK_ELECTIONS, Cluster, upstream
 from deliver import fill
 from disks import revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
-from hazards_read import Following, another_cluster, ctl, read_and_fail, started
+from hazards_read import Following, another_cluster, ctl, started
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -77,10 +77,6 @@ def elect_follows_into_another_cluster(folder):
     f.command.wait_for("p/goal\n4")
 
 
-def other_formats_have_a_marker(folder, flag, marker):
-    expect(read_and_fail(folder, "export", flag).stdout, marker)
-
-
 def a_large_export_streams(folder):
     """135 MB exceed what is held back."""
     m = Member(folder).start()
@@ -120,9 +116,6 @@ def add(tap):
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  try_ends_without_a_majority):
         tap.case("following: " + case.__name__.replace("_", " "), case)
-    for flag, marker in (("-0", "incomplete"), ("--escape", "\\")):
-        tap.case(f"following: export {flag} has a marker", other_formats_have_a_marker, flag,
-                 marker)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
     for name, words in (("lock", ["lock", "l", "--ttl=3600"]), ("lock with a command", command),

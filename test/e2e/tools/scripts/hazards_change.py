@@ -97,6 +97,17 @@ def keep_leased(folder, column):
     return done
 
 
+def input_moves_a_lease(folder, column):
+    """As above, for the commands whose input has leases."""
+    job = Job(folder, column, {}, {})
+    lease(job, "d/key", "new")
+    job.input.write_text(job.member.ctl("export", "d/"))
+    stored = lease(job, "d/key", "old")
+    done = ends_at({"key": "new"}, job, "--keep-leased")
+    expect(job.keys("lease"), {"key": stored})
+    return done
+
+
 def lease_has_ended(folder, column):
     """For the commands that copy leases."""
     job = Job(folder, column, {}, {})
@@ -229,6 +240,36 @@ def new_name_is_taken(folder, column):
     job.member.ctl("put", "d/old", "value")
     job.input.write_text(job.member.ctl("export", "d/old").replace("d/old", "d/new"))
     return ends_at({"new": "other", "old": "value"}, job, "--if-unchanged")
+
+
+def renames_form_a_chain(folder, column):
+    """a becomes b, and b becomes c, which cannot be created. For the commands that hold their
+    input and have --if-unchanged."""
+    job = Job(folder, column, {}, {"a": "first", "b": "second"})
+    job.input.write_text(job.member.ctl("export", "d/").replace("d/b", "d/c").replace("d/a", "d/b"))
+    return ends_at(job.stored, job, "--if-unchanged")
+
+
+def after_their_deletion(folder, column):
+    """The input edits one key, lacks one, and has one that another client has deleted since."""
+    job = Job(folder, column, {}, {"edited": "old", "removed": "old", "theirs": "old"})
+    job.input.write_text(job.member.ctl("export", "d/edited").replace("old", "new")
+                         + job.member.ctl("export", "d/theirs"))
+    job.member.ctl("del", "d/theirs")
+    return job
+
+
+def key_was_deleted(folder, column):
+    """That is no rename, so it concerns only its key. For the commands as above."""
+    expected = {"edited": "new"} if column == "sync" else {"edited": "old", "removed": "old"}
+    return ends_at(expected, after_their_deletion(folder, column), "--if-unchanged")
+
+
+def deletion_is_compacted(folder, column):
+    """As above, but nothing tells it from a rename any more."""
+    job = after_their_deletion(folder, column)
+    job.member.ctl("compaction", str(job.revision()))
+    return ends_at({"edited": "old", "removed": "old"}, job, "--if-unchanged")
 
 
 # --- --skip, which the streaming commands have ----------------------------------------------------
@@ -457,10 +498,11 @@ def power_is_lost(folder, column):
 
 
 HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
-           keep_leased, lease_has_ended, renamed_lease, renamed_lease_is_safe,
+           keep_leased, input_moves_a_lease, lease_has_ended, renamed_lease, renamed_lease_is_safe,
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
            producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
-           keys_are_renamed, new_name_is_taken, failure_in_a_file, failure_in_a_pipe,
-           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
-           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow,
-           reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
+           keys_are_renamed, new_name_is_taken, renames_form_a_chain, key_was_deleted,
+           deletion_is_compacted, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
+           skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
+           response_is_lost, server_limits_txns, link_is_slow, reader_has_left, signal_arrives,
+           on_a_terminal, power_is_lost)

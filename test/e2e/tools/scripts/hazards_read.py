@@ -81,6 +81,25 @@ def source_is_down(folder, column):
     return done
 
 
+def other_format_fails(folder, column):
+    """As source_fails_midway, for the other formats of export that import reads."""
+    for flag, marker in (("-0", "incomplete"), ("--escape", "\\"),
+                         ("--write-out=json", MARKERS[column])):
+        os.mkdir(f"{folder}/{flag}")
+        done = read_and_fail(f"{folder}/{flag}", column, flag)
+        expect(done.stdout, marker)
+    return done
+
+
+def key_is_refused(folder, column):
+    """For the format that cannot hold every key. Its output must not pass for an empty prefix."""
+    m = Member(folder).start()
+    fill(m, {"p/A": "1", "p/not-a-name": "2"})
+    done = ctl(m.endpoint, *READERS[column])
+    expect(done.stdout, MARKERS[column])
+    return done
+
+
 def no_temporary_space(folder, column):
     """For export, which then streams: all keys, or a part that import rejects."""
     m = Member(folder).start()
@@ -328,7 +347,7 @@ def reader_is_a_pipe(folder, _column):
     return done
 
 
-HAZARDS = (source_fails_midway, source_is_down, no_temporary_space, values_look_like_code,
-           connection_is_lost, history_is_compacted, source_is_restored, source_has_lost_all,
-           cluster_is_replaced, resumes_elsewhere, destination_is_lost, copy_is_lost_meanwhile,
-           events_come_late, reader_is_a_pipe)
+HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
+           no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
+           source_is_restored, source_has_lost_all, cluster_is_replaced, resumes_elsewhere,
+           destination_is_lost, copy_is_lost_meanwhile, events_come_late, reader_is_a_pipe)

@@ -123,13 +123,13 @@ END
     done
 }
 
-@test "export --env: prints nothing if a name or value is unfit" {
+@test "export --env: prints only a marker if a name or value is unfit" {
     n=0
     for pair in 'x;id=' x/y= 1x= 'NUL=\x00' 'RANDOM=a[$(id)]' 'ENV=$(id)' BASH_ENV= PATH=/x; do
         n=$((n + 1))
         fill "env$n/A=1" "env$n/$pair"
         run -1 --separate-stderr etcd-ctl export "env$n/" --env
-        assert_output ""
+        assert_output "false the export is incomplete"
         [[ $stderr == *"key \"env$n/${pair%=*}\""* ]]
     done
     run -0 etcd-ctl export "env$n/" --env --allow-name PATH
@@ -243,10 +243,8 @@ input_around() {
     done
     run -9 etcd-ctl import --prefix u/ --if-unchanged --sync <input
     assert_equal "$(grep ^conflict <<<"$output" | cut -d/ -f2 | xargs)" "created deleted updated"
-    assert_output --partial "nothing is deleted"
     run -9 etcd-ctl import --if-unchanged <input
-    assert_equal "$(pairs u/)" \
-        "u/added=mine u/created=theirs u/edited=mine u/removed=1 u/updated=theirs"
+    assert_equal "$(pairs u/)" "u/added=mine u/created=theirs u/edited=mine u/updated=theirs"
     run -128 etcd-ctl import --prefix u/ --if-unchanged --env <<<A=1
 }
 
@@ -388,7 +386,7 @@ END
     assert_output "export A='1'"
 }
 
-@test "--env-format docker: prints values as they are, or nothing" {
+@test "--env-format docker: prints values as they are, or none" {
     etcd-ctl put docker/A $' "a\r b" \'$c\' # \\ '
     etcd-ctl put docker/B "$(printf '%65533s' '')"
     etcd-ctl export docker/ --env-format docker |
@@ -396,7 +394,7 @@ END
     for value in $'a\nb' $'a\r' $'\377' "$(printf '%65534s' '')"; do
         etcd-ctl put docker/B "$value"
         run -1 --separate-stderr etcd-ctl export docker/ --env --env-format docker
-        assert_output ""
+        assert_output "false the export is incomplete"
         [[ $stderr == *'key "docker/B"'* ]]
     done
     run -4 etcd-ctl export docker/ --env-format yaml
