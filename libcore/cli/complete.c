@@ -91,13 +91,15 @@ static bool has_separator(const struct cli_words *words)
     return false;
 }
 
-static void offer_argument(const struct search *s, struct cli_call *call, struct cli_words before)
+/* Returns false if the command takes a file. */
+static bool offer_argument(const struct search *s, struct cli_call *call, struct cli_words before)
 {
     const struct cli_command *c = call->command;
     struct errmsg em;
-    if (cli_flags_parse(&call->flags, &before, &em) < 0 || before.count > 0) return;
-    if (c->choices != NULL) offer_choices(s, c->choices);
-    if (c->complete != NULL) c->complete(s->p->arg, call, s->word);
+    const bool is_first = cli_flags_parse(&call->flags, &before, &em) == 0 && before.count == 0;
+    if (is_first && c->choices != NULL) offer_choices(s, c->choices);
+    if (is_first && c->complete != NULL) c->complete(s->p->arg, call, s->word);
+    return c->usage == NULL || strstr(c->usage, "file") == NULL;
 }
 
 /* A prefix is a key, never a file. The other flags say where the keys are. */
@@ -139,7 +141,7 @@ static bool search(struct search *s, struct cli_call *call, const struct cli_wor
     } else if (call->command->sub_count > 0) {
         offer_commands(s, call->command);
     } else {
-        offer_argument(s, call, *before);
+        return offer_argument(s, call, *before);
     }
     return true;
 }

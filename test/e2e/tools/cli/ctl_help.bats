@@ -85,6 +85,8 @@ offers() {
     assert_equal "$stderr" "Completion ended with directive: ShellCompDirectiveNoFileComp"
     run --separate-stderr "$BIN/etcd-ctl" __completeNoDesc get --cacert ""
     assert_output ":0"
+    run --separate-stderr "$BIN/etcd-ctl" __completeNoDesc import ""
+    assert_output ":0"
 }
 
 @test "completion: each shell accepts its script" {
