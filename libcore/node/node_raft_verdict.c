@@ -9,8 +9,7 @@ bool node__may(const struct node_raft *n, enum node_permission permission)
 /* In election timeouts. A founder that is merely late hears a leader or a founder well within it. */
 enum { TENTATIVE_FOR = 10 };
 
-static const char TENTATIVE[] =
-    "this member is empty, and awaits a leader or a founder with data";
+static const char TENTATIVE[] = "this member is empty, and awaits a leader or a founder with data";
 
 bool node__verdict_is_tentative(const struct node_raft *n)
 {
