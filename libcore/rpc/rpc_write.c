@@ -289,8 +289,8 @@ void rpc__kv_compact(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__CompactionRequest *q =
         rpc__unpack(c, &etcdserverpb__compaction_request__descriptor, msg);
-    const struct node_status *node = c->t->member->node;
     if (q == NULL) return;
+    const struct node_status *node = c->t->member->node;
     if (node != NULL && atomic_load(&node->compaction_stuck)) {
         rpc__fail(c, E_CORRUPT);
     } else {
