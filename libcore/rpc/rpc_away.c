@@ -55,6 +55,16 @@ static uint64_t host_of(const struct rpc_call *c)
     return map_hash_bytes(0, bytes_of(address, port != NULL ? (size_t)(port - address) : 0));
 }
 
+/* A try needs a new connection, so an equal call that arrives much sooner is another call. */
+static unsigned count_try(struct rpc_try *slot, uint64_t call, uint64_t now_ns)
+{
+    const bool known = atomic_exchange(&slot->call, call) == call;
+    const unsigned before = known && now_ns < slot->until_ns ? slot->count : 0;
+    if (before > 0 && now_ns < slot->counted_ns + RPC_AWAY_DELAY_NS / 2) return before;
+    slot->counted_ns = now_ns;
+    return before + 1;
+}
+
 void rpc__away_count(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_tries *tries = c->t->member->tries;
@@ -63,8 +73,7 @@ void rpc__away_count(struct rpc_call *c, struct bytes msg)
     const uint64_t now_ns = (uint64_t)rpc__now(c->t);
     const uint64_t deadline_ns = grpc_call_deadline_ns(c->call);
     struct rpc_try *slot = &tries->slots[call % RPC_TRIES_MAX];
-    const bool known = atomic_exchange(&slot->call, call) == call;
-    const unsigned count = known && now_ns < slot->until_ns ? slot->count + 1 : 1;
+    const unsigned count = count_try(slot, call, now_ns);
     const bool last_chance = count > 1 && deadline_ns < now_ns + PACED_RETURN_NS;
     c->failover.stays = last_chance || count >= tries_max(c);
     /* A write ends with its error, so an equal one is another call. */

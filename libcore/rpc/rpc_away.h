@@ -18,7 +18,7 @@ enum { RPC_TRIES_MAX = 4096 };
  * so to any I/O thread: they share one table. A collision only restarts a count. */
 struct rpc_tries {
     struct rpc_try {
-        _Atomic uint64_t call, until_ns;
+        _Atomic uint64_t call, counted_ns, until_ns;
         atomic_uint count;
     } slots[RPC_TRIES_MAX];
 };

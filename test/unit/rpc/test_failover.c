@@ -13,6 +13,7 @@
 #define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
 
 enum { GO = 1, WANTS_LEADER = 2, TOKEN = 4, PLAIN_GRPC_GO = 8, OLD_CTL = 16, RECONNECTS = 32 };
+enum { QUEUED = 64 }; /* the call leaves at the next settle() */
 enum { HOLD_MS = 70, E_MS = 1000 };
 
 static struct {
@@ -129,8 +130,8 @@ static struct call *start(const char *path, unsigned traits, const char *request
                                             .arg = c};
     *c = (struct call){0};
     assert_int_equal(grpc_client_start(w.wire.client, &o, 1, &c->grpc), 0);
-    if (request != NULL) say(c, request);
-    settle();
+    if (request != NULL) assert_int_equal(grpc_client_send(c->grpc, bytes_str(request)), 0);
+    if (!(traits & QUEUED)) settle();
     return c;
 }
 
@@ -454,6 +455,19 @@ static void equal_calls_at_another_pace_are_not_tries_of_one(void **state)
     }
 }
 
+/* A busy client has them on their way before the first GOAWAY arrives. */
+static void equal_calls_at_one_time_are_not_tries_of_one(void **state)
+{
+    enum { CALLS = 8 };
+    struct call *calls[CALLS];
+    step_aside(true);
+    for (int i = 0; i < CALLS; i++)
+        calls[i] = start(DELETE, GO | QUEUED, KEY);
+    settle();
+    for (int i = 0; i < CALLS; i++)
+        assert_string_equal(calls[i]->text, GRPC_FAILOVER_GO_TEXT);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
@@ -478,6 +492,7 @@ int main(void)
         CASE(go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice),
         CASE(an_old_ctl_keeps_a_connection_with_an_open_stream),
         CASE(equal_calls_at_another_pace_are_not_tries_of_one),
+        CASE(equal_calls_at_one_time_are_not_tries_of_one),
     };
     return cmocka_run_group_tests_name("rpc/failover", tests, NULL, NULL);
 }
