@@ -146,9 +146,8 @@ static int discover_endpoints(struct ctl *ctl, struct errmsg *em)
         return CLI_ERROR;
     struct cli_words kept = {arena_new(&ctl->arena, found.count * sizeof *kept.items), 0};
     if (kept.items == NULL) return fail_rc(em, E_NOMEM);
-    /* Records with TLS come first. A user who has asked for it sends no password to the others. */
-    const bool keeps_tls = found.items[0].tls && (g->user.len > 0 || g->token.len > 0) &&
-                           ctl_tls_settings(g, &(struct tls_opts){0}) != NULL;
+    /* Records with TLS come first. If there are any, no password goes to the others. */
+    const bool keeps_tls = found.items[0].tls && (g->user.len > 0 || g->token.len > 0);
     for (size_t i = 0; i < found.count; i++) {
         const char *url = found.items[i].url;
         if (found.items[i].tls || (g->insecure_discovery && !keeps_tls)) {

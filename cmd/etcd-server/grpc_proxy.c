@@ -105,7 +105,7 @@ static const struct cli_flag FLAGS[] = {
     FLAG("grpc-keepalive-timeout", DURATION, keepalive_timeout_ns, "20s",
          "wait this long for a client's response to a ping"),
     FLAG("insecure-discovery", BOOL, insecure_discovery, NULL,
-         "accept http endpoints from SRV records, and check none"),
+         "accept http SRV records if none has https, and check none"),
     FLAG("insecure-skip-tls-verify", BOOL, skip_verify, NULL,
          "do not verify the members' certificates"),
     FLAG("key", STRING, key, NULL, "key of --cert"),
@@ -309,10 +309,18 @@ static int discover(const struct flags *f, struct arena *arena, struct proxy_opt
     if (rc < 0 || found.count == 0) return rc;
     const char **urls = arena_new(arena, found.count * sizeof *urls);
     if (urls == NULL) return E_NOMEM;
-    for (size_t i = 0; i < found.count; i++)
-        urls[i] = found.items[i].url;
     o->endpoints = urls;
-    o->endpoint_count = found.count;
+    o->endpoint_count = 0;
+    /* Records with TLS come first. If there are any, no client's password goes to the others. */
+    for (size_t i = 0; i < found.count; i++) {
+        if (found.items[i].tls == found.items[0].tls) {
+            urls[o->endpoint_count++] = found.items[i].url;
+        } else {
+            LOG(o->log, LOG_WARN, "ignoring a discovered endpoint",
+                LOGF_STR("endpoint", found.items[i].url),
+                LOGF_STR("error", "it does not use TLS, and others do"));
+        }
+    }
     return 0;
 }
 

@@ -1,11 +1,13 @@
 """--discovery-srv, against dnsmasq. Queries cannot leave the suite's network namespace."""
 import os
+import select
 import socket
+from unittest import mock
 
 from backend import Backend, reached
 from cluster import QUICK_ELECTIONS, READY, upstream
 from resolver import DOMAIN, name_server
-from harness import DEADLINE_S, Member, expect, expect_in, until
+from harness import DEADLINE_S, SERVER, Member, expect, expect_in, until
 from members import Seeker, expect_one_cluster
 from pki import Authority
 from ports import free_port
@@ -225,6 +227,26 @@ def proxy_finds_endpoints(folder):
     expect(m.ctl("get", "a"), "a\n1\n")
 
 
+def no_record_drops_tls(folder):
+    """The http record names a socket of the test, which must get no connection."""
+    ca, port = Authority(folder, "ca"), free_port()
+    secure = secure_member(folder, ca, "a", [f"m0.{DOMAIN}"])
+    with socket.create_server(("127.0.0.1", 0)) as clear:
+        name_server(folder, record("etcd-client", "m0", clear.getsockname()[1]),
+                    record("etcd-client-ssl", "m0", secure))
+        proxy = Process(folder, "proxy", [
+            SERVER, "grpc-proxy", "start", f"--listen-addr=127.0.0.1:{port}", BY_DNS,
+            "--insecure-discovery", f"--cacert={ca.cert}", f"--data-dir={folder}/proxy"])
+        proxy.port = port
+        proxy.start("discovered cluster from SRV").ctl("put", "a", "1")
+        expect(select.select([clear], [], [], 0)[0], [], "the proxy")
+        expect_in("ignoring a discovered endpoint", proxy.log())
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=ca.cert):
+            done = run("etcd-ctl", BY_DNS, *PATIENT, "--user=a:b", "get", "a")
+        expect(done.stdout, "a\n1\n", done.stderr)
+        expect_in("ignoring discovered insecure endpoint", done.stderr, "without a TLS flag")
+
+
 def add(tap):
     tap.case("SRV: three members form a cluster, and restart without records", three_members)
     tap.case("SRV: --auto-rejoin lets a slow member take part in the founding", slow_founder)
@@ -239,5 +261,6 @@ def add(tap):
     tap.case("SRV: the gateway follows priorities and weights", priorities_and_weights)
     tap.case("SRV: the gateway checks its endpoints", gateway_checks_endpoints)
     tap.case("SRV: the gRPC proxy finds its endpoints", proxy_finds_endpoints)
+    tap.case("SRV: no http record gets passwords beside an https one", no_record_drops_tls)
     tap.long_case("SRV: upstream is one of the members",
                   lambda f: three_members(f, (None, upstream(), None)))
