@@ -327,17 +327,9 @@ const char *ctl_member_url(const struct ctl *ctl, const Etcdserverpb__Member *m)
     return m->n_clienturls > 0 ? m->clienturls[0] : "";
 }
 
-static int check_endpoints(const struct ctl *ctl, const struct cli_words *endpoints,
-                           struct errmsg *em)
+bool ctl_skips_url(const struct ctl *ctl, const Etcdserverpb__Member *m, const char *url)
 {
-    for (size_t i = 0; i < endpoints->count; i++) {
-        const char *url = cli_text(endpoints->items[i]);
-        if (!ctl_drops_tls(ctl, url)) continue;
-        return cli_fail(
-            em, CLI_BAD_CONNECTION,
-            "%s would get the credentials without TLS; to allow that, add it to --endpoints", url);
-    }
-    return ctl_need_endpoints(endpoints, em);
+    return ctl_drops_tls(ctl, url) && !ctl_drops_tls(ctl, ctl_member_url(ctl, m));
 }
 
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
@@ -347,7 +339,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     const char **texts =
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
     struct tls_opts tls;
-    int status = texts == NULL ? fail_rc(em, E_NOMEM) : check_endpoints(ctl, endpoints, em);
+    int status = texts == NULL ? fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);

@@ -29,15 +29,19 @@ static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse 
     out->count = 0;
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
-        const bool has_choice = !ctl_drops_tls(ctl, ctl_member_url(ctl, m));
         for (size_t k = 0; k < m->n_clienturls; k++) {
             const char *url = m->clienturls[k];
-            if (has_choice && ctl_drops_tls(ctl, url)) {
+            if (ctl_skips_url(ctl, m, url)) {
                 cli_printf_visible(
                     &ctl->err, "Skipped %s, which would get the credentials without TLS\n", url);
-            } else {
-                out->items[out->count++] = bytes_str(url);
+                continue;
             }
+            if (ctl_drops_tls(ctl, url))
+                cli_printf_visible(&ctl->err,
+                                   "Warning: %s gets the credentials without TLS; have its member "
+                                   "advertise an https URL\n",
+                                   url);
+            out->items[out->count++] = bytes_str(url);
         }
     }
     return CLI_OK;

@@ -97,11 +97,14 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 int ctl_resolve_endpoints(struct ctl *ctl, struct errmsg *em);
 
 /* Returns whether `url`, which is not among the endpoints that the user gave, would get a password
- * or token without the TLS that one of those has. ctl_dial() refuses such a URL. Any thread. */
+ * or token without the TLS that one of those has. Any thread. */
 bool ctl_drops_tls(const struct ctl *ctl, const char *url);
 
 /* Returns the first client URL of `m` that keeps TLS, or else its first one; "" without any. */
 const char *ctl_member_url(const struct ctl *ctl, const Etcdserverpb__Member *m);
+
+/* Returns whether `url`, a client URL of `m`, drops TLS while another one keeps it. Any thread. */
+bool ctl_skips_url(const struct ctl *ctl, const Etcdserverpb__Member *m, const char *url);
 
 /* Gives a client of some endpoints, logged in where credentials were given. Returns an exit code. Any thread may, since
  * nothing of `ctl` is changed. `*login_rc` (may be NULL) is set if the login fails. */

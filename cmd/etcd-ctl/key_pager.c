@@ -41,9 +41,7 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
         from = i + 1;
     }
     if (failed) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    struct ctl given = *settings;
-    given.globals.endpoints = endpoints;
-    return ctl_dial(&given, &endpoints, out, em, NULL);
+    return ctl_dial(settings, &endpoints, out, em, NULL);
 }
 
 static int request_page(struct key_pager *p, struct errmsg *em)

@@ -145,6 +145,7 @@ static int connect_to_leader(struct ctl *ctl, struct errmsg *em)
         const Etcdserverpb__Member *m = list->members[i];
         if (m->id != ((const Etcdserverpb__StatusResponse *)response)->leader) continue;
         for (size_t k = 0; k < m->n_clienturls && status != CLI_OK; k++) {
+            if (ctl_skips_url(ctl, m, m->clienturls[k])) continue;
             struct bytes url = bytes_str(m->clienturls[k]);
             status = ctl_find_leader(ctl, &(struct cli_words){&url, 1}, &leader, em);
         }

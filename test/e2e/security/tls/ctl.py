@@ -98,8 +98,8 @@ def bad_files_are_bad_arguments(folder):
         expect_in(message, done.stderr)
 
 
-def no_password_follows_an_advertised_http_url(folder):
-    """The member advertises a socket of the test, which must get no connection."""
+def a_password_prefers_an_advertised_https_url(folder):
+    """Its http URL is at first a socket of the test, which must get no connection."""
     with socket.create_server(("127.0.0.1", 0)) as clear:
         plain, user = f"http://127.0.0.1:{clear.getsockname()[1]}", "--user=root:secret"
         m = TlsMember(folder)
@@ -108,18 +108,14 @@ def no_password_follows_an_advertised_http_url(folder):
         expect((done.returncode, [line.split(",")[0] for line in done.stdout.splitlines()]),
                (0, [m.url]), done.stderr)
         expect_in(f"Skipped {plain}", done.stderr)
-        m.stop()
-        m.add_flags(f"--advertise-client-urls={plain}").start()
-        for words in (["endpoint", "status"], ["endpoint", "health"], ["defrag"]):
-            done = m.ctl(*PATIENCE, user, *words, "--cluster", check=False)
-            expect_in(f"{plain} would get the credentials without TLS", done.stderr)
-            expect(done.returncode != 0, True)
         expect(select.select([clear], [], [], 0)[0], [])
     m.stop()
     plain = f"http://127.0.0.1:{free_port()}"
     m.add_flags(f"--listen-client-urls={plain},{m.url}", f"--advertise-client-urls={plain}").start()
-    for allowing in ([], [user, f"--endpoints={plain}"]):
-        expect_in(plain, m.ctl(*allowing, "endpoint", "status", "--cluster"))
+    for flags, warns in (([], False), ([user], True), ([user, f"--endpoints={plain}"], False)):
+        done = m.ctl(*PATIENCE, *flags, "endpoint", "status", "--cluster", check=False)
+        expect((done.returncode, plain in done.stdout), (0, True), done.stderr)
+        expect(f"Warning: {plain} gets the credentials without TLS" in done.stderr, warns)
 
 
 def libssl_is_loaded_on_demand(_):
@@ -135,7 +131,7 @@ def register(tap):
     tap.case("ctl: the peer port is explained", the_peer_port_is_explained)
     tap.case("ctl: variables and the system's CA store work", variables_and_the_system_store_work)
     tap.case("ctl: http:// drops TLS", http_drops_tls)
-    tap.case("ctl: no password follows an advertised http URL",
-             no_password_follows_an_advertised_http_url)
+    tap.case("ctl: a password prefers an advertised https URL",
+             a_password_prefers_an_advertised_https_url)
     tap.case("ctl: bad files are bad arguments", bad_files_are_bad_arguments)
     tap.case("ctl: libssl is loaded on demand", libssl_is_loaded_on_demand)
