@@ -6,7 +6,7 @@ bool node__may(const struct node_raft *n, enum node_permission permission)
     return node_permits(n->history.verdict, permission);
 }
 
-/* In election timeouts. A founder that is merely late hears a leader or a founder well within it. */
+/* In election timeouts. A founder that is merely late hears a leader or a founder much sooner. */
 enum { TENTATIVE_FOR = 10 };
 
 static const char TENTATIVE[] = "this member is empty, and awaits a leader or a founder with data";
