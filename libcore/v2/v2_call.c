@@ -17,7 +17,7 @@ static const ProtobufCMessageDescriptor *const RESPONSES[V2_RPCS] = {
 int64_t v2__wall_ns(const struct v2 *v)
 {
     int64_t now_ns = 0;
-    (void)v2__leader_wall_ns(v, &now_ns); /* without an estimate, our own clock is the best guess */
+    (void)v2__leader_wall_ns(v, &now_ns); /* it gives its best guess in any case */
     return now_ns;
 }
 

@@ -276,7 +276,8 @@ void v2__count(struct v2_shared *s, enum v2_action action, bool success);
 void v2__count_watchers(struct v2_shared *s, int by);
 /* Notes the leader and updates the rates; to be called several times a second. */
 void v2__stats_tick(struct v2_shared *s, uint64_t leader);
-/* Estimates the leader's wall clock. If it cannot, it gives this member's and returns false. */
+/* Estimates the leader's wall clock. If it cannot, as during an election, it returns false and
+ * gives the last leader's, or else this member's. */
 bool v2__leader_wall_ns(const struct v2 *v, int64_t *out);
 
 void v2__serve_self_stats(struct v2_exchange *x);

@@ -38,6 +38,7 @@ struct v2_shared {
     const struct alloc *alloc;
     const struct clock *clock;
     struct v2_peer_clocks peer_clocks;
+    _Atomic raft_id timekeeper; /* the last leader whose clock was known; 0: none */
     const char *name;
     int64_t started_ns; /* wall clock */
     atomic_bool has_sweeper;
@@ -86,13 +87,26 @@ void v2_shared_set_clocks(struct v2_shared *s, struct v2_peer_clocks clocks)
     s->peer_clocks = clocks;
 }
 
-bool v2__leader_wall_ns(const struct v2 *v, int64_t *out)
+/* Gives this member's clock, and returns false, if that of `id` is unknown. */
+static bool wall_ns_of(const struct v2 *v, raft_id id, int64_t *out)
 {
     const struct v2_peer_clocks *peers = &v->opts.shared->peer_clocks;
-    const raft_id leader = v2__status(v).leader;
     *out = v->opts.member->clock->wall_ns(v->opts.member->clock->arg);
-    if (peers->wall_ns == NULL || leader == v->opts.member->member_id) return true;
-    return leader != 0 && peers->wall_ns(peers->arg, leader, out);
+    if (peers->wall_ns == NULL || id == v->opts.member->member_id) return true;
+    return id != 0 && peers->wall_ns(peers->arg, id, out);
+}
+
+bool v2__leader_wall_ns(const struct v2 *v, int64_t *out)
+{
+    _Atomic raft_id *timekeeper = &v->opts.shared->timekeeper;
+    const raft_id last = atomic_load(timekeeper);
+    const raft_id leader = v2__status(v).leader;
+    if (!wall_ns_of(v, leader, out)) {
+        (void)wall_ns_of(v, last, out);
+        return false;
+    }
+    if (leader != last) atomic_store(timekeeper, leader);
+    return true;
 }
 
 void v2_shared_free(struct v2_shared *s)

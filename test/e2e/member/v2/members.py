@@ -8,7 +8,7 @@ import wallclock
 from cluster import Cluster, upstream
 from harness import expect, until
 from keys import in_parallel
-from v2_api import Client, add_cases
+from v2_api import FORM, Client, add_cases, decode
 
 FLAGS = ("--enable-v2", "--unsafe-no-fsync")
 # No election may fail a request of these cases on a busy machine, but the first must not take long.
@@ -166,6 +166,11 @@ def without_a_quorum_only_local_reads_work(folder):
     expect([(r.status, r.body["errorCode"]) for r in responses], [(500, 300)] * 3)
 
 
+def seconds_left(node):
+    expiry = datetime.datetime.fromisoformat(node["expiration"][:19] + "+00:00")
+    return expiry.timestamp() - time.time()
+
+
 def keys_expire_by_the_clock_of_the_leader(folder):
     """The followers' clocks are a day ahead and a day behind, and only they serve v2."""
     cluster = Cluster(folder, "--unsafe-no-fsync", *STEADY, size=1)
@@ -178,11 +183,31 @@ def keys_expire_by_the_clock_of_the_leader(folder):
         until(lambda m=member: any("high clock drift" in line and cluster[0].hex_id in line
                                    for line in m.log().splitlines()), "a probe of the leader")
         node = client.put(f"/lock{n}", "x", ttl=1000)
-        expiry = datetime.datetime.fromisoformat(node["expiration"][:19] + "+00:00").timestamp()
-        expect(abs(expiry - 1000 - time.time()) < 500, True, str(node))
+        expect(abs(seconds_left(node) - 1000) < 500, True, str(node))
         client.put(f"/brief{n}", "x", ttl=0)
     until(lambda: set(clients[0].tree()) <= {"/lock0", "/lock1"}, "the expiry of the brief keys")
     expect(set(clients[1].tree()), {"/lock0", "/lock1"})
+
+
+def a_write_during_an_election_goes_by_the_last_leader(folder):
+    """The follower's clock is a day behind, and it knows no leader when the request arrives."""
+    cluster = Cluster(folder, *FLAGS, size=1)
+    follower = cluster.new_member("--heartbeat-interval=100", "--election-timeout=3000")
+    follower.env = wallclock.shifted(-86400)
+    cluster.start().make_leader(cluster[0])
+    client = Client(follower)
+    until(lambda: seconds_left(client.put("/lock", "x", ttl=1000)) > 0, "a probe of the leader")
+
+    def write_across_an_election():
+        cluster[0].pause()
+        until(lambda: client.request("GET", "/v2/members/leader").status == 503, "no leader")
+        client.conn.request("PUT", "/v2/keys/lock", "value=x&ttl=1000", FORM)
+        Client(follower).stats("self")
+        cluster[0].resume()
+        return decode(client.conn.getresponse()).body.get("node")
+
+    node = until(write_across_an_election, "a write that outlasts the election")
+    expect(seconds_left(node) > 500, True, str(node))
 
 
 def an_upstream_leader_replicates_the_tree(folder, variable):
@@ -207,7 +232,11 @@ def add(tap):
         keys_expire_by_the_clock_of_the_leader,
         members_are_added_updated_and_removed,
     )
-    add_cases(tap.long_case, without_a_quorum_only_local_reads_work)
+    add_cases(
+        tap.long_case,
+        without_a_quorum_only_local_reads_work,
+        a_write_during_an_election_goes_by_the_last_leader,
+    )
     for variable in ("ETCD_PEER", "ETCD_36"):
         name = f"an upstream leader replicates the tree ({variable})"
         tap.long_case(name, an_upstream_leader_replicates_the_tree, variable)
