@@ -194,15 +194,20 @@ def a_write_during_an_election_goes_by_the_last_leader(folder):
     cluster = Cluster(folder, *FLAGS, size=1)
     follower = cluster.new_member("--heartbeat-interval=100", "--election-timeout=3000")
     follower.env = wallclock.shifted(-86400)
-    cluster.start().make_leader(cluster[0])
+    cluster.start()
     client = Client(follower)
-    until(lambda: seconds_left(client.put("/lock", "x", ttl=1000)) > 0, "a probe of the leader")
+
+    def stamps_by_the_leader():
+        cluster.make_leader(cluster[0])
+        node = client.keys("PUT", "/lock", value="x", ttl=1000).body.get("node")
+        return node and seconds_left(node) > 0
 
     def write_across_an_election():
+        until(stamps_by_the_leader, "a probe of the leader")
         cluster[0].pause()
         until(lambda: client.request("GET", "/v2/members/leader").status == 503, "no leader")
         client.conn.request("PUT", "/v2/keys/lock", "value=x&ttl=1000", FORM)
-        Client(follower).stats("self")
+        Client(follower).stats("self")  # lets the write arrive first
         cluster[0].resume()
         return decode(client.conn.getresponse()).body.get("node")
 
