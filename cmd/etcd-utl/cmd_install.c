@@ -63,8 +63,6 @@ static int take_settings(const struct utl_install_values *v, const struct config
     const char *file = cli_text(v->env_file.len > 0 ? v->env_file : v->config_file);
     if (v->data_dir.len == 0) job->data_dir = data_dir_of(c, v->env_file.len > 0);
     if (v->wal_dir.len == 0) job->wal_dir = c->wal_dir;
-    /* A member that is replaced may have lost any of its files, and these paths are its own. */
-    if (v->set_aside && v->data_dir.len + v->wal_dir.len == 0) job->empty = true;
     if (v->name.len == 0 && c->origin[CONFIG_name] != CONFIG_FROM_DEFAULT) job->name = c->name;
     const bool data_known = v->data_dir.len > 0 || job->data_dir[0] == '/';
     const bool wal_known = v->wal_dir.len > 0 || job->wal_dir[0] == '/' || job->wal_dir[0] == '\0';

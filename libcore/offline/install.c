@@ -115,15 +115,17 @@ static int check_target(const struct installation *in, struct errmsg *em)
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
     if (in->job->empty || in->job->undo != 0) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
-        errmsg_set(em,
-                   "%s has no member; give the server's --data-dir, or --empty if the machine or "
-                   "its volume is new",
-                   s->paths.root);
+        errmsg_set(
+            em,
+            "%s has no member; mount its volume, give the server's --data-dir, or --empty if "
+            "the machine or its volume is new",
+            s->paths.root);
         return E_CONFIG;
     }
     if (has_wal(s, s->paths.wal)) return 0;
     /* Setting an emptied member aside again changes nothing. */
-    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db)) return 0;
+    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db) && offline_swap_last(s) > 0)
+        return 0;
     errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
                s->paths.wal);
     return E_CONFIG;

@@ -344,12 +344,25 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     server.stop()
     refused(1, "has no WAL", *INSTALL, *flags[:3])
     refused(1, "has no member", *INSTALL, *flags[:2], f"{folder}/mistyped")
-    Path(f"{folder}/lost.env").write_text(f"ETCD_DATA_DIR={folder}/lost\n")
-    run(*INSTALL, "--set-aside", "--env-file", f"{folder}/lost.env")
     printed = [run(*INSTALL, *flags).stdout for _ in range(2)]
     expect((printed[1], keys(server)), (printed[0], []))
     undo(printed[0])
     expect(keys(server), ["later", "saved"])
+
+
+def a_missing_member_is_not_reported_as_set_aside(folder):
+    settings, data = Path(f"{folder}/settings"), f"{folder}/data"
+    for flag, text in (("--env-file", "ETCD_DATA_DIR="), ("--config-file", "data-dir: ")):
+        settings.write_text(f"{text}{data}\n")
+        command = (*INSTALL, "--set-aside", flag, settings)
+        refused(1, "has no member", *command)
+        expect(os.path.exists(data), False)
+        os.mkdir(data)  # a mount point without its volume
+        refused(1, "has no member", *command)
+        os.mkdir(f"{data}/member")
+        refused(1, "has no WAL", *command)
+        expect_in("is now empty", run(*command, "--empty").stdout)
+        shutil.rmtree(data)
 
 
 def a_repeated_replay_offers_both_archives(folder):
@@ -493,6 +506,7 @@ def add(tap):
                the_undo_skips_an_attempt_that_never_served,
                moved_members_are_found_by_their_peers,
                a_member_with_a_wal_dir_is_checked_and_set_aside,
+               a_missing_member_is_not_reported_as_set_aside,
                a_repeated_replay_offers_both_archives],
               [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
                a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too,
