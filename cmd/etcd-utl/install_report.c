@@ -27,8 +27,9 @@ static void print_generation(const struct install_report *r, const struct offlin
     cli_printf(out, "Set aside as %u: ", g->number);
     if (g->cluster_id != 0) cli_printf(out, "cluster %" PRIx64 ", ", g->cluster_id);
     if (g->revision != 0) cli_printf(out, "revision %" PRId64 ", ", g->revision);
-    cli_printf(out, "last written at %s%s\n", backup_time_text(g->written_ms).text,
-               g->has_served ? "" : ", never served");
+    cli_printf(out, "last written at %s", backup_time_text(g->written_ms).text);
+    if (!g->has_served) cli_put(out, g->had_leader ? ", no client's write" : ", never served");
+    cli_put(out, "\n");
     for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
         const struct wal_path dir = offline_swap_path(s, p, g->number);
         if ((p == OFFLINE_MEMBER || s->apart[p]) && offline_swap_exists(s, dir.text))
@@ -70,9 +71,19 @@ static void put_initial_cluster(const struct install_report *r)
     utl_put_word(&r->u->err, rc == 0 ? cli_text(text) : "NAME=URL,...");
 }
 
-/* "auto" follows the clock, and so stays below a revision that is ahead of it. */
-static void warn_of_falling_revision(const struct install_report *r, int64_t before)
+/* A client that only reads has seen the revision too. Returns 0 if there is none. */
+static int64_t last_visible_revision(const struct offline_installed *done)
 {
+    for (size_t i = 0; i < done->generation_count; i++) {
+        if (done->generations[i].had_leader) return done->generations[i].revision;
+    }
+    return 0;
+}
+
+/* "auto" follows the clock, and so stays below a revision that is ahead of it. */
+static void warn_of_falling_revision(const struct install_report *r)
+{
+    const int64_t before = last_visible_revision(r->done);
     struct cli_out *out = &r->u->err;
     if (r->done->revision >= before) return;
     cli_printf(out,
@@ -148,6 +159,6 @@ void install_report_print(const struct install_report *r)
     (void)cli_out_flush(out);
     if (m == NULL) return;
     if (served != NULL) warn_of_served_restore(r, served);
-    if (served != NULL) warn_of_falling_revision(r, served->revision);
+    warn_of_falling_revision(r);
     warn_of_other_urls(r, m);
 }

@@ -27,8 +27,9 @@ struct offline_generation {
     uint64_t cluster_id;
     int64_t revision;   /* of the store, which after a crash lacks the last writes of the WAL */
     int64_t written_ms; /* when the store or the WAL was last modified */
-    bool has_served;    /* it has entries from after its founding or restore, or it may have */
-    bool is_restore;    /* its cluster is known to have begun with a restore */
+    bool had_leader;    /* it has entries from after its founding or restore, or it may have */
+    bool has_served; /* it had one, and is not just a later restore that no client has written to */
+    bool is_restore; /* its cluster is known to have begun with a restore */
 };
 
 struct offline_installed {

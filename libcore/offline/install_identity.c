@@ -9,6 +9,9 @@
 #include "offline/db_rows.h"
 #include "offline/dir.h"
 #include "offline/restore_int.h"
+#include "offline/wal_evidence.h"
+
+enum { UNWRITTEN_ENTRIES_MAX = 10000 /* a longer WAL is not searched for a client's write */ };
 
 /* No cluster gets this far without a restore: it is the revision that the clock gave in 2001. */
 #define RAISED_REVISION (BACKUP_REVISIONS_PER_MS * INT64_C(1000000000000))
@@ -85,10 +88,25 @@ static void note_files(const struct offline_swap *s, enum offline_place place,
 }
 
 /* A founding or a restore writes one entry for each member, and only a leader adds more. */
+static bool had_leader(const struct offline__identity *id)
+{
+    return !id->has_store || id->applied > id->member_count ||
+           id->wal_end > (int64_t)id->member_count;
+}
+
+static bool is_unwritten_restore(const struct offline_swap *s, const struct offline_generation *g,
+                                 const struct offline__identity *id)
+{
+    const struct wal_opts o = {.disk = s->disk, .alloc = s->alloc};
+    return g->is_restore && id->has_store && id->wal_end <= UNWRITTEN_ENTRIES_MAX &&
+           offline_wal_has_no_write(&o, offline_swap_path(s, s->wal, g->number).text, id->applied);
+}
+
 void offline__list_generations(const struct offline_opts *o, struct offline_installed *out)
 {
     const struct offline_swap *s = &out->swap;
     const unsigned last = offline_swap_last(s);
+    struct offline_generation *first_led = NULL;
     out->generation_count = 0;
     for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
         if (!offline__can_undo(s, n)) continue;
@@ -97,11 +115,13 @@ void offline__list_generations(const struct offline_opts *o, struct offline_inst
         *g = (struct offline_generation){.number = n,
                                          .cluster_id = id.ids.cluster_id,
                                          .revision = id.revision,
-                                         .has_served = !id.has_store ||
-                                                       id.applied > id.member_count ||
-                                                       id.wal_end > (int64_t)id.member_count,
+                                         .had_leader = had_leader(&id),
                                          .is_restore = id.revision >= RAISED_REVISION};
         note_files(s, OFFLINE_SNAP, g);
         note_files(s, s->wal, g);
+        g->has_served = g->had_leader && !is_unwritten_restore(s, g, &id);
+        if (g->had_leader) first_led = g;
     }
+    /* A cluster may begin with a restore, and only ever be read. */
+    if (first_led != NULL) first_led->has_served = true;
 }

@@ -12,6 +12,8 @@
 /* Field numbers of InternalRaftRequest, TxnRequest, RequestOp, PutRequest and RangeRequest. */
 enum { REQUEST_ID = 1, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
 enum { PUT = 4, DELETE = 5, TXN = 6, GRANT = 8, REVOKE = 9, CHECKPOINT = 11, LOGIN = 1012 };
+enum { RANGE = 3, COMPACTION = 7, ALARM = 10, AUTH_STATUS = 1013 };
+enum { USER_GET = 1102, USER_LIST = 1106, ROLE_LIST = 1107, ROLE_GET = 1202 };
 enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
 enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
 enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5, PUT_IGNORE_LEASE = 6 };
@@ -43,6 +45,40 @@ bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index 
                 request_of(e.type, e.data).number == 0;
     offline__history_close(&h);
     return quiet;
+}
+
+/* Health checks, logins and the members' own timers make entries too. */
+static bool may_write(const struct pb_entry *e)
+{
+    switch (request_of(e->type, e->data).number) {
+    case 0:
+    case RANGE:
+    case COMPACTION:
+    case ALARM:
+    case CHECKPOINT:
+    case LOGIN:
+    case AUTH_STATUS:
+    case USER_GET:
+    case USER_LIST:
+    case ROLE_LIST:
+    case ROLE_GET: return false;
+    default: return true;
+    }
+}
+
+bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied)
+{
+    struct offline__history h;
+    struct pb_entry e = {.index = 0};
+    struct errmsg ignored = {""};
+    bool none = offline__history_open(&h, o, dir, 0, &ignored) == 0 && h.gap.text[0] == '\0' &&
+                h.reader.log.first == 1 && h.last >= applied &&
+                offline__history_changes(&h, h.last).imported == 0;
+    if (none) wal_log_rewind(&h.reader, 0);
+    while (none && e.index < h.last)
+        none = wal_log_next(&h.reader, &e, NULL, NULL) == 0 && !may_write(&e);
+    offline__history_close(&h);
+    return none;
 }
 
 /* --- whether a transaction depends on the keys ------------------------------------------------ */

@@ -275,6 +275,34 @@ def the_undo_skips_an_attempt_that_never_served(folder):
     expect(keys(server), ["later", "saved"])
 
 
+def the_undo_skips_an_attempt_without_a_write(folder):
+    server, source = saved_and_stopped(folder)
+    flags = ("--data-dir", server.data)
+    run(*INSTALL, source, *flags)
+
+    def replace(name):
+        """Returns the number in the printed undo, and whether a served restore is mentioned."""
+        prepare(f"{folder}/backups", f"{folder}/{name}")
+        done = run(*INSTALL, f"{folder}/{name}/default", *flags)
+        return int(re.search(r"--undo (\d+)", done.stdout)[1]), "has served" in done.stderr
+    confirm(f"{folder}/out", server.start())
+    for command in ("get saved", "endpoint health", "alarm list", "auth status", "user list"):
+        server.ctl(*command.split())
+    server.kill()
+    expect(replace("read"), (1, False))
+    for number, write in enumerate(("put key value", "lease grant 600", "role add app"), 3):
+        server.start().ctl(*write.split())
+        server.kill()  # so that only the WAL may have the write
+        expect(replace(f"written{number}"), (number, True), write)
+    keys(server)
+    flip(segments(server.data)[0], 100)
+    expect(replace("damaged"), (6, True))
+    keys(server)
+    for aside in glob.glob(f"{server.data}/*.replaced.*"):
+        shutil.rmtree(aside)
+    expect(replace("alone"), (1, True))
+
+
 def expect_unreached(cluster, out, finding):
     """Both commands fail, and print the cure."""
     for command in (["snapshot", "confirm", out], ["doctor"]):
@@ -504,6 +532,7 @@ def add(tap):
                writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning,
                a_wal_dir_inside_the_member_stays, the_backup_is_described,
                the_undo_skips_an_attempt_that_never_served,
+               the_undo_skips_an_attempt_without_a_write,
                moved_members_are_found_by_their_peers,
                a_member_with_a_wal_dir_is_checked_and_set_aside,
                a_missing_member_is_not_reported_as_set_aside,
