@@ -133,6 +133,8 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     replay->to_index = s->cut.index;
     /* The archive had committed that much; if it has less now, segments are lost. */
     replay->or_less = s->cut.verdict != BACKUP_CUT_CURRENT || s->cut.upper_index < s->cut.index;
+    replay->wants_end = s->cut.at_end && (s->cut.verdict == BACKUP_CUT_UNRECORDED ||
+                                          s->cut.verdict == BACKUP_CUT_UNFOLLOWED);
     return rc;
 }
 

@@ -3,8 +3,6 @@
 #include <time.h>
 
 #include "backup/clock.h"
-#include "base/err.h"
-#include "offline/archive_check.h"
 #include "offline/wal_evidence.h"
 #include "restore_source.h"
 
@@ -36,12 +34,6 @@ static struct errmsg point(uint64_t index, int64_t current_ms, const char *unkno
 static void explain(const struct restore_source *s, struct errmsg *em)
 {
     const struct backup_cut *cut = &s->cut;
-    /* Times beyond the segments are not read, so a lost end looks like an archiver that stopped. */
-    if (cut->at_end && offline_archive_check(&s->archive, em) == E_CORRUPT) {
-        errmsg_prefix(em, "%s cannot be placed in %s", backup_time_text(s->time_ms).text,
-                      s->archive.path);
-        return;
-    }
     errmsg_set(em, "%s cannot be placed in %s, because %s: it lies between %s and %s",
                backup_time_text(s->time_ms).text, s->archive.path,
                cut->verdict == BACKUP_CUT_CLOCK
@@ -67,8 +59,12 @@ int restore_time_cut(struct restore_source *s, struct errmsg *em)
         rc = backup_cut_find(&s->archive, s->time_ms, cut, em);
     }
     if (rc < 0 || !backup_cut_is_open(cut)) return rc;
-    if (cut->index != 0 && cut->upper_index != 0 &&
-        offline_wal_is_quiet(&wal, s->archive.path, cut->index, cut->upper_index)) {
+    if (cut->at_end && cut->index != 0 && offline_wal_has_gap(&wal, s->archive.path, cut->index)) {
+        /* Times beyond the segments are not read, so a lost end looks like an archiver that has
+         * stopped. The replay fails at the gap, and knows what can be restored. */
+        cut->verdict = BACKUP_CUT_UNRECORDED;
+    } else if (cut->index != 0 && cut->upper_index != 0 &&
+               offline_wal_is_quiet(&wal, s->archive.path, cut->index, cut->upper_index)) {
         cut->verdict = BACKUP_CUT_CURRENT;
         cut->complete_ms = s->time_ms;
     } else {

@@ -23,6 +23,7 @@ struct offline_restore_replay {
     int64_t to_revision;
     uint64_t to_index;
     bool or_less;       /* with `to_index`: the committed entries may end before it */
+    bool wants_end;     /* `to_index` is only the last that is known, so a later gap is an error */
     bool refuses_doubt; /* entries that suggest another history are an error, not a warning */
     /* Filled by offline_restore(): */
     bool doubted; /* it has failed with E_INVAL for that reason */

@@ -47,6 +47,16 @@ bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index 
     return quiet;
 }
 
+bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index from)
+{
+    struct offline__history h;
+    struct errmsg ignored = {""};
+    const bool has_gap = offline__history_open(&h, o, dir, from, &ignored) == 0 &&
+                         h.gap.text[0] != '\0';
+    offline__history_close(&h);
+    return has_gap;
+}
+
 /* Health checks, logins and the members' own timers make entries too. */
 static bool may_write(const struct pb_entry *e)
 {

@@ -13,6 +13,9 @@ struct offline__history;
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from,
                           raft_index to);
 
+/* Returns true if a replay from `from` on meets a gap, damage, or an archive's cut. */
+bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index from);
+
 /* Returns true if the WAL in `dir` is whole from index 1 to at least `applied`, and none of its
  * entries, committed or not, may change a key, a lease, a user or a role. */
 bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied);

@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -139,6 +140,32 @@ def times_beyond_the_segments_claim_nothing(folder):
     expect(datetime.fromisoformat(since) < datetime.fromisoformat(moment), True, log)
     refused(1, "has been truncated", "etcd-utl", *words, "--to-time", now())
     expect_in("has been truncated", run("etcd-snap", "verify", backups, status=3).stdout)
+
+
+def a_time_after_the_cut_gets_a_command_that_works(folder):
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/backups/wal"
+    backup(server, backups)
+    archiver = follow(server.data, archive)
+    for key in ("before", "after"):
+        put(server, key)
+        await_current(archive)
+    moment = now()
+    await_current(archive)
+    archiver.stop()
+    (segment,) = segments(archive)
+    frames = records(segment)
+    for lost, torn_bytes, wanted in ((b"after", 20, ["before"]), (b"after", 0, ["before"]),
+                                     (b"before", 0, [])):
+        kept = next(at for at, frame in enumerate(frames) if lost in frame)
+        os.truncate(segment, sum(map(len, frames[:kept])) + torn_bytes)
+        for source in (backups, newest_file(backups)):
+            said = refused(1, "has been truncated", "etcd-utl", "snapshot", "restore", source,
+                           "--replay", archive, "--to-time", moment, "--data-dir",
+                           f"{folder}/restored").stderr
+            run(*shlex.split(re.search(r"^  (etcd-utl .*)", said, re.M)[1]))
+            expect(run("etcd-utl", "get", f"{folder}/restored", "", "--prefix",
+                       "--keys-only").stdout.split(), wanted, said)
+            shutil.rmtree(f"{folder}/restored")
 
 
 def verify_covers_the_archive(folder):
@@ -345,6 +372,7 @@ def add(tap):
                a_volume_that_was_rolled_back_is_another_history,
                copying_a_stuck_member_does_not_hide_the_lag,
                the_archiver_follows_its_archive_to_another_disk,
+               a_time_after_the_cut_gets_a_command_that_works,
                times_beyond_the_segments_claim_nothing, verify_covers_the_archive,
                verify_fails_for_a_gap_after_the_newest_backup,
                verify_fails_for_the_archive_of_a_later_member,
