@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "offline/check_int.h"
 #include "offline/dir_int.h"
+#include "offline/dir_paths.h"
 
 void offline__check_say(struct offline__check *c, enum offline_finding kind, const char *part,
                         const char *format, ...)
@@ -108,8 +109,12 @@ static int check_dir(struct offline__check *c, struct errmsg *em)
     return rc;
 }
 
-int offline_check(const struct offline_check *o, unsigned *faults, struct errmsg *em)
+int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em)
 {
+    char root[DATADIR_PATH_BYTES_MAX];
+    struct offline_check job = *given;
+    job.path = offline_generation_or_file(job.path, job.wal_dir, root);
+    const struct offline_check *o = &job;
     struct offline__check c = {.c = o};
     const struct disk *d = o->opts->disk;
     struct disk_stat st;

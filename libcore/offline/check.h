@@ -25,6 +25,6 @@ struct offline_check {
 };
 
 /* `*faults` counts them. Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
-int offline_check(const struct offline_check *c, unsigned *faults, struct errmsg *em);
+int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em);
 
 #endif

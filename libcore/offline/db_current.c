@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "offline/dir.h"
+#include "offline/dir_paths.h"
 
 static void warn_of_rest(const struct offline_dir *d)
 {
@@ -50,6 +51,8 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
 {
     struct offline_dir d;
     struct disk_stat st;
+    char root[DATADIR_PATH_BYTES_MAX];
+    if (!o->store_only) path = offline_generation_or_file(path, o->wal_dir, root);
     if (o->disk->stat(o->disk->arg, path, &st) < 0 || !st.is_dir) {
         if (o->warn != NULL && !o->store_only && offline_ignores_wal_dir(o->disk, path, o->wal_dir))
             o->warn(o->warn_arg, OFFLINE_WAL_DIR_IGNORED);

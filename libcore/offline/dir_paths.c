@@ -160,6 +160,16 @@ bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR
            !has_dir(disk, root, "member", NULL);
 }
 
+const char *offline_generation_or_file(const char *path, const char *wal_dir,
+                                       char root[DATADIR_PATH_BYTES_MAX])
+{
+    struct wal_path real;
+    const bool is_generations = wal_dir != NULL && wal_dir[0] != '\0' &&
+                                strlen(path) < DATADIR_PATH_BYTES_MAX &&
+                                strip(path, "/snap/db", root) && generation_of(root, &real) != NULL;
+    return is_generations ? root : path;
+}
+
 bool offline_is_members_store(const struct disk *disk, const char *file)
 {
     char root[DATADIR_PATH_BYTES_MAX];

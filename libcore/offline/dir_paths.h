@@ -15,6 +15,11 @@ int offline_dir_paths(const struct disk *disk, const char *given, const char *wa
  * and then names that directory in `root`, for offline_dir_paths(). */
 bool offline_dir_of(const struct disk *disk, const char *path, char root[DATADIR_PATH_BYTES_MAX]);
 
+/* If `path` is member.replaced.N/snap/db and `wal_dir` is given, returns `root`, which then names
+ * that directory. Otherwise returns `path`. */
+const char *offline_generation_or_file(const char *path, const char *wal_dir,
+                                       char root[DATADIR_PATH_BYTES_MAX]);
+
 /* Returns whether the file is a member's store. That includes one whose directory cannot be found,
  * as on a volume that member/snap links to; a lock file or a .snap file beside it shows that. */
 bool offline_is_members_store(const struct disk *disk, const char *file);

@@ -67,7 +67,9 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
     utl("snapshot", "save", f"{folder}/old.db", old, *flags)
     expect(keys(f"{folder}/old.db"), ["last", "old"])
     if wal_dir:
-        said = utl("export", f"{old}/snap/db", *flags).stderr
+        expect(keys(f"{old}/snap/db", *flags), ["last", "old"])
+        expect_in("together", utl("check", f"{old}/snap/db", *flags).stdout)
+        said = utl("export", db(member), *flags).stderr
         expect_in("--wal-dir is ignored for a file", said)
         shutil.move(f"{folder}/wal/wal.replaced.1", folder)
         expect(keys(old, f"--wal-dir={folder}/wal.replaced.1"), ["last", "old"])
