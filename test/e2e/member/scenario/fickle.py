@@ -219,9 +219,12 @@ def stop(server):
     expect_in(server.stop(), (-signal.SIGINT, -signal.SIGTERM), server.log()[-3000:])
 
 
+def put(world):
+    return int(world.post("/v3/kv/put", {"key": "eA=="})["header"]["revision"])
+
+
 def compact(world, _dice):
-    revision = world.post("/v3/kv/put", {"key": "eA=="})["header"]["revision"]
-    world.first.ctl(*world.user, "compaction", "--physical", revision, check=False)
+    world.first.ctl(*world.user, "compaction", "--physical", str(put(world)), check=False)
 
 
 def defragment(world, dice):
@@ -239,15 +242,16 @@ def restart_a_member(world, dice):
     """It misses enough entries to need a snapshot."""
     member = dice.choice(world.cluster.others(world.first))
     stop(member)
-    for _ in range(60):
-        world.post("/v3/kv/put", {"key": "eA=="})
+    enough = put(world) + 60
+    while put(world) < enough:  # the clients' writes count too
+        pass
     world.cluster.start()
 
 
 def crash_a_member(world, dice):
     """Its peers and the proxies lose their connections in the middle of calls."""
     dice.choice(world.cluster.others(world.first)).kill()
-    world.post("/v3/kv/put", {"key": "eA=="})
+    put(world)
     world.cluster.start()
 
 
@@ -300,7 +304,7 @@ def run(folder, secure):
             client.ending = True
     for client in clients:
         client.join()
-    revision = world.post("/v3/kv/put", {"key": "eA=="})["header"]["revision"]
+    revision = put(world)
     until(lambda: agree(world, revision), "equal hashes")
 
 
