@@ -131,8 +131,8 @@ def from_the_timer(site, page):
     settings = re.search(r"### Scheduled backups\n.*?```ini\n(.*?)```", text_of("backup"), re.S)[1]
     site.run(f"cat >/etc/default/etcd-backup <<END\n{settings}END", A)
     paste(site, 'for end in crt key; do ssh root@$a "cat >/etc/etcd/admin.$end" <root.$end; done\n'
-          + resume + "etcd-ctl put greeting later\n" + copy
-          + page.steps("Restoring a cluster", 3).replace("restore backups", "restore copied")
+          + resume + "etcd-ctl put greeting later\n" + copy * 2  # as for a second restore
+          + page.steps("Restoring a cluster", 3).replace("restore backups", "restore $copy")
           + "etcd-ctl put restored yes\n" + resume)
     expect_greeting(site, A, B, C)
     site.run("etcd-utl snapshot restore /var/lib/backups --data-dir timer", A)
@@ -144,10 +144,11 @@ def to_small_revisions(site, page):
     raised = ("$(date +%s)000000 --mark-compacted --initial-cluster $members "
               "--initial-cluster-token raised")
     paste(site, page.steps("Restoring a cluster").replace("revision auto", f"revision {raised}")
-          + "etcd-ctl role add app")
+          + "etcd-ctl role add app\n"
+          + "etcd-ctl put held yes --lease $(etcd-ctl lease grant 600 | cut -d' ' -f2)")
     expect(revision(site) > 10**15, True)
     paste(site, page.steps("Going back to small revisions") + "etcd-ctl role get app")
-    expect(revision(site) < 100, True)
+    expect((revision(site) < 100, paste(site, "etcd-ctl get held")), (True, ""))
     paste(site, page.steps("Restoring a cluster", 3).replace("backups", "backups-2"))
     expect(10**13 < revision(site) < 10**14, True)
     expect_greeting(site, A, B, C)
