@@ -379,7 +379,14 @@ static size_t fetch_row(const struct backend *b, struct backend_read *r, const s
     return brief.whole_bytes;
 }
 
-size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max)
+static void ask_for_row(const struct backend *b, struct backend_read *r, const struct mvcc_row *row)
+{
+    uint8_t room[REV_KEY_TOMB_BYTES];
+    if (b->ask != NULL) b->ask(r, mvcc__rev_key(row->mod, row->sub, false, room));
+}
+
+size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max,
+                       size_t ahead)
 {
     ASSERT(bytes_max > 0);
     struct mvcc_hold hold;
@@ -388,8 +395,12 @@ size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count
     if (mvcc_hold_open(m, &hold) < 0) return done;
     if (hold.backend->read_begin(hold.backend->arg, &r, NULL) == 0) {
         size_t bytes = 0;
-        for (done = 0; done < count && bytes < bytes_max; done++)
+        size_t asked = 0;
+        for (done = 0; done < count && bytes < bytes_max; done++) {
+            for (; ahead > 0 && asked < count && asked <= done + ahead; asked++)
+                ask_for_row(hold.backend, r, &rows[asked]);
             bytes += fetch_row(hold.backend, r, &rows[done]);
+        }
         hold.backend->read_end(r);
     }
     mvcc_hold_close(&hold);

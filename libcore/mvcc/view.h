@@ -117,8 +117,9 @@ int mvcc_view_key(struct mvcc_view *v, const struct mvcc_row *row, struct bytes 
 
 /* Reads the stored bytes of rows only to bring them into the page cache, until they pass
  * `bytes_max`. Returns how many it has dealt with. Rows may be gone, and errors are left to the
- * real read. Any thread. */
-size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max);
+ * real read. The disk gets requests for `ahead` further rows meanwhile. Any thread. */
+size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max,
+                       size_t ahead);
 
 /* Splits a KeyValue for keys_only: `*head` is all before the value, `*lease` the field behind it (may be empty).
  * Errors: E_CORRUPT. */

@@ -11,6 +11,8 @@ enum {
     CACHED_JOBS = 4,         /* in a row end the fetching */
     CACHED_GETS = 32,        /* likewise */
     HISTORY_ROW_BYTES = 512, /* are added for each row, which bounds their number */
+    /* Other watchers wait for previous values. More reads at once would delay the WAL's writes. */
+    PREV_ROWS_AHEAD = 8,
     /* Counting waits is a system call. It is made when the clock allows that there was one. */
     ROWS_PER_CLOCK = 4,
     COUNT_EVERY_NS = 100000
@@ -23,6 +25,7 @@ struct rpc_fetch_job {
     size_t first, count;
     bool of_history;  /* those are revisions */
     size_t row_count; /* 0: a scan of the history */
+    size_t ahead;     /* as for mvcc_fetch_rows() */
     bool waited;
     struct mvcc_row rows[JOB_ROWS_MAX];
 };
@@ -54,8 +57,9 @@ static void work(struct rpc_job *job)
     const struct rpc_member *m = j->t->member;
     if (atomic_load(&job->unwanted)) return;
     const uint64_t before = m->page_waits();
-    j->count = j->row_count == 0 ? fetch_history(m->mvcc, (int64_t)j->first)
-                                 : mvcc_fetch_rows(m->mvcc, j->rows, j->row_count, JOB_BYTES_MAX);
+    j->count = j->row_count == 0
+                   ? fetch_history(m->mvcc, (int64_t)j->first)
+                   : mvcc_fetch_rows(m->mvcc, j->rows, j->row_count, JOB_BYTES_MAX, j->ahead);
     if (j->of_history && j->row_count > 0) j->count = 1; /* they were one step's */
     j->waited = m->page_waits() != before;
 }
@@ -175,6 +179,7 @@ void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard)
     const bool fetches = j != NULL && j->row_count > 0;
     watch_shard_allow_prev(shard, fetches ? 0 : WATCH_PREV_ANY);
     if (fetches) {
+        j->ahead = PREV_ROWS_AHEAD;
         job_start(f, j);
     } else {
         alloc_free(f->t->alloc, j, sizeof *j);

@@ -3,6 +3,7 @@
 #include "rows.h"
 
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "backend/backend_int.h"
 
@@ -171,6 +172,24 @@ static void a_long_record_is_asked_for_at_once(void **state)
     store_deinit(&s);
 }
 
+static void a_row_is_asked_for_by_its_page(void **state)
+{
+    (void)state;
+    struct store s;
+    uint8_t key[17];
+    store_init_as(&s, BACKEND_ZSTD);
+    put_one(&s, TABLE_KEY, revision(key, 1, 0), key_value(1, 3000, NOISE));
+    struct backend_read *r = read_begin(&s);
+    asked_bytes = 0;
+    s.face.ask(r, revision(key, 2, 0));
+    assert_int_equal(asked_bytes, 0);
+    s.face.ask(r, revision(key, 1, 0));
+    assert_int_equal(asked_bytes, sysconf(_SC_PAGESIZE));
+    expect_row(&s, r, TABLE_KEY, revision(key, 1, 0), key_value(1, 3000, NOISE));
+    s.face.read_end(r);
+    store_deinit(&s);
+}
+
 enum { SCATTERED_ROWS = 3001, MISSES_MAX = 8 /* the meta pages and the main table */ };
 
 static void scan(const struct backend *b, bool mapped)
@@ -258,6 +277,7 @@ int main(void)
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
         cmocka_unit_test(a_scan_of_cached_pages_asks_for_nothing),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
+        cmocka_unit_test(a_row_is_asked_for_by_its_page),
     };
     extents_use_mincore();
     return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);

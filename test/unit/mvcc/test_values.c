@@ -124,12 +124,44 @@ static void values_are_read_in_the_order_of_the_store(void **state)
     kit_deinit(&k);
 }
 
+enum { AHEAD = 3 };
+static size_t asks;
+
+static void ask(struct backend_read *r, struct bytes key)
+{
+    (void)r;
+    (void)key;
+    assert_int_equal(reads, asks > AHEAD ? asks - AHEAD : 0);
+    asks++;
+}
+
+static void a_fetch_asks_for_a_few_rows_ahead(void **state)
+{
+    (void)state;
+    enum { COUNT = 10 };
+    struct kit k;
+    struct mvcc_row rows[COUNT];
+    kit_init(&k);
+    real = k.backend.face;
+    k.backend.face.get = get;
+    k.backend.face.ask = ask;
+    for (size_t i = 0; i < COUNT; i++)
+        rows[i] = (struct mvcc_row){.mod = 2 + (int64_t)i};
+    for (size_t ahead = 0; ahead <= AHEAD; ahead += AHEAD) {
+        reads = 0;
+        assert_int_equal(mvcc_fetch_rows(k.m, rows, COUNT, SIZE_MAX, ahead), COUNT);
+        assert_int_equal(asks, ahead > 0 ? COUNT : 0);
+    }
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ordinary_values_are_read_once),
         cmocka_unit_test(several_long_beginnings_take_few_rounds),
         cmocka_unit_test(values_are_read_in_the_order_of_the_store),
+        cmocka_unit_test(a_fetch_asks_for_a_few_rows_ahead),
     };
     return cmocka_run_group_tests_name("mvcc values", tests, NULL, NULL);
 }
