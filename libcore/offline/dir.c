@@ -75,6 +75,13 @@ static int find_store(struct offline_dir *d, struct errmsg *em)
     return 0;
 }
 
+static bool has_segments(const struct offline_dir *d)
+{
+    struct errmsg ignored = {""};
+    bool exists = false;
+    return wal_exists(&d->wal, d->paths.wal, &exists, &ignored) == 0 && exists;
+}
+
 static int open_store(struct offline_dir *d, enum offline_dir_use use, struct errmsg *em)
 {
     d->store.path = d->store_path;
@@ -84,6 +91,10 @@ static int open_store(struct offline_dir *d, enum offline_dir_use use, struct er
     if (rc == E_NOENT && snap_marker_exists(d->o->disk, d->paths.member, SNAP_MARKER_REBUILDING)) {
         d->work = OFFLINE_DIR_REBUILDING;
         errmsg_set(em, "%s: %s; " OFFLINE__START_ONCE, d->paths.root, offline_dir_work_text(d));
+    } else if (rc == E_NOENT && has_segments(d)) {
+        errmsg_advise(em, rc,
+                      "only the WAL is there; mount the store's volume, or if the store is "
+                      "lost, " OFFLINE__START_ONCE);
     }
     return rc;
 }

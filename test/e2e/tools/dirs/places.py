@@ -38,6 +38,15 @@ def a_store_behind_a_link_is_still_a_members(folder):
         utl("compact", copy, "--rev=5")
 
 
+def a_wal_without_its_store_gets_advice(folder):
+    member = single(folder)
+    member.stop()
+    os.unlink(db(member))
+    refused(1, "start and stop the member once", "etcd-utl", "export", member.data)
+    member.start().stop()
+    utl("export", member.data)
+
+
 def a_member_behind_a_link_gets_its_wal_applied(folder):
     member = single(folder)
     member.ctl("put", "last", "1")
@@ -118,6 +127,7 @@ def add(tap):
     add_cases(
         tap.case,
         a_store_behind_a_link_is_still_a_members,
+        a_wal_without_its_store_gets_advice,
         a_member_behind_a_link_gets_its_wal_applied,
         replaced_data_opens_like_a_directory,
         another_directory_called_snap_hides_no_file,
