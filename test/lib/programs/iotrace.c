@@ -692,8 +692,10 @@ int unlinkat(int dirfd, const char *path, int flags)
     return named((flags & AT_REMOVEDIR) != 0 ? "RMDIR" : "UNLINK", dirfd, path, 0, NULL, rc);
 }
 
+/* ASan makes the directories of its log before it can lock a mutex, and before open_trace(). */
 int mkdir(const char *path, mode_t mode)
 {
+    if (!trace.ready) return (int)syscall(SYS_mkdirat, AT_FDCWD, path, mode);
     enter();
     long rc = syscall(SYS_mkdirat, AT_FDCWD, path, mode);
     return named("MKDIR", AT_FDCWD, path, 0, NULL, rc);

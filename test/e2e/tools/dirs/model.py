@@ -12,6 +12,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import subprocess
 from unittest import mock
 from zlib import crc32
@@ -166,6 +167,7 @@ class Story:
         until(lambda: READY in member.log() or not member.running, "a start or a crash")
         if member.running:
             self.load.send(member, rng.randrange(1, 100))
+        expect(member.child.poll() != -signal.SIGSEGV, True, "only the planned crash")
         for running in [m for m in self.cluster.members if m in RUNNING]:
             running.kill()
         member.flags, member.env = flags, {}
