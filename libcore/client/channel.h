@@ -37,6 +37,7 @@ struct client_endpoint {
     uint32_t mark;
     bool dialled;        /* at least once */
     bool replacing;      /* a connection that worked was given up, and the next is being dialled */
+    bool sent_away;      /* that was because the member has stepped aside */
     uint64_t silent_ns;  /* when a request timed out; 0 if anything has arrived since */
     uint64_t refused_ns; /* when it last failed a call that another member may serve; or 0 */
     struct loop_timer *pause;

@@ -367,8 +367,12 @@ int client__find_endpoint(struct client *c, uint64_t deadline_ns, struct client_
         *out = client_channel_pick(&c->channel);
         if (*out != NULL) return 0;
         if (client__interrupted(c, st) < 0) return E_INTR;
-        if (!client__wait_for_endpoint(c, deadline_ns))
+        /* Such a member delays the next connection, which must not hide its refusal. */
+        if (c->channel.count == 1 && c->channel.endpoints[0]->sent_away) {
+            if (!client__wait(c, deadline_ns)) return client_status_set(st, E_STEPPED_ASIDE);
+        } else if (!client__wait_for_endpoint(c, deadline_ns)) {
             return client_status_set(st, E_DEADLINE_EXCEEDED);
+        }
     }
 }
 

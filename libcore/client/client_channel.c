@@ -32,6 +32,7 @@ static void redial(struct client_endpoint *e, enum client_loss loss, const char 
     const struct client_channel_opts *o = &e->channel->opts;
     e->link = NULL;
     e->replacing = loss == CLIENT_SPENT || loss == CLIENT_REFUSED;
+    e->sent_away &= e->replacing;
     if (loss == CLIENT_UNREACHABLE || loss == CLIENT_MISMATCH) errmsg_set(&e->failure, "%s", why);
     if (!e->replacing && e->failures++ == 0)
         backoff_init(&e->pauses, PAUSE_MS_MIN, PAUSE_MS_MAX, os_seed());
@@ -157,7 +158,10 @@ static void on_received(void *arg, struct bytes data)
         link_close(l, l->ready ? CLIENT_LOST : CLIENT_MISMATCH, problem);
         return;
     }
-    if (grpc_client_conn_sent_away(l->grpc)) retire(l, CLIENT_REFUSED, "");
+    if (l->endpoint != NULL && grpc_client_conn_sent_away(l->grpc)) {
+        l->endpoint->sent_away = true;
+        retire(l, CLIENT_REFUSED, "");
+    }
     if (grpc_client_conn_draining(l->grpc) && !grpc_client_conn_spent(l->grpc))
         retire(l, CLIENT_LOST, "the server is stopping");
     struct client_endpoint *e = l->endpoint;
@@ -166,7 +170,7 @@ static void on_received(void *arg, struct bytes data)
         o->events->up(o->arg, e);
         e->failures = 0;
         e->failure.text[0] = '\0';
-        e->replacing = false;
+        e->replacing = e->sent_away = false;
     }
     client_link_flush(l);
 }

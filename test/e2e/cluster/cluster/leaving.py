@@ -162,6 +162,8 @@ def every_front_sends_away(folder):
         expect(json.loads(cluster[1].insist("get", "once", "-w", "json"))["kvs"][0]["version"], 3)
         done = aside.ctl("--command-timeout=60s", "put", "a", "v", check=False)
         expect_in(ASIDE[1], done.stderr, "at its only endpoint")
+        brief = ("--command-timeout=900ms", "put", "a", "v")
+        until(lambda: ASIDE[1] in aside.ctl(*brief, check=False).stderr, "with time for one try")
 
 
 def nobody_is_sent_to_members_without_a_leader(folder):
