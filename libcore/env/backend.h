@@ -125,7 +125,7 @@ struct backend {
                      struct backend_brief *out);
     int (*get_part)(struct backend_read *r, struct bytes key, size_t offset,
                     struct backend_part *part);
-    /* Starts to read the beginning of a row of TABLE_KEY from the disk, and does not wait for it. */
+    /* Starts to read the beginning of a row of TABLE_KEY from the disk, without waiting for it. */
     void (*ask)(struct backend_read *r, struct bytes key);
     void (*cursor_brief)(struct backend_cursor *c, enum backend_need need,
                          const struct backend_brief **current);
