@@ -225,15 +225,13 @@ TIDY_FLAGS += -DBUILD_VERSION=__FILE__ -DBUILD_COMMIT=__FILE__
 # SOURCE:TARGET:MODE below PREFIX, and NAME:LINK; uninstalling removes exactly these.
 STRIP ?=
 UNIT_FOLDER := lib/systemd/system
-MANUAL := CHANGELOG.md SECURITY.md $(wildcard doc/*.md doc/*.svg doc/decisions/* doc/formats/* doc/spec/* \
-    $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
 INSTALL_FILES := $(foreach p,$(PROGRAMS),$(B)/bin/$(p):bin/$(p):755) \
     $(foreach p,$(PAGES),$(p):$(p:$(B)/%=%):644) \
     $(foreach n,etcd-server $(TABLED_NAMES),$(SHARE)/bash/$(n):share/bash-completion/completions/$(n):644 \
         $(SHARE)/zsh/$(n):share/zsh/site-functions/_$(n):644 \
         $(SHARE)/fish/$(n):share/fish/vendor_completions.d/$(n).fish:644) \
     $(foreach f,alerts.yml dashboard.json,doc/packaging/$(f):share/etcd-c/$(f):644) \
-    $(foreach f,$(MANUAL),$(f):share/doc/etcd-c/$(f:doc/%=%):644) \
+    $(foreach f,$(MANUAL),$(f):share/doc/etcd-c/$(f:$(SHARE)/manual/%=%):644) \
     $(foreach u,$(SYSTEMD_UNITS),$(SHARE)/$(u):$(UNIT_FOLDER)/$(u):644)
 part = $(word $(1),$(subst :, ,$(2)))
 INSTALL_LINKS := etcd-server:bin/etcd etcd-server.8:share/man/man8/etcd.8 \

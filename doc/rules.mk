@@ -1,5 +1,5 @@
-# Man pages, completion scripts and the systemd unit, generated from the tables of flags and
-# commands. Included by the top-level Makefile.
+# The manual as it is installed, the systemd units, and the man pages and completion scripts, which
+# are generated from the tables of flags and commands. Included by the top-level Makefile.
 
 # The server's rows come from a generator, those of the other programs from themselves.
 SHARE := $(B)/share
@@ -15,9 +15,22 @@ PAGED := $(filter $(TABLED),$(patsubst doc/man/%.1.scd.in,%,$(wildcard doc/man/*
 PAGES := $(SHARE)/man/man8/etcd-server.8 $(PAGED:%=$(SHARE)/man/man1/%.1)
 COMPLETIONS := $(SHELLS:%=$(SHARE)/%/etcd-server) $(foreach s,$(SHELLS),$(TABLED_NAMES:%=$(SHARE)/$(s)/%))
 
+# The installed manual has the pages of the repository's root beside those of doc/.
+ROOT_PAGES := CHANGELOG.md CONTRIBUTING.md SECURITY.md
+DOC_PAGES := $(wildcard doc/*.md $(foreach d,reference dev decisions formats spec,doc/$(d)/*) \
+    $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
+MANUAL := $(addprefix $(SHARE)/manual/,$(ROOT_PAGES) $(DOC_PAGES:doc/%=%))
+
 .PHONY: docs
 SYSTEMD_UNITS := etcd.service etcd-backup.service etcd-backup.timer etcd-archive.service
-docs: $(PAGES) $(COMPLETIONS) $(SYSTEMD_UNITS:%=$(SHARE)/%)
+docs: $(PAGES) $(COMPLETIONS) $(SYSTEMD_UNITS:%=$(SHARE)/%) $(MANUAL)
+
+$(ROOT_PAGES:%=$(SHARE)/manual/%): $(SHARE)/manual/%: % doc/rules.mk
+	@mkdir -p $(@D)
+	@sed 's,](doc/,](,g' $< >$@
+$(DOC_PAGES:doc/%=$(SHARE)/manual/%): $(SHARE)/manual/%: doc/% doc/rules.mk
+	@mkdir -p $(@D)
+	@sed $(foreach p,$(ROOT_PAGES),-e 's,\.\./$(p),$(p),g') $< >$@
 
 $(B)/doc/gen/etcd-server: $(B)/doc/gen/etcd-server.o $(B)/libcore.a
 	@$(CC) $(LDFLAGS_ALL) -o $@ $^ $(PKG_LIBS)

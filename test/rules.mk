@@ -1,4 +1,4 @@
-# Tests and lint. Included by the top-level Makefile; doc/testing.md explains the two gates.
+# Tests and lint. Included by the top-level Makefile; doc/dev/testing.md explains the two gates.
 #
 # A directory DIR below test/ with a program `run` that prints TAP is a suite, and the last part of
 # DIR is its NAME. `make check` runs its short form, and `make check-long` runs it with LONG=1 and a

@@ -58,7 +58,7 @@ tarball: deps-build
 	+@$(foreach a,$(ARCHITECTURES),$(SUBMAKE) -j$(JOBS) one-tarball ARCHITECTURE=$(a) \
 	    $(if $(filter $(a),$(FOREIGN)),$(call cross_settings,$(a))) &&) true
 
-one-tarball: $(STATIC_BINS)
+one-tarball: $(STATIC_BINS) $(MANUAL)
 	@CC=$(CC) CROSS=$(CROSS) CROSS_ROOT=$(CROSS_ROOT) PACKAGES='$(LIBRARY_PACKAGES)' \
 	    doc/packaging/tarball $(B)/static $(ARCHITECTURE) $(VERSION) $(COMMIT) $(MANUAL)
 

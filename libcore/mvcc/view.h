@@ -1,6 +1,6 @@
 /* Reading: views pinned at a revision, ranges over the index, rows, and the history of changes.
  *
- * A view is opened in one order (doc/design.md, "A range"): pin,
+ * A view is opened in one order (doc/dev/design.md, "A range"): pin,
  * test against the compacted revision under the index lock,
  * take the pair of runs, and only then begin the backend's read transaction (when the first row that is not in a run is
  * wanted). A view and what hangs on it belong to one thread at a time; it may be handed over. */

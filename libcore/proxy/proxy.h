@@ -1,4 +1,4 @@
-/* The gRPC proxy: serves etcd's gRPC API by forwarding it to a cluster (doc/proxy.md).
+/* The gRPC proxy: serves etcd's gRPC API by forwarding it to a cluster (doc/reference/proxy.md).
  *
  * Messages are forwarded as bytes. They are decoded only as far as the cache, shared watches,
  * merged keep-alives, a namespace or leasing need it.

@@ -1,4 +1,4 @@
-/* The v2 API: /v2/keys, /v2/members, /v2/machines and /v2/stats (doc/v2.md, doc/spec/v2-api.md).
+/* The v2 API: /v2/keys, /v2/members, /v2/machines and /v2/stats (doc/reference/v2.md, v2-api.md).
  *
  * It is an in-process client of the v3 handlers (rpc/rpc_local.h): the tree is stored in ordinary
  * keys (v2/layout.h), each write is one guarded transaction, and `wait` follows a watch. Nothing

@@ -2,7 +2,7 @@
 #
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
 ## make bench-guard  a dozen rows beside our last release, in ten minutes: all that a release needs
-## make bench-report measure and rewrite the tables of doc/performance.md; needs ETCD_PEER
+## make bench-report measure and rewrite the tables of doc/reference/performance.md; needs ETCD_PEER
 ## make bench-pairs  small differences from the release of ours that ETCD_PEER names
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
 ## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that

@@ -1,4 +1,4 @@
-/* Plays operators' stories on simulated members; see doc/simulation.md. */
+/* Plays operators' stories on simulated members; see doc/dev/simulation.md. */
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-"""The tables of doc/performance.md: the benchmarks behind each, and its rows, the head first."""
+"""The tables of performance.md: the benchmarks behind each, and its rows, the head first."""
 import re
 import statistics
 

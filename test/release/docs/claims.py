@@ -46,7 +46,7 @@ def untrue(text, programs, metrics):
 
 
 def listed_metrics():
-    return set(quotations(text_of("monitoring").split("\n## Metrics\n")[1]))
+    return set(quotations(text_of("reference/metrics")))
 
 
 def all_programs():
@@ -130,7 +130,7 @@ def deletions_stop_at_an_error(_folder):
 def add(tap):
     tap.case("quoted error texts, flags and metrics exist", quotations_exist)
     tap.case("the programs have the sample log lines", log_lines_exist)
-    tap.case("monitoring.md lists every metric (if not, run doc/gen/metrics)", metrics_are_listed)
+    tap.case("the manual lists every metric (if not, run doc/gen/metrics)", metrics_are_listed)
     tap.case("the manual lists every verdict (if not, run doc/gen/verdicts)", verdicts_are_listed)
     tap.case("each alert and check of doctor links to an entry", alerts_and_doctor_have_entries)
     tap.case("blocks that delete something stop at an error", deletions_stop_at_an_error)

@@ -5,7 +5,8 @@ from examples import BLOCK, matches, read
 from harness import ROOT, expect
 
 PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
-         "upgrading", "reference", "concepts", "failures", "sizing")
+         "upgrading", "concepts", "failures", "sizing", "reference/commands", "reference/limits",
+         "reference/messages")
 
 
 def text_of(name):

@@ -41,9 +41,9 @@ def broken_in_pages(root):
 
 
 def broken_in_sources(root):
-    """Comments cite a page by its path, or by its name below doc/ or doc/spec/."""
+    """Comments cite a page by its path, or by its name below doc/, doc/spec/ or doc/reference/."""
     sources = files(root, "libcore/**/*.[ch]", "libcore/**/*.def", "cmd/**/*.[ch]", "doc/spec/*")
-    bases = (root, f"{root}/doc", f"{root}/doc/spec")
+    bases = (root, f"{root}/doc", f"{root}/doc/spec", f"{root}/doc/reference")
     return [f"{os.path.relpath(source, root)}: {page}" for source in sources
             for page in CITED_PAGE.findall(read(source))
             if not any(os.path.exists(f"{base}/{page}") for base in bases)]

@@ -247,7 +247,7 @@ def troubleshooting(site, page):
     page.block("A program has crashed")  # `packaging` runs it on planted crashes
 
 
-def reference(site, page):
+def commands(site, page):
     job = ("```sh\nprintf '#!/bin/sh\\necho $ETCD_LOCK_KEY >ran' >backup.sh\n"
            "chmod +x backup.sh\n```\n\n")
     on_one_server(site, f"<!-- server -->\n```sh\netcd-server\n```\n\n{job}"
@@ -266,28 +266,29 @@ def upgrading(site, page):
     expect_greeting(site, A, B, C)
 
 
-WALKS = (running, security, backup, recovery, troubleshooting, reference)
-WITHOUT_BLOCKS = ("monitoring", "concepts", "failures", "sizing")
+WALKS = {"running": running, "security": security, "backup": backup, "recovery": recovery,
+         "troubleshooting": troubleshooting, "reference/commands": commands}
+WITHOUT_BLOCKS = ("monitoring", "concepts", "failures", "sizing", "reference/limits",
+                  "reference/messages")
 
 
-def follow(site, walk):
-    with Page(walk.__name__) as page:
+def follow(site, name, walk):
+    with Page(name) as page:
         walk(site, page)
 
 
-def with_stand_in(folder, walk):
-    follow(Site(folder), walk)
+def with_stand_in(folder, name):
+    follow(Site(folder), name, WALKS[name])
 
 
 def under_systemd(folder):
     site = SystemdSite(folder)
-    for walk in (*WALKS, upgrading):
-        follow(site, walk)
+    for name, walk in (*WALKS.items(), ("upgrading", upgrading)):
+        follow(site, name, walk)
 
 
 def a_forgotten_block_fails(_folder):
-    expect({*(walk.__name__ for walk in WALKS), "upgrading", "kubernetes", *WITHOUT_BLOCKS},
-           set(PAGES))
+    expect({*WALKS, "upgrading", "kubernetes", *WITHOUT_BLOCKS}, set(PAGES))
     expect([name for name in WITHOUT_BLOCKS if Page(name).blocks], [], "pages that need a walk")
     try:
         with Page("security") as page:
@@ -299,8 +300,8 @@ def a_forgotten_block_fails(_folder):
 
 
 def add(tap):
-    for walk in WALKS:
-        tap.case(f"every block of {walk.__name__}.md works", with_stand_in, walk)
+    for name in WALKS:
+        tap.case(f"every block of {name}.md works", with_stand_in, name)
     for data_dir in ("", "/var/lib/etcd", "/var/lib/other/data", "/var/lib"):  # the last is mounted
         for wal_dir in ("", "/var/lib/wal"):
             tap.long_case(f"the restores work with the data in {data_dir or 'its default place'}"

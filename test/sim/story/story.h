@@ -1,5 +1,5 @@
-/* The simulator of operators' stories (doc/simulation.md): machines with volumes, on which the real
- * node runs. Unlike in whole/, several clusters with the same IDs may exist at once.
+/* The simulator of operators' stories (doc/dev/simulation.md): machines with volumes, on which the
+ * real node runs. Unlike in whole/, several clusters with the same IDs may exist at once.
  *
  * Everything is allocated from the story's region, and freed with it. */
 #ifndef TEST_SIM_STORY_H

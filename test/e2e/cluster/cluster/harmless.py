@@ -1,4 +1,4 @@
-"""Rows of doc/differences.md, and rules of the lockstep comparison, that touch replicated state or
+"""Rows of differences.md, and rules of the lockstep comparison, that touch replicated state or
 files. Each case takes upstream through the code that later reads the difference."""
 import contextlib
 import http.client
