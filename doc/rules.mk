@@ -21,9 +21,10 @@ DOC_PAGES := $(wildcard doc/*.md $(foreach d,reference dev decisions formats spe
     $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
 MANUAL := $(addprefix $(SHARE)/manual/,$(ROOT_PAGES) $(DOC_PAGES:doc/%=%))
 
-.PHONY: docs
+.PHONY: docs manual
 SYSTEMD_UNITS := etcd.service etcd-backup.service etcd-backup.timer etcd-archive.service
-docs: $(PAGES) $(COMPLETIONS) $(SYSTEMD_UNITS:%=$(SHARE)/%) $(MANUAL)
+docs: $(PAGES) $(COMPLETIONS) $(SYSTEMD_UNITS:%=$(SHARE)/%) manual
+manual: $(MANUAL)
 
 $(ROOT_PAGES:%=$(SHARE)/manual/%): $(SHARE)/manual/%: % doc/rules.mk
 	@mkdir -p $(@D)

@@ -46,7 +46,7 @@ def untrue(text, programs, metrics):
 
 
 def listed_metrics():
-    return set(quotations(text_of("reference/metrics")))
+    return set(quotations(text_of("reference/metrics").split("\n## A member's metrics\n")[1]))
 
 
 def all_programs():
@@ -63,7 +63,7 @@ def outdated_log_lines(text, programs):
 def log_lines_exist(_folder):
     programs = all_programs()
     expect(text_of("recovery").count("```json\n") >= 5, True, "sample log lines")
-    for page in ("recovery", "troubleshooting"):
+    for page in ("recovery", "troubleshooting", "reference/messages"):
         expect(outdated_log_lines(text_of(page), programs), [], f"log lines of {page}.md")
     expect(outdated_log_lines('```json\n{"msg": "no boss"}\n```\n', programs), ["no boss"])
 
@@ -96,8 +96,9 @@ def alerts_and_doctor_have_entries(_folder):
     runbooks = dict(re.findall(r"alert: (\w+)(?:(?!alert:).)*runbook: troubleshooting.md#(\S+)",
                                rules, re.S))
     expect(list(runbooks), re.findall(r"alert: (\w+)", rules), "alerts that have a runbook")
-    expect(dict(re.findall(r"\[`(Etcd\w+)`\]\(troubleshooting.md#(.*?)\)", text_of("monitoring"))),
-           runbooks, "the alerts in doc/monitoring.md")
+    listed = re.findall(r"\[`(Etcd\w+)`\]\(../troubleshooting.md#(.*?)\)",
+                        text_of("reference/metrics"))
+    expect(dict(listed), runbooks, "the alerts in doc/reference/metrics.md")
 
     checks = re.findall(r'\{"([\w-]+)", \w+, [A-Z_]+\}',
                         read(f"{ROOT}/cmd/etcd-ctl/doctor_checks.c"))

@@ -5,8 +5,9 @@ from examples import BLOCK, matches, read
 from harness import ROOT, expect
 
 PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
-         "upgrading", "concepts", "failures", "sizing", "reference/commands", "reference/limits",
-         "reference/messages")
+         "upgrading", "concepts", "sizing",
+         *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
+                                            "messages", "older-releases", "resources", "settings")))
 
 
 def text_of(name):

@@ -2,6 +2,7 @@
 import glob
 import os
 import re
+import subprocess
 
 from harness import ROOT, expect
 
@@ -21,21 +22,32 @@ def files(root, *patterns):
     return sorted(path for p in patterns for path in glob.glob(f"{root}/{p}", recursive=True))
 
 
+def anchor_of(heading):
+    """The fragment name that GitHub gives to a heading."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
 def anchors(page):
-    """The fragment names that GitHub gives to the headings of a page."""
-    headings = re.findall(r"^#+ (.*)", read(page), re.M)
-    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+    return set(map(anchor_of, re.findall(r"^#+ (.*)", read(page), re.M)))
+
+
+def dead_links(root, page):
+    """Returns the links of a page that lead to no file below `root`, or to no heading."""
+    dead = []
+    for target, anchor in LINK.findall(re.sub(r"```.*?```|`[^`\n]*`", "", read(page), flags=re.S)):
+        path = os.path.join(os.path.dirname(page), target) if target else page
+        if (os.path.relpath(path, root).startswith("..") or not os.path.exists(path)
+                or (anchor and anchor not in anchors(path))):
+            dead.append(f"{os.path.relpath(page, root)}: {target}#{anchor}".rstrip("#"))
+    return dead
 
 
 def broken_in_pages(root):
     broken = []
     for page in files(root, "*.md", "doc/**/*.md", "completion/*.md", "test/bench/*.md"):
-        text, name = read(page), os.path.relpath(page, root)
-        for target, anchor in LINK.findall(re.sub(r"```.*?```|`[^`\n]*`", "", text, flags=re.S)):
-            path = os.path.join(os.path.dirname(page), target) if target else page
-            if not os.path.exists(path) or (anchor and anchor not in anchors(path)):
-                broken.append(f"{name}: {target}#{anchor}".rstrip("#"))
-        broken += [f"{name}: {path}" for path in CITED_PATH.findall(text)
+        broken += dead_links(root, page)
+        broken += [f"{os.path.relpath(page, root)}: {path}"
+                   for path in CITED_PATH.findall(read(page))
                    if not os.path.exists(os.path.join(root, path))]
     return broken
 
@@ -57,25 +69,71 @@ def sources_cite_pages(_folder):
     expect(broken_in_sources(ROOT), [], "cited pages that do not exist")
 
 
-def readme_lists_pages(_folder):
-    linked = {target for target, _ in LINK.findall(read(f"{ROOT}/README.md"))}
-    pages = {os.path.relpath(page, ROOT) for page in files(ROOT, "doc/*.md")}
-    expect(sorted(pages - linked), [], "pages that README.md does not link")
+def index_lists_pages(_folder):
+    linked = {target for target, _ in LINK.findall(read(f"{ROOT}/doc/README.md"))}
+    pages = {os.path.relpath(page, f"{ROOT}/doc") for page in
+             files(f"{ROOT}/doc", "*.md", "reference/*.md", "dev/*.md", "formats/*.md")}
+    expect(sorted(pages - linked), ["README.md"], "pages that doc/README.md does not link")
+
+
+def installed_manual(folder):
+    """Returns a directory with the pages as `make install` and the static archive have them."""
+    subprocess.run(["make", "-s", "-C", ROOT, "manual", f"SHARE={folder}"], check=True)
+    return f"{folder}/manual"
+
+
+def installed_pages_are_linked(folder):
+    manual = installed_manual(folder)
+    pages = files(manual, "**/*.md")
+    expect(f"{manual}/CHANGELOG.md" in pages and f"{manual}/reference/limits.md" in pages, True)
+    expect([link for page in pages for link in dead_links(manual, page)], [],
+           "dead links; cite a file that is not installed by its path, in backquotes")
+
+
+def section(page, anchor):
+    """Returns the text below a heading, or without an anchor the page; "" if there is none."""
+    text = read(page) if os.path.exists(page) else ""
+    parts = re.split(r"^#+ (.*)\n", text, flags=re.M)
+    return dict(zip(map(anchor_of, parts[1::2]), parts[2::2])).get(anchor, "") if anchor else text
+
+
+def printed_by_sources():
+    """Returns the places that today's messages name, as in: see "A heading" in page.md."""
+    sources = "".join(map(read, files(ROOT, "libcore/**/*.[ch]", "cmd/**/*.[ch]")))
+    texts = re.sub(r'"\s*\\?\n\s*"', "", sources)
+    return [f"{page}#{anchor_of(heading)}"
+            for heading, page in re.findall(r'\\"([^"]+)\\" in ([\w/-]+\.md)', texts)]
+
+
+def printed_places_have_answers(folder):
+    manual, current = installed_manual(folder), printed_by_sources()
+    expect(len(current) >= 4, True, "places that the sources print")
+    released = re.findall(r"^[^#\n].*", read(f"{ROOT}/test/release/docs/printed"), re.M)
+    lost = []
+    for line in released + current:
+        place, _, answer = line.partition("  ")
+        page, _, anchor = place.partition("#")
+        text = section(f"{manual}/{page}", anchor)
+        if not text.strip() or answer not in text:
+            lost.append(line)
+    expect(lost, [], "places that programs print, and that the installed manual lacks")
 
 
 def broken_references_are_found(folder):
     os.makedirs(f"{folder}/libcore")
     with open(f"{folder}/a.md", "w") as page:
-        page.write("# One two\n[x](a.md#one-two) [x](#three) [x](b.md)\n")
+        page.write("# One two\n[x](a.md#one-two) [x](#three) [x](b.md) [x](..)\n")
         page.write("`libcore/a.c` `libcore/b.c`\n")
     with open(f"{folder}/libcore/a.c", "w") as source:
         source.write("/* See a.md and gone.md 3. */\n")
-    expect(broken_in_pages(folder), ["a.md: #three", "a.md: b.md", "a.md: libcore/b.c"])
+    expect(broken_in_pages(folder), ["a.md: #three", "a.md: b.md", "a.md: ..", "a.md: libcore/b.c"])
     expect(broken_in_sources(folder), ["libcore/a.c: gone.md"])
 
 
 def add(tap):
     tap.case("links and cited paths in the pages exist", pages_are_linked)
     tap.case("pages that the sources cite exist", sources_cite_pages)
-    tap.case("the README links every page", readme_lists_pages)
+    tap.case("the index links every page", index_lists_pages)
+    tap.case("the installed manual has no dead link", installed_pages_are_linked)
+    tap.case("the places that programs and alerts print have answers", printed_places_have_answers)
     tap.case("a broken link, anchor or citation is noticed", broken_references_are_found)

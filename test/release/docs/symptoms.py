@@ -1,4 +1,4 @@
-"""Makes the mistakes of doc/troubleshooting.md, and checks that the quoted texts then appear."""
+"""Makes the mistakes of troubleshooting.md and messages.md, and expects the texts they quote."""
 import walks
 from claims import quotations
 from harness import expect, expect_in, until
@@ -36,7 +36,8 @@ REQUESTS = (
 
 
 def shown(text, output):
-    expect_in(text, quotations(text_of("troubleshooting")), "texts that the page quotes")
+    expect_in(text, quotations(text_of("troubleshooting") + text_of("reference/messages")),
+              "texts that the pages quote")
     expect_in(text, output)
 
 

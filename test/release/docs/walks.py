@@ -60,6 +60,11 @@ def without_tls(site, page):
         site.run("kill -9 $(cat plain.pid); flock ?.etcd/member/snap/db true", host)
 
 
+def make_unattended(site, host):
+    settings = re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)
+    site.run(f"cat >>/etc/default/etcd <<END\n{settings[1]}END\nsystemctl restart etcd", host)
+
+
 def running(site, page):
     without_tls(site, page)
     start(site, page)
@@ -67,8 +72,7 @@ def running(site, page):
     paste(site, page.block("Replacing a member") + page.block("Adding a member"))
     after = voters(site)
     expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
-    settings = re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)
-    site.run(f"cat >>/etc/default/etcd <<END\n{settings[1]}END\nsystemctl restart etcd", C)
+    make_unattended(site, C)
     expect_greeting(site, C)
     expect(site.run(f"curl -s http://{C}:2381/livez"), "ok\n")
     for port, who in ((2379, ""), (2380, "--cert root.crt --key root.key")):
@@ -147,7 +151,8 @@ def to_small_revisions(site, page):
           + "etcd-ctl role add app\n"
           + "etcd-ctl put held yes --lease $(etcd-ctl lease grant 600 | cut -d' ' -f2)")
     expect(revision(site) > 10**15, True)
-    paste(site, page.steps("Going back to small revisions") + "etcd-ctl role get app")
+    with Page("reference/older-releases") as older:
+        paste(site, older.steps("Going back to small revisions") + "etcd-ctl role get app")
     expect((revision(site) < 100, paste(site, "etcd-ctl get held")), (True, ""))
     paste(site, page.steps("Restoring a cluster", 3).replace("backups", "backups-2"))
     expect(10**13 < revision(site) < 10**14, True)
@@ -268,8 +273,7 @@ def upgrading(site, page):
 
 WALKS = {"running": running, "security": security, "backup": backup, "recovery": recovery,
          "troubleshooting": troubleshooting, "reference/commands": commands}
-WITHOUT_BLOCKS = ("monitoring", "concepts", "failures", "sizing", "reference/limits",
-                  "reference/messages")
+OTHERWISE_RUN = ("upgrading", "kubernetes", "reference/older-releases")
 
 
 def follow(site, name, walk):
@@ -288,8 +292,8 @@ def under_systemd(folder):
 
 
 def a_forgotten_block_fails(_folder):
-    expect({*WALKS, "upgrading", "kubernetes", *WITHOUT_BLOCKS}, set(PAGES))
-    expect([name for name in WITHOUT_BLOCKS if Page(name).blocks], [], "pages that need a walk")
+    expect({name for name in PAGES if Page(name).blocks}, {*WALKS, *OTHERWISE_RUN},
+           "the pages that have blocks, and those that have a walk")
     try:
         with Page("security") as page:
             page.block("Authentication")

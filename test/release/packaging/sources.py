@@ -80,7 +80,7 @@ def old_libraries(folder):
     lowest = dict(re.findall(r"library (\S+) (\S+) or later; this system has 0.1", seen))
     expect(list(lowest), modules)
     for version in lowest.values():
-        expect_in(f"| {version} |", read(f"{ROOT}/doc/installing.md"))
+        expect_in(f"| {version} |", read(f"{ROOT}/doc/reference/packages.md"))
 
 
 def without_protoc_c(folder):
@@ -102,7 +102,7 @@ def session(machine):
 
 
 def quick_start(machine):
-    """Runs the README's first commands in ~/etcd-c, with free ports, and then installs."""
+    """Runs the README's `make run` in ~/etcd-c, with free ports, uses it, and then installs."""
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     server = Background(f"{machine.folder}/run.log", *machine.command(
         f"cd etcd-c; ETCD_LISTEN_CLIENT_URLS={client} ETCD_ADVERTISE_CLIENT_URLS={client} "

@@ -1,7 +1,7 @@
 """An operator who does what the members' logs advise, and nothing else.
 
-The operator reads only the field `advice-code` (doc/troubleshooting.md). Each code is a method of
-Round, which returns false if the step is not possible now.
+The operator reads only the field `advice-code` (doc/reference/messages.md). Each code is a method
+of Round, which returns false if the step is not possible now.
 """
 import json
 

@@ -12,7 +12,7 @@ from generate import WEIGHTS, generate
 from harness import BIN, Skip, expect, expect_in
 from shrink import shrink
 
-MANUAL = os.path.join(os.path.dirname(__file__), "../../../../doc/troubleshooting.md")
+MANUAL = os.path.join(os.path.dirname(__file__), "../../../../doc/reference/messages.md")
 GO_ASTRAY = ('set -- "$@" --data-dir=volumes/other --initial-cluster=a=http://127.0.0.1:12001 '
              '--listen-peer-urls=http://127.0.0.1:12099')
 REVOKE_ALL = ('c="$(dirname "$0")/etcd-ctl --endpoints=127.0.0.1:12000"; (while kill -0 $$; do '
