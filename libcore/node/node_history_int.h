@@ -67,8 +67,7 @@ struct node__history {
     struct node_contact stranger;
     int64_t stranger_ns; /* when it was heard */
     int64_t settled_ns;  /* an earlier report that a member has no history proves nothing */
-    bool beside_added;   /* is the verdict */
-    uint64_t beside_added_ticks;
+    uint64_t tentative_ticks;
     struct node__blank blank;
     struct node__founder founder;
 };

@@ -419,7 +419,7 @@ void node__history_tick(struct node_raft *n)
         if (is_forgotten(n, r->witness.heard_ns, r->witness.foreign)) r->witness.heard_ns = 0;
     }
     if (is_forgotten(n, h->stranger_ns, true)) h->stranger = (struct node_contact){.id = 0};
-    h->beside_added_ticks = h->beside_added ? h->beside_added_ticks + 1 : 0;
+    h->tentative_ticks = h->verdict.tentative ? h->tentative_ticks + 1 : 0;
     node__founder_tick(n);
     if (is_damaged(n)) node__history_skipped(n);
     mark_foreign(n);

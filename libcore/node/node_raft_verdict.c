@@ -14,7 +14,7 @@ static const char TENTATIVE[] = "this member is empty, and awaits a leader or a 
 bool node__verdict_is_tentative(const struct node_raft *n)
 {
     const struct node__history *h = &n->history;
-    return h->beside_added && h->beside_added_ticks < TENTATIVE_FOR * n->opts.election_ticks;
+    return h->verdict.tentative && h->tentative_ticks < TENTATIVE_FOR * n->opts.election_ticks;
 }
 
 /* The rule `late` also holds for a moment at a correct start, so only its reminder warns. */
@@ -73,7 +73,6 @@ void node__judge(struct node_raft *n, enum node_divergence mark)
     node__blank_facts(n, &facts);
     const struct node_verdict before = h->verdict;
     h->verdict = node_judge(&facts);
-    h->beside_added = strcmp(h->verdict.name, "beside_added") == 0;
     mark = h->verdict.mark;
     h->wanted.divergence = mark == NODE_DIVERGED_EMPTY ? NODE_NOT_DIVERGED : mark;
     atomic_store(&status->divergence, (int)mark);

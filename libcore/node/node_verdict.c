@@ -9,8 +9,8 @@ struct node_verdict node_judge_without(const struct node_facts *f, const char *r
         bool applies;
         struct node_verdict verdict;
     } rules[] = {
-#define RULE(name, denied, mark, cause, condition)                                                 \
-    {(condition), {#name, (denied), (mark), (cause)}},
+#define RULE(name, denied, mark, tentative, cause, condition)                                      \
+    {(condition), {#name, (denied), (mark), (cause), (tentative)}},
 #include "node/node_verdict.def"
     };
     size_t i = 0;

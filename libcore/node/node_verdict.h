@@ -68,6 +68,7 @@ struct node_verdict {
     unsigned denied;           /* a set of enum node_permission */
     enum node_divergence mark; /* for the next facts */
     enum node_cause cause;
+    bool tentative; /* a correct start can pass through it */
 };
 
 /* Returns the verdict of the first rule that applies to the borrowed facts. */
