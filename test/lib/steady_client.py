@@ -17,11 +17,12 @@ def program():
 
 class SteadyClient:
     """Makes `rate` calls a second. Each of the `holders` is a client with a lease and a watch.
-    The `user` has their name as the password."""
+    The `user` has their name as the password. With a number of `calls`, it stops by itself."""
 
-    def __init__(self, members, rate=10, holders=1, deadline_s=5, user=""):
+    def __init__(self, members, rate=10, holders=1, deadline_s=5, user="", calls=0):
         settings = {"RATE": str(rate), "HOLDERS": str(holders), "DEADLINE_S": str(deadline_s),
-                    "LOGIN": user, "ETCD_CLIENT_DEBUG": "error", "GOMAXPROCS": "1"}
+                    "CALLS": str(calls), "LOGIN": user, "ETCD_CLIENT_DEBUG": "error",
+                    "GOMAXPROCS": "1"}
         self.child = subprocess.Popen([program(), ",".join(m.endpoint for m in members), "steady"],
                                       stdout=subprocess.PIPE, text=True, env=os.environ | settings)
         harness.RUNNING.append(self)
@@ -34,7 +35,7 @@ class SteadyClient:
 
     @functools.cached_property
     def report(self):
-        """Waits for the last call after stop()."""
+        """Waits until it has stopped, and its last call has ended."""
         return json.loads(self.child.communicate()[0])
 
     def errors(self, since=0):

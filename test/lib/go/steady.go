@@ -1,5 +1,5 @@
 // The mode "steady": a light load that records what an application would notice of a fault. It
-// prints "ready", runs until SIGTERM, and then prints its report as JSON.
+// prints "ready", runs until SIGTERM or for CALLS calls, and then prints its report as JSON.
 package main
 
 import (
@@ -103,7 +103,8 @@ func steady(endpoints string) {
 	var report steadyReport
 	var calls sync.WaitGroup
 	pace := time.Tick(time.Second / time.Duration(modelNumber("RATE", 10)))
-	for n := 0; stopped.Err() == nil; n++ {
+	limit := int(modelNumber("CALLS", 0))
+	for n := 0; stopped.Err() == nil && (limit == 0 || n < limit); n++ {
 		call, op := &steadyCall{Sent: unixNow()}, clientv3.OpGet(prefix)
 		if n%2 == 0 {
 			op = clientv3.OpPut(fmt.Sprint(prefix, n), strings.Repeat("v", steadyValueBytes))

@@ -97,9 +97,8 @@ def outcomes(*command):
 
 def go_outcomes(endpoints, user=""):
     members = [types.SimpleNamespace(endpoint=e) for e in endpoints.split(",")]
-    client = SteadyClient(members, rate=100, deadline_s=DEADLINE_S, user=user)
-    time.sleep(3.5)  # the length of the run, in which a late watch would show
-    report = client.stop().report
+    # The calls span more than the 3 s after which an event counts as late.
+    report = SteadyClient(members, rate=100, deadline_s=DEADLINE_S, user=user, calls=350).report
     expect((report["LostLeases"], report["LateWatches"]), (0, 0))
     return [call["Error"] or "ok" for call in report["Calls"]]
 
