@@ -72,6 +72,11 @@ def variables(reports):
     return {name: f"{options}:log_path={reports}/report" for name, options in OPTIONS.items()}
 
 
+def inherited():
+    """Returns the variables that a process with an environment of its own must keep."""
+    return {name: os.environ[name] for name in (*OPTIONS, *PERTURB) if name in os.environ}
+
+
 def reports_in(reports):
     text = b"".join(path.read_bytes() for path in sorted(Path(reports).iterdir()))
     return text[:TOLD_BYTES].decode(errors="replace")

@@ -8,6 +8,7 @@ import threading
 import access
 import names
 import programs
+import sanitizers
 from api import Api
 from story import NAMES
 from volume import Volume
@@ -40,7 +41,7 @@ class Machine:
         if "names" in options:
             self.peer_url = f"{scheme}://{names.name_of(name)}:{FIRST_PORT + 1}"
             self.listen_peer_url = f"{scheme}://{names.address_of(name)}:{FIRST_PORT + 1}"
-        self.env = {"GOMAXPROCS": "1"}
+        self.env = {"GOMAXPROCS": "1", **sanitizers.inherited()}
         self.volume = Volume(os.path.abspath(f"volumes/{name}"))
         self.data = self.volume.path + ("/data" if "wal-dir" in options else "")
         self.peers, self.state, self.token, self.forced = [self], "new", "drill", False
