@@ -26,7 +26,8 @@ OPTIONS = {
 }
 # In the ordinary build, glibc overwrites new and freed blocks.
 PERTURB = {"MALLOC_PERTURB_": "165"}
-REPORT = re.compile(rb"ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|: runtime error: ")
+# A panic of upstream's programs has the same words as UBSan.
+REPORT = re.compile(rb"ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|(?<!panic): runtime error: ")
 SERVER = re.compile(r"-(address|thread)[\w-]*/bin/etcd-server$")
 TOLD_BYTES = 8000
 STOP_S = 60
