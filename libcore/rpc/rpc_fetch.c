@@ -64,14 +64,19 @@ static void work(struct rpc_job *job)
     j->waited = m->page_waits() != before;
 }
 
+void rpc__fetch_note(struct rpc_thread *t, bool waited)
+{
+    unsigned *cold = &t->page_waits.cold_gets;
+    *cold = waited ? CACHED_GETS : *cold - (*cold > 0);
+}
+
 static void tell_owner(struct rpc_fetch *f, const struct rpc_fetch_job *j)
 {
     ASSERT(f->job == j && f->jobs_left > 0);
     f->job = NULL;
     f->until = j->first + j->count;
     f->jobs_left = j->waited ? CACHED_JOBS : f->jobs_left - 1;
-    unsigned *cold = &f->t->page_waits.cold_gets;
-    if (f->is_get) *cold = j->waited ? CACHED_GETS : *cold - (*cold > 0);
+    if (f->is_get) rpc__fetch_note(f->t, j->waited);
     f->is_get = false;
     if (f->wake != NULL) {
         f->wake(f->t, f->wake_arg);
@@ -118,6 +123,11 @@ bool rpc__fetch_first(struct rpc_fetch *f)
     f->is_get = f->t != NULL && rpc__fetch_is_cold(f->t);
     if (f->is_get && f->jobs_left == 0) f->jobs_left = 1;
     return f->is_get;
+}
+
+bool rpc__fetch_moves(struct rpc_fetch *f)
+{
+    return (f->asked == 0 && rpc__fetch_first(f)) || rpc__fetch_is_due(f);
 }
 
 /* Gives a job without rows, or NULL. */
@@ -170,14 +180,14 @@ bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads)
     return true;
 }
 
-void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard)
+void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard, enum watch_reader reader)
 {
     ASSERT(f->job == NULL);
     f->asked = 0; /* a step has many rows */
     struct rpc_fetch_job *j = rpc__fetch_is_due(f) ? job_new(f, 0) : NULL;
-    if (j != NULL) j->row_count = watch_shard_prev_rows(shard, j->rows, JOB_ROWS_MAX);
+    if (j != NULL) j->row_count = watch_shard_prev_rows(shard, reader, j->rows, JOB_ROWS_MAX);
     const bool fetches = j != NULL && j->row_count > 0;
-    watch_shard_allow_prev(shard, fetches ? 0 : WATCH_PREV_ANY);
+    watch_shard_allow_prev(shard, reader, fetches ? 0 : WATCH_PREV_ANY);
     if (fetches) {
         j->ahead = PREV_ROWS_AHEAD;
         job_start(f, j);

@@ -48,7 +48,14 @@ bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads);
 
 /* To be called when the shard wants previous values. Lets it read them, or holds it until `wake`,
  * when `until` is the number of rows that have been fetched. */
-void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard);
+void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard, enum watch_reader reader);
+
+/* For work that cannot list its rows beforehand: to be called before it reads one. Returns true if
+ * it has to continue on a worker. */
+bool rpc__fetch_moves(struct rpc_fetch *f);
+
+/* Notes whether a worker had to wait for the rows of a get, or of work that has moved. */
+void rpc__fetch_note(struct rpc_thread *t, bool waited);
 
 /* As rpc__yield(), but only when no job is out any more. */
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c));

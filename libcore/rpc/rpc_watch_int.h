@@ -43,11 +43,11 @@ struct rpc_watch {
     struct loop_timer *retry; /* memory was short */
     struct loop_timer *admit; /* see watch_shard_gathering() */
     bool admit_armed;
-    struct rpc_fetch fetch;      /* of the history that sweeps read */
-    struct rpc_fetch fetch_prev; /* of previous values */
-    struct list calls;           /* of struct watch_call */
-    struct list failing;         /* of them, those that end after this step */
-    struct rpc_header header;    /* of the present step */
+    struct rpc_fetch fetch;                     /* of the history that sweeps read */
+    struct rpc_fetch fetch_prev[WATCH_READERS]; /* of previous values */
+    struct list calls;                          /* of struct watch_call */
+    struct list failing;                        /* of them, those that end after this step */
+    struct rpc_header header;                   /* of the present step */
     struct {
         _Atomic uint64_t streams, watchers, behind, events;
     } counts; /* written by this thread only */

@@ -68,7 +68,10 @@ static void run_steps(struct rpc_watch *rw)
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
         const struct watch_reads reads = watch_shard_reads(rw->shard);
         watch_shard_hold(rw->shard, reads.from > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
-        if (watch_shard_wants_prev(rw->shard)) rpc__fetch_prev(&rw->fetch_prev, rw->shard);
+        for (enum watch_reader r = 0; r < WATCH_READERS; r++) {
+            if (watch_shard_wants_prev(rw->shard, r))
+                rpc__fetch_prev(&rw->fetch_prev[r], rw->shard, r);
+        }
         meter_step(); /* the clock is read after each */
         rc = watch_shard_step(rw->shard);
         if (rc > 0 && now_ns(rw) >= end_ns) break;
@@ -99,8 +102,10 @@ static void on_fetched(struct rpc_thread *t, void *arg)
 
 static void on_prev_fetched(struct rpc_thread *t, void *arg)
 {
-    struct rpc_watch *rw = arg;
-    watch_shard_allow_prev(rw->shard, rw->fetch_prev.until > 0 ? rw->fetch_prev.until : 1);
+    struct rpc_watch *rw = t->watch;
+    const struct rpc_fetch *f = arg;
+    const enum watch_reader reader = (enum watch_reader)(f - rw->fetch_prev);
+    watch_shard_allow_prev(rw->shard, reader, f->until > 0 ? f->until : 1);
     on_fetched(t, rw);
 }
 
@@ -315,7 +320,8 @@ int rpc__watch_init(struct rpc_thread *t)
     rw->arrive.run = on_arrive;
     rw->step.run = on_step;
     rw->fetch = (struct rpc_fetch){.t = t, .wake = on_fetched, .wake_arg = rw};
-    rw->fetch_prev = (struct rpc_fetch){.t = t, .wake = on_prev_fetched, .wake_arg = rw};
+    for (struct rpc_fetch *f = rw->fetch_prev; f < rw->fetch_prev + WATCH_READERS; f++)
+        *f = (struct rpc_fetch){.t = t, .wake = on_prev_fetched, .wake_arg = f};
     mpsc_init(&rw->news);
     heap_init(&rw->timers, t->alloc, due_before);
     list_init(&rw->calls);

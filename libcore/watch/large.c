@@ -182,3 +182,8 @@ bool watch__waits(const struct watch_group *g)
     }
     return false;
 }
+
+bool watch__pairs_large(const struct watch_group *g)
+{
+    return g->pairing.watcher != NULL ? g->pairing.large : g->large[WATCH_LARGE_PREV] != NULL;
+}

@@ -12,8 +12,11 @@
  * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
  * slice while the stream is full, so each row is read once, at the pace of the client.
  *
- * The shard pins p, so a compaction removes nothing that a live watcher has still to get, however
- * late this thread runs. Only watchers that are not live can be overtaken.
+ * A live watcher that needs many previous values for one revision continues in the lane, a second
+ * group, so that the others need not wait for it. It counts as behind until it is live again.
+ *
+ * The shard pins p and the lane's position, so a compaction removes nothing that their watchers
+ * have still to get, however late this thread runs. Only the others can be overtaken.
  *
  * Every watcher filters by its own next revision; that is what makes joining anywhere exact: no event is lost,
  * repeated or out of order, wherever it stands.
@@ -57,7 +60,7 @@ struct watch_stream {
 enum watch_place {
     WATCH_NEW,
     WATCH_PENDING,  /* to be given to a sweep */
-    WATCH_SWEEP,    /* in a sweep */
+    WATCH_SWEEP,    /* in a sweep, or in the lane */
     WATCH_LIVE,     /* up to date */
     WATCH_PARKED,   /* its stream takes no more */
     WATCH_OVERTAKEN /* by a compaction: it gets nothing any more */
@@ -130,6 +133,7 @@ struct watch_opts {
     size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
     uint64_t seed;             /* of hash tables and trees; best an unknown one */
     size_t prev_rows_max;      /* previous values read in a step; 0: a few dozen */
+    size_t live_prev_rows_max; /* of one response outside the lane; 0: a few hundred */
     bool gathers;              /* the caller will call watch_shard_admit() */
 
     struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */
@@ -179,11 +183,14 @@ void watch_shard_hold(struct watch_shard *s, bool held);
 /* Previous values can be fetched first too. When watch_shard_wants_prev() returns true, the caller
  * may list the rows that will be read next, allow none until it has fetched them, and then allow as
  * many as it has fetched. Or it allows WATCH_PREV_ANY, as at the beginning. After a call with 0, a
- * group that waits for previous values does not count as work. */
+ * group that waits for previous values does not count as work. Each reader has its own allowance,
+ * so that none waits for the rows of another. */
 #define WATCH_PREV_ANY SIZE_MAX
-bool watch_shard_wants_prev(const struct watch_shard *s);
-size_t watch_shard_prev_rows(const struct watch_shard *s, struct mvcc_row *rows, size_t count_max);
-void watch_shard_allow_prev(struct watch_shard *s, size_t rows);
+enum watch_reader { WATCH_READER_LIVE, WATCH_READER_LANE, WATCH_READER_SWEEPS, WATCH_READERS };
+bool watch_shard_wants_prev(const struct watch_shard *s, enum watch_reader reader);
+size_t watch_shard_prev_rows(const struct watch_shard *s, enum watch_reader reader,
+                             struct mvcc_row *rows, size_t count_max);
+void watch_shard_allow_prev(struct watch_shard *s, enum watch_reader reader, size_t rows);
 
 /* p: every live watcher has all events up to here. */
 int64_t watch_shard_position(const struct watch_shard *s);

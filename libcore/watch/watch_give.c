@@ -136,6 +136,7 @@ static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watc
  * false if give_one() does. */
 static bool give_touched(struct watch_shard *s, struct watch_group *g)
 {
+    if (g == &s->live) watch__lane_take(s);
     while (!list_empty(&g->touched)) {
         struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
         if (!give_one(s, g, w)) return false;
@@ -197,7 +198,8 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
     watch__pieces_release(s);
     watch__prev_rest(g);
     if (g->deferred || g->pairing.watcher != NULL) {
-        if (g->live) g->pos = s->begun_rev = b->events[g->at - 1].main;
+        if (g->live) g->pos = b->events[g->at - 1].main;
+        if (g == &s->live) s->begun_rev = g->pos;
         if (g->deferred) watch__group_drop_slice(g);
         g->deferred = false;
         return 1;

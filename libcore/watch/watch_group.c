@@ -56,11 +56,22 @@ static void unsift(struct watch_group *g, const struct watch_watcher *w)
     watch__group_drop_slice(g);
 }
 
-int64_t watch__live_from(const struct watch_shard *s)
+int64_t watch__group_from(const struct watch_group *g)
 {
-    const struct watch_group *g = &s->live;
     const int64_t matched = g->batch != NULL && g->at > 0 ? g->batch->events[g->at - 1].main : 0;
     return matched >= g->pos ? matched + 1 : g->pos;
+}
+
+int64_t watch__live_from(const struct watch_shard *s)
+{
+    return watch__group_from(&s->live);
+}
+
+void watch__take_batch(struct watch_group *g, struct watch_batch *b)
+{
+    ASSERT(b->from <= g->pos && g->pos <= b->to);
+    g->batch = b;
+    g->at = watch_batch_find(b, g->pos);
 }
 
 int watch__group_add(struct watch_group *g, struct watch_watcher *w)
@@ -74,7 +85,7 @@ int watch__group_add(struct watch_group *g, struct watch_watcher *w)
     list_remove(&w->link);
     list_push_back(&g->watchers, &w->link);
     g->count++;
-    watch__set_place(w, g->live ? WATCH_LIVE : WATCH_SWEEP);
+    watch__set_place(w, g == &w->stream->shard->live ? WATCH_LIVE : WATCH_SWEEP);
     return 0;
 }
 

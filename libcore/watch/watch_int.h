@@ -29,6 +29,9 @@ enum {
     WATCH_STEP_BYTES = 256 * 1024,
     /* Previous values read in one step. They lie apart, and each may wait for the disk. */
     WATCH_STEP_PREV_ROWS = 32,
+    /* A live watcher that needs more of them for one revision moves to the lane. A transaction of
+     * the default size stays below that. */
+    WATCH_LIVE_PREV_ROWS = 256,
     /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
     WATCH_STEP_LISTED_ROWS = 16,
     /* Asking the index costs a lookup for each key, so a refusal holds for so many revisions. */
@@ -103,7 +106,7 @@ struct watch_group {
     struct list link; /* in the shard's sweeps; while asleep with a slice, in its sleepers */
     size_t count;
     int64_t pos; /* the next revision to be given; all below were */
-    bool live;
+    bool live;   /* the live group or the lane: pinned, and given revision by revision */
     struct watch_batch *batch; /* being given; NULL: none */
     size_t at;                 /* its next event */
     struct watch_builder builder;
@@ -139,7 +142,8 @@ struct watch_shard {
     const struct alloc *alloc;
     struct mvcc *mvcc;
     struct watch_group live;
-    struct list sweeps; /* all that are awake */
+    struct watch_group lane; /* see watch_lane.c */
+    struct list sweeps;      /* all that are awake */
     struct watch_sweeps shared;
     struct list sleepers; /* the longest first */
     size_t sleeping_bytes;
@@ -155,8 +159,9 @@ struct watch_shard {
     int64_t begun_rev;
     struct mvcc_hold hold; /* at the position, while there are watchers */
     size_t watcher_count, behind_count;
-    bool held;    /* see watch_shard_hold() */
-    bool starved; /* memory was short in this step */
+    bool held;       /* see watch_shard_hold() */
+    bool starved;    /* memory was short in this step */
+    bool lanes_turn; /* else that of the sweeps */
     uint32_t turn;
 
     struct {
@@ -172,11 +177,18 @@ struct watch_shard {
     size_t event_count;
 
     struct {
-        size_t rows, bytes; /* that the group has read in this step */
-        size_t allowed;     /* see watch_shard_allow_prev() */
-        bool held;
+        size_t rows, bytes;            /* that the group has read in this step */
+        size_t allowed[WATCH_READERS]; /* see watch_shard_allow_prev() */
+        bool held[WATCH_READERS];
     } prev;
 };
+
+static inline enum watch_reader watch__reader_of(const struct watch_shard *s,
+                                                 const struct watch_group *g)
+{
+    if (!g->live) return WATCH_READER_SWEEPS;
+    return g == &s->live ? WATCH_READER_LIVE : WATCH_READER_LANE;
+}
 
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
 
@@ -186,9 +198,13 @@ void watch__group_forget_prev(struct watch_group *g);
 void watch__group_free_hits(const struct watch_shard *s, struct watch_group *g);
 /* Lets go of what is being read or given; the group goes on at its position. */
 void watch__group_drop_slice(struct watch_group *g);
-/* Returns the first revision that a watcher gets if it joins the live group now. That is the
- * group's position, or the next revision while the group has paused within one. */
+/* Returns the first revision that a watcher gets if it joins the group now. That is the group's
+ * position, or the next revision while the group has paused within one. */
+int64_t watch__group_from(const struct watch_group *g);
+/* The same for the live group. */
 int64_t watch__live_from(const struct watch_shard *s);
+/* Takes a reference to `b`, which has the group's position, as the batch to give. */
+void watch__take_batch(struct watch_group *g, struct watch_batch *b);
 int watch__group_add(struct watch_group *g, struct watch_watcher *w);
 /* Takes a watcher out of its group; it is then in no list. */
 void watch__group_drop(struct watch_watcher *w);
@@ -223,8 +239,17 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until);
 int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until);
 /* One step of the next sweep in turn. */
 void watch__sweep_step(struct watch_shard *s);
+/* One step of the lane, which has watchers. */
+void watch__lane_step(struct watch_shard *s);
 /* Tells a watcher that a compaction has passed it, when its stream takes it. */
 void watch__tell_overtaken(struct watch_watcher *w);
+
+/* --- watch_lane.c --- */
+
+/* When the live group has gathered a revision: moves the watchers with too many previous values. */
+void watch__lane_take(struct watch_shard *s);
+/* Frees what the lane holds, if it has no watchers. */
+void watch__lane_settle(struct watch_shard *s);
 
 /* --- watch_place.c --- */
 
@@ -260,5 +285,7 @@ void watch__large_leave(const struct watch_shard *s, struct watch_group *g);
 void watch__large_collect(const struct watch_shard *s);
 /* Returns whether the group has no slice, and another one is making what it needs. */
 bool watch__waits(const struct watch_group *g);
+/* Returns whether the group reads or awaits the previous values of a large deletion. */
+bool watch__pairs_large(const struct watch_group *g);
 
 #endif

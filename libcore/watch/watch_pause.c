@@ -32,7 +32,7 @@ static uint32_t pauses_of(const struct watch_group *g)
 
 uint32_t watch_shard_pauses(const struct watch_shard *s)
 {
-    uint32_t pauses = pauses_of(&s->live);
+    uint32_t pauses = pauses_of(&s->live) | pauses_of(&s->lane);
     for (const struct list *at = s->sweeps.next; at != &s->sweeps; at = at->next)
         pauses |= pauses_of(LIST_OBJECT(at, const struct watch_group, link));
     return pauses;

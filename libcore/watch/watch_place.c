@@ -112,6 +112,7 @@ void watch__wake_sweeps(struct watch_stream *st)
 /* Returns whether the sweep can give everything from `rev` on without reading anything again. */
 static bool can_serve(const struct watch_group *g, int64_t rev)
 {
+    if (watch__pairs_large(g)) return false; /* it could, but much later than a new one */
     if (g->batch != NULL) return rev > g->batch->to;
     if (g->builder.batch != NULL && rev <= g->builder.batch->sifted) return false;
     return rev >= g->pos || !g->begun;

@@ -38,10 +38,10 @@ static int find_row(const struct watch_shard *s, const struct watch_group *g,
     return rc < 0 ? rc : mvcc_view_get(&v->view, watch_event_key(g->batch, e), out);
 }
 
-static bool may_read(const struct watch_shard *s)
+static bool may_read(const struct watch_shard *s, const struct watch_group *g)
 {
     return s->prev.rows < s->opts.prev_rows_max && s->prev.bytes < WATCH_STEP_BYTES &&
-           s->prev.allowed > 0;
+           s->prev.allowed[watch__reader_of(s, g)] > 0;
 }
 
 static int read_prev(struct watch_shard *s, struct watch_group *g, const struct watch_event *e,
@@ -51,8 +51,9 @@ static int read_prev(struct watch_shard *s, struct watch_group *g, const struct 
     int rc = find_row(s, g, &g->prev_view, e, &row);
     s->prev.rows += !e->creation;
     if (rc < 0) return rc;
-    ASSERT(s->prev.allowed > 0);
-    if (s->prev.allowed != WATCH_PREV_ANY) s->prev.allowed--;
+    size_t *allowed = &s->prev.allowed[watch__reader_of(s, g)];
+    ASSERT(*allowed > 0);
+    if (*allowed != WATCH_PREV_ANY) (*allowed)--;
     rc = mvcc_view_kv(&g->prev_view.view, &row, kv, NULL);
     if (rc == 0) s->prev.bytes += kv->len;
     return rc;
@@ -179,7 +180,7 @@ static int encode(struct watch_shard *s, struct watch_group *g)
             job->large = true;
             rc = join_prev(s, g, g->with_prev_of);
         }
-        if (rc == 0 && !e->creation && !may_read(s)) return E_AGAIN;
+        if (rc == 0 && !e->creation && !may_read(s, g)) return E_AGAIN;
         if (rc == 0) rc = append_paired(s, g, e);
         if (rc != 0) break;
     }
@@ -260,25 +261,28 @@ void watch__prev_abandon(struct watch_group *g)
 
 /* --- letting the owner fetch the rows first --------------------------------------------------- */
 
-/* Returns the paused group that runs first in a step, or NULL. */
-static const struct watch_group *paused_group(const struct watch_shard *s)
+/* Returns the reader's group that runs next if that has paused, or NULL. */
+static const struct watch_group *paused_group(const struct watch_shard *s, enum watch_reader reader)
 {
-    if (s->live.pairing.watcher != NULL) return &s->live;
-    if (list_empty(&s->sweeps)) return NULL;
-    const struct watch_group *g = LIST_OBJECT(s->sweeps.next, const struct watch_group, link);
+    const struct watch_group *g = reader == WATCH_READER_LIVE ? &s->live : &s->lane;
+    if (reader == WATCH_READER_SWEEPS) {
+        if (list_empty(&s->sweeps)) return NULL;
+        g = LIST_OBJECT(s->sweeps.next, const struct watch_group, link);
+    }
     return g->pairing.watcher != NULL ? g : NULL;
 }
 
-bool watch_shard_wants_prev(const struct watch_shard *s)
+bool watch_shard_wants_prev(const struct watch_shard *s, enum watch_reader reader)
 {
-    const bool counting_down = s->prev.allowed != 0 && s->prev.allowed != WATCH_PREV_ANY;
-    return !s->prev.held && !counting_down && paused_group(s) != NULL;
+    const size_t allowed = s->prev.allowed[reader];
+    const bool counting_down = allowed != 0 && allowed != WATCH_PREV_ANY;
+    return !s->prev.held[reader] && !counting_down && paused_group(s, reader) != NULL;
 }
 
-void watch_shard_allow_prev(struct watch_shard *s, size_t rows)
+void watch_shard_allow_prev(struct watch_shard *s, enum watch_reader reader, size_t rows)
 {
-    s->prev.allowed = rows;
-    s->prev.held = rows == 0;
+    s->prev.allowed[reader] = rows;
+    s->prev.held[reader] = rows == 0;
 }
 
 struct listing {
@@ -298,9 +302,10 @@ static bool list_rows(const struct watch_shard *s, const struct watch_group *g,
     return true;
 }
 
-size_t watch_shard_prev_rows(const struct watch_shard *s, struct mvcc_row *rows, size_t count_max)
+size_t watch_shard_prev_rows(const struct watch_shard *s, enum watch_reader reader,
+                             struct mvcc_row *rows, size_t count_max)
 {
-    const struct watch_group *g = paused_group(s);
+    const struct watch_group *g = paused_group(s, reader);
     ASSERT(g != NULL);
     struct listing l = {.rows = rows, .count_max = count_max};
     struct watch__hit before = g->with_prev_of;

@@ -15,9 +15,11 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     if (s->opts.ring_bytes_max == 0) s->opts.ring_bytes_max = WATCH_RING_BYTES_MAX;
     if (s->opts.sleeping_bytes_max == 0) s->opts.sleeping_bytes_max = WATCH_SLEEPING_BYTES_MAX;
     if (s->opts.prev_rows_max == 0) s->opts.prev_rows_max = WATCH_STEP_PREV_ROWS;
+    if (s->opts.live_prev_rows_max == 0) s->opts.live_prev_rows_max = WATCH_LIVE_PREV_ROWS;
     s->alloc = opts->alloc;
     s->mvcc = opts->mvcc;
     watch__group_init(&s->live, s, true);
+    watch__group_init(&s->lane, s, true);
     list_init(&s->sweeps);
     list_init(&s->sleepers);
     list_init(&s->arrivals);
@@ -25,7 +27,8 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     list_init(&s->waiting);
     list_init(&s->asking);
     heap_init(&s->future, s->alloc, starts_before);
-    s->prev.allowed = WATCH_PREV_ANY;
+    for (size_t i = 0; i < WATCH_READERS; i++)
+        s->prev.allowed[i] = WATCH_PREV_ANY;
     s->published = mvcc_revision(s->mvcc);
     s->live.pos = s->published + 1;
     *out = s;
@@ -38,6 +41,7 @@ void watch_shard_free(struct watch_shard *s)
     ASSERT(s->watcher_count == 0 && list_empty(&s->asking));
     ASSERT(list_empty(&s->sweeps));
     watch__group_deinit(s, &s->live);
+    watch__group_deinit(s, &s->lane);
     watch__ring_clear(s);
     heap_deinit(&s->future);
     alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
@@ -139,15 +143,16 @@ static void follow(struct watch_shard *s)
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 
-/* Keeps the history that live watchers have not got yet. Errors: E_NOMEM. */
+/* Keeps the history that live watchers and the lane have not got yet. Errors: E_NOMEM. */
 static int hold_position(struct watch_shard *s)
 {
-    return mvcc_hold_keep(s->mvcc, watch_shard_position(s), &s->hold);
+    const bool lags = s->lane.count > 0 && s->lane.pos < s->live.pos;
+    return mvcc_hold_keep(s->mvcc, lags ? s->lane.pos - 1 : watch_shard_position(s), &s->hold);
 }
 
 static bool is_held(const struct watch_shard *s, const struct watch_group *g)
 {
-    return s->prev.held && g->pairing.watcher != NULL;
+    return s->prev.held[watch__reader_of(s, g)] && g->pairing.watcher != NULL;
 }
 
 /* Returns 1 if there is work, E_AGAIN if all of it waits for other shards, else 0. */
@@ -156,6 +161,8 @@ static int work_left(const struct watch_shard *s)
     const struct watch_group *g = &s->live;
     const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
     int rc = !due || is_held(s, g) ? 0 : watch__waits(g) ? E_AGAIN : 1;
+    if (rc != 1 && s->lane.count > 0 && !is_held(s, &s->lane))
+        rc = watch__waits(&s->lane) ? E_AGAIN : 1;
     for (const struct list *at = s->sweeps.next; at != &s->sweeps && rc != 1 && !s->held;
          at = at->next) {
         g = LIST_OBJECT(at, const struct watch_group, link);
@@ -173,11 +180,14 @@ int watch_shard_step(struct watch_shard *s)
     } else {
         (void)watch__advance(s, &s->live, s->published);
     }
+    s->lanes_turn = s->lane.count > 0 && (!s->lanes_turn || list_empty(&s->sweeps));
+    if (s->lanes_turn) watch__lane_step(s);
     if (s->watcher_count > 0 && hold_position(s) < 0) s->starved = true;
     pass_starts(s);
     watch__place_pending(s);
     /* Those who come together are to be swept together; but a steady stream of newcomers must not hold up the others. */
-    if (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0) watch__sweep_step(s);
+    if (!s->lanes_turn && (list_empty(&s->pending) || s->starved || ++s->turn % 4 == 0))
+        watch__sweep_step(s);
     if (s->live.pos > s->begun_rev) answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
     watch__assert_paused(&s->live);
@@ -305,6 +315,13 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     return 0;
 }
 
+/* No step may follow that would move the pin. If that fails, the pin was broken anyway. */
+static void leave_lane(struct watch_shard *s)
+{
+    watch__lane_settle(s);
+    (void)hold_position(s);
+}
+
 void watch_remove(struct watch_watcher *w)
 {
     struct watch_stream *st = w->stream;
@@ -312,6 +329,7 @@ void watch_remove(struct watch_watcher *w)
     struct watch_group *g = w->group;
     if (g != NULL) {
         watch__group_drop(w);
+        if (g == &s->lane) leave_lane(s);
         if (!g->live && g->count == 0) watch__sweep_free(s, g);
     } else {
         list_remove(&w->link);

@@ -54,13 +54,6 @@ static int refused(struct watch_shard *s, struct watch_group *g, int rc)
 
 /* --- one step of a group ------------------------------------------------------------------------- */
 
-static void take_batch(struct watch_group *g, struct watch_batch *b)
-{
-    ASSERT(b->from <= g->pos && g->pos <= b->to);
-    g->batch = b;
-    g->at = watch_batch_find(b, g->pos);
-}
-
 static enum watch_need need_of(void *arg, struct bytes key, const struct mvcc_change *change)
 {
     const struct watch_group *g = arg;
@@ -115,7 +108,7 @@ static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t unti
         struct watch_batch *b = watch__ring_take(s, g->pos, g->live ? g->pos : until, bytes_max,
                                                  sifted ? &g->index : NULL);
         if (b != NULL) {
-            take_batch(g, b);
+            watch__take_batch(g, b);
             return 1;
         }
         int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, until);
@@ -146,7 +139,7 @@ static int open_large(struct watch_shard *s, struct watch_group *g)
     const struct watch_large_key key = {.kind = WATCH_LARGE_BATCH, .rev = g->pos};
     const enum watch_role role = watch__large_join(s, g, key);
     g->begun = true;
-    if (role == WATCH_TAKES) take_batch(g, watch__large_take(s, g));
+    if (role == WATCH_TAKES) watch__take_batch(g, watch__large_take(s, g));
     if (role != WATCH_MAKES && role != WATCH_READS_PART) return 1;
     int rc = watch_builder_open(&g->builder, s->mvcc, s->alloc, g->pos, g->pos);
     if (rc < 0) return refused(s, g, rc);
@@ -188,7 +181,7 @@ static int read_slice(struct watch_shard *s, struct watch_group *g)
         return 1;
     }
     if (!stop_at_large(s, g, rc == 0)) return 1;
-    take_batch(g, watch_builder_take(&g->builder));
+    watch__take_batch(g, watch_builder_take(&g->builder));
     watch__large_offer(s, g, WATCH_LARGE_BATCH);
     g->last_bytes = g->batch->used;
     return 1;
@@ -253,9 +246,20 @@ void watch_shard_hold(struct watch_shard *s, bool held)
     s->held = held;
 }
 
-static bool ends_turn(const struct watch_group *g, bool has_given)
+void watch__lane_step(struct watch_shard *s)
 {
-    return !g->asleep && g->pairing.watcher == NULL && (has_given || !has_slice(g));
+    ASSERT(s->lane.count > 0);
+    if (watch__advance(s, &s->lane, sweep_until(s)) == 0) join(s, &s->lane);
+    watch__lane_settle(s);
+    watch__assert_paused(&s->lane);
+}
+
+/* The previous values of a large deletion take too long to keep the turn for them. It passes
+ * whenever none are being fetched, and those that were have been read. */
+static bool ends_turn(const struct watch_shard *s, const struct watch_group *g, bool has_given)
+{
+    if (g->pairing.watcher == NULL) return !g->asleep && (has_given || !has_slice(g));
+    return watch__pairs_large(g) && watch_shard_wants_prev(s, WATCH_READER_SWEEPS);
 }
 
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
@@ -272,7 +276,7 @@ void watch__sweep_step(struct watch_shard *s)
     watch__assert_paused(g);
     if (g->count == 0) {
         watch__sweep_free(s, g);
-    } else if (ends_turn(g, gives)) {
+    } else if (ends_turn(s, g, gives)) {
         list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
     }
 }

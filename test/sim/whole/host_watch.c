@@ -75,6 +75,7 @@ int host_start_watches(struct host *h)
                                  .sink = watcher_sink(h->sim),
                                  .ring_bytes_max = h->sim->plan.ring_bytes_max,
                                  .prev_rows_max = 1 + h->id % 4,
+                                 .live_prev_rows_max = h->id % 3,
                                  .large = &p->large,
                                  .deletion_bytes_max = h->id % 3 == 0 ? FEW_EVENTS_BYTES : 1};
     p->large_lock =

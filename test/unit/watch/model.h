@@ -489,6 +489,7 @@ static void model_init(struct model *m, uint64_t seed)
                            .large = seed % 2 == 1 ? &m->large : NULL,
                            .deletion_bytes_max = seed % 4 == 1 ? 1 : 50,
                            .prev_rows_max = seed % 3,
+                           .live_prev_rows_max = seed % 4,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,

@@ -1,6 +1,7 @@
 /* Previous values are read in short steps, and what may happen between two of those. */
 #include "rig.h"
 
+#include "mvcc/mvcc_int.h"
 #include "watch/watch_int.h"
 #include "watch/watch_pause.h"
 
@@ -140,18 +141,98 @@ static void test_a_held_shard_reads_only_what_has_been_fetched(void **state)
     step_to_a_pause();
     while (reads < KEYS) {
         const size_t before = reads;
-        assert_true(watch_shard_wants_prev(r.shard));
-        const size_t count = watch_shard_prev_rows(r.shard, rows, 50);
+        assert_true(watch_shard_wants_prev(r.shard, WATCH_READER_LIVE));
+        const size_t count = watch_shard_prev_rows(r.shard, WATCH_READER_LIVE, rows, 50);
         assert_int_equal(count, KEYS - before < 50 ? KEYS - before : 50);
         assert_int_equal(rows[0].sub, before);
-        watch_shard_allow_prev(r.shard, 0);
+        watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, 0);
         assert_int_equal(short_step(), 0);
         assert_int_equal(reads, before);
-        watch_shard_allow_prev(r.shard, count);
-        while (!watch_shard_wants_prev(r.shard) && short_step() != 0) {}
+        watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, count);
+        while (!watch_shard_wants_prev(r.shard, WATCH_READER_LIVE) && short_step() != 0) {}
         assert_int_equal(reads, before + count);
     }
     assert_int_equal(r.responses, KEYS);
+}
+
+/* Returns the revision. */
+static int64_t put_another(void)
+{
+    mvcc_entry_begin(r.k.m);
+    (void)kit_write(&r.k, "other", "v");
+    kit_seal(&r.k);
+    rig_publish(&r, NULL, true);
+    return mvcc_revision(r.k.m);
+}
+
+static void test_live_watchers_do_not_wait_for_the_rows_of_a_large_deletion(void **state)
+{
+    watch("k", "l", 0, true);
+    watch(names[0], NULL, 0, true);
+    watch("other", NULL, 0, true);
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, 0);
+    (void)erase_all();
+    (void)put_another();
+    const int64_t rev = put_another();
+    finish();
+    assert_int_equal(r.responses, 3);
+    assert_int_equal(watch_shard_position(r.shard), rev);
+    assert_false(watch_is_current(&watchers[0].w));
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.events, 3 + KEYS);
+    assert_true(watch_is_current(&watchers[0].w));
+}
+
+static void test_a_compaction_does_not_overtake_the_lane(void **state)
+{
+    watch("k", "p", 0, true);
+    watch("other", NULL, 0, false);
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, 0);
+    (void)erase_all();
+    (void)put_another();
+    const int64_t rev = put_another();
+    finish();
+    assert_int_equal(kit_compact(&r.k, rev), 0);
+    kit_commit(&r.k);
+    assert_false(kit_work(&r.k));
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.events, KEYS + 4);
+    assert_true(kit_work(&r.k));
+}
+
+static void test_the_last_watcher_of_the_lane_takes_its_pin_along(void **state)
+{
+    watch("other", NULL, 0, false);
+    watch("k", "l", 0, true);
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, 0);
+    (void)erase_all();
+    const int64_t rev = put_another();
+    finish();
+    assert_int_equal(kit_compact(&r.k, rev), 0);
+    kit_commit(&r.k);
+    watch_remove(&watchers[--watcher_count].w);
+    assert_true(kit_work(&r.k));
+}
+
+static void test_a_sweep_does_not_wait_for_the_large_deletion_of_another(void **state)
+{
+    struct watch_large_set set = {.lock = &r.k.m->lock};
+    r.shard->opts.large = &set;
+    r.shard->opts.deletion_bytes_max = 100;
+    const int64_t erased = erase_all();
+    const int64_t put = put_another();
+    watch("k", "l", erased, true);
+    step_to_a_pause();
+    watch("other", NULL, put, false);
+    while (r.responses == 0)
+        assert_int_equal(short_step(), 1);
+    assert_int_equal(r.events, 1);
+    finish();
+    assert_int_equal(r.events, 1 + KEYS);
+    watch_large_set_deinit(&set);
+    r.shard->opts.large = NULL;
 }
 
 #define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
@@ -164,6 +245,10 @@ int main(void)
         CASE(test_a_watcher_that_comes_in_a_pause_gets_that_revision),
         CASE(test_no_progress_notice_takes_a_watcher_back),
         CASE(test_a_held_shard_reads_only_what_has_been_fetched),
+        CASE(test_live_watchers_do_not_wait_for_the_rows_of_a_large_deletion),
+        CASE(test_a_compaction_does_not_overtake_the_lane),
+        CASE(test_the_last_watcher_of_the_lane_takes_its_pin_along),
+        CASE(test_a_sweep_does_not_wait_for_the_large_deletion_of_another),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
 }
