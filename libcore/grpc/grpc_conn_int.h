@@ -116,6 +116,7 @@ struct grpc_conn {
         size_t bytes;              /* of their backlogs */
         uint64_t patient_until_ns; /* 0: no call was parked since the queue last had room */
         size_t sent_bytes;         /* since that time was set */
+        bool has_pass;             /* one call may go on although the queue is too long */
     } parked;
     int32_t given_ids[2]; /* the two highest streams of which the handler has had a request */
 

@@ -1,7 +1,10 @@
 /* Calls that arrive while their connection has too much to send.
  *
  * Their handlers get no message until the queue has drained, so they cannot add to it. A client
- * that keeps reading thus sees only a delay. One that has stopped reading has its calls refused. */
+ * that keeps reading thus sees only a delay. One that has stopped reading has its calls refused.
+ *
+ * Streams can refill the queue as fast as it drains. So one call also goes on for each
+ * PROGRESS_BYTES that are sent, which is more than a response is copied into the queue. */
 #include "grpc/grpc_conn_int.h"
 
 #include "base/assert.h"
@@ -82,6 +85,7 @@ void grpc__park_note_sent(struct grpc_conn *c, size_t bytes)
     c->parked.sent_bytes += bytes;
     if (c->parked.sent_bytes < PROGRESS_BYTES) return;
     c->parked.sent_bytes = 0;
+    c->parked.has_pass = true;
     c->parked.patient_until_ns = c->now_ns + PATIENCE_NS;
 }
 
@@ -89,14 +93,18 @@ void grpc__park_run(struct grpc_conn *c)
 {
     if (c->parked.patient_until_ns == 0) return;
     struct grpc_call *call = NULL;
-    while ((call = first_parked(c)) != NULL && (!is_crowded(c) || grpc__park_is_hopeless(c))) {
-        if (call->stage == CALL_OPEN && is_crowded(c)) {
+    while ((call = first_parked(c)) != NULL) {
+        const bool goes_on = !is_crowded(c) || c->parked.has_pass;
+        if (!goes_on && !grpc__park_is_hopeless(c)) break;
+        if (!goes_on && call->stage == CALL_OPEN) {
             refuse(call);
             continue;
         }
+        c->parked.has_pass = false;
         grpc__park_leave(call);
         if (call->stage == CALL_OPEN && !call->held) grpc__call_go_on(call);
     }
+    c->parked.has_pass = false;
     if (!grpc__park_is_due(c)) c->parked.patient_until_ns = 0;
 }
 

@@ -208,6 +208,30 @@ static void test_the_calls_of_a_client_that_does_not_read_are_refused(void **sta
     rig_free(r);
 }
 
+static void test_a_call_goes_on_while_a_stream_keeps_the_queue_full(void **state)
+{
+    static uint8_t msg[60000];
+    struct rig *r = malloc(sizeof *r);
+    rig_init_opts(r);
+    r->opts.conn_queue_bytes_max = 50000;
+    rig_open(r);
+    rig_run(r);
+    struct grpc_call *call = later(r, "/t.S/Sink");
+    r->deaf = true;
+    for (int i = 0; i < 4; i++)
+        assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
+    wire_call(r, "/t.S/Echo", NULL, NULL, framed(room, 0, "b", 1), true);
+    rig_run(r);
+    r->deaf = false;
+    while (strstr(r->seen.text, "msg") == NULL) {
+        while (rig_wire_to_conn(r)) {}
+        assert_true(rig_conn_to_wire(r));
+    }
+    assert_true(grpc_conn_queued_bytes(r->conn) > r->opts.conn_queue_bytes_max);
+    rig_run(r);
+    rig_free(r);
+}
+
 static void serves_streams_by_bytes(void **state)
 {
     struct rig *r = rig_new();
@@ -449,6 +473,7 @@ int main(void)
         RIG_TEST(a_slow_reader_costs_bounded_memory),
         RIG_TEST(test_a_call_waits_while_too_much_is_queued),
         RIG_TEST(test_the_calls_of_a_client_that_does_not_read_are_refused),
+        RIG_TEST(test_a_call_goes_on_while_a_stream_keeps_the_queue_full),
         RIG_TEST(serves_streams_by_bytes),
         RIG_TEST(holds_back_what_the_handler_does_not_take),
         RIG_TEST(large_requests_wait_for_their_budget),
