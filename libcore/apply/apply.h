@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "apply/result.h"
+#include "apply/txn.h"
 #include "base/alloc.h"
 #include "base/bytes.h"
 #include "base/errmsg.h"
@@ -59,6 +60,8 @@ struct apply_config {
      * apply_step(). NULL: always true. Without a waiter no result is made. */
     bool (*waits)(void *arg, uint64_t request_id);
     void *waits_arg;
+
+    struct apply_row_gate gate;
 
     const struct alloc *alloc; /* for results: usable from any thread, and that of `mvcc` */
     const struct log *log;     /* may be NULL */

@@ -114,6 +114,7 @@ struct apply_txn {
     bool ends_upstream;        /* a put was to keep a value or lease that is gone (hazard.h) */
 
     struct apply__tally tally;
+    struct apply_row_gate gate;
 };
 
 /* Prepares an empty program; put the request in with one of the next two. Nothing is allocated. */
@@ -139,6 +140,8 @@ int apply__txn_push(struct apply_txn *x, const struct apply__prog_op *op); /* E_
 int apply__txn_base(struct apply_txn *x);
 /* Counts down; true when there was a step left. */
 bool apply__spend(uint32_t *budget, uint32_t steps);
+/* Asks the gate, and spends the whole budget if that refuses. */
+bool apply__may_read(const struct apply_txn *x, uint32_t *budget);
 int apply__compare_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em);
 int apply__check_op(struct apply_txn *x, const struct apply__prog_op *op);
 int apply__exec_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em);

@@ -37,6 +37,7 @@ static void txn_init(struct apply *a)
 {
     apply__txn_init(&a->txn, a->config.mvcc, a->config.leases, a->config.alloc, &a->arena,
                     a->result);
+    a->txn.gate = a->config.gate;
 }
 
 static int program_step(struct apply *a, uint32_t *budget)

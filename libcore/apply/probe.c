@@ -4,20 +4,31 @@
 #include "apply/apply_int.h"
 #include "apply/walk.h"
 
-static int read_ready(struct mvcc_range *range, bool values, size_t *at)
+enum { ROWS_PER_WALK = 32 }; /* that a step through the index counts as, if it is not the last */
+
+static bool may_read(const struct apply_probe *p)
 {
-    int rc = 0;
-    for (struct backend_brief kv; rc == 0 && *at < mvcc_range_ready(range); (*at)++) {
+    if (p->rows_left <= 0 || p->bytes_left <= 0) return false;
+    return p->gate.may_read == NULL || p->gate.may_read(p->gate.arg);
+}
+
+static int read_ready(struct apply_probe *p, struct mvcc_range *range, bool values, size_t *at)
+{
+    for (struct backend_brief kv; *at < mvcc_range_ready(range); (*at)++) {
+        if (!may_read(p)) return E_AGAIN;
         const struct mvcc_row *row = mvcc_range_row(range, *at);
-        rc = values ? mvcc_view_kv(range->v, row, &kv.bytes, NULL)
-                    : mvcc_view_brief(range->v, row, BACKEND_NEED_VERIFIED, &kv, NULL);
+        int rc = values ? mvcc_view_kv(range->v, row, &kv.bytes, NULL)
+                        : mvcc_view_brief(range->v, row, BACKEND_NEED_VERIFIED, &kv, NULL);
+        if (rc < 0) return rc;
+        p->rows_left--;
+        p->bytes_left -= (int64_t)(values ? kv.bytes.len : kv.whole_bytes);
     }
-    return rc;
+    mvcc_view_rest(range->v);
+    return 0;
 }
 
 /* With `values`, applying the entry will decompress the rows, so that is tried too. */
-static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int64_t revision,
-                     bool values)
+static int read_rows(struct apply_probe *p, struct mvcc_range_opts o, int64_t revision, bool values)
 {
     struct mvcc_view view;
     struct mvcc_range range;
@@ -28,11 +39,13 @@ static int read_rows(const struct apply_probe *p, struct mvcc_range_opts o, int6
     mvcc_range_init(&range, &view, &o);
     for (int more = 1; more > 0 && rc == 0;) {
         more = mvcc_range_step(&range, MVCC_SLICE_KEYS, NULL);
-        rc = more < 0 ? more : read_ready(&range, values, &at);
+        rc = more < 0 ? more : read_ready(p, &range, values, &at);
+        if (more > 0) p->rows_left -= ROWS_PER_WALK;
+        if (rc == 0 && more > 0 && p->rows_left <= 0) rc = E_AGAIN;
     }
     mvcc_range_deinit(&range);
     mvcc_view_close(&view);
-    return rc == E_CORRUPT ? rc : 0;
+    return rc == E_CORRUPT || rc == E_AGAIN ? rc : 0;
 }
 
 static struct mvcc_range_opts keys(ProtobufCBinaryData key, ProtobufCBinaryData end)
@@ -40,7 +53,7 @@ static struct mvcc_range_opts keys(ProtobufCBinaryData key, ProtobufCBinaryData 
     return (struct mvcc_range_opts){.key = apply__bytes(key), .end = apply__bytes(end)};
 }
 
-int apply_probe_put(const struct apply_probe *p, const Etcdserverpb__PutRequest *q)
+static int probe_put(struct apply_probe *p, const Etcdserverpb__PutRequest *q)
 {
     const bool reads = q->ignore_value || q->ignore_lease || (q->prev_kv && p->responses);
     return reads ? read_rows(p, (struct mvcc_range_opts){.key = apply__bytes(q->key)}, 0,
@@ -48,13 +61,13 @@ int apply_probe_put(const struct apply_probe *p, const Etcdserverpb__PutRequest 
                  : 0;
 }
 
-int apply_probe_delete(const struct apply_probe *p, const Etcdserverpb__DeleteRangeRequest *q)
+static int probe_delete(struct apply_probe *p, const Etcdserverpb__DeleteRangeRequest *q)
 {
     return q->prev_kv && p->responses ? read_rows(p, keys(q->key, q->range_end), 0, false) : 0;
 }
 
 /* A sort by value reads the rows while the entry is applied. */
-static int probe_range(const struct apply_probe *p, const Etcdserverpb__RangeRequest *q)
+static int probe_range(struct apply_probe *p, const Etcdserverpb__RangeRequest *q)
 {
     const bool sorts = q->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     const bool shows = p->responses && !q->count_only && !q->keys_only;
@@ -65,18 +78,18 @@ static int probe_range(const struct apply_probe *p, const Etcdserverpb__RangeReq
     return sorts || shows ? read_rows(p, o, q->revision, sorts) : 0;
 }
 
-static int probe_op(const struct apply_probe *p, const Etcdserverpb__RequestOp *op)
+static int probe_op(struct apply_probe *p, const Etcdserverpb__RequestOp *op)
 {
     if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT)
-        return apply_probe_put(p, op->request_put);
+        return probe_put(p, op->request_put);
     if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
-        return apply_probe_delete(p, op->request_delete_range);
+        return probe_delete(p, op->request_delete_range);
     if (op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE)
         return probe_range(p, op->request_range);
     return 0;
 }
 
-static int probe_compares(const struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
+static int probe_compares(struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
 {
     int rc = 0;
     for (size_t i = 0; i < q->n_compare && rc == 0; i++) {
@@ -88,7 +101,7 @@ static int probe_compares(const struct apply_probe *p, const Etcdserverpb__TxnRe
     return rc;
 }
 
-int apply_probe_txn(const struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
+static int probe_txn(struct apply_probe *p, const Etcdserverpb__TxnRequest *q)
 {
     struct apply__walk walk;
     int rc = 0;
@@ -99,4 +112,13 @@ int apply_probe_txn(const struct apply_probe *p, const Etcdserverpb__TxnRequest 
     }
     apply__walk_deinit(&walk);
     return rc;
+}
+
+int apply_probe(struct apply_probe *p, const ProtobufCMessage *request)
+{
+    const void *q = request;
+    if (request->descriptor == &etcdserverpb__put_request__descriptor) return probe_put(p, q);
+    if (request->descriptor == &etcdserverpb__txn_request__descriptor) return probe_txn(p, q);
+    ASSERT(request->descriptor == &etcdserverpb__delete_range_request__descriptor);
+    return probe_delete(p, q);
 }

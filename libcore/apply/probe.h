@@ -4,13 +4,13 @@
  * repaired or end. A sole voter cannot be repaired, and so looks first. Both branches of a txn
  * count.
  *
- * Thread: any. Errors of all: E_CORRUPT a row is damaged. No other error is returned, since the
- * entry itself will meet it. */
+ * Thread: any. */
 #ifndef APPLY_PROBE_H
 #define APPLY_PROBE_H
 
 #include <stdbool.h>
 
+#include "apply/txn.h"
 #include "base/alloc.h"
 #include "etcdserverpb.pb-c.h"
 
@@ -20,10 +20,13 @@ struct apply_probe {
     struct mvcc *mvcc;
     const struct alloc *alloc;
     bool responses; /* also the rows that only the response needs, which is far more common */
+    struct apply_row_gate gate;
+    int64_t rows_left, bytes_left; /* are counted down; a row may overdraw the bytes */
 };
 
-int apply_probe_put(const struct apply_probe *p, const Etcdserverpb__PutRequest *q);
-int apply_probe_delete(const struct apply_probe *p, const Etcdserverpb__DeleteRangeRequest *q);
-int apply_probe_txn(const struct apply_probe *p, const Etcdserverpb__TxnRequest *q);
+/* Probes a PutRequest, a DeleteRangeRequest or a TxnRequest. Errors: E_CORRUPT a row is damaged;
+ * E_AGAIN the gate or a limit has ended the probe early. No other error is returned, since the entry
+ * itself will meet it. */
+int apply_probe(struct apply_probe *p, const ProtobufCMessage *request);
 
 #endif

@@ -8,6 +8,13 @@ bool apply__spend(uint32_t *budget, uint32_t steps)
     return *budget > 0;
 }
 
+bool apply__may_read(const struct apply_txn *x, uint32_t *budget)
+{
+    if (x->gate.may_read == NULL || x->gate.may_read(x->gate.arg)) return true;
+    *budget = 0;
+    return false;
+}
+
 void apply__txn_init(struct apply_txn *x, struct mvcc *m, struct lease_table *leases,
                      const struct alloc *alloc, struct arena *arena, struct apply_result *result)
 {
@@ -173,6 +180,11 @@ int apply_read_new(const struct alloc *alloc, struct mvcc *m, const Etcdserverpb
     r->result->revision = r->txn.current;
     *out = r;
     return 0;
+}
+
+void apply_read_set_gate(struct apply_read *r, struct apply_row_gate gate)
+{
+    r->txn.gate = gate;
 }
 
 int apply_read_step(struct apply_read *r, uint32_t *budget, struct errmsg *em)

@@ -15,10 +15,20 @@
 
 struct apply_read;
 
+/* Asked before a txn reads a row, which may have to come from the disk. False ends the step as if
+ * its budget were spent, and the next step asks again. A NULL `may_read` allows every row. */
+struct apply_row_gate {
+    bool (*may_read)(void *arg);
+    void *arg;
+};
+
 /* Starts a read-only txn (apply_txn_is_readonly() asserted) at the present revision. Borrows `m`
  * and `txn` until free. Any thread, which then steps it. Errors: E_NOMEM. */
 int apply_read_new(const struct alloc *alloc, struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
                    struct apply_read **out);
+
+/* Sets the gate for the following steps. At first there is none. */
+void apply_read_set_gate(struct apply_read *r, struct apply_row_gate gate);
 
 /* Works on until done or `*budget` keys are looked at. Returns 1 while there is more, 0 at the end.
  * Errors: those of the request, E_FUTURE_REV, E_COMPACTED; E_NOMEM, E_INTR (pin broken), E_CORRUPT

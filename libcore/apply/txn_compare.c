@@ -57,6 +57,13 @@ static bool compare_absent(const Etcdserverpb__Compare *c)
     return compare_holds(c, compare_sides(c, &(struct mvcc_row){0}, &(struct pb_kv){0}));
 }
 
+/* The other targets are in the index. */
+static bool reads_rows(const Etcdserverpb__Compare *c)
+{
+    return c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE ||
+           c->target == ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
+}
+
 /* Reads only as much of the row as decides the comparison. */
 static int compare_row(struct apply_txn *x, const Etcdserverpb__Compare *c,
                        const struct mvcc_row *row, bool *holds, struct errmsg *em)
@@ -80,6 +87,7 @@ static int compare_row(struct apply_txn *x, const Etcdserverpb__Compare *c,
 static int compare_one_key(struct apply_txn *x, const Etcdserverpb__Compare *c, uint32_t *budget,
                            bool *holds, struct errmsg *em)
 {
+    if (reads_rows(c) && !apply__may_read(x, budget)) return 1;
     (void)apply__spend(budget, 1);
     struct mvcc_row row;
     int rc = mvcc_view_get(x->base, apply__bytes(c->key), &row);
@@ -95,7 +103,7 @@ static int compare_rows(struct apply_txn *x, const Etcdserverpb__Compare *c, uin
                         struct errmsg *em)
 {
     while (x->row_at < x->range.row_count && !x->row_differs) {
-        if (*budget == 0) return 1;
+        if (*budget == 0 || (reads_rows(c) && !apply__may_read(x, budget))) return 1;
         (void)apply__spend(budget, 1);
         bool holds = false;
         int rc = compare_row(x, c, mvcc_range_row(&x->range, x->row_at), &holds, em);

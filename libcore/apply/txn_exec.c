@@ -1,6 +1,8 @@
 /* Phases CHECK and EXEC of a program: the ops, one after the other. */
 #include "apply/apply_int.h"
 
+enum { GATED_VALUES = 8 }; /* that a sort may read each time the gate allows it */
+
 /* ---- CHECK ----------------------------------------------------------------------------------- */
 
 /* Whether upstream looks at the row before: in a txn once to judge, and once to do it. */
@@ -273,7 +275,9 @@ static int exec_range(struct apply_txn *x, const Etcdserverpb__RangeRequest *r, 
     int rc = x->range_open ? 0 : range_start(x, r);
     while (rc == 0 && x->range.state != MVCC_RANGE_DONE) {
         uint32_t keys = *budget < MVCC_SLICE_KEYS ? *budget : MVCC_SLICE_KEYS;
-        if (keys == 0) return 1;
+        if (x->range.state == MVCC_RANGE_VALUES && keys > GATED_VALUES) keys = GATED_VALUES;
+        if (keys == 0 || (x->range.state == MVCC_RANGE_VALUES && !apply__may_read(x, budget)))
+            return 1;
         rc = mvcc_range_step(&x->range, keys, em);
         (void)apply__spend(budget, keys);
         if (rc == 0) break;
@@ -293,7 +297,11 @@ static int exec_op(struct apply_txn *x, const struct apply__prog_op *op, uint32_
                    struct errmsg *em)
 {
     switch (op->kind) {
-    case APPLY_OP_PUT: (void)apply__spend(budget, 1); return exec_put(x, op->put, em);
+    case APPLY_OP_PUT:
+        if ((op->put->ignore_value || op->put->ignore_lease) && !apply__may_read(x, budget))
+            return 1;
+        (void)apply__spend(budget, 1);
+        return exec_put(x, op->put, em);
     case APPLY_OP_RANGE: return exec_range(x, op->range, budget, em);
     case APPLY_OP_DELETE_RANGE: return exec_delete(x, op->del, budget);
     case APPLY_OP_NONE:

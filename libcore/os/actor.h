@@ -52,21 +52,27 @@ struct actor_opts {
     uint64_t run_ns_max;       /* 0: ACTOR_RUN_NS_MAX */
     struct actor_seat *seats;  /* for when `loop` is held up; must last as long as their loops */
     size_t seat_count;
+    /* For actor_keep_aside(): has `task` run once, by a thread that may block. Any thread calls it,
+     * but not again before that run has begun. May be NULL. */
+    void (*post_aside)(void *arg, struct task *task);
 };
 
 enum {
     ACTOR_RUN_INPUTS_MAX = 256,
     ACTOR_RUN_NS_MAX = 200 * 1000,
-    ACTOR_OVERDUE_NS = 5 * 1000 * 1000 /* above the round of a loop that is merely busy */
+    ACTOR_OVERDUE_NS = 5 * 1000 * 1000, /* above the round of a loop that is merely busy */
+    ACTOR_ASIDE_NS = 500 * 1000 * 1000  /* more for a thread that gives way to the loops */
 };
 
 struct actor {
     struct mpsc queue;
     atomic_bool busy;        /* someone runs it, or its continuation is posted */
     struct mpsc_link *batch; /* taken from the queue, not yet handled; of whoever set `busy` */
-    /* When the continuation was posted; 0: none waits. The seat that clears this runs it. */
+    /* When the continuation should begin; 0: none waits. The seat that clears this runs it. */
     _Atomic uint64_t scheduled_ns;
     struct actor_seat home;
+    struct actor_seat aside; /* has no loop */
+    atomic_bool is_aside;
     struct actor_seat *last; /* that has run a continuation; belongs to the owner of `busy` */
     struct actor_opts opts;
 };
@@ -91,6 +97,11 @@ void actor_rescue(struct actor *a);
 /* If other inputs are queued, puts the one that is being handled after them and returns true. Only
  * from `handle`. */
 bool actor_defer(struct actor *a, struct actor_input *input);
+
+/* For a handler that may block after all. While `aside` holds, no poster runs the actor, and its
+ * continuations go to `post_aside`. They still come back to the loops if they are overdue there.
+ * Only from `handle` or `flush`. */
+void actor_keep_aside(struct actor *a, bool aside);
 
 /* Whether nothing runs or waits at this moment. Any thread; for drains and metrics. */
 bool actor_idle(struct actor *a);

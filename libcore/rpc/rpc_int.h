@@ -61,6 +61,7 @@ struct rpc_call {
     struct rpc_failover failover;
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
+    struct rpc_write_probe *probe;           /* rpc_write_probe.c */
     atomic_bool deserted;                    /* its client has left, or may have */
     bool unparking; /* keeps the struct alive while the parked message is handled */
     struct {

@@ -18,6 +18,7 @@
 #include "rpc/rpc_away.h"
 #include "rpc/rpc_learner.h"
 #include "rpc/rpc_trace.h"
+#include "rpc/rpc_write_probe.h"
 
 enum {
     SCRATCH_BYTES_MAX = 64 * 1024 * 1024, /* a decoded request; the wire size is bounded before */
@@ -58,6 +59,7 @@ static void release(struct rpc_call *c)
     rcbuf_unref(c->timed.entry);
     rcbuf_unref(c->parked);
     rpc__kept_leases_free(c);
+    rpc__write_probe_free(c);
     buf_deinit(&c->id.name);
     grpc_pool_put(c->t->pool, c, sizeof *c + c->token.len);
 }

@@ -9,7 +9,6 @@
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
-#include "apply/probe.h"
 #include "apply/txn.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_admit.h"
@@ -17,6 +16,8 @@
 #include "node/node_version.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "rpc/rpc_fetch.h"
+#include "rpc/rpc_write_probe.h"
 
 /* Fields of InternalRaftRequest. */
 enum {
@@ -30,7 +31,10 @@ enum {
     RAFT_HEADER = 100
 };
 
-enum { READ_STEPS = 1024 /* keys of a read-only txn before other requests have their turn */ };
+enum {
+    READ_STEPS = 1024,    /* keys of a read-only txn before other requests have their turn */
+    MOVED_READ_STEPS = 64 /* the same on a worker, where each may wait for the disk */
+};
 
 static void applied(struct rpc_call *c)
 {
@@ -232,15 +236,6 @@ static bool admits_op(struct rpc_call *c, Etcdserverpb__RequestOp *op, uint64_t 
     return admits(c, &txn, cost, *denial);
 }
 
-/* Returns true if a write must be probed for damaged rows first, and fills `out`. */
-static bool probes(const struct rpc_call *c, struct apply_probe *out)
-{
-    const struct rpc_member *m = c->t->member;
-    if (m->node == NULL || (node_repairs(m->node) && !atomic_load(&m->node->damaged))) return false;
-    *out = (struct apply_probe){m->mvcc, c->t->alloc, atomic_load(&m->node->damaged)};
-    return true;
-}
-
 void rpc__kv_put(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__PutRequest *q = rpc__unpack(c, &etcdserverpb__put_request__descriptor, msg);
@@ -252,9 +247,9 @@ void rpc__kv_put(struct rpc_call *c, struct bytes msg)
     if (!admits_op(c, &op, cost, &denial) || !rpc__has_room(c, cost)) return;
     struct buf *kept = &c->t->out;
     buf_reset(kept);
-    struct apply_probe probe;
     int rc = apply_check_put(q);
-    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_put(&probe, q);
+    if (rc == 0 && denial == 0) rc = rpc__write_probe(c, &q->base, msg);
+    if (rc == RPC_WRITE_PROBE_LEFT) return;
     if (rc == 0 && denial == 0 && q->ignore_lease)
         rc = pb_put_bytes(kept, 1, bytes_of(q->key.data, q->key.len));
     if (rc < 0) {
@@ -275,9 +270,9 @@ void rpc__kv_delete_range(struct rpc_call *c, struct bytes msg)
         .request_delete_range = q};
     int denial;
     if (!admits_op(c, &op, 0, &denial)) return;
-    struct apply_probe probe;
     int rc = apply_check_delete_range(q);
-    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_delete(&probe, q);
+    if (rc == 0 && denial == 0) rc = rpc__write_probe(c, &q->base, msg);
+    if (rc == RPC_WRITE_PROBE_LEFT) return;
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
@@ -320,6 +315,10 @@ struct txn {
     struct arena arena;
     Etcdserverpb__TxnRequest *request;
     struct apply_read *read;
+    struct rpc_fetch fetch;
+    bool moved;  /* its rows are not cached, so workers take its steps */
+    bool waited; /* in the last of those */
+    int step_rc;
 };
 
 void rpc__txn_drop(struct rpc_call *c)
@@ -343,13 +342,36 @@ static void count_read(struct rpc_thread *t, uint32_t ranges)
     counter_add_own(&t->times->txns, ranges > 1);
 }
 
+static bool may_read_here(void *arg)
+{
+    struct txn *x = arg;
+    x->moved = rpc__fetch_moves(&x->fetch);
+    return !x->moved;
+}
+
+static void work_read(struct rpc_job *job)
+{
+    const struct rpc_call *c = (struct rpc_call *)job;
+    struct txn *x = c->state;
+    uint32_t budget = MOVED_READ_STEPS;
+    const uint64_t before = c->t->member->page_waits();
+    apply_read_set_gate(x->read, (struct apply_row_gate){NULL, NULL});
+    x->step_rc = apply_read_step(x->read, &budget, NULL);
+    x->waited = c->t->member->page_waits() != before;
+}
+
 static void step_read(struct rpc_call *c)
 {
     struct txn *x = c->state;
     uint32_t budget = READ_STEPS;
-    int rc = apply_read_step(x->read, &budget, NULL);
+    if (x->moved) rpc__fetch_note(c->t, x->waited);
+    int rc = x->moved ? x->step_rc : apply_read_step(x->read, &budget, NULL);
     /* It keeps all the rows that it will show. */
     if (rc > 0 && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
+    if (rc > 0 && x->moved) {
+        rpc__work(c, work_read, step_read);
+        return;
+    }
     if (rc > 0) {
         rpc__yield(c, step_read);
         return;
@@ -370,8 +392,9 @@ static void step_read(struct rpc_call *c)
 /* The state is pinned, so the permissions are at least as new as what is read. */
 static void permit_read(struct rpc_call *c)
 {
-    const struct txn *x = c->state;
+    struct txn *x = c->state;
     int rc = rpc__permit_read_txn(c, x->request);
+    apply_read_set_gate(x->read, (struct apply_row_gate){may_read_here, x});
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
@@ -413,7 +436,7 @@ static void keep_request(struct rpc_call *c, struct bytes msg)
         rpc__fail(c, E_NOMEM);
         return;
     }
-    *x = (struct txn){.request = NULL};
+    *x = (struct txn){.fetch.t = c->t};
     arena_init(&x->arena, c->t->alloc, SIZE_MAX / 2);
     c->state = x;
     ProtobufCMessage *copy = NULL;
@@ -458,14 +481,14 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
     return 0;
 }
 
-/* Leaves the keys whose leases the txn keeps in the thread's `out`. */
-static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial)
+/* Leaves the keys whose leases the txn keeps in the thread's `out`. Returns as rpc__write_probe(). */
+static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial,
+                             struct bytes msg)
 {
-    struct apply_probe probe;
     buf_reset(&c->t->out);
     int rc = denial < 0 ? 0 : check_ranges_for_36(c, q);
-    if (rc == 0 && denial == 0 && probes(c, &probe)) rc = apply_probe_txn(&probe, q);
-    return rc < 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
+    if (rc == 0 && denial == 0) rc = rpc__write_probe(c, &q->base, msg);
+    return rc != 0 ? rc : apply_txn_kept_leases(q, c->t->alloc, &c->t->out);
 }
 
 /* Continues check_writing_txn(). On false the call has ended, or its handler will run again. */
@@ -502,7 +525,8 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
     if (rc == 0 && sheds_txn(c->t, q, reads, cost)) rc = E_MEMORY_LIMIT;
-    if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial);
+    if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial, msg);
+    if (rc == RPC_WRITE_PROBE_LEFT) return;
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (reads) {

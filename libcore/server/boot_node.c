@@ -93,6 +93,7 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
                   .quota_bytes = c->quota_backend_bytes,
                   .learners_max = c->max_learners > 0 ? (size_t)c->max_learners : 0,
                   .auth_live = s->auth.shared.live,
+                  .gate = {server__cold_may_read, s},
                   .alloc = s->alloc,
                   .log = s->log},
         .tick_ns = (int64_t)c->heartbeat_interval * 1000000,

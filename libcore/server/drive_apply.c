@@ -409,6 +409,7 @@ static void flush(void *arg)
     stall_enter(&s->apply.stall);
     bool more = node_apply_run(s->apply.node, now_ns(s), STEPS_PER_RUN);
     stall_leave(&s->apply.stall);
+    server__cold_end_run(s);
     struct loop_batch replies = {0};
     while (node_apply_take(s->apply.node, &o) > 0) {
         if (give(s, &o, &replies)) return;
@@ -449,7 +450,8 @@ void server__apply_init(struct server *s)
                                                      .loop = s->net.io[s->net.io_count - 1].loop,
                                                      .clock = &s->clock,
                                                      .seats = s->apply.seats,
-                                                     .seat_count = s->net.io_regular});
+                                                     .seat_count = s->net.io_regular,
+                                                     .post_aside = server__cold_post});
 }
 
 void server__apply_post(struct server *s, struct rpc_input *in, int kind, bool may_run)

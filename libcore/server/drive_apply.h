@@ -6,6 +6,7 @@
 #include "node/node_apply.h"
 #include "os/actor.h"
 #include "os/stall.h"
+#include "server/apply_cold.h"
 #include "server/item.h"
 #include "server/listen.h"
 #include "server/store_open.h"
@@ -33,6 +34,7 @@ struct apply_driver {
     struct actor_seat seats[IO_THREADS_MAX];
     bool tick_deferred; /* the queued tick has let other inputs go first */
     struct stall stall; /* around applying, which reads the store */
+    struct apply_cold cold;
     struct lone_input tick, resume;
     struct server_compaction compaction; /* the one that runs */
     struct rpc_wait *defrag;             /* of the defragmentation that runs */

@@ -4,7 +4,6 @@ Points with the same data share a site, which is filled once for all rounds. Eve
 processes, so that its memory is its own, and a fresh copy of the data if that has been changed.
 """
 import contextlib
-import ctypes
 import functools
 import gzip
 import json
@@ -18,18 +17,14 @@ import urllib.request
 from lib.server import ENV, PROGRAMS, QUOTA, Fault, MemoryWatch, cpu_seconds, memory, tool
 from cluster import Cluster
 from harness import until
+from page_cache import drop_store
 from ports import free_port
 from raw import message, varint
 
 ALL = ((1, "k/"), (2, "k0"))
 AGES, STALLED_LISTS = 20, 20
-SYS_PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 # Both servers commit a burst of writes to their stores within 200 ms, and that work belongs to it.
 SETTLE_S, QUIET_CPU_S = 0.22, 0.011
-
-
-class Unavailable(Exception):
-    """A point that this machine cannot measure."""
 
 
 def key(number):
@@ -45,30 +40,6 @@ def device_requests(folder):
     except FileNotFoundError:
         return {}
     return {"reads": int(counts[0]), "writes": int(counts[4])}
-
-
-def page_out(pid, path):
-    """Takes a file's pages out of a process; the page cache keeps those that are mapped."""
-    with open(f"/proc/{pid}/maps") as maps:
-        spans = [line.split()[0] for line in maps if line.rstrip().endswith(path)]
-    for span in spans:
-        start, end = (int(address, 16) for address in span.split("-"))
-        vector = (ctypes.c_size_t * 2)(start, min(end - start, os.path.getsize(path)))
-        process = os.pidfd_open(pid)
-        done = ctypes.CDLL(None).syscall(SYS_PROCESS_MADVISE, process, vector, ctypes.c_size_t(1),
-                                         MADV_PAGEOUT, 0)
-        os.close(process)
-        if done < 0:
-            raise Unavailable("dropping a running member's pages needs CAP_SYS_NICE")
-
-
-def drop_store(member):
-    path = os.path.realpath(os.path.join(member.data, "member/snap/db"))
-    with open(path) as file:
-        os.fsync(file)
-        if member.running:
-            page_out(member.child.pid, path)
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def copy(source, target):

@@ -16,7 +16,7 @@ import emulated
 import ports
 from lib import kube
 from lib.server import BUILD, CTL, ENV, MIB, OURS, PEER, QUOTA, Fault, Job, tool
-from lib.shape_site import drop_store
+from page_cache import drop_store
 from tls_cluster import SecureCluster
 
 SCALE = float(ENV("BENCH_SCALE", "1"))

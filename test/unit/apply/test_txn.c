@@ -1,4 +1,5 @@
 /* Txns against the model: what they show, what they leave, however they are sliced. */
+#include "apply/apply_int.h"
 #include "apply/check.h"
 #include "apply/txn.h"
 #include "model.h"
@@ -152,6 +153,14 @@ static void grant(struct world *w, int64_t id)
     assert_int_equal(feed(w, &r), APPLY_DONE);
 }
 
+/* Ends a step before each row that a txn reads. */
+static bool every_other_time(void *arg)
+{
+    static bool allows;
+    allows = !allows;
+    return allows;
+}
+
 static void cluster_open(struct cluster *c)
 {
     memset(&c->m, 0, sizeof c->m);
@@ -163,6 +172,7 @@ static void cluster_open(struct cluster *c)
         grant(&c->w[i], 2);
     }
     c->w[1].budget = 1;
+    c->w[1].apply->config.gate.may_read = every_other_time;
     c->w[2].nobody_waits = true;
 }
 
@@ -222,6 +232,7 @@ static void read_txn(struct cluster *c, const txn_request *t)
     int error = model_txn(&c->m, t);
     struct apply_read *r = NULL;
     assert_int_equal(apply_read_new(&w->heap.alloc, w->m, t, &r), 0);
+    apply_read_set_gate(r, (struct apply_row_gate){every_other_time, NULL});
     struct errmsg em = {{0}};
     int rc;
     do {

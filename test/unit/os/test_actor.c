@@ -100,6 +100,47 @@ static void without_permission_it_runs_on_its_loop(void **state)
     teardown(&f);
 }
 
+static struct task *aside_task;
+
+static void keep_task(void *arg, struct task *task)
+{
+    assert_null(aside_task);
+    aside_task = task;
+}
+
+static void run_aside(void)
+{
+    struct task *task = aside_task;
+    aside_task = NULL;
+    task->run(task);
+}
+
+static void test_an_actor_that_is_kept_aside_leaves_its_loop_alone(void **state)
+{
+    struct fixture f;
+    setup(&f, 0);
+    f.actor.opts.post_aside = keep_task;
+    actor_post(&f.actor, &f.items[0].input, false);
+    actor_keep_aside(&f.actor, true);
+    loop_run_once(f.loop);
+    actor_post(&f.actor, &f.items[1].input, true);
+    loop_run_once(f.loop);
+    assert_int_equal(f.handled, 1);
+    run_aside();
+    assert_int_equal(f.handled, 2);
+
+    /* If that thread is held up, the loop takes over, and keeps the actor until it is back. */
+    actor_post(&f.actor, &f.items[2].input, true);
+    f.now_ns += ACTOR_ASIDE_NS + ACTOR_OVERDUE_NS + 1;
+    actor_rescue(&f.actor);
+    loop_run_once(f.loop);
+    actor_post(&f.actor, &f.items[3].input, true);
+    loop_run_once(f.loop);
+    assert_int_equal(f.handled, 4);
+    run_aside();
+    teardown(&f);
+}
+
 static void test_another_loop_takes_over_while_its_own_is_held_up(void **state)
 {
     struct fixture f;
@@ -287,6 +328,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_idle_actor_runs_in_the_posters_thread),
         cmocka_unit_test(without_permission_it_runs_on_its_loop),
+        cmocka_unit_test(test_an_actor_that_is_kept_aside_leaves_its_loop_alone),
         cmocka_unit_test(test_another_loop_takes_over_while_its_own_is_held_up),
         cmocka_unit_test(test_a_deferred_input_follows_those_that_were_queued),
         cmocka_unit_test(a_run_ends_after_its_inputs),

@@ -319,6 +319,26 @@ static void a_worker_waits_for_the_pages_of_a_watcher(void **state)
     end();
 }
 
+static void a_worker_waits_for_the_pages_of_a_txn(void **state)
+{
+    static const char *const TXNS[] = {
+        /* No value of any key equals "x". Its range makes the txn serializable. */
+        "\x0a\x0e\x08\x03\x10\x03\x1a\x01\x01\x3a\x01x\x82\x04\x01\xff" TXN("\x0c", "\x0a")
+            ALL KEYS_ONLY,
+        TXN("\x0e", "\x0c") ALL KEYS_ONLY BY_VALUE};
+    for (size_t i = 0; i < sizeof TXNS / sizeof *TXNS; i++) {
+        begin(100);
+        const struct seen cached = ask("KV/Txn", TXNS[i]);
+        assert_int_equal(cached.jobs, 0);
+        drop_cache();
+        const struct seen seen = ask("KV/Txn", TXNS[i]);
+        assert_in_range(seen.waits[IO], 0, 4 * 8); /* a sort asks for each 8 values */
+        assert_int_equal(seen.waits[IO] + seen.waits[WORKER], ROWS);
+        assert_int_equal(seen.crc, cached.crc);
+        end();
+    }
+}
+
 static void a_worker_waits_for_the_pages_of_a_list(void **state)
 {
     begin(100);
@@ -408,6 +428,7 @@ int main(void)
         cmocka_unit_test(a_list_that_misses_a_row_gets_a_status_or_is_repeated),
         cmocka_unit_test(gets_go_to_a_worker_while_they_miss_the_cache),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_watcher),
+        cmocka_unit_test(a_worker_waits_for_the_pages_of_a_txn),
         cmocka_unit_test(a_worker_waits_for_the_pages_of_a_list),
         cmocka_unit_test(one_missing_page_costs_few_jobs),
         cmocka_unit_test(a_client_may_go_while_a_job_is_out),

@@ -1,0 +1,74 @@
+"""A transaction that waits for pages of the store holds up no client that does not need them."""
+import concurrent.futures
+
+from cluster import Cluster
+from emulated import Profile, Volume
+from harness import DEADLINE_S, Member, expect, until
+from page_cache import drop_store
+from raw import Raw, message, one
+
+KEYS, KEYS_PER_TXN, VALUE_BYTES = 2000, 100, 8000
+CRAWLING = Profile(20, 1e6, 50)
+READS_TO_NOTICE = 40
+NO_VALUE_IS_X = message((1, 3), (2, 3), (3, "k/"), (7, "x"), (64, "k0"))
+SERIALIZABLE, KEYS_ONLY = (7, True), (8, True)  # the latter needs no page of the store
+WRITES = message((2, message((1, "mark"))))
+READS = message((1, message((1, "small"), SERIALIZABLE)))
+
+
+def fill(raw, value_bytes=VALUE_BYTES):
+    for first in range(0, KEYS, KEYS_PER_TXN):
+        puts = [message((2, message((1, f"k/{n}"), (2, "v" * value_bytes))))
+                for n in range(first, first + KEYS_PER_TXN)]
+        expect(raw.txn(success=puts).code, 0)
+    raw.put("small", "value")
+
+
+def a_txn_waits_aside(folder, size, operation):
+    """A sole voter reads the rows before it proposes the txn, and others when they apply it."""
+    with Volume(folder) as volume:
+        cluster = Cluster(folder, "--io-threads=1", "--store-compression=none", size=size)
+        m = cluster[0]
+        m.data = f"{volume.path}/data"
+        cluster.start()
+        with Raw(m.endpoint) as raw:
+            fill(raw)
+        m.stop()
+        m.start()
+        with (Raw(m.endpoint) as heavy, Raw(m.endpoint) as bystander,
+              concurrent.futures.ThreadPoolExecutor(2) as pool):
+            drop_store(m)
+            volume.limit(CRAWLING)
+            before = volume.counts()
+            txn = pool.submit(heavy.txn, [NO_VALUE_IS_X], [operation])
+            try:
+                until(lambda: (volume.counts() - before).reads >= READS_TO_NOTICE, "reads")
+                volume.stall()
+                asked = pool.submit(bystander.range, "small", b"", SERIALIZABLE, KEYS_ONLY)
+                get = asked.result(DEADLINE_S)
+                expect((get.code, one(get.body, 4)), (0, 1), "the get beside the txn")
+            finally:
+                volume.heal()
+            txn.result()
+            until(lambda: m.ctl("get", "mark", check=False).returncode == 0, "the txn's end")
+        expect(m.ctl("get", "mark", "--keys-only").split(), ["mark"] * (operation is WRITES))
+
+
+def a_sole_voter_probes_a_long_compare_in_short_steps(folder):
+    """A sanitized member aborts if one step reads all these rows."""
+    m = Member(folder).start()
+    with Raw(m.endpoint) as raw:
+        fill(raw, 10)
+    m.stop()
+    with Raw(m.start().endpoint) as raw:
+        answer = raw.txn([NO_VALUE_IS_X], [WRITES])
+        expect((answer.code, one(answer.body, 2)), (0, 1))
+
+
+def register(tap):
+    tap.long_case("uncached: a sole voter probes a long compare in short steps",
+                  a_sole_voter_probes_a_long_compare_in_short_steps)
+    for name, *arguments in (("reads", 1, READS), ("is probed", 1, WRITES),
+                             ("is applied", 3, WRITES)):
+        tap.long_case(f"uncached: a txn that {name} leaves the I/O thread", a_txn_waits_aside,
+                      *arguments)
