@@ -142,6 +142,17 @@ def memory(f):
         yield label, *with_ratio(f, row, figure)
 
 
+def bystanders(f):
+    yield "beside", "renewal, ms", "get, ms", "put, ms", "lost leases", "failed calls and probes"
+    for row in f.values:
+        failures = (sum(f.middle(row, figure, side) for figure in ("failed_calls", "failed_probes"))
+                    for side in ("ours", "peer"))
+        label = re.sub(r" (\w*cached)$", r", \1", row).replace("prev_kv", "`prev_kv`")
+        yield (label[0].upper() + label[1:],
+               *(pair(f, row, figure) for figure in ("renew_ms", "get_ms", "put_ms", "lost_leases")),
+               " / ".join(map(rounded, failures)))
+
+
 TABLES = {
     "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
@@ -149,6 +160,7 @@ TABLES = {
     "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",
                                    "KUBE_SECONDS": "45"}}, kubernetes),
     "shapes": ({"shapes": {}}, shapes),
+    "bystanders": ({"bystanders": {}}, bystanders),
     "memory": ({"memory-soak": {}}, memory),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
     "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
