@@ -25,8 +25,8 @@ struct apply_probe {
 };
 
 /* Probes a PutRequest, a DeleteRangeRequest or a TxnRequest. Errors: E_CORRUPT a row is damaged;
- * E_AGAIN the gate or a limit has ended the probe early. No other error is returned, since the entry
- * itself will meet it. */
+ * E_AGAIN the gate or a limit has ended the probe early. No other error is returned, since the
+ * entry itself will meet it. */
 int apply_probe(struct apply_probe *p, const ProtobufCMessage *request);
 
 #endif

@@ -481,7 +481,8 @@ static int check_ranges_for_36(struct rpc_call *c, const Etcdserverpb__TxnReques
     return 0;
 }
 
-/* Leaves the keys whose leases the txn keeps in the thread's `out`. Returns as rpc__write_probe(). */
+/* Leaves the keys whose leases the txn keeps in the thread's `out`.
+ * Returns as rpc__write_probe(). */
 static int check_writing_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, int denial,
                              struct bytes msg)
 {

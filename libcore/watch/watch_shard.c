@@ -155,19 +155,23 @@ static bool is_held(const struct watch_shard *s, const struct watch_group *g)
     return s->prev.held[watch__reader_of(s, g)] && g->pairing.watcher != NULL;
 }
 
+static int work_of(const struct watch_group *g)
+{
+    return watch__waits(g) ? E_AGAIN : 1;
+}
+
 /* Returns 1 if there is work, E_AGAIN if all of it waits for other shards, else 0. */
 static int work_left(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
     const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
-    int rc = !due || is_held(s, g) ? 0 : watch__waits(g) ? E_AGAIN : 1;
-    if (rc != 1 && s->lane.count > 0 && !is_held(s, &s->lane))
-        rc = watch__waits(&s->lane) ? E_AGAIN : 1;
+    int rc = !due || is_held(s, g) ? 0 : work_of(g);
+    if (rc != 1 && s->lane.count > 0 && !is_held(s, &s->lane)) rc = work_of(&s->lane);
     for (const struct list *at = s->sweeps.next; at != &s->sweeps && rc != 1 && !s->held;
          at = at->next) {
         g = LIST_OBJECT(at, const struct watch_group, link);
         if (is_held(s, g)) break; /* it keeps the turn */
-        rc = watch__waits(g) ? E_AGAIN : 1;
+        rc = work_of(g);
     }
     return list_empty(&s->pending) ? rc : 1;
 }

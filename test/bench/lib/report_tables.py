@@ -148,9 +148,8 @@ def bystanders(f):
         failures = (sum(f.middle(row, figure, side) for figure in ("failed_calls", "failed_probes"))
                     for side in ("ours", "peer"))
         label = re.sub(r" (\w*cached)$", r", \1", row).replace("prev_kv", "`prev_kv`")
-        yield (label[0].upper() + label[1:],
-               *(pair(f, row, figure) for figure in ("renew_ms", "get_ms", "put_ms", "lost_leases")),
-               " / ".join(map(rounded, failures)))
+        cells = (pair(f, row, figure) for figure in ("renew_ms", "get_ms", "put_ms", "lost_leases"))
+        yield label[0].upper() + label[1:], *cells, " / ".join(map(rounded, failures))
 
 
 TABLES = {
