@@ -9,12 +9,7 @@
 #include "net/net.h"
 #include "peer/exchange.h"
 
-enum {
-    PEER_URL_BYTES_MAX = NET_PLACE_BYTES_MAX + 16,
-    PEER_STATUS_MISDIRECTED = 421 /* the request has reached another member than its `to` */
-};
-
-#define PEER_TO_HEADER "X-Raft-To"
+enum { PEER_URL_BYTES_MAX = NET_PLACE_BYTES_MAX + 16 };
 
 /* What is needed to dial. */
 struct peer_dialer {

@@ -12,6 +12,11 @@ enum {
     PEER_REQUEST_CONNS_MAX = 32                       /* per URL; further requests wait */
 };
 
+/* The header that names a request's addressee, and the response of any other member. */
+#define PEER_TO_HEADER        "X-Raft-To"
+#define PEER_MISDIRECTED_TEXT "to field mismatch"
+enum { PEER_STATUS_MISDIRECTED = 421 };
+
 /* --- serving ---------------------------------------------------------------------------------- */
 
 /* Sends the response, which is copied, and releases `x`. Content-Type is one of resp->fields.

@@ -179,7 +179,7 @@ static bool refuse_if_misdirected(struct peer_conn *c)
 {
     const struct bytes to = http1_request_get(c->req, PEER_TO_HEADER);
     if (to.len == 0 || c->t->opts.id == 0 || bytes_eq(to, bytes_str(c->t->id_text))) return false;
-    peer__respond(c, PEER_STATUS_MISDIRECTED, "to field mismatch");
+    peer__respond(c, PEER_STATUS_MISDIRECTED, PEER_MISDIRECTED_TEXT);
     return true;
 }
 
@@ -244,7 +244,7 @@ static void serve_stream(struct peer_conn *c)
         peer__respond(c, 404, "error sender not found");
     } else if (!bytes_eq(http1_request_get(c->req, PEER_TO_HEADER), bytes_str(t->id_text))) {
         log_mismatch(c, "ignored streaming request; ID mismatch", PEER_TO_HEADER);
-        peer__respond(c, 412, "to field mismatch");
+        peer__respond(c, 412, PEER_MISDIRECTED_TEXT);
     } else if (c->req->minor == 0) {
         peer__respond(c, 505, "a raft stream needs HTTP/1.1");
     } else {

@@ -27,11 +27,12 @@ struct joiner {
     struct config_name_wait wait;
 };
 
+/* Any member's list will do, so the request names no addressee. */
 static int fetch_members(struct joiner *j, const struct member *from, uint64_t timeout_ms,
                          struct errmsg *em)
 {
     const struct peer_request req = {.method = "GET", .path = "/members", .timeout_ms = timeout_ms};
-    struct peer_reply reply = server__peer_call(j->s, from, req);
+    struct peer_reply reply = server__peer_call_urls(j->s, from, req);
     int rc = reply.status == 200 && reply.cluster_id != 0 ? 0 : E_PROTO;
     if (rc == 0)
         rc = server__parse_members(buf_bytes(&reply.body), &j->arena, j->remote, &j->remote_count);
@@ -324,7 +325,7 @@ static int status_of(struct server *s, const struct member *m, struct peer_reque
 {
     req.method = "GET";
     req.timeout_ms = s->config->election_timeout;
-    struct peer_reply reply = server__peer_call(s, m, req);
+    struct peer_reply reply = server__peer_call_urls(s, m, req);
     buf_deinit(&reply.body);
     return reply.status;
 }

@@ -48,6 +48,14 @@ static size_t find_peer(const struct lobby *l, const struct member *who)
     return i;
 }
 
+/* The transport has no ID to compare. A sender with the same cluster ID has the same founders. */
+static bool is_for_another(const struct lobby *l, const struct http1_request *req)
+{
+    uint64_t to = 0;
+    return member_id_parse(http1_request_get(req, PEER_TO_HEADER), &to) == 0 &&
+           to != l->first.own_id;
+}
+
 static void on_request(void *arg, struct peer_exchange *x, const struct http1_request *req)
 {
     struct lobby *l = arg;
@@ -58,6 +66,8 @@ static void on_request(void *arg, struct peer_exchange *x, const struct http1_re
         peer_exchange_fail(x, 503, PEER_NO_MEMBER_TEXT, NULL);
     } else if (server__is_from_another_cluster(l->s, req)) {
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
+    } else if (is_for_another(l, req)) {
+        peer_exchange_fail(x, PEER_STATUS_MISDIRECTED, PEER_MISDIRECTED_TEXT, NULL);
     } else if (node_rejoin_question_decode(req->body, &arena, &q) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
     } else {
@@ -92,7 +102,7 @@ static void close_port(struct server *s)
 static struct peer_reply call(struct lobby *l, struct contact *c, struct peer_request req)
 {
     req.timeout_ms = CALL_MS + l->s->config->election_timeout;
-    struct peer_reply reply = server__peer_call(l->s, &c->member, req);
+    struct peer_reply reply = server__peer_call_urls(l->s, &c->member, req);
     c->em = reply.em;
     if (reply.status != 0) errmsg_set(&c->em, "status %d", reply.status);
     return reply;
@@ -132,6 +142,13 @@ static struct member as_listed(const struct membership *members, struct member w
     return who;
 }
 
+/* A founding counts the answers, so no member may give another's. Returns 0 if unknown. */
+static raft_id id_of(const struct contact *c)
+{
+    if (c->members == NULL) return c->member.id;
+    return node_rejoin_describe(c->members, &c->member).listed.id;
+}
+
 static struct node_rejoin_answer post_question(struct lobby *l, struct contact *c,
                                                const struct node_rejoin_question *q)
 {
@@ -139,8 +156,11 @@ static struct node_rejoin_answer post_question(struct lobby *l, struct contact *
     char id[MEMBER_ID_TEXT_BYTES];
     const struct http1_field field = {bytes_str("X-Etcd-Cluster-ID"),
                                       bytes_of(id, member_id_text(c->cluster_id, id))};
-    struct peer_request req = {
-        .method = "POST", .path = PEERS_REJOIN_PATH, .fields = &field, .field_count = 1};
+    struct peer_request req = {.method = "POST",
+                               .path = PEERS_REJOIN_PATH,
+                               .fields = &field,
+                               .field_count = 1,
+                               .to = id_of(c)};
     struct buf body;
     buf_init(&body, l->s->alloc, PEER_REQUEST_BODY_BYTES_MAX);
     if (node_rejoin_question_put(q, &body) == 0) {

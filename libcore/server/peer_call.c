@@ -24,6 +24,8 @@ static void on_response(void *arg, const struct peer_response *resp)
     int rc = resp->rc < 0 ? resp->rc : buf_put_bytes(&r->body, resp->body);
     if (rc < 0) {
         errmsg_set(&r->em, "%s", resp->rc < 0 ? resp->error : err_text(rc));
+    } else if (resp->status == PEER_STATUS_MISDIRECTED) {
+        errmsg_set(&r->em, "another member responds there; check the address of that host");
     } else {
         r->status = resp->status;
         (void)member_id_parse(peer_response_get(resp, "X-Etcd-Cluster-ID"), &r->cluster_id);
@@ -47,8 +49,8 @@ static void call_url(struct server *s, const struct peer_request *req, struct pe
     latch_deinit(&p.done);
 }
 
-struct peer_reply server__peer_call(struct server *s, const struct member *to,
-                                    struct peer_request req)
+struct peer_reply server__peer_call_urls(struct server *s, const struct member *to,
+                                         struct peer_request req)
 {
     struct peer_reply reply = {.em = {"the member has no peer URL"}};
     char url[PEERS_URL_BYTES_MAX];
@@ -61,6 +63,13 @@ struct peer_reply server__peer_call(struct server *s, const struct member *to,
         call_url(s, &req, &reply);
     }
     return reply;
+}
+
+struct peer_reply server__peer_call(struct server *s, const struct member *to,
+                                    struct peer_request req)
+{
+    req.to = to->id;
+    return server__peer_call_urls(s, to, req);
 }
 
 struct json_token server__json_field(struct bytes json, const char *name)

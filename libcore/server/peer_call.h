@@ -21,9 +21,15 @@ struct peer_reply {
 };
 
 /* Sends `req`, without its `url`, to the peer URLs of `to` in turn until one responds, and gives
- * the reply. A `timeout_ms` of 0 means T. It returns early when the transport stops. */
+ * the reply. A URL at which another member of ours responds counts as silent. A `timeout_ms` of 0
+ * means T. It returns early when the transport stops. */
 struct peer_reply server__peer_call(struct server *s, const struct member *to,
                                     struct peer_request req);
+
+/* The same, but `req.to` says who may respond. It is for members of --initial-cluster, whose IDs
+ * are only those that founders would have. */
+struct peer_reply server__peer_call_urls(struct server *s, const struct member *to,
+                                         struct peer_request req);
 
 /* Returns the first value called `name` at any depth of a JSON document, or a JSON_END token. */
 struct json_token server__json_field(struct bytes json, const char *name);

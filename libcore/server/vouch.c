@@ -51,7 +51,8 @@ void server__ask_peers(struct server *s)
         const struct peer_request req = {.url = q->url,
                                          .method = "GET",
                                          .path = "/members",
-                                         .timeout_ms = ASK_MS + 2 * s->config->election_timeout};
+                                         .timeout_ms = ASK_MS + 2 * s->config->election_timeout,
+                                         .to = to};
         if (!peer_url_of(s->peers.transport, to, q->url, sizeof q->url) ||
             peer_request(s->peers.transport, &req, on_response, q) < 0)
             on_answer(s, &q->call);
