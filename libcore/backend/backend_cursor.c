@@ -42,7 +42,15 @@ static int move(struct backend_cursor *c, struct bytes key, MDB_cursor_op op, st
 {
     MDB_val k = backend__val(key);
     MDB_val v = {0, NULL};
-    int rc = mdb_cursor_get(c->mdb, &k, &v, op);
+    int rc = c->peeked.rc;
+    if (c->has_peeked && op == MDB_NEXT) {
+        k = c->peeked.key;
+        v = c->peeked.value;
+    } else {
+        rc = mdb_cursor_get(c->mdb, &k, &v, op);
+    }
+    c->has_peeked = false;
+    c->rows.reader.next_page = NULL;
     if (rc == 0) {
         if (c->extents != NULL) meet_extent(c, k.mv_data, v.mv_data);
         const unsigned blocks = read_ahead_note(&c->ahead, v.mv_data);
@@ -89,13 +97,39 @@ __attribute__((always_inline)) static inline void warm_next_leaf(struct record r
         __builtin_prefetch((const void *)((uintptr_t)r.bytes.data - LINE_BYTES + PAGE_BYTES + at));
 }
 
+/* A longer record is not in its leaf. */
+static bool has_own_page(size_t record_bytes)
+{
+    return record_bytes > PAGE_BYTES / 2;
+}
+
+/* Once pages have been reused, those of long records lie anywhere, and a hash would mostly wait for
+ * memory. So the next record is fetched while the present one is verified. An error of that move is
+ * reported when the cursor gets there. */
+static void peek(struct backend_cursor *c)
+{
+    struct lmdb_move *next = &c->peeked;
+    next->rc = mdb_cursor_get(c->mdb, &next->key, &next->value, MDB_NEXT);
+    c->has_peeked = true;
+    if (next->rc != 0 && next->rc != MDB_NOTFOUND) c->read->met_damage = true;
+    if (next->rc != 0 || !has_own_page(next->value.mv_size)) return;
+    c->rows.reader.next_page =
+        (const uint8_t *)((uintptr_t)next->value.mv_data / PAGE_BYTES * PAGE_BYTES);
+}
+
 static int source_next(void *arg, struct record *out)
 {
-    int rc = move(arg, BYTES_EMPTY, MDB_NEXT, out);
-    const struct backend_cursor *c = arg;
-    if (rc == 0 && c->rows.at != AT_START) warm_next_leaf(*out);
-    if (rc == 0 && c->rows.at == AT_START) warm_row(c, *out);
-    return rc;
+    struct backend_cursor *c = arg;
+    const int rc = move(c, BYTES_EMPTY, MDB_NEXT, out);
+    if (rc < 0) return rc;
+    const bool verifies_all = c->extents != NULL && c->rows.reader.want == ROW_WANT_VERIFIED;
+    if (verifies_all) peek(c);
+    if (c->rows.at == AT_START) {
+        warm_row(c, *out);
+    } else if (!verifies_all || !has_own_page(out->bytes.len)) {
+        warm_next_leaf(*out);
+    }
+    return 0;
 }
 
 static int source_tally(void *arg, struct table_tally *out)

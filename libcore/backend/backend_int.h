@@ -29,9 +29,17 @@ enum { BACKEND_PARKED_MAX = 16, BACKEND_CACHE_LINE_BYTES = 64 };
 /* LMDB's own two tables. */
 enum { BACKEND_FREE_DBI = 0, BACKEND_MAIN_DBI = 1 };
 
+/* What mdb_cursor_get() has returned. */
+struct lmdb_move {
+    int rc;
+    MDB_val key, value;
+};
+
 struct backend_cursor {
     struct backend_read *read;
     MDB_cursor *mdb;
+    bool has_peeked; /* `mdb` is one record further, and `peeked` has that move */
+    struct lmdb_move peeked;
     struct read_ahead ahead;
     struct extents *extents; /* while it scans all revisions; else NULL */
     uint8_t from[32];        /* the key of the last seek; one that is longer counts as empty */

@@ -187,6 +187,7 @@ struct row_reader {
     struct ZSTD_DCtx_s *zstd; /* NULL until needed */
     struct buf body, value, frame;
     _Atomic uint64_t *decompressed_bytes; /* is counted up, unless NULL */
+    const uint8_t *next_page; /* is prefetched while a record is verified, unless NULL */
     /* The last row that began with a ROW_FIRST record. */
     bool open; /* it needs more records */
     uint8_t key[ROW_REVISION_BYTES];

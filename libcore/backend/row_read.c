@@ -108,15 +108,34 @@ struct verified {
     uint32_t payload_crc, checksum;
 };
 
-/* Returns NULL, or what is wrong with the record. */
-static const char *verify(enum table t, struct record rec, uint32_t initial, struct verified *out)
+/* A processor waits for, or drops, the prefetches of a whole page at once. Spread over the checksum
+ * of a long record, they overlap with it. A stride is two blocks of crc32c.c. */
+static uint32_t crc_beside_prefetch(uint32_t crc, struct bytes s, const uint8_t *page)
 {
+    enum { LINE_BYTES = 64, STRIDE_BYTES = 480, STRIDE_LINES = 8, PAGE_BYTES = 4096 };
+    for (size_t at = 0; at < PAGE_BYTES;) {
+        for (size_t i = 0; i < STRIDE_LINES; i++, at += LINE_BYTES)
+            __builtin_prefetch(page + at);
+        if (s.len < STRIDE_BYTES) continue;
+        crc = crc32c_update(crc, s.data, STRIDE_BYTES);
+        s = bytes_of(s.data + STRIDE_BYTES, s.len - STRIDE_BYTES);
+    }
+    return crc32c_update(crc, s.data, s.len);
+}
+
+/* Returns NULL, or what is wrong with the record. */
+static const char *verify(const struct row_reader *r, struct record rec, uint32_t initial,
+                          struct verified *out)
+{
+    const enum table t = r->table;
     bool bounded = row_is_revision(t, rec.key) || row_is_piece(t, rec.key);
     if (rec.bytes.len < ROW_TRAILER_BYTES || (bounded && rec.bytes.len > ROW_PAGE_ROOM))
         return "a record has a wrong length";
     const uint8_t *data = rec.bytes.data;
     const size_t n = rec.bytes.len - ROW_TRAILER_BYTES;
-    const uint32_t payload_crc = crc32c_update(initial, data, n);
+    const uint32_t payload_crc =
+        r->next_page == NULL ? crc32c_update(initial, data, n)
+                             : crc_beside_prefetch(initial, bytes_of(data, n), r->next_page);
     uint32_t crc =
         crc32c_update(crc32c_update(payload_crc, data + n, 1), rec.key.data, rec.key.len);
     if (crc != endian_load_le32(data + n + 1)) return "checksum mismatch";
@@ -255,7 +274,7 @@ const char *row_verify_piece(const struct row_reader *r, struct record rec, size
     ASSERT(body_at <= r->head.body_bytes);
     if (!bytes_eq(rec.key, row_piece_key(r->key, (uint32_t)(ROW_HEAD_BYTES + body_at), name)))
         return "a part of the row is missing";
-    const char *why = verify(r->table, rec, r->first_checksum, &v);
+    const char *why = verify(r, rec, r->first_checksum, &v);
     if (why != NULL) return why;
     if (v.kind != ROW_PIECE) return "a record has a wrong tag";
     if (v.payload.len == 0 || v.payload.len > r->head.body_bytes - body_at)
@@ -316,7 +335,7 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
     }
     struct verified v = {.kind = 0};
     const char *why = row_is_piece(r->table, rec.key) ? "the start of the row is missing"
-                                                      : verify(r->table, rec, 0, &v);
+                                                      : verify(r, rec, 0, &v);
     if (why != NULL) return row_damaged(r->table, rec, why, em);
     if (v.kind != ROW_WHOLE) return begin_row(r, rec, &v, out, em);
     (void)give_record(out, rec.key, v.payload);

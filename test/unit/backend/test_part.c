@@ -1,4 +1,4 @@
-/* Long rows part by part: in every encoding, across changes of the file, and with damage. */
+/* Long rows in parts and scans: in every encoding, across changes of the file, and with damage. */
 #include "rows.h"
 
 #include "backend/backend_int.h"
@@ -37,6 +37,49 @@ static int get_all(struct store *s, struct bytes kv)
     for (size_t at = 0; rc == 0 && at < kv.len; at += part.bytes.len)
         rc = get_part(s, kv, at, &part);
     return rc;
+}
+
+/* Reads the table as a hash does, which keeps LMDB's cursor a record ahead. With `seeks`, each row
+ * is read again by a seek, which must forget that record. */
+static int verify_all(struct store *s, size_t *row_count, bool seeks)
+{
+    struct backend_read *r = read_begin(s);
+    struct backend_cursor *c = NULL;
+    struct bytes k, v;
+    assert_int_equal(s->face.cursor_open(r, TABLE_KEY, &c), 0);
+    (void)backend_cursor_verified(&s->face, c);
+    int rc = s->face.seek(c, BYTES_EMPTY, &k, &v);
+    for (*row_count = 0; rc == 0; rc = s->face.next(c, &k, &v)) {
+        uint8_t key[17];
+        const struct bytes expected = revision(key, ++*row_count, 0);
+        assert_true(bytes_eq(k, expected));
+        if (seeks) assert_int_equal(s->face.seek(c, expected, &k, &v), 0);
+        assert_true(bytes_eq(k, expected));
+    }
+    s->face.cursor_close(c);
+    s->face.read_end(r);
+    return rc;
+}
+
+static void a_verifying_scan_gives_each_row_once(void **state)
+{
+    static const size_t LENGTHS[] = {8000, 10, 3000, 4500, 0, LONG_BYTES, 600, 8000};
+    enum { ROWS = 200 }; /* for several leaves */
+    struct store s;
+    size_t count = 0;
+    store_init_as(&s, BACKEND_ZSTD);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= ROWS; rev++) {
+        uint8_t key[17];
+        const size_t len = LENGTHS[rev % (sizeof LENGTHS / sizeof *LENGTHS)];
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0), key_value(rev, len, NOISE));
+    }
+    tx_commit(&s, tx);
+    for (int seeks = 0; seeks <= 1; seeks++) {
+        assert_int_equal(verify_all(&s, &count, seeks), E_NOTFOUND);
+        assert_int_equal(count, ROWS);
+    }
+    store_deinit(&s);
 }
 
 static void the_parts_are_the_row_and_are_decompressed_once(void **state)
@@ -161,6 +204,7 @@ static void damage_in_any_page_ends_the_parts(void **state)
         struct store s;
         size_t len = 0;
         size_t found = 0;
+        size_t rows = 0;
         store_init_as(&s, BACKEND_ZSTD);
         const struct bytes kv = put_row(&s, LONG_BYTES, content);
         uint8_t *file = file_bytes(s.path, &len);
@@ -170,6 +214,7 @@ static void damage_in_any_page_ends_the_parts(void **state)
             const uint8_t wrong = file[page + DAMAGE_AT] ^ 1;
             file_patch(s.path, page + DAMAGE_AT, bytes_of(&wrong, 1));
             assert_int_equal(get_all(&s, kv), E_CORRUPT);
+            assert_int_equal(verify_all(&s, &rows, false), E_CORRUPT);
             file_patch(s.path, page + DAMAGE_AT, bytes_of(file + page + DAMAGE_AT, 1));
             found++;
         }
@@ -203,6 +248,7 @@ static void a_missing_piece_ends_the_parts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_verifying_scan_gives_each_row_once),
         cmocka_unit_test(the_parts_are_the_row_and_are_decompressed_once),
         cmocka_unit_test(a_row_may_be_stored_in_another_way_between_two_parts),
         cmocka_unit_test(the_spare_bytes_can_end_within_a_transaction),
