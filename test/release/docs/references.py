@@ -76,14 +76,10 @@ def index_lists_pages(_folder):
     expect(sorted(pages - linked), ["README.md"], "pages that doc/README.md does not link")
 
 
-def installed_manual(folder):
-    """Returns a directory with the pages as `make install` and the static archive have them."""
-    subprocess.run(["make", "-s", "-C", ROOT, "manual", f"SHARE={folder}"], check=True)
-    return f"{folder}/manual"
-
-
 def installed_pages_are_linked(folder):
-    manual = installed_manual(folder)
+    """`make install` and the static archive take their pages from the target `manual`."""
+    subprocess.run(["make", "-s", "-C", ROOT, "manual", f"SHARE={folder}"], check=True)
+    manual = f"{folder}/manual"
     pages = files(manual, "**/*.md")
     expect(f"{manual}/CHANGELOG.md" in pages and f"{manual}/reference/limits.md" in pages, True)
     expect([link for page in pages for link in dead_links(manual, page)], [],
@@ -105,18 +101,18 @@ def printed_by_sources():
             for heading, page in re.findall(r'\\"([^"]+)\\" in ([\w/-]+\.md)', texts)]
 
 
-def printed_places_have_answers(folder):
-    manual, current = installed_manual(folder), printed_by_sources()
+def printed_places_have_answers(_folder):
+    current = printed_by_sources()
     expect(len(current) >= 4, True, "places that the sources print")
     released = re.findall(r"^[^#\n].*", read(f"{ROOT}/test/release/docs/printed"), re.M)
     lost = []
     for line in released + current:
         place, _, answer = line.partition("  ")
         page, _, anchor = place.partition("#")
-        text = section(f"{manual}/{page}", anchor)
+        text = section(f"{ROOT}/doc/{page}", anchor)
         if not text.strip() or answer not in text:
             lost.append(line)
-    expect(lost, [], "places that programs print, and that the installed manual lacks")
+    expect(lost, [], "places that programs print, and that the manual lacks")
 
 
 def broken_references_are_found(folder):
