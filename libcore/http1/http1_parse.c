@@ -156,7 +156,8 @@ static int framing_fault(const struct http1_conn *c)
     size_t count = head_find(c, "transfer-encoding", &coding);
     if (count == 0) return 0;
     if (c->parser.minor == 0) return 400;
-    return count == 1 && bytes_is_nocase(coding, "chunked") ? 0 : 501;
+    if (count > 1 || !bytes_is_nocase(coding, "chunked")) return 501;
+    return c->parser.chunked ? 0 : 400; /* the parser has not seen through a tab or a fold */
 }
 
 static enum http1__next on_head(void *arg)
@@ -236,6 +237,7 @@ size_t http1__parse(struct http1_conn *c, struct bytes input)
     c->event = HTTP1__NOTHING;
     size_t used = 0;
     const int rc = http1__parser_run(&c->parser, input, &used);
+    if (rc < 0) c->event = HTTP1__NOTHING;
     if (c->failed == 0 && rc < 0) c->failed = rc == E_TOOBIG ? 431 : 400;
     return used;
 }

@@ -1,5 +1,6 @@
 /* The library that reads HTTP/1.x: llhttp where the build has found it, and http-parser otherwise.
- * Both behave as described here, and no other file knows which one it is. */
+ * Both behave as described here, and no other file knows which one it is. Beyond that, they differ
+ * in which rare methods and protocols they know, and llhttp refuses more malformed input. */
 #ifndef HTTP1_PARSER_INT_H
 #define HTTP1_PARSER_INT_H
 
@@ -31,7 +32,7 @@ struct http1__parser_handler {
 };
 
 struct http1__parser {
-    /* These hold from on_head until the next message's. */
+    /* These hold from on_head until the next on_begin. */
     const char *method;
     unsigned status, major, minor;
     uint64_t content_length; /* or HTTP1_NO_LENGTH */
@@ -41,10 +42,16 @@ struct http1__parser {
     http1__library library;
     const struct http1__parser_handler *handler;
     void *arg;
+    const uint8_t *unchecked; /* in this run's input; see check_framing() */
+    size_t checked_ahead;     /* bytes of the next input that belong to the last piece */
+    uint8_t last;             /* the last byte of framing, or 0 after a piece of a body */
+    bool in_chunks;
+    bool malformed;
 #ifdef HTTP1_LLHTTP
-    size_t framing_bytes;    /* read since the last head, piece of a body, or end */
-    bool progressed;         /* one of those three has come in this run */
-    bool before_headers;     /* no header of this request has begun */
+    size_t framing_bytes; /* read since the last head, piece of a body, or end */
+    bool progressed;      /* one of those three has come in this run */
+    bool in_request_line;
+    bool before_version;     /* the request's target is not complete */
     bool may_end;            /* it has paused where the message may be complete */
     bool skips;              /* the first byte of the next input has been read already */
     const uint8_t *replaced; /* the byte of the target for which the library is given a letter */

@@ -164,6 +164,9 @@ struct talk {
     bool over;
 };
 
+#define BAD    REFUSED("400 Bad Request")
+#define CHUNKS "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\r\n\r\n"
+
 static const struct talk TALKS[] = {
     {"get", "GET /health?serializable=true&x=%20 HTTP/1.1\r\n" H "X-Token: s\r\n\r\n",
      "GET /health ?serializable=true&x=%20 token=s\n", HELLO, false},
@@ -225,6 +228,25 @@ static const struct talk TALKS[] = {
     {"a chunk's size without a carriage return",
      "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\r\n\r\n1\nx\r\n0\r\n\r\n", "",
      REFUSED("400 Bad Request"), true},
+    {"only a request line, without carriage returns", "\nGET /a HTTP/1.0\n\n", "GET /a (last)\n",
+     HELLO, true},
+    {"chunks after a head without carriage returns",
+     "PUT /a HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n2 \r\n\r\1\r\n0\r\n\r\n",
+     "PUT /a body=\r\1\n", HELLO, false},
+    {"a body that ends in a control character",
+     "PUT /a HTTP/1.1\r\n" H "Content-Length: 1\r\n\r\n\1", "PUT /a body=\1\n", HELLO, false},
+    {"a line feed in a chunk's extension", CHUNKS "1;a\nb\r\nx\r\n0\r\n\r\n", "", BAD, true},
+    {"a chunk's size without a line feed", CHUNKS "1\rZx\r\n0\r\n\r\n", "", BAD, true},
+    {"a chunk that is longer than its size", CHUNKS "1\r\nxYZ0\r\n\r\n", "", BAD, true},
+    {"a last line without a line feed", CHUNKS "0\r\n\rX", "", BAD, true},
+    {"a head's end without a line feed", "GET /a HTTP/1.1\r\n" H "\rX", "", BAD, true},
+    {"a carriage return for a value", "GET /a HTTP/1.1\r\n" H "A:\rB: c\r\n\r\n", "", BAD, true},
+    {"a control character for a value", "GET /a HTTP/1.1\r\n" H "A: \1\r\n\r\n", "", BAD, true},
+    {"a space before the first header", "GET /a HTTP/1.1\r\n " H "\r\n", "", BAD, true},
+    {"a tab after chunked",
+     "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\t\r\n\r\n0\r\n\r\n", "", BAD, true},
+    {"the largest length", "POST /a HTTP/1.1\r\n" H "Content-Length: 18446744073709551615\r\n\r\n",
+     "", BAD, true},
     {"a coding after chunked",
      "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked, gzip\r\n\r\n0\r\n\r\n", "",
      REFUSED("501 Not Implemented"), true},
