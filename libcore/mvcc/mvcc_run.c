@@ -6,6 +6,7 @@
  *
  * The pair of runs that readers see is immutable too: swapping and retiring make a new pair. A view holds its pair, the
  * pair holds its runs, the last one to let go frees, on whatever thread. */
+#include "base/poison.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/wire.h"
 
@@ -45,6 +46,7 @@ static void run_free(struct mvcc_run *r)
     while (r->chunks != NULL) {
         struct mvcc_chunk *c = r->chunks;
         r->chunks = c->next;
+        poison_lift(c, c->bytes);
         alloc_free(a, c, c->bytes);
     }
     for (uint32_t k = 0; k < RUN_SEGS; k++) {
@@ -62,12 +64,21 @@ void mvcc__run_unref(struct mvcc_run *r)
 
 /* --- appending --- */
 
+/* Under AddressSanitizer, a poisoned gap follows each piece. It keeps pieces out of each other's
+ * granules, which readers check while the next piece is opened. */
+static size_t with_gap(size_t n)
+{
+    enum { GRANULE_BYTES = 8 };
+    return POISON_ON ? (n / GRANULE_BYTES + 1) * GRANULE_BYTES : n;
+}
+
 /* Room for `n` bytes; a big piece gets a chunk of its own and leaves the open one as it is. */
 static uint8_t *run_room(struct mvcc_run *r, size_t n)
 {
-    if (n <= (size_t)(r->room_end - r->room)) {
+    if (with_gap(n) <= (size_t)(r->room_end - r->room)) {
         uint8_t *at = r->room;
-        r->room += n;
+        poison_lift(at, n);
+        r->room += with_gap(n);
         return at;
     }
     size_t want = r->bytes < CHUNK_BYTES_MIN ? CHUNK_BYTES_MIN : r->bytes;
@@ -80,7 +91,8 @@ static uint8_t *run_room(struct mvcc_run *r, size_t n)
     r->chunks = c;
     uint8_t *data = (uint8_t *)(c + 1);
     if (own) return data;
-    r->room = data + n;
+    poison(data + n, want - n);
+    r->room = data + with_gap(n);
     r->room_end = data + want;
     return data;
 }

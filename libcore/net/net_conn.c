@@ -7,9 +7,11 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/poison.h"
 #include "base/unzeroed.h"
 #include "net/half_close.h"
 #include "net/net_int.h"
+#include "os/heap.h"
 
 enum { READS_PER_EVENT = 4 }; /* then other connections have their turn */
 
@@ -100,7 +102,12 @@ static void deliver(struct net_conn *c, struct bytes data)
         c->eof = true;
         return;
     }
+    /* In the loop's one buffer, AddressSanitizer would miss a parser that reads beyond its input, or
+     * keeps a pointer to it. */
+    uint8_t *copy = POISON_ON ? alloc_new(&os_heap, data.len) : NULL;
+    if (copy != NULL) data.data = memcpy(copy, data.data, data.len);
     c->handler->received(c->arg, data);
+    if (copy != NULL) alloc_free(&os_heap, copy, data.len);
 }
 
 static void read_input(struct net_conn *c)

@@ -3,6 +3,7 @@
 #include "mvcc_kit.h"
 
 #include "mvcc/mvcc_int.h"
+#include "planted.h"
 #include "test_heap.h"
 
 /* The heap fails with an answer; the fake backend under it has memory of its own. */
@@ -179,8 +180,28 @@ static void every_allocation_may_fail(void **state)
     assert_true(test_heap_every_failure(life, &in_slabs) > 150);
 }
 
+static void a_read_beyond_a_row_of_a_run_is_reported(void **state)
+{
+    enum { ROWS = 2, ROW_BYTES = 7 };
+    struct test_heap heap;
+    uint8_t *rows[ROWS];
+    test_heap_init(&heap);
+    struct mvcc_run *run = mvcc__run_new(&heap.alloc, 1);
+    atomic_store(&run->refs, 1);
+    for (uint32_t i = 0; i < ROWS; i++) {
+        assert_int_equal(mvcc__run_row(run, 2, i, false, ROW_BYTES, &rows[i]), 0);
+        memset(rows[i], 0, ROW_BYTES);
+        mvcc__run_publish(run);
+    }
+    for (size_t i = 0; i < ROWS; i++)
+        assert_read_is_reported(rows[i] + ROW_BYTES);
+    mvcc__run_unref(run);
+    test_heap_check_empty(&heap);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(every_allocation_may_fail)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(every_allocation_may_fail),
+                                       cmocka_unit_test(a_read_beyond_a_row_of_a_run_is_reported)};
     return cmocka_run_group_tests_name("mvcc memory", tests, NULL, NULL);
 }

@@ -4,6 +4,7 @@
 #include <poll.h>
 
 #include "os/sock_lookup.h"
+#include "planted.h"
 #include "tempdir.h"
 #include "world.h"
 
@@ -46,6 +47,26 @@ static void a_name_is_resolved_and_bytes_travel(void **state)
     assert_memory_equal(remote, "127.0.0.1:", 10);
     assert_false(net_is_tls(w->server.conn));
     assert_int_equal(net_common_name(w->server.conn).len, 0);
+}
+
+static const uint8_t *kept_input;
+
+static void keep_input(void *arg, struct bytes data)
+{
+    assert_read_is_reported(data.data + data.len);
+    kept_input = data.data;
+    on_received(arg, data);
+}
+
+static void a_read_beyond_or_after_the_input_is_reported(void **state)
+{
+    static const struct net_handler KEEPER = {.received = keep_input, .closed = on_closed};
+    struct world *w = *state;
+    connect_pair(w);
+    net_set_handler(w->server.conn, &KEEPER, &w->server);
+    assert_int_equal(net_write(w->client.conn, bytes_str("ping")), 0);
+    RUN_UNTIL(w, kept_input != NULL);
+    assert_read_is_reported(kept_input);
 }
 
 static void a_unix_socket_works_and_its_file_is_removed(void **state)
@@ -240,6 +261,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(urls_become_addresses),
+        CASE(a_read_beyond_or_after_the_input_is_reported),
         CASE(a_hanging_lookup_blocks_neither_the_loop_nor_other_names),
         CASE(a_name_is_resolved_and_bytes_travel),
         CASE(a_unix_socket_works_and_its_file_is_removed),
