@@ -20,6 +20,7 @@ import tempfile
 import time
 import urllib.request
 
+from bare import bare_env
 from harness import ROOT
 from ports import free_port
 
@@ -279,7 +280,7 @@ def as_user():
 
 def run(client, server, line, folder):
     words = [client, *(["--endpoints", server.endpoint] if line.endpoints else []), *line.words]
-    environment = {"PATH": os.environ["PATH"], "HOME": folder, **line.env}
+    environment = bare_env(PATH=os.environ["PATH"], HOME=folder) | line.env
     child = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=folder, preexec_fn=as_user)
     if line.stop is not None:
         if line.stdin:
