@@ -102,8 +102,8 @@ static void deliver(struct net_conn *c, struct bytes data)
         c->eof = true;
         return;
     }
-    /* In the loop's one buffer, AddressSanitizer would miss a parser that reads beyond its input, or
-     * keeps a pointer to it. */
+    /* In the loop's one buffer, AddressSanitizer would miss a parser that reads beyond its input,
+     * or keeps a pointer to it. */
     uint8_t *copy = POISON_ON ? alloc_new(&os_heap, data.len) : NULL;
     if (copy != NULL) data.data = memcpy(copy, data.data, data.len);
     c->handler->received(c->arg, data);

@@ -178,7 +178,7 @@ def shapes():
 
 def variables():
     out = []
-    # A timeout by variable is honoured by ours only (doc/reference/differences.md), so it is not here.
+    # Only ours honours a timeout by variable (doc/reference/differences.md), so it is not here.
     for name, value in (("HEX", "true"), ("HEX", "maybe"), ("WRITE_OUT", "json"), ("WRITE_OUT", "nope"), ("WRITE_OUT", ""), ("COMMAND_TIMEOUT", "60s"),
                         ("MAX_RECV_BYTES", "x"), ("PREFIX", "true"), ("API", "2"), ("NOSUCH", "1"), ("CACERT", "/no"), ("CERT", "/no"), ("USER", "u:"),
                         ("MAX_RECV_BYTES", "10"), ("MAX_REQUEST_BYTES", "3"), ("CLUSTER", "true"), ("DIAL_TIMEOUT", "1s"), ("LIMIT", "1")):
@@ -326,8 +326,9 @@ def cleaned(line, server, out, err):
 
 
 def on_purpose(line, ours, theirs):
-    """Whether the difference is one of doc/reference/differences.md: get has tables and counts, an unknown
-    subcommand fails, a watch's command has more variables, and RaftTerm is printed once."""
+    """Whether the difference is one of doc/reference/differences.md: get has tables and counts, an
+    unknown subcommand fails, a watch's command has more variables, and RaftTerm is printed once.
+    """
     if line.words[:1] == ["watch"]:
         return (ours[0], re.sub(rb"ETCD_WATCH_(KEY_RAW|VALUE_RAW|MOD_REVISION)=.*\n", b"", ours[1]),
                 ours[2]) == theirs
