@@ -6,16 +6,17 @@ import shutil
 import signal
 import subprocess
 
-from bare import bare_env
 from harness import BIN, DEADLINE_S, Member, expect
 from invocations import ctl, fails, run, succeeds, write
+from sanitizers import inherited
 
 
 def groups(program):
     """The commands of `program` that have subcommands."""
 
     def offered(*words):
-        env = bare_env(ETCDCTL_ENDPOINTS="unix:/dev/null", ETCDCTL_COMMAND_TIMEOUT="0s")  # no keys
+        env = dict(inherited(), ETCDCTL_ENDPOINTS="unix:/dev/null",  # no keys
+                   ETCDCTL_COMMAND_TIMEOUT="0s")
         rows = succeeds(run(program, "__complete", *words, "", env=env)).decode().splitlines()
         return [row.split("\t")[0] for row in rows if "\t" in row]
 
@@ -42,7 +43,7 @@ def etcdctl_checks_and_restores_snapshots(folder):
     succeeds(ctl(m, "snapshot", "s", f"{folder}/db"))  # the prefix still means save
     status = succeeds(ctl(m, "--debug", "-w", "json", "snapshot", "status", f"{folder}/db"))
     expect(status, succeeds(run("etcd-utl", "snapshot", "status", f"{folder}/db", "-w", "json")))
-    env = bare_env(ETCDCTL_API="3", ETCDCTL_WRITE_OUT="json")
+    env = dict(inherited(), ETCDCTL_API="3", ETCDCTL_WRITE_OUT="json")
     status = succeeds(run("etcd-ctl", "snapshot", "status", f"{folder}/db", env=env))
     expect(json.loads(status)["revision"], 2)
     garbage = write(folder, "garbage", b"\1" * 50000)
@@ -56,7 +57,8 @@ def etcdctl_checks_and_restores_snapshots(folder):
 
 def a_missing_etcd_utl_is_named(folder):
     alone = shutil.copy(os.path.join(BIN, "etcd-ctl"), folder)
-    fails(run(alone, "snapshot", "status", "x", env=bare_env(PATH=folder)), 1, "needs etcd-utl")
+    env = dict(inherited(), PATH=folder)
+    fails(run(alone, "snapshot", "status", "x", env=env), 1, "needs etcd-utl")
 
 
 def export_into_a_closed_pipe_ends_by_sigpipe(folder):

@@ -12,7 +12,6 @@ import threading
 import time
 from pathlib import Path
 
-from bare import bare_env
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, DEADLINE_S, expect, expect_in, fresh_seed, until
 from kit import (
@@ -28,6 +27,7 @@ from kit import (
     sequences,
 )
 from ports import free_ports
+from sanitizers import inherited
 from tool_runs import Background, member, put, refused, run
 
 
@@ -129,7 +129,7 @@ def commands_get_names_as_arguments(folder):
     put(server, "key", "x" * 300_000)
     then = 'test "$1" = "$ETCD_BACKUP_FILE" && cp "$1" copy && cp "$ETCD_BACKUP_MANIFEST" manifest'
     backup(server, backups, "--compression=none", "--filter=base64", "--then", then, cwd=folder,
-           env=bare_env(PATH=os.environ["PATH"]))
+           env=dict(inherited(), PATH=os.environ["PATH"]))
     expect(os.path.exists(f"{folder}/injected"), False)
     expect(json.loads(Path(f"{folder}/manifest").read_text())["confirmed"], False)
     expect_in("only its checksum", run("etcd-snap", "verify", backups).stdout)

@@ -22,10 +22,10 @@ import threading
 import time
 import urllib.request
 
-from bare import bare_env
 from harness import ROOT
 from raw import fields
 from ports import free_port
+from sanitizers import inherited
 
 ON_UPSTREAM = "--upstream" in sys.argv
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
@@ -172,7 +172,7 @@ class World:
         with open(os.path.join(self.dir, log), "ab") as output:
             child = subprocess.Popen([os.path.join(BIN, TOOLS[tool]), *arguments], stdout=output, stderr=output,
                                      stdin=subprocess.DEVNULL, cwd=self.dir,
-                                     env=bare_env(PATH=os.environ["PATH"], HOME=self.dir))
+                                     env=dict(inherited(), PATH=os.environ["PATH"], HOME=self.dir))
         self.children.append(child)
         return child
 
@@ -252,7 +252,7 @@ class World:
         return subprocess.run([os.path.join(BIN, TOOLS["ctl"]), f"--endpoints={self.url(key)}",
                                "--command-timeout=60s",
                                "--insecure-skip-tls-verify", *arguments],
-                              capture_output=True, env=bare_env(), check=True).stdout
+                              capture_output=True, env=inherited(), check=True).stdout
 
     def status(self, key):
         return json.loads(self.ctl(key, "endpoint", "status", "-w", "json"))[0]["Status"]
@@ -344,7 +344,7 @@ def execute(world, case, block):
     path = "/bin/sh" if block.tool == "sh" else os.path.join(BIN, TOOLS[block.tool])
     program = [path, "-c"] if block.tool == "sh" else [{**CALLED, **case.called}.get(block.tool, path)]
     child = subprocess.Popen([*program, *arguments], executable=path, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                             stderr=subprocess.PIPE, env=bare_env() | environment, cwd=world.dir,
+                             stderr=subprocess.PIPE, env=inherited() | environment, cwd=world.dir,
                              preexec_fn=as_user if IN_BACKGROUND else None)
     stop = block.stop or {}
     seen, out, err = threading.Event(), [], []

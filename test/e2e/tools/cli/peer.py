@@ -20,9 +20,9 @@ import tempfile
 import time
 import urllib.request
 
-from bare import bare_env
 from harness import ROOT
 from ports import free_port
+from sanitizers import inherited
 
 BIN = os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin")))
 PEER = os.environ.get("ETCDCTL_PEER")
@@ -280,7 +280,7 @@ def as_user():
 
 def run(client, server, line, folder):
     words = [client, *(["--endpoints", server.endpoint] if line.endpoints else []), *line.words]
-    environment = bare_env(PATH=os.environ["PATH"], HOME=folder) | line.env
+    environment = dict(inherited(), PATH=os.environ["PATH"], HOME=folder) | line.env
     child = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=folder, preexec_fn=as_user)
     if line.stop is not None:
         if line.stdin:

@@ -8,9 +8,9 @@ import shutil
 import subprocess
 import tempfile
 
-from bare import bare_env
 from cluster import upstream
 from harness import BIN, DEADLINE_S, expect, expect_in
+from sanitizers import inherited
 from tool_runs import member, put, refused, run
 
 
@@ -146,7 +146,8 @@ def diff_reports_trouble(folder):
     expect((done.returncode, "no space left" in done.stderr), (2, True))
     refused(128, "two endpoints or files", "etcd-ctl", "diff", good)
     alone = subprocess.run([shutil.copy(f"{BIN}/etcd-ctl", folder), "diff", good, good],
-                           env=bare_env(PATH=folder), capture_output=True, text=True, check=False)
+                           env=dict(inherited(), PATH=folder), capture_output=True, text=True,
+                           check=False)
     expect((alone.returncode, "needs etcd-utl" in alone.stderr), (2, True))
 
 
