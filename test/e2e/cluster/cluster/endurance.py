@@ -286,7 +286,7 @@ def stepping_aside(scene):
             return ASIDE[1] in scene.attempt("put", "small", "1", "--command-timeout=1s",
                                              endpoints=member.endpoint).stderr
         with fault("hung-store", member):
-            until(refuses, f"{member} refuses requests")
+            expect(any(refuses() for _ in range(300)), True, f"{member} refuses within 300 MB")
             scene.check("stepping aside")
             scene.await_renewals()
         scene.settle()

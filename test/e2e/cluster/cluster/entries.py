@@ -4,7 +4,7 @@ no current server proposes, such as v2 requests."""
 import contextlib
 
 from cluster import Cluster, upstream
-from harness import expect, expect_in, until
+from harness import DEADLINE_S, PATIENCE, expect, expect_in, until
 from raw import (
     CLUSTER, KV, MAINTENANCE, Raw, message, op_delete, op_put, op_txn, txn)
 from recovery import LAX, expect_error
@@ -45,9 +45,11 @@ def a_deeply_nested_txn(folder, variable):
     for _ in range(DEPTHS[variable] - 1):
         op = op_txn([], [op])
     with mixed(folder, variable, "--max-txn-ops=20000") as (_, theirs, ours):
-        # 3.6 needs seconds for it, and may give up waiting.
+        # 3.6 needs some 20 s of CPU time for it, and may give up waiting.
         expect_in(call(theirs, KV + "Txn", txn([], [op]))[0], (0, UNAVAILABLE))
-        until(lambda: ours.insist("get", "k") == "k\ndeep\n", "the txn is applied")
+        for member in (ours, theirs):
+            until(lambda m=member: m.ctl("get", "k", check=False).stdout == "k\ndeep\n",
+                  f"{member} applies the txn", 10 * DEADLINE_S, pause_s=0.5)
 
 
 def auth_entries_with_auth_off_and_nul_in_names(folder, variable):
@@ -125,7 +127,7 @@ def the_limits_are_enforced_before_proposing(folder):
     for number in range(1, MEMBERS_MAX):
         expect(add_learner(member, number).stderr, "")
     expect(add_learner(member, MEMBERS_MAX).returncode, 1)
-    expect_error(member, "too large", "put", "a", "--max-request-bytes=100000000",
+    expect_error(member, "too large", *PATIENCE, "put", "a", "--max-request-bytes=100000000",
                  input="v" * (63 << 20))
     member.kill()
     expect(len(member.start().ctl("member", "list").splitlines()), MEMBERS_MAX)
