@@ -178,15 +178,9 @@ static const char *base64_of(struct applying *a, struct bytes raw)
 /* A server before 3.5 ignores the hash in UserChangePassword, and so sets an empty password. */
 static int check_hash_support(struct applying *a)
 {
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    struct ctl *ctl = a->ctl;
-    struct ctl_rpc rpc = ctl_rpc_status;
-    ProtobufCMessage *response = NULL;
-    rpc.no_timeout = true; /* as the other requests of apply */
-    int status =
-        ctl_call(ctl, ctl->client, &rpc, &request.base, &ctl->arena, &response, a->em, NULL);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__StatusResponse *r = (const void *)response;
+    struct ctl_rpc rpc = {.no_timeout = true}; /* as the other requests of apply */
+    const Etcdserverpb__StatusResponse *r = ctl_status(a->ctl, &rpc, a->em);
+    if (r == NULL) return CLI_ERROR;
     const etcd_version version = etcd_version_parse(bytes_str(r->version));
     if (version < ETCD_VERSION_MIN || version >= ETCD_VERSION(3, 5)) return CLI_OK;
     return cli_fail(a->em, CLI_ERROR,

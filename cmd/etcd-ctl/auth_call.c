@@ -7,7 +7,7 @@
 
 #include "base/assert.h"
 
-enum { NAME_BYTES_MAX = 96, REQUEST_BYTES_MAX = 128 };
+enum { REQUEST_BYTES_MAX = 128 };
 
 /* Returns the field `name` of a message; NULL if it has none. */
 static void *field_of(ProtobufCMessage *m, const char *name)
@@ -56,18 +56,12 @@ int auth_call(struct ctl *ctl, const struct auth_request *q, void *response, int
     set_bytes(m, "key", q->key);
     set_bytes(m, "range_end", q->range_end);
 
-    char path[NAME_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "/etcdserverpb.Auth/%s", q->method);
-    bool reads = strstr(q->method, "Get") != NULL || strstr(q->method, "List") != NULL;
     /* As upstream has it, only enable, disable and status have a timeout by default. */
-    const struct ctl_rpc rpc = {.path = path,
-                                .answer = method->output,
-                                .read = reads,
-                                .no_timeout = strncmp(q->method, "Auth", 4) != 0};
-    ProtobufCMessage *answer = NULL;
-    int status = ctl_call(ctl, ctl->client, &rpc, m, &ctl->arena, &answer, em, rc);
-    if (response != NULL) memcpy(response, &answer, sizeof(ProtobufCMessage *));
-    return status;
+    struct ctl_rpc rpc = {.no_timeout = strncmp(q->method, "Auth", 4) != 0};
+    void *answer = ctl_call(ctl, &rpc, m, em);
+    if (response != NULL) memcpy(response, &answer, sizeof answer);
+    if (rc != NULL) *rc = rpc.rc;
+    return answer == NULL ? CLI_ERROR : CLI_OK;
 }
 
 int auth_change(struct ctl *ctl, struct cli_call *call, const struct auth_request *q,

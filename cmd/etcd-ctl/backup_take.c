@@ -42,12 +42,10 @@ static bool is_given(const struct probe *p)
 
 static bool is_corrupt(struct probe *p)
 {
-    Etcdserverpb__AlarmResponse *alarms = NULL;
     struct errmsg ignored = {""};
-    if (p->status->n_errors == 0 ||
-        ctl_alarms(p->ctl, p->client, &p->arena, &alarms, &ignored) != CLI_OK)
-        return false;
-    for (size_t i = 0; i < alarms->n_alarms; i++) {
+    const Etcdserverpb__AlarmResponse *alarms =
+        p->status->n_errors > 0 ? ctl_alarms(p->ctl, PROBE_RPC(p), &ignored) : NULL;
+    for (size_t i = 0; alarms != NULL && i < alarms->n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms->alarms[i];
         if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->id) return true;
     }
@@ -114,16 +112,12 @@ static const Etcdserverpb__HashKVResponse *hash_of(const struct backup_run *b, s
 {
     const struct backup_content *c = &b->manifest.content;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    struct ctl patient = {.globals = b->ctl->globals};
-    int rc = 0;
-    if (patient.globals.command_timeout_ns < b->v->stall_timeout_ns)
-        patient.globals.command_timeout_ns = b->v->stall_timeout_ns;
+    struct ctl_rpc *rpc = PROBE_RPC(p);
+    if (b->ctl->globals.command_timeout_ns < b->v->stall_timeout_ns)
+        rpc->timeout_ns = b->v->stall_timeout_ns;
     request.revision = revision;
-    (void)ctl_try(&patient, p->client, &ctl_rpc_hashkv, &request.base, &p->arena, &answer, why,
-                  &rc);
-    if (rc < 0) return NULL;
-    const Etcdserverpb__HashKVResponse *h = (const void *)answer;
+    const Etcdserverpb__HashKVResponse *h = ctl_call(b->ctl, rpc, &request.base, why);
+    if (h == NULL) return NULL;
     /* Before 3.6 the response does not name its revision. */
     int64_t hashed = h->hash_revision != 0 ? h->hash_revision : revision;
     if (h->header == NULL || h->header->member_id != p->id) {

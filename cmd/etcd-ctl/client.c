@@ -4,6 +4,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/log.h"
@@ -14,13 +15,14 @@
 #include "context.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
+#include "grpc_health_v1.pb-c.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "tls/tls.h"
 
-enum { LINE_BYTES_MAX = 64 * 1024, GRACE_S = 2 };
+enum { LINE_BYTES_MAX = 64 * 1024, PATH_BYTES_MAX = 96, GRACE_S = 2 };
 
 static const char ENV_PREFIX[] = CTL_ENV_PREFIX;
 
@@ -392,49 +394,100 @@ int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 
 /* --- calls ------------------------------------------------------------------------------------------------ */
 
-const struct ctl_rpc ctl_rpc_txn = {.path = "/etcdserverpb.KV/Txn",
-                                    .answer = &etcdserverpb__txn_response__descriptor};
-
-int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-                    struct bytes request, struct arena *arena, ProtobufCMessage **answer,
-                    struct errmsg *em, int *rc)
+/* Returns the first method that takes `type`, and gives its path. */
+static const ProtobufCMethodDescriptor *find_method(const ProtobufCMessageDescriptor *type,
+                                                    char path[PATH_BYTES_MAX])
 {
+    static const ProtobufCServiceDescriptor *const SERVICES[] = {
+        &etcdserverpb__kv__descriptor,      &etcdserverpb__lease__descriptor,
+        &etcdserverpb__cluster__descriptor, &etcdserverpb__maintenance__descriptor,
+        &etcdserverpb__auth__descriptor,    &grpc__health__v1__health__descriptor};
+    for (size_t i = 0;; i++) {
+        ASSERT(i < sizeof SERVICES / sizeof *SERVICES);
+        for (size_t k = 0; k < SERVICES[i]->n_methods; k++) {
+            const ProtobufCMethodDescriptor *method = &SERVICES[i]->methods[k];
+            if (method->input != type) continue;
+            (void)snprintf(path, PATH_BYTES_MAX, "/%s/%s", SERVICES[i]->name, method->name);
+            return method;
+        }
+    }
+}
+
+/* The calls that upstream's client tries again. */
+static bool is_read(const ProtobufCMethodDescriptor *method)
+{
+    static const char *const READS[] = {"Range",           "Status",      "HashKV",  "MemberList",
+                                        "LeaseTimeToLive", "LeaseLeases", "UserGet", "UserList",
+                                        "RoleGet",         "RoleList"};
+    for (size_t i = 0; i < sizeof READS / sizeof *READS; i++) {
+        if (strcmp(method->name, READS[i]) == 0) return true;
+    }
+    return false;
+}
+
+static void *call_packed(struct ctl *ctl, struct ctl_rpc *rpc,
+                         const ProtobufCMessageDescriptor *type, struct bytes request,
+                         struct errmsg *em)
+{
+    char path[PATH_BYTES_MAX];
+    const ProtobufCMethodDescriptor *method = find_method(type, path);
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
+    struct arena *arena = rpc->transient       ? &ctl->transient
+                          : rpc->arena != NULL ? rpc->arena
+                                               : &ctl->arena;
     struct alloc alloc = arena_alloc(arena);
     struct client_status st = {GRPC_OK, ""};
     struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
+    ProtobufCMessage *response = NULL;
     struct buf in;
-    bool timed = !rpc->no_timeout || ctl->timeout_given;
-    const struct client_request req = {
-        .path = rpc->path,
-        .body = request,
-        .timeout_ns = timed ? at_least_zero(ctl->globals.command_timeout_ns) : 0,
-        .read = rpc->read,
-        .retry = rpc->persists ? &retry : NULL,
-        .require_leader = rpc->needs_leader,
-        .revision_exists = rpc->revision_exists};
+    const bool timed = !rpc->no_timeout || ctl->timeout_given;
+    const int64_t timeout_ns = rpc->timeout_ns != 0 ? rpc->timeout_ns
+                                                    : ctl->globals.command_timeout_ns;
+    const struct client_request req = {.path = path,
+                                       .body = request,
+                                       .timeout_ns = timed ? at_least_zero(timeout_ns) : 0,
+                                       .read = rpc->repeats || is_read(method),
+                                       .retry = rpc->persists ? &retry : NULL,
+                                       .require_leader = rpc->needs_leader,
+                                       .revision_exists = rpc->revision_exists};
+    if (rpc->transient) arena_reset(arena);
     buf_init(&in, &alloc, SIZE_MAX / 2);
-    int result = timed && req.timeout_ns == 0 ? client_status_set(&st, E_DEADLINE_EXCEEDED)
-                                              : client_unary(c, &req, &in, &st);
-    if (result == 0) result = pb_unpack_opts(rpc->answer, buf_bytes(&in), &opts, arena, answer, em);
-    if (rc != NULL) *rc = result;
-    if (result < 0) return ctl_fail(ctl, result, &st, em);
-    if (em == ctl->error->em) ctl->error->code = GRPC_OK;
-    return CLI_OK;
+    rpc->rc = timed && req.timeout_ns == 0
+                  ? client_status_set(&st, E_DEADLINE_EXCEEDED)
+                  : client_unary(rpc->client != NULL ? rpc->client : ctl->client, &req, &in, &st);
+    if (rpc->rc == 0)
+        rpc->rc = pb_unpack_opts(method->output, buf_bytes(&in), &opts, arena, &response, em);
+    rpc->code = rpc->rc < 0 ? st.code : GRPC_OK;
+    if (rpc->rc < 0) (void)ctl_fail(ctl, rpc->rc, &st, em);
+    if (em == ctl->error->em) ctl->error->code = rpc->code;
+    return rpc->rc < 0 ? NULL : response;
 }
 
-int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-             const ProtobufCMessage *request, struct arena *arena, ProtobufCMessage **answer,
-             struct errmsg *em, int *rc)
+Etcdserverpb__TxnResponse *ctl_txn_packed(struct ctl *ctl, struct ctl_rpc *rpc,
+                                          struct bytes request, struct errmsg *em)
 {
+    return call_packed(ctl, rpc, &etcdserverpb__txn_request__descriptor, request, em);
+}
+
+void *ctl_call(struct ctl *ctl, struct ctl_rpc *rpc, const ProtobufCMessage *request,
+               struct errmsg *em)
+{
+    struct ctl_rpc plain = {.rc = 0};
     struct buf body;
+    if (rpc == NULL) rpc = &plain;
     buf_init(&body, &os_heap, SIZE_MAX / 2);
-    int packed = pb_pack(request, &body);
-    if (rc != NULL) *rc = packed;
-    int status = packed < 0 ? fail_rc(em, packed)
-                            : ctl_call_packed(ctl, c, rpc, buf_bytes(&body), arena, answer, em, rc);
+    rpc->rc = pb_pack(request, &body);
+    if (rpc->rc < 0) (void)fail_rc(em, rpc->rc);
+    void *response = rpc->rc < 0 ? NULL
+                                 : call_packed(ctl, rpc, request->descriptor, buf_bytes(&body), em);
     buf_deinit(&body);
-    return status;
+    return response;
+}
+
+Etcdserverpb__StatusResponse *ctl_status(struct ctl *ctl, struct ctl_rpc *rpc, struct errmsg *em)
+{
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    return ctl_call(ctl, rpc, &request.base, em);
 }
 
 /* --- input ------------------------------------------------------------------------------------------------ */

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "check.h"
 #include "cli/kv.h"
+#include "key_call.h"
 #include "os/clock.h"
 #include "os/proc.h"
 
@@ -50,33 +51,23 @@ static const struct model *model_of(struct bytes name)
 /* --- requests beside the load ------------------------------------------------------------------------------ */
 
 /* --command-timeout does not count for these unless it is given. */
-static struct ctl patient(const struct ctl *ctl, uint64_t seconds)
+static void *call_patiently(struct ctl *ctl, struct client *c, int64_t seconds,
+                            const ProtobufCMessage *request, struct errmsg *em)
 {
-    struct ctl p = *ctl;
-    if (!ctl->timeout_given) p.globals.command_timeout_ns = (int64_t)(seconds * NS_PER_S);
-    return p;
-}
-
-static ProtobufCBinaryData data_of(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+    struct ctl_rpc rpc = {.client = c,
+                          .timeout_ns = ctl->timeout_given ? 0 : seconds * (int64_t)NS_PER_S};
+    return ctl_call(ctl, &rpc, request, em);
 }
 
 static int refuse_keys(struct ctl *ctl, const struct cli_call *call, struct bytes prefix,
                        struct bytes end, const char *quote, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.KV/Range",
-                                       .answer = &etcdserverpb__range_response__descriptor,
-                                       .read = true};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *m = NULL;
-    request.key = data_of(prefix);
-    request.range_end = data_of(end);
+    request.key = key_data(prefix);
+    request.range_end = key_data(end);
     request.limit = 1;
-    const struct ctl p = patient(ctl, LOOK_S);
-    int status = ctl_call(&p, ctl->client, &RPC, &request.base, &ctl->arena, &m, em, NULL);
-    if (status != CLI_OK) return status;
-    if (((const Etcdserverpb__RangeResponse *)(const void *)m)->n_kvs == 0) return CLI_OK;
+    const Etcdserverpb__RangeResponse *r = call_patiently(ctl, NULL, LOOK_S, &request.base, em);
+    if (r == NULL || r->n_kvs == 0) return r == NULL ? CLI_ERROR : CLI_OK;
     return cli_fail(em, CLI_BAD_INPUT,
                     "prefix \"%s\" has keys. Delete with %s%s del --prefix %s%s first",
                     cli_text(prefix), quote, call->program->name, cli_text(prefix), quote);
@@ -85,50 +76,38 @@ static int refuse_keys(struct ctl *ctl, const struct cli_call *call, struct byte
 static int delete_keys(struct ctl *ctl, struct bytes prefix, struct bytes end, int64_t *revision,
                        struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.KV/DeleteRange",
-                                       .answer = &etcdserverpb__delete_range_response__descriptor};
-    const struct ctl p = patient(ctl, CLEAN_S);
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    ProtobufCMessage *m = NULL;
-    request.key = data_of(prefix);
-    request.range_end = data_of(end);
-    int status = ctl_call(&p, ctl->client, &RPC, &request.base, &ctl->arena, &m, em, NULL);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__DeleteRangeResponse *answer = (const void *)m;
+    request.key = key_data(prefix);
+    request.range_end = key_data(end);
+    const Etcdserverpb__DeleteRangeResponse *answer =
+        call_patiently(ctl, NULL, CLEAN_S, &request.base, em);
+    if (answer == NULL) return CLI_ERROR;
     *revision = answer->header != NULL ? answer->header->revision : 0;
     return CLI_OK;
 }
 
 static int compact(struct ctl *ctl, int64_t revision, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.KV/Compact",
-                                       .answer = &etcdserverpb__compaction_response__descriptor};
-    const struct ctl p = patient(ctl, CLEAN_S);
     Etcdserverpb__CompactionRequest request = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
-    ProtobufCMessage *m = NULL;
     request.revision = revision;
     request.physical = true;
     cli_printf(&ctl->out, "Compacting with revision %lld\n", (long long)revision);
     (void)cli_out_flush(&ctl->out);
-    int status = ctl_call(&p, ctl->client, &RPC, &request.base, &ctl->arena, &m, em, NULL);
-    if (status == CLI_OK)
-        cli_printf(&ctl->out, "Compacted with revision %lld\n", (long long)revision);
-    return status;
+    if (call_patiently(ctl, NULL, CLEAN_S, &request.base, em) == NULL) return CLI_ERROR;
+    cli_printf(&ctl->out, "Compacted with revision %lld\n", (long long)revision);
+    return CLI_OK;
 }
 
 static int defragment(struct ctl *ctl, struct bytes *endpoint, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Maintenance/Defragment",
-                                       .answer = &etcdserverpb__defragment_response__descriptor};
-    const struct ctl p = patient(ctl, CLEAN_S);
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     const struct cli_words one = {endpoint, 1};
     struct client *c = NULL;
-    ProtobufCMessage *m = NULL;
     cli_printf(&ctl->out, "Defragmenting \"%s\"\n", cli_text(*endpoint));
     (void)cli_out_flush(&ctl->out);
     int status = ctl_dial(ctl, &one, &c, em, NULL);
-    if (status == CLI_OK) status = ctl_call(&p, c, &RPC, &request.base, &ctl->arena, &m, em, NULL);
+    if (status == CLI_OK && call_patiently(ctl, c, CLEAN_S, &request.base, em) == NULL)
+        status = CLI_ERROR;
     client_free(c);
     if (status == CLI_OK) cli_printf(&ctl->out, "Defragmented \"%s\"\n", cli_text(*endpoint));
     return status;

@@ -15,36 +15,11 @@ static int ctl_version(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- alarms -------------------------------------------------------------------------------------- */
 
-static const struct ctl_rpc ALARM = {.path = "/etcdserverpb.Maintenance/Alarm",
-                                     .answer = &etcdserverpb__alarm_response__descriptor};
-
-static int call_alarm(const struct ctl *ctl, struct client *c,
-                      const Etcdserverpb__AlarmRequest *request, struct arena *arena,
-                      Etcdserverpb__AlarmResponse **out, struct errmsg *em)
-{
-    ProtobufCMessage *answer = NULL;
-    int status = ctl_call(ctl, c, &ALARM, &request->base, arena, &answer, em, NULL);
-    *out = (void *)answer;
-    return status;
-}
-
-int ctl_alarms(const struct ctl *ctl, struct client *c, struct arena *arena,
-               Etcdserverpb__AlarmResponse **out, struct errmsg *em)
+Etcdserverpb__AlarmResponse *ctl_alarms(struct ctl *ctl, struct ctl_rpc *rpc, struct errmsg *em)
 {
     Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
     request.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET;
-    return call_alarm(ctl, c, &request, arena, out, em);
-}
-
-static int ctl_alarm_list(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct ctl *ctl = arg;
-    Etcdserverpb__AlarmResponse *answer = NULL;
-    if (call->args.count != 0)
-        return cli_fail(em, CLI_BAD_ARGS, "alarm list command accepts no arguments");
-    int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = ctl_alarms(ctl, ctl->client, &ctl->arena, &answer, em);
-    return status == CLI_OK ? cli_print_alarms(&ctl->printer, answer, em) : status;
+    return ctl_call(ctl, rpc, &request.base, em);
 }
 
 /* Clears the alarms of `list` one by one and gathers what was cleared in it. */
@@ -53,12 +28,11 @@ static int disarm_all(struct ctl *ctl, Etcdserverpb__AlarmResponse *list, struct
     size_t done = 0;
     for (size_t i = 0; i < list->n_alarms; i++) {
         Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
-        Etcdserverpb__AlarmResponse *answer = NULL;
         request.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
         request.memberid = list->alarms[i]->memberid;
         request.alarm = list->alarms[i]->alarm;
-        int status = call_alarm(ctl, ctl->client, &request, &ctl->arena, &answer, em);
-        if (status != CLI_OK) return status;
+        const Etcdserverpb__AlarmResponse *answer = ctl_call(ctl, NULL, &request.base, em);
+        if (answer == NULL) return CLI_ERROR;
         /* One was asked for, so at most one comes back. */
         if (answer->n_alarms > 0) list->alarms[done++] = answer->alarms[0];
     }
@@ -67,15 +41,18 @@ static int disarm_all(struct ctl *ctl, Etcdserverpb__AlarmResponse *list, struct
     return CLI_OK;
 }
 
-static int ctl_alarm_disarm(void *arg, struct cli_call *call, struct errmsg *em)
+/* Both subcommands. */
+static int ctl_alarm(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    Etcdserverpb__AlarmResponse *list = NULL;
+    const char *verb = call->command->name;
     if (call->args.count != 0)
-        return cli_fail(em, CLI_BAD_ARGS, "alarm disarm command accepts no arguments");
+        return cli_fail(em, CLI_BAD_ARGS, "alarm %s command accepts no arguments", verb);
     int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = ctl_alarms(ctl, ctl->client, &ctl->arena, &list, em);
-    if (status == CLI_OK) status = disarm_all(ctl, list, em);
+    if (status != CLI_OK) return status;
+    Etcdserverpb__AlarmResponse *list = ctl_alarms(ctl, NULL, em);
+    if (list == NULL) return CLI_ERROR;
+    if (strcmp(verb, "disarm") == 0) status = disarm_all(ctl, list, em);
     return status == CLI_OK ? cli_print_alarms(&ctl->printer, list, em) : status;
 }
 
@@ -87,13 +64,13 @@ static const struct cli_command ALARM_SUBS[] = {
      .details = "Clear all alarms. Remove the cause first, or the alarm is raised again.\n\n"
                 "Examples:\n"
                 "  etcd-ctl alarm disarm",
-     .run = ctl_alarm_disarm},
+     .run = ctl_alarm},
     {.name = "list",
      .brief = "List all alarms",
      .details = "List all alarms.\n\n"
                 "Examples:\n"
                 "  etcd-ctl alarm list",
-     .run = ctl_alarm_list},
+     .run = ctl_alarm},
 };
 
 const struct cli_command ctl_alarm_command = {

@@ -9,48 +9,37 @@ struct ctl_defrag_values {
     int64_t min_free_percent;
 };
 
-static const struct ctl_rpc DEFRAGMENT = {.path = "/etcdserverpb.Maintenance/Defragment",
-                                          .answer = &etcdserverpb__defragment_response__descriptor};
-
 /* Says at once how it went, for the next one may take long. */
 static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const char *why)
 {
     char took[TEXT_DURATION_BYTES_MAX];
     struct cli_out *to = why == NULL ? &ctl->out : &ctl->err;
     (void)text_duration(took_ns, took);
-    cli_put(to, why == NULL ? "Finished defragmenting" : "Failed to defragment");
-    cli_put(to, " etcd member[");
-    cli_put_bytes(to, endpoint);
-    cli_printf(to, "]. took %s", took);
-    if (why != NULL) {
-        errmsg_set(&ctl->cause, "%s", why);
-        cli_put(to, ". (");
-        cli_put(to, why);
-        cli_put(to, ")");
+    if (why == NULL) {
+        cli_printf(to, "Finished defragmenting etcd member[%s]. took %s\n", cli_text(endpoint),
+                   took);
+    } else {
+        cli_printf(to, "Failed to defragment etcd member[%s]. took %s. (%s)\n", cli_text(endpoint),
+                   took, why);
     }
-    cli_put(to, "\n");
     (void)cli_out_flush(to);
 }
 
-/* Sets `*skip`, and prints so, if less than `percent` of the store is free. Returns an exit
- * code. */
-static int check_free(struct ctl *ctl, struct client *c, struct bytes endpoint, int64_t percent,
-                      bool *skip, struct errmsg *em, int *rc)
+/* Returns whether at least `percent` of the store is free, and otherwise prints so. */
+static bool is_worth_it(struct ctl *ctl, struct ctl_rpc *rpc, struct bytes endpoint,
+                        int64_t percent, struct errmsg *em)
 {
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    int status = ctl_call(ctl, c, &ctl_rpc_status, &request.base, &ctl->arena, &answer, em, rc);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__StatusResponse *s = (const void *)answer;
+    if (percent == 0) return true;
+    const Etcdserverpb__StatusResponse *s = ctl_status(ctl, rpc, em);
+    if (s == NULL) return false;
     double free_bytes = (double)s->dbsize - (double)s->dbsizeinuse;
     int free_percent = s->dbsize > 0 && free_bytes > 0 ? (int)(100 * free_bytes / (double)s->dbsize)
                                                        : 0;
-    *skip = free_percent < percent;
-    if (!*skip) return CLI_OK;
+    if (free_percent >= percent) return true;
     cli_printf(&ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n",
                cli_text(endpoint), free_percent);
     (void)cli_out_flush(&ctl->out);
-    return CLI_OK;
+    return false;
 }
 
 /* Returns an exit code other than CLI_OK only if the command must end. */
@@ -59,29 +48,21 @@ static int defragment(struct ctl *ctl, const struct ctl_defrag_values *v, struct
 {
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     const struct cli_words one = {endpoint, 1};
-    struct client *c = NULL;
-    ProtobufCMessage *answer = NULL;
+    struct ctl_rpc rpc = {.client = NULL};
     struct errmsg why = {""};
-    int rc = 0;
-    int status = ctl_dial(ctl, &one, &c, em, &rc);
-    if (status != CLI_OK && !ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) return status;
+    int status = ctl_dial(ctl, &one, &rpc.client, em, &rpc.rc);
+    if (status != CLI_OK && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc)) return status;
     ctl_forget_error(ctl, em);
+    if (status != CLI_OK) return CLI_OK;
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
-    bool skip = status != CLI_OK;
-    if (!skip && v->min_free_percent > 0)
-        (void)check_free(ctl, c, *endpoint, v->min_free_percent, &skip, &why, &rc);
-    enum grpc_code code = GRPC_OK;
-    if (!skip && rc == 0)
-        code = ctl_try(ctl, c, &DEFRAGMENT, &request.base, &ctl->arena, &answer, &why, &rc);
-    if (!skip && !ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
-        if (rc < 0) {
-            ctl->cause_rc = rc;
-            ctl->cause_code = code;
-        }
+    const bool done = is_worth_it(ctl, &rpc, *endpoint, v->min_free_percent, &why) &&
+                      ctl_call(ctl, &rpc, &request.base, &why) != NULL;
+    const bool failed = rpc.rc < 0 && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc);
+    if (failed) ctl_note_cause(ctl, &rpc, &why);
+    if (done || failed)
         tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
-             rc < 0 ? why.text : NULL);
-    }
-    client_free(c);
+             failed ? why.text : NULL);
+    client_free(rpc.client);
     return CLI_OK;
 }
 

@@ -4,16 +4,14 @@
 
 #define ACTION(name) ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__##name
 
-static int downgrade(struct ctl *ctl, struct cli_call *call,
-                     Etcdserverpb__DowngradeRequest__DowngradeAction action, struct errmsg *em)
+static int downgrade(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Maintenance/Downgrade",
-                                       .answer = &etcdserverpb__downgrade_response__descriptor};
-    static const char *const NAMES[] = {"validate", "enable", "cancel"};
+    struct ctl *ctl = arg;
+    const char *verb = call->command->name;
     Etcdserverpb__DowngradeRequest request = ETCDSERVERPB__DOWNGRADE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    request.action = action;
-    if (action != ACTION(CANCEL)) {
+    request.action = ACTION(CANCEL);
+    if (strcmp(verb, "cancel") != 0) {
+        request.action = strcmp(verb, "enable") == 0 ? ACTION(ENABLE) : ACTION(VALIDATE);
         if (call->args.count == 0) return cli_fail(em, CLI_BAD_ARGS, "TARGET_VERSION not provided");
         if (call->args.count > 1) return cli_fail(em, CLI_BAD_ARGS, "too many arguments");
         if (call->args.items[0].len == 0)
@@ -22,24 +20,8 @@ static int downgrade(struct ctl *ctl, struct cli_call *call,
     }
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &response, em, NULL);
-    if (status != CLI_OK) return status;
-    return cli_print_downgrade(&ctl->printer, (const void *)response, NAMES[action], em);
-}
-
-static int validate(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    return downgrade(arg, call, ACTION(VALIDATE), em);
-}
-
-static int enable(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    return downgrade(arg, call, ACTION(ENABLE), em);
-}
-
-static int cancel(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    return downgrade(arg, call, ACTION(CANCEL), em);
+    const void *r = ctl_call(ctl, NULL, &request.base, em);
+    return r == NULL ? CLI_ERROR : cli_print_downgrade(&ctl->printer, r, verb, em);
 }
 
 static const struct cli_command SUBS[] = {
@@ -49,7 +31,7 @@ static const struct cli_command SUBS[] = {
                 "member runs.\n\n"
                 "Examples:\n"
                 "  etcd-ctl downgrade cancel",
-     .run = cancel},
+     .run = downgrade},
     {.name = "enable",
      .usage = "<TARGET_VERSION>",
      .brief = "Lower the cluster version by one minor version",
@@ -58,14 +40,14 @@ static const struct cli_command SUBS[] = {
                 "version on every member.\n\n"
                 "Examples:\n"
                 "  etcd-ctl downgrade enable 3.6",
-     .run = enable},
+     .run = downgrade},
     {.name = "validate",
      .usage = "<TARGET_VERSION>",
      .brief = "Check that a downgrade is possible",
      .details = "Check that the cluster can be downgraded to a version. Nothing is changed.\n\n"
                 "Examples:\n"
                 "  etcd-ctl downgrade validate 3.6",
-     .run = validate},
+     .run = downgrade},
 };
 
 const struct cli_command ctl_downgrade_command = {

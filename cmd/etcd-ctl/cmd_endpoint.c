@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "ctl.h"
 #include "grpc_health_v1.pb-c.h"
+#include "key_call.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "os/thread.h"
@@ -14,7 +15,7 @@ struct ctl_hashkv_values {
     int64_t revision;
 };
 
-enum { ANSWER_BYTES_MAX = 64 * 1024 * 1024, HEALTH_TEXT_BYTES_MAX = ERRMSG_BYTES_MAX };
+enum { ANSWER_BYTES_MAX = 64 * 1024 * 1024 };
 
 /* --- which endpoints -------------------------------------------------------------------------------- */
 
@@ -54,33 +55,25 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
     *out = ctl->globals.endpoints;
     if (status != CLI_OK) return status;
     if (!*cluster) return ctl_need_endpoints(out, em);
-    Etcdserverpb__MemberListResponse *members = NULL;
     status = ctl_credentials(ctl, em);
     if (status == CLI_OK &&
         ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL) != CLI_OK)
         status = CLI_ERROR;
     if (status != CLI_OK) return status;
-    status = ctl_members(ctl, ctl->client, false, &ctl->arena, &members, em);
-    if (status != CLI_OK) {
-        errmsg_prefix(em, "failed to fetch endpoints from etcd cluster member list");
-        return status;
-    }
-    return from_members(ctl, members, out, em);
-}
-
-static int endpoints_of(struct ctl *ctl, struct cli_call *call, struct cli_words *out,
-                        struct errmsg *em)
-{
-    const struct ctl_endpoint_values *v = call->group_values;
-    return ctl_endpoints(ctl, call, &v->cluster, out, em);
+    const Etcdserverpb__MemberListResponse *members = ctl_members(ctl, NULL, false, em);
+    if (members != NULL) return from_members(ctl, members, out, em);
+    errmsg_prefix(em, "failed to fetch endpoints from etcd cluster member list");
+    return CLI_ERROR;
 }
 
 /* --- one after the other ------------------------------------------------------------------------------ */
 
+/* A request for every endpoint, and the responses of those that had one. */
 struct query {
     const char *what;
-    const struct ctl_rpc *rpc;
     const ProtobufCMessage *request;
+    struct cli_response *rows;
+    size_t count;
 };
 
 bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc)
@@ -91,85 +84,63 @@ bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int
     return true;
 }
 
-/* Queries one endpoint and prints a failure. Returns the response, or NULL.
- * `*status` becomes an exit code other than CLI_OK if the command must end. */
-static void *ask(struct ctl *ctl, const struct cli_call *call, struct bytes *endpoint,
-                 const struct query *q, int *status, struct errmsg *em)
+/* Queries one endpoint and prints a failure. Returns an exit code, which is CLI_OK unless the
+ * command must end. */
+static int ask(struct ctl *ctl, bool cluster, struct bytes *endpoint, struct query *q,
+               struct errmsg *em)
 {
-    const struct ctl_endpoint_values *v = call->group_values;
-    ProtobufCMessage *answer = NULL;
-    struct client *c = NULL;
+    struct ctl_rpc rpc = {.client = NULL};
     struct errmsg why = {""};
-    int rc = 0;
-    *status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &c, em, &rc);
-    enum grpc_code code = GRPC_OK;
-    if (*status == CLI_OK)
-        code = ctl_try(ctl, c, q->rpc, q->request, &ctl->arena, &answer, &why, &rc);
-    client_free(c);
-    if (ctl_skips_learner(ctl, v->cluster, *endpoint, rc)) {
+    const int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &rpc.client, em, &rpc.rc);
+    const void *answer = status == CLI_OK ? ctl_call(ctl, &rpc, q->request, &why) : NULL;
+    client_free(rpc.client);
+    if (ctl_skips_learner(ctl, cluster, *endpoint, rpc.rc)) {
         ctl_forget_error(ctl, em);
-        *status = CLI_OK;
-    } else if (*status == CLI_OK && rc < 0) {
-        ctl->cause = why;
-        ctl->cause_rc = rc;
-        ctl->cause_code = code;
-        cli_printf(&ctl->err, "Failed to get the %s of endpoint %s (", q->what,
-                   cli_text(*endpoint));
-        cli_put_visible(&ctl->err, bytes_str(why.text));
-        cli_put(&ctl->err, ")\n");
+        return CLI_OK;
     }
-    return rc < 0 ? NULL : answer;
+    if (answer != NULL) {
+        q->rows[q->count++] = (struct cli_response){*endpoint, {answer}};
+    } else if (status == CLI_OK) {
+        ctl_note_cause(ctl, &rpc, &why);
+        cli_printf_visible(&ctl->err, "Failed to get the %s of endpoint %s (%s)\n", q->what,
+                           cli_text(*endpoint), why.text);
+    }
+    return status;
 }
 
-const struct ctl_rpc ctl_rpc_status = {.path = "/etcdserverpb.Maintenance/Status",
-                                       .answer = &etcdserverpb__status_response__descriptor,
-                                       .read = true};
+static int ask_all(struct ctl *ctl, struct cli_call *call, struct query *q, struct errmsg *em)
+{
+    const struct ctl_endpoint_values *v = call->group_values;
+    struct cli_words endpoints;
+    int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
+    q->rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *q->rows);
+    if (q->rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
+        status = ask(ctl, v->cluster, &endpoints.items[i], q, em);
+    return status;
+}
 
 static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
-    struct cli_words endpoints;
-    const struct query q = {"status", &ctl_rpc_status, &request.base};
-    size_t count = 0;
-    int status = endpoints_of(ctl, call, &endpoints, em);
-    if (status != CLI_OK) return status;
-    struct cli_status *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
-    if (rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    for (size_t i = 0; i < endpoints.count; i++) {
-        void *answer = ask(ctl, call, &endpoints.items[i], &q, &status, em);
-        if (status != CLI_OK) return status;
-        if (answer != NULL) rows[count++] = (struct cli_status){endpoints.items[i], answer};
-    }
-    status = cli_print_status(&ctl->printer, rows, count, em);
+    struct query q = {.what = "status", .request = &request.base};
+    int status = ask_all(ctl, call, &q, em);
+    if (status == CLI_OK) status = cli_print_status(&ctl->printer, q.rows, q.count, em);
     /* What went wrong was said above, so nothing more is. */
     return status == CLI_OK && ctl->cause_rc < 0 ? CLI_ERROR : status;
 }
-
-const struct ctl_rpc ctl_rpc_hashkv = {.path = "/etcdserverpb.Maintenance/HashKV",
-                                       .answer = &etcdserverpb__hash_kvresponse__descriptor,
-                                       .read = true};
 
 static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_hashkv_values *v = call->values;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    struct cli_words endpoints;
-    const struct query q = {"hash", &ctl_rpc_hashkv, &request.base};
-    size_t count = 0;
+    struct query q = {.what = "hash", .request = &request.base};
     request.revision = v->revision;
-    int status = endpoints_of(ctl, call, &endpoints, em);
-    if (status != CLI_OK) return status;
-    struct cli_hash *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
-    if (rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    for (size_t i = 0; i < endpoints.count; i++) {
-        void *answer = ask(ctl, call, &endpoints.items[i], &q, &status, em);
-        if (status != CLI_OK) return status;
-        if (answer != NULL) rows[count++] = (struct cli_hash){endpoints.items[i], answer};
-    }
-    status = cli_print_hash(&ctl->printer, rows, count, em);
+    int status = ask_all(ctl, call, &q, em);
+    if (status == CLI_OK) status = cli_print_hash(&ctl->printer, q.rows, q.count, em);
     if (status != CLI_OK || ctl->cause_rc == 0) return status;
     return cli_fail(em, CLI_ERROR, "%s", ctl->cause.text);
 }
@@ -178,14 +149,12 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
 
 /* The check of one endpoint, in a thread of its own. */
 struct check {
-    const struct ctl *ctl;
+    struct ctl *ctl;
     struct bytes endpoint;
     struct thread thread;
     bool started;
-    bool healthy;
     int64_t took_ns;
-    int rc; /* of the request that has failed */
-    enum grpc_code code;
+    struct ctl_rpc rpc;
     struct errmsg why; /* "" when healthy */
 };
 
@@ -198,65 +167,51 @@ static void name_alarms(struct check *k, const Etcdserverpb__AlarmResponse *r)
         len += (size_t)snprintf(k->why.text + len, sizeof k->why.text - len, "%.10s ",
                                 v == NULL ? "UNKNOWN" : v->name);
     }
-    k->healthy = false;
 }
 
 /* A learner serves no linearizable read. It is healthy if it follows a leader and serves. */
-static bool check_learner(struct check *k, struct client *c, struct arena *arena)
+static void check_learner(struct check *k)
 {
-    static const struct ctl_rpc RPC = {
-        .path = "/grpc.health.v1.Health/Check",
-        .answer = &grpc__health__v1__health_check_response__descriptor,
-        .needs_leader = true};
     const Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    if (ctl_call(k->ctl, c, &RPC, &request.base, arena, &answer, &k->why, &k->rc) != CLI_OK)
-        return false;
-    const Grpc__Health__V1__HealthCheckResponse *r = (const void *)answer;
-    if (r->status == GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING) return true;
-    errmsg_set(&k->why, "the learner is not serving");
-    return false;
+    k->rpc.needs_leader = true;
+    const Grpc__Health__V1__HealthCheckResponse *r =
+        ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
+    if (r != NULL && r->status != GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING)
+        errmsg_set(&k->why, "the learner is not serving");
 }
 
 /* A read that needs the whole cluster's consent; being refused it for want of permission is a sign of health as well. */
-static void check_with(struct check *k, struct client *c, struct arena *arena)
+static void check_with(struct check *k)
 {
-    static uint8_t key[] = "health";
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__AlarmResponse *alarms = NULL;
-    ProtobufCMessage *answer = NULL;
-    struct errmsg em = {""};
-    int rc = 0;
-    request.key = (ProtobufCBinaryData){sizeof key - 1, key};
+    struct ctl_rpc aside = k->rpc;
+    request.key = key_data(bytes_str("health"));
     uint64_t start = os_clock.mono_ns(os_clock.arg);
-    enum grpc_code code =
-        ctl_try(k->ctl, c, &ctl_rpc_range, &request.base, arena, &answer, &em, &rc);
+    (void)ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
     k->took_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start);
-    k->healthy = rc == 0 || rc == E_PERMISSION_DENIED;
+    const int rc = k->rpc.rc;
+    if (rc < 0 && rc != E_PERMISSION_DENIED && rc != E_NOT_SUPPORTED_FOR_LEARNER) return;
+    k->rpc = aside;
+    k->why.text[0] = '\0';
     if (rc == E_NOT_SUPPORTED_FOR_LEARNER) {
-        k->healthy = check_learner(k, c, arena);
-    } else if (!k->healthy) {
-        k->why = em;
-        k->rc = rc;
-        k->code = code;
-    } else if (ctl_alarms(k->ctl, c, arena, &alarms, &em) != CLI_OK) {
-        k->healthy = false;
-        errmsg_set(&k->why, "Unable to fetch the alarm list");
-    } else if (alarms->n_alarms > 0) {
-        name_alarms(k, alarms);
+        check_learner(k);
+        return;
     }
+    const Etcdserverpb__AlarmResponse *alarms = ctl_alarms(k->ctl, &aside, &k->why);
+    if (alarms == NULL) errmsg_set(&k->why, "Unable to fetch the alarm list");
+    if (alarms != NULL && alarms->n_alarms > 0) name_alarms(k, alarms);
 }
 
 static void check_one(void *arg)
 {
     struct check *k = arg;
     const struct cli_words one = {&k->endpoint, 1};
-    struct client *c = NULL;
     struct arena arena;
     arena_init(&arena, &os_heap, ANSWER_BYTES_MAX);
-    if (ctl_dial(k->ctl, &one, &c, &k->why, &k->rc) == CLI_OK) check_with(k, c, &arena);
-    client_free(c);
+    k->rpc.arena = &arena;
+    if (ctl_dial(k->ctl, &one, &k->rpc.client, &k->why, &k->rpc.rc) == CLI_OK) check_with(k);
+    client_free(k->rpc.client);
     arena_deinit(&arena);
 }
 
@@ -281,7 +236,7 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     const struct ctl_endpoint_values *v = call->group_values;
     struct cli_words endpoints;
     size_t count = 0;
-    int status = endpoints_of(ctl, call, &endpoints, em);
+    int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
     if (status != CLI_OK) return status;
     struct check *checks = arena_zero(&ctl->arena, (endpoints.count + 1) * sizeof *checks);
     struct cli_health *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
@@ -291,12 +246,10 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     check_all(checks, endpoints.count);
     for (size_t i = 0; i < endpoints.count; i++) {
         const struct check *k = &checks[i];
-        if (ctl_skips_learner(ctl, v->cluster, k->endpoint, k->rc)) continue;
-        rows[count++] = (struct cli_health){k->endpoint, k->healthy, k->took_ns, k->why.text};
-        if (k->why.text[0] == '\0') continue;
-        ctl->cause = k->why;
-        ctl->cause_rc = k->rc;
-        ctl->cause_code = k->code;
+        const bool healthy = k->why.text[0] == '\0';
+        if (ctl_skips_learner(ctl, v->cluster, k->endpoint, k->rpc.rc)) continue;
+        rows[count++] = (struct cli_health){k->endpoint, healthy, k->took_ns, k->why.text};
+        if (!healthy) ctl_note_cause(ctl, &k->rpc, &k->why);
     }
     status = cli_print_health(&ctl->printer, rows, count, &ctl->err, em);
     if (status != CLI_OK || ctl->cause.text[0] == '\0') return status;

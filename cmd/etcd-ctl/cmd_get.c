@@ -29,10 +29,6 @@ enum {
     MESSAGE_BYTES_MAX = INT32_MAX
 };
 
-const struct ctl_rpc ctl_rpc_range = {.path = "/etcdserverpb.KV/Range",
-                                      .answer = &etcdserverpb__range_response__descriptor,
-                                      .read = true};
-
 /* A range whose rest is to come. */
 struct reading {
     struct ctl *ctl;
@@ -89,19 +85,14 @@ static int take_first(struct reading *r, const Etcdserverpb__RangeResponse *firs
     return go_on_behind(r, bytes_of(last->data, last->len), first->n_kvs, em);
 }
 
-static ProtobufCBinaryData binary(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
 /* One of a chunk or a page. */
 static int take_pair(struct reading *r, const struct pb_kv *kv, struct errmsg *em)
 {
-    r->pair.key = binary(kv->key);
+    r->pair.key = key_data(kv->key);
     r->pair.create_revision = kv->create_revision;
     r->pair.mod_revision = kv->mod_revision;
     r->pair.version = kv->version;
-    r->pair.value = binary(kv->value);
+    r->pair.value = key_data(kv->value);
     r->pair.lease = kv->lease;
     int status = get_show_pair(r->show, &r->pair, em);
     r->pairs++;
@@ -222,7 +213,7 @@ static int read_page(struct reading *r, struct errmsg *em)
     r->request.limit = limit > 0 && limit < rows ? limit : rows;
     int status = pack(r, &body, em);
     r->request.limit = limit;
-    struct client_request req = {.path = ctl_rpc_range.path,
+    struct client_request req = {.path = "/etcdserverpb.KV/Range",
                                  .body = buf_bytes(&body),
                                  .timeout_ns = (uint64_t)r->ctl->globals.command_timeout_ns,
                                  .read = true,
@@ -278,16 +269,15 @@ static int read_rest(struct reading *r, const Etcdserverpb__RangeResponse *first
 }
 
 static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
-                        const Etcdserverpb__RangeRequest *request, struct arena *arena,
-                        struct get_show *show, struct errmsg *em)
+                        const Etcdserverpb__RangeRequest *request, struct get_show *show,
+                        struct errmsg *em)
 {
     struct reading r = {.ctl = ctl, .show = show, .request = *request, .rows = PAGE_ROWS};
-    ProtobufCMessage *m = NULL;
     r.request.limit = FIRST_ROWS;
-    int status = ctl_call(ctl, ctl->client, &ctl_rpc_range, &r.request.base, arena, &m, em, NULL);
-    if (status == CLI_OK) status = check_format(ctl, v, em);
+    const Etcdserverpb__RangeResponse *first =
+        ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &r.request.base, em);
+    int status = first == NULL ? CLI_ERROR : check_format(ctl, v, em);
     if (status != CLI_OK) return status;
-    const Etcdserverpb__RangeResponse *first = (const void *)m;
     r.request.limit = request->limit;
     buf_init(&r.next, &os_heap, MESSAGE_BYTES_MAX);
     buf_init(&r.in, &os_heap, KEY_PAGE_BYTES_MAX);
@@ -303,23 +293,18 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
 }
 
 static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
-                     const Etcdserverpb__RangeRequest *request, struct arena *arena,
-                     struct get_show *show, struct errmsg *em)
+                     const Etcdserverpb__RangeRequest *request, struct get_show *show,
+                     struct errmsg *em)
 {
-    ProtobufCMessage *answer = NULL;
-    int status = CLI_OK;
     /* RangeStream refuses the order that --sort-by and --limit imply. */
     const bool implied = v->order.len == 0 &&
                          request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
-    if (v->stream && !implied) {
-        status = ctl_range_stream(ctl, request, &answer, em);
-    } else {
-        status =
-            ctl_call(ctl, ctl->client, &ctl_rpc_range, &request->base, arena, &answer, em, NULL);
-    }
-    if (status == CLI_OK) status = check_format(ctl, v, em);
+    const Etcdserverpb__RangeResponse *r =
+        v->stream && !implied
+            ? ctl_range_stream(ctl, request, em)
+            : ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &request->base, em);
+    int status = r == NULL ? CLI_ERROR : check_format(ctl, v, em);
     if (status != CLI_OK) return status;
-    const Etcdserverpb__RangeResponse *r = (const void *)answer;
     if (v->count_only) show->count = (uint64_t)r->count;
     if (v->count_only && ctl->printer.format == CLI_SIMPLE) {
         cli_printf(&ctl->out, "%lld\n", (long long)r->count);
@@ -376,14 +361,14 @@ static const char *closer_of(const struct cli_printer *p)
 }
 
 static int print_range(struct ctl *ctl, const struct cli_get_values *v,
-                       const Etcdserverpb__RangeRequest *request, struct arena *arena,
-                       uint64_t *count, struct errmsg *em)
+                       const Etcdserverpb__RangeRequest *request, uint64_t *count,
+                       struct errmsg *em)
 {
     struct get_show show;
     ctl->out.closer = closer_of(&ctl->printer);
     get_show_init(&show, &ctl->printer, v->format);
-    int status = in_parts(request) ? get_in_parts(ctl, v, request, arena, &show, em)
-                                   : get_whole(ctl, v, request, arena, &show, em);
+    int status = in_parts(request) ? get_in_parts(ctl, v, request, &show, em)
+                                   : get_whole(ctl, v, request, &show, em);
     if (status != CLI_OK && !ctl->printer.keys_only) cli_out_break_off(&ctl->out);
     *count = show.count;
     get_show_deinit(&show);
@@ -393,14 +378,14 @@ static int print_range(struct ctl *ctl, const struct cli_get_values *v,
 int ctl_print_range(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, uint64_t *count,
                     struct errmsg *em)
 {
-    return print_range(ctl, &(struct cli_get_values){.limit = 0}, request, &ctl->arena, count, em);
+    return print_range(ctl, &(struct cli_get_values){.limit = 0}, request, count, em);
 }
 
 static int get(struct ctl *ctl, const struct cli_get_values *v,
-               const Etcdserverpb__RangeRequest *request, struct arena *arena, struct errmsg *em)
+               const Etcdserverpb__RangeRequest *request, struct errmsg *em)
 {
     uint64_t count = 0;
-    int status = print_range(ctl, v, request, arena, &count, em);
+    int status = print_range(ctl, v, request, &count, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
     if (status != CLI_OK && count > 0 && ctl->printer.format == CLI_JSONL)
@@ -425,7 +410,7 @@ static int get_key(struct ctl *ctl, const struct cli_get_values *v, struct bytes
     struct arena arena;
     arena_init(&arena, &os_heap, SIZE_MAX / 2);
     int status = cli_get_request(v, &(struct cli_words){&key, 1}, &arena, &request, em);
-    if (status == CLI_OK) status = get(ctl, v, &request, &arena, em);
+    if (status == CLI_OK) status = get(ctl, v, &request, em);
     arena_deinit(&arena);
     return status;
 }
@@ -466,7 +451,7 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     struct cli_get_values strict = *v;
     strict.must_exist |= ctl->globals.strict_exit && !v->count_only;
-    return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, &ctl->arena, em);
+    return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

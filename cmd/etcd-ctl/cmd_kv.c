@@ -64,9 +64,6 @@ static int write_if(struct ctl *ctl, struct cli_call *call, const struct cli_if_
 
 /* --- put ---------------------------------------------------------------------------------------- */
 
-static const struct ctl_rpc PUT = {.path = "/etcdserverpb.KV/Put",
-                                   .answer = &etcdserverpb__put_response__descriptor};
-
 static int check_ttl(struct cli_call *call, const struct cli_put_values *v, struct errmsg *em)
 {
     if (!ctl_flag_given(call, "ttl")) return CLI_OK;
@@ -87,13 +84,10 @@ static int prepare_put(struct ctl *ctl, struct cli_call *call, int64_t *lease, s
 /* Keeps a script that polls with --if-absent --ttl from piling up leases. */
 static void revoke_unused(struct ctl *ctl, int64_t lease)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseRevoke",
-                                       .answer = &etcdserverpb__lease_revoke_response__descriptor};
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     struct errmsg ignored = {""};
     request.id = lease;
-    (void)ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, &ignored, NULL);
+    (void)ctl_call(ctl, NULL, &request.base, &ignored);
 }
 
 static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
@@ -111,14 +105,13 @@ static int put_one(struct ctl *ctl, struct cli_call *call, Etcdserverpb__PutRequ
                    struct errmsg *em)
 {
     const struct cli_put_values *v = call->values;
-    ProtobufCMessage *answer = NULL;
     int status = prepare_put(ctl, call, &request->lease, em);
     if (status != CLI_OK) return status;
     if (v->bulk.if_absent || compares(call)) {
         status = write_if(ctl, call, &v->only_if, &(struct key_write){.put = request}, em);
     } else {
-        status = ctl_call(ctl, ctl->client, &PUT, &request->base, &ctl->arena, &answer, em, NULL);
-        if (status == CLI_OK) status = cli_print_put(&ctl->printer, (const void *)answer, em);
+        const void *r = ctl_call(ctl, NULL, &request->base, em);
+        status = r == NULL ? CLI_ERROR : cli_print_put(&ctl->printer, r, em);
     }
     if (v->ttl_s > 0 && (status == CLI_CONDITION_FALSE || key_write_refused(ctl->error->code)))
         revoke_unused(ctl, request->lease);
@@ -165,9 +158,6 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- del ---------------------------------------------------------------------------------------- */
 
-static const struct ctl_rpc DEL = {.path = "/etcdserverpb.KV/DeleteRange",
-                                   .answer = &etcdserverpb__delete_range_response__descriptor};
-
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
@@ -181,7 +171,6 @@ static int del_range(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
     Etcdserverpb__DeleteRangeRequest request;
-    ProtobufCMessage *answer = NULL;
     bool risky = false;
     int status = cli_del_request(call->values, &call->args, &ctl->arena, &request, &risky, em);
     if (risky) ctl_warn_range(ctl, call->args.items[0], call->args.items[1]);
@@ -190,8 +179,8 @@ static int del_range(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     if (compares(call))
         return write_if(ctl, call, &v->only_if, &(struct key_write){.del = &request}, em);
     key_warn_if_all(ctl, &request);
-    status = ctl_call(ctl, ctl->client, &DEL, &request.base, &ctl->arena, &answer, em, NULL);
-    return status == CLI_OK ? cli_print_delete(&ctl->printer, (const void *)answer, em) : status;
+    const void *r = ctl_call(ctl, NULL, &request.base, em);
+    return r == NULL ? CLI_ERROR : cli_print_delete(&ctl->printer, r, em);
 }
 
 static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
@@ -210,27 +199,20 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- compaction ----------------------------------------------------------------------------------- */
 
-static const struct ctl_rpc COMPACT = {.path = "/etcdserverpb.KV/Compact",
-                                       .answer = &etcdserverpb__compaction_response__descriptor};
-
 static int ctl_compaction(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_compaction_values *v = call->values;
     Etcdserverpb__CompactionRequest request = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     if (call->args.count != 1)
         return cli_fail(em, CLI_BAD_ARGS, "compaction command needs 1 argument");
     if (text_parse_int(call->args.items[0], 10, &request.revision, em) < 0) return CLI_ERROR;
     request.physical = v->physical;
     int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) {
-        status =
-            ctl_call(ctl, ctl->client, &COMPACT, &request.base, &ctl->arena, &answer, em, NULL);
-    }
-    if (status == CLI_OK)
-        cli_printf(&ctl->out, "compacted revision %lld\n", (long long)request.revision);
-    return status;
+    if (status != CLI_OK) return status;
+    if (ctl_call(ctl, NULL, &request.base, em) == NULL) return CLI_ERROR;
+    cli_printf(&ctl->out, "compacted revision %lld\n", (long long)request.revision);
+    return CLI_OK;
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

@@ -25,12 +25,6 @@ static int one_id(const struct cli_call *call, const char *lacking, int64_t *id,
     return cli_fail(em, CLI_BAD_ARGS, "bad lease ID arg (%s), expecting ID in Hex", cause.text);
 }
 
-/* What upstream reports as a bad connection, whatever it was. */
-static int as_bad_connection(int status)
-{
-    return status == CLI_ERROR ? (int)CLI_BAD_CONNECTION : status;
-}
-
 /* Puts `what (` and `)` around the words. */
 static int enclose(struct errmsg *em, const char *what)
 {
@@ -42,11 +36,8 @@ static int enclose(struct errmsg *em, const char *what)
 
 static int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                                       .answer = &etcdserverpb__lease_grant_response__descriptor};
     struct ctl *ctl = arg;
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     struct errmsg cause = {""};
     if (call->args.count != 1)
         return cli_fail(em, CLI_BAD_ARGS, "lease grant command needs TTL argument");
@@ -54,47 +45,37 @@ static int ctl_lease_grant(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "bad TTL (%s)", cause.text);
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, em, NULL);
-    if (status != CLI_OK) return enclose(em, "failed to grant lease");
-    return cli_print_grant(&ctl->printer, (void *)answer, em);
+    const void *r = ctl_call(ctl, NULL, &request.base, em);
+    return r == NULL ? enclose(em, "failed to grant lease") : cli_print_grant(&ctl->printer, r, em);
 }
 
 static int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseRevoke",
-                                       .answer = &etcdserverpb__lease_revoke_response__descriptor};
     struct ctl *ctl = arg;
     Etcdserverpb__LeaseRevokeRequest request = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     int status = one_id(call, "lease revoke command needs 1 argument", &request.id, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, em, NULL);
-    if (status != CLI_OK) return enclose(em, "failed to revoke lease");
-    return cli_print_revoke(&ctl->printer, request.id, (void *)answer, em);
+    const void *r = ctl_call(ctl, NULL, &request.base, em);
+    if (r == NULL) return enclose(em, "failed to revoke lease");
+    return cli_print_revoke(&ctl->printer, request.id, r, em);
 }
 
 /* --- time to live, list ---------------------------------------------------------------------------------- */
 
 static int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {
-        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
-        .answer = &etcdserverpb__lease_time_to_live_response__descriptor,
-        .read = true,
-        .no_timeout = true};
     struct ctl *ctl = arg;
     const struct ctl_time_to_live_values *v = call->values;
     Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     int status =
         one_id(call, "lease timetolive command needs lease ID as argument", &request.id, em);
     request.keys = v->keys;
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, em, NULL);
-    if (status != CLI_OK) return as_bad_connection(status);
-    const Etcdserverpb__LeaseTimeToLiveResponse *r = (const void *)answer;
+    const Etcdserverpb__LeaseTimeToLiveResponse *r =
+        ctl_call(ctl, &(struct ctl_rpc){.no_timeout = true}, &request.base, em);
+    if (r == NULL) return CLI_BAD_CONNECTION; /* as upstream, whatever it was */
     status = cli_print_time_to_live(&ctl->printer, r, v->keys, em);
     if (status != CLI_OK || r->grantedttl != 0 || r->ttl != -1) return status;
     return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, err_text(E_LEASE_NOT_FOUND), em);
@@ -102,18 +83,12 @@ static int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errms
 
 static int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    static const struct ctl_rpc RPC = {.path = "/etcdserverpb.Lease/LeaseLeases",
-                                       .answer = &etcdserverpb__lease_leases_response__descriptor,
-                                       .read = true,
-                                       .no_timeout = true};
     struct ctl *ctl = arg;
     const Etcdserverpb__LeaseLeasesRequest request = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &RPC, &request.base, &ctl->arena, &answer, em, NULL);
-    if (status != CLI_OK) return as_bad_connection(status);
-    return cli_print_leases(&ctl->printer, (void *)answer, em);
+    const void *r = ctl_call(ctl, &(struct ctl_rpc){.no_timeout = true}, &request.base, em);
+    return r == NULL ? CLI_BAD_CONNECTION : cli_print_leases(&ctl->printer, r, em);
 }
 
 /* --- keep-alive ------------------------------------------------------------------------------------------- */
@@ -128,8 +103,10 @@ static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errm
         int status = cli_print_keep_alive(p, k->response, em);
         if (once || status != CLI_OK || cli_out_flush(p->out) < 0) return status;
     }
-    if (once || (rc != E_LEASE_NOT_FOUND && rc != E_DEADLINE_EXCEEDED))
-        return as_bad_connection(ctl_fail(ctl, rc, &st, em));
+    if (once || (rc != E_LEASE_NOT_FOUND && rc != E_DEADLINE_EXCEEDED)) {
+        (void)ctl_fail(ctl, rc, &st, em);
+        return CLI_BAD_CONNECTION;
+    }
     if (rc == E_DEADLINE_EXCEEDED)
         cli_put(&ctl->err, "Warning: the lease could not be renewed in time\n");
     if (p->format == CLI_SIMPLE) {

@@ -6,34 +6,25 @@ struct ctl_member_list_values {
     struct bytes consistency;
 };
 
-static const struct ctl_rpc MEMBER_LIST = {
-    .path = "/etcdserverpb.Cluster/MemberList",
-    .answer = &etcdserverpb__member_list_response__descriptor,
-    .read = true};
-
-int ctl_members(const struct ctl *ctl, struct client *c, bool serializable, struct arena *arena,
-                Etcdserverpb__MemberListResponse **out, struct errmsg *em)
+Etcdserverpb__MemberListResponse *ctl_members(struct ctl *ctl, struct ctl_rpc *rpc,
+                                              bool serializable, struct errmsg *em)
 {
     Etcdserverpb__MemberListRequest request = ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     request.linearizable = !serializable;
-    int status = ctl_call(ctl, c, &MEMBER_LIST, &request.base, arena, &answer, em, NULL);
-    *out = (void *)answer;
-    return status;
+    return ctl_call(ctl, rpc, &request.base, em);
 }
 
 static int ctl_member_list(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_member_list_values *v = call->values;
-    Etcdserverpb__MemberListResponse *answer = NULL;
     bool serializable = false;
     /* Upstream's message quotes the flag of get, whose default this is. */
     int status = cli_consistency(v->consistency, "l", &serializable, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK)
-        status = ctl_members(ctl, ctl->client, serializable, &ctl->arena, &answer, em);
-    return status == CLI_OK ? cli_print_members(&ctl->printer, answer, em) : status;
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__MemberListResponse *list = ctl_members(ctl, NULL, serializable, em);
+    return list == NULL ? CLI_ERROR : cli_print_members(&ctl->printer, list, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

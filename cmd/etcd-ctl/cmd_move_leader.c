@@ -2,26 +2,16 @@
 #include "member.h"
 #include "print/members.h"
 
-static const struct ctl_rpc STATUS = {.path = "/etcdserverpb.Maintenance/Status",
-                                      .answer = &etcdserverpb__status_response__descriptor,
-                                      .read = true};
-static const struct ctl_rpc MOVE_LEADER = {
-    .path = "/etcdserverpb.Maintenance/MoveLeader",
-    .answer = &etcdserverpb__move_leader_response__descriptor};
-
 /* Connects ctl->client to one endpoint. Sets `*leader` to its member's ID if that is the leader. */
 static int try_endpoint(struct ctl *ctl, struct bytes *endpoint, uint64_t *leader,
                         struct errmsg *em)
 {
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     client_free(ctl->client);
     ctl->client = NULL;
     int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &ctl->client, em, NULL);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &STATUS, &request.base, &ctl->arena, &response, em, NULL);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__StatusResponse *r = (const void *)response;
+    const Etcdserverpb__StatusResponse *r = ctl_status(ctl, NULL, em);
+    if (r == NULL) return CLI_ERROR;
     if (r->header != NULL && r->header->member_id == r->leader) *leader = r->leader;
     return CLI_OK;
 }
@@ -59,17 +49,14 @@ static int ctl_move_leader(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "move-leader command needs 1 argument");
     }
     Etcdserverpb__MoveLeaderRequest request = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     uint64_t leader = 0;
     int status = ctl_settings(ctl, call, em);
     if (status == CLI_OK) status = ctl_find_leader(ctl, &ctl->globals.endpoints, &leader, em);
     if (status == CLI_OK) status = ctl_member_id(ctl, call->args.items[0], &request.targetid, em);
     if (status != CLI_OK) return status;
-    status =
-        ctl_call(ctl, ctl->client, &MOVE_LEADER, &request.base, &ctl->arena, &response, em, NULL);
-    if (status != CLI_OK) return status;
-    return cli_print_leader_moved(&ctl->printer, (const void *)response, leader, request.targetid,
-                                  em);
+    const void *r = ctl_call(ctl, NULL, &request.base, em);
+    if (r == NULL) return CLI_ERROR;
+    return cli_print_leader_moved(&ctl->printer, r, leader, request.targetid, em);
 }
 
 const struct cli_command ctl_move_leader_command = {

@@ -6,7 +6,6 @@
 
 #include "follow/follower.h"
 #include "key_call.h"
-#include "os/heap.h"
 #include "os/seed.h"
 #include "os/signal.h"
 #include "supervise.h"
@@ -29,21 +28,12 @@ struct registration {
 
 static int put_key(struct session *s, struct registration *r, struct errmsg *em)
 {
-    static const struct ctl_rpc PUT = {.path = "/etcdserverpb.KV/Put",
-                                       .answer = &etcdserverpb__put_response__descriptor,
-                                       .needs_leader = true,
-                                       .persists = true};
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
     request.key = key_data(r->key);
     request.value = key_data(r->value);
     request.lease = s->lease;
     r->unleased = false;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    int status = ctl_call(s->ctl, s->ctl->client, &PUT, &request.base, &arena, &response, em, NULL);
-    arena_deinit(&arena);
-    return status;
+    return ctl_call(s->ctl, CTL_PERSISTENT, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
 }
 
 /* A job: puts the key with a new lease. */

@@ -18,10 +18,6 @@ struct ctl_txn_values {
 
 enum { TXN_LINES_MAX = 100 * 1000 /* servers accept 128 requests by default */ };
 
-static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
-                                   .answer = &etcdserverpb__txn_response__descriptor,
-                                   .no_timeout = true};
-
 static void prompt(struct ctl *ctl, const struct cli_call *call, enum cli_txn_part part)
 {
     static const char *const PROMPTS[] = {
@@ -181,7 +177,6 @@ static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
     const struct ctl_txn_values *v = call->values;
     struct cli_txn t;
     ProtobufCMessage *request = &t.request.base;
-    ProtobufCMessage *answer = NULL;
     if (call->args.count != 0)
         return cli_fail(em, CLI_BAD_ARGS, "txn command does not accept argument");
     if (v->json && v->interactive)
@@ -190,10 +185,10 @@ static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
     int status = ctl_connect(ctl, call, em);
     if (status == CLI_OK)
         status = v->json ? read_json(ctl, &request, em) : read_txn(ctl, call, &t, em);
-    if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &TXN, request, &ctl->arena, &answer, em, NULL);
-    const Etcdserverpb__TxnResponse *r = (const void *)answer;
-    if (status == CLI_OK) status = cli_print_txn(&ctl->printer, r, em);
+    if (status != CLI_OK) return status;
+    const Etcdserverpb__TxnResponse *r =
+        ctl_call(ctl, &(struct ctl_rpc){.no_timeout = true}, request, em);
+    status = r == NULL ? CLI_ERROR : cli_print_txn(&ctl->printer, r, em);
     if (status != CLI_OK || r->succeeded) return status;
     return ctl_fail_if_strict(ctl, CLI_CONDITION_FALSE, "a comparison of the txn is false", em);
 }

@@ -27,7 +27,6 @@ struct update {
     const struct update_values *v;
     struct bytes key;
     struct cli_words command;
-    struct arena arena; /* of one try */
     struct buf output;
     bool conflict; /* in the last try; the exit code cannot tell, since it may be the command's */
 };
@@ -71,7 +70,7 @@ static int filter(struct update *u, struct bytes value, struct errmsg *em)
     return status;
 }
 
-static int store(struct update *u, const Mvccpb__KeyValue *old, struct errmsg *em)
+static int store(struct update *u, const struct pb_kv *old, struct errmsg *em)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct key_write w = {{pb_modified_at(u->key, old->mod_revision)}, 1, .put = &put};
@@ -92,21 +91,13 @@ static int store(struct update *u, const Mvccpb__KeyValue *old, struct errmsg *e
 
 static int try_once(struct update *u, struct errmsg *em)
 {
-    static const Mvccpb__KeyValue ABSENT = MVCCPB__KEY_VALUE__INIT;
-    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct ctl *ctl = u->ctl;
-    range.key = key_data(u->key);
+    struct pb_kv old;
     u->conflict = false;
-    arena_reset(&u->arena);
-    int status =
-        ctl_call(ctl, ctl->client, &ctl_rpc_range, &range.base, &u->arena, &response, em, NULL);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__RangeResponse *r = (const void *)response;
-    if (r->n_kvs == 0 && u->v->must_exist) return cli_fail(em, CLI_NOT_FOUND, "key not found");
-    const Mvccpb__KeyValue *old = r->n_kvs > 0 ? r->kvs[0] : &ABSENT;
-    status = filter(u, bytes_of(old->value.data, old->value.len), em);
-    return status == CLI_OK ? store(u, old, em) : status;
+    if (key_read(u->ctl, u->key, 0, &old, em) < 0) return CLI_ERROR;
+    if (old.mod_revision == 0 && u->v->must_exist)
+        return cli_fail(em, CLI_NOT_FOUND, "key not found");
+    const int status = filter(u, old.value, em);
+    return status == CLI_OK ? store(u, &old, em) : status;
 }
 
 static int update(struct update *u, struct errmsg *em)
@@ -133,12 +124,10 @@ static int ctl_update(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "`--max-tries` must be from 1 to %d", TRIES_MAX);
     u.key = call->args.items[0];
     u.command = (struct cli_words){call->args.items + 1, call->args.count - 1};
-    arena_init(&u.arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
     buf_init(&u.output, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int status = ctl_connect(u.ctl, call, em);
     if (status == CLI_OK) status = update(&u, em);
     buf_deinit(&u.output);
-    arena_deinit(&u.arena);
     return status;
 }
 

@@ -8,139 +8,87 @@
 #include "follow/follower.h"
 #include "key_call.h"
 #include "os/seed.h"
-#include "pb/pack.h"
 
 enum {
-    MEMORY_BYTES_MAX = INT32_MAX, /* of one step; the client limits messages on the wire */
-    PAUSE_MS = 100,               /* after a watch that was refused */
-    PAUSE_MS_MAX = 1000
+    PAUSE_MS = 100, /* after a watch that was refused */
+    PAUSE_MS_MAX = 1000,
+    UNQUEUED = -1 /* the state before those of lock/lock.h */
 };
-
-static const struct ctl_rpc TXN = {.path = "/etcdserverpb.KV/Txn",
-                                   .answer = &etcdserverpb__txn_response__descriptor,
-                                   .needs_leader = true,
-                                   .persists = true};
-
-/* The state of the job that waits. */
-struct wait {
-    struct session *session;
-    struct contender *contender;
-    struct buf request;
-    struct arena arena; /* of one step */
-    ProtobufCMessage *response;
-    struct backoff pause;
-};
-
-static void wait_init(struct wait *w, struct session *s, struct contender *c)
-{
-    *w = (struct wait){.session = s, .contender = c};
-    backoff_init(&w->pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
-    buf_init(&w->request, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
-    arena_init(&w->arena, s->ctl->arena.alloc, MEMORY_BYTES_MAX);
-}
-
-static void wait_deinit(struct wait *w)
-{
-    arena_deinit(&w->arena);
-    buf_deinit(&w->request);
-}
-
-static struct buf *new_request(struct wait *w)
-{
-    buf_reset(&w->request);
-    return &w->request;
-}
 
 static int fail_rc(struct errmsg *em, int rc)
 {
     return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
 }
 
-/* Sends the request; `rc` is the result of building it. */
-static int call(struct wait *w, const struct ctl_rpc *rpc, int rc, struct errmsg *em)
+/* Sends the txn that `state` calls for. Returns its response, until the next call, or NULL. */
+static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *c, int state,
+                                             struct errmsg *em)
 {
-    if (rc < 0) return fail_rc(em, rc);
-    arena_reset(&w->arena);
-    const struct ctl *ctl = w->session->ctl;
-    return ctl_call_packed(ctl, ctl->client, rpc, buf_bytes(&w->request), &w->arena, &w->response,
-                           em, NULL);
+    const struct bytes value = c->proposal != NULL ? *c->proposal : BYTES_EMPTY;
+    struct buf request;
+    buf_init(&request, ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);
+    const int rc = state == UNQUEUED      ? lock_put_enqueue(&c->claim, value, &request)
+                   : state == LOCK_SHARED ? lock_put_adopt(&c->claim, NULL, &request)
+                                          : lock_put_check(&c->claim, &request);
+    if (rc < 0) (void)fail_rc(em, rc);
+    const void *r = rc < 0 ? NULL : ctl_txn_packed(ctl, CTL_PERSISTENT, buf_bytes(&request), em);
+    buf_deinit(&request);
+    return r;
 }
 
 /* Returns when the predecessor, if any, or the contender's own key is deleted, or when the watch
  * fails. The check that follows finds out which, and reports an error that lasts. Returns false if
  * the job is cancelled. */
-static bool await_deletion(struct wait *w, struct bytes predecessor, int64_t revision)
+static bool await_deletion(struct ctl *ctl, struct contender *c, struct bytes predecessor,
+                           int64_t revision)
 {
     struct client_watcher other = {
         .key = predecessor, .next = revision + 1, .deletions_only = true};
     struct errmsg ignored = {""};
     struct follower f;
     int rc = 0;
-    follow_init(&f, w->session->ctl);
+    follow_init(&f, ctl);
     f.watch.progress_interval_ns = 0; /* after a compaction, one check is enough */
     if (predecessor.len > 0) client_watch_add(&f.watch, &other);
-    follow_range(&f, w->contender->claim.key, BYTES_EMPTY, revision);
+    follow_range(&f, c->claim.key, BYTES_EMPTY, revision);
     f.range.deletions_only = true;
     while ((rc = follow_next(&f, SESSION_NEVER, &ignored)) == 0 && f.response->n_events == 0)
         continue;
     follow_deinit(&f);
-    if (rc < 0 && rc != E_INTR) thread_pause(backoff_next_ms(&w->pause) * 1000000);
+    if (rc < 0 && rc != E_INTR) thread_pause(backoff_next_ms(&c->pause) * 1000000);
     return rc != E_INTR;
 }
 
-/* Sends the request that `*state` calls for, and sets the next state. Returns an exit code. */
-static int advance(struct wait *w, int *state, struct bytes *predecessor, struct errmsg *em)
+static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
 {
-    struct lock_claim *claim = &w->contender->claim;
-    const bool adopts = *state == LOCK_SHARED;
-    struct buf *out = new_request(w);
-    int rc = adopts ? lock_put_adopt(claim, NULL, out) : lock_put_check(claim, out);
-    int status = call(w, &TXN, rc, em);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__TxnResponse *r = (const void *)w->response;
-    *state = adopts ? lock_read_adopt(claim, r) : lock_read_check(claim, r, predecessor);
-    return CLI_OK;
-}
-
-static int await_turn(struct wait *w, struct errmsg *em)
-{
-    struct contender *c = w->contender;
-    const struct bytes value = c->proposal != NULL ? *c->proposal : BYTES_EMPTY;
-    int status = call(w, &TXN, lock_put_enqueue(&c->claim, value, new_request(w)), em);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__TxnResponse *r = (const void *)w->response;
+    const Etcdserverpb__TxnResponse *r = call(s->ctl, c, UNQUEUED, em);
+    if (r == NULL) return CLI_ERROR;
     int state = lock_read_enqueue(&c->claim, r);
     while (state == LOCK_WAITING || state == LOCK_SHARED) {
         struct bytes predecessor = BYTES_EMPTY;
         if (state == LOCK_WAITING && c->only_tries)
             return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
-        status = advance(w, &state, &predecessor, em);
-        if (status != CLI_OK) return status;
-        r = (const void *)w->response;
-        if (predecessor.len > 0 && !await_deletion(w, predecessor, r->header->revision))
+        r = call(s->ctl, c, state, em);
+        if (r == NULL) return CLI_ERROR;
+        state = state == LOCK_SHARED ? lock_read_adopt(&c->claim, r)
+                                     : lock_read_check(&c->claim, r, &predecessor);
+        if (predecessor.len > 0 && !await_deletion(s->ctl, c, predecessor, r->header->revision))
             return fail_rc(em, E_INTR);
     }
-    if (state == LOCK_EXPIRED) w->session->lost = true;
+    if (state == LOCK_EXPIRED) s->lost = true;
     if (state != LOCK_OWNED) return fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
     c->revision = r->header->revision;
     return CLI_OK;
 }
 
-static int show_key(struct wait *w, struct errmsg *em)
+static int show_key(struct ctl *ctl, struct bytes key, struct errmsg *em)
 {
-    static const struct ctl_rpc RANGE = {.path = "/etcdserverpb.KV/Range",
-                                         .answer = &etcdserverpb__range_response__descriptor,
-                                         .needs_leader = true,
-                                         .persists = true};
-    struct ctl *ctl = w->session->ctl;
-    const struct bytes key = w->contender->claim.key;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = key_data(key);
-    int status = call(w, &RANGE, pb_pack(&request.base, new_request(w)), em);
-    if (status != CLI_OK) return status;
-    const Etcdserverpb__RangeResponse *r = (const void *)w->response;
+    const Etcdserverpb__RangeResponse *r = ctl_call(ctl, CTL_PERSISTENT, &request.base, em);
+    if (r == NULL) return CLI_ERROR;
     if (r->n_kvs == 0) return cli_fail(em, CLI_ERROR, "lock lost on init");
-    status = cli_print_range(&ctl->printer, r, em);
+    int status = cli_print_range(&ctl->printer, r, em);
     int rc = cli_out_flush(&ctl->out);
     return status == CLI_OK && rc < 0 ? fail_rc(em, rc) : status;
 }
@@ -153,12 +101,9 @@ static int acquire(struct session *s, void *arg, struct errmsg *em)
     if (lock_claim_init(&c->claim, c->name, s->lease, &s->ctl->arena) < 0) {
         return fail_rc(em, E_NOMEM);
     }
-    struct wait w;
-    wait_init(&w, s, c);
-    status = await_turn(&w, em);
-    if (status == CLI_OK && c->shows_key) status = show_key(&w, em);
-    wait_deinit(&w);
-    return status;
+    backoff_init(&c->pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
+    status = await_turn(s, c, em);
+    return status == CLI_OK && c->shows_key ? show_key(s->ctl, c->claim.key, em) : status;
 }
 
 static int expired(const struct contender *c, struct errmsg *em)
@@ -206,19 +151,17 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
 static int guard(struct session *s, void *arg, struct errmsg *em)
 {
     struct contender *c = arg;
-    struct wait w;
-    wait_init(&w, s, c);
-    int status = CLI_OK;
-    for (int64_t revision = c->revision; status == CLI_OK;) {
-        int rc = await_deletion(&w, BYTES_EMPTY, revision) ? 0 : E_INTR;
-        status = call(&w, &TXN, rc < 0 ? rc : lock_put_check(&c->claim, new_request(&w)), em);
-        const Etcdserverpb__TxnResponse *r = (const void *)w.response;
-        if (status != CLI_OK || !r->succeeded || r->header == NULL) break;
+    backoff_reset(&c->pause);
+    for (int64_t revision = c->revision; await_deletion(s->ctl, c, BYTES_EMPTY, revision);) {
+        const Etcdserverpb__TxnResponse *r = call(s->ctl, c, LOCK_OWNED, em);
+        if (r == NULL) break;
+        if (!r->succeeded || r->header == NULL) {
+            session_renew_now(s);
+            return CLI_OK;
+        }
         revision = r->header->revision;
     }
-    if (status == CLI_OK) session_renew_now(s);
-    wait_deinit(&w);
-    return status;
+    return CLI_ERROR;
 }
 
 void contend_guard(struct session *s, struct contender *c)
@@ -238,17 +181,12 @@ int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
 /* A job. The key outlives its lease if another client has put it without one. */
 static int delete_key(struct session *s, void *arg, struct errmsg *em)
 {
-    static const struct ctl_rpc DELETE = {
-        .path = "/etcdserverpb.KV/DeleteRange",
-        .answer = &etcdserverpb__delete_range_response__descriptor,
-        .read = true, /* no other contender has this key */
-        .needs_leader = true};
     const struct contender *c = arg;
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
+    struct ctl_rpc rpc = {.repeats = true /* no other contender has this key */,
+                          .needs_leader = true};
     request.key = key_data(c->claim.key);
-    return ctl_call(s->ctl, s->ctl->client, &DELETE, &request.base, &s->ctl->arena, &response, em,
-                    NULL);
+    return ctl_call(s->ctl, &rpc, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
 }
 
 int contend_release(struct session *s, struct contender *c, int status, struct errmsg *em)

@@ -18,6 +18,7 @@ struct contender {
 
     struct lock_claim claim;
     int64_t revision; /* at which it was seen to own the lock: the fencing token */
+    struct backoff pause;
     struct errmsg guard_error;
 };
 

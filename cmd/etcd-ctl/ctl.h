@@ -46,6 +46,7 @@ struct ctl_error {
 struct ctl {
     struct ctl_globals globals;
     struct arena arena;         /* for the run */
+    struct arena transient;     /* see struct ctl_rpc */
     struct cli_out out, err;    /* the standard streams */
     struct cli_printer printer; /* set by ctl_settings() */
     char *const *environ;
@@ -64,7 +65,7 @@ struct ctl {
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
     int cause_rc;              /* of a request, or 0 */
-    enum grpc_code cause_code; /* from ctl_try(), since `cause_rc` stands for several */
+    enum grpc_code cause_code; /* of that request, since `cause_rc` stands for several */
     struct ctl_error *error;   /* written by the holder of the run's errmsg */
 };
 
@@ -178,41 +179,43 @@ struct bytes ctl_trim(struct bytes s);
 
 /* --- calls ------------------------------------------------------------------------------------------ */
 
+/* How a call is made, and how it has ended. Most calls leave it all zero. */
 struct ctl_rpc {
-    const char *path;
-    const ProtobufCMessageDescriptor *answer;
-    bool read;       /* may be tried again */
-    bool no_timeout; /* --command-timeout counts only when it was given */
+    struct client *client; /* NULL: `ctl->client` */
+    struct arena *arena;   /* of the response; NULL: the run's */
+    bool transient;        /* the response lives only until the next such call of `ctl->client` */
+    int64_t timeout_ns;    /* replaces --command-timeout unless it is 0 */
+    bool no_timeout;       /* --command-timeout counts only when it was given */
+    bool repeats;          /* a write that may be tried again, as every read is */
+    bool persists; /* it is repeated until the cluster responds; the timeout is that of each try */
     bool needs_leader;
     bool revision_exists; /* as in struct client_request */
-    bool persists; /* it is repeated until the cluster responds; the timeout is that of each try */
+    /* Set by the call: */
+    int rc;
+    enum grpc_code code; /* of the server; GRPC_OK also for an error of our own */
 };
 
-/* Calls of several commands. A txn has a timeout here, unlike that of the `txn` command. */
-extern const struct ctl_rpc ctl_rpc_range, ctl_rpc_txn, ctl_rpc_status, ctl_rpc_hashkv;
+/* For a command that outlasts every outage. */
+#define CTL_PERSISTENT                                                                             \
+    (&(struct ctl_rpc){.transient = true, .persists = true, .needs_leader = true})
 
-/* Does one call; `*answer` lives in `arena`. Returns CLI_OK, or CLI_ERROR with the words for the user. `*rc` (may be NULL) is the
- * error itself. */
-int ctl_call(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-             const ProtobufCMessage *request, struct arena *arena, ProtobufCMessage **answer,
-             struct errmsg *em, int *rc);
+/* Calls the method that takes `request`, and returns its response, or NULL with the words for the
+ * user. `rpc` may be NULL. Any thread may call it with a client, an arena and an `em` of its own. */
+void *ctl_call(struct ctl *ctl, struct ctl_rpc *rpc, const ProtobufCMessage *request,
+               struct errmsg *em);
 
-/* As ctl_call(), for a failure that does not end the run; any thread may call it. Returns the code
- * of the server's status, which is GRPC_OK for a success and for an error of our own. */
-enum grpc_code ctl_try(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-                       const ProtobufCMessage *request, struct arena *arena,
-                       ProtobufCMessage **answer, struct errmsg *why, int *rc);
+/* As ctl_call(), for an encoded TxnRequest. */
+Etcdserverpb__TxnResponse *ctl_txn_packed(struct ctl *ctl, struct ctl_rpc *rpc,
+                                          struct bytes request, struct errmsg *em);
 
-/* As ctl_call(), for an encoded request. */
-int ctl_call_packed(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-                    struct bytes request, struct arena *arena, ProtobufCMessage **answer,
-                    struct errmsg *em, int *rc);
+/* Keeps the failure of a call that the command prints itself, for ctl_finish(). */
+void ctl_note_cause(struct ctl *ctl, const struct ctl_rpc *rpc, const struct errmsg *why);
 
-/* Calls that more than one command makes; the answer lives in `arena`. Return an exit code. */
-int ctl_members(const struct ctl *ctl, struct client *c, bool serializable, struct arena *arena,
-                Etcdserverpb__MemberListResponse **out, struct errmsg *em);
-int ctl_alarms(const struct ctl *ctl, struct client *c, struct arena *arena,
-               Etcdserverpb__AlarmResponse **out, struct errmsg *em);
+/* Calls that more than one command makes; as ctl_call(). */
+Etcdserverpb__MemberListResponse *ctl_members(struct ctl *ctl, struct ctl_rpc *rpc,
+                                              bool serializable, struct errmsg *em);
+Etcdserverpb__AlarmResponse *ctl_alarms(struct ctl *ctl, struct ctl_rpc *rpc, struct errmsg *em);
+Etcdserverpb__StatusResponse *ctl_status(struct ctl *ctl, struct ctl_rpc *rpc, struct errmsg *em);
 
 /* Fails if the list is empty, as after `--endpoints "$UNSET"`. Returns an exit code. */
 int ctl_need_endpoints(const struct cli_words *endpoints, struct errmsg *em);
@@ -226,9 +229,9 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
  * so: upstream's learners refuse logins and maintenance. */
 bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc);
 
-/* The answer to a range, fetched in chunks; lives in the run's arena. Returns an exit code. */
-int ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
-                     ProtobufCMessage **answer, struct errmsg *em);
+/* As ctl_call(), but the response to the range is fetched in chunks. */
+Etcdserverpb__RangeResponse *
+ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, struct errmsg *em);
 
 /* A snapshot on its way into a file that is open already. */
 struct ctl_download {

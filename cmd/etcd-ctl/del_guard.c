@@ -57,12 +57,9 @@ static int delete_expected(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *de
                            struct errmsg *em)
 {
     Etcdserverpb__RangeRequest range = range_of(del);
-    ProtobufCMessage *answer = NULL;
     range.count_only = true;
-    int status =
-        ctl_call(ctl, ctl->client, &ctl_rpc_range, &range.base, &ctl->arena, &answer, em, NULL);
-    const Etcdserverpb__RangeResponse *r = (const void *)answer;
-    if (status == CLI_OK) status = check_count(r->count, expected, em);
+    const Etcdserverpb__RangeResponse *r = ctl_call(ctl, NULL, &range.base, em);
+    const int status = r == NULL ? CLI_ERROR : check_count(r->count, expected, em);
     if (status != CLI_OK) return status;
     return delete_if_none_newer(ctl, del, r->header != NULL ? r->header->revision : 0, em);
 }

@@ -88,7 +88,7 @@ static void fetch_hash(void *arg, struct probe *p, size_t index)
     struct round *r = arg;
     struct hashed *h = &r->of[index];
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
+    struct ctl_rpc *rpc = PROBE_RPC(p);
     *h = (struct hashed){.outcome = NO_HASH};
     if (!p->serves) return;
     const bool current = probe_read(p) == 0;
@@ -97,14 +97,15 @@ static void fetch_hash(void *arg, struct probe *p, size_t index)
     request.revision = r->revision;
     if (current && p->read_revision < r->revision) {
         *h = (struct hashed){.outcome = LACKS_REVISION, .revision = p->read_revision};
-    } else if (ctl_call(p->ctl, p->client, &ctl_rpc_hashkv, &request.base, &p->arena, &answer,
-                        &p->why, &h->rc) == CLI_OK) {
-        const Etcdserverpb__HashKVResponse *got = (const void *)answer;
-        *h = (struct hashed){HASHED, 0, r->revision, got->compact_revision, got->hash};
-        /* At the compacted revision itself, upstream may return a hash from before. */
-        if (current && h->compacted < r->compacted && r->compacted < r->revision)
-            h->outcome = LACKS_COMPACTION;
+        return;
     }
+    const Etcdserverpb__HashKVResponse *got = ctl_call(p->ctl, rpc, &request.base, &p->why);
+    h->rc = rpc->rc;
+    if (got == NULL) return;
+    *h = (struct hashed){HASHED, 0, r->revision, got->compact_revision, got->hash};
+    /* At the compacted revision itself, upstream may return a hash from before. */
+    if (current && h->compacted < r->compacted && r->compacted < r->revision)
+        h->outcome = LACKS_COMPACTION;
 }
 
 static bool are_comparable(const struct hashed *a, const struct hashed *b)

@@ -37,15 +37,11 @@ int ctl_fail(const struct ctl *ctl, int rc, const struct client_status *st, stru
     return CLI_ERROR;
 }
 
-enum grpc_code ctl_try(const struct ctl *ctl, struct client *c, const struct ctl_rpc *rpc,
-                       const ProtobufCMessage *request, struct arena *arena,
-                       ProtobufCMessage **answer, struct errmsg *why, int *rc)
+void ctl_note_cause(struct ctl *ctl, const struct ctl_rpc *rpc, const struct errmsg *why)
 {
-    struct ctl_error error = {.em = why};
-    const struct ctl apart = {
-        .globals = ctl->globals, .timeout_given = ctl->timeout_given, .error = &error};
-    (void)ctl_call(&apart, c, rpc, request, arena, answer, why, rc);
-    return error.code;
+    ctl->cause = *why;
+    ctl->cause_rc = rpc->rc;
+    ctl->cause_code = rpc->code;
 }
 
 int ctl_fail_as(const struct ctl *ctl, enum cli_exit status, int rc, struct errmsg *em)

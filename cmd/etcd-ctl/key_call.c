@@ -101,8 +101,6 @@ int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em)
 {
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
     if (ctl->printer.format == CLI_TABLE)
         return cli_fail(em, CLI_BAD_FEATURE, "table not supported as output format");
     if (w->put != NULL) {
@@ -116,35 +114,35 @@ int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em)
     txn.compare = (Etcdserverpb__Compare *[]){&w->conditions[0], &w->conditions[1]};
     txn.n_success = 1;
     txn.success = (Etcdserverpb__RequestOp *[]){&op};
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    int status = ctl_call(ctl, ctl->client, &ctl_rpc_txn, &txn.base, &arena, &response, em, NULL);
-    if (status != CLI_OK) key_note_doubt(ctl, em);
-    if (status == CLI_OK) status = print_result(ctl, (const void *)response, em);
-    arena_deinit(&arena);
-    return status;
+    const void *r = ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &txn.base, em);
+    if (r == NULL) key_note_doubt(ctl, em);
+    return r == NULL ? CLI_ERROR : print_result(ctl, r, em);
 }
 
-int key_grant(const struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease,
-              struct errmsg *em)
+int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *out,
+             struct errmsg *em)
 {
-    const struct ctl_rpc rpc = {.path = "/etcdserverpb.Lease/LeaseGrant",
-                                .answer = &etcdserverpb__lease_grant_response__descriptor,
-                                .read = true, /* a surplus lease has no keys, and expires */
-                                .needs_leader = persists,
-                                .persists = persists};
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct ctl_rpc rpc = {.transient = true};
+    request.key = key_data(key);
+    request.revision = revision;
+    const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
+    *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.key = key};
+    return rpc.rc;
+}
+
+int key_grant(struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease, struct errmsg *em)
+{
+    /* A surplus lease has no keys, and expires. */
+    struct ctl_rpc once = {.transient = true, .repeats = true};
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
     request.ttl = *ttl_s;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    int status = ctl_call(ctl, ctl->client, &rpc, &request.base, &arena, &response, em, NULL);
-    if (status == CLI_OK) {
-        const Etcdserverpb__LeaseGrantResponse *granted = (const void *)response;
-        *lease = granted->id;
-        *ttl_s = granted->ttl;
-    }
-    arena_deinit(&arena);
-    return status;
+    const Etcdserverpb__LeaseGrantResponse *granted =
+        ctl_call(ctl, persists ? CTL_PERSISTENT : &once, &request.base, em);
+    if (granted == NULL) return CLI_ERROR;
+    *lease = granted->id;
+    *ttl_s = granted->ttl;
+    return CLI_OK;
 }
 
 static bool is_nul(ProtobufCBinaryData d)

@@ -4,12 +4,23 @@
 #define ETCD_CTL_KEY_CALL_H
 
 #include "ctl.h"
+#include "pb/kv.h"
 
 enum { KEY_RESPONSE_BYTES_MAX = INT32_MAX /* of one call's arena; the client limits messages */ };
 
 static inline ProtobufCBinaryData key_data(struct bytes s)
 {
     return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+static inline struct pb_kv key_pair(const Mvccpb__KeyValue *kv)
+{
+    return (struct pb_kv){bytes_of(kv->key.data, kv->key.len),
+                          kv->create_revision,
+                          kv->mod_revision,
+                          kv->version,
+                          bytes_of(kv->value.data, kv->value.len),
+                          kv->lease};
 }
 
 static inline bool key_has_prefix(struct bytes key, struct bytes prefix)
@@ -48,10 +59,14 @@ struct key_write {
  * caller supplies the message. */
 int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em);
 
+/* Gives the key as it was at `revision` (0: is now), until the next transient call; that of an
+ * absent one has no revisions. Returns 0 or the error of the call. */
+int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *out,
+             struct errmsg *em);
+
 /* Grants a lease, and sets `*ttl_s` to the time that the server chose. With `persists`, it waits
  * for the cluster without a limit. Returns an exit code. */
-int key_grant(const struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease,
-              struct errmsg *em);
+int key_grant(struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease, struct errmsg *em);
 
 /* Prints a warning if `del` selects every key. */
 void key_warn_if_all(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del);

@@ -47,28 +47,22 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
 static int request_page(struct key_pager *p, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    int rc = 0;
     request.key = key_data(buf_bytes(&p->from));
     request.range_end = key_data(p->depth > 0 ? buf_bytes(&p->until) : p->end);
     request.revision = p->revision;
     request.limit = p->rows;
     request.keys_only = p->keys_only;
     request.serializable = p->serializable;
-    const struct ctl_rpc rpc = {.path = "/etcdserverpb.KV/Range",
-                                .answer = &etcdserverpb__range_response__descriptor,
-                                .read = true,
-                                .revision_exists = key_page_may_lag(&request),
-                                .no_timeout = p->no_timeout,
-                                .persists = p->persists};
+    struct ctl_rpc rpc = {.client = p->client,
+                          .arena = &p->arena,
+                          .no_timeout = p->no_timeout,
+                          .revision_exists = key_page_may_lag(&request)};
     arena_deinit(&p->arena);
     arena_init(&p->arena, &os_heap, p->rows > FIRST_ROWS ? KEY_PAGE_BYTES_MAX : SIZE_MAX / 2);
-    p->page = NULL;
     p->at = p->skipped_len = 0;
     p->returned = 0;
-    if (ctl_call(p->ctl, p->client, &rpc, &request.base, &p->arena, &response, em, &rc) != CLI_OK)
-        return rc < 0 && rc != E_NOTFOUND ? rc : E_PROTO;
-    p->page = (const void *)response;
+    p->page = ctl_call(p->ctl, &rpc, &request.base, em);
+    if (p->page == NULL) return rpc.rc != E_NOTFOUND ? rpc.rc : E_PROTO;
     if (p->page->header != NULL && (p->page->n_kvs > 0 || !p->page->more)) return 0;
     errmsg_set(em, "the server sent an incomplete RangeResponse");
     return E_PROTO;
@@ -171,21 +165,9 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
         rc = p->page->more ? turn_page(p, em) : widen(p, em);
     if (rc < 0) return rc;
     if (p->at == p->page->n_kvs) return E_NOTFOUND;
-    const Mvccpb__KeyValue *kv = p->page->kvs[p->at++];
+    *out = key_pair(p->page->kvs[p->at++]);
     p->returned++;
-    size_t skip = p->strip && kv->key.len >= p->prefix.len ? p->prefix.len : 0;
-    *out = (struct pb_kv){.key = bytes_of(kv->key.data + skip, kv->key.len - skip),
-                          .value = bytes_from(kv->value),
-                          .create_revision = kv->create_revision,
-                          .mod_revision = kv->mod_revision,
-                          .version = kv->version,
-                          .lease = kv->lease};
     return 0;
-}
-
-struct bytes key_pager_whole_key(const struct key_pager *p)
-{
-    return bytes_from(p->page->kvs[p->at - 1]->key);
 }
 
 void key_pager_skip(struct key_pager *p, struct bytes directory)

@@ -13,13 +13,11 @@ enum { KEY_PAGE_BYTES_MAX = 16 * 1024 * 1024 };
 struct key_pager {
     /* Set by the caller, who zeroes the rest; borrowed until key_pager_close(): */
     struct ctl *ctl;
-    struct client *client;
-    struct bytes prefix; /* empty: all keys */
-    int64_t revision;    /* 0: the latest, which key_pager_open() then fills in */
-    bool strip;          /* return the keys without the prefix */
+    struct client *client; /* NULL: `ctl->client` */
+    struct bytes prefix;   /* empty: all keys */
+    int64_t revision;      /* 0: the latest, which key_pager_open() then fills in */
     bool keys_only, serializable;
     bool no_timeout;     /* --command-timeout counts only if it was given */
-    bool persists;       /* as in struct ctl_rpc */
     struct cli_bar *bar; /* shows the progress if standard error is a terminal; may be NULL */
     /* Set by key_pager_open(): */
     uint64_t cluster_id;
@@ -46,9 +44,6 @@ void key_pager_close(struct key_pager *p);
 /* Returns the next key of the struct key_pager `arg`, valid until the next call, or E_NOTFOUND.
  * Errors: as key_pager_open(). */
 int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em);
-
-/* Returns the key that key_pager_next() has just returned, with its prefix in spite of `strip`. */
-struct bytes key_pager_whole_key(const struct key_pager *p);
 
 /* Skips the further keys of `directory`, a prefix of the last key that ends with a slash. Those
  * beyond the present page are not fetched. */

@@ -29,6 +29,7 @@ int main(int argc, char **argv)
     ctl.environ = environ;
     ctl.error = &(struct ctl_error){0};
     arena_init(&ctl.arena, &os_heap, SIZE_MAX / 2);
+    arena_init(&ctl.transient, &os_heap, SIZE_MAX / 2);
     cli_out_init(&ctl.out, &os_heap, STDOUT_FILENO);
     cli_out_init(&ctl.err, &os_heap, STDERR_FILENO);
     struct cli_program program = {.name = name_of(argc > 0 ? argv[0] : NULL),
@@ -56,6 +57,7 @@ int main(int argc, char **argv)
     client_free(ctl.client);
     cli_out_deinit(&ctl.out);
     cli_out_deinit(&ctl.err);
+    arena_deinit(&ctl.transient);
     arena_deinit(&ctl.arena);
     return status;
 }

@@ -15,28 +15,15 @@ enum {
     POLL_NS = 200 * 1000 * 1000
 };
 
-#define CLUSTER "/etcdserverpb.Cluster/"
-
-static const struct ctl_rpc ADD = {.path = CLUSTER "MemberAdd",
-                                   .answer = &etcdserverpb__member_add_response__descriptor};
-/* The responses of these three have the fields of MemberList's. */
-static const struct ctl_rpc REMOVE = {.path = CLUSTER "MemberRemove",
-                                      .answer = &etcdserverpb__member_list_response__descriptor};
-static const struct ctl_rpc UPDATE = {.path = CLUSTER "MemberUpdate",
-                                      .answer = &etcdserverpb__member_list_response__descriptor};
-static const struct ctl_rpc PROMOTE = {.path = CLUSTER "MemberPromote",
-                                       .answer = &etcdserverpb__member_list_response__descriptor};
-
 /* --- arguments -------------------------------------------------------------------------------- */
 
 int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errmsg *em)
 {
     bool is_hex = text_parse_uint(word, 16, id, NULL) == 0;
     if (is_hex && word.len > HEX_NAME_BYTES_MAX) return CLI_OK;
-    Etcdserverpb__MemberListResponse *list = NULL;
     /* Serializable, so that a name works when the cluster has no leader, too. */
-    int status = ctl_members(ctl, ctl->client, true, &ctl->arena, &list, em);
-    if (status != CLI_OK) return status;
+    const Etcdserverpb__MemberListResponse *list = ctl_members(ctl, NULL, true, em);
+    if (list == NULL) return CLI_ERROR;
     uint64_t named_id = 0;
     size_t named_count = 0;
     for (size_t i = 0; i < list->n_members; i++) {
@@ -121,29 +108,24 @@ static bool is_early(int rc)
 }
 
 struct change {
-    const struct ctl_rpc *rpc;
     const ProtobufCMessage *request;
     bool wait;
     uint64_t began_ns;
-    const char *awaited; /* for the notice; NULL: the health of the cluster */
+    const char *awaited;  /* for the notice; NULL: the health of the cluster */
+    const void *response; /* in the run's arena */
 };
 
 /* Connects ctl->client to the leader: by a given endpoint, or else by a URL that it advertises. */
 static int connect_to_leader(struct ctl *ctl, struct errmsg *em)
 {
-    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    Etcdserverpb__MemberListResponse *list = NULL;
-    ProtobufCMessage *response = NULL;
+    const Etcdserverpb__MemberListResponse *list = ctl_members(ctl, NULL, true, em);
+    const Etcdserverpb__StatusResponse *own = list == NULL ? NULL : ctl_status(ctl, NULL, em);
     uint64_t leader = 0;
-    int status = ctl_members(ctl, ctl->client, true, &ctl->arena, &list, em);
-    if (status == CLI_OK)
-        status = ctl_call(ctl, ctl->client, &ctl_rpc_status, &request.base, &ctl->arena, &response,
-                          em, NULL);
-    if (status != CLI_OK) return status;
-    status = ctl_find_leader(ctl, &ctl->globals.endpoints, &leader, em);
+    if (own == NULL) return CLI_ERROR;
+    int status = ctl_find_leader(ctl, &ctl->globals.endpoints, &leader, em);
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *m = list->members[i];
-        if (m->id != ((const Etcdserverpb__StatusResponse *)response)->leader) continue;
+        if (m->id != own->leader) continue;
         for (size_t k = 0; k < m->n_clienturls && status != CLI_OK; k++) {
             if (ctl_skips_url(ctl, m, m->clienturls[k])) continue;
             struct bytes url = bytes_str(m->clienturls[k]);
@@ -156,25 +138,25 @@ static int connect_to_leader(struct ctl *ctl, struct errmsg *em)
 }
 
 /* Sends a change, again to the leader if only that can take it. */
-static int send_change(struct ctl *ctl, const struct change *c, ProtobufCMessage **response,
-                       struct errmsg *em, int *rc)
+static int send_change(struct ctl *ctl, struct change *c, struct ctl_rpc *rpc, struct errmsg *em)
 {
-    int status = ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, rc);
-    if (*rc != E_PROMOTE_AT_LEADER) return status;
-    ctl_forget_error(ctl, em);
-    status = connect_to_leader(ctl, em);
-    if (status != CLI_OK) return status;
-    return ctl_call(ctl, ctl->client, c->rpc, c->request, &ctl->arena, response, em, rc);
+    c->response = ctl_call(ctl, rpc, c->request, em);
+    if (rpc->rc == E_PROMOTE_AT_LEADER) {
+        ctl_forget_error(ctl, em);
+        const int status = connect_to_leader(ctl, em);
+        if (status != CLI_OK) return status;
+        c->response = ctl_call(ctl, rpc, c->request, em);
+    }
+    return c->response == NULL ? CLI_ERROR : CLI_OK;
 }
 
-/* Requests a change, with --wait until it is not early. `*response` lives in the run's arena. */
-static int request_change(struct ctl *ctl, const struct change *c, ProtobufCMessage **response,
-                          struct errmsg *em)
+/* Requests a change, with --wait until it is not early. */
+static int request_change(struct ctl *ctl, struct change *c, struct errmsg *em)
 {
     for (bool first = true;; first = false) {
-        int rc = 0;
-        int status = send_change(ctl, c, response, em, &rc);
-        if (!c->wait || !is_early(rc) || is_late(ctl, c->began_ns)) return status;
+        struct ctl_rpc rpc = {.rc = 0};
+        int status = send_change(ctl, c, &rpc, em);
+        if (!c->wait || !is_early(rpc.rc) || is_late(ctl, c->began_ns)) return status;
         if (first && c->awaited != NULL) cli_printf(&ctl->err, "Waiting for %s\n", c->awaited);
         if (first && c->awaited == NULL)
             cli_printf(&ctl->err, "Waiting for the cluster to accept the change (%s)\n", em->text);
@@ -194,22 +176,26 @@ int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
     if (call->args.count > 1) return too_many_arguments(call, em);
     Etcdserverpb__MemberAddRequest request = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     request.islearner = v->learner;
-    ProtobufCMessage *response = NULL;
     int status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    const struct change c = {&ADD, &request.base, v->wait, os_clock.mono_ns(os_clock.arg), NULL};
-    if (status == CLI_OK) status = request_change(ctl, &c, &response, em);
+    struct change c = {
+        .request = &request.base, .wait = v->wait, .began_ns = os_clock.mono_ns(os_clock.arg)};
+    if (status == CLI_OK) status = request_change(ctl, &c, em);
     if (status != CLI_OK) return status;
-    return cli_print_member_added(&ctl->printer, (const void *)response,
-                                  cli_text(call->args.items[0]), cli_text(v->peer_urls), em);
+    return cli_print_member_added(&ctl->printer, c.response, cli_text(call->args.items[0]),
+                                  cli_text(v->peer_urls), em);
 }
 
-static int print_change(struct ctl *ctl, const char *phrase, uint64_t id,
-                        const ProtobufCMessage *response, struct errmsg *em)
+/* Makes the change of member `id`, and prints it. */
+static int change_member(struct ctl *ctl, struct change *c, const char *phrase, uint64_t id,
+                         struct errmsg *em)
 {
-    const Etcdserverpb__MemberListResponse *list = (const void *)response;
-    return cli_print_member_change(&ctl->printer, &(struct cli_member_change){phrase, id, *list},
-                                   em);
+    struct cli_member_change done = {.phrase = phrase, .id = id};
+    const int status = request_change(ctl, c, em);
+    if (status != CLI_OK) return status;
+    /* These responses have the fields of MemberList's. */
+    memcpy(&done.list, c->response, sizeof done.list);
+    return cli_print_member_change(&ctl->printer, &done, em);
 }
 
 int ctl_member_remove(void *arg, struct cli_call *call, struct errmsg *em)
@@ -217,13 +203,12 @@ int ctl_member_remove(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     int status = need_id(call, em);
     if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
     if (status != CLI_OK) return status;
-    const struct change c = {&REMOVE, &request.base, v->wait, os_clock.mono_ns(os_clock.arg), NULL};
-    status = request_change(ctl, &c, &response, em);
-    return status == CLI_OK ? print_change(ctl, "removed from", request.id, response, em) : status;
+    struct change c = {
+        .request = &request.base, .wait = v->wait, .began_ns = os_clock.mono_ns(os_clock.arg)};
+    return change_member(ctl, &c, "removed from", request.id, em);
 }
 
 int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
@@ -231,36 +216,34 @@ int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberUpdateRequest request = ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     int status = need_id(call, em);
     if (status == CLI_OK) {
         status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
     }
     if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
     if (status != CLI_OK) return status;
-    status = ctl_call(ctl, ctl->client, &UPDATE, &request.base, &ctl->arena, &response, em, NULL);
-    return status == CLI_OK ? print_change(ctl, "updated in", request.id, response, em) : status;
+    return change_member(ctl, &(struct change){.request = &request.base}, "updated in", request.id,
+                         em);
 }
 
 /* Sets `*may` if no member is known as `word`, but a learner has yet to publish its name. */
 static int may_appear(struct ctl *ctl, struct bytes word, bool *may, struct errmsg *em)
 {
-    struct arena arena;
-    arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
-    Etcdserverpb__MemberListResponse *list = NULL;
     uint64_t id = 0;
-    bool is_hex = text_parse_uint(word, 16, &id, NULL) == 0;
-    bool known = is_hex && word.len > HEX_NAME_BYTES_MAX;
+    const bool is_hex = text_parse_uint(word, 16, &id, NULL) == 0;
     bool unnamed = false;
-    int status = known ? CLI_OK : ctl_members(ctl, ctl->client, true, &arena, &list, em);
-    for (size_t i = 0; status == CLI_OK && !known && i < list->n_members; i++) {
+    *may = false;
+    if (is_hex && word.len > HEX_NAME_BYTES_MAX) return CLI_OK;
+    const Etcdserverpb__MemberListResponse *list =
+        ctl_members(ctl, &(struct ctl_rpc){.transient = true}, true, em);
+    if (list == NULL) return CLI_ERROR;
+    for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *m = list->members[i];
-        known = (is_hex && m->id == id) || bytes_eq(bytes_str(m->name), word);
+        if ((is_hex && m->id == id) || bytes_eq(bytes_str(m->name), word)) return CLI_OK;
         unnamed |= m->islearner && m->name[0] == '\0';
     }
-    arena_deinit(&arena);
-    *may = unnamed && !known;
-    return status;
+    *may = unnamed;
+    return CLI_OK;
 }
 
 /* A learner publishes its name only once it has caught up, which is what --wait waits for. */
@@ -292,8 +275,6 @@ int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     char awaited[64];
     (void)snprintf(awaited, sizeof awaited, "member %" PRIx64 " to catch up", request.id);
-    const struct change c = {&PROMOTE, &request.base, v->wait, began_ns, awaited};
-    ProtobufCMessage *response = NULL;
-    status = request_change(ctl, &c, &response, em);
-    return status == CLI_OK ? print_change(ctl, "promoted in", request.id, response, em) : status;
+    struct change c = {&request.base, v->wait, began_ns, awaited, NULL};
+    return change_member(ctl, &c, "promoted in", request.id, em);
 }

@@ -40,12 +40,8 @@ struct mirror {
 void mirror_init(struct mirror *m);
 void mirror_deinit(struct mirror *m);
 
-/* Adds a put of `*value`, or without one a deletion, for the key that has `suffix` after the
- * prefix. Sends the transaction first if it has --max-txn-ops operations. */
-int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value);
-/* Sends the transaction, unless it is empty; in parts if it is refused for its size or for a
- * repeated key. */
-int mirror_flush(struct mirror *m);
+/* Adds the change of an event to `revisions`. */
+int mirror_add(struct mirror *m, const Mvccpb__Event *event);
 /* Prints the number of keys written, if that is due. */
 void mirror_report(struct mirror *m);
 void mirror_print_count(struct mirror *m);

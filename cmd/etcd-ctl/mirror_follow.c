@@ -23,22 +23,12 @@ struct following {
     uint64_t heard_ns, saved_ns;
 };
 
-static int apply_event(struct mirror *m, const Mvccpb__Event *event)
-{
-    const Mvccpb__KeyValue *kv = event->kv;
-    const struct bytes value = bytes_of(kv->value.data, kv->value.len);
-    const size_t skip = m->v->prefix.len;
-    if (kv->key.len < skip) return E_PROTO;
-    return mirror_add(m, bytes_of(kv->key.data + skip, kv->key.len - skip),
-                      event->type == MVCCPB__EVENT__EVENT_TYPE__PUT ? &value : NULL);
-}
-
 /* Sends a revision, and checks that the destination's own revision has not fallen. */
 static int flush(struct mirror *m, bool has_put)
 {
     struct op_counts *counts = &m->revisions.counts;
     counts->revision = 0;
-    const int rc = mirror_flush(m);
+    const int rc = writer_flush(&m->revisions);
     if (counts->revision == 0 || m->v->once) return rc; /* --once verifies */
     m->dest_went_back |= counts->revision < m->dest_revision + has_put;
     m->dest_revision = counts->revision;
@@ -63,7 +53,7 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
                   r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
         open = revision < f->until ? revision : f->until;
         if (revision > f->until) break;
-        if (rc == 0) rc = apply_event(m, r->events[i]);
+        if (rc == 0) rc = mirror_add(m, r->events[i]);
     }
     if (rc == 0) rc = flush(m, has_put);
     if (rc == 0) m->revision = open;

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "change/plan.h"
+#include "key_call.h"
 #include "key_pager.h"
 #include "mirror.h"
 #include "os/clock.h"
@@ -61,27 +62,24 @@ void mirror_deinit(struct mirror *m)
     buf_deinit(&m->key);
 }
 
-/* Puts the destination's prefix before `*key`, which is then valid until the next call. */
+/* Gives `*key` the destination's prefix. It is then valid until the next call. */
 static int rename_key(struct mirror *m, struct bytes *key)
 {
+    if (!key_has_prefix(*key, m->v->prefix)) return E_PROTO;
     buf_reset(&m->key);
     int rc = buf_put_bytes(&m->key, m->dest_prefix);
-    if (rc == 0) rc = buf_put_bytes(&m->key, *key);
+    if (rc == 0) rc = buf_put_bytes(&m->key, names_after(m->v->prefix, *key));
     *key = buf_bytes(&m->key);
     return rc;
 }
 
-int mirror_add(struct mirror *m, struct bytes suffix, const struct bytes *value)
+int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 {
+    const struct pb_kv kv = key_pair(event->kv);
     struct op op = {
-        .key = suffix, .value = value != NULL ? *value : BYTES_EMPTY, .deletes = value == NULL};
+        .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
     const int rc = rename_key(m, &op.key);
     return rc < 0 ? rc : writer_add(&m->revisions, &op);
-}
-
-int mirror_flush(struct mirror *m)
-{
-    return writer_flush(&m->revisions);
 }
 
 /* --- the copy --------------------------------------------------------------------------------- */
@@ -106,7 +104,6 @@ static int run_plan(struct mirror *m, struct plan *p)
                         .client = m->ctl->client,
                         .prefix = m->v->prefix,
                         .revision = m->revision,
-                        .strip = true,
                         .no_timeout = !m->v->once}};
     p->rules.prefix = m->dest_prefix;
     p->rules.deletes = m->v->delete_extra;

@@ -21,15 +21,13 @@ void probe_update_status(struct probe *p)
     request.allreasons = true;
     request.history = true;
     request.countclientsseconds = p->survey->count_clients_s;
-    ProtobufCMessage *answer = NULL;
-    if (ctl_call(p->ctl, p->client, &ctl_rpc_status, &request.base, &p->arena, &answer, &p->why,
-                 &p->rc) != CLI_OK) {
+    struct ctl_rpc *rpc = PROBE_RPC(p);
+    const Etcdserverpb__StatusResponse *status = ctl_call(p->ctl, rpc, &request.base, &p->why);
+    p->rc = rpc->rc;
+    if (status == NULL) {
         const char *failure = client_connect_failure(p->client);
         if (*failure != '\0') errmsg_set(&p->why, "%s", failure);
-        return;
-    }
-    const Etcdserverpb__StatusResponse *status = (const void *)answer;
-    if (status->header == NULL) {
+    } else if (status->header == NULL) {
         errmsg_set(&p->why, "its status has no header");
     } else if (p->id != 0 && status->header->member_id != p->id) {
         errmsg_set(&p->why, "that address leads to member %" PRIx64, status->header->member_id);
@@ -42,20 +40,17 @@ int probe_read(struct probe *p)
 {
     static uint8_t key[] = "health";
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
-    int rc = 0;
+    struct ctl_rpc *rpc = PROBE_RPC(p);
     if (p->status->islearner) return E_NOT_SUPPORTED_FOR_LEARNER;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     request.count_only = true;
     uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
-    (void)ctl_call(p->ctl, p->client, &ctl_rpc_range, &request.base, &p->arena, &answer, &p->why,
-                   &rc);
+    const Etcdserverpb__RangeResponse *read = ctl_call(p->ctl, rpc, &request.base, &p->why);
     p->read_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns);
-    p->serves = rc == 0 || rc == E_PERMISSION_DENIED;
-    p->read_rc = rc;
-    const Etcdserverpb__RangeResponse *read = (const void *)answer;
-    if (rc == 0) p->read_revision = read->header != NULL ? read->header->revision : 0;
-    return rc;
+    p->serves = rpc->rc == 0 || rpc->rc == E_PERMISSION_DENIED;
+    p->read_rc = rpc->rc;
+    if (read != NULL) p->read_revision = read->header != NULL ? read->header->revision : 0;
+    return rpc->rc;
 }
 
 bool probe_has_reason(const struct probe *p, enum node_reason reason)
@@ -90,29 +85,24 @@ bool status_is_brief(const Etcdserverpb__StatusResponse *status)
  * its users with its store takes no login, but reports its condition: `p` keeps that client. */
 static bool is_running(struct probe *p, const struct cli_words *endpoint)
 {
-    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    ProtobufCMessage *answer = NULL;
     struct ctl anonymous = *p->ctl;
-    struct client *client = NULL;
+    struct ctl_rpc rpc = {.arena = &p->arena};
     struct errmsg ignored = {""};
-    int rc = E_NOTFOUND;
     anonymous.user = anonymous.password = NULL;
-    if (ctl_dial(&anonymous, endpoint, &client, &ignored, NULL) != CLI_OK) return false;
-    const int status = ctl_call(&anonymous, client, &ctl_rpc_status, &request.base, &p->arena,
-                                &answer, &ignored, &rc);
-    if (status == CLI_OK && status_is_brief((const Etcdserverpb__StatusResponse *)answer)) {
-        p->client = client;
+    if (ctl_dial(&anonymous, endpoint, &rpc.client, &ignored, NULL) != CLI_OK) return false;
+    const Etcdserverpb__StatusResponse *status = ctl_status(p->ctl, &rpc, &ignored);
+    if (status != NULL && status_is_brief(status)) {
+        p->client = rpc.client;
     } else {
-        client_free(client);
+        client_free(rpc.client);
     }
-    return status == CLI_OK || rc == E_USER_EMPTY;
+    return status != NULL || rpc.rc == E_USER_EMPTY;
 }
 
 static void query(void *arg, struct probe *p, size_t index)
 {
     const struct survey *s = arg;
     struct bytes endpoint = bytes_str(p->endpoint);
-    Etcdserverpb__MemberListResponse *members = NULL;
     struct errmsg ignored = {""};
     const struct cli_words words = {&endpoint, 1};
     if (p->client == NULL && ctl_dial(p->ctl, &words, &p->client, &p->why, &p->rc) != CLI_OK) {
@@ -123,11 +113,10 @@ static void query(void *arg, struct probe *p, size_t index)
         if (p->client == NULL) return;
     }
     probe_update_status(p);
+    if (p->status == NULL || p->status->islearner) return;
+    p->members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
     /* A member that has stopped while it joined lists nobody, not even itself. */
-    if (p->status != NULL && !p->status->islearner &&
-        ctl_members(p->ctl, p->client, true, &p->arena, &members, &ignored) == CLI_OK &&
-        members->n_members > 0)
-        p->members = members;
+    if (p->members != NULL && p->members->n_members == 0) p->members = NULL;
 }
 
 static void forget_responses(struct probe *p)
@@ -360,7 +349,7 @@ int survey_refresh(struct survey *s, struct errmsg *em)
     return CLI_OK;
 }
 
-int survey_init(struct survey *s, const struct ctl *ctl, struct errmsg *em)
+int survey_init(struct survey *s, struct ctl *ctl, struct errmsg *em)
 {
     const struct cli_words *endpoints = &ctl->globals.endpoints;
     *s = (struct survey){.ctl = ctl};

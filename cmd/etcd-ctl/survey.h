@@ -14,7 +14,7 @@ enum { SURVEY_PROBES_MAX = 64, SURVEY_ENDPOINT_BYTES = 320, SURVEY_NAME_BYTES = 
 
 /* A member, or a given endpoint that has not turned out to be one. */
 struct probe {
-    const struct ctl *ctl;
+    struct ctl *ctl;
     const struct survey *survey;
     uint64_t id;                          /* 0: not known to be a member */
     char name[SURVEY_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
@@ -35,8 +35,11 @@ struct probe {
     struct metrics metrics;
 };
 
+/* The settings of a call to the member of the probe `p`, until the end of the block. */
+#define PROBE_RPC(p) (&(struct ctl_rpc){.client = (p)->client, .arena = &(p)->arena})
+
 struct survey {
-    const struct ctl *ctl;
+    struct ctl *ctl;
     uint64_t cluster_id;      /* of the first endpoint that responded; 0: none has */
     uint32_t count_clients_s; /* not 0: each status asks for the busiest clients */
     bool has_members;         /* a member list has been read */
@@ -47,7 +50,7 @@ struct survey {
 
 /* Starts with the endpoints of `ctl`, whose settings are complete and which it borrows. Returns an
  * exit code; survey_deinit() must follow in any case. */
-int survey_init(struct survey *s, const struct ctl *ctl, struct errmsg *em);
+int survey_init(struct survey *s, struct ctl *ctl, struct errmsg *em);
 void survey_deinit(struct survey *s);
 
 /* Gets the status of every probe, and adds and removes probes to match the member list. Returns an

@@ -76,21 +76,21 @@ struct cli_health {
     int64_t took_ns;
     const char *error; /* "" when healthy */
 };
-struct cli_status {
+struct cli_response {
     struct bytes endpoint;
-    const Etcdserverpb__StatusResponse *status;
-};
-struct cli_hash {
-    struct bytes endpoint;
-    const Etcdserverpb__HashKVResponse *hash;
+    union {
+        const void *any;
+        const Etcdserverpb__StatusResponse *status;
+        const Etcdserverpb__HashKVResponse *hash;
+    };
 };
 
 /* In simple form an unhealthy endpoint is a line for `err`. */
 int cli_print_health(struct cli_printer *p, const struct cli_health *rows, size_t count,
                      struct cli_out *err, struct errmsg *em);
-int cli_print_status(struct cli_printer *p, const struct cli_status *rows, size_t count,
+int cli_print_status(struct cli_printer *p, const struct cli_response *rows, size_t count,
                      struct errmsg *em);
-int cli_print_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count,
+int cli_print_hash(struct cli_printer *p, const struct cli_response *rows, size_t count,
                    struct errmsg *em);
 
 /* The objects of a pair's JSON line: {"key":...,"value":...,"create_revision":...} without its newline. What is not UTF-8 stands as

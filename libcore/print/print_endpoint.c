@@ -134,7 +134,7 @@ static int add_percent_free(struct cells *c, const Etcdserverpb__StatusResponse 
     return cells__end(c, buf_printf(&c->text, "%lld%%", (long long)(100 - used)));
 }
 
-static int status_cells(struct cells *c, const struct cli_status *row)
+static int status_cells(struct cells *c, const struct cli_response *row)
 {
     const Etcdserverpb__StatusResponse *s = row->status;
     int rc = cells__span(c, row->endpoint);
@@ -161,7 +161,7 @@ static int status_cells_raft(struct cells *c, const Etcdserverpb__StatusResponse
     return rc;
 }
 
-static int rows_of_status(struct cli_printer *p, const struct cli_status *rows, size_t count,
+static int rows_of_status(struct cli_printer *p, const struct cli_response *rows, size_t count,
                           struct errmsg *em)
 {
     struct cells c;
@@ -204,7 +204,7 @@ static void json_status_body(struct cli_printer *p, const Etcdserverpb__StatusRe
     json__close(&j);
 }
 
-static void json_status(struct cli_printer *p, const struct cli_status *rows, size_t count)
+static void json_status(struct cli_printer *p, const struct cli_response *rows, size_t count)
 {
     struct json list = json__open_rows(p->out, count);
     for (size_t i = 0; i < count; i++) {
@@ -218,7 +218,7 @@ static void json_status(struct cli_printer *p, const struct cli_status *rows, si
     json__close_rows(&list, count);
 }
 
-static void fields_status(struct cli_printer *p, const struct cli_status *row)
+static void fields_status(struct cli_printer *p, const struct cli_response *row)
 {
     const Etcdserverpb__StatusResponse *s = row->status;
     fields__header(p, s->header);
@@ -244,7 +244,7 @@ static void fields_status(struct cli_printer *p, const struct cli_status *row)
     cli_put(p->out, "\n");
 }
 
-int cli_print_status(struct cli_printer *p, const struct cli_status *rows, size_t count,
+int cli_print_status(struct cli_printer *p, const struct cli_response *rows, size_t count,
                      struct errmsg *em)
 {
     switch (p->format) {
@@ -266,7 +266,7 @@ int cli_print_status(struct cli_printer *p, const struct cli_status *rows, size_
 static const char *const HASH_HEADINGS[] = {"ENDPOINT", "HASH", "HASH REVISION"};
 enum { HASH_COLUMNS = sizeof HASH_HEADINGS / sizeof *HASH_HEADINGS };
 
-static int rows_of_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count,
+static int rows_of_hash(struct cli_printer *p, const struct cli_response *rows, size_t count,
                         struct errmsg *em)
 {
     struct cells c;
@@ -280,7 +280,7 @@ static int rows_of_hash(struct cli_printer *p, const struct cli_hash *rows, size
     return cells__show(p, &c, HASH_HEADINGS, HASH_COLUMNS, rc, em);
 }
 
-static void json_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count)
+static void json_hash(struct cli_printer *p, const struct cli_response *rows, size_t count)
 {
     struct json list = json__open_rows(p->out, count);
     for (size_t i = 0; i < count; i++) {
@@ -299,7 +299,7 @@ static void json_hash(struct cli_printer *p, const struct cli_hash *rows, size_t
     json__close_rows(&list, count);
 }
 
-int cli_print_hash(struct cli_printer *p, const struct cli_hash *rows, size_t count,
+int cli_print_hash(struct cli_printer *p, const struct cli_response *rows, size_t count,
                    struct errmsg *em)
 {
     switch (p->format) {

@@ -76,8 +76,8 @@ void jsonl__leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesRespons
 void jsonl__members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r);
 void jsonl__alarms(struct cli_printer *p, const Etcdserverpb__AlarmResponse *r);
 void jsonl__health(struct cli_printer *p, const struct cli_health *rows, size_t count);
-void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t count);
-void jsonl__hash(struct cli_printer *p, const struct cli_hash *rows, size_t count);
+void jsonl__status(struct cli_printer *p, const struct cli_response *rows, size_t count);
+void jsonl__hash(struct cli_printer *p, const struct cli_response *rows, size_t count);
 
 /* Prints header, `added` (may be NULL) and members as one line of JSON. */
 void json__members(struct cli_printer *p, const Etcdserverpb__MemberListResponse *r,

@@ -110,7 +110,7 @@ static void put_raft(struct json *j, const Etcdserverpb__StatusResponse *s)
     json_put_text(&j->w, "downgrade_target_version", bytes_str(d == NULL ? "" : d->targetversion));
 }
 
-void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t count)
+void jsonl__status(struct cli_printer *p, const struct cli_response *rows, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const Etcdserverpb__StatusResponse *s = rows[i].status;
@@ -132,7 +132,7 @@ void jsonl__status(struct cli_printer *p, const struct cli_status *rows, size_t 
     }
 }
 
-void jsonl__hash(struct cli_printer *p, const struct cli_hash *rows, size_t count)
+void jsonl__hash(struct cli_printer *p, const struct cli_response *rows, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const Etcdserverpb__HashKVResponse *h = rows[i].hash;

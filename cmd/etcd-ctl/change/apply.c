@@ -5,7 +5,6 @@
 #include "../get_show.h"
 #include "../key_call.h"
 #include "cli/kv.h"
-#include "os/heap.h"
 #include "pb/wire.h"
 #include "plan_int.h"
 #include "signals.h"
@@ -57,24 +56,6 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count)
     (void)cli_out_flush(&p->out.ctl->out);
 }
 
-int64_t plan__mod_revision(struct plan *p, struct bytes key, int64_t revision)
-{
-    Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
-    int rc = 0;
-    range.key = key_data(key);
-    range.revision = revision;
-    range.keys_only = true;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    (void)ctl_call(p->out.ctl, p->out.client, &ctl_rpc_range, &range.base, &arena, &response,
-                   p->out.em, &rc);
-    const Etcdserverpb__RangeResponse *r = (const void *)response;
-    const int64_t result = rc == 0 && r->n_kvs > 0 ? r->kvs[0]->mod_revision : rc;
-    arena_deinit(&arena);
-    return result;
-}
-
 static void end_dry_run(struct plan *p)
 {
     struct ctl *ctl = p->out.ctl;
@@ -99,9 +80,11 @@ static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
                     .deletes = deletes,
                     .keeps_lease = r->leases == PLAN_LEASES_STORED};
     if (r->dry_run) {
-        const int64_t stored = r->guard == PLAN_IF_ABSENT ? plan__mod_revision(p, kv->key, 0) : 0;
-        if (stored == 0) list(p, NULL, kv);
-        return stored < 0 ? (int)stored : 0;
+        struct pb_kv stored = {.mod_revision = 0};
+        const int rc =
+            r->guard == PLAN_IF_ABSENT ? key_read(p->out.ctl, kv->key, 0, &stored, p->out.em) : 0;
+        if (rc == 0 && stored.mod_revision == 0) list(p, NULL, kv);
+        return rc;
     }
     if (op.revision > 0 && op.revision >= p->spared_min && op.revision <= p->spared_max) {
         writer_conflict(&p->out, op.key);
@@ -156,16 +139,13 @@ static int send_held(struct plan *p, bool deletes)
  * without comparisons, it is never applied. */
 static int probe_largest(struct plan *p)
 {
-    struct ctl *ctl = p->out.ctl;
-    ProtobufCMessage *response = NULL;
-    int rc = 0;
+    struct ctl_rpc rpc = {.client = p->out.client};
     if (p->largest.len == 0) return 0;
     const struct bytes key = op_first(buf_bytes(&p->largest)).key;
     (void)pb_write_tag(p->largest.data, TXN_FAILURE, PB_WIRE_LEN);
-    if (ctl_call_packed(ctl, p->out.client, &ctl_rpc_txn, buf_bytes(&p->largest), &ctl->arena,
-                        &response, p->out.em, &rc) != CLI_OK)
+    if (ctl_txn_packed(p->out.ctl, &rpc, buf_bytes(&p->largest), p->out.em) == NULL)
         key_blame(p->out.em, key);
-    return rc;
+    return rpc.rc;
 }
 
 /* A comparison requires the whole prefix to be no newer than the start. */

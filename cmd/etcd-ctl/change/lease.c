@@ -5,28 +5,19 @@
  * known, and every user who may write the original counts. */
 #include "../auth.h"
 #include "../key_call.h"
-#include "os/heap.h"
 #include "plan_int.h"
 
 int plan__lease_lives(struct plan *p, int64_t id)
 {
-    static const struct ctl_rpc RPC = {
-        .path = "/etcdserverpb.Lease/LeaseTimeToLive",
-        .answer = &etcdserverpb__lease_time_to_live_response__descriptor,
-        .read = true};
     Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
-    ProtobufCMessage *r = NULL;
-    struct arena arena;
-    int rc = 0;
+    struct ctl_rpc rpc = {.client = p->out.client, .transient = true};
     if (id == 0) return 1;
     if (id == p->last_lease) return p->last_lease_lives;
     request.id = p->last_lease = id;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    (void)ctl_call(p->out.ctl, p->out.client, &RPC, &request.base, &arena, &r, p->out.em, &rc);
-    p->last_lease_lives = rc == 0 &&
-                          ((const Etcdserverpb__LeaseTimeToLiveResponse *)(void *)r)->ttl >= 0;
-    arena_deinit(&arena);
-    return rc < 0 ? rc : p->last_lease_lives;
+    const Etcdserverpb__LeaseTimeToLiveResponse *r =
+        ctl_call(p->out.ctl, &rpc, &request.base, p->out.em);
+    p->last_lease_lives = r != NULL && r->ttl >= 0;
+    return r == NULL ? rpc.rc : p->last_lease_lives;
 }
 
 /* An element of `plan.grants`: a role of a user. Those of one user are adjacent. Both live in the

@@ -66,9 +66,10 @@ static bool has_its_old_name(struct plan *p, const struct pb_kv *stored, const s
         stored->mod_revision > exported_revision(p))
         return true;
     if (put->mod_revision == 0 || p->spares_all) return false;
-    const int64_t then = plan__mod_revision(p, put->key, exported_revision(p));
-    if (then < 0) ctl_forget_error(p->out.ctl, p->out.em);
-    return then == put->mod_revision;
+    struct pb_kv then;
+    if (key_read(p->out.ctl, put->key, exported_revision(p), &then, p->out.em) < 0)
+        ctl_forget_error(p->out.ctl, p->out.em);
+    return then.mod_revision == put->mod_revision;
 }
 
 /* The value of a renamed key in conflict exists only under its old name, which is not known. The

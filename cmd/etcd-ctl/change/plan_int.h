@@ -13,9 +13,6 @@ bool plan__spares_all(struct plan *p);
 
 /* Passes on a change that the rules have accepted: it is listed, held or sent. */
 int plan__submit(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted);
-/* Returns the modification revision that the stored key had at `revision` (0: has now), 0 if it was
- * absent, or an error. */
-int64_t plan__mod_revision(struct plan *p, struct bytes key, int64_t revision);
 /* Sends what is held or not yet sent. */
 int plan__apply(struct plan *p);
 /* The writer's `on_applied` for `lists`. */

@@ -4,13 +4,12 @@
 #include <inttypes.h>
 
 #include "../key_call.h"
-#include "os/heap.h"
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
 #define GAP_PAUSE_NS         (100 * UINT64_C(1000000))
 
-void follow_init(struct follower *f, const struct ctl *ctl)
+void follow_init(struct follower *f, struct ctl *ctl)
 {
     *f = (struct follower){.ctl = ctl};
     client_watch_init(&f->watch, ctl->client);
@@ -36,22 +35,18 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
 static int read_at(struct follower *f, int64_t *revision)
 {
     const struct bytes key = f->watch.watcher->key;
-    struct ctl_rpc rpc = ctl_rpc_range;
+    struct arena arena; /* not the transient one, which may hold the watched key */
+    struct ctl_rpc rpc = {.arena = &arena, .persists = !f->impatient};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    ProtobufCMessage *response = NULL;
     struct errmsg ignored = {""};
-    struct arena arena;
-    int rc = 0;
-    rpc.persists = !f->impatient;
     request.key = key_data(key.len > 0 ? key : bytes_of("", 1));
     request.revision = *revision;
     request.count_only = true;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    (void)ctl_try(f->ctl, f->ctl->client, &rpc, &request.base, &arena, &response, &ignored, &rc);
-    const Etcdserverpb__RangeResponse *r = (const void *)response;
-    if (rc == 0 && r->header != NULL) *revision = r->header->revision;
+    arena_init(&arena, f->ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);
+    const Etcdserverpb__RangeResponse *r = ctl_call(f->ctl, &rpc, &request.base, &ignored);
+    if (r != NULL && r->header != NULL) *revision = r->header->revision;
     arena_deinit(&arena);
-    return rc == E_FUTURE_REV || rc == E_INTR || rc == E_DEADLINE_EXCEEDED ? rc : 0;
+    return rpc.rc == E_FUTURE_REV || rpc.rc == E_INTR || rpc.rc == E_DEADLINE_EXCEEDED ? rpc.rc : 0;
 }
 
 /* Sets `gap` if the response does not continue the history up to `position`. */
@@ -138,22 +133,13 @@ static int list_keys(struct follower *f, const Etcdserverpb__RangeRequest *q, fo
                      void *arg, struct errmsg *em)
 {
     Etcdserverpb__ResponseHeader none = ETCDSERVERPB__RESPONSE_HEADER__INIT;
-    struct ctl_rpc rpc = ctl_rpc_range;
-    ProtobufCMessage *response = NULL;
-    struct arena arena;
-    rpc.needs_leader = rpc.persists = true;
-    arena_init(&arena, &os_heap, KEY_RESPONSE_BYTES_MAX);
-    int status = ctl_call(f->ctl, f->ctl->client, &rpc, &q->base, &arena, &response, em, NULL);
-    if (status == CLI_OK) {
-        const Etcdserverpb__RangeResponse *r = (const void *)response;
-        Etcdserverpb__ResponseHeader *header = r->header != NULL ? r->header : &none;
-        f->cluster_id = header->cluster_id;
-        follow_range(f, bytes_of(q->key.data, q->key.len),
-                     bytes_of(q->range_end.data, q->range_end.len), header->revision);
-        status = take(arg, FOLLOW_LISTED, header, r->n_kvs > 0 ? r->kvs[0] : NULL, em);
-    }
-    arena_deinit(&arena);
-    return status;
+    const Etcdserverpb__RangeResponse *r = ctl_call(f->ctl, CTL_PERSISTENT, &q->base, em);
+    if (r == NULL) return CLI_ERROR;
+    Etcdserverpb__ResponseHeader *header = r->header != NULL ? r->header : &none;
+    f->cluster_id = header->cluster_id;
+    follow_range(f, bytes_of(q->key.data, q->key.len),
+                 bytes_of(q->range_end.data, q->range_end.len), header->revision);
+    return take(arg, FOLLOW_LISTED, header, r->n_kvs > 0 ? r->kvs[0] : NULL, em);
 }
 
 static int pass_changes(struct follower *f, follow_fn take, void *arg, struct errmsg *em)
@@ -167,7 +153,7 @@ static int pass_changes(struct follower *f, follow_fn take, void *arg, struct er
     return f->gap == FOLLOW_NO_GAP ? status : FOLLOW_LIST_AGAIN;
 }
 
-int follow_keys(const struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
+int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
                 struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em)
 {
     for (;;) {

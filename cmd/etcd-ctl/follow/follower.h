@@ -16,7 +16,7 @@ enum follow_gap {
 
 /* After follow_init(), the caller may change the settings of `watch` and add watchers to it. */
 struct follower {
-    const struct ctl *ctl;
+    struct ctl *ctl;
     struct client_watch watch;
     struct client_watcher range; /* of follow_range() */
     uint64_t cluster_id;         /* 0: that of the next response */
@@ -34,7 +34,7 @@ struct follower {
 };
 
 /* Borrows `ctl` until follow_deinit(), which may be repeated. `f` must not move. */
-void follow_init(struct follower *f, const struct ctl *ctl);
+void follow_init(struct follower *f, struct ctl *ctl);
 void follow_deinit(struct follower *f);
 
 /* Follows the borrowed range after `revision`, which the cluster has had; with 0, from now on. */
@@ -57,7 +57,7 @@ typedef int (*follow_fn)(void *arg, enum follow_event event, Etcdserverpb__Respo
 /* Lists with `request`, and passes on the changes of its whole range. After a gap, it warns if
  * `warnings` is not NULL, and lists again. It outlasts every outage. Returns an exit code, which is
  * CLI_OK after FOLLOW_DONE. */
-int follow_keys(const struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
+int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
                 struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em);
 
 #endif

@@ -121,8 +121,8 @@ static void status_and_hash_tell_all_numbers(void **state)
     Etcdserverpb__ResponseHeader h = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     Etcdserverpb__StatusResponse s;
     Etcdserverpb__HashKVResponse hash = ETCDSERVERPB__HASH_KVRESPONSE__INIT;
-    const struct cli_status row = {bytes_str("a:1"), &s};
-    const struct cli_hash hash_row = {bytes_str("a:1"), &hash};
+    const struct cli_response row = {bytes_str("a:1"), {&s}};
+    const struct cli_response hash_row = {bytes_str("a:1"), {&hash}};
     etcdserverpb__status_response__init(&s);
     h.member_id = s.leader = 0xfe;
     h.revision = 3;
