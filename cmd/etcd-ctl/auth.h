@@ -28,9 +28,15 @@ int auth_call(struct ctl *ctl, const struct auth_request *q, void *response, int
 int auth_change(struct ctl *ctl, struct cli_call *call, const struct auth_request *q,
                 struct bytes sentence, struct errmsg *em);
 
-/* Returns the formatted text in the run's arena; it is empty without memory. */
-struct bytes auth_sentence(struct ctl *ctl, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+/* Connects a subcommand of `auth` that takes no arguments. */
+int auth_connect_alone(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
+/* Sets the user or the role of `q`, as the command's group says, to the only argument. */
+int auth_need_name(const struct cli_call *call, struct auth_request *q, struct errmsg *em);
+
+/* The commands `role add`, `role delete` and `user delete`; `role list` and `user list`. */
+int auth_add_or_delete(void *arg, struct cli_call *call, struct errmsg *em);
+int auth_list(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Parses "read", "write" or "readwrite" in any case; returns -1 for anything else. */
 int auth_permission_type(struct bytes name);

@@ -14,28 +14,19 @@ enum { FILE_BYTES_MAX = 256 * 1024 * 1024, RANDOM_PASSWORD_BYTES = 24 };
 
 /* ---- export ---- */
 
-static int export_roles(struct ctl *ctl, struct errmsg *em)
+/* Prints each of the names, which are those of users or else of roles. */
+static int export_each(struct ctl *ctl, bool users, char *const *names, size_t count,
+                       struct errmsg *em)
 {
-    const Etcdserverpb__AuthRoleListResponse *list = NULL;
-    int status = auth_call(ctl, &(struct auth_request){.method = "RoleList"}, &list, NULL, em);
-    for (size_t i = 0; status == CLI_OK && i < list->n_roles; i++) {
-        const struct auth_request q = {.method = "RoleGet", .role = list->roles[i]};
-        const Etcdserverpb__AuthRoleGetResponse *r = NULL;
+    int status = CLI_OK;
+    for (size_t i = 0; status == CLI_OK && i < count; i++) {
+        const struct auth_request q = {
+            .method = users ? "UserGet" : "RoleGet", .role = names[i], .user = names[i]};
+        const void *r = NULL;
         status = auth_call(ctl, &q, &r, NULL, em);
-        if (status == CLI_OK) status = cli_print_role(&ctl->printer, q.role, r, em);
-    }
-    return status;
-}
-
-static int export_users(struct ctl *ctl, struct errmsg *em)
-{
-    const Etcdserverpb__AuthUserListResponse *list = NULL;
-    int status = auth_call(ctl, &(struct auth_request){.method = "UserList"}, &list, NULL, em);
-    for (size_t i = 0; status == CLI_OK && i < list->n_users; i++) {
-        const struct auth_request q = {.method = "UserGet", .user = list->users[i]};
-        const Etcdserverpb__AuthUserGetResponse *r = NULL;
-        status = auth_call(ctl, &q, &r, NULL, em);
-        if (status == CLI_OK) status = cli_print_user(&ctl->printer, q.user, r, em);
+        if (status == CLI_OK)
+            status = users ? cli_print_user(&ctl->printer, names[i], r, em)
+                           : cli_print_role(&ctl->printer, names[i], r, em);
     }
     return status;
 }
@@ -46,14 +37,17 @@ int ctl_auth_export(void *arg, struct cli_call *call, struct errmsg *em)
     const struct auth_request q = {.method = "AuthStatus"};
     const Etcdserverpb__AuthStatusResponse *before = NULL;
     const Etcdserverpb__AuthStatusResponse *after = NULL;
-    if (call->args.count != 0) {
-        return cli_fail(em, CLI_BAD_ARGS, "auth export command does not accept any arguments");
-    }
-    int status = ctl_connect(ctl, call, em);
+    const Etcdserverpb__AuthRoleListResponse *roles = NULL;
+    const Etcdserverpb__AuthUserListResponse *users = NULL;
+    int status = auth_connect_alone(ctl, call, em);
     ctl->printer.format = CLI_JSONL;
     if (status == CLI_OK) status = auth_call(ctl, &q, &before, NULL, em);
-    if (status == CLI_OK) status = export_roles(ctl, em);
-    if (status == CLI_OK) status = export_users(ctl, em);
+    if (status == CLI_OK)
+        status = auth_call(ctl, &(struct auth_request){.method = "RoleList"}, &roles, NULL, em);
+    if (status == CLI_OK) status = export_each(ctl, false, roles->roles, roles->n_roles, em);
+    if (status == CLI_OK)
+        status = auth_call(ctl, &(struct auth_request){.method = "UserList"}, &users, NULL, em);
+    if (status == CLI_OK) status = export_each(ctl, true, users->users, users->n_users, em);
     if (status == CLI_OK) status = auth_call(ctl, &q, &after, NULL, em);
     if (status != CLI_OK || before->authrevision == after->authrevision) return status;
     return cli_fail(em, CLI_ERROR, "users or roles changed during the export; run it again");
@@ -136,9 +130,8 @@ static int match_permissions(struct applying *a, const struct auth_line *l, cons
         const struct auth_permission *p = (const void *)lists[k]->data;
         for (size_t i = 0; status == CLI_OK && i < lists[k]->len / sizeof *p; i++) {
             if (rights_on(&seen, &p[i]) != 0) continue;
-            status = buf_put(&seen, &p[i], sizeof *p) < 0
-                         ? cli_fail(a->em, CLI_ERROR, "%s", err_text(E_NOMEM))
-                         : match_range(a, l, held, &p[i]);
+            status = buf_put(&seen, &p[i], sizeof *p) < 0 ? cli_fail_rc(a->em, E_NOMEM)
+                                                          : match_range(a, l, held, &p[i]);
         }
     }
     return status;
@@ -160,7 +153,7 @@ static int apply_role(struct applying *a, const struct auth_line *l)
         const struct auth_permission one = {(int)p->permtype, bytes_of(p->key.data, p->key.len),
                                             bytes_of(p->range_end.data, p->range_end.len)};
         if (buf_put(&held, &one, sizeof one) < 0) {
-            return cli_fail(a->em, CLI_ERROR, "%s", err_text(E_NOMEM));
+            return cli_fail_rc(a->em, E_NOMEM);
         }
     }
     return match_permissions(a, l, &held);
@@ -201,7 +194,7 @@ static int add_user(struct applying *a, const struct auth_line *l)
     q.password = l->password != NULL ? l->password : base64_of(a, bytes_of(random, sizeof random));
     const char *hash = base64_of(a, bytes_str(l->password_hash != NULL ? l->password_hash : ""));
     if (q.password == NULL || hash == NULL) {
-        return cli_fail(a->em, CLI_ERROR, "%s", err_text(E_NOMEM));
+        return cli_fail_rc(a->em, E_NOMEM);
     }
     int status = change(a, "user add", &q);
     if (l->password != NULL || l->no_password) return status;
@@ -215,9 +208,7 @@ static int add_user(struct applying *a, const struct auth_line *l)
         if (status == CLI_OK) return CLI_OK;
         advice = " may exist without its password; run `user delete` before you apply again\n";
     }
-    cli_put(&a->ctl->err, "user ");
-    cli_put_quoted(&a->ctl->err, bytes_str(l->user));
-    cli_put(&a->ctl->err, advice);
+    cli_printf(&a->ctl->err, "user %s%s", ctl_quoted(bytes_str(l->user)).text, advice);
     return status;
 }
 

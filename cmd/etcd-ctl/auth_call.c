@@ -1,8 +1,6 @@
 /* Requests of the Auth service, from one flat description. */
 #include "auth.h"
 
-#include <stdarg.h>
-#include <stdio.h>
 #include <strings.h>
 
 #include "base/assert.h"
@@ -27,7 +25,7 @@ static void set_pointer(ProtobufCMessage *m, const char *name, const void *value
 static void set_bytes(ProtobufCMessage *m, const char *name, struct bytes value)
 {
     ProtobufCBinaryData *field = field_of(m, name);
-    if (field != NULL) *field = (ProtobufCBinaryData){value.len, (uint8_t *)(uintptr_t)value.data};
+    if (field != NULL) *field = cli_data(value);
 }
 
 int auth_call(struct ctl *ctl, const struct auth_request *q, void *response, int *rc,
@@ -73,18 +71,48 @@ int auth_change(struct ctl *ctl, struct cli_call *call, const struct auth_reques
     return status == CLI_OK ? cli_print_auth_done(&ctl->printer, response, sentence, em) : status;
 }
 
-struct bytes auth_sentence(struct ctl *ctl, const char *format, ...)
+static bool is_of_users(const struct cli_call *call)
 {
-    va_list args;
-    va_start(args, format);
-    int len = vsnprintf(NULL, 0, format, args);
-    va_end(args);
-    char *text = len < 0 ? NULL : arena_new(&ctl->arena, (size_t)len + 1);
-    if (text == NULL) return bytes_str("");
-    va_start(args, format);
-    (void)vsnprintf(text, (size_t)len + 1, format, args);
-    va_end(args);
-    return bytes_of(text, (size_t)len);
+    return strcmp(call->group->name, "user") == 0;
+}
+
+int auth_need_name(const struct cli_call *call, struct auth_request *q, struct errmsg *em)
+{
+    const char *group = call->group->name;
+    if (call->args.count != 1)
+        return cli_fail(em, CLI_BAD_ARGS, "%s %s command requires %s name as its argument", group,
+                        call->command->name, group);
+    *(is_of_users(call) ? &q->user : &q->role) = cli_text(call->args.items[0]);
+    return CLI_OK;
+}
+
+int auth_add_or_delete(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    const bool adds = strcmp(call->command->name, "add") == 0;
+    struct auth_request q = {.method = is_of_users(call) ? "UserDelete"
+                                       : adds            ? "RoleAdd"
+                                                         : "RoleDelete"};
+    const int status = auth_need_name(call, &q, em);
+    if (status != CLI_OK) return status;
+    return auth_change(arg, call, &q,
+                       ctl_format(arg, "%.4s %s %s", q.method, cli_text(call->args.items[0]),
+                                  adds ? "created" : "deleted"),
+                       em);
+}
+
+int auth_list(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct auth_request q = {.method = is_of_users(call) ? "UserList" : "RoleList"};
+    const void *r = NULL;
+    if (call->args.count != 0)
+        return cli_fail(em, CLI_BAD_ARGS, "%s list command requires no arguments",
+                        call->group->name);
+    int status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
+    if (status != CLI_OK) return status;
+    return is_of_users(call) ? cli_print_users(&ctl->printer, r, em)
+                             : cli_print_roles(&ctl->printer, r, em);
 }
 
 int auth_permission_type(struct bytes name)

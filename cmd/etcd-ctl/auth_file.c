@@ -15,21 +15,14 @@ struct parser {
     const char *member; /* the name that was read last */
 };
 
-static int invalid(struct parser *p, const char *why)
-{
-    errmsg_set(p->em, "%s", why);
-    return E_INVAL;
-}
-
 static int wrong_member(struct parser *p, const char *why)
 {
-    errmsg_set(p->em, "\"%.40s\" %s", p->member, why);
-    return E_INVAL;
+    return CLI_INVALID(p->em, "\"%.40s\" %s", p->member, why);
 }
 
 static int next(struct parser *p, struct json_token *t)
 {
-    return json_next(&p->r, t) < 0 ? invalid(p, "invalid JSON") : 0;
+    return json_next(&p->r, t) < 0 ? CLI_INVALID(p->em, "invalid JSON") : 0;
 }
 
 /* Resolves a string; a NUL follows the result. */
@@ -104,16 +97,18 @@ static int permission(struct parser *p, const struct json_token *first, struct b
 {
     struct auth_permission q = {.type = -1};
     struct json_token t;
-    int rc = first->kind == JSON_OBJECT ? 0 : invalid(p, "a permission must be an object");
+    int rc = first->kind == JSON_OBJECT ? 0 : CLI_INVALID(p->em, "a permission must be an object");
     while (rc == 0 && (rc = next_member(p, &t)) == 1) {
         rc = permission_member(p, &t, &q);
     }
     if (rc < 0) return rc;
-    if (q.type < 0) return invalid(p, "a permission needs the type read, write or readwrite");
-    if (q.key.len == 0) return invalid(p, "a permission needs a key; the least key is \"\\u0000\"");
+    if (q.type < 0)
+        return CLI_INVALID(p->em, "a permission needs the type read, write or readwrite");
+    if (q.key.len == 0)
+        return CLI_INVALID(p->em, "a permission needs a key; the least key is \"\\u0000\"");
     bool bounded = q.range_end.len > 0 && !bytes_eq(q.range_end, bytes_of("", 1));
     if (bounded && bytes_cmp(q.key, q.range_end) >= 0) {
-        return invalid(p, "a permission's range_end must be greater than its key");
+        return CLI_INVALID(p->em, "a permission's range_end must be greater than its key");
     }
     return buf_put(out, &q, sizeof q);
 }
@@ -161,9 +156,11 @@ static int check_line(struct parser *p, const struct auth_line *l)
     bool whole = (l->role != NULL && l->permissions.alloc != NULL) ||
                  (l->user != NULL && l->roles.alloc != NULL);
     if (of_role == of_user || !whole) {
-        return invalid(p, "a line needs either role and permissions, or user and roles");
+        return CLI_INVALID(p->em, "a line needs either role and permissions, or user and roles");
     }
-    return secrets > 1 ? invalid(p, "give only one of password, password_hash and no_password") : 0;
+    return secrets > 1
+               ? CLI_INVALID(p->em, "give only one of password, password_hash and no_password")
+               : 0;
 }
 
 static bool same_name(const char *a, const char *b)
@@ -175,10 +172,10 @@ static int parse_line(struct parser *p, struct bytes text, size_t number, struct
 {
     struct auth_line l = {.number = number};
     struct json_token t;
-    if (!pb_utf8_valid(text)) return invalid(p, "invalid UTF-8");
+    if (!pb_utf8_valid(text)) return CLI_INVALID(p->em, "invalid UTF-8");
     json_init(&p->r, text);
     int rc = next(p, &t);
-    if (rc == 0 && t.kind != JSON_OBJECT) rc = invalid(p, "not a JSON object");
+    if (rc == 0 && t.kind != JSON_OBJECT) rc = CLI_INVALID(p->em, "not a JSON object");
     while (rc == 0 && (rc = next_member(p, &t)) == 1) {
         rc = line_member(p, &t, &l);
     }

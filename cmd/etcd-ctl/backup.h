@@ -29,10 +29,6 @@ struct backup_run {
     struct backup_lag lag; /* of --archive */
 };
 
-/* Prints a line on standard error. */
-void backup_warn(const struct backup_run *b, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
 /* Saves a snapshot of the best member into the empty file `fd`, verifies it, compares its hash, and
  * describes it in `b->manifest` (backup_take.c). */
 int backup_take(struct backup_run *b, int fd, struct errmsg *em);

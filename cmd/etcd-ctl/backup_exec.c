@@ -18,8 +18,6 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "child.h"
-#include "os/clock.h"
-#include "run_utl.h"
 #include "wal/wal_fs.h"
 
 enum { PIECE_BYTES = 64 * 1024, POLL_MS_MAX = 50, VARIABLE_BYTES = WAL_PATH_BYTES_MAX + 128 };
@@ -68,7 +66,7 @@ static void pass_on(int signum)
 }
 
 /* Starts the program, so that a signal which ends this process ends it too. */
-static int start(struct backup_run *b, const struct program *p, pid_t *pid, struct errmsg *em)
+static int start(const struct program *p, pid_t *pid, struct errmsg *em)
 {
     struct sigaction action = {.sa_handler = pass_on};
     sigset_t mask;
@@ -78,7 +76,7 @@ static int start(struct backup_run *b, const struct program *p, pid_t *pid, stru
         (void)sigaction(SIGNALS[i], NULL, &before[i]);
         if (before[i].sa_handler != SIG_IGN) (void)sigaction(SIGNALS[i], &action, NULL);
     }
-    int status = child_start_with(b->ctl, &p->words, p->variables, &p->streams, pid, em);
+    int status = child_start(&p->words, p->variables, &p->streams, pid, em);
     if (status == CLI_OK) running = p->streams.own_group ? -*pid : *pid;
     (void)sigprocmask(SIG_SETMASK, &mask, NULL);
     return status;
@@ -106,12 +104,12 @@ static void feed_more(struct feed *f)
  * not given to another process. */
 static bool await_end(pid_t pid, struct feed *feed, uint64_t timeout_ns)
 {
-    const uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    const uint64_t start_ns = ctl_now_ns();
     for (int pause_ms = 1;; pause_ms += pause_ms < POLL_MS_MAX) {
         siginfo_t info = {0};
         if (waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) < 0 || info.si_pid != 0)
             return true;
-        if (timeout_ns > 0 && os_clock.mono_ns(os_clock.arg) - start_ns >= timeout_ns) return false;
+        if (timeout_ns > 0 && ctl_now_ns() - start_ns >= timeout_ns) return false;
         if (feed != NULL) feed_more(feed);
         struct pollfd room = {.fd = feed != NULL ? feed->pipe[1] : -1, .events = POLLOUT};
         (void)poll(&room, 1, pause_ms);
@@ -124,7 +122,7 @@ static int execute(struct backup_run *b, struct program *p, struct errmsg *em)
     int end = -1;
     p->streams.own_group = tcgetpgrp(STDERR_FILENO) != getpgrp();
     (void)cli_out_flush(&b->ctl->out);
-    int status = start(b, p, &pid, em);
+    int status = start(p, &pid, em);
     bool in_time = status != CLI_OK || await_end(pid, p->feed, p->timeout_ns);
     if (!in_time) {
         (void)kill(running, SIGTERM);

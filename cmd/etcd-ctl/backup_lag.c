@@ -108,10 +108,11 @@ void backup_report_lag(struct backup_run *b)
     errmsg_set(&text, "%s is %" PRId64 " %s and %.1f s behind", archive.path, lag->entries,
                lag->entries == 1 ? "entry" : "entries", (double)lag->ms / 1e3);
     if (problem != NULL) {
-        backup_warn(b, "the archive %s cannot continue this backup: %s", archive.path, problem);
+        cli_warn(&b->ctl->err, "the archive %s cannot continue this backup: %s", archive.path,
+                 problem);
     } else if (lag->entries > 0 || lag->ms > WARN_AFTER_MS) {
-        backup_warn(b, "the archive %s; check that `etcd-wal archive` and its member run",
-                    text.text);
+        cli_warn(&b->ctl->err, "the archive %s; check that `etcd-wal archive` and its member run",
+                 text.text);
     } else if (b->ctl->printer.format == CLI_SIMPLE) {
         cli_printf_visible(&b->ctl->out, "The archive %s\n", text.text);
     }

@@ -4,7 +4,6 @@
 #include "backup.h"
 #include "backup/clock.h"
 #include "backup/lineage.h"
-#include "base/err.h"
 #include "base/prom.h"
 #include "metrics.h"
 #include "os/file_util.h"
@@ -99,8 +98,7 @@ int backup_write_metrics(const struct backup_run *b, const char *dir, bool succe
     if (backup_catalog_read(&b->dir, &c, NULL) == 0) put_backups(&p, &c);
     backup_catalog_deinit(&c);
     if (b->lag.measured) put_lag(&p, &b->lag);
-    int status = p.rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(p.rc))
-                          : replace_file(b, buf_bytes(&p.text), em);
+    int status = p.rc < 0 ? cli_fail_rc(em, p.rc) : replace_file(b, buf_bytes(&p.text), em);
     buf_deinit(&p.text);
     if (status != CLI_OK) errmsg_prefix(em, "--metrics-file");
     return status;

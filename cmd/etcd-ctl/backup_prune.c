@@ -30,7 +30,7 @@ static int delete_expired(struct backup_run *b, const struct backup_catalog *c,
     size_t others = 0;
     for (const struct backup_entry *e = c->v; e < c->v + c->count; e++) {
         if (e->state == BACKUP_CHANGED || e->state == BACKUP_UNDESCRIBED) {
-            backup_warn(b, "%s is never deleted: %s", e->name.text, e->problem);
+            cli_warn(&b->ctl->err, "%s is never deleted: %s", e->name.text, e->problem);
         } else {
             others += e->history != newest->history;
         }
@@ -40,8 +40,9 @@ static int delete_expired(struct backup_run *b, const struct backup_catalog *c,
             cli_printf_visible(&b->ctl->out, "Deleted %s/%s\n", b->dir.path, e->manifest.file);
     }
     if (others > 0)
-        backup_warn(b, "backups of other clusters or histories are never deleted; %s has %zu",
-                    b->dir.path, others);
+        cli_warn(&b->ctl->err,
+                 "backups of other clusters or histories are never deleted; %s has %zu",
+                 b->dir.path, others);
     return CLI_OK;
 }
 
@@ -53,11 +54,11 @@ static int prune_archive(struct backup_run *b, const struct backup_catalog *c,
     struct errmsg why = {""};
     int rc = backup_archive_prune(&archive, c, newest, &done, &why);
     errmsg_prefix(&why, "the archive %s was not pruned", archive.path);
-    if (rc == E_NOTFOUND) backup_warn(b, "%s", why.text);
+    if (rc == E_NOTFOUND) cli_warn(&b->ctl->err, "%s", why.text);
     if (rc < 0) return rc == E_NOTFOUND ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
     if (done.held_by->history != newest->history)
-        backup_warn(b, "%s is kept from %s on, which is of another history", archive.path,
-                    done.held_by->manifest.file);
+        cli_warn(&b->ctl->err, "%s is kept from %s on, which is of another history", archive.path,
+                 done.held_by->manifest.file);
     if (done.segments > 0 && prints_text(b))
         cli_printf_visible(&b->ctl->out, "Deleted %zu WAL segment%s from %s\n", done.segments,
                            done.segments == 1 ? "" : "s", archive.path);
@@ -70,9 +71,10 @@ static void warn_of_held(const struct backup_run *b, const struct backup_catalog
     if (count == 0) return;
     const struct backup_entry *e = backup_unaccepted(c, 0);
     if (e == NULL) e = backup_unaccepted(c, history);
-    backup_warn(b, "%s %s, so the backups up to it (%zu) stay until a run with --accept-shrink%s",
-                e->name.text, e->manifest.suspect ? "is suspect" : "may be suspect", count,
-                e->manifest.lacks_branch ? "; earlier releases did not record such runs" : "");
+    cli_warn(&b->ctl->err,
+             "%s %s, so the backups up to it (%zu) stay until a run with --accept-shrink%s",
+             e->name.text, e->manifest.suspect ? "is suspect" : "may be suspect", count,
+             e->manifest.lacks_branch ? "; earlier releases did not record such runs" : "");
 }
 
 static int prune(struct backup_run *b, struct backup_catalog *c, struct errmsg *em)
@@ -83,7 +85,7 @@ static int prune(struct backup_run *b, struct backup_catalog *c, struct errmsg *
     const struct backup_entry *newest = NULL;
     int rc = check_newest(b, c, &newest, &why);
     if (rc < 0) errmsg_prefix(&why, "nothing was deleted: %s", b->manifest.file);
-    if (rc == E_NOENT) backup_warn(b, "%s", why.text);
+    if (rc == E_NOENT) cli_warn(&b->ctl->err, "%s", why.text);
     if (rc < 0) return rc == E_NOENT ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
     warn_of_held(b, c, newest->history, backup_retention_mark(c, newest, r));
     int status = delete_expired(b, c, newest, em);

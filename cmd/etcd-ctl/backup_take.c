@@ -33,11 +33,7 @@ static const char *label(const struct probe *p)
 
 static bool is_given(const struct probe *p)
 {
-    const struct cli_words *given = &p->ctl->globals.endpoints;
-    for (size_t i = 0; i < given->count; i++) {
-        if (bytes_eq(given->items[i], bytes_str(p->endpoint))) return true;
-    }
-    return false;
+    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->endpoint));
 }
 
 static bool is_corrupt(struct probe *p)
@@ -98,7 +94,8 @@ static int rank_members(struct taking *t, struct errmsg *em)
                             p->why.text);
         const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
         if (usable) t->ranked[t->count++] = p;
-        if (!usable && is_given(p)) backup_warn(t->b, "skipping %s: %s", label(p), p->why.text);
+        if (!usable && is_given(p))
+            cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->why.text);
     }
     qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
     return CLI_OK;
@@ -162,7 +159,7 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
         m->confirmed_by = p->id;
         return CLI_OK;
     }
-    if (t->survey.count > 1) backup_warn(t->b, "the backup is unconfirmed: %s", why.text);
+    if (t->survey.count > 1) cli_warn(&t->b->ctl->err, "the backup is unconfirmed: %s", why.text);
     return CLI_OK;
 }
 
@@ -251,16 +248,16 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
         if (!is_given(p)) continue;
         enum attempt outcome = save_from(t, p, fd, &why);
         if (outcome == SAVED && !p->serves)
-            backup_warn(t->b,
-                        "the files of %s are gone, so the backup lacks any write that the other "
-                        "members have taken since; run `doctor`",
-                        label(p));
+            cli_warn(&t->b->ctl->err,
+                     "the files of %s are gone, so the backup lacks any write that the other "
+                     "members have taken since; run `doctor`",
+                     label(p));
         if (outcome == SAVED) return confirm(t, p, em);
         p->serves = false;
         if (outcome == HOPELESS)
             return cli_fail(em, CLI_ERROR,
                             "%s; it needs room for the whole snapshot, or set TMPDIR", why.text);
-        backup_warn(t->b, "skipping %s: %s", label(p), why.text);
+        cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), why.text);
         errmsg_set(em, "no endpoint gave a valid snapshot; the last was %s: %s", label(p),
                    why.text);
         tried = true;

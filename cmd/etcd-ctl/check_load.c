@@ -6,17 +6,15 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "base/prng.h"
 #include "check.h"
 #include "cli/bar.h"
-#include "os/clock.h"
 #include "os/heap.h"
 #include "pb/wire.h"
 
-enum { KEY = 1, VALUE = 2, TIMES_BYTES_MAX = INT32_MAX };
+enum { KEY = 1, VALUE = 2, BODY_BYTES_MAX = INT32_MAX };
 
 #define NS_PER_S UINT64_C(1000000000)
 #define LATE_NS  (20 * NS_PER_S / 1000) /* what is made up for at most */
@@ -29,29 +27,24 @@ struct slot {
 };
 
 struct run {
-    struct ctl *ctl;
     struct client *c;
     const struct check_load *load;
     struct check_report *report;
     struct slot *slots;
     struct buf body, key;
-    struct buf times; /* double: seconds of each good put */
+    double mean_s, squares; /* of the good puts' times, and of their deviations (Welford) */
     struct prng random;
     size_t under_way;
     uint64_t started, next_ns;
     struct cli_bar bar;
-    bool shows; /* it */
     int rc;
 };
 
-static uint64_t now_ns(void)
+static void note_error(struct check_report *r, const struct client_status *st)
 {
-    return os_clock.mono_ns(os_clock.arg);
-}
-
-static void note_error(struct check_report *r, const char *text)
-{
+    char text[ERRMSG_BYTES_MAX];
     size_t i = 0;
+    client_status_text(st, text, sizeof text);
     while (i < r->error_kinds && strncmp(r->errors[i].text, text, CHECK_TEXT_BYTES - 1) != 0)
         i++;
     if (i == CHECK_ERRORS_MAX) i--;
@@ -62,26 +55,21 @@ static void note_error(struct check_report *r, const char *text)
     r->errors[i].count++;
 }
 
-static void note_status(struct run *run, const struct client_status *st)
-{
-    char text[ERRMSG_BYTES_MAX];
-    client_status_text(st, text, sizeof text);
-    note_error(run->report, text);
-}
-
 static void on_done(void *arg, const struct client_result *r)
 {
     struct slot *s = arg;
     struct run *run = s->run;
-    double seconds = (double)(now_ns() - s->start_ns) / (double)NS_PER_S;
+    double seconds = (double)(ctl_now_ns() - s->start_ns) / (double)NS_PER_S;
     s->busy = false;
     run->under_way--;
     if (r->rc < 0) {
-        note_status(run, &r->st);
+        note_error(run->report, &r->st);
         return;
     }
-    run->report->good++;
-    if (run->rc == 0) run->rc = buf_put(&run->times, &seconds, sizeof seconds);
+    const double deviation = seconds - run->mean_s;
+    run->mean_s += deviation / (double)++run->report->good;
+    run->squares += deviation * (seconds - run->mean_s);
+    run->report->slowest_s = seconds > run->report->slowest_s ? seconds : run->report->slowest_s;
 }
 
 /* A key as upstream's: a random number, then zeros. */
@@ -112,11 +100,11 @@ static void start_one(struct run *run)
     if (run->rc < 0) return;
     const struct client_request req = {.path = "/etcdserverpb.KV/Put",
                                        .body = buf_bytes(&run->body)};
-    *s = (struct slot){run, now_ns(), true};
+    *s = (struct slot){run, ctl_now_ns(), true};
     run->under_way++;
     run->started++;
     if (client_start(run->c, &req, on_done, s, &st) == 0) return;
-    note_status(run, &st);
+    note_error(run->report, &st);
     s->busy = false;
     run->under_way--;
 }
@@ -152,7 +140,6 @@ static bool over(const struct run *run, uint64_t start, uint64_t now)
 static void show(struct run *run, uint64_t start, uint64_t now)
 {
     const struct check_load *l = run->load;
-    if (!run->shows) return;
     if (l->duration_ns > 0) {
         cli_bar_tell(&run->bar, now - start, l->duration_ns);
     } else {
@@ -169,10 +156,10 @@ static void wait_some(struct run *run, uint64_t now)
 
 static void drive(struct run *run)
 {
-    uint64_t start = now_ns();
+    uint64_t start = ctl_now_ns();
     uint64_t now = start;
     run->next_ns = start;
-    for (; !over(run, start, now); now = now_ns()) {
+    for (; !over(run, start, now); now = ctl_now_ns()) {
         start_due(run, now);
         wait_some(run, now);
         show(run, start, now);
@@ -180,46 +167,22 @@ static void drive(struct run *run)
     }
     while (run->under_way > 0)
         (void)client_run(run->c, LOOK_NS);
-    run->report->seconds = (double)(now_ns() - start) / (double)NS_PER_S;
+    run->report->seconds = (double)(ctl_now_ns() - start) / (double)NS_PER_S;
     cli_bar_end(&run->bar);
-}
-
-static void sum_up(struct run *run)
-{
-    struct check_report *r = run->report;
-    size_t n = run->times.len / sizeof(double);
-    double sum = 0;
-    double squares = 0;
-    for (int pass = 0; pass < 2; pass++) {
-        for (size_t i = 0; i < n; i++) {
-            double t;
-            memcpy(&t, run->times.data + i * sizeof t, sizeof t);
-            if (pass == 0) sum += t;
-            if (pass == 1) squares += (t - sum / (double)n) * (t - sum / (double)n);
-            if (t > r->slowest_s) r->slowest_s = t;
-        }
-    }
-    r->stddev_s = n == 0 ? 0 : sqrt(squares / (double)n);
 }
 
 int check_run(struct ctl *ctl, struct client *c, const struct check_load *load,
               struct check_report *out, struct errmsg *em)
 {
-    struct run run = {.ctl = ctl,
-                      .c = c,
-                      .load = load,
-                      .report = out,
-                      .bar = {.to = &ctl->err},
-                      .shows = isatty(STDERR_FILENO) == 1};
+    struct run run = {.c = c, .load = load, .report = out, .bar = cli_bar_for(&ctl->err)};
     sigset_t block;
     sigset_t before;
     const struct timespec none = {0};
     *out = (struct check_report){.good = 0};
     run.slots = arena_zero(&ctl->arena, load->clients * sizeof *run.slots);
-    if (run.slots == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    buf_init(&run.body, &os_heap, TIMES_BYTES_MAX);
-    buf_init(&run.key, &os_heap, TIMES_BYTES_MAX);
-    buf_init(&run.times, &os_heap, TIMES_BYTES_MAX);
+    if (run.slots == NULL) return cli_fail_rc(em, E_NOMEM);
+    buf_init(&run.body, &os_heap, BODY_BYTES_MAX);
+    buf_init(&run.key, &os_heap, BODY_BYTES_MAX);
     prng_init(&run.random, load->seed);
     /* The keys are to be deleted after an interrupt, too; a second one ends the program. */
     (void)sigemptyset(&block);
@@ -228,9 +191,8 @@ int check_run(struct ctl *ctl, struct client *c, const struct check_load *load,
     drive(&run);
     if (out->interrupted) (void)sigtimedwait(&block, NULL, &none);
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
-    sum_up(&run);
+    if (out->good > 0) out->stddev_s = sqrt(run.squares / (double)out->good);
     buf_deinit(&run.body);
     buf_deinit(&run.key);
-    buf_deinit(&run.times);
-    return run.rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(run.rc)) : CLI_OK;
+    return run.rc < 0 ? cli_fail_rc(em, run.rc) : CLI_OK;
 }

@@ -11,16 +11,13 @@
 #include <unistd.h>
 
 #include "os/file_util.h"
+#include "os/heap.h"
 
-/* Returns the words as an argument vector in `arena`; NULL without memory. */
-static char **argv_of(struct arena *arena, const struct cli_words *words)
+char **child_argv(struct arena *arena, const struct cli_words *words)
 {
-    char **argv = arena_new(arena, (words->count + 1) * sizeof *argv);
-    for (size_t i = 0; argv != NULL && i < words->count; i++) {
-        argv[i] = (char *)(uintptr_t)arena_copy(arena, words->items[i]).data;
-        if (argv[i] == NULL) return NULL;
-    }
-    if (argv != NULL) argv[words->count] = NULL;
+    char **argv = arena_zero(arena, (words->count + 1) * sizeof *argv);
+    for (size_t i = 0; argv != NULL && i < words->count; i++)
+        argv[i] = (char *)(uintptr_t)cli_text(words->items[i]);
     return argv;
 }
 
@@ -102,41 +99,27 @@ static void set_lower(struct errmsg *em, const char *text)
     errmsg_set(em, "%c%s", tolower((unsigned char)text[0]), text + 1);
 }
 
-static int refuse_start(const char *program, int error, struct arena *arena, struct errmsg *em)
+static int refuse_start(const char *program, int error, struct errmsg *em)
 {
     if (strchr(program, '/') != NULL || (error != ENOENT && error != EACCES)) {
         set_lower(em, strerror(error));
         errmsg_prefix(em, "fork/exec %s", program);
         return CLI_ERROR;
     }
-    struct alloc alloc = arena_alloc(arena);
-    struct cli_out quoted;
-    cli_out_init(&quoted, &alloc, -1);
-    cli_put_quoted(&quoted, bytes_str(program));
-    return cli_fail(em, CLI_ERROR, "exec: %.*s: executable file not found in $PATH",
-                    (int)quoted.buf.len, quoted.buf.len == 0 ? "" : (const char *)quoted.buf.data);
+    return cli_fail(em, CLI_ERROR, "exec: %s: executable file not found in $PATH",
+                    ctl_quoted(bytes_str(program)).text);
 }
 
-static int start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                 const struct child_streams *streams, struct arena *arena, pid_t *pid,
-                 struct errmsg *em)
+int child_start(const struct cli_words *command, char *const *variables,
+                const struct child_streams *streams, pid_t *pid, struct errmsg *em)
 {
-    char **argv = argv_of(arena, command);
-    char **env = environment(ctl->environ, variables, arena);
-    int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, streams, pid);
-    return error == 0 ? CLI_OK : refuse_start(cli_text(command->items[0]), error, arena, em);
-}
-
-int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                struct arena *arena, pid_t *pid, struct errmsg *em)
-{
-    return start(ctl, command, variables, NULL, arena, pid, em);
-}
-
-int child_start_with(struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                     const struct child_streams *streams, pid_t *pid, struct errmsg *em)
-{
-    return start(ctl, command, variables, streams, &ctl->arena, pid, em);
+    struct arena arena;
+    arena_init(&arena, &os_heap, SIZE_MAX / 2);
+    char **argv = child_argv(&arena, command);
+    char **env = environment(environ, variables, &arena);
+    const int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, streams, pid);
+    arena_deinit(&arena);
+    return error == 0 ? CLI_OK : refuse_start(cli_text(command->items[0]), error, em);
 }
 
 int child_open_data(struct bytes data)

@@ -6,22 +6,27 @@
 
 #include "ctl.h"
 
-/* Starts `command` with /dev/null as standard input and no signal blocked. `variables` is a list of
- * NAME=VALUE that ends with NULL; they replace inherited ones, and a bare NAME unsets one. Uses
- * `arena` for the call only. Returns an exit code, with the reason in Go's words in `em`. */
-int child_start(const struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                struct arena *arena, pid_t *pid, struct errmsg *em);
-
 struct child_streams {
     int in;       /* -1: /dev/null */
     int out, err; /* -1: ours */
     bool own_group;
 };
 
-/* As child_start(), with these streams, and with the default action for the signals that
- * signals_ignore_pipe() ignores. Uses the run's arena. */
-int child_start_with(struct ctl *ctl, const struct cli_words *command, char *const *variables,
-                     const struct child_streams *streams, pid_t *pid, struct errmsg *em);
+/* Starts `command` with no signal blocked. `variables` is a list of NAME=VALUE that ends with NULL;
+ * they replace inherited ones, and a bare NAME unsets one. Without `streams`, standard input is
+ * /dev/null; with them, the signals that signals_ignore_pipe() ignores get their default action.
+ * Returns an exit code, with the reason in Go's words in `em`. */
+int child_start(const struct cli_words *command, char *const *variables,
+                const struct child_streams *streams, pid_t *pid, struct errmsg *em);
+
+/* Returns a vector in `arena` that points to the words; NULL without memory. */
+char **child_argv(struct arena *arena, const struct cli_words *words);
+
+enum { CTL_UTL_PATH_BYTES = 4096 + 16 };
+
+/* Returns the path of the etcd-utl or etcdutl beside this program or in PATH, in `path`, or else
+ * its bare name (run_utl.c). */
+const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES]);
 
 /* Gives a descriptor, which commands inherit, at the start of a file in memory that holds `data`;
  * or returns an error. */

@@ -1,7 +1,7 @@
 /* From settings to a client, and one call of it. */
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -18,6 +18,7 @@
 #include "grpc_health_v1.pb-c.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/thread.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "tls/tls.h"
@@ -25,11 +26,6 @@
 enum { LINE_BYTES_MAX = 64 * 1024, PATH_BYTES_MAX = 96, GRACE_S = 2 };
 
 static const char ENV_PREFIX[] = CTL_ENV_PREFIX;
-
-static int fail_rc(struct errmsg *em, int rc)
-{
-    return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-}
 
 /* --- environment ------------------------------------------------------------------------------------- */
 
@@ -39,17 +35,16 @@ static char *const *effective_environment(struct ctl *ctl, struct cli_call *call
     static const char NAME[] = "ETCDCTL_ENDPOINTS=";
     size_t count = 0;
     const bool has_context = ctl_flag_given(call, "context");
-    if (!has_context && !ctl_flag_given(call, "endpoints")) return ctl->environ;
-    while (ctl->environ[count] != NULL)
+    if (!has_context && !ctl_flag_given(call, "endpoints")) return environ;
+    while (environ[count] != NULL)
         count++;
     char **kept = arena_zero(&ctl->arena, (count + 1) * sizeof *kept);
     for (size_t i = 0, n = 0; kept != NULL && i < count; i++) {
-        if (has_context && context_hides(ctl->environ[i])) continue;
-        if (strncmp(ctl->environ[i], NAME, strlen(NAME)) != 0) {
-            kept[n++] = ctl->environ[i];
-        } else if (ctl->environ[i][strlen(NAME)] != '\0') {
-            cli_put(&ctl->err, "Warning: --endpoints overrides ETCDCTL_ENDPOINTS\n");
-            (void)cli_out_flush(&ctl->err);
+        if (has_context && context_hides(environ[i])) continue;
+        if (strncmp(environ[i], NAME, strlen(NAME)) != 0) {
+            kept[n++] = environ[i];
+        } else if (environ[i][strlen(NAME)] != '\0') {
+            cli_warn(&ctl->err, "--endpoints overrides ETCDCTL_ENDPOINTS");
         }
     }
     return kept;
@@ -59,7 +54,7 @@ static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errm
 {
     struct errmsg name = {""};
     char *const *variables = effective_environment(ctl, call);
-    if (variables == NULL) return fail_rc(em, E_NOMEM);
+    if (variables == NULL) return cli_fail_rc(em, E_NOMEM);
     /* The command's own flags have no variables; its group's and the program's have. */
     int rc = cli_env_apply(&call->flags, CLI_OF_GROUP, ENV_PREFIX, variables, &name);
     if (rc == 0) rc = cli_env_apply(&call->flags, CLI_OF_PROGRAM, ENV_PREFIX, variables, &name);
@@ -75,7 +70,7 @@ static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errm
                    name.text);
         return CLI_ERROR;
     }
-    return rc < 0 ? fail_rc(em, rc) : CLI_OK;
+    return rc < 0 ? cli_fail_rc(em, rc) : CLI_OK;
 }
 
 static void put_value(struct cli_out *to, const struct cli_table *t, const struct cli_flag *row)
@@ -133,7 +128,7 @@ static int trim_endpoints(struct ctl *ctl, struct errmsg *em)
     struct cli_words *endpoints = &ctl->globals.endpoints;
     for (size_t i = 0; i < endpoints->count; i++) {
         endpoints->items[i] = arena_copy(&ctl->arena, ctl_trim(endpoints->items[i]));
-        if (endpoints->items[i].data == NULL) return fail_rc(em, E_NOMEM);
+        if (endpoints->items[i].data == NULL) return cli_fail_rc(em, E_NOMEM);
     }
     return CLI_OK;
 }
@@ -147,7 +142,7 @@ static int discover_endpoints(struct ctl *ctl, struct errmsg *em)
                                    &ctl->arena, &found, em) < 0)
         return CLI_ERROR;
     struct cli_words kept = {arena_new(&ctl->arena, found.count * sizeof *kept.items), 0};
-    if (kept.items == NULL) return fail_rc(em, E_NOMEM);
+    if (kept.items == NULL) return cli_fail_rc(em, E_NOMEM);
     /* Records with TLS come first. If there are any, no password goes to the others. */
     const bool keeps_tls = found.items[0].tls && (g->user.len > 0 || g->token.len > 0);
     for (size_t i = 0; i < found.count; i++) {
@@ -171,20 +166,15 @@ int ctl_resolve_endpoints(struct ctl *ctl, struct errmsg *em)
 
 /* --- TLS --------------------------------------------------------------------------------------------- */
 
-static int refuse_empty(struct cli_call *call, const char *name, struct bytes value,
-                        struct errmsg *em)
+static int check_tls_flags(const struct ctl_globals *g, struct cli_call *call, struct errmsg *em)
 {
-    if (value.len > 0 || !ctl_flag_given(call, name)) return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "empty string is passed to --%s option", name);
-}
-
-static int check_tls_flags(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
-{
-    const struct ctl_globals *g = &ctl->globals;
-    int status = refuse_empty(call, "cert", g->cert, em);
-    if (status == CLI_OK) status = refuse_empty(call, "key", g->key, em);
-    if (status == CLI_OK) status = refuse_empty(call, "cacert", g->cacert, em);
-    return status;
+    const char *const names[] = {"cert", "key", "cacert"};
+    const struct bytes values[] = {g->cert, g->key, g->cacert};
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        if (values[i].len == 0 && ctl_flag_given(call, names[i]))
+            return cli_fail(em, CLI_BAD_ARGS, "empty string is passed to --%s option", names[i]);
+    }
+    return CLI_OK;
 }
 
 static const char *path_or_null(struct bytes path)
@@ -192,8 +182,9 @@ static const char *path_or_null(struct bytes path)
     return path.len > 0 ? cli_text(path) : NULL;
 }
 
-/* Prints a warning about a TLS file; its fields are texts and counts. */
-static void log_tls_warning(void *arg, const struct log_event *event)
+/* Prints an event whose fields are texts and counts. One write per line: several clients may run on
+ * threads of their own. */
+static void log_warning(void *arg, const struct log_event *event)
 {
     struct buf line;
     buf_init(&line, &os_heap, LINE_BYTES_MAX);
@@ -215,7 +206,7 @@ static void log_tls_warning(void *arg, const struct log_event *event)
 
 const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_opts *out)
 {
-    static const struct log WARNINGS = {.emit = log_tls_warning};
+    static const struct log WARNINGS = {.emit = log_warning};
     *out = (struct tls_opts){.cert_file = path_or_null(g->cert),
                              .key_file = path_or_null(g->key),
                              .ca_file = path_or_null(g->cacert),
@@ -230,23 +221,12 @@ const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_
     return has_files || g->insecure_skip_verify || !g->insecure_transport ? out : NULL;
 }
 
-/* Logs the reason, since the command's own error is only "context deadline exceeded". One write
- * per line: several clients may run on threads of their own. */
+/* Logs the reason, since the command's own error is only "context deadline exceeded". */
 static void log_connect_failure(const char *endpoint, const char *why)
 {
-    struct buf line;
-    buf_init(&line, &os_heap, LINE_BYTES_MAX);
-    struct json_writer w = json_writer_of(&line, JSON_ESCAPE_PLAIN);
-    json_begin_object(&w, NULL);
-    json_put_str(&w, "level", "warn");
-    json_put_str(&w, "msg", "cannot connect");
-    json_put_str(&w, "endpoint", endpoint);
-    json_put_str(&w, "error", why);
-    json_end_object(&w);
-    json_end_line(&w);
-    secret_hide_in_urls((char *)line.data, line.len);
-    if (w.rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
-    buf_deinit(&line);
+    const struct log_field fields[] = {LOGF_STR("endpoint", endpoint), LOGF_STR("error", why)};
+    log_warning(NULL,
+                &(struct log_event){.msg = "cannot connect", .fields = fields, .field_count = 2});
 }
 
 /* --- settings ---------------------------------------------------------------------------------------------- */
@@ -285,7 +265,7 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     ctl->prompts_aside = ctl_has_own_output(ctl, call);
     if (g->debug) show_settings(ctl, call);
     status = ctl_resolve_endpoints(ctl, em);
-    if (status == CLI_OK) status = check_tls_flags(ctl, call, em);
+    if (status == CLI_OK) status = check_tls_flags(g, call, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
     return status == CLI_OK ? set_formats(ctl, em) : status;
 }
@@ -318,7 +298,8 @@ bool ctl_drops_tls(const struct ctl *ctl, const char *url)
         if (i == 0) tls = given.tls;
         secure = secure || given.tls;
     }
-    return secure && (ctl->user != NULL || g->token.len > 0) && client_endpoint_drops_tls(url);
+    return secure && (ctl->login.user != NULL || g->token.len > 0) &&
+           client_endpoint_drops_tls(url);
 }
 
 const char *ctl_member_url(const struct ctl *ctl, const Etcdserverpb__Member *m)
@@ -341,27 +322,26 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
     const char **texts =
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
     struct tls_opts tls;
-    int status = texts == NULL ? fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
+    int status = texts == NULL ? cli_fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
     if (status != CLI_OK) goto out;
     for (size_t i = 0; i < endpoints->count; i++)
         texts[i] = cli_text(endpoints->items[i]);
-    struct client_opts o = {
-        .endpoints = texts,
-        .endpoint_count = endpoints->count,
-        .user_agent = "etcd-ctl/" CTL_VERSION,
-        .token = g->token.len > 0 ? cli_text(g->token) : NULL,
-        .user = ctl->user,
-        .password = ctl->password,
-        .password_file = ctl->password == ctl->filed_password ? ctl->password_file : NULL,
-        .keepalive_time_ns = at_least_zero(g->keepalive_time_ns),
-        .keepalive_timeout_ns = at_least_zero(g->keepalive_timeout_ns),
-        .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
-        .lookup_wait_ns = at_least_zero(g->command_timeout_ns),
-        .send_bytes_max = size_limit(g->max_request_bytes),
-        .recv_bytes_max = size_limit(g->max_recv_bytes),
-        .alloc = &os_heap,
-        .tls = ctl_tls_settings(g, &tls),
-        .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
+    struct client_opts o = {.endpoints = texts,
+                            .endpoint_count = endpoints->count,
+                            .user_agent = "etcd-ctl/" CTL_VERSION,
+                            .token = g->token.len > 0 ? cli_text(g->token) : NULL,
+                            .user = ctl->login.user,
+                            .password = ctl->login.password,
+                            .password_file = ctl->login.file,
+                            .keepalive_time_ns = at_least_zero(g->keepalive_time_ns),
+                            .keepalive_timeout_ns = at_least_zero(g->keepalive_timeout_ns),
+                            .dial_timeout_ns = at_least_zero(g->dial_timeout_ns),
+                            .lookup_wait_ns = at_least_zero(g->command_timeout_ns),
+                            .send_bytes_max = size_limit(g->max_request_bytes),
+                            .recv_bytes_max = size_limit(g->max_recv_bytes),
+                            .alloc = &os_heap,
+                            .tls = ctl_tls_settings(g, &tls),
+                            .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = client_new(&o, out, em);
     if (rc < 0) {
@@ -432,9 +412,11 @@ static void *call_packed(struct ctl *ctl, struct ctl_rpc *rpc,
     char path[PATH_BYTES_MAX];
     const ProtobufCMethodDescriptor *method = find_method(type, path);
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
-    struct arena *arena = rpc->transient       ? &ctl->transient
-                          : rpc->arena != NULL ? rpc->arena
-                                               : &ctl->arena;
+    struct arena *arena = rpc->arena != NULL ? rpc->arena : &ctl->arena;
+    if (rpc->transient) {
+        arena = &ctl->transient;
+        arena_reset(arena);
+    }
     struct alloc alloc = arena_alloc(arena);
     struct client_status st = {GRPC_OK, ""};
     struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
@@ -450,7 +432,6 @@ static void *call_packed(struct ctl *ctl, struct ctl_rpc *rpc,
                                        .retry = rpc->persists ? &retry : NULL,
                                        .require_leader = rpc->needs_leader,
                                        .revision_exists = rpc->revision_exists};
-    if (rpc->transient) arena_reset(arena);
     buf_init(&in, &alloc, SIZE_MAX / 2);
     rpc->rc = timed && req.timeout_ns == 0
                   ? client_status_set(&st, E_DEADLINE_EXCEEDED)
@@ -460,7 +441,7 @@ static void *call_packed(struct ctl *ctl, struct ctl_rpc *rpc,
     rpc->code = rpc->rc < 0 ? st.code : GRPC_OK;
     if (rpc->rc < 0) (void)ctl_fail(ctl, rpc->rc, &st, em);
     if (em == ctl->error->em) ctl->error->code = rpc->code;
-    return rpc->rc < 0 ? NULL : response;
+    return response;
 }
 
 Etcdserverpb__TxnResponse *ctl_txn_packed(struct ctl *ctl, struct ctl_rpc *rpc,
@@ -477,7 +458,7 @@ void *ctl_call(struct ctl *ctl, struct ctl_rpc *rpc, const ProtobufCMessage *req
     if (rpc == NULL) rpc = &plain;
     buf_init(&body, &os_heap, SIZE_MAX / 2);
     rpc->rc = pb_pack(request, &body);
-    if (rpc->rc < 0) (void)fail_rc(em, rpc->rc);
+    if (rpc->rc < 0) (void)cli_fail_rc(em, rpc->rc);
     void *response = rpc->rc < 0 ? NULL
                                  : call_packed(ctl, rpc, request->descriptor, buf_bytes(&body), em);
     buf_deinit(&body);
@@ -494,14 +475,42 @@ Etcdserverpb__StatusResponse *ctl_status(struct ctl *ctl, struct ctl_rpc *rpc, s
 
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to)
 {
-    cli_put(&ctl->err, "Warning: Keys between ");
-    cli_put_quoted(&ctl->err, from);
-    cli_put(&ctl->err, " and ");
-    cli_put_quoted(&ctl->err, to);
-    cli_put(&ctl->err, " will be deleted. Please interrupt the command within next 2 seconds to "
-                       "cancel. You can provide `--range` flag to avoid the delay.\n");
-    (void)cli_out_flush(&ctl->err);
-    struct timespec left = {.tv_sec = GRACE_S};
-    while (nanosleep(&left, &left) != 0)
-        continue;
+    cli_warn(&ctl->err,
+             "Keys between %s and %s will be deleted. Please interrupt the command within next 2 "
+             "seconds to cancel. You can provide `--range` flag to avoid the delay.",
+             ctl_quoted(from).text, ctl_quoted(to).text);
+    thread_pause(GRACE_S * UINT64_C(1000000000));
+}
+
+struct bytes ctl_format(struct ctl *ctl, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    int len = vsnprintf(NULL, 0, format, args);
+    va_end(args);
+    char *text = len < 0 ? NULL : arena_new(&ctl->arena, (size_t)len + 1);
+    if (text == NULL) return BYTES_EMPTY;
+    va_start(args, format);
+    (void)vsnprintf(text, (size_t)len + 1, format, args);
+    va_end(args);
+    return bytes_of(text, (size_t)len);
+}
+
+struct errmsg ctl_quoted(struct bytes s)
+{
+    struct errmsg out = {"\"...\""};
+    struct buf text;
+    buf_init(&text, &os_heap, SIZE_MAX / 2);
+    if (text_put_quoted(&text, s) == 0) errmsg_set(&out, "%.*s", (int)text.len, (char *)text.data);
+    buf_deinit(&text);
+    return out;
+}
+
+struct errmsg ctl_listed(const struct cli_words *words)
+{
+    struct errmsg out = {""};
+    for (size_t i = 0; i < words->count; i++)
+        errmsg_set(&out, "%s%s%s", out.text, i > 0 ? " " : "", cli_text(words->items[i]));
+    errmsg_set(&out, "[%s]", out.text);
+    return out;
 }

@@ -1,7 +1,7 @@
 /* auth enable, disable, status; export and apply are in auth_apply.c. */
 #include "auth.h"
 
-static int connect_without_arguments(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+int auth_connect_alone(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     if (call->args.count == 0) return ctl_connect(ctl, call, em);
     return cli_fail(em, CLI_BAD_ARGS, "auth %s command does not accept any arguments",
@@ -19,28 +19,21 @@ static int grant_root_role(struct ctl *ctl, struct errmsg *em)
     return auth_call(ctl, &q, NULL, NULL, em);
 }
 
-static int ctl_auth_enable(void *arg, struct cli_call *call, struct errmsg *em)
+/* enable and disable. */
+static int ctl_auth_switch(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    const struct auth_request q = {.method = "AuthEnable"};
+    const bool enables = strcmp(call->command->name, "enable") == 0;
+    const struct auth_request q = {.method = enables ? "AuthEnable" : "AuthDisable"};
     struct ctl *ctl = arg;
     int rc = 0;
-    int status = connect_without_arguments(ctl, call, em);
+    int status = auth_connect_alone(ctl, call, em);
     if (status == CLI_OK) status = auth_call(ctl, &q, NULL, &rc, em);
     if (rc == E_ROOT_ROLE_NOT_EXIST) {
         status = grant_root_role(ctl, em);
         if (status == CLI_OK) status = auth_call(ctl, &q, NULL, NULL, em);
     }
-    if (status == CLI_OK) cli_put(&ctl->out, "Authentication Enabled\n");
-    return status;
-}
-
-static int ctl_auth_disable(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    const struct auth_request q = {.method = "AuthDisable"};
-    struct ctl *ctl = arg;
-    int status = connect_without_arguments(ctl, call, em);
-    if (status == CLI_OK) status = auth_call(ctl, &q, NULL, NULL, em);
-    if (status == CLI_OK) cli_put(&ctl->out, "Authentication Disabled\n");
+    if (status == CLI_OK)
+        cli_printf(&ctl->out, "Authentication %s\n", enables ? "Enabled" : "Disabled");
     return status;
 }
 
@@ -49,7 +42,7 @@ static int ctl_auth_status(void *arg, struct cli_call *call, struct errmsg *em)
     const struct auth_request q = {.method = "AuthStatus"};
     struct ctl *ctl = arg;
     const Etcdserverpb__AuthStatusResponse *r = NULL;
-    int status = connect_without_arguments(ctl, call, em);
+    int status = auth_connect_alone(ctl, call, em);
     if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
     return status == CLI_OK ? cli_print_auth_status(&ctl->printer, r, em) : status;
 }
@@ -81,13 +74,13 @@ static const struct cli_command SUBS[] = {
      .details = "Disable authentication. Users and roles are kept.\n\n"
                 "Examples:\n"
                 "  etcd-ctl --user=root auth disable",
-     .run = ctl_auth_disable},
+     .run = ctl_auth_switch},
     {.name = "enable",
      .brief = "Enable authentication",
      .details = "Enable authentication. The user root must exist; it is granted the role root.\n\n"
                 "Examples:\n"
                 "  etcd-ctl user add root && etcd-ctl auth enable",
-     .run = ctl_auth_enable},
+     .run = ctl_auth_switch},
     {.name = "export",
      .brief = "Print all roles and users as JSON lines",
      .details = "Print all roles and users as JSON lines for `auth apply`. Passwords are not "

@@ -5,8 +5,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/sendfile.h>
 #include <unistd.h>
@@ -18,24 +16,12 @@
 #include "backup/retention.h"
 #include "base/err.h"
 #include "base/text.h"
-#include "os/clock.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/proc.h"
 #include "os/signal.h"
 #include "os/temp_guard.h"
-
-void backup_warn(const struct backup_run *b, const char *format, ...)
-{
-    char text[ERRMSG_BYTES_MAX];
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    cli_printf_visible(&b->ctl->err, "Warning: %s\n", text);
-    (void)cli_out_flush(&b->ctl->err);
-}
 
 /* --- the file --------------------------------------------------------------------------------- */
 
@@ -132,10 +118,10 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
     m->accepted = b->v->accept_shrink;
     m->suspect = before != NULL && !m->accepted;
     if (other != NULL)
-        backup_warn(b,
-                    "the cluster has the IDs of %s, but another history: it was restored, "
-                    "rolled back or founded again",
-                    other->file);
+        cli_warn(&b->ctl->err,
+                 "the cluster has the IDs of %s, but another history: it was restored, "
+                 "rolled back or founded again",
+                 other->file);
     if (m->suspect) describe_shrink(before, &m->content, shrunk);
     backup_catalog_deinit(&c);
     return rc < 0 ? CLI_ERROR : CLI_OK;
@@ -164,10 +150,10 @@ static void warn_of_plain_archive(const struct backup_run *b)
     struct wal_path beside;
     const bool named = b->v->archive.len > 0;
     if (!b->manifest.filtered || (!named && !backup_archive_beside(&b->dir, &beside))) return;
-    backup_warn(b,
-                "--filter does not apply to the archive %s, which has the keys and values in plain "
-                "text; keep it on an encrypted volume",
-                named ? cli_text(b->v->archive) : beside.text);
+    cli_warn(&b->ctl->err,
+             "--filter does not apply to the archive %s, which has the keys and values in plain "
+             "text; keep it on an encrypted volume",
+             named ? cli_text(b->v->archive) : beside.text);
 }
 
 static int back_up(struct backup_run *b, struct errmsg *em)
@@ -186,7 +172,7 @@ static int back_up(struct backup_run *b, struct errmsg *em)
     if (b->v->archive.len > 0) backup_report_lag(b);
     if (b->v->then.len > 0) status = backup_exec_then(b, em);
     if (!b->manifest.suspect) return status == CLI_OK ? backup_prune(b, em) : status;
-    if (status != CLI_OK) backup_warn(b, "%s", em->text);
+    if (status != CLI_OK) cli_warn(&b->ctl->err, "%s", em->text);
     return cli_fail(em, CLI_CONDITION_FALSE, "%s", shrunk.text);
 }
 
@@ -197,10 +183,9 @@ static int claim(struct backup_run *b, char real[PATH_MAX], struct disk_file **l
     const struct disk *d = b->dir.disk;
     const char *temp = getenv("TMPDIR");
     struct wal_path parent;
-    if (backup_dir_is_member(&b->dir)) {
-        errmsg_set(em, "%s is a data directory; name another one for the backups", b->dir.path);
-        return E_INVAL;
-    }
+    if (backup_dir_is_member(&b->dir))
+        return CLI_INVALID(em, "%s is a data directory; name another one for the backups",
+                           b->dir.path);
     int rc = file_mkdir_all(d, b->dir.path, 0700, em);
     if (rc < 0) return rc;
     if (realpath(b->dir.path, real) == NULL)
@@ -264,7 +249,7 @@ static int settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 
 static int ctl_backup(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    const uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    const uint64_t start_ns = ctl_now_ns();
     const struct backup_values *v = call->values;
     struct disk_file *lock = NULL;
     struct errmsg why = {""};
@@ -283,10 +268,10 @@ static int ctl_backup(void *arg, struct cli_call *call, struct errmsg *em)
     int rc = status == CLI_OK ? claim(&b, real, &lock, em) : 0;
     if (rc == E_LOCKED) return CLI_ERROR; /* the metrics are the other run's */
     if (status == CLI_OK) status = rc < 0 ? CLI_ERROR : back_up(&b, em);
-    const uint64_t duration_ns = os_clock.mono_ns(os_clock.arg) - start_ns;
+    const uint64_t duration_ns = ctl_now_ns() - start_ns;
     if (v->metrics_file.len > 0 &&
         backup_write_metrics(&b, given, status == CLI_OK, duration_ns, &why) != CLI_OK) {
-        if (status != CLI_OK) backup_warn(&b, "%s", why.text);
+        if (status != CLI_OK) cli_warn(&b.ctl->err, "%s", why.text);
         if (status == CLI_OK) status = cli_fail(em, CLI_ERROR, "%s", why.text);
     }
     if (lock != NULL) b.dir.disk->close(b.dir.disk->arg, lock);

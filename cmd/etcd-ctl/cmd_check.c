@@ -1,11 +1,8 @@
 /* check perf, check datascale: loads and limits are upstream's, so that results can be compared. */
-#include <string.h>
 
 #include "base/err.h"
 #include "check.h"
 #include "cli/kv.h"
-#include "key_call.h"
-#include "os/clock.h"
 #include "os/proc.h"
 
 struct ctl_check_values {
@@ -63,8 +60,8 @@ static int refuse_keys(struct ctl *ctl, const struct cli_call *call, struct byte
                        struct bytes end, const char *quote, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key_data(prefix);
-    request.range_end = key_data(end);
+    request.key = cli_data(prefix);
+    request.range_end = cli_data(end);
     request.limit = 1;
     const Etcdserverpb__RangeResponse *r = call_patiently(ctl, NULL, LOOK_S, &request.base, em);
     if (r == NULL || r->n_kvs == 0) return r == NULL ? CLI_ERROR : CLI_OK;
@@ -77,8 +74,8 @@ static int delete_keys(struct ctl *ctl, struct bytes prefix, struct bytes end, i
                        struct errmsg *em)
 {
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    request.key = key_data(prefix);
-    request.range_end = key_data(end);
+    request.key = cli_data(prefix);
+    request.range_end = cli_data(end);
     const Etcdserverpb__DeleteRangeResponse *answer =
         call_patiently(ctl, NULL, CLEAN_S, &request.base, em);
     if (answer == NULL) return CLI_ERROR;
@@ -91,8 +88,7 @@ static int compact(struct ctl *ctl, int64_t revision, struct errmsg *em)
     Etcdserverpb__CompactionRequest request = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
     request.revision = revision;
     request.physical = true;
-    cli_printf(&ctl->out, "Compacting with revision %lld\n", (long long)revision);
-    (void)cli_out_flush(&ctl->out);
+    CLI_SAY(&ctl->out, "Compacting with revision %lld\n", (long long)revision);
     if (call_patiently(ctl, NULL, CLEAN_S, &request.base, em) == NULL) return CLI_ERROR;
     cli_printf(&ctl->out, "Compacted with revision %lld\n", (long long)revision);
     return CLI_OK;
@@ -103,8 +99,7 @@ static int defragment(struct ctl *ctl, struct bytes *endpoint, struct errmsg *em
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     const struct cli_words one = {endpoint, 1};
     struct client *c = NULL;
-    cli_printf(&ctl->out, "Defragmenting \"%s\"\n", cli_text(*endpoint));
-    (void)cli_out_flush(&ctl->out);
+    CLI_SAY(&ctl->out, "Defragmenting \"%s\"\n", cli_text(*endpoint));
     int status = ctl_dial(ctl, &one, &c, em, NULL);
     if (status == CLI_OK && call_patiently(ctl, c, CLEAN_S, &request.base, em) == NULL)
         status = CLI_ERROR;
@@ -130,7 +125,7 @@ static int dial_many(struct ctl *ctl, size_t clients, struct client **out, struc
 {
     const struct cli_words *endpoints = &ctl->globals.endpoints;
     struct cli_words many = {arena_new(&ctl->arena, clients * sizeof *many.items), clients};
-    if (many.items == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (many.items == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < clients; i++)
         many.items[i] = endpoints->items[i % endpoints->count];
     (void)proc_raise_fd_limit();
@@ -159,7 +154,7 @@ static int begin(struct ctl *ctl, struct cli_call *call, const char *quote, stru
                                 .clients = m->clients,
                                 .rate = m->rate,
                                 .count = m->count,
-                                .seed = os_clock.mono_ns(os_clock.arg)};
+                                .seed = ctl_now_ns()};
     int status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     if (v->prefix.len == 0 || cli_prefix_end(v->prefix, &ctl->arena, end) < 0)
@@ -171,11 +166,9 @@ static void tell_errors(struct cli_out *out, const struct check_report *r)
 {
     if (r->error_kinds == 0) return;
     cli_put(out, "FAIL: too many errors\n");
-    for (size_t i = 0; i < r->error_kinds; i++) {
-        cli_put(out, "FAIL: ERROR(");
-        cli_put(out, r->errors[i].text);
-        cli_printf(out, ") -> %llu\n", (unsigned long long)r->errors[i].count);
-    }
+    for (size_t i = 0; i < r->error_kinds; i++)
+        cli_printf(out, "FAIL: ERROR(%s) -> %llu\n", r->errors[i].text,
+                   (unsigned long long)r->errors[i].count);
 }
 
 /* --- perf ------------------------------------------------------------------------------------------------------ */
@@ -207,8 +200,7 @@ static int ctl_check_perf(void *arg, struct cli_call *call, struct errmsg *em)
     struct check_load load;
     struct bytes end;
     int64_t revision = 0;
-    struct check_report *report = arena_new(&ctl->arena, sizeof *report);
-    if (report == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    struct check_report *report = &(struct check_report){.good = 0};
     int status = begin(ctl, call, "'", &load, &end, em);
     load.key_bytes = PERF_KEY_BYTES;
     load.value_bytes = PERF_VALUE_BYTES;
@@ -217,11 +209,8 @@ static int ctl_check_perf(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = put_keys(ctl, &load, report, em);
     if (status != CLI_OK) return status;
     struct errmsg why = {""};
-    if (delete_keys(ctl, v->prefix, end, &revision, &why) != CLI_OK) {
-        cli_put(&ctl->out, "FAIL: Cleanup failed during key deletion: ERROR(");
-        cli_put(&ctl->out, why.text);
-        cli_put(&ctl->out, ")\n");
-    }
+    if (delete_keys(ctl, v->prefix, end, &revision, &why) != CLI_OK)
+        cli_printf(&ctl->out, "FAIL: Cleanup failed during key deletion: ERROR(%s)\n", why.text);
     status = tidy_up(ctl, v, revision, em);
     if (status != CLI_OK) return status;
     return judge(&ctl->out, report, load.rate) ? CLI_OK : CLI_ERROR;
@@ -243,19 +232,17 @@ static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *
     struct check_load load;
     struct bytes end;
     int64_t revision = 0;
-    struct check_report *report = arena_new(&ctl->arena, sizeof *report);
-    if (report == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    struct check_report *report = &(struct check_report){.good = 0};
     int status = begin(ctl, call, "", &load, &end, em);
     if (status != CLI_OK) return status;
     load.key_bytes = load.value_bytes = SCALE_BYTES;
     load.rate = 0;
     double before = check_memory(ctl);
     if (before <= 0) return no_memory_figure(ctl, "before");
-    cli_printf(&ctl->out,
-               "Start data scale check for work load [%llu key-value pairs, %d bytes per "
-               "key-value, %zu concurrent clients].\n",
-               (unsigned long long)load.count, 2 * SCALE_BYTES, load.clients);
-    (void)cli_out_flush(&ctl->out);
+    CLI_SAY(&ctl->out,
+            "Start data scale check for work load [%llu key-value pairs, %d bytes per "
+            "key-value, %zu concurrent clients].\n",
+            (unsigned long long)load.count, 2 * SCALE_BYTES, load.clients);
     status = put_keys(ctl, &load, report, em);
     double after = status == CLI_OK ? check_memory(ctl) : 0;
     if (status == CLI_OK && after <= 0) return no_memory_figure(ctl, "after");
@@ -273,36 +260,20 @@ static int ctl_check_datascale(void *arg, struct cli_call *call, struct errmsg *
 
 /* --- command table ---------------------------------------------------------------------------- */
 
-enum { CHECK_ROW_COUNT = 4 };
 #define CHECK(field) offsetof(struct ctl_check_values, field)
-#define CHECK_FLAGS(keys)                                                                          \
-    {"auto-compact",                                                                               \
-     CLI_BOOL,                                                                                     \
-     0,                                                                                            \
-     CHECK(auto_compact),                                                                          \
-     NULL,                                                                                         \
-     "compact the history after deleting the test keys",                                           \
-     NULL},                                                                                        \
-        {"auto-defrag",                                                                            \
-         CLI_BOOL,                                                                                 \
-         0,                                                                                        \
-         CHECK(auto_defrag),                                                                       \
-         NULL,                                                                                     \
-         "defragment all endpoints afterwards",                                                    \
-         NULL},                                                                                    \
-        {"load",                                                                                   \
-         CLI_STRING,                                                                               \
-         0,                                                                                        \
-         CHECK(load),                                                                              \
-         "s",                                                                                      \
-         "workload size: s(mall), m(edium), l(arge) or xl(arge)",                                  \
-         "small medium large xLarge"},                                                             \
-    {                                                                                              \
-        "prefix", CLI_STRING, 0, CHECK(prefix), keys, "prefix of the test keys", NULL              \
-    }
-static const struct cli_flag CHECK_ROWS[] = {CHECK_FLAGS("/etcdctl-check-datascale/")};
-static const struct cli_flag PERF_ROWS[] = {
-    CHECK_FLAGS("/etcdctl-check-perf/"),
+
+/* The first four rows are those of datascale, and all but the first those of perf. */
+static const struct cli_flag ROWS[] = {
+    {"prefix", CLI_STRING, 0, CHECK(prefix), "/etcdctl-check-datascale/", "prefix of the test keys",
+     NULL},
+    {"auto-compact", CLI_BOOL, 0, CHECK(auto_compact), NULL,
+     "compact the history after deleting the test keys", NULL},
+    {"auto-defrag", CLI_BOOL, 0, CHECK(auto_defrag), NULL, "defragment all endpoints afterwards",
+     NULL},
+    {"load", CLI_STRING, 0, CHECK(load), "s",
+     "workload size: s(mall), m(edium), l(arge) or xl(arge)", "small medium large xLarge"},
+    {"prefix", CLI_STRING, 0, CHECK(prefix), "/etcdctl-check-perf/", "prefix of the test keys",
+     NULL},
     {"duration", CLI_DURATION, 0, CHECK(duration_ns), "60s", "how long to run the workload", NULL}};
 
 static const struct cli_command CHECK_SUBS[] = {
@@ -314,8 +285,8 @@ static const struct cli_command CHECK_SUBS[] = {
                 "values of 512 bytes.\n\n"
                 "Examples:\n"
                 "  etcd-ctl check datascale --load m --auto-compact --auto-defrag",
-     .rows = CHECK_ROWS,
-     .row_count = CHECK_ROW_COUNT,
+     .rows = ROWS,
+     .row_count = 4,
      .values_bytes = sizeof(struct ctl_check_values),
      .run = ctl_check_datascale},
     {.name = "perf",
@@ -327,8 +298,8 @@ static const struct cli_command CHECK_SUBS[] = {
          "50 clients (s), 1000 from 200 (m), 8000 from 500 (l) and 15000 from 1000 (xl).\n\n"
          "Examples:\n"
          "  etcd-ctl check perf --load m --duration 10s",
-     .rows = PERF_ROWS,
-     .row_count = CHECK_ROW_COUNT + 1,
+     .rows = ROWS + 1,
+     .row_count = 5,
      .values_bytes = sizeof(struct ctl_check_values),
      .run = ctl_check_perf},
 };

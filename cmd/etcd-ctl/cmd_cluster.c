@@ -1,7 +1,6 @@
 /* alarm list, alarm disarm, version. */
 #include <string.h>
 
-#include "base/err.h"
 #include "ctl.h"
 
 static int ctl_version(void *arg, struct cli_call *call, struct errmsg *em)

@@ -4,7 +4,6 @@
 
 #include "backup/receipt.h"
 #include "base/err.h"
-#include "confirm.h"
 #include "links.h"
 #include "os/disk.h"
 #include "os/file_util.h"

@@ -2,7 +2,6 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "ctl.h"
-#include "os/clock.h"
 
 struct ctl_defrag_values {
     bool cluster;
@@ -36,9 +35,8 @@ static bool is_worth_it(struct ctl *ctl, struct ctl_rpc *rpc, struct bytes endpo
     int free_percent = s->dbsize > 0 && free_bytes > 0 ? (int)(100 * free_bytes / (double)s->dbsize)
                                                        : 0;
     if (free_percent >= percent) return true;
-    cli_printf(&ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n",
-               cli_text(endpoint), free_percent);
-    (void)cli_out_flush(&ctl->out);
+    CLI_SAY(&ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n", cli_text(endpoint),
+            free_percent);
     return false;
 }
 
@@ -54,14 +52,13 @@ static int defragment(struct ctl *ctl, const struct ctl_defrag_values *v, struct
     if (status != CLI_OK && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc)) return status;
     ctl_forget_error(ctl, em);
     if (status != CLI_OK) return CLI_OK;
-    uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    uint64_t start_ns = ctl_now_ns();
     const bool done = is_worth_it(ctl, &rpc, *endpoint, v->min_free_percent, &why) &&
                       ctl_call(ctl, &rpc, &request.base, &why) != NULL;
     const bool failed = rpc.rc < 0 && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc);
     if (failed) ctl_note_cause(ctl, &rpc, &why);
     if (done || failed)
-        tell(ctl, *endpoint, (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns),
-             failed ? why.text : NULL);
+        tell(ctl, *endpoint, (int64_t)(ctl_now_ns() - start_ns), failed ? why.text : NULL);
     client_free(rpc.client);
     return CLI_OK;
 }

@@ -1,7 +1,6 @@
 /* doctor: runs the checks once, and prints their findings. */
 #include <string.h>
 
-#include "base/err.h"
 #include "doctor.h"
 #include "os/heap.h"
 
@@ -154,7 +153,7 @@ static int ctl_doctor(void *arg, struct cli_call *call, struct errmsg *em)
     d.survey.diagnoses_logins = true;
     if (status == CLI_OK) status = survey_refresh(&d.survey, em);
     if (status == CLI_OK) doctor_examine(&d);
-    if (d.rc < 0) status = cli_fail(em, CLI_ERROR, "%s", err_text(d.rc));
+    if (d.rc < 0) status = cli_fail_rc(em, d.rc);
     if (status == CLI_OK) {
         status = report(&ctl->printer, &d);
     } else if (status == EXIT_WARNINGS) {

@@ -11,17 +11,15 @@ struct du_values {
 
 static int measure(struct ctl *ctl, struct offline_du *du, int64_t revision, struct errmsg *em)
 {
-    struct cli_bar bar = {.to = &ctl->err};
-    struct key_pager keys = {
-        .ctl = ctl, .client = ctl->client, .prefix = du->prefix, .revision = revision, .bar = &bar};
+    struct cli_bar bar = cli_bar_for(&ctl->err);
+    struct key_pager keys = {.ctl = ctl, .prefix = du->prefix, .revision = revision, .bar = &bar};
     struct pb_kv kv;
     int rc = key_pager_open(&keys, em);
     while (rc == 0 && (rc = key_pager_next(&keys, &kv, em)) == 0)
         rc = offline_du_add(du, kv.key, kv.key.len + kv.value.len, false);
     key_pager_close(&keys);
     if (rc == E_NOTFOUND) rc = offline_du_print(du, &ctl->out);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    return rc < 0 ? CLI_ERROR : CLI_OK;
+    return cli_explain(rc, em);
 }
 
 static int ctl_du(void *arg, struct cli_call *call, struct errmsg *em)

@@ -48,7 +48,7 @@ static int show(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader
     int status = cli_print_range(&o->ctl->printer, &range, em);
     int rc = buf_put(&o->leader_key, kv->key.data, kv->key.len);
     if (rc == 0) rc = cli_out_flush(&o->ctl->out);
-    return status == CLI_OK && rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : status;
+    return status == CLI_OK && rc < 0 ? cli_fail_rc(em, rc) : status;
 }
 
 /* A job: follows the leader, on another member if one fails. */
@@ -56,8 +56,8 @@ static int observe(struct session *s, void *arg, struct errmsg *em)
 {
     struct observer *o = arg;
     Etcdserverpb__RangeRequest oldest = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    oldest.key = key_data(o->claim.prefix);
-    oldest.range_end = key_data(o->claim.prefix_end);
+    oldest.key = cli_data(o->claim.prefix);
+    oldest.range_end = cli_data(o->claim.prefix_end);
     oldest.limit = 1;
     oldest.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     oldest.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
@@ -73,7 +73,7 @@ static int listen_to(struct session *s, struct bytes name, struct errmsg *em)
     struct observer o = {.ctl = s->ctl};
     struct alloc alloc = arena_alloc(&s->ctl->arena);
     int rc = lock_claim_init(&o.claim, name, 0, &s->ctl->arena);
-    if (rc < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+    if (rc < 0) return cli_fail_rc(em, rc);
     buf_init(&o.leader_key, &alloc, MEMORY_BYTES_MAX);
     struct hangup hangup;
     hangup_start(&hangup, s->ctl->client);

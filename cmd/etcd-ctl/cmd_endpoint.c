@@ -1,13 +1,9 @@
 /* endpoint health, status, hashkv: every endpoint is asked by a client of its own. */
 #include <stdio.h>
-#include <string.h>
 
 #include "base/err.h"
-#include "base/text.h"
 #include "ctl.h"
 #include "grpc_health_v1.pb-c.h"
-#include "key_call.h"
-#include "os/clock.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
@@ -26,7 +22,7 @@ static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse 
     for (size_t i = 0; i < r->n_members; i++)
         count += r->members[i]->n_clienturls;
     out->items = arena_new(&ctl->arena, (count + 1) * sizeof *out->items);
-    if (out->items == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (out->items == NULL) return cli_fail_rc(em, E_NOMEM);
     out->count = 0;
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
@@ -38,10 +34,10 @@ static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse 
                 continue;
             }
             if (ctl_drops_tls(ctl, url))
-                cli_printf_visible(&ctl->err,
-                                   "Warning: %s gets the credentials without TLS; have its member "
-                                   "advertise an https URL\n",
-                                   url);
+                cli_warn(&ctl->err,
+                         "%s gets the credentials without TLS; have its member "
+                         "advertise an https URL",
+                         url);
             out->items[out->count++] = bytes_str(url);
         }
     }
@@ -114,7 +110,7 @@ static int ask_all(struct ctl *ctl, struct cli_call *call, struct query *q, stru
     struct cli_words endpoints;
     int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
     q->rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *q->rows);
-    if (q->rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (q->rows == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
         status = ask(ctl, v->cluster, &endpoints.items[i], q, em);
     return status;
@@ -186,10 +182,10 @@ static void check_with(struct check *k)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc aside = k->rpc;
-    request.key = key_data(bytes_str("health"));
-    uint64_t start = os_clock.mono_ns(os_clock.arg);
+    request.key = cli_data(bytes_str("health"));
+    uint64_t start = ctl_now_ns();
     (void)ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
-    k->took_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start);
+    k->took_ns = (int64_t)(ctl_now_ns() - start);
     const int rc = k->rpc.rc;
     if (rc < 0 && rc != E_PERMISSION_DENIED && rc != E_NOT_SUPPORTED_FOR_LEARNER) return;
     k->rpc = aside;
@@ -240,7 +236,7 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     if (status != CLI_OK) return status;
     struct check *checks = arena_zero(&ctl->arena, (endpoints.count + 1) * sizeof *checks);
     struct cli_health *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
-    if (checks == NULL || rows == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (checks == NULL || rows == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < endpoints.count; i++)
         checks[i] = (struct check){.ctl = ctl, .endpoint = endpoints.items[i]};
     check_all(checks, endpoints.count);

@@ -6,7 +6,7 @@
  * connection that breaks midway is replaced and the rest read from where it broke, at the same revision.
  *
  * Not so for answers in another order and those filtered by revisions, which the server must gather first. */
-#include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "get_show.h"
@@ -15,6 +15,7 @@
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 #include "transfer/bulk.h"
 
@@ -37,9 +38,9 @@ struct reading {
     struct buf next;                    /* its key */
     struct buf in;                      /* a message */
     Mvccpb__KeyValue pair;              /* that is printed */
-    uint64_t pairs;                     /* printed */
     int64_t rows;                       /* of the next page */
     bool done;
+    struct buf *joined; /* gets the chunks, which are then not printed; may be NULL */
     struct client_status st;
 };
 
@@ -61,7 +62,7 @@ static int go_on_behind(struct reading *r, struct bytes last, size_t count, stru
 {
     buf_reset(&r->next);
     if (buf_put_bytes(&r->next, last) < 0 || buf_put_u8(&r->next, 0) < 0)
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+        return cli_fail_rc(em, E_NOMEM);
     r->request.key = (ProtobufCBinaryData){r->next.len, r->next.data};
     if (r->request.limit > 0) {
         r->request.limit -= (int64_t)count;
@@ -76,10 +77,8 @@ static int take_first(struct reading *r, const Etcdserverpb__RangeResponse *firs
                       struct errmsg *em)
 {
     int status = CLI_OK;
-    for (size_t i = 0; i < first->n_kvs && status == CLI_OK; i++) {
+    for (size_t i = 0; i < first->n_kvs && status == CLI_OK; i++)
         status = get_show_pair(r->show, first->kvs[i], em);
-        r->pairs++;
-    }
     if (status != CLI_OK || first->n_kvs == 0) return status;
     const ProtobufCBinaryData *last = &first->kvs[first->n_kvs - 1]->key;
     return go_on_behind(r, bytes_of(last->data, last->len), first->n_kvs, em);
@@ -88,15 +87,13 @@ static int take_first(struct reading *r, const Etcdserverpb__RangeResponse *firs
 /* One of a chunk or a page. */
 static int take_pair(struct reading *r, const struct pb_kv *kv, struct errmsg *em)
 {
-    r->pair.key = key_data(kv->key);
+    r->pair.key = cli_data(kv->key);
     r->pair.create_revision = kv->create_revision;
     r->pair.mod_revision = kv->mod_revision;
     r->pair.version = kv->version;
-    r->pair.value = key_data(kv->value);
+    r->pair.value = cli_data(kv->value);
     r->pair.lease = kv->lease;
-    int status = get_show_pair(r->show, &r->pair, em);
-    r->pairs++;
-    return status;
+    return get_show_pair(r->show, &r->pair, em);
 }
 
 /* The pairs of a RangeResponse are printed from where they lie in it: to unpack a million of them first takes longer than
@@ -139,7 +136,7 @@ static int pack(struct reading *r, struct buf *body, struct errmsg *em)
 {
     buf_init(body, &os_heap, MESSAGE_BYTES_MAX);
     int rc = pb_pack(&r->request.base, body);
-    return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
+    return rc < 0 ? cli_fail_rc(em, rc) : CLI_OK;
 }
 
 /* --- the rest as a stream ---------------------------------------------------------------------------------- */
@@ -153,7 +150,8 @@ static int hear(struct reading *r, struct client_stream *s, int *rc, struct errm
         *rc = client_stream_next(s, timeout_ns, &r->in, &r->st);
         if (*rc == E_AGAIN) return ctl_fail_as(r->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
         if (*rc <= 0) break;
-        status = take_chunk(r, buf_bytes(&r->in), em);
+        status = r->joined != NULL ? cli_explain(buf_put_bytes(r->joined, buf_bytes(&r->in)), em)
+                                   : take_chunk(r, buf_bytes(&r->in), em);
     }
     return status;
 }
@@ -168,6 +166,7 @@ static int stream_once(struct reading *r, int *rc, struct errmsg *em)
                                  .timeout_ns = (uint64_t)r->ctl->globals.command_timeout_ns,
                                  .wait_only = true};
     r->st = (struct client_status){GRPC_OK, ""};
+    if (r->joined != NULL) buf_reset(r->joined);
     if (status == CLI_OK) {
         *rc = client_stream_open(r->ctl->client, &req, true, &s, &r->st);
         if (*rc == 0) status = hear(r, s, rc, em);
@@ -178,24 +177,25 @@ static int stream_once(struct reading *r, int *rc, struct errmsg *em)
     return status;
 }
 
-/* `*paged`: the server cannot do this, or its chunks are too large. */
+/* `*paged`: the server cannot do this, or its chunks are too large. With NULL, that is an error. */
 static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 {
     const struct client_retry fresh = {.repeat = CLIENT_REPEAT_READ,
                                        .revision_exists = key_page_may_lag(&r->request)};
     struct client_retry retry = fresh;
     while (!r->done) {
-        uint64_t before = r->pairs;
+        uint64_t before = r->show->count;
         int rc = 0;
         int status = stream_once(r, &rc, em);
         if (status != CLI_OK || rc == 0) return status;
         const bool too_large = rc == E_TOOBIG || r->st.code == GRPC_RESOURCE_EXHAUSTED;
         if (too_large) r->rows = FIRST_ROWS;
-        if (too_large || r->st.code == GRPC_UNIMPLEMENTED || rc == E_NOT_SUPPORTED_FOR_LEARNER) {
+        if (paged != NULL &&
+            (too_large || r->st.code == GRPC_UNIMPLEMENTED || rc == E_NOT_SUPPORTED_FOR_LEARNER)) {
             *paged = true;
             return CLI_OK;
         }
-        if (r->pairs > before) retry = fresh;
+        if (r->show->count > before) retry = fresh;
         rc = client_retry(r->ctl->client, &retry, rc, &r->st);
         if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
     }
@@ -292,6 +292,29 @@ static int get_in_parts(struct ctl *ctl, const struct cli_get_values *v,
     return status;
 }
 
+/* For --stream; as ctl_call(). Joined, the chunks are one message, whose pairs add up. */
+static const void *read_joined(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
+                               struct get_show *show, struct errmsg *em)
+{
+    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
+    const struct alloc alloc = arena_alloc(&ctl->transient);
+    struct buf joined;
+    struct reading r = {.ctl = ctl, .show = show, .request = *request, .joined = &joined};
+    ProtobufCMessage *m = NULL;
+    arena_reset(&ctl->transient);
+    buf_init(&joined, &alloc, SIZE_MAX / 2);
+    buf_init(&r.in, &alloc, MESSAGE_BYTES_MAX);
+    if (ctl->globals.command_timeout_ns <= 0)
+        (void)ctl_fail_as(ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
+    if (ctl->globals.command_timeout_ns <= 0 || read_stream(&r, NULL, em) != CLI_OK) return NULL;
+    int rc = pb_put_bytes(&joined, FIELD_RESPONSE, BYTES_EMPTY); /* in case there was no chunk */
+    if (rc == 0)
+        rc = pb_unpack_opts(&etcdserverpb__range_stream_response__descriptor, buf_bytes(&joined),
+                            &opts, &ctl->transient, &m, em);
+    (void)cli_explain(rc, em);
+    return m == NULL ? NULL : ((Etcdserverpb__RangeStreamResponse *)m)->range_response;
+}
+
 static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
                      const Etcdserverpb__RangeRequest *request, struct get_show *show,
                      struct errmsg *em)
@@ -301,7 +324,7 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
                          request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
     const Etcdserverpb__RangeResponse *r =
         v->stream && !implied
-            ? ctl_range_stream(ctl, request, em)
+            ? read_joined(ctl, request, show, em)
             : ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &request->base, em);
     int status = r == NULL ? CLI_ERROR : check_format(ctl, v, em);
     if (status != CLI_OK) return status;
@@ -360,9 +383,8 @@ static const char *closer_of(const struct cli_printer *p)
     return p->style == CLI_NULS ? "" : p->style == CLI_ESCAPED ? "\t" : NULL;
 }
 
-static int print_range(struct ctl *ctl, const struct cli_get_values *v,
-                       const Etcdserverpb__RangeRequest *request, uint64_t *count,
-                       struct errmsg *em)
+int ctl_print_range(struct ctl *ctl, const struct cli_get_values *v,
+                    const Etcdserverpb__RangeRequest *request, uint64_t *count, struct errmsg *em)
 {
     struct get_show show;
     ctl->out.closer = closer_of(&ctl->printer);
@@ -375,23 +397,14 @@ static int print_range(struct ctl *ctl, const struct cli_get_values *v,
     return status;
 }
 
-int ctl_print_range(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, uint64_t *count,
-                    struct errmsg *em)
-{
-    return print_range(ctl, &(struct cli_get_values){.limit = 0}, request, count, em);
-}
-
 static int get(struct ctl *ctl, const struct cli_get_values *v,
                const Etcdserverpb__RangeRequest *request, struct errmsg *em)
 {
     uint64_t count = 0;
-    int status = print_range(ctl, v, request, &count, em);
+    int status = ctl_print_range(ctl, v, request, &count, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
-    if (status != CLI_OK && count > 0 && ctl->printer.format == CLI_JSONL)
-        cli_put(&ctl->out, CLI_JSONL_INCOMPLETE);
-    if (status != CLI_OK && count > 0 && ctl->printer.style == CLI_ESCAPED)
-        cli_put(&ctl->out, "\\"); /* an unfinished escape, which readers reject */
+    if (status != CLI_OK && count > 0) cli_put(&ctl->out, get_show_failure(&ctl->printer, true));
     if (status != CLI_OK || count > 0 || !(v->must_exist || v->raw)) return status;
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }
@@ -399,7 +412,7 @@ static int get(struct ctl *ctl, const struct cli_get_values *v,
 /* Of struct input: shows the results so far before it waits for more keys. */
 static bool flush_before_waiting(void *arg)
 {
-    if (!input_ready(0)) (void)cli_out_flush(arg);
+    if (!input_ready(STDIN_FILENO, 0)) (void)cli_out_flush(arg);
     return true;
 }
 

@@ -1,12 +1,10 @@
 /* put, del, compaction. */
-#include <string.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/text.h"
 #include "cli/kv.h"
 #include "ctl.h"
-#include "del_guard.h"
 #include "key_call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -49,10 +47,10 @@ static int write_if(struct ctl *ctl, struct cli_call *call, const struct cli_if_
     if (by_value) {
         Etcdserverpb__Compare *c = &w->conditions[w->condition_count++];
         etcdserverpb__compare__init(c);
-        c->key = key_data(key);
+        c->key = cli_data(key);
         c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
         c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-        c->value = key_data(v->value);
+        c->value = cli_data(v->value);
     }
     int status = key_write_if(ctl, w, em);
     if (status != CLI_CONDITION_FALSE) return status;
@@ -131,8 +129,7 @@ static int read_value(struct buf *value, struct errmsg *em)
 static void warn_of_extra_arguments(struct ctl *ctl, const struct cli_words *args)
 {
     if (args->count <= 2 || isatty(STDERR_FILENO) != 1) return;
-    cli_put(&ctl->err,
-            "Warning: arguments after the value are ignored; quote a value with spaces\n");
+    cli_warn(&ctl->err, "arguments after the value are ignored; quote a value with spaces");
 }
 
 static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
@@ -193,7 +190,7 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(
             em, CLI_BAD_ARGS,
             "`--if-mod-rev` and `--if-value` need a single key, without `--dry-run` or `--expect`");
-    if (guarded) return del_guarded(arg, call, em);
+    if (guarded) return ctl_del_guarded(arg, call, em);
     return bulk_wanted(&v->bulk) ? del_bulk(arg, call, em) : del_range(arg, call, em);
 }
 

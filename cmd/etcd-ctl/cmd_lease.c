@@ -1,18 +1,12 @@
 /* lease grant, revoke, timetolive, list, keep-alive. */
-#include <string.h>
 
 #include "base/err.h"
 #include "base/text.h"
 #include "client/lease.h"
 #include "ctl.h"
-#include "os/clock.h"
 
-struct ctl_time_to_live_values {
-    bool keys;
-};
-
-struct ctl_keep_alive_values {
-    bool once;
+struct ctl_lease_values {
+    bool keys, once;
 };
 
 #define NS_PER_S UINT64_C(1000000000)
@@ -28,8 +22,8 @@ static int one_id(const struct cli_call *call, const char *lacking, int64_t *id,
 /* Puts `what (` and `)` around the words. */
 static int enclose(struct errmsg *em, const char *what)
 {
-    const struct errmsg why = *em;
-    return cli_fail(em, CLI_ERROR, "%s (%s)", what, why.text);
+    errmsg_set(em, "%s (%s)", what, em->text);
+    return CLI_ERROR;
 }
 
 /* --- grant and revoke ---------------------------------------------------------------------------------- */
@@ -66,7 +60,7 @@ static int ctl_lease_revoke(void *arg, struct cli_call *call, struct errmsg *em)
 static int ctl_lease_time_to_live(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const struct ctl_time_to_live_values *v = call->values;
+    const struct ctl_lease_values *v = call->values;
     Etcdserverpb__LeaseTimeToLiveRequest request = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
     int status =
         one_id(call, "lease timetolive command needs lease ID as argument", &request.id, em);
@@ -107,8 +101,7 @@ static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errm
         (void)ctl_fail(ctl, rc, &st, em);
         return CLI_BAD_CONNECTION;
     }
-    if (rc == E_DEADLINE_EXCEEDED)
-        cli_put(&ctl->err, "Warning: the lease could not be renewed in time\n");
+    if (rc == E_DEADLINE_EXCEEDED) cli_warn(&ctl->err, "the lease could not be renewed in time");
     if (p->format == CLI_SIMPLE) {
         cli_printf(p->out, "lease %016llx expired or revoked.\n", (unsigned long long)k->id);
     }
@@ -118,14 +111,14 @@ static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errm
 static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const struct ctl_keep_alive_values *v = call->values;
+    const struct ctl_lease_values *v = call->values;
     struct client_keeper k = {0};
     int status = one_id(call, "lease keep-alive command needs lease ID as argument", &k.id, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     uint64_t first_wait_ns = (uint64_t)ctl->globals.dial_timeout_ns + NS_PER_S; /* as upstream */
     k.client = ctl->client;
-    k.expiry_ns = v->once ? 0 : os_clock.mono_ns(os_clock.arg) + first_wait_ns;
+    k.expiry_ns = v->once ? 0 : ctl_now_ns() + first_wait_ns;
     status = keep(ctl, &k, v->once, em);
     client_keeper_deinit(&k);
     return status;
@@ -134,12 +127,12 @@ static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg 
 /* --- command table ---------------------------------------------------------------------------- */
 
 static const struct cli_flag TIME_TO_LIVE_ROWS[] = {
-    {"keys", CLI_BOOL, 0, offsetof(struct ctl_time_to_live_values, keys), NULL,
+    {"keys", CLI_BOOL, 0, offsetof(struct ctl_lease_values, keys), NULL,
      "also list the keys attached to the lease", NULL}};
 
 static const struct cli_flag KEEP_ALIVE_ROWS[] = {{"once", CLI_BOOL, 0,
-                                                   offsetof(struct ctl_keep_alive_values, once),
-                                                   NULL, "renew once and exit", NULL}};
+                                                   offsetof(struct ctl_lease_values, once), NULL,
+                                                   "renew once and exit", NULL}};
 
 static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",
@@ -158,7 +151,7 @@ static const struct cli_command LEASE_SUBS[] = {
                 "  etcd-ctl lease keep-alive 694d8c1f0a3b7e15",
      .rows = KEEP_ALIVE_ROWS,
      .row_count = 1,
-     .values_bytes = sizeof(struct ctl_keep_alive_values),
+     .values_bytes = sizeof(struct ctl_lease_values),
      .run = ctl_lease_keep_alive},
     {.name = "list",
      .brief = "List all leases",
@@ -181,7 +174,7 @@ static const struct cli_command LEASE_SUBS[] = {
                 "  etcd-ctl lease timetolive 694d8c1f0a3b7e15 --keys",
      .rows = TIME_TO_LIVE_ROWS,
      .row_count = 1,
-     .values_bytes = sizeof(struct ctl_time_to_live_values),
+     .values_bytes = sizeof(struct ctl_lease_values),
      .run = ctl_lease_time_to_live},
 };
 

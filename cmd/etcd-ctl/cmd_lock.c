@@ -23,14 +23,10 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
 {
     const struct lock_values *values = call->values;
     const struct cli_words command = {call->args.items + 1, call->args.count - 1};
-    struct alloc alloc = arena_alloc(&s->ctl->arena);
-    struct buf text;
-    buf_init(&text, &alloc, SIZE_MAX / 2);
-    int rc = buf_printf(&text, "ETCD_LOCK_REV=%" PRId64 "%c", c->revision, '\0');
-    size_t key_at = text.len;
-    if (rc == 0) rc = buf_printf(&text, "ETCD_LOCK_KEY=%s%c", cli_text(c->claim.key), '\0');
-    if (rc < 0) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-    char *const variables[] = {(char *)text.data, (char *)text.data + key_at, NULL};
+    const struct bytes revision = ctl_format(s->ctl, "ETCD_LOCK_REV=%" PRId64, c->revision);
+    const struct bytes key = ctl_format(s->ctl, "ETCD_LOCK_KEY=%s", cli_text(c->claim.key));
+    if (revision.len == 0 || key.len == 0) return cli_fail_rc(em, E_NOMEM);
+    char *const variables[] = {(char *)cli_data(revision).data, (char *)cli_data(key).data, NULL};
     return supervise_start(v, s, &command, variables, values->shares_input, em);
 }
 
@@ -41,9 +37,8 @@ static void await_command(struct supervisor *v, bool kills)
     struct session *s = v->session;
     while (family_reap(&v->family) && !(s->lost && kills)) {
         if (supervise_wait(v, SESSION_NEVER) != SESSION_LOST || kills) continue;
-        cli_put(&s->ctl->err, "Warning: session expired; the command continues without the "
-                              "lock (--on-lost=ignore)\n");
-        (void)cli_out_flush(&s->ctl->err);
+        cli_warn(&s->ctl->err, "session expired; the command continues without the "
+                               "lock (--on-lost=ignore)");
     }
     supervise_finish(v, s->lost && kills);
 }

@@ -6,6 +6,7 @@
 #include "key_call.h"
 #include "key_pager.h"
 #include "pb/wire.h"
+#include "transfer/names.h"
 
 enum { CANDIDATES_MAX = 1000, COMPLETION_TIMEOUT_NS = 1000 * 1000 * 1000 };
 
@@ -14,18 +15,14 @@ struct ls_values {
     bool null;
 };
 
-static bool is_directory(struct bytes name)
-{
-    return name.len > 0 && name.data[name.len - 1] == '/';
-}
-
 /* Takes the next name; otherwise as key_pager_next(). A directory is not listed in itself. */
 static int next_name(struct key_pager *p, struct bytes *name, struct errmsg *em)
 {
     const size_t skip = p->prefix.len;
     struct pb_kv kv;
     int rc = key_pager_next(p, &kv, em);
-    if (rc == 0 && kv.key.len == skip && is_directory(kv.key)) rc = key_pager_next(p, &kv, em);
+    if (rc == 0 && kv.key.len == skip && names_is_directory(kv.key))
+        rc = key_pager_next(p, &kv, em);
     if (rc < 0) return rc;
     *name = kv.key;
     const uint8_t *slash = name->len > skip ? memchr(name->data + skip, '/', name->len - skip)
@@ -46,7 +43,7 @@ static int print_name(struct ctl *ctl, struct bytes name, bool null, struct errm
         } else {
             json_put_base64(&w, "key_b64", name);
         }
-        json_put_bool(&w, "dir", is_directory(name));
+        json_put_bool(&w, "dir", names_is_directory(name));
         cli_json_end(out, &w);
         return 0;
     }
@@ -82,7 +79,6 @@ static int ctl_ls(void *arg, struct cli_call *call, struct errmsg *em)
     if (format != CLI_SIMPLE && v->null)
         return cli_fail(em, CLI_BAD_ARGS, "`--null` is only for `--write-out=simple`");
     struct key_pager p = {.ctl = ctl,
-                          .client = ctl->client,
                           .prefix = call->args.count > 0 ? call->args.items[0] : BYTES_EMPTY,
                           .revision = v->revision > 0 ? v->revision : 0,
                           .keys_only = true};
@@ -124,7 +120,7 @@ void key_complete(void *arg, struct cli_call *call, struct bytes word)
         ctl->globals.command_timeout_ns = COMPLETION_TIMEOUT_NS;
     ctl->quiet_connects = ctl->never_prompts = true;
     if (!is_plain_word(word) || ctl_connect(ctl, call, &ignored) != CLI_OK) return;
-    struct key_pager p = {.ctl = ctl, .client = ctl->client, .prefix = word, .keys_only = true};
+    struct key_pager p = {.ctl = ctl, .prefix = word, .keys_only = true};
     int rc = key_pager_open(&p, &ignored);
     for (size_t i = 0; rc == 0 && i <= CANDIDATES_MAX; i++) {
         rc = next_name(&p, &name, &ignored);

@@ -2,9 +2,8 @@
 #include <inttypes.h>
 
 #include "context.h"
-#include "key_pager.h"
+#include "key_call.h"
 #include "mirror.h"
-#include "os/clock.h"
 
 /* As upstream, --rev 1 copies everything. */
 static bool only_follows(const struct mirror_values *v)
@@ -53,20 +52,12 @@ static int dial_destination(struct mirror *m, struct bytes endpoints)
     const struct mirror_values *v = m->v;
     struct ctl *ctl = m->ctl;
     if (context_is_named(endpoints)) return context_dial(ctl, endpoints, &m->dest, m->em);
-    struct bytes user = v->user;
-    struct bytes password = v->password;
-    const uint8_t *colon = user.len > 0 ? memchr(user.data, ':', user.len) : NULL;
-    if (password.len == 0 && colon != NULL) {
-        password = bytes_of(colon + 1, user.len - (size_t)(colon - user.data) - 1);
-        user = arena_copy(&ctl->arena, bytes_of(user.data, (size_t)(colon - user.data)));
-        if (user.data == NULL) return cli_fail(m->em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    } else if (password.len == 0 && user.len > 0) {
-        if (ctl_ask_secret(ctl, bytes_str("Destination Password: "), &password, m->em) != CLI_OK)
-            return CLI_ERROR;
-    }
     struct ctl settings = *ctl;
-    settings.user = user.len > 0 ? cli_text(user) : NULL;
-    settings.password = user.len > 0 ? cli_text(password) : NULL;
+    settings.login = (struct ctl_login){.user = NULL};
+    if (ctl_login_of(ctl, v->user, v->password, "Destination Password: ", &settings.login, m->em) !=
+        CLI_OK)
+        return CLI_ERROR;
+    if (settings.login.user != NULL && settings.login.user[0] == '\0') settings.login.user = NULL;
     settings.globals.token = BYTES_EMPTY;
     settings.globals.cert = v->cert;
     settings.globals.key = v->key;
@@ -80,21 +71,14 @@ static int dial_destination(struct mirror *m, struct bytes endpoints)
  * keys. */
 static int probe(struct mirror *m, int64_t *current, bool *lacks_all)
 {
-    struct key_pager source = {
-        .ctl = m->ctl, .client = m->ctl->client, .prefix = m->v->prefix, .no_timeout = !m->v->once};
-    struct key_pager dest = {
-        .ctl = m->ctl, .client = m->dest, .prefix = m->dest_prefix, .no_timeout = !m->v->once};
-    int rc = key_pager_open(&source, m->em);
-    if (rc == 0) {
-        rc = key_pager_open(&dest, m->em);
-        if (rc < 0) errmsg_prefix(m->em, "destination");
-    }
+    struct key_pager source = mirror_keys(m, false, 0);
+    struct key_pager dest = mirror_keys(m, true, 0);
+    int rc = key_pager_peek(&source, m->em);
+    if (rc == 0 && (rc = key_pager_peek(&dest, m->em)) < 0) errmsg_prefix(m->em, "destination");
     m->source_id = source.cluster_id;
     m->dest_id = dest.cluster_id;
     *current = source.revision;
     *lacks_all = source.total > 0 && dest.total == 0;
-    key_pager_close(&source);
-    key_pager_close(&dest);
     return rc;
 }
 
@@ -103,33 +87,31 @@ static int check_overlap(const struct mirror *m)
 {
     const struct bytes a = m->v->prefix;
     const struct bytes b = m->dest_prefix;
-    const size_t common = a.len < b.len ? a.len : b.len;
     if (!m->v->delete_extra || m->source_id != m->dest_id || a.len == b.len) return 0;
-    if (!bytes_eq(bytes_of(a.data, common), bytes_of(b.data, common))) return 0;
-    errmsg_set(m->em, "`--delete-extra` would delete keys of the source: both sides have the same "
-                      "cluster ID, and one prefix contains the other");
-    return E_INVAL;
+    if (!key_has_prefix(a, b) && !key_has_prefix(b, a)) return 0;
+    return CLI_INVALID(m->em,
+                       "`--delete-extra` would delete keys of the source: both sides have the same "
+                       "cluster ID, and one prefix contains the other");
 }
 
 /* Starting in the future would count the revisions before it as mirrored. */
 static int check_start(const struct mirror *m, int64_t current)
 {
     if (!compares(m->v) || m->v->revision <= current + 1) return 0;
-    errmsg_set(m->em,
-               "`--rev` is in the future; with `--once` or `--checkpoint-file` it can be at most "
-               "%" PRId64,
-               current + 1);
-    return E_INVAL;
+    return CLI_INVALID(
+        m->em,
+        "`--rev` is in the future; with `--once` or `--checkpoint-file` it can be at most "
+        "%" PRId64,
+        current + 1);
 }
 
 static int check_checkpoint(const struct mirror *m, int64_t current)
 {
     if (m->v->delete_extra || m->saved <= current) return 0;
-    errmsg_set(m->em,
-               "%s is at revision %" PRId64 ", but the source is only at %" PRId64
-               "; if it was restored, --delete-extra copies it again",
-               cli_text(m->v->checkpoint_file), m->saved, current);
-    return E_INVAL;
+    return CLI_INVALID(m->em,
+                       "%s is at revision %" PRId64 ", but the source is only at %" PRId64
+                       "; if it was restored, --delete-extra copies it again",
+                       cli_text(m->v->checkpoint_file), m->saved, current);
 }
 
 /* --- the phases ------------------------------------------------------------------------------- */
@@ -138,19 +120,18 @@ static int check_checkpoint(const struct mirror *m, int64_t current)
 static void note_loss(struct mirror *m, const char *what)
 {
     m->copying = !only_follows(m->v);
-    cli_printf(&m->ctl->err, "Warning: the destination %s; %s\n", what,
-               m->copying ? "copying the keys again"
-                          : "a mirror without --rev would copy the keys again");
-    (void)cli_out_flush(&m->ctl->err);
+    cli_warn(&m->ctl->err, "the destination %s; %s", what,
+             m->copying ? "copying the keys again"
+                        : "a mirror without --rev would copy the keys again");
 }
 
 /* A destination without keys has lost them, unless the source had none at the checkpoint either. */
 static int start_over_if_lost(struct mirror *m, int64_t current)
 {
-    int64_t count = 0;
+    struct key_pager then = mirror_keys(m, false, m->saved);
     if (m->saved == 0 || m->copying || m->v->delete_extra) return 0;
-    const int rc = mirror_count(m, m->saved, &count);
-    if (rc != E_COMPACTED && count == 0) return rc;
+    const int rc = key_pager_peek(&then, m->em);
+    if (rc != E_COMPACTED && then.total == 0) return rc;
     ctl_forget_error(m->ctl, m->em);
     note_loss(m, "has no keys, in spite of the checkpoint");
     if (m->copying) m->revision = current;
@@ -177,15 +158,10 @@ static int finish_once(struct mirror *m, int64_t current)
 /* Only a mirror that compares may read the destination. Others learn from their first write. */
 static int read_dest_revision(struct mirror *m)
 {
-    struct key_pager dest = {.ctl = m->ctl,
-                             .client = m->dest,
-                             .prefix = m->dest_prefix,
-                             .keys_only = true,
-                             .no_timeout = true};
-    const int rc = compares(m->v) ? key_pager_open(&dest, m->em) : 0;
+    struct key_pager dest = mirror_keys(m, true, 0);
+    const int rc = compares(m->v) ? key_pager_peek(&dest, m->em) : 0;
     m->dest_revision = dest.revision;
     m->dest_went_back = false;
-    key_pager_close(&dest);
     return rc;
 }
 
@@ -227,7 +203,7 @@ static int run(struct mirror *m)
     if (rc == 0) rc = begin(m, current);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
     if (rc == 0) return CLI_OK;
-    if (m->em->text[0] == '\0') errmsg_set(m->em, "%s", err_text(rc));
+    (void)cli_explain(rc, m->em);
     if (rc == E_COMPACTED && m->saved > 0 && !m->v->delete_extra)
         errmsg_advise(m->em, rc, "--delete-extra brings the mirror up to date");
     return CLI_ERROR;
@@ -245,7 +221,7 @@ static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
     if (!v->no_dest_prefix && v->dest_prefix.len == 0) m.dest_prefix = v->prefix;
     if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
         m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
-    m.reported_ns = os_clock.mono_ns(os_clock.arg);
+    m.reported_ns = ctl_now_ns();
     mirror_init(&m);
     status = run(&m);
     mirror_deinit(&m);

@@ -16,16 +16,6 @@ static int try_endpoint(struct ctl *ctl, struct bytes *endpoint, uint64_t *leade
     return CLI_OK;
 }
 
-static int no_leader(const struct cli_words *endpoints, struct errmsg *em)
-{
-    struct errmsg list = {""};
-    for (size_t i = 0; i < endpoints->count; i++) {
-        const struct errmsg before = list;
-        errmsg_set(&list, "%s%s%s", before.text, i > 0 ? " " : "", cli_text(endpoints->items[i]));
-    }
-    return cli_fail(em, CLI_BAD_ARGS, "no leader endpoint given at [%s]", list.text);
-}
-
 /* An endpoint that fails is an error only if no other one leads: leadership is often moved because
  * a member is down. */
 int ctl_find_leader(struct ctl *ctl, const struct cli_words *endpoints, uint64_t *leader,
@@ -39,7 +29,8 @@ int ctl_find_leader(struct ctl *ctl, const struct cli_words *endpoints, uint64_t
         ctl_forget_error(ctl, em);
         return CLI_OK;
     }
-    return failure != CLI_OK ? failure : no_leader(endpoints, em);
+    if (failure != CLI_OK) return failure;
+    return cli_fail(em, CLI_BAD_ARGS, "no leader endpoint given at %s", ctl_listed(endpoints).text);
 }
 
 static int ctl_move_leader(void *arg, struct cli_call *call, struct errmsg *em)

@@ -29,8 +29,8 @@ struct registration {
 static int put_key(struct session *s, struct registration *r, struct errmsg *em)
 {
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
-    request.key = key_data(r->key);
-    request.value = key_data(r->value);
+    request.key = cli_data(r->key);
+    request.value = cli_data(r->value);
     request.lease = s->lease;
     r->unleased = false;
     return ctl_call(s->ctl, CTL_PERSISTENT, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
@@ -51,11 +51,9 @@ static int check_key(void *arg, enum follow_event event, Etcdserverpb__ResponseH
 {
     struct registration *r = arg;
     if (kv == NULL || event == FOLLOW_DELETED) return FOLLOW_DONE;
-    if (kv->lease == 0 && !r->unleased) {
-        cli_put(r->warnings, "Warning: another client has put the key without a lease, so it will "
-                             "outlive the command; delete the key to have it registered again\n");
-        (void)cli_out_flush(r->warnings);
-    }
+    if (kv->lease == 0 && !r->unleased)
+        cli_warn(r->warnings, "another client has put the key without a lease, so it will "
+                              "outlive the command; delete the key to have it registered again");
     r->unleased = kv->lease == 0;
     return CLI_OK;
 }
@@ -66,7 +64,7 @@ static int maintain(struct session *s, void *arg, struct errmsg *em)
 {
     struct registration *r = arg;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key_data(r->key); /* with its value: upstream omits the lease with keys_only */
+    request.key = cli_data(r->key); /* with its value: upstream omits the lease with keys_only */
     int status = r->announced ? CLI_OK : announce(s, r, em);
     while (status == CLI_OK && follow_keys(s->ctl, &request, NULL, check_key, r, em) == CLI_OK)
         status = put_key(s, r, em);
@@ -78,8 +76,7 @@ static void warn_of_loss(struct ctl *ctl, const char *cause, struct errmsg *last
 {
     if (strcmp(cause, last->text) == 0) return;
     errmsg_set(last, "%s", cause);
-    cli_printf_visible(&ctl->err, "Warning: the key is not registered (%s); trying again\n", cause);
-    (void)cli_out_flush(&ctl->err);
+    cli_warn(&ctl->err, "the key is not registered (%s); trying again", cause);
 }
 
 static void keep_registered(struct supervisor *v, struct registration *r)
@@ -104,7 +101,7 @@ static void keep_registered(struct supervisor *v, struct registration *r)
         }
         r->announced = false;
         warn_of_loss(s->ctl, event == SESSION_LOST ? "the lease was lost" : r->error.text, &warned);
-        start_ns = session_now_ns() + backoff_next_ms(&pause) * 1000000;
+        start_ns = ctl_now_ns() + backoff_next_ms(&pause) * 1000000;
     }
 }
 
@@ -113,9 +110,7 @@ static void withdraw(struct session *s)
 {
     struct errmsg why = {""};
     if (session_close(s, &why) == CLI_OK) return;
-    cli_printf_visible(&s->ctl->err, "Warning: the key stays until its lease expires: %s\n",
-                       why.text);
-    (void)cli_out_flush(&s->ctl->err);
+    cli_warn(&s->ctl->err, "the key stays until its lease expires: %s", why.text);
 }
 
 static int run_registered(struct session *s, struct registration *r,

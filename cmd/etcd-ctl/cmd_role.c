@@ -8,54 +8,15 @@ struct range_values {
     bool from_key;
 };
 
-static int need_name(const struct cli_call *call, struct auth_request *q, struct errmsg *em)
-{
-    if (call->args.count != 1) {
-        return cli_fail(em, CLI_BAD_ARGS, "role %s command requires role name as its argument",
-                        call->command->name);
-    }
-    q->role = cli_text(call->args.items[0]);
-    return CLI_OK;
-}
-
-static int ctl_role_add(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct auth_request q = {.method = "RoleAdd"};
-    int status = need_name(call, &q, em);
-    if (status != CLI_OK) return status;
-    return auth_change(arg, call, &q, auth_sentence(arg, "Role %s created", q.role), em);
-}
-
-static int ctl_role_delete(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct auth_request q = {.method = "RoleDelete"};
-    int status = need_name(call, &q, em);
-    if (status != CLI_OK) return status;
-    return auth_change(arg, call, &q, auth_sentence(arg, "Role %s deleted", q.role), em);
-}
-
 static int ctl_role_get(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     struct auth_request q = {.method = "RoleGet"};
     const Etcdserverpb__AuthRoleGetResponse *r = NULL;
-    int status = need_name(call, &q, em);
+    int status = auth_need_name(call, &q, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
     return status == CLI_OK ? cli_print_role(&ctl->printer, q.role, r, em) : status;
-}
-
-static int ctl_role_list(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    struct ctl *ctl = arg;
-    const struct auth_request q = {.method = "RoleList"};
-    const Etcdserverpb__AuthRoleListResponse *r = NULL;
-    if (call->args.count != 0) {
-        return cli_fail(em, CLI_BAD_ARGS, "role list command requires no arguments");
-    }
-    int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
-    return status == CLI_OK ? cli_print_roles(&ctl->printer, r, em) : status;
 }
 
 /* ---- permissions ---- */
@@ -65,7 +26,6 @@ static int parse_range(struct ctl *ctl, const struct cli_call *call, size_t firs
                        struct auth_request *q, struct errmsg *em)
 {
     const struct range_values *v = call->values;
-    const struct bytes zero = bytes_of("", 1);
     bool flagged = v->prefix || v->from_key;
     q->role = cli_text(call->args.items[0]);
     q->key = call->args.items[first];
@@ -77,13 +37,10 @@ static int parse_range(struct ctl *ctl, const struct cli_call *call, size_t firs
     if (v->prefix && v->from_key) {
         return cli_fail(em, CLI_BAD_ARGS, "--from-key and --prefix flags are mutually exclusive");
     }
-    if (flagged) q->range_end = zero;
     if (has_end) q->range_end = call->args.items[first + 1];
-    if (q->key.len == 0) {
-        q->key = zero;
-    } else if (v->prefix && cli_prefix_end(q->key, &ctl->arena, &q->range_end) < 0) {
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    }
+    if (cli_widen(&q->key, v->prefix, v->from_key, &ctl->arena, &q->range_end) < 0)
+        return cli_fail_rc(em, E_NOMEM);
+    if (q->key.len == 0) q->key = bytes_of("", 1);
     return CLI_OK;
 }
 
@@ -102,21 +59,21 @@ static int ctl_role_grant(void *arg, struct cli_call *call, struct errmsg *em)
     }
     int status = parse_range(arg, call, 2, &q, em);
     if (status != CLI_OK) return status;
-    return auth_change(arg, call, &q, auth_sentence(arg, "Role %s updated", q.role), em);
+    return auth_change(arg, call, &q, ctl_format(arg, "Role %s updated", q.role), em);
 }
 
 static struct bytes revoked_sentence(struct ctl *ctl, const char *key, const struct auth_request *q)
 {
     struct bytes end = q->range_end;
     if (end.len == 0) {
-        return auth_sentence(ctl, "Permission of key %s is revoked from role %s", key, q->role);
+        return ctl_format(ctl, "Permission of key %s is revoked from role %s", key, q->role);
     }
     if (end.data[0] == 0) {
-        return auth_sentence(ctl, "Permission of range [%s, <open ended> is revoked from role %s",
-                             key, q->role);
+        return ctl_format(ctl, "Permission of range [%s, <open ended> is revoked from role %s", key,
+                          q->role);
     }
-    return auth_sentence(ctl, "Permission of range [%s, %.*s) is revoked from role %s", key,
-                         (int)end.len, (const char *)end.data, q->role);
+    return ctl_format(ctl, "Permission of range [%s, %.*s) is revoked from role %s", key,
+                      (int)end.len, (const char *)end.data, q->role);
 }
 
 static int ctl_role_revoke(void *arg, struct cli_call *call, struct errmsg *em)
@@ -145,13 +102,13 @@ static const struct cli_command SUBS[] = {
      .usage = "<name>",
      .brief = "Create a role",
      .details = "Create a role without permissions.\n\nExamples:\n  etcd-ctl role add app",
-     .run = ctl_role_add},
+     .run = auth_add_or_delete},
     {.name = "delete",
      .usage = "<name>",
      .brief = "Delete a role",
      .details = "Delete a role and revoke it from all users.\n\n"
                 "Examples:\n  etcd-ctl role delete app",
-     .run = ctl_role_delete},
+     .run = auth_add_or_delete},
     {.name = "get",
      .usage = "<name>",
      .brief = "Show the permissions of a role",
@@ -171,7 +128,7 @@ static const struct cli_command SUBS[] = {
     {.name = "list",
      .brief = "List all roles",
      .details = "List all roles.\n\nExamples:\n  etcd-ctl role list",
-     .run = ctl_role_list},
+     .run = auth_list},
     {.name = "revoke-permission",
      .usage = "[options] <role> <key> [endkey]",
      .brief = "Revoke a permission from a role",

@@ -16,8 +16,7 @@ struct ctl_rollback_values {
 
 static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struct errmsg *em)
 {
-    struct key_pager past = {
-        .ctl = ctl, .client = ctl->client, .prefix = v->prefix, .revision = v->revision};
+    struct key_pager past = {.ctl = ctl, .prefix = v->prefix, .revision = v->revision};
     struct plan p = {.rules = {.prefix = v->prefix,
                                .compares = true,
                                .deletes = true,

@@ -8,9 +8,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "base/text.h"
 #include "cli/bar.h"
-#include "confirm.h"
 #include "ctl.h"
 #include "os/disk.h"
 #include "os/file_util.h"
@@ -39,44 +37,23 @@ struct saving {
     const char *part;              /* PATH.part */
     struct part_file *file;        /* NULL: standard output, or `download` */
     struct ctl_download *download; /* may be NULL */
-    struct sha256 *sum;            /* of all but the last bytes ... */
-    uint8_t tail[SHA256_BYTES];
-    size_t tail_len;      /* ... which wait here */
-    struct buf unwritten; /* large writes cost the system less */
+    struct sha256 *sum;            /* of what has been written */
+    struct buf unwritten;          /* large writes cost the system less */
     uint64_t bytes, remaining;
     char version[VERSION_BYTES];
     struct cli_bar bar;
-    bool shows; /* it */
 };
 
 /* --- the pieces ------------------------------------------------------------------------------------ */
 
-/* Hashes all that is surely not the digest at the end, and keeps the rest back. */
-static void hash(struct saving *s, struct bytes data)
+/* Writes all but the last `kept` bytes. */
+static int write_out(struct saving *s, size_t kept, struct errmsg *em)
 {
-    if (data.len < SHA256_BYTES) {
-        size_t over = s->tail_len + data.len;
-        over = over > SHA256_BYTES ? over - SHA256_BYTES : 0;
-        sha256_put(s->sum, bytes_of(s->tail, over));
-        memmove(s->tail, s->tail + over, s->tail_len - over);
-        s->tail_len -= over;
-        if (data.len > 0) memcpy(s->tail + s->tail_len, data.data, data.len);
-        s->tail_len += data.len;
-        return;
-    }
-    size_t head = data.len - SHA256_BYTES;
-    sha256_put(s->sum, bytes_of(s->tail, s->tail_len));
-    sha256_put(s->sum, bytes_of(data.data, head));
-    memcpy(s->tail, data.data + head, SHA256_BYTES);
-    s->tail_len = SHA256_BYTES;
-}
-
-static int write_out(struct saving *s, struct errmsg *em)
-{
-    struct bytes data = buf_bytes(&s->unwritten);
+    const struct bytes data = bytes_of(s->unwritten.data, s->unwritten.len - kept);
     int fd = s->download != NULL ? s->download->fd : STDOUT_FILENO;
     int rc = s->file == NULL ? file_write_fd(fd, data) : part_file_append(s->file, data);
-    buf_reset(&s->unwritten);
+    if (kept > 0) sha256_put(s->sum, data);
+    buf_consume(&s->unwritten, data.len);
     if (rc == 0) return CLI_OK;
     if (s->download != NULL) s->download->write_failed = true;
     return cli_fail(em, CLI_INTERRUPTED, "could not write snapshot: write %s: %s",
@@ -87,9 +64,8 @@ static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
 {
     int rc = buf_put_bytes(&s->unwritten, data);
     if (rc < 0) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc));
-    hash(s, data);
     s->bytes += data.len;
-    return s->unwritten.len < WRITE_BYTES ? CLI_OK : write_out(s, em);
+    return s->unwritten.len < WRITE_BYTES ? CLI_OK : write_out(s, SHA256_BYTES, em);
 }
 
 static int take_piece(struct saving *s, struct bytes message, struct errmsg *em)
@@ -118,7 +94,7 @@ static int read_stream(struct saving *s, struct client_stream *stream, uint64_t 
     buf_init(&in, &os_heap, PIECE_BYTES_MAX);
     while (status == CLI_OK && (rc = client_stream_next(stream, stall_ns, &in, &st)) > 0) {
         status = take_piece(s, buf_bytes(&in), em);
-        if (s->shows) cli_bar_tell(&s->bar, s->bytes, s->bytes + s->remaining);
+        cli_bar_tell(&s->bar, s->bytes, s->bytes + s->remaining);
     }
     buf_deinit(&in);
     if (status != CLI_OK || rc == 0) return status;
@@ -148,10 +124,7 @@ static int fetch(struct saving *s, uint64_t stall_ns, struct errmsg *em)
         (void)ctl_fail(ctl, rc, &st, em);
         return CLI_INTERRUPTED;
     }
-    buf_init(&s->unwritten, &os_heap, PIECE_BYTES_MAX);
     int status = read_stream(s, stream, stall_ns, em);
-    if (status == CLI_OK) status = write_out(s, em);
-    buf_deinit(&s->unwritten);
     client_stream_close(stream);
     return status;
 }
@@ -165,17 +138,31 @@ static int check_sum(struct saving *s, struct errmsg *em)
         return cli_fail(em, CLI_INTERRUPTED, "sha256 checksum not found [bytes: %llu]",
                         (unsigned long long)s->bytes);
     }
+    const int status = write_out(s, SHA256_BYTES, em); /* which leaves the digest */
+    if (status != CLI_OK) return status;
     sha256_end(s->sum, sum);
-    if (memcmp(sum, s->tail, sizeof sum) == 0) return CLI_OK;
+    if (bytes_eq(bytes_of(sum, sizeof sum), buf_bytes(&s->unwritten))) return write_out(s, 0, em);
     return cli_fail(em, CLI_INTERRUPTED,
                     "sha256 checksum mismatch: the snapshot was damaged in transit, save it again");
 }
 
+static int receive(struct saving *s, uint64_t stall_ns, struct errmsg *em)
+{
+    s->bar = cli_bar_for(&s->ctl->err);
+    s->sum = sha256_new();
+    if (s->sum == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
+    buf_init(&s->unwritten, &os_heap, PIECE_BYTES_MAX);
+    int status = fetch(s, stall_ns, em);
+    if (status == CLI_OK) status = check_sum(s, em);
+    cli_bar_end(&s->bar);
+    buf_deinit(&s->unwritten);
+    sha256_free(s->sum);
+    return status;
+}
+
 static void tell(struct saving *s, struct cli_out *to)
 {
-    cli_put(to, "Snapshot saved at ");
-    cli_put(to, to == &s->ctl->out ? s->path : "standard output");
-    cli_put(to, "\n");
+    cli_printf(to, "Snapshot saved at %s\n", to == &s->ctl->out ? s->path : "standard output");
     if (s->version[0] != '\0') cli_printf(to, "Server version %s\n", s->version);
 }
 
@@ -193,13 +180,11 @@ static int save_file(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     if (part_file_open(&file, d, s->path, em) < 0) return CLI_INTERRUPTED;
     s->part = file.name;
     s->file = &file;
-    int status = fetch(s, stall_ns, em);
-    if (status == CLI_OK) status = check_sum(s, em);
+    int status = receive(s, stall_ns, em);
     if (status == CLI_OK && part_file_commit(&file, em) < 0) status = CLI_INTERRUPTED;
     part_file_close(&file);
     s->part = NULL;
     s->file = NULL;
-    cli_bar_end(&s->bar);
     if (status == CLI_OK) tell(s, &s->ctl->out);
     return status;
 }
@@ -210,23 +195,15 @@ static int save_stdout(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     if (isatty(STDOUT_FILENO) == 1)
         return cli_fail(em, CLI_BAD_ARGS,
                         "refusing to write a snapshot to a terminal: redirect standard output");
-    int status = fetch(s, stall_ns, em);
-    if (status == CLI_OK) status = check_sum(s, em);
-    cli_bar_end(&s->bar);
+    int status = receive(s, stall_ns, em);
     if (status == CLI_OK) tell(s, &s->ctl->err);
     return status;
 }
 
 int ctl_snapshot_download(struct ctl *ctl, struct ctl_download *d, struct errmsg *em)
 {
-    struct saving s = {.ctl = ctl, .part = d->path, .download = d, .sum = sha256_new()};
-    if (s.sum == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
-    s.shows = isatty(STDERR_FILENO) == 1;
-    s.bar.to = &ctl->err;
-    int status = fetch(&s, d->stall_ns, em);
-    if (status == CLI_OK) status = check_sum(&s, em);
-    cli_bar_end(&s.bar);
-    sha256_free(s.sum);
+    struct saving s = {.ctl = ctl, .part = d->path, .download = d};
+    const int status = receive(&s, d->stall_ns, em);
     d->bytes = s.bytes;
     return status;
 }
@@ -235,18 +212,10 @@ int ctl_snapshot_download(struct ctl *ctl, struct ctl_download *d, struct errmsg
 static int one_endpoint(const struct ctl *ctl, struct errmsg *em)
 {
     const struct cli_words *e = &ctl->globals.endpoints;
-    struct cli_out list;
     if (e->count == 1) return CLI_OK;
-    cli_out_init(&list, &os_heap, -1);
-    for (size_t i = 0; i < e->count; i++) {
-        cli_put(&list, i == 0 ? "" : " ");
-        cli_put_bytes(&list, e->items[i]);
-    }
-    int status = cli_fail(em, CLI_INTERRUPTED,
-                          "snapshot must be requested to one selected node, not multiple [%.*s]",
-                          (int)list.buf.len, list.buf.len == 0 ? "" : (const char *)list.buf.data);
-    cli_out_deinit(&list);
-    return status;
+    return cli_fail(em, CLI_INTERRUPTED,
+                    "snapshot must be requested to one selected node, not multiple %s",
+                    ctl_listed(e).text);
 }
 
 static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em)
@@ -264,13 +233,7 @@ static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em
     if (status == CLI_BAD_CONNECTION) status = CLI_INTERRUPTED;
     if (status != CLI_OK) return status;
     s.path = cli_text(call->args.items[0]);
-    s.shows = isatty(STDERR_FILENO) == 1;
-    s.bar.to = &ctl->err;
-    s.sum = sha256_new();
-    if (s.sum == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
-    status = strcmp(s.path, "-") == 0 ? save_stdout(&s, stall_ns, em) : save_file(&s, stall_ns, em);
-    sha256_free(s.sum);
-    return status;
+    return strcmp(s.path, "-") == 0 ? save_stdout(&s, stall_ns, em) : save_file(&s, stall_ns, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

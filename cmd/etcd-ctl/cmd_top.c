@@ -53,7 +53,7 @@ static int ctl_top(void *arg, struct cli_call *call, struct errmsg *em)
     if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "top supports the formats simple and jsonl");
     struct top *t = arena_zero(&ctl->arena, sizeof *t);
-    if (t == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (t == NULL) return cli_fail_rc(em, E_NOMEM);
     t->interval_ns = (uint64_t)v->interval_ns;
     t->frames_max = (uint64_t)v->count;
     ctl->quiet_connects = true;

@@ -101,7 +101,7 @@ static int check_reachable(struct ctl *ctl, const struct cli_txn *t, struct errm
                "empty line %zu",
                first, first - 1);
     if (r->n_success == 0) return cli_fail(em, CLI_BAD_INPUT, "%s", why.text);
-    cli_printf(&ctl->err, "Warning: %s\n", why.text);
+    cli_warn(&ctl->err, "%s", why.text);
     return CLI_OK;
 }
 
@@ -155,7 +155,7 @@ static int parse_json(struct ctl *ctl, struct bytes json, ProtobufCMessage **out
     if (rc == 0 && transcode_split(&(struct transcode_splitter){0}, text) != text.len)
         return cli_fail(em, CLI_BAD_INPUT, "text follows the JSON object; give one txn at a time");
     if (rc == 0) rc = pb_unpack(type, buf_bytes(&body), &ctl->arena, out, em);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    (void)cli_explain(rc, em);
     return rc < 0 ? CLI_BAD_INPUT : CLI_OK;
 }
 

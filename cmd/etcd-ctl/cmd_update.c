@@ -61,7 +61,7 @@ static int filter(struct update *u, struct bytes value, struct errmsg *em)
         status = cli_fail(em, CLI_ERROR, "cannot run the command: %s", err_text(rc));
     } else {
         const struct child_streams streams = {.in = in, .out = ends[1], .err = -1};
-        status = child_start_with(u->ctl, &u->command, (char *const[]){NULL}, &streams, &pid, em);
+        status = child_start(&u->command, (char *const[]){NULL}, &streams, &pid, em);
         (void)close(ends[1]);
         if (status != CLI_OK) (void)close(ends[0]);
         if (status == CLI_OK) status = collect(u, pid, ends[0], em);
@@ -81,8 +81,8 @@ static int store(struct update *u, const struct pb_kv *old, struct errmsg *em)
     if (value.len == 0 && !was_empty && !u->v->allow_empty)
         return cli_fail(em, CLI_ERROR,
                         "the command printed nothing; to store an empty value, add --allow-empty");
-    put.key = key_data(u->key);
-    put.value = key_data(value);
+    put.key = cli_data(u->key);
+    put.value = cli_data(value);
     put.ignore_lease = old->lease != 0;
     int status = key_write_if(u->ctl, &w, em);
     u->conflict = status == CLI_CONDITION_FALSE;

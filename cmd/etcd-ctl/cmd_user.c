@@ -8,51 +8,34 @@ struct user_values {
     struct bytes new_password, new_password_file;
 };
 
-static const char *argument(const struct cli_call *call, size_t i)
-{
-    return cli_text(call->args.items[i]);
-}
-
-static int need_name(const struct cli_call *call, struct errmsg *em)
-{
-    if (call->args.count == 1) return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "user %s command requires user name as its argument",
-                    call->command->name);
-}
-
 /* ---- passwords ---- */
 
 static int ask_twice(struct ctl *ctl, const char *user, struct bytes *out, struct errmsg *em)
 {
     struct bytes again = BYTES_EMPTY;
-    int status = ctl_ask_secret(ctl, auth_sentence(ctl, "Password of %s: ", user), out, em);
+    int status = ctl_ask_secret(ctl, ctl_format(ctl, "Password of %s: ", user), out, em);
     if (status != CLI_OK) return status;
     if (out->len == 0) return cli_fail(em, CLI_BAD_ARGS, "empty password");
-    struct bytes prompt = auth_sentence(ctl, "Type password of %s again for confirmation: ", user);
+    struct bytes prompt = ctl_format(ctl, "Type password of %s again for confirmation: ", user);
     status = ctl_ask_secret(ctl, prompt, &again, em);
     if (status != CLI_OK || bytes_eq(*out, again)) return status;
     return cli_fail(em, CLI_BAD_ARGS, "given passwords are different");
 }
 
-static void warn(struct ctl *ctl, const char *text)
-{
-    cli_printf(&ctl->err, "Warning: %s\n", text);
-    (void)cli_out_flush(&ctl->err);
-}
-
 /* Returns the first word of `line`, which upstream takes for the password. */
 static struct bytes first_word(struct ctl *ctl, struct bytes line)
 {
-    struct bytes text = auth_sentence(ctl, "%s", cli_text(line) + strspn(cli_text(line), " \t\r"));
+    struct bytes text = ctl_format(ctl, "%s", cli_text(line) + strspn(cli_text(line), " \t\r"));
     int len = (int)strcspn(cli_text(text), " \t");
     struct bytes word = ctl_trim(bytes_of(text.data, (size_t)len));
     if (word.len == 0) {
-        warn(ctl, "the password is empty; check standard input, or use --new-password-file");
+        cli_warn(&ctl->err,
+                 "the password is empty; check standard input, or use --new-password-file");
     } else if (word.len < line.len) {
-        warn(ctl, "the password is only the first word of the line, without white space; "
-                  "--new-password-file reads the whole line");
+        cli_warn(&ctl->err, "the password is only the first word of the line, without white space; "
+                            "--new-password-file reads the whole line");
     }
-    return auth_sentence(ctl, "%.*s", (int)word.len, cli_text(text));
+    return ctl_format(ctl, "%.*s", (int)word.len, cli_text(text));
 }
 
 static int read_password(struct ctl *ctl, struct cli_call *call, struct auth_request *q,
@@ -73,7 +56,8 @@ static int read_password(struct ctl *ctl, struct cli_call *call, struct auth_req
     if (status != CLI_OK) return status;
     q->password = cli_text(password);
     if (strncmp(q->password, "\xef\xbb\xbf", 3) == 0)
-        warn(ctl, "the password starts with a byte order mark (BOM), which becomes a part of it");
+        cli_warn(&ctl->err,
+                 "the password starts with a byte order mark (BOM), which becomes a part of it");
     return CLI_OK;
 }
 
@@ -97,7 +81,7 @@ static int choose_password(struct ctl *ctl, struct cli_call *call, struct auth_r
     ctl_hide_argument(ctl, q->user);
     if (colon == q->user) return cli_fail(em, CLI_BAD_ARGS, "empty user name is not allowed");
     q->password = colon + 1;
-    q->user = cli_text(auth_sentence(ctl, "%.*s", (int)(colon - q->user), q->user));
+    q->user = cli_text(ctl_format(ctl, "%.*s", (int)(colon - q->user), q->user));
     return CLI_OK;
 }
 
@@ -106,31 +90,20 @@ static int choose_password(struct ctl *ctl, struct cli_call *call, struct auth_r
 static int ctl_user_add(void *arg, struct cli_call *call, struct errmsg *em)
 {
     const struct user_values *v = call->values;
-    int status = need_name(call, em);
+    struct auth_request q = {.method = "UserAdd", .no_password = v->no_password};
+    int status = auth_need_name(call, &q, em);
+    if (status == CLI_OK) status = choose_password(arg, call, &q, em);
     if (status != CLI_OK) return status;
-    struct auth_request q = {
-        .method = "UserAdd", .user = argument(call, 0), .no_password = v->no_password};
-    status = choose_password(arg, call, &q, em);
-    if (status != CLI_OK) return status;
-    return auth_change(arg, call, &q, auth_sentence(arg, "User %s created", q.user), em);
+    return auth_change(arg, call, &q, ctl_format(arg, "User %s created", q.user), em);
 }
 
 static int ctl_user_passwd(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    int status = need_name(call, em);
-    if (status != CLI_OK) return status;
-    struct auth_request q = {.method = "UserChangePassword", .user = argument(call, 0)};
-    status = read_password(arg, call, &q, em);
+    struct auth_request q = {.method = "UserChangePassword"};
+    int status = auth_need_name(call, &q, em);
+    if (status == CLI_OK) status = read_password(arg, call, &q, em);
     if (status != CLI_OK) return status;
     return auth_change(arg, call, &q, bytes_str("Password updated"), em);
-}
-
-static int ctl_user_delete(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    int status = need_name(call, em);
-    if (status != CLI_OK) return status;
-    const struct auth_request q = {.method = "UserDelete", .user = argument(call, 0)};
-    return auth_change(arg, call, &q, auth_sentence(arg, "User %s deleted", q.user), em);
 }
 
 static int print_detail(struct ctl *ctl, const char *user,
@@ -154,50 +127,28 @@ static int ctl_user_get(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct user_values *v = call->values;
     const Etcdserverpb__AuthUserGetResponse *r = NULL;
-    int status = need_name(call, em);
-    if (status != CLI_OK) return status;
-    const struct auth_request q = {.method = "UserGet", .user = argument(call, 0)};
-    status = ctl_connect(ctl, call, em);
+    struct auth_request q = {.method = "UserGet"};
+    int status = auth_need_name(call, &q, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
     if (status != CLI_OK) return status;
     return v->detail ? print_detail(ctl, q.user, r, em)
                      : cli_print_user(&ctl->printer, q.user, r, em);
 }
 
-static int ctl_user_list(void *arg, struct cli_call *call, struct errmsg *em)
+/* grant-role and revoke-role. */
+static int ctl_user_role(void *arg, struct cli_call *call, struct errmsg *em)
 {
-    struct ctl *ctl = arg;
-    const struct auth_request q = {.method = "UserList"};
-    const Etcdserverpb__AuthUserListResponse *r = NULL;
-    if (call->args.count != 0) {
-        return cli_fail(em, CLI_BAD_ARGS, "user list command requires no arguments");
-    }
-    int status = ctl_connect(ctl, call, em);
-    if (status == CLI_OK) status = auth_call(ctl, &q, &r, NULL, em);
-    return status == CLI_OK ? cli_print_users(&ctl->printer, r, em) : status;
-}
-
-static int ctl_user_grant_role(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    if (call->args.count != 2) {
+    const bool grants = strcmp(call->command->name, "grant-role") == 0;
+    if (call->args.count != 2)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "user grant command requires user name and role name as its argument");
-    }
-    const struct auth_request q = {
-        .method = "UserGrantRole", .user = argument(call, 0), .role = argument(call, 1)};
-    struct bytes done = auth_sentence(arg, "Role %s is granted to user %s", q.role, q.user);
-    return auth_change(arg, call, &q, done, em);
-}
-
-static int ctl_user_revoke_role(void *arg, struct cli_call *call, struct errmsg *em)
-{
-    if (call->args.count != 2) {
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "user revoke-role requires user name and role name as its argument");
-    }
-    const struct auth_request q = {
-        .method = "UserRevokeRole", .user = argument(call, 0), .role = argument(call, 1)};
-    struct bytes done = auth_sentence(arg, "Role %s is revoked from user %s", q.role, q.user);
+                        "user %s requires user name and role name as its argument",
+                        grants ? "grant command" : "revoke-role");
+    const struct auth_request q = {.method = grants ? "UserGrantRole" : "UserRevokeRole",
+                                   .user = cli_text(call->args.items[0]),
+                                   .role = cli_text(call->args.items[1])};
+    struct bytes done = ctl_format(arg, "Role %s is %s user %s", q.role,
+                                   grants ? "granted to" : "revoked from", q.user);
     return auth_change(arg, call, &q, done, em);
 }
 
@@ -235,7 +186,7 @@ static const struct cli_command SUBS[] = {
      .usage = "<name>",
      .brief = "Delete a user",
      .details = "Delete a user.\n\nExamples:\n  etcd-ctl user delete alice",
-     .run = ctl_user_delete},
+     .run = auth_add_or_delete},
     {.name = "get",
      .usage = "<name> [options]",
      .brief = "Show the roles of a user",
@@ -248,11 +199,11 @@ static const struct cli_command SUBS[] = {
      .usage = "<user> <role>",
      .brief = "Grant a role to a user",
      .details = "Grant a role to a user.\n\nExamples:\n  etcd-ctl user grant-role alice app",
-     .run = ctl_user_grant_role},
+     .run = ctl_user_role},
     {.name = "list",
      .brief = "List all users",
      .details = "List all users.\n\nExamples:\n  etcd-ctl user list",
-     .run = ctl_user_list},
+     .run = auth_list},
     {.name = "passwd",
      .usage = "<name> [options]",
      .brief = "Change the password of a user",
@@ -265,7 +216,7 @@ static const struct cli_command SUBS[] = {
      .usage = "<user> <role>",
      .brief = "Revoke a role from a user",
      .details = "Revoke a role from a user.\n\nExamples:\n  etcd-ctl user revoke-role alice app",
-     .run = ctl_user_revoke_role},
+     .run = ctl_user_role},
 };
 
 const struct cli_command ctl_user_command = {

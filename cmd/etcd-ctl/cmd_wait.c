@@ -33,7 +33,7 @@ static int await_goal(struct session *s, void *arg, struct errmsg *em)
 {
     struct key_goal *goal = arg;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key_data(goal->key);
+    request.key = cli_data(goal->key);
     request.keys_only = goal->value == NULL;
     return follow_keys(s->ctl, &request, &s->ctl->err, check_goal, goal, em);
 }
@@ -43,7 +43,7 @@ static int await_goal(struct session *s, void *arg, struct errmsg *em)
 static int dial_until(struct ctl *ctl, uint64_t deadline_ns, struct errmsg *em)
 {
     int64_t *timeout_ns = &ctl->globals.dial_timeout_ns;
-    for (uint64_t now_ns = session_now_ns(); now_ns < deadline_ns; now_ns = session_now_ns()) {
+    for (uint64_t now_ns = ctl_now_ns(); now_ns < deadline_ns; now_ns = ctl_now_ns()) {
         const uint64_t left_ns = deadline_ns - now_ns;
         if (deadline_ns != SESSION_NEVER && (*timeout_ns <= 0 || (uint64_t)*timeout_ns > left_ns))
             *timeout_ns = (int64_t)left_ns;
@@ -62,7 +62,7 @@ static int wait_for(struct ctl *ctl, struct cli_call *call, struct key_goal *goa
 {
     const struct wait_values *v = call->values;
     uint64_t deadline_ns = SESSION_NEVER;
-    if (v->timeout_ns > 0) deadline_ns = session_now_ns() + (uint64_t)v->timeout_ns;
+    if (v->timeout_ns > 0) deadline_ns = ctl_now_ns() + (uint64_t)v->timeout_ns;
     struct session s;
     int status = dial_until(ctl, deadline_ns, em);
     if (status == CLI_OK) status = session_open(&s, ctl, call, em);

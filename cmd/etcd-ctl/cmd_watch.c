@@ -1,6 +1,5 @@
 /* watch: prints the responses of one or more watchers, and runs a command for each event. */
 #include <string.h>
-#include <unistd.h>
 
 #include "base/err.h"
 #include "cli/txn.h"
@@ -29,7 +28,7 @@ struct watching {
 static int add_target(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
     struct watch_target *kept = arena_new(&w->ctl->arena, sizeof *kept);
-    if (kept == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (kept == NULL) return cli_fail_rc(em, E_NOMEM);
     *kept = *t;
     client_watch_add(&w->follower.watch, &kept->watcher);
     return CLI_OK;
@@ -46,8 +45,7 @@ static void tell_canceled(struct watching *w, int rc, const char *reason)
     if (reason != NULL) errmsg_set(&ctl->cause, "%s", reason);
     ctl->cause_rc = st->code == GRPC_OK ? 0 : rc;
     *ctl->error = (struct ctl_error){ctl->error->em, rc, st->code}; /* `rc` may not tell the code */
-    cli_printf(&ctl->err, "watch was canceled (%s)\n", ctl->cause.text);
-    (void)cli_out_flush(&ctl->err);
+    CLI_SAY(&ctl->err, "watch was canceled (%s)\n", ctl->cause.text);
 }
 
 /* Without the details, as upstream's client prints a denied watch and a failed stream. */
@@ -161,8 +159,7 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
     }
     if (f->response != NULL || rc == E_AGAIN) return status;
     if (f->gap != FOLLOW_NO_GAP) { /* upstream continues too, but in silence */
-        cli_printf(&w->ctl->err, "Warning: %s; changes may have been missed\n", why.text);
-        (void)cli_out_flush(&w->ctl->err);
+        cli_warn(&w->ctl->err, "%s; changes may have been missed", why.text);
     }
     while (f->gap == FOLLOW_NO_GAP && status == CLI_OK && !list_empty(&f->watch.watchers)) {
         (void)list_pop_front(&f->watch.watchers);
@@ -190,36 +187,25 @@ static void invalid(struct watching *w, struct bytes line, const char *why)
     struct cli_out *to = &w->ctl->err;
     cli_put(to, "Invalid command ");
     cli_put_visible(to, line);
-    cli_printf(to, " (%s)\n", why);
-    (void)cli_out_flush(to);
-}
-
-/* A line's own flags. Returns an exit code. */
-static int line_target(struct watching *w, struct cli_words words, const struct watch_env *env,
-                       struct watch_target *t, bool *range, struct errmsg *em)
-{
-    struct ctl *ctl = w->ctl;
-    struct ctl_watch_values values = {.revision = 0};
-    struct cli_flags flags = {.arena = &ctl->arena};
-    *range = false;
-    if (cli_flags_add(&flags, ctl_watch_rows, CTL_WATCH_ROWS, &values) < 0)
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    if (cli_flags_parse(&flags, &words, em) < 0) return CLI_BAD_ARGS;
-    return watch_target_of(ctl, &values, &words, flags.dashed, flags.before_dash, env, t, range,
-                           em);
+    CLI_SAY(to, " (%s)\n", why);
 }
 
 static int watch_line(struct watching *w, struct bytes line, struct cli_words words,
-                      const struct watch_env *env, struct errmsg *em)
+                      struct errmsg *em)
 {
+    struct ctl_watch_values values = {.revision = 0}; /* the line's own */
+    struct cli_flags flags = {.arena = &w->ctl->arena};
     struct watch_target t;
     bool range = false;
-    if (words.count < 2 && env->key.len == 0) {
+    if (words.count < 2 && watch_env((struct bytes[2]){{0}}) == 0) {
         invalid(w, line, "command type or key is not provided");
         return CLI_OK;
     }
     words = (struct cli_words){words.items + 1, words.count - 1};
-    int status = line_target(w, words, env, &t, &range, em);
+    if (cli_flags_add(&flags, ctl_watch_rows, CTL_WATCH_ROWS, &values) < 0)
+        return cli_fail_rc(em, E_NOMEM);
+    if (cli_flags_parse(&flags, &words, em) < 0) return CLI_BAD_ARGS;
+    int status = watch_target_of(w->ctl, &flags, &words, &t, &range, em);
     if (status == CLI_OK) return add_target(w, &t, em);
     if (!range) return status;
     invalid(w, line, em->text);
@@ -227,8 +213,7 @@ static int watch_line(struct watching *w, struct bytes line, struct cli_words wo
     return CLI_OK;
 }
 
-static int take_line(struct watching *w, struct bytes borrowed, const struct watch_env *env,
-                     struct errmsg *em)
+static int take_line(struct watching *w, struct bytes borrowed, struct errmsg *em)
 {
     struct cli_words words;
     /* A watch keeps its words; other lines must not use up memory. */
@@ -243,11 +228,10 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
     if (words.count == 0) {
         cli_put(&w->ctl->err, "Invalid command: ");
         cli_put_visible(&w->ctl->err, line);
-        cli_put(&w->ctl->err, " (watch and progress supported)\n");
-        (void)cli_out_flush(&w->ctl->err);
+        CLI_SAY(&w->ctl->err, " (watch and progress supported)\n");
         return CLI_OK;
     }
-    if (bytes_eq(words.items[0], bytes_str("watch"))) return watch_line(w, line, words, env, em);
+    if (bytes_eq(words.items[0], bytes_str("watch"))) return watch_line(w, line, words, em);
     if (bytes_eq(words.items[0], bytes_str("progress"))) {
         w->follower.watch.wants_progress = !list_empty(&w->follower.watch.watchers);
         return CLI_OK;
@@ -257,15 +241,14 @@ static int take_line(struct watching *w, struct bytes borrowed, const struct wat
 }
 
 /* Takes the complete lines that have arrived. */
-static int read_lines(struct watching *w, struct input *in, uint64_t *number,
-                      const struct watch_env *env, struct errmsg *em)
+static int read_lines(struct watching *w, struct input *in, uint64_t *number, struct errmsg *em)
 {
     struct errmsg why = {"EOF"};
     struct bytes line = BYTES_EMPTY;
     int rc = 0;
     while ((rc = input_line(in, &line, &why)) > 0 && !in->unterminated) {
         ++*number;
-        int status = take_line(w, line, env, em);
+        int status = take_line(w, line, em);
         if (status != CLI_OK) return status;
     }
     if (rc == E_INTR) return CLI_OK;
@@ -273,7 +256,7 @@ static int read_lines(struct watching *w, struct input *in, uint64_t *number,
     return cli_fail(em, CLI_BAD_INPUT, "error reading watch request line: %s", why.text);
 }
 
-static int interact(struct watching *w, const struct watch_env *env, struct errmsg *em)
+static int interact(struct watching *w, struct errmsg *em)
 {
     struct input in;
     uint64_t number = 0;
@@ -284,10 +267,10 @@ static int interact(struct watching *w, const struct watch_env *env, struct errm
     while (status == CLI_OK) {
         bool idle = list_empty(&w->follower.watch.watchers);
         if (idle) (void)cli_out_flush(&w->ctl->out);
-        if (input_ready(idle ? -1 : 0)) {
-            status = read_lines(w, &in, &number, env, em);
+        if (input_ready(in.fd, idle ? -1 : 0)) {
+            status = read_lines(w, &in, &number, em);
         } else if (!idle) {
-            status = hear(w, session_now_ns() + INPUT_POLL_NS, em);
+            status = hear(w, ctl_now_ns() + INPUT_POLL_NS, em);
         }
     }
     input_deinit(&in);
@@ -309,11 +292,9 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (v->resume_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
     w->resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
-    if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out)) {
-        cli_put(&w->ctl->err, "Warning: --resume-file counts an event as handled once it is in the "
-                              "pipe; only `-- COMMAND` handles each event at least once\n");
-        (void)cli_out_flush(&w->ctl->err);
-    }
+    if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out))
+        cli_warn(&w->ctl->err, "--resume-file counts an event as handled once it is in the "
+                               "pipe; only `-- COMMAND` handles each event at least once");
     return resume_load(&w->resume, &t->watcher, em);
 }
 
@@ -322,13 +303,15 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_watch_values *v = call->values;
     struct watching w = {.ctl = ctl};
-    struct watch_env env;
+    struct bytes env[2];
     struct watch_target t = {0};
     bool range = false;
-    int status = watch_env(ctl, &env, em);
-    if (status == CLI_OK && !v->interactive)
-        status = watch_target_of(ctl, v, &call->args, call->flags.dashed, call->flags.before_dash,
-                                 &env, &t, &range, em);
+    if (watch_env(env) == 0 && env[1].len > 0)
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=%s",
+                        ctl_quoted(env[1]).text);
+    int status = v->interactive ? CLI_OK
+                                : watch_target_of(ctl, &call->flags, &call->args, &t, &range, em);
     if (status == CLI_OK) status = set_script_flags(&w, call, &t, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
@@ -339,7 +322,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
     hangup_start(&w.hangup, ctl->client);
-    status = v->interactive ? interact(&w, &env, em) : watch_one(&w, &t, em);
+    status = v->interactive ? interact(&w, em) : watch_one(&w, &t, em);
     hangup_stop(&w.hangup, status);
     follow_deinit(&w.follower);
     arena_deinit(&w.arena);

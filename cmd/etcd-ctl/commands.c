@@ -63,7 +63,7 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
     {"user", CLI_STRING, 0, GLOBAL(user), NULL,
      "name[:password] to log in with; prompts if there is no password", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
-     "output format: fields, json, jsonl, protobuf, simple or table",
+     "output format: fields, json, jsonl (or --jsonl), protobuf, simple or table",
      "fields json jsonl protobuf simple table"}};
 
 /* --- built-in commands ------------------------------------------------------------------------ */

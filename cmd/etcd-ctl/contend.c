@@ -15,11 +15,6 @@ enum {
     UNQUEUED = -1 /* the state before those of lock/lock.h */
 };
 
-static int fail_rc(struct errmsg *em, int rc)
-{
-    return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
-}
-
 /* Sends the txn that `state` calls for. Returns its response, until the next call, or NULL. */
 static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *c, int state,
                                              struct errmsg *em)
@@ -30,7 +25,7 @@ static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *
     const int rc = state == UNQUEUED      ? lock_put_enqueue(&c->claim, value, &request)
                    : state == LOCK_SHARED ? lock_put_adopt(&c->claim, NULL, &request)
                                           : lock_put_check(&c->claim, &request);
-    if (rc < 0) (void)fail_rc(em, rc);
+    if (rc < 0) (void)cli_fail_rc(em, rc);
     const void *r = rc < 0 ? NULL : ctl_txn_packed(ctl, CTL_PERSISTENT, buf_bytes(&request), em);
     buf_deinit(&request);
     return r;
@@ -73,10 +68,10 @@ static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
         state = state == LOCK_SHARED ? lock_read_adopt(&c->claim, r)
                                      : lock_read_check(&c->claim, r, &predecessor);
         if (predecessor.len > 0 && !await_deletion(s->ctl, c, predecessor, r->header->revision))
-            return fail_rc(em, E_INTR);
+            return cli_fail_rc(em, E_INTR);
     }
     if (state == LOCK_EXPIRED) s->lost = true;
-    if (state != LOCK_OWNED) return fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
+    if (state != LOCK_OWNED) return cli_fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
     c->revision = r->header->revision;
     return CLI_OK;
 }
@@ -84,13 +79,13 @@ static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
 static int show_key(struct ctl *ctl, struct bytes key, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key_data(key);
+    request.key = cli_data(key);
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, CTL_PERSISTENT, &request.base, em);
     if (r == NULL) return CLI_ERROR;
     if (r->n_kvs == 0) return cli_fail(em, CLI_ERROR, "lock lost on init");
     int status = cli_print_range(&ctl->printer, r, em);
     int rc = cli_out_flush(&ctl->out);
-    return status == CLI_OK && rc < 0 ? fail_rc(em, rc) : status;
+    return status == CLI_OK && rc < 0 ? cli_fail_rc(em, rc) : status;
 }
 
 static int acquire(struct session *s, void *arg, struct errmsg *em)
@@ -99,7 +94,7 @@ static int acquire(struct session *s, void *arg, struct errmsg *em)
     int status = session_grant(s, c->ttl_s, em);
     if (status != CLI_OK) return status;
     if (lock_claim_init(&c->claim, c->name, s->lease, &s->ctl->arena) < 0) {
-        return fail_rc(em, E_NOMEM);
+        return cli_fail_rc(em, E_NOMEM);
     }
     backoff_init(&c->pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
     status = await_turn(s, c, em);
@@ -116,9 +111,9 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
     const struct ctl_globals *g = &s->ctl->globals;
     uint64_t deadline_ns = SESSION_NEVER;
     if (c->wait_timeout_ns > 0) {
-        deadline_ns = session_now_ns() + (uint64_t)c->wait_timeout_ns;
+        deadline_ns = ctl_now_ns() + (uint64_t)c->wait_timeout_ns;
     } else if (c->only_tries) { /* the renewer logs in too */
-        deadline_ns = session_now_ns() +
+        deadline_ns = ctl_now_ns() +
                       (uint64_t)(g->command_timeout_ns > 0 ? g->command_timeout_ns : 0) +
                       (uint64_t)(g->dial_timeout_ns > 0 ? g->dial_timeout_ns : 0);
     }
@@ -185,7 +180,7 @@ static int delete_key(struct session *s, void *arg, struct errmsg *em)
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {.repeats = true /* no other contender has this key */,
                           .needs_leader = true};
-    request.key = key_data(c->claim.key);
+    request.key = cli_data(c->claim.key);
     return ctl_call(s->ctl, &rpc, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
 }
 
@@ -195,11 +190,9 @@ int contend_release(struct session *s, struct contender *c, int status, struct e
     int released = session_close(s, status == CLI_OK ? em : &ignored);
     if (released == CLI_OK && c->claim.revision != 0 &&
         session_run(s, delete_key, c, SESSION_NEVER, &ignored) == SESSION_DONE &&
-        s->job_status != CLI_OK) {
-        cli_printf_visible(&s->ctl->err, "Warning: cannot make sure that %s is deleted: %s\n",
-                           cli_text(c->claim.key), ignored.text);
-        (void)cli_out_flush(&s->ctl->err);
-    }
+        s->job_status != CLI_OK)
+        cli_warn(&s->ctl->err, "cannot make sure that %s is deleted: %s", cli_text(c->claim.key),
+                 ignored.text);
     if (status != CLI_OK) return status;
     if (released == CLI_OK || s->lost) {
         ctl_forget_error(s->ctl, em);

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "cli/env.h"
-#include "key_call.h"
 #include "key_pager.h"
 
 /* The global flags that belong to one cluster. One of a kind on the command line replaces all of
@@ -77,7 +76,7 @@ static int load(struct ctl *ctl, const struct bytes *name, struct context *c, st
 {
     *c = (struct context){.flags.arena = &ctl->arena};
     if (cli_flags_add(&c->flags, ctl_global_rows, CTL_GLOBAL_ROWS, &c->values) < 0)
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+        return cli_fail_rc(em, E_NOMEM);
     return name != NULL ? context_read(ctl, *name, &c->flags, &c->blank, em) : CLI_OK;
 }
 
@@ -112,9 +111,8 @@ static bool is_among(const struct cli_words *endpoints, struct bytes endpoint)
 
 static void warn_of_stranger(struct ctl *ctl, struct bytes host, const char *consequence)
 {
-    cli_printf_visible(&ctl->err, "Warning: %.*s is not in context %s, %s\n", (int)host.len,
-                       (const char *)host.data, cli_text(ctl->globals.context), consequence);
-    (void)cli_out_flush(&ctl->err);
+    cli_warn(&ctl->err, "%.*s is not in context %s, %s", (int)host.len, (const char *)host.data,
+             cli_text(ctl->globals.context), consequence);
 }
 
 static void check_places(struct ctl *ctl, struct cli_call *call, const struct ctl_globals *own)
@@ -135,10 +133,8 @@ static void check_blank(struct ctl *ctl, struct context *c, struct bytes name)
     struct cli_table *t = NULL;
     const struct cli_flag *row = cli_flags_named(&c->flags, bytes_str("endpoints"), &t);
     if (!c->blank || cli_flag_changed(t, row) || c->values.discovery_srv.len > 0) return;
-    cli_printf_visible(&ctl->err,
-                       "Warning: ETCDCTL_ENDPOINTS is empty in context %s, so %s is used\n",
-                       cli_text(name), cli_text(c->values.endpoints.items[0]));
-    (void)cli_out_flush(&ctl->err);
+    cli_warn(&ctl->err, "ETCDCTL_ENDPOINTS is empty in context %s, so %s is used", cli_text(name),
+             cli_text(c->values.endpoints.items[0]));
 }
 
 /* --- the run's context ------------------------------------------------------------------------ */
@@ -218,15 +214,13 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
     for (size_t i = 0; i < CTL_GLOBAL_ROWS; i++) {
         if (kind_of(&ctl_global_rows[i]) != 0) copy_value(&ctl->globals, &c, &ctl_global_rows[i]);
     }
+    ctl->login = (struct ctl_login){.user = NULL};
     status = ctl_resolve_endpoints(ctl, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
     if (status == CLI_OK)
         status = named ? ctl_dial(ctl, &ctl->globals.endpoints, out, em, NULL)
                        : key_dial_list(ctl, cluster, &ctl->arena, out, em);
     ctl->globals = run.globals;
-    ctl->user = run.user;
-    ctl->password = run.password;
-    ctl->filed_password = run.filed_password;
-    ctl->password_file = run.password_file;
+    ctl->login = run.login;
     return status;
 }

@@ -87,25 +87,20 @@ static bool is_named(const struct cli_flag *row, const char *name)
 /* Gives the value in the run's arena. A path starts at the context's directory, or ~/ at home. */
 static int keep_value(const struct reading *r, const struct cli_flag *row, struct bytes *value)
 {
-    const struct alloc alloc = arena_alloc(&r->ctl->arena);
     const char *home = getenv("HOME");
     const char *slash = strrchr(r->path, '/');
     const bool is_path = is_named(row, "cacert") || is_named(row, "cert") || is_named(row, "key") ||
                          is_named(row, "password-file");
     struct bytes start = BYTES_EMPTY;
-    struct buf text;
     if (is_path && home != NULL && key_has_prefix(*value, bytes_str("~/"))) {
         start = bytes_str(home);
         *value = bytes_of(value->data + 1, value->len - 1);
     } else if (is_path && value->data[0] != '/') {
         start = bytes_of(r->path, (size_t)(slash - r->path) + 1);
     }
-    buf_init(&text, &alloc, INPUT_RECORD_BYTES_MAX);
-    int rc = buf_put_bytes(&text, start);
-    if (rc == 0) rc = buf_put_bytes(&text, *value);
-    if (rc == 0) rc = buf_put_u8(&text, 0);
-    if (rc == 0) *value = bytes_of(text.data, text.len - 1);
-    return rc;
+    *value = ctl_format(r->ctl, "%.*s%.*s", (int)start.len, cli_text(start), (int)value->len,
+                        (const char *)value->data);
+    return value->len > 0 ? 0 : E_NOMEM;
 }
 
 /* Other variables are skipped, so that a member's file of settings can serve as a context. */
@@ -118,11 +113,9 @@ static int take_setting(struct reading *r, const struct cli_pair *pair, struct e
         bytes_eq(pair->key, bytes_str(CTL_ENV_PREFIX "_API")))
         return 0;
     /* The format of errors is needed before any file is read. */
-    if (row == NULL || is_named(row, "context") || is_named(row, "error-format")) {
-        errmsg_set(em, "a context cannot set %.*s; correct or remove the line", (int)pair->key.len,
-                   (const char *)pair->key.data);
-        return E_INVAL;
-    }
+    if (row == NULL || is_named(row, "context") || is_named(row, "error-format"))
+        return CLI_INVALID(em, "a context cannot set %.*s; correct or remove the line",
+                           (int)pair->key.len, (const char *)pair->key.data);
     r->blank = r->blank || (value.len == 0 && is_named(row, "endpoints"));
     if (value.len == 0) return 0;
     t->changed &= ~(UINT64_C(1) << (row - t->rows)); /* a repeated list is replaced */
@@ -141,7 +134,7 @@ static int read_settings(struct reading *r, int fd, struct errmsg *em)
     r->in.input.fd = fd;
     while (rc == 0 && (rc = bulk_next(&r->in, &pair, em)) > 0)
         rc = take_setting(r, &pair, em);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    (void)cli_explain(rc, em);
     if (rc < 0) errmsg_prefix(em, "%s: line %" PRIu64, r->path, r->in.number);
     bulk_in_deinit(&r->in);
     return rc < 0 ? CLI_BAD_ARGS : CLI_OK;

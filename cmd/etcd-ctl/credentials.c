@@ -13,6 +13,11 @@
 
 enum { SECRET_BYTES_MAX = 64 * 1024 };
 
+static const char PROMPT[] = "Password: ";
+static const char NO_PASSWORD[] =
+    "--user takes the first line of standard input for its password, but that line is a record; "
+    "give the password with --password-file";
+
 struct bytes ctl_trim(struct bytes s)
 {
     static const char BLANKS[] = " \t\r\n";
@@ -71,8 +76,13 @@ static bool is_assignment(struct bytes line)
     return at > start && at < line.len && line.data[at] == '=';
 }
 
-static bool is_record(struct bytes line, struct cli_call *call)
+/* Any line can be a key, but skipping one that does not exist changes nothing. */
+static bool is_record(struct ctl *ctl, struct bytes line, struct cli_call *call)
 {
+    struct pb_kv stored;
+    if (ctl_flag_given(call, "lines"))
+        return ctl->client != NULL && key_read(ctl, line, 0, &stored, &(struct errmsg){""}) == 0 &&
+               stored.mod_revision > 0;
     if (ctl_flag_given(call, "escape")) return memchr(line.data, '\t', line.len) != NULL;
     line = ctl_trim(line);
     if (key_has_prefix(line, bytes_str("\xef\xbb\xbf")))
@@ -87,16 +97,15 @@ static bool reads_files(struct cli_call *call)
            (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")));
 }
 
-/* The commands that read records are those that write them in batches. */
-int ctl_refuse_piped_record(const struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+/* The commands that read records are those that write them in batches, and get --lines. */
+int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
-    if (ctl->piped_line.len == 0 ||
-        cli_flags_named(&call->flags, bytes_str("batch"), NULL) == NULL || reads_files(call) ||
-        !is_record(ctl->piped_line, call))
+    const bool reads = cli_flags_named(&call->flags, bytes_str("batch"), NULL) != NULL ||
+                       ctl_flag_given(call, "lines");
+    if (ctl->piped_line.len == 0 || !reads || reads_files(call) ||
+        !is_record(ctl, ctl->piped_line, call))
         return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS,
-                    "--user takes the first line of standard input for its password, but that line "
-                    "is a record; give the password with --password-file");
+    return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
 }
 
 /* ---- reading ---- */
@@ -124,6 +133,8 @@ int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, stru
     if (rc == 0 && isatty(STDIN_FILENO) != 1) ctl->piped_line = *out;
     if (rc == 0 && prompt.len > 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
     if (rc == 0 && out->data == NULL) rc = E_NOMEM;
+    if (rc == E_INVAL && bytes_eq(prompt, bytes_str(PROMPT))) /* the line has a NUL */
+        return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
     if (rc == E_TOOBIG)
         return cli_fail(em, CLI_BAD_ARGS, "the password is longer than %d bytes, the limit",
                         (int)SECRET_BYTES_MAX);
@@ -191,32 +202,34 @@ static int load_password(struct ctl *ctl, struct errmsg *em)
                        : read_password(ctl, flag, fd, &g->password, em);
     if (status != CLI_OK) return status;
     if (!named) ctl->password_fd = fd;
-    ctl->filed_password = named ? cli_text(g->password) : NULL;
-    ctl->password_file = named ? cli_text(g->password_file) : NULL;
+    ctl->login.file = named ? cli_text(g->password_file) : NULL;
     g->password_file = BYTES_EMPTY;
     g->password_fd = -1;
     return CLI_OK;
 }
 
-int ctl_credentials(struct ctl *ctl, struct errmsg *em)
+int ctl_login_of(struct ctl *ctl, struct bytes user, struct bytes password, const char *prompt,
+                 struct ctl_login *out, struct errmsg *em)
 {
-    const struct ctl_globals *g = &ctl->globals;
-    ctl->user = NULL;
-    if (g->token.len > 0) return CLI_OK;
-    int status = g->password_file.len > 0 || g->password_fd != -1 ? load_password(ctl, em) : CLI_OK;
-    if (status != CLI_OK || g->user.len == 0) return status;
-    struct bytes user = g->user;
-    struct bytes password = g->password;
+    if (user.len == 0) return CLI_OK;
     const uint8_t *colon = memchr(user.data, ':', user.len);
     if (password.len == 0 && colon != NULL) {
         password = bytes_of(colon + 1, user.len - (size_t)(colon - user.data) - 1);
         user.len = (size_t)(colon - user.data);
     } else if (password.len == 0) {
-        status = ctl_ask_secret(ctl, bytes_str("Password: "), &password, em);
+        const int status = ctl_ask_secret(ctl, bytes_str(prompt), &password, em);
         if (status != CLI_OK) return status;
     }
-    ctl->user = (const char *)arena_copy(&ctl->arena, user).data;
-    ctl->password = cli_text(password); /* each of its sources ends with a NUL */
-    if (ctl->user != NULL) return CLI_OK;
-    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    out->user = (const char *)arena_copy(&ctl->arena, user).data;
+    out->password = cli_text(password); /* each of its sources ends with a NUL */
+    return out->user != NULL ? CLI_OK : cli_fail_rc(em, E_NOMEM);
+}
+
+int ctl_credentials(struct ctl *ctl, struct errmsg *em)
+{
+    const struct ctl_globals *g = &ctl->globals;
+    if (g->token.len > 0) return CLI_OK;
+    int status = g->password_file.len > 0 || g->password_fd != -1 ? load_password(ctl, em) : CLI_OK;
+    return status == CLI_OK ? ctl_login_of(ctl, g->user, g->password, PROMPT, &ctl->login, em)
+                            : status;
 }

@@ -42,6 +42,11 @@ struct ctl_error {
     enum grpc_code code;
 };
 
+struct ctl_login {
+    const char *user, *password; /* NULL: none */
+    const char *file;            /* that gave the password, and is read again; may be NULL */
+};
+
 /* One run of the program. */
 struct ctl {
     struct ctl_globals globals;
@@ -49,19 +54,15 @@ struct ctl {
     struct arena transient;     /* see struct ctl_rpc */
     struct cli_out out, err;    /* the standard streams */
     struct cli_printer printer; /* set by ctl_settings() */
-    char *const *environ;
-    char **shown_words;          /* the arguments as the process list shows them; ends with NULL */
-    bool timeout_given;          /* --command-timeout, or its variable */
-    const char *user, *password; /* of the login, NULL: none; set by ctl_settings() */
-    int password_fd;             /* from which that password was read; 0 also stands for none */
-    /* The password that --password-file gave, and that file. They count only while `password` is
-     * this pointer, so a copy of the settings for another user never sends what the file holds. */
-    const char *filed_password, *password_file;
-    struct bytes piped_line; /* that a prompt has read from a pipe or file, untrimmed */
-    bool prompts_aside;      /* on standard error; set by ctl_settings() */
-    struct client *client;   /* of ctl_connect(); NULL before */
-    bool quiet_connects;     /* the command reports failures to connect itself */
-    bool never_prompts;      /* a missing password is an error */
+    char **shown_words;         /* the arguments as the process list shows them; ends with NULL */
+    bool timeout_given;         /* --command-timeout, or its variable */
+    struct ctl_login login;     /* set by ctl_settings() */
+    int password_fd;            /* from which that password was read; 0 also stands for none */
+    struct bytes piped_line;    /* that a prompt has read from a pipe or file, untrimmed */
+    bool prompts_aside;         /* on standard error; set by ctl_settings() */
+    struct client *client;      /* of ctl_connect(); NULL before */
+    bool quiet_connects;        /* the command reports failures to connect itself */
+    bool never_prompts;         /* a missing password is an error */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
     struct errmsg cause;
     int cause_rc;              /* of a request, or 0 */
@@ -82,7 +83,9 @@ extern const char *const ctl_groups[CTL_GROUPS];
 
 /* Each top-level command is defined, with its flags and subcommands, in the file that runs it. */
 #define COMMAND(name) extern const struct cli_command ctl_##name##_command;
+#include "cli/kv.h"
 #include "commands.def"
+#include "os/clock.h"
 #undef COMMAND
 
 /* Returns the root of the command tree, in static storage. Call it before any thread starts. */
@@ -121,11 +124,30 @@ const struct tls_opts *ctl_tls_settings(const struct ctl_globals *g, struct tls_
 /* Returns whether the command has the flag `name`, and it is on the command line. */
 bool ctl_flag_given(struct cli_call *call, const char *name);
 
+/* Returns the formatted text in the run's arena, or BYTES_EMPTY without memory. */
+struct bytes ctl_format(struct ctl *ctl, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* Return parts of an error: `s` as Go's %q, and the words as Go's %v. */
+struct errmsg ctl_quoted(struct bytes s);
+struct errmsg ctl_listed(const struct cli_words *words);
+
+/* Returns the time of the monotonic clock that deadlines refer to. Any thread. */
+static inline uint64_t ctl_now_ns(void)
+{
+    return os_clock.mono_ns(os_clock.arg);
+}
+
+static inline uint64_t ctl_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
 /* --- the end of a run (finish.c) --- */
 
 /* Returns whether the arguments or the environment ask for --error-format=json. It is needed before
  * the arguments are parsed, since parsing can fail. */
-bool ctl_wants_json_errors(const struct ctl *ctl, size_t count, char *const *words);
+bool ctl_wants_json_errors(size_t count, char *const *words);
 
 /* Returns the exit code of a run that ended with `status` and the error `text`, which may be empty,
  * and prints the error if --error-format is json. */
@@ -147,9 +169,12 @@ int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *
 
 /* --- credentials (credentials.c) --- */
 
-/* Sets `ctl->user` and `ctl->password` from the flags, prompting if need be. Returns an exit
- * code. */
+/* Sets `ctl->login` from the flags, prompting if need be. Returns an exit code. */
 int ctl_credentials(struct ctl *ctl, struct errmsg *em);
+
+/* The same for `out`, from the values of flags like --user and --password. */
+int ctl_login_of(struct ctl *ctl, struct bytes user, struct bytes password, const char *prompt,
+                 struct ctl_login *out, struct errmsg *em);
 
 /* Returns whether the command prints data in a form that upstream lacks. Upstream's prompt on
  * standard output would become a part of that. */
@@ -157,7 +182,7 @@ bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call);
 
 /* Fails if the prompt has taken the first record of the command's input for the password. Call it
  * unless a login has shown the password to be right. Returns an exit code. */
-int ctl_refuse_piped_record(const struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,
  * trimmed if there was a prompt. Returns an exit code. */
@@ -200,7 +225,7 @@ struct ctl_rpc {
     (&(struct ctl_rpc){.transient = true, .persists = true, .needs_leader = true})
 
 /* Calls the method that takes `request`, and returns its response, or NULL with the words for the
- * user. `rpc` may be NULL. Any thread may call it with a client, an arena and an `em` of its own. */
+ * user. `rpc` may be NULL. Any thread, with a client, an arena and an `em` of its own. */
 void *ctl_call(struct ctl *ctl, struct ctl_rpc *rpc, const ProtobufCMessage *request,
                struct errmsg *em);
 
@@ -229,10 +254,6 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
  * so: upstream's learners refuse logins and maintenance. */
 bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc);
 
-/* As ctl_call(), but the response to the range is fetched in chunks. */
-Etcdserverpb__RangeResponse *
-ctl_range_stream(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, struct errmsg *em);
-
 /* A snapshot on its way into a file that is open already. */
 struct ctl_download {
     struct client *client;
@@ -254,8 +275,12 @@ int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Prints the keys of `request` as `get` does, in the printer's format, and sets `*count` to their
  * number (cmd_get.c). Returns an exit code. */
-int ctl_print_range(struct ctl *ctl, const Etcdserverpb__RangeRequest *request, uint64_t *count,
-                    struct errmsg *em);
+int ctl_print_range(struct ctl *ctl, const struct cli_get_values *v,
+                    const Etcdserverpb__RangeRequest *request, uint64_t *count, struct errmsg *em);
+
+/* del --dry-run and --expect (del_guard.c), and snapshot confirm. Both return an exit code. */
+int ctl_del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em);
 
 /* Warns of the deletion of a range, and gives two seconds to think again. */
 void ctl_warn_range(struct ctl *ctl, struct bytes from, struct bytes to);

@@ -2,8 +2,6 @@
  *
  * A txn cannot compare a count. So --expect counts at a revision, and deletes in a txn that
  * requires every key of the range to have existed then: an uncounted key is never deleted. */
-#include "del_guard.h"
-
 #include <inttypes.h>
 
 #include "get_show.h"
@@ -34,7 +32,7 @@ static int list_keys(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *de
     range.keys_only = !del->prev_kv;
     get_show_only_keys(&ctl->printer);
     ctl->printer.keys_only = range.keys_only;
-    int status = ctl_print_range(ctl, &range, count, em);
+    int status = ctl_print_range(ctl, &(struct cli_get_values){.limit = 0}, &range, count, em);
     if (status == CLI_OK && cli_out_flush(&ctl->out) == 0)
         cli_printf(&ctl->err, "%" PRIu64 " key(s) would be deleted\n", *count);
     return status;
@@ -64,7 +62,7 @@ static int delete_expected(struct ctl *ctl, Etcdserverpb__DeleteRangeRequest *de
     return delete_if_none_newer(ctl, del, r->header != NULL ? r->header->revision : 0, em);
 }
 
-int del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
+int ctl_del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
     Etcdserverpb__DeleteRangeRequest del;

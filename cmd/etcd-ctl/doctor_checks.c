@@ -9,7 +9,6 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "doctor_exam.h"
-#include "memory_use.h"
 #include "node/node_condition.h"
 #include "node/node_repair.h"
 #include "os/clock.h"
@@ -156,8 +155,7 @@ static void check_reachability(struct exam *x)
         exam_find(x, DOCTOR_WARNING, NULL, "give the endpoint of a voting member",
                   "the member list cannot be read, so only the given endpoints were checked");
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "%zu of %zu members respond", x->s->count, x->s->count);
+    EXAM_PASS(x, "%zu of %zu members respond", x->s->count, x->s->count);
 }
 
 const char *exam_name_of(const struct exam *x, uint64_t id)
@@ -215,8 +213,7 @@ static void check_leader(struct exam *x)
                       "cannot serve a linearizable read: %s", p->why.text);
         }
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "%s leads", exam_name_of(x, leader));
+    EXAM_PASS(x, "%s leads", exam_name_of(x, leader));
 }
 
 enum { RELEASES_TEXT_BYTES = 400 };
@@ -273,8 +270,7 @@ static void check_lag(struct exam *x)
             "leader",
             "is %" PRIu64 " entries behind", lag);
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "at most %" PRIu64 " entries behind", worst);
+    EXAM_PASS(x, "at most %" PRIu64 " entries behind", worst);
 }
 
 /* --- alarms ----------------------------------------------------------------------------------- */
@@ -343,7 +339,7 @@ static void check_alarms(struct exam *x)
                       "CORRUPT on %s: writes are refused", exam_name_of(x, member));
         }
     }
-    if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "none is active");
+    EXAM_PASS(x, "none is active");
 }
 
 /* --- disk ------------------------------------------------------------------------------------- */
@@ -390,7 +386,7 @@ static void check_condition(struct exam *x)
                 "its store is damaged; its log names the rows");
         }
     }
-    if (exam_found_nothing(x)) exam_find(x, DOCTOR_OK, NULL, NULL, "no member has stepped aside");
+    EXAM_PASS(x, "no member has stepped aside");
 }
 
 /* Returns true if --quota-reserve refuses writes at the member. */
@@ -428,8 +424,7 @@ static void check_quota(struct exam *x)
                   "its store of %s is %.0f%% of the quota of %s", size_of(p->status->dbsize).text,
                   used, size_of(quota).text);
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "the fullest store is at %.0f%% of its quota", fullest);
+    EXAM_PASS(x, "the fullest store is at %.0f%% of its quota", fullest);
 }
 
 static void check_memory(struct exam *x)
@@ -447,8 +442,7 @@ static void check_memory(struct exam *x)
                   stage < 2 ? "large requests and new watchers" : "writes, ranges and new watchers",
                   size_of((int64_t)metrics_sum(m, "etcd_server_memory_limit_bytes", "")).text, use);
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports that it is short of memory");
+    EXAM_PASS(x, "no member reports that it is short of memory");
 }
 
 static void check_reclaimable(struct exam *x)
@@ -466,9 +460,7 @@ static void check_reclaimable(struct exam *x)
                   "%s of its store of %s are free pages", size_of(unused).text,
                   size_of(p->status->dbsize).text);
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "at most %s of a store are free pages",
-                  size_of(most).text);
+    EXAM_PASS(x, "at most %s of a store are free pages", size_of(most).text);
 }
 
 static void check_sync_latency(struct exam *x)

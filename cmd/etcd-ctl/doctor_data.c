@@ -192,9 +192,7 @@ static void compare_hashes(struct exam *x)
     for (size_t i = 0; i < x->s->count; i++) {
         if (x->s->probes[i]->serves) judge_hash(x, &r, i);
     }
-    if (exam_found_nothing(x))
-        exam_find(x, DOCTOR_OK, NULL, NULL, "%zu members agree at revision %" PRId64, count,
-                  r.revision);
+    EXAM_PASS(x, "%zu members agree at revision %" PRId64, count, r.revision);
     for (size_t i = 0; i < x->s->count; i++) {
         const struct probe *p = x->s->probes[i];
         if (p->serves || p->id == 0) continue;

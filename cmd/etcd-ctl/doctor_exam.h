@@ -20,6 +20,9 @@ __attribute__((format(printf, 5, 6))) void exam_find(struct exam *x, enum doctor
                                                      const struct probe *p, const char *next_step,
                                                      const char *format, ...);
 bool exam_found_nothing(const struct exam *x);
+/* States what is in order, unless the check has found something. */
+#define EXAM_PASS(x, ...)                                                                          \
+    (exam_found_nothing(x) ? exam_find(x, DOCTOR_OK, NULL, NULL, __VA_ARGS__) : (void)0)
 /* Returns the next probe from `*i` on that has a status, or NULL. */
 const struct probe *exam_next_up(const struct exam *x, size_t *i);
 /* Returns the name of the member `id`, or words for an unknown one. */

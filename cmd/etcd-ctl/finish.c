@@ -1,27 +1,19 @@
 /* The end of a run: the code of its error, --strict-exit and --error-format. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/err.h"
 #include "ctl.h"
 
-static const char *variable(const struct ctl *ctl, const char *name_and_equals)
-{
-    size_t len = strlen(name_and_equals);
-    for (char *const *at = ctl->environ; *at != NULL; at++) {
-        if (strncmp(*at, name_and_equals, len) == 0) return *at + len;
-    }
-    return "";
-}
-
-bool ctl_wants_json_errors(const struct ctl *ctl, size_t count, char *const *words)
+bool ctl_wants_json_errors(size_t count, char *const *words)
 {
     static const char FLAG[] = "--error-format=";
-    const char *format = variable(ctl, "ETCDCTL_ERROR_FORMAT=");
+    const char *format = getenv("ETCDCTL_ERROR_FORMAT");
     for (size_t i = 0; i < count && strcmp(words[i], "--") != 0; i++) {
         if (strncmp(words[i], FLAG, strlen(FLAG)) == 0) format = words[i] + strlen(FLAG);
         if (strcmp(words[i], "--error-format") == 0 && i + 1 < count) format = words[++i];
     }
-    return strcmp(format, "json") == 0;
+    return format != NULL && strcmp(format, "json") == 0;
 }
 
 static void keep_code(const struct ctl *ctl, int rc, enum grpc_code code, const struct errmsg *em)
@@ -32,7 +24,7 @@ static void keep_code(const struct ctl *ctl, int rc, enum grpc_code code, const 
 int ctl_fail(const struct ctl *ctl, int rc, const struct client_status *st, struct errmsg *em)
 {
     keep_code(ctl, rc, st->code, em);
-    if (st->code == GRPC_OK) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+    if (st->code == GRPC_OK) return cli_fail_rc(em, rc);
     client_status_text(st, em->text, sizeof em->text);
     return CLI_ERROR;
 }

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "os/heap.h"
+#include "print/jsonl.h"
 
 enum {
     TABLE_ROWS_MAX = 1000, /* a longer range becomes several tables, so that memory is bounded */
@@ -35,6 +36,15 @@ void get_show_only_keys(struct cli_printer *p)
 {
     p->keys_only = true;
     p->style = CLI_ESCAPED;
+}
+
+const char *get_show_failure(const struct cli_printer *p, bool has_printed)
+{
+    if (p->format == CLI_JSONL || (p->format == CLI_JSON && !has_printed))
+        return CLI_JSONL_INCOMPLETE;
+    if (p->format != CLI_SIMPLE) return "";
+    if (p->style == CLI_ESCAPED) return "\\";
+    return has_printed || p->keys_only ? "" : "incomplete";
 }
 
 /* --- templates -------------------------------------------------------------------------------- */
@@ -156,7 +166,7 @@ int get_show_pair(struct get_show *s, const Mvccpb__KeyValue *kv, struct errmsg 
     if (s->printer->format != CLI_TABLE) return cli_range_pair(s->printer, kv, first, em);
     if (s->cells.len == s->cells.bytes_max) print_rows(s);
     int rc = add_row(s, kv);
-    return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
+    return rc < 0 ? cli_fail_rc(em, rc) : CLI_OK;
 }
 
 int get_show_end(struct get_show *s, bool more, int64_t count, struct errmsg *em)

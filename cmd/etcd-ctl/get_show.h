@@ -28,4 +28,8 @@ int get_show_end(struct get_show *s, bool more, int64_t count, struct errmsg *em
 /* Makes the printer list keys without values, escaped in format simple. */
 void get_show_only_keys(struct cli_printer *p);
 
+/* Returns what import rejects, since a pipe does not pass on the exit code. After a part of the
+ * output, -0 and -w json need nothing more: they lack the last NUL or bracket. */
+const char *get_show_failure(const struct cli_printer *p, bool has_printed);
+
 #endif

@@ -1,11 +1,11 @@
 /* A thread that polls standard output for errors; see hangup.h. */
 #include "hangup.h"
 
+#include "cli/out.h"
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/eventfd.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 static void observe(void *arg)
@@ -21,9 +21,8 @@ static void observe(void *arg)
 
 void hangup_start(struct hangup *h, struct client *client)
 {
-    struct stat st;
     *h = (struct hangup){.client = client, .stop_fd = -1};
-    if (fstat(STDOUT_FILENO, &st) < 0 || !(S_ISFIFO(st.st_mode) || S_ISSOCK(st.st_mode))) return;
+    if (!cli_out_is_pipe(&(struct cli_out){.fd = STDOUT_FILENO})) return;
     h->stop_fd = eventfd(0, EFD_CLOEXEC);
     if (h->stop_fd < 0 || thread_start(&h->thread, "hangup", observe, h, NULL) == 0) return;
     (void)close(h->stop_fd);

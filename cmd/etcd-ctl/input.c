@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "base/file_type.h"
+#include "cli/cli.h"
 #include "os/heap.h"
 
 enum { READ_BYTES = 256 * 1024, WIDE_UNITS_MIN = 4 };
@@ -22,15 +23,15 @@ void input_deinit(struct input *in)
     buf_deinit(&in->have);
 }
 
-bool input_ready(int timeout_ms)
+bool input_ready(int fd, int timeout_ms)
 {
-    struct pollfd p = {.fd = STDIN_FILENO, .events = POLLIN};
+    struct pollfd p = {.fd = fd, .events = POLLIN};
     return poll(&p, 1, timeout_ms) > 0;
 }
 
 bool input_never_wait(void *arg)
 {
-    return input_ready(0);
+    return input_ready(STDIN_FILENO, 0);
 }
 
 /* --- encodings -------------------------------------------------------------------------------- */
@@ -78,8 +79,7 @@ static bool fields_look_wide(const struct input *in, size_t count)
 
 static int refuse_utf16(struct errmsg *em)
 {
-    errmsg_set(em, "the input is UTF-16; convert it first with `iconv -f UTF-16 -t UTF-8`");
-    return E_INVAL;
+    return CLI_INVALID(em, "the input is UTF-16; convert it first with `iconv -f UTF-16 -t UTF-8`");
 }
 
 /* --- records ---------------------------------------------------------------------------------- */
@@ -96,7 +96,7 @@ static int read_more(struct input *in)
         if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
         n = read(in->fd, in->have.data + in->have.len, READ_BYTES);
         if (n < 0 && errno != EINTR && errno != EAGAIN) return err_from_errno(errno);
-        if (n < 0 && errno == EAGAIN) (void)input_ready(-1);
+        if (n < 0 && errno == EAGAIN) (void)input_ready(in->fd, -1);
     }
     in->ended = n == 0;
     in->have.len += (size_t)n;
@@ -134,8 +134,7 @@ static int check_text_encoding(const struct input *in, struct errmsg *em)
     bool binary = len > 0 && memchr(in->have.data, '\0', len) != NULL;
     const char *type = binary ? file_type_explain(bytes_of(in->have.data, len)) : NULL;
     if (type == NULL) return 0;
-    errmsg_set(em, "the input is %s", type);
-    return E_INVAL;
+    return CLI_INVALID(em, "the input is %s", type);
 }
 
 /* Returns whether the whole input, which has no LF, is several lines that end with CR. */
@@ -151,10 +150,9 @@ int input_line(struct input *in, struct bytes *out, struct errmsg *em)
     if (found < 0) return found;
     if (!in->checked) {
         if (check_text_encoding(in, em) < 0) return E_INVAL;
-        if (found == 0 && has_cr_lines(in)) {
-            errmsg_set(em, "the lines end with CR alone; convert them first with `tr '\\r' '\\n'`");
-            return E_INVAL;
-        }
+        if (found == 0 && has_cr_lines(in))
+            return CLI_INVALID(
+                em, "the lines end with CR alone; convert them first with `tr '\\r' '\\n'`");
         in->at = has_utf8_mark(in) ? 3 : 0;
         len -= in->at;
         in->checked = true;
@@ -173,9 +171,9 @@ static int check_fields_encoding(struct input *in, size_t count, struct errmsg *
     if (has_utf16_mark(in) || begins_wide(in, 0) || fields_look_wide(in, count))
         return refuse_utf16(em);
     if (!has_utf8_mark(in)) return 0;
-    errmsg_set(em, "the input begins with a UTF-8 byte order mark; remove it, or use --jsonl if it "
-                   "is part of the key");
-    return E_INVAL;
+    return CLI_INVALID(
+        em, "the input begins with a UTF-8 byte order mark; remove it, or use --jsonl if it "
+            "is part of the key");
 }
 
 int input_fields(struct input *in, size_t count, struct bytes *out, struct errmsg *em)
@@ -194,9 +192,8 @@ int input_fields(struct input *in, size_t count, struct bytes *out, struct errms
     if (found == 0) {
         /* Truncated input is not data: half a value must not be taken for the whole. */
         bool lines = count == 1 && memchr(data, '\n', end) != NULL;
-        errmsg_set(em, "is not terminated by NUL%s",
-                   lines ? "; for one key per line use --lines" : "");
-        return E_INVAL;
+        return CLI_INVALID(em, "is not terminated by NUL%s",
+                           lines ? "; for one key per line use --lines" : "");
     }
     out[0] = bytes_of(data, key_len);
     if (count == 2) out[1] = bytes_of(data + key_len + 1, end - key_len - 1);

@@ -40,7 +40,7 @@ int input_line(struct input *in, struct bytes *out, struct errmsg *em);
 int input_fields(struct input *in, size_t count, struct bytes *out, struct errmsg *em);
 
 /* Returns whether a read would not block, after waiting at most `timeout_ms` (-1: no limit). */
-bool input_ready(int timeout_ms);
+bool input_ready(int fd, int timeout_ms);
 
 /* A `wait` callback with which reading never blocks. */
 bool input_never_wait(void *arg);

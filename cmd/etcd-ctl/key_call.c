@@ -6,9 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/text.h"
-#include "os/heap.h"
-
 enum { SHOWN_BYTES_MAX = 160 /* of a key in an error, which must have space left for the cause */ };
 
 bool key_ends_in_name(struct bytes prefix)
@@ -20,12 +17,8 @@ bool key_ends_in_name(struct bytes prefix)
 int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em)
 {
     if (!key_ends_in_name(*prefix)) return CLI_OK;
-    uint8_t *text = arena_zero(&ctl->arena, prefix->len + 2);
-    if (text == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    memcpy(text, prefix->data, prefix->len);
-    text[prefix->len] = '/';
-    *prefix = bytes_of(text, prefix->len + 1);
-    return CLI_OK;
+    *prefix = ctl_format(ctl, "%s/", cli_text(*prefix));
+    return prefix->len > 0 ? CLI_OK : cli_fail_rc(em, E_NOMEM);
 }
 
 bool key_is_of_own_lock(struct bytes key, int64_t lease)
@@ -44,11 +37,8 @@ bool key_is_of_own_lock(struct bytes key, int64_t lease)
 void key_blame(struct errmsg *em, struct bytes key)
 {
     const bool long_key = key.len > SHOWN_BYTES_MAX;
-    struct buf text;
-    buf_init(&text, &os_heap, ERRMSG_BYTES_MAX);
-    if (text_put_quoted(&text, bytes_of(key.data, long_key ? SHOWN_BYTES_MAX : key.len)) == 0)
-        errmsg_prefix(em, "key %.*s%s", (int)text.len, (char *)text.data, long_key ? "..." : "");
-    buf_deinit(&text);
+    if (long_key) key.len = SHOWN_BYTES_MAX;
+    errmsg_prefix(em, "key %s%s", ctl_quoted(key).text, long_key ? "..." : "");
 }
 
 bool key_write_refused(enum grpc_code code)
@@ -78,8 +68,7 @@ bool key_write_refused(enum grpc_code code)
 void key_note_doubt(const struct ctl *ctl, struct errmsg *em)
 {
     if (key_write_refused(ctl->error->code)) return;
-    const struct errmsg cause = *em;
-    errmsg_set(em, "%.512s (the change may or may not have been made)", cause.text);
+    errmsg_set(em, "%.512s (the change may or may not have been made)", em->text);
 }
 
 static int print_result(struct ctl *ctl, const Etcdserverpb__TxnResponse *r, struct errmsg *em)
@@ -124,7 +113,7 @@ int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {.transient = true};
-    request.key = key_data(key);
+    request.key = cli_data(key);
     request.revision = revision;
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
     *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.key = key};
@@ -145,14 +134,11 @@ int key_grant(struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease, st
     return CLI_OK;
 }
 
-static bool is_nul(ProtobufCBinaryData d)
-{
-    return d.len == 1 && d.data[0] == '\0';
-}
-
 void key_warn_if_all(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del)
 {
-    if (!is_nul(del->key) || !is_nul(del->range_end)) return;
-    cli_put(&ctl->err, "Warning: the key is empty, so this deletes all keys\n");
-    (void)cli_out_flush(&ctl->err);
+    const struct bytes nul = bytes_of("", 1);
+    if (!bytes_eq(bytes_of(del->key.data, del->key.len), nul) ||
+        !bytes_eq(bytes_of(del->range_end.data, del->range_end.len), nul))
+        return;
+    cli_warn(&ctl->err, "the key is empty, so this deletes all keys");
 }

@@ -8,11 +8,6 @@
 
 enum { KEY_RESPONSE_BYTES_MAX = INT32_MAX /* of one call's arena; the client limits messages */ };
 
-static inline ProtobufCBinaryData key_data(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
 static inline struct pb_kv key_pair(const Mvccpb__KeyValue *kv)
 {
     return (struct pb_kv){bytes_of(kv->key.data, kv->key.len),

@@ -1,8 +1,6 @@
 /* Reading a prefix page by page; see key_pager.h. */
 #include "key_pager.h"
 
-#include <unistd.h>
-
 #include "cli/kv.h"
 #include "key_call.h"
 #include "os/heap.h"
@@ -14,19 +12,6 @@ enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
  * directories makes many requests, so it narrows a range with more keys than this by one byte, and
  * widens it again at its end. */
 enum { COUNTED_KEYS_MAX = 1024 };
-
-static struct bytes bytes_from(ProtobufCBinaryData d)
-{
-    return bytes_of(d.data, d.len);
-}
-
-int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end)
-{
-    *key = *end = bytes_of("", 1);
-    if (prefix.len == 0) return 0;
-    *key = prefix;
-    return cli_prefix_end(prefix, arena, end);
-}
 
 int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
                   struct client **out, struct errmsg *em)
@@ -40,15 +25,15 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
         if (one.len > 0) endpoints.items[endpoints.count++] = one;
         from = i + 1;
     }
-    if (failed) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (failed) return cli_fail_rc(em, E_NOMEM);
     return ctl_dial(settings, &endpoints, out, em, NULL);
 }
 
 static int request_page(struct key_pager *p, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key_data(buf_bytes(&p->from));
-    request.range_end = key_data(p->depth > 0 ? buf_bytes(&p->until) : p->end);
+    request.key = cli_data(buf_bytes(&p->from));
+    request.range_end = cli_data(p->depth > 0 ? buf_bytes(&p->until) : p->end);
     request.revision = p->revision;
     request.limit = p->rows;
     request.keys_only = p->keys_only;
@@ -88,13 +73,12 @@ static int out_of_memory(struct errmsg *em)
 
 int key_pager_open(struct key_pager *p, struct errmsg *em)
 {
-    struct bytes key;
+    struct bytes key = p->prefix;
     p->rows = FIRST_ROWS;
     arena_init(&p->arena, &os_heap, SIZE_MAX / 2);
     buf_init(&p->from, &os_heap, INT32_MAX);
     buf_init(&p->until, &os_heap, INT32_MAX);
-    if (p->bar != NULL && isatty(STDERR_FILENO) != 1) p->bar = NULL;
-    if (key_range_of(p->prefix, &p->ctl->arena, &key, &p->end) < 0 ||
+    if (cli_widen(&key, true, false, &p->ctl->arena, &p->end) < 0 ||
         buf_put_bytes(&p->from, key) < 0)
         return out_of_memory(em);
     int rc = fetch(p, em);
@@ -112,6 +96,14 @@ void key_pager_close(struct key_pager *p)
     arena_deinit(&p->arena);
     buf_deinit(&p->from);
     buf_deinit(&p->until);
+}
+
+int key_pager_peek(struct key_pager *p, struct errmsg *em)
+{
+    p->keys_only = true;
+    const int rc = key_pager_open(p, em);
+    key_pager_close(p);
+    return rc;
 }
 
 /* Fetches the keys that share up to `depth` bytes with `from`. */
@@ -149,7 +141,7 @@ static int turn_page(struct key_pager *p, struct errmsg *em)
     if (p->bar != NULL && page->count <= p->total)
         cli_bar_tell(p->bar, (uint64_t)(p->total - page->count), (uint64_t)p->total);
     buf_reset(&p->from);
-    struct bytes last = bytes_from(page->kvs[page->n_kvs - 1]->key);
+    struct bytes last = key_pair(page->kvs[page->n_kvs - 1]).key;
     if (p->skipped_len > 0) last.len = p->skipped_len - 1;
     if (buf_put_bytes(&p->from, last) < 0 ||
         buf_put_u8(&p->from, p->skipped_len > 0 ? '/' + 1 : 0) < 0)
@@ -172,8 +164,7 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
 
 void key_pager_skip(struct key_pager *p, struct bytes directory)
 {
-    while (p->at < p->page->n_kvs &&
-           key_has_prefix(bytes_from(p->page->kvs[p->at]->key), directory))
+    while (p->at < p->page->n_kvs && key_has_prefix(key_pair(p->page->kvs[p->at]).key, directory))
         p->at++;
     if (p->at == p->page->n_kvs) p->skipped_len = directory.len;
 }

@@ -18,7 +18,7 @@ struct key_pager {
     int64_t revision;      /* 0: the latest, which key_pager_open() then fills in */
     bool keys_only, serializable;
     bool no_timeout;     /* --command-timeout counts only if it was given */
-    struct cli_bar *bar; /* shows the progress if standard error is a terminal; may be NULL */
+    struct cli_bar *bar; /* shows the progress; may be NULL */
     /* Set by key_pager_open(): */
     uint64_t cluster_id;
     int64_t total; /* keys */
@@ -38,6 +38,8 @@ struct key_pager {
 /* Fetches the first page. Call key_pager_close() in any case. Errors: those of the request, with
  * the server's text in `em`; E_NOMEM. */
 int key_pager_open(struct key_pager *p, struct errmsg *em);
+/* Only learns `revision`, `cluster_id` and `total`: opens the pager for keys, and closes it. */
+int key_pager_peek(struct key_pager *p, struct errmsg *em);
 /* A pager that was never opened is allowed. */
 void key_pager_close(struct key_pager *p);
 
@@ -55,9 +57,6 @@ static inline bool key_page_may_lag(const Etcdserverpb__RangeRequest *request)
 {
     return request->serializable && request->revision > 0;
 }
-
-/* Gives the range of the keys with `prefix`, in `arena`. Errors: E_NOMEM. */
-int key_range_of(struct bytes prefix, struct arena *arena, struct bytes *key, struct bytes *end);
 
 /* Gives a client of `list`, endpoints separated by commas. Returns an exit code. */
 int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,

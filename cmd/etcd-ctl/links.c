@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <time.h>
 
-#include "os/clock.h"
-
 enum { POLL_NS = 100 * 1000 * 1000 };
 
 enum link { LINK_UNKNOWN, LINK_UP, LINK_DOWN };
@@ -86,8 +84,8 @@ static void fetch(void *arg, struct probe *p, size_t index)
 
 void links_await(struct survey *s, int64_t wait_ns)
 {
-    const uint64_t began_ns = os_clock.mono_ns(os_clock.arg);
-    while (any_is_down(s) && (int64_t)(os_clock.mono_ns(os_clock.arg) - began_ns) < wait_ns) {
+    const uint64_t began_ns = ctl_now_ns();
+    while (any_is_down(s) && (int64_t)(ctl_now_ns() - began_ns) < wait_ns) {
         (void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
         survey_each(s, fetch, NULL);
     }

@@ -10,8 +10,6 @@
 #include "key_call.h"
 #include "os/heap.h"
 
-extern char **environ;
-
 /* The name the user knows: the link's, when called by it. */
 static const char *name_of(const char *path)
 {
@@ -26,7 +24,6 @@ int main(int argc, char **argv)
     start_program("etcd-ctl");
     if (version_requested(argc, argv)) return version_print(name_of(argv[0]), "version");
     struct errmsg failure = {""};
-    ctl.environ = environ;
     ctl.error = &(struct ctl_error){0};
     arena_init(&ctl.arena, &os_heap, SIZE_MAX / 2);
     arena_init(&ctl.transient, &os_heap, SIZE_MAX / 2);
@@ -48,7 +45,7 @@ int main(int argc, char **argv)
                                   .out = &ctl.out,
                                   .err = &ctl.err};
     size_t count = argc > 0 ? (size_t)argc - 1 : 0;
-    program.quiet = ctl.err.json_messages = ctl_wants_json_errors(&ctl, count, argv + 1);
+    program.quiet = ctl.err.json_messages = ctl_wants_json_errors(count, argv + 1);
     ctl.shown_words = argv;
     char **words = secret_hide_arguments(&ctl.arena, argv);
     int status = words == NULL ? CLI_ERROR : cli_run(&program, count, words + 1);

@@ -1,11 +1,9 @@
 /* member add, remove, update and promote. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/text.h"
 #include "base/url.h"
 #include "member.h"
-#include "os/clock.h"
 #include "os/thread.h"
 #include "print/members.h"
 
@@ -17,18 +15,25 @@ enum {
 
 /* --- arguments -------------------------------------------------------------------------------- */
 
-int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errmsg *em)
+/* As ctl_member_id(). Sets `*may_appear` if no member is known as `word`, but a learner has yet to
+ * publish its name. */
+static int look_up(struct ctl *ctl, struct bytes word, uint64_t *id, bool *may_appear,
+                   struct errmsg *em)
 {
-    bool is_hex = text_parse_uint(word, 16, id, NULL) == 0;
+    const bool is_hex = text_parse_uint(word, 16, id, NULL) == 0;
+    *may_appear = false;
     if (is_hex && word.len > HEX_NAME_BYTES_MAX) return CLI_OK;
     /* Serializable, so that a name works when the cluster has no leader, too. */
-    const Etcdserverpb__MemberListResponse *list = ctl_members(ctl, NULL, true, em);
+    const Etcdserverpb__MemberListResponse *list =
+        ctl_members(ctl, &(struct ctl_rpc){.transient = true}, true, em);
     if (list == NULL) return CLI_ERROR;
     uint64_t named_id = 0;
     size_t named_count = 0;
+    bool unnamed = false;
     for (size_t i = 0; i < list->n_members; i++) {
         const Etcdserverpb__Member *m = list->members[i];
         if (is_hex && m->id == *id) return CLI_OK;
+        unnamed |= m->islearner && m->name[0] == '\0';
         if (word.len == 0 || !bytes_eq(bytes_str(m->name), word)) continue;
         named_id = m->id;
         named_count++;
@@ -37,31 +42,15 @@ int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errms
         return cli_fail(em, CLI_ERROR, "%zu members are named \"%s\"; give an ID from member list",
                         named_count, cli_text(word));
     }
+    *may_appear = unnamed && named_count == 0 && word.len > 0;
     if (named_count == 0) return text_parse_uint(word, 16, id, em) == 0 ? CLI_OK : CLI_BAD_ARGS;
     *id = named_id;
     return CLI_OK;
 }
 
-/* Finds the member that the only argument names. */
-static int find_member(struct ctl *ctl, const struct cli_call *call, uint64_t *id,
-                       struct errmsg *em)
+int ctl_member_id(struct ctl *ctl, struct bytes word, uint64_t *id, struct errmsg *em)
 {
-    int status = ctl_member_id(ctl, call->args.items[0], id, em);
-    if (status == CLI_BAD_ARGS)
-        errmsg_set(em, "bad member ID arg (%s), expecting ID in Hex", em->text);
-    return status;
-}
-
-static int connect_for_member(struct ctl *ctl, struct cli_call *call, uint64_t *id,
-                              struct errmsg *em)
-{
-    int status = ctl_connect(ctl, call, em);
-    return status == CLI_OK ? find_member(ctl, call, id, em) : status;
-}
-
-static int need_id(const struct cli_call *call, struct errmsg *em)
-{
-    return call->args.count == 1 ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "member ID is not provided");
+    return look_up(ctl, word, id, &(bool){false}, em);
 }
 
 /* Splits and validates the value of --peer-urls. */
@@ -71,7 +60,7 @@ static int split_urls(struct ctl *ctl, struct bytes text, char ***urls, size_t *
     if (text.len == 0) return cli_fail(em, CLI_BAD_ARGS, "member peer urls not provided");
     char *at = arena_zero(&ctl->arena, text.len + 1);
     *urls = arena_new(&ctl->arena, (text.len + 1) * sizeof **urls);
-    if (at == NULL || *urls == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (at == NULL || *urls == NULL) return cli_fail_rc(em, E_NOMEM);
     memcpy(at, text.data, text.len);
     for (*count = 0; at != NULL;) {
         char *item = strsep(&at, ",");
@@ -87,8 +76,7 @@ static int too_many_arguments(const struct cli_call *call, struct errmsg *em)
     for (size_t i = 0; i < call->args.count; i++) {
         const char *word = cli_text(call->args.items[i]);
         if (strncasecmp(word, "http", 4) != 0) continue;
-        const struct errmsg before = *em;
-        errmsg_set(em, "%s, did you mean --peer-urls=%s", before.text, word);
+        errmsg_set(em, "%s, did you mean --peer-urls=%s", em->text, word);
     }
     return CLI_BAD_ARGS;
 }
@@ -97,7 +85,7 @@ static int too_many_arguments(const struct cli_call *call, struct errmsg *em)
 
 static bool is_late(const struct ctl *ctl, uint64_t began_ns)
 {
-    uint64_t waited_ns = os_clock.mono_ns(os_clock.arg) - began_ns;
+    uint64_t waited_ns = ctl_now_ns() - began_ns;
     return ctl->timeout_given && waited_ns >= (uint64_t)ctl->globals.command_timeout_ns;
 }
 
@@ -109,7 +97,7 @@ static bool is_early(int rc)
 
 struct change {
     const ProtobufCMessage *request;
-    bool wait;
+    bool wait, awaits_name;
     uint64_t began_ns;
     const char *awaited;  /* for the notice; NULL: the health of the cluster */
     const void *response; /* in the run's arena */
@@ -168,6 +156,29 @@ static int request_change(struct ctl *ctl, struct change *c, struct errmsg *em)
 
 /* --- commands --------------------------------------------------------------------------------- */
 
+/* Connects, and finds the member that the only argument names. A learner publishes its name only
+ * once it has caught up, which `awaits_name` waits for. */
+static int find_member(struct ctl *ctl, struct cli_call *call, struct change *c, uint64_t *id,
+                       struct errmsg *em)
+{
+    const struct bytes word = call->args.items[0];
+    int status = ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    c->began_ns = ctl_now_ns();
+    for (bool first = true, may = false;; first = false) {
+        status = look_up(ctl, word, id, &may, em);
+        if (!may || !c->awaits_name) break;
+        if (is_late(ctl, c->began_ns))
+            return cli_fail(em, CLI_ERROR, "no learner named \"%s\" has started", cli_text(word));
+        if (first) CLI_SAY(&ctl->err, "Waiting for a learner named %s to start\n", cli_text(word));
+        ctl_forget_error(ctl, em);
+        thread_pause(POLL_NS);
+    }
+    if (status == CLI_BAD_ARGS)
+        errmsg_set(em, "bad member ID arg (%s), expecting ID in Hex", em->text);
+    return status;
+}
+
 int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
@@ -178,8 +189,7 @@ int ctl_member_add(void *arg, struct cli_call *call, struct errmsg *em)
     request.islearner = v->learner;
     int status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    struct change c = {
-        .request = &request.base, .wait = v->wait, .began_ns = os_clock.mono_ns(os_clock.arg)};
+    struct change c = {.request = &request.base, .wait = v->wait, .began_ns = ctl_now_ns()};
     if (status == CLI_OK) status = request_change(ctl, &c, em);
     if (status != CLI_OK) return status;
     return cli_print_member_added(&ctl->printer, c.response, cli_text(call->args.items[0]),
@@ -203,12 +213,10 @@ int ctl_member_remove(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberRemoveRequest request = ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    int status = need_id(call, em);
-    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
-    if (status != CLI_OK) return status;
-    struct change c = {
-        .request = &request.base, .wait = v->wait, .began_ns = os_clock.mono_ns(os_clock.arg)};
-    return change_member(ctl, &c, "removed from", request.id, em);
+    struct change c = {.request = &request.base, .wait = v->wait};
+    if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "member ID is not provided");
+    const int status = find_member(ctl, call, &c, &request.id, em);
+    return status == CLI_OK ? change_member(ctl, &c, "removed from", request.id, em) : status;
 }
 
 int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
@@ -216,50 +224,11 @@ int ctl_member_update(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberUpdateRequest request = ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
-    int status = need_id(call, em);
-    if (status == CLI_OK) {
-        status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
-    }
-    if (status == CLI_OK) status = connect_for_member(ctl, call, &request.id, em);
-    if (status != CLI_OK) return status;
-    return change_member(ctl, &(struct change){.request = &request.base}, "updated in", request.id,
-                         em);
-}
-
-/* Sets `*may` if no member is known as `word`, but a learner has yet to publish its name. */
-static int may_appear(struct ctl *ctl, struct bytes word, bool *may, struct errmsg *em)
-{
-    uint64_t id = 0;
-    const bool is_hex = text_parse_uint(word, 16, &id, NULL) == 0;
-    bool unnamed = false;
-    *may = false;
-    if (is_hex && word.len > HEX_NAME_BYTES_MAX) return CLI_OK;
-    const Etcdserverpb__MemberListResponse *list =
-        ctl_members(ctl, &(struct ctl_rpc){.transient = true}, true, em);
-    if (list == NULL) return CLI_ERROR;
-    for (size_t i = 0; i < list->n_members; i++) {
-        const Etcdserverpb__Member *m = list->members[i];
-        if ((is_hex && m->id == id) || bytes_eq(bytes_str(m->name), word)) return CLI_OK;
-        unnamed |= m->islearner && m->name[0] == '\0';
-    }
-    *may = unnamed;
-    return CLI_OK;
-}
-
-/* A learner publishes its name only once it has caught up, which is what --wait waits for. */
-static int wait_for_name(struct ctl *ctl, struct bytes word, uint64_t began_ns, struct errmsg *em)
-{
-    for (bool first = true, may = false;; first = false) {
-        int status = may_appear(ctl, word, &may, em);
-        if (status != CLI_OK || !may) return status;
-        if (is_late(ctl, began_ns))
-            return cli_fail(em, CLI_ERROR, "no learner named \"%s\" has started", cli_text(word));
-        if (first) {
-            cli_printf(&ctl->err, "Waiting for a learner named %s to start\n", cli_text(word));
-            (void)cli_out_flush(&ctl->err);
-        }
-        thread_pause(POLL_NS);
-    }
+    struct change c = {.request = &request.base};
+    if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "member ID is not provided");
+    int status = split_urls(ctl, v->peer_urls, &request.peerurls, &request.n_peerurls, em);
+    if (status == CLI_OK) status = find_member(ctl, call, &c, &request.id, em);
+    return status == CLI_OK ? change_member(ctl, &c, "updated in", request.id, em) : status;
 }
 
 int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
@@ -267,14 +236,10 @@ int ctl_member_promote(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_values *v = call->values;
     Etcdserverpb__MemberPromoteRequest request = ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
-    int status = need_id(call, em);
-    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
-    uint64_t began_ns = os_clock.mono_ns(os_clock.arg);
-    if (status == CLI_OK && v->wait) status = wait_for_name(ctl, call->args.items[0], began_ns, em);
-    if (status == CLI_OK) status = find_member(ctl, call, &request.id, em);
+    struct change c = {.request = &request.base, .wait = v->wait, .awaits_name = v->wait};
+    if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "member ID is not provided");
+    const int status = find_member(ctl, call, &c, &request.id, em);
     if (status != CLI_OK) return status;
-    char awaited[64];
-    (void)snprintf(awaited, sizeof awaited, "member %" PRIx64 " to catch up", request.id);
-    struct change c = {&request.base, v->wait, began_ns, awaited, NULL};
+    c.awaited = cli_text(ctl_format(ctl, "member %" PRIx64 " to catch up", request.id));
     return change_member(ctl, &c, "promoted in", request.id, em);
 }

@@ -43,4 +43,9 @@ void metrics_build_text(const struct metrics_build *b, char out[METRICS_BUILD_TE
  * as Prometheus does. `buckets` is the name that ends in "_bucket". */
 double metrics_at_rank(const struct metrics *m, const char *buckets, double rank);
 
+enum { MEMORY_USE_TEXT_BYTES = 256 };
+
+/* Writes what a member of ours uses its memory for, as a clause that begins with "uses". */
+void memory_use_text(const struct metrics *m, char out[MEMORY_USE_TEXT_BYTES]);
+
 #endif

@@ -6,6 +6,7 @@
 #define ETCD_CTL_MIRROR_H
 
 #include "change/writer.h"
+#include "key_pager.h"
 
 struct mirror_values {
     struct bytes prefix, dest_prefix, checkpoint_file;
@@ -40,6 +41,9 @@ struct mirror {
 void mirror_init(struct mirror *m);
 void mirror_deinit(struct mirror *m);
 
+/* Returns a pager of the destination's keys, or else of the source's at `revision`. */
+struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision);
+
 /* Adds the change of an event to `revisions`. */
 int mirror_add(struct mirror *m, const Mvccpb__Event *event);
 /* Prints the number of keys written, if that is due. */
@@ -57,9 +61,6 @@ int mirror_verify(struct mirror *m);
 /* Fails with E_INVAL if the source, which is at revision `current`, has never been written to,
  * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);
-
-/* Counts the source's keys at `revision`. */
-int mirror_count(struct mirror *m, int64_t revision, int64_t *count);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
  * error or `m->dest_went_back`.

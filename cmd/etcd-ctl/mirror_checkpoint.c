@@ -76,9 +76,9 @@ static int decode(struct mirror *m, struct bytes text)
     if (cause == NULL) return rc;
     /* Version 0.2.0 did so with --rev. */
     const bool stripped = parsed && m->v->revision > 1 && m->dest_prefix.len > 0;
-    errmsg_set(m->em, "%s %s; name another file%s", cli_text(m->v->checkpoint_file), cause,
-               stripped ? ", or add --no-dest-prefix if that mirror removed the prefix" : "");
-    return E_INVAL;
+    return CLI_INVALID(m->em, "%s %s; name another file%s", cli_text(m->v->checkpoint_file), cause,
+                       stripped ? ", or add --no-dest-prefix if that mirror removed the prefix"
+                                : "");
 }
 
 int mirror_load(struct mirror *m)

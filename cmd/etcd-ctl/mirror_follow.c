@@ -7,8 +7,8 @@
  * still to come. So --once checks the answer, and otherwise the mirror asks only after silence. */
 #include <inttypes.h>
 
+#include "cli/kv.h"
 #include "follow/follower.h"
-#include "key_pager.h"
 #include "mirror.h"
 
 enum {
@@ -63,11 +63,11 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
     if (current > 1 || m->revision <= 1) return 0;
-    errmsg_set(m->em,
-               "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
-               "had lost its data; the destination is left as it is; restore the source first",
-               m->revision);
-    return E_INVAL;
+    return CLI_INVALID(
+        m->em,
+        "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
+        "had lost its data; the destination is left as it is; restore the source first",
+        m->revision);
 }
 
 /* Describes a source that was restored or replaced. Returns the error. */
@@ -83,36 +83,21 @@ static int explain_gap(struct mirror *m, const struct follower *source)
     return E_FUTURE_REV;
 }
 
-int mirror_count(struct mirror *m, int64_t revision, int64_t *count)
-{
-    struct key_pager keys = {.ctl = m->ctl,
-                             .client = m->ctl->client,
-                             .prefix = m->v->prefix,
-                             .revision = revision,
-                             .keys_only = true};
-    int rc = key_pager_open(&keys, m->em);
-    *count = keys.total;
-    key_pager_close(&keys);
-    return rc;
-}
-
 /* Returns 1 if the source has the same keys at `revision` as at `m->revision`, 0, or an error. */
 static int is_unchanged(struct mirror *m, int64_t revision)
 {
-    struct key_pager keys = {.ctl = m->ctl,
-                             .client = m->ctl->client,
-                             .prefix = m->v->prefix,
-                             .revision = revision,
-                             .keys_only = true};
+    struct key_pager then = mirror_keys(m, false, m->revision);
+    struct key_pager keys = mirror_keys(m, false, revision);
     struct pb_kv kv;
-    int64_t count = 0;
-    int rc = mirror_count(m, m->revision, &count);
+    keys.keys_only = true;
+    int rc = key_pager_peek(&then, m->em);
     if (rc == E_COMPACTED) { /* a watch may begin at the revision of the compaction */
         ctl_forget_error(m->ctl, m->em);
-        rc = mirror_count(m, m->revision + 1, &count);
+        then = mirror_keys(m, false, m->revision + 1);
+        rc = key_pager_peek(&then, m->em);
     }
     if (rc == 0) rc = key_pager_open(&keys, m->em);
-    bool same = keys.total == count;
+    bool same = keys.total == then.total;
     while (rc == 0 && same && (rc = key_pager_next(&keys, &kv, m->em)) == 0)
         same = kv.mod_revision <= m->revision;
     key_pager_close(&keys);
@@ -136,7 +121,7 @@ static int step(struct following *f)
 {
     struct mirror *m = f->m;
     client_poll(m->dest);
-    int rc = follow_next(&f->source, session_now_ns() + POLL_NS, m->em);
+    int rc = follow_next(&f->source, ctl_now_ns() + POLL_NS, m->em);
     const Etcdserverpb__WatchResponse *r = f->source.response;
     if (r == NULL) return f->source.gap == FOLLOW_NO_GAP ? rc : explain_gap(m, &f->source);
     if (r->canceled) {
@@ -149,7 +134,7 @@ static int step(struct following *f)
     } else if (r->header->revision > m->revision) {
         rc = take_progress(f, r->header->revision);
     }
-    if (rc == 0) f->heard_ns = session_now_ns();
+    if (rc == 0) f->heard_ns = ctl_now_ns();
     return rc;
 }
 
@@ -163,14 +148,14 @@ static int keep_following(struct following *f)
         bool idle = rc == E_AGAIN;
         if (idle) rc = 0;
         mirror_report(m);
-        if (rc == 0 && m->v->once && session_now_ns() - f->heard_ns > m->timeout_ns) {
+        if (rc == 0 && m->v->once && ctl_now_ns() - f->heard_ns > m->timeout_ns) {
             rc = E_DEADLINE_EXCEEDED;
             (void)ctl_fail_as(m->ctl, CLI_ERROR, rc, m->em);
         }
         if (rc < 0 || m->revision == m->saved) continue;
-        if (idle || m->revision == f->until || session_now_ns() - f->saved_ns > TICK_NS) {
+        if (idle || m->revision == f->until || ctl_now_ns() - f->saved_ns > TICK_NS) {
             rc = mirror_save(m);
-            f->saved_ns = session_now_ns();
+            f->saved_ns = ctl_now_ns();
         }
     }
     return rc;
@@ -178,9 +163,10 @@ static int keep_following(struct following *f)
 
 int mirror_follow(struct mirror *m, int64_t until)
 {
-    struct following f = {.m = m, .until = until, .heard_ns = session_now_ns()};
-    struct bytes key, end;
-    if (key_range_of(m->v->prefix, &m->ctl->arena, &key, &end) < 0) return E_NOMEM;
+    struct following f = {.m = m, .until = until, .heard_ns = ctl_now_ns()};
+    struct bytes key = m->v->prefix;
+    struct bytes end = BYTES_EMPTY;
+    if (cli_widen(&key, true, false, &m->ctl->arena, &end) < 0) return E_NOMEM;
     follow_init(&f.source, m->ctl);
     follow_range(&f.source, key, end, m->revision);
     if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */

@@ -3,9 +3,7 @@
 
 #include "change/plan.h"
 #include "key_call.h"
-#include "key_pager.h"
 #include "mirror.h"
-#include "os/clock.h"
 #include "os/heap.h"
 
 #define REPORT_NS UINT64_C(30000000000)
@@ -23,7 +21,7 @@ void mirror_print_count(struct mirror *m)
 
 void mirror_report(struct mirror *m)
 {
-    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
+    uint64_t now_ns = ctl_now_ns();
     if (m->v->once || now_ns - m->reported_ns < REPORT_NS) return;
     m->reported_ns = now_ns;
     mirror_print_count(m);
@@ -34,6 +32,15 @@ static void on_applied(void *arg, struct bytes ops, size_t count)
     struct mirror *m = arg;
     m->written += count;
     mirror_report(m);
+}
+
+struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision)
+{
+    return (struct key_pager){.ctl = m->ctl,
+                              .client = of_dest ? m->dest : NULL,
+                              .prefix = of_dest ? m->dest_prefix : m->v->prefix,
+                              .revision = revision,
+                              .no_timeout = !m->v->once};
 }
 
 static struct writer writer_of(struct mirror *m)
@@ -99,12 +106,7 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
 /* Gives the source to `p`, of which the caller has set what differs between a copy and a check. */
 static int run_plan(struct mirror *m, struct plan *p)
 {
-    struct source s = {m,
-                       {.ctl = m->ctl,
-                        .client = m->ctl->client,
-                        .prefix = m->v->prefix,
-                        .revision = m->revision,
-                        .no_timeout = !m->v->once}};
+    struct source s = {m, mirror_keys(m, false, m->revision)};
     p->rules.prefix = m->dest_prefix;
     p->rules.deletes = m->v->delete_extra;
     p->rules.leases = PLAN_LEASES_IGNORED;
@@ -143,9 +145,8 @@ int mirror_verify(struct mirror *m)
     struct plan p = {.rules.compares = true, .divert = only_count};
     const int rc = run_plan(m, &p);
     if (rc < 0 || p.puts + p.deletions == 0) return rc;
-    errmsg_set(m->em,
-               "the destination differs from revision %" PRId64 " of the source in %" PRIu64
-               " key(s), so something else has changed it; --delete-extra makes it equal",
-               m->revision, p.puts + p.deletions);
-    return E_INVAL;
+    return CLI_INVALID(m->em,
+                       "the destination differs from revision %" PRId64 " of the source in %" PRIu64
+                       " key(s), so something else has changed it; --delete-extra makes it equal",
+                       m->revision, p.puts + p.deletions);
 }

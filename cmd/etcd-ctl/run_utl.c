@@ -6,8 +6,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "ctl.h"
-#include "run_utl.h"
+#include "child.h"
 
 static const char UTL[] = "etcd-utl";
 
@@ -70,13 +69,6 @@ const char *ctl_utl_path(char path[CTL_UTL_PATH_BYTES])
     return found ? path : UTL;
 }
 
-int ctl_exec_utl(const char **words)
-{
-    char path[CTL_UTL_PATH_BYTES];
-    (void)execvp(ctl_utl_path(path), (char *const *)(void *)words);
-    return err_from_errno(errno);
-}
-
 int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em)
 {
     enum { WORDS_ADDED_MAX = 6 };
@@ -85,7 +77,7 @@ int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em)
     const char **words =
         arena_zero(&ctl->arena, (call->args.count + WORDS_ADDED_MAX) * sizeof *words);
     size_t count = 0;
-    if (words == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (words == NULL) return cli_fail_rc(em, E_NOMEM);
     words[count++] = UTL;
     words[count++] = call->group->name;
     words[count++] = call->command->name;
@@ -98,6 +90,8 @@ int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em)
         if (skip == 0) words[count++] = cli_text(call->args.items[i++]);
         i += skip;
     }
+    char path[CTL_UTL_PATH_BYTES];
+    (void)execvp(ctl_utl_path(path), (char *const *)(void *)words);
     return cli_fail(em, CLI_ERROR, "snapshot %s needs %s, beside this program or in PATH: %s",
-                    call->command->name, UTL, err_text(ctl_exec_utl(words)));
+                    call->command->name, UTL, err_text(err_from_errno(errno)));
 }

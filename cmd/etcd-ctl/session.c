@@ -4,7 +4,6 @@
 
 #include "child.h"
 #include "key_call.h"
-#include "os/clock.h"
 #include "os/seed.h"
 
 #define NS_PER_S    UINT64_C(1000000000)
@@ -12,20 +11,10 @@
 
 enum { RESPONSE_BYTES_MAX = 64 * 1024, REFUSED_PAUSE_MS = 100, REFUSED_PAUSE_MS_MAX = 1000 };
 
-uint64_t session_now_ns(void)
-{
-    return os_clock.mono_ns(os_clock.arg);
-}
-
-static uint64_t min_ns(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Returns the time that is left until `deadline_ns` as a timeout, which is never 0. */
 static uint64_t left_ns(uint64_t deadline_ns)
 {
-    uint64_t now_ns = session_now_ns();
+    uint64_t now_ns = ctl_now_ns();
     return deadline_ns > now_ns ? deadline_ns - now_ns : 1;
 }
 
@@ -98,8 +87,8 @@ enum session_event session_wait(struct session *s, uint64_t deadline_ns)
             finish_job(s);
             return SESSION_DONE;
         }
-        if (session_now_ns() >= deadline_ns) return SESSION_TIMEOUT;
-        uint64_t ns = min_ns(left_ns(deadline_ns), 3600 * NS_PER_S);
+        if (ctl_now_ns() >= deadline_ns) return SESSION_TIMEOUT;
+        uint64_t ns = ctl_min(left_ns(deadline_ns), 3600 * NS_PER_S);
         const struct timespec timeout = {(time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
         int number = sigtimedwait(&s->signals, &s->signal, &timeout);
         if (number == SIGCHLD) return SESSION_CHILD;
@@ -160,7 +149,7 @@ static void keep_alive(void *arg)
         if (rc == 0 || rc == E_LEASE_NOT_FOUND || rc == E_INTR) continue;
         if (rc != E_DEADLINE_EXCEEDED || s->loss.text[0] == '\0')
             (void)ctl_fail(s->ctl, rc, &st, &s->loss);
-        thread_pause(min_ns(backoff_next_ms(&pause) * 1000000, left_ns(s->keeper.expiry_ns)));
+        thread_pause(ctl_min(backoff_next_ms(&pause) * 1000000, left_ns(s->keeper.expiry_ns)));
     }
     client_keeper_deinit(&s->keeper);
     if (s->closing) return;
@@ -182,10 +171,9 @@ int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em)
     if (status == CLI_OK) status = key_grant(ctl, true, &ttl_s, &s->lease, em);
     if (status == CLI_OK) {
         /* The first renewal, which is made at once, corrects the expiry. */
-        s->keeper =
-            (struct client_keeper){.client = renewer,
-                                   .id = s->lease,
-                                   .expiry_ns = session_now_ns() + (uint64_t)ttl_s * NS_PER_S};
+        s->keeper = (struct client_keeper){.client = renewer,
+                                           .id = s->lease,
+                                           .expiry_ns = ctl_now_ns() + (uint64_t)ttl_s * NS_PER_S};
         if (thread_start(&s->renewer_thread, "keep-alive", keep_alive, s, em) == 0) return CLI_OK;
         s->keeper.client = NULL;
         status = CLI_ERROR;
@@ -242,11 +230,8 @@ void session_abandon(struct session *s)
 int session_close(struct session *s, struct errmsg *em)
 {
     stop_threads(s);
-    if (s->lost && s->loss.text[0] != '\0') {
-        cli_printf_visible(&s->ctl->err, "Warning: the lease could not be renewed: %s\n",
-                           s->loss.text);
-        (void)cli_out_flush(&s->ctl->err);
-    }
+    if (s->lost && s->loss.text[0] != '\0')
+        cli_warn(&s->ctl->err, "the lease could not be renewed: %s", s->loss.text);
     if (s->lease == 0) return CLI_OK;
     /* One signal is ignored: some supervisors send it to the process and to its group. */
     s->loss_reported = true;

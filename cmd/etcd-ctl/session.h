@@ -72,9 +72,6 @@ void session_abandon(struct session *s);
  * sees the cause. Otherwise returns a shell's exit code for the signal. */
 int session_end_by(int number);
 
-/* Returns the time of the monotonic clock that deadlines refer to. Any thread. */
-uint64_t session_now_ns(void);
-
 /* Waits for the next event. */
 enum session_event session_wait(struct session *s, uint64_t deadline_ns);
 

@@ -5,9 +5,6 @@
 #include <unistd.h>
 
 #include "child.h"
-#include "os/heap.h"
-
-enum { ARGUMENTS_BYTES_MAX = 64 * 1024 * 1024 /* Linux takes less */ };
 
 /* From SIGTERM to SIGKILL. */
 #define KILL_DELAY_NS (5 * UINT64_C(1000000000))
@@ -18,17 +15,10 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
                     char *const *variables, bool shares_input, struct errmsg *em)
 {
     const struct child_streams ours = {.in = STDIN_FILENO, .out = -1, .err = -1};
-    struct ctl *ctl = session->ctl;
-    pid_t *pid = &v->family.command;
     v->session = session;
     v->signaled = false;
     family_init(&v->family);
-    if (shares_input) return child_start_with(ctl, command, variables, &ours, pid, em);
-    struct arena arena; /* not the run's, since export --follow starts a command again and again */
-    arena_init(&arena, &os_heap, ARGUMENTS_BYTES_MAX);
-    int status = child_start(ctl, command, variables, &arena, pid, em);
-    arena_deinit(&arena);
-    return status;
+    return child_start(command, variables, shares_input ? &ours : NULL, &v->family.command, em);
 }
 
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
@@ -46,12 +36,12 @@ enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
 void supervise_finish(struct supervisor *v, bool force)
 {
     struct family *f = &v->family;
-    const uint64_t kill_ns = session_now_ns() + KILL_DELAY_NS;
+    const uint64_t kill_ns = ctl_now_ns() + KILL_DELAY_NS;
     if (!force && !(v->signaled && WIFSIGNALED(f->status))) return;
     (void)family_signal(f, SIGTERM);
     for (;;) {
         bool runs = family_reap(f);
-        if (!family_signal(f, session_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
-        (void)supervise_wait(v, session_now_ns() + SEARCH_NS);
+        if (!family_signal(f, ctl_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
+        (void)supervise_wait(v, ctl_now_ns() + SEARCH_NS);
     }
 }

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "base/err.h"
-#include "os/clock.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
@@ -44,9 +43,9 @@ int probe_read(struct probe *p)
     if (p->status->islearner) return E_NOT_SUPPORTED_FOR_LEARNER;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     request.count_only = true;
-    uint64_t start_ns = os_clock.mono_ns(os_clock.arg);
+    uint64_t start_ns = ctl_now_ns();
     const Etcdserverpb__RangeResponse *read = ctl_call(p->ctl, rpc, &request.base, &p->why);
-    p->read_ns = (int64_t)(os_clock.mono_ns(os_clock.arg) - start_ns);
+    p->read_ns = (int64_t)(ctl_now_ns() - start_ns);
     p->serves = rpc->rc == 0 || rpc->rc == E_PERMISSION_DENIED;
     p->read_rc = rpc->rc;
     if (read != NULL) p->read_revision = read->header != NULL ? read->header->revision : 0;
@@ -88,7 +87,7 @@ static bool is_running(struct probe *p, const struct cli_words *endpoint)
     struct ctl anonymous = *p->ctl;
     struct ctl_rpc rpc = {.arena = &p->arena};
     struct errmsg ignored = {""};
-    anonymous.user = anonymous.password = NULL;
+    anonymous.login.user = NULL;
     if (ctl_dial(&anonymous, endpoint, &rpc.client, &ignored, NULL) != CLI_OK) return false;
     const Etcdserverpb__StatusResponse *status = ctl_status(p->ctl, &rpc, &ignored);
     if (status != NULL && status_is_brief(status)) {
@@ -194,7 +193,7 @@ static int add_probe(struct survey *s, const char *endpoint, struct errmsg *em)
         return cli_fail(em, CLI_ERROR, "there are more than %d endpoints and members",
                         SURVEY_PROBES_MAX);
     struct probe *p = alloc_zero(&os_heap, sizeof *p);
-    if (p == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    if (p == NULL) return cli_fail_rc(em, E_NOMEM);
     p->ctl = s->ctl;
     p->survey = s;
     (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", endpoint);

@@ -3,7 +3,6 @@
 #ifndef ETCD_CTL_TOP_H
 #define ETCD_CTL_TOP_H
 
-#include "memory_use.h"
 #include "survey.h"
 
 enum { TOP_HISTORY = 64, TOP_CLIENTS_MAX = 10 };

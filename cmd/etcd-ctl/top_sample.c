@@ -18,7 +18,7 @@ static void measure(void *arg, struct probe *p, size_t index)
     if (p->status->leader != 0) (void)probe_read(p);
     probe_fetch_metrics(p);
     if (p->metrics.text.len == 0) return;
-    c->at_ns = os_clock.mono_ns(os_clock.arg);
+    c->at_ns = ctl_now_ns();
     c->reads = requests(p, "grpc_method=\"Range"); /* and RangeStream */
     c->writes = requests(p, "grpc_method=\"Put\"") + requests(p, "grpc_method=\"DeleteRange\"") +
                 requests(p, "grpc_method=\"Txn\"");
@@ -95,7 +95,7 @@ int top_sample(struct top *t, struct errmsg *em)
     struct top_counters counters[SURVEY_PROBES_MAX] = {{0}};
     struct survey *s = &t->survey;
     struct top_frame *f = &t->frame;
-    t->due_ns = os_clock.mono_ns(os_clock.arg) + t->interval_ns;
+    t->due_ns = ctl_now_ns() + t->interval_ns;
     uint64_t count_s = 2 * (t->interval_ns / NS_PER_S) + COUNT_SPARE_S;
     s->count_clients_s = count_s < UINT32_MAX ? (uint32_t)count_s : UINT32_MAX;
     int status = survey_refresh(s, em);
@@ -124,6 +124,6 @@ int top_sample(struct top *t, struct errmsg *em)
 
 uint64_t top_pause_ns(const struct top *t)
 {
-    uint64_t now_ns = os_clock.mono_ns(os_clock.arg);
+    uint64_t now_ns = ctl_now_ns();
     return t->due_ns > now_ns ? t->due_ns - now_ns : 0;
 }

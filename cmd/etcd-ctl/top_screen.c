@@ -208,8 +208,7 @@ int top_run_screen(struct top *t, struct cli_out *out, struct errmsg *em)
     mutex_init(&s.mutex);
     s.signal_fd = signalfd(-1, &handled, SFD_CLOEXEC);
     s.frame_fd = s.signal_fd < 0 ? -1 : eventfd(0, EFD_CLOEXEC);
-    int status = s.frame_fd < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(err_from_errno(errno)))
-                                : show(&s, em);
+    int status = s.frame_fd < 0 ? cli_fail_rc(em, err_from_errno(errno)) : show(&s, em);
     if (s.frame_fd >= 0) (void)close(s.frame_fd);
     if (s.signal_fd >= 0) (void)close(s.signal_fd);
     mutex_deinit(&s.mutex);

@@ -21,16 +21,12 @@ struct watch_target {
     struct cli_words command; /* none: count 0 */
 };
 
-/* From the environment: ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END; data is NULL when unset. */
-struct watch_env {
-    struct bytes key, end;
-};
-int watch_env(struct ctl *ctl, struct watch_env *env, struct errmsg *em);
+/* Returns the number of words that ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END give in `out`. */
+size_t watch_env(struct bytes out[2]);
 
-/* Makes a target of flags and arguments, the first `before` of which stood before "--" (if `dashed`). Returns an exit code;
+/* Makes a target of flags and arguments. Returns an exit code;
  * `*range` tells that key and range were the trouble, which an interactive line survives. */
-int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const struct cli_words *args,
-                    bool dashed, size_t before, const struct watch_env *env,
+int watch_target_of(struct ctl *ctl, const struct cli_flags *flags, const struct cli_words *args,
                     struct watch_target *out, bool *range, struct errmsg *em);
 
 /* Runs the target's command for one event (watch_exec.c). Returns an exit code; what went wrong has been said. */

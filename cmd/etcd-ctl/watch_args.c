@@ -1,7 +1,6 @@
 /* From words to what is watched (cli-etcdctl.md 7.5). */
-#include <string.h>
+#include <stdlib.h>
 
-#include "base/err.h"
 #include "cli/kv.h"
 #include "watch.h"
 
@@ -20,69 +19,50 @@ const struct cli_flag ctl_watch_rows[CTL_WATCH_ALL_ROWS] = {
      "record the last handled revision in this file, and continue after it", NULL},
 };
 
-static struct bytes env_get(const struct ctl *ctl, const char *name)
+size_t watch_env(struct bytes out[2])
 {
-    size_t len = strlen(name);
-    for (char *const *at = ctl->environ; at != NULL && *at != NULL; at++) {
-        if (strncmp(*at, name, len) == 0 && (*at)[len] == '=') return bytes_str(*at + len + 1);
-    }
-    return BYTES_EMPTY;
-}
-
-int watch_env(struct ctl *ctl, struct watch_env *env, struct errmsg *em)
-{
-    env->key = env_get(ctl, "ETCDCTL_WATCH_KEY");
-    env->end = env_get(ctl, "ETCDCTL_WATCH_RANGE_END");
-    if (env->key.len > 0 || env->end.len == 0) return CLI_OK;
-    struct cli_out text;
-    cli_out_init(&text, ctl->arena.alloc, -1);
-    cli_put(&text, "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END=");
-    cli_put_quoted(&text, env->end);
-    struct bytes words = buf_bytes(&text.buf);
-    int status = cli_fail(em, CLI_BAD_ARGS, "%.*s", (int)words.len, (const char *)words.data);
-    cli_out_deinit(&text);
-    return status;
+    const char *key = getenv("ETCDCTL_WATCH_KEY");
+    const char *end = getenv("ETCDCTL_WATCH_RANGE_END");
+    out[0] = key != NULL ? bytes_str(key) : BYTES_EMPTY;
+    out[1] = end != NULL ? bytes_str(end) : BYTES_EMPTY;
+    return out[0].len == 0 ? 0 : out[1].len == 0 ? 1 : 2;
 }
 
 static int set_range(struct ctl *ctl, const struct ctl_watch_values *v,
                      const struct cli_words *words, struct watch_target *out, struct errmsg *em)
 {
-    static const uint8_t LEAST[1] = {0};
     out->watcher.key = words->items[0];
     if (words->count == 2) {
         if (v->prefix)
             return cli_fail(em, CLI_BAD_ARGS, "`range_end` and `--prefix` are mutually exclusive");
         out->watcher.end = words->items[1];
     }
-    if (!v->prefix) return CLI_OK;
-    if (out->watcher.key.len == 0) {
-        out->watcher.key = out->watcher.end = bytes_of(LEAST, 1);
-        return CLI_OK;
-    }
-    int rc = cli_prefix_end(out->watcher.key, &ctl->arena, &out->watcher.end);
-    return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
+    int rc = cli_widen(&out->watcher.key, v->prefix, false, &ctl->arena, &out->watcher.end);
+    return rc < 0 ? cli_fail_rc(em, rc) : CLI_OK;
 }
 
-int watch_target_of(struct ctl *ctl, const struct ctl_watch_values *v, const struct cli_words *args,
-                    bool dashed, size_t before, const struct watch_env *env,
+int watch_target_of(struct ctl *ctl, const struct cli_flags *flags, const struct cli_words *args,
                     struct watch_target *out, bool *range, struct errmsg *em)
 {
-    struct bytes own[2] = {env->key, env->end};
-    size_t count = dashed ? before : args->count;
+    const struct ctl_watch_values *v = flags->tables[CLI_OF_COMMAND].values;
+    const bool dashed = flags->dashed;
+    struct bytes own[2];
+    const size_t own_count = watch_env(own);
+    size_t count = dashed ? flags->before_dash : args->count;
     struct cli_words words = {args->items, count};
     *out = (struct watch_target){.watcher.next = v->revision > 0 ? v->revision : 0,
                                  .watcher.prev_kv = v->prev_kv,
                                  .progress_notify = v->progress_notify};
     *range = false;
-    if (dashed && args->count == before)
+    if (dashed && args->count == count)
         return cli_fail(em, CLI_BAD_ARGS,
                         "bad number of arguments (found separator --, but no commands)");
-    if (env->key.len > 0 && count > 0)
+    if (own_count > 0 && count > 0)
         return cli_fail(em, CLI_BAD_ARGS,
                         "bad number of arguments (found conflicting environment key)");
-    if (env->key.len > 0) words = (struct cli_words){own, env->end.len > 0 ? 2 : 1};
+    if (own_count > 0) words = (struct cli_words){own, own_count};
     if (words.count == 0) return cli_fail(em, CLI_BAD_ARGS, "bad number of arguments");
-    if (dashed) out->command = (struct cli_words){args->items + before, args->count - before};
+    if (dashed) out->command = (struct cli_words){args->items + count, args->count - count};
     *range = true;
     return set_range(ctl, v, &words, out, em);
 }

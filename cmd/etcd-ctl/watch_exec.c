@@ -39,10 +39,8 @@ static char *raw_variable(struct arena *arena, const char *name, ProtobufCBinary
 static void warn_if_unset(struct ctl *ctl, const char *text, int64_t revision, const char *advice)
 {
     if (text == NULL || strchr(text, '=') != NULL) return;
-    cli_printf(&ctl->err,
-               "Warning: %s is too large for the environment at revision %lld, and is unset%s\n",
-               text, (long long)revision, advice);
-    (void)cli_out_flush(&ctl->err);
+    cli_warn(&ctl->err, "%s is too large for the environment at revision %lld, and is unset%s",
+             text, (long long)revision, advice);
 }
 
 /* Starts the command with the event in its environment. Returns an exit code. */
@@ -79,8 +77,7 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     bool complete = true;
     for (size_t i = 0; i + 1 < sizeof own / sizeof *own; i++)
         complete = complete && own[i] != NULL;
-    int status = complete ? child_start(ctl, command, own, &arena, pid, em)
-                          : cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    int status = complete ? child_start(command, own, NULL, pid, em) : cli_fail_rc(em, E_NOMEM);
     arena_deinit(&arena);
     (void)close(fd);
     return status;

@@ -28,8 +28,7 @@ void cli_bar_count(struct cli_bar *b, uint64_t done, const char *unit)
     const int tick = (int)(elapsed_ns(b) / (LONG_NS / COUNTS_PER_S));
     if (tick < COUNTS_PER_S || -tick == b->shown) return;
     b->shown = -tick;
-    cli_printf(b->to, "\r%" PRIu64 " %s\033[K\r", done, unit);
-    (void)cli_out_flush(b->to);
+    CLI_SAY(b->to, "\r%" PRIu64 " %s\033[K\r", done, unit);
 }
 
 void cli_bar_tell(struct cli_bar *b, uint64_t done, uint64_t total)
@@ -42,17 +41,13 @@ void cli_bar_tell(struct cli_bar *b, uint64_t done, uint64_t total)
     for (int i = 0; i < WIDTH; i++)
         bar[i] = i < percent * WIDTH / 100 ? '#' : '.';
     bar[WIDTH] = '\0';
-    cli_printf(b->to, "\r[%s] %3d %%\r", bar, percent);
-    (void)cli_out_flush(b->to);
+    CLI_SAY(b->to, "\r[%s] %3d %%\r", bar, percent);
 }
 
 void cli_bar_end(struct cli_bar *b)
 {
-    if (b->shown != 0) {
-        cli_put(b->to, "\r\033[K");
-        /* Before the words that another stream has for this line. */
-        (void)cli_out_flush(b->to);
-    }
+    /* At once, before the words that another stream has for this line. */
+    if (b->shown != 0) CLI_SAY(b->to, "\r\033[K");
     b->shown = 0;
     b->start_ns = 0;
 }

@@ -4,7 +4,10 @@
 
 #include <stddef.h>
 
+#include <protobuf-c/protobuf-c.h>
+
 #include "base/bytes.h"
+#include "base/err.h"
 #include "base/errmsg.h"
 
 /* How a command ends. Functions of this module that say "returns an exit code" return one of these, CLI_OK being 0,
@@ -32,6 +35,23 @@ struct cli_words {
 /* Sets the text of `em`, printf-like, and returns `status`. */
 int cli_fail(struct errmsg *em, enum cli_exit status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* Sets the text of `em` to that of the error `rc`, and returns CLI_ERROR. */
+int cli_fail_rc(struct errmsg *em, int rc);
+
+/* Returns CLI_OK unless `rc` is an error; then as cli_fail_rc(), but a text in `em` stays. */
+int cli_explain(int rc, struct errmsg *em);
+
+/* Sets the text of `em`, which may be NULL, and is E_INVAL. */
+#define CLI_INVALID(em, ...) (errmsg_set(em, __VA_ARGS__), E_INVAL)
+
+/* Returns `s` for a request of protobuf-c, which has no const, and never writes. */
+static inline ProtobufCBinaryData cli_data(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+bool cli_words_have(const struct cli_words *words, struct bytes word);
 
 /* The word as a C string: up to its first zero byte. */
 const char *cli_text(struct bytes word);

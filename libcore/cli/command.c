@@ -1,6 +1,7 @@
 /* Commands by table: words to a command, its flags, and the way to its end. */
 #include "cli/command.h"
 
+#include <ctype.h>
 #include <string.h>
 #include <strings.h>
 
@@ -26,14 +27,9 @@ static bool begins(struct bytes word, const char *prefix)
 static bool takes_next(struct cli_flags *f, struct bytes word)
 {
     if (!begins(word, "-") || memchr(word.data, '=', word.len) != NULL) return false;
-    const struct cli_flag *flag = NULL;
-    if (begins(word, "--")) {
-        flag = cli_flags_named(f, bytes_of(word.data + 2, word.len - 2), NULL);
-    } else if (word.len == 2) {
-        flag = cli_flags_lettered(f, (char)word.data[1], NULL);
-    } else {
-        return false;
-    }
+    if (bytes_eq(word, bytes_str("--jsonl"))) return false;
+    if (!begins(word, "--") && word.len != 2) return false;
+    const struct cli_flag *flag = cli_flags_spelled(f, word);
     return flag == NULL || flag->kind != CLI_BOOL;
 }
 
@@ -106,11 +102,6 @@ void cli_command_resolve(const struct cli_program *p, struct cli_words *words,
 
 /* --- suggestions ------------------------------------------------------------------------------------- */
 
-static uint8_t lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c;
-}
-
 static size_t least(size_t a, size_t b)
 {
     return a < b ? a : b;
@@ -128,7 +119,7 @@ static size_t distance(struct bytes a, const char *name)
         size_t corner = row[0];
         row[0] = i + 1;
         for (size_t k = 0; k < n; k++) {
-            bool same = lower(a.data[i]) == lower((uint8_t)name[k]);
+            bool same = tolower(a.data[i]) == tolower((uint8_t)name[k]);
             size_t best = same ? corner : 1 + least(corner, least(row[k], row[k + 1]));
             corner = row[k + 1];
             row[k + 1] = best;
@@ -208,23 +199,16 @@ static int unknown_command(const struct cli_program *p, struct bytes word)
 
 /* --- running ------------------------------------------------------------------------------------------ */
 
-static int zeroed(struct arena *arena, size_t bytes, void **out)
-{
-    *out = arena_zero(arena, bytes == 0 ? 1 : bytes);
-    return *out == NULL ? E_NOMEM : 0;
-}
-
 int cli_call_init(struct cli_call *call, const struct cli_program *p,
                   const struct cli_command *group, const struct cli_command *command)
 {
     static const struct cli_command NONE = {0};
     const struct cli_command *above = group == NULL ? &NONE : group;
-    void *own = NULL;
-    void *shared = NULL;
+    void *own = arena_zero(p->arena, command->values_bytes + 1);
+    void *shared = arena_zero(p->arena, above->values_bytes + 1);
     *call = (struct cli_call){.program = p, .group = group, .command = command};
     call->flags.arena = p->arena;
-    int rc = zeroed(p->arena, command->values_bytes, &own);
-    if (rc == 0) rc = zeroed(p->arena, above->values_bytes, &shared);
+    int rc = own == NULL || shared == NULL ? E_NOMEM : 0;
     call->values = own;
     call->group_values = shared;
     if (rc == 0) rc = cli_flags_add(&call->flags, command->rows, command->row_count, own);
@@ -265,7 +249,7 @@ static int run_call(struct cli_call *call, struct errmsg *em)
     const struct cli_command *c = call->command;
     if (!c->raw) {
         int rc = cli_flags_parse(&call->flags, &call->args, em);
-        if (rc == E_NOMEM) return cli_fail(em, CLI_ERROR, "%s", err_text(rc));
+        if (rc == E_NOMEM) return cli_fail_rc(em, rc);
         call->show_usage = rc < 0;
         if (rc < 0) return CLI_ERROR;
     }

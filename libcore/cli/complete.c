@@ -57,13 +57,7 @@ static void offer_commands(const struct search *s, const struct cli_command *c)
 static const struct cli_flag *open_flag(struct cli_flags *f, const struct cli_words *words)
 {
     if (words->count == 0) return NULL;
-    struct bytes last = words->items[words->count - 1];
-    const struct cli_flag *flag = NULL;
-    if (last.len > 2 && memcmp(last.data, "--", 2) == 0) {
-        flag = cli_flags_named(f, bytes_of(last.data + 2, last.len - 2), NULL);
-    } else if (last.len == 2 && last.data[0] == '-') {
-        flag = cli_flags_lettered(f, (char)last.data[1], NULL);
-    }
+    const struct cli_flag *flag = cli_flags_spelled(f, words->items[words->count - 1]);
     return flag != NULL && flag->kind != CLI_BOOL ? flag : NULL;
 }
 
@@ -81,14 +75,6 @@ static const struct cli_flag *typed_flag(struct cli_flags *f, struct bytes *word
     before[n] = '\0';
     *word = bytes_of(word->data + n, word->len - n);
     return flag;
-}
-
-static bool has_separator(const struct cli_words *words)
-{
-    for (size_t i = 0; i < words->count; i++) {
-        if (bytes_eq(words->items[i], bytes_str("--"))) return true;
-    }
-    return false;
 }
 
 /* Returns false if the command takes a file. */
@@ -122,7 +108,7 @@ static const char *choices_of(const struct search *s, const struct cli_call *cal
 static bool search(struct search *s, struct cli_call *call, const struct cli_words *before)
 {
     struct cli_flags *f = &call->flags;
-    bool plain = has_separator(before);
+    bool plain = cli_words_have(before, bytes_str("--"));
     const struct cli_flag *flag = plain ? NULL : open_flag(f, before);
     if (flag == NULL && !plain) {
         flag = typed_flag(f, &s->word, s->prefix);

@@ -79,6 +79,13 @@ const struct cli_flag *cli_flags_lettered(struct cli_flags *f, char letter,
     return NULL;
 }
 
+const struct cli_flag *cli_flags_spelled(struct cli_flags *f, struct bytes word)
+{
+    if (word.len < 2 || word.data[0] != '-') return NULL;
+    if (word.data[1] == '-') return cli_flags_named(f, bytes_of(word.data + 2, word.len - 2), NULL);
+    return word.len == 2 ? cli_flags_lettered(f, (char)word.data[1], NULL) : NULL;
+}
+
 const char *cli_kind_name(enum cli_kind kind)
 {
     static const char *const NAMES[] = {[CLI_BOOL] = "",
@@ -195,6 +202,15 @@ int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errms
     return 0;
 }
 
+static int set_duration(struct bytes text, int64_t *out_ns, struct errmsg *em)
+{
+    uint64_t seconds = 0;
+    if (text_parse_uint(text, 10, &seconds, NULL) < 0 || seconds > INT64_MAX / NS_PER_S)
+        return cli_parse_duration(text, out_ns, em);
+    *out_ns = (int64_t)seconds * NS_PER_S;
+    return 0;
+}
+
 /* A text that does not even begin as a number gets only pflag's error. */
 static int set_int(const struct cli_flag *flag, struct bytes text, int64_t *out, struct errmsg *em)
 {
@@ -220,7 +236,7 @@ int cli_flag_set(struct cli_flags *f, struct cli_table *t, const struct cli_flag
     case CLI_BOOL: rc = text_parse_bool(text, value_at(t, flag), em); break;
     case CLI_INT: rc = set_int(flag, text, value_at(t, flag), em); break;
     case CLI_STRING: *(struct bytes *)value_at(t, flag) = text; break;
-    case CLI_DURATION: rc = cli_parse_duration(text, value_at(t, flag), em); break;
+    case CLI_DURATION: rc = set_duration(text, value_at(t, flag), em); break;
     case CLI_LIST: rc = set_list(f, t, flag, text, em); break;
     }
     if (rc == 0) t->changed |= bit_of(t, flag);
@@ -349,6 +365,10 @@ int cli_flags_parse(struct cli_flags *f, struct cli_words *words, struct errmsg 
     while (rest.at < rest.end) {
         struct bytes word = *rest.at++;
         int rc = 0;
+        if (bytes_eq(word, bytes_str("--jsonl")) &&
+            cli_flags_named(f, bytes_str("jsonl"), NULL) == NULL &&
+            cli_flags_named(f, bytes_str("write-out"), NULL) != NULL)
+            word = bytes_str("--write-out=jsonl");
         if (word.len < 2 || word.data[0] != '-') {
             words->items[count++] = word;
         } else if (word.data[1] != '-') {

@@ -17,7 +17,7 @@ enum cli_kind {
     CLI_BOOL,     /* bool */
     CLI_INT,      /* int64_t */
     CLI_STRING,   /* struct bytes, with a zero behind it */
-    CLI_DURATION, /* int64_t, in ns */
+    CLI_DURATION, /* int64_t, in ns; a number without a unit is seconds, as in a TTL */
     CLI_LIST      /* struct cli_words */
 };
 
@@ -57,6 +57,9 @@ const struct cli_flag *cli_flags_named(struct cli_flags *f, struct bytes name,
 const struct cli_flag *cli_flags_lettered(struct cli_flags *f, char letter,
                                           struct cli_table **table);
 
+/* The same for a whole word: --NAME or -L. */
+const struct cli_flag *cli_flags_spelled(struct cli_flags *f, struct bytes word);
+
 /* Whether it was given on the command line. */
 bool cli_flag_changed(const struct cli_table *t, const struct cli_flag *flag);
 
@@ -72,7 +75,8 @@ int cli_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em);
  * is also how an integer flag named "ttl" is read. Errors: as text_parse_int(). */
 int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errmsg *em);
 
-/* Takes all flags out of `words`; what is left are the arguments, in order. Errors: E_INVAL with pflag's words. */
+/* Takes all flags out of `words`; what is left are the arguments, in order. --jsonl stands for
+ * --write-out=jsonl unless the command reads that format. Errors: E_INVAL with pflag's words. */
 int cli_flags_parse(struct cli_flags *f, struct cli_words *words, struct errmsg *em);
 
 /* What a flag takes, as help names it: "int", "string", ...; "" for a bool. */

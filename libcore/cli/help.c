@@ -1,4 +1,5 @@
 /* Help, usage and the manual page, all from the tables. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "cli/command.h"
@@ -87,29 +88,21 @@ static void put_rows(const struct cli_flag *const *rows, size_t count, struct cl
     }
 }
 
-/* Puts the flags of a table in the order of their names, and `extra` among them. */
-static size_t sorted_rows(const struct cli_flag *rows, size_t count, const struct cli_flag *extra,
-                          const struct cli_flag *out[ROWS_MAX])
+/* For qsort(): pointers to flags or commands, which both begin with their name. */
+static int by_name(const void *a, const void *b)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < count + (extra != NULL); i++) {
-        const struct cli_flag *row = i < count ? &rows[i] : extra;
-        size_t at = n++;
-        while (at > 0 && strcmp(out[at - 1]->name, row->name) > 0) {
-            out[at] = out[at - 1];
-            at--;
-        }
-        out[at] = row;
-    }
-    return n;
+    return strcmp(**(const char *const *const *)a, **(const char *const *const *)b);
 }
 
 static void put_flags(const char *heading, const struct cli_flag *rows, size_t count,
                       const struct cli_flag *extra, struct cli_out *to)
 {
     const struct cli_flag *sorted[ROWS_MAX];
-    size_t n = sorted_rows(rows, count, extra, sorted);
+    const size_t n = count + (extra != NULL);
     if (n == 0) return;
+    for (size_t i = 0; i < n; i++)
+        sorted[i] = i < count ? &rows[i] : extra;
+    qsort((void *)sorted, n, sizeof *sorted, by_name);
     cli_put(to, heading);
     put_rows(sorted, n, to);
 }
@@ -121,15 +114,9 @@ static size_t sorted_subs(const struct cli_command *c, const struct cli_command 
 {
     size_t n = 0;
     for (size_t i = 0; i < c->sub_count && n < COMMANDS_MAX; i++) {
-        const struct cli_command *sub = &c->subs[i];
-        if (sub->hidden) continue;
-        size_t at = n++;
-        while (at > 0 && strcmp(out[at - 1]->name, sub->name) > 0) {
-            out[at] = out[at - 1];
-            at--;
-        }
-        out[at] = sub;
+        if (!c->subs[i].hidden) out[n++] = &c->subs[i];
     }
+    qsort((void *)out, n, sizeof *out, by_name);
     return n;
 }
 

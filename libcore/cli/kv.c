@@ -4,7 +4,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/err.h"
 #include "base/text.h"
 
 #define GET(field) offsetof(struct cli_get_values, field)
@@ -95,50 +94,28 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
 
 static const uint8_t ZERO[2] = {0, 0};
 
-static ProtobufCBinaryData data_of(struct bytes s)
-{
-    /* protobuf-c has no const here, and never writes. */
-    union {
-        const uint8_t *in;
-        uint8_t *out;
-    } p = {.in = s.data};
-    return (ProtobufCBinaryData){s.len, p.out};
-}
-
 int cli_prefix_end(struct bytes prefix, struct arena *arena, struct bytes *out)
 {
     size_t len = prefix.len;
     while (len > 0 && prefix.data[len - 1] == 0xff)
         len--;
-    if (len == 0) {
-        *out = bytes_of(ZERO, 1);
-        return 0;
-    }
-    struct bytes end = arena_copy(arena, bytes_of(prefix.data, len));
-    if (end.data == NULL) return E_NOMEM;
-    uint8_t *last = arena_new(arena, len + 1);
+    *out = bytes_of(ZERO, 1);
+    if (len == 0) return 0;
+    uint8_t *last = arena_zero(arena, len + 1);
     if (last == NULL) return E_NOMEM;
-    memcpy(last, end.data, len);
+    memcpy(last, prefix.data, len);
     last[len - 1]++;
-    last[len] = '\0';
     *out = bytes_of(last, len);
     return 0;
 }
 
-/* Turns a key and the two flags into the two ends of a range. */
-static int widen(struct bytes *key, bool prefix, bool from_key, struct arena *arena,
-                 struct bytes *end)
+int cli_widen(struct bytes *key, bool prefix, bool from_key, struct arena *arena, struct bytes *end)
 {
     if (!prefix && !from_key) return 0;
     if (prefix && key->len > 0) return cli_prefix_end(*key, arena, end);
     if (key->len == 0) *key = bytes_of(ZERO, 1);
     *end = bytes_of(ZERO, 1);
     return 0;
-}
-
-static int out_of_memory(struct errmsg *em)
-{
-    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
 }
 
 static const char BOTH[] = "`--%s` and `--%s` cannot be set at the same time, choose one";
@@ -236,9 +213,9 @@ int cli_get_request(const struct cli_get_values *v, const struct cli_words *args
     if (status != CLI_OK) return status;
     struct bytes key = args->items[0];
     struct bytes end = args->count > 1 ? args->items[1] : BYTES_EMPTY;
-    if (widen(&key, v->prefix, v->from_key, arena, &end) < 0) return out_of_memory(em);
-    out->key = data_of(key);
-    out->range_end = data_of(end);
+    if (cli_widen(&key, v->prefix, v->from_key, arena, &end) < 0) return cli_fail_rc(em, E_NOMEM);
+    out->key = cli_data(key);
+    out->range_end = cli_data(end);
     out->limit = v->limit;
     out->serializable = serializable;
     out->keys_only = v->keys_only;
@@ -274,8 +251,8 @@ int cli_put_request(const struct cli_put_values *v, const struct cli_words *args
     if (cli_put_wants_input(v, args) && input.len == 0) return cli_fail(em, CLI_BAD_ARGS, NO_VALUE);
     int status = cli_put_lease(v, &out->lease, em);
     if (status != CLI_OK) return status;
-    out->key = data_of(args->items[0]);
-    if (!v->ignore_value) out->value = data_of(args->count > 1 ? args->items[1] : input);
+    out->key = cli_data(args->items[0]);
+    if (!v->ignore_value) out->value = cli_data(args->count > 1 ? args->items[1] : input);
     out->prev_kv = v->prev_kv;
     out->ignore_value = v->ignore_value;
     out->ignore_lease = v->ignore_lease;
@@ -300,9 +277,9 @@ int cli_del_request(const struct cli_del_values *v, const struct cli_words *args
     *risky = args->count > 1 && !v->range;
     struct bytes key = args->items[0];
     struct bytes end = args->count > 1 ? args->items[1] : BYTES_EMPTY;
-    if (widen(&key, v->prefix, v->from_key, arena, &end) < 0) return out_of_memory(em);
-    out->key = data_of(key);
-    out->range_end = data_of(end);
+    if (cli_widen(&key, v->prefix, v->from_key, arena, &end) < 0) return cli_fail_rc(em, E_NOMEM);
+    out->key = cli_data(key);
+    out->range_end = cli_data(end);
     out->prev_kv = v->prev_kv;
     return CLI_OK;
 }

@@ -85,4 +85,8 @@ int cli_consistency(struct bytes value, const char *said, bool *serializable, st
  * there is none. `prefix` is not empty. E_NOMEM. */
 int cli_prefix_end(struct bytes prefix, struct arena *arena, struct bytes *out);
 
+/* Turns a key and the two flags into the two ends of a range. E_NOMEM. */
+int cli_widen(struct bytes *key, bool prefix, bool from_key, struct arena *arena,
+              struct bytes *end);
+
 #endif

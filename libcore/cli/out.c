@@ -1,7 +1,6 @@
 /* Output that is gathered and written in large pieces. */
 #include "cli/out.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -119,36 +118,24 @@ static bool hold_piece(struct cli_out *o)
     return true;
 }
 
-static int read_held(struct cli_out *o, size_t *at)
-{
-    const size_t len = o->held_bytes - *at < PIECE_BYTES ? o->held_bytes - *at : PIECE_BYTES;
-    const int rc = buf_reserve(&o->buf, len);
-    if (rc < 0) return rc;
-    const ssize_t got = pread(o->held_fd, o->buf.data + o->buf.len, len, (off_t)*at);
-    if (got <= 0) return got < 0 ? err_from_errno(errno) : E_IO;
-    o->buf.len += (size_t)got;
-    *at += (size_t)got;
-    return 0;
-}
-
 /* Ends the holding: writes the file, and leaves what was gathered after it in `buf`. */
 static void release(struct cli_out *o)
 {
     struct buf later = o->buf;
+    const size_t size = o->held_bytes;
+    uint8_t piece[PIECE_BYTES];
     buf_init(&o->buf, later.alloc, later.bytes_max);
-    for (size_t at = 0; at < o->held_bytes && o->rc == 0;) {
-        o->rc = read_held(o, &at);
-        if (o->rc == 0 && o->closer != NULL) write_unclosed(o);
-        if (o->rc != 0 || o->closer != NULL) continue;
-        o->rc = file_write_fd(o->fd, buf_bytes(&o->buf));
-        buf_reset(&o->buf);
+    o->hold_dir = NULL;
+    o->held_bytes = 0;
+    for (size_t at = 0; at < size && o->rc == 0; at += sizeof piece) {
+        const size_t len = size - at < sizeof piece ? size - at : sizeof piece;
+        if (pread(o->held_fd, piece, len, (off_t)at) != (ssize_t)len) o->rc = E_IO;
+        if (o->rc == 0) cli_put_bytes(o, bytes_of(piece, len));
     }
     if (o->rc == 0) o->rc = buf_put_bytes(&o->buf, buf_bytes(&later));
     if (o->rc < 0) buf_reset(&o->buf);
     buf_deinit(&later);
-    if (o->held_bytes > 0) (void)close(o->held_fd);
-    o->hold_dir = NULL;
-    o->held_bytes = 0;
+    if (size > 0) (void)close(o->held_fd);
 }
 
 int cli_out_flush(struct cli_out *o)
@@ -220,18 +207,34 @@ void cli_printf(struct cli_out *o, const char *format, ...)
     va_end(args);
 }
 
-void cli_printf_visible(struct cli_out *o, const char *format, ...)
+__attribute__((format(printf, 2, 0))) static void put_visibly(struct cli_out *o, const char *format,
+                                                              va_list args)
 {
     struct buf text;
-    va_list args;
     buf_init(&text, o->buf.alloc, o->buf.bytes_max);
-    va_start(args, format);
     note(o, put_formatted(&text, format, args));
-    va_end(args);
     bool ends_line = text.len > 0 && format[strlen(format) - 1] == '\n';
     cli_put_visible(o, bytes_of(text.data, text.len - (ends_line ? 1 : 0)));
     cli_put(o, ends_line ? "\n" : "");
     buf_deinit(&text);
+}
+
+void cli_printf_visible(struct cli_out *o, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    put_visibly(o, format, args);
+    va_end(args);
+}
+
+void cli_warn(struct cli_out *o, const char *format, ...)
+{
+    va_list args;
+    cli_put(o, "Warning: ");
+    va_start(args, format);
+    put_visibly(o, format, args);
+    va_end(args);
+    CLI_SAY(o, "\n");
 }
 
 void cli_put_visible(struct cli_out *o, struct bytes s)

@@ -63,6 +63,11 @@ void cli_put_plain(struct cli_out *o, struct bytes s);
 void cli_printf_visible(struct cli_out *o, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+/* As cli_printf(), and flushes. */
+#define CLI_SAY(o, ...) (cli_printf(o, __VA_ARGS__), (void)cli_out_flush(o))
+/* Prints a warning at once, as one line with control characters escaped. */
+void cli_warn(struct cli_out *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
 /* Returns a writer of JSON into `o`. cli_json_done() passes on its error, and may flush. */
 struct json_writer cli_json_writer(struct cli_out *o);
 void cli_json_done(struct cli_out *o, const struct json_writer *w);

@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/err.h"
 #include "base/text.h"
 #include "cli/kv.h"
 
@@ -34,11 +33,6 @@ static int reserve_one(struct arena *arena, void *list_of_pointers, size_t count
     return 0;
 }
 
-static int out_of_memory(struct errmsg *em)
-{
-    return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-}
-
 /* --- comparisons ------------------------------------------------------------------------------------- */
 
 /* One line taken apart; what was not read is empty. */
@@ -46,34 +40,30 @@ struct parts {
     struct bytes target, key, op, value;
 };
 
-static void skip_blanks(struct bytes *text)
+/* Returns whether there were any. */
+static bool skip_blanks(struct bytes *text)
 {
+    const size_t before = text->len;
     while (text->len > 0 && (text->data[0] == ' ' || text->data[0] == '\t'))
         *text = bytes_of(text->data + 1, text->len - 1);
-}
-
-static bool is_blank_next(struct bytes text)
-{
-    return text.len > 0 && (text.data[0] == ' ' || text.data[0] == '\t');
+    return text->len < before;
 }
 
 /* KEY ")" blank OP blank VALUE; what follows does not matter. Errors: E_INVAL, with `p` as far as it went; E_NOMEM. */
 static int split_compare(struct bytes rest, struct arena *arena, struct parts *p)
 {
-    skip_blanks(&rest);
+    (void)skip_blanks(&rest);
     int rc = cli_unquote(&rest, arena, &p->key);
     if (rc < 0) return rc;
     if (rest.len < 2 || rest.data[0] != ')') return E_INVAL;
     rest = bytes_of(rest.data + 1, rest.len - 1);
-    if (!is_blank_next(rest)) return E_INVAL;
-    skip_blanks(&rest);
+    if (!skip_blanks(&rest)) return E_INVAL;
     size_t n = 0;
     while (n < rest.len && rest.data[n] != ' ' && rest.data[n] != '\t')
         n++;
     p->op = bytes_of(rest.data, n);
     rest = bytes_of(rest.data + n, rest.len - n);
-    if (!is_blank_next(rest)) return E_INVAL;
-    skip_blanks(&rest);
+    if (!skip_blanks(&rest)) return E_INVAL;
     return cli_unquote(&rest, arena, &p->value);
 }
 
@@ -91,41 +81,33 @@ static int malformed(struct cli_txn *t, struct bytes line, const struct parts *p
     if (rc == 0) rc = buf_put_bytes(&b, p->op);
     if (rc == 0) rc = buf_put_u8(&b, ' ');
     if (rc == 0) rc = text_put_quoted(&b, p->value);
-    if (rc == E_NOMEM) return out_of_memory(em);
+    if (rc == E_NOMEM) return cli_fail_rc(em, E_NOMEM);
     return cli_fail(em, CLI_BAD_INPUT, "malformed comparison: %.*s", (int)b.len,
                     b.len == 0 ? "" : (const char *)b.data);
 }
 
+#define TARGET(name, member)                                                                       \
+    ETCDSERVERPB__COMPARE__COMPARE_TARGET__##name, ETCDSERVERPB__COMPARE__TARGET_UNION_##member
+
 static const struct target {
-    const char *name;
+    const char *name, *short_name;
     Etcdserverpb__Compare__CompareTarget target;
     Etcdserverpb__Compare__TargetUnionCase which;
     unsigned base; /* of the number; 0: a value */
 } TARGETS[] = {
-    {"ver", ETCDSERVERPB__COMPARE__COMPARE_TARGET__VERSION,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION, 10},
-    {"version", ETCDSERVERPB__COMPARE__COMPARE_TARGET__VERSION,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION, 10},
-    {"c", ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION, 10},
-    {"create", ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_CREATE_REVISION, 10},
-    {"m", ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION, 10},
-    {"mod", ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION, 10},
-    {"val", ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE, ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE,
-     0},
-    {"value", ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE, 0},
-    {"lease", ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE,
-     ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE, 16},
+    {"version", "ver", TARGET(VERSION, VERSION), 10},
+    {"create", "c", TARGET(CREATE, CREATE_REVISION), 10},
+    {"mod", "m", TARGET(MOD, MOD_REVISION), 10},
+    {"value", "val", TARGET(VALUE, VALUE), 0},
+    {"lease", "lease", TARGET(LEASE, LEASE), 16},
 };
 
 static const struct target *target_named(struct bytes name)
 {
     for (size_t i = 0; i < sizeof TARGETS / sizeof *TARGETS; i++) {
-        if (bytes_eq(name, bytes_str(TARGETS[i].name))) return &TARGETS[i];
+        if (bytes_eq(name, bytes_str(TARGETS[i].name)) ||
+            bytes_eq(name, bytes_str(TARGETS[i].short_name)))
+            return &TARGETS[i];
     }
     return NULL;
 }
@@ -147,35 +129,12 @@ static int set_result(struct bytes op, Etcdserverpb__Compare *c)
     return E_INVAL;
 }
 
-/* All numbers of the union lie in the same place; which one it is says `target_union_case`. */
-static void set_number(Etcdserverpb__Compare *c, const struct target *t, int64_t v)
-{
-    c->target_union_case = t->which;
-    switch (t->target) {
-    case ETCDSERVERPB__COMPARE__COMPARE_TARGET__VERSION: c->version = v; return;
-    case ETCDSERVERPB__COMPARE__COMPARE_TARGET__CREATE: c->create_revision = v; return;
-    case ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD: c->mod_revision = v; return;
-    case ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE: c->lease = v; return;
-    case ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE:
-    case _ETCDSERVERPB__COMPARE__COMPARE_TARGET_IS_INT_SIZE: return;
-    }
-}
-
-static ProtobufCBinaryData data_of(struct bytes s)
-{
-    union {
-        const uint8_t *in;
-        uint8_t *out; /* protobuf-c has no const here, and never writes */
-    } p = {.in = s.data};
-    return (ProtobufCBinaryData){s.len, p.out};
-}
-
 static int add_compare(struct cli_txn *t, const Etcdserverpb__Compare *c, struct errmsg *em)
 {
     Etcdserverpb__Compare *kept = arena_new(t->arena, sizeof *kept);
     if (kept == NULL || reserve_one(t->arena, &t->request.compare, t->request.n_compare,
                                     &t->capacity[CLI_TXN_COMPARES]) < 0) {
-        return out_of_memory(em);
+        return cli_fail_rc(em, E_NOMEM);
     }
     *kept = *c;
     t->request.compare[t->request.n_compare++] = kept;
@@ -190,7 +149,7 @@ static int compare_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
     if (open == NULL) return cli_fail(em, CLI_BAD_INPUT, "malformed comparison: %s", text);
     p.target = bytes_of(line.data, (size_t)(open - line.data));
     int rc = split_compare(bytes_of(open + 1, line.len - p.target.len - 1), t->arena, &p);
-    if (rc == E_NOMEM) return out_of_memory(em);
+    if (rc == E_NOMEM) return cli_fail_rc(em, E_NOMEM);
     if (rc < 0) return malformed(t, line, &p, em);
     const struct target *target = target_named(p.target);
     if (target == NULL) {
@@ -206,54 +165,34 @@ static int compare_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
                         (int)p.op.len, (const char *)p.op.data);
     }
     c.target = target->target;
-    c.key = data_of(p.key);
-    set_number(&c, target, number);
-    if (target->base == 0) {
-        c.target_union_case = target->which;
-        c.value = data_of(p.value);
-    }
+    c.key = cli_data(p.key);
+    c.target_union_case = target->which;
+    c.version = number; /* all numbers of the union lie in the same place */
+    if (target->base == 0) c.value = cli_data(p.value);
     return add_compare(t, &c, em);
 }
 
 /* --- requests ------------------------------------------------------------------------------------------ */
 
-/* A line as one of the three commands: reads its flags and fills `op`. */
+/* A line as one of the three commands. */
 struct verb {
     const char *name;
     const struct cli_flag *rows;
-    size_t row_count, values_bytes;
-    int (*make)(struct cli_txn *t, const void *values, const struct cli_words *args,
-                Etcdserverpb__RequestOp *op, struct errmsg *em);
+    size_t row_count, values_bytes, request_bytes;
+    Etcdserverpb__RequestOp__RequestCase which;
 };
 
-static int make_get(struct cli_txn *t, const void *values, const struct cli_words *args,
-                    Etcdserverpb__RequestOp *op, struct errmsg *em)
+static int make_request(struct cli_txn *t, const struct verb *v, const void *values,
+                        const struct cli_words *args, Etcdserverpb__RequestOp *op,
+                        struct errmsg *em)
 {
-    Etcdserverpb__RangeRequest *r = arena_new(t->arena, sizeof *r);
-    if (r == NULL) return out_of_memory(em);
-    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
-    op->request_range = r;
-    return cli_get_request(values, args, t->arena, r, em);
-}
-
-static int make_put(struct cli_txn *t, const void *values, const struct cli_words *args,
-                    Etcdserverpb__RequestOp *op, struct errmsg *em)
-{
-    Etcdserverpb__PutRequest *r = arena_new(t->arena, sizeof *r);
-    if (r == NULL) return out_of_memory(em);
-    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-    op->request_put = r;
-    return cli_put_request(values, args, BYTES_EMPTY, r, em);
-}
-
-static int make_del(struct cli_txn *t, const void *values, const struct cli_words *args,
-                    Etcdserverpb__RequestOp *op, struct errmsg *em)
-{
-    Etcdserverpb__DeleteRangeRequest *r = arena_new(t->arena, sizeof *r);
-    if (r == NULL) return out_of_memory(em);
-    op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-    op->request_delete_range = r;
-    int status = cli_del_request(values, args, t->arena, r, &t->risky, em);
+    void *request = arena_new(t->arena, v->request_bytes);
+    if (request == NULL) return cli_fail_rc(em, E_NOMEM);
+    op->request_case = v->which;
+    op->request_range = request; /* all pointers of the union lie in the same place */
+    if (v->rows == cli_get_rows) return cli_get_request(values, args, t->arena, request, em);
+    if (v->rows == cli_put_rows) return cli_put_request(values, args, BYTES_EMPTY, request, em);
+    const int status = cli_del_request(values, args, t->arena, request, &t->risky, em);
     if (t->risky) {
         t->from = args->items[0];
         t->to = args->items[1];
@@ -262,9 +201,13 @@ static int make_del(struct cli_txn *t, const void *values, const struct cli_word
 }
 
 static const struct verb VERBS[] = {
-    {"get", cli_get_rows, CLI_GET_ROWS, sizeof(struct cli_get_values), make_get},
-    {"put", cli_put_rows, CLI_PUT_ROWS, sizeof(struct cli_put_values), make_put},
-    {"del", cli_del_rows, CLI_DEL_ROWS, sizeof(struct cli_del_values), make_del}};
+    {"get", cli_get_rows, CLI_GET_ROWS, sizeof(struct cli_get_values),
+     sizeof(Etcdserverpb__RangeRequest), ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE},
+    {"put", cli_put_rows, CLI_PUT_ROWS, sizeof(struct cli_put_values),
+     sizeof(Etcdserverpb__PutRequest), ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT},
+    {"del", cli_del_rows, CLI_DEL_ROWS, sizeof(struct cli_del_values),
+     sizeof(Etcdserverpb__DeleteRangeRequest),
+     ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE}};
 
 /* No two of the names begin alike, so any beginning names one, as on the command line. */
 static const struct verb *verb_named(struct bytes word)
@@ -283,11 +226,11 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
     void *values = v == NULL ? NULL : arena_zero(t->arena, v->values_bytes);
     if (v == NULL) return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
     if (values == NULL || cli_flags_add(&flags, v->rows, v->row_count, values) < 0)
-        return out_of_memory(em);
+        return cli_fail_rc(em, E_NOMEM);
     struct cli_words args = {words.items + 1, words.count - 1};
     struct errmsg cause;
     int rc = cli_flags_parse(&flags, &args, &cause);
-    if (rc == E_NOMEM) return out_of_memory(em);
+    if (rc == E_NOMEM) return cli_fail_rc(em, E_NOMEM);
     if (rc < 0) {
         t->usage_of = v->name;
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
@@ -297,32 +240,33 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
             em, CLI_BAD_INPUT,
             "line %zu: a quote is not closed; write a newline inside a value as \"\\n\"", t->line);
     /* Upstream drops further words of get and put, and would store the first word of a value. */
-    if (args.count > 2 && v->make != make_del) {
+    if (args.count > 2 && v->rows != cli_del_rows) {
         return cli_fail(em, CLI_BAD_INPUT,
                         "line %zu: %s has %zu arguments but takes at most 2; put quotes around a "
                         "key or value with spaces, as in put key '{\"a\": 1}'",
                         t->line, v->name, args.count);
     }
-    return v->make(t, values, &args, op, em);
+    return make_request(t, v, values, &args, op, em);
 }
 
 static int request_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
 {
     struct cli_words words;
     int rc = cli_split_words(line, t->arena, &words);
-    if (rc == E_NOMEM) return out_of_memory(em);
+    if (rc == E_NOMEM) return cli_fail_rc(em, E_NOMEM);
     if (rc < 0) return cli_fail(em, CLI_BAD_INPUT, "invalid syntax");
     if (words.count < 2)
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn compare request: %s", cli_text(line));
     Etcdserverpb__RequestOp *op = arena_new(t->arena, sizeof *op);
-    if (op == NULL) return out_of_memory(em);
+    if (op == NULL) return cli_fail_rc(em, E_NOMEM);
     etcdserverpb__request_op__init(op);
     int status = make_op(t, line, words, op, em);
     if (status != CLI_OK) return status;
     bool success = t->part == CLI_TXN_SUCCESS;
     Etcdserverpb__RequestOp ***list = success ? &t->request.success : &t->request.failure;
     size_t *count = success ? &t->request.n_success : &t->request.n_failure;
-    if (reserve_one(t->arena, list, *count, &t->capacity[t->part]) < 0) return out_of_memory(em);
+    if (reserve_one(t->arena, list, *count, &t->capacity[t->part]) < 0)
+        return cli_fail_rc(em, E_NOMEM);
     (*list)[(*count)++] = op;
     return CLI_OK;
 }
@@ -360,7 +304,7 @@ int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
     }
     /* Messages quote the line, and the request keeps parts of it. */
     line = arena_copy(t->arena, line);
-    if (line.data == NULL) return out_of_memory(em);
+    if (line.data == NULL) return cli_fail_rc(em, E_NOMEM);
     int status = t->part == CLI_TXN_COMPARES ? compare_line(t, line, em)
                                              : request_line(t, line, em);
     return explain_place(t, line, status, em);

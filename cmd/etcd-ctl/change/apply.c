@@ -22,7 +22,7 @@ static void list(struct plan *p, const struct pb_kv *stored, const struct pb_kv 
     struct ctl *ctl = p->out.ctl;
     struct pb_kv shown = wanted != NULL ? *wanted : *stored;
     Mvccpb__KeyValue key = MVCCPB__KEY_VALUE__INIT;
-    key.key = key_data(shown.key);
+    key.key = cli_data(shown.key);
     shown.mod_revision = shown.create_revision = shown.version = 0;
     if (p->shares_terminal) cli_bar_end(&p->out.bar);
     if (!p->rules.compares) {
@@ -193,5 +193,6 @@ int plan__apply(struct plan *p)
     if (rc < 0) return rc;
     rc = flush(p, send_held(p, false));
     p->written = w->done - w->counts.unmet;
+    if (rc == 0) rc = plan__rescue(p);
     return rc < 0 || plan__spares_all(p) ? rc : flush(p, send_held(p, true));
 }

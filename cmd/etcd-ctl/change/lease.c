@@ -46,11 +46,16 @@ static int read_grants(struct plan *p, struct errmsg *why)
 {
     const Etcdserverpb__AuthStatusResponse *status = NULL;
     const Etcdserverpb__AuthUserListResponse *r = NULL;
+    struct ctl *ctl = p->out.ctl;
     int rc = 0;
-    (void)auth_call(p->out.ctl, &(struct auth_request){.method = "AuthStatus"}, &status, &rc, why);
+    /* A dry run needs a server only for this. */
+    if (ctl->client == NULL &&
+        ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, why, NULL) != CLI_OK)
+        return E_CLOSED;
+    (void)auth_call(ctl, &(struct auth_request){.method = "AuthStatus"}, &status, &rc, why);
     /* etcd 3.4 lacks that call. */
     if (rc == 0 ? !status->enabled : rc != E_PROTO) return rc;
-    (void)auth_call(p->out.ctl, &(struct auth_request){.method = "UserList"}, &r, &rc, why);
+    (void)auth_call(ctl, &(struct auth_request){.method = "UserList"}, &r, &rc, why);
     for (size_t i = 0; rc == 0 && i < r->n_users; i++)
         rc = add_grants(p, r->users[i], why);
     return rc;
@@ -89,18 +94,16 @@ static const char *find_victim(const struct plan *p, struct bytes old_key, struc
 
 int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key)
 {
-    if (p->out.client == NULL) return 0; /* a dry run without a server */
     if (!p->has_grants) {
         struct errmsg why = {""};
         p->has_grants = true;
         if (read_grants(p, &why) < 0) {
             buf_reset(&p->grants);
             key_blame(&why, old_key);
-            cli_printf(&p->out.ctl->err,
-                       "Warning: cannot read the roles for the lease of %s; a holder who may not "
-                       "write its new name cannot renew the lease; --no-leases avoids that\n",
-                       why.text);
-            (void)cli_out_flush(&p->out.ctl->err);
+            cli_warn(&p->out.ctl->err,
+                     "cannot read the roles for the lease of %s; a holder who may not "
+                     "write its new name cannot renew the lease; --no-leases avoids that",
+                     why.text);
         }
     }
     const char *user = find_victim(p, old_key, key);

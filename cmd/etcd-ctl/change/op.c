@@ -87,12 +87,13 @@ struct bytes op_take(struct bytes *ops, size_t count)
 
 struct op op_first(struct bytes ops)
 {
-    const struct pb_field head = field(ops, 0);
     struct pb_field request = first_request(ops);
-    if (request.number == TXN) request = first_request(request.data);
+    if (request.number == TXN) request = first_request(ops = request.data);
+    const struct pb_field head = field(ops, 0);
     struct op op = {.key = field(request.data, KEY).data, .deletes = request.number == DELETE};
-    if (head.number == TXN_COMPARE)
-        op.revision = (int64_t)field(head.data, COMPARE_MOD_REVISION).value;
+    if (head.number != TXN_COMPARE) return op;
+    op.revision = (int64_t)field(head.data, COMPARE_MOD_REVISION).value;
+    op.value = field(request.data, VALUE).data;
     return op;
 }
 
@@ -113,31 +114,34 @@ struct client_request op_request(struct bytes ops, uint64_t timeout_ns)
         .path = PATHS[request.number], .body = request.data, .timeout_ns = timeout_ns};
 }
 
-/* Returns whether the operation with this response was applied. */
-static bool count_one(struct pb_field response, struct op_counts *counts)
+/* Counts the response to the one operation `ops`. */
+static void count_one(struct bytes ops, struct pb_field response, int64_t revision,
+                      struct op_counts *counts, op_fn on_guarded, void *arg)
 {
-    const bool applied = response.number != TXN || field(response.data, SUCCEEDED).value != 0;
-    if (response.number == TXN) response = field(field(response.data, RESPONSES).data, 0);
+    if (response.number == TXN) {
+        const struct op op = op_first(ops);
+        const bool applied = field(response.data, SUCCEEDED).value != 0;
+        counts->unmet += !applied;
+        on_guarded(arg, &op, applied ? revision : 0);
+        response = field(field(response.data, RESPONSES).data, 0);
+    }
     if (response.number == DELETE) counts->deleted += field(response.data, DELETED).value;
-    counts->unmet += !applied;
-    return applied;
 }
 
-bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
-              void (*on_unmet)(void *arg, struct bytes key), void *arg)
+bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_guarded,
+              void *arg)
 {
     const int64_t revision = (int64_t)field(field(response, HEADER).data, HEADER_REVISION).value;
     struct pb_reader r = pb_reader_of(response);
     struct pb_field f = {.number = first_request(ops).number, .data = response};
     if (revision > counts->revision) counts->revision = revision;
     if (is_single(ops)) {
-        if (!count_one(f, counts)) on_unmet(arg, op_first(ops).key);
+        count_one(ops, f, revision, counts, on_guarded, arg);
         return true;
     }
     while (pb_next(&r, &f) > 0) {
-        if (f.number != RESPONSES) continue;
-        const struct bytes op = op_take(&ops, 1);
-        if (!count_one(field(f.data, 0), counts)) on_unmet(arg, op_first(op).key);
+        if (f.number == RESPONSES)
+            count_one(op_take(&ops, 1), field(f.data, 0), revision, counts, on_guarded, arg);
     }
     return field(response, SUCCEEDED).value != 0;
 }

@@ -37,15 +37,19 @@ int op_put_guard(const struct op *op, struct buf *txn);
 /* Removes up to `count` operations from the start of `*ops`, and returns them. */
 struct bytes op_take(struct bytes *ops, size_t count);
 
-/* Returns `key`, `deletes` and, of a guard that is not nested, `revision` of the first of `ops`. */
+/* Returns `key` and `deletes` of the first of `ops`; with a guard, also `revision` and `value`. */
 struct op op_first(struct bytes ops);
 
 /* Returns the call for `ops`. A single operation is sent as the request that it contains. */
 struct client_request op_request(struct bytes ops, uint64_t timeout_ns);
 
-/* Adds the response to that call to `counts`, and calls `on_unmet` for each nested guard that was
- * false. Returns false if a guard of the whole request was, so that nothing was applied. */
-bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
-              void (*on_unmet)(void *arg, struct bytes key), void *arg);
+/* Borrows an operation with a nested guard, and the revision that it has made; 0: the guard was
+ * false. */
+typedef void (*op_fn)(void *arg, const struct op *op, int64_t revision);
+
+/* Adds the response to that call to `counts`. Returns false if a guard of the whole request was
+ * false, so that nothing was applied. */
+bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_guarded,
+              void *arg);
 
 #endif

@@ -52,22 +52,16 @@ static void doubt(struct plan_doubt *d, struct bytes key, const char *why)
     key_blame(&d->first, key);
 }
 
-/* An export does not state its revision. Its newest key errs only towards a conflict. */
-static int64_t exported_revision(const struct plan *p)
-{
-    return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
-}
-
 /* Returns whether `put` was exported under its present name, so that another client has caused its
  * conflict. After a compaction, that is known only of a key that was updated. */
 static bool has_its_old_name(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
 {
     if (stored != NULL && stored->create_revision == put->create_revision &&
-        stored->mod_revision > exported_revision(p))
+        stored->mod_revision > plan__exported_revision(p))
         return true;
     if (put->mod_revision == 0 || p->spares_all) return false;
     struct pb_kv then;
-    if (key_read(p->out.ctl, put->key, exported_revision(p), &then, p->out.em) < 0)
+    if (key_read(p->out.ctl, put->key, plan__exported_revision(p), &then, p->out.em) < 0)
         ctl_forget_error(p->out.ctl, p->out.em);
     return then.mod_revision == put->mod_revision;
 }
@@ -78,6 +72,8 @@ static void note_conflict(struct plan *p, const struct pb_kv *stored, const stru
 {
     const int64_t revision = put->mod_revision;
     writer_conflict(&p->out, put->key);
+    plan__note_guarded(p, &(struct op){.key = put->key, .value = put->value, .revision = revision},
+                       0);
     if (has_its_old_name(p, stored, put)) return;
     p->spares_all = true;
     if (revision > 0 && (p->spared_min == 0 || revision < p->spared_min)) p->spared_min = revision;
@@ -127,9 +123,8 @@ static int check_empty(struct plan *p)
                                   "the prefix has no keys; to delete all their files, add "
                                   "--allow-empty"));
     case PLAN_EMPTY_WARNS:
-        cli_put(&p->out.ctl->err,
-                "Warning: the source has no keys, so all keys of the destination are deleted\n");
-        (void)cli_out_flush(&p->out.ctl->err);
+        cli_warn(&p->out.ctl->err,
+                 "the source has no keys, so all keys of the destination are deleted");
         break;
     case PLAN_EMPTY_ALLOWED: break;
     }
@@ -146,7 +141,7 @@ static int plan_deletion(struct plan *p, const struct pb_kv *stored)
         key_blame(p->out.em, stored->key);
         return E_INVAL;
     }
-    if (r->guard == PLAN_IF_UNCHANGED && stored->mod_revision > exported_revision(p)) {
+    if (r->guard == PLAN_IF_UNCHANGED && stored->mod_revision > plan__exported_revision(p)) {
         if (stored->mod_revision > p->kept_revision) p->kept_revision = stored->mod_revision;
         writer_conflict(&p->out, stored->key);
         return 0;
@@ -173,7 +168,6 @@ static bool note_held(struct plan *p, const struct pb_kv *kv)
 {
     const struct plan_rules *r = &p->rules;
     p->has_sibling |= is_sibling(r->prefix, kv->key);
-    if (kv->mod_revision > p->source_revision) p->source_revision = kv->mod_revision;
     cli_bar_count(&p->out.bar, p->source.count + p->puts, "keys read");
     return is_filtered(r, kv->key) || (r->compares && is_of_own_lock(kv));
 }
@@ -182,10 +176,9 @@ int plan_take(struct plan *p, const struct pb_kv *kv, struct bytes old_key)
 {
     const struct plan_rules *r = &p->rules;
     struct pb_kv wanted = *kv;
-    if (kv->key.len == 0 && (r->holds || r->dry_run)) {
-        errmsg_set(p->out.em, "the key is empty");
-        return E_INVAL;
-    }
+    if (kv->key.len == 0 && (r->holds || r->dry_run))
+        return CLI_INVALID(p->out.em, "the key is empty");
+    if (kv->mod_revision > p->source_revision) p->source_revision = kv->mod_revision;
     if (r->holds && note_held(p, kv)) return 0;
     if (r->lease != 0 || !copies_leases(r)) wanted.lease = r->lease;
     const int rc = wanted.lease != 0 && old_key.len > 0 ? plan__check_rename(p, old_key, kv->key)
@@ -263,44 +256,41 @@ int plan_delete_limit(struct bytes text, uint64_t keys, uint64_t *out)
 static void warn_of(const struct plan *p, const char *verb, const struct plan_doubt *d)
 {
     if (d->count == 0) return;
-    cli_printf(&p->out.ctl->err, "Warning: this %s %s; %s %" PRIu64 " such key(s)\n", verb,
-               d->first.text, p->rules.holds ? "--keep-leased prevents that for all" : "there are",
-               d->count);
+    cli_warn(&p->out.ctl->err, "this %s %s; %s %" PRIu64 " such key(s)", verb, d->first.text,
+             p->rules.holds ? "--keep-leased prevents that for all" : "there are", d->count);
 }
 
 static void warn(struct plan *p)
 {
     struct cli_out *err = &p->out.ctl->err;
     if (p->kept_revision > 0 && p->rules.revision == 0)
-        cli_printf(err,
-                   "Warning: keys that the input lacks are newer than all its lines, so another "
-                   "client may have created them; if you removed all of them, add --rev %" PRId64
-                   "; if only some, give the mod_revision of the newest of those\n",
-                   p->kept_revision);
+        cli_warn(err,
+                 "keys that the input lacks are newer than all its lines, so another "
+                 "client may have created them; if you removed all of them, add --rev %" PRId64
+                 "; if only some, give the mod_revision of the newest of those",
+                 p->kept_revision);
     if (!p->spares_all) warn_of(p, "deletes", &p->leased);
     warn_of(p, "changes", &p->unleased);
     if (p->unmoved.count > 0)
-        cli_printf(err,
-                   "Warning: --keep-leased keeps the stored lease of %s; there are %" PRIu64
-                   " such key(s)\n",
-                   p->unmoved.first.text, p->unmoved.count);
+        cli_warn(err,
+                 "--keep-leased keeps the stored lease of %s; there are %" PRIu64 " such key(s)",
+                 p->unmoved.first.text, p->unmoved.count);
     if (p->skipped > 0)
-        cli_printf(err,
-                   "Warning: skipped %" PRIu64 " key(s) whose lease has ended; --no-leases "
-                   "restores them\n",
-                   p->skipped);
-    (void)cli_out_flush(err);
+        cli_warn(err,
+                 "skipped %" PRIu64 " key(s) whose lease has ended; --no-leases "
+                 "restores them",
+                 p->skipped);
 }
 
 bool plan__spares_all(struct plan *p)
 {
     if (!p->rules.holds || p->deletions == 0 || (!p->spares_all && p->out.counts.unmet == 0))
         return false;
-    cli_printf(&p->out.ctl->err,
-               "Warning: nothing is deleted, since a key in conflict may be the new name of one of "
-               "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
-               "mod_revision\n",
-               p->deletions);
+    cli_warn(&p->out.ctl->err,
+             "nothing is deleted, since a key in conflict may be the new name of one of "
+             "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
+             "mod_revision",
+             p->deletions);
     return true;
 }
 
@@ -340,10 +330,8 @@ int plan_finish(struct plan *p, int rc)
 static int note_start(struct plan *p)
 {
     struct key_pager keys = stored_keys(p);
-    keys.keys_only = true;
-    const int rc = key_pager_open(&keys, p->out.em);
+    const int rc = key_pager_peek(&keys, p->out.em);
     p->stored_revision = p->out.counts.revision = keys.revision;
-    key_pager_close(&keys);
     return rc;
 }
 
@@ -353,14 +341,15 @@ int plan_init(struct plan *p)
     key_sort_init(&p->source);
     key_sort_init(&p->held_puts);
     key_sort_init(&p->held_deletions);
+    key_sort_init(&p->overwritten);
+    key_sort_init(&p->refused);
     p->held_puts.keeps_first = r->guard == PLAN_IF_ABSENT;
     buf_init(&p->largest, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
     buf_init(&p->grants, &os_heap, INPUT_RECORD_BYTES_MAX);
     p->shares_terminal = p->out.bar.to != NULL && isatty(STDOUT_FILENO) == 1;
-    if (r->lists) {
-        p->out.on_applied = plan__list_applied;
-        p->out.arg = p;
-    }
+    if (r->lists) p->out.on_applied = plan__list_applied;
+    if (r->guard == PLAN_IF_UNCHANGED) p->out.on_guarded = plan__note_guarded;
+    if (p->out.arg == NULL) p->out.arg = p;
     if (!r->dry_run && p->divert == NULL) {
         writer_init(&p->out);
         if (r->catches_signals && !r->holds) signals_catch(p->out.client);
@@ -377,6 +366,8 @@ void plan_deinit(struct plan *p)
     key_sort_deinit(&p->source);
     key_sort_deinit(&p->held_puts);
     key_sort_deinit(&p->held_deletions);
+    key_sort_deinit(&p->overwritten);
+    key_sort_deinit(&p->refused);
     buf_deinit(&p->largest);
     buf_deinit(&p->grants);
 }

@@ -85,6 +85,8 @@ struct plan {
     int64_t spared_min, spared_max;
     struct plan_doubt leased, unleased, unmoved;
     struct key_sort source, held_puts, held_deletions;
+    struct key_sort overwritten, refused; /* see rescue.c */
+    struct errmsg unnoted;                /* why those are incomplete, or empty */
     struct buf largest; /* the largest held put, as an operation, if it is worth a probe */
     int64_t last_lease; /* that was looked up */
     bool last_lease_lives;

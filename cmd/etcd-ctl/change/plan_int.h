@@ -9,6 +9,19 @@
 /* Returns whether the conflicts of the puts forbid the held deletions, and then warns of that. */
 bool plan__spares_all(struct plan *p);
 
+/* An export does not state its revision. Its newest key errs only towards a conflict. */
+static inline int64_t plan__exported_revision(const struct plan *p)
+{
+    return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
+}
+
+/* --- rescue.c --- */
+
+/* The writer's `on_guarded` for PLAN_IF_UNCHANGED. */
+void plan__note_guarded(void *plan, const struct op *op, int64_t revision);
+/* Puts back each overwritten value that a conflict has kept from getting its new name. */
+int plan__rescue(struct plan *p);
+
 /* --- apply.c --- */
 
 /* Passes on a change that the rules have accepted: it is listed, held or sent. */

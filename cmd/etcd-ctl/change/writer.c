@@ -18,7 +18,6 @@
 #include "../key_call.h"
 #include "base/assert.h"
 #include "client/login.h"
-#include "os/clock.h"
 #include "os/heap.h"
 #include "signals.h"
 
@@ -69,16 +68,6 @@ struct piece {
     struct bytes ops;
     size_t first, count;
 };
-
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t now_ns(void)
-{
-    return os_clock.mono_ns(os_clock.arg);
-}
 
 static bool is_timed(const struct writer *w)
 {
@@ -139,7 +128,7 @@ static void fail_request(const struct writer_batch *k, struct piece piece, int r
 static bool stopped(struct writer *w)
 {
     if (w->signal_ns == 0 && signals_caught()) {
-        w->signal_ns = now_ns();
+        w->signal_ns = ctl_now_ns();
         (void)fail_at(w, present_number(w), CLI_INTERRUPTED, E_INTR, "interrupted");
     }
     return w->rc < 0;
@@ -151,14 +140,14 @@ void writer_conflict(struct writer *w, struct bytes key)
     cli_bar_end(&w->bar);
     cli_put(&w->ctl->err, "conflict: ");
     cli_put_plain(&w->ctl->err, key);
-    cli_put(&w->ctl->err, "\n");
-    (void)cli_out_flush(&w->ctl->err);
+    CLI_SAY(&w->ctl->err, "\n");
 }
 
-static void on_unmet(void *arg, struct bytes key)
+static void on_guarded(void *arg, const struct op *op, int64_t revision)
 {
     struct writer *w = arg;
-    if (!w->skips_unmet) writer_conflict(w, key);
+    if (revision == 0 && !w->skips_unmet) writer_conflict(w, op->key);
+    if (w->on_guarded != NULL) w->on_guarded(w->arg, op, revision);
 }
 
 /* --- one piece at a time ---------------------------------------------------------------------- */
@@ -175,7 +164,7 @@ static int send_piece(struct writer *w, struct piece piece, bool *applied, struc
         (void)poll(NULL, 0, MEMORY_PAUSE_MS);
         rc = client_unary(w->client, &req, &response, st);
     }
-    *applied = rc == 0 && op_count(piece.ops, buf_bytes(&response), &w->counts, on_unmet, w);
+    *applied = rc == 0 && op_count(piece.ops, buf_bytes(&response), &w->counts, on_guarded, w);
     buf_deinit(&response);
     return rc;
 }
@@ -199,7 +188,7 @@ static void send_in_pieces(struct writer_batch *k)
         struct client_status st = {GRPC_OK, ""};
         struct bytes after = rest;
         bool applied = false;
-        piece.count = smaller(smaller(piece.count, w->keys_max), k->count - piece.first);
+        piece.count = ctl_min(ctl_min(piece.count, w->keys_max), k->count - piece.first);
         piece.ops = op_take(&after, piece.count);
         int rc = send_piece(w, piece, &applied, &st);
         if (applied) {
@@ -280,7 +269,7 @@ static void on_done(void *arg, const struct client_result *r)
         return;
     }
     part->applied = k->partly = true;
-    (void)op_count(part->ops, r->answer, &k->w->counts, on_unmet, k->w);
+    (void)op_count(part->ops, r->answer, &k->w->counts, on_guarded, k->w);
 }
 
 /* Starts the parts that have not been applied. What cannot be started fails as a call would. */
@@ -290,7 +279,7 @@ static void start(struct writer_batch *k)
     struct bytes rest = buf_bytes(k->replaced > 0 ? &k->distinct : &k->body);
     w->flight_count++;
     k->sent_bytes = w->flight_bytes += k->body.len;
-    k->sent_ns = now_ns();
+    k->sent_ns = ctl_now_ns();
     k->login = client_login_count(w->client);
     k->in_flight = k->unsent = true;
     k->rc = 0;
@@ -327,7 +316,7 @@ static bool may_send_again(struct writer_batch *k)
 static void adapt_to_link(struct writer *w, const struct writer_batch *k)
 {
     const double factor = (double)timeout_ns(w) / TIMEOUT_SHARE /
-                          (double)(now_ns() - k->sent_ns + 1);
+                          (double)(ctl_now_ns() - k->sent_ns + 1);
     w->flight_bytes_max = (size_t)((double)k->sent_bytes * (factor < 2 ? factor : 2));
 }
 
@@ -382,7 +371,7 @@ static void pump(struct writer *w, uint64_t wait_ns)
 static void drain(struct writer *w)
 {
     while (w->flight_count > 0 &&
-           !(stopped(w) && w->signal_ns != 0 && now_ns() - w->signal_ns > GRACE_NS))
+           !(stopped(w) && w->signal_ns != 0 && ctl_now_ns() - w->signal_ns > GRACE_NS))
         pump(w, w->signal_ns != 0 ? POLL_NS : 0);
     for (size_t i = 0; w->flight_count > 0 && i < WINDOW; i++) {
         if (w->batches[i].in_flight) (void)fail_at(w, number_of(&w->batches[i], 0), 0, 0, NULL);
@@ -487,20 +476,15 @@ int writer_flush(struct writer *w)
     return w->rc;
 }
 
-static bool is_readable(int fd, int timeout_ms)
-{
-    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, timeout_ms) > 0;
-}
-
 int writer_wait(struct writer *w, int fd)
 {
-    while (!stopped(w) && !is_readable(fd, 0)) {
+    while (!stopped(w) && !input_ready(fd, 0)) {
         /* A producer that is only a little slower than the server must not cause small batches. */
-        if (w->flight_count == 0 && !is_readable(fd, w->filling != NULL ? PAUSE_MS : 0))
+        if (w->flight_count == 0 && !input_ready(fd, w->filling != NULL ? PAUSE_MS : 0))
             send_filling(w);
         if (w->flight_count > 0) {
             pump(w, POLL_NS);
-        } else if (w->filling == NULL && is_readable(fd, SIGNAL_POLL_MS)) {
+        } else if (w->filling == NULL && input_ready(fd, SIGNAL_POLL_MS)) {
             /* Notices that the connection has ended before it is written to. */
             (void)client_run(w->client, POLL_NS);
         }
@@ -511,7 +495,7 @@ int writer_wait(struct writer *w, int fd)
 void writer_init(struct writer *w)
 {
     const bool atomic = w->mode == WRITER_ATOMIC;
-    map_bytes_init(&w->keys, &os_heap, now_ns());
+    map_bytes_init(&w->keys, &os_heap, ctl_now_ns());
     if (w->keys_max == 0 || atomic) w->keys_max = INT32_MAX;
     w->any_size |= atomic;
     w->batches = alloc_zero(&os_heap, WINDOW * sizeof *w->batches);

@@ -39,7 +39,7 @@ static int read_at(struct follower *f, int64_t *revision)
     struct ctl_rpc rpc = {.arena = &arena, .persists = !f->impatient};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct errmsg ignored = {""};
-    request.key = key_data(key.len > 0 ? key : bytes_of("", 1));
+    request.key = cli_data(key.len > 0 ? key : bytes_of("", 1));
     request.revision = *revision;
     request.count_only = true;
     arena_init(&arena, f->ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);
@@ -112,11 +112,11 @@ int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em)
 {
     int rc = 0;
     do { /* at least once, so that a delay of this process does not pass for silence */
-        const uint64_t now_ns = session_now_ns();
+        const uint64_t now_ns = ctl_now_ns();
         uint64_t wait_ns = until_ns > now_ns ? until_ns - now_ns : 1;
         if (wait_ns > PROGRESS_INTERVAL_NS) wait_ns = PROGRESS_INTERVAL_NS;
         rc = client_watch_next(&f->watch, until_ns == SESSION_NEVER ? 0 : wait_ns, &f->status);
-    } while (rc == E_AGAIN && session_now_ns() < until_ns);
+    } while (rc == E_AGAIN && ctl_now_ns() < until_ns);
     f->gap = FOLLOW_NO_GAP;
     f->response = rc == 0 ? f->watch.response : NULL;
     if (rc == 0)
@@ -166,10 +166,8 @@ int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
         if (status != FOLLOW_LIST_AGAIN) return status == FOLLOW_DONE ? CLI_OK : status;
         if (f.gap == FOLLOW_COMPACTED)
             errmsg_set(em, "revisions were compacted before they could be watched");
-        if (f.gap != FOLLOW_NO_GAP && warnings != NULL) {
-            cli_printf(warnings, "Warning: %s; continuing with the present state\n", em->text);
-            (void)cli_out_flush(warnings);
-        }
+        if (f.gap != FOLLOW_NO_GAP && warnings != NULL)
+            cli_warn(warnings, "%s; continuing with the present state", em->text);
         ctl_forget_error(ctl, em);
         if (f.gap != FOLLOW_NO_GAP) thread_pause(GAP_PAUSE_NS);
     }

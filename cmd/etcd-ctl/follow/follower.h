@@ -40,7 +40,7 @@ void follow_deinit(struct follower *f);
 /* Follows the borrowed range after `revision`, which the cluster has had; with 0, from now on. */
 void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_t revision);
 
-/* Returns 0 for the next response, or E_AGAIN once `until_ns` (session_now_ns()) has passed.
+/* Returns 0 for the next response, or E_AGAIN once `until_ns` (ctl_now_ns()) has passed.
  * Errors, described in `em`: those of the cluster; with `gap`, E_COMPACTED or else E_FUTURE_REV.
  * After a restore or a change of cluster, `cluster_id` and `known` are the present ones, and
  * further calls continue there, at the position or at `known`, whichever is earlier. */

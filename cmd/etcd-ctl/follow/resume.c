@@ -24,11 +24,16 @@
 
 enum { FILE_BYTES_MAX = 64, DIGITS = 16, IDENTITY_BYTES = RESUME_FIELDS * (DIGITS + 1) };
 
+#define USED_ELSEWHERE "%s was last used for %s; continuing after it"
+
 static int open_identity(const struct resume *r, int flags)
 {
     char path[PATH_MAX + 1]; /* a name that is cut is still too long */
     (void)snprintf(path, sizeof path, "%s.identity", r->path);
-    return open(path, flags | O_NOFOLLOW | O_CLOEXEC, 0644);
+    const int fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, 0644);
+    /* One that another user has left is replaced, as the resume file is. */
+    if (fd >= 0 || errno != EACCES || flags == O_RDONLY) return fd;
+    return unlink(path) < 0 && errno != ENOENT ? -1 : open(path, flags | O_EXCL | O_CLOEXEC, 0644);
 }
 
 /* An identity that is absent or damaged stays unknown. */
@@ -53,6 +58,7 @@ static int write_identity(const struct resume *r, struct errmsg *em)
         (void)snprintf(text + i * (DIGITS + 1), DIGITS + 2, "%016" PRIx64 "%c", r->identity[i],
                        i + 1 < RESUME_FIELDS ? ' ' : '\n');
     const int fd = open_identity(r, O_WRONLY | O_CREAT | O_DSYNC);
+    if (fd < 0 && errno == EPERM) return 0; /* in a sticky directory; its revisions soon differ */
     const int rc = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, bytes_str(text));
     if (fd >= 0) (void)close(fd);
     if (rc < 0) errmsg_set(em, "%s.identity: %s", r->path, err_text(rc));
@@ -64,13 +70,6 @@ static uint64_t modified_ns(const struct resume *r)
     struct stat st;
     if (stat(r->path, &st) < 0) return 0;
     return (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
-}
-
-static void warn(const struct resume *r, const char *other)
-{
-    cli_printf_visible(r->warnings, "Warning: %s was last used for %s; continuing after it\n",
-                       r->path, other);
-    (void)cli_out_flush(r->warnings);
 }
 
 static int read_revision(struct resume *r, struct errmsg *em)
@@ -99,7 +98,8 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
         if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
             (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {
             r->cluster_id = id[RESUME_CLUSTER];
-            if (range != id[RESUME_RANGE]) warn(r, "other keys");
+            if (range != id[RESUME_RANGE])
+                cli_warn(r->warnings, USED_ELSEWHERE, r->path, "other keys");
         }
     }
     id[RESUME_RANGE] = range;
@@ -114,7 +114,7 @@ int resume_save(struct resume *r, const struct follower *f, int64_t revision, st
     const bool moved = id[RESUME_CLUSTER] != f->cluster_id;
     if (revision == r->revision && r->is_saved && !moved) return CLI_OK;
     if (moved && id[RESUME_REFUSED] == 0 && id[RESUME_CLUSTER] != 0 && f->cluster_id != 0)
-        warn(r, "another cluster");
+        cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
     id[RESUME_CLUSTER] = f->cluster_id;
     id[RESUME_OLD] = (uint64_t)r->revision;
     id[RESUME_NEW] = (uint64_t)revision;

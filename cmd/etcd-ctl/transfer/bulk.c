@@ -52,11 +52,7 @@ static int read_records(struct bulk *b)
     uint64_t count = 0;
     int rc = 0;
     for (; (rc = bulk_next(&b->in, &pair, &why)) > 0; count++) {
-        const struct pb_kv kv = {.key = pair.key,
-                                 .value = pair.value,
-                                 .lease = pair.lease,
-                                 .create_revision = pair.create_revision,
-                                 .mod_revision = pair.mod_revision};
+        const struct pb_kv kv = bulk_pair(&pair);
         rc = plan_take(&b->plan, &kv, b->in.old_key);
         if (rc < 0 && (rc == E_INVAL || streams(&b->o->plan)))
             return fail_input(b, CLI_BAD_INPUT, rc, w->em);
@@ -80,12 +76,9 @@ static int open_input(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     b->is_file = fstat(b->in.input.fd, &st) == 0 && S_ISREG(st.st_mode);
     if (path != NULL && S_ISDIR(st.st_mode))
         return cli_fail(em, CLI_BAD_ARGS, "%s is a directory; use `--dir` and `--prefix`", path);
-    if (b->o->skip > 0 && !b->is_file) {
-        cli_put(&ctl->err,
-                "Warning: the input is not a file; --skip omits the wrong records unless "
-                "they are the same as before\n");
-        (void)cli_out_flush(&ctl->err);
-    }
+    if (b->o->skip > 0 && !b->is_file)
+        cli_warn(&ctl->err, "the input is not a file; --skip omits the wrong records unless "
+                            "they are the same as before");
     return CLI_OK;
 }
 
@@ -134,42 +127,36 @@ static void tell_failure(const struct bulk *b)
     if (w->status != CLI_BAD_INPUT || w->failed_at > b->o->skip) tell_position(b, &w->ctl->err);
 }
 
-int bulk_report(struct ctl *ctl, const struct bulk_result *written,
-                const struct bulk_result *deleted, struct errmsg *em)
+void bulk_report(struct ctl *ctl, const uint64_t *written, const uint64_t *deleted,
+                 int64_t revision)
 {
-    const struct bulk_result w = written != NULL ? *written : (struct bulk_result){0};
-    const struct bulk_result d = deleted != NULL ? *deleted : (struct bulk_result){0};
-    const int64_t revision = w.revision > d.revision ? w.revision : d.revision;
     struct cli_out *out = &ctl->out;
     if (ctl->printer.format == CLI_SIMPLE) {
-        cli_printf(out, "%" PRIu64 "\n", w.changed + d.changed);
+        cli_printf(out, "%" PRIu64 "\n",
+                   (written != NULL ? *written : 0) + (deleted != NULL ? *deleted : 0));
     } else if (ctl->printer.format == CLI_FIELDS) {
-        if (written != NULL) cli_printf(out, "\"Written\" : %" PRIu64 "\n", w.changed);
-        if (deleted != NULL) cli_printf(out, "\"Deleted\" : %" PRIu64 "\n", d.changed);
+        if (written != NULL) cli_printf(out, "\"Written\" : %" PRIu64 "\n", *written);
+        if (deleted != NULL) cli_printf(out, "\"Deleted\" : %" PRIu64 "\n", *deleted);
         cli_printf(out, "\"Revision\" : %" PRId64 "\n", revision);
     } else {
         struct json_writer json = cli_json_begin(out);
-        if (written != NULL) json_put_uint(&json, "written", w.changed);
-        if (deleted != NULL) json_put_uint(&json, "deleted", d.changed);
+        if (written != NULL) json_put_uint(&json, "written", *written);
+        if (deleted != NULL) json_put_uint(&json, "deleted", *deleted);
         json_put_int(&json, "revision", revision);
         cli_json_end(out, &json);
     }
-    if (w.conflicts + d.conflicts == 0) return CLI_OK;
-    return cli_fail(em, CLI_CONDITION_FALSE,
-                    "%" PRIu64 " key(s) had a conflict, and were left as they are",
-                    w.conflicts + d.conflicts);
 }
 
 static int report(const struct plan *p)
 {
     const struct writer *w = &p->out;
-    const struct bulk_result written = {p->written, w->conflicts, w->counts.revision};
-    const struct bulk_result deleted = {w->counts.deleted, w->conflicts, w->counts.revision};
-    if (p->rules.dry_run) return CLI_OK;
-    if (p->rules.names_deletions) return bulk_report(w->ctl, NULL, &deleted, w->em);
-    return bulk_report(w->ctl, &written,
-                       p->rules.deletes ? &(struct bulk_result){.changed = deleted.changed} : NULL,
-                       w->em);
+    const struct plan_rules *r = &p->rules;
+    if (r->dry_run) return CLI_OK;
+    bulk_report(w->ctl, r->names_deletions ? NULL : &p->written,
+                r->names_deletions || r->deletes ? &w->counts.deleted : NULL, w->counts.revision);
+    if (w->conflicts == 0) return CLI_OK;
+    return cli_fail(w->em, CLI_CONDITION_FALSE,
+                    "%" PRIu64 " key(s) had a conflict, and were left as they are", w->conflicts);
 }
 
 int bulk_check_format(const struct ctl *ctl, struct errmsg *em)

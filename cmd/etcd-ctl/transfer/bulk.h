@@ -38,12 +38,6 @@ struct bulk_opts {
     bool skips_present; /* with PLAN_IF_ABSENT, a key that exists is not a conflict */
 };
 
-struct bulk_result {
-    uint64_t changed; /* keys that were put or deleted */
-    uint64_t conflicts;
-    int64_t revision; /* the highest of any response */
-};
-
 /* --- input (bulk_in.c) ------------------------------------------------------------------------ */
 
 struct bulk_in {
@@ -69,6 +63,12 @@ void bulk_in_deinit(struct bulk_in *in);
 /* Takes the next record after the skipped ones; it is valid until the next call. Returns 1, or 0
  * at the end. Errors: E_INVAL with the cause in `em`; those of input_line(). */
 int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em);
+
+static inline struct pb_kv bulk_pair(const struct cli_pair *p)
+{
+    return (struct pb_kv){p->key,     p->create_revision, p->mod_revision,
+                          p->version, p->value,           p->lease};
+}
 
 /* Returns what `number` counts, for messages: "line", "pair", ... */
 const char *bulk_record_name(const struct bulk_in *in);
@@ -99,9 +99,9 @@ int import_dir(const char *dir, struct plan *plan);
 /* Fails unless bulk_report() supports the output format. Returns an exit code. */
 int bulk_check_format(const struct ctl *ctl, struct errmsg *em);
 
-/* Prints the results, of which one may be NULL. Returns an exit code: 9 if there are conflicts. */
-int bulk_report(struct ctl *ctl, const struct bulk_result *written,
-                const struct bulk_result *deleted, struct errmsg *em);
+/* Prints the numbers of keys, of which one may be NULL. */
+void bulk_report(struct ctl *ctl, const uint64_t *written, const uint64_t *deleted,
+                 int64_t revision);
 
 /* Connects unless that has been done, makes the changes, and prints the result. Returns an exit
  * code. After a failure, standard error has what was written. */

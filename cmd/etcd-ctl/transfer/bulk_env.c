@@ -48,16 +48,10 @@ static bool at_end(struct parser *p)
     return peek(p, 0) == END || (apart && peek(p, 0) == '#');
 }
 
-static int invalid(const struct parser *p, const char *cause)
-{
-    errmsg_set(p->em, "%s", cause);
-    return E_INVAL;
-}
-
 static int check_line(const struct parser *p)
 {
     if (memchr(p->rest.data, '\0', p->rest.len) == NULL) return 0;
-    return invalid(p, "a variable cannot contain NUL; is this a .env file?");
+    return CLI_INVALID(p->em, "a variable cannot contain NUL; is this a .env file?");
 }
 
 static struct bytes take_word(struct parser *p)
@@ -75,7 +69,7 @@ static int take_name(struct parser *p)
     struct bytes name = take_word(p);
     if (bytes_eq(name, bytes_str("export")) && peek(p, 0) != '=') name = take_word(p);
     if (name.len == 0 || peek(p, 0) != '=')
-        return invalid(p, "expected NAME=VALUE, with a name of letters, digits and _ . -");
+        return CLI_INVALID(p->em, "expected NAME=VALUE, with a name of letters, digits and _ . -");
     (void)take(p, 1);
     int rc = buf_put_bytes(p->out, p->in->o->plan.prefix);
     return rc < 0 ? rc : buf_put_bytes(p->out, name);
@@ -126,7 +120,8 @@ static int take_bare(struct parser *p)
     for (const uint8_t *from = p->rest.data; rc == 0 && !at_end(p); from = p->rest.data) {
         const size_t blanks = (size_t)(p->rest.data - from);
         if (memchr(from, '\r', blanks) != NULL)
-            return invalid(p, "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
+            return CLI_INVALID(p->em,
+                               "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
         check_bare(p, blanks > 0);
         rc = buf_put(p->out, from, blanks);
         if (rc == 0) rc = take_unexpanded(p);
@@ -138,7 +133,7 @@ static int continue_line(struct parser *p)
 {
     int rc = input_line(&p->in->input, &p->rest, p->em);
     p->in->continued++;
-    if (rc == 0) return invalid(p, "the quote is never closed");
+    if (rc == 0) return CLI_INVALID(p->em, "the quote is never closed");
     return rc < 0 ? rc : check_line(p);
 }
 
@@ -182,7 +177,7 @@ static int take_quoted(struct parser *p)
         } else if (at_end(p) || peek(p, 0) == '#') {
             break;
         } else {
-            rc = invalid(p, "text follows the closing quote; quote the whole value");
+            rc = CLI_INVALID(p->em, "text follows the closing quote; quote the whole value");
         }
     }
     return rc;

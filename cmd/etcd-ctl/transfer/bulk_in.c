@@ -28,20 +28,13 @@ const char *bulk_record_name(const struct bulk_in *in)
     return in->had_list ? "record" : "line";
 }
 
-static int invalid(struct errmsg *em, const char *cause)
-{
-    errmsg_set(em, "%s", cause);
-    return E_INVAL;
-}
-
 void bulk_warn(struct bulk_in *in, const char *text)
 {
     const char *file = in->o->file;
     if (in->warning_count > BULK_WARNINGS_MAX) return;
     if (in->warning_count++ == BULK_WARNINGS_MAX) text = "further warnings are not shown";
-    cli_printf_visible(in->warnings, "Warning: %s%sline %llu: %s\n", file != NULL ? file : "",
-                       file != NULL ? ": " : "", (unsigned long long)in->number, text);
-    (void)cli_out_flush(in->warnings);
+    cli_warn(in->warnings, "%s%sline %llu: %s", file != NULL ? file : "", file != NULL ? ": " : "",
+             (unsigned long long)in->number, text);
 }
 
 void bulk_warn_once(struct bulk_in *in, const char *text)
@@ -55,7 +48,7 @@ void bulk_warn_once(struct bulk_in *in, const char *text)
 static int begin_list(struct bulk_in *in, bool skipped, struct errmsg *em)
 {
     if (!in->json.list_has_values && !in->o->keys_only && !in->o->base64 && !skipped)
-        return invalid(
+        return CLI_INVALID(
             em,
             "no key has a value, as with `get --keys-only`; to write empty values, add --base64");
     in->listing = in->had_list = true;
@@ -102,7 +95,7 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
 static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     if (memchr(line.data, '\0', line.len) != NULL)
-        return invalid(em, "the key contains NUL; for NUL-terminated keys use --stdin0");
+        return CLI_INVALID(em, "the key contains NUL; for NUL-terminated keys use --stdin0");
     if (text_trim(line).len != line.len)
         bulk_warn_once(in, "white space around a key is part of it");
     *out = (struct cli_pair){.key = line};
@@ -117,7 +110,7 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
     if (rc == 0 && !out->has_value && !in->o->keys_only)
-        return invalid(em, "no tab between key and value");
+        return CLI_INVALID(em, "no tab between key and value");
     return rc < 0 ? rc : 1;
 }
 
@@ -170,7 +163,7 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
         const char *text = cli_text(map->items[i]);
         const char *sign = strchr(text, '=');
         char *copy = arena_new(&ctl->arena, strlen(text) + 1);
-        if (rules == NULL || copy == NULL) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+        if (rules == NULL || copy == NULL) return cli_fail_rc(em, E_NOMEM);
         if (sign == NULL)
             return cli_fail(em, CLI_BAD_ARGS, "`--prefix-map` needs OLD=NEW, not \"%s\"", text);
         const size_t signs = split_rule(text, copy, &rules[i]);
@@ -179,11 +172,10 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
             rules[i] =
                 (struct bulk_rule){bytes_of(text, (size_t)(sign - text)), bytes_str(sign + 1)};
         if (signs <= 1) continue;
-        cli_printf_visible(&ctl->err,
-                           "Warning: --prefix-map \"%s\" is split at its first =, after \"%.*s\"; "
-                           "write \\= for one that is part of a prefix\n",
-                           text, (int)rules[i].from.len, copy);
-        (void)cli_out_flush(&ctl->err);
+        cli_warn(&ctl->err,
+                 "--prefix-map \"%s\" is split at its first =, after \"%.*s\"; "
+                 "write \\= for one that is part of a prefix",
+                 text, (int)rules[i].from.len, copy);
     }
     o->rules = rules;
     o->rule_count = map->count;
@@ -194,12 +186,10 @@ static int note_unmapped(struct bulk_in *in, struct bytes key, struct errmsg *em
 {
     struct errmsg why = {"no --prefix-map matches it"};
     key_blame(&why, key);
-    if (in->o->refuses_unmapped) return invalid(em, why.text);
+    if (in->o->refuses_unmapped) return CLI_INVALID(em, "%s", why.text);
     in->had_unmapped = true;
-    cli_printf(in->warnings,
-               "Warning: %s; such keys keep their names, unless --refuse-unmapped is given\n",
-               why.text);
-    (void)cli_out_flush(in->warnings);
+    cli_warn(in->warnings, "%s; such keys keep their names, unless --refuse-unmapped is given",
+             why.text);
     return 0;
 }
 
@@ -225,16 +215,14 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
     int rc = 0;
     while (rc == 0 || (rc > 0 && in->number <= in->o->skip))
         rc = take_next(in, out, em);
-    if (rc == E_EOF && in->number <= in->o->skip) {
-        errmsg_set(em, "the input ends here, before --skip %" PRIu64 "; omit that flag",
-                   in->o->skip);
-        return E_INVAL;
-    }
+    if (rc == E_EOF && in->number <= in->o->skip)
+        return CLI_INVALID(em, "the input ends here, before --skip %" PRIu64 "; omit that flag",
+                           in->o->skip);
     if (rc < 0) return rc == E_EOF ? 0 : rc;
     in->old_key = BYTES_EMPTY;
-    if (!in->o->keys_only && !out->has_value) return invalid(em, "no \"value\"");
+    if (!in->o->keys_only && !out->has_value) return CLI_INVALID(em, "no \"value\"");
     if (in->o->plan.guard == PLAN_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
-        return invalid(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
+        return CLI_INVALID(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
     rc = map_prefix(in, &out->key, em);
     if (rc < 0) return rc;
     if (key_has_prefix(out->key, in->o->plan.prefix)) return 1;

@@ -1,4 +1,5 @@
 /* export: the keys of a prefix at one revision, in a form that import reads. */
+#include "../get_show.h"
 #include "../key_call.h"
 #include "../key_sort.h"
 #include "bulk.h"
@@ -7,11 +8,9 @@
 /* `export $UNSET --env -- ./server` would otherwise succeed without a word. */
 static void warn_of_lone_command(struct export_job *job)
 {
-    if (job->prefix_may_be_command && job->keys.total == 0) {
-        cli_put(&job->ctl->err, "Warning: the word after -- is taken as the prefix, and has no "
-                                "keys; to run it as a command, put a prefix before --\n");
-        (void)cli_out_flush(&job->ctl->err);
-    }
+    if (job->prefix_may_be_command && job->keys.total == 0)
+        cli_warn(&job->ctl->err, "the word after -- is taken as the prefix, and has no "
+                                 "keys; to run it as a command, put a prefix before --");
     job->prefix_may_be_command = false;
 }
 
@@ -44,17 +43,6 @@ void export_hold_output(struct ctl *ctl)
     if (cli_out_is_pipe(&ctl->out)) cli_out_hold(&ctl->out, key_sort_opts().temp_dir);
 }
 
-/* Returns what import rejects, since a pipe does not pass on the exit code. After a part of the
- * output, -0 and -w json need nothing more: they lack the last NUL or bracket. */
-static const char *failure_marker(const struct cli_printer *p, bool has_printed)
-{
-    if (p->format == CLI_JSONL || (p->format == CLI_JSON && !has_printed))
-        return CLI_JSONL_INCOMPLETE;
-    if (p->format != CLI_SIMPLE) return "";
-    if (p->style == CLI_ESCAPED) return "\\";
-    return has_printed || p->keys_only ? "" : "incomplete";
-}
-
 static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cli_get_values *v,
                          const Etcdserverpb__RangeRequest *request, struct errmsg *em)
 {
@@ -68,11 +56,11 @@ static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cl
     p->style = v->null ? CLI_NULS : v->escape ? CLI_ESCAPED : CLI_LINES;
     if (p->format == CLI_SIMPLE && p->style == CLI_LINES) p->format = CLI_JSONL;
     export_hold_output(ctl);
-    if (status == CLI_OK) status = ctl_print_range(ctl, request, &count, em);
+    if (status == CLI_OK) status = ctl_print_range(ctl, v, request, &count, em);
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
     if (status != CLI_OK) {
         const bool has_printed = !cli_out_discard(&ctl->out) && count > 0;
-        cli_put(&ctl->out, failure_marker(p, has_printed));
+        cli_put(&ctl->out, get_show_failure(p, has_printed));
     }
     return status;
 }
@@ -177,7 +165,7 @@ const struct cli_command ctl_export_command = {
     .usage = "[options] [prefix] [-- command [arguments]]",
     .brief = "Print keys and values for import, or write them to a directory",
     .details =
-        "Print the keys with a prefix, or all keys, at one revision, as JSON lines (-w jsonl). "
+        "Print the keys with a prefix, or all keys, at one revision, as JSON lines (--jsonl). "
         "import reads those, and also -w json, -0 (--null), --escape, --env and --dir. -w fields, "
         "-w protobuf and -w table print as get does.\n\n"
         "With --dir and --env, the rest of a key after the prefix names a file or a "

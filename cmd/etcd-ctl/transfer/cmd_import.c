@@ -4,11 +4,10 @@
 
 struct import_values {
     struct cli_bulk_values bulk;
-    struct bytes dir, prefix, max_deletes;
+    struct plan_rules plan;
+    struct bytes dir;
     struct cli_words prefix_map;
-    struct name_filter filter;
-    int64_t revision;
-    bool dry_run, refuse_unmapped, env, sync, atomic, allow_empty, allow_root, keep_leased;
+    bool refuse_unmapped, env, sync, atomic, allow_empty, allow_root;
 };
 
 /* Returns whether the input has names, which the prefix turns into keys. */
@@ -26,7 +25,8 @@ static bool reads_whole(const struct import_values *v)
 static const char *check_input(const struct import_values *v, struct cli_call *call)
 {
     if (v->dir.len == 0 && ctl_flag_given(call, "dir")) return "`--dir` must not be empty";
-    if (v->prefix.len == 0 && ctl_flag_given(call, "prefix")) return "`--prefix` must not be empty";
+    if (v->plan.prefix.len == 0 && ctl_flag_given(call, "prefix"))
+        return "`--prefix` must not be empty";
     if ((v->dir.len > 0) + v->env + bulk_wanted(&v->bulk) > 1)
         return "the input has one format: choose `--dir`, `--env` or another";
     if (call->args.count > (v->dir.len > 0 ? 0U : 1U))
@@ -40,9 +40,9 @@ static const char *check_input(const struct import_values *v, struct cli_call *c
 
 static const char *check_filter(const struct import_values *v)
 {
-    if (v->filter.excluded.count > 0 && !has_names(v))
+    if (v->plan.filter.excluded.count > 0 && !has_names(v))
         return "`--exclude` needs `--dir` or `--env`";
-    if (v->filter.skips_invalid && (v->dir.len == 0 || !v->sync))
+    if (v->plan.filter.skips_invalid && (v->dir.len == 0 || !v->sync))
         return "`--skip-invalid` needs `--dir` and `--sync`";
     return NULL;
 }
@@ -51,11 +51,11 @@ static const char *check_guards(const struct import_values *v, struct cli_call *
 {
     const bool limited = ctl_flag_given(call, "max-deletes");
     uint64_t limit = 0;
-    if ((limited || v->keep_leased) && !v->sync)
+    if ((limited || v->plan.keep_leased) && !v->sync)
         return "`--max-deletes` and `--keep-leased` need `--sync`";
-    if (limited && plan_delete_limit(v->max_deletes, 0, &limit) < 0)
+    if (limited && plan_delete_limit(v->plan.max_deletes, 0, &limit) < 0)
         return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
-    if (ctl_flag_given(call, "rev") && (v->revision <= 0 || !v->sync || !v->bulk.if_unchanged))
+    if (ctl_flag_given(call, "rev") && (v->plan.revision <= 0 || !v->sync || !v->bulk.if_unchanged))
         return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
     return NULL;
 }
@@ -64,7 +64,7 @@ static const char *check_condition(const struct import_values *v)
 {
     if (!v->bulk.if_unchanged) return NULL;
     if (v->bulk.if_absent) return "`--if-unchanged` cannot be combined with `--if-absent`";
-    if (v->dry_run && !v->sync)
+    if (v->plan.dry_run && !v->sync)
         return "`--dry-run` shows the conflicts of `--if-unchanged` only with `--sync`";
     if (has_names(v) || v->bulk.stdin0 || v->bulk.escape)
         return "`--if-unchanged` needs JSON input, since no other format has revisions";
@@ -73,14 +73,14 @@ static const char *check_condition(const struct import_values *v)
 
 static const char *check_mode(const struct import_values *v)
 {
-    if (v->sync && v->prefix.len == 0) return "`--sync` needs a `--prefix`";
+    if (v->sync && v->plan.prefix.len == 0) return "`--sync` needs a `--prefix`";
     if ((v->allow_empty || v->allow_root) && !v->sync)
         return "`--allow-empty` and `--allow-root` need `--sync`";
     if (v->bulk.if_absent && (v->sync || v->atomic))
         return "`--if-absent` cannot be combined with `--sync` or `--atomic`";
     if (v->bulk.skip != 0 && reads_whole(v))
         return "`--skip` cannot be combined with `--dir`, `--env`, `--sync` or `--atomic`";
-    return v->sync ? plan_check_prefix(v->prefix, v->allow_root) : NULL;
+    return v->sync ? plan_check_prefix(v->plan.prefix, v->allow_root) : NULL;
 }
 
 static const char *check_flags(const struct import_values *v, struct cli_call *call)
@@ -96,22 +96,15 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct import_values *v = call->values;
-    struct bulk_opts o = {
-        .dir = v->dir.len > 0 ? cli_text(v->dir) : NULL,
-        .takes_new = true,
-        .refuses_unmapped = v->refuse_unmapped,
-        .plan = {.prefix = v->prefix,
-                 .filter = v->filter,
-                 .holds = reads_whole(v),
-                 .compares = v->sync,
-                 .deletes = v->sync,
-                 .dry_run = v->dry_run,
-                 .keep_leased = v->keep_leased,
-                 .on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT,
-                 .revision = v->revision,
-                 .max_deletes = v->max_deletes},
-        .atomic = v->atomic,
-        .skips_present = v->bulk.if_absent};
+    struct bulk_opts o = {.dir = v->dir.len > 0 ? cli_text(v->dir) : NULL,
+                          .takes_new = true,
+                          .refuses_unmapped = v->refuse_unmapped,
+                          .plan = v->plan,
+                          .atomic = v->atomic,
+                          .skips_present = v->bulk.if_absent};
+    o.plan.holds = reads_whole(v);
+    o.plan.compares = o.plan.deletes = v->sync;
+    o.plan.on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT;
     const char *problem = check_flags(v, call);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     if (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")))
@@ -134,13 +127,13 @@ static const struct cli_flag ROWS[] = {
      "\"key\" and \"value\" are base64, as in get -w json", NULL},
     {"batch", CLI_INT, 0, AT(bulk.batch), "100", "keys per transaction", NULL},
     {"dir", CLI_STRING, 0, AT(dir), NULL, "read the files below this directory", NULL},
-    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL,
+    {"dry-run", CLI_BOOL, 0, AT(plan.dry_run), NULL,
      "check the input and list the keys that would be changed", NULL},
     {"env", CLI_BOOL, 0, AT(env), NULL, "read the NAME=VALUE lines of a .env file instead of JSON",
      NULL},
     {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
      "read the output of get --escape instead of JSON", NULL},
-    {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
+    {"exclude", CLI_LIST, 0, AT(plan.filter.excluded), NULL,
      "neither write nor delete names that match, such as .git or '*.bak'", NULL},
     {"if-absent", CLI_BOOL, 0, AT(bulk.if_absent), NULL,
      "keep the keys that exist; of a repeated key the first value counts", NULL},
@@ -148,23 +141,23 @@ static const struct cli_flag ROWS[] = {
      "keep the keys that have changed since the export, and exit with 9", NULL},
     {"jsonl", CLI_BOOL, 0, AT(bulk.jsonl), NULL, "read one JSON object per line, as is the default",
      NULL},
-    {"keep-leased", CLI_BOOL, 0, AT(keep_leased), NULL,
+    {"keep-leased", CLI_BOOL, 0, AT(plan.keep_leased), NULL,
      "let --sync neither delete a leased key nor remove its lease", NULL},
-    {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
+    {"max-deletes", CLI_STRING, 0, AT(plan.max_deletes), NULL,
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL, "ignore the leases in the input", NULL},
     {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
-    {"prefix", CLI_STRING, 0, AT(prefix), NULL,
+    {"prefix", CLI_STRING, 0, AT(plan.prefix), NULL,
      "goes before the names of --dir and --env; other input must have it", NULL},
     {"prefix-map", CLI_LIST, 0, AT(prefix_map), NULL,
      "OLD=NEW: replace a prefix; the first match counts; \\= is a literal =", NULL},
     {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
      "fail at a key that no --prefix-map matches", NULL},
-    {"rev", CLI_INT, 0, AT(revision), NULL, "revision of the export, for --sync --if-unchanged",
-     NULL},
+    {"rev", CLI_INT, 0, AT(plan.revision), NULL,
+     "revision of the export, for --sync --if-unchanged", NULL},
     {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs of a file", NULL},
-    {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
+    {"skip-invalid", CLI_BOOL, 0, AT(plan.filter.skips_invalid), NULL,
      "let --dir --sync keep the keys that cannot be files", NULL},
     {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, "the same as --null", NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,

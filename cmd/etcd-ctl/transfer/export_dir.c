@@ -56,14 +56,12 @@ static int check_parents(struct check *c, struct bytes name, struct errmsg *em)
     size_t common = 0;
     while (common < c->last_len && common < name.len && c->last[common] == name.data[common])
         common++;
-    if (common < name.len && name.data[common] == '/' && c->is_key[common]) {
-        errmsg_set(
+    if (common < name.len && name.data[common] == '/' && c->is_key[common])
+        return CLI_INVALID(
             em,
             "\"%.*s\" is a key too, and cannot be both a file and a directory; delete one of "
             "the keys, or skip both with --exclude",
             (int)common, (const char *)name.data);
-        return E_INVAL;
-    }
     memset(c->is_key + common + 1, 0, name.len - common);
     c->is_key[name.len] = true;
     memcpy(c->last, name.data, name.len);
@@ -89,12 +87,6 @@ static int write_key(void *arg, struct bytes name, struct bytes value, struct er
     struct writing *w = arg;
     int rc = check_name(w->d, name, em);
     return rc <= 0 ? rc : export_tree_put(&w->d->tree, name, value, &w->error);
-}
-
-static int status_of(int rc, struct errmsg *em)
-{
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    return rc < 0 ? CLI_ERROR : CLI_OK;
 }
 
 static int add_extra(void *extra, const struct pb_kv *file, const struct pb_kv *none)
@@ -140,9 +132,9 @@ static int change_files(struct export_dir *d, struct bytes extra, struct errmsg 
         at += name.len + 1;
     }
     d->job->keys.keys_only = false;
-    int status = rc < 0 ? status_of(rc, em) : export_pass(d->job, em, write_key, &w);
+    int status = rc < 0 ? cli_explain(rc, em) : export_pass(d->job, em, write_key, &w);
     if (w.error.text[0] != '\0') *em = w.error;
-    if (status == CLI_OK) status = status_of(export_tree_flush(&d->tree, em), em);
+    if (status == CLI_OK) status = cli_explain(export_tree_flush(&d->tree, em), em);
     d->is_whole = status == CLI_OK;
     d->kept_count = d->is_whole && d->job->v->sync ? d->list.file_count - d->key_count : 0;
     return status;
@@ -159,7 +151,7 @@ int export_dir_compare(struct export_dir *d, struct errmsg *em)
     d->job->keys.keys_only = true;
     d->job->keys.bar = &bar;
     buf_init(&extra, &os_heap, EXPORT_LIST_BYTES_MAX);
-    int status = status_of(export_tree_open(&d->tree, false, em), em);
+    int status = cli_explain(export_tree_open(&d->tree, false, em), em);
     if (status != CLI_OK) d->is_whole = false;
     if (status == CLI_OK) status = export_pass(d->job, em, check_key, &c);
     if (status == CLI_OK) status = plan_removals(d, &extra, em);

@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "../child.h"
 #include "../context.h"
 #include "../key_call.h"
 #include "base/text.h"
 #include "export.h"
-#include "os/heap.h"
 
 enum {
     EXEC_BYTES_MAX = 128 * 1024 - 1,  /* of NAME=VALUE; Linux's MAX_ARG_STRLEN has its NUL too */
@@ -56,34 +56,19 @@ static bool is_special(struct bytes name, struct bytes value)
     return false;
 }
 
-static bool is_among(const struct cli_words *names, struct bytes name)
-{
-    for (size_t i = 0; i < names->count; i++) {
-        if (bytes_eq(names->items[i], name)) return true;
-    }
-    return false;
-}
-
 /* --- formats ---------------------------------------------------------------------------------- */
 
 struct format {
     const char *name;
-    size_t bytes_max; /* of NAME=VALUE */
-    /* Returns why the reader cannot get this value, or NULL. May be NULL. */
-    const char *(*check)(struct bytes value);
-    void (*put)(struct cli_out *out, struct bytes name, struct bytes value);
+    size_t bytes_max;                    /* of NAME=VALUE */
+    const char *before, *equals, *after; /* around the name and the value; NULL stands for NUL */
+    /* Returns why the reader cannot get this character of a value, or NULL. May be NULL. */
+    const char *(*check)(uint32_t rune, bool is_last);
+    /* Returns what stands for the byte at `i`, or NULL for the byte itself. May be NULL. */
+    const char *(*spelling)(struct bytes value, size_t i);
 };
 
-/* Prints `value` with a backslash before each byte of `marks`. */
-static void put_escaped(struct cli_out *out, struct bytes value, const char *marks)
-{
-    for (size_t i = 0; i < value.len; i++) {
-        if (strchr(marks, value.data[i]) != NULL) cli_put(out, "\\");
-        cli_put_bytes(out, bytes_of(value.data + i, 1));
-    }
-}
-
-/* Returns what stands for the byte at `i` inside single quotes, or NULL for the byte itself. */
+/* Inside single quotes. */
 static const char *shell_spelling(struct bytes value, size_t i)
 {
     const uint8_t next = i + 1 < value.len ? value.data[i + 1] : '\'';
@@ -93,66 +78,49 @@ static const char *shell_spelling(struct bytes value, size_t i)
     return value.data[i] == '\\' && (next == '\\' || next == '\'') ? "'\"\\\\\"'" : NULL;
 }
 
-static void put_for_shell(struct cli_out *out, struct bytes name, struct bytes value)
-{
-    cli_put(out, "export ");
-    cli_put_bytes(out, name);
-    cli_put(out, "='");
-    for (size_t from = 0, i = 0; i < value.len; i++) {
-        const char *spelling = shell_spelling(value, i);
-        if (spelling == NULL && i + 1 < value.len) continue;
-        cli_put_bytes(out, bytes_of(value.data + from, i - from + (spelling == NULL)));
-        if (spelling != NULL) cli_put(out, spelling);
-        from = i + 1;
-    }
-    cli_put(out, "'\n");
-}
-
 /* See EnvironmentFile= in systemd.exec(5). */
-static const char *check_for_systemd(struct bytes value)
+static const char *check_for_systemd(uint32_t rune, bool is_last)
 {
-    for (size_t at = 0, size = 0; at < value.len; at += size) {
-        const uint32_t rune = text_rune(bytes_of(value.data + at, value.len - at), &size);
-        if (rune == TEXT_RUNE_BAD && size == 1) return "is not UTF-8";
-        if (rune == 0xfeff || (rune >= 0xfdd0 && rune <= 0xfdef) || (rune & 0xfffe) == 0xfffe)
-            return "contains a byte order mark or a Unicode noncharacter";
-    }
+    if (rune == 0xfeff || (rune >= 0xfdd0 && rune <= 0xfdef) || (rune & 0xfffe) == 0xfffe)
+        return "contains a byte order mark or a Unicode noncharacter";
     return NULL;
 }
 
-static void put_for_systemd(struct cli_out *out, struct bytes name, struct bytes value)
+static const char *systemd_spelling(struct bytes value, size_t i)
 {
-    cli_put_bytes(out, name);
-    cli_put(out, "=\"");
-    put_escaped(out, value, "\"\\`$");
-    cli_put(out, "\"\n");
+    static const char *const ESCAPES[UINT8_MAX + 1] = {
+        ['"'] = "\\\"", ['\\'] = "\\\\", ['`'] = "\\`", ['$'] = "\\$"};
+    return ESCAPES[value.data[i]];
 }
 
 /* `docker run --env-file` knows no quotes or escapes, and drops a CR at the end of a line. */
-static const char *check_for_docker(struct bytes value)
+static const char *check_for_docker(uint32_t rune, bool is_last)
 {
-    for (size_t at = 0, size = 0; at < value.len; at += size) {
-        const uint32_t rune = text_rune(bytes_of(value.data + at, value.len - at), &size);
-        if (rune == TEXT_RUNE_BAD && size == 1) return "is not UTF-8";
-        if (rune == '\n' || (rune == '\r' && at + 1 == value.len)) return "contains a line break";
-    }
-    return NULL;
-}
-
-static void put_for_docker(struct cli_out *out, struct bytes name, struct bytes value)
-{
-    cli_put_bytes(out, name);
-    cli_put(out, "=");
-    cli_put_bytes(out, value);
-    cli_put(out, "\n");
+    return rune == '\n' || (rune == '\r' && is_last) ? "contains a line break" : NULL;
 }
 
 static const struct format FORMATS[] = {
-    {"shell", SIZE_MAX, NULL, put_for_shell},
-    {"systemd", EXEC_BYTES_MAX, check_for_systemd, put_for_systemd},
-    {"docker", DOCKER_BYTES_MAX, check_for_docker, put_for_docker}};
+    {"shell", SIZE_MAX, "export ", "='", "'\n", NULL, shell_spelling},
+    {"systemd", EXEC_BYTES_MAX, "", "=\"", "\"\n", check_for_systemd, systemd_spelling},
+    {"docker", DOCKER_BYTES_MAX, "", "=", "\n", check_for_docker, NULL}};
 
-static const struct format FOR_COMMAND = {"a command", EXEC_BYTES_MAX, NULL, NULL};
+static const struct format FOR_COMMAND = {"a command", EXEC_BYTES_MAX, "", "=", NULL, NULL, NULL};
+
+static void put_variable(struct cli_out *out, const struct format *f, struct bytes name,
+                         struct bytes value)
+{
+    size_t from = 0;
+    cli_printf(out, "%s%.*s%s", f->before, (int)name.len, (const char *)name.data, f->equals);
+    for (size_t i = 0; f->spelling != NULL && i < value.len; i++) {
+        const char *spelling = f->spelling(value, i);
+        if (spelling == NULL) continue;
+        cli_put_bytes(out, bytes_of(value.data + from, i - from));
+        cli_put(out, spelling);
+        from = i + 1;
+    }
+    if (from < value.len) cli_put_bytes(out, bytes_of(value.data + from, value.len - from));
+    cli_put_bytes(out, f->after != NULL ? bytes_str(f->after) : bytes_of("", 1));
+}
 
 /* --- the variables ---------------------------------------------------------------------------- */
 
@@ -160,25 +128,27 @@ struct variables {
     struct export_job *job;
     const struct format *format;
     size_t count;
-    struct buf settings; /* for a command: each NAME=VALUE and a NUL */
+    struct cli_out *out; /* NULL: they are only checked */
 };
 
 static int check_value(const struct format *f, struct bytes name, struct bytes value,
                        struct errmsg *em)
 {
-    const char *problem = f->check != NULL ? f->check(value) : NULL;
-    if (value.len > 0 && memchr(value.data, '\0', value.len) != NULL) {
-        errmsg_set(em, "the value contains NUL, which a variable cannot");
-    } else if (problem != NULL) {
-        errmsg_set(em, "the value %s, which %s cannot read; skip the key with --exclude", problem,
-                   f->name);
-    } else if (name.len + 1 + value.len > f->bytes_max) {
-        errmsg_set(em, "%s takes at most %zu bytes of NAME=VALUE; skip the key with --exclude",
-                   f->name, f->bytes_max);
-    } else {
-        return 0;
+    if (value.len > 0 && memchr(value.data, '\0', value.len) != NULL)
+        return CLI_INVALID(em, "the value contains NUL, which a variable cannot");
+    for (size_t at = 0, size = 0; f->check != NULL && at < value.len; at += size) {
+        const uint32_t rune = text_rune(bytes_of(value.data + at, value.len - at), &size);
+        const char *problem = rune == TEXT_RUNE_BAD && size == 1
+                                  ? "is not UTF-8"
+                                  : f->check(rune, at + 1 == value.len);
+        if (problem != NULL)
+            return CLI_INVALID(em,
+                               "the value %s, which %s cannot read; skip the key with --exclude",
+                               problem, f->name);
     }
-    return E_INVAL;
+    if (name.len + 1 + value.len <= f->bytes_max) return 0;
+    return CLI_INVALID(em, "%s takes at most %zu bytes of NAME=VALUE; skip the key with --exclude",
+                       f->name, f->bytes_max);
 }
 
 /* Returns 1 if the key becomes a variable, 0 if it is skipped, or E_INVAL. */
@@ -187,44 +157,36 @@ static int check_variable(const struct variables *v, struct bytes name, struct b
 {
     if (name.len == 0 || isdigit(name.data[0]) || !is_word(name, "_")) {
         if (v->job->v->filter.skips_invalid) return 0;
-        errmsg_set(em,
-                   "the part after the prefix is not a variable name, which has only letters, "
-                   "digits and _, and does not begin with a digit; --skip-invalid skips such keys");
-        return E_INVAL;
+        return CLI_INVALID(
+            em, "the part after the prefix is not a variable name, which has only letters, "
+                "digits and _, and does not begin with a digit; --skip-invalid skips such keys");
     }
     if (check_value(v->format, name, value, em) < 0) return E_INVAL;
-    if (!is_special(name, value) || is_among(&v->job->v->allowed, name)) return 1;
-    errmsg_set(em,
-               "this variable can make a shell run commands; if you trust the key's "
-               "writers, add --allow-name %.*s",
-               (int)name.len, (const char *)name.data);
-    return E_INVAL;
+    if (!is_special(name, value) || cli_words_have(&v->job->v->allowed, name)) return 1;
+    return CLI_INVALID(em,
+                       "this variable can make a shell run commands; if you trust the key's "
+                       "writers, add --allow-name %.*s",
+                       (int)name.len, (const char *)name.data);
 }
 
-static int count_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
+/* Checks in every pass, so that safety does not rest on getting the same keys twice. */
+static int take_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
 {
     struct variables *v = arg;
-    int rc = check_variable(v, name, value, em);
+    const int rc = check_variable(v, name, value, em);
     v->count += rc > 0;
-    return rc < 0 ? rc : 0;
-}
-
-static int print_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
-{
-    const struct variables *v = arg;
-    /* Safety does not rest on the server's returning the same keys twice. */
-    int rc = check_variable(v, name, value, em);
-    if (rc > 0) v->format->put(&v->job->ctl->out, name, value);
-    return rc < 0 ? rc : 0;
+    if (rc <= 0 || v->out == NULL) return rc < 0 ? rc : 0;
+    put_variable(v->out, v->format, name, value);
+    return v->out->fd < 0 ? v->out->rc : 0;
 }
 
 /* `status` is the result of the first pass. Returns an exit code. */
 static int print_variables(struct variables *v, int status, struct errmsg *em)
 {
-    struct cli_out *out = &v->job->ctl->out;
+    struct cli_out *out = v->out = &v->job->ctl->out;
     out->closer = "="; /* import rejects a line without it, and an open quote */
     export_hold_output(v->job->ctl);
-    if (status == CLI_OK) status = export_pass(v->job, em, print_variable, v);
+    if (status == CLI_OK) status = export_pass(v->job, em, take_variable, v);
     if (status == CLI_OK) return CLI_OK;
     (void)cli_out_discard(out);
     cli_put(out, INCOMPLETE);
@@ -233,49 +195,29 @@ static int print_variables(struct variables *v, int status, struct errmsg *em)
 
 /* --- the command ------------------------------------------------------------------------------ */
 
-static int keep_variable(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
-{
-    struct variables *v = arg;
-    int rc = check_variable(v, name, value, em);
-    if (rc <= 0) return rc;
-    v->count++;
-    rc = buf_put_bytes(&v->settings, name);
-    if (rc == 0) rc = buf_put_u8(&v->settings, '=');
-    if (rc == 0) rc = buf_put_bytes(&v->settings, value);
-    return rc < 0 ? rc : buf_put_u8(&v->settings, 0);
-}
-
 /* Returns only after a failure. As with env(1), an allowed PATH is used to find the command. */
-static int replace_process(struct variables *v, struct errmsg *em)
+static int run_command(struct variables *v, struct errmsg *em)
 {
     struct ctl *ctl = v->job->ctl;
-    const struct cli_words *command = &v->job->command;
-    const char **argv = arena_zero(&ctl->arena, (command->count + 1) * sizeof *argv);
+    const struct buf *settings = &v->out->buf;
+    char **argv = child_argv(&ctl->arena, &v->job->command);
     int rc = argv == NULL ? -1 : 0;
+    if (v->count == 0)
+        cli_warn(&ctl->err, "the prefix has no keys; --strict-exit makes that an error");
+    (void)cli_out_flush(&ctl->err);
+    (void)cli_out_flush(&ctl->out);
     client_free(ctl->client);
     ctl->client = NULL;
     context_unset_credentials();
     if (ctl->password_fd > STDERR_FILENO) (void)close(ctl->password_fd);
-    for (size_t at = 0; rc == 0 && at < v->settings.len;
-         at += strlen((char *)v->settings.data + at) + 1)
-        rc = putenv((char *)v->settings.data + at);
-    if (rc != 0) return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
-    for (size_t i = 0; i < command->count; i++)
-        argv[i] = cli_text(command->items[i]);
-    (void)execvp(cli_text(command->items[0]), (char *const *)(void *)argv);
+    for (size_t at = 0; rc == 0 && at < settings->len;
+         at += strlen((char *)settings->data + at) + 1)
+        rc = putenv((char *)settings->data + at);
+    if (rc != 0) return cli_fail_rc(em, E_NOMEM);
+    (void)execvp(argv[0], argv);
     const int error = errno;
-    errmsg_set(em, "cannot run %s: %s", cli_text(command->items[0]), strerror(error));
+    errmsg_set(em, "cannot run %s: %s", argv[0], strerror(error));
     return error == ENOENT ? EXIT_NO_PROGRAM : EXIT_CANNOT_RUN;
-}
-
-static int run_command(struct variables *v, struct errmsg *em)
-{
-    struct cli_out *err = &v->job->ctl->err;
-    if (v->count == 0)
-        cli_put(err, "Warning: the prefix has no keys; --strict-exit makes that an error\n");
-    (void)cli_out_flush(err);
-    (void)cli_out_flush(&v->job->ctl->out);
-    return replace_process(v, em);
 }
 
 int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
@@ -283,16 +225,16 @@ int export_env(struct export_job *job, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = job->ctl;
     const struct alloc alloc = arena_alloc(&ctl->arena);
     const bool runs = job->command.count > 0;
-    struct variables v = {.job = job, .format = runs ? &FOR_COMMAND : NULL};
+    struct cli_out settings = {.fd = -1};
+    struct variables v = {job, runs ? &FOR_COMMAND : NULL, 0, runs ? &settings : NULL};
     for (size_t i = 0; i < sizeof FORMATS / sizeof *FORMATS && !runs; i++) {
         if (bytes_eq(job->v->env_format, bytes_str(FORMATS[i].name))) v.format = &FORMATS[i];
     }
     if (v.format == NULL)
         return cli_fail(em, CLI_BAD_FEATURE, "`--env-format` must be shell, systemd or docker");
-    buf_init(&v.settings, &alloc, SETTINGS_BYTES_MAX);
+    buf_init(&settings.buf, &alloc, SETTINGS_BYTES_MAX);
     int status = ctl_connect(ctl, call, em);
-    job->keys.client = ctl->client;
-    if (status == CLI_OK) status = export_pass(job, em, runs ? keep_variable : count_variable, &v);
+    if (status == CLI_OK) status = export_pass(job, em, take_variable, &v);
     if (status == CLI_OK && v.count == 0 &&
         ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "key not found", em) != CLI_OK)
         return CLI_NOT_FOUND;

@@ -51,27 +51,19 @@ struct delivery {
     struct errmsg warned; /* the last reason for which the files are not updated, or empty */
 };
 
-static uint64_t min_ns(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint64_t after_ms(uint64_t ms)
 {
-    return session_now_ns() + ms * NS_PER_MS;
+    return ctl_now_ns() + ms * NS_PER_MS;
 }
 
-static int report(struct delivery *f, struct errmsg *em)
+static void report(struct delivery *f)
 {
     struct export_tree *t = &f->dir.tree;
     const bool counts_changes = f->job->v->sync || f->job->v->follow;
-    const struct bulk_result written = {.changed = counts_changes ? t->written : f->dir.key_count,
-                                        .revision = f->revision};
-    const struct bulk_result deleted = {.changed = t->deleted};
-    int status = bulk_report(f->job->ctl, &written, f->job->v->sync ? &deleted : NULL, em);
+    const uint64_t written = counts_changes ? t->written : f->dir.key_count;
+    bulk_report(f->job->ctl, &written, f->job->v->sync ? &t->deleted : NULL, f->revision);
     (void)cli_out_flush(&f->job->ctl->out);
     t->written = t->deleted = 0;
-    return status;
 }
 
 static int compare(struct delivery *f, struct errmsg *em)
@@ -120,8 +112,7 @@ static void try_command(struct delivery *f)
     struct errmsg why = {""};
     if (run_command(f, &why) == CLI_OK) return;
     f->command_ns = after_ms(backoff_next_ms(&f->command_pause));
-    cli_printf_visible(&f->job->ctl->err, "Warning: %s; the command will run again\n", why.text);
-    (void)cli_out_flush(&f->job->ctl->err);
+    cli_warn(&f->job->ctl->err, "%s; the command will run again", why.text);
 }
 
 /* --- steps ------------------------------------------------------------------------------------ */
@@ -137,7 +128,7 @@ static int start_over(struct session *s, void *arg, struct errmsg *em)
     follow_range(&f->follower, f->key, f->end, 0);
     f->follower.wary = true;
     f->follower.watch.connect_timeout_ns = patience_ns;
-    int rc = follow_next(&f->follower, session_now_ns() + patience_ns, em);
+    int rc = follow_next(&f->follower, ctl_now_ns() + patience_ns, em);
     if (rc == E_AGAIN) return ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
     if (rc < 0) return CLI_ERROR;
     f->job->keys.revision = 0;
@@ -147,17 +138,16 @@ static int start_over(struct session *s, void *arg, struct errmsg *em)
 
 static int take_event(struct delivery *f, const Mvccpb__Event *event)
 {
-    const struct bytes key = bytes_of(event->kv->key.data, event->kv->key.len);
-    const struct bytes value = bytes_of(event->kv->value.data, event->kv->value.len);
-    if (!key_has_prefix(key, f->job->keys.prefix)) return E_PROTO;
-    struct bytes name = names_after(f->job->keys.prefix, key);
+    const struct pb_kv kv = key_pair(event->kv);
+    if (!key_has_prefix(kv.key, f->job->keys.prefix)) return E_PROTO;
+    struct bytes name = names_after(f->job->keys.prefix, kv.key);
     if (names_excluded(&f->job->v->filter, name)) return 0;
     struct export_change *change = arena_new(&f->arena, sizeof *change);
     if (change == NULL) return E_NOMEM;
     *change = (struct export_change){event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,
-                                     arena_copy(&f->arena, value)};
+                                     arena_copy(&f->arena, kv.value)};
     name = arena_copy(&f->arena, name);
-    f->burst_bytes += sizeof *change + name.len + value.len;
+    f->burst_bytes += sizeof *change + name.len + kv.value.len;
     if (name.data == NULL || change->value.data == NULL) return E_NOMEM;
     return map_bytes_put(&f->changes, name, change);
 }
@@ -182,13 +172,13 @@ static int take_burst(struct session *s, void *arg, struct errmsg *em)
     map_bytes_init(&f->changes, &os_heap, os_seed());
     arena_init(&f->arena, &os_heap, (size_t)BURST_BYTES + KEY_RESPONSE_BYTES_MAX);
     f->burst_bytes = 0;
-    while (!f->is_stale && f->burst_bytes < BURST_BYTES && session_now_ns() < latest_ns &&
+    while (!f->is_stale && f->burst_bytes < BURST_BYTES && ctl_now_ns() < latest_ns &&
            (rc = follow_next(&f->follower, until_ns, em)) == 0) {
         const size_t before = f->burst_bytes;
         take_response(f, f->follower.response);
         if (f->burst_bytes == before) continue;
-        latest_ns = min_ns(latest_ns, after_ms(BURST_MS_MAX));
-        until_ns = min_ns(latest_ns, after_ms(QUIET_MS));
+        latest_ns = ctl_min(latest_ns, after_ms(BURST_MS_MAX));
+        until_ns = ctl_min(latest_ns, after_ms(QUIET_MS));
     }
     f->is_stale |= f->follower.gap != FOLLOW_NO_GAP;
     const bool failed = rc < 0 && rc != E_AGAIN && !f->is_stale;
@@ -218,25 +208,21 @@ static bool may_pass(const struct ctl *ctl, int status)
 static void put_off(struct delivery *f, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
-    if (strcmp(em->text, f->warned.text) != 0) {
-        cli_printf_visible(&ctl->err, "Warning: the files are not updated for now: %s\n", em->text);
-        (void)cli_out_flush(&ctl->err);
-    }
+    if (strcmp(em->text, f->warned.text) != 0)
+        cli_warn(&ctl->err, "the files are not updated for now: %s", em->text);
     f->warned = *em;
     ctl_forget_error(ctl, em);
     f->is_stale = true;
     f->step_ns = after_ms(backoff_next_ms(&f->step_pause));
 }
 
-static void note_success(struct delivery *f, struct errmsg *em)
+static void note_success(struct delivery *f)
 {
     const bool changed = f->dir.tree.written + f->dir.tree.deleted > 0;
-    if (f->warned.text[0] != '\0') {
-        cli_printf(&f->job->ctl->err, "the files are up to date, at revision %" PRId64 "\n",
-                   f->revision);
-        (void)cli_out_flush(&f->job->ctl->err);
-    }
-    if (changed || !f->has_started) (void)report(f, em);
+    if (f->warned.text[0] != '\0')
+        CLI_SAY(&f->job->ctl->err, "the files are up to date, at revision %" PRId64 "\n",
+                f->revision);
+    if (changed || !f->has_started) report(f);
     if (changed) backoff_reset(&f->command_pause);
     if (changed) f->command_ns = 0;
     backoff_reset(&f->step_pause);
@@ -248,9 +234,9 @@ static void note_success(struct delivery *f, struct errmsg *em)
 static int step(struct delivery *f, struct errmsg *em)
 {
     struct session *s = &f->session;
-    const bool waits = session_now_ns() < f->step_ns;
+    const bool waits = ctl_now_ns() < f->step_ns;
     const enum session_event event =
-        waits ? session_wait(s, is_due(f) ? min_ns(f->step_ns, f->command_ns) : f->step_ns)
+        waits ? session_wait(s, is_due(f) ? ctl_min(f->step_ns, f->command_ns) : f->step_ns)
               : session_run(s, f->is_stale ? start_over : take_burst, f, SESSION_NEVER, em);
     if (event == SESSION_SIGNAL) f->signal = s->signal.si_signo;
     if (event != SESSION_DONE) return CLI_OK;
@@ -258,7 +244,7 @@ static int step(struct delivery *f, struct errmsg *em)
         if (!f->has_started && !may_pass(s->ctl, s->job_status)) return s->job_status;
         put_off(f, em);
     } else if (!f->is_stale) {
-        note_success(f, em);
+        note_success(f);
     }
     return CLI_OK;
 }
@@ -269,10 +255,9 @@ static int dial(struct delivery *f, struct errmsg *em)
     struct ctl *ctl = f->job->ctl;
     for (;;) {
         int status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL);
-        f->job->keys.client = ctl->client;
         if (status == CLI_OK || !f->job->v->follow || !may_pass(ctl, status)) return status;
         put_off(f, em);
-        const uint64_t now_ns = session_now_ns();
+        const uint64_t now_ns = ctl_now_ns();
         if (f->step_ns > now_ns) thread_pause(f->step_ns - now_ns);
     }
 }
@@ -286,11 +271,11 @@ static int follow(struct delivery *f, struct errmsg *em)
     (void)sigemptyset(&pipe);
     (void)sigaddset(&pipe, SIGPIPE);
     (void)pthread_sigmask(SIG_BLOCK, &pipe, NULL);
-    if (key_range_of(f->job->keys.prefix, &ctl->arena, &f->key, &f->end) < 0)
-        return cli_fail(em, CLI_ERROR, "%s", err_text(E_NOMEM));
+    f->key = f->job->keys.prefix;
+    if (cli_widen(&f->key, true, false, &ctl->arena, &f->end) < 0) return cli_fail_rc(em, E_NOMEM);
     while (status == CLI_OK && f->signal == 0) {
         status = step(f, em);
-        if (f->signal == 0 && is_due(f) && session_now_ns() >= f->command_ns) try_command(f);
+        if (f->signal == 0 && is_due(f) && ctl_now_ns() >= f->command_ns) try_command(f);
     }
     follow_deinit(&f->follower);
     return status;
@@ -304,7 +289,7 @@ static int run(struct delivery *f, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = dial(f, em);
     if (status == CLI_OK && !f->job->v->follow) {
         status = compare(f, em);
-        if (status == CLI_OK) status = report(f, em);
+        if (status == CLI_OK) report(f);
         if (!is_due(f)) return status;
     }
     if (status == CLI_OK) status = session_open(&f->session, ctl, call, em);

@@ -59,11 +59,6 @@ static int put_record(struct export_list *l, uint8_t kind, struct bytes text)
     return rc;
 }
 
-static bool is_file(struct bytes name)
-{
-    return name.len > 0 && name.data[name.len - 1] != '/';
-}
-
 int export_list_add(struct export_list *l, struct bytes name)
 {
     if (map_bytes_get(&l->entries, name) != NULL) return 0;
@@ -74,7 +69,7 @@ int export_list_add(struct export_list *l, struct bytes name)
         alloc_free(&os_heap, entry, entry_bytes(name));
         return E_NOMEM;
     }
-    l->file_count += is_file(name);
+    l->file_count += !names_is_directory(name);
     return put_record(l, ADD, name);
 }
 
@@ -82,7 +77,7 @@ int export_list_remove(struct export_list *l, struct bytes name)
 {
     struct export_entry *entry = map_bytes_remove(&l->entries, name);
     if (entry == NULL) return 0;
-    l->file_count -= is_file(name);
+    l->file_count -= !names_is_directory(name);
     int rc = put_record(l, REMOVE, name);
     alloc_free(&os_heap, entry, entry_bytes(name));
     return rc;
@@ -100,7 +95,8 @@ int export_list_set_due(struct export_list *l, bool due)
 static int replay_record(struct export_list *l, uint8_t kind, struct bytes text)
 {
     if (kind == DUE || kind == DONE) return export_list_set_due(l, kind == DUE);
-    const struct bytes path = bytes_of(text.data, text.len - (text.len > 0 && !is_file(text)));
+    const struct bytes path =
+        bytes_of(text.data, text.len - (text.len > 0 && names_is_directory(text)));
     if ((kind != ADD && kind != REMOVE) || names_check_path(path, NULL) < 0) return E_INVAL;
     return kind == ADD ? export_list_add(l, text) : export_list_remove(l, text);
 }
@@ -134,11 +130,11 @@ static int take_content(struct export_list *l, struct bytes content, struct errm
     const bool same = bytes_eq(prefix, l->prefix);
     if (same && intact) l->fd = openat(l->dir, EXPORT_LIST_NAME, O_WRONLY | O_APPEND | OPEN_FLAGS);
     if (same || l->file_count == 0) return 0;
-    errmsg_set(em,
-               "it has the files of the prefix \"%.*s\"; choose another directory, or remove those "
-               "files and " EXPORT_LIST_NAME,
-               (int)prefix.len, (const char *)prefix.data);
-    return E_INVAL;
+    return CLI_INVALID(
+        em,
+        "it has the files of the prefix \"%.*s\"; choose another directory, or remove those "
+        "files and " EXPORT_LIST_NAME,
+        (int)prefix.len, (const char *)prefix.data);
 }
 
 static int explain(int rc, const char *action, struct errmsg *em)
@@ -153,10 +149,8 @@ int export_list_load(struct export_list *l, int root, struct errmsg *em)
     l->dir = openat(root, ".", O_RDONLY | O_CLOEXEC);
     if (l->dir < 0) return explain(err_from_errno(errno), "read", em);
     /* Some network file systems cannot lock a directory. */
-    if (flock(l->dir, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK) {
-        errmsg_set(em, "another export has locked this directory; let it end first");
-        return E_INVAL;
-    }
+    if (flock(l->dir, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK)
+        return CLI_INVALID(em, "another export has locked this directory; let it end first");
     const int fd = openat(l->dir, EXPORT_LIST_NAME, O_RDONLY | OPEN_FLAGS);
     if (fd < 0) return errno == ENOENT ? 0 : explain(err_from_errno(errno), "read", em);
     buf_init(&content, &os_heap, EXPORT_LIST_BYTES_MAX);

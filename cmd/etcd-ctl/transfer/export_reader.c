@@ -7,18 +7,19 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-#include "../run_utl.h"
+#include "../child.h"
+#include "../key_call.h"
 #include "base/text.h"
+#include "bulk.h"
 #include "os/heap.h"
 
-enum { HEAD_BYTES = 32, EXIT_NO_PROGRAM = 127 };
+enum { HEAD_BYTES = 32 };
 
-static int fail(struct errmsg *em, int rc, const char *cause)
+static int fail(struct errmsg *em, int rc)
 {
-    errmsg_set(em, "%s", cause != NULL ? cause : err_text(rc));
+    (void)cli_fail_rc(em, rc);
     return rc;
 }
 
@@ -36,33 +37,32 @@ static bool needs_utl(int fd)
 
 static int start_utl(struct export_reader *r, struct errmsg *em)
 {
+    char path[CTL_UTL_PATH_BYTES];
     char revision[32];
     int ends[2];
     (void)snprintf(revision, sizeof revision, "%" PRId64, r->revision);
-    const char *words[] = {"etcd-utl",
-                           "export",
-                           "--rev",
-                           revision,
-                           "--prefix",
-                           r->prefix.len > 0 ? cli_text(r->prefix) : "",
-                           "--wal-dir",
-                           r->source.wal_dir.len > 0 ? cli_text(r->source.wal_dir) : "",
-                           r->source.store_only ? "--store-only=true" : "--store-only=false",
-                           "--",
-                           r->path,
-                           NULL};
-    if (pipe2(ends, O_CLOEXEC) < 0) return fail(em, err_from_errno(errno), NULL);
-    pid_t pid = fork();
-    if (pid == 0) {
-        if (dup2(ends[1], STDOUT_FILENO) >= 0) (void)ctl_exec_utl(words);
-        _exit(EXIT_NO_PROGRAM);
-    }
-    int rc = pid < 0 ? fail(em, err_from_errno(errno), NULL) : 0;
+    struct bytes words[] = {
+        bytes_str(ctl_utl_path(path)),
+        bytes_str("export"),
+        bytes_str("--rev"),
+        bytes_str(revision),
+        bytes_str("--prefix"),
+        r->prefix,
+        bytes_str("--wal-dir"),
+        r->source.wal_dir,
+        bytes_str(r->source.store_only ? "--store-only=true" : "--store-only=false"),
+        bytes_str("--"),
+        bytes_str(r->path)};
+    if (pipe2(ends, O_CLOEXEC) < 0) return fail(em, err_from_errno(errno));
+    const struct child_streams streams = {.in = STDIN_FILENO, .out = ends[1], .err = -1};
+    const int status = child_start(&(struct cli_words){words, sizeof words / sizeof *words},
+                                   (char *const[]){NULL}, &streams, &r->child, em);
     (void)close(ends[1]);
     (void)close(r->input.fd);
     r->input.fd = ends[0];
-    r->child = pid < 0 ? 0 : pid;
-    return rc;
+    return status == CLI_OK
+               ? 0
+               : CLI_INVALID(em, "reading it needs etcd-utl, beside this program or in PATH");
 }
 
 int export_reader_open(struct export_reader *r, struct errmsg *em)
@@ -74,20 +74,10 @@ int export_reader_open(struct export_reader *r, struct errmsg *em)
     buf_init(&r->last_key, &os_heap, INPUT_RECORD_BYTES_MAX);
     if (strcmp(r->path, "-") != 0) {
         r->input.fd = open(r->path, O_RDONLY | O_CLOEXEC);
-        if (r->input.fd < 0) return fail(em, err_from_errno(errno), NULL);
+        if (r->input.fd < 0) return fail(em, err_from_errno(errno));
         if (needs_utl(r->input.fd)) return start_utl(r, em);
     }
-    return r->revision > 0 ? fail(em, E_INVAL, "an export has no other revisions to choose") : 0;
-}
-
-/* Returns the child's exit status, or -1 if it did not exit. */
-static int wait_for_child(struct export_reader *r)
-{
-    int status = -1;
-    while (waitpid(r->child, &status, 0) < 0 && errno == EINTR)
-        continue;
-    r->child = 0;
-    return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    return r->revision > 0 ? CLI_INVALID(em, "an export has no other revisions to choose") : 0;
 }
 
 void export_reader_close(struct export_reader *r)
@@ -95,7 +85,7 @@ void export_reader_close(struct export_reader *r)
     if (!r->opened) return;
     if (r->child > 0) {
         (void)kill(r->child, SIGTERM);
-        (void)wait_for_child(r);
+        (void)child_wait(r->child);
     }
     if (r->input.fd > STDIN_FILENO) (void)close(r->input.fd);
     input_deinit(&r->input);
@@ -114,37 +104,29 @@ static int take_line(struct export_reader *r, struct bytes line, struct pb_kv *o
     if (text_trim(line).len == 0) return 0;
     int kind = cli_jsonl_line(&r->json, line, &pair, em);
     if (kind < 0) return kind;
-    if (kind == CLI_JSONL_LIST) return fail(em, E_INVAL, "this is `get -w json`, not an export");
-    *out = (struct pb_kv){.key = pair.key,
-                          .value = pair.value,
-                          .lease = pair.lease,
-                          .create_revision = pair.create_revision,
-                          .mod_revision = pair.mod_revision,
-                          .version = pair.version};
+    if (kind == CLI_JSONL_LIST) return CLI_INVALID(em, "this is `get -w json`, not an export");
+    *out = bulk_pair(&pair);
     if (r->line == 1 && r->json.has_count) {
         r->count = (uint64_t)r->json.count;
         r->has_count = true;
     }
     if (kind == CLI_JSONL_NOTHING) return 0;
-    if (!pair.has_value) return fail(em, E_INVAL, "no \"value\"");
+    if (!pair.has_value) return CLI_INVALID(em, "no \"value\"");
     r->unordered |= r->keys++ > 0 && bytes_cmp(buf_bytes(&r->last_key), pair.key) >= 0;
     buf_reset(&r->last_key);
-    if (buf_put_bytes(&r->last_key, pair.key) < 0) return fail(em, E_NOMEM, NULL);
-    return pair.key.len >= r->prefix.len &&
-           bytes_eq(bytes_of(pair.key.data, r->prefix.len), r->prefix);
+    if (buf_put_bytes(&r->last_key, pair.key) < 0) return fail(em, E_NOMEM);
+    return key_has_prefix(pair.key, r->prefix);
 }
 
 /* An early end must not pass for missing keys. */
 static int check_end(struct export_reader *r, struct errmsg *em)
 {
-    int status = r->child > 0 ? wait_for_child(r) : 0;
-    if (status == EXIT_NO_PROGRAM)
-        return fail(em, E_INVAL, "reading it needs etcd-utl, beside this program or in PATH");
-    if (status != 0) return fail(em, E_INVAL, "etcd-utl cannot read it");
+    const int status = r->child > 0 ? child_wait(r->child) : 0;
+    r->child = 0;
+    if (status != 0) return CLI_INVALID(em, "etcd-utl cannot read it");
     if (!r->has_count || r->count == r->keys) return E_NOTFOUND;
-    errmsg_set(em, "it has %" PRIu64 " keys, but its first line counts %" PRIu64, r->keys,
-               r->count);
-    return E_INVAL;
+    return CLI_INVALID(em, "it has %" PRIu64 " keys, but its first line counts %" PRIu64, r->keys,
+                       r->count);
 }
 
 static int next_in_file(struct export_reader *r, struct pb_kv *out, struct errmsg *em)
@@ -175,7 +157,7 @@ static int check_order(struct export_reader *r, off_t start, struct errmsg *em)
     r->input.fd = fd;
     r->json = (struct cli_jsonl){.scratch = r->json.scratch};
     r->line = r->keys = 0;
-    return lseek(fd, start, SEEK_SET) < 0 ? fail(em, err_from_errno(errno), NULL) : 0;
+    return lseek(fd, start, SEEK_SET) < 0 ? fail(em, err_from_errno(errno)) : 0;
 }
 
 /* Sorts the input unless it is known to be in order, which a pipe is only at its end. */
@@ -199,5 +181,5 @@ int export_reader_next(void *arg, struct pb_kv *out, struct errmsg *em)
     if (rc < 0) return rc;
     if (r->sorts) return key_sort_next(&r->sorted, out, em);
     rc = next_in_file(r, out, em);
-    return rc == 0 && r->unordered ? fail(em, E_INVAL, "it changed while it was read") : rc;
+    return rc == 0 && r->unordered ? CLI_INVALID(em, "it changed while it was read") : rc;
 }

@@ -67,11 +67,10 @@ static int inspect(struct place *p, mode_t type, struct errmsg *em)
     p->exists = fstatat(p->dir, p->name, &p->st, AT_SYMLINK_NOFOLLOW) == 0;
     if (!p->exists) return errno == ENOENT ? 0 : err_from_errno(errno);
     if ((p->st.st_mode & S_IFMT) == type) return 0;
-    errmsg_set(em, "\"%s\" exists, and is %s; remove it first", p->name,
-               S_ISLNK(p->st.st_mode) ? "a symbolic link"
-               : type == S_IFDIR      ? "not a directory"
-                                      : "not a regular file");
-    return E_INVAL;
+    return CLI_INVALID(em, "\"%s\" exists, and is %s; remove it first", p->name,
+                       S_ISLNK(p->st.st_mode) ? "a symbolic link"
+                       : type == S_IFDIR      ? "not a directory"
+                                              : "not a regular file");
 }
 
 static int make_directory(struct export_tree *t, struct bytes name, struct place *p)
@@ -154,11 +153,10 @@ static int inherit(struct export_tree *t, struct bytes name, int fd, const struc
     int rc = export_inherit(fd, p->dir, p->name, &p->st, &lost);
     if (rc < 0 || lost == NULL || t->warned) return rc;
     t->warned = true;
-    cli_printf_visible(t->warnings,
-                       "Warning: cannot keep the %s of %s/%.*s; run export as root or as the "
-                       "file's owner\n",
-                       lost, t->path, (int)name.len, (const char *)name.data);
-    (void)cli_out_flush(t->warnings);
+    cli_warn(t->warnings,
+             "cannot keep the %s of %s/%.*s; run export as root or as the "
+             "file's owner",
+             lost, t->path, (int)name.len, (const char *)name.data);
     return 0;
 }
 
@@ -392,7 +390,7 @@ int export_tree_open(struct export_tree *t, bool creates, struct errmsg *em)
     t->seed = os_seed();
     arena_init(&t->arena, &os_heap, (size_t)STAGED_BYTES + INT32_MAX);
     if (rc == 0 && t->list != NULL) rc = load_list(t, em);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    (void)cli_explain(rc, em);
     if (rc < 0) errmsg_prefix(em, "%s", t->path);
     return rc;
 }

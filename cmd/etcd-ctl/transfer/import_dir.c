@@ -57,8 +57,7 @@ static int check_volume(const struct level *level, struct errmsg *em)
     if (fstat(level->data, &before) == 0 && fstatat(dirfd(level->dir), DATA, &now, 0) == 0 &&
         before.st_ino == now.st_ino)
         return 0;
-    errmsg_set(em, "the volume was updated while it was read; run the import again");
-    return E_INVAL;
+    return CLI_INVALID(em, "the volume was updated while it was read; run the import again");
 }
 
 static void ascend(struct walk *w)
@@ -99,13 +98,12 @@ static int visit(struct walk *w, int parent, const char *name)
     struct stat st;
     if (fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) < 0) return err_from_errno(errno);
     if (S_ISREG(st.st_mode)) return read_file(w, parent, name);
-    if (!S_ISDIR(st.st_mode)) {
-        errmsg_set(w->em, S_ISLNK(st.st_mode)
-                              ? "symbolic links are not followed; skip it with --exclude, or "
-                                "import a copy made with `cp -rL`"
-                              : "neither a regular file nor a directory; skip it with --exclude");
-        return E_INVAL;
-    }
+    if (!S_ISDIR(st.st_mode))
+        return CLI_INVALID(w->em,
+                           S_ISLNK(st.st_mode)
+                               ? "symbolic links are not followed; skip it with --exclude, or "
+                                 "import a copy made with `cp -rL`"
+                               : "neither a regular file nor a directory; skip it with --exclude");
     if (w->depth == NAMES_DEPTH_MAX) {
         errmsg_set(w->em, "more than %d levels of directories", NAMES_DEPTH_MAX);
         return E_TOOBIG;
@@ -158,7 +156,7 @@ int import_dir(const char *dir, struct plan *plan)
     if (rc == 0) rc = descend(&w, open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     while (rc == 0 && w.depth > 0)
         rc = step(&w);
-    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    (void)cli_explain(rc, em);
     if (rc < 0 && w.key.len > prefix.len) {
         errmsg_prefix(em, "%s/%.*s", dir, (int)(w.key.len - prefix.len),
                       (const char *)w.key.data + prefix.len);

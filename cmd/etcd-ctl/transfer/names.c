@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "base/err.h"
-
 struct bytes names_part(struct bytes path, size_t at)
 {
     if (at == path.len) return bytes_str("");
@@ -22,25 +20,22 @@ bool names_is_reserved(struct bytes part)
     return part.len >= len && strncasecmp((const char *)part.data, NAMES_RESERVED, len) == 0;
 }
 
-static int refuse(struct errmsg *em, const char *cause)
-{
-    errmsg_set(em, "%s", cause);
-    return E_INVAL;
-}
-
 int names_check_path(struct bytes name, struct errmsg *em)
 {
     if (name.len == 0 || name.data[name.len - 1] == '/')
-        return refuse(em, "it names a directory, not a file");
-    if (memchr(name.data, '\0', name.len) != NULL) return refuse(em, "a path cannot contain NUL");
+        return CLI_INVALID(em, "it names a directory, not a file");
+    if (memchr(name.data, '\0', name.len) != NULL)
+        return CLI_INVALID(em, "a path cannot contain NUL");
     for (size_t at = 0, depth = 1; at <= name.len; depth++) {
         const struct bytes part = names_part(name, at);
         if (part.len <= 2 && memcmp(part.data, "..", part.len) == 0)
-            return refuse(em, "after the prefix, a part of its path is empty, \".\" or \"..\"");
+            return CLI_INVALID(em,
+                               "after the prefix, a part of its path is empty, \".\" or \"..\"");
         if (part.len > NAME_MAX || name.len >= PATH_MAX || depth > NAMES_DEPTH_MAX)
-            return refuse(em, "too long for the path of a file");
+            return CLI_INVALID(em, "too long for the path of a file");
         if (names_is_reserved(part))
-            return refuse(em, "names that begin with " NAMES_RESERVED " belong to export itself");
+            return CLI_INVALID(em,
+                               "names that begin with " NAMES_RESERVED " belong to export itself");
         at += part.len + 1;
     }
     return 0;
@@ -80,11 +75,10 @@ void names_warn_of_git(struct cli_out **warnings, struct bytes path)
         const struct bytes part = names_part(path, at);
         at += part.len + 1;
         if (!bytes_eq(part, bytes_str(".git"))) continue;
-        cli_printf_visible(*warnings,
-                           "Warning: %.*s is copied too, and may hold credentials and hooks; "
-                           "--exclude .git skips it\n",
-                           (int)(at - 1), (const char *)path.data);
-        (void)cli_out_flush(*warnings);
+        cli_warn(*warnings,
+                 "%.*s is copied too, and may hold credentials and hooks; "
+                 "--exclude .git skips it",
+                 (int)(at - 1), (const char *)path.data);
         *warnings = NULL;
     }
 }

@@ -22,6 +22,11 @@ static inline struct bytes names_after(struct bytes prefix, struct bytes key)
     return prefix.len == 0 ? key : bytes_of(key.data + prefix.len, key.len - prefix.len);
 }
 
+static inline bool names_is_directory(struct bytes name)
+{
+    return name.len > 0 && name.data[name.len - 1] == '/';
+}
+
 /* Returns the part of `path` that starts at `at`, without its slash. */
 struct bytes names_part(struct bytes path, size_t at);
 

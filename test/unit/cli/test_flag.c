@@ -183,8 +183,8 @@ static void mistakes_are_told_in_pflags_words(void **state)
          "strconv.ParseInt: parsing \"99999999999999999999\": value out of range"},
         {"--loud=maybe", "invalid argument \"maybe\" for \"-v, --loud\" flag: "
                          "strconv.ParseBool: parsing \"maybe\": invalid syntax"},
-        {"--wait=5", "invalid argument \"5\" for \"--wait\" flag: "
-                     "time: missing unit in duration \"5\""},
+        {"--wait=1s5", "invalid argument \"1s5\" for \"--wait\" flag: "
+                       "time: missing unit in duration \"1s5\""},
         {"--wait=", "invalid argument \"\" for \"--wait\" flag: time: invalid duration \"\""},
         {"--hosts=a\"b", "invalid argument \"a\\\"b\" for \"--hosts\" flag: "
                          "parse error on line 1, column 2: bare \" in non-quoted-field"},

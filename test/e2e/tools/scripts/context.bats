@@ -76,7 +76,7 @@ logins() { metric 'grpc_server_started_total.*Authenticate'; }
 @test "context: a missing, empty or mistyped one is an error that names the place" {
     : >empty
     printf '\nETCDCTL_ENDPOINT=a:1\n' >typo
-    echo ETCDCTL_DIAL_TIMEOUT=5 >value
+    echo ETCDCTL_DIAL_TIMEOUT=1s5 >value
     echo 'endpoints: a:1' >yaml
     for pair in ":is empty" "nothing:no nothing.env in $XDG_CONFIG_HOME/etcd or /etc/etcd/contexts" \
         "./none:./none" "./empty:sets nothing" "./typo:./typo: line 2" "./value:missing unit" \

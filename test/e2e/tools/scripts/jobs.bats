@@ -266,6 +266,9 @@ offers() {
     run -0 etcd-ctl lock timed --ttl 1h --wait-timeout 1d -- \
         etcd-ctl register timed/r v --ttl 2m -- etcd-ctl get timed/ --prefix --count-only
     assert_output 2
+    run -9 etcd-ctl wait timed/never --wait-timeout 1
+    assert_output --partial "within 1s"
+    run -1 etcd-ctl backup backups --keep-for 7 # as seconds, that would delete them all
     for bad in 1x d 1d1 1d-1h 999999d; do run -1 etcd-ctl put timed v --ttl "$bad"; done
 }
 

@@ -116,6 +116,7 @@ END
 @test "export: takes the spellings of get" {
     fill 'words/a=1\n' words/b=2
     assert_equal "$(etcd-ctl export words/ --escape)" "$(etcd-ctl get words/ --prefix --escape)"
+    assert_equal "$(etcd-ctl --jsonl get words/ --prefix)" "$(etcd-ctl export words/ --jsonl)"
     assert_equal "$(etcd-ctl export words/ --prefix)" "$(etcd-ctl export words/)"
     assert_equal "$(etcd-ctl export --prefix words/ --escape --keys-only)" $'words/a\nwords/b'
     for flag in -0 --env --dir=out --write-out=json --prefix=false; do

@@ -1,0 +1,124 @@
+/* Chains of renames under PLAN_IF_UNCHANGED.
+ *
+ * If a becomes b and b becomes c, the put of b looks like an edit. It destroys the value of b if
+ * the put of c then has a conflict. A stream cannot know that in advance, and no plan can if
+ * another client causes the conflict. So such a value is put back from the history afterwards.
+ *
+ * A put is noted as a key whose `mod_revision` is that of its guard, whose `create_revision` is the
+ * one that it has made, and whose `version` is a hash of its value. */
+#include "../key_call.h"
+#include "os/heap.h"
+#include "plan_int.h"
+
+enum { STRANDED_BYTES_MAX = INT32_MAX };
+
+struct rescue {
+    struct buf stranded;    /* int64_t: hashes of the values that have not reached their names */
+    int64_t first, last;    /* the revisions that their old names can have had */
+    struct map_u64 victims; /* the hash of an overwritten value -> the note of that put */
+};
+
+static int64_t hash(struct bytes value)
+{
+    return (int64_t)map_hash_bytes(0, value);
+}
+
+void plan__note_guarded(void *plan, const struct op *op, int64_t revision)
+{
+    struct plan *p = plan;
+    const struct pb_kv put = {op->key, revision, op->revision, hash(op->value), BYTES_EMPTY, 0};
+    if (op->deletes || (revision > 0 && op->revision == 0) || p->unnoted.text[0] != '\0') return;
+    (void)key_sort_put(revision > 0 ? &p->overwritten : &p->refused, &put, &p->unnoted);
+}
+
+/* Returns whether a refused put may carry another key's value. After a compaction, a key that has
+ * existed since then counts as another client's. */
+static bool is_stranded(const struct plan *p, const struct pb_kv *put)
+{
+    struct errmsg ignored = {""};
+    struct pb_kv kv;
+    if (put->mod_revision == 0) return true;
+    if (key_read(p->out.ctl, put->key, plan__exported_revision(p), &kv, &ignored) == 0)
+        return kv.mod_revision != put->mod_revision || hash(kv.value) != put->version;
+    (void)key_read(p->out.ctl, put->key, 0, &kv, &ignored);
+    return kv.create_revision == 0 || kv.create_revision > put->mod_revision;
+}
+
+static int find_stranded(struct plan *p, struct rescue *r)
+{
+    struct pb_kv put;
+    int rc = 0;
+    while (rc == 0 && (rc = key_sort_next(&p->refused, &put, &p->unnoted)) == 0) {
+        if (!is_stranded(p, &put)) continue;
+        const int64_t last = put.mod_revision > 0 ? put.mod_revision : INT64_MAX;
+        if (put.mod_revision < r->first) r->first = put.mod_revision;
+        if (last > r->last) r->last = last;
+        rc = buf_put(&r->stranded, &put.version, sizeof put.version);
+    }
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
+static int find_victims(struct plan *p, struct rescue *r)
+{
+    struct ctl *ctl = p->out.ctl;
+    struct pb_kv put;
+    struct pb_kv old;
+    int rc = 0;
+    while (rc == 0 && (rc = key_sort_next(&p->overwritten, &put, &p->unnoted)) == 0) {
+        if (put.mod_revision < r->first || put.mod_revision > r->last) continue;
+        rc = key_read(ctl, put.key, put.create_revision - 1, &old, &p->unnoted);
+        if (rc < 0 || hash(old.value) == put.version) continue;
+        struct pb_kv *kept = arena_new(&ctl->arena, sizeof *kept);
+        put.key = arena_copy(&ctl->arena, put.key);
+        if (kept == NULL || put.key.data == NULL) return E_NOMEM;
+        *kept = put;
+        rc = map_u64_put(&r->victims, (uint64_t)hash(old.value), kept);
+    }
+    return rc == E_NOTFOUND ? 0 : rc;
+}
+
+/* Putting a value back strands the one that had replaced it. */
+static int undo_chain(struct plan *p, struct rescue *r, int64_t value)
+{
+    const struct pb_kv *put = NULL;
+    struct pb_kv old;
+    int rc = 0;
+    while (rc == 0 && (put = map_u64_remove(&r->victims, (uint64_t)value)) != NULL) {
+        rc = key_read(p->out.ctl, put->key, put->create_revision - 1, &old, &p->unnoted);
+        if (rc == 0)
+            rc = writer_add(&p->out, &(struct op){.key = put->key,
+                                                  .value = old.value,
+                                                  .lease = old.lease,
+                                                  .revision = put->create_revision,
+                                                  .guard = OP_IF_AT});
+        if (rc == 0) writer_conflict(&p->out, put->key);
+        p->written -= rc == 0;
+        p->spares_all = true;
+        value = put->version;
+    }
+    return rc;
+}
+
+int plan__rescue(struct plan *p)
+{
+    struct rescue r = {.first = INT64_MAX};
+    if (p->out.conflicts == 0 || p->overwritten.count == 0) return 0;
+    p->out.on_guarded = NULL;
+    buf_init(&r.stranded, &os_heap, STRANDED_BYTES_MAX);
+    map_u64_init(&r.victims, &os_heap, ctl_now_ns());
+    int rc = p->unnoted.text[0] == '\0' ? find_stranded(p, &r) : E_IO;
+    if (rc == 0) rc = find_victims(p, &r);
+    const int64_t *values = (const void *)r.stranded.data;
+    for (size_t i = 0; rc == 0 && i < r.stranded.len / sizeof *values; i++)
+        rc = undo_chain(p, &r, values[i]);
+    if (cli_explain(rc, &p->unnoted) != CLI_OK) {
+        p->spares_all = true;
+        cli_warn(&p->out.ctl->err,
+                 "cannot tell whether a chain of renames has overwritten a value (%s); keep the "
+                 "input, which has it",
+                 p->unnoted.text);
+    }
+    map_u64_deinit(&r.victims);
+    buf_deinit(&r.stranded);
+    return writer_flush(&p->out);
+}
