@@ -7,8 +7,9 @@ import guards
 import harness
 import hazards
 import top
+import vocabulary
 
 tap = harness.Tap()
-for module in (guards, hazards, following, deliver, doctor, top):
+for module in (guards, hazards, following, deliver, doctor, top, vocabulary):
     module.add(tap)
 harness.main(tap)

@@ -1,5 +1,6 @@
 """The rows of hazards.py for the commands that change many keys."""
 import contextlib
+import itertools
 import json
 import os
 import pty
@@ -138,6 +139,9 @@ def renamed_lease(folder, column):
     """The holder may not write the new name. For the commands with --prefix-map."""
     job, held = copy_of_a_lock(folder, column, "readwrite p/ --prefix", "read d/ --prefix")
     done = ends_at({}, job)
+    rehearsal = job.run("--dry-run")
+    expect(rehearsal.returncode, 3, rehearsal.stderr)
+    expect_in('which user "app"', rehearsal.stderr)
     expect_in('key "p/lock": it has a lease, which user "app"', done.stderr)
     expect_in("--no-leases", done.stderr)
     expect(succeeds(job, "--no-leases").returncode, 0)
@@ -163,6 +167,10 @@ def roles_are_unreadable(folder, column):
     job, _ = copy_of_a_lock(folder, column, "readwrite a z")
     done = succeeds(job, "--user=app:secret")
     expect_in("--no-leases", done.stderr)
+    if column == "import":  # its dry run needs no server
+        job.member.stop()
+        rehearsal = job.run("--dry-run", "--dial-timeout=50ms", "--command-timeout=50ms")
+        expect((rehearsal.returncode, "cannot read the roles" in rehearsal.stderr), (0, True))
     return done
 
 
@@ -243,11 +251,37 @@ def new_name_is_taken(folder, column):
 
 
 def renames_form_a_chain(folder, column):
-    """a becomes b, and b becomes c, which cannot be created. For the commands that hold their
-    input and have --if-unchanged."""
-    job = Job(folder, column, {}, {"a": "first", "b": "second"})
-    job.input.write_text(job.member.ctl("export", "d/").replace("d/b", "d/c").replace("d/a", "d/b"))
-    return ends_at(job.stored, job, "--if-unchanged")
+    """Each key gets the name of the next, and the last one cannot be created. For the commands as
+    above."""
+    job = chain(folder, column, {"a": "first", "b": "second", "c": "third"}, "abcd")
+    return ends_at(job.stored, job, "--if-unchanged", "--batch=1")
+
+
+def chain(folder, column, stored, names):
+    """The input gives the keys of `names` the next name each, and lacks the last one."""
+    job = Job(folder, column, {}, stored)
+    job.input.write_text("".join(job.member.ctl("get", f"d/{old}", "-w", "jsonl")
+                                 .replace(f'"d/{old}"', f'"d/{new}"')
+                                 for old, new in itertools.pairwise(names)))
+    return job
+
+
+def last_name_is_written(folder, column):
+    """As above, but the last line rightly has no revision, and another client takes its name just
+    before the first write."""
+    job = chain(folder, column, {"a": "first", "b": "second"}, ["a", "b"])
+    job.input.write_text(job.input.read_text()
+                         + '{"key":"d/added","value":"second","mod_revision":0}\n')
+    relay = at_first_write(job, lambda: job.member.ctl("put", "d/added", "theirs"))
+    return ends_at({**job.stored, "added": "theirs"}, job, "--if-unchanged",
+                   endpoint=relay.endpoint)
+
+
+def last_name_is_updated(folder, column):
+    """As above, but the last name exists, and another client has written it since the export."""
+    job = chain(folder, column, {"a": "first", "b": "second", "c": "third"}, "abc")
+    job.member.ctl("put", "d/c", "theirs")
+    return ends_at({**job.stored, "c": "theirs"}, job, "--if-unchanged")
 
 
 def after_their_deletion(folder, column):
@@ -261,12 +295,13 @@ def after_their_deletion(folder, column):
 
 def key_was_deleted(folder, column):
     """That is no rename, so it concerns only its key. For the commands as above."""
-    expected = {"edited": "new"} if column == "sync" else {"edited": "old", "removed": "old"}
+    expected = {"edited": "old" if column == "atomic" else "new",
+                **({} if column == "sync" else {"removed": "old"})}
     return ends_at(expected, after_their_deletion(folder, column), "--if-unchanged")
 
 
 def deletion_is_compacted(folder, column):
-    """As above, but nothing tells it from a rename any more."""
+    """As above, but nothing tells it from a rename any more. For the commands with --sync."""
     job = after_their_deletion(folder, column)
     job.member.ctl("compaction", str(job.revision()))
     return ends_at({"edited": "old", "removed": "old"}, job, "--if-unchanged")
@@ -501,8 +536,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            keep_leased, input_moves_a_lease, lease_has_ended, renamed_lease, renamed_lease_is_safe,
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
            producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
-           keys_are_renamed, new_name_is_taken, renames_form_a_chain, key_was_deleted,
-           deletion_is_compacted, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
-           skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
-           response_is_lost, server_limits_txns, link_is_slow, reader_has_left, signal_arrives,
-           on_a_terminal, power_is_lost)
+           keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
+           last_name_is_updated, key_was_deleted, deletion_is_compacted, failure_in_a_file,
+           failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure, skip_past_the_end,
+           extra_key_is_written, new_name_is_written, response_is_lost, server_limits_txns,
+           link_is_slow, reader_has_left, signal_arrives, on_a_terminal, power_is_lost)

@@ -94,9 +94,11 @@ def other_format_fails(folder, column):
 def key_is_refused(folder, column):
     """For the format that cannot hold every key. Its output must not pass for an empty prefix."""
     m = Member(folder).start()
-    fill(m, {"p/A": "1", "p/not-a-name": "2"})
-    done = ctl(m.endpoint, *READERS[column])
-    expect(done.stdout, MARKERS[column])
+    for name in ("not-a-name", "fish_function_path"):
+        m.ctl("del", "p/", "--prefix")
+        fill(m, {"p/A": "1", f"p/{name}": "2"})
+        done = ctl(m.endpoint, *READERS[column])
+        expect(done.stdout, MARKERS[column])
     return done
 
 
@@ -347,7 +349,45 @@ def reader_is_a_pipe(folder, _column):
     return done
 
 
+def identity_is_anothers(folder, _column):
+    """For watch, which may not write the identity that a run by root has left."""
+    m, position = Member(folder).start(), Path(folder, "position")
+    for value in "12":
+        m.ctl("put", "key", value)
+    words = ("watch", "key", "--rev=1", "--count=1", f"--resume-file={position}", "--", "true")
+    ctl(m.endpoint, *words)
+    Path(f"{position}.identity").chmod(0o444)
+    plain = ["setpriv", "--bounding-set=-dac_override"] if os.geteuid() == 0 else []
+    done = ctl(m.endpoint, *words, under=plain)
+    expect((saved_in(position), f"{3:016x}" in Path(f"{position}.identity").read_text()), (3, True),
+           done.stderr)
+    return done
+
+
+def sigchld_is_ignored(folder, column):
+    """For those that run a command, whose failure must count all the same."""
+    m = Member(folder).start()
+    m.ctl("put", "p/a", "1")
+    words = {"watch": ["watch", "p/a", "--rev=1", "--count=1", "--resume-file=position"],
+             "files": ["export", "p/", "--dir=files", "--sync"]}[column]
+    return ctl(m.endpoint, *words, "--", "false", under=["env", "--ignore-signal=CHLD"], cwd=folder)
+
+
+def revision_repeats_a_key(folder, column):
+    """As in upstream, whose txn may put a key that it deletes; here the relay renames one. For
+    those that apply revisions to a copy."""
+    f = Following(folder, column)
+    with f.away():
+        f.relay.on_response = lambda data: data.replace(b"p/twin", b"p/same")
+    f.source.ctl("put", "p/c", "new")
+    f.await_source()
+    f.source.ctl("txn", input="\nput p/same first\nput p/twin second\n\n\n")
+    until(lambda: "second" in (f.dest.ctl("get", "same") if column == "mirror"
+                               else files(f"{folder}/out").get("same", "")), "the later value")
+
+
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
            source_is_restored, source_has_lost_all, cluster_is_replaced, resumes_elsewhere,
-           destination_is_lost, copy_is_lost_meanwhile, events_come_late, reader_is_a_pipe)
+           destination_is_lost, copy_is_lost_meanwhile, events_come_late, reader_is_a_pipe,
+           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key)
