@@ -4,7 +4,8 @@ import re
 import subprocess
 import urllib.request
 
-from cluster import Cluster, last_release
+from cluster import Cluster
+from cluster import release as released
 from harness import BIN, expect, expect_in, until
 
 
@@ -89,7 +90,7 @@ def the_release_is_reported(folder):
 
 
 def another_release_is_unknown(folder):
-    cluster = Cluster(folder, size=2, programs=[None, last_release()]).start()
+    cluster = Cluster(folder, size=2, programs=[None, released("0.3.0")]).start()
     release, commit = own_build()
     expect(reported(cluster[0]),
            (f"all serve etcd 3.7.1; releases: m1 {release} ({commit}), m2 unknown",

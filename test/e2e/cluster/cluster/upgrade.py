@@ -3,7 +3,7 @@ member at a time, and wait until all are healthy. The suite `store` has the chan
 import json
 import random
 
-from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, release
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, last_release, release
 from divergence import expect_agreement, history_id
 from faults import stop
 from harness import BIN, expect, until
@@ -26,8 +26,9 @@ def roll(cluster, program, work):
 
 
 def old_cluster(folder, version, *flags):
-    """Returns the cluster, and the programs that take it forward, back and forward again."""
-    old, new = release(version), f"{BIN}/etcd-server"
+    """Returns the cluster, and the programs that take it forward, back and forward again. Without
+    a version, it is of the last release."""
+    old, new = release(version) if version else last_release(), f"{BIN}/etcd-server"
     return Cluster(folder, *EARLY_SNAPSHOTS, *flags, programs=[old] * 3).start(), (new, old, new)
 
 
@@ -73,3 +74,6 @@ def register(tap):
     tap.long_case(f"{name} with long values", with_long_values, "0.2.0")
     tap.long_case("upgrade: a cluster of 0.3.0 rolls forward and back under load", under_load,
                   "0.3.0")
+    name = "upgrade: a cluster of the last release rolls forward and back"
+    tap.long_case(f"{name} under load", under_load, None)
+    tap.long_case(f"{name} with long values", with_long_values, None)

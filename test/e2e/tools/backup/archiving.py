@@ -380,6 +380,6 @@ def add(tap):
                verify_passes_if_the_wal_has_only_failed_transactions,
                a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
               [a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
-    for version in ("0.2.0", "0.3.0"):
+    for version in ("0.2.0", "0.3.0", "0.4.0"):
         tap.long_case(f"archiving: {version} and this release read each other",
                       a_release_and_this_one_read_each_other, version)
