@@ -1,4 +1,5 @@
-# Runs the test gate on Debian 12, the system that the project is developed on.
+# Runs the test gate on Debian 12, the system that the project is developed on, and on two others.
+# The gate has not been seen to pass on those, so their failures do not fail the workflow.
 name: check
 on:
   push:
@@ -10,8 +11,13 @@ jobs:
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["debian:12", "debian:13", "ubuntu:24.04"]
+    continue-on-error: ${{ matrix.image != 'debian:12' }}
     container:
-      image: debian:12
+      image: ${{ matrix.image }}
       # The tests mount file systems and create network namespaces. --init reaps their orphans.
       options: --privileged --init
     steps:

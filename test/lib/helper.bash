@@ -1,7 +1,9 @@
 # What the bats files share: a fresh member for each file, and etcd-ctl bound to it.
-bats_require_minimum_version 1.5.0
-load /usr/lib/bats/bats-support/load
-load /usr/lib/bats/bats-assert/load
+bats_require_minimum_version 1.7.0
+# Each system has its own place for the libraries of bats.
+BATS_LIB_PATH=${BATS_LIB_PATH:+$BATS_LIB_PATH:}/usr/lib/bats:/usr/lib:/usr/share:/usr/local/lib:/usr/local/lib/node_modules
+bats_load_library bats-support
+bats_load_library bats-assert
 
 free_port() {
     "${BASH_SOURCE[0]%/*}/ports.py"

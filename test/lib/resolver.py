@@ -4,12 +4,14 @@ import os
 import shutil
 import subprocess
 import tempfile
+from pathlib import Path
 
 import namespace
 from pki import write
 from process import Process
 
 DOMAIN = "etcd.test"
+FILES = ("resolv.conf", "nsswitch.conf", "hosts")
 RESOLV_CONF = f"nameserver 127.0.0.1\nsearch {DOMAIN}\n"
 HOSTS = "127.0.0.1 localhost\n::1 localhost\n"
 
@@ -18,17 +20,31 @@ def mount(*arguments):
     subprocess.run(["mount", *arguments], check=True)
 
 
+def copy_etc():
+    """Covers /etc with a copy in which the files can be created, since a chroot may lack some."""
+    with tempfile.TemporaryDirectory() as folder:
+        mount("-t", "tmpfs", "none", folder)
+        # A user cannot read all of it.
+        subprocess.run(["cp", "-a", "/etc/.", folder], capture_output=True, check=False)
+        for name in FILES:
+            Path(folder, name).unlink(missing_ok=True)
+            Path(folder, name).touch()
+        mount("--bind", folder, "/etc")
+        subprocess.run(["umount", folder], check=True)
+
+
 @functools.cache
 def private_files():
     """Covers the resolver's files with copies, and returns them open, by name. Also hides the local
     daemons to which the C library could pass a query over a unix socket."""
     namespace.require()
+    if not all(os.path.exists(f"/etc/{name}") for name in FILES):
+        copy_etc()
     files = {}
     with tempfile.TemporaryDirectory() as folder:
-        for name in ("resolv.conf", "nsswitch.conf", "hosts"):
+        for name in FILES:
             files[name] = os.open(write(f"{folder}/{name}", b""), os.O_WRONLY)
-            if os.path.exists(f"/etc/{name}"):
-                mount("--bind", f"{folder}/{name}", f"/etc/{name}")
+            mount("--bind", f"{folder}/{name}", f"/etc/{name}")
     if os.path.isdir("/var/run/nscd"):
         mount("-t", "tmpfs", "none", "/var/run/nscd")
     return files

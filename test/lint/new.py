@@ -17,6 +17,7 @@ import concurrent.futures
 import difflib
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -197,6 +198,8 @@ def check_shellcheck(paths):
 
 
 def check_gofmt(paths):
+    if shutil.which("gofmt") is None:
+        raise Skip("needs Go")
     done = subprocess.run(["gofmt", "-l", *paths], capture_output=True, text=True)
     found = done.stderr.splitlines()
     for path in done.stdout.split():

@@ -118,6 +118,15 @@ def a_moved_line_is_not_added(folder):
     expect_in("c.c:2: 200", lint_added(folder, "columns", {"c.c": old + new}, **lists)[1])
 
 
+def without_go_its_checks_are_skipped(folder):
+    os.mkdir(f"{folder}/empty")
+    write(folder, {"test/x/x.go": "package x\n", "test/x/go.mod": "module x\n\ngo 1.19\n"})
+    said = subprocess.check_output(
+        [sys.executable, f"{HERE}/new.py", "--root", folder, "gofmt", "go-vet"], text=True,
+        env={**os.environ, "PATH": f"{folder}/empty", "KINDS": ""})
+    expect(said.count("# SKIP needs Go"), 2, said)
+
+
 def an_unparsed_file_is_reported(folder):
     commit(folder, {"a.c": '#include "missing.h"\n'})
     files = {"a.c": '#include "missing.h"\nint a;\n'}
@@ -164,7 +173,7 @@ for added in ADDED:
     add = tap.long_case if added[0] in ("clang-tidy", "gofmt", "go-vet") else tap.case
     add(f"{added[0]} checks only the added lines of an exempt file", catches_on_added_lines, *added)
 for case in (a_moved_line_is_not_added, an_unparsed_file_is_reported,
-             without_history_it_reports_what_it_left_out):
+             without_history_it_reports_what_it_left_out, without_go_its_checks_are_skipped):
     tap.case(case.__name__.replace("_", " "), case)
 tap.case("code that was moved out of an exempt file is exempt", moved_code_is_exempt)
 tap.case("a moved file must come from an exempt one", moved_code_names_its_origin)

@@ -56,7 +56,8 @@ class Site:
         harness.RUNNING.append(self)
         pid = until(lambda: subprocess.run(["pgrep", "-xP", str(self.hub.pid), "sleep"],
                                            capture_output=True).stdout, "the hub")
-        self.enter = ["nsenter", f"--target={int(pid)}", *self.NAMESPACES,
+        # Without --root, entering a mount namespace would leave a chroot.
+        self.enter = ["nsenter", f"--target={int(pid)}", *self.NAMESPACES, "--root", "--wd",
                       *(["--user", "--preserve-credentials"] if os.geteuid() else [])]
 
     def add_host(self, host):
