@@ -1,7 +1,7 @@
-# Tests and lint. Included by the top-level Makefile; doc/dev/testing.md explains the two gates.
+# Tests and lint. Included by the top-level Makefile; doc/dev/testing.md explains the runs.
 #
 # A directory DIR below test/ with a program `run` that prints TAP is a suite, and the last part of
-# DIR is its NAME. `make check` runs its short form, and `make check-long` runs it with LONG=1 and a
+# DIR is its NAME. `make check` runs its short form, and the long runs add LONG=1 and a
 # SEED. Each DIR/*.c becomes a program in $BUILD/DIR, linked with libcore, test/lib/*.c and
 # DIR/lib/*.c. A suite that needs more says so in DIR/suite.mk:
 #
@@ -11,11 +11,15 @@
 #   TEST_PACKAGES += PACKAGE...  Debian packages; test/lib/foreign.py unpacks those with a service
 #   NAME_MORE_JOBS = NAME="COMMAND"...  run beside it, in both forms
 #   LONG_ONLY += NAME            the suite is no part of `make check`
-#   LONG_PARTS += PART           one more part of `make check-long`, with a PART_COMMAND
-#   ALONE += PART                in `make check-long`, no other part runs beside it
+#   LONG_PACKAGES += PACKAGE...  those that only the long runs need
+#   LONG_PARTS += PART           one more part of the long runs, with a PART_COMMAND or PART_JOBS
+#   SEARCH_PARTS += PART         such a part that `make check-release` leaves to `make search`
+#   FIRST_PARTS += PART          in a long run, it starts before the others
+#   ALONE += PART                in a long run, no other case runs beside one of its own
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 #
+## make deps-long    install what the long runs, the fuzzers and the benchmarks need
 ## make golden       upstream's files for the part `golden`, from the programs in UPSTREAM=DIR
 ## make check-golden only that part of the gate
 ## make coverage     line coverage by module, from the gate's tests without golden data
@@ -32,9 +36,13 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ## make lockstep-concurrent  many clients at once, replayed on ETCD_PEER: [DURATION=30s MEMBERS=3 VIA=grpc]
 
-TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert bats-file clang clang-format clang-tidy llvm libclang-rt-dev \
+# Our releases, from 0.1.0 to 0.4.0.
+RELEASE_COMMITS := 623b98f 47a04028 46d90b4c 57ca01e8
+
+TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert clang-format clang-tidy \
     python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
-    zsh fish systemd strace gnuplot-nox shellcheck git
+    zsh fish systemd strace shellcheck git
+LONG_PACKAGES := clang llvm libclang-rt-dev
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
@@ -53,7 +61,7 @@ $(if $(findstring address,$(SANITIZE)),$(BINS)): $(B)/test/lib/linked/traced.o
 # does. The cases that test/unsanitized lists run in a second job, with the ordinary programs.
 E2E_SUITES := $(notdir $(patsubst %/run,%,$(wildcard test/e2e/*/*/run)))
 SANITIZED_SUITES := $(if $(COVERAGE),,auth gateway v2 tls proxy)
-ifneq ($(filter check-long search,$(MAKECMDGOALS)),)
+ifneq ($(filter check-release search check-long,$(MAKECMDGOALS)),)
 SANITIZED_SUITES := $(E2E_SUITES) stories
 endif
 UNSANITIZED_ROWS := $(shell awk '/^[a-z]/ {print $$1}' test/unsanitized)
@@ -179,7 +187,7 @@ $(foreach s,$(SUITES),$(eval $(call suite_rule,$(s))))
 RUFF := build/tools/bin/ruff
 # PyPI's clang-tidy lacks the compiler's own headers.
 TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
-    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib/llvm-*/lib/clang/*/include)))
+    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
@@ -250,8 +258,7 @@ check-golden: $(GOLDEN_NEEDS)
 	@$(RUN) --gate $(GOLDEN_JOBS)
 
 # ---- our earlier releases, built from the history -----------------------------------------------
-# 0.1.0, 0.2.0 and 0.3.0. A source archive or a shallow clone has none of them.
-RELEASE_COMMITS := 623b98f 47a04028 46d90b4c
+# A source archive or a shallow clone has none of them.
 BUILT_RELEASES = $(foreach c,$(RELEASE_COMMITS),\
     $(shell git --git-dir=.git cat-file -e $(c) 2>/dev/null && echo $(CURDIR)/build/releases/$(c)))
 $(CURDIR)/build/releases/%:
@@ -270,7 +277,7 @@ CHECK_NEEDS = all docs test-programs asan-units $(PLAIN_UNITS) $(LINT_NEEDS) \
 
 # Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
 # has no deadlines, and takes the CPU time that is still idle.
-.PHONY: check check-build check-long search
+.PHONY: check check-build check-release search check-long
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
 LATE_SUITES = golden unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$(call needs,$(s))),$(s)))
@@ -284,7 +291,7 @@ check: deps
 	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS)) \
 	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)) $(PLAIN_UNITS))
 
-# The parts of `make check-long` that are not directories. A part may consist of several jobs.
+# The parts of the long runs that are not directories. A part may consist of several jobs.
 LONG_PARTS += clang tsan asan
 clang_NEEDS = clang-units
 clang_JOBS = $(UNIT_C:%.c=clang=build/clang/%)
@@ -298,25 +305,34 @@ asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
 	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster sim/stories upstream/raft/raft_data)
 
-# The timing cases of a suite form the part SUITE-timing, which PARTS=SUITE includes. With CASE, a
-# suite runs the matching cases of every kind.
+# The timing cases of a suite form the part SUITE-timing. With CASE, a suite runs the matching cases
+# of every kind instead.
 TIMED_SUITES := $(sort sanitized $(call suites_with,timing))
 $(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_JOBS = $(s)-timing="KINDS=timing $$(SUITE_ENV) $$(call command,$(s))"))
 $(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_NEEDS = $$($(s)_NEEDS) $$($(s)_LONG_NEEDS)))
 ALONE += $(TIMED_SUITES:%=%-timing)
-ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS) $(TIMED_SUITES:%=%-timing))
+ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS) $(SEARCH_PARTS) $(TIMED_SUITES:%=%-timing))
 PARTS ?= $(ALL_PARTS)
-CHOSEN = $(sort $(PARTS) $(if $(CASE),,$(addsuffix -timing,$(filter $(TIMED_SUITES),$(PARTS)))))
-# The longest parts start first.
-SLOW_PARTS := packaging cluster mutants asan sim
-ORDERED = $(foreach p,$(SLOW_PARTS),$(filter $(p),$(CHOSEN))) $(filter-out $(SLOW_PARTS),$(CHOSEN))
-check-long search: export RELEASES ?= $(strip $(BUILT_RELEASES))
-check-long: LONG_RUN = --long --records build/records
-search: LONG_RUN = --long --search --records build/records/search
-check-long search: deps $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
+# PARTS=NAME includes NAME-timing and NAME-search.
+CHOSEN = $(filter-out $(if $(filter fresh,$(SEED_KINDS)),,$(SEARCH_PARTS)),\
+    $(sort $(PARTS) $(filter $(ALL_PARTS),$(PARTS:%=%-search) $(if $(CASE),,$(PARTS:%=%-timing)))))
+SYSTEM = $(shell { uname -mr; cat /etc/os-release; $(CC) --version; $(PKG_CONFIG) --modversion $(PKGS); \
+    dpkg-query --show $(BUILD_PACKAGES); } 2>/dev/null | sha256sum | cut -c-16)
+
+.PHONY: deps-long
+deps-long: deps
+	@.ci/packages $(LONG_PACKAGES)
+check-release: SEED_KINDS = fixed
+search: SEED_KINDS = fresh
+check-long: SEED_KINDS = fixed fresh
+check-release search check-long: export RELEASES ?= $(strip $(BUILT_RELEASES))
+check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
+	$(if $(CHOSEN),,$(error only `make search` runs $(PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
-	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(foreach p,$(PARTS),$(call needs,$(p)) $($(p)_LONG_NEEDS))
-	@$(RUN) --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) --alone '$(ALONE)' $(LONG_RUN) \
-	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(ORDERED),$(or $($(p)_JOBS),$(call job,$(p))))
+	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
+	@$(RUN) --long --record build/record.jsonl --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
+	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \
+	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --search-only '$(SEARCH_PARTS)' \
+	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(CHOSEN),$(or $($(p)_JOBS),$(call job,$(p))))

@@ -6,13 +6,18 @@ times are printed when it is done. A failed case is shown with its output, and a
 the end. These count as failures too: a command that exits with an error, stops before its plan
 is done, runs no case or exceeds the timeout, a skip that test/skips does not allow, and a report
 of a sanitizer.
+
+With --record, the cases of all suites form one queue, and those that have passed are left out.
+test/lib/plan.py makes the queue, and test/lib/ledger.py keeps the results.
 """
 import argparse
 import atexit
+import collections
 import concurrent.futures
 import fcntl
 import functools
 import glob
+import math
 import os
 import random
 import re
@@ -30,12 +35,15 @@ sys.path.insert(0, os.path.join(HERE, "lib"))
 import kernel
 import ledger
 import named
+import plan
+import queued
 import sanitizers
+import workers
 from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
-FIXED_SEED = 1
+PROGRESS_S = 300
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
@@ -48,7 +56,8 @@ LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|ROUNDS|MUTANTS|ROBUSTNES
                            r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
 # A command that begins so may run no case, because another command of its suite has them all.
 SELECTIONS = ("KINDS=", "SANITIZED=")
-UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
+# A run fills the directory of UPSTREAM_TESTS itself.
+UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "UPSTREAM_TESTS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
 LOCK = threading.RLock()  # guards the totals and the output
@@ -102,6 +111,7 @@ CONDITIONS = {
     "no-landlock": lambda *_: not kernel.has_landlock(),
     "no-core-files": lambda *_: not kernel.writes_core_files(),
     "no-apt": lambda *_: shutil.which("apt-get") is None,
+    "not-debian12": lambda *_: not succeeds("grep -q '^12' /etc/debian_version"),
     "no-history": lambda commit, _: not succeeds(
         f"git --git-dir={shlex.quote(HERE)}/../.git cat-file -e {commit}"),
     "unnamed": lambda variable, environment: not environment.get(variable),
@@ -130,27 +140,12 @@ def may_skip(reason, options):
 class Suite:
     def __init__(self, name):
         self.name, self.passed, self.failed, self.skipped = name, 0, 0, []
-        self.reasons = []  # of the skips
         self.seconds, self.cpu_seconds = 0.0, 0.0
         self.commands = 0  # that are still to end
         self.told = []  # of each failure, its name and the last that it printed
-        self.seed, self.entry, self.result = None, None, None  # the last two: of the ledger
-
-    def resume(self, commands, options):
-        """Takes over a recorded result that a run cannot improve. A failed part keeps its seed."""
-        settings = {name: value for name, value in options.environment.items()
-                    if (SETTINGS.fullmatch(name) or LONG_SETTINGS.fullmatch(name))
-                    and value and name not in UNRECORDED}
-        settings["SHARED"] = " ".join(filter(None, map(shared, ("golden", "raft-testdata"))))
-        self.entry = ledger.Entry(options.records, self.name, commands, settings)
-        if os.environ.get("SEED"):
-            return
-        earlier = None if options.search or os.environ.get("AGAIN") else self.entry.read()
-        if seed := self.entry.failed_seed():
-            self.seed = seed
-        elif earlier and not earlier["failed"] and all(may_skip(reason, options)
-                                                       for reason in earlier["reasons"]):
-            self.result, self.passed, self.skipped = earlier, earlier["passed"], earlier["skipped"]
+        self.failed_seeds = set()
+        self.waiting = 0  # cases of the queue that have no result yet
+        self.changed = None  # a source that was edited during the run
 
     def fail(self, what, noise):
         self.failed += 1
@@ -161,7 +156,6 @@ class Suite:
     def skip(self, name, reason, options):
         if may_skip(reason, options):
             self.skipped.append(f"{self.name}: {name}: {reason}")
-            self.reasons.append(reason)
         else:
             self.fail(f"{name}: test/skips does not allow this skip here: {reason}", [])
 
@@ -172,11 +166,15 @@ class Suite:
         if self.commands == 0:
             print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)}"
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
-        if self.commands == 0 and self.entry:
-            self.result = {"passed": self.passed, "failed": self.failed, "skipped": self.skipped,
-                           "reasons": self.reasons, "seed": self.seed, "seconds": self.seconds,
-                           "ended": time.strftime("%F %R")}
-            self.result["again"] = self.entry.write(self.result)
+
+    def verdict(self):
+        if self.failed:
+            return "FAILED"
+        if self.changed:
+            return "run again"
+        if self.skipped or self.waiting:
+            return "incomplete" if self.passed else "not run"
+        return "passed"
 
 
 def read_tap(suite, lines, options):
@@ -186,10 +184,10 @@ def read_tap(suite, lines, options):
     """
     planned, seen, noise, reason, failed = None, 0, [], "", None
     for line in lines:
-        plan = re.match(r"^1\.\.(\d+)", line)
+        count = re.match(r"^1\.\.(\d+)", line)
         case = LINE.match(line)
-        if plan:
-            planned = (planned or 0) + int(plan.group(1))
+        if count:
+            planned = (planned or 0) + int(count.group(1))
         elif case:
             seen += 1
             if failed:
@@ -257,19 +255,16 @@ def build(options):
     return code == 0
 
 
-def run(suite, command, options):
-    if suite.name in options.late and not options.built.result():
-        with LOCK:
-            if not suite.failed:
-                suite.fail("its programs did not build", [])
-            suite.end_command()
-        return
+Outcome = collections.namedtuple("Outcome", "code lines report seconds")
+
+
+def observe(suite, command, options, **variables):
+    """Runs a command of a suite under the sanitizers' options, and logs it."""
     start = time.monotonic()
-    case_jobs = 1 if suite.name in options.alone else options.case_jobs
     in_background = suite.name == options.background
     with sanitizers.report_folder() as reports:
         code, lines, cpu_seconds = execute(
-            command, options, in_background, SEED=suite.seed, CASE_JOBS=case_jobs,
+            command, options, in_background, **variables,
             **sanitizers.variables(reports), **({} if in_background else sanitizers.PERTURB))
         report = sanitizers.reports_in(reports).splitlines()
     seconds = time.monotonic() - start
@@ -278,29 +273,236 @@ def run(suite, command, options):
             with open(os.path.join(options.logs, f"{suite.name}.log"), "a") as log:
                 print(f"$ {command}", *lines, *report,
                       f"# {seconds:.1f} s, {cpu_seconds:.1f} s of CPU\n", sep="\n", file=log)
-        failed_before = suite.failed
-        planned, seen, noise = read_tap(suite, lines, options)
-        if report:
-            suite.fail(f"{command}: a sanitizer has reported an error", report[:SHOWN_LINES])
-        wrong = None
-        if code == -signal.SIGKILL and seconds >= options.timeout:
-            wrong = f"timed out after {options.timeout:g} s and {seen} cases"
-        elif planned is None:
-            wrong = f"printed no plan after {seen} cases (exit {code})"
-        elif seen < planned:
-            wrong = f"stopped after {seen} of {planned} cases (exit {code})"
-        elif any(line.startswith("Bail out!") for line in lines):
-            wrong = f"bailed out after {seen} cases"
-        elif seen == 0 and not command.startswith(SELECTIONS):
-            wrong = "ran no case"
-        elif code != 0 and suite.failed == failed_before:
-            wrong = f"ended with exit {code} though no case failed"
-        if wrong:
-            suite.fail(f"{command}: {wrong}", noise)
         suite.seconds += seconds
         suite.cpu_seconds += cpu_seconds
+    return Outcome(code, lines, report, seconds)
+
+
+def judge(suite, command, outcome, options, may_be_empty=False):
+    code, lines, report, seconds = outcome
+    failed_before = suite.failed
+    planned, seen, noise = read_tap(suite, lines, options)
+    if report:
+        suite.fail(f"{command}: a sanitizer has reported an error", report[:SHOWN_LINES])
+    wrong = None
+    if code == -signal.SIGKILL and seconds >= options.timeout:
+        wrong = f"timed out after {options.timeout:g} s and {seen} cases"
+    elif planned is None:
+        wrong = f"printed no plan after {seen} cases (exit {code})"
+    elif seen < planned:
+        wrong = f"stopped after {seen} of {planned} cases (exit {code})"
+    elif any(line.startswith("Bail out!") for line in lines):
+        wrong = f"bailed out after {seen} cases"
+    elif seen == 0 and not may_be_empty and not command.startswith(SELECTIONS):
+        wrong = "ran no case"
+    elif code != 0 and suite.failed == failed_before:
+        wrong = f"ended with exit {code} though no case failed"
+    if wrong:
+        suite.fail(f"{command}: {wrong}", noise)
+
+
+def run(suite, command, options):
+    if suite.name in options.late and not options.built.result():
+        with LOCK:
+            if not suite.failed:
+                suite.fail("its programs did not build", [])
+            suite.end_command()
+        return
+    outcome = observe(suite, command, options)
+    with LOCK:
+        judge(suite, command, outcome, options)
+        if suite.failed:
+            suite.failed_seeds.add(options.environment.get("SEED"))
         suite.end_command()
 
+
+def empty_logs(names, options):
+    if options.logs:
+        os.makedirs(options.logs, exist_ok=True)
+        for name in names:
+            open(os.path.join(options.logs, f"{name}.log"), "w").close()
+
+
+def run_commands(commands, options):
+    for suite, _ in commands:
+        suite.commands += 1
+    empty_logs({suite.name for suite, _ in commands}, options)
+    with (concurrent.futures.ThreadPoolExecutor(options.jobs) as pool,
+          concurrent.futures.ThreadPoolExecutor(1) as background):
+        options.built = background.submit(build, options)
+        pools = {options.background: background}
+        for done in [pools.get(suite.name, pool).submit(run, suite, command, options) for
+                     suite, command in sorted(commands, key=lambda c: c[0].name in options.late)]:
+            done.result()
+
+
+# --- the queue of a long run ----------------------------------------------------------------------
+
+class LongRun:
+    def __init__(self, commands, options):
+        self.options, self.ledger = options, ledger.Ledger(options.record)
+        self.suites = {suite.name: suite for suite, _ in commands}
+        settings = {name: value for name, value in options.environment.items()
+                    if (SETTINGS.fullmatch(name) or LONG_SETTINGS.fullmatch(name))
+                    and value and name not in UNRECORDED}
+        settings["SHARED"] = " ".join(filter(None, map(shared, ("golden", "raft-testdata"))))
+        self.jobs = [plan.Job(suite.name, command, settings, options)
+                     for suite, command in commands]
+        self.taken = set()  # the names of the cases that this run has queued or found recorded
+        self.logged = set()  # the suites whose logs it has begun
+        self.signal = None
+        self.began = self.told = time.monotonic()
+
+    def list_cases(self, job, seed):
+        listing = None
+        if job.lists:
+            code, lines, _ = execute(f"{job.command} {queued.LIST}", self.options, False, SEED=seed)
+            listing = None if code else queued.listing_in(lines)
+            if not listing or not (listing["cases"] or job.command.startswith(SELECTIONS)):
+                wrong = "ran no case" if listing else f"cannot list its cases (exit {code})"
+                with LOCK:
+                    self.suites[job.part].fail(f"{job.command}: {wrong}", [] if listing else lines)
+                return []
+        with LOCK:
+            return job.cases(seed, listing, self.ledger)
+
+    def tasks_of(self, job, seed, is_search):
+        """Takes the cases that are due with `seed`, and those that have failed with any seed."""
+        suite, tasks = self.suites[job.part], []
+        only_searched = job.part in self.options.search_only
+        resumes = not (is_search or os.environ.get("SEED") or os.environ.get("AGAIN"))
+        seeds = {seed} if is_search or not only_searched else set()
+        for each in sorted(seeds | self.ledger.failed_seeds(job.digest, job.scope)):
+            due = []
+            for case in self.list_cases(job, each):
+                wanted = each in seeds and (not is_search or only_searched or case.code.draws)
+                if case.name in self.taken or not (wanted or case.has_failed):
+                    continue
+                self.taken.add(case.name)
+                if earlier := resumes and self.ledger.passed(case.name, case.key):
+                    with LOCK:
+                        suite.passed += earlier["passed"]
+                        suite.seconds += earlier["seconds"]
+                else:
+                    due.append(case)
+            tasks += job.tasks(due)
+        return tasks
+
+    def record(self, suite, case, before, seconds):
+        """Keeps what the suite has counted since `before`. A skip is no result."""
+        passed, failed, skipped = (now - then for now, then in zip(counts(suite), before))
+        changed = case.code.changed_file()
+        suite.changed = suite.changed or changed
+        suite.waiting -= 1
+        if failed:
+            suite.failed_seeds.add(case.name.seed)
+        if failed or not (skipped or changed):
+            self.ledger.write(case.name, case.key, passed, failed, seconds)
+
+    def judge_cases(self, suite, task, outcome):
+        """A case fails if its process ends in it. If the process fails later, all its cases do."""
+        ended, rest = queued.split(outcome.lines)
+        all_ended = len(ended) == len(task.cases)
+        spoilt = outcome.report or all_ended and outcome.code and not self.signal
+        for case, (lines, seconds) in zip(task.cases, ended):
+            before, about = counts(suite), f"{task.job.command}: {case.name.case}"
+            judge(suite, about, Outcome(0, lines, [], seconds), self.options, may_be_empty=True)
+            if spoilt:
+                suite.fail(f"{about}: its process has failed (exit {outcome.code})",
+                           outcome.report[:SHOWN_LINES] or rest)
+            self.record(suite, case, before, seconds)
+        if not all_ended and not self.signal:
+            before, case = counts(suite), task.cases[len(ended)]
+            how = "timed out" if outcome.seconds >= self.options.timeout else "ended"
+            suite.fail(f"{case.name.case}: its process has {how} (exit {outcome.code})",
+                       rest + outcome.report[:SHOWN_LINES])
+            self.record(suite, case, before, outcome.seconds)
+
+    def run_task(self, task):
+        suite = self.suites[task.job.part]
+        case_jobs = 1 if task.alone else self.options.case_jobs
+        outcome = observe(suite, task.command, self.options, SEED=task.seed, CASE_JOBS=case_jobs)
+        with LOCK:
+            if task.job.lists:
+                self.judge_cases(suite, task, outcome)
+            elif not self.signal:
+                before = counts(suite)
+                judge(suite, task.command, outcome, self.options)
+                self.record(suite, task.cases[0], before, outcome.seconds)
+            if not self.signal:
+                suite.end_command()
+
+    def goes_on(self, deadline):
+        now = time.monotonic()
+        if now - self.told >= PROGRESS_S:
+            self.told = now
+            print(f"after {(now - self.began) / 60:.0f} minutes,"
+                  f" {sum(s.waiting for s in self.suites.values())} cases are left", flush=True)
+        for group in list(RUNNING) if self.signal else ():
+            kill_group(group)
+        return not self.signal and now < deadline
+
+    def run_seed(self, seed, is_search, deadline=math.inf):
+        """Returns whether any case was due."""
+        with concurrent.futures.ThreadPoolExecutor(self.options.jobs) as pool:
+            tasks = sum(pool.map(lambda job: [] if self.signal else
+                                 self.tasks_of(job, seed, is_search), self.jobs), [])
+        for task in tasks:
+            self.suites[task.job.part].commands += 1
+            self.suites[task.job.part].waiting += len(task.cases)
+        print(f"seed {seed}: {sum(len(task.cases) for task in tasks)} cases to run", flush=True)
+        empty_logs({task.job.part for task in tasks} - self.logged, self.options)
+        self.logged.update(task.job.part for task in tasks)
+        workers.run_queue(self.run_task, plan.ordered(tasks, self.options, deadline < math.inf),
+                          self.options.jobs, self.options.case_jobs, lambda: self.goes_on(deadline))
+        return bool(tasks)
+
+    def run_fixed(self):
+        self.run_seed(self.options.environment["SEED"], False)
+        for suite in () if self.signal else self.suites.values():
+            if not any(counts(suite)) and suite.name not in self.options.search_only:
+                suite.fail("ran no case", [])
+
+    def search(self):
+        """Without --minutes, it has one seed. With it, the cases that it cuts off owe nothing."""
+        given, minutes = os.environ.get("SEED"), self.options.minutes
+        deadline = time.monotonic() + 60 * minutes if minutes else math.inf
+        while self.run_seed(given or str(random.randrange(2, 2**31)), True, deadline):
+            if given or not minutes or not self.goes_on(deadline):
+                break
+        for suite in self.suites.values() if minutes and not self.signal else ():
+            suite.waiting = 0
+
+    def run(self):
+        """After a signal, it keeps the cases that have ended, and exits."""
+        if missing := named.missing(self.options.environment):
+            print(f"cases will be skipped if they need {', '.join(missing)}", flush=True)
+        on_signals(lambda number, _: setattr(self, "signal", number))
+        if "fixed" in self.options.seeds:
+            self.run_fixed()
+        if "fresh" in self.options.seeds and not self.signal:
+            self.search()
+        if self.signal:
+            self.print_table()
+            sys.exit(128 + self.signal)
+        if not any(any(counts(suite)) for suite in self.suites.values()):
+            sys.exit("no case has run: none of these parts has one that depends on the seed")
+
+    def print_table(self):
+        row = "{:<28}{:<12}{:>7}{:>7}{:>9}{:>9}".format
+        print(row("part", "result", "passed", "failed", "not run", "minutes"))
+        for s in self.suites.values():
+            if any(counts(s)) or s.waiting:
+                print(row(s.name, s.verdict(), s.passed, s.failed, len(s.skipped) + s.waiting,
+                          f"{s.seconds / 60:.1f}"))
+        print(f"this run took {(time.monotonic() - self.began) / 60:.1f} minutes", flush=True)
+
+
+def counts(suite):
+    return suite.passed, suite.failed, len(suite.skipped)
+
+
+# --- the program ----------------------------------------------------------------------------------
 
 @functools.cache
 def python_folder():
@@ -329,34 +531,40 @@ def environment_for(options):
         found["KINDS"] = options.kinds
     if options.long:
         found.update(named.derived(found), LONG="1")
-        seed = random.randrange(1, 2**31) if options.search else FIXED_SEED
-        found["SEED"] = found.get("SEED") or str(seed)
-        print(f"seed {found['SEED']}", flush=True)
+        found["SEED"] = found.get("SEED") or ledger.FIXED_SEED
     return found
 
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
-    parser.add_argument("--case-jobs", type=int, help="cases of a command that may run at a time")
-    parser.add_argument("--alone", type=str.split, default=[], metavar="SUITES",
-                        help="these run last, one case at a time")
     parser.add_argument("--kinds", help="set KINDS, which test/lib/kinds.py explains")
     parser.add_argument("--not-run", action="append", default=[], metavar="SUITE=REASON",
                         help="report a suite that cannot run here")
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1, and SEED if it is unset")
-    parser.add_argument("--search", action="store_true",
-                        help="with --long: draw a fresh SEED, and repeat parts that have passed")
     parser.add_argument("--background", metavar="SUITE",
                         help="run its commands beside the jobs, in turn and at a low priority")
     parser.add_argument("--build", metavar="COMMAND", help="run it first in the background")
     parser.add_argument("--late", type=str.split, default=[], metavar="SUITES",
                         help="these start last, and only after --build has succeeded")
-    parser.add_argument("--records", metavar="DIR",
-                        help="with --long: keep results in DIR, resume, and fail after any skip")
     parser.add_argument("--logs", metavar="DIR", help="keep all output in DIR/SUITE.log")
+    queue = parser.add_argument_group("the queue of a long run")
+    queue.add_argument("--record", metavar="FILE",
+                       help="with --long: keep results in FILE, resume, and fail after any skip")
+    queue.add_argument("--system", default="", metavar="TEXT",
+                       help="a result holds only for a system with the same description")
+    queue.add_argument("--case-jobs", type=int, default=1,
+                       help="cases that may run at a time while a core is idle")
+    queue.add_argument("--seeds", type=str.split, default=["fixed"], metavar="'fixed fresh'",
+                       help="fixed runs all cases; fresh runs those that depend on the seed")
+    queue.add_argument("--minutes", type=float,
+                       help="draw fresh seeds, and start cases with them, for this long")
+    for name, meaning in (("first", "these run before the others"),
+                          ("alone", "no other case runs beside one of these"),
+                          ("search-only", "these run only with fresh seeds")):
+        queue.add_argument(f"--{name}", type=str.split, default=[], metavar="SUITES", help=meaning)
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
     options = parser.parse_args()
     options.timeout = options.timeout or (LONG_TIMEOUT_S if options.long else TIMEOUT_S)
@@ -365,66 +573,49 @@ def parse_options():
     return options
 
 
-def print_table(suites):
-    if any(suite.entry for suite in suites):
-        print(ledger.table({suite.name: suite.result for suite in suites}), flush=True)
+def on_signals(handler):
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, handler)
 
 
-def interrupted(suites, number, _):
+def interrupted(number, _):
     LOCK.acquire()  # for good: a command that is killed here has no result
     for group in list(RUNNING):
         kill_group(group)
-    print_table(suites)
     os._exit(128 + number)
 
 
 def main():
     options = parse_options()
-    by_name, commands = {}, []
+    by_name = {}
     suites = by_name.values()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, functools.partial(interrupted, suites))
-    for argument in options.commands:
-        name, command = argument.split("=", 1)
-        by_name.setdefault(name, Suite(name)).commands += 1
-        commands.append((by_name[name], command, options))
-    for suite in suites:
-        suite.seed = options.environment.get("SEED")
-        if options.records:
-            suite.resume([command for of, command, _ in commands if of is suite], options)
-    commands = sorted((each for each in commands if each[0].result is None),
-                      key=lambda each: each[0].name in options.late)
-    if options.records and (missing := named.missing(options.environment)):
-        print(f"cases will be skipped if they need {', '.join(missing)}", flush=True)
-    if options.logs:
-        os.makedirs(options.logs, exist_ok=True)
-        for name in {each[0].name for each in commands}:
-            open(os.path.join(options.logs, f"{name}.log"), "w").close()
-    with (concurrent.futures.ThreadPoolExecutor(options.jobs) as pool,
-          concurrent.futures.ThreadPoolExecutor(1) as background):
-        options.built = background.submit(build, options)
-        pools = {options.background: background}
-        for done in [pools.get(each[0].name, pool).submit(run, *each) for each in commands
-                     if each[0].name not in options.alone]:
-            done.result()
-        for each in commands:
-            if each[0].name in options.alone:
-                pool.submit(run, *each).result()
+    on_signals(interrupted)
+    commands = [(by_name.setdefault(name, Suite(name)), command)
+                for name, command in (argument.split("=", 1) for argument in options.commands)]
+    if options.record:
+        long_run = LongRun(commands, options)
+        long_run.run()
+    else:
+        if options.long:
+            print(f"seed {options.environment['SEED']}", flush=True)
+        run_commands(commands, options)
     for name, reason in (text.split("=", 1) for text in options.not_run):
         print(f"{name}: not run: {reason}")
     print("".join(f"skipped {text}\n" for suite in suites for text in suite.skipped), end="")
     print("".join(text for suite in suites for text in suite.told), end="")
     failed = [suite for suite in suites if suite.failed]
     for suite in failed if options.long else ():
-        print(f"to replay: make check-long PARTS='{suite.name}' SEED={suite.seed}")
-    print_table(suites)
-    incomplete = options.records and any(suite.skipped for suite in suites)
+        for seed in sorted(suite.failed_seeds):
+            print(f"to replay: make check-long PARTS='{suite.name}' SEED={seed}")
+    if options.record:
+        long_run.print_table()
+    incomplete = options.record and any(suite.skipped for suite in suites)
     if incomplete:
         print("not green: the skipped cases above name what they need")
     for suite in suites:
-        if suite.result and suite.result.get("again"):
-            print(f"not green: run {suite.name} again: {suite.result['again']}")
+        if suite.changed:
+            print(f"not green: run {suite.name} again: {suite.changed} has changed during the run")
             incomplete = True
     print(f"{sum(s.passed for s in suites)} passed, {sum(s.failed for s in suites)} failed, "
           f"{sum(len(s.skipped) for s in suites)} skipped")

@@ -1,4 +1,4 @@
-# Benchmarks. `make check-long` runs them at tiny sizes, to show that they still work.
+# Benchmarks. The long runs have them at tiny sizes, to show that they still work.
 #
 ## make bench        measure; ETCD_PEER=PATH compares with another etcd
 ## make bench-guard  a dozen rows beside our last release, in ten minutes: all that a release needs
@@ -40,10 +40,11 @@ bench: all test-programs
 	@$(SUITE_ENV) test/bench/secure
 $(BENCHES:%=bench-%): bench-%: all test-programs
 	@$(SUITE_ENV) test/bench/$*
-LAST_RELEASE := $(CURDIR)/build/releases/57ca01e8
+LAST_RELEASE := $(CURDIR)/build/releases/$(lastword $(RELEASE_COMMITS))
 .PHONY: bench-guard
 bench-guard: all test-programs $(LAST_RELEASE)
 	@$(SUITE_ENV) ETCD_PEER=$(LAST_RELEASE)/etcd-server test/bench/guard
 bench-smoke: all test-programs
 	@$(RUN_LONG) $(call job,bench)
-TEST_PACKAGES += nghttp2-client nghttp2-server linux-perf
+LONG_PACKAGES += nghttp2-client nghttp2-server gnuplot-nox \
+    $(if $(shell command -v perf),,$(if $(shell grep -sx ID=ubuntu /etc/os-release),linux-tools-generic,linux-perf))

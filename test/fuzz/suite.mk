@@ -1,10 +1,12 @@
 # The fuzzers, built with clang into a directory of their own. `make fuzz S=600` runs them for S seconds
-# in all, and `make fuzz-network` each parser that faces the network for 20 minutes. The gate only
-# replays the corpora, with the targets linked to replay.c and its own build under ASan and UBSan.
+# in all, and `make fuzz-network` each parser that faces the network for 20 minutes. The gate and
+# `make check-release` only replay the corpora, with the targets linked to replay.c under ASan and UBSan.
 OWN_TARGET += fuzz
 fuzz_NEEDS = asan-replays
-fuzz_LONG_NEEDS = fuzzers $(FUZZERS:$(FB)/fuzz_%=$(FB)/planted_%)
-fuzz_COMMAND = S=$(S) BIN=$(FB) REPLAYS=$(ASAN_B)/test/fuzz test/fuzz/run
+fuzz_COMMAND = LONG= REPLAYS=$(ASAN_B)/test/fuzz test/fuzz/run
+SEARCH_PARTS += fuzz-search
+fuzz-search_NEEDS = fuzzers $(FUZZERS:$(FB)/fuzz_%=$(FB)/planted_%)
+fuzz-search_COMMAND = S=$(S) BIN=$(FB) test/fuzz/run
 
 S ?= 60
 FUZZ_C := $(sort $(wildcard test/fuzz/fuzz_*.c))
@@ -43,7 +45,7 @@ $(B)/test/fuzz/fuzz_import $(B)/test/fuzz/fuzz_txn: $(patsubst %.c,$(B)/%.o,\
 
 .PHONY: fuzzers fuzz fuzz-network
 fuzzers: $(FUZZERS)
-fuzz: $(fuzz_LONG_NEEDS)
-	@LONG=1 $(fuzz_COMMAND)
+fuzz: $(fuzz-search_NEEDS)
+	@LONG=1 $(fuzz-search_COMMAND)
 fuzz-network: fuzzers
 	@BIN=$(FB) test/fuzz/campaign --jobs $(JOBS)

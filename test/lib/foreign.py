@@ -73,6 +73,7 @@ def debians_etcdctl():
 def debians_etcd():
     """Debian 12's 3.4.23. It accepts requests and stores that later releases of 3.4 refuse."""
     program = f"{unpacked('etcd-server')}/usr/bin/etcd"
-    version = subprocess.check_output([program, "--version"], text=True)
-    assert version.startswith("etcd Version: 3.4."), version
+    version = subprocess.check_output([program, "--version"], text=True).split()[2]
+    if version != "3.4.23":
+        raise Skip(f"needs Debian 12's etcd 3.4.23, and this system's package has {version}")
     return program

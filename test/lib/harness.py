@@ -21,12 +21,13 @@ import urllib.request
 
 import archives
 import kinds
+import queued
 import sanitizers
 from ports import free_ports
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
-LONG = bool(os.environ.get("LONG"))  # set by `make check-long`
+LONG = bool(os.environ.get("LONG"))  # set by the long runs
 SANITIZED = os.environ.get("SANITIZED") == "1"  # see sanitizers.py
 SERVER = os.path.join(BIN, "etcd-server")  # of a Member that names no other
 DEADLINE_S = 60
@@ -77,18 +78,22 @@ def until(condition, about, deadline_s=DEADLINE_S, pause_s=0.01):
 class Tap:
     """Runs named cases, each in a folder of its own, and prints TAP.
 
-    Up to $CASE_JOBS run at a time, in separate processes. A suite whose cases share a result, an
+    Up to $CASE_JOBS run at a time, in separate processes, and a long run also divides them among
+    processes. `isolate` is then called before each case. A suite whose cases share a result, an
     address or a directory passes parallel=False.
     """
 
-    def __init__(self, parallel=True):
+    def __init__(self, parallel=True, isolate=lambda: None):
         self.cases, self.sampled, self.parallel = [], collections.Counter(), parallel
+        self.isolate, self.added_by = isolate, collections.defaultdict(set)
 
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
+        callers = traceback.walk_stack(sys._getframe())
+        self.added_by[name].update(frame.f_code.co_filename for frame, _ in callers)
 
     def long_case(self, name, run, *arguments):
-        """A case of `make check-long` only: it is slow, or needs root or upstream's programs."""
+        """A case of the long runs only: it is slow, or needs root or upstream's programs."""
         if LONG:
             self.case(name, run, *arguments)
 
@@ -104,17 +109,32 @@ class Tap:
                 if (only or "") in name and kinds.is_wanted(kinds.kind_of(run, *arguments))
                 and sanitizers.is_wanted(name)]
 
+    def for_queue(self, name, run, arguments):
+        def run_alone():
+            print("1..1", flush=True)
+            self.isolate()
+            run_case(1, name, run, arguments)
+
+        return queued.Case(name, run_alone, kinds.kind_of(run, *arguments),
+                           sorted(self.added_by[name]))
+
     def run(self, only=None):
         if LONG and os.environ.get("SANITIZED") == "0":
             expect(sanitizers.stale_patterns([case[0] for case in self.cases]), [],
                    "patterns of test/unsanitized that match no case")
         chosen = self.chosen(only)
+        if queued.is_asked():
+            queued.serve([self.for_queue(*case) for case in chosen], self.parallel,
+                         set().union(*self.added_by.values()))
+            return 0
         print(f"1..{len(chosen)}", flush=True)
+        jobs = int(os.environ.get("CASE_JOBS") or 1) if self.parallel else 1
 
         def run_one(index):
+            if jobs > 1:
+                self.isolate()
             return run_case(index + 1, *chosen[index])
 
-        jobs = int(os.environ.get("CASE_JOBS") or 1) if self.parallel else 1
         if jobs > 1:
             import workers  # slow to import, and the gate does not need it
             return 0 if workers.run_all(run_one, [case[0] for case in chosen], jobs) else 1

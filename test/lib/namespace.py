@@ -1,6 +1,7 @@
 """Runs a suite in network and mount namespaces of its own, where only loopback exists.
 
     namespace.enter()      # first; starts the suite again inside, if the machine allows it
+    tap = namespace.tap()  # its cases may then run side by side, each in namespaces of its own
     namespace.require()    # in a case that must not run outside
 """
 import os
@@ -8,9 +9,10 @@ import socket
 import subprocess
 import sys
 
-from harness import Skip
+from harness import Skip, Tap
 
 OUTSIDE = "ETCD_TEST_OUTER_NAMESPACES"
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
 
 def current():
@@ -34,6 +36,17 @@ def enter():
         return
     script = 'ip link set lo up && exec "$@"'
     os.execvp("unshare", [*unshare, "sh", "-c", script, "sh", sys.executable, *sys.argv])
+
+
+def renew():
+    import ctypes  # slow to import, and the gate does not need it
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "cannot make namespaces for a case")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+def tap():
+    return Tap(isolate=renew) if is_inside() else Tap(parallel=False)
 
 
 def require():

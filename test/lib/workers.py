@@ -1,8 +1,10 @@
-"""Runs the cases of a suite in several processes, since most cases only wait.
+"""Runs cases side by side, since most of them only wait.
 
 One case always runs. A further one starts only while the machine has idle time, so cases that
 compute do not slow each other down.
 """
+import collections
+import concurrent.futures
 import multiprocessing
 import multiprocessing.connection
 import os
@@ -17,6 +19,35 @@ IDLE_CORES_MIN = 0.4
 def idle_seconds():
     with open("/proc/stat") as figures:
         return int(figures.readline().split()[4]) / os.sysconf("SC_CLK_TCK")
+
+
+class Capacity:
+    def __init__(self):
+        self.sampled, self.idle = time.monotonic(), idle_seconds()
+
+    def is_left(self):
+        """Whether a core has been idle since the last sample. It is true at most once for each."""
+        if (seconds := time.monotonic() - self.sampled) < SAMPLE_S:
+            return False
+        before, self.sampled, self.idle = self.idle, time.monotonic(), idle_seconds()
+        return self.idle - before >= IDLE_CORES_MIN * seconds
+
+
+def run_queue(run, tasks, jobs_min, jobs_max, goes_on):
+    """Calls `run` with each task in turn, in threads, as long as `goes_on()` is true. A task that
+    is `alone` has no other beside it. Returns when the last has ended."""
+    waiting, busy, capacity = collections.deque(tasks), {}, Capacity()
+    with concurrent.futures.ThreadPoolExecutor(max(jobs_min, jobs_max)) as pool:
+        while (wanted := goes_on() and waiting) or busy:
+            jobs = jobs_max if capacity.is_left() else 0
+            if wanted and (not busy or len(busy) < max(jobs, jobs_min)
+                           and not any(task.alone for task in (waiting[0], *busy.values()))):
+                task = waiting.popleft()
+                busy[pool.submit(run, task)] = task
+                continue
+            for done in concurrent.futures.wait(busy, SAMPLE_S, "FIRST_COMPLETED").done:
+                del busy[done]
+                done.result()
 
 
 class Worker:
@@ -62,12 +93,9 @@ class Worker:
 def run_all(run, names, jobs):
     """Calls `run` with the index of each name, `jobs` at a time. Returns whether all passed."""
     waiting, free, busy, passed = list(range(len(names))), [], {}, True
-    sampled, idle = time.monotonic(), idle_seconds()
+    capacity = Capacity()
     while waiting or busy:
-        has_capacity = not busy
-        if (seconds := time.monotonic() - sampled) >= SAMPLE_S:
-            before, sampled, idle = idle, time.monotonic(), idle_seconds()
-            has_capacity |= len(busy) < jobs and idle - before >= IDLE_CORES_MIN * seconds
+        has_capacity = capacity.is_left() and len(busy) < jobs or not busy
         if waiting and has_capacity:
             worker = free.pop() if free else Worker(run)
             worker.start(waiting.pop(0))

@@ -11,6 +11,11 @@ mutants_NEEDS = $(patsubst %,$(B)/mutants/%/cluster,$(call mutant_names,)) \
     $(patsubst %,$(B)/mutants/%/members,$(call mutant_names,members/)) \
     $(patsubst %,$(B)/mutants/%/unit,$(call mutant_names,unit/))
 mutants_COMMAND = test/sim/mutants/run
+# The part `mutants` replays a recorded seed for each. A search looks for each in SETS sets of seeds.
+SEARCH_PARTS += mutants-search
+mutants-search_NEEDS = $(filter-out %/unit,$(mutants_NEEDS))
+mutants-search_JOBS = $(foreach m,$(call mutant_names,) $(call mutant_names,members/),\
+    mutants-search="MUTANTS=$(m) SETS=$(or $(SETS),10) $(SUITE_ENV) $(mutants_COMMAND)")
 
 SIMLIB_O := $(call suite_objects,sim)
 WHOLE_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/whole/*.c)))

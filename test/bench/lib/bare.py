@@ -18,7 +18,7 @@ def nghttpd(folder):
     """Gives the process and the port of a server that has the path /file."""
     program = shutil.which("nghttpd", path=ENV("PATH", "") + ":/usr/sbin")
     if program is None:
-        raise Fault("nghttpd is missing; run `make deps`")
+        raise Fault("nghttpd is missing; run `make deps-long`")
     with open(os.path.join(folder, "file"), "w") as file:
         file.write("x" * 256)
     port = free_ports(1)[0]

@@ -1,45 +1,131 @@
-"""The records of `make check-long`, and suites that wait for a build, on a tree of their own."""
+"""The queue and the record of the long runs, and suites that wait for a build, on a tree of their
+own."""
+import json
 import os
 import re
+import shutil
 
-from builds import call, read, write
-from harness import ROOT, expect, expect_in
+from builds import call, make, read, write
+from harness import ROOT, Skip, expect, expect_in
 
 PASSES = "echo 1..1; echo ok 1"
+UNSET = dict.fromkeys("SEED AGAIN ETCD_PEER STORIES CFLAGS UPSTREAM CASE KINDS RELEASES "
+                      "UPSTREAM_SOURCE KUBERNETES SANITIZED".split(), "")
 
 
-def suite(folder, name, text):
-    write(f"{folder}/test/upstream/{name}/run", f"echo {name} $SEED >>build/ran\n{text}\n")
+def suite(folder, name, text, draws=False):
+    """A suite in shell. Unless it `draws`, it hides from the runner that it reads the seed."""
+    seed = "$SEED" if draws else "$(printenv SE''ED)"
+    write(f"{folder}/test/upstream/{name}/run", f"echo {name} {seed} >>build/ran\n{text}\n")
 
 
-def run(folder, *options, code=0, **env):
-    """Runs the parts a and b. Returns the seeds of those that ran, and the table's results."""
+# A suite in Python. Files in build/ name the cases that fail, die or interrupt the runner.
+# getattr() hides the marks from the Makefile, which would take them for this suite's.
+PROGRAM = """
+import harness, one, two
+tap = harness.Tap()
+one.add(tap)
+two.add(tap)
+harness.main(tap)
+"""
+STEP = """
+import os, signal, harness, kinds
+timing = getattr(kinds, "timing")
+def step(_, name):
+    with open("build/ran", "a") as ran:
+        print(name, os.environ["SE" + "ED"], file=ran)
+    assert not os.path.exists(f"build/fails/{name}")
+    if os.path.exists(f"build/dies/{name}"):
+        os._exit(0)
+    if os.path.exists(f"build/ends/{name}"):
+        os.remove(f"build/ends/{name}")
+        os.kill(os.getppid(), signal.SIGTERM)
+        signal.pause()
+"""
+MODULE = """
+from step import step
+def add(tap):
+    for name in {names!r}:
+        tap.case(name, step, name)
+"""
+
+
+def python_suite(folder):
+    """Makes `a` a suite with the cases p and q of one module, and r of another."""
+    for name, text in (("run", PROGRAM), ("step.py", STEP), ("one.py", MODULE.format(names="pq")),
+                       ("two.py", MODULE.format(names="r"))):
+        write(f"{folder}/test/upstream/a/{name}", text)
+    suite(folder, "b", PASSES)
+
+
+def output(folder, *options, code=0, **env):
+    """Runs the parts a and b."""
     write(f"{folder}/build/ran", "")
-    said = call(f"{ROOT}/test/run.py", "--long", "--records=build/records", *options,
-                *(f"{name}=. test/upstream/{name}/run" for name in "ab"), cwd=folder, code=code,
-                env={"SEED": "", "AGAIN": "", "ETCD_PEER": "", "STORIES": "", "CFLAGS": "",
-                     "UPSTREAM": "", "SHARED": f"{folder}/build/shared", **env})
-    return (dict(map(str.split, read(f"{folder}/build/ran").splitlines())),
-            re.findall(r"^[ab]  +(\w+(?: run| again)?) ", said, re.M))
+    a_is_python = os.path.exists(f"{folder}/test/upstream/a/step.py")
+    commands = [f"{name}=BIN={folder}/build exec {shell} test/upstream/{name}/run"
+                for name, shell in (("a", "python3" if a_is_python else "bash"), ("b", "bash"))]
+    return call(f"{ROOT}/test/run.py", "--long", "--record=build/record", *options, *commands,
+                cwd=folder, code=code, env={**UNSET, "SHARED": f"{folder}/build/shared", **env})
+
+
+def ran(folder):
+    return [tuple(line.split()) for line in read(f"{folder}/build/ran").splitlines()]
+
+
+def run(folder, *options, **how):
+    """Returns the last seed of each part or case that ran, and the table's results."""
+    said = output(folder, *options, **how)
+    return dict(ran(folder)), re.findall(r"^[ab]  +(\w+(?: run| again)?) ", said, re.M)
+
+
+def names(folder, *options, **how):
+    return "".join(sorted(run(folder, *options, **how)[0]))
 
 
 def a_part_runs_again_only_if_what_it_tests_has_changed(folder):
     for name in "ab":
         suite(folder, name, PASSES)
-    expect([*run(folder)[0]], ["a", "b"])
-    for path, parts in (("doc/page.md", ""), ("doc/plot.svg", ""),
-                        ("test/upstream/b/x.py", "b"), ("libcore/x.c", "ab")):
+    write(f"{folder}/Makefile", "VERSION := 1\nall:\n")
+    expect(names(folder), "ab")
+    for path in ("doc/page.md", "doc/plot.svg", "test/unit/x/test_x.c", "test/lib/unused.py"):
         write(f"{folder}/{path}", "new")
-        ran, results = run(folder)
-        expect(("".join(ran), results), (parts, ["passed", "passed"]), path)
+    write(f"{folder}/Makefile", "# A comment.\nVERSION := 2\nall:\n")
+    expect(run(folder), ({}, ["passed", "passed"]))
+    for path, parts in (("test/upstream/b/x.py", "b"), ("libcore/x.c", "ab"), ("Makefile", "ab")):
+        write(f"{folder}/{path}", "new")
+        expect(names(folder), parts, path)
     expect(run(folder, SEED="7")[0], {"a": "7", "b": "7"})
-    expect([*run(folder, AGAIN="1")[0]], ["a", "b"])
-    expect([*run(folder, STORIES="7")[0]], ["a", "b"])
+    expect(names(folder, AGAIN="1"), "ab")
+    expect(names(folder, STORIES="7"), "ab")
+    expect(names(folder, "--system=another"), "ab")
     for content, parts in (("one", "ab"), ("one", ""), ("two", "ab")):
         peer = write(f"{folder}/build/etcd", content)
-        expect("".join(run(folder, ETCD_PEER=peer)[0]), parts)
-        write(f"{folder}/build/checkout/tests/t", content)
-        expect("".join(run(folder, UPSTREAM_SOURCE=f"{folder}/build/checkout")[0]), parts)
+        write(f"{folder}/build/checkout/tests/t", "one")
+        expect(names(folder, ETCD_PEER=peer, UPSTREAM_SOURCE=f"{folder}/build/checkout"), parts)
+    write(f"{folder}/build/checkout/tests/t", "two")
+    expect(names(folder, ETCD_PEER=peer, UPSTREAM_SOURCE=f"{folder}/build/checkout"), "ab")
+
+
+def a_case_runs_again_only_if_its_own_code_has_changed(folder):
+    python_suite(folder)
+    os.mkdir(f"{folder}/test/lib")
+    expect(names(folder, CASE="q"), "bq")
+    expect(names(folder), "bpr")
+    for path, more, cases in (("upstream/a/two.py", "\nif False: import helper", "r"),
+                              ("lib/helper.py", "", "r"), ("upstream/a/step.py", "\n", "pqr")):
+        with open(f"{folder}/test/{path}", "a") as file:
+            file.write(more)
+        expect(names(folder), cases, path)
+
+
+def another_clone_can_use_the_record(folder):
+    python_suite(f"{folder}/one")
+    expect(names(f"{folder}/one", ETCD_PEER=write(f"{folder}/one/build/etcd", "same")), "bpqr")
+    shutil.copytree(f"{folder}/one", f"{folder}/two")
+    with open(f"{folder}/two/build/record", "a") as record:
+        record.write('\n{"part": "cut o')
+    said = output(f"{folder}/two", ETCD_PEER=f"{folder}/two/build/etcd")
+    expect((ran(f"{folder}/two"), said.splitlines()[-1]), ([], "4 passed, 0 failed, 0 skipped"))
 
 
 def pages_flags_and_linked_programs_count_too(folder):
@@ -48,66 +134,78 @@ def pages_flags_and_linked_programs_count_too(folder):
     run(folder, UPSTREAM="build/named")
     os.mkdir(f"{folder}/build/named")
     os.symlink("../elsewhere", f"{folder}/build/named/bin")
-    for path, parts in (("doc/page.md", "b"), ("build/elsewhere/x", "ab"), ("build/other", "")):
+    for path, parts in (("build/elsewhere/x", "ab"), ("doc/page.md", "b"), ("build/other", "")):
         write(f"{folder}/{path}", "new")
-        expect("".join(run(folder, UPSTREAM="build/named")[0]), parts, path)
-    expect([*run(folder, UPSTREAM="build/named", CFLAGS="-O0")[0]], ["a", "b"])
+        expect(names(folder, UPSTREAM="build/named"), parts, path)
+    expect(names(folder, UPSTREAM="build/named", CFLAGS="-O0"), "ab")
 
 
 def a_part_that_is_edited_while_it_runs_is_not_recorded(folder):
     suite(folder, "a", PASSES)
     suite(folder, "b", f"echo mended >test/upstream/b/x; {PASSES}")
     for parts in ("ab", "b"):
-        write(f"{folder}/test/upstream/b/x", "broken")
-        ran, results = run(folder, code=1)
-        expect(("".join(ran), results), (parts, ["passed", "run again"]))
+        os.utime(write(f"{folder}/test/upstream/b/x", "broken"), (0, 0))
+        seeds, results = run(folder, code=1)
+        expect(("".join(sorted(seeds)), results), (parts, ["passed", "run again"]))
 
 
-def a_skipped_case_runs_once_its_cause_is_gone(folder):
-    suite(folder, "a", PASSES)
-    suite(folder, "b", "echo 1..1; echo ok 1 $(strace || echo '# SKIP strace may not trace')")
-    for status, parts in ((1, "ab"), (1, ""), (0, "b")):
-        os.chmod(write(f"{folder}/build/strace", f"#!/bin/sh\nexit {status}"), 0o755)
-        ran, _ = run(folder, code=status, PATH=f"{folder}/build:{os.environ['PATH']}")
-        expect("".join(ran), parts)
-
-
-def a_failed_part_keeps_its_seed(folder):
-    suite(folder, "a", PASSES)
-    suite(folder, "b", f"{PASSES}; echo 'Bail out!'")
-    seed = run(folder, code=1)[0]["b"]
-    expect(run(folder, code=1), ({"b": seed}, ["passed", "FAILED"]))
-    run(folder, code=1, SEED="0", CFLAGS="-O0")
-    suite(folder, "b", PASSES)
-    expect(run(folder, code=1), ({"b": "0"}, ["passed", "run again"]))
-    expect(run(folder), ({"b": seed}, ["passed", "passed"]), "the fix meets the seed")
-    expect(run(folder)[0], {})
+def a_failed_case_keeps_its_seed_and_runs_first(folder):
+    python_suite(folder)
+    write(f"{folder}/build/fails/r", "")
+    expect_in("to replay: make check-long PARTS='a' SEED=7", output(folder, code=1, SEED="7"))
+    expect(run(folder, code=1)[1], ["FAILED", "passed"])
+    expect(ran(folder), [("r", "7"), ("b", "1"), ("p", "1"), ("q", "1"), ("r", "1")])
+    os.remove(f"{folder}/build/fails/r")
+    write(f"{folder}/libcore/fix.c", "")
+    run(folder)
+    expect(sorted(ran(folder)[:2]), [("r", "1"), ("r", "7")], "the fix meets the seed")
+    expect(names(folder), "")
 
 
 def a_narrower_run_does_not_clear_a_failure(folder):
     suite(folder, "a", PASSES)
-    suite(folder, "b", """echo 1..1
-        if [ -n "$STORIES" ] || [ -e build/fixed ]; then echo ok 1
-        elif [ -z "$ETCD_PEER" ]; then echo 'ok 1 # SKIP needs ETCD_PEER'
-        else echo not ok 1; fi""")
+    suite(folder, "b", """echo 1..2; echo ok 1
+        if [ -n "$STORIES" ] || [ -e build/fixed ]; then echo ok 2
+        elif [ -z "$ETCD_PEER" ]; then echo 'ok 2 # SKIP needs ETCD_PEER'
+        else echo not ok 2; fi""")
     run(folder, code=1, SEED="7", ETCD_PEER="etcd")
     run(folder, SEED="7", ETCD_PEER="etcd", STORIES="1")
     run(folder, code=1, SEED="7")
     write(f"{folder}/build/fixed", "")
-    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0], {"a": "1", "b": "7"})
-    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0], {"a": "1", "b": "1"})
+    for seeds in ([("b", "7"), ("a", "1"), ("b", "1")], []):
+        run(folder, ETCD_PEER="etcd")
+        expect(ran(folder), seeds)
 
 
-def a_second_failure_excuses_no_more_skips(folder):
-    suite(folder, "a", PASSES)
-    suite(folder, "b", """echo 1..2
-        [ -e build/fixed ] && echo ok 1 || echo not ok 1
-        [ -n "$ETCD_PEER" ] && echo ok 2 || echo 'ok 2 # SKIP needs ETCD_PEER'""")
-    run(folder, code=1, SEED="7", ETCD_PEER="etcd")
-    run(folder, code=1, SEED="7")
-    write(f"{folder}/build/fixed", "")
-    run(folder, code=1, SEED="7")
-    expect(run(folder, ETCD_PEER="etcd", AGAIN="1")[0]["b"], "7")
+def the_first_parts_and_the_longest_cases_start_first(folder):
+    python_suite(folder)
+    run(folder)
+    results = [json.loads(line) for line in read(f"{folder}/build/record").split("\n")[1:]]
+    seconds = {"": 40, "p": 30, "q": 1, "r": 50}
+    for options, order in (([], "rbpq"), (["--first=b"], "brpq"), (["--alone=b"], "rpqb")):
+        write(f"{folder}/build/record", "\n".join(
+            json.dumps({**result, "seconds": seconds[result["case"]]}) for result in results))
+        expect("".join(run(folder, *options, AGAIN="1")[0]), order, options)
+
+
+def a_case_whose_process_ends_fails_alone(folder):
+    python_suite(folder)
+    write(f"{folder}/build/dies/q", "")
+    expect_in("not ok - a: q: its process has ended", output(folder, code=1))
+    os.remove(f"{folder}/build/dies/q")
+    expect(names(folder), "qr")
+
+
+def a_suite_that_lists_or_ends_badly_fails(folder):
+    python_suite(folder)
+    expect_in("ran no case", output(folder, code=1, CASE="none"))
+    write(f"{folder}/test/upstream/a/two.py", "syntax error")
+    expect_in("cannot list its cases", output(folder, code=1))
+    write(f"{folder}/test/upstream/a/two.py", "import atexit, os, sys\ndef add(_):\n"
+          "    if '--cases' in sys.argv: atexit.register(os._exit, 3)")
+    for _ in range(2):
+        expect_in("its process has failed (exit 3)", output(folder, code=1))
+        expect(sorted(dict(ran(folder))), ["p", "q"])
 
 
 def one_directory_names_upstreams_programs(folder):
@@ -119,35 +217,65 @@ def one_directory_names_upstreams_programs(folder):
 
 
 # The first two cases end only if they run at the same time. The machine is taken to be idle.
-# getattr() hides the marks from the Makefile, which would take them for this suite's.
 CASES = """
 import os, time, harness, kinds, workers
 workers.idle_seconds = time.monotonic
 def meet(_, own, other):
     open(own, "w").close()
     harness.until(lambda: os.path.exists(other), other)
-def timed(_):
-    harness.expect((os.environ["CASE_JOBS"], os.path.exists("build/b")), ("1", True))
 tap = harness.Tap()
 tap.case("one", meet, "build/a", "build/b")
 tap.case("two", meet, "build/b", "build/a")
 tap.case("fails", lambda _: harness.expect("seen here", ""))
 tap.case("dies", lambda _: os._exit(0))
 tap.case("data", getattr(kinds, "golden")(lambda _: None))
-tap.case("timed", getattr(kinds, "timing")(timed))
 harness.main(tap)
 """
 
 
-def cases_run_in_parallel_and_timing_cases_alone(folder):
-    cases = f"python3 {write(f'{folder}/build/cases', CASES)}"
-    said = call(f"{ROOT}/test/run.py", "--jobs=2", "--case-jobs=2", "--kinds=plain golden",
-                "--alone=t", f"t=KINDS=timing {cases}", f"a={cases}", cwd=folder, code=1,
-                env={"CASE": ""})
-    expect(re.findall(r"^(\w): (\d) passed, (\d) failed", said, re.M),
-           [("a", "3", "2"), ("t", "1", "0")], said)
+def the_cases_of_a_suite_run_in_parallel(folder):
+    said = call(f"{ROOT}/test/run.py", f"a=python3 {write(f'{folder}/build/cases', CASES)}",
+                cwd=folder, code=1, env={**UNSET, "CASE_JOBS": "2"})
+    expect(said.splitlines()[-1], "3 passed, 2 failed, 0 skipped", said)
     expect_in("seen here", said)
     expect_in("not ok - a: dies", said)
+
+
+def suites_share_the_queue_and_timing_cases_run_alone(folder):
+    python_suite(folder)
+    os.mkfifo(f"{folder}/pipe")
+    suite(folder, "b", f"cat pipe; {PASSES}; touch build/b")
+    write(f"{folder}/test/upstream/a/two.py", """
+import os, step
+def add(tap):
+    tap.case("timed", step.timing(lambda _: os.stat("build/b")))
+    tap.case("meets b", lambda _: open("pipe", "w").close())
+""")
+    expect(run(folder, "--jobs=3", "--timeout=60")[1], ["passed", "passed"])
+
+
+# Each case finds no address but its own, although they share processes.
+ADDRESSES = """
+import subprocess, harness, namespace
+def alone(_):
+    namespace.require()
+    subprocess.run("ip address add 10.1.1.1 dev lo".split(), check=True)
+namespace.enter()
+tap = namespace.tap()
+for name in "abc":
+    tap.case(name, alone)
+harness.main(tap)
+"""
+
+
+def each_case_gets_a_network_of_its_own(folder):
+    program = write(f"{folder}/test/upstream/a/run", ADDRESSES)
+    for options, jobs in ((["--long", "--record=build/record"], ""), ([], "2")):
+        said = call(f"{ROOT}/test/run.py", *options, f"a=python3 {program}", cwd=folder, code=None,
+                    env={**UNSET, "CASE_JOBS": jobs})
+        if skipped := re.search(r"^skipped a: a: (.*)", said, re.M):
+            raise Skip(skipped[1])
+        expect(said.splitlines()[-1], "3 passed, 0 failed, 0 skipped", said)
 
 
 def the_gate_reports_the_golden_part_as_not_run(folder):
@@ -160,18 +288,44 @@ def the_gate_reports_the_golden_part_as_not_run(folder):
     expect(said.splitlines()[-1], "1 passed, 2 failed, 0 skipped")
 
 
-def only_a_search_draws_seeds(folder):
-    for name in "ab":
-        suite(folder, name, PASSES)
-    seeds = [run(folder, *options)[0]["a"] for options in ((), ["--search"], ["--search"])]
-    expect((seeds[0], len(set(seeds))), ("1", 3))
+def a_search_has_the_cases_that_depend_on_the_seed(folder):
+    python_suite(folder)
+    expect(names(folder, "--seeds=fresh", code=1), "")
+    write(f"{folder}/test/upstream/a/two.py", MODULE.format(names="r") + "# It reads SEED.")
+    run(folder, "--seeds=fixed fresh", "--search-only=b")
+    fresh = ran(folder)[-1][1]
+    expect(ran(folder), [("p", "1"), ("q", "1"), ("r", "1"), ("b", fresh), ("r", fresh)])
+    seeds = run(folder, "--seeds=fresh")[0]
+    expect(([*seeds], seeds["r"] in ("1", fresh)), (["r"], False))
+    run(folder, "--seeds=fixed fresh", "--search-only=b", SEED="7")
+    expect(sorted(ran(folder)), [(name, "7") for name in "bpqr"], "a replay runs each once")
+
+
+def a_search_draws_seeds_until_its_time_is_over(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", f"[ $(wc -l <build/ran) = 3 ] && kill $PPID && tail -f /dev/null\n{PASSES}",
+          draws=True)
+    run(folder, "--seeds=fresh", "--minutes=10", code=143)
+    expect(len(set(ran(folder))), 3)
+    expect(run(folder, "--seeds=fixed fresh", "--minutes=1e-9")[0], {"a": "1", "b": "1"})
 
 
 def an_interrupted_run_is_continued(folder):
-    suite(folder, "a", PASSES)
-    suite(folder, "b", f"mkdir build/once && kill $PPID && tail -f /dev/null\n{PASSES}")
-    expect(run(folder, code=143)[1], ["passed", "not run"])
-    expect([*run(folder)[0]], ["b"])
+    python_suite(folder)
+    write(f"{folder}/build/ends/q", "")
+    expect(run(folder, code=143)[1], ["incomplete", "passed"])
+    expect(names(folder), "qr")
+
+
+def the_release_and_the_search_have_all_parts(_):
+    def parts(target, *more):
+        said = make("-n", "SUBMAKE=:", "-o", "golden", target, "CASE=", *more)
+        return set(re.findall(r' ([a-z][\w-]*)=["b]', said[said.rindex("test/run.py"):]))
+
+    expect({"fuzz-search", "mutants-search", "stories", "upstream-robustness-search"},
+           parts("check-long", "PARTS=$(ALL_PARTS)") - parts("check-release", "PARTS=$(ALL_PARTS)"))
+    expect(parts("check-long", "PARTS=fuzz cluster"),
+           {"fuzz", "fuzz-search", "cluster", "cluster-timing"})
 
 
 def it_fails_while_upstream_is_not_named(folder):
@@ -193,15 +347,22 @@ def only_the_late_suites_wait_for_the_build(folder):
     expect(said.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
 
 
+SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
+         a_case_runs_again_only_if_its_own_code_has_changed, another_clone_can_use_the_record,
+         a_failed_case_keeps_its_seed_and_runs_first, a_narrower_run_does_not_clear_a_failure,
+         a_case_whose_process_ends_fails_alone, a_search_has_the_cases_that_depend_on_the_seed,
+         an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
+         one_directory_names_upstreams_programs, the_cases_of_a_suite_run_in_parallel,
+         suites_share_the_queue_and_timing_cases_run_alone,
+         the_gate_reports_the_golden_part_as_not_run, pages_flags_and_linked_programs_count_too,
+         a_part_that_is_edited_while_it_runs_is_not_recorded,
+         only_the_late_suites_wait_for_the_build)
+LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
+        a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
+        the_release_and_the_search_have_all_parts)
+
+
 def add(tap):
-    for case in (a_part_runs_again_only_if_what_it_tests_has_changed, a_failed_part_keeps_its_seed,
-                 a_narrower_run_does_not_clear_a_failure, only_a_search_draws_seeds,
-                 an_interrupted_run_is_continued, it_fails_while_upstream_is_not_named,
-                 a_second_failure_excuses_no_more_skips, one_directory_names_upstreams_programs,
-                 cases_run_in_parallel_and_timing_cases_alone,
-                 the_gate_reports_the_golden_part_as_not_run,
-                 pages_flags_and_linked_programs_count_too,
-                 a_part_that_is_edited_while_it_runs_is_not_recorded,
-                 a_skipped_case_runs_once_its_cause_is_gone,
-                 only_the_late_suites_wait_for_the_build):
-        tap.case("runner: " + case.__name__.replace("_", " "), case)
+    for cases, register in ((SHORT, tap.case), (LONG, tap.long_case)):
+        for case in cases:
+            register("runner: " + case.__name__.replace("_", " "), case)

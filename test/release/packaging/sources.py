@@ -115,7 +115,7 @@ def quick_start(machine):
     server.kill()
     machine.run("cd etcd-c; make install")
     machine.run("cd etcd-c; apt-get install --simulate "
-                "$(make --eval='names:;@echo $(TEST_PACKAGES)' names)")
+                "$(make --eval='names:;@echo $(TEST_PACKAGES) $(LONG_PACKAGES)' names)")
 
 
 def expect_no_warnings(machine):

@@ -1,7 +1,7 @@
 packaging_NEEDS = $(B)/static/etcd-server $(B)/static/etcd-ctl
 # The product's assert_failed(), instead of the weak one in test/lib.
 $(B)/test/release/packaging/crasher: $(B)/libcore/os/assert.o
-# The long form has its own packages, so that `make check` does not install them.
+# Only the long runs that have this suite or `docs` install these packages.
 packaging_LONG_NEEDS = deps-packaging
 .PHONY: deps-packaging
 deps-packaging:

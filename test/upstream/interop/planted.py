@@ -1,9 +1,12 @@
 """The runner of upstream's suites must notice what goes wrong beside a listed failure."""
 import os
+import re
+import shutil
 import subprocess
+from pathlib import Path
 
 import upstream
-from harness import DEADLINE_S, GO_ENV, expect, needs_go
+from harness import DEADLINE_S, GO_ENV, ROOT, Skip, expect, needs_go
 from upstream_table import WRONG, judge
 
 SOURCE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "planted-go")
@@ -18,6 +21,34 @@ def wrong_cases(program, plant, killed=False):
     result = upstream.result_of(TEST, None if killed else done.returncode, done.stdout)
     return [case for case, group, _ in judge({**result, "configuration": "upstream"})
             if group == WRONG]
+
+
+# It stands for a compiled suite of upstream's. Without failpoints, all but one of its tests skip.
+SUITE = """#!/bin/sh
+[ "$1" = -test.list ] && exec printf '%s\\n' TestPlain TestIssue20271x TestDefragNoSpace
+name=${2#-test.run=^}; name=${name%$}
+echo "=== RUN   $name"
+case $name$(readlink "$BINARIES/etcd") in
+TestPlain* | *-failpoints/*) echo "--- PASS: $name (0.00s)" ;;
+*) echo "please run 'make gofail-enable'"; echo "--- SKIP: $name (0.00s)" ;;
+esac
+"""
+
+
+def only_tests_that_need_failpoints_are_repeated(folder):
+    if not upstream.alone("--mount-proc"):
+        raise Skip("needs root that may mount")
+    for suite in upstream.SUITES:
+        Path(folder, f"{suite}.test").write_text(SUITE)
+        os.chmod(f"{folder}/{suite}.test", 0o755)
+    shutil.copytree(f"{ROOT}/test/lib", f"{folder}/test/lib")  # its results go beside that
+    os.mkdir(f"{folder}/build")
+    env = {**os.environ, "UPSTREAM_SOURCE": folder, "UPSTREAM_TESTS": folder, "ETCD_36": "named",
+           "PYTHONPATH": f"{folder}/test/lib", "CASE": ""}
+    for part, expected in (("upstream", ["ok TestPlain", "not ok TestIssue20271x"]),
+                           ("upstream-failpoints", ["ok TestDefragNoSpace"])):
+        said = subprocess.check_output([f"{SOURCE}/../upstream_part.py", part], env=env, text=True)
+        expect([*map(" ".join, re.findall(r"^(.*ok) 1 - e2e: (\w+)", said, re.M))], expected, said)
 
 
 def failures_are_noticed(folder):

@@ -4,11 +4,11 @@
 Usage: upstream_part.py upstream | upstream-failpoints | upstream-proxy
 
 UPSTREAM_SOURCE names a checkout of upstream, and ETCD_36 the previous release. CASE is a regular
-expression that selects tests, and JOBS the number that run at once. UPSTREAM_TESTS may name a
-directory that keeps the built test programs. The failures and skips that upstream_table.py lists
-are printed as comments, and count as nothing. The results are kept in build/CONFIGURATION.jsonl.
+expression that selects tests. UPSTREAM_TESTS is the directory that keeps the built test programs.
+Each test is a case of the long run's queue. The failures and skips that upstream_table.py lists are
+printed as comments, and count as nothing. The results are added to build/CONFIGURATION.jsonl.
 """
-import concurrent.futures
+import functools
 import json
 import os
 import re
@@ -16,9 +16,10 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+import queued
 import upstream
-from harness import BIN, ROOT
-from upstream_table import CAVEATS, PASSED, WRONG, judge
+from harness import BIN, ROOT, making
+from upstream_table import CAVEATS, NEED_FAILPOINTS, PASSED, WRONG, judge
 
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # It waits for a debug line of Go that only the FAILPOINTS=1 build imitates. It also expects a
@@ -42,26 +43,42 @@ def link_programs(configuration, directory):
         os.symlink(program, os.path.join(directory, name))
 
 
-def run_tests(configuration, directory):
-    """Yields the result of each selected test."""
+def belongs_to(configuration, name):
+    if configuration == "upstream-failpoints":
+        return name in TEST_BUILD_ONLY or name in NEED_FAILPOINTS
+    return name not in TEST_BUILD_ONLY
+
+
+def report(configuration, *test):
+    result = {**upstream.one(*test), "configuration": configuration}
+    with open(os.path.join(ROOT, f"build/{configuration}.jsonl"), "ab", buffering=0) as kept:
+        kept.write(f"{json.dumps(result)}\n".encode())
+    count = 0
+    for case, group, why in judge(result):
+        name = f"{result['suite']}: {case}"
+        if group not in (PASSED, WRONG):
+            print(f"# {name}: {group}")
+            continue
+        count += 1
+        if group == PASSED and result["test"] in CAVEATS:
+            name += f" ({CAVEATS[result['test']]})"
+        for line in why:
+            print(f"# {line}")
+        print(f"{'ok' if group == PASSED else 'not ok'} {count} - {name}")
+    print(f"1..{count}")
+
+
+def cases(configuration, links):
     source = os.path.abspath(os.environ["UPSTREAM_SOURCE"])
-    built = os.path.abspath(os.environ.get("UPSTREAM_TESTS", directory))
-    proxy = configuration == "upstream-proxy"
-    link_programs(configuration, directory)
-    left_out = set() if configuration == "upstream-failpoints" else TEST_BUILD_ONLY
-    for name in sorted(left_out):
-        print(f"# {name}: not run; it needs the build of the part upstream-failpoints")
-    tests = []
+    built = os.path.abspath(os.environ.get("UPSTREAM_TESTS") or f"{ROOT}/build/upstream-3.7.1")
     for suite in upstream.SUITES:
-        program = upstream.build(source, suite, proxy, built)
-        tests += [(source, program, directory, suite, name) for name in upstream.names(program)
-                  if re.search(os.environ.get("CASE", "."), name)
-                  and name not in left_out]
-    for alone, jobs in ((False, int(os.environ.get("JOBS", "2"))), (True, 1)):
-        chosen = [test for test in tests if bool(ALONE.match(test[-1])) == alone]
-        with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
-            for result in pool.map(lambda test: upstream.one(*test), chosen):
-                yield {**result, "configuration": configuration}
+        with making(f"{built}/{suite}"):
+            program = upstream.build(source, suite, configuration == "upstream-proxy", built)
+        for name in upstream.names(program):
+            if re.search(os.environ.get("CASE", "."), name) and belongs_to(configuration, name):
+                run = functools.partial(report, configuration, source, program, links, suite, name)
+                yield queued.Case(f"{suite}: {name}", run,
+                                  "timing" if ALONE.match(name) else "plain")
 
 
 def missing(configuration):
@@ -74,28 +91,15 @@ def missing(configuration):
 
 
 def main():
-    if len(sys.argv) != 2 or sys.argv[1] not in CONFIGURATIONS:
+    if len(sys.argv) < 2 or (configuration := sys.argv[1]) not in CONFIGURATIONS:
         sys.exit(__doc__)
-    configuration, count = sys.argv[1], 0
     if needed := missing(configuration):
-        print(f"1..1\nok 1 - upstream's tests # SKIP needs {needed}")
+        skip = f"1..1\nok 1 - upstream's tests # SKIP needs {needed}"
+        queued.serve([queued.Case("upstream's tests", lambda: print(skip))])
         return
-    with (tempfile.TemporaryDirectory() as directory,
-          open(os.path.join(ROOT, f"build/{configuration}.jsonl"), "w") as kept):
-        for result in run_tests(configuration, directory):
-            print(json.dumps(result), file=kept, flush=True)
-            for case, group, why in judge(result):
-                name = f"{result['suite']}: {case}"
-                if group not in (PASSED, WRONG):
-                    print(f"# {name}: {group}")
-                    continue
-                count += 1
-                if group == PASSED and result["test"] in CAVEATS:
-                    name += f" ({CAVEATS[result['test']]})"
-                for line in why:
-                    print(f"# {line}")
-                print(f"{'ok' if group == PASSED else 'not ok'} {count} - {name}", flush=True)
-    print(f"1..{count}")
+    with tempfile.TemporaryDirectory() as links:
+        link_programs(configuration, links)
+        queued.serve(cases(configuration, links))
 
 
 if __name__ == "__main__":

@@ -42,6 +42,13 @@ CAVEATS = {"TestAuthority":
            "passes because the test build imitates a debug line of Go's HTTP/2 library",
            "TestRecoverSnapshotBackend":
            "passes because the test build has upstream's window of 512 appends"}
+# The part upstream-failpoints repeats these tests, and no other may skip for lack of failpoints.
+NEED_FAILPOINTS = """
+    TestCtlV3ConsistentMemberList TestCtlV3LinearizableRead TestCtlV3SerializableRead
+    TestDefragNoSpace TestFailoverOnDefrag TestHTTPHealthHandler TestHTTPLivezReadyzHandler
+    TestIssue20271 TestLeaseRevoke_ClientSwitchToOtherMember TestLeaseRevoke_IgnoreOldLeader
+    TestLeaseRevokeDuringRenew TestRecoverSnapshotBackend TestReproduce17780 TestReproduce19406
+    TestResumeCompactionOnTombstone""".split()
 SKIPS = (
     Rule("skipped: an empty test", r"Test(Downgrade|MoveLeader|Snapshot)With\w*Auth",
          r"maintenance_auth_test.go:\d+: *\n"),
@@ -51,7 +58,8 @@ SKIPS = (
          r"options not supported by RangeStream"),
     Rule("skipped: 3.6 has no RangeStream", r"TestKVGetStream/\w+LastVersion",
          r"RangeStream is not supported by this cluster"),
-    Rule("skipped: needs failpoints", r".*", r"make gofail-enable", "upstream|upstream-proxy"),
+    Rule("skipped: needs failpoints", f"({'|'.join(NEED_FAILPOINTS)})(/.*)?",
+         r"make gofail-enable", "upstream|upstream-proxy"),
     Rule("skipped: needs the last release", r".*", r'etcd-last-release" does not exist',
          "upstream-proxy"),
 )

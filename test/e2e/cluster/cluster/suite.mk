@@ -1,4 +1,4 @@
 cluster_LONG_NEEDS = tsan-server failpoints-server asan-failpoints-server
 TEST_PACKAGES += iproute2 util-linux
-# For jetcd, in the long form.
-TEST_PACKAGES += default-jdk-headless maven
+# For jetcd.
+LONG_PACKAGES += default-jdk-headless maven

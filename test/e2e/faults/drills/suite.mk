@@ -3,7 +3,7 @@ SHIM_C += test/lib/programs/wallclock.c
 
 # The gate plays the fixed stories of `run`; `make drills` and the part `stories` draw new ones.
 OWN_TARGET += drills
-LONG_PARTS += stories
+SEARCH_PARTS += stories
 ALONE += stories
 stories_COMMAND = $(drills_DIR)/search
 .PHONY: drills

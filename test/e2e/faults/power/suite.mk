@@ -1,3 +1,3 @@
 # It needs root, FUSE and loop devices.
 LONG_ONLY += power
-TEST_PACKAGES += e2fsprogs btrfs-progs util-linux
+LONG_PACKAGES += e2fsprogs btrfs-progs util-linux

@@ -1,4 +1,3 @@
 TEST_PACKAGES += openssl
-# For the long form.
-TEST_PACKAGES += golang-cfssl
+LONG_PACKAGES += golang-cfssl
 tls_LONG_NEEDS = tsan-server

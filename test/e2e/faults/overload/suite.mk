@@ -1,0 +1,2 @@
+# For h2load.
+TEST_PACKAGES += nghttp2-client

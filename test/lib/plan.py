@@ -1,0 +1,122 @@
+"""Decides which cases a long run still needs, and in which order and groups it starts them."""
+import dataclasses
+import os
+import random
+import re
+import shlex
+
+import inputs
+import queued
+from ledger import Name
+
+# A program that has this text lists its cases. Any other counts as one case.
+LISTS_CASES = re.compile(r"\b(Tap|namespace\.tap|queued\.serve)\(")
+# Starting Python takes longer than many cases do, so short ones share a process for this long.
+TASK_S = 20
+UNKNOWN_CASE_S, UNKNOWN_PROGRAM_S = 2, 60
+# Such a program may read the golden data.
+WHOLE_PROGRAM = {"parallel": False, "modules": (), "cases": [("", "golden", ())]}
+# These only select among the cases of a program that lists them.
+NOT_INPUTS_OF_A_CASE = ("CASE", "KINDS")
+
+
+@dataclasses.dataclass
+class Case:
+    name: Name
+    key: str
+    code: inputs.Code
+    alone: bool
+    seconds: float
+    has_failed: bool
+
+
+@dataclasses.dataclass
+class Task:
+    """Cases with one seed, which one process runs in turn."""
+    job: "Job"
+    cases: list
+
+    @property
+    def seed(self):
+        return self.cases[0].name.seed
+
+    @property
+    def alone(self):
+        return any(case.alone for case in self.cases)
+
+    @property
+    def seconds(self):
+        return sum(case.seconds for case in self.cases)
+
+    @property
+    def has_failed(self):
+        return any(case.has_failed for case in self.cases)
+
+    @property
+    def command(self):
+        names = [queued.RUN, *(case.name.case for case in self.cases)]
+        return self.job.command + (f" {shlex.join(names)}" if self.job.lists else "")
+
+
+class Job:
+    """One command of a part."""
+
+    def __init__(self, part, command, settings, options):
+        self.part, self.command, self.options = part, command, options
+        portable = command.replace(os.getcwd(), ".").replace(os.path.expanduser("~/"), "~/")
+        self.digest = inputs.digest(part, portable)
+        self.program = next((os.path.normpath(word) for word in shlex.split(portable)
+                             if os.path.isfile(word)), "")
+        self.lists = bool(LISTS_CASES.search(inputs.text_of(self.program)))
+        self.settings = {name: value for name, value in settings.items()
+                         if not (self.lists and name in NOT_INPUTS_OF_A_CASE)}
+        self.scope = inputs.digest(inputs.narrowing(self.settings))
+        self.parallel = True
+
+    def key(self, code, kind):
+        settings = {name: value for name, value in self.settings.items()
+                    if name != "SHARED" or kind == "golden"}
+        return inputs.digest(code.digest, inputs.of_settings(settings), self.options.system)
+
+    def modules_among(self, files):
+        return frozenset(path for path in map(os.path.relpath, files) if path != self.program
+                         and path.startswith(os.path.dirname(self.program) + "/"))
+
+    def cases(self, seed, listing, ledger):
+        """`listing` is what the command has printed for queued.LIST, if it lists its cases."""
+        listed = listing or WHOLE_PROGRAM
+        self.parallel = listed["parallel"]
+        others, found = self.modules_among(listed["modules"]), []
+        for title, kind, files in listed["cases"]:
+            name = Name(self.part, self.digest, self.scope, title, seed)
+            code = inputs.code(self.program, self.modules_among(files), others)
+            unknown = UNKNOWN_CASE_S if self.lists else UNKNOWN_PROGRAM_S
+            found.append(Case(name, self.key(code, kind), code,
+                              kind == "timing" or self.part in self.options.alone,
+                              ledger.seconds.get((self.digest, title), unknown),
+                              ledger.has_failed(name)))
+        return found
+
+    def tasks(self, cases):
+        if not self.parallel:
+            return [Task(self, cases)] if cases else []
+        found = []
+        for case in sorted(cases, key=lambda c: (c.has_failed, c.alone, -c.seconds)):
+            last = found[-1] if found else None
+            if (last and (last.has_failed, last.alone) == (case.has_failed, case.alone)
+                    and last.seconds + case.seconds <= TASK_S):
+                last.cases.append(case)
+            else:
+                found.append(Task(self, [case]))
+        return found
+
+
+def ordered(tasks, options, is_cut_short):
+    """Earlier failures come first, and then the parts of --first. The longest task of each group
+    starts first, so that all end together. A search that is cut short takes a random sample."""
+    def place(task):
+        if is_cut_short:
+            return not task.has_failed, random.random()
+        return not task.has_failed, task.job.part not in options.first, task.alone, -task.seconds
+
+    return sorted(tasks, key=place)
