@@ -107,8 +107,10 @@ def text_of(path):
 
 @functools.cache
 def modules_named_in(path):
-    return {name for found in MODULE.findall(text_of(path))
-            for name in re.findall(r"\w+", " ".join(found))}
+    """A file that computes the names of modules may import any beside it."""
+    named = re.findall(r"\w+", " ".join(map(" ".join, MODULE.findall(text_of(path)))))
+    beside = Path(path).parent.glob("*.py") if "import_module(" in text_of(path) else ()
+    return {*named, *(module.stem for module in beside)}
 
 
 @functools.cache

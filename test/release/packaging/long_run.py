@@ -301,6 +301,18 @@ def a_search_has_the_cases_that_depend_on_the_seed(folder):
     expect(sorted(ran(folder)), [(name, "7") for name in "bpqr"], "a replay runs each once")
 
 
+def a_search_finds_modules_that_are_imported_by_a_computed_name(folder):
+    python_suite(folder)
+    write(f"{folder}/test/upstream/a/more.py", "from step import step  # It reads SEED.")
+    write(f"{folder}/test/upstream/a/run", """
+import importlib, harness
+tap = harness.Tap()
+tap.case("m", importlib.import_module("more").step, "m")
+harness.main(tap)
+""")
+    expect(names(folder, "--seeds=fresh"), "m")
+
+
 def a_search_draws_seeds_until_its_time_is_over(folder):
     suite(folder, "a", PASSES)
     suite(folder, "b", f"[ $(wc -l <build/ran) = 3 ] && kill $PPID && tail -f /dev/null\n{PASSES}",
@@ -359,7 +371,8 @@ SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          only_the_late_suites_wait_for_the_build)
 LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
         a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
-        the_release_and_the_search_have_all_parts)
+        the_release_and_the_search_have_all_parts,
+        a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 
 def add(tap):
