@@ -3,6 +3,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 
+#include "net/blocking.h"
 #include "os/sock_lookup.h"
 #include "planted.h"
 #include "tempdir.h"
@@ -168,6 +169,17 @@ static void a_silent_address_times_out(void **state)
     sock_close(fd);
 }
 
+static void a_visit_without_a_response_is_closed_at_its_timeout(void **state)
+{
+    struct world *w = *state;
+    struct net_visit v = {.dial.address = &w->address, .path = "/"};
+    int fd = bound_socket(w);
+    assert_int_equal(listen(fd, 1), 0);
+    assert_int_equal(net_visit(&w->heap.alloc, &v, 20), E_DEADLINE_EXCEEDED);
+    assert_null(v.conn);
+    sock_close(fd);
+}
+
 static void a_reset_right_after_data_is_reported(void **state)
 {
     struct world *w = *state;
@@ -270,6 +282,7 @@ int main(void)
         CASE(a_full_listener_accepts_later),
         CASE(a_refused_dial_says_so),
         CASE(a_silent_address_times_out),
+        CASE(a_visit_without_a_response_is_closed_at_its_timeout),
         CASE(a_reset_right_after_data_is_reported),
         CASE(a_handler_may_close_and_the_other_side_sees_eof),
         CASE(a_half_closed_connection_can_still_respond),

@@ -54,6 +54,19 @@ static void test_a_dial_is_closed_in_the_middle_of_the_response(void **state)
     RUN_UNTIL(w, w->server.rc < 0);
 }
 
+static void test_a_tunnel_without_a_response_is_closed_at_its_timeout(void **state)
+{
+    struct world *w = *state;
+    struct net_tunnel t = {
+        .net = w->net, .timeout_ms = DEADLINE_MS, .done = on_closed, .arg = &w->client};
+    listen_as_proxy(w);
+    assert_int_equal(net__tunnel_start(&t, getenv("HTTPS_PROXY"), &w->address, NULL), 0);
+    t.timeout_ms = 20; /* for the response; the dial of the proxy has its time already */
+    RUN_UNTIL(w, w->client.rc != 0 && w->server.rc != 0);
+    assert_string_equal(w->client.why, "no response to CONNECT");
+    net__tunnel_close(&t);
+}
+
 static void test_any_allocation_of_a_start_may_fail(void **state)
 {
     struct world *w = *state;
@@ -172,6 +185,7 @@ int main(void)
         CASE(test_bytes_after_the_proxys_response_are_the_targets),
         CASE(test_a_failure_names_both_routes),
         CASE(test_a_dial_is_closed_in_the_middle_of_the_response),
+        CASE(test_a_tunnel_without_a_response_is_closed_at_its_timeout),
         CASE(test_any_allocation_of_a_start_may_fail),
         cmocka_unit_test(test_exceptions_cover_networks_and_ports),
         CASE(test_a_slow_success_is_remembered_for_its_query_alone),

@@ -121,6 +121,19 @@ static void an_https_address_is_never_dialled_in_plain_text(void **state)
     assert_null(w->server.conn);
 }
 
+static void a_client_that_resets_before_it_is_accepted_is_dropped(void **state)
+{
+    struct world *w = *state;
+    const struct linger reset = {.l_onoff = 1};
+    listen_at(w, "https://127.0.0.1:0", "127.0.0.1");
+    int fd = raw_connect(w);
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset), 0);
+    sock_close(fd);
+    RUN_UNTIL(w, w->server.rc != 0);
+    assert_string_equal(w->server.why, "connection closed before the TLS handshake");
+    assert_int_equal(w->net->handshakes.count, 0);
+}
+
 static void a_silent_client_times_out(void **state)
 {
     struct world *w = *state;
@@ -279,6 +292,7 @@ int main(void)
         CASE(the_wrong_host_is_refused_before_any_byte),
         CASE(an_https_address_is_never_dialled_in_plain_text),
         CASE(a_silent_client_times_out),
+        CASE(a_client_that_resets_before_it_is_accepted_is_dropped),
         CASE(the_oldest_handshake_gives_way),
         CASE(test_no_step_is_spent_on_a_caller_that_has_left),
         CASE(a_round_does_one_step),

@@ -6,6 +6,8 @@
 
 enum { CALLS = 600, TIMEOUT_MS = 200 };
 
+static const char MISDIRECTED[] = "HTTP/1.1 421 x\r\nContent-Length: 0\r\n\r\n";
+
 struct outcome {
     atomic_uint count;
     atomic_int rc, status;
@@ -80,7 +82,6 @@ static void test_calls_that_expire_in_the_queue_open_no_further_connections(void
 
 static void test_a_connection_to_the_wrong_member_is_closed(void **state)
 {
-    static const char MISDIRECTED[] = "HTTP/1.1 421 x\r\nContent-Length: 0\r\n\r\n";
     struct pair *p = *state;
     static struct outcome o;
     struct mute m;
@@ -98,6 +99,51 @@ static void test_a_connection_to_the_wrong_member_is_closed(void **state)
     EVENTUALLY(mute_accept(&m) == 2);
     assert_int_equal(sock_read(m.accepted[0], head, sizeof head, &got), E_EOF);
     mute_close(&m);
+}
+
+static bool has_request(struct mute *m, size_t index)
+{
+    char head[256];
+    size_t got = 0;
+    return mute_accept(m) > index && sock_read(m->accepted[index], head, sizeof head, &got) == 0;
+}
+
+static void test_the_idle_connections_to_a_wrong_member_are_closed_too(void **state)
+{
+    static const char OK[] = "HTTP/1.1 200 x\r\nContent-Length: 0\r\n\r\n";
+    struct pair *p = *state;
+    static struct outcome o;
+    struct mute m;
+    size_t got = 0;
+    char byte = 0;
+    mute_open(&m);
+    const struct peer_request req = {
+        .url = m.url, .method = "GET", .path = "/", .timeout_ms = PATIENCE_MS};
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(peer_request(p->a.t, &req, on_response, &o), 0);
+        EVENTUALLY(has_request(&m, i));
+    }
+    assert_int_equal(sock_write(m.accepted[0], bytes_str(OK), &got), 0);
+    EVENTUALLY(o.count == 1);
+    assert_int_equal(sock_write(m.accepted[1], bytes_str(MISDIRECTED), &got), 0);
+    EVENTUALLY(sock_read(m.accepted[0], &byte, 1, &got) == E_EOF);
+    mute_close(&m);
+}
+
+static void test_a_request_that_cannot_be_sent_completes_with_an_error(void **state)
+{
+    struct pair *p = *state;
+    static struct outcome o;
+    char long_url[2 * NET_PLACE_BYTES_MAX];
+    (void)snprintf(long_url, sizeof long_url, "http://%0*d", (int)sizeof long_url - 8, 0);
+    const struct peer_request requests[] = {
+        {.url = long_url, .method = "GET", .path = "/", .timeout_ms = PATIENCE_MS},
+        {.url = p->b.url, .method = "GET", .path = "/a\r\nb", .timeout_ms = PATIENCE_MS}};
+    for (size_t i = 0; i < sizeof requests / sizeof *requests; i++) {
+        assert_int_equal(peer_request(p->a.t, &requests[i], on_response, &o), 0);
+        EVENTUALLY(o.count == i + 1);
+        assert_int_equal(o.rc, E_INVAL);
+    }
 }
 
 static int status_for(const struct member *m, const char *path, raft_id to)
@@ -123,6 +169,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(test_calls_that_expire_in_the_queue_open_no_further_connections),
         PAIR_CASE(test_a_connection_to_the_wrong_member_is_closed),
+        PAIR_CASE(test_the_idle_connections_to_a_wrong_member_are_closed_too),
+        PAIR_CASE(test_a_request_that_cannot_be_sent_completes_with_an_error),
         PAIR_CASE(test_a_member_refuses_requests_for_another),
     };
     return cmocka_run_group_tests_name("peer: pool", tests, NULL, NULL);

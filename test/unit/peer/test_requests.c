@@ -1,6 +1,9 @@
 /* Requests to the peer port: every refusal, and the requests that the owner serves and sends. */
+#include <poll.h>
+
 #include "member.h"
 #include "os/thread.h"
+#include "peer/server_int.h"
 
 struct outcome {
     atomic_uint count;
@@ -148,6 +151,37 @@ static void probes_and_oversized_bodies_do_not_reach_the_owner(void **state)
     assert_string_equal(o.body, "404 page not found\n");
 }
 
+/* Gives a socket that has sent a little more than half of what all bodies may hold together. */
+static int send_unfinished_body(const struct member *to)
+{
+    static const char HEAD[] = "POST /raft HTTP/1.1\r\nHost: a\r\nX-Server-Version: 3.7.1\r\n"
+                               "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-Id: c1\r\n"
+                               "Content-Length: 100000000\r\n\r\n";
+    static const uint8_t block[1 << 20];
+    struct sock_addr addrs[SOCK_ADDRS_MAX];
+    size_t count = 0;
+    assert_int_equal(sock_resolve(to->url + strlen("http://"), addrs, &count, NULL), 0);
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(connect(fd, (struct sockaddr *)&addrs[0].storage, addrs[0].len), 0);
+    assert_int_equal(send(fd, HEAD, strlen(HEAD), 0), strlen(HEAD));
+    for (size_t sent = 0; sent <= PEER_BODIES_BYTES_MAX / 2; sent += sizeof block)
+        (void)send(fd, block, sizeof block, MSG_NOSIGNAL);
+    return fd;
+}
+
+static void a_connection_is_closed_when_unfinished_bodies_hold_too_much(void **state)
+{
+    const struct pair *p = *state;
+    struct pollfd senders[2];
+    char byte = 0;
+    for (size_t i = 0; i < 2; i++)
+        senders[i] = (struct pollfd){.fd = send_unfinished_body(&p->a), .events = POLLIN};
+    assert_int_equal(poll(senders, 2, PATIENCE_MS), 1);
+    assert_true(recv(senders[senders[0].revents == 0].fd, &byte, 1, 0) <= 0);
+    sock_close(senders[0].fd);
+    sock_close(senders[1].fd);
+}
+
 static void more_requests_than_connections_each_complete_once(void **state)
 {
     struct pair *p = *state;
@@ -194,6 +228,22 @@ static void a_stop_completes_requests_and_refuses_new_ones(void **state)
     peer_exchange_fail(p->b.exchange, 500, "nobody hears this", NULL);
 }
 
+static void a_transport_that_never_started_completes_its_requests(void **state)
+{
+    const struct pair *p = *state;
+    struct peer_opts opts = p->a.t->opts;
+    struct peer_transport *t = NULL;
+    struct outcome o = {0};
+    opts.url_count = opts.listener_count = 0;
+    opts.version = "3.7.1";
+    assert_int_equal(peer_transport_new(&opts, &t, NULL), 0);
+    const struct peer_request req = request_to(&p->b, "/echo", BYTES_EMPTY);
+    assert_int_equal(peer_request(t, &req, on_response, &o), 0);
+    peer_transport_free(t);
+    assert_int_equal(o.count, 1);
+    assert_int_equal(o.rc, E_CLOSED);
+}
+
 static void a_blocking_request_reports_why_it_failed(void **state)
 {
     struct outcome o = {0};
@@ -209,9 +259,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(each_refusal_has_its_status_and_text),
         PAIR_CASE(probes_and_oversized_bodies_do_not_reach_the_owner),
+        PAIR_CASE(a_connection_is_closed_when_unfinished_bodies_hold_too_much),
         PAIR_CASE(more_requests_than_connections_each_complete_once),
         PAIR_CASE(a_request_without_a_response_times_out),
         PAIR_CASE(a_stop_completes_requests_and_refuses_new_ones),
+        PAIR_CASE(a_transport_that_never_started_completes_its_requests),
         cmocka_unit_test(a_blocking_request_reports_why_it_failed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -101,6 +101,37 @@ static void an_early_refusal_unblocks_the_writer(void **state)
     assert_true(member_has_metric(&p->a, "etcd_network_snapshot_send_failures{To=\"2\"} 1"));
 }
 
+static void a_success_before_the_end_of_the_file_is_a_failure(void **state)
+{
+    struct pair *p = *state;
+    pair_connect(p);
+    struct sender s = {.bytes = ENDLESS};
+    sender_start(&s, &p->a, 2);
+    EVENTUALLY(p->b.snapshot != NULL);
+    peer_snapshot_in_finish(p->b.snapshot, 204, NULL);
+    assert_int_equal(sender_result(&s), E_PROTO);
+}
+
+static void one_transfer_too_many_is_refused_and_the_others_go_on(void **state)
+{
+    struct pair *p = *state;
+    struct sender senders[PEER_SNAPSHOTS_IN_MAX] = {0};
+    struct peer_snapshot_in *received[PEER_SNAPSHOTS_IN_MAX];
+    pair_connect(p);
+    for (size_t i = 0; i < PEER_SNAPSHOTS_IN_MAX; i++) {
+        sender_start(&senders[i], &p->a, 2);
+        assert_int_equal(read_file(&p->b), 0);
+        received[i] = atomic_exchange(&p->b.snapshot, NULL);
+    }
+    struct sender refused = {.bytes = ENDLESS};
+    sender_start(&refused, &p->a, 2);
+    assert_int_equal(sender_result(&refused), E_PROTO);
+    for (size_t i = 0; i < PEER_SNAPSHOTS_IN_MAX; i++) {
+        peer_snapshot_in_finish(received[i], 204, NULL);
+        assert_int_equal(sender_result(&senders[i]), 0);
+    }
+}
+
 static void a_failed_source_never_looks_like_a_complete_file(void **state)
 {
     struct pair *p = *state;
@@ -193,6 +224,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(a_large_file_arrives_whole_in_bounded_pieces),
         PAIR_CASE(an_early_refusal_unblocks_the_writer),
+        PAIR_CASE(a_success_before_the_end_of_the_file_is_a_failure),
+        PAIR_CASE(one_transfer_too_many_is_refused_and_the_others_go_on),
         PAIR_CASE(a_failed_source_never_looks_like_a_complete_file),
         PAIR_CASE(a_cancel_unblocks_the_writer_and_ends_the_receiver),
         PAIR_CASE(an_abort_fails_the_reader),

@@ -566,6 +566,58 @@ static void draining_lets_calls_end_and_takes_no_more(void **state)
     end(&w);
 }
 
+static void a_stalled_reader_is_closed_when_memory_is_short(void **state)
+{
+    struct world w;
+    begin(&w);
+    w.page_bytes = PAGE_BYTES;
+    int fd = add(&w, ALL);
+    say_text(&w, fd, GET_METRICS);
+    conn_set_shed_stalled(w.set);
+    assert_int_equal(conn_set_open(w.set), 1);
+    w.now_ns += STEP_NS;
+    conn_set_shed_stalled(w.set);
+    assert_int_equal(conn_set_open(w.set), 0);
+    close(fd);
+    end(&w);
+}
+
+/* Sends the first 96 KiB of a request of 1 MiB. */
+static void say_unfinished(struct world *w, int fd, bool grpc)
+{
+    enum { MESSAGE_LENGTH_AT = FRAME_HEAD_BYTES + 1 };
+    static const uint8_t FRAME[FRAME_HEAD_BYTES + 0x4000] = {
+        [1] = 0x40, [3] = FRAME_DATA, [8] = 1, [MESSAGE_LENGTH_AT + 1] = 0x10};
+    if (grpc) {
+        say(w, fd, PREFACE, PREFACE_BYTES);
+        say_call(w, fd, "/etcdserverpb.KV/Put");
+    } else {
+        say_text(w, fd, "POST /metrics HTTP/1.1\r\nHost: a\r\nContent-Length: 1048576\r\n\r\n");
+    }
+    for (int i = 0; i < 6; i++)
+        say(w, fd, FRAME, sizeof FRAME);
+}
+
+static void unfinished_requests_are_refused_when_memory_is_short(void **state)
+{
+    for (int grpc = 0; grpc <= 1; grpc++) {
+        struct world w;
+        const _Atomic int shed = RPC_SHED_GROWTH;
+        _Atomic uint64_t sheds = 0;
+        begin(&w);
+        int fd = add(&w, ALL);
+        say_unfinished(&w, fd, grpc);
+        w.member.shed = &shed;
+        w.member.sheds = &sheds;
+        conn_set_shed_stalled(w.set);
+        run(&w);
+        assert_int_equal(sheds, 1);
+        close(fd);
+        run(&w);
+        end(&w);
+    }
+}
+
 /* Whatever allocation fails, the connection ends or is served; nothing is lost or leaked. */
 static void every_allocation_may_fail(void **state)
 {
@@ -612,6 +664,8 @@ int main(void)
         cmocka_unit_test(a_large_range_waits_for_its_reader),
         cmocka_unit_test(only_a_backlog_gets_longer_turns),
         cmocka_unit_test(draining_lets_calls_end_and_takes_no_more),
+        cmocka_unit_test(a_stalled_reader_is_closed_when_memory_is_short),
+        cmocka_unit_test(unfinished_requests_are_refused_when_memory_is_short),
         cmocka_unit_test(every_allocation_may_fail),
     };
     return cmocka_run_group_tests_name("conn", tests, NULL, NULL);
