@@ -124,10 +124,11 @@ def watch_that_will_be_refused(folder):
     """The permission goes after the proxy's check, and before the member sees the watch."""
     m = member(folder)
     direct = client(m)
-    direct.add_user("alice", (READ, "marked", ""), (READ, "other", ""))
+    direct.add_user("alice", (READ, "marked", ""), (READ, "o", "p"))
     token = direct.enable().login("alice")
     barrier = Barrier(m, b"marked", nth=2)
     proxy = Proxy(folder, [barrier]).start()
+    Watch(proxy, token=token).create("open")  # keeps the stream to the member open
     watch = Watch(proxy, token=token).request("marked")
     expect(barrier.reached.wait(DEADLINE_S), True)
     direct.must("RoleRevokePermission", (1, "alice"), (2, "marked"))
