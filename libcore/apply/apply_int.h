@@ -140,6 +140,8 @@ int apply__txn_push(struct apply_txn *x, const struct apply__prog_op *op); /* E_
 int apply__txn_base(struct apply_txn *x);
 /* Counts down; true when there was a step left. */
 bool apply__spend(uint32_t *budget, uint32_t steps);
+/* Charges the budget for a row of which `bytes` were read. */
+void apply__spend_row(uint32_t *budget, size_t bytes);
 /* Asks the gate, and spends the whole budget if that refuses. */
 bool apply__may_read(const struct apply_txn *x, uint32_t *budget);
 int apply__compare_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em);

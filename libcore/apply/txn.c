@@ -1,11 +1,17 @@
 /* The program of a request: its phases, and the face for reads beside raft. */
 #include "apply/apply_int.h"
 #include "mvcc/replace.h"
+#include "mvcc/values.h"
 
 bool apply__spend(uint32_t *budget, uint32_t steps)
 {
     *budget = *budget > steps ? *budget - steps : 0;
     return *budget > 0;
+}
+
+void apply__spend_row(uint32_t *budget, size_t bytes)
+{
+    (void)apply__spend(budget, (uint32_t)(1 + bytes / MVCC_BYTES_PER_ROW));
 }
 
 bool apply__may_read(const struct apply_txn *x, uint32_t *budget)

@@ -66,7 +66,7 @@ static bool reads_rows(const Etcdserverpb__Compare *c)
 
 /* Reads only as much of the row as decides the comparison. */
 static int compare_row(struct apply_txn *x, const Etcdserverpb__Compare *c,
-                       const struct mvcc_row *row, bool *holds, struct errmsg *em)
+                       const struct mvcc_row *row, uint32_t *budget, bool *holds, struct errmsg *em)
 {
     struct pb_kv kv = {0};
     int rc = 0;
@@ -80,6 +80,7 @@ static int compare_row(struct apply_txn *x, const Etcdserverpb__Compare *c,
         rc = mvcc_view_lease(x->base, row, &kv.lease, em);
     }
     if (rc < 0) return rc;
+    if (reads_rows(c)) apply__spend_row(budget, row->key_len + kv.value.len);
     *holds = compare_holds(c, compare_sides(c, row, &kv));
     return 0;
 }
@@ -95,7 +96,7 @@ static int compare_one_key(struct apply_txn *x, const Etcdserverpb__Compare *c, 
         *holds = compare_absent(c);
         return 0;
     }
-    return rc < 0 ? rc : compare_row(x, c, &row, holds, em);
+    return rc < 0 ? rc : compare_row(x, c, &row, budget, holds, em);
 }
 
 /* The rows of the finished walk, one after the other, until one differs. */
@@ -106,7 +107,7 @@ static int compare_rows(struct apply_txn *x, const Etcdserverpb__Compare *c, uin
         if (*budget == 0 || (reads_rows(c) && !apply__may_read(x, budget))) return 1;
         (void)apply__spend(budget, 1);
         bool holds = false;
-        int rc = compare_row(x, c, mvcc_range_row(&x->range, x->row_at), &holds, em);
+        int rc = compare_row(x, c, mvcc_range_row(&x->range, x->row_at), budget, &holds, em);
         if (rc < 0) return rc;
         x->row_differs = !holds;
         x->row_at++;

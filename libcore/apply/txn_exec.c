@@ -1,5 +1,6 @@
 /* Phases CHECK and EXEC of a program: the ops, one after the other. */
 #include "apply/apply_int.h"
+#include "mvcc/values.h"
 
 enum { GATED_VALUES = 8 }; /* that a sort may read each time the gate allows it */
 
@@ -112,13 +113,15 @@ static int put_prev(struct apply_txn *x, struct apply__put *p, struct errmsg *em
     return rc;
 }
 
-static int exec_put(struct apply_txn *x, const struct apply__put *request, struct errmsg *em)
+static int exec_put(struct apply_txn *x, const struct apply__put *request, uint32_t *budget,
+                    struct errmsg *em)
 {
     struct apply__put p = *request;
     if (x->check_ranges && put_looks(&p)) x->tally.ranges++;
     if (x->deleted_from.len > 0 && bytes_cmp(x->deleted_from, p.key) <= 0)
         x->put_after_delete = true;
     int rc = put_prev(x, &p, em);
+    if (p.ignore_value) apply__spend_row(budget, p.value.len);
     if (rc == 0) rc = mvcc_write_put(x->m, p.key, p.value, p.lease, NULL);
     if (rc == 0) rc = put_lease(x, &p);
     x->tally.puts++;
@@ -275,11 +278,11 @@ static int exec_range(struct apply_txn *x, const Etcdserverpb__RangeRequest *r, 
     int rc = x->range_open ? 0 : range_start(x, r);
     while (rc == 0 && x->range.state != MVCC_RANGE_DONE) {
         uint32_t keys = *budget < MVCC_SLICE_KEYS ? *budget : MVCC_SLICE_KEYS;
-        if (x->range.state == MVCC_RANGE_VALUES && keys > GATED_VALUES) keys = GATED_VALUES;
-        if (keys == 0 || (x->range.state == MVCC_RANGE_VALUES && !apply__may_read(x, budget)))
-            return 1;
+        const bool reads = x->range.state == MVCC_RANGE_VALUES;
+        if (reads && keys > GATED_VALUES) keys = GATED_VALUES;
+        if (keys == 0 || (reads && !apply__may_read(x, budget))) return 1;
         rc = mvcc_range_step(&x->range, keys, em);
-        (void)apply__spend(budget, keys);
+        (void)apply__spend(budget, reads ? (uint32_t)mvcc_values_spent(x->range.values) : keys);
         if (rc == 0) break;
         if (rc == 1) rc = 0;
     }
@@ -301,7 +304,7 @@ static int exec_op(struct apply_txn *x, const struct apply__prog_op *op, uint32_
         if ((op->put->ignore_value || op->put->ignore_lease) && !apply__may_read(x, budget))
             return 1;
         (void)apply__spend(budget, 1);
-        return exec_put(x, op->put, em);
+        return exec_put(x, op->put, budget, em);
     case APPLY_OP_RANGE: return exec_range(x, op->range, budget, em);
     case APPLY_OP_DELETE_RANGE: return exec_delete(x, op->del, budget);
     case APPLY_OP_NONE:

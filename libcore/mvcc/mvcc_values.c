@@ -6,14 +6,14 @@
  * and longer heads. Pivots are drawn at random, so even the worst values need O(log n) rounds. */
 #include "base/prng.h"
 #include "mvcc/mvcc_int.h"
+#include "mvcc/values.h"
 
 enum {
     ORDERED_ROWS_MAX = 16384,      /* are put into the order of the store in one step */
     HEADS_BYTES = 2 * 1024 * 1024, /* shared by the rows of a round */
     HEAD_BYTES_MIN = 16,
     HEAD_BYTES_MAX = 4096,
-    FIRST_HEAD_BYTES_MAX = BACKEND_GLANCE_BYTES / 4, /* so that a glance mostly has it */
-    BYTES_PER_COST = 256 /* are decompressed in the time that the index takes for a row */
+    FIRST_HEAD_BYTES_MAX = BACKEND_GLANCE_BYTES / 4 /* so that a glance mostly has it */
 };
 
 /* Rows are ordered by `group`, `side`, the head and `cut`. */
@@ -42,6 +42,7 @@ struct mvcc_values {
     size_t first, end; /* the places of the present group */
     size_t pivot_at;   /* SIZE_MAX: the group is settled */
     size_t open;       /* rows that this round has yet to read */
+    size_t spent;      /* by the last step, in rows */
 };
 
 struct mvcc_values *mvcc__values_new(struct mvcc_view *v, const struct mvcc_row *rows, size_t count,
@@ -204,17 +205,22 @@ static void group_next(struct mvcc_values *s, const uint32_t *perm)
     s->at++;
 }
 
+size_t mvcc_values_spent(const struct mvcc_values *s)
+{
+    return s == NULL ? 0 : s->spent;
+}
+
 int mvcc__values_step(struct mvcc_values *s, const uint32_t *perm, size_t rows_max,
                       struct errmsg *em)
 {
-    for (size_t done = 0; done < rows_max && s->at < s->count; done++) {
+    for (s->spent = 0; s->spent < rows_max && s->at < s->count; s->spent++) {
         if (s->grouping) {
             group_next(s, perm);
             continue;
         }
         int bytes = s->at == s->end ? begin_group(s, perm, em) : read_next(s, perm, em);
         if (bytes < 0) return bytes;
-        done += (size_t)bytes / BYTES_PER_COST;
+        s->spent += (size_t)bytes / MVCC_BYTES_PER_ROW;
     }
     if (s->at < s->count) return VALUES_MORE;
     drop_stored(s);

@@ -461,6 +461,40 @@ static void test_puts_share_holds_of_the_index_lock(void **state)
     world_close(&w);
 }
 
+static void test_a_step_reads_one_long_value(void **state)
+{
+    enum { ROWS = 8, VALUE_BYTES = 100000 };
+    static char value[VALUE_BYTES + 1];
+    struct world w;
+    world_open(&w);
+    w.budget = 256; /* that of a server */
+    memset(value, 'v', VALUE_BYTES);
+    txn_request *compares = txn_new(&w.a);
+    txn_request *sorts = txn_new(&w.a);
+    txn_request *keeps = txn_new(&w.a);
+    for (int i = 0; i < ROWS; i++) {
+        const char key[] = {(char)('a' + i), 0};
+        put(&w, key, value);
+        Etcdserverpb__PutRequest *p = put_of(&w.a, key, "");
+        p->ignore_value = true;
+        txn_success(&w.a, keeps, op_put(&w.a, p));
+    }
+    compare_request *c = compare_new(&w.a, "a", "z");
+    c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+    c->value = bin(&w.a, value);
+    txn_compare(&w.a, compares, c);
+    Etcdserverpb__RangeRequest *r = range_of(&w.a, "a", "z");
+    r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    txn_success(&w.a, sorts, op_range(&w.a, r));
+    txn_request *const txns[] = {compares, sorts, keeps};
+    for (size_t i = 0; i < sizeof txns / sizeof *txns; i++) {
+        assert_int_equal(feed_txn(&w, txns[i]), APPLY_DONE);
+        assert_true(w.steps >= ROWS);
+    }
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -470,6 +504,7 @@ int main(void)
         cmocka_unit_test(test_negative_revisions_in_a_txn),
         cmocka_unit_test(test_a_put_inside_a_deleted_range_applies),
         cmocka_unit_test(test_puts_share_holds_of_the_index_lock),
+        cmocka_unit_test(test_a_step_reads_one_long_value),
         cmocka_unit_test(test_deep_nesting),
         cmocka_unit_test(test_a_result_outlives_a_compaction),
         cmocka_unit_test(test_keys_only_says_what_to_leave_out),
