@@ -5,6 +5,8 @@
  * apply actor may read the lease table: the request is parked meanwhile and then handled again. */
 #include "rpc/rpc_int.h"
 
+enum { KEYS_PER_STEP = 16 }; /* each may need a row that is not cached */
+
 static int check_key(struct mvcc_view *v, const struct lease_table *leases, struct bytes key)
 {
     struct mvcc_row row;
@@ -20,15 +22,17 @@ static int check_key(struct mvcc_view *v, const struct lease_table *leases, stru
 static int inspect(struct node_lease_question *q, const struct node_lease_tables *tables)
 {
     struct pb_reader keys = pb_reader_of(buf_bytes(&q->list));
+    keys.at += q->place.cursor;
     struct pb_field key;
     struct mvcc_view v;
     int rc = mvcc_view_open(tables->mvcc, 0, &v);
     if (rc < 0) return rc;
-    while (rc == 0 && pb_next(&keys, &key) == 1) {
+    for (int i = 0; rc == 0 && i < KEYS_PER_STEP && pb_next(&keys, &key) == 1; i++) {
         rc = check_key(&v, tables->leases, key.data);
     }
     mvcc_view_close(&v);
-    return rc;
+    q->place.cursor = (size_t)(keys.at - q->list.data);
+    return rc < 0 ? rc : keys.at < keys.end;
 }
 
 static void inspected(struct rpc_call *c)

@@ -5,7 +5,7 @@ from cluster import Cluster
 from emulated import Profile, Volume
 from harness import DEADLINE_S, Member, expect, until
 from page_cache import drop_store
-from raw import Raw, message, one
+from raw import Raw, message, one, op_put, op_txn
 
 KEYS, KEYS_PER_TXN, VALUE_BYTES = 2000, 100, 8000
 CRAWLING = Profile(20, 1e6, 50)
@@ -65,7 +65,22 @@ def a_sole_voter_probes_a_long_compare_in_short_steps(folder):
         expect((answer.code, one(answer.body, 2)), (0, 1))
 
 
+def kept_leases_are_checked_in_short_steps(folder):
+    """A sanitized member aborts if one step reads all these rows."""
+    ignore_lease, per_level = (6, True), 50
+    m = Member(folder).start()
+    with Raw(m.endpoint) as raw:
+        fill(raw, 10)
+    m.stop()
+    puts = [op_put(f"k/{n}", "new", ignore_lease) for n in range(KEYS)]
+    with Raw(m.start().endpoint) as raw:
+        nested = [op_txn(success=puts[n:n + per_level]) for n in range(0, KEYS, per_level)]
+        expect(raw.txn(success=nested).code, 0)
+
+
 def register(tap):
+    tap.long_case("uncached: kept leases are checked in short steps",
+                  kept_leases_are_checked_in_short_steps)
     tap.long_case("uncached: a sole voter probes a long compare in short steps",
                   a_sole_voter_probes_a_long_compare_in_short_steps)
     for name, *arguments in (("reads", 1, READS), ("is probed", 1, WRITES),
