@@ -1,7 +1,7 @@
 /* The counts of a step's reads; see meter.h. */
 #include "os/meter.h"
 
-#if defined(OS_HEAP_WATCHED) || defined(FAILPOINTS)
+#if METER_ON
 
 #include <stdio.h>
 

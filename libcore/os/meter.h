@@ -10,6 +10,14 @@
 
 #include <stddef.h>
 
+#include "base/poison.h"
+
+#if POISON_ON || defined(FAILPOINTS)
+#define METER_ON 1
+#else
+#define METER_ON 0
+#endif
+
 struct backend;
 
 enum meter_kind {
@@ -24,7 +32,7 @@ struct meter {
     size_t rows, bytes;
 };
 
-#if defined(OS_HEAP_WATCHED) || defined(FAILPOINTS)
+#if METER_ON
 
 /* Makes `b` count its reads. All backends that a process wraps must have the same functions. */
 void meter_wrap(struct backend *b);

@@ -32,7 +32,7 @@ static void read_rows(size_t count, size_t bytes)
 
 static void expect_no_further_row(void)
 {
-#if defined(OS_HEAP_WATCHED) || defined(FAILPOINTS)
+#if defined(__SANITIZE_ADDRESS__) || METER_ON
     EXPECT_ASSERT(read_rows(1, 1));
 #else
     read_rows(1, 1);
