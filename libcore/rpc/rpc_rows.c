@@ -10,6 +10,7 @@
 enum {
     FIELD_KEY = 1,
     FIELD_BYTES_MAX = 1 + PB_VARINT_BYTES_MAX, /* a tag with a number or a length */
+    READ_BYTES_MAX = 512 * 1024,               /* in one slice of measuring */
     KEYS_AHEAD = 8                             /* are prefetched */
 };
 
@@ -144,7 +145,9 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes)
 {
-    for (; count > 0 && p->at < rows->end; count--, p->at++) {
+    const bool reads = rows->keys_only ? !from_index(rows) : rows->verifies;
+    const uint64_t bytes_end = reads && count != SIZE_MAX ? *bytes + READ_BYTES_MAX : UINT64_MAX;
+    for (; count > 0 && p->at < rows->end && *bytes < bytes_end; count--, p->at++) {
         const struct mvcc_row *row = rpc__row_at(rows, p->at);
         size_t len = row->kv_bytes;
         int rc = trusts_index(rows, row, *bytes) ? 0 : measure_row(rows, p, &len);

@@ -59,7 +59,8 @@ struct rpc_place {
 void rpc__place_seek(struct rpc_place *p, size_t at);
 void rpc__place_deinit(struct rpc_place *p);
 
-/* Adds the encoded length of up to `count` rows to `*bytes`, and moves past them. */
+/* Adds the encoded length of up to `count` rows to `*bytes`, and moves past them. It stops early
+ * when it has read many bytes, unless `count` is SIZE_MAX. */
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes);
 

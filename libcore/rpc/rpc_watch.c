@@ -3,6 +3,7 @@
  * Requests are answered at once, in the handler; events come from the thread's shard. The answer to a create is queued before
  * the shard can give that watcher anything, so it always comes first. */
 #include "base/assert.h"
+#include "os/meter.h"
 #include "rpc/rpc_watch_int.h"
 
 enum { INVALID_ID = -1, EARLY_CHANGES_MAX = 256 /* a larger revision counts as having an event */ };
@@ -99,6 +100,7 @@ static bool may_have_event(struct mvcc *m, const struct watch_watcher *w, int64_
     if (rc < 0) return true;
     mvcc_history_init(&history, &view, revision, revision);
     history.mode = MVCC_HISTORY_BRIEF;
+    const struct meter outer = meter_enter(METER_LEAVING);
     for (int i = 0; i < EARLY_CHANGES_MAX; i++) {
         rc = mvcc_history_next(&history, &change, NULL);
         if (rc < 0) break;
@@ -106,6 +108,7 @@ static bool may_have_event(struct mvcc *m, const struct watch_watcher *w, int64_
         struct pb_field key; /* the first field of a KeyValue */
         if (pb_next(&fields, &key) != 1 || covers(w, key.data)) break;
     }
+    meter_leave(outer);
     mvcc_history_deinit(&history);
     mvcc_view_close(&view);
     return rc != E_NOTFOUND;

@@ -78,7 +78,21 @@ def kept_leases_are_checked_in_short_steps(folder):
         expect(raw.txn(success=nested).code, 0)
 
 
+def long_keys_are_measured_in_short_steps(folder):
+    """A sort by value reads the rows even for `keys_only`, since it shows their leases."""
+    m = Member(folder).start()
+    with Raw(m.endpoint) as raw:
+        for n in range(40):
+            raw.put(f"k/{n}" + "x" * 200000, "v")
+    m.stop()
+    with Raw(m.start().endpoint) as raw:
+        answer = raw.range("k/", "k0", (5, 1), (6, 4), KEYS_ONLY)
+        expect((answer.code, one(answer.body, 4)), (0, 40))
+
+
 def register(tap):
+    tap.long_case("uncached: long keys are measured in short steps",
+                  long_keys_are_measured_in_short_steps)
     tap.long_case("uncached: kept leases are checked in short steps",
                   kept_leases_are_checked_in_short_steps)
     tap.long_case("uncached: a sole voter probes a long compare in short steps",
