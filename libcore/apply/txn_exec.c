@@ -270,6 +270,15 @@ static int range_rows(struct apply_txn *x, struct apply_op *op, uint32_t *budget
     return 0;
 }
 
+static int range_step(struct apply_txn *x, bool reads, uint32_t *budget, struct errmsg *em)
+{
+    const uint32_t most = reads ? GATED_VALUES : MVCC_SLICE_KEYS;
+    const uint32_t keys = *budget < most ? *budget : most;
+    const int rc = mvcc_range_step(&x->range, keys, em);
+    (void)apply__spend(budget, reads ? (uint32_t)mvcc_values_spent(x->range.values) : keys);
+    return rc;
+}
+
 static int exec_range(struct apply_txn *x, const Etcdserverpb__RangeRequest *r, uint32_t *budget,
                       struct errmsg *em)
 {
@@ -277,12 +286,9 @@ static int exec_range(struct apply_txn *x, const Etcdserverpb__RangeRequest *r, 
     struct apply_op *op = result_op(x);
     int rc = x->range_open ? 0 : range_start(x, r);
     while (rc == 0 && x->range.state != MVCC_RANGE_DONE) {
-        uint32_t keys = *budget < MVCC_SLICE_KEYS ? *budget : MVCC_SLICE_KEYS;
         const bool reads = x->range.state == MVCC_RANGE_VALUES;
-        if (reads && keys > GATED_VALUES) keys = GATED_VALUES;
-        if (keys == 0 || (reads && !apply__may_read(x, budget))) return 1;
-        rc = mvcc_range_step(&x->range, keys, em);
-        (void)apply__spend(budget, reads ? (uint32_t)mvcc_values_spent(x->range.values) : keys);
+        if (*budget == 0 || (reads && !apply__may_read(x, budget))) return 1;
+        rc = range_step(x, reads, budget, em);
         if (rc == 0) break;
         if (rc == 1) rc = 0;
     }

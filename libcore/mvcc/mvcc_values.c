@@ -103,6 +103,12 @@ int mvcc__values_cmp(const struct mvcc_values *s, size_t x, size_t y)
 
 /* --- reading: these return the bytes that they have read, or an error ------------------------- */
 
+/* A row's key comes before its value. */
+static int bytes_read(const struct mvcc_row *row, const struct mvcc_value *value)
+{
+    return (int)(row->key_len + value->start.len);
+}
+
 /* Neighbours in the store share their pages. This is a counting sort of the next rows by the
  * leading bits of their revisions. It counts in the `head` of their notes, which is not set yet. */
 static void order_as_stored(struct mvcc_values *s)
@@ -153,7 +159,7 @@ static int begin_group(struct mvcc_values *s, const uint32_t *perm, struct errms
     if (rc < 0) return rc;
     s->first = s->at;
     s->end = s->at + first->size;
-    return (int)value.start.len;
+    return s->pivot_at == SIZE_MAX ? 0 : bytes_read(&s->rows[perm[s->pivot_at]], &value);
 }
 
 static void take_note(struct mvcc_values *s, const struct mvcc_value *v, struct note *n)
@@ -183,14 +189,15 @@ static int read_next(struct mvcc_values *s, const uint32_t *perm, struct errmsg 
         __builtin_prefetch(&s->rows[s->stored[s->at + 1]].mod);
     struct note note = {.group = (uint32_t)s->first};
     struct mvcc_value value = {.like = buf_bytes(&s->pivot), .beyond = s->head_bytes + 1};
-    if (s->pivot_at != SIZE_MAX && s->pivot_at != at) {
+    const bool reads = s->pivot_at != SIZE_MAX && s->pivot_at != at;
+    if (reads) {
         int rc = mvcc_view_value(s->v, &s->rows[perm[at]], &value, em);
         if (rc < 0) return rc;
         take_note(s, &value, &note);
     }
     s->notes[perm[at]] = note;
     s->at++;
-    return (int)value.start.len;
+    return reads ? bytes_read(&s->rows[perm[at]], &value) : 0;
 }
 
 /* --- rounds ----------------------------------------------------------------------------------- */
