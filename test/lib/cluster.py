@@ -157,7 +157,8 @@ class ClusterMember(harness.Member):
     def insist(self, *arguments, **options):
         """Repeats an etcd-ctl command until it succeeds, as across an election; returns stdout."""
         def attempt():
-            done = self.ctl("--command-timeout=30s", *arguments, check=False, **options)
+            done = self.ctl("--command-timeout=30s", "--dial-timeout=30s", *arguments, check=False,
+                            **options)
             return done.returncode == 0 and done
         return until(attempt, f"etcd-ctl {' '.join(arguments)} at {self}").stdout
 
