@@ -23,7 +23,7 @@ import archives
 import kinds
 import queued
 import sanitizers
-from ports import free_ports
+from ports import free_ports, release_ports
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
@@ -158,6 +158,7 @@ def run_case(number, name, run, arguments):
         print(f"not ok {number} - {name}", flush=True)
     finally:
         end_all()
+        release_ports()
         shutil.rmtree(folder, ignore_errors=True)
     if time.monotonic() - began >= 1:
         print(f"# case {number} took {time.monotonic() - began:.1f} s", flush=True)

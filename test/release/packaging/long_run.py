@@ -4,9 +4,11 @@ import json
 import os
 import re
 import shutil
+import sys
 
 from builds import call, make, read, write
 from harness import ROOT, Skip, expect, expect_in
+from ports import free_port
 
 PASSES = "echo 1..1; echo ok 1"
 UNSET = dict.fromkeys("SEED AGAIN ETCD_PEER STORIES CFLAGS UPSTREAM CASE KINDS RELEASES "
@@ -359,6 +361,11 @@ def only_the_late_suites_wait_for_the_build(folder):
     expect(said.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
 
 
+def a_case_keeps_its_port_when_the_counter_comes_round(_folder):
+    script = f"import ports; print(ports.take({free_port()}))"
+    expect(call(sys.executable, "-c", script, cwd=f"{ROOT}/test/lib"), "False\n")
+
+
 SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          a_case_runs_again_only_if_its_own_code_has_changed, another_clone_can_use_the_record,
          a_failed_case_keeps_its_seed_and_runs_first, a_narrower_run_does_not_clear_a_failure,
@@ -368,7 +375,8 @@ SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          suites_share_the_queue_and_timing_cases_run_alone,
          the_gate_reports_the_golden_part_as_not_run, pages_flags_and_linked_programs_count_too,
          a_part_that_is_edited_while_it_runs_is_not_recorded,
-         only_the_late_suites_wait_for_the_build)
+         only_the_late_suites_wait_for_the_build,
+         a_case_keeps_its_port_when_the_counter_comes_round)
 LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
         a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
         the_release_and_the_search_have_all_parts,
