@@ -2,6 +2,7 @@
 import glob
 import json
 import os
+import random
 import shutil
 import socket
 import subprocess
@@ -291,7 +292,8 @@ def nospace_applies_to_every_member(folder):
     cluster = Cluster(folder)
     cluster[0].flags += ("--quota-backend-bytes=300000",)
     cluster.start()
-    until(lambda: "space exceeded" in cluster[0].ctl("put", "a", "v" * 100000, check=False).stderr,
+    value = random.Random(1).randbytes(50000).hex()  # the quota counts compressed bytes
+    until(lambda: "space exceeded" in cluster[0].ctl("put", "a", value, check=False).stderr,
           "the small member is full")
     for member in cluster.members:
         expect_error(member, "database space exceeded", "put", "b", "1")
