@@ -374,7 +374,7 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
                 raise
         return victim.metric(REPAIRS) == 1
 
-    until(repaired, "a snapshot", deadline_s=3 * DEADLINE_S, pause_s=0.1)
+    expect(any(repaired() for _ in range(100)), True, "a snapshot within 400 MB")
     expect_repaired(cluster, victim, pairs)
     if other is upstream:
         cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
