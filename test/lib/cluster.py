@@ -290,7 +290,7 @@ class Cluster:
         revision = read["header"]["revision"]
 
         def comparable():
-            hashes = {m: m.hash_kv(revision) for m in members}
+            hashes = {m: m.hash_kv(revision, *harness.PATIENCE) for m in members}
             ready = all(isinstance(h, tuple) for h in hashes.values())
             return ready and len({h[1] for h in hashes.values()}) == 1 and hashes
         hashes = until(comparable, f"HashKV of revision {revision} from every member")

@@ -332,9 +332,10 @@ class Member:
             raise AssertionError(f"etcd-ctl {' '.join(arguments)}: {done.returncode}: {done.stderr}\n{self.log()[-2000:]}")
         return done.stdout
 
-    def hash_kv(self, revision=0):
+    def hash_kv(self, revision=0, *flags):
         """(hash, compact revision, hash revision), or the error's text."""
-        done = self.ctl("endpoint", "hashkv", "--rev", str(revision), "-w", "json", check=False)
+        done = self.ctl(*flags, "endpoint", "hashkv", "--rev", str(revision), "-w", "json",
+                        check=False)
         try:
             answer = json.loads(done.stdout)[0]["HashKV"]
         except (ValueError, TypeError, IndexError):
