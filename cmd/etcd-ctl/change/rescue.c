@@ -12,11 +12,34 @@
 
 enum { STRANDED_BYTES_MAX = INT32_MAX };
 
-struct rescue {
-    struct buf stranded;    /* int64_t: hashes of the values that have not reached their names */
-    int64_t first, last;    /* the revisions that their old names can have had */
-    struct map_u64 victims; /* the hash of an overwritten value -> the note of that put */
+/* A value that has not reached its name. */
+struct stranded {
+    int64_t hash, revision; /* of the value and of its line */
 };
+
+/* A put that has overwritten a value. Nothing tells apart those that have the same origin(). */
+struct victim {
+    struct pb_kv put;
+    struct victim *next;
+};
+
+struct rescue {
+    struct buf stranded;
+    int64_t first, last;    /* the revisions that their old names can have had */
+    struct map_u64 victims; /* origin() of an overwritten value -> a list */
+};
+
+/* A renamed line keeps the revision of its old name, unless it has none. */
+static uint64_t origin(const struct rescue *r, struct stranded value)
+{
+    return (uint64_t)value.hash + (r->first == 0 ? 0 : (uint64_t)value.revision);
+}
+
+static int strand(struct rescue *r, const struct pb_kv *put)
+{
+    const struct stranded value = {put->version, put->mod_revision};
+    return buf_put(&r->stranded, &value, sizeof value);
+}
 
 static int64_t hash(struct bytes value)
 {
@@ -37,11 +60,13 @@ static bool is_stranded(const struct plan *p, const struct pb_kv *put)
 {
     struct errmsg ignored = {""};
     struct pb_kv kv;
+    (void)key_read(p->out.ctl, put->key, 0, &kv, &ignored);
+    const int64_t created = kv.create_revision;
+    if (created != 0 && hash(kv.value) == put->version) return false; /* it has its name */
     if (put->mod_revision == 0) return true;
     if (key_read(p->out.ctl, put->key, plan__exported_revision(p), &kv, &ignored) == 0)
         return kv.mod_revision != put->mod_revision || hash(kv.value) != put->version;
-    (void)key_read(p->out.ctl, put->key, 0, &kv, &ignored);
-    return kv.create_revision == 0 || kv.create_revision > put->mod_revision;
+    return created == 0 || created > put->mod_revision;
 }
 
 static int find_stranded(struct plan *p, struct rescue *r)
@@ -53,7 +78,7 @@ static int find_stranded(struct plan *p, struct rescue *r)
         const int64_t last = put.mod_revision > 0 ? put.mod_revision : INT64_MAX;
         if (put.mod_revision < r->first) r->first = put.mod_revision;
         if (last > r->last) r->last = last;
-        rc = buf_put(&r->stranded, &put.version, sizeof put.version);
+        rc = strand(r, &put);
     }
     return rc == E_NOTFOUND ? 0 : rc;
 }
@@ -68,22 +93,24 @@ static int find_victims(struct plan *p, struct rescue *r)
         if (put.mod_revision < r->first || put.mod_revision > r->last) continue;
         rc = key_read(ctl, put.key, put.create_revision - 1, &old, &p->unnoted);
         if (rc < 0 || hash(old.value) == put.version) continue;
-        struct pb_kv *kept = arena_new(&ctl->arena, sizeof *kept);
+        struct victim *kept = arena_new(&ctl->arena, sizeof *kept);
         put.key = arena_copy(&ctl->arena, put.key);
         if (kept == NULL || put.key.data == NULL) return E_NOMEM;
-        *kept = put;
-        rc = map_u64_put(&r->victims, (uint64_t)hash(old.value), kept);
+        const uint64_t from = origin(r, (struct stranded){hash(old.value), put.mod_revision});
+        *kept = (struct victim){put, map_u64_remove(&r->victims, from)};
+        rc = map_u64_put(&r->victims, from, kept);
     }
     return rc == E_NOTFOUND ? 0 : rc;
 }
 
 /* Putting a value back strands the one that had replaced it. */
-static int undo_chain(struct plan *p, struct rescue *r, int64_t value)
+static int put_back(struct plan *p, struct rescue *r, struct stranded value)
 {
-    const struct pb_kv *put = NULL;
+    const struct victim *v = map_u64_remove(&r->victims, origin(r, value));
     struct pb_kv old;
     int rc = 0;
-    while (rc == 0 && (put = map_u64_remove(&r->victims, (uint64_t)value)) != NULL) {
+    for (; rc == 0 && v != NULL; v = v->next) {
+        const struct pb_kv *put = &v->put;
         rc = key_read(p->out.ctl, put->key, put->create_revision - 1, &old, &p->unnoted);
         if (rc == 0)
             rc = writer_add(&p->out, &(struct op){.key = put->key,
@@ -94,7 +121,7 @@ static int undo_chain(struct plan *p, struct rescue *r, int64_t value)
         if (rc == 0) writer_conflict(&p->out, put->key);
         p->written -= rc == 0;
         p->spares_all = true;
-        value = put->version;
+        if (rc == 0) rc = strand(r, put);
     }
     return rc;
 }
@@ -108,9 +135,8 @@ int plan__rescue(struct plan *p)
     map_u64_init(&r.victims, &os_heap, ctl_now_ns());
     int rc = p->unnoted.text[0] == '\0' ? find_stranded(p, &r) : E_IO;
     if (rc == 0) rc = find_victims(p, &r);
-    const int64_t *values = (const void *)r.stranded.data;
-    for (size_t i = 0; rc == 0 && i < r.stranded.len / sizeof *values; i++)
-        rc = undo_chain(p, &r, values[i]);
+    for (size_t i = 0; rc == 0 && i < r.stranded.len / sizeof(struct stranded); i++)
+        rc = put_back(p, &r, ((const struct stranded *)(const void *)r.stranded.data)[i]);
     if (cli_explain(rc, &p->unnoted) != CLI_OK) {
         p->spares_all = true;
         cli_warn(&p->out.ctl->err,

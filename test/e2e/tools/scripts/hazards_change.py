@@ -284,6 +284,34 @@ def last_name_is_updated(folder, column):
     return ends_at({**job.stored, "c": "theirs"}, job, "--if-unchanged")
 
 
+def chains_share_a_value(folder, column):
+    """As above, in two chains whose middle keys have the same value."""
+    job = Job(folder, column, {}, {"1a": "first", "1b": "on", "2a": "second", "2b": "on"})
+    job.input.write_text(job.member.ctl("export", "d/").replace('b",', 'c",').replace('a",', 'b",'))
+    return ends_at(job.stored, job, "--if-unchanged")
+
+
+def new_key_is_as_wanted(folder, column):
+    """Its value is not lost, so an edit that replaces the same value stays. For the commands that
+    stream and have --if-unchanged."""
+    job = Job(folder, column, {}, {"edited": "on"})
+    job.input.write_text(job.member.ctl("export", "d/").replace('"on"', '"off"')
+                         + '{"key":"d/added","value":"on","mod_revision":0}\n')
+    job.member.ctl("put", "d/added", "on")
+    return ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged")
+
+
+def edit_between_conflicts(folder, column):
+    """It replaces a value that a line of another revision has, so it stays. For those too."""
+    job = Job(folder, column, {}, {"a": "on"})
+    job.member.ctl("put", "d/b", "off")
+    job.member.ctl("put", "d/c", "on")
+    job.input.write_text(job.member.ctl("export", "d/").replace('"off"', '"new"')
+                         .replace('"on"', '"off"'))
+    job.member.ctl("import", input=lines_of({"a": "theirs", "c": "theirs"}))
+    return ends_at({"a": "theirs", "b": "new", "c": "theirs"}, job, "--if-unchanged")
+
+
 def after_their_deletion(folder, column):
     """The input edits one key, lacks one, and has one that another client has deleted since."""
     job = Job(folder, column, {}, {"edited": "old", "removed": "old", "theirs": "old"})
@@ -537,7 +565,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
            producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
            keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
-           last_name_is_updated, key_was_deleted, deletion_is_compacted, failure_in_a_file,
-           failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure, skip_past_the_end,
-           extra_key_is_written, new_name_is_written, response_is_lost, server_limits_txns,
-           link_is_slow, reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
+           last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, edit_between_conflicts,
+           key_was_deleted, deletion_is_compacted, failure_in_a_file, failure_in_a_pipe,
+           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
+           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow, reader_has_left,
+           signal_arrives, on_a_terminal, power_is_lost)
