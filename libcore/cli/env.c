@@ -33,6 +33,9 @@ static int apply_one(struct cli_flags *f, struct cli_table *t, const struct cli_
         return E_EXIST;
     }
     if (*value == '\0') return 0;
+    /* Scripts may set a duration without a unit, which released programs ignore. */
+    int64_t ns;
+    if (flag->kind == CLI_DURATION && cli_parse_duration(bytes_str(value), &ns, NULL) < 0) return 0;
     struct errmsg ignored;
     int rc = cli_flag_set(f, t, flag, bytes_str(value), &ignored);
     return rc == E_NOMEM ? rc : 0;

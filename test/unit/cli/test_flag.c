@@ -255,6 +255,18 @@ static void a_flag_and_its_variable_do_not_go_together(void **state)
     }
 }
 
+static void a_variable_needs_the_unit_of_a_duration(void **state)
+{
+    char bare[] = "T_WAIT=1";
+    char with_unit[] = "T_WAIT=1s";
+    struct run *r = run_new();
+    assert_int_equal(cli_env_apply(&r->f, 0, "T", (char *[]){bare, NULL}, NULL), 0);
+    assert_int_equal(r->v.wait_ns, 1500000000);
+    assert_int_equal(cli_env_apply(&r->f, 0, "T", (char *[]){with_unit, NULL}, NULL), 0);
+    assert_int_equal(r->v.wait_ns, 1000000000);
+    run_free(r);
+}
+
 static void names_of_variables(void **state)
 {
     char name[CLI_ENV_BYTES_MAX];
@@ -300,6 +312,7 @@ int main(void)
         cmocka_unit_test(variables_stand_for_flags),
         cmocka_unit_test(variables_that_are_empty_wrong_or_others_are_passed_over),
         cmocka_unit_test(a_flag_and_its_variable_do_not_go_together),
+        cmocka_unit_test(a_variable_needs_the_unit_of_a_duration),
         cmocka_unit_test(names_of_variables),
         cmocka_unit_test(every_allocation_may_fail),
     };
