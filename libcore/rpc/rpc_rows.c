@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/unzeroed.h"
+#include "os/meter.h"
 #include "pb/kv.h"
 #include "rpc/rpc_int.h"
 #include "rpc/rpc_rests.h"
@@ -178,8 +179,10 @@ int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *
     if (p->at == rows->end) return 0;
     int rc = lock_keys(rows);
     if (rc < 0) return rc;
+    const struct meter outer = meter_enter(METER_FRAME);
     for (; rc == 0 && p->at < rows->end; p->at++)
         rc = put_row(rows, p->at, out);
+    meter_leave(outer);
     unlock_keys(rows);
     return rc;
 }

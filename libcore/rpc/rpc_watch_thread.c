@@ -72,8 +72,9 @@ static void run_steps(struct rpc_watch *rw)
             if (watch_shard_wants_prev(rw->shard, r))
                 rpc__fetch_prev(&rw->fetch_prev[r], rw->shard, r);
         }
-        meter_step(); /* the clock is read after each */
+        const struct meter outer = meter_enter(METER_WATCH); /* the clock is read after each */
         rc = watch_shard_step(rw->shard);
+        meter_leave(outer);
         if (rc > 0 && now_ns(rw) >= end_ns) break;
     }
     end_failing(rw);
