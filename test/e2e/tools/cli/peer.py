@@ -328,6 +328,7 @@ def cleaned(line, server, out, err):
 def on_purpose(line, ours, theirs):
     """Whether the difference is one of doc/reference/differences.md: get has tables and counts, an
     unknown subcommand fails, a watch's command has more variables, and RaftTerm is printed once.
+    A duration needs no unit.
     """
     if line.words[:1] == ["watch"]:
         return (ours[0], re.sub(rb"ETCD_WATCH_(KEY_RAW|VALUE_RAW|MOD_REVISION)=.*\n", b"", ours[1]),
@@ -336,6 +337,8 @@ def on_purpose(line, ours, theirs):
         return (ours[0], theirs[0]) == (1, 0) and b'unknown command "foo"' in ours[2]
     if line.words[:1] == ["get"] and "table" in line.words:
         return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
+    if line.words[2:] in (["--command-timeout=5"], ["--keepalive-time=1"]):
+        return ours[0] == 0 and b"missing unit in duration" in theirs[2]
     if b"--count-only is only for" in theirs[2]:
         return ours[0] == 0 and ours[1].strip().isdigit()
     once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])

@@ -27,6 +27,12 @@ ANY_LINK = "--max-peer-latency=1h"
 LAX = "--strict-reconfig-check=false"
 
 
+def shim_of(name):
+    """Only the ordinary build has the shims, and BIN holds links."""
+    programs = os.path.dirname(os.path.realpath(f"{BIN}/etcd-server"))
+    return f"{os.environ.get('BUILD', os.path.dirname(programs))}/test/lib/programs/{name}.so"
+
+
 def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
     """Returns the findings, after checking what holds for every report."""
     done = subprocess.run(["etcd-ctl", "doctor", "-w", "json", f"--endpoints={endpoints}", ANY_DISK,
@@ -220,8 +226,7 @@ def space_runs_out_and_is_freed(folder, variable):
 
 def a_slow_disk(folder):
     slow = os.path.join(folder, "slow")
-    shim = os.path.join(os.path.dirname(os.path.realpath(f"{BIN}/etcd-server")),
-                        "../test/lib/programs/slowsync.so")
+    shim = shim_of("slowsync")
     m = Member(folder, env={"LD_PRELOAD": shim, "SLOWSYNC_FILE": slow, "SLOWSYNC_MS": "40"}).start()
     expect_in({"check": "sync-latency", "severity": "skipped"},
               [{k: f[k] for k in ("check", "severity")} for f in doctor(m.endpoint)])
@@ -393,8 +398,7 @@ def a_member_has_moved(folder):
 
 
 def a_full_disk_is_not_a_full_quota(folder):
-    shim = os.path.join(os.path.dirname(os.path.realpath(f"{BIN}/etcd-server")),
-                        "../test/lib/programs/baddisk.so")
+    shim = shim_of("baddisk")
     m = Member(folder, env={"LD_PRELOAD": shim, "BADDISK": folder}).start()
     with open(os.path.join(folder, "full"), "w"):
         until(lambda: m.ctl("put", "a", "1", check=False).returncode != 0, "a refused put")
