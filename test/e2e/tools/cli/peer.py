@@ -338,7 +338,7 @@ def on_purpose(line, ours, theirs):
     if line.words[:1] == ["get"] and "table" in line.words:
         return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
     if line.words[2:] in (["--command-timeout=5"], ["--keepalive-time=1"]):
-        return ours[0] == 0 and b"missing unit in duration" in theirs[2]
+        return b"deadline exceeded" in ours[2] and b"missing unit in duration" in theirs[2]
     if b"--count-only is only for" in theirs[2]:
         return ours[0] == 0 and ours[1].strip().isdigit()
     once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])
