@@ -1,9 +1,8 @@
 """Network partitions without root: a TCP proxy in front of each member's peer port.
 
 The proxy learns which member dialled from the X-PeerURLs header of raft requests. For the few other
-connections it looks the socket up in /proc, which is too slow to do for all. While a direction is
-blocked its bytes wait, as in a TCP connection whose packets are lost, and they arrive late when the
-partition ends.
+connections it looks for the member that holds the socket. While a direction is blocked its bytes
+wait, as in a TCP connection whose packets are lost, and they arrive late when the partition ends.
 """
 import asyncio
 import contextlib
@@ -17,10 +16,33 @@ READ_BYTES = 256 * 1024
 THROTTLED_READ_BYTES = 4096
 PEER_URLS = re.compile(rb"\nX-PeerURLs: http://127.0.0.1:(\d+)", re.IGNORECASE)
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+# The request and the response are described in sock_diag(7) and linux/inet_diag.h.
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, INODE_OFFSET = 4, 20, 1, 84
+
+
+def inode_by_netlink(local_port, remote_port):
+    """Returns 0 if the socket is closed, and None if the kernel does not know or cannot say."""
+    host = socket.inet_aton("127.0.0.1")
+    request = (struct.pack("=BBxxi", socket.AF_INET, socket.IPPROTO_TCP, -1)
+               + struct.pack("!HH16s16sIq", local_port, remote_port, host, host, 0, -1))
+    header = struct.pack("=IHHII", 16 + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0)
+    with (contextlib.suppress(OSError),
+          socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, NETLINK_SOCK_DIAG) as kernel):
+        kernel.send(header + request)
+        response = kernel.recv(4096)
+        if struct.unpack_from("=H", response, 4)[0] == SOCK_DIAG_BY_FAMILY:
+            return struct.unpack_from("=I", response, INODE_OFFSET)[0]
+    return None
 
 
 def socket_name(local_port, remote_port):
-    """Returns how /proc/PID/fd names the loopback socket with these ports, or None."""
+    """Returns how /proc/PID/fd names the loopback socket with these ports, or None.
+
+    The table in /proc has every socket of the machine. Beside a busy test, reading it takes so long
+    that the members give up and dial again, and the lookups never catch up. It is the fallback.
+    """
+    if (inode := inode_by_netlink(local_port, remote_port)) is not None:
+        return f"socket:[{inode}]" if inode else None
     ends = (f":{local_port:04X}", f":{remote_port:04X}")
     with open("/proc/net/tcp") as table:
         for line in table:
