@@ -132,10 +132,12 @@ PROTOS   := $(shell cd proto 2>/dev/null && find . -name '*.proto' ! -name versi
 GEN_C    := $(PROTOS:%.proto=$(GEN)/%.pb-c.c)
 GEN_H    := $(PROTOS:%.proto=$(GEN)/%.pb-c.h)
 GEN_O    := $(PROTOS:%.proto=$(B)/gen/%.pb-c.o)
-LIB_C    := $(foreach m,$(MODULES),$(sort $(wildcard libcore/$(m)/*.c)))
+# A module or a program may have one level of subdirectories.
+sources   = $(sort $(wildcard $(1)/*.c $(1)/*/*.c))
+LIB_C    := $(foreach m,$(MODULES),$(call sources,libcore/$(m)))
 PROGRAMS := $(notdir $(patsubst %/main.c,%,$(wildcard cmd/*/main.c)))
 BINS     := $(PROGRAMS:%=$(B)/bin/%)
-mod_objs  = $(patsubst %.c,$(B)/%.o,$(sort $(wildcard libcore/$(1)/*.c))) $(if $(filter pb,$(1)),$(GEN_O))
+mod_objs  = $(patsubst %.c,$(B)/%.o,$(call sources,libcore/$(1))) $(if $(filter pb,$(1)),$(GEN_O))
 
 .PHONY: all
 all: $(B)/libcore.a $(BINS)
@@ -191,7 +193,7 @@ $(B)/libcore.a: $(LIB_C:%.c=$(B)/%.o) $(GEN_O)
 # A crash report has the build ID, and needs the unwinder, which is not worth loading a library for.
 PROGRAM_LDFLAGS := -Wl,--build-id=sha1 $(if $(SANITIZE),,-static-libgcc) \
     $(if $(SANITIZE)$(COVERAGE),,-Xlinker --gc-sections)
-program_objs = $(patsubst %.c,$(B)/%.o,$(wildcard cmd/$(1)/*.c cmd/$(1)/*/*.c) cmd/version.c)
+program_objs = $(patsubst %.c,$(B)/%.o,$(call sources,cmd/$(1)) cmd/version.c)
 
 # The static programs have the same objects, with cmd/static.c and without the loading of libssl.
 STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd \

@@ -33,7 +33,7 @@ $(FB)/fuzz_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
 $(FB)/planted_%: test/fuzz/fuzz_%.c $(FB)/libcore.a
 	@clang $(FUZZ_FLAGS) -DPLANT_OVERFLOW $(FUZZ_LINK) -w -o $@ $(filter %.c %.o,$^) $(FB)/libcore.a $(PKG_LIBS) $(TEST_LIBS) -pthread
 $(foreach t,import txn,$(FB)/fuzz_$(t) $(FB)/planted_$(t)): $(patsubst %.c,$(FB)/%.o,\
-    $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c cmd/etcd-ctl/*/*.c)) cmd/version.c)
+    $(filter-out %/main.c,$(call sources,cmd/etcd-ctl)) cmd/version.c)
 $(FB)/cmd/version.o: FUZZ_FLAGS += -DBUILD_VERSION='"0"' -DBUILD_COMMIT='"0"'
 
 REPLAYS := $(FUZZ_C:%.c=$(B)/%)
@@ -41,7 +41,7 @@ $(REPLAYS): %: %.o $(B)/test/fuzz/replay.o $(TESTLIB_O) $(B)/libcore.a
 	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) $(B)/libcore.a $(PKG_LIBS) $(TEST_LIBS)
 $(REPLAYS:%=%.o): CFLAGS_ALL += -w
 $(B)/test/fuzz/fuzz_import $(B)/test/fuzz/fuzz_txn: $(patsubst %.c,$(B)/%.o,\
-    $(filter-out %/main.c,$(wildcard cmd/etcd-ctl/*.c cmd/etcd-ctl/*/*.c)) cmd/version.c)
+    $(filter-out %/main.c,$(call sources,cmd/etcd-ctl)) cmd/version.c)
 
 .PHONY: fuzzers fuzz fuzz-network
 fuzzers: $(FUZZERS)

@@ -121,7 +121,7 @@ def check_layers(tree):
         if module not in rows:
             continue
         for number, line in enumerate(open(path), 1):
-            found = re.match(r'\s*#\s*include\s+"(?:([\w.-]+)/)?([\w.-]+)"', line)
+            found = re.match(r'\s*#\s*include\s+"(?:([^"/]+)/)?([^"]+)"', line)
             if not found:
                 continue
             other, name = found.groups()
@@ -129,6 +129,8 @@ def check_layers(tree):
                 other = "pb"
             if other is None:
                 tree.say(path, number, f'include "{module}/{name}" with its module')
+            elif ".." in name.split("/"):
+                tree.say(path, number, "include a header by its path below libcore, without ..")
             elif other != module and other not in rows[module]["may"]:
                 tree.say(path, number, f"{module} may not include {other}")
             elif other != module and name.endswith("_int.h"):

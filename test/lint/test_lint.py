@@ -73,7 +73,27 @@ PLANTED = [
      "split it instead"),
     ("text", "a trailing blank", {"libcore/heart/blank.c": "int heart_blank; \n"}, "trailing blank"),
     ("text", "a file without its idea", {"libcore/heart/mute.c": "int heart_mute;\n"}, "no word on what it is for"),
+    ("layers", "an include that points upwards, into a subdirectory",
+     {"libcore/base/up.c": '#include "heart/part/part.h"\n'}, "may not include heart"),
+    ("layers", "a private header in a subdirectory of another module",
+     {"libcore/heart/peek.c": '#include "base/part/part_int.h"\n'}, "is private to base"),
+    ("layers", "an include that leaves its module again",
+     {"libcore/base/up.c": '#include "base/../heart/heart.h"\n'}, "without .."),
+    ("reserved", "a file in a subdirectory with the name of one that may read raw records",
+     {"libcore/wal/part/wal_reader.c": "void f(void)\n{\n    wal_reader_next(0, 0, 0);\n}\n"},
+     "wal_reader_next() is for repair"),
 ]
+
+
+def in_subdirectory(check):
+    """Returns the first violation of `check`, moved to a subdirectory of its module."""
+    _, about, files, expected = next(row for row in PLANTED if row[0] == check)
+    moved = {"/part/".join(path.rsplit("/", 1)): text for path, text in files.items()}
+    return check, f"{about}, in a subdirectory", moved, expected
+
+
+PLANTED += [in_subdirectory(check)
+            for check in ("layers", "banned", "headers", "size", "format", "text")]
 
 
 def plant(folder, files):

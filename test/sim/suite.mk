@@ -26,12 +26,12 @@ $(B)/test/sim/stories: $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/story/
 define mutant
 @rm -rf $(@D) && mkdir -p $(@D) && cp --parents $(1) $(@D)
 @cd $(@D) && GIT_CEILING_DIRECTORIES=$(CURDIR)/$(B)/mutants git apply $(CURDIR)/$<
-@for f in $(@D)/libcore/*/*.c; do $(CC) -std=c17 $(OPT) $(DEFS) -w -I$(@D)/libcore -Ilibcore \
+@for f in $$(find $(@D)/libcore -name '*.c'); do $(CC) -std=c17 $(OPT) $(DEFS) -w -I$(@D)/libcore -Ilibcore \
     -isystem $(GEN) -c -o $${f%.c}.o $$f || exit 1; done
 endef
 # $(call link_mutant,PROGRAM,OBJECTS): links that copy with OBJECTS, before libcore.
-link_mutant = $(CC) $(LDFLAGS_ALL) -s -o $(1) $(2) $(TESTLIB_O) $(@D)/libcore/*/*.o $(B)/libcore.a \
-    $(PKG_LIBS) $(TEST_LIBS)
+link_mutant = $(CC) $(LDFLAGS_ALL) -s -o $(1) $(2) $(TESTLIB_O) $$(find $(@D)/libcore -name '*.o') \
+    $(B)/libcore.a $(PKG_LIBS) $(TEST_LIBS)
 PATCHED = $$(sed -n 's,^--- a/,,p' $<)
 FAILING := $(sort $(shell sed -n 's/^Fails: //p' test/sim/mutants/unit/*.patch))
 $(B)/mutants/%/cluster: test/sim/mutants/%.patch $(B)/test/sim/cluster

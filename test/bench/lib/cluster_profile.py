@@ -25,9 +25,10 @@ REST = "allocation, copying and event loops"
 
 
 def modules_by_symbol():
-    objects = glob.glob(f"{BUILD}/libcore/*/*.o") + glob.glob(f"{BUILD}/gen/*.o")
+    objects = glob.glob(f"{BUILD}/libcore/**/*.o", recursive=True) + glob.glob(f"{BUILD}/gen/*.o")
     rows = subprocess.check_output(["nm", "-AP", "--defined-only", *objects], text=True)
-    return {symbol: path.split("/")[-2] for path, symbol, *_ in map(str.split, rows.splitlines())}
+    return {symbol: os.path.relpath(path, BUILD).removeprefix("libcore/").split("/")[0]
+            for path, symbol, *_ in map(str.split, rows.splitlines())}
 
 
 def shares(path, modules, parts=PARTS):
