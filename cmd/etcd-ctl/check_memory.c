@@ -1,8 +1,8 @@
 /* The server's resident memory, for check datascale. */
 #include "base/err.h"
 #include "check.h"
-#include "metrics.h"
 #include "net/net.h"
+#include "survey/metrics.h"
 
 static const uint64_t WAIT_NS = 10ULL * 1000 * 1000 * 1000;
 static const char FIGURE[] = "process_resident_memory_bytes";

@@ -12,7 +12,6 @@
 #include "base/text.h"
 #include "cli/env.h"
 #include "client/endpoint.h"
-#include "context.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
 #include "grpc_health_v1.pb-c.h"
@@ -21,6 +20,7 @@
 #include "os/thread.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
+#include "settings/context.h"
 #include "tls/tls.h"
 
 enum { LINE_BYTES_MAX = 64 * 1024, PATH_BYTES_MAX = 96, GRACE_S = 2 };

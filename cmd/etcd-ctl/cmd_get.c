@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "base/err.h"
-#include "get_show.h"
-#include "key_call.h"
-#include "key_pager.h"
+#include "keys/call.h"
+#include "keys/get_show.h"
+#include "keys/pager.h"
 #include "os/heap.h"
 #include "pb/kv.h"
 #include "pb/pack.h"

@@ -5,7 +5,7 @@
 #include "base/text.h"
 #include "cli/kv.h"
 #include "ctl.h"
-#include "key_call.h"
+#include "keys/call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/compare.h"

@@ -7,7 +7,7 @@
 #include "ctl.h"
 #include "gateway/transcode.h"
 #include "input.h"
-#include "key_call.h"
+#include "keys/call.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/unpack.h"

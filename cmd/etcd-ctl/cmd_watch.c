@@ -3,10 +3,10 @@
 
 #include "base/err.h"
 #include "cli/txn.h"
+#include "follow/hangup.h"
 #include "follow/resume.h"
-#include "hangup.h"
 #include "input.h"
-#include "key_call.h"
+#include "keys/call.h"
 #include "watch.h"
 
 enum {

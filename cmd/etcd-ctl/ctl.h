@@ -167,7 +167,7 @@ void ctl_forget_error(const struct ctl *ctl, struct errmsg *em);
 int ctl_fail_if_strict(const struct ctl *ctl, enum cli_exit status, const char *text,
                        struct errmsg *em);
 
-/* --- credentials (credentials.c) --- */
+/* --- credentials (settings/credentials.c) --- */
 
 /* Sets `ctl->login` from the flags, prompting if need be. Returns an exit code. */
 int ctl_credentials(struct ctl *ctl, struct errmsg *em);
@@ -278,7 +278,7 @@ int ctl_run_utl(void *arg, struct cli_call *call, struct errmsg *em);
 int ctl_print_range(struct ctl *ctl, const struct cli_get_values *v,
                     const Etcdserverpb__RangeRequest *request, uint64_t *count, struct errmsg *em);
 
-/* del --dry-run and --expect (del_guard.c), and snapshot confirm. Both return an exit code. */
+/* del --dry-run and --expect (keys/del_guard.c), and snapshot confirm. Both return an exit code. */
 int ctl_del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em);
 

@@ -5,10 +5,10 @@
 #include "../start.h"
 #include "../version.h"
 #include "base/secret.h"
-#include "context.h"
 #include "ctl.h"
-#include "key_call.h"
+#include "keys/call.h"
 #include "os/heap.h"
+#include "settings/context.h"
 
 /* The name the user knows: the link's, when called by it. */
 static const char *name_of(const char *path)

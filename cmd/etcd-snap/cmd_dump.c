@@ -5,8 +5,8 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "offline/db_current.h"
 #include "offline/db_status.h"
+#include "offline/dir/current.h"
 #include "offline/wal_record.h"
 #include "os/disk.h"
 #include "os/heap.h"

@@ -6,7 +6,7 @@
 
 #include "base/err.h"
 #include "offline/advice.h"
-#include "offline/db_current.h"
+#include "offline/dir/current.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "snap.h"

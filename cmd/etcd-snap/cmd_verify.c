@@ -4,9 +4,9 @@
 
 #include "backup/archive.h"
 #include "base/err.h"
-#include "offline/archive_check.h"
+#include "offline/archive/verify.h"
 #include "offline/check.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/paths.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/sha256.h"

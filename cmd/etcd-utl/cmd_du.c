@@ -1,7 +1,7 @@
 /* du: the size of keys and of their history, by prefix. */
 #include "base/err.h"
-#include "offline/db_current.h"
 #include "offline/db_keys.h"
+#include "offline/dir/current.h"
 #include "utl.h"
 
 const struct cli_flag utl_du_rows[UTL_DU_ROWS] = {

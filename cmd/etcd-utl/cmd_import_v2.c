@@ -1,6 +1,6 @@
 /* `import-v2`: the flags and the report of offline/import_v2.h. */
 #include "base/err.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/paths.h"
 #include "offline/import_v2.h"
 #include "utl.h"
 

@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "base/url.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/paths.h"
 #include "offline/restore.h"
 #include "os/heap.h"
 #include "restore_auto.h"

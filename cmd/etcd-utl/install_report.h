@@ -3,7 +3,7 @@
 #define ETCD_UTL_INSTALL_REPORT_H
 
 #include "config/config.h"
-#include "offline/install.h"
+#include "offline/install/install.h"
 #include "utl.h"
 
 struct install_report {

@@ -9,7 +9,7 @@
 #include "backup/clock.h"
 #include "backup/lineage.h"
 #include "base/err.h"
-#include "offline/wal_archive.h"
+#include "offline/archive/archive.h"
 
 static struct backup_dir dir_of(const struct utl *u, const char *path)
 {

@@ -3,7 +3,7 @@
 #include <time.h>
 
 #include "backup/clock.h"
-#include "offline/wal_evidence.h"
+#include "offline/replay/evidence.h"
 #include "restore_source.h"
 
 /* A running archiver needs a moment to record that its member was current at the present time. */

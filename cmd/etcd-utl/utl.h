@@ -12,7 +12,7 @@
 #include "cli/command.h"
 #include "cli/out.h"
 #include "offline/db_tool.h"
-#include "offline/du.h"
+#include "offline/keys/du.h"
 #include "os/log.h"
 
 #define UTL_VERSION UPSTREAM_VERSION

@@ -9,7 +9,7 @@
 #include "backup/archive.h"
 #include "base/err.h"
 #include "cli/bar.h"
-#include "offline/wal_archive.h"
+#include "offline/archive/archive.h"
 #include "os/clock.h"
 #include "os/disk.h"
 #include "os/filelock.h"

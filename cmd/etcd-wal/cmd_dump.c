@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/paths.h"
 #include "offline/wal_dump.h"
 #include "os/disk.h"
 #include "os/heap.h"

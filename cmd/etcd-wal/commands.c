@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/err.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 #include "offline/wal_dump.h"
 #include "os/disk.h"
 #include "os/heap.h"

@@ -7,8 +7,8 @@
 
 #include "base/err.h"
 #include "offline/check_int.h"
-#include "offline/dir_int.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/dir_int.h"
+#include "offline/dir/paths.h"
 
 void offline__check_say(struct offline__check *c, enum offline_finding kind, const char *part,
                         const char *format, ...)

@@ -3,8 +3,8 @@
  * Store: pages; the order of revisions; each row a KeyValue whose revisions and version continue those of its key's row before;
  * leases and members in a form that a server reads, the leases of keys there; marks of compactions. Log: the chain of
  * crcs, the sequence of segments and entries, terms, metadata. Snapshots: each .snap file readable, and named by a record.
- * Together: the server starts on the directory (dir.h), and can apply the committed entries. What a
- * power loss can leave, and the start repairs, is only a warning. */
+ * Together: the server starts on the directory (dir/dir.h), and can apply the committed entries.
+ * What a power loss can leave, and the start repairs, is only a warning. */
 #ifndef OFFLINE_CHECK_H
 #define OFFLINE_CHECK_H
 

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "offline/check.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 
 struct offline__check {
     const struct offline_check *c;

@@ -9,7 +9,7 @@
 
 #include "base/err.h"
 #include "offline/db_rows.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 #include "v2/legacy.h"
 #include "v2/takeover.h"
 

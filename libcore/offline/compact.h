@@ -14,7 +14,7 @@ struct offline_compact_result {
 /* Compacts at `revision`, as a server would that had finished: what is needed to see the keys as they were then, or later, stays. The
  * file is written anew, as offline_defrag() does it.
  *
- * A data directory, or the store in one, first gets the committed entries of its WAL (dir.h).
+ * A data directory, or the store in one, first gets the committed entries of its WAL (dir/dir.h).
  * The store of a member of a larger cluster is refused, since it would differ from the others' from then on.
  * Errors: E_COMPACTED, E_FUTURE_REV, E_INVAL a revision below 1; E_UNSUPPORTED more members than
  * one, or a member's store whose directory is unknown;

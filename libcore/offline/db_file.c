@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
-#include "offline/dir_paths.h"
+#include "offline/dir/paths.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
 #include "os/crew.h"

@@ -6,10 +6,10 @@
 
 #include "base/err.h"
 #include "base/text.h"
-#include "offline/db_current.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
-#include "offline/key_diff.h"
+#include "offline/dir/current.h"
+#include "offline/keys/diff.h"
 #include "print/print.h"
 
 enum { FAULTS_SHOWN_MAX = 1000 };

@@ -5,7 +5,7 @@
 
 #include "base/err.h"
 #include "convert/convert.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 #include "wal/wal_fs.h"
 
 static const struct convert_scan all = {.row = NULL};

@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "offline/dir_int.h"
+#include "offline/dir/dir_int.h"
 
 static bool is_above(struct bytes version, etcd_version to)
 {

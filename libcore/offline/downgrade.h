@@ -2,12 +2,12 @@
  *
  * An older server judges some requests differently, so the store first gets the committed entries.
  * Such a server also refuses a cluster version above its own, in the store and in any entry that it
- * replays (doc/spec/walkthroughs.md, 9), so a lower one is a change outside the log (dir.h). A
+ * replays (doc/spec/walkthroughs.md, 9), so a lower one is a change outside the log (dir/dir.h). A
  * newer server raises the version again by itself. Thread: one at a time. */
 #ifndef OFFLINE_DOWNGRADE_H
 #define OFFLINE_DOWNGRADE_H
 
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 
 struct offline_migration {
     etcd_version target; /* 0: the version stays */
@@ -15,7 +15,7 @@ struct offline_migration {
     bool force;          /* what would be refused is a warning */
 };
 
-/* Checks that the open directory can be migrated, and catches up (dir.h) if that matters and is
+/* Checks that the open directory can be migrated, and catches up (dir/dir.h) if that matters and is
  * possible. Changes nothing. Errors: E_UNSUPPORTED the member has diverged, a start has work to
  * finish, or the cluster has several members; those of offline_dir_prepare(). */
 int offline_migration_check(struct offline_dir *d, const struct offline_migration *m,

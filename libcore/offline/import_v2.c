@@ -2,7 +2,7 @@
  *
  * A temporary copy of the store gets the tail of the WAL, without its v2 requests, and then one txn
  * per node. Those txns are in no log, so the consistent index is set back, and the result is a
- * change outside the log (dir.h). */
+ * change outside the log (dir/dir.h). */
 #include "offline/import_v2.h"
 
 #include <inttypes.h>
@@ -12,8 +12,8 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "membership/membership.h"
-#include "offline/db_replay.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
+#include "offline/replay/replay.h"
 #include "offline/snap_digest.h"
 #include "pb/kv.h"
 #include "pb/wire.h"

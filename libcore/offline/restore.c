@@ -11,7 +11,7 @@
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
 #include "offline/db_rows.h"
-#include "offline/dir.h"
+#include "offline/dir/dir.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"

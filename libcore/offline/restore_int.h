@@ -26,7 +26,7 @@ int offline__restore_rows(const struct offline_restore *r, struct offline_db *db
                           struct errmsg *em);
 
 /* Replaces `*db`, the verified snapshot, by a temporary store with `replay` applied, and `*latest`
- * by its revision (restore_replay.c). On an error both are unchanged. */
+ * by its revision (replay/point_in_time.c). On an error both are unchanged. */
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
                             int64_t *latest, struct errmsg *em);
 

@@ -5,9 +5,9 @@
 
 #include "base/err.h"
 #include "base/err_kind.h"
-#include "offline/db_current.h"
 #include "offline/db_gaps.h"
 #include "offline/db_replace.h"
+#include "offline/dir/current.h"
 #include "offline/snap_digest.h"
 #include "os/part_file.h"
 #include "wal/wal_fs.h"

@@ -11,7 +11,7 @@ struct offline_save_result {
 
 /* Writes the store that `from` leads to (a data directory or a store) as a bbolt file with its SHA-256 behind it: as TO.part,
  * renamed to TO when it is durable. For a data directory it includes the committed tail of the WAL
- * (db_current.h).
+ * (dir/current.h).
  *
  * Errors: those of offline_db_open_current() and offline_db_scan(); E_UNSUPPORTED; E_NOSPACE, E_IO,
  * ...: TO is as before. */

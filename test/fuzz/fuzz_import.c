@@ -9,9 +9,9 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "../../cmd/etcd-ctl/auth.h"
-#include "../../cmd/etcd-ctl/metrics.h"
-#include "../../cmd/etcd-ctl/mirror.h"
+#include "../../cmd/etcd-ctl/auth/auth.h"
+#include "../../cmd/etcd-ctl/mirror/mirror.h"
+#include "../../cmd/etcd-ctl/survey/metrics.h"
 #include "../../cmd/etcd-ctl/transfer/bulk.h"
 #include "../../cmd/etcd-ctl/transfer/export_reader.h"
 #include "base/assert.h"

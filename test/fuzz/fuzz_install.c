@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "config/env_file.h"
-#include "offline/install_copy.h"
+#include "offline/install/copy.h"
 #include "os/heap.h"
 #include "simdisk.h"
 

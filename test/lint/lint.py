@@ -188,7 +188,7 @@ RESERVED = [
             # Repair.
             "wal/wal_repair.c wal/wal_rewrite.c offline/wal_fix.c offline/wal_voters.c",
             # Archiving.
-            "offline/wal_archive.c backup/archive.c",
+            "offline/archive/archive.c backup/archive.c",
             # Verification, and the commands that show records: `dump --raw` and `tail`.
             "offline/wal_check.c offline/wal_check_int.h offline/wal_rules.c offline/wal_behind.c",
             "scrub/scrub_wal.c offline/wal_dump_raw.c offline/wal_follow.c",
@@ -201,7 +201,7 @@ RESERVED = [
             "convert/copy.h convert/convert.h convert/convert_int.h convert/convert.c",
             "convert/publish.c",
             # A scratch copy, and the running server, which loads a store before it uses it.
-            "offline/db_replay.c server/snapshot_receive.c",
+            "offline/replay/replay.c server/snapshot_receive.c",
         ),
         "writes a store that is not read back; use convert/publish.h",
     ),

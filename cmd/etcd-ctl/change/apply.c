@@ -2,8 +2,8 @@
  * Held puts are sent first, and only after they have all succeeded, the deletions. */
 #include <inttypes.h>
 
-#include "../get_show.h"
-#include "../key_call.h"
+#include "../keys/call.h"
+#include "../keys/get_show.h"
 #include "cli/kv.h"
 #include "pb/wire.h"
 #include "plan_int.h"

@@ -3,8 +3,8 @@
  * A user can renew a lease only while that user may write all of its keys. So a copy of a leased
  * key under a name that the holder may not write makes the original expire. The holder is not
  * known, and every user who may write the original counts. */
-#include "../auth.h"
-#include "../key_call.h"
+#include "../auth/auth.h"
+#include "../keys/call.h"
 #include "plan_int.h"
 
 int plan__lease_lives(struct plan *p, int64_t id)

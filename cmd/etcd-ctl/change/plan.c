@@ -3,8 +3,8 @@
 #include <unistd.h>
 
 #include "../input.h"
-#include "../key_call.h"
-#include "../key_pager.h"
+#include "../keys/call.h"
+#include "../keys/pager.h"
 #include "base/assert.h"
 #include "base/text.h"
 #include "os/heap.h"

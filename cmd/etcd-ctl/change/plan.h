@@ -7,9 +7,9 @@
 #ifndef ETCD_CTL_CHANGE_PLAN_H
 #define ETCD_CTL_CHANGE_PLAN_H
 
-#include "../key_sort.h"
+#include "../keys/sort.h"
 #include "../transfer/names.h"
-#include "offline/key_diff.h"
+#include "offline/keys/diff.h"
 #include "writer.h"
 
 /* What a change requires of the stored key. */

@@ -6,7 +6,7 @@
  *
  * A put is noted as a key whose `mod_revision` is that of its guard, whose `create_revision` is the
  * one that it has made, and whose `version` is a hash of its value. */
-#include "../key_call.h"
+#include "../keys/call.h"
 #include "os/heap.h"
 #include "plan_int.h"
 

@@ -15,7 +15,7 @@
 #include <poll.h>
 
 #include "../input.h"
-#include "../key_call.h"
+#include "../keys/call.h"
 #include "base/assert.h"
 #include "client/login.h"
 #include "os/heap.h"

@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "../key_call.h"
+#include "../keys/call.h"
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))

@@ -3,7 +3,7 @@
 #ifndef ETCD_CTL_FOLLOWER_H
 #define ETCD_CTL_FOLLOWER_H
 
-#include "../session.h"
+#include "../session/session.h"
 #include "client/watch.h"
 
 enum follow_gap {

@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../key_call.h"
+#include "../keys/call.h"
 
 enum { BATCH_KEYS_MAX = 100 * 1000 /* --batch; servers accept 128 unless told otherwise */ };
 

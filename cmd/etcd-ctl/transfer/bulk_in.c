@@ -1,7 +1,7 @@
 /* Records from standard input, in each of the forms of enum bulk_form. */
 #include <inttypes.h>
 
-#include "../key_call.h"
+#include "../keys/call.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"

@@ -1,7 +1,7 @@
 /* export: the keys of a prefix at one revision, in a form that import reads. */
-#include "../get_show.h"
-#include "../key_call.h"
-#include "../key_sort.h"
+#include "../keys/call.h"
+#include "../keys/get_show.h"
+#include "../keys/sort.h"
 #include "bulk.h"
 #include "export.h"
 

@@ -1,5 +1,5 @@
 /* import: its flags, and the rules that they choose. */
-#include "../key_call.h"
+#include "../keys/call.h"
 #include "bulk.h"
 
 struct import_values {

@@ -3,7 +3,7 @@
 #ifndef ETCD_CTL_EXPORT_H
 #define ETCD_CTL_EXPORT_H
 
-#include "../key_pager.h"
+#include "../keys/pager.h"
 #include "cli/kv.h"
 #include "names.h"
 

@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "../child.h"
-#include "../context.h"
-#include "../key_call.h"
+#include "../keys/call.h"
+#include "../settings/context.h"
 #include "base/text.h"
 #include "export.h"
 

@@ -12,8 +12,8 @@
 
 #include "../child.h"
 #include "../follow/follower.h"
-#include "../key_call.h"
-#include "../supervise.h"
+#include "../keys/call.h"
+#include "../session/supervise.h"
 #include "bulk.h"
 #include "export_dir.h"
 #include "os/heap.h"

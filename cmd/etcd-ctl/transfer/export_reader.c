@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "../child.h"
-#include "../key_call.h"
+#include "../keys/call.h"
 #include "base/text.h"
 #include "bulk.h"
 #include "os/heap.h"

@@ -8,7 +8,7 @@
 
 #include "../ctl.h"
 #include "../input.h"
-#include "../key_sort.h"
+#include "../keys/sort.h"
 #include "offline/db_tool.h"
 #include "pb/kv.h"
 #include "print/jsonl.h"

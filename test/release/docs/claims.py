@@ -101,9 +101,9 @@ def alerts_and_doctor_have_entries(_folder):
     expect(dict(listed), runbooks, "the alerts in doc/reference/metrics.md")
 
     checks = re.findall(r'\{"([\w-]+)", \w+, [A-Z_]+\}',
-                        read(f"{ROOT}/cmd/etcd-ctl/doctor_checks.c"))
+                        read(f"{ROOT}/cmd/etcd-ctl/doctor/checks.c"))
     linked = dict(re.findall(r'\{"([\w-]+)", "([\w-]+)"\}',
-                             read(f"{ROOT}/cmd/etcd-ctl/cmd_doctor.c")))
+                             read(f"{ROOT}/cmd/etcd-ctl/doctor/cmd_doctor.c")))
     expect(len(checks) >= 10, True, "checks of doctor")
     expect(sorted(linked), sorted(checks), "checks that have a row in ENTRIES of cmd_doctor.c")
     expect({*runbooks.values(), *linked.values()} - entries, set(), "entries that do not exist")

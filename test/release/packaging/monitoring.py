@@ -101,7 +101,7 @@ def live(folder):
 
 def metrics_exist(_folder):
     tables = call("cat", "libcore/server/metrics.def", "libcore/peer/peer_metrics.c",
-                  "libcore/proxy/proxy_metrics.c", "cmd/etcd-ctl/backup_metrics.c")
+                  "libcore/proxy/proxy_metrics.c", "cmd/etcd-ctl/backup/metrics.c")
     names = set(re.findall(r"\b(?:etcd|grpc_server|process)_\w+", read(RULES) + " ".join(QUERIES)))
     expect(len(names) > 20, True, f"names found: {names}")
     known = set(re.findall(r"\w+", tables))

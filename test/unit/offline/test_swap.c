@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "base/err.h"
-#include "offline/swap.h"
+#include "offline/install/swap.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "simdisk.h"

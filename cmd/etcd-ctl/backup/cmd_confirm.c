@@ -1,0 +1,178 @@
+/* snapshot confirm: proves that a restored cluster has taken the place of the old one. */
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "../survey/links.h"
+#include "../survey/survey.h"
+#include "backup/receipt.h"
+#include "base/err.h"
+#include "os/disk.h"
+#include "os/file_util.h"
+#include "os/heap.h"
+#include "wal/wal_fs.h"
+
+static int read_receipt(const char *given, struct backup_receipt *out, struct errmsg *em)
+{
+    const struct disk *d = os_disk();
+    struct wal_path inside;
+    struct disk_stat st;
+    struct buf text;
+    const bool is_dir = d->stat(d->arg, given, &st) == 0 && st.is_dir &&
+                        wal_fs_join(given, BACKUP_RECEIPT_NAME, &inside, NULL) == 0;
+    const char *path = is_dir ? inside.text : given;
+    buf_init(&text, &os_heap, BACKUP_RECEIPT_BYTES_MAX);
+    int rc = strcmp(given, "-") == 0 ? file_read_fd(STDIN_FILENO, &text, em)
+                                     : file_read_all(d, path, &text, em);
+    if (rc == 0) {
+        rc = backup_receipt_parse(buf_bytes(&text), out);
+        if (rc < 0) errmsg_set(em, "%s is not a valid " BACKUP_RECEIPT_NAME, path);
+    }
+    buf_deinit(&text);
+    if (rc == 0) return CLI_OK;
+    errmsg_advise(em, rc, "name the --output-dir of `snapshot restore --all --bump-revision auto`");
+    return CLI_ERROR;
+}
+
+static void read_from(void *arg, struct probe *p, size_t index)
+{
+    if (probe_read(p) == E_NOT_SUPPORTED_FOR_LEARNER) errmsg_set(&p->why, "it is a learner");
+    probe_fetch_metrics(p);
+}
+
+enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, VERDICTS };
+
+/* A login stalls at a member that runs without a majority. */
+static enum verdict judge_without_status(const struct probe *p)
+{
+    if (p->rc == E_AUTH_FAILED || p->rc == E_USER_EMPTY || p->rc == E_PERMISSION_DENIED)
+        return REFUSES;
+    return p->rc == 0 || p->login_stalls ? OTHER : SILENT;
+}
+
+/* With the old token, only the revision tells the old cluster from the new one. */
+static enum verdict judge(struct probe *p, const struct backup_receipt *r)
+{
+    if (p->status == NULL) return judge_without_status(p);
+    if (p->status->header->revision >= (int64_t)r->revision) return p->serves ? SERVES : WAITS;
+    errmsg_set(&p->why, "its revision %" PRId64 " is below the restore's",
+               p->status->header->revision);
+    return OTHER;
+}
+
+struct tally {
+    uint64_t endpoints[VERDICTS];
+    uint64_t voters;    /* of the member list, or else of the receipt */
+    uint64_t unreached; /* members that run, but not at their recorded peer URLs */
+};
+
+static void print_endpoints(struct cli_out *out, const struct survey *s,
+                            const struct backup_receipt *r, struct tally *t)
+{
+    static const char *const TEXTS[VERDICTS] = {
+        [SERVES] = "serves the restored data",
+        [WAITS] = "has the restored data, but does not serve",
+        [SILENT] = "is silent",
+        [REFUSES] = "refuses the credentials",
+        [OTHER] = "is not known to have the restored data"};
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->endpoint[0] == '\0') continue;
+        const enum verdict v = judge(p, r);
+        t->endpoints[v]++;
+        cli_printf_visible(out, "%s %s%s%s\n", p->endpoint, TEXTS[v], v == SERVES ? "" : ": ",
+                           v == SERVES ? "" : p->why.text);
+    }
+}
+
+/* A voter that has not started since the restore has no endpoint, and appears only here. */
+static void print_members(struct cli_out *out, const struct survey *s,
+                          const struct backup_receipt *r, struct tally *t)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        struct errmsg why = {""};
+        if (p->id == 0) continue;
+        const bool missed = links_miss(s, p, &why);
+        const char *state = p->status == NULL && !missed ? "is absent" : "does not serve";
+        if (p->status != NULL && judge(p, r) == SERVES) state = "serves";
+        t->voters += !p->learner;
+        t->unreached += missed;
+        cli_printf_visible(out, "%s %s %s%s%s\n", p->learner ? "Learner" : "Voter", p->name, state,
+                           missed ? "; " : "", why.text);
+    }
+}
+
+static bool has_majority(const struct tally *t)
+{
+    return t->endpoints[SERVES] > t->voters / 2;
+}
+
+static int conclude(const struct survey *s, const struct tally *t, struct errmsg *em)
+{
+    if (t->endpoints[OTHER] > 0)
+        return cli_fail(em, CLI_ERROR,
+                        "%" PRIu64 " of the endpoints may still serve the old data; stop those "
+                        "members, and run `etcd-utl snapshot install` with their settings",
+                        t->endpoints[OTHER]);
+    if (t->endpoints[REFUSES] > 0)
+        return cli_fail(em, CLI_ERROR,
+                        "not all endpoints could be checked; repeat only this command, with "
+                        "credentials that were valid at the time of the backup");
+    if (t->unreached > 0 && has_majority(t))
+        return cli_fail(em, CLI_ERROR,
+                        "the cluster serves, but may not survive a failure, since a member cannot "
+                        "be reached by its peers; " LINKS_ADVICE "; then repeat only this command");
+    /* Without the list, the survey cannot tell that two endpoints are one member. */
+    if (has_majority(t) && s->has_members) return CLI_OK;
+    /* Members that have never reached a majority are silent, so the cause is not known here. */
+    return cli_fail(em, CLI_ERROR,
+                    "only %" PRIu64 " of the %" PRIu64 " restored members serve; start the others, "
+                    "or read their logs; if machines have new addresses or are gone, restore again "
+                    "with the present members in --initial-cluster",
+                    t->endpoints[SERVES], t->voters);
+}
+
+static int report(struct cli_out *out, const struct survey *s, const struct backup_receipt *r,
+                  struct errmsg *em)
+{
+    struct tally t = {.voters = s->has_members ? 0 : r->voters};
+    print_endpoints(out, s, r, &t);
+    if (s->has_members) print_members(out, s, r, &t);
+    const int status = conclude(s, &t, em);
+    if (status != CLI_OK) return status;
+    cli_printf(out, "%" PRIu64 " of %" PRIu64 " voters serve, so %" PRIu64 " more may fail.\n",
+               t.endpoints[SERVES], t.voters, t.endpoints[SERVES] - t.voters / 2 - 1);
+    cli_printf(out, "The restore is confirmed: cluster %" PRIx64 " serves.\n", r->cluster_id);
+    if (t.endpoints[SILENT] > 0)
+        cli_put(out, "Do not start a silent member on its old data: install the restore there "
+                     "first.\n");
+    if (t.endpoints[SERVES] < t.voters)
+        cli_put(out, "If an absent voter is gone for good, run `etcd-ctl member remove NAME`.\n");
+    return CLI_OK;
+}
+
+int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    struct backup_receipt receipt;
+    struct survey s = {.count = 0};
+    if (call->args.count != 1)
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "snapshot confirm needs one argument, the --output-dir of the restore");
+    int status = read_receipt(cli_text(call->args.items[0]), &receipt, em);
+    if (status == CLI_OK) status = ctl_settings(ctl, call, em);
+    if (status != CLI_OK) return status;
+    if (ctl->printer.format != CLI_SIMPLE)
+        return cli_fail(em, CLI_BAD_FEATURE, "%s not supported as output format",
+                        cli_text(ctl->globals.write_out));
+    ctl->quiet_connects = true;
+    status = survey_init(&s, ctl, em);
+    s.cluster_id = receipt.cluster_id;
+    s.diagnoses_logins = true;
+    if (status == CLI_OK) status = survey_refresh(&s, em);
+    if (status == CLI_OK) survey_each(&s, read_from, NULL);
+    if (status == CLI_OK) links_await(&s, ctl->globals.command_timeout_ns);
+    if (status == CLI_OK) status = report(&ctl->out, &s, &receipt, em);
+    survey_deinit(&s);
+    return status;
+}

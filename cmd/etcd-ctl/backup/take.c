@@ -1,0 +1,276 @@
+/* Getting a snapshot that can be trusted: the choice of a member, and the comparison with another.
+ *
+ * The snapshot comes from one of the given endpoints. Any member may confirm it. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "../survey/survey.h"
+#include "backup.h"
+#include "base/err.h"
+
+enum { HISTORY_POLLS_MAX = 250, HISTORY_POLL_NS = 20 * 1000 * 1000 };
+
+/* The outcome of one member's turn. */
+enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
+
+struct taking {
+    struct backup_run *b;
+    struct survey survey;
+    struct probe *ranked[SURVEY_PROBES_MAX]; /* possible sources, the best first */
+    size_t count;
+};
+
+static const char *label(const struct probe *p)
+{
+    return p->endpoint[0] != '\0' ? p->endpoint : p->name;
+}
+
+/* --- the members ------------------------------------------------------------------------------ */
+
+static bool is_given(const struct probe *p)
+{
+    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->endpoint));
+}
+
+static bool is_corrupt(struct probe *p)
+{
+    struct errmsg ignored = {""};
+    const Etcdserverpb__AlarmResponse *alarms =
+        p->status->n_errors > 0 ? ctl_alarms(p->ctl, PROBE_RPC(p), &ignored) : NULL;
+    for (size_t i = 0; alarms != NULL && i < alarms->n_alarms; i++) {
+        const Etcdserverpb__AlarmMember *a = alarms->alarms[i];
+        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->id) return true;
+    }
+    return false;
+}
+
+/* Such a member serves no linearizable read, but may hold the last copy of the data. */
+static bool is_last_resort(const struct probe *p)
+{
+    return probe_has_reason(p, NODE_FILES_GONE) && !probe_is_closed(p);
+}
+
+/* After a linearizable read, a member has every write that was acknowledged before it. */
+static void examine(void *arg, struct probe *p, size_t index)
+{
+    if (is_last_resort(p)) return;
+    if (p->status->islearner) errmsg_set(&p->why, "it is a learner");
+    probe_read(p);
+    if (!p->serves || !is_corrupt(p)) return;
+    errmsg_set(&p->why, "it has a CORRUPT alarm");
+    p->serves = false;
+}
+
+/* Those that serve first; then by fewer problems, followers, and more applied entries. */
+static int by_rank(const void *a, const void *b)
+{
+    const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->status;
+    const Etcdserverpb__StatusResponse *y = (*(struct probe *const *)b)->status;
+    const bool x_leads = x->leader == x->header->member_id;
+    const bool y_leads = y->leader == y->header->member_id;
+    const bool x_serves = (*(struct probe *const *)a)->serves;
+    if (x_serves != (*(struct probe *const *)b)->serves) return x_serves ? -1 : 1;
+    if (x->n_errors != y->n_errors) return x->n_errors < y->n_errors ? -1 : 1;
+    if (x_leads != y_leads) return x_leads ? 1 : -1;
+    return (x->raftappliedindex < y->raftappliedindex) -
+           (x->raftappliedindex > y->raftappliedindex);
+}
+
+static int rank_members(struct taking *t, struct errmsg *em)
+{
+    struct survey *s = &t->survey;
+    int status = survey_init(s, t->b->ctl, em);
+    if (status == CLI_OK) status = survey_refresh(s, em);
+    if (status != CLI_OK) return status;
+    survey_each(s, examine, NULL);
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->foreign && is_given(p))
+            return cli_fail(em, CLI_ERROR, "%s: %s; give the endpoints of one cluster", label(p),
+                            p->why.text);
+        const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
+        if (usable) t->ranked[t->count++] = p;
+        if (!usable && is_given(p))
+            cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->why.text);
+    }
+    qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
+    return CLI_OK;
+}
+
+/* --- the comparison --------------------------------------------------------------------------- */
+
+/* Returns the member's hash of the same revisions as in the snapshot, or NULL with the reason. */
+static const Etcdserverpb__HashKVResponse *hash_of(const struct backup_run *b, struct probe *p,
+                                                   int64_t revision, struct errmsg *why)
+{
+    const struct backup_content *c = &b->manifest.content;
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    struct ctl_rpc *rpc = PROBE_RPC(p);
+    if (b->ctl->globals.command_timeout_ns < b->v->stall_timeout_ns)
+        rpc->timeout_ns = b->v->stall_timeout_ns;
+    request.revision = revision;
+    const Etcdserverpb__HashKVResponse *h = ctl_call(b->ctl, rpc, &request.base, why);
+    if (h == NULL) return NULL;
+    /* Before 3.6 the response does not name its revision. */
+    int64_t hashed = h->hash_revision != 0 ? h->hash_revision : revision;
+    if (h->header == NULL || h->header->member_id != p->id) {
+        errmsg_set(why, "another member has responded at its address");
+    } else if (hashed != c->revision || h->compact_revision != c->compact_revision) {
+        errmsg_set(why, "its hash covers other revisions, because of a compaction");
+    } else {
+        return h;
+    }
+    return NULL;
+}
+
+static const Etcdserverpb__HashKVResponse *ask(const struct backup_run *b, struct probe *p,
+                                               struct errmsg *why)
+{
+    const struct backup_content *c = &b->manifest.content;
+    probe_read(p);
+    *why = p->why;
+    if (!p->serves) return NULL;
+    const Etcdserverpb__HashKVResponse *h = hash_of(b, p, c->revision, why);
+    /* The compacted revision itself can only be hashed as the current one. */
+    return h == NULL && c->revision == c->compact_revision ? hash_of(b, p, 0, why) : h;
+}
+
+static int confirm(struct taking *t, const struct probe *source, struct errmsg *em)
+{
+    struct backup_manifest *m = &t->b->manifest;
+    struct errmsg why = {"no other member is healthy"};
+    for (size_t i = 0; i < t->count; i++) {
+        struct probe *p = t->ranked[i];
+        if (p->id == source->id || !p->serves) continue;
+        const Etcdserverpb__HashKVResponse *h = ask(t->b, p, &why);
+        errmsg_prefix(&why, "%s", label(p));
+        if (h == NULL) continue;
+        if (h->hash != m->content.hash)
+            return cli_fail(em, CLI_ERROR,
+                            "the members have different data at revision %" PRId64 ": the hash is "
+                            "%" PRId64 " at %s and %" PRIu32 " at %s; no backup was saved, so run "
+                            "`snapshot save` for each member, and then `doctor`",
+                            m->content.revision, m->content.hash, label(source), h->hash, label(p));
+        m->confirmed = true;
+        m->confirmed_by = p->id;
+        return CLI_OK;
+    }
+    if (t->survey.count > 1) cli_warn(&t->b->ctl->err, "the backup is unconfirmed: %s", why.text);
+    return CLI_OK;
+}
+
+/* --- the snapshot ----------------------------------------------------------------------------- */
+
+/* A member that has just been founded or restored gets its history within moments. A backup without
+ * it would never be deleted. Only a metric tells such a member from one that will have none. */
+static void await_history(struct probe *p)
+{
+    struct metrics_sample sample;
+    size_t at = 0;
+    probe_fetch_metrics(p);
+    if (!metrics_next(&p->metrics, "etcd_server_other_history_peers", &at, &sample)) return;
+    for (int i = 0; i < HISTORY_POLLS_MAX && p->status->historyid == 0 && p->rc == 0; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = HISTORY_POLL_NS}, NULL);
+        probe_update_status(p);
+    }
+}
+
+/* In a mixed cluster only some members know the history. */
+static uint64_t history_of(const struct taking *t, struct probe *source)
+{
+    uint64_t id = source->status->historyid;
+    for (size_t i = 0; i < t->count && id == 0; i++)
+        id = t->ranked[i]->status->historyid;
+    if (id == 0) await_history(source);
+    return id != 0 ? id : source->status->historyid;
+}
+
+static void describe(struct taking *t, struct probe *p)
+{
+    struct backup_manifest *m = &t->b->manifest;
+    m->cluster_id = t->survey.cluster_id;
+    m->history_id = history_of(t, p);
+    m->member_id = p->id;
+    (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->status->version);
+    backup_moment_now(&m->taken);
+}
+
+static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct errmsg *em)
+{
+    struct backup_run *b = t->b;
+    struct ctl_download d = {.client = p->client,
+                             .fd = fd,
+                             .path = b->temp_dir,
+                             .stall_ns = (uint64_t)b->v->stall_timeout_ns};
+    if (ftruncate(fd, 0) < 0 || lseek(fd, 0, SEEK_SET) < 0) {
+        errmsg_set(em, "%s: %s", b->temp_dir, err_text(err_from_errno(errno)));
+        return HOPELESS;
+    }
+    describe(t, p);
+    /* The token may have expired while other members were tried, and a stream does not renew it.
+     * If the login fails, as without a quorum, the old token may still do. */
+    (void)client_login(p->client, &(struct client_status){GRPC_OK, ""});
+    if (ctl_snapshot_download(b->ctl, &d, em) != CLI_OK)
+        return d.write_failed ? HOPELESS : MEMBER_FAILED;
+    b->manifest.snapshot_bytes = (int64_t)d.bytes;
+    if (backup_exec_inspect(b, fd, em) != CLI_OK) {
+        errmsg_prefix(em, "cannot verify the snapshot");
+        return MEMBER_FAILED;
+    }
+    if (b->manifest.content.revision >= p->status->header->revision) return SAVED;
+    errmsg_set(em, "the snapshot has revision %" PRId64 ", but the member was at %" PRId64,
+               b->manifest.content.revision, p->status->header->revision);
+    return MEMBER_FAILED;
+}
+
+static int fail_without_source(const struct taking *t, struct errmsg *em)
+{
+    for (size_t i = 0; i < t->survey.count; i++) {
+        const struct probe *p = t->survey.probes[i];
+        if (p->rc != E_AUTH_FAILED) continue;
+        return ctl_fail_as(t->b->ctl, CLI_BAD_CONNECTION, p->rc, em);
+    }
+    return cli_fail(em, CLI_BAD_CONNECTION,
+                    "no endpoint is healthy and current; run `doctor`, or `snapshot save` to save "
+                    "a member as it is");
+}
+
+static int save_from_best(struct taking *t, int fd, struct errmsg *em)
+{
+    bool tried = false;
+    for (size_t i = 0; i < t->count; i++) {
+        struct probe *p = t->ranked[i];
+        struct errmsg why = {""};
+        if (!is_given(p)) continue;
+        enum attempt outcome = save_from(t, p, fd, &why);
+        if (outcome == SAVED && !p->serves)
+            cli_warn(&t->b->ctl->err,
+                     "the files of %s are gone, so the backup lacks any write that the other "
+                     "members have taken since; run `doctor`",
+                     label(p));
+        if (outcome == SAVED) return confirm(t, p, em);
+        p->serves = false;
+        if (outcome == HOPELESS)
+            return cli_fail(em, CLI_ERROR,
+                            "%s; it needs room for the whole snapshot, or set TMPDIR", why.text);
+        cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), why.text);
+        errmsg_set(em, "no endpoint gave a valid snapshot; the last was %s: %s", label(p),
+                   why.text);
+        tried = true;
+    }
+    return tried ? CLI_ERROR : fail_without_source(t, em);
+}
+
+int backup_take(struct backup_run *b, int fd, struct errmsg *em)
+{
+    struct taking t = {.b = b};
+    int status = rank_members(&t, em);
+    if (status == CLI_OK) status = save_from_best(&t, fd, em);
+    survey_deinit(&t.survey);
+    if (status == CLI_OK) ctl_forget_error(b->ctl, em);
+    return status;
+}

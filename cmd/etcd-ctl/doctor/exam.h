@@ -1,0 +1,41 @@
+/* What the checks of doctor share. A check adds its findings, or one line that states what it found
+ * in order. All functions are for the main thread. */
+#ifndef ETCD_CTL_DOCTOR_EXAM_H
+#define ETCD_CTL_DOCTOR_EXAM_H
+
+#include "doctor.h"
+
+/* One run of the checks. The arrays are indexed as the survey's probes. */
+struct exam {
+    struct doctor *d;
+    struct survey *s;
+    const char *check;                   /* the name of the one that runs */
+    size_t first_finding;                /* its offset in the findings */
+    uint64_t committed;                  /* the highest commit index when the exam began */
+    uint64_t applied[SURVEY_PROBES_MAX]; /* read after that, so that new writes are not lag */
+};
+
+/* Adds a finding of the check that runs. Borrows `p` and `next_step` for the life of the report. */
+__attribute__((format(printf, 5, 6))) void exam_find(struct exam *x, enum doctor_severity severity,
+                                                     const struct probe *p, const char *next_step,
+                                                     const char *format, ...);
+bool exam_found_nothing(const struct exam *x);
+/* States what is in order, unless the check has found something. */
+#define EXAM_PASS(x, ...)                                                                          \
+    (exam_found_nothing(x) ? exam_find(x, DOCTOR_OK, NULL, NULL, __VA_ARGS__) : (void)0)
+/* Returns the next probe from `*i` on that has a status, or NULL. */
+const struct probe *exam_next_up(const struct exam *x, size_t *i);
+/* Returns the name of the member `id`, or words for an unknown one. */
+const char *exam_name_of(const struct exam *x, uint64_t id);
+
+/* auth.c */
+void exam_auth_revisions(struct exam *x);
+/* data.c */
+void exam_hashes(struct exam *x);
+/* lineage.c */
+void exam_history(struct exam *x);
+/* peers.c */
+void exam_peer_urls(struct exam *x);
+void exam_peer_latency(struct exam *x);
+
+#endif

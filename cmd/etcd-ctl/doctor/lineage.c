@@ -1,0 +1,116 @@
+/* The check of doctor that reports what our members have found out about each other. A majority
+ * does not make a history the right one, so each finding says how much both sides hold. */
+#include <inttypes.h>
+
+#include "backup/revision.h"
+#include "exam.h"
+#include "node/node_verdict.h"
+
+#define SAVE_FIRST                                                                                 \
+    "save a snapshot of each member (if it refuses, stop it and use etcd-utl); replace the one "   \
+    "that differs from the majority, or restore all members from one backup"
+
+/* A member of an earlier release does not count its keys. */
+static struct errmsg holding_of(const struct probe *p)
+{
+    const struct node_holding h = {.revision = p->status->header->revision,
+                                   .keys = p->status->keycount};
+    struct errmsg text = node_holding_text(h);
+    if (h.keys == 0 && h.revision > 1 && p->status->historycase == NODE_NO_CAUSE)
+        errmsg_set(&text, "revision %" PRId64, h.revision);
+    return text;
+}
+
+/* Returns the cause of the member's verdict. Earlier releases name none, or not for other data. */
+static uint32_t cause_of(const struct probe *p)
+{
+    if (probe_has_reason(p, NODE_DIVERGED) && p->status->datadiffers) return NODE_OTHER_DATA;
+    if (p->status->historycase != NODE_NO_CAUSE) return p->status->historycase;
+    return p->status->otherhistories > 0 ? NODE_TWO_HISTORIES : NODE_NO_CAUSE;
+}
+
+static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p)
+{
+    const struct node_cause_text *text = node_cause_text(cause_of(p));
+    const struct errmsg own = holding_of(p);
+    const struct errmsg other = node_holding_text((struct node_holding){
+        .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
+    if (p->status->otherhistories == 0) {
+        exam_find(x, severity, p, text->advice, "has %s: %s", own.text, text->cause);
+        return;
+    }
+    exam_find(x, severity, p, text->advice, "has %s, and a peer of another history has %s: %s",
+              own.text, other.text, text->cause);
+}
+
+/* For members that do not reach each other. */
+static void compare_ids(struct exam *x, const struct probe *p)
+{
+    const uint64_t id = p->status->historyid;
+    const struct probe *other = NULL;
+    const struct probe *q = NULL;
+    size_t known = 0;
+    size_t equal = 0;
+    for (size_t i = 0; id != 0 && (q = exam_next_up(x, &i)) != NULL;) {
+        known += q->status->historyid != 0;
+        equal += q->status->historyid == id;
+        if (q->status->historyid != 0 && q->status->historyid != id) other = q;
+    }
+    if (other == NULL || 2 * equal > known) return;
+    const struct errmsg own = holding_of(p);
+    const struct errmsg others = holding_of(other);
+    exam_find(x, DOCTOR_BROKEN, p, node_cause_text(NODE_TWO_HISTORIES)->advice,
+              "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
+              own.text, other->name, other->status->historyid, others.text);
+}
+
+static void judge(struct exam *x, const struct probe *p)
+{
+    const uint32_t cause = cause_of(p);
+    const bool aside = probe_has_reason(p, NODE_DIVERGED);
+    if (cause == NODE_OTHER_DATA) {
+        exam_find(x, DOCTOR_BROKEN, p, node_cause_text(cause)->advice,
+                  "has other data than a majority of the voters");
+    } else if ((aside && cause != NODE_NO_CAUSE) || cause == NODE_CLAIMED) {
+        report_case(x, DOCTOR_BROKEN, p);
+    } else {
+        compare_ids(x, p);
+    }
+}
+
+static void compare_histories(struct exam *x)
+{
+    const struct probe *p = NULL;
+    uint64_t id = 0;
+    bool judged = false; /* a member has stepped aside, which explains what the others see */
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        judge(x, p);
+        judged |= probe_has_reason(p, NODE_DIVERGED);
+        if (p->status->historyid != 0) id = p->status->historyid;
+    }
+    judged |= !exam_found_nothing(x);
+    for (size_t i = 0; !judged && (p = exam_next_up(x, &i)) != NULL;) {
+        if (p->status->datadiffers) {
+            exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST,
+                      "has found that another member's data differs from its own");
+        } else if (cause_of(p) != NODE_NO_CAUSE) {
+            report_case(x, DOCTOR_WARNING, p);
+        }
+    }
+    if (!exam_found_nothing(x)) return;
+    if (id == 0) {
+        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports one");
+    } else {
+        exam_find(x, DOCTOR_OK, NULL, NULL, "the members report history %016" PRIx64, id);
+    }
+}
+
+void exam_history(struct exam *x)
+{
+    const int64_t revision = survey_newest(x->s)->status->header->revision;
+    compare_histories(x);
+    /* This is not a warning, because most clients work with such a revision. */
+    if (revision >= BACKUP_REVISION_LONG)
+        exam_find(x, DOCTOR_OK, NULL, NULL, "revision %" PRId64 " " BACKUP_REVISION_LONG_TEXT,
+                  revision);
+}

@@ -1,0 +1,72 @@
+/* What the commands on keys share: a write on a condition, a lease, and errors that name a key.
+ * The calls use `ctl->client`, on the thread that owns it. */
+#ifndef ETCD_CTL_KEYS_CALL_H
+#define ETCD_CTL_KEYS_CALL_H
+
+#include "../ctl.h"
+#include "pb/kv.h"
+
+enum { KEY_RESPONSE_BYTES_MAX = INT32_MAX /* of one call's arena; the client limits messages */ };
+
+static inline struct pb_kv key_pair(const Mvccpb__KeyValue *kv)
+{
+    return (struct pb_kv){bytes_of(kv->key.data, kv->key.len),
+                          kv->create_revision,
+                          kv->mod_revision,
+                          kv->version,
+                          bytes_of(kv->value.data, kv->value.len),
+                          kv->lease};
+}
+
+static inline bool key_has_prefix(struct bytes key, struct bytes prefix)
+{
+    return key.len >= prefix.len && bytes_eq(bytes_of(key.data, prefix.len), prefix);
+}
+
+/* Returns whether `prefix` ends with a letter or digit, and so not with a separator. */
+bool key_ends_in_name(struct bytes prefix);
+
+/* Appends a slash to such a prefix, in the run's arena. Returns an exit code. */
+int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em);
+
+/* Returns whether `key` holds or waits for the lock under which this program runs: it is
+ * NAME/LEASE, and has that lease. */
+bool key_is_of_own_lock(struct bytes key, int64_t lease);
+
+/* Puts the quoted key, shortened if it is long, before the text of `em`. */
+void key_blame(struct errmsg *em, struct bytes key);
+
+/* Returns whether a write that has failed with `code` was surely not applied. */
+bool key_write_refused(enum grpc_code code);
+
+/* Adds a remark to the run's error, that of a write, if the write may have been applied. */
+void key_note_doubt(const struct ctl *ctl, struct errmsg *em);
+
+struct key_write {
+    Etcdserverpb__Compare conditions[2];
+    size_t condition_count;
+    Etcdserverpb__PutRequest *put; /* or else: */
+    Etcdserverpb__DeleteRangeRequest *del;
+};
+
+/* Makes the write if all conditions hold, and prints the result as `put` or `del` does. A write
+ * whose outcome is unknown is not repeated. Returns an exit code; with CLI_CONDITION_FALSE the
+ * caller supplies the message. */
+int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em);
+
+/* Gives the key as it was at `revision` (0: is now), until the next transient call; that of an
+ * absent one has no revisions. Returns 0 or the error of the call. */
+int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *out,
+             struct errmsg *em);
+
+/* Grants a lease, and sets `*ttl_s` to the time that the server chose. With `persists`, it waits
+ * for the cluster without a limit. Returns an exit code. */
+int key_grant(struct ctl *ctl, bool persists, int64_t *ttl_s, int64_t *lease, struct errmsg *em);
+
+/* Prints a warning if `del` selects every key. */
+void key_warn_if_all(struct ctl *ctl, const Etcdserverpb__DeleteRangeRequest *del);
+
+/* The `complete` function of commands whose first argument is a key (cmd_ls.c). */
+void key_complete(void *arg, struct cli_call *call, struct bytes word);
+
+#endif

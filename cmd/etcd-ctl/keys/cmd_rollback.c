@@ -1,0 +1,107 @@
+/* rollback: gives the keys of a prefix the values that they had at an earlier revision. Each change
+ * requires the key to be as it was read, so that a concurrent write is never overwritten. */
+#include <inttypes.h>
+
+#include "../change/plan.h"
+#include "call.h"
+#include "pager.h"
+
+enum { BATCH_KEYS_MAX = 100 /* servers accept 128 operations by default */ };
+
+struct ctl_rollback_values {
+    struct bytes prefix;
+    int64_t revision, batch;
+    bool dry_run, no_leases;
+};
+
+static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struct errmsg *em)
+{
+    struct key_pager past = {.ctl = ctl, .prefix = v->prefix, .revision = v->revision};
+    struct plan p = {.rules = {.prefix = v->prefix,
+                               .compares = true,
+                               .deletes = true,
+                               .dry_run = v->dry_run,
+                               .lists = true,
+                               .catches_signals = true,
+                               .guard = PLAN_IF_AS_COMPARED,
+                               .leases = v->no_leases ? PLAN_LEASES_REMOVED : PLAN_LEASES_IF_ALIVE},
+                     .out = {.ctl = ctl,
+                             .client = ctl->client,
+                             .em = em,
+                             .mode = WRITER_ORDERED,
+                             .keys_max = (size_t)v->batch,
+                             .bar = cli_bar_for(&ctl->err)}};
+    int rc = plan_init(&p);
+    if (rc == 0) rc = key_pager_open(&past, em);
+    if (rc == 0)
+        rc = plan_compare(&p, (struct offline_key_stream){key_pager_next, &past},
+                          (uint64_t)past.total);
+    rc = plan_finish(&p, rc);
+    if (p.out.doubt_until > 0) key_note_doubt(ctl, em);
+    if (rc < 0 && p.out.done + p.out.doubt_until > 0)
+        cli_printf(&ctl->err,
+                   "%s%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
+                   p.out.doubt_until > 0 ? "at least " : "", p.out.done, p.stored_revision);
+    key_pager_close(&past);
+    plan_deinit(&p);
+    if (rc < 0 || p.skipped == 0) return p.out.status;
+    return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
+}
+
+static int check_arguments(const struct cli_call *call, struct errmsg *em)
+{
+    const struct ctl_rollback_values *v = call->values;
+    if (call->args.count > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "rollback takes no arguments; use --prefix and --rev");
+    if (v->prefix.len == 0)
+        return cli_fail(em, CLI_BAD_ARGS, "rollback needs a `--prefix` that is not empty");
+    if (v->revision <= 0) return cli_fail(em, CLI_BAD_ARGS, "rollback needs a positive `--rev`");
+    if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
+        return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", BATCH_KEYS_MAX);
+    return CLI_OK;
+}
+
+static int ctl_rollback(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    int status = check_arguments(call, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status != CLI_OK) return status;
+    if (ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
+        return cli_fail(em, CLI_BAD_FEATURE, "rollback supports the formats simple and jsonl");
+    return roll_back(ctl, call->values, em);
+}
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct ctl_rollback_values, field)
+static const struct cli_flag ROLLBACK_ROWS[] = {
+    {"batch", CLI_INT, 0, AT(batch), "100", "keys per transaction", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL, "only print the changes", NULL},
+    {"no-leases", CLI_BOOL, 0, AT(no_leases), NULL, "restore keys without their leases", NULL},
+    {"prefix", CLI_STRING, 0, AT(prefix), NULL, "prefix of the keys to roll back", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "revision to return to; it must not be compacted",
+     NULL}};
+
+const struct cli_command ctl_rollback_command = {
+    .name = "rollback",
+    .usage = "--prefix <prefix> --rev <revision>",
+    .brief = "Return the keys of a prefix to an earlier revision",
+    .details =
+        "Give the keys of a prefix the values that they had at an earlier revision, and delete "
+        "those that did not exist then. Each change is printed: + created, - deleted, ! "
+        "updated.\n\n"
+        "The changes are new writes, so watchers see them and another rollback can undo them. They "
+        "are made in batches. If another client writes a key that is about to be changed, the "
+        "rollback stops with exit code 9 and can be run again. A key whose lease has ended is "
+        "skipped; with --strict-exit, the exit code is then 6.\n\n"
+        "Examples:\n"
+        "  etcd-ctl rollback --prefix /app/ --rev 1200 --dry-run\n"
+        "  etcd-ctl rollback --prefix /app/ --rev 1200",
+    .group = CTL_GROUP_KV,
+    .rows = ROLLBACK_ROWS,
+    .row_count = sizeof ROLLBACK_ROWS / sizeof *ROLLBACK_ROWS,
+    .values_bytes = sizeof(struct ctl_rollback_values),
+    .exact = true,
+    .run = ctl_rollback,
+};

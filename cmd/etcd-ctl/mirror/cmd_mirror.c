@@ -1,0 +1,274 @@
+/* make-mirror: its flags, the connection to the destination, and the order of its phases. */
+#include <inttypes.h>
+
+#include "../keys/call.h"
+#include "../settings/context.h"
+#include "mirror.h"
+
+/* As upstream, --rev 1 copies everything. */
+static bool only_follows(const struct mirror_values *v)
+{
+    return v->revision > 1;
+}
+
+/* The flags that upstream lacks make the mirror read the destination too. */
+static bool compares(const struct mirror_values *v)
+{
+    return v->once || v->delete_extra || v->checkpoint_file.len > 0;
+}
+
+/* --- before the first write ------------------------------------------------------------------- */
+
+static bool has_dest_credentials(const struct mirror_values *v)
+{
+    return v->cert.len + v->key.len + v->cacert.len + v->user.len + v->password.len > 0 ||
+           !v->insecure_transport;
+}
+
+static int check_flags(const struct mirror_values *v, struct cli_call *call, struct errmsg *em)
+{
+    if (call->args.count != 1)
+        return cli_fail(em, CLI_BAD_ARGS, "make-mirror takes one destination argument");
+    if (v->no_dest_prefix && v->dest_prefix.len > 0)
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
+    if (context_is_named(call->args.items[0]) && has_dest_credentials(v))
+        return cli_fail(
+            em, CLI_BAD_ARGS,
+            "a destination @CONTEXT has its own certificates and user; omit the flags for them");
+    if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
+    if (v->delete_extra && only_follows(v))
+        return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
+    if (v->delete_extra && v->prefix.len == 0 && ctl_flag_given(call, "prefix"))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--delete-extra` refuses an empty `--prefix`; omit it to mirror all keys");
+    return CLI_OK;
+}
+
+/* Only the timeouts and size limits of the source's flags apply to the destination. */
+static int dial_destination(struct mirror *m, struct bytes endpoints)
+{
+    const struct mirror_values *v = m->v;
+    struct ctl *ctl = m->ctl;
+    if (context_is_named(endpoints)) return context_dial(ctl, endpoints, &m->dest, m->em);
+    struct ctl settings = *ctl;
+    settings.login = (struct ctl_login){.user = NULL};
+    if (ctl_login_of(ctl, v->user, v->password, "Destination Password: ", &settings.login, m->em) !=
+        CLI_OK)
+        return CLI_ERROR;
+    if (settings.login.user != NULL && settings.login.user[0] == '\0') settings.login.user = NULL;
+    settings.globals.token = BYTES_EMPTY;
+    settings.globals.cert = v->cert;
+    settings.globals.key = v->key;
+    settings.globals.cacert = v->cacert;
+    settings.globals.insecure_transport = v->insecure_transport;
+    settings.globals.insecure_skip_verify = false;
+    return key_dial_list(&settings, endpoints, &ctl->arena, &m->dest, m->em);
+}
+
+/* Learns both cluster IDs and the current revision of the source, and whether only the source has
+ * keys. */
+static int probe(struct mirror *m, int64_t *current, bool *lacks_all)
+{
+    struct key_pager source = mirror_keys(m, false, 0);
+    struct key_pager dest = mirror_keys(m, true, 0);
+    int rc = key_pager_peek(&source, m->em);
+    if (rc == 0 && (rc = key_pager_peek(&dest, m->em)) < 0) errmsg_prefix(m->em, "destination");
+    m->source_id = source.cluster_id;
+    m->dest_id = dest.cluster_id;
+    *current = source.revision;
+    *lacks_all = source.total > 0 && dest.total == 0;
+    return rc;
+}
+
+/* Within one cluster, the source's own keys would be the extra ones. */
+static int check_overlap(const struct mirror *m)
+{
+    const struct bytes a = m->v->prefix;
+    const struct bytes b = m->dest_prefix;
+    if (!m->v->delete_extra || m->source_id != m->dest_id || a.len == b.len) return 0;
+    if (!key_has_prefix(a, b) && !key_has_prefix(b, a)) return 0;
+    return CLI_INVALID(m->em,
+                       "`--delete-extra` would delete keys of the source: both sides have the same "
+                       "cluster ID, and one prefix contains the other");
+}
+
+/* Starting in the future would count the revisions before it as mirrored. */
+static int check_start(const struct mirror *m, int64_t current)
+{
+    if (!compares(m->v) || m->v->revision <= current + 1) return 0;
+    return CLI_INVALID(
+        m->em,
+        "`--rev` is in the future; with `--once` or `--checkpoint-file` it can be at most "
+        "%" PRId64,
+        current + 1);
+}
+
+static int check_checkpoint(const struct mirror *m, int64_t current)
+{
+    if (m->v->delete_extra || m->saved <= current) return 0;
+    return CLI_INVALID(m->em,
+                       "%s is at revision %" PRId64 ", but the source is only at %" PRId64
+                       "; if it was restored, --delete-extra copies it again",
+                       cli_text(m->v->checkpoint_file), m->saved, current);
+}
+
+/* --- the phases ------------------------------------------------------------------------------- */
+
+/* Makes the copy due again, unless the user has asked for none. */
+static void note_loss(struct mirror *m, const char *what)
+{
+    m->copying = !only_follows(m->v);
+    cli_warn(&m->ctl->err, "the destination %s; %s", what,
+             m->copying ? "copying the keys again"
+                        : "a mirror without --rev would copy the keys again");
+}
+
+/* A destination without keys has lost them, unless the source had none at the checkpoint either. */
+static int start_over_if_lost(struct mirror *m, int64_t current)
+{
+    struct key_pager then = mirror_keys(m, false, m->saved);
+    if (m->saved == 0 || m->copying || m->v->delete_extra) return 0;
+    const int rc = key_pager_peek(&then, m->em);
+    if (rc != E_COMPACTED && then.total == 0) return rc;
+    ctl_forget_error(m->ctl, m->em);
+    note_loss(m, "has no keys, in spite of the checkpoint");
+    if (m->copying) m->revision = current;
+    return 0;
+}
+
+/* Brings the destination to a revision from which it can follow. */
+static int begin(struct mirror *m, int64_t current)
+{
+    const struct mirror_values *v = m->v;
+    if (m->saved > 0 && !v->delete_extra) return m->copying ? mirror_copy(m, true) : 0;
+    m->revision = only_follows(v) ? v->revision - 1 : current;
+    return only_follows(v) ? mirror_save(m) : mirror_copy(m, compares(v));
+}
+
+static int finish_once(struct mirror *m, int64_t current)
+{
+    int rc = mirror_follow(m, current);
+    if (rc == 0 && !only_follows(m->v)) rc = mirror_verify(m);
+    if (rc == 0) mirror_print_count(m);
+    return rc;
+}
+
+/* Only a mirror that compares may read the destination. Others learn from their first write. */
+static int read_dest_revision(struct mirror *m)
+{
+    struct key_pager dest = mirror_keys(m, true, 0);
+    const int rc = compares(m->v) ? key_pager_peek(&dest, m->em) : 0;
+    m->dest_revision = dest.revision;
+    m->dest_went_back = false;
+    return rc;
+}
+
+static int follow_for_ever(struct mirror *m)
+{
+    int rc = 0;
+    while (rc == 0 && (rc = read_dest_revision(m)) == 0) {
+        rc = mirror_follow(m, INT64_MAX);
+        if (m->dest_went_back) note_loss(m, "went back to an earlier revision");
+        if (rc < 0 && m->copying) (void)mirror_save(m);
+        if ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
+            ctl_forget_error(m->ctl, m->em);
+            m->revision = 0;
+            m->copying = true;
+            rc = check_overlap(m);
+        }
+        if (rc == 0 && m->copying) rc = mirror_copy(m, compares(m->v));
+    }
+    return rc;
+}
+
+/* Finds the position to resume at, and the current revision of the source. */
+static int prepare(struct mirror *m, int64_t *current)
+{
+    bool lacks_all = false;
+    int rc = compares(m->v) ? probe(m, current, &lacks_all) : 0;
+    if (rc == 0) rc = check_overlap(m);
+    if (rc == 0) rc = check_start(m, *current);
+    if (rc == 0) rc = mirror_load(m);
+    if (rc == 0) rc = mirror_check_loss(m, *current);
+    if (rc == 0) rc = check_checkpoint(m, *current);
+    return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
+}
+
+static int run(struct mirror *m)
+{
+    int64_t current = 0;
+    int rc = prepare(m, &current);
+    if (rc == 0) rc = begin(m, current);
+    if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
+    if (rc == 0) return CLI_OK;
+    (void)cli_explain(rc, m->em);
+    if (rc == E_COMPACTED && m->saved > 0 && !m->v->delete_extra)
+        errmsg_advise(m->em, rc, "--delete-extra brings the mirror up to date");
+    return CLI_ERROR;
+}
+
+static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct ctl *ctl = arg;
+    const struct mirror_values *v = call->values;
+    struct mirror m = {.ctl = ctl, .v = v, .em = em, .dest_prefix = v->dest_prefix};
+    int status = check_flags(v, call, em);
+    if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK) status = dial_destination(&m, call->args.items[0]);
+    if (status != CLI_OK) return status;
+    if (!v->no_dest_prefix && v->dest_prefix.len == 0) m.dest_prefix = v->prefix;
+    if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
+        m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
+    m.reported_ns = ctl_now_ns();
+    mirror_init(&m);
+    status = run(&m);
+    mirror_deinit(&m);
+    client_free(m.dest);
+    return status;
+}
+
+/* --- command table ---------------------------------------------------------------------------- */
+
+#define AT(field) offsetof(struct mirror_values, field)
+
+static const struct cli_flag ROWS[] = {
+    {"prefix", CLI_STRING, 0, AT(prefix), NULL, "mirror only the keys with this prefix", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL, "skip the copy, and follow from this revision", NULL},
+    {"max-txn-ops", CLI_INT, 0, AT(max_txn_ops), "128", "most operations in one transaction", NULL},
+    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL, "replace the prefix by this one", NULL},
+    {"no-dest-prefix", CLI_BOOL, 0, AT(no_dest_prefix), NULL, "remove the prefix", NULL},
+    {"dest-cert", CLI_STRING, 0, AT(cert), NULL, "client certificate for the destination", NULL},
+    {"dest-key", CLI_STRING, 0, AT(key), NULL, "private key of --dest-cert", NULL},
+    {"dest-cacert", CLI_STRING, 0, AT(cacert), NULL, "CA bundle for verifying the destination",
+     NULL},
+    {"dest-insecure-transport", CLI_BOOL, 0, AT(insecure_transport), "true",
+     "no TLS unless a flag or the URL asks for it", NULL},
+    {"dest-user", CLI_STRING, 0, AT(user), NULL,
+     "name[:password] at the destination; prompts without a password", NULL},
+    {"dest-password", CLI_STRING, 0, AT(password), NULL, "password for --dest-user", NULL},
+    {"checkpoint-file", CLI_STRING, 0, AT(checkpoint_file), NULL,
+     "record the mirrored revision here, and resume from it", NULL},
+    {"once", CLI_BOOL, 0, AT(once), NULL, "catch up, verify the destination, and exit", NULL},
+    {"delete-extra", CLI_BOOL, 0, AT(delete_extra), NULL,
+     "delete keys under the destination prefix that the source lacks", NULL}};
+
+const struct cli_command ctl_make_mirror_command = {
+    .name = "make-mirror",
+    .usage = "[options] <destination>",
+    .brief = "Mirror keys to another cluster",
+    .details = "Copy keys to another cluster, then apply their changes as they happen.\n\n"
+               "The destination is a list of endpoints, or @CONTEXT. Leases are not copied. Prints "
+               "the number of keys written every 30 seconds, or with "
+               "--once at the end.\n\n"
+               "Examples:\n"
+               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
+               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"
+               "      --checkpoint-file mirror.json",
+    .group = CTL_GROUP_UTILITY,
+    .rows = ROWS,
+    .row_count = sizeof ROWS / sizeof *ROWS,
+    .values_bytes = sizeof(struct mirror_values),
+    .run = ctl_make_mirror,
+};

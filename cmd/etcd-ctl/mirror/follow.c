@@ -1,0 +1,180 @@
+/* The watch of make-mirror: each revision of the source becomes one transaction.
+ *
+ * Progress requests move the revision on while the prefix is quiet, so that the mirror does not
+ * fall behind the source's compaction, and --once learns when it has seen everything.
+ *
+ * Older releases of upstream 3.4 and 3.5 answer such a request at once, even before events that are
+ * still to come. So --once checks the answer, and otherwise the mirror asks only after silence. */
+#include <inttypes.h>
+
+#include "../follow/follower.h"
+#include "cli/kv.h"
+#include "mirror.h"
+
+enum {
+    POLL_NS = 100 * 1000 * 1000, /* the longest wait for a response */
+    TICK_NS = 1000 * 1000 * 1000 /* between checkpoints under load, and progress requests */
+};
+
+struct following {
+    struct mirror *m;
+    int64_t until;
+    struct follower source;
+    uint64_t heard_ns, saved_ns;
+};
+
+/* Sends a revision, and checks that the destination's own revision has not fallen. */
+static int flush(struct mirror *m, bool has_put)
+{
+    struct op_counts *counts = &m->revisions.counts;
+    counts->revision = 0;
+    const int rc = writer_flush(&m->revisions);
+    if (counts->revision == 0 || m->v->once) return rc; /* --once verifies */
+    m->dest_went_back |= counts->revision < m->dest_revision + has_put;
+    m->dest_revision = counts->revision;
+    return rc;
+}
+
+/* A response holds whole revisions. */
+static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *r)
+{
+    struct mirror *m = f->m;
+    int rc = 0;
+    if (r->events[0]->kv->mod_revision <= m->revision) { /* a notice has overtaken them */
+        m->revision = r->events[0]->kv->mod_revision - 1;
+        rc = mirror_save(m);
+    }
+    int64_t open = m->revision; /* the revision whose transaction is being filled */
+    bool has_put = false;
+    for (size_t i = 0; i < r->n_events && rc == 0; i++) {
+        const int64_t revision = r->events[i]->kv->mod_revision;
+        if (revision != open) rc = flush(m, has_put);
+        has_put = (has_put && revision == open) ||
+                  r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+        open = revision < f->until ? revision : f->until;
+        if (revision > f->until) break;
+        if (rc == 0) rc = mirror_add(m, r->events[i]);
+    }
+    if (rc == 0) rc = flush(m, has_put);
+    if (rc == 0) m->revision = open;
+    return rc;
+}
+
+int mirror_check_loss(struct mirror *m, int64_t current)
+{
+    if (current > 1 || m->revision <= 1) return 0;
+    return CLI_INVALID(
+        m->em,
+        "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
+        "had lost its data; the destination is left as it is; restore the source first",
+        m->revision);
+}
+
+/* Describes a source that was restored or replaced. Returns the error. */
+static int explain_gap(struct mirror *m, const struct follower *source)
+{
+    if (mirror_check_loss(m, source->known) < 0) return E_INVAL;
+    if (source->gap == FOLLOW_RESTORED)
+        errmsg_set(m->em,
+                   "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64,
+                   m->revision, source->known);
+    errmsg_advise(m->em, E_FUTURE_REV, "if it was restored, --delete-extra copies it again");
+    m->source_id = source->cluster_id;
+    return E_FUTURE_REV;
+}
+
+/* Returns 1 if the source has the same keys at `revision` as at `m->revision`, 0, or an error. */
+static int is_unchanged(struct mirror *m, int64_t revision)
+{
+    struct key_pager then = mirror_keys(m, false, m->revision);
+    struct key_pager keys = mirror_keys(m, false, revision);
+    struct pb_kv kv;
+    keys.keys_only = true;
+    int rc = key_pager_peek(&then, m->em);
+    if (rc == E_COMPACTED) { /* a watch may begin at the revision of the compaction */
+        ctl_forget_error(m->ctl, m->em);
+        then = mirror_keys(m, false, m->revision + 1);
+        rc = key_pager_peek(&then, m->em);
+    }
+    if (rc == 0) rc = key_pager_open(&keys, m->em);
+    bool same = keys.total == then.total;
+    while (rc == 0 && same && (rc = key_pager_next(&keys, &kv, m->em)) == 0)
+        same = kv.mod_revision <= m->revision;
+    key_pager_close(&keys);
+    return rc < 0 && rc != E_NOTFOUND ? rc : same;
+}
+
+/* Errors: E_AGAIN the notice has overtaken events. */
+static int take_progress(struct following *f, int64_t revision)
+{
+    struct mirror *m = f->m;
+    if (revision > f->until) revision = f->until;
+    const int rc = m->v->once ? is_unchanged(m, revision) : 1;
+    if (rc < 0) return rc;
+    if (rc > 0) m->revision = revision;
+    f->source.range.next = m->revision + 1;
+    return rc > 0 ? 0 : E_AGAIN;
+}
+
+/* Handles one response. Errors: E_AGAIN there was none that counts. */
+static int step(struct following *f)
+{
+    struct mirror *m = f->m;
+    client_poll(m->dest);
+    int rc = follow_next(&f->source, ctl_now_ns() + POLL_NS, m->em);
+    const Etcdserverpb__WatchResponse *r = f->source.response;
+    if (r == NULL) return f->source.gap == FOLLOW_NO_GAP ? rc : explain_gap(m, &f->source);
+    if (r->canceled) {
+        if (rc != E_COMPACTED)
+            errmsg_set(m->em, "the source canceled the watch: %s", r->cancel_reason);
+    } else if (r->created) {
+        f->source.watch.wants_progress = m->v->once;
+    } else if (r->n_events > 0) {
+        rc = apply_events(f, r);
+    } else if (r->header->revision > m->revision) {
+        rc = take_progress(f, r->header->revision);
+    }
+    if (rc == 0) f->heard_ns = ctl_now_ns();
+    return rc;
+}
+
+static int keep_following(struct following *f)
+{
+    struct mirror *m = f->m;
+    int rc = 0;
+    while (rc == 0 && m->revision < f->until) {
+        rc = step(f);
+        if (m->dest_went_back) break; /* before the checkpoint claims that it is complete */
+        bool idle = rc == E_AGAIN;
+        if (idle) rc = 0;
+        mirror_report(m);
+        if (rc == 0 && m->v->once && ctl_now_ns() - f->heard_ns > m->timeout_ns) {
+            rc = E_DEADLINE_EXCEEDED;
+            (void)ctl_fail_as(m->ctl, CLI_ERROR, rc, m->em);
+        }
+        if (rc < 0 || m->revision == m->saved) continue;
+        if (idle || m->revision == f->until || ctl_now_ns() - f->saved_ns > TICK_NS) {
+            rc = mirror_save(m);
+            f->saved_ns = ctl_now_ns();
+        }
+    }
+    return rc;
+}
+
+int mirror_follow(struct mirror *m, int64_t until)
+{
+    struct following f = {.m = m, .until = until, .heard_ns = ctl_now_ns()};
+    struct bytes key = m->v->prefix;
+    struct bytes end = BYTES_EMPTY;
+    if (cli_widen(&key, true, false, &m->ctl->arena, &end) < 0) return E_NOMEM;
+    follow_init(&f.source, m->ctl);
+    follow_range(&f.source, key, end, m->revision);
+    if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */
+    f.source.cluster_id = m->source_id;
+    f.source.impatient = m->v->once;
+    f.source.watch.connect_timeout_ns = m->timeout_ns;
+    f.source.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;
+    const int rc = keep_following(&f);
+    follow_deinit(&f.source);
+    return rc;
+}

@@ -1,0 +1,79 @@
+/* The parts of make-mirror: writing to the destination (write.c), following the source
+ * (follow.c) and the checkpoint file (checkpoint.c). One thread.
+ *
+ * Unless noted, functions return 0 or an error with its text in `m->em`. */
+#ifndef ETCD_CTL_MIRROR_H
+#define ETCD_CTL_MIRROR_H
+
+#include "../change/writer.h"
+#include "../keys/pager.h"
+
+struct mirror_values {
+    struct bytes prefix, dest_prefix, checkpoint_file;
+    struct bytes cert, key, cacert, user, password;
+    int64_t revision, max_txn_ops;
+    bool no_dest_prefix, insecure_transport, once, delete_extra;
+};
+
+struct mirror {
+    struct ctl *ctl; /* its client is the source */
+    const struct mirror_values *v;
+    struct errmsg *em;
+    struct client *dest;
+    struct bytes dest_prefix; /* replaces v->prefix */
+    uint64_t timeout_ns;      /* of a request; 0: none */
+    uint64_t source_id, dest_id;
+
+    int64_t revision;      /* of the source, up to which the destination is complete */
+    bool copying;          /* the destination has only a part of `revision` so far */
+    int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
+    bool dest_went_back;   /* since then, so it has lost writes */
+    int64_t saved;         /* the revision in the checkpoint file */
+
+    struct writer revisions; /* that come after the copy */
+    struct buf key;          /* the last one, with the destination's prefix */
+    uint64_t written, reported_ns;
+};
+
+/* --- write.c --- */
+
+/* Needs `dest`. `m` must not move. */
+void mirror_init(struct mirror *m);
+void mirror_deinit(struct mirror *m);
+
+/* Returns a pager of the destination's keys, or else of the source's at `revision`. */
+struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision);
+
+/* Adds the change of an event to `revisions`. */
+int mirror_add(struct mirror *m, const Mvccpb__Event *event);
+/* Prints the number of keys written, if that is due. */
+void mirror_report(struct mirror *m);
+void mirror_print_count(struct mirror *m);
+
+/* Copies the source at `m->revision` (0: the latest, which is filled in). With `compare`, reads the
+ * destination too, and writes only what differs, in batches. */
+int mirror_copy(struct mirror *m, bool compare);
+/* Checks that the destination has the source's keys of `m->revision`. */
+int mirror_verify(struct mirror *m);
+
+/* --- follow.c --- */
+
+/* Fails with E_INVAL if the source, which is at revision `current`, has never been written to,
+ * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
+int mirror_check_loss(struct mirror *m, int64_t current);
+
+/* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
+ * error or `m->dest_went_back`.
+ * Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`, or is
+ * another cluster, which `m->source_id` then names; others. */
+int mirror_follow(struct mirror *m, int64_t until);
+
+/* --- checkpoint.c; both do nothing without --checkpoint-file --- */
+
+/* Sets `revision`, `copying` and `saved` if the file exists. Errors: E_INVAL it is another
+ * mirror's, or not a checkpoint. */
+int mirror_load(struct mirror *m);
+/* Replaces the file, durably. */
+int mirror_save(struct mirror *m);
+
+#endif

@@ -1,0 +1,152 @@
+/* What make-mirror writes to the destination: revisions, and the first copy. */
+#include <inttypes.h>
+
+#include "../change/plan.h"
+#include "../keys/call.h"
+#include "mirror.h"
+#include "os/heap.h"
+
+#define REPORT_NS UINT64_C(30000000000)
+
+void mirror_print_count(struct mirror *m)
+{
+    struct cli_out *out = &m->ctl->out;
+    if (m->ctl->printer.format == CLI_JSONL) {
+        cli_put_count(out, "written", (int64_t)m->written, m->revision);
+    } else {
+        cli_printf(out, "%" PRIu64 "\n", m->written);
+    }
+    (void)cli_out_flush(out);
+}
+
+void mirror_report(struct mirror *m)
+{
+    uint64_t now_ns = ctl_now_ns();
+    if (m->v->once || now_ns - m->reported_ns < REPORT_NS) return;
+    m->reported_ns = now_ns;
+    mirror_print_count(m);
+}
+
+static void on_applied(void *arg, struct bytes ops, size_t count)
+{
+    struct mirror *m = arg;
+    m->written += count;
+    mirror_report(m);
+}
+
+struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision)
+{
+    return (struct key_pager){.ctl = m->ctl,
+                              .client = of_dest ? m->dest : NULL,
+                              .prefix = of_dest ? m->dest_prefix : m->v->prefix,
+                              .revision = revision,
+                              .no_timeout = !m->v->once};
+}
+
+static struct writer writer_of(struct mirror *m)
+{
+    return (struct writer){.ctl = m->ctl,
+                           .client = m->dest,
+                           .em = m->em,
+                           .mode = WRITER_ORDERED,
+                           .keys_max = (size_t)m->v->max_txn_ops,
+                           .no_timeout = !m->v->once,
+                           .on_applied = on_applied,
+                           .arg = m};
+}
+
+void mirror_init(struct mirror *m)
+{
+    buf_init(&m->key, &os_heap, INT32_MAX);
+    m->revisions = writer_of(m);
+    m->revisions.any_size = true;
+    writer_init(&m->revisions);
+}
+
+void mirror_deinit(struct mirror *m)
+{
+    writer_deinit(&m->revisions);
+    buf_deinit(&m->key);
+}
+
+/* Gives `*key` the destination's prefix. It is then valid until the next call. */
+static int rename_key(struct mirror *m, struct bytes *key)
+{
+    if (!key_has_prefix(*key, m->v->prefix)) return E_PROTO;
+    buf_reset(&m->key);
+    int rc = buf_put_bytes(&m->key, m->dest_prefix);
+    if (rc == 0) rc = buf_put_bytes(&m->key, names_after(m->v->prefix, *key));
+    *key = buf_bytes(&m->key);
+    return rc;
+}
+
+int mirror_add(struct mirror *m, const Mvccpb__Event *event)
+{
+    const struct pb_kv kv = key_pair(event->kv);
+    struct op op = {
+        .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
+    const int rc = rename_key(m, &op.key);
+    return rc < 0 ? rc : writer_add(&m->revisions, &op);
+}
+
+/* --- the copy --------------------------------------------------------------------------------- */
+
+struct source {
+    struct mirror *m;
+    struct key_pager keys;
+};
+
+static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
+{
+    struct source *s = arg;
+    const int rc = key_pager_next(&s->keys, out, em);
+    return rc < 0 ? rc : rename_key(s->m, &out->key);
+}
+
+/* Gives the source to `p`, of which the caller has set what differs between a copy and a check. */
+static int run_plan(struct mirror *m, struct plan *p)
+{
+    struct source s = {m, mirror_keys(m, false, m->revision)};
+    p->rules.prefix = m->dest_prefix;
+    p->rules.deletes = m->v->delete_extra;
+    p->rules.leases = PLAN_LEASES_IGNORED;
+    p->out = writer_of(m);
+    if (!p->rules.compares) p->out.keys_max = 1; /* one put per key, as upstream */
+    if (m->v->once) p->out.bar = cli_bar_for(&m->ctl->err);
+    int rc = plan_init(p);
+    if (rc == 0) rc = key_pager_open(&s.keys, m->em);
+    m->revision = s.keys.revision;
+    if (rc == 0 && m->copying) rc = mirror_save(m);
+    if (rc == 0)
+        rc = plan_compare(p, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
+    if (m->copying) rc = plan_finish(p, rc);
+    key_pager_close(&s.keys);
+    plan_deinit(p);
+    return rc;
+}
+
+int mirror_copy(struct mirror *m, bool compare)
+{
+    m->copying = true;
+    const int rc =
+        run_plan(m, &(struct plan){.rules = {.compares = compare, .on_empty = PLAN_EMPTY_WARNS}});
+    if (rc < 0) return rc;
+    m->copying = false;
+    return mirror_save(m);
+}
+
+static int only_count(void *arg, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    return 0;
+}
+
+int mirror_verify(struct mirror *m)
+{
+    struct plan p = {.rules.compares = true, .divert = only_count};
+    const int rc = run_plan(m, &p);
+    if (rc < 0 || p.puts + p.deletions == 0) return rc;
+    return CLI_INVALID(m->em,
+                       "the destination differs from revision %" PRId64 " of the source in %" PRIu64
+                       " key(s), so something else has changed it; --delete-extra makes it equal",
+                       m->revision, p.puts + p.deletions);
+}

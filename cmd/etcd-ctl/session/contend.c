@@ -1,0 +1,203 @@
+/* The client's side of the recipe in lock/lock.h.
+ *
+ * It does not call the Lock service: a member deletes a waiter's key when the connection breaks,
+ * whereas here the waiter keeps its place in the queue and continues on another member. */
+#include "contend.h"
+
+#include "../follow/follower.h"
+#include "../keys/call.h"
+#include "base/text.h"
+#include "os/seed.h"
+
+enum {
+    PAUSE_MS = 100, /* after a watch that was refused */
+    PAUSE_MS_MAX = 1000,
+    UNQUEUED = -1 /* the state before those of lock/lock.h */
+};
+
+/* Sends the txn that `state` calls for. Returns its response, until the next call, or NULL. */
+static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *c, int state,
+                                             struct errmsg *em)
+{
+    const struct bytes value = c->proposal != NULL ? *c->proposal : BYTES_EMPTY;
+    struct buf request;
+    buf_init(&request, ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);
+    const int rc = state == UNQUEUED      ? lock_put_enqueue(&c->claim, value, &request)
+                   : state == LOCK_SHARED ? lock_put_adopt(&c->claim, NULL, &request)
+                                          : lock_put_check(&c->claim, &request);
+    if (rc < 0) (void)cli_fail_rc(em, rc);
+    const void *r = rc < 0 ? NULL : ctl_txn_packed(ctl, CTL_PERSISTENT, buf_bytes(&request), em);
+    buf_deinit(&request);
+    return r;
+}
+
+/* Returns when the predecessor, if any, or the contender's own key is deleted, or when the watch
+ * fails. The check that follows finds out which, and reports an error that lasts. Returns false if
+ * the job is cancelled. */
+static bool await_deletion(struct ctl *ctl, struct contender *c, struct bytes predecessor,
+                           int64_t revision)
+{
+    struct client_watcher other = {
+        .key = predecessor, .next = revision + 1, .deletions_only = true};
+    struct errmsg ignored = {""};
+    struct follower f;
+    int rc = 0;
+    follow_init(&f, ctl);
+    f.watch.progress_interval_ns = 0; /* after a compaction, one check is enough */
+    if (predecessor.len > 0) client_watch_add(&f.watch, &other);
+    follow_range(&f, c->claim.key, BYTES_EMPTY, revision);
+    f.range.deletions_only = true;
+    while ((rc = follow_next(&f, SESSION_NEVER, &ignored)) == 0 && f.response->n_events == 0)
+        continue;
+    follow_deinit(&f);
+    if (rc < 0 && rc != E_INTR) thread_pause(backoff_next_ms(&c->pause) * 1000000);
+    return rc != E_INTR;
+}
+
+static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
+{
+    const Etcdserverpb__TxnResponse *r = call(s->ctl, c, UNQUEUED, em);
+    if (r == NULL) return CLI_ERROR;
+    int state = lock_read_enqueue(&c->claim, r);
+    while (state == LOCK_WAITING || state == LOCK_SHARED) {
+        struct bytes predecessor = BYTES_EMPTY;
+        if (state == LOCK_WAITING && c->only_tries)
+            return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
+        r = call(s->ctl, c, state, em);
+        if (r == NULL) return CLI_ERROR;
+        state = state == LOCK_SHARED ? lock_read_adopt(&c->claim, r)
+                                     : lock_read_check(&c->claim, r, &predecessor);
+        if (predecessor.len > 0 && !await_deletion(s->ctl, c, predecessor, r->header->revision))
+            return cli_fail_rc(em, E_INTR);
+    }
+    if (state == LOCK_EXPIRED) s->lost = true;
+    if (state != LOCK_OWNED) return cli_fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
+    c->revision = r->header->revision;
+    return CLI_OK;
+}
+
+static int show_key(struct ctl *ctl, struct bytes key, struct errmsg *em)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = cli_data(key);
+    const Etcdserverpb__RangeResponse *r = ctl_call(ctl, CTL_PERSISTENT, &request.base, em);
+    if (r == NULL) return CLI_ERROR;
+    if (r->n_kvs == 0) return cli_fail(em, CLI_ERROR, "lock lost on init");
+    int status = cli_print_range(&ctl->printer, r, em);
+    int rc = cli_out_flush(&ctl->out);
+    return status == CLI_OK && rc < 0 ? cli_fail_rc(em, rc) : status;
+}
+
+static int acquire(struct session *s, void *arg, struct errmsg *em)
+{
+    struct contender *c = arg;
+    int status = session_grant(s, c->ttl_s, em);
+    if (status != CLI_OK) return status;
+    if (lock_claim_init(&c->claim, c->name, s->lease, &s->ctl->arena) < 0) {
+        return cli_fail_rc(em, E_NOMEM);
+    }
+    backoff_init(&c->pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
+    status = await_turn(s, c, em);
+    return status == CLI_OK && c->shows_key ? show_key(s->ctl, c->claim.key, em) : status;
+}
+
+static int expired(const struct contender *c, struct errmsg *em)
+{
+    return cli_fail(em, CLI_ERROR, "%ssession expired", c->proposal != NULL ? "elect: " : "");
+}
+
+int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
+{
+    const struct ctl_globals *g = &s->ctl->globals;
+    uint64_t deadline_ns = SESSION_NEVER;
+    if (c->wait_timeout_ns > 0) {
+        deadline_ns = ctl_now_ns() + (uint64_t)c->wait_timeout_ns;
+    } else if (c->only_tries) { /* the renewer logs in too */
+        deadline_ns = ctl_now_ns() +
+                      (uint64_t)(g->command_timeout_ns > 0 ? g->command_timeout_ns : 0) +
+                      (uint64_t)(g->dial_timeout_ns > 0 ? g->dial_timeout_ns : 0);
+    }
+    enum session_event event = session_run(s, acquire, c, deadline_ns, em);
+    if (s->lost || event != SESSION_DONE) ctl_forget_error(s->ctl, em);
+    if (s->lost) return expired(c, em);
+    if (event == SESSION_DONE) return s->job_status;
+    if (s->job_status == CLI_OK && (event == SESSION_TIMEOUT || c->shows_key)) {
+        /* The turn came at the same moment. A signal is left for contend_hold(). */
+        if (event == SESSION_SIGNAL) (void)raise(s->signal.si_signo);
+        return CLI_OK;
+    }
+    if (event == SESSION_SIGNAL) return cli_fail(em, CLI_ERROR, "context canceled");
+    s->hurries = c->only_tries;
+    if (c->wait_timeout_ns <= 0) {
+        (void)ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
+        errmsg_prefix(em,
+                      "cannot tell whether \"%s\" is held (--try); the cluster may lack a majority",
+                      cli_text(c->name));
+        return CLI_ERROR;
+    }
+    char timeout[TEXT_DURATION_BYTES_MAX];
+    (void)text_duration(c->wait_timeout_ns, timeout);
+    errmsg_set(em, "\"%s\" was not acquired within %s (--wait-timeout)", cli_text(c->name),
+               timeout);
+    return CONTEND_TIMED_OUT;
+}
+
+/* A job: waits until the owner's key is gone. */
+static int guard(struct session *s, void *arg, struct errmsg *em)
+{
+    struct contender *c = arg;
+    backoff_reset(&c->pause);
+    for (int64_t revision = c->revision; await_deletion(s->ctl, c, BYTES_EMPTY, revision);) {
+        const Etcdserverpb__TxnResponse *r = call(s->ctl, c, LOCK_OWNED, em);
+        if (r == NULL) break;
+        if (!r->succeeded || r->header == NULL) {
+            session_renew_now(s);
+            return CLI_OK;
+        }
+        revision = r->header->revision;
+    }
+    return CLI_ERROR;
+}
+
+void contend_guard(struct session *s, struct contender *c)
+{
+    (void)session_start(s, guard, c, &c->guard_error);
+}
+
+int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
+{
+    enum session_event event = SESSION_CHILD;
+    contend_guard(s, c);
+    while (event == SESSION_CHILD || event == SESSION_DONE)
+        event = session_wait(s, SESSION_NEVER);
+    return event == SESSION_LOST ? expired(c, em) : CLI_OK;
+}
+
+/* A job. The key outlives its lease if another client has put it without one. */
+static int delete_key(struct session *s, void *arg, struct errmsg *em)
+{
+    const struct contender *c = arg;
+    Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    struct ctl_rpc rpc = {.repeats = true /* no other contender has this key */,
+                          .needs_leader = true};
+    request.key = cli_data(c->claim.key);
+    return ctl_call(s->ctl, &rpc, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
+}
+
+int contend_release(struct session *s, struct contender *c, int status, struct errmsg *em)
+{
+    struct errmsg ignored = {""};
+    int released = session_close(s, status == CLI_OK ? em : &ignored);
+    if (released == CLI_OK && c->claim.revision != 0 &&
+        session_run(s, delete_key, c, SESSION_NEVER, &ignored) == SESSION_DONE &&
+        s->job_status != CLI_OK)
+        cli_warn(&s->ctl->err, "cannot make sure that %s is deleted: %s", cli_text(c->claim.key),
+                 ignored.text);
+    if (status != CLI_OK) return status;
+    if (released == CLI_OK || s->lost) {
+        ctl_forget_error(s->ctl, em);
+        return CLI_OK;
+    }
+    errmsg_prefix(em, "cannot revoke the lease, which will expire by itself");
+    return CLI_ERROR;
+}

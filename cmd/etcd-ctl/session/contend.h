@@ -1,0 +1,39 @@
+/* What `lock` and `elect` share: waiting for a turn, and holding it until a signal. */
+#ifndef ETCD_CTL_SESSION_CONTEND_H
+#define ETCD_CTL_SESSION_CONTEND_H
+
+#include "lock/lock.h"
+#include "session.h"
+
+/* The exit code of --wait-timeout. */
+enum { CONTEND_TIMED_OUT = 9 };
+
+struct contender {
+    struct bytes name;
+    const struct bytes *proposal; /* the key's value; NULL for a lock */
+    int64_t ttl_s;
+    int64_t wait_timeout_ns; /* 0 or less: no limit */
+    bool only_tries;         /* fail with exit code 9 instead of waiting for another holder */
+    bool shows_key;          /* print the key, as `get` does, once it owns the lock */
+
+    struct lock_claim claim;
+    int64_t revision; /* at which it was seen to own the lock: the fencing token */
+    struct backoff pause;
+    struct errmsg guard_error;
+};
+
+/* Grants the session's lease and waits until the contender owns the lock. Returns an exit code. */
+int contend_acquire(struct session *s, struct contender *c, struct errmsg *em);
+
+/* Watches the owner's key until the session is closed, so that a revoked lease is reported at once:
+ * the next holder has the lock by then. If the watch fails, the next renewal finds it out. */
+void contend_guard(struct session *s, struct contender *c);
+
+/* Waits for a signal. Returns an exit code, which is an error if the lease is lost first. */
+int contend_hold(struct session *s, struct contender *c, struct errmsg *em);
+
+/* Closes the session, which releases the lock, and deletes the key in case it has lost its lease.
+ * Returns `status`, or if that is CLI_OK the result of the release. */
+int contend_release(struct session *s, struct contender *c, int status, struct errmsg *em);
+
+#endif

@@ -1,0 +1,98 @@
+/* A session of a command that waits: signals handled in one place, and a lease kept alive.
+ *
+ * The main thread only waits for events. A job that talks to the cluster runs on a thread of its
+ * own, so that a signal, a timeout or the loss of the lease can cancel it, and a third thread with
+ * its own connections renews the lease. Unless noted, the functions belong to the main thread. */
+#ifndef ETCD_CTL_SESSION_H
+#define ETCD_CTL_SESSION_H
+
+#include <signal.h>
+#include <stdatomic.h>
+
+#include "../ctl.h"
+#include "client/lease.h"
+#include "os/thread.h"
+
+#define SESSION_NEVER UINT64_MAX
+
+enum session_event {
+    SESSION_DONE,   /* the job has ended */
+    SESSION_SIGNAL, /* see `signal` */
+    SESSION_CHILD,  /* a child process may have ended */
+    SESSION_LOST,   /* the lease is gone, or was not renewed within its TTL; reported once */
+    SESSION_TIMEOUT
+};
+
+struct session;
+
+/* Returns an exit code. It may use `ctl->client`, `ctl->arena` and the printer, and must return
+ * when the client is interrupted. */
+typedef int (*session_job)(struct session *s, void *arg, struct errmsg *em);
+
+struct session {
+    struct ctl *ctl;
+    pthread_t main;
+    sigset_t signals;
+    siginfo_t signal; /* of the last SESSION_SIGNAL */
+
+    session_job job;
+    void *job_arg;
+    struct thread job_thread;
+    bool job_started; /* its thread has yet to be joined */
+    int job_status;
+    struct errmsg *job_error;
+    atomic_bool job_done;
+
+    int64_t lease; /* 0 before it is granted */
+    /* Belongs to the renewer's thread, which runs while the keeper has a client. */
+    struct client_keeper keeper;
+    struct errmsg loss; /* once `lost`: why renewals failed; empty if the lease is gone */
+    struct thread renewer_thread;
+    atomic_bool closing;
+    atomic_bool lost;
+    bool loss_reported;
+    bool hurries; /* session_close() gives the revocation one short try */
+};
+
+/* Makes one more signal an event, unless it is ignored. */
+void session_take_signal(struct session *s, int number);
+
+/* Blocks the signals for good, and connects unless that has been done. Returns an exit code. */
+int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
+
+/* Cancels the job, stops the renewals and revokes the lease, if there is one, which deletes its
+ * keys. Sets `lost` if the lease was gone already. Returns an exit code. */
+int session_close(struct session *s, struct errmsg *em);
+
+/* Cancels the job and stops the renewals, so that another job can call session_grant(). Until that
+ * succeeds, session_close() still revokes the old lease. */
+void session_abandon(struct session *s);
+
+/* Ends the process by the signal `number` if that is SIGHUP, SIGINT or SIGTERM, so that a parent
+ * sees the cause. Otherwise returns a shell's exit code for the signal. */
+int session_end_by(int number);
+
+/* Waits for the next event. */
+enum session_event session_wait(struct session *s, uint64_t deadline_ns);
+
+/* Starts a job that runs until it ends or the session is closed; one at a time. Borrows `arg` and
+ * `em` until then. Returns false, with the reason in `em`, if there is no thread for it. */
+bool session_start(struct session *s, session_job job, void *arg, struct errmsg *em);
+
+/* Runs a job until it ends, or cancels it at the first other event. Returns that event; with
+ * SESSION_DONE, `job_status` and `em` are the job's result. */
+enum session_event session_run(struct session *s, session_job job, void *arg, uint64_t deadline_ns,
+                               struct errmsg *em);
+
+/* --- for jobs --------------------------------------------------------------------------------- */
+
+/* Grants the session's lease and starts its renewal. Returns an exit code. */
+int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em);
+
+/* Has the granted lease renewed now, which finds out whether it is lost. */
+void session_renew_now(struct session *s);
+
+/* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */
+int session_reach(struct session *s, struct errmsg *em);
+
+#endif

@@ -1,0 +1,47 @@
+/* The command of `lock` and `register`; see supervise.h. */
+#include "supervise.h"
+
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "../child.h"
+
+/* From SIGTERM to SIGKILL. */
+#define KILL_DELAY_NS (5 * UINT64_C(1000000000))
+/* Between searches for processes that are being ended; only children announce their end. */
+#define SEARCH_NS (UINT64_C(100) * 1000000)
+
+int supervise_start(struct supervisor *v, struct session *session, const struct cli_words *command,
+                    char *const *variables, bool shares_input, struct errmsg *em)
+{
+    const struct child_streams ours = {.in = STDIN_FILENO, .out = -1, .err = -1};
+    v->session = session;
+    v->signaled = false;
+    family_init(&v->family);
+    return child_start(command, variables, shares_input ? &ours : NULL, &v->family.command, em);
+}
+
+enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
+{
+    const siginfo_t *info = &v->session->signal;
+    enum session_event event = session_wait(v->session, deadline_ns);
+    if (event != SESSION_SIGNAL) return event;
+    /* The terminal sends its signals to the whole process group, the command included. */
+    bool from_terminal = info->si_code == SI_KERNEL && info->si_signo != SIGHUP;
+    if (!from_terminal && v->family.command != 0) (void)kill(v->family.command, info->si_signo);
+    v->signaled = true;
+    return event;
+}
+
+void supervise_finish(struct supervisor *v, bool force)
+{
+    struct family *f = &v->family;
+    const uint64_t kill_ns = ctl_now_ns() + KILL_DELAY_NS;
+    if (!force && !(v->signaled && WIFSIGNALED(f->status))) return;
+    (void)family_signal(f, SIGTERM);
+    for (;;) {
+        bool runs = family_reap(f);
+        if (!family_signal(f, ctl_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
+        (void)supervise_wait(v, ctl_now_ns() + SEARCH_NS);
+    }
+}

@@ -1,0 +1,21 @@
+/* The current content of a data directory: its store plus the committed entries that only its WAL
+ * holds, as a crash leaves them.
+ *
+ * When there are such entries, they are applied to a temporary copy of the store in `temp_dir`. The
+ * directory itself is never changed. Thread: one at a time. */
+#ifndef OFFLINE_DIR_CURRENT_H
+#define OFFLINE_DIR_CURRENT_H
+
+#include "offline/db_file.h"
+
+/* Opens FILE as offline_db_open() does. For a data directory, unless `o->store_only`, the result
+ * includes the committed tail of the WAL in `o->wal_dir` or member/wal (dir.h). These are reported
+ * to `o->warn`: a missing member/wal, entries that are not known to be committed, a member that has
+ * diverged, and a directory that the server refuses.
+ *
+ * Owner:   borrows `o` until offline_db_close(); gives `*out`.
+ * Errors:  those of offline_dir_open() and offline_dir_catch_up(). */
+int offline_db_open_current(const struct offline_opts *o, const char *path, struct offline_db **out,
+                            struct errmsg *em);
+
+#endif

@@ -1,0 +1,156 @@
+/* A data directory as the next start of its member would find it. Every tool opens one here.
+ *
+ * The decisions are those of the server's start code (storage/start.h): which file is the store,
+ * whether the WAL belongs to it, and which entries are not applied yet. Opening changes nothing.
+ * Thread: one at a time. */
+#ifndef OFFLINE_DIR_H
+#define OFFLINE_DIR_H
+
+#include "offline/db_replace.h"
+#include "offline/dir/paths.h"
+#include "storage/start.h"
+#include "storage/transfer.h"
+
+enum offline_dir_use {
+    OFFLINE_DIR_STORE,  /* only the store and the markers; works with any WAL */
+    OFFLINE_DIR_READ,   /* also the WAL; takes no lock */
+    OFFLINE_DIR_WRITE,  /* the same, and keeps servers out until offline_dir_unlock() */
+    OFFLINE_DIR_REWRITE /* only member/snap/db, locked, for a copy that keeps every row */
+};
+
+/* Work that a crash has interrupted, and that the next start finishes. */
+enum offline_dir_work {
+    OFFLINE_DIR_SETTLED,
+    OFFLINE_DIR_CONVERTING, /* the store is db.upstream */
+    OFFLINE_DIR_INSTALLING, /* the store is INDEX.snap.db */
+    OFFLINE_DIR_REBUILDING  /* the store is missing, or older than the newest snapshot */
+};
+
+/* An error that does not keep a directory from being opened. */
+struct offline_dir_error {
+    int rc;
+    struct errmsg em;
+};
+
+/* In the caller's storage, not to be moved. Callers only read it. */
+struct offline_dir {
+    const struct offline_opts *o;
+    struct datadir paths;
+    /* These four are also set if the store cannot be opened. */
+    char store_path[STORAGE_PATH_BYTES_MAX];
+    enum offline_dir_work work;
+    bool diverged;  /* member/diverged exists */
+    bool rejoining; /* member/rejoin exists */
+
+    struct offline__target store;
+    struct storage_state state;       /* its `members` are NULL if they cannot be read */
+    struct offline_dir_error refusal; /* why the server does not start here */
+
+    /* The entries after the store. They can often be read in spite of a refusal. */
+    bool has_wal;
+    struct offline_dir_error tail_error;
+    struct wal_snapshot stored; /* the store's last entry */
+    const struct raft_entry *tail;
+    size_t tail_count;
+    uint64_t member_id;
+
+    /* The store with the committed part of the tail; set by offline_dir_catch_up(). */
+    struct offline_db *current; /* store.db, if that lacks nothing */
+    struct membership *members;
+    struct wal_snapshot applied;
+
+    /* private */
+    struct wal_opts wal;
+    struct storage_start start;
+};
+
+/* Opens the data directory `root` (paths.h), with the WAL in `wal_dir`, or in member/wal if
+ * that is NULL or "". Call offline_dir_close() also after an error.
+ *
+ * Owner:  borrows `o` until then.
+ * Errors: those of offline_db_open(); E_CONFIG a restore has not finished; E_EXIST there are two
+ *         stores of upstream's. */
+int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const char *root,
+                     const char *wal_dir, enum offline_dir_use use, struct errmsg *em);
+
+void offline_dir_unlock(struct offline_dir *d);
+void offline_dir_close(struct offline_dir *d);
+
+/* Reads the consistent index, the versions and the members of a store into the zeroed `*out`, for
+ * which storage_state_deinit() follows in any case. Errors: E_CORRUPT, E_NOMEM, E_IO. */
+int offline_dir_read_state(struct offline_db *db, struct storage_state *out, struct errmsg *em);
+
+/* Returns true if no member has started on this restored directory, so that its WAL, wherever that
+ * is, ends with a snapshot at the store's index. */
+bool offline_dir_is_unused_restore(const struct offline_dir *d);
+
+/* Describes `d->work`, which is not OFFLINE_DIR_SETTLED. Returns static text. */
+const char *offline_dir_work_text(const struct offline_dir *d);
+
+/* Reports a text to `d->o->warn`. */
+void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* Returns whether `file` is a member's store that was named together with a WAL. */
+bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir);
+#define OFFLINE_WAL_DIR_IGNORED                                                                    \
+    "--wal-dir is ignored for a file; name the data directory to include its WAL"
+
+/* Warns if the member is marked as diverged, or as being replaced. */
+void offline_dir_warn_of_marks(const struct offline_dir *d);
+
+/* --- the entries that are not applied yet (tail.c) ---------------------------------------- */
+
+/* Returns the number of entries after `index` that carry a request. */
+size_t offline_dir_requests_after(const struct offline_dir *d, raft_index index);
+
+struct offline_catch_up {
+    bool takes_all;  /* also the entries that are not known to be committed */
+    bool skips_v2;   /* requests of the v2 API are left out, instead of being an error */
+    bool keeps_kind; /* the copy has the store's kind and format; otherwise it is LMDB */
+};
+
+/* Sets `current`, `members` and `applied`. If the tail has requests, the committed ones are applied
+ * to a temporary copy. After an error, the three describe the store alone.
+ * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of the
+ * copy. */
+int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
+
+/* After that: returns the size of the cluster. It counts this member even if the store does not
+ * list it, as while it joins. */
+size_t offline_dir_member_count(const struct offline_dir *d);
+
+/* Gives `current`, or the store before a catch-up. Only offline_dir_close() may follow. */
+struct offline_db *offline_dir_take(struct offline_dir *d);
+
+/* --- changes outside the log (change.c), with OFFLINE_DIR_WRITE --------------------------- */
+
+/* Checks that the server would start on this store and WAL, and catches up. `em` names the step
+ * that helps. Errors: E_UNSUPPORTED, `refusal`, those of offline_dir_catch_up(). */
+int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
+
+/* Puts `current` in the place of the store, if they differ. The WAL is synced first, and a
+ * snapshot follows if the entries call for one, as in offline_dir_cover_hazards().
+ * Errors: those of the WAL and of convert_publish(). */
+int offline_dir_apply(struct offline_dir *d, struct errmsg *em);
+
+struct offline_change {
+    struct convert_copy copy;         /* of the new store, whose consistent index is `applied` */
+    const struct membership *members; /* of the new store */
+    const char *name;                 /* of the temporary file, db.tmp.NAME */
+    struct wal_change what;           /* for a later `restore --replay` */
+};
+
+/* Does offline_dir_apply(), records a raft snapshot that no member replays across
+ * (storage/history.h), and then replaces the store. After an error or a crash, the directory holds
+ * the old data or the new. `bytes`, the new size, may be NULL. Errors: as offline_dir_apply(). */
+int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
+                       struct errmsg *em);
+
+/* If upstream would replay an applied entry on which it panics (apply/hazard.h), records the raft
+ * snapshot that the next start of our server would take. Like that start, completes the header of
+ * the last segment. Call it before any other change; it also works with OFFLINE_DIR_READ.
+ * Errors: those of the WAL and of snap_write(). */
+int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em);
+
+#endif

@@ -1,0 +1,127 @@
+/* Identifying members and generations; see identity.h. */
+#include "offline/install/identity.h"
+
+#include <stdio.h>
+
+#include "backup/archive.h"
+#include "backup/clock.h"
+#include "backup/revision.h"
+#include "offline/db_rows.h"
+#include "offline/dir/dir.h"
+#include "offline/replay/evidence.h"
+#include "offline/restore_int.h"
+
+enum { UNWRITTEN_ENTRIES_MAX = 10000 /* a longer WAL is not searched for a client's write */ };
+
+/* No cluster gets this far without a restore: it is the revision that the clock gave in 2001. */
+#define RAISED_REVISION (BACKUP_REVISIONS_PER_MS * INT64_C(1000000000000))
+
+static void read_store(const struct offline_opts *o, const char *path,
+                       struct offline__identity *out, struct membership **members)
+{
+    struct offline_db *db = NULL;
+    struct storage_state state = {0};
+    struct offline__marks marks;
+    struct errmsg ignored = {""};
+    out->has_store = offline_db_open(o, path, &db, &ignored) == 0 &&
+                     offline_dir_read_state(db, &state, &ignored) == 0 &&
+                     offline__marks_read(db, &marks, &ignored) == 0;
+    if (out->has_store) {
+        const struct member *m = membership_find(state.members, out->ids.node_id);
+        if (m != NULL && m->name.len > 0)
+            (void)snprintf(out->name, sizeof out->name, "%.*s", (int)m->name.len, m->name.data);
+        out->applied = state.consistent_index;
+        out->member_count = membership_count(state.members);
+        out->compacted = marks.compacted;
+        (void)offline__seek_latest(offline_db_face(db), &out->revision);
+        if (out->revision < out->compacted) out->revision = out->compacted;
+    }
+    if (out->has_store && members != NULL) {
+        membership_unref(*members);
+        *members = membership_ref(state.members);
+    }
+    storage_state_deinit(&state);
+    offline_db_close(db);
+}
+
+struct offline__identity offline__identify(const struct offline_opts *o, const char *store,
+                                           const char *wal, struct membership **members)
+{
+    const struct backup_dir dir = {o->disk, o->alloc, wal};
+    struct offline__identity id = {.ids = backup_archive_owner(&dir)};
+    (void)backup_archive_end(&dir, &id.wal_end, NULL);
+    read_store(o, store, &id, members);
+    return id;
+}
+
+struct offline__identity offline__identify_aside(const struct offline_opts *o,
+                                                 const struct offline_swap *s, unsigned generation)
+{
+    struct wal_path store = {""};
+    (void)wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, generation).text, "db", &store, NULL);
+    return offline__identify(o, store.text, offline_swap_path(s, s->wal, generation).text, NULL);
+}
+
+bool offline__can_undo(const struct offline_swap *s, unsigned generation)
+{
+    return offline_swap_exists(s, offline_swap_path(s, s->wal, generation).text) &&
+           offline_swap_has_files(s, generation);
+}
+
+/* Only a restore writes a raft snapshot in term 1. A member deletes it after five later ones. */
+static void note_files(const struct offline_swap *s, enum offline_place place,
+                       struct offline_generation *g)
+{
+    const struct wal_path dir = offline_swap_path(s, place, g->number);
+    struct wal_fs_names names = {0};
+    (void)wal_fs_list(s->disk, s->alloc, dir.text, &names, NULL);
+    for (size_t i = 0; i < names.count; i++) {
+        const char *name = names.v[i];
+        struct wal_path path;
+        if (place == OFFLINE_SNAP) g->is_restore |= wal_fs_has_prefix(name, "0000000000000001-");
+        if (strcmp(name, "db") != 0 && !wal_fs_has_suffix(name, ".wal")) continue;
+        if (wal_fs_join(dir.text, name, &path, NULL) < 0) continue;
+        const int64_t written_ms = backup_time_modified_ms(path.text);
+        if (written_ms > g->written_ms) g->written_ms = written_ms;
+    }
+    wal_fs_names_deinit(&names);
+}
+
+/* A founding or a restore writes one entry for each member, and only a leader adds more. */
+static bool had_leader(const struct offline__identity *id)
+{
+    return !id->has_store || id->applied > id->member_count ||
+           id->wal_end > (int64_t)id->member_count;
+}
+
+static bool is_unwritten_restore(const struct offline_swap *s, const struct offline_generation *g,
+                                 const struct offline__identity *id)
+{
+    const struct wal_opts o = {.disk = s->disk, .alloc = s->alloc};
+    return g->is_restore && id->has_store && id->wal_end <= UNWRITTEN_ENTRIES_MAX &&
+           offline_wal_has_no_write(&o, offline_swap_path(s, s->wal, g->number).text, id->applied);
+}
+
+void offline__list_generations(const struct offline_opts *o, struct offline_installed *out)
+{
+    const struct offline_swap *s = &out->swap;
+    const unsigned last = offline_swap_last(s);
+    struct offline_generation *first_led = NULL;
+    out->generation_count = 0;
+    for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
+        if (!offline__can_undo(s, n)) continue;
+        const struct offline__identity id = offline__identify_aside(o, s, n);
+        struct offline_generation *g = &out->generations[out->generation_count++];
+        *g = (struct offline_generation){.number = n,
+                                         .cluster_id = id.ids.cluster_id,
+                                         .revision = id.revision,
+                                         .had_leader = had_leader(&id),
+                                         .is_restore = id.revision >= RAISED_REVISION};
+        note_files(s, OFFLINE_SNAP, g);
+        note_files(s, s->wal, g);
+        g->has_served = g->had_leader && !is_unwritten_restore(s, g, &id);
+        if (g->had_leader) first_led = g;
+    }
+    /* A cluster may begin with a restore, and only ever be read. */
+    if (first_led != NULL) first_led->has_served = true;
+}

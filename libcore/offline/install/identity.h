@@ -1,0 +1,35 @@
+/* What an installation reads of the members that it moves. Thread: one at a time. */
+#ifndef OFFLINE_INSTALL_IDENTITY_H
+#define OFFLINE_INSTALL_IDENTITY_H
+
+#include "offline/install/install.h"
+#include "pb/raftpb.h"
+
+enum { OFFLINE__NAME_BYTES = 256 };
+
+/* What can be read of a member. The rest is zero. */
+struct offline__identity {
+    struct pb_metadata ids;
+    int64_t wal_end;
+    bool has_store;
+    char name[OFFLINE__NAME_BYTES];
+    uint64_t applied, member_count;
+    int64_t compacted, revision;
+};
+
+/* Reads a store and a WAL directory. Unless `members` is NULL, a store that can be read replaces
+ * `*members`, which is NULL or a reference of the caller's. */
+struct offline__identity offline__identify(const struct offline_opts *o, const char *store,
+                                           const char *wal, struct membership **members);
+
+/* Reads the files that are set aside as `generation`. */
+struct offline__identity offline__identify_aside(const struct offline_opts *o,
+                                                 const struct offline_swap *s, unsigned generation);
+
+/* Returns whether an undo with the directories of `s` can bring `generation` back. */
+bool offline__can_undo(const struct offline_swap *s, unsigned generation);
+
+/* Fills `out->generations` with those that it can. */
+void offline__list_generations(const struct offline_opts *o, struct offline_installed *out);
+
+#endif

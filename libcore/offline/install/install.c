@@ -1,0 +1,340 @@
+/* The checks and the order of an installation; see install.h. */
+#include "offline/install/install.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "base/err.h"
+#include "offline/check.h"
+#include "offline/install/copy.h"
+#include "offline/install/identity.h"
+#include "offline/snap_look.h"
+#include "offline/wal_check.h"
+#include "os/disk.h"
+#include "os/filelock.h"
+
+enum { COMPARE_BYTES = 32 * 1024 };
+
+struct installation {
+    const struct offline_install *job;
+    struct offline_swap *swap;
+    struct offline__identity old, new;
+    struct membership *members; /* of `new` */
+    struct filelock marker, store, segment;
+};
+
+/* --- the two members -------------------------------------------------------------------------- */
+
+/* A restore writes one entry for each member. */
+static int check_source(const struct installation *in, struct errmsg *em)
+{
+    const struct offline__identity *n = &in->new;
+    const char *source = in->job->source;
+    if (n->name[0] != '\0' && n->applied == n->member_count && n->wal_end == (int64_t)n->applied)
+        return 0;
+    const bool is_stream = strcmp(source, "-") == 0;
+    errmsg_set(em,
+               "%s is not a member as a restore has left it; %s after `snapshot restore --all "
+               "--output-dir OUT`",
+               is_stream ? "standard input" : source,
+               is_stream ? "send `tar --format ustar -cC OUT/NAME .`" : "give OUT/NAME");
+    return E_CONFIG;
+}
+
+/* A store whose compacted revision is below the restore's does not descend from it. */
+static bool has_run_on(const struct offline__identity *old, const struct offline__identity *new)
+{
+    if (old->has_store && old->compacted < new->compacted) return false;
+    const bool same = old->ids.cluster_id != 0
+                          ? old->ids.cluster_id == new->ids.cluster_id
+                          : new->compacted > 0 && old->compacted == new->compacted;
+    return same && (old->wal_end > new->wal_end || old->applied > new->applied);
+}
+
+static int check_pair(const struct installation *in, struct errmsg *em)
+{
+    const char *root = in->job->data_dir;
+    const char *name = in->job->name[0] != '\0' ? in->job->name : in->old.name;
+    const int rc = check_source(in, em);
+    if (rc < 0) return rc;
+    if (name[0] != '\0' && strcmp(name, in->new.name) != 0) {
+        errmsg_set(em,
+                   "%s belongs to member \"%s\", but the restored member is \"%s\"; install each "
+                   "member on its own machine, or give --name if it is being renamed",
+                   root, name, in->new.name);
+        return E_CONFIG;
+    }
+    if (!has_run_on(&in->old, &in->new)) return 0;
+    errmsg_set(em,
+               "the member in %s has already run on this restore, or under its cluster ID %" PRIx64
+               ", and would lose writes that it has acknowledged; start it as it is, or restore "
+               "all members again with --bump-revision auto",
+               root, in->new.ids.cluster_id);
+    return E_CONFIG;
+}
+
+/* After an undo or another installation, what the member has acknowledged is set aside. */
+static int check_set_aside(const struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    const unsigned last = offline_swap_last(s);
+    for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
+        const struct offline__identity aside = offline__identify_aside(in->job->opts, s, n);
+        if (!has_run_on(&aside, &in->new)) continue;
+        errmsg_set(em,
+                   "the member in %s has already run on this restore, and would lose writes that "
+                   "it has acknowledged; bring those files back with --undo %u, or restore all "
+                   "members again with --bump-revision auto",
+                   s->paths.root, n);
+        return E_CONFIG;
+    }
+    return 0;
+}
+
+/* --- the directories -------------------------------------------------------------------------- */
+
+static struct wal_opts wal_opts_of(const struct offline_swap *s)
+{
+    return (struct wal_opts){.disk = s->disk, .alloc = s->alloc};
+}
+
+static bool has_wal(const struct offline_swap *s, const char *dir)
+{
+    const struct wal_opts o = wal_opts_of(s);
+    bool exists = false;
+    return wal_exists(&o, dir, &exists, NULL) == 0 && exists;
+}
+
+/* A wrong path must not look like a restore, while the server goes on with its real directories. */
+static int check_target(const struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    struct disk_stat st;
+    const int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
+    if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
+    if (in->job->empty || in->job->undo != 0) return 0;
+    if (!offline_swap_exists(s, s->paths.member)) {
+        errmsg_set(
+            em,
+            "%s has no member; mount its volume, give the server's --data-dir, or --empty if "
+            "the machine or its volume is new",
+            s->paths.root);
+        return E_CONFIG;
+    }
+    if (has_wal(s, s->paths.wal)) return 0;
+    /* Setting an emptied member aside again changes nothing. */
+    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db) && offline_swap_last(s) > 0)
+        return 0;
+    errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
+               s->paths.wal);
+    return E_CONFIG;
+}
+
+static void unlock_member(struct installation *in)
+{
+    filelock_drop(&in->store);
+    filelock_drop(&in->segment);
+}
+
+/* Files that cannot be locked for another reason are missing or damaged. */
+static int lock_member(struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    struct wal_fs_names names = {0};
+    struct wal_path last = {""};
+    (void)wal_fs_list(s->disk, s->alloc, s->paths.wal, &names, NULL);
+    for (size_t i = 0; i < names.count; i++) {
+        if (wal_fs_has_suffix(names.v[i], ".wal"))
+            (void)wal_fs_join(s->paths.wal, names.v[i], &last, NULL);
+    }
+    wal_fs_names_deinit(&names);
+    unlock_member(in);
+    const int64_t wait_ns = in->job->opts->lock_wait_ns;
+    if (filelock_wait(s->paths.db, wait_ns) != E_LOCKED &&
+        filelock_wait(last.text, wait_ns) != E_LOCKED) {
+        in->old = offline__identify(in->job->opts, s->paths.db, s->paths.wal, NULL);
+        if (filelock_take(s->paths.db, &in->store) != E_LOCKED &&
+            filelock_take(last.text, &in->segment) != E_LOCKED)
+            return 0;
+    }
+    errmsg_set(em, "the member in %s is running; stop all members first", s->paths.root);
+    return E_LOCKED;
+}
+
+static int mark(struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    int rc = offline_swap_mark(s, em);
+    if (rc < 0) return rc;
+    rc = filelock_take_dir(s->marker.text, &in->marker);
+    if (rc != E_LOCKED) return rc < 0 ? wal_fs_fail(em, rc, "open", s->marker.text) : 0;
+    errmsg_set(em, "another installation into %s is running; wait for it, or end it",
+               s->paths.root);
+    return rc;
+}
+
+/* --- the copy --------------------------------------------------------------------------------- */
+
+static void keep_fault(void *arg, enum offline_finding kind, const char *part, const char *text)
+{
+    if (kind == OFFLINE_FAULT) errmsg_set(arg, "%s", text);
+}
+
+/* Returns 0 if the restore's raft snapshot, which has the members, is intact. */
+static int check_snap_file(const struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    char name[sizeof "0000000000000001-0000000000000001.snap"];
+    struct offline_snap snap;
+    struct wal_path path;
+    (void)snprintf(name, sizeof name, "0000000000000001-%016" PRIx64 ".snap", in->new.applied);
+    int rc = wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, OFFLINE_STAGED).text, name, &path, em);
+    if (rc == 0) rc = offline_snap_read(s->disk, s->alloc, path.text, &snap, em);
+    if (rc == 0) offline_snap_deinit(&snap);
+    return rc;
+}
+
+static int verify(const struct installation *in, const char *store, const char *wal,
+                  struct errmsg *em)
+{
+    const struct wal_opts o = wal_opts_of(in->swap);
+    struct errmsg fault = {""};
+    const struct offline_check c = {
+        .opts = in->job->opts, .path = store, .finding = keep_fault, .arg = &fault};
+    struct offline_wal_report report = {.fault = OFFLINE_WAL_SOUND};
+    unsigned faults = 0;
+    int rc = offline_check(&c, &faults, em);
+    if (rc == 0) rc = offline_wal_check(&o, wal, in->new.applied, NULL, NULL, &report, em);
+    if (rc == 0 && faults == 0 && check_snap_file(in, &fault) < 0) faults++;
+    if (rc < 0 || (faults == 0 && report.fault == OFFLINE_WAL_SOUND)) return rc;
+    errmsg_set(em, "the restored member is damaged: %s; copy it again",
+               faults > 0 ? fault.text : report.words);
+    return E_CORRUPT;
+}
+
+static bool are_equal(const struct disk *d, const char *const paths[2])
+{
+    uint8_t data[2][COMPARE_BYTES];
+    struct disk_file *files[2] = {NULL, NULL};
+    size_t got[2] = {COMPARE_BYTES, 0};
+    bool equal = true;
+    for (size_t i = 0; i < 2 && equal; i++)
+        equal = d->open(d->arg, paths[i], DISK_READ, 0, &files[i]) == 0;
+    for (uint64_t at = 0; equal && got[0] == COMPARE_BYTES; at += COMPARE_BYTES) {
+        for (size_t i = 0; i < 2 && equal; i++)
+            equal = d->read(d->arg, files[i], at, data[i], COMPARE_BYTES, &got[i]) == 0;
+        equal = equal && bytes_eq(bytes_of(data[0], got[0]), bytes_of(data[1], got[1]));
+    }
+    for (size_t i = 0; i < 2; i++) {
+        if (files[i] != NULL) d->close(d->arg, files[i]);
+    }
+    return equal;
+}
+
+/* Checks the new member at these paths. Returns 1 if it is in place already. */
+static int consider(struct installation *in, const char *store, const char *wal, struct errmsg *em)
+{
+    const struct offline__identity *old = &in->old;
+    in->new = offline__identify(in->job->opts, store, wal, &in->members);
+    const int rc = check_pair(in, em);
+    if (rc < 0) return rc;
+    const char *const stores[2] = {store, in->swap->paths.db};
+    const bool same_wal = old->ids.cluster_id == in->new.ids.cluster_id &&
+                          old->ids.node_id == in->new.ids.node_id &&
+                          old->wal_end == in->new.wal_end;
+    return same_wal && are_equal(in->swap->disk, stores) ? 1 : check_set_aside(in, em);
+}
+
+/* A directory is checked before it is copied, and again afterwards, as a stream has to be.
+ *
+ * The member is not locked during the copy. Upstream's server would wait for the lock, and then
+ * run on the store that has been set aside, with the new WAL. */
+static int install(struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    const struct wal_opts o = wal_opts_of(s);
+    const struct wal_path wal = offline_swap_path(s, s->wal, OFFLINE_STAGED);
+    const char *source = in->job->source;
+    const bool is_stream = strcmp(source, "-") == 0;
+    struct datadir from;
+    struct wal_path store;
+    unlock_member(in);
+    int rc = wal_fs_join(offline_swap_path(s, OFFLINE_SNAP, OFFLINE_STAGED).text, "db", &store, em);
+    if (rc == 0) rc = datadir_init(&from, source, NULL);
+    if (rc == 0 && !is_stream) rc = consider(in, from.db, from.wal, em);
+    if (rc == 0) rc = offline_swap_stage(s, em);
+    if (rc == 0)
+        rc = is_stream ? offline__stage_tar(s, STDIN_FILENO, em)
+                       : offline__stage_directory(s, source, em);
+    if (rc == 0) rc = consider(in, store.text, wal.text, em);
+    if (rc == 0) rc = wal_check_space(&o, wal.text, em); /* for the server's next segment */
+    if (rc == 0) rc = verify(in, store.text, wal.text, em);
+    if (rc == 0) rc = lock_member(in, em);
+    if (rc == 0) rc = check_pair(in, em);
+    if (rc == 0) rc = offline_swap_run(s, OFFLINE_STAGED, em);
+    return rc < 0 ? rc : 0;
+}
+
+static int undo(const struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    const unsigned from = in->job->undo;
+    if (offline__can_undo(s, from)) return offline_swap_run(s, from, em);
+    errmsg_set(em,
+               "nothing is set aside in %s; it is back in place already, or the flags differ from "
+               "those that the installation has printed",
+               offline_swap_path(s, s->wal, from).text);
+    return E_CONFIG;
+}
+
+static int set_aside(const struct installation *in, struct errmsg *em)
+{
+    const int rc = offline_swap_stage(in->swap, em);
+    return rc < 0 ? rc : offline_swap_run(in->swap, OFFLINE_STAGED, em);
+}
+
+/* A mark that was there before stays after a failure, so that no server starts empty. */
+static int run(struct installation *in, struct errmsg *em)
+{
+    const struct offline_swap *s = in->swap;
+    const bool was_marked = offline_swap_exists(s, s->marker.text);
+    unsigned resumed = OFFLINE_STAGED;
+    int rc = was_marked ? 0 : check_target(in, em);
+    if (rc == 0) rc = lock_member(in, em);
+    if (rc == 0) rc = mark(in, em);
+    if (rc < 0) return rc;
+    rc = offline_swap_resume(s, &resumed, em);
+    if (rc > 0) rc = lock_member(in, em);
+    if (rc == 0) rc = check_target(in, em);
+    if (rc == 0 && in->job->undo == 0)
+        rc = in->job->source != NULL ? install(in, em) : set_aside(in, em);
+    if (rc == 0 && in->job->undo != 0 && in->job->undo != resumed) rc = undo(in, em);
+    offline_swap_clean(s, rc == 0 || !was_marked || offline_swap_exists(s, s->paths.db));
+    return rc;
+}
+
+int offline_install(const struct offline_install *job, struct offline_installed *out,
+                    struct errmsg *em)
+{
+    const struct snap_opts o = {.disk = job->opts->disk, .alloc = job->opts->alloc};
+    struct installation in = {.job = job,
+                              .swap = &out->swap,
+                              .marker = FILELOCK_NONE,
+                              .store = FILELOCK_NONE,
+                              .segment = FILELOCK_NONE};
+    int rc = offline_swap_init(in.swap, &o, job->data_dir, job->wal_dir, os_disk_dir_is_fixed, em);
+    if (rc == 0) rc = run(&in, em);
+    unlock_member(&in); /* the locks have moved with the old files, which are read next */
+    if (rc == 0) offline__list_generations(job->opts, out);
+    filelock_drop(&in.marker);
+    if (rc < 0) {
+        membership_unref(in.members);
+        return rc;
+    }
+    out->members = in.members;
+    out->member_id = in.new.ids.node_id;
+    out->cluster_id = in.new.ids.cluster_id;
+    out->revision = in.new.revision;
+    return 0;
+}

@@ -1,0 +1,128 @@
+/* Comparing two sorted streams of keys; see diff.h. */
+#include "offline/keys/diff.h"
+
+#include "base/err.h"
+
+/* --- comparing -------------------------------------------------------------------------------- */
+
+static bool same(const struct pb_kv *a, const struct pb_kv *b, bool value_only)
+{
+    if (!bytes_eq(a->value, b->value)) return false;
+    if (value_only || a->mod_revision == 0 || b->mod_revision == 0) return true;
+    return a->mod_revision == b->mod_revision && a->lease == b->lease &&
+           a->create_revision == b->create_revision && a->version == b->version;
+}
+
+struct side {
+    const struct offline_key_stream *keys;
+    struct pb_kv kv;
+    bool end;
+};
+
+static int step(struct side *s, struct errmsg *em)
+{
+    int rc = s->keys->next(s->keys->arg, &s->kv, em);
+    s->end = rc == E_NOTFOUND;
+    return s->end ? 0 : rc;
+}
+
+int offline_diff(const struct offline_key_stream sides[2], bool value_only, offline_diff_fn each,
+                 void *arg, struct errmsg *em)
+{
+    struct side x = {.keys = &sides[0]};
+    struct side y = {.keys = &sides[1]};
+    int rc = step(&x, em);
+    if (rc == 0) rc = step(&y, em);
+    while (rc == 0 && !(x.end && y.end)) {
+        int order = x.end ? 1 : y.end ? -1 : bytes_cmp(x.kv.key, y.kv.key);
+        if (order != 0)
+            rc = each(arg, order < 0 ? &x.kv : NULL, order < 0 ? NULL : &y.kv);
+        else if (!same(&x.kv, &y.kv, value_only))
+            rc = each(arg, &x.kv, &y.kv);
+        if (rc == 0 && order <= 0) rc = step(&x, em);
+        if (rc == 0 && order >= 0) rc = step(&y, em);
+    }
+    return rc;
+}
+
+/* --- printing --------------------------------------------------------------------------------- */
+
+static ProtobufCBinaryData data_of(struct bytes s)
+{
+    return (ProtobufCBinaryData){.len = s.len, .data = (uint8_t *)(uintptr_t)s.data};
+}
+
+void offline_put_pair(struct cli_out *o, const struct pb_kv *kv, bool with_value)
+{
+    Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
+    m.key = data_of(kv->key);
+    m.value = data_of(kv->value);
+    m.create_revision = kv->create_revision;
+    m.mod_revision = kv->mod_revision;
+    m.version = kv->version;
+    m.lease = kv->lease;
+    cli_put_pair(o, &m, with_value);
+}
+
+int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b)
+{
+    struct offline_diff_out *d = arg;
+    struct cli_out *o = d->out;
+    const char end = d->null ? '\0' : '\n';
+    char sign = a == NULL ? '+' : b == NULL ? '-' : '!';
+    d->different = true;
+    if (d->format == CLI_SIMPLE) {
+        cli_printf(o, "%c ", sign);
+        (d->null ? cli_put_bytes : cli_put_plain)(o, a != NULL ? a->key : b->key);
+        cli_put_bytes(o, bytes_of(&end, 1));
+        return o->rc;
+    }
+    struct json_writer w = cli_json_begin(o);
+    json_put_text(&w, "op", bytes_of(&sign, 1));
+    for (unsigned i = 0; i < 2; i++) {
+        const struct pb_kv *kv = i == 0 ? a : b;
+        if (kv == NULL) continue;
+        json_put_raw(&w, i == 0 ? "a" : "b", BYTES_EMPTY);
+        offline_put_pair(o, kv, true);
+    }
+    json_end_object(&w);
+    cli_json_done(o, &w);
+    cli_put_bytes(o, bytes_of(&end, 1));
+    return o->rc;
+}
+
+int offline_diff_status(const struct offline_diff_out *d, int rc)
+{
+    const int written = cli_out_flush(d->out);
+    if (written == E_CLOSED) return OFFLINE_EXIT_DIFFERENT; /* nobody reads on */
+    if (rc < 0 || written < 0) return OFFLINE_EXIT_TROUBLE;
+    return d->different ? OFFLINE_EXIT_DIFFERENT : CLI_OK;
+}
+
+/* --- flags ------------------------------------------------------------------------------------ */
+
+#define DIFF(field) offsetof(struct offline_diff_values, field)
+
+const struct cli_flag offline_diff_rows[OFFLINE_DIFF_ROWS] = {
+    {"rev", CLI_INT, 0, DIFF(revision), NULL, "revision of the first side; 0 means the latest",
+     NULL},
+    {"rev2", CLI_INT, 0, DIFF(revision_b), NULL, "revision of the second side; 0 means the latest",
+     NULL},
+    {"prefix", CLI_STRING, 0, DIFF(prefix), NULL, "select only keys with this prefix", NULL},
+    {"values-only", CLI_BOOL, 0, DIFF(value_only), NULL,
+     "do not compare revisions, versions and leases", NULL},
+    {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with NUL instead of a newline", NULL},
+    OFFLINE_SOURCE_ROWS(DIFF(source)),
+    {"wal-dir2", CLI_STRING, 0, DIFF(wal_dir_b), NULL,
+     "directory of the second WAL, when two data directories are compared", NULL}};
+
+struct offline_source offline_diff_source(const struct disk *d, const struct cli_call *call,
+                                          unsigned side)
+{
+    const struct offline_diff_values *v = call->values;
+    struct offline_source source = v->source;
+    struct disk_stat st;
+    bool first_is_dir = d->stat(d->arg, cli_text(call->args.items[0]), &st) == 0 && st.is_dir;
+    if (side == 1 && (first_is_dir || v->wal_dir_b.len > 0)) source.wal_dir = v->wal_dir_b;
+    return source;
+}

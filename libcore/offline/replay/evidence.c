@@ -1,0 +1,251 @@
+/* Reading requests without applying them; see evidence.h. */
+#include "offline/replay/evidence.h"
+
+#include "alarm/alarm.h"
+#include "auth/auth.h"
+#include "base/err.h"
+#include "offline/db_rows.h"
+#include "offline/replay/log.h"
+#include "pb/raftpb.h"
+#include "pb/wire.h"
+
+/* Field numbers of InternalRaftRequest, TxnRequest, RequestOp, PutRequest and RangeRequest. */
+enum { REQUEST_ID = 1, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
+enum { PUT = 4, DELETE = 5, TXN = 6, GRANT = 8, REVOKE = 9, CHECKPOINT = 11, LOGIN = 1012 };
+enum { RANGE = 3, COMPACTION = 7, ALARM = 10, AUTH_STATUS = 1013 };
+enum { USER_GET = 1102, USER_LIST = 1106, ROLE_LIST = 1107, ROLE_GET = 1202 };
+enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
+enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
+enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5, PUT_IGNORE_LEASE = 6 };
+enum { RANGE_REVISION = 4 };
+
+/* Returns the field that holds a client's request; its number is 0 if the entry has none. */
+static struct pb_field request_of(int64_t type, struct bytes data)
+{
+    struct pb_reader r = pb_reader_of(data);
+    struct pb_field f;
+    while (type == PB_ENTRY_NORMAL && pb_next(&r, &f) > 0) {
+        if (f.number != REQUEST_ID && f.number != HEADER && f.number != CLUSTER_VERSION &&
+            f.number != MEMBER_ATTRIBUTES)
+            return f;
+    }
+    return (struct pb_field){.number = 0};
+}
+
+bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from, raft_index to)
+{
+    struct offline__history h;
+    struct pb_entry e = {.index = from};
+    struct errmsg ignored = {""};
+    bool quiet = offline__history_open(&h, o, dir, from, &ignored) == 0 && h.start_term != 0 &&
+                 (to <= from || to <= h.last);
+    if (quiet) wal_log_rewind(&h.reader, from);
+    while (quiet && e.index < to)
+        quiet = wal_log_next(&h.reader, &e, NULL, NULL) == 0 &&
+                request_of(e.type, e.data).number == 0;
+    offline__history_close(&h);
+    return quiet;
+}
+
+bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index from)
+{
+    struct offline__history h;
+    struct errmsg ignored = {""};
+    const bool has_gap = offline__history_open(&h, o, dir, from, &ignored) == 0 &&
+                         h.gap.text[0] != '\0';
+    offline__history_close(&h);
+    return has_gap;
+}
+
+/* Health checks, logins and the members' own timers make entries too. */
+static bool may_write(const struct pb_entry *e)
+{
+    switch (request_of(e->type, e->data).number) {
+    case 0:
+    case RANGE:
+    case COMPACTION:
+    case ALARM:
+    case CHECKPOINT:
+    case LOGIN:
+    case AUTH_STATUS:
+    case USER_GET:
+    case USER_LIST:
+    case ROLE_LIST:
+    case ROLE_GET: return false;
+    default: return true;
+    }
+}
+
+bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied)
+{
+    struct offline__history h;
+    struct pb_entry e = {.index = 0};
+    struct errmsg ignored = {""};
+    bool none = offline__history_open(&h, o, dir, 0, &ignored) == 0 && h.gap.text[0] == '\0' &&
+                h.reader.log.first == 1 && h.last >= applied &&
+                offline__history_changes(&h, h.last).imported == 0;
+    if (none) wal_log_rewind(&h.reader, 0);
+    while (none && e.index < h.last)
+        none = wal_log_next(&h.reader, &e, NULL, NULL) == 0 && !may_write(&e);
+    offline__history_close(&h);
+    return none;
+}
+
+/* --- whether a transaction depends on the keys ------------------------------------------------ */
+
+static bool has_field(struct bytes message, uint32_t number)
+{
+    struct pb_field f;
+    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
+        if (f.number == number) return true;
+    }
+    return false;
+}
+
+static bool op_is_conditional(struct bytes message)
+{
+    struct pb_reader r = pb_reader_of(message);
+    struct pb_field op;
+    if (pb_next(&r, &op) <= 0 || op.wire != PB_WIRE_LEN) return false;
+    if (op.number == OP_RANGE) return has_field(op.data, RANGE_REVISION);
+    if (op.number != OP_PUT) return op.number == OP_TXN;
+    return has_field(op.data, PUT_IGNORE_VALUE) || has_field(op.data, PUT_IGNORE_LEASE);
+}
+
+bool offline_wal_is_conditional(int64_t type, struct bytes data)
+{
+    const struct pb_field request = request_of(type, data);
+    struct pb_field f;
+    if (request.number != TXN || request.wire != PB_WIRE_LEN) return false;
+    for (struct pb_reader r = pb_reader_of(request.data); pb_next(&r, &f) > 0;) {
+        if (f.number == TXN_COMPARE) return true;
+        if (f.number == TXN_SUCCESS && f.wire == PB_WIRE_LEN && op_is_conditional(f.data))
+            return true;
+    }
+    return false;
+}
+
+/* --- whether the WAL has made the snapshot's last revision ------------------------------------ */
+
+struct inquiry {
+    const struct pb_kv *newest; /* the first change of that revision; NULL unless it is a put */
+    bool auth;                  /* any request may have been denied */
+    bool explained;             /* some entry may have made that revision */
+    enum offline_wal_fit fit;
+};
+
+struct effect {
+    bool explains; /* the request may have made the last revision */
+    bool puts;     /* it has a put that needs neither a lease nor the key */
+    bool may_fail;
+};
+
+static void weigh_put(const struct inquiry *q, struct bytes request, struct effect *e)
+{
+    struct pb_kv put = {.lease = 0};
+    struct pb_field f;
+    bool plain = true;
+    bool keeps_value = false;
+    for (struct pb_reader r = pb_reader_of(request); pb_next(&r, &f) > 0;) {
+        if (f.number <= PUT_VALUE && f.wire == PB_WIRE_LEN) {
+            *(f.number == PUT_KEY ? &put.key : &put.value) = f.data;
+        } else {
+            plain &= f.number == PUT_PREV_KV;
+            keeps_value |= f.number == PUT_IGNORE_VALUE;
+        }
+    }
+    e->explains |= q->newest != NULL && bytes_eq(put.key, q->newest->key) &&
+                   (keeps_value || bytes_eq(put.value, q->newest->value));
+    e->puts |= plain;
+    e->may_fail |= !plain;
+}
+
+static void weigh_txn(const struct inquiry *q, struct bytes request, struct effect *e)
+{
+    struct pb_field f;
+    struct pb_field op;
+    for (struct pb_reader r = pb_reader_of(request); pb_next(&r, &f) > 0;) {
+        e->may_fail |= f.number != TXN_SUCCESS;
+        if ((f.number != TXN_SUCCESS && f.number != TXN_FAILURE) || f.wire != PB_WIRE_LEN) continue;
+        for (struct pb_reader ops = pb_reader_of(f.data); pb_next(&ops, &op) > 0;) {
+            if (op.number == OP_PUT && op.wire == PB_WIRE_LEN) weigh_put(q, op.data, e);
+            e->explains |= op.number >= OP_TXN || (op.number == OP_DELETE && q->newest == NULL);
+            e->may_fail |= op.number != OP_PUT && op.number != OP_DELETE;
+        }
+    }
+}
+
+static void weigh_entry(struct inquiry *q, const struct pb_entry *entry)
+{
+    const struct pb_field request = request_of(entry->type, entry->data);
+    struct effect e = {.may_fail = q->auth};
+    if (request.number == 0 || request.wire != PB_WIRE_LEN) return;
+    switch (request.number) {
+    case PUT: weigh_put(q, request.data, &e); break;
+    case TXN: weigh_txn(q, request.data, &e); break;
+    case DELETE:
+    case REVOKE: e.explains = q->newest == NULL; break;
+    case GRANT:
+    case CHECKPOINT:
+    case LOGIN: break;
+    /* Earlier puts may have met an alarm or authentication, or are compacted away. */
+    default: q->fit = OFFLINE_WAL_MAY_FIT;
+    }
+    if (e.explains) {
+        q->explained = true;
+        q->fit = OFFLINE_WAL_MAY_FIT;
+    } else if (e.puts && q->fit != OFFLINE_WAL_DIFFERS && !(e.may_fail && q->explained)) {
+        q->fit = e.may_fail ? OFFLINE_WAL_DOUBTFUL : OFFLINE_WAL_DIFFERS;
+    }
+}
+
+static enum offline_wal_fit inquire(struct inquiry *q, struct offline__history *h, raft_index index)
+{
+    struct pb_entry e = {.index = h->reader.log.first - 1};
+    wal_log_rewind(&h->reader, e.index);
+    while (e.index < index) {
+        if (wal_log_next(&h->reader, &e, NULL, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
+        weigh_entry(q, &e);
+        /* A tool may have changed the store at a snapshot. */
+        if (e.index == h->snapshot) q->fit = OFFLINE_WAL_MAY_FIT;
+    }
+    return q->fit;
+}
+
+static bool accepts_puts(const struct alloc *a, const struct backend *b, struct backend_read *read,
+                         bool *with_auth)
+{
+    struct alarms *alarms = NULL;
+    struct auth *auth = NULL;
+    struct errmsg ignored = {""};
+    const bool accepts = alarm_load(a, b, read, &alarms, &ignored) == 0 &&
+                         auth_load(a, b, read, &auth, &ignored) == 0 && alarm_count(alarms) == 0;
+    *with_auth = accepts && auth_enabled(auth);
+    alarm_unref(alarms);
+    auth_unref(auth);
+    return accepts;
+}
+
+enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_db *snapshot,
+                                     raft_index index, int64_t latest)
+{
+    const struct offline_opts *o = offline_db_opts(snapshot);
+    const struct backend *b = offline_db_face(snapshot);
+    const struct offline__rev revision = {.main = latest};
+    uint8_t key[OFFLINE_REV_TOMB_BYTES];
+    struct backend_read *read = NULL;
+    struct errmsg ignored = {""};
+    struct pb_kv newest = {.lease = 0};
+    struct inquiry q = {.fit = OFFLINE_WAL_MAY_FIT};
+    struct bytes row;
+    if (b->read_begin(b->arg, &read, &ignored) < 0) return OFFLINE_WAL_MAY_FIT;
+    int rc = accepts_puts(o->alloc, b, read, &q.auth) ? 0 : E_UNSUPPORTED;
+    if (rc == 0) rc = b->get(read, TABLE_KEY, offline__rev_key(&revision, key), &row);
+    if (rc == 0) rc = pb_kv_decode(row, &newest);
+    if (rc == 0) q.newest = &newest;
+    /* No entry makes the first revision, or the empty row of --bump-revision. */
+    q.explained = latest <= 1 || (rc == 0 && newest.key.len == 0);
+    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, h, index);
+    b->read_end(read);
+    return q.fit;
+}

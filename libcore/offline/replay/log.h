@@ -1,0 +1,50 @@
+/* What a replay may take of the resolved raft log (wal/wal_log.h), from an index on: the entries up
+ * to the first gap or damage, and the offline changes between them. Inside of the module.
+ *
+ * Thread: one at a time. */
+#ifndef OFFLINE_REPLAY_LOG_H
+#define OFFLINE_REPLAY_LOG_H
+
+#include "base/buf.h"
+#include "wal/wal_change.h"
+#include "wal/wal_log.h"
+
+struct offline__history {
+    uint64_t member_id;   /* 0: no metadata was read */
+    raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
+    raft_index snapshot;  /* the newest one up to the start */
+    raft_index last;      /* the entries after the start are continuous up to here */
+    raft_index commit;    /* the last commit index that refers to these entries */
+    /* Why the log cannot be followed past `last` although it goes on: missing segments, an
+     * installed snapshot, damage, or a truncated archive.
+     * Empty when `last` is the end of the WAL. */
+    struct errmsg gap;
+
+    struct wal_log_reader reader; /* returns the entries */
+
+    /* private */
+    struct buf changes;
+    struct buf started; /* member IDs */
+};
+
+/* Reads the WAL in `dir` from the entry `start` on. A gap is not an error.
+ *
+ * Owner:  call offline__history_close() in any case.
+ * Errors: E_WAL_FILE_NOT_FOUND there is no segment; E_NOMEM; those of the disk. */
+int offline__history_open(struct offline__history *h, const struct wal_opts *o, const char *dir,
+                          raft_index start, struct errmsg *em);
+void offline__history_close(struct offline__history *h);
+
+/* Returns the member that the entry at `index` removes, or 0. Rewinds the reader. */
+uint64_t offline__history_removal(struct offline__history *h, raft_index index);
+
+/* Returns the sum of the offline changes that follow the entries from the start up to `index`. */
+struct wal_change offline__history_changes(const struct offline__history *h, raft_index index);
+
+/* Returns whether an entry that was read announces this member, as each does at its start. */
+bool offline__history_has_started(const struct offline__history *h, uint64_t member_id);
+
+/* Returns whether an error of wal_reader_next() is about the content of a segment. */
+bool offline__wal_is_damage(int rc);
+
+#endif

@@ -1,0 +1,297 @@
+/* Point-in-time recovery: checks that a WAL continues a snapshot, and applies it to a copy. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/err.h"
+#include "base/err_kind.h"
+#include "membership/membership.h"
+#include "offline/db_rows.h"
+#include "offline/replay/evidence.h"
+#include "offline/replay/log.h"
+#include "offline/replay/replay.h"
+#include "offline/restore_int.h"
+#include "pb/wire.h"
+
+enum { ENTRIES_PER_PROGRESS = 1024 };
+enum { RAFT_ID = 1, RAFT_COMPACTION = 7, COMPACTION_REVISION = 1 }; /* fields of the request */
+enum { COMPACTION_BYTES_MAX = 16 };
+
+struct recovery {
+    struct offline_restore_replay *replay;
+    const struct offline_opts *o;
+    struct offline_db *snapshot;
+    raft_term term; /* of the snapshot's consistent index */
+    struct offline__history history;
+    struct offline__replayed done;
+    int64_t compacted; /* the snapshot's compacted revision */
+    int64_t repeated;  /* that of the last offline compaction that was repeated, or 0 */
+    uint8_t compaction[COMPACTION_BYTES_MAX];
+};
+
+/* Completes the cause in `em` with what can be restored instead. */
+static int refuse(const struct recovery *c, struct errmsg *em)
+{
+    struct offline_restore_replay *r = c->replay;
+    const struct errmsg cause = *em;
+    r->meets_gap = c->history.gap.text[0] != '\0';
+    r->index = c->done.index;
+    if (c->done.revision == 0) {
+        errmsg_set(em,
+                   "cannot replay %s: %s; only revision %" PRId64 " (index %" PRIu64
+                   ") can be restored, without --replay",
+                   r->wal_dir, cause.text, r->from_revision, r->from_index);
+    } else {
+        errmsg_set(em,
+                   "cannot replay %s: %s; revisions %" PRId64 " to %" PRId64 " (indexes %" PRIu64
+                   " to %" PRIu64 ") can be restored with --to-revision",
+                   r->wal_dir, cause.text, r->from_revision, c->done.revision, r->from_index,
+                   c->done.index);
+    }
+    return E_INVAL;
+}
+
+/* --- whether the WAL continues the snapshot --------------------------------------------------- */
+
+static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
+{
+    struct offline__marks marks;
+    int rc = offline__marks_read(c->snapshot, &marks, em);
+    if (rc == 0) rc = offline__meta_u64(c->snapshot, "term", &c->term, em);
+    if (rc == 0)
+        rc = offline__meta_u64(c->snapshot, "consistent_index", &c->replay->from_index, em);
+    if (rc < 0) return rc;
+    c->compacted = marks.compacted;
+    if (marks.compacted > latest) latest = marks.compacted;
+    c->replay->from_revision = latest > 1 ? latest : 1;
+    return 0;
+}
+
+/* --force-new-cluster writes its removals in the old term, in place of entries that other members,
+ * and so a snapshot, may have. */
+static int check_member(struct recovery *c, struct errmsg *em)
+{
+    const struct backend *b = offline_db_face(c->snapshot);
+    const uint64_t id = c->history.member_id;
+    const uint64_t removed = offline__history_removal(&c->history, c->replay->from_index);
+    struct backend_read *read = NULL;
+    struct membership *members = NULL;
+    int rc = b->read_begin(b->arg, &read, em);
+    if (rc < 0) return rc;
+    rc = membership_load(c->o->alloc, b, read, &members, em);
+    b->read_end(read);
+    if (rc == 0 && membership_find(members, id) == NULL) {
+        errmsg_set(em, "the WAL is that of member %" PRIx64 ", which is not in the snapshot", id);
+        rc = refuse(c, em);
+    } else if (rc == 0 && membership_find(members, removed) != NULL) {
+        errmsg_set(em,
+                   "the histories differ: entry %" PRIu64 " removes a member that the snapshot "
+                   "has, as after --force-new-cluster, which only an earlier snapshot can cross",
+                   c->replay->from_index);
+        rc = refuse(c, em);
+    }
+    membership_unref(members);
+    return rc;
+}
+
+static int check_start(struct recovery *c, struct errmsg *em)
+{
+    const struct offline__history *h = &c->history;
+    const raft_index index = c->replay->from_index;
+    bool has_gap = h->gap.text[0] != '\0';
+    int rc = h->member_id != 0 || !has_gap ? check_member(c, em) : 0;
+    if (rc < 0 || (c->term != 0 && h->start_term == c->term)) return rc;
+    if (c->term == 0) {
+        errmsg_set(em, "the snapshot records no term to compare, as those before etcd 3.5");
+    } else if (has_gap && h->commit < index) {
+        errmsg_set(em, "%s, and the snapshot is at index %" PRIu64, h->gap.text, index);
+    } else if (h->start_term == 0) {
+        errmsg_set(em, "the WAL ends at index %" PRIu64 ", before the snapshot", h->last);
+    } else {
+        errmsg_set(em,
+                   "the histories differ: entry %" PRIu64 " has term %" PRIu64
+                   " in the WAL and term %" PRIu64 " in the snapshot",
+                   index, h->start_term, c->term);
+    }
+    return refuse(c, em);
+}
+
+/* Two histories of one member ID often have the same terms, and a volume that was rolled back even
+ * keeps its history ID. */
+static int check_content(struct recovery *c, struct errmsg *em)
+{
+    struct offline_restore_replay *r = c->replay;
+    struct errmsg text;
+    /* No entry has made the revisions of an import. */
+    if (offline__history_changes(&c->history, r->from_index).imported == r->from_revision) return 0;
+    const enum offline_wal_fit fit =
+        offline_wal_fit(&c->history, c->snapshot, r->from_index, r->from_revision);
+    if (fit == OFFLINE_WAL_MAY_FIT) return 0;
+    if (fit == OFFLINE_WAL_DIFFERS) {
+        errmsg_set(em,
+                   "the histories differ: the WAL's last write up to index %" PRIu64
+                   " is not the snapshot's",
+                   r->from_index);
+        return refuse(c, em);
+    }
+    errmsg_set(&text,
+               "the histories probably differ, as after a restore or a volume's rollback: up to "
+               "index %" PRIu64 ", %s has other writes than the snapshot's last",
+               r->from_index, r->wal_dir);
+    if (r->refuses_doubt) {
+        r->doubted = true;
+        *em = text;
+        return E_INVAL;
+    }
+    if (c->o->warn != NULL) c->o->warn(c->o->warn_arg, text.text);
+    return 0;
+}
+
+/* Call offline__history_close() in any case. */
+static int open_history(struct recovery *c, int64_t latest, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    const struct wal_opts wal = {.disk = c->o->disk, .alloc = c->o->alloc};
+    int rc = read_position(c, latest, em);
+    if (rc == 0) rc = offline__history_open(&c->history, &wal, r->wal_dir, r->from_index, em);
+    if (rc == 0) rc = check_start(c, em);
+    return rc < 0 ? rc : check_content(c, em);
+}
+
+int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t latest,
+                          struct errmsg *em)
+{
+    struct offline_restore_replay replay = {.wal_dir = wal_dir, .refuses_doubt = true};
+    struct recovery c = {.replay = &replay, .o = offline_db_opts(db), .snapshot = db};
+    const int rc = open_history(&c, latest, em);
+    offline__history_close(&c.history);
+    return replay.doubted ? 1 : rc;
+}
+
+/* --- applying --------------------------------------------------------------------------------- */
+
+/* An offline compaction takes the place of the empty entry with which the next start begins. */
+static void repeat_compaction(struct recovery *c, int64_t revision, struct apply_entry *e)
+{
+    if (revision <= c->compacted || revision <= c->repeated || e->data.len > 0) return;
+    uint8_t *at = pb_write_uint(c->compaction, RAFT_ID, 1);
+    at = pb_write_len(at, RAFT_COMPACTION, pb_uint_size(COMPACTION_REVISION, (uint64_t)revision));
+    at = pb_write_uint(at, COMPACTION_REVISION, (uint64_t)revision);
+    e->data = bytes_of(c->compaction, (size_t)(at - c->compaction));
+    c->repeated = revision;
+}
+
+static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
+{
+    struct recovery *c = arg;
+    const raft_index from = c->replay->from_index;
+    const struct wal_change change = offline__history_changes(&c->history, c->done.index);
+    if (change.imported > c->done.revision) {
+        errmsg_set(em,
+                   "the keys that `etcd-utl import-v2` wrote after index %" PRIu64
+                   " are only in snapshots that were saved after it",
+                   c->done.index);
+        return E_CORRUPT;
+    }
+    struct pb_entry e;
+    if (c->done.index >= c->history.last) return E_NOTFOUND;
+    const int rc = wal_log_next(&c->history.reader, &e, NULL, em);
+    if (rc < 0) return rc;
+    *out = (struct apply_entry){e.index, e.term, e.type, e.data};
+    repeat_compaction(c, change.compacted, out);
+    if (c->o->progress != NULL && e.index % ENTRIES_PER_PROGRESS == 0)
+        c->o->progress(c->o->progress_arg, e.index - from, c->history.last - from);
+    return 0;
+}
+
+static bool has_started(void *arg, uint64_t member_id)
+{
+    const struct recovery *c = arg;
+    return offline__history_has_started(&c->history, member_id);
+}
+
+static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    /* A target before the snapshot is refused later; the whole replay finds the possible range. */
+    const struct offline__replay replay = {
+        .next = next_entry,
+        .has_started = has_started,
+        .arg = c,
+        .commit = c->history.commit,
+        .member_id = c->history.member_id,
+        .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
+        .to_index = r->to_index >= r->from_index ? r->to_index : 0,
+        .compact = true};
+    wal_log_rewind(&c->history.reader, r->from_index);
+    int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
+    if (rc == 0 || rc == E_INTR) return rc;
+    if (rc == E_CORRUPT && c->done.revision > 0) return refuse(c, em);
+    const struct errmsg cause = *em;
+    bool wrong_place = !c->done.copied || err_kind(rc) == E_NOSPACE;
+    errmsg_set(em, "cannot replay %s on a temporary copy of the snapshot: %s%s", r->wal_dir,
+               cause.text, wrong_place ? "; set TMPDIR to a directory with enough space" : "");
+    return rc;
+}
+
+static int check_target(const struct recovery *c, struct errmsg *em)
+{
+    const struct offline_restore_replay *r = c->replay;
+    const char *gap = c->history.gap.text;
+    bool by_index = r->to_index > 0;
+    uint64_t wanted = by_index ? r->to_index : (uint64_t)r->to_revision;
+    uint64_t reached = by_index ? c->done.index : (uint64_t)c->done.revision;
+    if (r->wants_end && gap[0] != '\0') wanted = 0;
+    if (wanted == 0 ? gap[0] == '\0' : wanted == reached) return 0;
+    if (r->or_less && reached < wanted && gap[0] == '\0') return 0;
+    const char *cause = gap[0] != '\0' ? gap : "the committed entries end before it";
+    if (wanted == 0) {
+        errmsg_set(em, "%s", gap);
+    } else {
+        errmsg_set(em, "%s %" PRIu64 " is out of reach: %s", by_index ? "index" : "revision",
+                   wanted, wanted < reached ? "it is older than the snapshot" : cause);
+    }
+    return refuse(c, em);
+}
+
+static void warn_of_uncommitted(const struct recovery *c)
+{
+    const struct offline_restore_replay *r = c->replay;
+    struct errmsg text;
+    raft_index end = c->history.last;
+    if (r->to_index > 0 && r->to_index < end) end = r->to_index;
+    if (r->to_revision > 0 || c->done.index >= end || c->o->warn == NULL) return;
+    errmsg_set(&text,
+               "%s: entries that its member does not know to be committed are left out (%" PRIu64
+               "); another member may have committed them",
+               r->wal_dir, end - c->done.index);
+    c->o->warn(c->o->warn_arg, text.text);
+}
+
+/* The mark is written first, so it also remains of a compaction that failed at its last step. */
+static void warn_of_change(const struct recovery *c)
+{
+    struct errmsg text;
+    if (c->repeated == 0 || c->o->warn == NULL) return;
+    errmsg_set(&text, "%s: the replay repeats an offline compaction at revision %" PRId64,
+               c->replay->wal_dir, c->repeated);
+    c->o->warn(c->o->warn_arg, text.text);
+}
+
+int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
+                            int64_t *latest, struct errmsg *em)
+{
+    struct recovery c = {.replay = replay, .o = offline_db_opts(*db), .snapshot = *db};
+    struct offline_db *result = NULL;
+    int rc = open_history(&c, *latest, em);
+    if (rc == 0) rc = apply(&c, &result, em);
+    if (rc == 0) rc = check_target(&c, em);
+    offline__history_close(&c.history);
+    offline_db_close(rc == 0 ? *db : result);
+    if (rc < 0) return rc;
+    warn_of_uncommitted(&c);
+    warn_of_change(&c);
+    *db = result;
+    *latest = replay->revision = c.done.revision;
+    replay->index = c.done.index;
+    return 0;
+}

@@ -1,0 +1,387 @@
+/* A member without raft, threads or clients; see replay.h.
+ *
+ * Unless the caller asks for it to be run, a compaction among the entries is left as a scheduled
+ * one, which every reader honours.
+ *
+ * Without its damaged rows, a store would compare other versions and make other revisions than the
+ * member did. So it is copied with them, and used as a server uses it: the index knows their keys,
+ * and an entry that needs their content fails. If the keys are unknown, the copy lacks the rows,
+ * and a conditional transaction ends the replay. */
+#include "offline/replay/replay.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "backend/backend.h"
+#include "base/err.h"
+#include "base/limits.h"
+#include "convert/copy.h"
+#include "lease/lease.h"
+#include "mvcc/compact.h"
+#include "node/node.h"
+#include "offline/db_file.h"
+#include "offline/replay/evidence.h"
+#include "os/rand.h"
+#include "os/rwlock.h"
+#include "os/temp_guard.h"
+#include "snap/datadir.h"
+#include "storage/tables.h"
+#include "wal/wal_conf.h"
+
+enum { HEARTBEAT_MS_DEFAULT = 100, ELECTION_MS_DEFAULT = 1000, LEARNERS_MAX_DEFAULT = 1 };
+enum { STEPS_PER_CALL = 4096, COPY_PIECE_BYTES = 1 << 18 };
+
+enum copy_kind { COPY_INTACT, COPY_WITH_DAMAGE, COPY_WITH_LOSSES };
+
+struct replay {
+    const struct offline_opts *o;
+    const struct offline__replay *r;
+    enum copy_kind kind;
+    struct backend_lmdb *lmdb;
+    struct backend backend;
+    struct os_rwlock lock;
+    struct storage_load load;
+    struct storage_state state;
+    struct mvcc *mvcc; /* that of `load` */
+    struct apply *apply;
+    struct errmsg *em;
+};
+
+/* --- loading ---------------------------------------------------------------------------------- */
+
+static int load_row(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    struct replay *p = arg;
+    return storage_load_row(&p->load, t, key, value, p->em);
+}
+
+static int load_revision(void *arg, struct bytes key, const struct backend_brief *kv)
+{
+    struct replay *p = arg;
+    struct mvcc_load_change change;
+    int rc = mvcc_load_parse(key, kv->bytes, &change, p->em);
+    change.crc = kv->whole_crc;
+    change.kv_bytes = (uint32_t)kv->whole_bytes;
+    return rc < 0 ? rc : mvcc_load_add(p->mvcc, &change, p->em);
+}
+
+static int load_tables(struct replay *p, const char *path)
+{
+    struct storage_load_opts tables = {
+        .mvcc = {.alloc = p->o->alloc, .index_lock = &p->lock.face, .backend = &p->backend},
+        .heartbeat_ms = HEARTBEAT_MS_DEFAULT,
+        .election_ms = ELECTION_MS_DEFAULT};
+    const struct backend_lmdb_opts store = {.alloc = p->o->alloc,
+                                            .disk = p->o->disk,
+                                            .path = path,
+                                            .walk = {.row = load_row,
+                                                     .revision = load_revision,
+                                                     .arg = p,
+                                                     .tables = STORAGE_LOADED_TABLES,
+                                                     .brief = true,
+                                                     .trusts_values = p->kind == COPY_WITH_DAMAGE}};
+    os_rand.fill(os_rand.arg, tables.leases.hash_seed, sizeof tables.leases.hash_seed);
+    os_rand.fill(os_rand.arg, &tables.mvcc.seed, sizeof tables.mvcc.seed);
+    int rc = storage_load_begin(&p->load, &tables, &p->state);
+    p->mvcc = p->load.mvcc;
+    if (rc == 0) rc = backend_lmdb_open(&store, &p->lmdb, p->em);
+    if (rc < 0) return rc;
+    p->backend = backend_lmdb_face(p->lmdb);
+    return storage_load_end(&p->load, p->em);
+}
+
+static bool nobody_waits(void *arg, uint64_t request_id)
+{
+    return false;
+}
+
+static int load_apply(struct replay *p)
+{
+    const struct apply_config config = {.member_id = p->r->member_id,
+                                        .mvcc = p->mvcc,
+                                        .leases = p->load.leases,
+                                        .quota_bytes = -1,
+                                        .learners_max = RAFT_MEMBERS_MAX,
+                                        .waits = nobody_waits,
+                                        .alloc = p->o->alloc};
+    const struct apply_start start = storage_apply_start(&p->state);
+    return apply_new(&config, &start, &p->apply, p->em);
+}
+
+/* --- applying --------------------------------------------------------------------------------- */
+
+static int commit_portion(struct replay *p, const struct mvcc_portion *portion)
+{
+    struct backend_tx *tx = NULL;
+    int rc = p->backend.begin(p->backend.arg, &tx, p->em);
+    if (rc < 0) return rc;
+    rc = mvcc_portion_write(portion, &p->backend, tx, p->em);
+    if (rc == 0) return p->backend.commit(tx, p->em);
+    p->backend.abort(tx);
+    return rc;
+}
+
+/* Frees `job` in any case. */
+static int run_compaction(struct replay *p, struct mvcc_compact *job)
+{
+    int rc = 0;
+    for (int more = 1; more > 0 && rc == 0;) {
+        struct mvcc_portion *portion = NULL;
+        more = mvcc_compact_list(job, STEPS_PER_CALL, &portion, p->em);
+        if (more < 0) rc = more;
+        if (rc == 0 && portion != NULL) rc = commit_portion(p, portion);
+        mvcc_portion_free(portion);
+    }
+    if (rc == 0) {
+        while ((rc = mvcc_compact_prune(job, STEPS_PER_CALL)) > 0)
+            continue;
+    }
+    (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(job);
+    return rc;
+}
+
+/* Runs all compactions that are scheduled. A job covers only the oldest. */
+static int compact(struct replay *p)
+{
+    struct mvcc_compact *job = NULL;
+    int rc = 0;
+    do {
+        rc = mvcc_compact_begin(p->mvcc, &job);
+        if (job != NULL) rc = run_compaction(p, job);
+    } while (rc == 0 && job != NULL);
+    return rc;
+}
+
+static int commit(struct replay *p)
+{
+    struct mvcc_run *run = NULL;
+    struct backend_tx *tx = NULL;
+    int rc = mvcc_run_swap(p->mvcc, &run);
+    if (rc < 0 || run == NULL) return rc;
+    rc = p->backend.begin(p->backend.arg, &tx, p->em);
+    if (rc < 0) return rc;
+    rc = mvcc_run_write(run, &p->backend, tx, p->em);
+    if (rc < 0) {
+        p->backend.abort(tx);
+        return rc;
+    }
+    rc = p->backend.commit(tx, p->em);
+    if (rc < 0) return rc;
+    mvcc_run_retire(p->mvcc, run);
+    return p->r->compact ? compact(p) : 0;
+}
+
+/* Does raft's part of a configuration change. A change that apply has refused has node ID 0. */
+static int switch_conf(struct replay *p, const struct pb_conf_change *change)
+{
+    struct membership *members = apply_members(p->apply);
+    struct membership_change after = {.next = NULL};
+    struct raft_conf_state conf;
+    int rc = 0;
+    if (change->node_id != 0)
+        rc = membership_conf_change(members, change, RAFT_MEMBERS_MAX, &after, p->em);
+    if (rc == 0) rc = node_conf_of_members(after.next != NULL ? after.next : members, &conf);
+    membership_unref(after.next);
+    if (rc < 0) return rc;
+    const struct pb_conf_state view = wal_conf_view(&conf);
+    apply_conf_done(p->apply, &view);
+    return 0;
+}
+
+static void choose_learner_limit(struct replay *p, const struct apply_entry *e)
+{
+    struct pb_conf_change change;
+    if (p->r->has_started == NULL || e->type != PB_ENTRY_CONF_CHANGE ||
+        pb_conf_change_decode(e->data, &change) < 0)
+        return;
+    const bool accepted = p->r->has_started(p->r->arg, change.node_id);
+    apply_set_learners_max(p->apply, accepted ? RAFT_MEMBERS_MAX : LEARNERS_MAX_DEFAULT);
+}
+
+static int apply_one(struct replay *p, const struct apply_entry *e)
+{
+    struct apply_output out;
+    int rc = 0;
+    if (p->kind == COPY_WITH_LOSSES && offline_wal_is_conditional(e->type, e->data)) {
+        errmsg_set(p->em, "the transaction in entry %" PRIu64 " may depend on a lost row",
+                   e->index);
+        return E_CORRUPT;
+    }
+    choose_learner_limit(p, e);
+    apply_begin(p->apply, e);
+    while (rc == 0) {
+        uint32_t budget = STEPS_PER_CALL;
+        switch (apply_step(p->apply, 0, &budget, &out)) {
+        case APPLY_DONE: return mvcc_active_bytes(p->mvcc) < RUN_BYTES_MAX / 2 ? 0 : commit(p);
+        case APPLY_MORE: break;
+        case APPLY_PAUSED: rc = commit(p); break;
+        case APPLY_CONF: rc = switch_conf(p, &out.conf); break;
+        case APPLY_FATAL: errmsg_set(p->em, "%s", out.fatal); return E_CORRUPT;
+        }
+    }
+    return rc;
+}
+
+static bool is_committed(const struct replay *p, const struct apply_entry *e)
+{
+    if (e->index <= p->r->commit) return true;
+    const struct membership *members = apply_members(p->apply);
+    const struct member *self = membership_find(members, p->r->member_id);
+    return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
+}
+
+static bool at_target(const struct replay *p)
+{
+    const struct offline__replay *r = p->r;
+    return (r->to_revision > 0 && mvcc_revision(p->mvcc) >= r->to_revision) ||
+           (r->to_index > 0 && apply_index(p->apply) >= r->to_index);
+}
+
+static int apply_all(struct replay *p, struct offline__replayed *done)
+{
+    int rc = 0;
+    while (rc == 0) {
+        struct apply_entry e;
+        done->revision = mvcc_revision(p->mvcc);
+        done->index = apply_index(p->apply);
+        if (at_target(p)) break;
+        rc = p->r->next(p->r->arg, &e, p->em);
+        if (rc == E_NOTFOUND || (rc == 0 && !is_committed(p, &e))) return 0;
+        if (rc == 0) rc = apply_one(p, &e);
+    }
+    return rc;
+}
+
+static int replay_file(struct replay p, const char *path, struct offline__replayed *done)
+{
+    os_rwlock_init(&p.lock);
+    int rc = load_tables(&p, path);
+    if (rc == 0) rc = load_apply(&p);
+    if (rc == 0) rc = apply_all(&p, done);
+    if (rc == 0) rc = commit(&p);
+    apply_free(p.apply);
+    mvcc_free(p.mvcc);
+    lease_free(p.load.leases);
+    storage_load_deinit(&p.load);
+    storage_state_deinit(&p.state);
+    backend_lmdb_close(p.lmdb);
+    os_rwlock_deinit(&p.lock);
+    return rc;
+}
+
+/* --- the temporary copy ----------------------------------------------------------------------- */
+
+static int name_copy(const struct offline_opts *o, char out[DATADIR_PATH_BYTES_MAX],
+                     struct errmsg *em)
+{
+    const char *dir = o->temp_dir != NULL ? o->temp_dir : "/tmp";
+    uint64_t name = 0;
+    int rc = os_rand_init();
+    if (rc < 0) return rc;
+    os_rand.fill(os_rand.arg, &name, sizeof name);
+    int n = snprintf(out, DATADIR_PATH_BYTES_MAX, "%s/etcd-replay.%016" PRIx64, dir, name);
+    if (n > 0 && n < DATADIR_PATH_BYTES_MAX) return 0;
+    errmsg_set(em, "the path is too long: %s", dir);
+    return E_TOOBIG;
+}
+
+/* Replaces the open copy `*db` by one in upstream's format, which is written as `path`. */
+static int to_bbolt(struct offline_db **db, const char *path, struct errmsg *em)
+{
+    struct offline_db *lmdb = *db;
+    const struct offline_opts *o = offline_db_opts(lmdb);
+    const struct convert_copy copy = {.from = offline_db_source(lmdb), .to_bbolt = true};
+    int rc = o->disk->unlink(o->disk->arg, path);
+    if (rc == 0) rc = convert_copy(&copy, path, NULL, em);
+    if (rc == 0) rc = offline_db_open(o, path, db, em);
+    offline_db_close(lmdb);
+    return rc;
+}
+
+static int copy_pages(struct offline_db *store, struct disk_file *to, uint8_t *piece)
+{
+    const struct disk *d = offline_db_opts(store)->disk;
+    size_t got = COPY_PIECE_BYTES;
+    int rc = 0;
+    for (uint64_t at = 0; rc == 0 && got > 0 && at < offline_db_info(store)->total_bytes;
+         at += got) {
+        rc = d->read(d->arg, offline_db_handle(store), at, piece, COPY_PIECE_BYTES, &got);
+        if (rc == 0) rc = d->write(d->arg, to, at, bytes_of(piece, got));
+    }
+    return rc;
+}
+
+static int copy_with_damage(struct offline_db *store, const char *path, struct errmsg *em)
+{
+    const struct offline_opts *o = offline_db_opts(store);
+    struct disk_file *file = NULL;
+    uint8_t *piece = alloc_new(o->alloc, COPY_PIECE_BYTES);
+    if (piece == NULL) return E_NOMEM;
+    int rc =
+        o->disk->open(o->disk->arg, path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE, 0600, &file);
+    if (rc == 0) {
+        rc = copy_pages(store, file, piece);
+        o->disk->close(o->disk->arg, file);
+    }
+    alloc_free(o->alloc, piece, COPY_PIECE_BYTES);
+    if (rc < 0) errmsg_set(em, "cannot copy the store to %s: %s", path, err_text(rc));
+    return rc;
+}
+
+static int replay_copy(struct offline_db *store, struct replay p, const char *path,
+                       struct offline__replayed *done)
+{
+    const unsigned format = offline_db_info(store)->format;
+    const struct convert_copy copy = {
+        .from = offline_db_source(store),
+        .encoding = p.r->keeps_kind ? backend_encoding_in(format, BACKEND_ZSTD) : BACKEND_ZSTD};
+    int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
+                                        : convert_copy(&copy, path, NULL, p.em);
+    rc = offline_db_outcome(store, rc, p.em);
+    done->copied = rc == 0;
+    return rc < 0 ? rc : replay_file(p, path, done);
+}
+
+/* The first attempt has taken no entry if its copy was not loaded. */
+static int replay_damaged(struct offline_db *store, struct replay p, const char *path,
+                          struct offline__replayed *done)
+{
+    p.kind = COPY_WITH_DAMAGE;
+    const int rc = replay_copy(store, p, path, done);
+    if (rc == 0 || rc == E_INTR || rc == E_LOCKED || done->revision != 0) return rc;
+    (void)p.o->disk->unlink(p.o->disk->arg, path);
+    p.em->text[0] = '\0';
+    p.kind = COPY_WITH_LOSSES;
+    return replay_copy(store, p, path, done);
+}
+
+static void loss_is_known(void *arg, const char *what)
+{
+}
+
+int offline__replay(struct offline_db *store, const struct offline__replay *r,
+                    struct offline__replayed *done, struct offline_db **out, struct errmsg *em)
+{
+    const struct offline_opts *o = offline_db_opts(store);
+    const struct offline_db_info *info = offline_db_info(store);
+    const struct replay p = {.o = o, .r = r, .kind = COPY_INTACT, .em = em};
+    struct offline_db *result = NULL;
+    char path[DATADIR_PATH_BYTES_MAX];
+    char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
+    const char *const files[] = {path, lock};
+    *done = (struct offline__replayed){.copied = false};
+    int rc = name_copy(o, path, em);
+    if (rc < 0) return rc;
+    (void)snprintf(lock, sizeof lock, "%s-lock", path);
+    temp_guard_begin(files, sizeof files / sizeof files[0]);
+    rc = (info->has_losses ? replay_damaged : replay_copy)(store, p, path, done);
+    if (rc == 0) rc = offline_db_open(o, path, &result, em);
+    if (rc == 0 && info->has_losses) offline_db_source(result)->lost = loss_is_known;
+    if (rc == 0 && r->keeps_kind && info->kind == OFFLINE_BBOLT) rc = to_bbolt(&result, path, em);
+    (void)o->disk->unlink(o->disk->arg, path);
+    (void)o->disk->unlink(o->disk->arg, lock);
+    temp_guard_end();
+    if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    if (rc == 0) *out = result;
+    return rc;
+}

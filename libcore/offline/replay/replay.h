@@ -1,0 +1,44 @@
+/* Applies raft entries to a copy of a store with the server's own apply code. Inside of the module.
+ */
+#ifndef OFFLINE_REPLAY_H
+#define OFFLINE_REPLAY_H
+
+#include "apply/apply.h"
+#include "offline/db_file.h"
+#include "raft/raft_types.h"
+
+struct offline__replay {
+    /* Returns the next entry, valid until the next call, or E_NOTFOUND after the last. The first
+     * one follows the consistent index. */
+    int (*next)(void *arg, struct apply_entry *out, struct errmsg *em);
+    /* Returns whether this learner is known to have run. If not, an entry that adds it and names no
+     * limit is judged by upstream's default (doc/decisions/learner-limit.md). NULL: all have. */
+    bool (*has_started)(void *arg, uint64_t member_id);
+    void *arg;
+    raft_index commit;   /* the last commit index in the WAL */
+    uint64_t member_id;  /* of the member that wrote the WAL */
+    int64_t to_revision; /* stop when the store has this revision; 0: no limit */
+    raft_index to_index; /* stop after this entry; 0: no limit */
+    bool compact;        /* run the compactions, so that a long replay stays as small as a member */
+    bool keeps_kind;     /* the result has the store's kind and format; otherwise LMDB, format 2 */
+};
+
+/* How far a replay came, also one that failed. */
+struct offline__replayed {
+    bool copied;      /* the temporary copy was made */
+    int64_t revision; /* 0: it was not loaded */
+    raft_index index; /* of the last entry that was applied */
+};
+
+/* Copies `store`, which has been scanned, to `temp_dir` and applies the committed entries to the
+ * copy. An entry is committed when it is at or below the commit index, or when the member is the
+ * sole voter at that point: the commit index is not synced, and a sole voter commits what it
+ * writes.
+ *
+ * Owner:  gives `*out`, the copy, whose file has no name any more.
+ * Errors: those of backend_lmdb_open() and `next`; E_CORRUPT an entry cannot be applied, or
+ *         may depend on a row that the scan has skipped; E_NOSPACE, E_NOMEM, E_IO. */
+int offline__replay(struct offline_db *store, const struct offline__replay *r,
+                    struct offline__replayed *done, struct offline_db **out, struct errmsg *em);
+
+#endif
