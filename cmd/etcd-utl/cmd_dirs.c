@@ -13,7 +13,7 @@
 #include "offline/defrag.h"
 #include "offline/downgrade.h"
 #include "offline/save.h"
-#include "os/crew.h"
+#include "os/parallel.h"
 #include "os/filelock.h"
 #include "os/heap.h"
 #include "print/rows.h"
@@ -482,7 +482,7 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
 {
     struct convert_dir_opts o = {.base = {.disk = &u->disk,
                                           .alloc = &os_heap,
-                                          .crew = &os_crew,
+                                          .parallel = &os_parallel,
                                           .progress = convert_progress,
                                           .arg = u},
                                  .dir = &d->paths,

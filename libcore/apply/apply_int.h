@@ -132,7 +132,7 @@ void apply__note_from_key(struct bytes *lowest, const Etcdserverpb__DeleteRangeR
 void apply__txn_deinit(struct apply_txn *x);
 
 /* Asserts that a paused txn holds no read transaction (doc/decisions/pauses.md). */
-void apply__txn_assert_rests(const struct apply_txn *x);
+void apply__txn_assert_no_reader(const struct apply_txn *x);
 
 /* Shared by the phases: */
 int apply__txn_push(struct apply_txn *x, const struct apply__prog_op *op); /* E_NOMEM */

@@ -38,7 +38,7 @@ enum apply_pause apply_pause(const struct apply *a)
 }
 
 /* A txn reads rows only through these two views. */
-void apply__txn_assert_rests(const struct apply_txn *x)
+void apply__txn_assert_no_reader(const struct apply_txn *x)
 {
     ASSERT(mvcc_view_rests(x->base));
     ASSERT(!x->range_open || mvcc_view_rests(x->range.v));

@@ -146,7 +146,7 @@ static int run_phases(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 int apply__txn_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em)
 {
     int rc = run_phases(x, budget, em);
-    apply__txn_assert_rests(x);
+    apply__txn_assert_no_reader(x);
     return rc;
 }
 

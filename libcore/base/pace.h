@@ -1,4 +1,4 @@
-/* How much background work does in one step, and how long it rests after it, so that requests get
+/* How much background work does in one step, and how long it pauses after it, so that requests get
  * the disk and a processor (doc/decisions/pacing.md).
  *
  * Both follow from measured times, which suits every disk; a fixed rate does not.

@@ -123,7 +123,7 @@ int config__set(struct config *c, enum config_id id, const char *text, enum conf
                 struct errmsg *em);
 /* Adds one item to a list setting. Errors: E_CONFIG too many items; E_NOMEM. */
 int config__append(struct config *c, enum config_id id, const char *item, struct errmsg *em);
-/* Normalizes all values before they are checked (clean.c). Errors: E_NOMEM. */
+/* Normalizes all values before they are checked (normalize.c). Errors: E_NOMEM. */
 int config__clean(struct config *c);
 /* Sorts each list of URLs. Runs after the checks, whose messages quote lists as given. */
 void config__sort_urls(struct config *c);

@@ -160,7 +160,7 @@ static int compare_rows(const struct convert__expected *x, const struct tally *s
     return 0;
 }
 
-/* `seen` is NULL after a fault that the source has too. The digest then vouches for the rows. */
+/* `seen` is NULL after a fault that the source has too. The digest then verifies the rows. */
 static bool has_members(const struct membership *seen, const struct convert_intent *meant)
 {
     if (seen == NULL) return true;

@@ -145,7 +145,7 @@ static int finish_to_lmdb(struct job *j)
 }
 
 /* Upstream writes the WAL and takes snapshots from any history, whatever these files say
- * (storage/history.h, snap/marks.h). */
+ * (storage/sendable.h, snap/marks.h). */
 static int remove_own_files(struct job *j)
 {
     return snap_markers_end(j->disk, j->o->dir->member, SNAP_AT_CONVERSION, j->em);

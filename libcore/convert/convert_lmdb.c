@@ -123,12 +123,12 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                                       .tables = CONVERT_ALL_TABLES,
                                       .for_copy = true};
     /* A store of format 2 brings most rows compressed, and those go to the builder directly. */
-    const bool packs = o->crew != NULL && c->encoding == BACKEND_ZSTD && c->from->format != 2;
+    const bool packs = o->parallel != NULL && c->encoding == BACKEND_ZSTD && c->from->format != 2;
     int rc = backend_build_new(o->alloc, o->disk, file, packs ? BACKEND_UNCOMPRESSED : c->encoding,
                                &p.build);
     const bool dense = c->from->total_bytes > o->dense_bytes;
     if (rc == 0) backend_build_set_dense(p.build, dense);
-    if (rc == 0 && packs) rc = convert__packer_new(o->crew, p.build, dense, &p.packer);
+    if (rc == 0 && packs) rc = convert__packer_new(o->parallel, p.build, dense, &p.packer);
     if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
     if (rc == 0) rc = push_rest(&p);
     if (rc == 0 && packs) rc = convert__packer_flush(p.packer, p.em);

@@ -23,7 +23,7 @@ struct batch {
 };
 
 struct convert__packer {
-    const struct crew *crew;
+    const struct parallel *parallel;
     struct backend_build *build;
     size_t count, filling;
     bool waiting; /* some batch has rows */
@@ -59,7 +59,7 @@ static void pack(void *arg)
 
 static void await(const struct convert__packer *p, struct batch *b)
 {
-    if (b->thread != NULL) p->crew->join(b->thread);
+    if (b->thread != NULL) p->parallel->join(b->thread);
     b->thread = NULL;
 }
 
@@ -92,7 +92,7 @@ static int build(const struct convert__packer *p, struct batch *b, struct errmsg
 static int turn(struct convert__packer *p, struct errmsg *em)
 {
     struct batch *b = &p->batch[p->filling];
-    if (p->wanted) b->thread = p->crew->start(pack, b);
+    if (p->wanted) b->thread = p->parallel->start(pack, b);
     if (p->wanted && b->thread == NULL) pack(b);
     p->wanted = false;
     p->filling = (p->filling + 1) % p->count;
@@ -126,20 +126,20 @@ int convert__packer_put(struct convert__packer *p, enum table t, struct bytes ke
     return rc < 0 || b->rows.len + b->items.len < BATCH_BYTES ? rc : turn(p, em);
 }
 
-int convert__packer_new(const struct crew *crew, struct backend_build *build, bool dense,
+int convert__packer_new(const struct parallel *parallel, struct backend_build *build, bool dense,
                         struct convert__packer **out)
 {
-    struct convert__packer *p = alloc_zero(crew->alloc, sizeof *p);
+    struct convert__packer *p = alloc_zero(parallel->alloc, sizeof *p);
     if (p == NULL) return E_NOMEM;
-    const size_t wanted = (size_t)crew->cores() + 2; /* one fills, and one is built */
-    p->crew = crew;
+    const size_t wanted = (size_t)parallel->cores() + 2; /* one fills, and one is built */
+    p->parallel = parallel;
     p->build = build;
     p->count = wanted < BATCHES_MAX ? wanted : BATCHES_MAX;
     for (struct batch *b = p->batch; b < p->batch + p->count; b++) {
-        buf_init(&b->items, crew->alloc, INT32_MAX);
-        buf_init(&b->rows, crew->alloc, INT32_MAX);
-        buf_init(&b->bodies, crew->alloc, INT32_MAX);
-        row_writer_init(&b->writer, crew->alloc, BACKEND_ZSTD);
+        buf_init(&b->items, parallel->alloc, INT32_MAX);
+        buf_init(&b->rows, parallel->alloc, INT32_MAX);
+        buf_init(&b->bodies, parallel->alloc, INT32_MAX);
+        row_writer_init(&b->writer, parallel->alloc, BACKEND_ZSTD);
         b->writer.dense = dense;
     }
     *out = p;
@@ -156,5 +156,5 @@ void convert__packer_free(struct convert__packer *p)
         buf_deinit(&b->bodies);
         row_writer_deinit(&b->writer);
     }
-    alloc_free(p->crew->alloc, p, sizeof *p);
+    alloc_free(p->parallel->alloc, p, sizeof *p);
 }

@@ -4,12 +4,12 @@
 #define CONVERT_PACKER_H
 
 #include "backend/build.h"
-#include "env/crew.h"
+#include "env/parallel.h"
 
 struct convert__packer;
 
 /* Gives `*out`, which borrows both arguments. `build` has BACKEND_UNCOMPRESSED. Errors: E_NOMEM. */
-int convert__packer_new(const struct crew *crew, struct backend_build *build, bool dense,
+int convert__packer_new(const struct parallel *parallel, struct backend_build *build, bool dense,
                         struct convert__packer **out);
 
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */

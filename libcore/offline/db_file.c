@@ -10,7 +10,7 @@
 #include "offline/dir/paths.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
-#include "os/crew.h"
+#include "os/parallel.h"
 #include "os/filelock.h"
 #include "snap/datadir.h"
 
@@ -78,7 +78,7 @@ static int open_source(struct offline_db *db, struct errmsg *em)
     struct convert_source *s = &db->source;
     db->reading = (struct convert_opts){.disk = db->o->disk,
                                         .alloc = db->o->alloc,
-                                        .crew = &os_crew,
+                                        .parallel = &os_parallel,
                                         .progress = tell_progress,
                                         .arg = db};
     *s = (struct convert_source){.o = &db->reading,

@@ -8,8 +8,8 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
-#include "os/crew.h"
 #include "os/disk.h"
+#include "os/parallel.h"
 
 enum { PIECE_BYTES = 64 * 1024 };
 
@@ -94,9 +94,9 @@ static int read_back(const struct part_file *p)
     struct half front = {.p = p, .to = p->bytes / 2};
     struct half back = {.p = p, .from = front.to, .to = p->bytes};
     struct disk_stat st = {0};
-    void *thread = os_crew.start(read_half, &back);
+    void *thread = os_parallel.start(read_half, &back);
     read_half(&front);
-    if (thread != NULL) os_crew.join(thread);
+    if (thread != NULL) os_parallel.join(thread);
     if (thread == NULL) read_half(&back);
     int rc = front.rc < 0 ? front.rc : back.rc;
     if (rc == 0) rc = p->disk->file_stat(p->disk->arg, p->file, &st);

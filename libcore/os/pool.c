@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/poison.h"
-#include "os/spares.h"
+#include "os/block_cache.h"
 #include "os/thread.h"
 
 enum {
@@ -43,7 +43,7 @@ struct cache {
 struct pool {
     struct alloc face;
     const struct alloc *heap;
-    struct spares spares;
+    struct block_cache cache;
     pthread_key_t cache_key;
     atomic_uint trims;
     struct mutex mutex; /* of the two below; whether there is a chain may be seen without it */
@@ -110,13 +110,13 @@ static void depot_put(struct pool *p, size_t size, struct block *chain)
 
 void pool_tick(struct pool *p, size_t large_bytes_max)
 {
-    spares_tick(&p->spares, large_bytes_max);
+    block_cache_tick(&p->cache, large_bytes_max);
 }
 
 void pool_trim(struct pool *p)
 {
     atomic_fetch_add_explicit(&p->trims, 1, memory_order_relaxed);
-    spares_tick(&p->spares, 0);
+    block_cache_tick(&p->cache, 0);
     for (size_t size = 0; size < SIZES; size++) {
         for (struct block *chain; (chain = depot_take(p, size)) != NULL;)
             chain_free(p, size, chain);
@@ -194,7 +194,8 @@ static void *resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
     bool takes = old == NULL && new_bytes > 0 && new_bytes <= POOL_BLOCK_BYTES_MAX;
     bool gives = old != NULL && new_bytes == 0 && old_bytes <= POOL_BLOCK_BYTES_MAX;
     struct cache *c = takes || gives ? cache_of(p) : NULL;
-    if (c == NULL) return spares_resize(&p->spares, old, rounded(old_bytes), rounded(new_bytes));
+    if (c == NULL)
+        return block_cache_resize(&p->cache, old, rounded(old_bytes), rounded(new_bytes));
     if (takes) return cache_take(c, size_of(new_bytes));
     cache_put(c, size_of(old_bytes), old);
     return NULL;
@@ -210,7 +211,7 @@ int pool_new(const struct alloc *heap, struct pool **out)
     }
     p->face = (struct alloc){.resize = resize, .arg = p};
     p->heap = heap;
-    spares_init(&p->spares, heap);
+    block_cache_init(&p->cache, heap);
     mutex_init(&p->mutex);
     *out = p;
     return 0;
@@ -223,7 +224,7 @@ void pool_free(struct pool *p)
     (void)pthread_key_delete(p->cache_key);
     pool_trim(p);
     ASSERT(p->depot_bytes == 0);
-    spares_deinit(&p->spares);
+    block_cache_deinit(&p->cache);
     mutex_deinit(&p->mutex);
     alloc_free(p->heap, p, sizeof *p);
 }

@@ -8,7 +8,7 @@
 #include "base/alloc.h"
 
 enum {
-    /* Larger blocks go to the heap, through os/spares.h. */
+    /* Larger blocks go to the heap, through os/block_cache.h. */
     POOL_BLOCK_BYTES_MAX = 1016,
     /* Idle blocks that all threads share: those of some thousand requests. What comes back beyond it goes to the heap. */
     POOL_SHARED_BYTES_MAX = 4 * 1024 * 1024
@@ -30,7 +30,7 @@ const struct alloc *pool_alloc(const struct pool *p);
  * next frees a small block, since each of them can keep a page resident. Any thread. */
 void pool_trim(struct pool *p);
 
-/* As spares_tick(), for the large blocks. */
+/* As block_cache_tick(), for the large blocks. */
 void pool_tick(struct pool *p, size_t large_bytes_max);
 
 #endif

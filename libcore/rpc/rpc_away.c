@@ -24,7 +24,7 @@ bool rpc_sends_away(const struct rpc_thread *t)
 
 bool rpc__needs_log(const struct rpc_method *m)
 {
-    return m->rule == RPC_RULE_APPLY || m->drop == rpc__errand_drop;
+    return m->rule == RPC_RULE_APPLY || m->drop == rpc__sequence_drop;
 }
 
 /* --- clients that have no other member -------------------------------------------------------- */

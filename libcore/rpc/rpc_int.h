@@ -102,7 +102,7 @@ struct rpc_thread {
         struct loop_timer *timer; /* NULL: none waits, and the next two are void */
         struct list waiting;
         unsigned idle_ticks;
-    } rests; /* rpc_rests.c */
+    } unsent; /* rpc_unsent.c */
     struct rpc_spools spools;
     struct {
         uint64_t count, counted_ns;
@@ -276,6 +276,6 @@ void rpc__keepalive_drop(struct rpc_call *c);
 void rpc__lease_question_drop(struct rpc_call *c);
 void rpc__health_drop(struct rpc_call *c);
 void rpc__watch_drop(struct rpc_call *c);
-void rpc__errand_drop(struct rpc_call *c);
+void rpc__sequence_drop(struct rpc_call *c);
 
 #endif

@@ -6,7 +6,7 @@
 #include "os/meter.h"
 #include "pb/kv.h"
 #include "rpc/rpc_int.h"
-#include "rpc/rpc_rests.h"
+#include "rpc/rpc_unsent.h"
 
 enum {
     FIELD_KEY = 1,
@@ -45,7 +45,7 @@ void rpc__place_seek(struct rpc_place *p, size_t at)
 
 void rpc__place_deinit(struct rpc_place *p)
 {
-    rpc__rest_drop(p);
+    rpc__unsent_drop(p);
     rpc__fetch_cancel(&p->fetch);
 }
 
@@ -208,7 +208,7 @@ int rpc__rows_try(const struct rpc_rows *rows, struct rpc_place *p, struct buf *
 
 static void next_row(struct rpc_place *p)
 {
-    ASSERT(p->rest == NULL);
+    ASSERT(p->unsent == NULL);
     p->at++;
     p->prefix_at = p->kv_at = 0;
     p->part = (struct backend_part){.bytes = BYTES_EMPTY};
@@ -250,7 +250,7 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
 {
     struct backend_part *part = &p->part;
     if (part->bytes.len == 0) {
-        if (rpc__rest_waits(p) || rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
+        if (rpc__unsent_waits(p) || rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
         if (p->at + 1 < rows->end) __builtin_prefetch(&rpc__row_at(rows, p->at + 1)->mod);
         int rc = mvcc_view_part(rows->view, rpc__row_at(rows, p->at), p->kv_at, part, NULL);
         if (rc < 0) return rc;
@@ -260,10 +260,10 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     size_t n = 0;
     (void)rpc__frame_take(f, bytes_of(prefix, (size_t)(end - prefix)), &p->prefix_at);
     if (rpc__frame_take(f, part->bytes, &n) || part->in_place) {
-        rpc__rest_drop(p);
+        rpc__unsent_drop(p);
     } else {
         part->bytes = bytes_of(part->bytes.data + n, part->bytes.len - n);
-        rpc__rest_keep(p);
+        rpc__unsent_keep(p);
     }
     p->kv_at += n;
     if (p->kv_at == part->whole_bytes) next_row(p);

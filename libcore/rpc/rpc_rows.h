@@ -2,7 +2,7 @@
  * transactions share it.
  *
  * A row is decompressed only to be sent, part by part. What does not fit into a frame is copied for
- * the next one (rpc_rests.h).
+ * the next one (rpc_unsent.h).
  *
  * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the response waits
  * for its rows (rpc_fetch.h) or for space, and the call is to be repeated after the wake-up. */
@@ -47,12 +47,12 @@ struct rpc_place {
     size_t at; /* the next row */
     struct rpc_fetch fetch;
     size_t prefix_at, kv_at;  /* bytes of that row that were sent */
-    struct backend_part part; /* its `bytes` are the unsent ones in `rest`, or empty */
-    uint8_t *rest;
-    size_t rest_bytes;
-    size_t lost_bytes; /* of a long rest that was taken away; else 0 */
+    struct backend_part part; /* its `bytes` are the unsent ones in `unsent`, or empty */
+    uint8_t *unsent;
+    size_t unsent_bytes;
+    size_t lost_bytes; /* of a long copy that was taken away; else 0 */
     bool waits;
-    struct list link; /* in the thread's `rests`, while it has one or waits */
+    struct list link; /* in the thread's `unsent`, while it has one or waits */
 };
 
 /* Goes to row `at`, possibly of other rows. */

@@ -552,7 +552,7 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     t->yielded_end = &t->yielded;
     t->yield_task.run = on_yielded;
     list_init(&t->health_watches);
-    list_init(&t->rests.places);
+    list_init(&t->unsent.places);
     list_init(&t->keepalives);
     list_init(&t->keepalives_idle);
     list_init(&t->http_waits);

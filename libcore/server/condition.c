@@ -229,7 +229,8 @@ void server__save_marks(struct server *s)
     if (!node_raft_next_marks(s->raft.node, &marks)) return;
     struct marks_item *item = server__need(s, sizeof *item);
     *item = (struct marks_item){.s = s, .marks = marks};
-    if (errands_start(&s->errands, "marks", save_marks, item) < 0) on_marks_saved(s, &item->call);
+    if (job_threads_start(&s->job_threads, "marks", save_marks, item) < 0)
+        on_marks_saved(s, &item->call);
 }
 
 /* --- the tick --------------------------------------------------------------------------------- */

@@ -13,7 +13,7 @@
 #include "base/err.h"
 #include "base/log_limit.h"
 #include "convert/publish.h"
-#include "os/crew.h"
+#include "os/parallel.h"
 #include "os/filelock.h"
 #include "preflight/preflight.h"
 #include "server/convert_check.h"
@@ -79,7 +79,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
         .s = s, .start_ns = now_ns(s), .progress.paid_until_ns = now_ns(s) + PROGRESS_NS};
     struct convert_dir_opts o = {.base = {.disk = s->disk,
                                           .alloc = s->alloc,
-                                          .crew = &os_crew,
+                                          .parallel = &os_parallel,
                                           .progress = on_progress,
                                           .arg = &c,
                                           .encoding = server__store_encoding(s),

@@ -106,7 +106,7 @@ static void gather(struct server *s, struct hashes *h)
     membership_unref(members);
 }
 
-int server__hash_vouched(struct server *s, enum node_vouch *out)
+int server__compare_hashes(struct server *s, enum node_vouch *out)
 {
     enum { SLOWER_PEER = 10, NS_PER_MS = 1000000 };
     struct membership *members = s->face.member.members(s);
@@ -226,7 +226,7 @@ static void check_compactions(void *arg)
 static int start_check(struct server *s, void (*check)(void *arg))
 {
     atomic_store(&s->corrupt.running, true);
-    int rc = errands_start(&s->errands, "corrupt-check", check, s);
+    int rc = job_threads_start(&s->job_threads, "corrupt-check", check, s);
     if (rc < 0) atomic_store(&s->corrupt.running, false);
     return rc;
 }

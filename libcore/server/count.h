@@ -40,7 +40,7 @@ struct server_counts {
     /* workers */
     struct histogram snap_save, snap_encode, snap_fsync; /* HISTOGRAM_1MS_14 */
 
-    /* errands */
+    /* job threads */
     struct histogram snap_db_fsync; /* HISTOGRAM_1MS_14 */
     struct histogram snap_db_save;  /* HISTOGRAM_100MS_10 */
 

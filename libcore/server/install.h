@@ -1,6 +1,6 @@
 /* Installing a snapshot that the leader has sent, while the member serves.
  *
- *   1. errand        builds the store INDEX.snap.db and loads its tables (snapshot_receive.c)
+ *   1. job thread    builds the store INDEX.snap.db and loads its tables (snapshot_receive.c)
  *   2. raft actor    accepts it
  *   3. WAL thread    writes the .snap file, the snapshot record and the hard state
  *   4. apply actor   finishes with the old store

@@ -398,6 +398,6 @@ void server__ask_learner(struct server *s, uint64_t id)
     ASSERT(server__has_role(ROLE_APPLY));
     struct learner_query *q = server__need(s, sizeof *q);
     *q = (struct learner_query){.j.s = s, .id = id};
-    if (errands_start(&s->errands, "learner", query_learner, q) < 0)
+    if (job_threads_start(&s->job_threads, "learner", query_learner, q) < 0)
         server__apply_call(s, &q->done, on_learner_verdict);
 }

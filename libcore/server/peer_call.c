@@ -171,6 +171,6 @@ void server__ask_versions(struct server *s, struct membership *members)
     struct version_poll *p = server__need(s, sizeof *p);
     p->s = s;
     p->members = members;
-    if (errands_start(&s->errands, "versions", poll_versions, p) < 0)
+    if (job_threads_start(&s->job_threads, "versions", poll_versions, p) < 0)
         server__apply_call(s, &p->done, on_polled);
 }

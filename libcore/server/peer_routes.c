@@ -209,7 +209,7 @@ static void serve_hash(struct server *s, struct peer_exchange *x, const struct h
     }
     struct hash_query *q = server__need(s, sizeof *q);
     *q = (struct hash_query){s, x, revision};
-    int rc = errands_start(&s->errands, "hash", compute_hash, q);
+    int rc = job_threads_start(&s->job_threads, "hash", compute_hash, q);
     if (rc == 0) return;
     peer_exchange_fail(x, 500, err_text(rc), NULL);
     alloc_free(s->alloc, q, sizeof *q);

@@ -80,8 +80,8 @@ void server__on_snapshot(void *arg, struct peer_snapshot_in *in);
 void server__send_snapshot(struct server *s, struct raft_message *m);
 /* Carries out a TRANSFER. Raft actor. */
 void server__transfer(struct server *s, const struct node_transfer *t);
-/* Begin the work of one end of a transfer on the calling errand, and pause it between two pieces
- * as far as node/node_transfer.h says. */
+/* Begin the work of one end of a transfer on the calling job thread, and pause it between two
+ * pieces as far as node/node_transfer.h says. */
 void server__pace_init(struct server *s, struct node_pace *pace);
 void server__pace(struct server *s, struct node_pace *pace);
 

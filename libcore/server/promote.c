@@ -132,7 +132,7 @@ void server__forward_promotion(struct server *s, struct rpc_wait *w)
     ASSERT(server__has_role(ROLE_RAFT));
     struct forward *f = server__need(s, sizeof *f);
     *f = (struct forward){s, w};
-    int rc = errands_start(&s->errands, "promote", forward_promotion, f);
+    int rc = job_threads_start(&s->job_threads, "promote", forward_promotion, f);
     if (rc == 0) return;
     server__answer(s, w, rc == E_BUSY ? E_TOO_MANY_REQUESTS : rc, NULL);
     alloc_free(s->alloc, f, sizeof *f);

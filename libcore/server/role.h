@@ -10,7 +10,7 @@
 #include "base/assert.h"
 
 enum server_role {
-    ROLE_OTHER = 0,   /* workers, errands, and I/O threads, which assert their loop */
+    ROLE_OTHER = 0,   /* workers, job threads, and I/O threads, which assert their loop */
     ROLE_CONTROL = 1, /* the main thread, also while it starts and stops the others */
     ROLE_RAFT = 2,
     ROLE_APPLY = 4,

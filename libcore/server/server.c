@@ -275,7 +275,7 @@ static int init(struct server *s, const struct config *config, const struct log 
     rpc_clients_init(&s->face.clients);
     thread_queue_init(&s->wal.queue);
     mutex_init(&s->wal.snap_mutex);
-    errands_init(&s->errands);
+    job_threads_init(&s->job_threads);
     list_init(&s->net.parked);
     thread_queue_init(&s->store.queue);
     signals_ignore_pipe();
@@ -299,7 +299,7 @@ static void deinit(struct server *s)
     if (s->control.loop != NULL) loop_free(s->control.loop);
     thread_queue_deinit(&s->wal.queue);
     mutex_deinit(&s->wal.snap_mutex);
-    errands_deinit(&s->errands);
+    job_threads_deinit(&s->job_threads);
     thread_queue_deinit(&s->store.queue);
     mutex_deinit(&s->face.versions_mutex);
     rpc_clients_deinit(&s->face.clients);

@@ -18,7 +18,7 @@
 #include "server/descriptors.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
-#include "server/errand.h"
+#include "server/job_threads.h"
 #include "server/face.h"
 #include "server/install.h"
 #include "server/listen.h"
@@ -73,7 +73,7 @@ struct server {
     struct network net;
     struct face face;
     struct server_auth auth;
-    struct errands errands;
+    struct job_threads job_threads;
     struct install install;
     struct peers peers;
     struct {

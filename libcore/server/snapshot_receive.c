@@ -1,6 +1,6 @@
-/* Receiving a snapshot: steps 1 and 2 of server/install.h, as an errand. Everything that can fail
+/* Receiving a snapshot: steps 1 and 2 of server/install.h, on a job thread. All that can fail
  * is done before raft sees the message. The raft actor owns the transfer, and lends it to the
- * errand.
+ * job thread.
  *
  * A body that lists its contents, as ours do, becomes the store while it arrives. Any other is
  * saved first, since its pages come in no order. */
@@ -191,7 +191,7 @@ static void receive(void *arg)
 
 static void begin(struct receiver *r)
 {
-    int rc = errands_start(&r->s->errands, "snapshot-in", receive, r);
+    int rc = job_threads_start(&r->s->job_threads, "snapshot-in", receive, r);
     if (rc == 0) return;
     r->rc = rc;
     step_end(r->s, &r->call);

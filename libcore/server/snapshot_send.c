@@ -1,4 +1,4 @@
-/* Sending a snapshot to a follower, as an errand. raft only asks for one; its index, term and
+/* Sending a snapshot to a follower, on a job thread. raft only asks for one; its index, term and
  * members are read from the same transaction as the rows. The outcome always reaches raft. */
 #include "base/err.h"
 #include "rpc/store_image.h"
@@ -133,7 +133,7 @@ void server__send_snapshot(struct server *s, struct raft_message *m)
     struct sender *x = server__need(s, sizeof *x);
     x->s = s;
     x->message = *m;
-    int rc = errands_start(&s->errands, "snapshot-out", send_snapshot, x);
+    int rc = job_threads_start(&s->job_threads, "snapshot-out", send_snapshot, x);
     if (rc == 0) return;
     report(s, m->to, rc);
     sender_end(x, rc);

@@ -283,7 +283,7 @@ bool server__take_down(struct server *s)
     close_timers(s);
     if (s->actors_ready) server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
     if (s->peers.transport != NULL) peer_transport_stop(s->peers.transport);
-    errands_stop(&s->errands);
+    job_threads_stop(&s->job_threads);
     end_io(s);
     server__auth_join(s);
     workers_stop(s->workers);

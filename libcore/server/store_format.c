@@ -1,7 +1,7 @@
 /* Brings the store to the format that --store-format names, while the member serves.
  *
  * Format 2 gives every row a checksum, so damage from before must not be in the store by then: an
- * errand first compares the member's hash with those of its peers. The conversion itself is a
+ * job thread first compares the member's hash with those of its peers. The conversion itself is a
  * defragmentation. A try that cannot go ahead is repeated, with growing pauses. */
 #include <inttypes.h>
 
@@ -73,18 +73,18 @@ void server__store_damaged(void *tables, const char *what)
         LOGF_STR("advice-code", repairs ? "wait" : NODE_SOLE_DAMAGE_CODE));
 }
 
-/* --- the errand ------------------------------------------------------------------------------- */
+/* --- the job thread --------------------------------------------------------------------------- */
 
 static int compare_with_peers(struct server *s, struct errmsg *em)
 {
-    enum node_vouch vouch = NODE_VOUCH_UNKNOWN;
+    enum node_vouch agreement = NODE_VOUCH_UNKNOWN;
     int rc = server__await(s, RPC_ASK_READ, NULL, 0);
-    if (rc == 0) rc = server__hash_vouched(s, &vouch);
+    if (rc == 0) rc = server__compare_hashes(s, &agreement);
     if (rc < 0) {
         errmsg_set(em, "cannot compute the hash: %s", err_text(rc));
         return rc;
     }
-    switch (vouch) {
+    switch (agreement) {
     case NODE_VOUCH_YES: return 0;
     case NODE_VOUCH_UNKNOWN: errmsg_set(em, "no other member has a hash to compare with"); break;
     case NODE_VOUCH_NO:
@@ -150,6 +150,6 @@ void server__store_format_tick(struct server *s)
     c->pause_ns = c->pause_ns == 0 ? SECOND_NS : 2 * c->pause_ns;
     if (c->pause_ns > PAUSE_NS_MAX) c->pause_ns = PAUSE_NS_MAX;
     atomic_store(&c->running, true);
-    if (errands_start(&s->errands, "store-format", convert, s) < 0)
+    if (job_threads_start(&s->job_threads, "store-format", convert, s) < 0)
         atomic_store(&c->running, false);
 }

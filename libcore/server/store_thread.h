@@ -16,7 +16,7 @@ struct store_tables;
 
 /* The change of the store's format; see store_format.c. */
 struct store_conversion {
-    atomic_bool running;       /* its errand, which has the next three meanwhile */
+    atomic_bool running;       /* its job thread, which has the next three meanwhile */
     uint64_t due_ns, pause_ns; /* of the next try, and before the one after it */
     bool lacks_space;          /* and that has been logged */
     atomic_uint format;        /* that a defragmentation shall write; 0: the store's own */

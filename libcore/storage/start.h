@@ -9,7 +9,7 @@
 #ifndef STORAGE_START_H
 #define STORAGE_START_H
 
-#include "storage/history.h"
+#include "storage/sendable.h"
 #include "storage/storage.h"
 #include "storage/tables.h"
 #include "wal/wal_read.h"
@@ -32,7 +32,7 @@ struct storage_start {
     raft_index floor;             /* the snapshot's index before applied entries were skipped */
     raft_index newest_snapshot;
     raft_index rebuilt_at; /* call storage_end_rebuild() when the store has it durably; 0: never */
-    struct storage_history history;
+    struct storage_sendable sendable;
     struct wal_survey survey;
     struct wal_contents contents;
 };

@@ -3,7 +3,7 @@
  * Everything that can refuse a start is checked before anything is changed. A lost or damaged store
  * is rebuilt if the WAL provably holds all of it: every entry from index 1 on, no snapshot before
  * the first normal entry, as in a restored or joined directory, none that a leader has sent, and
- * no change that a tool has made to the store (storage/history.h).
+ * no change that a tool has made to the store (storage/sendable.h).
  * Otherwise a member of a cluster starts without it, and gets another (node/node_repair.h). */
 #include "base/err.h"
 #include "node/node_repair.h"
@@ -20,8 +20,8 @@ struct whole {
     bool normal;         /* a normal entry was met */
 };
 
-/* Returns 1 if the step shows that the WAL lacks a part of the history. */
-static int lacks_history(void *arg, const struct wal_step *s, struct errmsg *em)
+/* Returns 1 if the step shows that the WAL lacks some entries. */
+static int lacks_entries(void *arg, const struct wal_step *s, struct errmsg *em)
 {
     struct whole *w = arg;
     if (s->hole || s->installs != 0) return 1;
@@ -39,7 +39,7 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     struct wal_log_reader r;
     struct whole w = {.normal = false};
     int rc = wal_log_open_partial(&r, s->opts, s->dir->wal, 0, em);
-    if (rc == 0) rc = wal_log_scan(&r, lacks_history, &w, em);
+    if (rc == 0) rc = wal_log_scan(&r, lacks_entries, &w, em);
     *whole = rc == 0 && r.log.received.index == 0;
     wal_log_close(&r);
     return rc > 0 || rc == E_WAL_SEQUENCE || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
@@ -260,7 +260,7 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
     if (!o->wal_exists) rc = storage_create_wal(st, o->member_id, o->cluster_id, em);
     if (rc == 0 && st->wal == NULL) rc = storage_open_wal(st, o->state->consistent_index, em);
     if (rc < 0) return rc;
-    storage_history_open(&st->history, &st->storage, st->newest_snapshot, !o->wal_exists);
+    storage_sendable_open(&st->sendable, &st->storage, st->newest_snapshot, !o->wal_exists);
     return 0;
 }
 

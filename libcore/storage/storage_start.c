@@ -40,7 +40,7 @@ int storage_survey(struct storage_start *st, raft_index consistent_index, struct
     struct wal_opts opts = *s->opts;
     opts.applied = st->rebuilds ? 0 : consistent_index;
     const struct wal_observer observer =
-        storage_history_observer(&st->history, st->storage.opts->alloc);
+        storage_sendable_observer(&st->sendable, st->storage.opts->alloc);
     opts.observer = &observer;
     wal_survey_deinit(survey);
     int rc = wal_survey(&opts, s->dir->wal, st->read_only ? NULL : &guess, survey, em);
@@ -229,14 +229,14 @@ bool storage_is_fresh(const struct storage_start *st, const struct storage_state
 
 static raft_index last_hazard(const struct storage_start *st, const struct storage_state *state)
 {
-    return storage_history_hazard(&st->history, state->members, state->consistent_index);
+    return storage_sendable_hazard(&st->sendable, state->members, state->consistent_index);
 }
 
 static raft_index barrier(const struct storage_start *st, const struct storage_state *state)
 {
     const raft_index hazard = last_hazard(st, state);
     const raft_index refusal =
-        storage_history_refusal(&st->history, state->members, state->consistent_index);
+        storage_sendable_refusal(&st->sendable, state->members, state->consistent_index);
     return hazard > refusal ? hazard : refusal;
 }
 
@@ -321,11 +321,11 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     restored.floor = st->floor;
     /* It applies nothing, but may have the longest log and must then campaign. */
     if (st->awaits_repair) restored.conf_index = st->contents.hard_state.commit;
-    if (node.floor_by_size && st->history.floor < st->floor) restored.floor = st->history.floor;
+    if (node.floor_by_size && st->sendable.floor < st->floor) restored.floor = st->sendable.floor;
     node.stand_in = st->awaits_repair && !st->damaged;
     node.floor_wanted = st->floor;
     node.barrier_index = barrier(st, state);
-    node.sizes = &st->history.sizes;
+    node.sizes = &st->sendable.sizes;
     if (opts->force_new_cluster)
         rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);

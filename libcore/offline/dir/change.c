@@ -115,7 +115,7 @@ static int record_snapshot(void *arg, struct errmsg *em)
                                           c->members};
     int rc = node_conf_of_members(c->members, &conf);
     if (rc == 0) rc = open_wal(c, c->d->applied, em);
-    return rc < 0 ? rc : storage_history_cut(&c->d->start.storage, &c->writer, &snap, c->what, em);
+    return rc < 0 ? rc : storage_sendable_cut(&c->d->start.storage, &c->writer, &snap, c->what, em);
 }
 
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
@@ -146,7 +146,7 @@ static bool replays_hazard(const struct offline_dir *d, const struct membership 
 {
     if (!starts_as_it_is(d) || members == NULL) return false;
     if (etcd_version_parse(membership_version(members)) < ETCD_VERSION(3, 6)) return false;
-    return storage_history_hazard(&d->start.history, members, index) > d->start.newest_snapshot;
+    return storage_sendable_hazard(&d->start.sendable, members, index) > d->start.newest_snapshot;
 }
 
 /* The store on disk is at `at`, and has `c->members`. */

@@ -142,7 +142,7 @@ struct offline_change {
 };
 
 /* Does offline_dir_apply(), records a raft snapshot that no member replays across
- * (storage/history.h), and then replaces the store. After an error or a crash, the directory holds
+ * (storage/sendable.h), and then replaces the store. After an error or a crash, the directory holds
  * the old data or the new. `bytes`, the new size, may be NULL. Errors: as offline_dir_apply(). */
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
                        struct errmsg *em);

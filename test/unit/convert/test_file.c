@@ -210,7 +210,7 @@ static void both_kinds_have_one_hash_with_long_keys(void **state)
     world_deinit(&w);
 }
 
-/* A crew whose work happens as late as it may, and whose every third thread fails to start. */
+/* Threads that work as late as they may. Every third one fails to start. */
 struct late_work {
     void (*run)(void *arg);
     void *arg;
@@ -269,15 +269,15 @@ static void put_revisions(struct world *w)
     with_overlay(w, NULL, 0);
 }
 
-static void a_crew_writes_the_same_store(void **state)
+static void parallel_threads_write_the_same_store(void **state)
 {
     (void)state;
     struct world w;
     world_init(&w);
-    const struct crew crew = {w.o.alloc, one_core, start_late, join_late};
+    const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
     put_revisions(&w);
     assert_int_equal(convert_to_lmdb(&w.o, "b", "alone", NULL, &w.em), 0);
-    w.o.crew = &crew;
+    w.o.parallel = &parallel;
     assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
     assert_true(starts > 3);
     expect_same_file(&w, "alone", "together");
@@ -301,12 +301,12 @@ static void a_store_is_dense_unless_it_is_known_to_fit(void **state)
     free(simdisk_get_file(w.disk, "b", &plain_bytes));
     free(simdisk_get_file(w.disk, "a", &bytes));
     assert_in_range(bytes, 1, plain_bytes / 8 * 7);
-    const struct crew crew = {w.o.alloc, one_core, start_late, join_late};
+    const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
     w.o.dense_bytes = plain_bytes;
     assert_int_equal(convert_to_lmdb(&w.o, "b", "light", NULL, &w.em), 0);
     free(simdisk_get_file(w.disk, "light", &bytes));
     assert_true(bytes > plain_bytes / 8 * 7);
-    w.o.crew = &crew;
+    w.o.parallel = &parallel;
     assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
     expect_same_file(&w, "light", "together");
     world_deinit(&w);
@@ -469,7 +469,7 @@ int main(void)
         cmocka_unit_test(golden_data_dirs_go_there_and_back),
         cmocka_unit_test(random_stores_go_there_and_back),
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
-        cmocka_unit_test(a_crew_writes_the_same_store),
+        cmocka_unit_test(parallel_threads_write_the_same_store),
         cmocka_unit_test(a_store_is_dense_unless_it_is_known_to_fit),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),

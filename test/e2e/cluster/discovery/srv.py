@@ -59,7 +59,7 @@ def rejoining_seekers(folder):
 
 
 def slow_founder(folder):
-    """The others have a leader before it asks again; their own questions vouch for them."""
+    """The others have a leader before it asks again; their own queries count as answers."""
     slow, *others = members = rejoining_seekers(folder)
     slow.flags += ("--election-timeout=20000",)
     for m in members:

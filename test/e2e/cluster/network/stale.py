@@ -75,7 +75,7 @@ def version_and_hash_of_a_missing_member(folder):
 
 
 def late_founder_beside(folder, program):
-    """Such members ignore the addressee. They vouch, and tell their versions and hashes."""
+    """Such members ignore the addressee. They answer queries, also for versions and hashes."""
     *others, late = cluster = pods(folder, 3, "--feature-gates=InitialCorruptCheck=true")
     for m in others:
         m.program = program
@@ -87,7 +87,7 @@ def late_founder_beside(folder, program):
 
 
 def add(tap):
-    tap.case("a wiped member does not vouch for itself in its peer's name",
+    tap.case("a wiped member does not answer its own query in its peer's name",
              wiped_member_asks_itself)
     tap.case("a waiting founder does not answer for a missing one", founder_is_missing)
     tap.case("a member gives no version or hash for another", version_and_hash_of_a_missing_member)

@@ -1,10 +1,10 @@
-/* Threads for a job that can use all cores. A job without a crew works alone. */
-#ifndef ENV_CREW_H
-#define ENV_CREW_H
+/* Threads for a job that can use all cores. Without them, the job runs on its own thread. */
+#ifndef ENV_PARALLEL_H
+#define ENV_PARALLEL_H
 
 #include "base/alloc.h"
 
-struct crew {
+struct parallel {
     const struct alloc *alloc; /* any thread may use it */
     unsigned (*cores)(void);   /* that the process may use; 0 if that is unknown */
     /* Starts `run(arg)`, and gives a handle for join(). Returns NULL if no thread could start. */

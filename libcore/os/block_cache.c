@@ -1,5 +1,5 @@
-/* Large blocks that were freed a moment ago; see spares.h. */
-#include "os/spares.h"
+/* Large blocks that were freed a moment ago; see block_cache.h. */
+#include "os/block_cache.h"
 
 #include <stdbool.h>
 #include <string.h>
@@ -10,7 +10,7 @@ enum { SIZES_PER_DOUBLING = 8 };
 
 static bool is_large(size_t bytes)
 {
-    return bytes >= SPARE_BYTES_MIN && bytes <= SPARES_BYTES_MAX;
+    return bytes >= CACHED_BLOCK_BYTES_MIN && bytes <= BLOCK_CACHE_BYTES_MAX;
 }
 
 /* Returns what the heap is asked for in place of `bytes`. */
@@ -21,25 +21,25 @@ static size_t rounded(size_t bytes)
     return (bytes + step - 1) & ~(step - 1);
 }
 
-static struct spare remove_at(struct spares *s, size_t i)
+static struct cached_block remove_at(struct block_cache *s, size_t i)
 {
     ASSERT(i < s->count);
-    const struct spare spare = s->of[i];
-    memmove(&s->of[i], &s->of[i + 1], (--s->count - i) * sizeof spare);
-    s->bytes -= spare.bytes;
-    return spare;
+    const struct cached_block cached = s->of[i];
+    memmove(&s->of[i], &s->of[i + 1], (--s->count - i) * sizeof cached);
+    s->bytes -= cached.bytes;
+    return cached;
 }
 
 /* Releases the mutex while the heap works. */
-static void free_oldest(struct spares *s)
+static void free_oldest(struct block_cache *s)
 {
-    const struct spare spare = remove_at(s, 0);
+    const struct cached_block cached = remove_at(s, 0);
     mutex_unlock(&s->mutex);
-    alloc_free(s->heap, spare.block, spare.bytes);
+    alloc_free(s->heap, cached.block, cached.bytes);
     mutex_lock(&s->mutex);
 }
 
-static void *take(struct spares *s, size_t bytes)
+static void *take(struct block_cache *s, size_t bytes)
 {
     void *block = NULL;
     mutex_lock(&s->mutex);
@@ -50,21 +50,21 @@ static void *take(struct spares *s, size_t bytes)
     return block;
 }
 
-static bool keep(struct spares *s, void *block, size_t bytes)
+static bool keep(struct block_cache *s, void *block, size_t bytes)
 {
     mutex_lock(&s->mutex);
     while (bytes <= s->bytes_max && s->bytes + bytes > s->bytes_max)
         free_oldest(s);
     const bool fits = bytes <= s->bytes_max;
     if (fits) {
-        s->of[s->count++] = (struct spare){.block = block, .bytes = bytes};
+        s->of[s->count++] = (struct cached_block){.block = block, .bytes = bytes};
         s->bytes += bytes;
     }
     mutex_unlock(&s->mutex);
     return fits;
 }
 
-void *spares_resize(struct spares *s, void *old, size_t old_bytes, size_t new_bytes)
+void *block_cache_resize(struct block_cache *s, void *old, size_t old_bytes, size_t new_bytes)
 {
     const size_t had = old == NULL ? 0 : rounded(old_bytes);
     const size_t wanted = rounded(new_bytes);
@@ -76,25 +76,25 @@ void *spares_resize(struct spares *s, void *old, size_t old_bytes, size_t new_by
     return block;
 }
 
-void spares_tick(struct spares *s, size_t bytes_max)
+void block_cache_tick(struct block_cache *s, size_t bytes_max)
 {
     mutex_lock(&s->mutex);
-    s->bytes_max = bytes_max < SPARES_BYTES_MAX ? bytes_max : SPARES_BYTES_MAX;
+    s->bytes_max = bytes_max < BLOCK_CACHE_BYTES_MAX ? bytes_max : BLOCK_CACHE_BYTES_MAX;
     for (size_t i = 0; i < s->count; i++)
         s->of[i].ticks++;
-    while (s->count > 0 && (s->bytes > s->bytes_max || s->of[0].ticks >= SPARE_TICKS_MAX))
+    while (s->count > 0 && (s->bytes > s->bytes_max || s->of[0].ticks >= BLOCK_CACHE_TICKS_MAX))
         free_oldest(s);
     mutex_unlock(&s->mutex);
 }
 
-void spares_init(struct spares *s, const struct alloc *heap)
+void block_cache_init(struct block_cache *s, const struct alloc *heap)
 {
-    *s = (struct spares){.heap = heap};
+    *s = (struct block_cache){.heap = heap};
     mutex_init(&s->mutex);
 }
 
-void spares_deinit(struct spares *s)
+void block_cache_deinit(struct block_cache *s)
 {
-    spares_tick(s, 0);
+    block_cache_tick(s, 0);
     mutex_deinit(&s->mutex);
 }

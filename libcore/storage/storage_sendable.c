@@ -1,5 +1,5 @@
-/* The old entries that may be sent (storage/history.h). */
-#include "storage/history.h"
+/* The old entries that may be sent (storage/sendable.h). */
+#include "storage/sendable.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,17 +18,17 @@ enum { FLOOR_DIGITS = 20 };
 
 #define NO_VERSION_READS UINT64_MAX
 
-static void raise_floor(struct storage_history *h, raft_index index)
+static void raise_floor(struct storage_sendable *h, raft_index index)
 {
     if (index > h->floor) h->floor = index;
 }
 
 /* --- the WAL ---------------------------------------------------------------------------------- */
 
-static void rows_add(struct storage_history_rows *r, raft_index index, uint64_t value)
+static void rows_add(struct storage_sendable_rows *r, raft_index index, uint64_t value)
 {
     ASSERT(r->count == 0 || r->v[r->count - 1].index < index);
-    if (r->count == STORAGE_HISTORY_ROWS_MAX) {
+    if (r->count == STORAGE_SENDABLE_ROWS_MAX) {
         r->dropped = r->v[0].index;
         memmove(r->v, r->v + 1, --r->count * sizeof *r->v);
     }
@@ -36,13 +36,13 @@ static void rows_add(struct storage_history_rows *r, raft_index index, uint64_t 
     r->v[r->count++].value = value;
 }
 
-static void rows_cut(struct storage_history_rows *r, raft_index from)
+static void rows_cut(struct storage_sendable_rows *r, raft_index from)
 {
     while (r->count > 0 && r->v[r->count - 1].index >= from)
         r->count--;
 }
 
-static void note_hazard(struct storage_history *h, const struct pb_entry *e)
+static void note_hazard(struct storage_sendable *h, const struct pb_entry *e)
 {
     const struct apply_hazard hazard = apply_hazard_of(e);
     if (hazard.only_puts) return;
@@ -52,7 +52,7 @@ static void note_hazard(struct storage_history *h, const struct pb_entry *e)
         rows_add(&h->hazards, e->index, etcd_version_parse(hazard.version));
 }
 
-static void on_entry(struct storage_history *h, const struct pb_entry *e)
+static void on_entry(struct storage_sendable *h, const struct pb_entry *e)
 {
     struct pb_conf_change cc;
     if (e->index == 0) return;
@@ -66,7 +66,7 @@ static void on_entry(struct storage_history *h, const struct pb_entry *e)
 
 /* A member's own snapshot is of an entry that its WAL has. A restored one is too, but comes before
  * any request. */
-static void on_snapshot(struct storage_history *h, const struct wal_step *s)
+static void on_snapshot(struct storage_sendable *h, const struct wal_step *s)
 {
     const raft_index index = s->snapshot.index;
     const bool changed = index == h->snapshot;
@@ -77,7 +77,7 @@ static void on_snapshot(struct storage_history *h, const struct wal_step *s)
 
 static void on_step(void *arg, const struct wal_step *s)
 {
-    struct storage_history *h = arg;
+    struct storage_sendable *h = arg;
     if (s->void_from != 0) {
         rows_cut(&h->learners, s->void_from);
         rows_cut(&h->hazards, s->void_from);
@@ -86,17 +86,17 @@ static void on_step(void *arg, const struct wal_step *s)
     if (s->record.type == WAL_SNAPSHOT) on_snapshot(h, s);
 }
 
-struct wal_observer storage_history_observer(struct storage_history *h, const struct alloc *alloc)
+struct wal_observer storage_sendable_observer(struct storage_sendable *h, const struct alloc *alloc)
 {
     memset(h, 0, sizeof *h);
     h->alloc = alloc;
     return (struct wal_observer){.step = on_step, .arg = h};
 }
 
-raft_index storage_history_refusal(const struct storage_history *h,
-                                   const struct membership *members, raft_index applied)
+raft_index storage_sendable_refusal(const struct storage_sendable *h,
+                                    const struct membership *members, raft_index applied)
 {
-    const struct storage_history_rows *r = &h->learners;
+    const struct storage_sendable_rows *r = &h->learners;
     for (size_t i = r->count; i > 0; i--) {
         raft_id id = r->v[i - 1].value;
         bool known = membership_find(members, id) != NULL || membership_is_removed(members, id);
@@ -105,10 +105,10 @@ raft_index storage_history_refusal(const struct storage_history *h,
     return r->dropped < applied ? r->dropped : applied;
 }
 
-raft_index storage_history_hazard(const struct storage_history *h, const struct membership *members,
-                                  raft_index applied)
+raft_index storage_sendable_hazard(const struct storage_sendable *h,
+                                   const struct membership *members, raft_index applied)
 {
-    const struct storage_history_rows *r = &h->hazards;
+    const struct storage_sendable_rows *r = &h->hazards;
     const etcd_version version = etcd_version_parse(membership_version(members));
     const uint64_t readable = version != 0 ? version : NO_VERSION_READS - 1;
     for (size_t i = r->count; i > 0; i--) {
@@ -138,8 +138,8 @@ static void write_floor(const struct storage *s, raft_index index)
     (void)snap_marker_write(d, s->dir->member, SNAP_MARKER_LOG_FLOOR, bytes_str(text), NULL);
 }
 
-void storage_history_open(struct storage_history *h, const struct storage *s, raft_index snapshot,
-                          bool created)
+void storage_sendable_open(struct storage_sendable *h, const struct storage *s, raft_index snapshot,
+                           bool created)
 {
     raft_index floor = snapshot;
     if (created || !read_floor(s, &floor)) {
@@ -150,9 +150,9 @@ void storage_history_open(struct storage_history *h, const struct storage *s, ra
 }
 
 /* Version 0.3.0 knows only the file, and without it takes the newest snapshot for the floor. */
-int storage_history_cut(const struct storage *s, struct storage_writer *w,
-                        const struct storage_snapshot *snap, struct wal_change change,
-                        struct errmsg *em)
+int storage_sendable_cut(const struct storage *s, struct storage_writer *w,
+                         const struct storage_snapshot *snap, struct wal_change change,
+                         struct errmsg *em)
 {
     const struct wal_snapshot at = {snap->index, snap->term};
     int rc = storage_write_snap_file(w, snap, s->opts->alloc, em);

@@ -1,6 +1,6 @@
 /* Responses whose parts are whole long values, beyond the budget of their thread. */
 #include "rpc/rpc_int.h"
-#include "rpc/rpc_rests.h"
+#include "rpc/rpc_unsent.h"
 #include "wire.h"
 
 enum { PLACES = 4 }; /* of which two fit */
@@ -18,24 +18,24 @@ static void wake(struct rpc_thread *t, void *arg)
     assert_ptr_equal(arg, &w.places[w.woken++]);
 }
 
-/* Lets the last two places take the rests of the first two, which then wait. */
+/* Lets the last two places evict the copies of the first two, which then wait. */
 static int begin(void **state)
 {
-    static uint8_t value[RPC_RESTS_BYTES_MAX / 3 + 1];
+    static uint8_t value[RPC_UNSENT_BYTES_MAX / 3 + 1];
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     w.t.alloc = &w.heap.alloc;
     w.t.member = &w.member;
-    list_init(&w.t.rests.places);
+    list_init(&w.t.unsent.places);
     assert_int_equal(loop_new(w.t.alloc, &w.t.loop, NULL), 0);
     for (struct rpc_place *p = w.places; p < w.places + PLACES; p++) {
         p->fetch = (struct rpc_fetch){.t = &w.t, .wake = wake, .wake_arg = p};
-        assert_false(rpc__rest_waits(p));
+        assert_false(rpc__unsent_waits(p));
         p->part.bytes = bytes_of(value, sizeof value);
-        rpc__rest_keep(p);
+        rpc__unsent_keep(p);
     }
-    assert_true(rpc__rest_waits(&w.places[0]));
-    assert_true(rpc__rest_waits(&w.places[1]));
+    assert_true(rpc__unsent_waits(&w.places[0]));
+    assert_true(rpc__unsent_waits(&w.places[1]));
     return 0;
 }
 
@@ -43,7 +43,7 @@ static int end(void **state)
 {
     for (size_t i = 0; i < PLACES; i++)
         rpc__place_deinit(&w.places[i]);
-    assert_int_equal(w.t.rests.bytes, 0);
+    assert_int_equal(w.t.unsent.bytes, 0);
     loop_free(w.t.loop);
     test_heap_check_empty(&w.heap);
     return 0;
@@ -58,16 +58,16 @@ static size_t await_wake_ups(void)
 
 static void each_response_that_ends_admits_one_that_waits(void **state)
 {
-    rpc__rest_drop(&w.places[2]);
+    rpc__unsent_drop(&w.places[2]);
     assert_int_equal(await_wake_ups(), 1);
-    assert_false(rpc__rest_waits(&w.places[0]));
-    assert_true(rpc__rest_waits(&w.places[1]));
+    assert_false(rpc__unsent_waits(&w.places[0]));
+    assert_true(rpc__unsent_waits(&w.places[1]));
 }
 
 static void stalled_responses_do_not_keep_the_others_waiting(void **state)
 {
     assert_int_equal(await_wake_ups(), 2);
-    assert_false(rpc__rest_waits(&w.places[1]));
+    assert_false(rpc__unsent_waits(&w.places[1]));
 }
 
 int main(void)
@@ -77,5 +77,5 @@ int main(void)
         cmocka_unit_test_setup_teardown(stalled_responses_do_not_keep_the_others_waiting, begin,
                                         end),
     };
-    return cmocka_run_group_tests_name("rpc rests", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("rpc unsent", tests, NULL, NULL);
 }

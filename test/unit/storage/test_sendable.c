@@ -10,11 +10,11 @@
 #include "pb/raftpb.h"
 #include "pb/wire.h"
 #include "simdisk.h"
-#include "storage/history.h"
+#include "storage/sendable.h"
 #include "test_heap.h"
 #include "wal/wal_log.h"
 
-static struct storage_history history;
+static struct storage_sendable sendable;
 static struct wal_observer wal;
 static struct wal_log raft_log;
 
@@ -24,7 +24,7 @@ static int begin(void **state)
     wal_log_deinit(&raft_log);
     test_heap_init(&heap);
     wal_log_init(&raft_log, &heap.alloc, 0);
-    wal = storage_history_observer(&history, &heap.alloc);
+    wal = storage_sendable_observer(&sendable, &heap.alloc);
     return 0;
 }
 
@@ -72,7 +72,7 @@ static void the_members_own_snapshots_hide_nothing(void **state)
     requests(3, 15, 30);
     snapshot(1, 14);
     snapshot(3, 15);
-    assert_int_equal(history.floor, 0);
+    assert_int_equal(sendable.floor, 0);
 }
 
 static void a_repeated_snapshot_marks_a_change_by_a_tool(void **state)
@@ -82,7 +82,7 @@ static void a_repeated_snapshot_marks_a_change_by_a_tool(void **state)
     snapshot(1, 20);
     requests(2, 21, 30);
     snapshot(2, 30);
-    assert_int_equal(history.floor, 20);
+    assert_int_equal(sendable.floor, 20);
 }
 
 static void a_snapshot_beyond_the_entries_was_installed(void **state)
@@ -91,14 +91,14 @@ static void a_snapshot_beyond_the_entries_was_installed(void **state)
     snapshot(1, 50);
     requests(2, 51, 60);
     snapshot(2, 60);
-    assert_int_equal(history.floor, 50);
+    assert_int_equal(sendable.floor, 50);
 }
 
 static void so_was_one_with_another_term_than_its_entry(void **state)
 {
     requests(1, 1, 20);
     snapshot(2, 10);
-    assert_int_equal(history.floor, 10);
+    assert_int_equal(sendable.floor, 10);
 }
 
 static void one_before_any_request_was_restored(void **state)
@@ -107,7 +107,7 @@ static void one_before_any_request_was_restored(void **state)
     snapshot(1, 1);
     requests(2, 2, 20);
     snapshot(2, 20);
-    assert_int_equal(history.floor, 1);
+    assert_int_equal(sendable.floor, 1);
 }
 
 static void a_learner_that_never_was_a_member_was_refused(void **state)
@@ -124,13 +124,13 @@ static void a_learner_that_never_was_a_member_was_refused(void **state)
     change(2, PB_ADD_LEARNER_NODE, 8);
     change(3, PB_ADD_LEARNER_NODE, 7);
     change(4, PB_ADD_LEARNER_NODE, 10);
-    assert_int_equal(storage_history_refusal(&history, members, 4), 4);
-    assert_int_equal(storage_history_refusal(&history, members, 3), 1);
+    assert_int_equal(storage_sendable_refusal(&sendable, members, 4), 4);
+    assert_int_equal(storage_sendable_refusal(&sendable, members, 3), 1);
     requests(2, 4, 5);
-    assert_int_equal(storage_history_refusal(&history, members, 5), 1);
-    for (raft_index i = 6; i < 6 + STORAGE_HISTORY_ROWS_MAX; i++)
+    assert_int_equal(storage_sendable_refusal(&sendable, members, 5), 1);
+    for (raft_index i = 6; i < 6 + STORAGE_SENDABLE_ROWS_MAX; i++)
         change(i, PB_ADD_LEARNER_NODE, 7);
-    assert_int_equal(storage_history_refusal(&history, members, 100), 3); /* it may have been */
+    assert_int_equal(storage_sendable_refusal(&sendable, members, 100), 3); /* it may have been */
     membership_unref(members);
     test_heap_check_empty(&heap);
 }
@@ -147,7 +147,7 @@ static raft_index hazard_at(const char *version, raft_index applied)
     test_heap_init(&heap);
     const struct membership_content content = {.version = bytes_str(version)};
     assert_int_equal(membership_new(&heap.alloc, &content, &members), 0);
-    const raft_index index = storage_history_hazard(&history, members, applied);
+    const raft_index index = storage_sendable_hazard(&sendable, members, applied);
     membership_unref(members);
     return index;
 }
@@ -241,9 +241,9 @@ static raft_index floor_at_start(struct simdisk *disk, raft_index newest, bool c
     static struct datadir dir;
     const struct wal_opts opts = {.disk = simdisk_face(disk)};
     assert_int_equal(datadir_init(&dir, "d", NULL), 0);
-    history.floor = 0;
-    storage_history_open(&history, &(struct storage){&dir, &opts}, newest, created);
-    return history.floor;
+    sendable.floor = 0;
+    storage_sendable_open(&sendable, &(struct storage){&dir, &opts}, newest, created);
+    return sendable.floor;
 }
 
 static void the_file_keeps_the_snapshot_of_the_first_start(void **state)
@@ -276,5 +276,5 @@ int main(void)
         cmocka_unit_test_setup(so_are_names_and_urls_that_upstream_cannot_use, begin),
         cmocka_unit_test_setup(the_file_keeps_the_snapshot_of_the_first_start, begin),
     };
-    return cmocka_run_group_tests_name("storage history", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("storage sendable", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* A thread for each piece of work: pieces take milliseconds, so a pool would gain nothing. */
-#include "os/crew.h"
+#include "os/parallel.h"
 
 #include "os/heap.h"
 #include "os/proc.h"
@@ -20,4 +20,4 @@ static void join(void *handle)
     alloc_free(&os_heap, handle, sizeof(struct thread));
 }
 
-const struct crew os_crew = {&os_heap, proc_cpu_count, start, join};
+const struct parallel os_parallel = {&os_heap, proc_cpu_count, start, join};

@@ -1,34 +1,34 @@
-/* Errands (server/errand.h). A finished thread is joined when its slot is needed or on stop. */
-#include "server/errand.h"
+/* See server/job_threads.h. A finished thread is joined when its slot is needed, or on stop. */
+#include "server/job_threads.h"
 
 #include "base/err.h"
 #include "server/server_int.h"
 
 #define FATAL_POLL_NS UINT64_C(1000000000)
 
-void errands_init(struct errands *e)
+void job_threads_init(struct job_threads *jobs)
 {
-    *e = (struct errands){.closed = false};
-    mutex_init(&e->mutex);
+    *jobs = (struct job_threads){.closed = false};
+    mutex_init(&jobs->mutex);
 }
 
-void errands_deinit(struct errands *e)
+void job_threads_deinit(struct job_threads *jobs)
 {
-    mutex_deinit(&e->mutex);
+    mutex_deinit(&jobs->mutex);
 }
 
-static void run_errand(void *arg)
+static void run_job(void *arg)
 {
-    struct errand *errand = arg;
+    struct job_thread *job = arg;
     thread_give_way();
-    errand->run(errand->arg);
-    atomic_store(&errand->finished, true);
+    job->run(job->arg);
+    atomic_store(&job->finished, true);
 }
 
-static struct errand *free_slot(struct errands *e)
+static struct job_thread *free_slot(struct job_threads *jobs)
 {
-    for (size_t i = 0; i < ERRANDS_MAX; i++) {
-        struct errand *slot = &e->slots[i];
+    for (size_t i = 0; i < JOB_THREADS_MAX; i++) {
+        struct job_thread *slot = &jobs->slots[i];
         if (slot->run != NULL && atomic_load(&slot->finished)) {
             thread_join(&slot->thread);
             slot->run = NULL;
@@ -38,30 +38,30 @@ static struct errand *free_slot(struct errands *e)
     return NULL;
 }
 
-int errands_start(struct errands *e, const char *name, void (*run)(void *arg), void *arg)
+int job_threads_start(struct job_threads *jobs, const char *name, void (*run)(void *arg), void *arg)
 {
-    mutex_lock(&e->mutex);
-    struct errand *slot = e->closed ? NULL : free_slot(e);
-    int rc = e->closed ? E_STOPPED : E_BUSY;
+    mutex_lock(&jobs->mutex);
+    struct job_thread *slot = jobs->closed ? NULL : free_slot(jobs);
+    int rc = jobs->closed ? E_STOPPED : E_BUSY;
     if (slot != NULL) {
         slot->run = run;
         slot->arg = arg;
         atomic_store(&slot->finished, false);
-        rc = thread_start(&slot->thread, name, run_errand, slot, NULL);
+        rc = thread_start(&slot->thread, name, run_job, slot, NULL);
         if (rc < 0) slot->run = NULL;
     }
-    mutex_unlock(&e->mutex);
+    mutex_unlock(&jobs->mutex);
     return rc;
 }
 
-void errands_stop(struct errands *e)
+void job_threads_stop(struct job_threads *jobs)
 {
-    mutex_lock(&e->mutex);
-    e->closed = true;
-    mutex_unlock(&e->mutex);
-    for (size_t i = 0; i < ERRANDS_MAX; i++) {
-        if (e->slots[i].run != NULL) thread_join(&e->slots[i].thread);
-        e->slots[i].run = NULL;
+    mutex_lock(&jobs->mutex);
+    jobs->closed = true;
+    mutex_unlock(&jobs->mutex);
+    for (size_t i = 0; i < JOB_THREADS_MAX; i++) {
+        if (jobs->slots[i].run != NULL) thread_join(&jobs->slots[i].thread);
+        jobs->slots[i].run = NULL;
     }
 }
 

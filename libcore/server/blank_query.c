@@ -1,5 +1,5 @@
 /* Carries out the questions of a blank member (node_raft_next_question()). GET /members answers
- * them, so upstream's members and earlier releases can vouch too. */
+ * them, so upstream's members and earlier releases can answer too. */
 #include "node/node_verdict.h"
 #include "server/peer_call.h"
 #include "server/role.h"

@@ -36,7 +36,7 @@ static void drop_duplicates(struct config_list *list)
     list->count = kept;
 }
 
-static int clean_urls(struct config *c, struct config_list *list)
+static int normalize_urls(struct config *c, struct config_list *list)
 {
     for (size_t i = 0; i < list->count; i++) {
         list->items[i] = (const char *)url_clean(&c->arena, bytes_str(list->items[i])).data;
@@ -63,7 +63,7 @@ static int warn_padded(struct config *c, enum config_id id, const char *text)
                         config_flags()[id].name);
 }
 
-static int clean_list(struct config *c, enum config_id id, struct config_list *list)
+static int normalize_list(struct config *c, enum config_id id, struct config_list *list)
 {
     int rc = 0;
     for (size_t i = 0; i < list->count && rc == 0; i++) {
@@ -76,19 +76,19 @@ static int clean_list(struct config *c, enum config_id id, struct config_list *l
     return rc;
 }
 
-static int clean_setting(struct config *c, enum config_id id)
+static int normalize_setting(struct config *c, enum config_id id)
 {
     const struct config_flag *f = &config_flags()[id];
     void *field = (char *)c + f->offset;
     /* These have parsers of their own, which skip white space. */
     bool parsed = id == CONFIG_initial_cluster || id == CONFIG_feature_gates ||
                   id == CONFIG_log_rotation_config_json;
-    if (f->kind == CONFIG_URLS) return clean_urls(c, field);
-    if (f->kind == CONFIG_LIST) return clean_list(c, id, field);
+    if (f->kind == CONFIG_URLS) return normalize_urls(c, field);
+    if (f->kind == CONFIG_LIST) return normalize_list(c, id, field);
     return f->kind == CONFIG_STRING && !parsed ? warn_padded(c, id, *(const char **)field) : 0;
 }
 
-static int clean_log_level(struct config *c)
+static int normalize_log_level(struct config *c)
 {
     size_t len = strlen(c->log_level);
     char *lower = arena_zero(&c->arena, len + 1);
@@ -114,9 +114,9 @@ static void fill_defaults(struct config *c)
 
 int config__clean(struct config *c)
 {
-    int rc = clean_log_level(c);
+    int rc = normalize_log_level(c);
     for (int i = 0; i < CONFIG_COUNT && rc == 0; i++)
-        rc = clean_setting(c, (enum config_id)i);
+        rc = normalize_setting(c, (enum config_id)i);
     fill_defaults(c);
     return rc;
 }
