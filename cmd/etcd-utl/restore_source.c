@@ -121,7 +121,7 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     wish->archive = &s->archive;
     wish->origin = backup_origin_read(&s->archive);
     if (wish->origin.count == 0) {
-        wish->origin.history_ids[0] = offline_wal_history_id(s->archive.disk, s->archive.path);
+        wish->origin.history_ids[0] = offline_wal_lineage_id(s->archive.disk, s->archive.path);
         wish->origin.count = wish->origin.history_ids[0] != 0;
     }
     wish->revision = replay->to_revision;

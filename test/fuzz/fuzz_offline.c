@@ -68,17 +68,17 @@ static void dump(struct simdisk *d, uint8_t flags, bool raw, bool json)
 static void replay(struct simdisk *d, raft_index start)
 {
     const struct wal_opts wal = {.disk = simdisk_face(d), .alloc = &os_heap};
-    struct offline__history h;
+    struct offline__replay_log h;
     struct pb_entry e;
     struct errmsg em = {""};
-    int rc = offline__history_open(&h, &wal, DIR, start, &em);
-    if (rc == 0) (void)offline__history_has_started(&h, offline__history_removal(&h, start));
+    int rc = offline__replay_log_open(&h, &wal, DIR, start, &em);
+    if (rc == 0) (void)offline__replay_log_has_started(&h, offline__replay_log_removal(&h, start));
     if (rc == 0) wal_log_rewind(&h.reader, start);
     while (rc == 0 && h.start_term != 0 && (rc = wal_log_next(&h.reader, &e, NULL, &em)) == 0) {
         ASSERT(e.index == ++start);
         (void)offline_wal_is_conditional(e.type, e.data);
     }
-    offline__history_close(&h);
+    offline__replay_log_close(&h);
 }
 
 static void repair(struct simdisk *d)

@@ -13,7 +13,7 @@ struct backup_values {
 
 struct backup_lag {
     bool measured;
-    bool usable;     /* the archive exists, and is of the backup's history */
+    bool usable;     /* the archive exists, and is of the backup's lineage */
     int64_t entries; /* that the backup has, and the archive lacks */
     int64_t ms;      /* since the archive was last known to be current */
 };

@@ -113,8 +113,8 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
     int rc = backup_catalog_read(&b->dir, &c, em);
     const struct backup_manifest *other = NULL;
     m->sequence = c.last_sequence + 1;
-    const size_t history = backup_lineage_place(&c, m, &other);
-    const struct backup_manifest *before = backup_shrunk_since(&c, history, m);
+    const size_t lineage = backup_lineage_place(&c, m, &other);
+    const struct backup_manifest *before = backup_shrunk_since(&c, lineage, m);
     m->accepted = b->v->accept_shrink;
     m->suspect = before != NULL && !m->accepted;
     if (other != NULL)

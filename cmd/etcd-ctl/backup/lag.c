@@ -45,7 +45,7 @@ static int64_t await_end(const struct backup_dir *archive, int64_t end, int64_t 
 }
 
 /* After a restore, the archiver needs a moment to set the old archive aside and begin the next. */
-static void await_history(const struct backup_dir *archive, const struct backup_manifest *m)
+static void await_lineage(const struct backup_dir *archive, const struct backup_manifest *m)
 {
     for (int i = 0; i < ALIVE_MS / POLL_MS; i++) {
         const struct backup_origin origin = backup_origin_read(archive);
@@ -100,7 +100,7 @@ void backup_report_lag(struct backup_run *b)
     const struct backup_dir archive = {b->dir.disk, b->dir.alloc, cli_text(b->v->archive)};
     struct backup_lag *lag = &b->lag;
     struct errmsg text;
-    if (b->manifest.accepted) await_history(&archive, &b->manifest);
+    if (b->manifest.accepted) await_lineage(&archive, &b->manifest);
     const char *problem = measure(&archive, &b->manifest, lag);
     if (lag->entries > 0) extend_by_backups(b);
     lag->measured = true;

@@ -65,12 +65,12 @@ static int prune_archive(struct backup_run *b, const struct backup_catalog *c,
     return CLI_OK;
 }
 
-static void warn_of_held(const struct backup_run *b, const struct backup_catalog *c, size_t history,
+static void warn_of_held(const struct backup_run *b, const struct backup_catalog *c, size_t lineage,
                          size_t count)
 {
     if (count == 0) return;
     const struct backup_entry *e = backup_unaccepted(c, 0);
-    if (e == NULL) e = backup_unaccepted(c, history);
+    if (e == NULL) e = backup_unaccepted(c, lineage);
     cli_warn(&b->ctl->err,
              "%s %s, so the backups up to it (%zu) stay until a run with --accept-shrink%s",
              e->name.text, e->manifest.suspect ? "is suspect" : "may be suspect", count,

@@ -12,7 +12,7 @@
 #include "backup.h"
 #include "base/err.h"
 
-enum { HISTORY_POLLS_MAX = 250, HISTORY_POLL_NS = 20 * 1000 * 1000 };
+enum { LINEAGE_POLLS_MAX = 250, LINEAGE_POLL_NS = 20 * 1000 * 1000 };
 
 /* The outcome of one member's turn. */
 enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
@@ -165,27 +165,27 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
 
 /* --- the snapshot ----------------------------------------------------------------------------- */
 
-/* A member that has just been founded or restored gets its history within moments. A backup without
+/* A member that has just been founded or restored gets its lineage within moments. A backup without
  * it would never be deleted. Only a metric tells such a member from one that will have none. */
-static void await_history(struct probe *p)
+static void await_lineage(struct probe *p)
 {
     struct metrics_sample sample;
     size_t at = 0;
     probe_fetch_metrics(p);
     if (!metrics_next(&p->metrics, "etcd_server_other_history_peers", &at, &sample)) return;
-    for (int i = 0; i < HISTORY_POLLS_MAX && p->status->historyid == 0 && p->rc == 0; i++) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = HISTORY_POLL_NS}, NULL);
+    for (int i = 0; i < LINEAGE_POLLS_MAX && p->status->historyid == 0 && p->rc == 0; i++) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = LINEAGE_POLL_NS}, NULL);
         probe_update_status(p);
     }
 }
 
-/* In a mixed cluster only some members know the history. */
-static uint64_t history_of(const struct taking *t, struct probe *source)
+/* In a mixed cluster only some members know the lineage. */
+static uint64_t lineage_of(const struct taking *t, struct probe *source)
 {
     uint64_t id = source->status->historyid;
     for (size_t i = 0; i < t->count && id == 0; i++)
         id = t->ranked[i]->status->historyid;
-    if (id == 0) await_history(source);
+    if (id == 0) await_lineage(source);
     return id != 0 ? id : source->status->historyid;
 }
 
@@ -193,7 +193,7 @@ static void describe(struct taking *t, struct probe *p)
 {
     struct backup_manifest *m = &t->b->manifest;
     m->cluster_id = t->survey.cluster_id;
-    m->history_id = history_of(t, p);
+    m->history_id = lineage_of(t, p);
     m->member_id = p->id;
     (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->status->version);
     backup_moment_now(&m->taken);

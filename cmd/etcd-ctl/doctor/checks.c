@@ -635,7 +635,7 @@ void doctor_examine(struct doctor *d)
                   {"leader", check_leader, ANY_STATUS},
                   {"versions", check_versions, FULL_STATUS},
                   {"raft-lag", check_lag, FULL_STATUS},
-                  {"history", exam_history, FULL_STATUS},
+                  {"history", exam_lineage, FULL_STATUS},
                   {"hashes", exam_hashes, ANY_STATUS},
                   {"auth-revision", exam_auth_revisions, ANY_STATUS},
                   {"alarms", check_alarms, FULL_STATUS},

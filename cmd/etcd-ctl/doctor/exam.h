@@ -33,7 +33,7 @@ void exam_auth_revisions(struct exam *x);
 /* data.c */
 void exam_hashes(struct exam *x);
 /* lineage.c */
-void exam_history(struct exam *x);
+void exam_lineage(struct exam *x);
 /* peers.c */
 void exam_peer_urls(struct exam *x);
 void exam_peer_latency(struct exam *x);

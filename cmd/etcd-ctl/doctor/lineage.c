@@ -1,5 +1,5 @@
 /* The check of doctor that reports what our members have found out about each other. A majority
- * does not make a history the right one, so each finding says how much both sides hold. */
+ * does not make a lineage the right one, so each finding says how much both sides hold. */
 #include <inttypes.h>
 
 #include "backup/revision.h"
@@ -78,7 +78,7 @@ static void judge(struct exam *x, const struct probe *p)
     }
 }
 
-static void compare_histories(struct exam *x)
+static void compare_lineages(struct exam *x)
 {
     const struct probe *p = NULL;
     uint64_t id = 0;
@@ -105,10 +105,10 @@ static void compare_histories(struct exam *x)
     }
 }
 
-void exam_history(struct exam *x)
+void exam_lineage(struct exam *x)
 {
     const int64_t revision = survey_newest(x->s)->status->header->revision;
-    compare_histories(x);
+    compare_lineages(x);
     /* This is not a warning, because most clients work with such a revision. */
     if (revision >= BACKUP_REVISION_LONG)
         exam_find(x, DOCTOR_OK, NULL, NULL, "revision %" PRId64 " " BACKUP_REVISION_LONG_TEXT,

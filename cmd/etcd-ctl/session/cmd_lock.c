@@ -35,7 +35,7 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
 static void await_command(struct supervisor *v, bool kills)
 {
     struct session *s = v->session;
-    while (family_reap(&v->family) && !(s->lost && kills)) {
+    while (descendants_reap(&v->descendants) && !(s->lost && kills)) {
         if (supervise_wait(v, SESSION_NEVER) != SESSION_LOST || kills) continue;
         cli_warn(&s->ctl->err, "session expired; the command continues without the "
                                "lock (--on-lost=ignore)");
@@ -51,7 +51,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
     if (status != CLI_OK) return contend_release(s, c, status, em);
     contend_guard(s, c);
     await_command(&v, kills);
-    const int end = v.family.status;
+    const int end = v.descendants.status;
     if (end != 0) {
         child_describe_end(end, em);
         status = WIFSIGNALED(end) ? EXIT_SIGNALED : WEXITSTATUS(end);

@@ -86,7 +86,7 @@ static void keep_registered(struct supervisor *v, struct registration *r)
     struct backoff pause;
     uint64_t start_ns = 0; /* of the next job */
     backoff_init(&pause, PAUSE_MS, PAUSE_MS_MAX, os_seed());
-    while (family_reap(&v->family)) {
+    while (descendants_reap(&v->descendants)) {
         enum session_event event = supervise_wait(v, start_ns);
         bool failed = event == SESSION_LOST || (event == SESSION_DONE && s->job_status != CLI_OK);
         if (event == SESSION_TIMEOUT) {
@@ -128,7 +128,7 @@ static int run_registered(struct session *s, struct registration *r,
     withdraw(s);
     if (status != CLI_OK) return status;
     supervise_finish(&v, false);
-    const int end = v.family.status;
+    const int end = v.descendants.status;
     return WIFSIGNALED(end) ? session_end_by(WTERMSIG(end)) : WEXITSTATUS(end);
 }
 

@@ -27,17 +27,17 @@ static pid_t parent_of(pid_t pid)
     return rest == NULL || strlen(rest) <= skipped ? 0 : (pid_t)strtol(rest + skipped, NULL, 10);
 }
 
-static bool is_stranger(const struct family *f, pid_t pid)
+static bool is_earlier(const struct descendants *d, pid_t pid)
 {
-    for (size_t i = 0; i < f->stranger_count; i++) {
-        if (f->strangers[i] == pid) return true;
+    for (size_t i = 0; i < d->earlier_count; i++) {
+        if (d->earlier[i] == pid) return true;
     }
     return false;
 }
 
-static bool is_descendant(const struct family *f, pid_t pid, pid_t self)
+static bool is_descendant(const struct descendants *d, pid_t pid, pid_t self)
 {
-    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !is_stranger(f, pid); depth++) {
+    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !is_earlier(d, pid); depth++) {
         pid = parent_of(pid);
         if (pid == self) return true;
     }
@@ -51,50 +51,50 @@ static bool proc_is_ours(pid_t self)
     return readlink("/proc/self", text, sizeof text - 1) > 0 && strtol(text, NULL, 10) == self;
 }
 
-static size_t find(const struct family *f, pid_t out[FAMILY_PIDS_MAX])
+static size_t find(const struct descendants *d, pid_t out[DESCENDANTS_PIDS_MAX])
 {
     const pid_t self = getpid();
     DIR *proc = proc_is_ours(self) ? opendir("/proc") : NULL;
     if (proc == NULL) return 0;
     size_t count = 0;
-    for (struct dirent *e = readdir(proc); e != NULL && count < FAMILY_PIDS_MAX;
+    for (struct dirent *e = readdir(proc); e != NULL && count < DESCENDANTS_PIDS_MAX;
          e = readdir(proc)) {
         pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
-        if (is_descendant(f, pid, self)) out[count++] = pid;
+        if (is_descendant(d, pid, self)) out[count++] = pid;
     }
     (void)closedir(proc);
     return count;
 }
 
-void family_init(struct family *f)
+void descendants_init(struct descendants *d)
 {
     siginfo_t info;
-    *f = (struct family){0};
+    *d = (struct descendants){0};
     bool has_children = waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
-    if (has_children) f->stranger_count = find(f, f->strangers);
+    if (has_children) d->earlier_count = find(d, d->earlier);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1); /* if it fails, orphans are not found */
 }
 
-bool family_reap(struct family *f)
+bool descendants_reap(struct descendants *d)
 {
     for (;;) {
         int status = 0;
         pid_t pid = waitpid(-1, &status, WNOHANG);
-        if (pid <= 0) return f->command != 0;
-        if (pid != f->command) continue;
-        f->command = 0;
-        f->status = status;
+        if (pid <= 0) return d->command != 0;
+        if (pid != d->command) continue;
+        d->command = 0;
+        d->status = status;
     }
 }
 
-bool family_signal(const struct family *f, int number)
+bool descendants_signal(const struct descendants *d, int number)
 {
     /* The search comes first, so that what a signal handler starts to clean up is not hit. */
-    pid_t pids[FAMILY_PIDS_MAX];
-    size_t count = find(f, pids);
-    bool any = f->command != 0 && kill(f->command, number) == 0;
+    pid_t pids[DESCENDANTS_PIDS_MAX];
+    size_t count = find(d, pids);
+    bool any = d->command != 0 && kill(d->command, number) == 0;
     for (size_t i = 0; i < count; i++) {
-        if (pids[i] != f->command && kill(pids[i], number) == 0) any = true;
+        if (pids[i] != d->command && kill(pids[i], number) == 0) any = true;
     }
     return any;
 }

@@ -9,24 +9,24 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-enum { FAMILY_PIDS_MAX = 4096 /* that one search finds; the rest is left for the next one */ };
+enum { DESCENDANTS_PIDS_MAX = 4096 /* that one search finds; the rest is left for the next one */ };
 
-struct family {
+struct descendants {
     pid_t command; /* set by the caller; 0 once it has ended */
     int status;    /* then its status of waitpid() */
     /* Descendants from before the command, as after `tee & exec etcd-ctl`. They are left alone. */
-    pid_t strangers[FAMILY_PIDS_MAX];
-    size_t stranger_count;
+    pid_t earlier[DESCENDANTS_PIDS_MAX];
+    size_t earlier_count;
 };
 
 /* Call this before the command starts. */
-void family_init(struct family *f);
+void descendants_init(struct descendants *d);
 
 /* Collects the children that have ended. Returns whether the command still runs. */
-bool family_reap(struct family *f);
+bool descendants_reap(struct descendants *d);
 
 /* Sends a signal (0: none) to the command and its descendants; without /proc, to the command only.
  * Returns whether there was a process that we may signal. */
-bool family_signal(const struct family *f, int number);
+bool descendants_signal(const struct descendants *d, int number);
 
 #endif

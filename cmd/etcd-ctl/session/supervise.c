@@ -17,8 +17,9 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
     const struct child_streams ours = {.in = STDIN_FILENO, .out = -1, .err = -1};
     v->session = session;
     v->signaled = false;
-    family_init(&v->family);
-    return child_start(command, variables, shares_input ? &ours : NULL, &v->family.command, em);
+    descendants_init(&v->descendants);
+    return child_start(command, variables, shares_input ? &ours : NULL, &v->descendants.command,
+                       em);
 }
 
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
@@ -28,20 +29,21 @@ enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
     if (event != SESSION_SIGNAL) return event;
     /* The terminal sends its signals to the whole process group, the command included. */
     bool from_terminal = info->si_code == SI_KERNEL && info->si_signo != SIGHUP;
-    if (!from_terminal && v->family.command != 0) (void)kill(v->family.command, info->si_signo);
+    if (!from_terminal && v->descendants.command != 0)
+        (void)kill(v->descendants.command, info->si_signo);
     v->signaled = true;
     return event;
 }
 
 void supervise_finish(struct supervisor *v, bool force)
 {
-    struct family *f = &v->family;
+    struct descendants *d = &v->descendants;
     const uint64_t kill_ns = ctl_now_ns() + KILL_DELAY_NS;
-    if (!force && !(v->signaled && WIFSIGNALED(f->status))) return;
-    (void)family_signal(f, SIGTERM);
+    if (!force && !(v->signaled && WIFSIGNALED(d->status))) return;
+    (void)descendants_signal(d, SIGTERM);
     for (;;) {
-        bool runs = family_reap(f);
-        if (!family_signal(f, ctl_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
+        bool runs = descendants_reap(d);
+        if (!descendants_signal(d, ctl_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
         (void)supervise_wait(v, ctl_now_ns() + SEARCH_NS);
     }
 }

@@ -8,7 +8,7 @@
 
 struct supervisor {
     struct session *session;
-    struct family family;
+    struct descendants descendants;
     bool signaled; /* a signal has arrived */
 };
 

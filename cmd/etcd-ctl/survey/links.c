@@ -20,7 +20,7 @@ static struct label label_of(const char *name, const struct probe *p)
     return l;
 }
 
-/* Members of different histories refuse each other on purpose. */
+/* Members of different lineages refuse each other on purpose. */
 static bool takes_part(const struct probe *p)
 {
     return p->status != NULL && !status_is_brief(p->status) && !probe_is_closed(p) &&

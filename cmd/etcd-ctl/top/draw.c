@@ -32,17 +32,17 @@ static void put_figure(double value, enum unit unit, struct cli_out *out)
 }
 
 /* Draws the latest `width` values from left to right, scaled from zero to their maximum. */
-static void put_graph(const double *history, size_t width, enum top_graphs graphs,
+static void put_graph(const double *samples, size_t width, enum top_graphs graphs,
                       struct cli_out *out)
 {
     static const char *const BLOCKS[LEVELS] = {"▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"};
     static const char *const ASCII[LEVELS] = {"_", ".", ":", "-", "=", "+", "*", "#"};
     double highest = 0;
     for (size_t i = 0; i < width; i++)
-        highest = history[i] > highest ? history[i] : highest;
+        highest = samples[i] > highest ? samples[i] : highest;
     for (size_t i = width; i-- > 0;) {
-        size_t level = history[i] > 0 ? (size_t)(history[i] / highest * (LEVELS - 1)) : 0;
-        cli_put(out, history[i] < 0 ? " " : (graphs == TOP_BLOCK_GRAPHS ? BLOCKS : ASCII)[level]);
+        size_t level = samples[i] > 0 ? (size_t)(samples[i] / highest * (LEVELS - 1)) : 0;
+        cli_put(out, samples[i] < 0 ? " " : (graphs == TOP_BLOCK_GRAPHS ? BLOCKS : ASCII)[level]);
     }
 }
 
@@ -60,7 +60,7 @@ static void put_graphs(const struct top_frame *f, size_t name_width, enum top_gr
         count += FIGURES[k].graph != NULL;
     size_t width = columns > name_width ? (columns - name_width) / count : 0;
     if (width < LABEL_COLUMNS) return;
-    width = width - 2 < TOP_HISTORY ? width - 2 : TOP_HISTORY;
+    width = width - 2 < TOP_SAMPLES ? width - 2 : TOP_SAMPLES;
     cli_printf(out, "\n%*s", (int)name_width, "");
     for (size_t k = 0; k < TOP_FIGURES; k++) {
         if (FIGURES[k].graph != NULL) cli_printf(out, "  %*s", (int)width, FIGURES[k].graph);
@@ -71,7 +71,7 @@ static void put_graphs(const struct top_frame *f, size_t name_width, enum top_gr
         for (size_t k = 0; k < TOP_FIGURES; k++) {
             if (FIGURES[k].graph == NULL) continue;
             cli_put(out, "  ");
-            put_graph(f->members[i].history[k], width, graphs, out);
+            put_graph(f->members[i].samples[k], width, graphs, out);
         }
         cli_put(out, "\n");
     }
@@ -109,7 +109,7 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
         put_name(m, name_width, out);
         cli_printf(out, " %-*s", ROLE_COLUMNS, m->role);
         for (size_t k = 0; k < TOP_FIGURES; k++)
-            put_figure(m->history[k][0], FIGURES[k].unit, out);
+            put_figure(m->samples[k][0], FIGURES[k].unit, out);
         char build[METRICS_BUILD_TEXT_BYTES];
         metrics_build_text(&m->build, build);
         cli_printf_visible(out, "  %-*s  %s%s\n", (int)endpoint_width, m->endpoint, build,
@@ -135,9 +135,9 @@ void top_print_jsonl(const struct top_frame *f, struct cli_out *out)
         json_put_str(&w, "role", m->role);
         for (size_t k = 0; k < TOP_FIGURES; k++) {
             char number[TEXT_BYTES] = "null";
-            if (m->history[k][0] >= 0)
+            if (m->samples[k][0] >= 0)
                 (void)snprintf(number, sizeof number, "%.*g", FIGURES[k].unit == BYTES ? 19 : 6,
-                               m->history[k][0]);
+                               m->samples[k][0]);
             json_put_raw(&w, FIGURES[k].json, bytes_str(number));
         }
         if (m->build.release[0] != '\0') {

@@ -43,17 +43,17 @@ static void set_rates(struct top_member *m, const struct top_counters *now, bool
         return;
     double seconds = (double)(now->at_ns - before->at_ns) / NS_PER_S;
     double reads = now->reads - before->reads - (has_read ? 1 : 0); /* without top's own */
-    m->history[TOP_READS][0] = reads > 0 ? reads / seconds : 0;
-    m->history[TOP_WRITES][0] = (now->writes - before->writes) / seconds;
+    m->samples[TOP_READS][0] = reads > 0 ? reads / seconds : 0;
+    m->samples[TOP_WRITES][0] = (now->writes - before->writes) / seconds;
     if (now->syncs > before->syncs)
-        m->history[TOP_SYNC_S][0] = (now->sync_s - before->sync_s) / (now->syncs - before->syncs);
+        m->samples[TOP_SYNC_S][0] = (now->sync_s - before->sync_s) / (now->syncs - before->syncs);
 }
 
 static void advance(struct top_member *m, const struct probe *p, const struct top_counters *now)
 {
     for (size_t f = 0; f < TOP_FIGURES; f++) {
-        memmove(&m->history[f][1], &m->history[f][0], (TOP_HISTORY - 1) * sizeof(double));
-        m->history[f][0] = -1;
+        memmove(&m->samples[f][1], &m->samples[f][0], (TOP_SAMPLES - 1) * sizeof(double));
+        m->samples[f][0] = -1;
     }
     memcpy(m->name, p->name, sizeof m->name);
     memcpy(m->endpoint, p->endpoint, sizeof m->endpoint);
@@ -65,13 +65,13 @@ static void advance(struct top_member *m, const struct probe *p, const struct to
     set_rates(m, now, p->serves);
     m->counters = *now;
     top_take_clients(m, p->status);
-    if (p->serves) m->history[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
+    if (p->serves) m->samples[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
     if (p->status == NULL) return;
-    m->history[TOP_SIZE][0] = (double)p->status->dbsize;
-    m->history[TOP_IN_USE][0] = (double)p->status->dbsizeinuse;
+    m->samples[TOP_SIZE][0] = (double)p->status->dbsize;
+    m->samples[TOP_IN_USE][0] = (double)p->status->dbsizeinuse;
 }
 
-/* Puts the row of member `id` at `index`. Its history is lost only if the frame is full. */
+/* Puts the row of member `id` at `index`. Its samples are lost only if the frame is full. */
 static struct top_member *place_member(struct top_frame *f, size_t index, uint64_t id)
 {
     struct top_member row = {.id = id};
@@ -81,8 +81,8 @@ static struct top_member *place_member(struct top_frame *f, size_t index, uint64
     if (at < f->count) {
         row = f->members[at];
     } else {
-        for (size_t i = 0; i < (size_t)TOP_FIGURES * TOP_HISTORY; i++)
-            row.history[i / TOP_HISTORY][i % TOP_HISTORY] = -1;
+        for (size_t i = 0; i < (size_t)TOP_FIGURES * TOP_SAMPLES; i++)
+            row.samples[i / TOP_SAMPLES][i % TOP_SAMPLES] = -1;
         at = f->count < SURVEY_PROBES_MAX ? f->count++ : index;
     }
     if (at != index) f->members[at] = f->members[index];

@@ -5,7 +5,7 @@
 
 #include "../survey/survey.h"
 
-enum { TOP_HISTORY = 64, TOP_CLIENTS_MAX = 10 };
+enum { TOP_SAMPLES = 64, TOP_CLIENTS_MAX = 10 };
 
 /* What is measured. A negative figure is unknown. */
 enum top_figure {
@@ -39,12 +39,12 @@ struct top_member {
     char memory_use[MEMORY_USE_TEXT_BYTES]; /* only then */
     struct metrics_build build;
     struct top_counters counters;
-    double history[TOP_FIGURES][TOP_HISTORY];   /* the latest first */
+    double samples[TOP_FIGURES][TOP_SAMPLES];   /* the latest first */
     struct top_client clients[TOP_CLIENTS_MAX]; /* the busiest first */
     size_t client_count;
 };
 
-/* One sample and its history. It holds no resources, so it can be copied to another thread. */
+/* The latest samples. A frame holds no resources, so it can be copied to another thread. */
 struct top_frame {
     uint64_t number; /* from 1 */
     uint64_t time_s; /* Unix time */

@@ -89,12 +89,12 @@ static int run_command(struct delivery *f, struct errmsg *em)
     int status = supervise_start(v, &f->session, &f->job->command, (char *const[]){revision, NULL},
                                  false, em);
     if (status != CLI_OK) return status;
-    while (family_reap(&v->family)) {
+    while (descendants_reap(&v->descendants)) {
         if (supervise_wait(v, SESSION_NEVER) == SESSION_SIGNAL)
             f->signal = f->session.signal.si_signo;
     }
     supervise_finish(v, f->signal != 0);
-    const int end = v->family.status;
+    const int end = v->descendants.status;
     if (f->signal != 0) return CLI_OK;
     if (end != 0) {
         child_describe_end(end, em);

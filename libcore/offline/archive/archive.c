@@ -55,7 +55,7 @@ struct archive {
     struct arena arena;
     struct pulse pulse;
     struct backup_witness witness;
-    uint64_t history_id; /* that this job has recorded */
+    uint64_t lineage_id; /* that this job has recorded */
     /* Of the last pass: */
     bool advanced;
     bool source_gone; /* as in the middle of a rejoin or a restore */
@@ -330,7 +330,7 @@ static int copy_all(struct archive *a, struct errmsg *em)
 
 /* --- what a pass shows about the member ------------------------------------------------------- */
 
-uint64_t offline_wal_history_id(const struct disk *disk, const char *wal_dir)
+uint64_t offline_wal_lineage_id(const struct disk *disk, const char *wal_dir)
 {
     struct wal_path member;
     if (wal_fs_join(wal_dir, "..", &member, NULL) < 0) return 0;
@@ -349,7 +349,7 @@ static struct backup_pass observe(struct archive *a)
     struct backup_pass p = {.interval_ms = pulse_interval_ms(&a->pulse),
                             .beat = pulse_read(&a->pulse)};
     if (p.interval_ms == 0) pulse_close(&a->pulse); /* a stopped member's disk can be unmounted */
-    if (p.beat.history_id == 0) p.beat.history_id = offline_wal_history_id(a->disk, a->job->source);
+    if (p.beat.history_id == 0) p.beat.history_id = offline_wal_lineage_id(a->disk, a->job->source);
     p.mono_before_ms = mono_ms(a);
     p.wall_ms = now_ms(a);
     p.mono_ms = mono_ms(a);
@@ -357,11 +357,11 @@ static struct backup_pass observe(struct archive *a)
 }
 
 /* The ID is read before and after the copying, since the directory may be replaced at any time. */
-static int write_history(struct archive *a, uint64_t id, struct errmsg *em)
+static int write_lineage(struct archive *a, uint64_t id, struct errmsg *em)
 {
     const struct backup_dir archive = dir_of(a, a->job->destination);
-    if (id == 0 || id == a->history_id || observe(a).beat.history_id != id) return 0;
-    a->history_id = id;
+    if (id == 0 || id == a->lineage_id || observe(a).beat.history_id != id) return 0;
+    a->lineage_id = id;
     return backup_origin_record(&archive, id, em);
 }
 
@@ -388,7 +388,7 @@ static int pass(struct archive *a, struct errmsg *em)
     struct backup_pass seen = observe(a);
     int rc = copy_all(a, em);
     if (rc < 0 || a->at.name[0] == '\0') return rc;
-    rc = write_history(a, seen.beat.history_id, em);
+    rc = write_lineage(a, seen.beat.history_id, em);
     return rc < 0 ? rc : write_checks(a, &seen, em);
 }
 

@@ -3,7 +3,7 @@
  * The archive's segments have the member's names and bytes, up to the last complete record. A
  * record is copied only after the member's segment has been synced, so that a power loss cannot
  * take back what the archive holds. The archive may be interrupted at any point, and needs no state
- * beside the segments. It also records its history (backup/origin.h), when it saw each entry, and
+ * beside the segments. It also records its lineage (backup/origin.h), when it saw each entry, and
  * when the member was current (backup/times.h). It takes no lock that could hold the member up.
  *
  * Thread: one at a time. The caller keeps other writers away from the archive. */
@@ -34,13 +34,13 @@ struct offline_wal_archive {
 /* Copies the records that the archive lacks. While it follows, it waits for a source that has gone.
  *
  * Errors: E_WAL_SEQUENCE records were purged before they were copied; E_WAL_METADATA the archive
- *         holds a different history; E_CORRUPT the source or the archive is damaged; E_LOCKED a
+ *         holds a different lineage; E_CORRUPT the source or the archive is damaged; E_LOCKED a
  *         member or another job uses the destination; E_FILES_GONE the archive was moved or
  *         replaced meanwhile, so another job must find its end; E_NOMEM; those of the disk. The
  *         archive stays valid. */
 int offline_wal_archive(const struct offline_wal_archive *job, struct errmsg *em);
 
-/* Returns the history ID of the member whose member/wal is `wal_dir`, or 0. */
-uint64_t offline_wal_history_id(const struct disk *disk, const char *wal_dir);
+/* Returns the lineage ID of the member whose member/wal is `wal_dir`, or 0. */
+uint64_t offline_wal_lineage_id(const struct disk *disk, const char *wal_dir);
 
 #endif

@@ -95,17 +95,17 @@ static const struct backup_entry *base_of(const struct backup_dir *archive,
 
 /* Judges by the manifest alone. Returns 1 if the archive is behind: entries that are not known to
  * be committed may yet be replaced by those of the backup. */
-static int judge_history(const struct offline__history *h, const struct backup_content *saved,
-                         struct errmsg *em)
+static int check_log(const struct offline__replay_log *rl, const struct backup_content *saved,
+                     struct errmsg *em)
 {
-    const bool same_term = h->start_term == (raft_term)saved->term;
-    if (h->gap.text[0] != '\0') {
-        *em = h->gap;
-    } else if (!same_term && h->commit < (raft_index)saved->index) {
+    const bool same_term = rl->start_term == (raft_term)saved->term;
+    if (rl->gap.text[0] != '\0') {
+        *em = rl->gap;
+    } else if (!same_term && rl->commit < (raft_index)saved->index) {
         return 1;
     } else if (!same_term && saved->term != 0) {
         errmsg_set(em, "the histories differ at index %" PRId64, saved->index);
-    } else if (offline__history_changes(h, h->last).imported > saved->revision) {
+    } else if (offline__replay_log_changes(rl, rl->last).imported > saved->revision) {
         errmsg_set(em, "it lacks the keys that `etcd-utl import-v2` wrote");
     } else {
         return 0;
@@ -138,7 +138,7 @@ int offline_archive_continues(const struct offline_opts *o, const char *archive,
                               struct errmsg *em)
 {
     const struct wal_opts wal = {.disk = o->disk, .alloc = o->alloc};
-    struct offline__history h;
+    struct offline__replay_log rl;
     if (c->history_count == 0) return 0;
     const struct backup_entry *base = base_of(&(struct backup_dir){o->disk, o->alloc, archive}, c);
     if (base == NULL) {
@@ -147,9 +147,9 @@ int offline_archive_continues(const struct offline_opts *o, const char *archive,
         return E_CORRUPT;
     }
     const struct backup_manifest *m = &base->manifest;
-    int rc = offline__history_open(&h, &wal, archive, (raft_index)m->content.index, em);
-    if (rc == 0) rc = judge_history(&h, &m->content, em);
-    offline__history_close(&h);
+    int rc = offline__replay_log_open(&rl, &wal, archive, (raft_index)m->content.index, em);
+    if (rc == 0) rc = check_log(&rl, &m->content, em);
+    offline__replay_log_close(&rl);
     if (rc == 0) rc = compare_with_file(o, backups, archive, m, em);
     if (rc == E_INVAL) {
         errmsg_prefix(em, "it does not continue %s", m->file);

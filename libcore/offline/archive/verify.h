@@ -9,7 +9,7 @@
  * Errors: E_CORRUPT; E_NOMEM; those of the disk. */
 int offline_archive_check(const struct backup_dir *archive, struct errmsg *em);
 
-/* Checks that a replay can begin at the newest backup that may be of the archive's history, and
+/* Checks that a replay can begin at the newest backup that may be of the archive's lineage, and
  * meets no gap. `c` lists the directory `backups`. Of a filtered backup, only the manifest counts.
  * An archive that is merely behind or in doubt passes, with a remark in `em`.
  * Errors: E_CORRUPT a replay would be refused; E_NOMEM; those of the disk. */

@@ -34,26 +34,26 @@ static struct pb_field request_of(int64_t type, struct bytes data)
 
 bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index from, raft_index to)
 {
-    struct offline__history h;
+    struct offline__replay_log rl;
     struct pb_entry e = {.index = from};
     struct errmsg ignored = {""};
-    bool quiet = offline__history_open(&h, o, dir, from, &ignored) == 0 && h.start_term != 0 &&
-                 (to <= from || to <= h.last);
-    if (quiet) wal_log_rewind(&h.reader, from);
+    bool quiet = offline__replay_log_open(&rl, o, dir, from, &ignored) == 0 && rl.start_term != 0 &&
+                 (to <= from || to <= rl.last);
+    if (quiet) wal_log_rewind(&rl.reader, from);
     while (quiet && e.index < to)
-        quiet = wal_log_next(&h.reader, &e, NULL, NULL) == 0 &&
+        quiet = wal_log_next(&rl.reader, &e, NULL, NULL) == 0 &&
                 request_of(e.type, e.data).number == 0;
-    offline__history_close(&h);
+    offline__replay_log_close(&rl);
     return quiet;
 }
 
 bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index from)
 {
-    struct offline__history h;
+    struct offline__replay_log rl;
     struct errmsg ignored = {""};
-    const bool has_gap = offline__history_open(&h, o, dir, from, &ignored) == 0 &&
-                         h.gap.text[0] != '\0';
-    offline__history_close(&h);
+    const bool has_gap = offline__replay_log_open(&rl, o, dir, from, &ignored) == 0 &&
+                         rl.gap.text[0] != '\0';
+    offline__replay_log_close(&rl);
     return has_gap;
 }
 
@@ -78,16 +78,16 @@ static bool may_write(const struct pb_entry *e)
 
 bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied)
 {
-    struct offline__history h;
+    struct offline__replay_log rl;
     struct pb_entry e = {.index = 0};
     struct errmsg ignored = {""};
-    bool none = offline__history_open(&h, o, dir, 0, &ignored) == 0 && h.gap.text[0] == '\0' &&
-                h.reader.log.first == 1 && h.last >= applied &&
-                offline__history_changes(&h, h.last).imported == 0;
-    if (none) wal_log_rewind(&h.reader, 0);
-    while (none && e.index < h.last)
-        none = wal_log_next(&h.reader, &e, NULL, NULL) == 0 && !may_write(&e);
-    offline__history_close(&h);
+    bool none = offline__replay_log_open(&rl, o, dir, 0, &ignored) == 0 && rl.gap.text[0] == '\0' &&
+                rl.reader.log.first == 1 && rl.last >= applied &&
+                offline__replay_log_changes(&rl, rl.last).imported == 0;
+    if (none) wal_log_rewind(&rl.reader, 0);
+    while (none && e.index < rl.last)
+        none = wal_log_next(&rl.reader, &e, NULL, NULL) == 0 && !may_write(&e);
+    offline__replay_log_close(&rl);
     return none;
 }
 
@@ -199,15 +199,16 @@ static void weigh_entry(struct inquiry *q, const struct pb_entry *entry)
     }
 }
 
-static enum offline_wal_fit inquire(struct inquiry *q, struct offline__history *h, raft_index index)
+static enum offline_wal_fit inquire(struct inquiry *q, struct offline__replay_log *rl,
+                                    raft_index index)
 {
-    struct pb_entry e = {.index = h->reader.log.first - 1};
-    wal_log_rewind(&h->reader, e.index);
+    struct pb_entry e = {.index = rl->reader.log.first - 1};
+    wal_log_rewind(&rl->reader, e.index);
     while (e.index < index) {
-        if (wal_log_next(&h->reader, &e, NULL, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
+        if (wal_log_next(&rl->reader, &e, NULL, NULL) < 0) return OFFLINE_WAL_MAY_FIT;
         weigh_entry(q, &e);
         /* A tool may have changed the store at a snapshot. */
-        if (e.index == h->snapshot) q->fit = OFFLINE_WAL_MAY_FIT;
+        if (e.index == rl->snapshot) q->fit = OFFLINE_WAL_MAY_FIT;
     }
     return q->fit;
 }
@@ -226,7 +227,7 @@ static bool accepts_puts(const struct alloc *a, const struct backend *b, struct 
     return accepts;
 }
 
-enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_db *snapshot,
+enum offline_wal_fit offline_wal_fit(struct offline__replay_log *rl, struct offline_db *snapshot,
                                      raft_index index, int64_t latest)
 {
     const struct offline_opts *o = offline_db_opts(snapshot);
@@ -245,7 +246,7 @@ enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_
     if (rc == 0) q.newest = &newest;
     /* No entry makes the first revision, or the empty row of --bump-revision. */
     q.explained = latest <= 1 || (rc == 0 && newest.key.len == 0);
-    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, h, index);
+    if (rc == 0 || rc == E_NOTFOUND) q.fit = inquire(&q, rl, index);
     b->read_end(read);
     return q.fit;
 }

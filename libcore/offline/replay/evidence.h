@@ -6,7 +6,7 @@
 #include "offline/db_file.h"
 #include "wal/wal.h"
 
-struct offline__history;
+struct offline__replay_log;
 
 /* Returns true if the WAL in `dir` has the entries after `from` up to `to`, and none of them
  * changes what a restore keeps: they are those of elections, starts and membership changes. */
@@ -31,8 +31,8 @@ enum offline_wal_fit {
 };
 
 /* Compares the last revision, `latest`, of a snapshot that was saved at `index` with the entries up
- * to there in `h`, which was opened at that index and is rewound. What cannot be read may fit. */
-enum offline_wal_fit offline_wal_fit(struct offline__history *h, struct offline_db *snapshot,
+ * to there in `rl`, which was opened at that index and is rewound. What cannot be read may fit. */
+enum offline_wal_fit offline_wal_fit(struct offline__replay_log *rl, struct offline_db *snapshot,
                                      raft_index index, int64_t latest);
 
 #endif

@@ -21,7 +21,7 @@ struct change {
 };
 
 struct survey {
-    struct offline__history *h;
+    struct offline__replay_log *rl;
     const struct wal_opts *o;
     const char *dir;
     raft_index start;
@@ -37,15 +37,15 @@ bool offline__wal_is_damage(int rc)
 
 /* --- members that have started ---------------------------------------------------------------- */
 
-bool offline__history_has_started(const struct offline__history *h, uint64_t member_id)
+bool offline__replay_log_has_started(const struct offline__replay_log *rl, uint64_t member_id)
 {
-    for (size_t at = 0; at < h->started.len; at += sizeof member_id) {
-        if (memcmp(h->started.data + at, &member_id, sizeof member_id) == 0) return true;
+    for (size_t at = 0; at < rl->started.len; at += sizeof member_id) {
+        if (memcmp(rl->started.data + at, &member_id, sizeof member_id) == 0) return true;
     }
     return false;
 }
 
-static int note_start(struct offline__history *h, const struct pb_entry *e)
+static int note_start(struct offline__replay_log *rl, const struct pb_entry *e)
 {
     struct pb_field f;
     struct pb_field id;
@@ -53,8 +53,8 @@ static int note_start(struct offline__history *h, const struct pb_entry *e)
         if (f.number != MEMBER_ATTRIBUTES || f.wire != PB_WIRE_LEN) continue;
         struct pb_reader request = pb_reader_of(f.data);
         if (pb_next(&request, &id) > 0 && id.number == ATTRIBUTES_MEMBER_ID &&
-            id.wire == PB_WIRE_VARINT && !offline__history_has_started(h, id.value))
-            return buf_put(&h->started, &id.value, sizeof id.value);
+            id.wire == PB_WIRE_VARINT && !offline__replay_log_has_started(rl, id.value))
+            return buf_put(&rl->started, &id.value, sizeof id.value);
     }
     return 0;
 }
@@ -63,13 +63,14 @@ static int note_start(struct offline__history *h, const struct pb_entry *e)
 
 static int bad_record(struct survey *s, const struct wal_view *v, const char *cause)
 {
-    errmsg_set(&s->h->gap, "%s is damaged at offset %" PRIu64 ": %s", v->segment, v->offset, cause);
+    errmsg_set(&s->rl->gap, "%s is damaged at offset %" PRIu64 ": %s", v->segment, v->offset,
+               cause);
     return 1;
 }
 
 static int installed(struct survey *s, raft_index index)
 {
-    errmsg_set(&s->h->gap,
+    errmsg_set(&s->rl->gap,
                "the WAL has a gap: its member installed a snapshot in place of the entries up to "
                "index %" PRIu64,
                index);
@@ -78,18 +79,18 @@ static int installed(struct survey *s, raft_index index)
 
 static int on_entry(struct survey *s, const struct wal_step *step)
 {
-    struct offline__history *h = s->h;
+    struct offline__replay_log *rl = s->rl;
     const struct pb_entry *e = &step->entry;
     if (e->index == 0 || e->term == 0)
         return bad_record(s, &step->record, "the entry does not parse");
     if (step->hole) {
-        errmsg_set(&h->gap, "the WAL has a gap: entry %" PRIu64 " follows entry %" PRIu64, e->index,
-                   h->reader.log.last);
+        errmsg_set(&rl->gap, "the WAL has a gap: entry %" PRIu64 " follows entry %" PRIu64,
+                   e->index, rl->reader.log.last);
         return 1;
     }
     if (e->index > s->archive.highest) s->archive.highest = e->index;
-    if (e->index > h->commit) return e->type == PB_ENTRY_NORMAL ? note_start(h, e) : 0;
-    h->last = h->commit = e->index - 1;
+    if (e->index > rl->commit) return e->type == PB_ENTRY_NORMAL ? note_start(rl, e) : 0;
+    rl->last = rl->commit = e->index - 1;
     return bad_record(s, &step->record, "a committed entry is overwritten");
 }
 
@@ -97,15 +98,15 @@ static void on_state(struct survey *s, const struct wal_step *step)
 {
     const raft_index commit = step->state.commit;
     if (commit > s->claimed) s->claimed = commit;
-    if (commit <= s->h->reader.log.last || commit == step->installs) s->h->commit = commit;
+    if (commit <= s->rl->reader.log.last || commit == step->installs) s->rl->commit = commit;
 }
 
 static int on_snapshot(struct survey *s, const struct wal_step *step)
 {
     const struct change c = {step->snapshot.index, wal_change_of(step->record.data)};
-    if (c.index <= s->start && c.index > s->h->snapshot) s->h->snapshot = c.index;
+    if (c.index <= s->start && c.index > s->rl->snapshot) s->rl->snapshot = c.index;
     if (c.index < s->start || (c.what.compacted == 0 && c.what.imported == 0)) return 0;
-    return buf_put(&s->h->changes, &c, sizeof c);
+    return buf_put(&s->rl->changes, &c, sizeof c);
 }
 
 static int on_metadata(struct survey *s, const struct wal_view *v)
@@ -113,9 +114,9 @@ static int on_metadata(struct survey *s, const struct wal_view *v)
     struct pb_metadata meta;
     if (pb_metadata_decode(v->data, &meta) < 0)
         return bad_record(s, v, "the metadata does not parse");
-    if (s->h->member_id != 0 && s->h->member_id != meta.node_id)
+    if (s->rl->member_id != 0 && s->rl->member_id != meta.node_id)
         return bad_record(s, v, "the segment belongs to another member");
-    s->h->member_id = meta.node_id;
+    s->rl->member_id = meta.node_id;
     return 0;
 }
 
@@ -134,14 +135,14 @@ static int on_step(void *arg, const struct wal_step *step, struct errmsg *em)
  * that it is not, unless a running member has written them since. */
 static int check_end(struct survey *s, struct errmsg *em)
 {
-    struct wal_log_reader *r = &s->h->reader;
+    struct wal_log_reader *r = &s->rl->reader;
     struct offline_wal_report after = {.committed_index = s->claimed};
     const raft_index last = wal_log_reach(&r->log);
     if (r->log.received.index > s->start) return installed(s, r->log.received.index);
     int rc = offline__behind(s->o, s->dir, r->segment, r->offset, &after, em);
     if (rc != 0 || after.committed_index <= last) return rc;
     if (s->claimed <= last && wal_log_has_grown(r)) return 0;
-    errmsg_set(&s->h->gap,
+    errmsg_set(&s->rl->gap,
                "%s is damaged at offset %" PRIu64 ": committed entries %" PRIu64 " to %" PRIu64
                " cannot be read",
                r->segment, r->offset, last + 1, after.committed_index);
@@ -162,17 +163,17 @@ static int read_times(struct survey *s, struct errmsg *em)
 /* An archiver may have completed a torn record and ended since. */
 static int check_archive(struct survey *s)
 {
-    struct wal_log_reader *r = &s->h->reader;
+    struct wal_log_reader *r = &s->rl->reader;
     s->archive.last = wal_log_reach(&r->log);
     if (r->torn && filelock_test(s->dir) != E_LOCKED && !wal_log_has_grown(r))
         s->archive.torn = r->segment;
-    return offline__archive_is_cut(&s->archive, &s->h->gap);
+    return offline__archive_is_cut(&s->archive, &s->rl->gap);
 }
 
 static int survey_all(struct survey *s, struct errmsg *em)
 {
     struct errmsg why = {""};
-    int rc = wal_log_scan(&s->h->reader, on_step, s, &why);
+    int rc = wal_log_scan(&s->rl->reader, on_step, s, &why);
     if (rc == 0) {
         rc = check_end(s, em);
         return rc == 0 && s->is_archive ? check_archive(s) : rc;
@@ -181,58 +182,59 @@ static int survey_all(struct survey *s, struct errmsg *em)
         if (rc < 0) *em = why;
         return rc;
     }
-    errmsg_set(&s->h->gap, "the WAL %s: %s", rc == E_WAL_SEQUENCE ? "has a gap" : "is damaged",
+    errmsg_set(&s->rl->gap, "the WAL %s: %s", rc == E_WAL_SEQUENCE ? "has a gap" : "is damaged",
                why.text);
     return 1;
 }
 
-int offline__history_open(struct offline__history *h, const struct wal_opts *o, const char *dir,
-                          raft_index start, struct errmsg *em)
+int offline__replay_log_open(struct offline__replay_log *rl, const struct wal_opts *o,
+                             const char *dir, raft_index start, struct errmsg *em)
 {
-    struct survey s = {.h = h, .o = o, .dir = dir, .start = start};
-    const struct wal_log *log = &h->reader.log;
+    struct survey s = {.rl = rl, .o = o, .dir = dir, .start = start};
+    const struct wal_log *log = &rl->reader.log;
     struct pb_metadata owner;
-    *h = (struct offline__history){.last = UINT64_MAX};
-    buf_init(&h->changes, o->alloc, CHANGES_BYTES_MAX);
-    buf_init(&h->started, o->alloc, STARTED_BYTES_MAX);
+    *rl = (struct offline__replay_log){.last = UINT64_MAX};
+    buf_init(&rl->changes, o->alloc, CHANGES_BYTES_MAX);
+    buf_init(&rl->started, o->alloc, STARTED_BYTES_MAX);
     int rc = read_times(&s, em);
-    if (rc == 0) rc = wal_log_open_partial(&h->reader, o, dir, start, em);
+    if (rc == 0) rc = wal_log_open_partial(&rl->reader, o, dir, start, em);
     if (rc == 0) rc = survey_all(&s, em);
-    if (rc == 0 && h->member_id == 0 && wal_read_owner(o, dir, &owner) == 0)
-        h->member_id = owner.node_id;
-    if (log->last < h->last) h->last = log->last;
-    if (start <= h->last) h->start_term = wal_log_term(log, start);
+    if (rc == 0 && rl->member_id == 0 && wal_read_owner(o, dir, &owner) == 0)
+        rl->member_id = owner.node_id;
+    if (log->last < rl->last) rl->last = log->last;
+    if (start <= rl->last) rl->start_term = wal_log_term(log, start);
     /* The snapshot's record is the last one, so there is nothing to replay. */
     if (rc == 0 && start != 0 && log->received.index == start) {
-        h->last = start;
-        h->start_term = log->received.term;
+        rl->last = start;
+        rl->start_term = log->received.term;
     }
     return rc < 0 ? rc : 0;
 }
 
-void offline__history_close(struct offline__history *h)
+void offline__replay_log_close(struct offline__replay_log *rl)
 {
-    wal_log_close(&h->reader);
-    buf_deinit(&h->changes);
-    buf_deinit(&h->started);
+    wal_log_close(&rl->reader);
+    buf_deinit(&rl->changes);
+    buf_deinit(&rl->started);
 }
 
-uint64_t offline__history_removal(struct offline__history *h, raft_index index)
+uint64_t offline__replay_log_removal(struct offline__replay_log *rl, raft_index index)
 {
     struct pb_entry e;
     struct pb_conf_change change;
-    wal_log_rewind(&h->reader, index - 1);
-    if (wal_log_next(&h->reader, &e, NULL, NULL) < 0 || e.type != PB_ENTRY_CONF_CHANGE ||
+    wal_log_rewind(&rl->reader, index - 1);
+    if (wal_log_next(&rl->reader, &e, NULL, NULL) < 0 || e.type != PB_ENTRY_CONF_CHANGE ||
         pb_conf_change_decode(e.data, &change) < 0)
         return 0;
     return change.type == PB_REMOVE_NODE ? change.node_id : 0;
 }
 
-struct wal_change offline__history_changes(const struct offline__history *h, raft_index index)
+struct wal_change offline__replay_log_changes(const struct offline__replay_log *rl,
+                                              raft_index index)
 {
-    const struct change *all = (const struct change *)(const void *)h->changes.data;
+    const struct change *all = (const struct change *)(const void *)rl->changes.data;
     struct wal_change sum = {0, 0};
-    for (size_t i = 0; i < h->changes.len / sizeof *all && all[i].index <= index; i++) {
+    for (size_t i = 0; i < rl->changes.len / sizeof *all && all[i].index <= index; i++) {
         if (all[i].what.compacted > sum.compacted) sum.compacted = all[i].what.compacted;
         if (all[i].what.imported > sum.imported) sum.imported = all[i].what.imported;
     }

@@ -9,7 +9,7 @@
 #include "wal/wal_change.h"
 #include "wal/wal_log.h"
 
-struct offline__history {
+struct offline__replay_log {
     uint64_t member_id;   /* 0: no metadata was read */
     raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
     raft_index snapshot;  /* the newest one up to the start */
@@ -29,20 +29,21 @@ struct offline__history {
 
 /* Reads the WAL in `dir` from the entry `start` on. A gap is not an error.
  *
- * Owner:  call offline__history_close() in any case.
+ * Owner:  call offline__replay_log_close() in any case.
  * Errors: E_WAL_FILE_NOT_FOUND there is no segment; E_NOMEM; those of the disk. */
-int offline__history_open(struct offline__history *h, const struct wal_opts *o, const char *dir,
-                          raft_index start, struct errmsg *em);
-void offline__history_close(struct offline__history *h);
+int offline__replay_log_open(struct offline__replay_log *rl, const struct wal_opts *o,
+                             const char *dir, raft_index start, struct errmsg *em);
+void offline__replay_log_close(struct offline__replay_log *rl);
 
 /* Returns the member that the entry at `index` removes, or 0. Rewinds the reader. */
-uint64_t offline__history_removal(struct offline__history *h, raft_index index);
+uint64_t offline__replay_log_removal(struct offline__replay_log *rl, raft_index index);
 
 /* Returns the sum of the offline changes that follow the entries from the start up to `index`. */
-struct wal_change offline__history_changes(const struct offline__history *h, raft_index index);
+struct wal_change offline__replay_log_changes(const struct offline__replay_log *rl,
+                                              raft_index index);
 
 /* Returns whether an entry that was read announces this member, as each does at its start. */
-bool offline__history_has_started(const struct offline__history *h, uint64_t member_id);
+bool offline__replay_log_has_started(const struct offline__replay_log *rl, uint64_t member_id);
 
 /* Returns whether an error of wal_reader_next() is about the content of a segment. */
 bool offline__wal_is_damage(int rc);

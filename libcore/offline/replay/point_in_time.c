@@ -21,7 +21,7 @@ struct recovery {
     const struct offline_opts *o;
     struct offline_db *snapshot;
     raft_term term; /* of the snapshot's consistent index */
-    struct offline__history history;
+    struct offline__replay_log log;
     struct offline__replayed done;
     int64_t compacted; /* the snapshot's compacted revision */
     int64_t repeated;  /* that of the last offline compaction that was repeated, or 0 */
@@ -33,7 +33,7 @@ static int refuse(const struct recovery *c, struct errmsg *em)
 {
     struct offline_restore_replay *r = c->replay;
     const struct errmsg cause = *em;
-    r->meets_gap = c->history.gap.text[0] != '\0';
+    r->meets_gap = c->log.gap.text[0] != '\0';
     r->index = c->done.index;
     if (c->done.revision == 0) {
         errmsg_set(em,
@@ -71,8 +71,8 @@ static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
 static int check_member(struct recovery *c, struct errmsg *em)
 {
     const struct backend *b = offline_db_face(c->snapshot);
-    const uint64_t id = c->history.member_id;
-    const uint64_t removed = offline__history_removal(&c->history, c->replay->from_index);
+    const uint64_t id = c->log.member_id;
+    const uint64_t removed = offline__replay_log_removal(&c->log, c->replay->from_index);
     struct backend_read *read = NULL;
     struct membership *members = NULL;
     int rc = b->read_begin(b->arg, &read, em);
@@ -95,36 +95,36 @@ static int check_member(struct recovery *c, struct errmsg *em)
 
 static int check_start(struct recovery *c, struct errmsg *em)
 {
-    const struct offline__history *h = &c->history;
+    const struct offline__replay_log *rl = &c->log;
     const raft_index index = c->replay->from_index;
-    bool has_gap = h->gap.text[0] != '\0';
-    int rc = h->member_id != 0 || !has_gap ? check_member(c, em) : 0;
-    if (rc < 0 || (c->term != 0 && h->start_term == c->term)) return rc;
+    bool has_gap = rl->gap.text[0] != '\0';
+    int rc = rl->member_id != 0 || !has_gap ? check_member(c, em) : 0;
+    if (rc < 0 || (c->term != 0 && rl->start_term == c->term)) return rc;
     if (c->term == 0) {
         errmsg_set(em, "the snapshot records no term to compare, as those before etcd 3.5");
-    } else if (has_gap && h->commit < index) {
-        errmsg_set(em, "%s, and the snapshot is at index %" PRIu64, h->gap.text, index);
-    } else if (h->start_term == 0) {
-        errmsg_set(em, "the WAL ends at index %" PRIu64 ", before the snapshot", h->last);
+    } else if (has_gap && rl->commit < index) {
+        errmsg_set(em, "%s, and the snapshot is at index %" PRIu64, rl->gap.text, index);
+    } else if (rl->start_term == 0) {
+        errmsg_set(em, "the WAL ends at index %" PRIu64 ", before the snapshot", rl->last);
     } else {
         errmsg_set(em,
                    "the histories differ: entry %" PRIu64 " has term %" PRIu64
                    " in the WAL and term %" PRIu64 " in the snapshot",
-                   index, h->start_term, c->term);
+                   index, rl->start_term, c->term);
     }
     return refuse(c, em);
 }
 
-/* Two histories of one member ID often have the same terms, and a volume that was rolled back even
- * keeps its history ID. */
+/* Two lineages of one member ID often have the same terms, and a volume that was rolled back even
+ * keeps its lineage ID. */
 static int check_content(struct recovery *c, struct errmsg *em)
 {
     struct offline_restore_replay *r = c->replay;
     struct errmsg text;
     /* No entry has made the revisions of an import. */
-    if (offline__history_changes(&c->history, r->from_index).imported == r->from_revision) return 0;
+    if (offline__replay_log_changes(&c->log, r->from_index).imported == r->from_revision) return 0;
     const enum offline_wal_fit fit =
-        offline_wal_fit(&c->history, c->snapshot, r->from_index, r->from_revision);
+        offline_wal_fit(&c->log, c->snapshot, r->from_index, r->from_revision);
     if (fit == OFFLINE_WAL_MAY_FIT) return 0;
     if (fit == OFFLINE_WAL_DIFFERS) {
         errmsg_set(em,
@@ -146,13 +146,13 @@ static int check_content(struct recovery *c, struct errmsg *em)
     return 0;
 }
 
-/* Call offline__history_close() in any case. */
-static int open_history(struct recovery *c, int64_t latest, struct errmsg *em)
+/* Call offline__replay_log_close() in any case. */
+static int open_log(struct recovery *c, int64_t latest, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
     const struct wal_opts wal = {.disk = c->o->disk, .alloc = c->o->alloc};
     int rc = read_position(c, latest, em);
-    if (rc == 0) rc = offline__history_open(&c->history, &wal, r->wal_dir, r->from_index, em);
+    if (rc == 0) rc = offline__replay_log_open(&c->log, &wal, r->wal_dir, r->from_index, em);
     if (rc == 0) rc = check_start(c, em);
     return rc < 0 ? rc : check_content(c, em);
 }
@@ -162,8 +162,8 @@ int offline__replay_check(const char *wal_dir, struct offline_db *db, int64_t la
 {
     struct offline_restore_replay replay = {.wal_dir = wal_dir, .refuses_doubt = true};
     struct recovery c = {.replay = &replay, .o = offline_db_opts(db), .snapshot = db};
-    const int rc = open_history(&c, latest, em);
-    offline__history_close(&c.history);
+    const int rc = open_log(&c, latest, em);
+    offline__replay_log_close(&c.log);
     return replay.doubted ? 1 : rc;
 }
 
@@ -184,7 +184,7 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
 {
     struct recovery *c = arg;
     const raft_index from = c->replay->from_index;
-    const struct wal_change change = offline__history_changes(&c->history, c->done.index);
+    const struct wal_change change = offline__replay_log_changes(&c->log, c->done.index);
     if (change.imported > c->done.revision) {
         errmsg_set(em,
                    "the keys that `etcd-utl import-v2` wrote after index %" PRIu64
@@ -193,20 +193,20 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
         return E_CORRUPT;
     }
     struct pb_entry e;
-    if (c->done.index >= c->history.last) return E_NOTFOUND;
-    const int rc = wal_log_next(&c->history.reader, &e, NULL, em);
+    if (c->done.index >= c->log.last) return E_NOTFOUND;
+    const int rc = wal_log_next(&c->log.reader, &e, NULL, em);
     if (rc < 0) return rc;
     *out = (struct apply_entry){e.index, e.term, e.type, e.data};
     repeat_compaction(c, change.compacted, out);
     if (c->o->progress != NULL && e.index % ENTRIES_PER_PROGRESS == 0)
-        c->o->progress(c->o->progress_arg, e.index - from, c->history.last - from);
+        c->o->progress(c->o->progress_arg, e.index - from, c->log.last - from);
     return 0;
 }
 
 static bool has_started(void *arg, uint64_t member_id)
 {
     const struct recovery *c = arg;
-    return offline__history_has_started(&c->history, member_id);
+    return offline__replay_log_has_started(&c->log, member_id);
 }
 
 static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
@@ -217,12 +217,12 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
         .next = next_entry,
         .has_started = has_started,
         .arg = c,
-        .commit = c->history.commit,
-        .member_id = c->history.member_id,
+        .commit = c->log.commit,
+        .member_id = c->log.member_id,
         .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
         .to_index = r->to_index >= r->from_index ? r->to_index : 0,
         .compact = true};
-    wal_log_rewind(&c->history.reader, r->from_index);
+    wal_log_rewind(&c->log.reader, r->from_index);
     int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
     if (rc == 0 || rc == E_INTR) return rc;
     if (rc == E_CORRUPT && c->done.revision > 0) return refuse(c, em);
@@ -236,7 +236,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
 static int check_target(const struct recovery *c, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
-    const char *gap = c->history.gap.text;
+    const char *gap = c->log.gap.text;
     bool by_index = r->to_index > 0;
     uint64_t wanted = by_index ? r->to_index : (uint64_t)r->to_revision;
     uint64_t reached = by_index ? c->done.index : (uint64_t)c->done.revision;
@@ -257,7 +257,7 @@ static void warn_of_uncommitted(const struct recovery *c)
 {
     const struct offline_restore_replay *r = c->replay;
     struct errmsg text;
-    raft_index end = c->history.last;
+    raft_index end = c->log.last;
     if (r->to_index > 0 && r->to_index < end) end = r->to_index;
     if (r->to_revision > 0 || c->done.index >= end || c->o->warn == NULL) return;
     errmsg_set(&text,
@@ -282,10 +282,10 @@ int offline__restore_replay(struct offline_restore_replay *replay, struct offlin
 {
     struct recovery c = {.replay = replay, .o = offline_db_opts(*db), .snapshot = *db};
     struct offline_db *result = NULL;
-    int rc = open_history(&c, *latest, em);
+    int rc = open_log(&c, *latest, em);
     if (rc == 0) rc = apply(&c, &result, em);
     if (rc == 0) rc = check_target(&c, em);
-    offline__history_close(&c.history);
+    offline__replay_log_close(&c.log);
     offline_db_close(rc == 0 ? *db : result);
     if (rc < 0) return rc;
     warn_of_uncommitted(&c);
