@@ -326,6 +326,7 @@ check-release: SEED_KINDS = fixed
 search: SEED_KINDS = fresh
 check-long: SEED_KINDS = fixed fresh
 check-release search check-long: export RELEASES ?= $(strip $(BUILT_RELEASES))
+# make expands a whole recipe before it runs the first line, so --build-began precedes the build.
 check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
@@ -333,6 +334,7 @@ check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
 	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
 	@$(RUN) --long --record build/record.jsonl --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
+	    --build-began $(shell date +%s%N) \
 	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \
 	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --search-only '$(SEARCH_PARTS)' \
 	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(CHOSEN),$(or $($(p)_JOBS),$(call job,$(p))))

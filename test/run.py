@@ -32,6 +32,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "lib"))
+import inputs
 import kernel
 import ledger
 import named
@@ -47,7 +48,8 @@ PROGRESS_S = 300
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
-                      r"|SCRIPTS|FAULT_.*"
+                      r"|SCRIPTS|FAULT_.*|DURATION|EVERY|IMAGES|AT_ONCE|E2E_TEST_MINIMAL"
+                      r"|SERVER_PROGRAM|(COSTS|KUBE|SOAK|STEADY|VOLUME)_.*|SHAPES.*|VOLUMES"
                       r"|GODEBUG|[A-Z]+SAN_OPTIONS|MAKE(FLAGS|LEVEL)|MFLAGS|PLANT|WATCH_EVENTS"
                       r"|SANITIZED|GOFAIL_.*|NOTIFY_SOCKET|AUTH|BENCH_.*"
                       r"|CHAINS|STORY|STORIES|KINDS|CASE_JOBS")
@@ -475,6 +477,8 @@ class LongRun:
 
     def run(self):
         """After a signal, it keeps the cases that have ended, and exits."""
+        if edited := inputs.edited_since(self.options.build_began):
+            sys.exit(f"{edited} has changed during the build; run the same command again")
         if missing := named.missing(self.options.environment):
             print(f"cases will be skipped if they need {', '.join(missing)}", flush=True)
         on_signals(lambda number, _: setattr(self, "signal", number))
@@ -489,6 +493,8 @@ class LongRun:
             sys.exit("no case has run: none of these parts has one that depends on the seed")
 
     def print_table(self):
+        for name in sorted(filter(self.ledger.was_repeated, self.taken)):
+            print(f"passed only when repeated: {name.part}: {name.case or 'a whole program'}")
         row = "{:<28}{:<12}{:>7}{:>7}{:>9}{:>9}".format
         print(row("part", "result", "passed", "failed", "not run", "minutes"))
         for s in self.suites.values():
@@ -555,6 +561,8 @@ def parse_options():
                        help="with --long: keep results in FILE, resume, and fail after any skip")
     queue.add_argument("--system", default="", metavar="TEXT",
                        help="a result holds only for a system with the same description")
+    queue.add_argument("--build-began", type=int, default=math.inf, metavar="NS",
+                       help="stop at once if a source has changed since that time of day")
     queue.add_argument("--case-jobs", type=int, default=1,
                        help="cases that may run at a time while a core is idle")
     queue.add_argument("--seeds", type=str.split, default=["fixed"], metavar="'fixed fresh'",

@@ -3,7 +3,7 @@
 A case depends on its own test code, on the sources of the programs, and on the settings with the
 files that they name. Its test code is its suite and test/lib, less the Python modules that only
 other cases use, plus the tests and pages whose paths that code quotes. The suites of test/release
-and the lint depend on the whole tree.
+and the lint depend on the whole tree, and on the files of the last commit, which some cases build.
 """
 import functools
 import hashlib
@@ -11,6 +11,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from pathlib import Path
 
 LIB = "test/lib/"
@@ -20,7 +21,7 @@ HAS_NO_COMMANDS = ("test/unit/", "test/sim/")
 MANUAL = re.compile(r"(?!doc/spec/)(doc/.*|.*\.md)")
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
 MODULE = re.compile(r"\b(?:from|import) +(\w+(?:, *\w+)*)|(\w+)\.py\b")
-QUOTED_PATH = re.compile(r'\b(?:doc|test)/[\w/.-]+(?=["${])')
+QUOTED_PATH = re.compile(r'\b(?:(?:doc|test)/[\w/.-]+|[A-Z]+\.md)(?=["${])')
 DRAWS = re.compile(r"\bSEED\b|fresh_seed\(|lib/seed")
 STAMP_OR_COMMENT = re.compile(rb"^(VERSION :=|#).*\n", re.M)
 # These settings name programs, data and compiler flags. Any other may narrow what a case does.
@@ -93,6 +94,18 @@ def tree():
     return {path: time_of(path) for path in files_below(".")}
 
 
+def edited_since(time_ns):
+    """Returns such a source, or None. A time in the future comes from another clock."""
+    times, now_ns = tree(), time.time_ns()
+    return next((path for path, at in times.items() if at and time_ns < at <= now_ns), None)
+
+
+@functools.cache
+def committed_files():
+    return subprocess.run("git --git-dir=.git rev-parse 'HEAD^{tree}'", shell=True, check=False,
+                          capture_output=True, text=True).stdout
+
+
 @functools.cache
 def source_hash(path, whole):
     if not whole and (path == "Makefile" or path.endswith(".mk")):
@@ -143,7 +156,8 @@ class Code:
         quoted = ("",) if whole else tuple({each for path in used for each in quoted_in(path)})
         self.paths = (used | shared_by_all(not suite.startswith(HAS_NO_COMMANDS))
                       | {path for path in tree() if path.startswith(quoted)})
-        self.digest = digest({path: source_hash(path, whole) for path in self.paths})
+        self.digest = digest({path: source_hash(path, whole) for path in self.paths},
+                             whole and committed_files())
 
     def reached(self, roots):
         found, waiting = set(roots), list(roots)

@@ -37,6 +37,10 @@ class Ledger:
     def has_failed(self, name):
         return name in self.results and self.results[name]["failed"] > 0
 
+    def was_repeated(self, name):
+        """Whether the case has passed after it had failed with the same inputs."""
+        return self.results.get(name, {}).get("repeated", False)
+
     def failed_seeds(self, job, scope):
         return {name.seed for name, result in self.results.items()
                 if result["failed"] and (name.job, name.scope) == (job, scope)}
@@ -47,6 +51,9 @@ class Ledger:
             return
         result = {**name._asdict(), "key": key, "passed": passed, "failed": failed,
                   "seconds": round(seconds, 2)}
+        has_wavered = self.has_failed(name) or self.was_repeated(name)
+        if not failed and has_wavered and self.results[name]["key"] == key:
+            result["repeated"] = True
         self.remember(result)
         with self.path.open("a") as file:
             file.write("\n" + json.dumps(result))  # ends a line that was cut off

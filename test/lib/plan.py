@@ -74,8 +74,9 @@ class Job:
         self.parallel = True
 
     def key(self, code, kind):
-        settings = {name: value for name, value in self.settings.items()
-                    if name != "SHARED" or kind == "golden"}
+        reads = {"SHARED": kind == "golden",
+                 "PACKAGING_FILES": self.program.startswith("test/release/")}
+        settings = {name: value for name, value in self.settings.items() if reads.get(name, True)}
         return inputs.digest(code.digest, inputs.of_settings(settings), self.options.system)
 
     def modules_among(self, files):

@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import sys
+import time
 
 from builds import call, make, read, write
 from harness import ROOT, Skip, expect, expect_in
@@ -12,7 +13,7 @@ from ports import free_port
 
 PASSES = "echo 1..1; echo ok 1"
 UNSET = dict.fromkeys("SEED AGAIN ETCD_PEER STORIES CFLAGS UPSTREAM CASE KINDS RELEASES "
-                      "UPSTREAM_SOURCE KUBERNETES SANITIZED".split(), "")
+                      "UPSTREAM_SOURCE KUBERNETES SANITIZED PACKAGING_FILES".split(), "")
 
 
 def suite(folder, name, text, draws=False):
@@ -149,6 +150,53 @@ def a_part_that_is_edited_while_it_runs_is_not_recorded(folder):
         os.utime(write(f"{folder}/test/upstream/b/x", "broken"), (0, 0))
         seeds, results = run(folder, code=1)
         expect(("".join(sorted(seeds)), results), (parts, ["passed", "run again"]))
+
+
+def a_source_that_is_edited_during_the_build_ends_the_run(folder):
+    for name in "ab":
+        suite(folder, name, PASSES)
+    os.utime(write(f"{folder}/from-a-clock-that-is-ahead", ""), (2**32, 2**32))
+    said = call("sh", "-c", f'"$0" --long --record=build/record --build-began=1 "a={PASSES}" 2>&1',
+                f"{ROOT}/test/run.py", cwd=folder, code=1)
+    expect_in("test/upstream/a/run has changed during the build", said)
+    expect(names(folder, f"--build-began={time.time_ns()}"), "ab")
+
+
+def a_smaller_size_does_not_stand_for_the_whole(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", PASSES)
+    for setting in ("DURATION", "EVERY", "IMAGES", "E2E_TEST_MINIMAL"):
+        expect(names(folder, **{setting: "1"}), "ab", setting)
+    expect(names(folder), "ab")
+
+
+def only_the_suites_of_a_release_depend_on_the_commit_and_its_files(folder):
+    def parts(**env):
+        write(f"{folder}/build/ran", "")
+        call(f"{ROOT}/test/run.py", "--long", "--record=build/record", "a=bash test/upstream/a/run",
+             "b=bash test/release/b/run", cwd=folder, env={**UNSET, **env})
+        return "".join(sorted(dict(ran(folder))))
+
+    suite(folder, "a", f'test -e "CHANGELOG.md"; {PASSES}')
+    write(f"{folder}/test/release/b/run", f"echo b 1 >>build/ran; {PASSES}")
+    expect(parts(), "ab")
+    call("sh", "-ec", "git init; git add test; git -c user.name=a -c user.email=a@b commit -m a",
+         cwd=folder, env={"GIT_CONFIG_GLOBAL": os.devnull})
+    expect(parts(), "b")
+    write(f"{folder}/CHANGELOG.md", "new")
+    expect(parts(), "ab")
+    expect(parts(PACKAGING_FILES="build/release"), "b")
+
+
+def a_pass_after_a_failure_with_the_same_inputs_is_named(folder):
+    python_suite(folder)
+    write(f"{folder}/build/fails/r", "")
+    output(folder, code=1)
+    os.remove(f"{folder}/build/fails/r")
+    for _ in range(2):
+        expect(re.findall(r"^passed only when repeated: (.*)", output(folder), re.M), ["a: r"])
+    write(f"{folder}/libcore/fix.c", "")
+    expect("when repeated" in output(folder), False)
 
 
 def a_failed_case_keeps_its_seed_and_runs_first(folder):
@@ -379,7 +427,10 @@ SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          a_case_keeps_its_port_when_the_counter_comes_round)
 LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
         a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
-        the_release_and_the_search_have_all_parts,
+        the_release_and_the_search_have_all_parts, a_smaller_size_does_not_stand_for_the_whole,
+        a_source_that_is_edited_during_the_build_ends_the_run,
+        only_the_suites_of_a_release_depend_on_the_commit_and_its_files,
+        a_pass_after_a_failure_with_the_same_inputs_is_named,
         a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 
