@@ -6,6 +6,7 @@
 
 #include "backup/origin.h"
 #include "backup/times.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "wal/wal_fs.h"
 #include "wal/wal_read.h"
@@ -99,6 +100,8 @@ bool backup_archive_beside(const struct backup_dir *backups, struct wal_path *ou
 static int move_to(const struct backup_dir *archive, const char *name, const char *directory,
                    struct errmsg *em)
 {
+    ASSERT(strchr(name, '/') == NULL);
+    ASSERT(strcmp(directory, archive->path) != 0);
     const struct disk *d = archive->disk;
     struct wal_path from;
     struct wal_path to;
@@ -139,6 +142,7 @@ static int name_aside(const struct backup_dir *archive, uint64_t member, struct 
 int backup_archive_set_aside(const struct backup_dir *archive, uint64_t member,
                              struct wal_path *out, struct errmsg *em)
 {
+    ASSERT(member != 0);
     struct wal_fs_names names = {.count = 0};
     int rc = name_aside(archive, member, out, em);
     if (rc == 0) rc = wal_fs_mkdir_all(archive->disk, out->text, em);
@@ -225,6 +229,7 @@ int backup_archive_prune(const struct backup_dir *archive, const struct backup_c
                          const struct backup_entry *newest, struct backup_pruned *out,
                          struct errmsg *em)
 {
+    ASSERT(newest->state != BACKUP_UNDESCRIBED);
     const struct wal_opts o = wal_of(archive);
     struct wal_reader *r = NULL;
     *out = (struct backup_pruned){.held_by = newest};
@@ -240,6 +245,9 @@ int backup_archive_prune(const struct backup_dir *archive, const struct backup_c
     if (rc == 0) rc = check_history(archive, c, newest, em);
     if (rc == 0) rc = find_oldest(archive, c, first, &out->held_by, em);
     if (rc < 0) return rc;
+    /* The segments that stay serve a backup that stays, and the newest one. */
+    ASSERT(!out->held_by->expired);
+    ASSERT(out->held_by->manifest.content.index <= newest->manifest.content.index);
     return delete_before(archive, (raft_index)out->held_by->manifest.content.index, &out->segments,
                          em);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "backup/lineage.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "os/sha256.h"
 #include "wal/wal_fs.h"
@@ -85,6 +86,7 @@ static int add(const struct backup_dir *d, const char *name, struct backup_catal
     if (strcmp(suffix, ".json") != 0) return 0;
     (void)snprintf(e.name.text, sizeof e.name.text, "%s", name);
     e.rc = describe(d, &e, &why);
+    ASSERT((e.rc == 0) == (e.state == BACKUP_PRESENT));
     if (e.rc == E_NOMEM) return e.rc;
     if (e.rc == E_NOENT && e.state == BACKUP_UNDESCRIBED) return 0; /* it has just been deleted */
     (void)snprintf(e.problem, sizeof e.problem, "%.*s", BACKUP_PROBLEM_BYTES - 1, why.text);

@@ -33,6 +33,8 @@ static int sync_dir(const struct backup_dir *d, struct errmsg *em)
 
 static int move(const struct backup_dir *d, const char *from, const char *to, struct errmsg *em)
 {
+    ASSERT(strchr(from, '/') == NULL);
+    ASSERT(strchr(to, '/') == NULL);
     struct wal_path old;
     struct wal_path path;
     int rc = wal_fs_join(d->path, from, &old, em);
@@ -44,6 +46,8 @@ static int move(const struct backup_dir *d, const char *from, const char *to, st
 
 static int drop(const struct backup_dir *d, const char *name, struct errmsg *em)
 {
+    ASSERT(name[0] != '\0');
+    ASSERT(strchr(name, '/') == NULL);
     struct wal_path path;
     int rc = wal_fs_join(d->path, name, &path, em);
     if (rc < 0) return rc;
@@ -95,6 +99,8 @@ int backup_lock(const struct backup_dir *d, struct disk_file **lock, struct errm
 
 int backup_publish(const struct backup_dir *d, const struct backup_manifest *m, struct errmsg *em)
 {
+    ASSERT(m->sha256[0] != '\0'); /* backup_file_measure() has read the file back */
+    ASSERT(!m->suspect || !m->accepted);
     const struct backup_name name = backup_manifest_name(m);
     const struct backup_name coming = with_suffix(name.text, COMING);
     int rc = write_manifest(d, coming.text, m, em);
@@ -104,6 +110,9 @@ int backup_publish(const struct backup_dir *d, const struct backup_manifest *m, 
 
 int backup_delete(const struct backup_dir *d, const struct backup_manifest *m, struct errmsg *em)
 {
+    int64_t sequence = 0;
+    const char *suffix = backup_name_suffix(m->file, &sequence);
+    ASSERT(suffix != NULL); /* the catalog has no file with a name of another form */
     const struct backup_name name = backup_manifest_name(m);
     const struct backup_name going = with_suffix(name.text, GOING);
     int rc = move(d, name.text, going.text, em);
@@ -115,6 +124,7 @@ int backup_delete(const struct backup_dir *d, const struct backup_manifest *m, s
 static int recover_manifest(const struct backup_dir *d, const char *name, const char *suffix,
                             struct errmsg *em)
 {
+    ASSERT(suffix == COMING || suffix == GOING);
     struct backup_manifest m;
     struct wal_path file;
     struct disk_stat st;

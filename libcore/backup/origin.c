@@ -7,6 +7,7 @@
 #include "backup/archive.h"
 #include "backup/lineage.h"
 #include "backup/times.h"
+#include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/text.h"
 #include "os/file_util.h"
@@ -41,6 +42,7 @@ struct backup_origin backup_origin_read(const struct backup_dir *archive)
     for (size_t at = 0; at + LINE_BYTES <= text.len; at += LINE_BYTES) {
         char line[LINE_BYTES + 1];
         uint64_t id = 0;
+        ASSERT(o.count < BACKUP_ORIGIN_IDS_MAX); /* by the limit of `text` */
         (void)text_parse_uint(bytes_of(text.data + at, ID_DIGITS), 16, &id, NULL);
         format_line(id, line);
         if (memcmp(line, text.data + at, LINE_BYTES) == 0) o.history_ids[o.count++] = id;
@@ -51,6 +53,7 @@ struct backup_origin backup_origin_read(const struct backup_dir *archive)
 
 int backup_origin_record(const struct backup_dir *archive, uint64_t history_id, struct errmsg *em)
 {
+    ASSERT(history_id != 0);
     const struct backup_origin o = backup_origin_read(archive);
     char text[FILE_BYTES_MAX + 1];
     struct wal_path path;

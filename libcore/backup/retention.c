@@ -2,6 +2,7 @@
 #include "backup/retention.h"
 
 #include "backup/lineage.h"
+#include "base/assert.h"
 
 static bool is_baseline(const struct backup_entry *e)
 {
@@ -87,6 +88,8 @@ static bool is_good(const struct backup_entry *e)
 size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry *newest,
                              struct backup_retention r)
 {
+    ASSERT(newest >= c->v);
+    ASSERT(newest < c->v + c->count);
     const struct backup_entry *own = backup_unaccepted(c, newest->history);
     const struct backup_entry *any = backup_unaccepted(c, 0);
     const struct backup_moment *now = &newest->manifest.taken;
@@ -96,6 +99,7 @@ size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry
     for (size_t i = c->count; i-- > 0;) {
         struct backup_entry *e = &c->v[i];
         if (e == newest || e->history != newest->history || e->state == BACKUP_CHANGED) continue;
+        ASSERT(e->state != BACKUP_UNDESCRIBED); /* such an entry is of no lineage */
         const bool young = r.age_ms > 0 && age_ms(&e->manifest.taken, now) < r.age_ms;
         const bool due = newer_good >= r.count && !young;
         e->expired = due && follows(e, own) && follows(e, any);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
@@ -18,6 +19,7 @@ static const char SUFFIX[] = ".times";
 
 static void encode(struct backup_sighting s, uint8_t out[RECORD_BYTES])
 {
+    ASSERT(s.first > 0); /* decode() would skip the record */
     const int64_t window_ms = s.seen_ms - s.since_ms;
     bool known = s.since_ms != 0 && window_ms >= 0 && window_ms < WINDOW_UNKNOWN;
     endian_store_le64(out + SEEN_AT, (uint64_t)s.seen_ms);
@@ -42,6 +44,9 @@ static bool decode(const uint8_t in[RECORD_BYTES], struct backup_sighting *s)
 /* The CRC is inverted, so that earlier releases skip the record. */
 static void encode_check(struct backup_check c, uint8_t out[RECORD_BYTES])
 {
+    /* decode_check() would skip a record of another kind. */
+    ASSERT(c.kind >= BACKUP_CHECK_CURRENT);
+    ASSERT(c.kind <= BACKUP_CHECK_CLOCK);
     endian_store_le64(out + SEEN_AT, (uint64_t)c.at_ms);
     endian_store_le64(out + FROM_AT, (uint64_t)c.from_ms);
     endian_store_le64(out + LAST_AT, c.index);
@@ -81,6 +86,7 @@ int backup_times_create(const struct backup_dir *archive, struct errmsg *em)
 static uint64_t place(const struct disk *d, struct disk_file *f, uint64_t end,
                       uint8_t record[RECORD_BYTES])
 {
+    ASSERT(end % RECORD_BYTES == 0);
     uint8_t stored[RECORD_BYTES] = {0};
     struct backup_check last;
     struct backup_check next;
@@ -101,6 +107,7 @@ static uint64_t place(const struct disk *d, struct disk_file *f, uint64_t end,
 static int write_record(const struct backup_dir *archive, const char *segment,
                         uint8_t record[RECORD_BYTES], struct errmsg *em)
 {
+    ASSERT(segment[0] != '\0');
     const struct disk *d = archive->disk;
     struct disk_file *f = NULL;
     struct disk_stat st = {0};

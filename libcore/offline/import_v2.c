@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "alarm/alarm.h"
+#include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "membership/membership.h"
@@ -118,6 +119,7 @@ static int next_txn(void *arg, struct apply_entry *out, struct errmsg *em)
 {
     struct import *m = arg;
     const size_t at = m->at++;
+    ASSERT(at <= SEQUENCE_TXNS + m->old.node_count);
     if (at == SEQUENCE_TXNS + m->old.node_count) return E_NOTFOUND;
     struct v2_txn t = v2_txn_begin(&m->txn);
     if (at < SEQUENCE_TXNS) {
@@ -169,6 +171,9 @@ static int build(struct import *m, size_t *carried, struct errmsg *em)
 /* The keys are saved first, since the raft snapshot hides the old ones from a second run. */
 static int replace_store(struct import *m, struct convert_copy *copy, struct errmsg *em)
 {
+    /* Only a sole member may change its store, and only with committed entries. */
+    ASSERT(m->what->output == NULL);
+    ASSERT(offline_dir_member_count(&m->member) <= 1);
     const struct offline_change change = {
         *copy, m->member.members, "import", {.imported = m->revision}};
     int rc = v2_legacy_save(&m->dir, &m->old, em);

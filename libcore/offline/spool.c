@@ -11,6 +11,7 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "os/file_util.h"
@@ -57,6 +58,7 @@ static int put_to_file(struct pump *p, struct bytes piece)
 
 static int compare_with_file(struct pump *p, struct bytes piece)
 {
+    ASSERT(piece.len <= PIECE_BYTES);
     size_t got = 0;
     int rc = read_at(p->to, p->put_bytes, p->spare, piece.len, &got);
     if (rc < 0 || bytes_eq(bytes_of(p->spare, got), piece)) return rc;
@@ -86,6 +88,7 @@ static int pump_piece(struct pump *p, ZSTD_inBuffer in)
 
 static int pump_all(struct pump *p)
 {
+    ASSERT((p->compressor == NULL) != (p->decompressor == NULL));
     p->in = alloc_new(p->alloc, 3 * PIECE_BYTES);
     if (p->in == NULL) return E_NOMEM;
     p->out = p->in + PIECE_BYTES;
@@ -124,6 +127,7 @@ static int compress(struct pump *p, uint64_t bytes)
 
 int offline_spool_pack(const struct alloc *a, int from, int to, struct errmsg *em)
 {
+    ASSERT(from != to);
     struct pump forth = {.alloc = a, .from = from, .put = put_to_file, .to = to};
     struct pump back = {.alloc = a, .from = to, .put = compare_with_file, .to = from};
     struct stat st = {0};

@@ -1,6 +1,7 @@
 /* The files of a repair: the members of a cluster without its store, and the damaged file. */
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "node/node_repair.h"
 #include "pb/raftpb.h"
@@ -45,6 +46,7 @@ static int follow_change(struct membership **members, const struct raft_entry *e
 int storage_members_of_wal(const struct storage_start *st, struct membership **out,
                            struct errmsg *em)
 {
+    ASSERT(st->wal != NULL); /* opening it has read `contents` */
     const struct wal_contents *c = &st->contents;
     struct membership *members = NULL;
     int rc = members_at_snapshot(st, &members, em);

@@ -56,10 +56,17 @@ static void converted_path(const struct storage *s, char out[STORAGE_PATH_BYTES_
     (void)snprintf(out, STORAGE_PATH_BYTES_MAX, "%s" CONVERTED_SUFFIX, s->dir->db);
 }
 
+/* Each step has one predecessor. storage_incoming_discard() is the only shortcut. */
+static void advance(struct storage_incoming *in, enum storage_incoming_step from,
+                    enum storage_incoming_step to)
+{
+    const enum storage_incoming_step was = atomic_exchange(&in->step, to);
+    ASSERT(was == from);
+}
+
 void storage_incoming_begin(struct storage_incoming *in, const struct storage *s)
 {
-    bool busy = atomic_exchange(&in->busy, true);
-    ASSERT(!busy);
+    advance(in, STORAGE_INCOMING_IDLE, STORAGE_INCOMING_RECEIVING);
     in->storage = *s;
     (void)snprintf(in->body, sizeof in->body, "%s.tmp.incoming", s->dir->db);
     converted_path(s, in->store);
@@ -81,6 +88,7 @@ static int copy_body(const struct disk *d, struct disk_file *file, storage_piece
 int storage_incoming_save(struct storage_incoming *in, storage_piece_fn next, void *arg,
                           struct errmsg *em)
 {
+    ASSERT(atomic_load(&in->step) == STORAGE_INCOMING_RECEIVING);
     const struct disk *d = in->storage.opts->disk;
     struct disk_file *file = NULL;
     unsigned flags = DISK_WRITE | DISK_CREATE | DISK_TRUNCATE | DISK_STREAM;
@@ -104,23 +112,28 @@ int storage_incoming_keep(struct storage_incoming *in, const struct storage_stat
     int rc = storage_state_check(state, em);
     if (rc == 0) rc = node_snapshot_check(&m->snapshot->meta, m->term, &start, em);
     if (rc < 0) return rc;
+    /* After a crash, a start finds the file by the index in the WAL's record. */
+    ASSERT(m->snapshot->meta.index == state->consistent_index);
     rc = snap_db_path(dir, state->consistent_index, path, sizeof path);
     if (rc == 0) rc = d->rename(d->arg, in->store, path);
     if (rc == 0) memcpy(in->store, path, sizeof path);
     if (rc == 0) rc = d->sync_dir(d->arg, dir);
     if (rc < 0) errmsg_set(em, "%s: %s", in->store, err_text(rc));
+    if (rc == 0) advance(in, STORAGE_INCOMING_RECEIVING, STORAGE_INCOMING_KEPT);
     return rc;
 }
 
 void storage_incoming_discard(struct storage_incoming *in)
 {
+    const enum storage_incoming_step step = atomic_load(&in->step);
+    ASSERT(step == STORAGE_INCOMING_RECEIVING || step == STORAGE_INCOMING_KEPT);
     const struct disk *d = in->storage.opts->disk;
     char lock[STORAGE_PATH_BYTES_MAX];
     (void)snprintf(lock, sizeof lock, "%s" CONVERTED_SUFFIX "-lock", in->storage.dir->db);
     (void)d->unlink(d->arg, in->body);
     (void)d->unlink(d->arg, in->store);
     (void)d->unlink(d->arg, lock);
-    storage_incoming_end(in);
+    advance(in, step, STORAGE_INCOMING_IDLE);
 }
 
 void storage_drop_received(const struct storage *s, raft_index index)
@@ -131,8 +144,9 @@ void storage_drop_received(const struct storage *s, raft_index index)
         LOG(o.log, LOG_WARN, "failed to remove a .snap.db file", LOGF_STR("error", em.text));
 }
 
-void storage_incoming_placed(const struct storage_incoming *in, raft_index index)
+void storage_incoming_placed(struct storage_incoming *in, raft_index index)
 {
+    advance(in, STORAGE_INCOMING_KEPT, STORAGE_INCOMING_PLACED);
     const struct disk *d = in->storage.opts->disk;
     (void)d->unlink(d->arg, in->body);
     storage_drop_received(&in->storage, index + 1);
@@ -140,7 +154,7 @@ void storage_incoming_placed(const struct storage_incoming *in, raft_index index
 
 void storage_incoming_end(struct storage_incoming *in)
 {
-    atomic_store(&in->busy, false);
+    advance(in, STORAGE_INCOMING_PLACED, STORAGE_INCOMING_IDLE);
 }
 
 /* --- after a crash ---------------------------------------------------------------------------- */
@@ -205,6 +219,7 @@ static int sync_wal(const struct storage *s, struct errmsg *em)
 static int put_in_place(const struct storage *s, const struct storage_format *format,
                         const char *body, struct errmsg *em)
 {
+    ASSERT(strcmp(body, s->dir->db) != 0); /* the body is deleted */
     const struct disk *d = s->opts->disk;
     char temp[STORAGE_PATH_BYTES_MAX];
     converted_path(s, temp);

@@ -31,10 +31,17 @@ enum { STORAGE_PATH_BYTES_MAX = DATADIR_PATH_BYTES_MAX + 32 };
 int storage_describe(const struct backend *b, struct backend_read *read, const struct alloc *alloc,
                      struct raft_snapshot *snapshot, struct errmsg *em);
 
+enum storage_incoming_step {
+    STORAGE_INCOMING_IDLE,
+    STORAGE_INCOMING_RECEIVING, /* from step 1 on */
+    STORAGE_INCOMING_KEPT,      /* from step 3 on */
+    STORAGE_INCOMING_PLACED     /* from step 6 on */
+};
+
 /* The one snapshot that is being received. Begins zeroed, and belongs to the thread that has the
  * current step. */
 struct storage_incoming {
-    atomic_bool busy;
+    _Atomic enum storage_incoming_step step;
     struct storage storage;
     bool paced; /* set by the caller: the files are written with DISK_PACED */
     char body[STORAGE_PATH_BYTES_MAX];  /* exists only after storage_incoming_save() */
@@ -64,7 +71,7 @@ void storage_incoming_discard(struct storage_incoming *in);
 void storage_drop_received(const struct storage *s, raft_index index);
 
 /* Deletes the body, and every INDEX.snap.db that the new store, at `index`, has made useless. */
-void storage_incoming_placed(const struct storage_incoming *in, raft_index index);
+void storage_incoming_placed(struct storage_incoming *in, raft_index index);
 
 void storage_incoming_end(struct storage_incoming *in);
 

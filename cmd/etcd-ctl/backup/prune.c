@@ -3,6 +3,7 @@
 #include "backup/archive.h"
 #include "backup/change.h"
 #include "backup/retention.h"
+#include "base/assert.h"
 #include "base/err.h"
 
 static bool prints_text(const struct backup_run *b)
@@ -35,6 +36,10 @@ static int delete_expired(struct backup_run *b, const struct backup_catalog *c,
             others += e->history != newest->history;
         }
         if (!e->expired) continue;
+        ASSERT(e != newest);
+        ASSERT(e->history == newest->history);
+        ASSERT(e->state == BACKUP_PRESENT || e->state == BACKUP_MISSING);
+        ASSERT(newest->state == BACKUP_PRESENT);
         if (backup_delete(&b->dir, &e->manifest, em) < 0) return CLI_ERROR;
         if (prints_text(b))
             cli_printf_visible(&b->ctl->out, "Deleted %s/%s\n", b->dir.path, e->manifest.file);
@@ -94,6 +99,7 @@ static int prune(struct backup_run *b, struct backup_catalog *c, struct errmsg *
 
 int backup_prune(struct backup_run *b, struct errmsg *em)
 {
+    ASSERT(!b->manifest.suspect); /* the older backups may be all that is left of the data */
     struct backup_catalog c;
     if (b->v->keep == 0 && b->keep_for_ms == 0 && b->v->archive.len == 0) return CLI_OK;
     int status = backup_catalog_read(&b->dir, &c, em) < 0 ? CLI_ERROR : prune(b, &c, em);

@@ -13,6 +13,7 @@
 #include "backup/archive.h"
 #include "backup/origin.h"
 #include "backup/witness.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "node/node_history.h"
 #include "offline/replay/log.h"
@@ -93,6 +94,9 @@ static int damaged(const char *dir, const char *cause, struct errmsg *em)
 
 static void enter_segment(struct archive *a, struct wal_segment_info segment)
 {
+    /* The previous segment is written and closed. */
+    ASSERT(a->batch.len == 0);
+    ASSERT(a->file == NULL);
     (void)snprintf(a->at.name, sizeof a->at.name, "%s", segment.name);
     a->at.seq = segment.seq;
     a->at.offset = a->at.end = 0;
@@ -164,7 +168,12 @@ static int sync_source(const struct archive *a, struct errmsg *em)
 static int write_batch(struct archive *a, const char *path)
 {
     const struct disk *d = a->disk;
+    ASSERT(a->batch.len > 0);
+    ASSERT(a->batch.len <= a->at.end);
     const uint64_t offset = a->at.end - a->batch.len;
+    /* A new segment is written from its start, and what a killed job has left is truncated. */
+    ASSERT(a->file != NULL || offset == 0);
+    ASSERT(a->file != NULL || !a->trimmed);
     int rc = 0;
     if (a->file == NULL) {
         rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &a->file);
@@ -221,6 +230,7 @@ static int flush(struct archive *a, struct errmsg *em)
 
 static void close_segment(struct archive *a)
 {
+    ASSERT(a->file != NULL || !a->extended);
     if (a->extended) a->job->copied(a->job->arg, a->at.name, a->at.end, a->at.last_index);
     if (a->file != NULL) a->disk->close(a->disk->arg, a->file);
     a->file = NULL;
@@ -309,6 +319,7 @@ static int copy_records(struct archive *a, struct wal_reader *r, struct errmsg *
  */
 static int copy_all(struct archive *a, struct errmsg *em)
 {
+    ASSERT(!a->flush_failed); /* another pass would leave a hole in the archive */
     enum { LISTINGS_MAX = 16 };
     const int64_t start_ms = now_ms(a);
     int rc = E_AGAIN;
@@ -377,6 +388,7 @@ static int write_checks(struct archive *a, struct backup_pass *p, struct errmsg 
                 wal_fs_join(a->job->source, a->at.name, &segment, NULL) == 0 &&
                 filelock_test(segment.text) == E_LOCKED;
     const size_t count = a->job->follow ? backup_witness_pass(&a->witness, p, checks) : 1;
+    ASSERT(count <= BACKUP_WITNESS_CHECKS_MAX);
     int rc = count > 0 ? backup_times_create(&archive, em) : 0;
     for (size_t i = 0; i < count && rc == 0; i++)
         rc = backup_times_check(&archive, a->at.name, checks[i], em);
@@ -443,6 +455,8 @@ static int check_owner(const struct archive *a, struct errmsg *em)
  * have ended before its last batch, or the segment's name, was synced. */
 static int open_last(struct archive *a, struct errmsg *em)
 {
+    ASSERT(a->file == NULL);
+    ASSERT(a->at.end > 0); /* the first batch truncates the segment to there */
     const struct disk *d = a->disk;
     struct wal_path path;
     int rc = wal_fs_join(a->job->destination, a->at.name, &path, em);

@@ -46,6 +46,7 @@ static bool gains_learner(const struct offline_dir *d)
 
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em)
 {
+    offline__dir_assert_with_wal(d);
     int rc = check_start(d, em);
     if (rc == 0) rc = offline_dir_catch_up(d, how, em);
     if (rc == 0 && gains_learner(d)) {
@@ -96,7 +97,11 @@ static int close_wal(struct changing *c, int rc, struct errmsg *em)
 static int apply(struct changing *c, struct errmsg *em)
 {
     struct offline_dir *d = c->d;
+    offline__dir_assert_with_wal(d);
+    ASSERT(d->current != NULL); /* offline_dir_prepare() comes first */
     if (d->current == d->store.db) return 0;
+    ASSERT(d->tail_error.rc == 0);
+    ASSERT(d->applied.index > d->stored.index);
     struct convert_copy copy = offline__target_copy(&d->store);
     copy.from = offline_db_source(d->current);
     copy.intent = convert_intent_of(d->applied.index, d->members);
@@ -104,7 +109,10 @@ static int apply(struct changing *c, struct errmsg *em)
     if (rc == 0) rc = wal_save_commit(c->writer.wal, d->applied.index, em);
     if (rc == 0) rc = wal_sync(c->writer.wal, em);
     if (rc == 0) rc = storage_sync_dirs(d->o->disk, d->paths.wal, 0, em);
-    return rc < 0 ? rc : offline__target_replace(&d->store, &copy, "apply", NULL, em);
+    if (rc < 0) return rc;
+    /* After a power loss, a start would refuse a store that is ahead of the WAL. */
+    ASSERT(!wal_sync_due(c->writer.wal));
+    return offline__target_replace(&d->store, &copy, "apply", NULL, em);
 }
 
 static int record_snapshot(void *arg, struct errmsg *em)
@@ -121,7 +129,8 @@ static int record_snapshot(void *arg, struct errmsg *em)
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
                        struct errmsg *em)
 {
-    ASSERT(d->current != NULL);
+    ASSERT(change->members != NULL);
+    ASSERT(change->copy.ready == NULL); /* step 3 needs that hook */
     struct changing c = {.d = d, .members = change->members, .what = change->what};
     struct convert_copy copy = change->copy;
     copy.intent = convert_intent_of(d->applied.index, change->members);
@@ -129,6 +138,7 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
     copy.ready_arg = &c;
     int rc = apply(&c, em);
     if (rc == 0) rc = offline__target_replace(&d->store, &copy, change->name, bytes, em);
+    ASSERT(rc < 0 || !storage_sync_due(&c.writer)); /* the snapshot's record is durable */
     return close_wal(&c, rc, em);
 }
 
@@ -153,6 +163,7 @@ static bool replays_hazard(const struct offline_dir *d, const struct membership 
 static int cover_hazards(struct changing *c, struct wal_snapshot at, struct errmsg *em)
 {
     if (!replays_hazard(c->d, c->members, at.index)) return 0;
+    ASSERT(at.index > c->d->start.newest_snapshot); /* a start takes the last record as newest */
     struct raft_conf_state conf;
     const struct storage_snapshot snap = {at.index, at.term, &conf, c->members};
     int rc = node_conf_of_members(snap.members, &conf);
@@ -176,6 +187,7 @@ static bool lacks_header(const struct offline_dir *d)
 
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em)
 {
+    offline__dir_assert_with_wal(d);
     struct changing c = {.d = d, .members = d->state.members};
     const int rc = starts_as_it_is(d) && lacks_header(d) ? open_wal(&c, d->stored, em) : 0;
     return close_wal(&c, rc < 0 ? rc : cover_hazards(&c, d->stored, em), em);

@@ -123,6 +123,7 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
                      const char *wal_dir, enum offline_dir_use use, struct errmsg *em)
 {
     *d = (struct offline_dir){.o = o,
+                              .use = use,
                               .store.lock = FILELOCK_NONE,
                               .wal = {.disk = o->disk, .alloc = o->alloc},
                               .start.storage = {&d->paths, &d->wal}};
@@ -146,6 +147,14 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
 void offline_dir_unlock(struct offline_dir *d)
 {
     offline__target_unlock(&d->store);
+    d->unlocked = true;
+}
+
+void offline__dir_assert_with_wal(const struct offline_dir *d)
+{
+    ASSERT(d->start.storage.dir == &d->paths);
+    ASSERT(d->use == OFFLINE_DIR_READ || d->use == OFFLINE_DIR_WRITE);
+    ASSERT(!d->unlocked);
 }
 
 void offline_dir_close(struct offline_dir *d)

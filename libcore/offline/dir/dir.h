@@ -60,6 +60,8 @@ struct offline_dir {
     struct wal_snapshot applied;
 
     /* private */
+    enum offline_dir_use use;
+    bool unlocked;
     struct wal_opts wal;
     struct storage_start start;
 };

@@ -10,6 +10,9 @@
 #define OFFLINE__REJOINING                                                                         \
     "the member has begun to rejoin its cluster, so a start with --auto-rejoin discards this data"
 
+/* Asserts that `d` was opened with its WAL, and has not been moved or unlocked since. */
+void offline__dir_assert_with_wal(const struct offline_dir *d);
+
 /* Sets the tail or `tail_error` once the start is inspected. A missing WAL is an error if its
  * directory was `named`. */
 void offline__dir_find_tail(struct offline_dir *d, bool named);

@@ -1,6 +1,7 @@
 /* The entries that a directory's store lacks: finding them, and applying them to a copy (dir.h). */
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
 #include "offline/dir/dir_int.h"
@@ -66,7 +67,10 @@ static int read_in_spite_of_refusal(struct offline_dir *d, struct errmsg *em)
 static void take_from_start(struct offline_dir *d)
 {
     const struct wal_contents *c = &d->start.contents;
+    /* storage_inspect() has refused a WAL that does not span the store's index. */
+    ASSERT(d->stored.index >= d->start.snapshot.index);
     const size_t applied = (size_t)(d->stored.index - d->start.snapshot.index);
+    ASSERT(applied <= c->entry_count);
     d->stored.term = applied == 0 ? d->start.snapshot.term : c->entries[applied - 1].term;
     d->member_id = d->start.member_id;
     d->tail_count = c->entry_count - applied;
@@ -154,6 +158,7 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
     static const struct convert_scan all = {.row = NULL};
     struct storage_state after = {.members = NULL};
     struct offline_db *copy = NULL;
+    offline__dir_assert_with_wal(d);
     offline__dir_use_store(d);
     if (d->tail_error.rc < 0) {
         *em = d->tail_error.em;
@@ -177,12 +182,14 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
 
 size_t offline_dir_member_count(const struct offline_dir *d)
 {
+    ASSERT(d->members != NULL);
     bool unlisted = d->member_id != 0 && membership_find(d->members, d->member_id) == NULL;
     return membership_count(d->members) + unlisted;
 }
 
 struct offline_db *offline_dir_take(struct offline_dir *d)
 {
+    ASSERT(d->store.db != NULL);
     struct offline_db *db = d->current != NULL ? d->current : d->store.db;
     if (db == d->store.db) d->store.db = NULL;
     d->current = NULL;

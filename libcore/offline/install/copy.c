@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "os/disk.h"
@@ -42,6 +43,7 @@ static int read_fully(int fd, uint8_t *data, size_t len, struct errmsg *em)
 
 static bool is_zero(const uint8_t *data, size_t len)
 {
+    ASSERT(len > 0);
     return data[0] == 0 && memcmp(data, data + 1, len - 1) == 0;
 }
 
@@ -78,6 +80,10 @@ static int check_space(const struct disk *d, const char *dir, uint64_t size, str
 static int stage_file(const struct offline_swap *s, enum offline_place place, const char *name,
                       int fd, uint64_t size, struct errmsg *em)
 {
+    ASSERT(place == OFFLINE_SNAP || place == s->wal);
+    /* A name from a tar archive must not lead out of the staging directory. */
+    ASSERT(name[0] != '.');
+    ASSERT(strchr(name, '/') == NULL);
     const struct disk *d = s->disk;
     const struct wal_path dir = offline_swap_path(s, place, OFFLINE_STAGED);
     struct disk_file *f = NULL;

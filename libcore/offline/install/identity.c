@@ -6,6 +6,7 @@
 #include "backup/archive.h"
 #include "backup/clock.h"
 #include "backup/revision.h"
+#include "base/assert.h"
 #include "offline/db_rows.h"
 #include "offline/dir/dir.h"
 #include "offline/replay/evidence.h"
@@ -64,6 +65,7 @@ struct offline__identity offline__identify_aside(const struct offline_opts *o,
 
 bool offline__can_undo(const struct offline_swap *s, unsigned generation)
 {
+    ASSERT(generation != OFFLINE_STAGED);
     return offline_swap_exists(s, offline_swap_path(s, s->wal, generation).text) &&
            offline_swap_has_files(s, generation);
 }
@@ -111,6 +113,7 @@ void offline__list_generations(const struct offline_opts *o, struct offline_inst
     for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
         if (!offline__can_undo(s, n)) continue;
         const struct offline__identity id = offline__identify_aside(o, s, n);
+        ASSERT(out->generation_count < OFFLINE_GENERATIONS_MAX);
         struct offline_generation *g = &out->generations[out->generation_count++];
         *g = (struct offline_generation){.number = n,
                                          .cluster_id = id.ids.cluster_id,

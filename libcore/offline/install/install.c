@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "offline/check.h"
 #include "offline/install/copy.h"
@@ -22,7 +23,21 @@ struct installation {
     struct offline__identity old, new;
     struct membership *members; /* of `new` */
     struct filelock marker, store, segment;
+    bool member_locked; /* lock_member() has succeeded; a missing file has no lock */
 };
+
+/* No file of the member may move while a server or another installation can use it. */
+static void assert_exclusive(const struct installation *in)
+{
+    ASSERT(in->marker.fd >= 0);
+    ASSERT(in->member_locked);
+}
+
+static int swap_in(const struct installation *in, unsigned generation, struct errmsg *em)
+{
+    assert_exclusive(in);
+    return offline_swap_run(in->swap, generation, em);
+}
 
 /* --- the two members -------------------------------------------------------------------------- */
 
@@ -135,6 +150,7 @@ static void unlock_member(struct installation *in)
 {
     filelock_drop(&in->store);
     filelock_drop(&in->segment);
+    in->member_locked = false;
 }
 
 /* Files that cannot be locked for another reason are missing or damaged. */
@@ -154,9 +170,9 @@ static int lock_member(struct installation *in, struct errmsg *em)
     if (filelock_wait(s->paths.db, wait_ns) != E_LOCKED &&
         filelock_wait(last.text, wait_ns) != E_LOCKED) {
         in->old = offline__identify(in->job->opts, s->paths.db, s->paths.wal, NULL);
-        if (filelock_take(s->paths.db, &in->store) != E_LOCKED &&
-            filelock_take(last.text, &in->segment) != E_LOCKED)
-            return 0;
+        in->member_locked = filelock_take(s->paths.db, &in->store) != E_LOCKED &&
+                            filelock_take(last.text, &in->segment) != E_LOCKED;
+        if (in->member_locked) return 0;
     }
     errmsg_set(em, "the member in %s is running; stop all members first", s->paths.root);
     return E_LOCKED;
@@ -164,6 +180,7 @@ static int lock_member(struct installation *in, struct errmsg *em)
 
 static int mark(struct installation *in, struct errmsg *em)
 {
+    ASSERT(in->member_locked);
     const struct offline_swap *s = in->swap;
     int rc = offline_swap_mark(s, em);
     if (rc < 0) return rc;
@@ -198,6 +215,8 @@ static int check_snap_file(const struct installation *in, struct errmsg *em)
 static int verify(const struct installation *in, const char *store, const char *wal,
                   struct errmsg *em)
 {
+    /* check_source() has accepted the identity, against which the files are checked. */
+    ASSERT(in->new.applied == in->new.member_count);
     const struct wal_opts o = wal_opts_of(in->swap);
     struct errmsg fault = {""};
     const struct offline_check c = {
@@ -272,15 +291,16 @@ static int install(struct installation *in, struct errmsg *em)
     if (rc == 0) rc = verify(in, store.text, wal.text, em);
     if (rc == 0) rc = lock_member(in, em);
     if (rc == 0) rc = check_pair(in, em);
-    if (rc == 0) rc = offline_swap_run(s, OFFLINE_STAGED, em);
+    if (rc == 0) rc = swap_in(in, OFFLINE_STAGED, em);
     return rc < 0 ? rc : 0;
 }
 
 static int undo(const struct installation *in, struct errmsg *em)
 {
+    ASSERT(in->job->undo != OFFLINE_STAGED);
     const struct offline_swap *s = in->swap;
     const unsigned from = in->job->undo;
-    if (offline__can_undo(s, from)) return offline_swap_run(s, from, em);
+    if (offline__can_undo(s, from)) return swap_in(in, from, em);
     errmsg_set(em,
                "nothing is set aside in %s; it is back in place already, or the flags differ from "
                "those that the installation has printed",
@@ -291,7 +311,7 @@ static int undo(const struct installation *in, struct errmsg *em)
 static int set_aside(const struct installation *in, struct errmsg *em)
 {
     const int rc = offline_swap_stage(in->swap, em);
-    return rc < 0 ? rc : offline_swap_run(in->swap, OFFLINE_STAGED, em);
+    return rc < 0 ? rc : swap_in(in, OFFLINE_STAGED, em);
 }
 
 /* A mark that was there before stays after a failure, so that no server starts empty. */
@@ -304,12 +324,14 @@ static int run(struct installation *in, struct errmsg *em)
     if (rc == 0) rc = lock_member(in, em);
     if (rc == 0) rc = mark(in, em);
     if (rc < 0) return rc;
+    assert_exclusive(in);
     rc = offline_swap_resume(s, &resumed, em);
     if (rc > 0) rc = lock_member(in, em);
     if (rc == 0) rc = check_target(in, em);
     if (rc == 0 && in->job->undo == 0)
         rc = in->job->source != NULL ? install(in, em) : set_aside(in, em);
     if (rc == 0 && in->job->undo != 0 && in->job->undo != resumed) rc = undo(in, em);
+    ASSERT(in->marker.fd >= 0); /* or the staged files might be another installation's */
     offline_swap_clean(s, rc == 0 || !was_marked || offline_swap_exists(s, s->paths.db));
     return rc;
 }
@@ -317,6 +339,7 @@ static int run(struct installation *in, struct errmsg *em)
 int offline_install(const struct offline_install *job, struct offline_installed *out,
                     struct errmsg *em)
 {
+    ASSERT(job->undo == 0 || job->source == NULL);
     const struct snap_opts o = {.disk = job->opts->disk, .alloc = job->opts->alloc};
     struct installation in = {.job = job,
                               .swap = &out->swap,

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "os/file_util.h"
 #include "os/nocow.h"
@@ -95,6 +96,7 @@ int offline_swap_init(struct offline_swap *s, const struct snap_opts *o, const c
 struct wal_path offline_swap_path(const struct offline_swap *s, enum offline_place place,
                                   unsigned generation)
 {
+    ASSERT(place <= s->wal);
     const enum offline_place top = s->apart[place] ? place : OFFLINE_MEMBER;
     char name[64];
     (void)snprintf(name, sizeof name, "%s" STAGED_SUFFIX, NAMES[top]);
@@ -206,6 +208,9 @@ enum selection { ONLY_STORE, ALL_BUT_STORE };
 static int move_files(const struct offline_swap *s, enum offline_place place, unsigned generation,
                       enum phase direction, enum selection which, struct errmsg *em)
 {
+    ASSERT(which == ALL_BUT_STORE || place == OFFLINE_SNAP);
+    /* offline_swap_clean() deletes the staged files, so old ones must never be among them. */
+    ASSERT(direction == ARRIVING || generation != OFFLINE_STAGED);
     const struct wal_path beside = offline_swap_path(s, place, generation);
     const struct wal_path *from = direction == LEAVING ? &s->dir[place] : &beside;
     const struct wal_path *to = direction == LEAVING ? &beside : &s->dir[place];
@@ -246,6 +251,7 @@ static struct wal_path journal_wal(const struct offline_swap *s)
 
 static int write_journal(const struct offline_swap *s, struct journal j, struct errmsg *em)
 {
+    ASSERT(j.aside != OFFLINE_STAGED); /* read_journal() rejects that */
     char line[WAL_PATH_BYTES_MAX + 64];
     (void)snprintf(line, sizeof line, "%u %u %u %s", j.phase, j.from, j.aside, journal_wal(s).text);
     return file_write_atomic(s->disk, join(s->marker.text, JOURNAL).text, bytes_str(line), 0600,

@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "backend/backend.h"
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "convert/copy.h"
@@ -372,6 +373,7 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     *done = (struct offline__replayed){.copied = false};
     int rc = name_copy(o, path, em);
     if (rc < 0) return rc;
+    ASSERT(strcmp(path, info->path) != 0); /* `path` is written, and then deleted */
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
     temp_guard_begin(files, sizeof files / sizeof files[0]);
     rc = (info->has_losses ? replay_damaged : replay_copy)(store, p, path, done);

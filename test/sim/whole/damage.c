@@ -61,7 +61,8 @@ static void scrub(void *arg, uint64_t life, void *payload)
 /* A member that replays old configurations may take itself for the only voter. */
 static bool may_strike(const struct sim *s, const struct host *h)
 {
-    if (h == NULL || h->p == NULL || damage_exists(s) || h->p->incoming.busy) return false;
+    if (h == NULL || h->p == NULL || damage_exists(s)) return false;
+    if (h->p->incoming.step != STORAGE_INCOMING_IDLE) return false;
     const struct membership *members = apply_members(node_apply_core(h->p->apply));
     return h->p->ready && membership_voter_count(members) > 1;
 }
