@@ -9,8 +9,10 @@
 #include "base/errmsg.h"
 #include "base/upstream.h"
 #include "cli/command.h"
+#include "cli/kv.h"
 #include "cli/out.h"
 #include "client/client.h"
+#include "os/clock.h"
 #include "print/print.h"
 
 #define CTL_VERSION    UPSTREAM_VERSION
@@ -83,9 +85,7 @@ extern const char *const ctl_groups[CTL_GROUPS];
 
 /* Each top-level command is defined, with its flags and subcommands, in the file that runs it. */
 #define COMMAND(name) extern const struct cli_command ctl_##name##_command;
-#include "cli/kv.h"
 #include "commands.def"
-#include "os/clock.h"
 #undef COMMAND
 
 /* Returns the root of the command tree, in static storage. Call it before any thread starts. */
