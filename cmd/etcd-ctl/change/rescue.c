@@ -54,19 +54,23 @@ void plan__note_guarded(void *plan, const struct op *op, int64_t revision)
     (void)key_sort_put(revision > 0 ? &p->overwritten : &p->refused, &put, &p->unnoted);
 }
 
-/* Returns whether a refused put may carry another key's value. After a compaction, a key that has
- * existed since then counts as another client's. */
-static bool is_stranded(const struct plan *p, const struct pb_kv *put)
+/* Returns 1 if a refused put may carry another key's value, 0 if not, or the error of a read. If
+ * the cluster lacks the export's revision, as after a compaction, a key that has existed since then
+ * counts as another client's. */
+static int is_stranded(struct plan *p, const struct pb_kv *put)
 {
-    struct errmsg ignored = {""};
+    struct errmsg why = {""};
     struct pb_kv kv;
-    (void)key_read(p->out.ctl, put->key, 0, &kv, &ignored);
+    int rc = key_read(p->out.ctl, put->key, 0, &kv, &p->unnoted);
+    if (rc < 0) return rc;
     const int64_t created = kv.create_revision;
-    if (created != 0 && hash(kv.value) == put->version) return false; /* it has its name */
-    if (put->mod_revision == 0) return true;
-    if (key_read(p->out.ctl, put->key, plan__exported_revision(p), &kv, &ignored) == 0)
-        return kv.mod_revision != put->mod_revision || hash(kv.value) != put->version;
-    return created == 0 || created > put->mod_revision;
+    if (created != 0 && hash(kv.value) == put->version) return 0; /* it has its name */
+    if (put->mod_revision == 0) return 1;
+    rc = key_read(p->out.ctl, put->key, plan__exported_revision(p), &kv, &why);
+    if (rc == 0) return kv.mod_revision != put->mod_revision || hash(kv.value) != put->version;
+    if (rc == E_COMPACTED || rc == E_FUTURE_REV) return created == 0 || created > put->mod_revision;
+    p->unnoted = why;
+    return rc;
 }
 
 static int find_stranded(struct plan *p, struct rescue *r)
@@ -74,7 +78,8 @@ static int find_stranded(struct plan *p, struct rescue *r)
     struct pb_kv put;
     int rc = 0;
     while (rc == 0 && (rc = key_sort_next(&p->refused, &put, &p->unnoted)) == 0) {
-        if (!is_stranded(p, &put)) continue;
+        rc = is_stranded(p, &put);
+        if (rc <= 0) continue;
         const int64_t last = put.mod_revision > 0 ? put.mod_revision : INT64_MAX;
         if (put.mod_revision < r->first) r->first = put.mod_revision;
         if (last > r->last) r->last = last;

@@ -294,11 +294,26 @@ def chains_share_a_value(folder, column):
 def new_key_is_as_wanted(folder, column):
     """Its value is not lost, so an edit that replaces the same value stays. For the commands that
     stream and have --if-unchanged."""
+    job = edit_beside_a_wanted_key(folder, column)
+    return ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged")
+
+
+def edit_beside_a_wanted_key(folder, column):
     job = Job(folder, column, {}, {"edited": "on"})
     job.input.write_text(job.member.ctl("export", "d/").replace('"on"', '"off"')
                          + '{"key":"d/added","value":"on","mod_revision":0}\n')
     job.member.ctl("put", "d/added", "on")
-    return ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged")
+    return job
+
+
+def conflict_is_unreadable(folder, column):
+    """As above, but the read of the key in conflict fails, which must not pass for its absence."""
+    job = edit_beside_a_wanted_key(folder, column)
+    read, without_key = b"\0\0\0\x09\x0a\x07d/added", b"\0\0\0\x09\x12\x07d/added"
+    relay = Relay(job.member, lambda data: data.replace(read, without_key))
+    done = ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged", endpoint=relay.endpoint)
+    expect_in("cannot tell whether a chain of renames", done.stderr)
+    return done
 
 
 def edit_between_conflicts(folder, column):
@@ -565,8 +580,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
            producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
            keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
-           last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, edit_between_conflicts,
-           key_was_deleted, deletion_is_compacted, failure_in_a_file, failure_in_a_pipe,
-           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
-           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow, reader_has_left,
-           signal_arrives, on_a_terminal, power_is_lost)
+           last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, conflict_is_unreadable,
+           edit_between_conflicts, key_was_deleted, deletion_is_compacted, failure_in_a_file,
+           failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure, skip_past_the_end,
+           extra_key_is_written, new_name_is_written, response_is_lost, server_limits_txns,
+           link_is_slow, reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
