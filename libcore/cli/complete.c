@@ -35,7 +35,7 @@ static void offer_choices(const struct search *s, const char *choices)
     }
 }
 
-static void offer_flags(struct search *s, const struct cli_call *call)
+static void offer_flags(struct search *s, struct cli_call *call)
 {
     /* The dashes are typed already. */
     s->word = s->word.len < 2 ? BYTES_EMPTY : bytes_of(s->word.data + 2, s->word.len - 2);
@@ -44,6 +44,8 @@ static void offer_flags(struct search *s, const struct cli_call *call)
         for (size_t i = 0; i < t->count; i++)
             offer(s, "--", bytes_str(t->rows[i].name), t->rows[i].help);
     }
+    if (cli_flags_alias_jsonl(&call->flags))
+        offer(s, "--", bytes_str("jsonl"), "the same as --write-out=jsonl");
 }
 
 static void offer_commands(const struct search *s, const struct cli_command *c)

@@ -358,6 +358,12 @@ static int parse_short(struct cli_flags *f, struct bytes word, struct cursor *re
     return 0;
 }
 
+bool cli_flags_alias_jsonl(struct cli_flags *f)
+{
+    return cli_flags_named(f, bytes_str("jsonl"), NULL) == NULL &&
+           cli_flags_named(f, bytes_str("write-out"), NULL) != NULL;
+}
+
 int cli_flags_parse(struct cli_flags *f, struct cli_words *words, struct errmsg *em)
 {
     struct cursor rest = {words->items, words->items + words->count};
@@ -365,9 +371,7 @@ int cli_flags_parse(struct cli_flags *f, struct cli_words *words, struct errmsg 
     while (rest.at < rest.end) {
         struct bytes word = *rest.at++;
         int rc = 0;
-        if (bytes_eq(word, bytes_str("--jsonl")) &&
-            cli_flags_named(f, bytes_str("jsonl"), NULL) == NULL &&
-            cli_flags_named(f, bytes_str("write-out"), NULL) != NULL)
+        if (bytes_eq(word, bytes_str("--jsonl")) && cli_flags_alias_jsonl(f))
             word = bytes_str("--write-out=jsonl");
         if (word.len < 2 || word.data[0] != '-') {
             words->items[count++] = word;

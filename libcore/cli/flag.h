@@ -57,6 +57,9 @@ const struct cli_flag *cli_flags_named(struct cli_flags *f, struct bytes name,
 const struct cli_flag *cli_flags_lettered(struct cli_flags *f, char letter,
                                           struct cli_table **table);
 
+/* Returns whether --jsonl stands for --write-out=jsonl, as it does unless it is a flag itself. */
+bool cli_flags_alias_jsonl(struct cli_flags *f);
+
 /* The same for a whole word: --NAME or -L. */
 const struct cli_flag *cli_flags_spelled(struct cli_flags *f, struct bytes word);
 

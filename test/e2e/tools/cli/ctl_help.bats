@@ -67,6 +67,10 @@ offers() {
 @test "completion: flags, and their values in all ways of writing them" {
     run offers "etcd-ctl get --pr"
     assert_output $'--prefix\n--print-value-only'
+    run offers "etcd-ctl get --jsonl"
+    assert_output --jsonl
+    run offers "etcd-ctl put --jsonl"
+    assert_output --jsonl
     run offers "etcd-ctl get -w "
     assert_output $'fields\njson\njsonl\nprotobuf\nsimple\ntable'
     run offers "etcd-ctl get --write-out=j"
