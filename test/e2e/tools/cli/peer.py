@@ -154,13 +154,13 @@ def shapes():
         ["Get"], ["comp"], ["compactoin"], ["endpont"], ["membr", "list"], ["snapsht"], ["wathc"],
         ["--nope"], ["--nope", "get", "zz"], ["get", "--nope"], ["get", "-x"], ["get", "-xyz"], ["get", "--=x"], ["get", "--write-out"],
         ["get", "-w"], ["get", "a", "--limit"], ["get", "a", "--limit", "1.5"], ["get", "a", "--limit=99999999999999999999"],
-        ["get", "a", "--hex=maybe"], ["get", "a", "--command-timeout=5"], ["get", "a", "--command-timeout=5x"],
+        ["get", "a", "--hex=maybe"], ["get", "a", "--command-timeout=5x"],
         ["get", "a", "--command-timeout=abc"], ["get", "a", "--dial-timeout=", ], ["get", "a", "---x"], ["completion"], ["completion", "x"],
         ["completion", "bash", "x"], ["mk", "a"], ["--endpoints"],
-        ["get", "a", "--keepalive-time=1"],
         ["get", "a", "--max-request-bytes=x"], ["lease", "--nope"], ["lease", "grant", "--nope", "1"], ["endpoint", "health", "--cluster=x"],
         ["watch"], ["watch", "--"], ["watch", "a", "--"], ["watch", "a", "b", "--prefix"], ["watch", "--rev=x", "a"], ["check", "foo"])]
     out[-1].help = True
+    out += [Line("get", "a", "--command-timeout=5"), Line("get", "a", "--keepalive-time=1")]
     out += [Line("get", "a", "--cert=", endpoints=False), Line("get", "a", "--key=", endpoints=False), Line("get", "a", "--cacert=", endpoints=False),
             Line("get", "a", "--cert=/no", endpoints=False), Line("get", "a", "--key=/no", endpoints=False),
             Line("get", "a", "--cacert=/no", endpoints=False), Line("get", "a", "--cert=/no", "--key=/no", endpoints=False),
@@ -338,7 +338,7 @@ def on_purpose(line, ours, theirs):
     if line.words[:1] == ["get"] and "table" in line.words:
         return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
     if line.words[2:] in (["--command-timeout=5"], ["--keepalive-time=1"]):
-        return b"deadline exceeded" in ours[2] and b"missing unit in duration" in theirs[2]
+        return ours[0] == 0 and b"missing unit in duration" in theirs[2]
     if b"--count-only is only for" in theirs[2]:
         return ours[0] == 0 and ours[1].strip().isdigit()
     once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])
