@@ -5,6 +5,7 @@
  * the first normal entry, as in a restored or joined directory, none that a leader has sent, and
  * no change that a tool has made to the store (storage/sendable.h).
  * Otherwise a member of a cluster starts without it, and gets another (node/node_repair.h). */
+#include "base/assert.h"
 #include "base/err.h"
 #include "node/node_repair.h"
 #include "pb/raftpb.h"
@@ -83,6 +84,7 @@ static int serve_intact_keys(struct storage_start *st, const struct storage_open
 static int open_until_repair(struct storage_start *st, const struct storage_open_opts *o,
                              struct errmsg *em)
 {
+    ASSERT(st->wal != NULL); /* its lock keeps a second server away from the damaged store */
     st->damaged = o->open_damaged != NULL && o->open_damaged(o->arg, em) == 0;
     if (!st->damaged) return o->open_stand_in(o->arg, em);
     st->damaged_index = o->state->consistent_index;
@@ -141,6 +143,8 @@ void storage_end_rebuild(const struct storage *s)
 static int rebuild_store(struct storage_start *st, const struct storage_open_opts *o,
                          const char *why, struct errmsg *em)
 {
+    ASSERT(!st->read_only); /* a tool's inspection must not move the store */
+    ASSERT(st->wal == NULL);
     const struct storage *s = &st->storage;
     bool whole = false;
     int rc = wal_is_whole(s, &whole, em);
@@ -254,12 +258,15 @@ static int open_old_store(struct storage_start *st, const struct storage_open_op
 
 int storage_open(struct storage_start *st, const struct storage_open_opts *o, struct errmsg *em)
 {
+    ASSERT(!st->read_only);
+    ASSERT(st->wal == NULL);
     int rc = o->wal_exists ? open_old_store(st, o, em) : open_new_store(&st->storage, o, em);
     if (rc == 0) rc = storage_state_check(o->state, em);
     if (rc < 0) return rc;
     if (!o->wal_exists) rc = storage_create_wal(st, o->member_id, o->cluster_id, em);
     if (rc == 0 && st->wal == NULL) rc = storage_open_wal(st, o->state->consistent_index, em);
     if (rc < 0) return rc;
+    ASSERT(st->wal != NULL); /* only the holder of its lock may write member/log-floor */
     storage_sendable_open(&st->sendable, &st->storage, st->newest_snapshot, !o->wal_exists);
     return 0;
 }
@@ -267,6 +274,7 @@ int storage_open(struct storage_start *st, const struct storage_open_opts *o, st
 int storage_inspect(struct storage_start *st, const struct storage_state *state, bool wal_exists,
                     struct errmsg *em)
 {
+    ASSERT(st->wal == NULL);
     st->read_only = true;
     int rc = wal_exists ? storage_survey(st, state->consistent_index, em)
                         : accept_new_store(&st->storage, state, em);

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
 #include "node/node_history.h"
@@ -84,6 +85,7 @@ int storage_write_ticket(const struct storage *s, struct node_ticket ticket, str
     const struct disk *d = s->opts->disk;
     char text[TICKET_BYTES_MAX];
     const struct bytes line = ticket_text(ticket, text);
+    ASSERT(parse_ticket(line).id == ticket.id); /* a reader must not take it for damaged */
     int rc = wal_fs_mkdir_all(d, s->dir->member, em);
     if (rc == 0) rc = snap_marker_write(d, s->dir->member, SNAP_MARKER_REJOIN, line, em);
     return rc < 0 ? rc : storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
@@ -109,6 +111,7 @@ void storage_read_identity(const struct storage *s, struct node_rejoin_question 
 static int rename_aside(const struct storage *s, const char *path, unsigned generation,
                         struct errmsg *em)
 {
+    ASSERT(generation > 0);
     char to[WAL_PATH_BYTES_MAX + 32];
     (void)snprintf(to, sizeof to, "%s" WAL_FS_REPLACED "%u", path, generation);
     int rc = rename_to(s->opts->disk, path, to, em);
@@ -119,6 +122,7 @@ static int rename_aside(const struct storage *s, const char *path, unsigned gene
 
 unsigned storage_next_generation(const struct wal_fs_names *names, unsigned from)
 {
+    ASSERT(from > 0);
     for (size_t i = 0; i < names->count; i++) {
         uint64_t number = 0;
         if (!wal_fs_is_replaced(names->v[i])) continue;

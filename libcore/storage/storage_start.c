@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "node/node_version.h"
 #include "pb/raftpb.h"
@@ -34,6 +35,7 @@ static struct wal_snapshot guess_snapshot(const struct storage *s)
 
 int storage_survey(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
 {
+    ASSERT(st->wal == NULL); /* the entries of an open WAL begin after the old `snapshot` */
     const struct storage *s = &st->storage;
     const struct wal_snapshot guess = guess_snapshot(s);
     struct wal_survey *survey = &st->survey;
@@ -136,6 +138,7 @@ int storage_sync_files(const struct storage *s, struct errmsg *em)
  * files and names in the page cache only. raft takes them for stable. */
 static int sync_found(const struct storage_start *st, struct errmsg *em)
 {
+    ASSERT(!st->read_only);
     int rc = wal_sync(st->wal, em);
     return rc < 0 ? rc : storage_sync_files(&st->storage, em);
 }
@@ -167,6 +170,7 @@ static int read_wal(struct storage_start *st, raft_index consistent_index, struc
 
 int storage_open_wal(struct storage_start *st, raft_index consistent_index, struct errmsg *em)
 {
+    ASSERT(st->wal == NULL);
     const struct datadir *dir = st->storage.dir;
     int rc = storage_check_reach(dir->db, consistent_index, st->survey.last_index,
                                  st->snapshot.index, em);
@@ -189,6 +193,8 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
 int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
                        struct errmsg *em)
 {
+    ASSERT(!st->read_only);
+    ASSERT(st->wal == NULL);
     const struct pb_metadata meta = {.node_id = member_id, .cluster_id = cluster_id};
     uint8_t bytes[METADATA_BYTES_MAX];
     struct bytes data = bytes_of(bytes, (size_t)(pb_metadata_write(&meta, bytes) - bytes));
@@ -290,12 +296,14 @@ static int force_new_cluster(const struct storage_start *st, const struct member
                              const struct node_disk_state *disk, struct raft_restored *restored,
                              struct raft_entry **entries, struct errmsg *em)
 {
+    ASSERT(st->wal != NULL);
     const struct wal_opts *o = st->storage.opts;
     int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
     if (removed <= 0) return removed;
     LOG(o->log, LOG_WARN, "forcing restart member", LOGF_HEX("cluster-id", st->cluster_id),
         LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
         LOGF_UINT("commit-index", restored->hard_state.commit));
+    ASSERT((size_t)removed <= restored->entry_count);
     size_t kept = restored->entry_count - (size_t)removed;
     for (size_t i = kept; i < restored->entry_count; i++)
         log_removal(o->log, members, &(*entries)[i]);
