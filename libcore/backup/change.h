@@ -13,14 +13,15 @@
  * Errors: E_LOCKED. */
 int backup_lock(const struct backup_dir *d, struct disk_file **lock, struct errmsg *em);
 
-/* Completes or undoes what an interrupted writer has left. */
+/* Completes or undoes the change of a writer that was interrupted. Call it before any other
+ * change. */
 int backup_recover(const struct backup_dir *d, struct errmsg *em);
 
-/* Returns the name under which the file of `m` is written. */
+/* Returns the temporary name under which the caller writes the backup's file. */
 struct backup_name backup_part_name(const struct backup_manifest *m);
 
-/* Writes the manifest, and gives that file, which is synced, its final name. Both are durable if it
- * returns 0. */
+/* Writes the manifest, and renames the backup's file from backup_part_name() to `m->file`. The
+ * caller has synced that file. On success, the file and the manifest are durable. */
 int backup_publish(const struct backup_dir *d, const struct backup_manifest *m, struct errmsg *em);
 
 /* Deletes the file, if it is there, and the manifest. */

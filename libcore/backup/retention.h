@@ -1,4 +1,8 @@
-/* Which backups may be deleted. These functions only decide. Any thread. */
+/* Decides which backups may be deleted; the functions change no file. Any thread.
+ *
+ * A backup is "suspect" if the cluster has shrunk so much that it may have been wiped. The backups
+ * before a suspect one may be the only copies of the data, so they stay until the user runs a
+ * backup with --accept-shrink. */
 #ifndef BACKUP_RETENTION_H
 #define BACKUP_RETENTION_H
 
@@ -6,8 +10,8 @@
 
 /* A backup stays if either rule keeps it. Without any rule, all stay. */
 struct backup_retention {
-    int64_t count;  /* the newest so many that are present and not suspect; 0: no such rule */
-    int64_t age_ms; /* those that are younger; 0: no such rule */
+    int64_t count;  /* of the newest backups that are present and not suspect; 0: no rule */
+    int64_t age_ms; /* backups younger than this stay; 0: no rule */
 };
 
 /* Returns the backup that makes `m` suspect, or NULL. `m` is compared with the newest backup of the

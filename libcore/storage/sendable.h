@@ -1,12 +1,15 @@
-/* Which of the WAL's old entries a member may send to others after a start.
+/* Decides which of the WAL's old entries a member may send to its peers after a start.
  *
- * It may not send those at or below a snapshot that did not come from applying them: a restored,
- * installed or converted one. The first two show in the WAL. A conversion does not, so the file
- * member/log-floor names the index after which this program has written the WAL; without that file,
- * nothing below the newest snapshot is sent. See doc/decisions/catch-up.md.
+ * A restored, installed or converted store is not the result of applying this WAL's entries. A peer
+ * that replayed the entries up to such a snapshot would get other data, so it must get the store
+ * instead. The "floor" is the last index that is never sent. A restore and an installation show in
+ * the WAL, but a conversion does not. So the file member/log-floor names the index after which this
+ * program has written the WAL. Without that file, the floor is the newest snapshot. See
+ * doc/decisions/catch-up.md.
  *
- * A tool that changes the store records its snapshot twice. That mark is in the WAL, so it outlasts
- * a move to upstream and back. Entries are neither sent nor replayed for a rebuild across it.
+ * A tool that changes the store records its snapshot twice. That mark is in the WAL, so it survives
+ * a move to upstream and back. Entries before the mark are neither sent nor replayed to rebuild a
+ * store.
  *
  * Thread: the one that starts the member. */
 #ifndef STORAGE_SENDABLE_H
@@ -26,7 +29,7 @@ struct storage_sendable_rows {
         uint64_t value;
     } v[STORAGE_SENDABLE_ROWS_MAX];
     size_t count;
-    raft_index dropped; /* the index of the last one that was */
+    raft_index dropped; /* the index of the last row that was dropped */
 };
 
 /* Begins zeroed, and owns nothing. */
@@ -34,19 +37,20 @@ struct storage_sendable {
     const struct alloc *alloc;
     raft_index floor;                      /* entries up to it are never sent */
     raft_index snapshot;                   /* of the last snapshot record */
-    bool has_request;                      /* a normal entry with data was met */
-    struct storage_sendable_rows learners; /* the IDs that entries add */
-    struct storage_sendable_rows hazards;  /* the version that a reader of each must have */
+    bool has_request;                      /* the WAL has a normal entry with data */
+    struct storage_sendable_rows learners; /* the IDs of the learners that entries add */
+    struct storage_sendable_rows hazards;  /* the version that upstream needs for each entry */
     struct node_log_sizes sizes;
 };
 
-/* Empties `h`, and returns what fills it during wal_survey(). Borrows `alloc` until that ends. */
+/* Empties `h`, and returns the observer that fills `h` during wal_survey(). Borrows `alloc` until
+ * the survey ends. */
 struct wal_observer storage_sendable_observer(struct storage_sendable *h,
                                               const struct alloc *alloc);
 
-/* With the WAL open: raises `h->floor` to what member/log-floor says. If that file is missing or
- * damaged, or the WAL is `created`, it is written to say `snapshot`. An error only costs entries
- * that could have been sent, and is ignored. */
+/* Raises `h->floor` to the index in member/log-floor. The WAL must be open. If the file is missing
+ * or damaged, or the WAL was just `created`, the file is written with `snapshot`. Errors are
+ * ignored, since they only make the member send its store where entries would have done. */
 void storage_sendable_open(struct storage_sendable *h, const struct storage *s, raft_index snapshot,
                            bool created);
 

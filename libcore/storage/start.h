@@ -14,20 +14,20 @@
 #include "storage/tables.h"
 #include "wal/wal_read.h"
 
-/* What is known about the WAL during a start. Begins zeroed, but for `storage`. */
+/* The state of one start. The caller zeroes it, and sets `storage`. */
 struct storage_start {
     struct storage storage;
-    bool read_only;     /* set by storage_inspect(): nothing is locked or written */
-    bool foreign;       /* the start is refused because the WAL is not this store's */
-    bool unreadable;    /* the survey of the WAL has failed */
-    bool rebuilds;      /* the store was lost, and is rebuilt from the whole WAL */
-    bool awaits_repair; /* or nothing is applied until another member has sent one */
-    bool damaged;       /* it is open in spite of damaged values; else an empty one awaits that */
-    raft_index damaged_index; /* what it has applied, if other members may repair it */
+    bool read_only;           /* set by storage_inspect(): nothing is locked or written */
+    bool foreign;             /* the start is refused because the WAL is not this store's */
+    bool unreadable;          /* the survey of the WAL has failed */
+    bool rebuilds;            /* the store was lost, and is rebuilt from the whole WAL */
+    bool awaits_repair;       /* nothing is applied until another member has sent its store */
+    bool damaged;             /* the store is open in spite of damaged values */
+    raft_index damaged_index; /* of that store, if other members may repair it */
     const char *advice_code;  /* of an error that has its own advice, or NULL; static */
     uint64_t member_id;
     uint64_t cluster_id;
-    struct wal *wal;              /* once it is open; the caller closes it */
+    struct wal *wal;              /* NULL until the WAL is open; the caller closes it */
     struct wal_snapshot snapshot; /* after which the entries in `contents` begin */
     raft_index floor;             /* the snapshot's index before applied entries were skipped */
     raft_index newest_snapshot;
@@ -71,8 +71,8 @@ int storage_inspect(struct storage_start *st, const struct storage_state *state,
 /* Returns true if the store is as a restore writes it, and this server has not started on it. */
 bool storage_is_unused_restore(const struct storage *s, const struct storage_state *state);
 
-/* With the WAL surveyed: checks that a store which a restore has just written is not
- * about to be combined with another WAL than its own. Errors: E_CONFIG it is. */
+/* Checks, after storage_survey(), that a store which a restore has just written has the WAL of that
+ * restore. The entries of another WAL would undo the restore. Errors: E_CONFIG. */
 int storage_check_restored(struct storage_start *st, const struct storage_state *state,
                            struct errmsg *em);
 
@@ -105,8 +105,8 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
 int storage_create_wal(struct storage_start *st, uint64_t member_id, uint64_t cluster_id,
                        struct errmsg *em);
 
-/* Syncs `dir` and up to `above` of its ancestors. One that cannot be opened or synced was not
- * created by this member. Errors: E_IO, E_TOOBIG. */
+/* Syncs `dir` and up to `above` of its ancestors. A directory that cannot be opened or synced is
+ * skipped, since this member cannot have created it. Errors: E_IO, E_TOOBIG. */
 int storage_sync_dirs(const struct disk *d, const char *dir, size_t above, struct errmsg *em);
 
 /* Syncs the store, the segments, the .snap files, the markers, and their directories.

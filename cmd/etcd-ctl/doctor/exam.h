@@ -1,5 +1,5 @@
-/* What the checks of doctor share. A check adds its findings, or one line that states what it found
- * in order. All functions are for the main thread. */
+/* The helpers that the checks of doctor share. A check adds one finding for each problem or, if
+ * there is no problem, one line that states what was checked. Main thread. */
 #ifndef ETCD_CTL_DOCTOR_EXAM_H
 #define ETCD_CTL_DOCTOR_EXAM_H
 
@@ -9,8 +9,8 @@
 struct exam {
     struct doctor *d;
     struct survey *s;
-    const char *check;                   /* the name of the one that runs */
-    size_t first_finding;                /* its offset in the findings */
+    const char *check;                   /* the name of the running check */
+    size_t first_finding;                /* the offset of that check's findings */
     uint64_t committed;                  /* the highest commit index when the exam began */
     uint64_t applied[SURVEY_PROBES_MAX]; /* read after that, so that new writes are not lag */
 };
@@ -20,12 +20,12 @@ __attribute__((format(printf, 5, 6))) void exam_find(struct exam *x, enum doctor
                                                      const struct probe *p, const char *next_step,
                                                      const char *format, ...);
 bool exam_found_nothing(const struct exam *x);
-/* States what is in order, unless the check has found something. */
+/* Adds the line that states what was checked, unless the running check has a finding. */
 #define EXAM_PASS(x, ...)                                                                          \
     (exam_found_nothing(x) ? exam_find(x, DOCTOR_OK, NULL, NULL, __VA_ARGS__) : (void)0)
 /* Returns the next probe from `*i` on that has a status, or NULL. */
 const struct probe *exam_next_up(const struct exam *x, size_t *i);
-/* Returns the name of the member `id`, or words for an unknown one. */
+/* Returns the name of the member `id`, or a placeholder if no probe has that ID. */
 const char *exam_name_of(const struct exam *x, uint64_t id);
 
 /* auth.c */

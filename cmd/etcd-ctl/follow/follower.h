@@ -1,5 +1,8 @@
-/* The one watch loop of etcd-ctl. It knows the cluster, the keys and the revision that a command
- * has reached, and reports every gap in the changes after that. The thread of `ctl->client`. */
+/* The watch loop of every command that follows keys. A follower remembers its cluster, its keys,
+ * and its position, which is the last revision that the command has received. If changes after the
+ * position may be missing, the follower reports a gap, so that no command silently continues with
+ * stale data.
+ * Thread: the one that owns `ctl->client`. */
 #ifndef ETCD_CTL_FOLLOWER_H
 #define ETCD_CTL_FOLLOWER_H
 
@@ -9,7 +12,7 @@
 enum follow_gap {
     FOLLOW_NO_GAP,
     FOLLOW_COMPACTED,
-    FOLLOW_RESTORED, /* the cluster has not reached the position */
+    FOLLOW_RESTORED, /* the cluster's revision is below the position */
     FOLLOW_OTHER_CLUSTER,
     FOLLOW_UNSURE /* only for a follower that is `wary` */
 };
@@ -19,44 +22,48 @@ struct follower {
     struct ctl *ctl;
     struct client_watch watch;
     struct client_watcher range; /* of follow_range() */
-    uint64_t cluster_id;         /* 0: that of the next response */
+    uint64_t cluster_id;         /* 0: the next response sets it */
     int64_t known;               /* the highest revision that this cluster is known to have had */
-    /* Nothing reveals a restore once the cluster has passed its old revision. A wary follower
-     * therefore takes each new stream for a gap, and through a proxy each falling revision.
-     * It cannot continue after one. */
+    /* A restored cluster that has passed its old revision again looks like the old cluster. A wary
+     * follower therefore reports FOLLOW_UNSURE for each new stream and, through a proxy, whenever
+     * the revision falls. A wary follower cannot continue after a gap. */
     bool wary;
-    bool impatient; /* its reads end after --command-timeout */
+    bool impatient; /* the follower's reads fail after --command-timeout */
     /* The results of follow_next(), until the next call: */
-    const Etcdserverpb__WatchResponse *response; /* also one that cancels; otherwise NULL */
+    const Etcdserverpb__WatchResponse *response; /* may cancel a watcher; NULL: none */
     struct client_status status;
     enum follow_gap gap;
     bool has_started; /* private */
 };
 
-/* Borrows `ctl` until follow_deinit(), which may be repeated. `f` must not move. */
+/* Borrows `ctl` until follow_deinit(), which may be called more than once. `f` must not move. */
 void follow_init(struct follower *f, struct ctl *ctl);
 void follow_deinit(struct follower *f);
 
-/* Follows the borrowed range after `revision`, which the cluster has had; with 0, from now on. */
+/* Follows the changes of a range after `revision`, or with 0 from now on. The cluster must have had
+ * that revision, since a lower one then counts as a restore. Borrows `key` and `end`. */
 void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_t revision);
 
-/* Returns 0 for the next response, or E_AGAIN once `until_ns` (ctl_now_ns()) has passed.
- * Errors, described in `em`: those of the cluster; with `gap`, E_COMPACTED or else E_FUTURE_REV.
- * After a restore or a change of cluster, `cluster_id` and `known` are the present ones, and
- * further calls continue there, at the position or at `known`, whichever is earlier. */
+/* Waits for the next response. Returns 0, or E_AGAIN once `until_ns` (ctl_now_ns()) has passed.
+ *
+ * After a restore or a change of cluster, `cluster_id` and `known` describe the present cluster.
+ * Further calls continue in that cluster, at the position or at `known`, whichever is earlier.
+ * Errors: those of the cluster; E_COMPACTED for FOLLOW_COMPACTED, and E_FUTURE_REV for any other
+ *         `gap`. All have their text in `em`. */
 int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em);
 
 enum follow_event { FOLLOW_LISTED, FOLLOW_PUT, FOLLOW_DELETED };
 enum { FOLLOW_LIST_AGAIN = -1, FOLLOW_DONE = -2 };
 
-/* Borrows the first key of a listing, NULL if there is none, or the key of a change. Returns one of
- * the two values above, or an exit code, of which CLI_OK continues. */
+/* Receives the first key of a listing (NULL if the range is empty), or the key of a change, and
+ * borrows `kv` for the call. Returns CLI_OK to continue, FOLLOW_LIST_AGAIN, FOLLOW_DONE, or an exit
+ * code that ends follow_keys(). */
 typedef int (*follow_fn)(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
                          Mvccpb__KeyValue *kv, struct errmsg *em);
 
-/* Lists with `request`, and passes on the changes of its whole range. After a gap, it warns if
- * `warnings` is not NULL, and lists again. It outlasts every outage. Returns an exit code, which is
- * CLI_OK after FOLLOW_DONE. */
+/* Reads the keys of `request`, and then passes each change in that range to `take`. After a gap, it
+ * reads the keys again, with a warning unless `warnings` is NULL. An outage of the cluster is never
+ * an error. Returns an exit code, which is CLI_OK after FOLLOW_DONE. */
 int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
                 struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em);
 

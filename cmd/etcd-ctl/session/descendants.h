@@ -1,4 +1,5 @@
-/* The processes that a command has started, directly or not.
+/* A command that etcd-ctl runs, and all processes that the command has started, directly or not.
+ * When a lock is lost, all of them must end, or one would still work without the lock.
  *
  * The command stays in our process group, so that it can use the terminal. Its descendants are
  * therefore found in /proc, and this process adopts those whose parent has ended. Main thread. */
@@ -9,12 +10,13 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-enum { DESCENDANTS_PIDS_MAX = 4096 /* that one search finds; the rest is left for the next one */ };
+enum { DESCENDANTS_PIDS_MAX = 4096 /* per search; the next search finds the others */ };
 
 struct descendants {
-    pid_t command; /* set by the caller; 0 once it has ended */
-    int status;    /* then its status of waitpid() */
-    /* Descendants from before the command, as after `tee & exec etcd-ctl`. They are left alone. */
+    pid_t command; /* set by the caller; 0 once the command has ended */
+    int status;    /* from waitpid(), once the command has ended */
+    /* Our descendants from before the command, as after `tee & exec etcd-ctl`. They get no
+     * signal. */
     pid_t earlier[DESCENDANTS_PIDS_MAX];
     size_t earlier_count;
 };

@@ -1,8 +1,10 @@
-/* A session of a command that waits: signals handled in one place, and a lease kept alive.
+/* The session of a command that waits, such as `lock`: it handles the signals in one place, and
+ * keeps a lease alive.
  *
- * The main thread only waits for events. A job that talks to the cluster runs on a thread of its
- * own, so that a signal, a timeout or the loss of the lease can cancel it, and a third thread with
- * its own connections renews the lease. Unless noted, the functions belong to the main thread. */
+ * The main thread only waits for events. A job that talks to the cluster runs on a second thread,
+ * so that a signal, a timeout or the loss of the lease can cancel the job. A third thread renews
+ * the lease over its own connections, so that a blocked job cannot make the lease expire. Unless
+ * noted, the functions belong to the main thread. */
 #ifndef ETCD_CTL_SESSION_H
 #define ETCD_CTL_SESSION_H
 
@@ -54,10 +56,11 @@ struct session {
     bool hurries; /* session_close() gives the revocation one short try */
 };
 
-/* Makes one more signal an event, unless it is ignored. */
+/* Reports the signal `number` as SESSION_SIGNAL too, unless the process ignores that signal. */
 void session_take_signal(struct session *s, int number);
 
-/* Blocks the signals for good, and connects unless that has been done. Returns an exit code. */
+/* Blocks the session's signals for the rest of the process, and connects `ctl` unless it is
+ * connected. Returns an exit code. */
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Cancels the job, stops the renewals and revokes the lease, if there is one, which deletes its
@@ -89,7 +92,7 @@ enum session_event session_run(struct session *s, session_job job, void *arg, ui
 /* Grants the session's lease and starts its renewal. Returns an exit code. */
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em);
 
-/* Has the granted lease renewed now, which finds out whether it is lost. */
+/* Starts a renewal at once, so that the loss of the lease is noticed without delay. */
 void session_renew_now(struct session *s);
 
 /* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */

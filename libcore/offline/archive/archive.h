@@ -1,10 +1,12 @@
 /* Copies the WAL of a running or stopped member into an archive, which is itself a WAL directory.
  *
  * The archive's segments have the member's names and bytes, up to the last complete record. A
- * record is copied only after the member's segment has been synced, so that a power loss cannot
- * take back what the archive holds. The archive may be interrupted at any point, and needs no state
- * beside the segments. It also records its lineage (backup/origin.h), when it saw each entry, and
- * when the member was current (backup/times.h). It takes no lock that could hold the member up.
+ * record is copied only after the member's segment has been synced. Otherwise a power loss could
+ * make the member write other records than the archive has. The job may be interrupted at any
+ * point, and resumes from the segments alone. The job takes no lock that could stall the member.
+ *
+ * Beside the segments, the job records the member's lineage (backup/origin.h), when each entry was
+ * first seen, and when the member was current (backup/times.h).
  *
  * Thread: one at a time. The caller keeps other writers away from the archive. */
 #ifndef OFFLINE_ARCHIVE_H

@@ -1,7 +1,9 @@
-/* A data directory as the next start of its member would find it. Every tool opens one here.
+/* Opens a data directory for a tool, and changes the store in it. Every tool opens its directory
+ * here, so that all tools see the data that the member's next start would serve.
  *
- * The decisions are those of the server's start code (storage/start.h): which file is the store,
- * whether the WAL belongs to it, and which entries are not applied yet. Opening changes nothing.
+ * The server's own start code (storage/start.h) decides which file is the store, whether the WAL
+ * belongs to that store, and which entries the store has not applied yet. Those entries are the
+ * "tail". Opening a directory changes no file.
  * Thread: one at a time. */
 #ifndef OFFLINE_DIR_H
 #define OFFLINE_DIR_H
@@ -14,7 +16,7 @@
 enum offline_dir_use {
     OFFLINE_DIR_STORE,  /* only the store and the markers; works with any WAL */
     OFFLINE_DIR_READ,   /* also the WAL; takes no lock */
-    OFFLINE_DIR_WRITE,  /* the same, and keeps servers out until offline_dir_unlock() */
+    OFFLINE_DIR_WRITE,  /* also locks the store against servers, until offline_dir_unlock() */
     OFFLINE_DIR_REWRITE /* only member/snap/db, locked, for a copy that keeps every row */
 };
 
@@ -32,7 +34,8 @@ struct offline_dir_error {
     struct errmsg em;
 };
 
-/* In the caller's storage, not to be moved. Callers only read it. */
+/* The caller provides the struct, and only reads it. It has pointers into itself, so it must not be
+ * moved. */
 struct offline_dir {
     const struct offline_opts *o;
     struct datadir paths;
@@ -46,7 +49,7 @@ struct offline_dir {
     struct storage_state state;       /* its `members` are NULL if they cannot be read */
     struct offline_dir_error refusal; /* why the server does not start here */
 
-    /* The entries after the store. They can often be read in spite of a refusal. */
+    /* The tail. It can often be read even if the server refuses to start. */
     bool has_wal;
     struct offline_dir_error tail_error;
     struct wal_snapshot stored; /* the store's last entry */
@@ -55,7 +58,7 @@ struct offline_dir {
     uint64_t member_id;
 
     /* The store with the committed part of the tail; set by offline_dir_catch_up(). */
-    struct offline_db *current; /* store.db, if that lacks nothing */
+    struct offline_db *current; /* store.db itself, if there was nothing to apply */
     struct membership *members;
     struct wal_snapshot applied;
 
@@ -69,7 +72,7 @@ struct offline_dir {
 /* Opens the data directory `root` (paths.h), with the WAL in `wal_dir`, or in member/wal if
  * that is NULL or "". Call offline_dir_close() also after an error.
  *
- * Owner:  borrows `o` until then.
+ * Owner:  borrows `o` until offline_dir_close().
  * Errors: those of offline_db_open(); E_CONFIG a restore has not finished; E_EXIST there are two
  *         stores of upstream's. */
 int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const char *root,
@@ -78,12 +81,12 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
 void offline_dir_unlock(struct offline_dir *d);
 void offline_dir_close(struct offline_dir *d);
 
-/* Reads the consistent index, the versions and the members of a store into the zeroed `*out`, for
- * which storage_state_deinit() follows in any case. Errors: E_CORRUPT, E_NOMEM, E_IO. */
+/* Reads the consistent index, the versions and the members of a store into the zeroed `*out`. Call
+ * storage_state_deinit() also after an error. Errors: E_CORRUPT, E_NOMEM, E_IO. */
 int offline_dir_read_state(struct offline_db *db, struct storage_state *out, struct errmsg *em);
 
-/* Returns true if no member has started on this restored directory, so that its WAL, wherever that
- * is, ends with a snapshot at the store's index. */
+/* Returns true if a restore has made this directory and no member has started on it. The WAL then
+ * has no entries after the store, so a tool does not need to find the WAL. */
 bool offline_dir_is_unused_restore(const struct offline_dir *d);
 
 /* Describes `d->work`, which is not OFFLINE_DIR_SETTLED. Returns static text. */
@@ -93,15 +96,17 @@ const char *offline_dir_work_text(const struct offline_dir *d);
 void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* Returns whether `file` is a member's store that was named together with a WAL. */
+/* Returns whether the user has named a member's store file together with --wal-dir. That flag has
+ * no effect on a single file, so the caller warns with the text below. */
 bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir);
 #define OFFLINE_WAL_DIR_IGNORED                                                                    \
     "--wal-dir is ignored for a file; name the data directory to include its WAL"
 
-/* Warns if the member is marked as diverged, or as being replaced. */
+/* Warns if the member has diverged or has begun to rejoin, since its data may then not be the
+ * cluster's. */
 void offline_dir_warn_of_marks(const struct offline_dir *d);
 
-/* --- the entries that are not applied yet (tail.c) ---------------------------------------- */
+/* --- the entries that are not applied yet (tail.c) -------------------------------------------- */
 
 /* Returns the number of entries after `index` that carry a request. */
 size_t offline_dir_requests_after(const struct offline_dir *d, raft_index index);
@@ -113,26 +118,29 @@ struct offline_catch_up {
 };
 
 /* Sets `current`, `members` and `applied`. If the tail has requests, the committed ones are applied
- * to a temporary copy. After an error, the three describe the store alone.
- * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of the
- * copy. */
+ * to a temporary copy of the store. After an error, the three fields describe the store without the
+ * tail.
+ * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of
+ *         writing the copy. */
 int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
-/* After that: returns the size of the cluster. It counts this member even if the store does not
- * list it, as while it joins. */
+/* Returns the size of the cluster, after offline_dir_catch_up(). This member counts even if the
+ * store does not list it yet, so that a joiner is never taken for a cluster of one. */
 size_t offline_dir_member_count(const struct offline_dir *d);
 
 /* Gives `current`, or the store before a catch-up. Only offline_dir_close() may follow. */
 struct offline_db *offline_dir_take(struct offline_dir *d);
 
-/* --- changes outside the log (change.c), with OFFLINE_DIR_WRITE --------------------------- */
+/* --- changes that no raft entry describes (change.c), with OFFLINE_DIR_WRITE ------------------ */
 
-/* Checks that the server would start on this store and WAL, and catches up. `em` names the step
- * that helps. Errors: E_UNSUPPORTED, `refusal`, those of offline_dir_catch_up(). */
+/* Checks that the server would start on this store and WAL, and calls offline_dir_catch_up(). On an
+ * error, `em` tells the user what to do first.
+ * Errors: E_UNSUPPORTED, `refusal`, those of offline_dir_catch_up(). */
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
-/* Puts `current` in the place of the store, if they differ. The WAL is synced first, and a
- * snapshot follows if the entries call for one, as in offline_dir_cover_hazards().
+/* Replaces the store by `current`, if they differ. The WAL is synced first, since no start accepts
+ * a store that is ahead of its WAL. If an applied entry would make upstream panic, a snapshot is
+ * recorded as by offline_dir_cover_hazards().
  * Errors: those of the WAL and of convert_publish(). */
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em);
 
@@ -143,15 +151,18 @@ struct offline_change {
     struct wal_change what;           /* for a later `restore --replay` */
 };
 
-/* Does offline_dir_apply(), records a raft snapshot that no member replays across
- * (storage/sendable.h), and then replaces the store. After an error or a crash, the directory holds
- * the old data or the new. `bytes`, the new size, may be NULL. Errors: as offline_dir_apply(). */
+/* Applies the tail, records a raft snapshot, and then replaces the store. The snapshot makes
+ * joiners receive the changed store, since the old entries would rebuild the unchanged one
+ * (storage/sendable.h). After an error or a crash, the directory holds the old data or the new.
+ * `bytes` gets the new size, and may be NULL.
+ * Errors: as offline_dir_apply(). */
 int offline_dir_change(struct offline_dir *d, const struct offline_change *change, uint64_t *bytes,
                        struct errmsg *em);
 
-/* If upstream would replay an applied entry on which it panics (apply/hazard.h), records the raft
- * snapshot that the next start of our server would take. Like that start, completes the header of
- * the last segment. Call it before any other change; it also works with OFFLINE_DIR_READ.
+/* Records a raft snapshot if the WAL has an applied entry on which upstream panics
+ * (apply/hazard.h), so that upstream's start does not replay that entry. Also completes the header
+ * of the last segment, without which upstream cannot start. Call this before any other change;
+ * OFFLINE_DIR_READ is enough.
  * Errors: those of the WAL and of snap_write(). */
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em);
 

@@ -1,5 +1,7 @@
-/* `snapshot install`: puts a restored member in the place of a stopped one, whose files are set
- * aside (swap.h). Thread: one at a time. */
+/* `snapshot install`: checks a restored member, and puts its files in the place of a stopped
+ * member's. The old files are set aside as a generation (swap.h), so that --undo can bring them
+ * back.
+ * Thread: one at a time. */
 #ifndef OFFLINE_INSTALL_H
 #define OFFLINE_INSTALL_H
 
@@ -11,25 +13,29 @@ enum { OFFLINE_GENERATIONS_MAX = 64 /* the newest ones are read */ };
 
 struct offline_install {
     const struct offline_opts *opts;
-    /* A data directory that a restore has made; "-": a tar archive of one; NULL: none, so that the
-     * member's files are only set aside. */
+    /* The data directory that a restore has made, or "-" for a tar archive of that directory on
+     * standard input. With NULL, the member's files are only set aside. */
     const char *source;
     unsigned undo; /* not 0: the generation to bring back, instead of `source` */
     const char *data_dir;
     const char *wal_dir; /* "": member/wal */
-    const char *name;    /* of the member; "": the one in the old store, if that can be read */
-    bool empty;          /* the directories need not hold a member */
+    const char *name;    /* that the source must have; "": the old store's, if readable */
+    bool empty;          /* --empty: directories without a member are not a wrong path */
 };
 
-/* Files that are set aside, and that an undo can bring back. What cannot be read is zero. */
+/* Describes a generation, to help the user choose one for an undo. A field that cannot be read is
+ * zero. */
 struct offline_generation {
     unsigned number;
     uint64_t cluster_id;
     int64_t revision;   /* of the store, which after a crash lacks the last writes of the WAL */
     int64_t written_ms; /* when the store or the WAL was last modified */
-    bool had_leader;    /* it has entries from after its founding or restore, or it may have */
-    bool has_served; /* it had one, and is not just a later restore that no client has written to */
-    bool is_restore; /* its cluster is known to have begun with a restore */
+    /* The member has entries from after its founding or restore, or its store is unreadable. */
+    bool had_leader;
+    /* Clients may have used these files. That is `had_leader`, except for a restore that no client
+     * has written to, and that has replaced an earlier generation with a leader. */
+    bool has_served;
+    bool is_restore; /* the cluster is known to have begun with a restore */
 };
 
 struct offline_installed {
@@ -42,12 +48,14 @@ struct offline_installed {
     int64_t revision;
 };
 
-/* Finishes an interrupted installation first. Installing what is in place already changes nothing.
+/* Installs `job->source`, after finishing any interrupted installation. If that source is in place
+ * already, nothing changes, so the command can be repeated safely.
  *
  * Owner:  on success, gives `out->members`, for membership_unref().
  * Errors: E_LOCKED the member, or another installation, is running; E_CONFIG the source or the
- *         directories are not the right ones; E_CORRUPT the source is damaged; E_NOSPACE. The
- *         member is as before after these. E_NOMEM, those of the disk: a repeat finishes it. */
+ *         directories are the wrong ones; E_CORRUPT the source is damaged; E_NOSPACE. These errors
+ *         leave the member unchanged. After E_NOMEM or an error of the disk, a second call finishes
+ *         the installation. */
 int offline_install(const struct offline_install *job, struct offline_installed *out,
                     struct errmsg *em);
 

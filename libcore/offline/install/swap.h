@@ -1,8 +1,9 @@
-/* Exchanges the files of a stopped member for others, so that a crash leaves the old ones, the new
- * ones, or a directory on which no server starts. The steps are in doc/decisions/restore.md.
+/* Replaces the files of a stopped member, and keeps the old files for an undo. A server must never
+ * start on a mix of both. So a crash leaves the old files, the new files, or a directory that every
+ * server refuses. The steps are in doc/decisions/restore.md.
  *
- * Only files move. The directories stay, with their owners, links and mounts.
- * Thread: one at a time. The caller keeps servers and other tools away. */
+ * Only files move. The directories stay, since they may be links or mount points, and have owners.
+ * Thread: one at a time. The caller holds the locks against servers and other tools. */
 #ifndef OFFLINE_INSTALL_SWAP_H
 #define OFFLINE_INSTALL_SWAP_H
 
@@ -19,16 +20,16 @@ enum offline_place {
     OFFLINE_PLACES
 };
 
-/* A generation is a set of files beside the member's own: NAME.replaced.N, or this one, the new
- * files in NAME.restore. */
+/* A generation is a set of a member's files that is not in use. Generation N, from 1 on, has old
+ * files in NAME.replaced.N. OFFLINE_STAGED has the new files in NAME.restore. */
 enum { OFFLINE_STAGED = 0 };
 
 struct offline_swap {
     const struct disk *disk;
     const struct alloc *alloc;
     struct datadir paths;
-    enum offline_place wal;     /* the one in use, and the last that exists */
-    bool apart[OFFLINE_PLACES]; /* it may be on another volume than its parent */
+    enum offline_place wal;     /* the place of the member's WAL; later places are unused */
+    bool apart[OFFLINE_PLACES]; /* the place may be on another volume than its parent */
     struct wal_path dir[OFFLINE_PLACES];
     struct wal_path marker; /* DATADIR/member.restore */
     struct wal_path owner;  /* new files get the owner of this directory */
@@ -38,11 +39,12 @@ struct offline_swap {
 int offline_swap_init(struct offline_swap *s, const struct snap_opts *o, const char *root,
                       const char *wal_dir, storage_fixed_fn is_fixed, struct errmsg *em);
 
-/* Returns the directory of a generation's files for `place`, on that place's volume. */
+/* Returns the directory of a generation's files for `place`. The directory is on the volume of that
+ * place, so that a rename can move the files. */
 struct wal_path offline_swap_path(const struct offline_swap *s, enum offline_place place,
                                   unsigned generation);
 
-/* Returns whether `path` exists, or may. */
+/* Returns false only if `path` is known not to exist. Any other error counts as true. */
 bool offline_swap_exists(const struct offline_swap *s, const char *path);
 
 /* Returns the highest generation that has been set aside, or 0. */
@@ -51,22 +53,26 @@ unsigned offline_swap_last(const struct offline_swap *s);
 /* Returns whether a generation has any file. */
 bool offline_swap_has_files(const struct offline_swap *s, unsigned generation);
 
-/* Creates the marker, durably. From then on no server starts without a store.
- * Errors, here and below: E_NOMEM; those of the disk. */
+/* Creates the marker, durably. While the marker exists, a server that finds no store refuses to
+ * start, instead of starting empty.
+ * Errors of this and the following functions: E_NOMEM; those of the disk. */
 int offline_swap_mark(const struct offline_swap *s, struct errmsg *em);
 
-/* After that: creates empty directories for OFFLINE_STAGED. */
+/* Creates empty directories for OFFLINE_STAGED. Call offline_swap_mark() first. */
 int offline_swap_stage(const struct offline_swap *s, struct errmsg *em);
 
-/* Sets the member's files aside as the next generation, and puts the synced files of `from` in
- * their place. After an error, offline_swap_resume() continues. */
+/* Sets the member's files aside as the next generation, and moves the files of the generation
+ * `from` into their place. The caller has synced those files. After an error or a crash,
+ * offline_swap_resume() finishes the run. */
 int offline_swap_run(const struct offline_swap *s, unsigned from, struct errmsg *em);
 
-/* Finishes a run that was interrupted. Returns 1 and its `*from`, or 0 if there is none.
- * Errors: also E_CONFIG it had another WAL directory. */
+/* Finishes an interrupted offline_swap_run(). Returns 1 and sets `*from` to that run's argument, or
+ * returns 0 if no run is unfinished.
+ * Errors: also E_CONFIG the interrupted run had another WAL directory. */
 int offline_swap_resume(const struct offline_swap *s, unsigned *from, struct errmsg *em);
 
-/* Removes what is staged and, if `unmarks`, the marker. Does nothing while a run is unfinished. */
+/* Deletes the staged files and, if `unmarks`, the marker. Does nothing while a run is unfinished,
+ * since offline_swap_resume() needs both. */
 void offline_swap_clean(const struct offline_swap *s, bool unmarks);
 
 #endif

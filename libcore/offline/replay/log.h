@@ -1,5 +1,6 @@
-/* What a replay may take of the resolved raft log (wal/wal_log.h), from an index on: the entries up
- * to the first gap or damage, and the offline changes between them. Inside of the module.
+/* The part of a WAL that a replay can use: the entries of the raft log (wal/wal_log.h) from a start
+ * index up to the first gap or damage, and the changes that offline tools have made between those
+ * entries. Internal to the module.
  *
  * Thread: one at a time. */
 #ifndef OFFLINE_REPLAY_LOG_H
@@ -12,12 +13,11 @@
 struct offline__replay_log {
     uint64_t member_id;   /* 0: no metadata was read */
     raft_term start_term; /* of the entry at the start index; 0: the log does not have it */
-    raft_index snapshot;  /* the newest one up to the start */
+    raft_index snapshot;  /* the newest snapshot at or before the start index */
     raft_index last;      /* the entries after the start are continuous up to here */
     raft_index commit;    /* the last commit index that refers to these entries */
-    /* Why the log cannot be followed past `last` although it goes on: missing segments, an
-     * installed snapshot, damage, or a truncated archive.
-     * Empty when `last` is the end of the WAL. */
+    /* Why the WAL's entries after `last` cannot be used: missing segments, an installed snapshot,
+     * damage, or a truncated archive. Empty if `last` is the end of the WAL. */
     struct errmsg gap;
 
     struct wal_log_reader reader; /* returns the entries */
@@ -42,7 +42,8 @@ uint64_t offline__replay_log_removal(struct offline__replay_log *rl, raft_index 
 struct wal_change offline__replay_log_changes(const struct offline__replay_log *rl,
                                               raft_index index);
 
-/* Returns whether an entry that was read announces this member, as each does at its start. */
+/* Returns whether the member `member_id` is known to have run. Every start proposes an entry with
+ * the member's name and client URLs. */
 bool offline__replay_log_has_started(const struct offline__replay_log *rl, uint64_t member_id);
 
 /* Returns whether an error of wal_reader_next() is about the content of a segment. */
