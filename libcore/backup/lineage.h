@@ -6,7 +6,7 @@
 #include "backup/catalog.h"
 
 /* The history ID of every cluster that had none until it was upgraded or migrated: that of
- * INHERITED in node/node_raft_history.c. */
+ * INHERITED in health/health_lineage.c. */
 #define BACKUP_HISTORY_INHERITED UINT64_C(0xa0861502da3a6c19)
 
 /* Returns the history ID, or BACKUP_HISTORY_INHERITED for a backup without one. */

@@ -5,31 +5,28 @@
 
 /* --- request ids --------------------------------------------------------------------------------- */
 
-#define LOW_BITS 48
+#define LOW_BITS IDS_LOW_BITS
 
 void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms)
 {
     ASSERT(ids != NULL);
-    ids->high = member_id << LOW_BITS;
+    ids->counter.high = member_id << LOW_BITS;
     /* 40 bits of milliseconds above 8 bits of counter: a restart within a millisecond is needed for a clash. */
     ids->first_low = (start_ms & ((UINT64_C(1) << 40) - 1)) << 8;
-    atomic_init(&ids->low, ids->first_low);
+    atomic_init(&ids->counter.low, ids->first_low);
 }
 
 uint64_t node_ids_next(struct node_ids *ids)
 {
-    uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
-    uint64_t low = (atomic_fetch_add_explicit(&ids->low, 1, memory_order_relaxed) + 1) & mask;
-    ASSERT((ids->high & mask) == 0);
-    return ids->high | low;
+    return ids_next(&ids->counter);
 }
 
 static bool was_counted(const struct node_ids *ids, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
-    ASSERT((ids->high & mask) == 0);
-    uint64_t count = atomic_load_explicit(&ids->low, memory_order_relaxed) - ids->first_low;
-    return (id & ~mask) == ids->high && ((id - ids->first_low - 1) & mask) < count;
+    ASSERT((ids->counter.high & mask) == 0);
+    uint64_t count = atomic_load_explicit(&ids->counter.low, memory_order_relaxed) - ids->first_low;
+    return (id & ~mask) == ids->counter.high && ((id - ids->first_low - 1) & mask) < count;
 }
 
 /* The counter would take 17 years to get there. */
@@ -44,7 +41,7 @@ bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
     const uint64_t window = UINT64_C(1) << 45;
-    const uint64_t low = atomic_load_explicit(&ids->low, memory_order_relaxed);
+    const uint64_t low = atomic_load_explicit(&ids->counter.low, memory_order_relaxed);
     return (id & ~mask) == member_id << LOW_BITS &&
            ((node_ids_for_disk(id) - low + window) & mask) < 2 * window;
 }
@@ -60,6 +57,18 @@ struct node_waiter *node__waiter_of(struct list *link)
 {
     ASSERT(link != NULL);
     return LIST_OBJECT(link, struct node_waiter, link);
+}
+
+void node__take_moving(struct list *from, struct list *to)
+{
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    LIST_EACH_SAFE(from, at, spare)
+    {
+        if (!node__waiter_of(at)->moves) continue;
+        list_remove(at);
+        list_push_back(to, at);
+    }
 }
 
 bool node__is_unwanted(const struct node_waiter *w)

@@ -64,7 +64,7 @@ static bool fits_reserve(const struct node_admit *a, enum share share, uint64_t 
     const uint64_t large = atomic_load(&a->large_bytes);
     const uint64_t bytes = apply_store_bytes(a->opts.apply) + small + large;
     const uint64_t elsewhere = (cost > NODE_SMALL_BYTES ? large : small) * ROUNDS_BEHIND_MAX *
-                               atomic_load(&a->opts.status->other_members);
+                               atomic_load(&a->opts.status->health.other_members);
     ASSERT(cost > 0);
     if (bytes >= bound_bytes(a, share)) return false;
     if (share > SHARE_NEW_KEY && cost <= NODE_SMALL_BYTES) return true;

@@ -3,9 +3,9 @@
 
 #include "alarm/alarm.h"
 #include "env/failpoint.h"
+#include "health/lineage.h"
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
-#include "node/node_history_int.h"
 #include "node/node_repair.h"
 
 /* --- outputs ------------------------------------------------------------------------------------- */
@@ -158,7 +158,7 @@ static void be_fatal(struct node_apply *n, const struct apply_output *out)
 {
     ASSERT(out->fatal != NULL);
     if (n->fatal.text[0] != '\0') return;
-    errmsg_set(&n->fatal, "%s%s", out->fatal, out->damaged ? "; " NODE_RESTART_ADVICE : "");
+    errmsg_set(&n->fatal, "%s%s", out->fatal, out->damaged ? "; " HEALTH_RESTART_ADVICE : "");
 }
 
 /* Keeps the answer for what must come first, or gives it. */
@@ -293,7 +293,7 @@ static void entry_done(struct node_apply *n, struct apply_output *out)
     if (e->term > n->newest_term) note_term(n, e->term);
     bool conf = e->type != RAFT_ENTRY_NORMAL;
     if (conf) n->applied_ack = true;
-    if (!out->replayed) node__sample_put(n->opts.status, e->index, mvcc_digest(n->mvcc));
+    if (!out->replayed) health_sample_put(&n->opts.status->health, e->index, mvcc_digest(n->mvcc));
     node__holding_publish(n);
     /* The revision is published; from here on others may name it. */
     atomic_store(&n->opts.status->applied, n->applied);

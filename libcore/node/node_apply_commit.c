@@ -38,7 +38,7 @@ static size_t early_commit_bytes(const struct node_apply *n)
 static int64_t founding_delay_ns(const struct node_apply *n)
 {
     const bool first = n->durable == 0 && n->commit.entries == 1;
-    const bool alone = atomic_load(&n->opts.status->history.alone);
+    const bool alone = atomic_load(&n->opts.status->health.lineage.alone);
     return first && alone ? n->opts.tick_ns * n->opts.election_ticks : 0;
 }
 

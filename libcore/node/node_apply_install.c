@@ -4,10 +4,10 @@
  * committed before it is applied to the old store first. When it is at the front, no further work
  * on the old store begins. When none is in flight, the driver is told to switch the files. */
 #include "alarm/alarm.h"
+#include "health/lineage.h"
 #include "mvcc/replace.h"
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
-#include "node/node_history_int.h"
 
 int node_snapshot_check(struct raft_snapshot_meta *meta, raft_term leader_term,
                         const struct apply_start *store, struct errmsg *em)
@@ -81,7 +81,7 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     node__store_move(n, NODE__STORE_IN_USE);
     n->applied = n->durable = index;
     n->storage_version = store->storage_version;
-    node__sample_put(n->opts.status, index, mvcc_digest(n->mvcc));
+    health_sample_put(&n->opts.status->health, index, mvcc_digest(n->mvcc));
     node__holding_publish(n);
     atomic_store(&n->opts.status->applied, index);
     atomic_store(&n->opts.status->others_disk_alarms, false); /* a store has no causes */

@@ -1,4 +1,4 @@
-/* Inside of the apply half. */
+/* The state of the apply half, and the functions that its files share. */
 #ifndef NODE_APPLY_INT_H
 #define NODE_APPLY_INT_H
 
@@ -10,43 +10,43 @@
 #include "node/node_int.h"
 #include "node/node_lease.h"
 
-/* How often expired leases are looked for, as upstream. */
+/* How often the leader scans for expired leases, as upstream. */
 #define NODE__LEASE_SCAN_NS INT64_C(500000000)
-/* Revocations under way at once, as upstream. */
+/* The revocations that may be in flight at once, as upstream. */
 #define NODE__REVOKES_MAX 16
-/* So many more while the cluster keeps up with them. */
+/* Further revocations that may be in flight while the cluster keeps up with them. */
 #define NODE__REVOKES_EXTRA_MAX 240
-/* How often the leader looks at the cluster's version, as upstream. */
+/* How often the leader checks the cluster's version, as upstream. */
 #define NODE__VERSION_CHECK_NS INT64_C(4000000000)
 /* A snapshot is taken after this many bytes of entries too, so that the WAL stays bounded. */
 #define NODE__SNAPSHOT_BYTES (UINT64_C(64) << 20)
-/* Entries that change nothing are committed after this many bytes: disk space is held for them. */
+/* Entries that change nothing are committed after this many bytes, to free their reserved space. */
 #define NODE__TRIVIAL_BYTES (UINT64_C(4) << 20)
-/* Entries that are applied before the local WAL has them. */
+/* The bytes of entries that may be applied before the local WAL has synced them. */
 #define NODE__UNSYNCED_BYTES_MAX (UINT64_C(16) << 20)
-/* Keys pruned or listed, leases promoted in one go, unless a run's budget is smaller. */
+/* The keys or leases that one slice handles, unless the run's budget is smaller. */
 #define NODE__SLICE_STEPS 256
-/* Outputs that one entry, or one small step, makes at most. */
+/* The most outputs that one entry, or one small step, makes. */
 #define NODE__OUTPUTS_PER_STEP 8
 
 struct node__span {
     struct raft_entry *entries;
     size_t count;
-    size_t at;                 /* the next one to be applied */
+    size_t at;                 /* the next entry to be applied */
     raft_index snapshot_index; /* not 0: no entries, but the snapshot to be installed */
 };
 
-/* What is applied but not synced, in two parts: a sync that passes `mark` ends the older one. */
+/* The bytes that are applied but not synced. A sync that passes `mark` frees the older part. */
 struct node__unsynced {
     raft_index mark;
     uint64_t older_bytes, newer_bytes;
 };
 
-/* The question about the next entry, which adds a learner. */
+/* The question whether the peers have accepted the learner that the next entry adds. */
 struct node__learner {
     enum { NODE__LEARNER_UNASKED, NODE__LEARNER_ASKED, NODE__LEARNER_ANSWERED } state;
     enum node_learner verdict;
-    int64_t again_ns; /* it is not asked before */
+    int64_t again_ns; /* the question is not repeated before then */
 };
 
 /* A revocation that was proposed. */
@@ -55,17 +55,17 @@ struct node__revoke {
     int64_t due_ns; /* its proposal counts as lost from then */
 };
 
-/* What has run out: those that the last scan found, and those of them that are under way. */
+/* The expired leases that the last scan has found, and their revocations in flight. */
 struct node__revokes {
     lease_id ids[LEASE_EXPIRED_PER_SCAN_MAX];
     size_t at, count;
     struct node__revoke flight[NODE__REVOKES_MAX + NODE__REVOKES_EXTRA_MAX];
     size_t flying;
-    size_t extra; /* that may be in flight; 0: the pace is upstream's */
+    size_t extra; /* further revocations allowed; 0: the pace is upstream's */
     uint64_t done_total;
 };
 
-/* What questions about leases wait for, as it was when they were last looked at. */
+/* The state that waiting requests about leases depend on. A change has them checked again. */
 struct node__lease_sight {
     raft_index applied;
     int64_t tick_ns, confirmed_ns;
@@ -73,12 +73,12 @@ struct node__lease_sight {
     bool primary, unconfirmed, stopping;
 };
 
-/* Questions that list leases, or the keys of one. Each sees the table as it is between two entries,
- * so no entry begins until it is done. They take turns with the entries. */
+/* Requests that list leases, or the keys of one lease. A listing must see one state of the table,
+ * so no entry begins until the listing is done. Listings and entries take turns. */
 struct node__listings {
     struct list queue;
-    bool open;   /* the first of the queue has begun */
-    size_t debt; /* steps that they have had, and the entries have not had since */
+    bool open;   /* the first listing of the queue has begun */
+    size_t debt; /* steps that the listings have had, and the entries have not had since */
 };
 
 struct node_apply {
@@ -92,7 +92,7 @@ struct node_apply {
     int64_t timeout_ns;
     uint32_t slice_steps; /* of the jobs beside the entries, in one run */
 
-    /* Queues, each with its place in the vector. */
+    /* Queues. Each `_at` field is the window of the vector before it. */
     struct node_apply_output *out;
     struct node__window out_at;
     struct node__span *spans;
@@ -109,9 +109,9 @@ struct node_apply {
     struct node__unsynced unsynced;
     struct node__learner learner;
 
-    /* Who waits. */
+    /* The waiters. */
     struct map_u64 waiters; /* request id -> waiter */
-    struct list limited;    /* the same, in order of start; each waits for at most T */
+    struct list limited;    /* the same waiters in order of arrival, for their timeouts */
     struct list reads;      /* ascending `read_index` */
     struct list noted;      /* conf changes, until raft has noted them */
     struct list compacting; /* physical compactions, until the revision in `read_index` is done */
@@ -121,10 +121,10 @@ struct node_apply {
     raft_term lead_term; /* 0: this member does not lead */
     bool primary;        /* leases are promoted or being promoted */
     bool promoting;
-    bool unconfirmed;     /* it may have lost the lead while it did not tick */
-    int64_t doubted_ns;   /* when that was noticed */
+    bool unconfirmed;     /* the leadership may have ended during a pause */
+    int64_t doubted_ns;   /* when that pause was noticed */
     bool confirming;      /* a NODE_CONFIRM is in flight */
-    int64_t asked_ns;     /* when it was sent */
+    int64_t asked_ns;     /* when that note was sent */
     int64_t confirmed_ns; /* a quorum has followed this member at some time after this; 0: never */
     int64_t lead_elected_ns;
     raft_id lead;
@@ -148,8 +148,8 @@ struct node_apply {
     uint64_t snapshot_bytes; /* of the entries applied since the last one */
     struct node__snapshot snapshot;
     bool floor_due;         /* raft has not been told of `snapshot_last` */
-    bool start_dropped;     /* it has been told to send an empty log the store */
-    raft_index barrier_due; /* it has not been told of this barrier; 0: none */
+    bool start_dropped;     /* raft was told to send a snapshot to a member with an empty log */
+    raft_index barrier_due; /* a barrier that raft has not been told of; 0: none */
 
     /* The member's own requests. */
     uint64_t publish_id;
@@ -169,8 +169,8 @@ struct node_apply {
     struct node__revokes revokes;
     uint64_t checkpoint_id;    /* of the last checkpoint, until it is applied */
     int64_t checkpoint_due_ns; /* its proposal counts as lost from then */
-    struct list questions;     /* to be looked at */
-    struct list waiting;       /* until `sight` changes */
+    struct list questions;     /* requests about leases that are to be checked */
+    struct list waiting;       /* those that wait until `sight` changes */
     struct list answers;
     struct node__listings listings;
     struct node__lease_sight sight;
@@ -207,7 +207,7 @@ static inline bool node__in_entry(const struct node_apply *n)
 /* Asserts what the paused jobs may hold between two runs (doc/decisions/pauses.md). */
 void node__assert_rests(const struct node_apply *n);
 
-/* Outputs. node__apply_out() needs room. */
+/* Outputs. Each of the last three queues one output, which must be reserved. */
 int node__apply_reserve(struct node_apply *n, size_t more);
 void node__apply_out(struct node_apply *n, struct node_apply_output o);
 void node__apply_note(struct node_apply *n, struct node_to_raft note);
@@ -222,48 +222,50 @@ void node__reads_wait(struct node_apply *n, struct node_waiter *chain, raft_inde
 void node__reads_release(struct node_apply *n);
 void node__expire(struct node_apply *n);
 void node__answer_all(struct node_apply *n, int error);
-/* Refuses those who wait for a compaction or a defragmentation to begin or end. */
+/* Refuses the waiters that wait for a compaction or a defragmentation to begin or end. */
 void node__refuse_store_waits(struct node_apply *n, int error);
-/* Refuses everybody, for a member that has halted. */
+/* Refuses all waiters, since a member that has halted would never reply. */
 void node__refuse_all(struct node_apply *n);
-/* Keeps the answer until `list`'s condition; one of the next two functions gives it. */
+/* Keeps the waiter and its result in `list`, until one of the next two functions replies. */
 void node__hold(struct list *list, struct node_waiter *w, struct apply_result *result);
 void node__answer_compacted(struct node_apply *n);
 void node__answer_noted(struct node_apply *n, raft_index index);
 
 /* Applying ahead of the WAL. */
 void node__synced(struct node_apply *n, raft_index index);
-/* Returns false if the committed entry `e` must wait for its sync. Otherwise counts it as begun. */
+/* Returns false if the committed entry `e` must wait for its sync, or else counts it as begun. */
 bool node__admit_unsynced(struct node_apply *n, const struct raft_entry *e);
 
-/* Returns false while the conf change `e` waits for other members' verdict on its learner.
- * Otherwise sets the limit for it. One output must have room. */
+/* Returns false while the conf change `e` waits for the other members' verdict on its learner.
+ * Otherwise sets the limit of learners for `e`. One output must be reserved. */
 bool node__admit_conf_change(struct node_apply *n, const struct raft_entry *e);
 
 /* Commits, compaction, snapshots. */
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes);
 void node__commit_step(struct node_apply *n);
-/* Returns when the changes in the active run are to be committed. There must be some. */
+/* Returns when the changes in the active write buffer are to be committed. There must be some. */
 int64_t node__commit_deadline(const struct node_apply *n);
 bool node__background_step(struct node_apply *n); /* true: more to do now */
 /* Abandons the job and its portion, and moves to IDLE or STUCK. */
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to);
 void node__snapshot_step(struct node_apply *n);
-/* Keeps the entries up to `applied` from upstream: they are no longer sent, and a snapshot follows,
- * after which a start replays. */
+/* Keeps the entries up to `applied` from upstream, which could not apply one of them. They are no
+ * longer sent, and a snapshot follows, so that a start does not replay them either. */
 void node__raise_barrier(struct node_apply *n);
 void node__compact_log_step(struct node_apply *n);
 void node__install_step(struct node_apply *n);
 void node__store_waits_step(struct node_apply *n);
 /* Cancels a running defragmentation for an install. Returns true once none runs. */
 bool node__defragment_gives_way(struct node_apply *n);
+/* Publishes how much the store holds, as an observation for `health` (node_health.c). */
+void node__holding_publish(const struct node_apply *n);
 /* Outputs the present version of every table; the outputs must be reserved. */
 void node__tell_tables(struct node_apply *n);
 
-/* Damage. Returns false if the member cannot halt: it is the only voter, or not just now. */
+/* Damage. Halts apply for a repair. Returns false for a sole voter, or if a halt must wait. */
 bool node__halt(struct node_apply *n);
 void node__damage_step(struct node_apply *n);
-/* The store was replaced. One output must have room. */
+/* Ends the halt after the store was replaced. One output must be reserved. */
 void node__repaired(struct node_apply *n);
 /* Follows NODE_GO_ON: ends the halt, or reports again that the store is unusable. */
 void node__go_on(struct node_apply *n);
@@ -283,7 +285,7 @@ uint64_t node__raise_nospace(struct node_apply *n);
 /* Keeps the alarms' causes in the status up to date, after an entry or a new store. */
 void node__note_alarm(struct node_apply *n, const struct apply_output *out);
 
-/* Leases. The first two on a leader only. */
+/* Leases. The first two run only on a leader. */
 void node__lease_tick(struct node_apply *n, int64_t gap_ns);
 void node__lease_applied(struct node_apply *n, uint64_t request_id);
 void node__lease_confirmed(struct node_apply *n);
@@ -291,7 +293,7 @@ void node__lease_lost(struct node_apply *n);
 bool node__lease_answer(struct node_apply *n); /* true: more to do now */
 /* Returns true while entries must wait for a listing. */
 bool node__listing_has_turn(const struct node_apply *n);
-/* The table was replaced: questions that were reading it begin again. */
+/* Restarts the listings, after the lease table that they were reading was replaced. */
 void node__lease_restart(struct node_apply *n);
 
 #endif

@@ -244,7 +244,7 @@ static void set_pace(struct node_apply *n, const struct node__revoke *applied)
     struct node__revokes *r = &n->revokes;
     const int64_t took_ns = n->now_ns - (applied->due_ns - n->timeout_ns);
     ASSERT(took_ns >= 0);
-    if (took_ns > n->opts.tick_ns || !atomic_load(&n->opts.status->quick_voters)) {
+    if (took_ns > n->opts.tick_ns || !atomic_load(&n->opts.status->health.quick_voters)) {
         r->extra = 0;
     } else if (r->extra < NODE__REVOKES_EXTRA_MAX) {
         r->extra++;

@@ -198,7 +198,7 @@ static void note_cause(struct node_apply *n, const struct apply_output *out, boo
 
 void node__note_alarm(struct node_apply *n, const struct apply_output *out)
 {
-    note_cause(n, out, true, &n->opts.status->disk_alarm);
+    note_cause(n, out, true, &n->opts.status->health.disk_alarm);
     note_cause(n, out, false, &n->opts.status->others_disk_alarms);
     if (out->nospace_of != 0) n->alarms_due_ns = 0;
 }

@@ -2,9 +2,9 @@
  *
  * A waiter has its `entry` for as long as the proof holds: any copy that may still commit is an
  * entry of the waiter's `term`, and none is among the entries that the store has. */
+#include "health/condition.h"
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
-#include "node/node_condition.h"
 
 void node__void_proof(struct node_waiter *w)
 {
@@ -22,7 +22,7 @@ void node__void_proofs(struct node_apply *n)
 /* After a pause of the process, the tick that times a request out may still be to come. */
 static bool is_wanted(const struct node_apply *n, const struct node_waiter *w)
 {
-    if (node__is_unwanted(w) || node_condition(n->opts.status).refuses) return false;
+    if (node__is_unwanted(w) || health_condition(&n->opts.status->health).refuses) return false;
     return n->now_ns - w->start_ns < n->timeout_ns;
 }
 

@@ -1,8 +1,8 @@
 /* The leader's upkeep of the cluster version and of stale alarms, and every member's upkeep of its
  * storage version (doc/spec/walkthroughs.md, section 9). */
 #include "alarm/alarm.h"
+#include "health/condition.h"
 #include "node/node_apply_int.h"
-#include "node/node_condition_int.h"
 
 typedef Etcdserverpb__InternalRaftRequest request_msg;
 
@@ -87,7 +87,7 @@ static bool is_stale(const struct node_apply *n, struct pb_alarm alarm)
     if (membership_find(members, alarm.member_id) == NULL) return n->opts.auto_disarm;
     if (n->alarms_due_ns == 0 || n->now_ns < n->alarms_due_ns) return false;
     return atomic_load(&n->opts.status->others_disk_alarms) &&
-           node__has_left_alarm(n->opts.status, alarm.member_id);
+           health_has_left_alarm(&n->opts.status->health, alarm.member_id);
 }
 
 static void clear_stale_alarms(struct node_apply *n)

@@ -1,8 +1,8 @@
 /* Who waits in the apply half: for a request's entry, for an index, or for something after the entry. */
+#include "health/condition.h"
+#include "health/isolation.h"
 #include "node/node_apply_int.h"
 #include "node/node_apply_repeat_int.h"
-#include "node/node_condition.h"
-#include "node/node_isolation_int.h"
 
 bool node__waits(void *arg, uint64_t request_id)
 {
@@ -100,10 +100,10 @@ static bool overtaken(const struct node_apply *n, const struct node_waiter *w)
 static void answer_waiting(struct node_apply *n, struct list *list, int error);
 
 /* Returns true if the open commit waits for a WAL that may never get there. */
-static bool commit_is_stuck(const struct node_apply *n, struct node_condition c)
+static bool commit_is_stuck(const struct node_apply *n, struct health_condition c)
 {
     ASSERT(n->commit.held_run == NULL || n->commit.open);
-    return n->commit.held_run != NULL && (c.refuses || node_has_reason(c, NODE_WAL_HUNG));
+    return n->commit.held_run != NULL && (c.refuses || health_has_reason(c, HEALTH_WAL_HUNG));
 }
 
 /* Without memory they go back, behind reads of later indexes. */
@@ -119,9 +119,9 @@ static void send_reads_away(struct node_apply *n)
 void node__expire(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
-    const struct node_condition condition = node_condition(n->opts.status);
+    const struct health_condition condition = health_condition(&n->opts.status->health);
     if (commit_is_stuck(n, condition)) answer_waiting(n, &n->committing, E_STEPPED_ASIDE);
-    if (node_isolation(n->opts.status).isolated) send_reads_away(n);
+    if (health_isolation(&n->opts.status->health).isolated) send_reads_away(n);
     if (condition.refuses) {
         answer_waiting(n, &n->reads, E_STEPPED_ASIDE);
         answer_waiting(n, &n->limited, E_TIMEOUT); /* they were proposed, and may take effect */

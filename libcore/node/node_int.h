@@ -16,6 +16,9 @@ struct node_waiter *node__chain_from_list(struct list *head);
 /* The one behind `w` in a chain; NULL at its end. */
 struct node_waiter *node__chain_next(const struct node_waiter *w);
 
+/* Takes the waiters that have `moves` set out of `from`, and appends them to `to`. */
+void node__take_moving(struct list *from, struct list *to);
+
 /* T (server-behaviour.md 12). */
 int64_t node__timeout_ns(int64_t option_ns, uint32_t election_ticks, int64_t tick_ns);
 

@@ -142,10 +142,8 @@ static void on_persist(struct node_raft *n, struct raft_persist *p)
     size_t bytes = 0;
     for (size_t i = 0; i < p->entry_count; i++) {
         bytes += rcbuf_bytes(p->entries[i].data).len;
-        node__yield_allow(n, rcbuf_bytes(p->entries[i].data).len);
+        health_entry_appended(n->health, rcbuf_bytes(p->entries[i].data).len);
     }
-    n->condition.unsynced_bytes += bytes;
-    n->condition.tick_bytes += bytes;
     n->tickets[n->ticket_at.end++] =
         (struct node__ticket){.seq = n->seq_next - 1,
                               .acks = p->acks,
@@ -183,7 +181,7 @@ static void on_apply(struct node_raft *n, struct raft_apply *a)
     ASSERT(a->entries[0].index > n->handed_index);
     n->handed_index = a->entries[a->entry_count - 1].index;
     n->synced_told = synced_index(n);
-    node__history_committed(n, a->entries, a->entry_count);
+    health_entries_committed(n->health, a->entries, a->entry_count);
     /* A leader's first entry is in force: rounds that could not begin before can now. */
     for (size_t i = 0; i < a->entry_count; i++)
         if (a->entries[i].type == RAFT_ENTRY_NORMAL && rcbuf_bytes(a->entries[i].data).len == 0)
@@ -219,8 +217,7 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
 static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
-    const bool passes_on = m->type == RAFT_MSG_PROP && !node__is_diverged(n);
-    if (node__abstains(n) && m->type != RAFT_MSG_TIMEOUT_NOW && !passes_on) {
+    if (!health_may_send(n->health, m)) {
         raft_message_deinit(m, n->alloc);
         return;
     }
@@ -230,7 +227,7 @@ static void on_send(struct node_raft *n, struct raft_message *m)
         return;
     }
     node__removal_tell(n, m);
-    node__yield_mark_response(n, m);
+    health_mark_response(n->health, m);
     struct node_raft_output *last = n->out_at.end > n->out_at.head ? &n->out[n->out_at.end - 1]
                                                                    : NULL;
     if (last != NULL && last->kind == NODE_RAFT_SEND && supersedes(m, &last->u.message)) {
@@ -251,7 +248,7 @@ static void on_obligation(struct node_raft *n, struct raft_obligation *o)
     case RAFT_APPLY: on_apply(n, &o->u.apply); break;
     case RAFT_READ_OK:
         node__reads_answered(n, &o->u.read);
-        node__isolation_answered(n, &o->u.read);
+        health_read_answered(n->health, &o->u.read);
         rcbuf_unref(o->u.read.context);
         break;
     case RAFT_LOAD:
@@ -280,9 +277,9 @@ static void campaign_alone(struct node_raft *n)
     raft_status(n->core, &st);
     ASSERT(st.applied <= st.hard_state.commit);
     /* A member that joins replays old configurations, and must not act on them. */
-    if (st.lead != 0 || node__is_diverged(n)) n->campaign_wanted = false;
+    if (st.lead != 0 || health_is_diverged(n->health)) n->campaign_wanted = false;
     if (!n->campaign_wanted || !raft_is_sole_voter(n->core)) return;
-    if (!node__may(n, NODE_MAY_CAMPAIGN)) return;
+    if (!health_may(n->health, HEALTH_MAY_CAMPAIGN)) return;
     if (st.applied < st.hard_state.commit) return;
     if (st.state == RAFT_FOLLOWER && raft_campaign(n->core) < 0) return;
     n->campaign_wanted = false;
@@ -291,8 +288,9 @@ static void campaign_alone(struct node_raft *n)
 /* As for a change of members, the commit index is synced before the store's members take effect. */
 static void sync_for_repair(struct node_raft *n)
 {
-    if (n->repair.store_index == 0 || node__out_reserve(n, 1) < 0 || ticket_reserve(n) < 0) return;
-    if (!node__repair_needs_sync(n)) return;
+    if (health_repair_index(n->health) == 0) return;
+    if (node__out_reserve(n, 1) < 0 || ticket_reserve(n) < 0) return;
+    if (!health_repair_needs_sync(n->health)) return;
     n->tickets[n->ticket_at.end++] = (struct node__ticket){.seq = n->seq_next, .repairs = true};
     out_write(n, (struct node_persist){.must_sync = true});
 }
@@ -301,17 +299,19 @@ static void pump_once(struct node_raft *n)
 {
     ASSERT(n->core != NULL);
     if (n->fatal.text[0] != '\0') return;
-    node__blank_pump(n);
+    if (health_poll_blank(n->health)) node__health_act(n);
     campaign_alone(n);
     node__election_pump(n);
     node__propose_waiting(n);
     /* The flag goes down before a conf change just appended is sent or persisted. */
     publish(n);
-    if (tell_roles(n) < 0) return;
+    const int rc = tell_roles(n);
+    node__health_observe(n);
+    if (rc < 0) return;
     node__lead_pump(n);
     tell_synced(n);
     node__reads_pump(n);
-    node__isolation_pump(n);
+    if (health_poll_isolation(n->health)) node__health_act(n);
     while (drain_one(n)) {}
     sync_for_repair(n);
 }
@@ -372,6 +372,7 @@ void node_raft_set_time(struct node_raft *n, int64_t now_ns)
 {
     ASSERT(now_ns >= n->real_ns);
     if (n->real_ns != 0) n->real_ns = now_ns; /* timeouts begin with the first tick */
+    node__health_observe(n);
 }
 
 int node_raft_tick(struct node_raft *n, int64_t now_ns)
@@ -381,18 +382,15 @@ int node_raft_tick(struct node_raft *n, int64_t now_ns)
     if (first) n->round_start_ns = n->round_sent_ns = now_ns;
     n->real_ns = now_ns;
     n->now_ns = first ? now_ns : n->now_ns + n->opts.tick_ns;
-    node__condition_tick(n);
-    node__yield_tick(n);
-    node__history_tick(n);
-    node__compare_tick(n);
-    int rc = node__election_waits(n) || node__holds_back(n) ? 0 : raft_tick(n->core);
+    node__health_tick(n);
+    int rc = node__election_waits(n) || health_holds_back(n->health) ? 0 : raft_tick(n->core);
     node__lead_tick(n);
     node__transfers_tick(n);
-    node__repair_tick(n);
+    node__health_tick_repair(n);
     node__election_tick(n);
     node__log_step(n);
     node__early_tick(n);
-    node__isolation_tick(n);
+    node__health_tick_isolation(n);
     node__waiting_tick(n, first);
     node__reads_tick(n);
     write_commit_at_rest(n);
@@ -452,7 +450,7 @@ static int step_abstaining(struct node_raft *n, const struct raft_message *m)
     if (m->type != RAFT_MSG_HEARTBEAT) return 0;
     struct raft_message bare = *m;
     bare.commit = 0;
-    node__condition_hear(n, m);
+    health_hear(n->health, m);
     return raft_step(n->core, &bare);
 }
 
@@ -460,7 +458,8 @@ static int step_abstaining(struct node_raft *n, const struct raft_message *m)
 static void examine(struct node_raft *n, const struct raft_message *m, int rc)
 {
     if (m->type == RAFT_MSG_HEARTBEAT && rc == E_INVAL) check_heartbeat(n, m);
-    if (m->type == RAFT_MSG_HEARTBEAT || m->type == RAFT_MSG_APP) node__compare_logs(n, m);
+    if (m->type != RAFT_MSG_HEARTBEAT && m->type != RAFT_MSG_APP) return;
+    if (health_compare_logs(n->health, m)) node__health_act(n);
 }
 
 static int step_message(struct node_raft *n, const struct raft_message *m)
@@ -469,7 +468,7 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
     /* A snapshot comes with its database, through node_raft_snapshot(). */
     if (m->type == RAFT_MSG_SNAP) return E_INVAL;
     node__election_hear(n, m);
-    node__condition_hear(n, m);
+    health_hear(n->health, m);
     if (n->disk_full && needs_disk(m)) return 0;
     if (m->type == RAFT_MSG_APP && !node__log_admits(n, m)) return 0;
     if (m->type == RAFT_MSG_APP) node__early_keep(n, m);
@@ -489,11 +488,8 @@ static int step_message(struct node_raft *n, const struct raft_message *m)
 int node_raft_message(struct node_raft *n, const struct raft_message *m)
 {
     struct raft_message early;
-    /* The sender is not of this cluster: a member that is alone has never had a peer. */
-    if (node__is_foreign(n, m->from) || node__is_alone(n)) return 0;
-    node__rejoin_hear(n, m->from);
-    if (!node__blank_admits(n, m)) return 0;
-    if (node__abstains(n)) return step_abstaining(n, m);
+    if (!health_admits_message(n->health, m)) return 0;
+    if (health_abstains(n->health)) return step_abstaining(n, m);
     int rc = step_message(n, m);
     if (rc < 0 || m->type != RAFT_MSG_APP) return rc;
     while (node__early_take(n, &early)) {
@@ -575,7 +571,7 @@ static int on_ticket(struct node_raft *n, const struct node__ticket *t)
     if (t->conf_index != 0) return on_conf_synced(n, t);
     if (t->repairs) return on_repair_synced(n);
     rc = raft_persisted(n->core, t->acks, t->ack_count);
-    if (t->snapshot_index != 0) node__history_skipped(n);
+    if (t->snapshot_index != 0) health_entries_skipped(n->health);
     if (rc == 0 && t->snapshot_index != 0)
         node__out_note(n, (struct node_to_apply){.kind = NODE_INSTALL, .index = t->snapshot_index});
     return rc;
@@ -587,7 +583,7 @@ int node_raft_persisted(struct node_raft *n, uint64_t seq)
     while (n->ticket_at.head < n->ticket_at.end && n->tickets[n->ticket_at.head].seq <= seq) {
         int rc = on_ticket(n, &n->tickets[n->ticket_at.head]);
         if (rc < 0) return rc;
-        n->condition.unsynced_bytes -= n->tickets[n->ticket_at.head].entry_bytes;
+        health_entries_synced(n->health, n->tickets[n->ticket_at.head].entry_bytes);
         node__drop_first(&n->ticket_at);
     }
     n->seq_done = seq;
@@ -635,6 +631,7 @@ int node_raft_stop(struct node_raft *n)
     int rc = node__out_reserve(n, n->waiting_at.end - n->waiting_at.head + n->read_count + 2);
     if (rc < 0) return rc;
     n->stopping = true;
+    node__health_observe(n);
     if (!raft_hard_state_empty(n->unwritten)) out_write(n, (struct node_persist){0});
     node__fail_waiting(n, E_STOPPED);
     node__reads_fail_list(n, &n->round, E_STOPPED);
@@ -679,7 +676,6 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     struct node_raft *n = alloc_zero(opts->alloc, sizeof *n);
     if (n == NULL) return E_NOMEM;
     n->opts = *opts;
-    atomic_store(&opts->status->stand_in, opts->stand_in);
     n->alloc = opts->alloc;
     n->timeout_ns = node__timeout_ns(opts->timeout_ns, opts->election_ticks, opts->tick_ns);
     n->seq_next = 1;
@@ -690,11 +686,13 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     list_init(&n->transfers.arrivals);
     node__log_init(n, restored);
     int rc = make_core(n, restored, first, first_count, em);
+    if (rc == 0) rc = node__health_new(n);
     if (rc < 0) {
         node_raft_free(n);
         return rc;
     }
     publish(n);
+    node__health_observe(n);
     *out = n;
     return 0;
 }
@@ -728,7 +726,7 @@ void node_raft_free(struct node_raft *n)
     alloc_free(n->alloc, n->waiting, n->waiting_at.cap * sizeof *n->waiting);
     alloc_free(n->alloc, n->tickets, n->ticket_at.cap * sizeof *n->tickets);
     node__early_clear(n);
-    rcbuf_unref(n->rejoin.addition);
+    health_free(n->health);
     raft_free(n->core);
     alloc_free(n->alloc, n, sizeof *n);
 }

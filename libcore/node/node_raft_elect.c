@@ -77,8 +77,8 @@ static void failover_turn(struct node_raft *n)
         count++;
     }
     uint32_t turn = n->opts.election_ticks - n->failover_ticks--;
-    if (node__holds_back(n)) return;
-    n->turn_due |= node__is_voter(n, n->opts.id) && count > 0 && turn % count == rank;
+    if (health_holds_back(n->health)) return;
+    n->turn_due |= raft_is_voter(n->core, n->opts.id) && count > 0 && turn % count == rank;
 }
 
 /* A pre-vote counts only once the pending writes are done, and so do the grants to others. Asking
@@ -90,7 +90,8 @@ void node__election_pump(struct node_raft *n)
     struct raft_status st;
     raft_status(n->core, &st);
     n->turn_due = false;
-    if (st.lead == 0 && st.hard_state.term == n->failed_term && !n->leaving && !node__abstains(n))
+    if (st.lead == 0 && st.hard_state.term == n->failed_term && !n->leaving &&
+        !health_abstains(n->health))
         (void)raft_campaign(n->core);
 }
 

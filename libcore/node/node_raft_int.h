@@ -1,33 +1,31 @@
-/* Inside of the raft half. */
+/* The state of the raft half, and the functions that its files share. */
 #ifndef NODE_RAFT_INT_H
 #define NODE_RAFT_INT_H
 
-#include "node/node_condition_int.h"
+#include "health/health.h"
 #include "node/node_int.h"
-#include "node/node_isolation_int.h"
 #include "node/node_raft.h"
-#include "node/node_rejoin_int.h"
 #include "node/node_transfer_int.h"
-#include "node/node_yield_int.h"
+#include "raft/members.h"
 
-/* How long a round of reads waits before it asks again (server-behaviour.md 12). */
+/* How long a round of reads waits before it repeats its request (server-behaviour.md 12). */
 #define NODE__READ_RESEND_NS INT64_C(500000000)
 /* How long a commit index waits for the next entry before it is written alone. */
 #define NODE__REST_NS INT64_C(150000000)
-/* Committed entries that wait to be applied, above which a follower takes no more. */
+/* A follower takes no entries while more committed bytes than this wait for apply, so that a slow
+ * store cannot exhaust its memory. */
 #define NODE__UNAPPLIED_BYTES_MAX ((size_t)2 * RUN_BYTES_MAX)
-/* Entries of one span and of what apply holds at a time. */
+/* The bytes of entries that the apply half holds at most, in one span or in several. */
 #define NODE__APPLYING_BYTES_MAX ((size_t)16 * 1024 * 1024)
 
-/* Entries in one message, as upstream. */
+/* The bytes of entries in one message, as upstream. */
 #define NODE__MESSAGE_BYTES_MAX ((size_t)1024 * 1024)
-/* Entries sent to one follower and not yet acknowledged. The messages must last through a slow sync
- * there, since the follower's clients wait for what it has not been sent. */
+/* The entries that are sent to one follower and not yet acknowledged. The limits must outlast a
+ * slow sync of that follower, since its clients wait for the entries that it was not sent. */
 #define NODE__INFLIGHT_BYTES_MAX ((size_t)32 * 1024 * 1024)
 #define NODE__INFLIGHT_COUNT_MAX 4096
-/* Waiting proposals above which those of other members are dropped. */
+/* While more bytes of proposals than this wait, those of other members are dropped. */
 #define NODE__WAITING_BYTES_MAX ((size_t)64 * 1024 * 1024)
-#define NODE__FOLLOWERS_MAX     (2 * RAFT_MEMBERS_MAX)
 
 /* A request that raft has not taken yet. */
 struct node__waiting {
@@ -35,20 +33,20 @@ struct node__waiting {
     struct rcbuf *data;
     struct node_waiter *waiter; /* NULL: the member's own, or forwarded by another member */
     uint64_t repeat_id;         /* not 0: a repeat, whose waiter is in the apply half */
-    /* Not 0: it is dropped in any other term, and only a repeat is forwarded. */
+    /* Not 0: the request is dropped in any other term, and is forwarded only if it is a repeat. */
     raft_term term;
     int64_t start_ns;
 };
 
 /* The members that take marked proposals. */
 struct node__promises {
-    raft_id ids[NODE__FOLLOWERS_MAX];
+    raft_id ids[RAFT_FOLLOWERS_MAX];
     size_t count;
-    raft_id lost_id;       /* the leader whose connection has closed; nothing is forwarded to it, */
-    int64_t lost_until_ns; /* until then */
+    raft_id lost_id;       /* a leader whose connection has closed; 0: none */
+    int64_t lost_until_ns; /* until then, nothing is forwarded to `lost_id` */
 };
 
-/* What waits for one write. */
+/* The work that must not happen before the write `seq` is done. */
 struct node__ticket {
     uint64_t seq;
     struct raft_message *acks;
@@ -60,25 +58,6 @@ struct node__ticket {
     bool repairs; /* the write precedes the switch to a donor's store */
 };
 
-/* While the member's store is damaged. */
-struct node__repair {
-    raft_index needed_index; /* no older store will do */
-    int64_t since_ns;
-    bool said_no_donor;
-    bool unusable, abandoned; /* as in NODE_DAMAGED */
-    bool forced;              /* it has yet to apply the removals of --force-new-cluster */
-    /* The last request. */
-    raft_id donor; /* 0: none */
-    uint64_t serial;
-    raft_term term;
-    uint32_t turn;
-    int64_t ask_ns; /* of the next one */
-    /* The store that was accepted beside the log. It holds the receive slot. */
-    raft_index store_index; /* 0: none */
-    struct raft_conf_state conf;
-    bool syncing;
-};
-
 /* The last acknowledgement of entries, and this member's commit index at that time. */
 struct node__acked {
     raft_term term;
@@ -88,7 +67,7 @@ struct node__acked {
 
 /* This member's last vote, for itself or for another. */
 struct node__ballot {
-    uint64_t seq; /* of its write */
+    uint64_t seq; /* of the write that has the vote */
     raft_term term;
     uint64_t count;          /* of votes since there was a leader */
     uint64_t patience_ticks; /* left before the election timer runs */
@@ -96,24 +75,26 @@ struct node__ballot {
 
 /* The last report that the leader's process has ended. */
 struct node__suspicion {
-    raft_id id; /* 0: none, or it has proved false */
+    raft_id id; /* 0: no report, or the report has proved false */
     raft_term term;
-    uint32_t wait_ticks; /* of silence, left before it is believed */
+    uint32_t wait_ticks; /* of silence, left before the report is believed */
     uint64_t wary_ticks; /* left in which no report is believed at once */
 };
 
-/* Appends beyond the end of the log, each directly below the one before it. */
+/* Appends that arrived before the log had reached them. Each ends directly below the previous
+ * one. */
 struct node__early {
     struct raft_message *appends;
     struct node__window at;
     size_t bytes;
-    int64_t kept_ns; /* when the last one came */
+    int64_t kept_ns; /* when the last append was kept */
 };
 
 struct node_raft {
     struct node_raft_opts opts;
     const struct alloc *alloc;
     struct raft *core;
+    struct health *health; /* the self-management; see node/node_health.h */
     /* Awake time (doc/decisions/awake-time.md) advances by `tick_ns` at each tick, so counts of
      * ticks are on that clock too. Real time is for deadlines and contacts, and is as of the last
      * tick or request. */
@@ -121,7 +102,7 @@ struct node_raft {
     int64_t real_ns;
     int64_t timeout_ns;
 
-    /* Queues, each with its place in the vector. */
+    /* Queues. Each `_at` field is the window of the vector before it. */
     struct node_raft_output *out;
     struct node__window out_at;
     struct node__waiting *waiting;
@@ -132,17 +113,17 @@ struct node_raft {
     struct node__window ticket_at;
     uint64_t seq_next;
     uint64_t seq_done;                /* the last write that has completed */
-    struct raft_hard_state unwritten; /* not all zero: it goes with the next write */
-    int64_t rest_since_ns;            /* the first tick that it has waited through, or 0 */
+    struct raft_hard_state unwritten; /* unless all zero, added to the next write */
+    int64_t rest_since_ns;            /* the first tick that `unwritten` has waited, or 0 */
     struct node__acked acked;
     raft_index handed_index; /* the last entry that the apply half was given */
-    raft_index synced_told;  /* and the last that it knows to be in the WAL */
+    raft_index synced_told;  /* the last entry that the apply half knows to be in the WAL */
 
     /* The log (node_raft_log.c). */
     raft_index kept_index; /* applied entries in memory up to here are counted in `kept_bytes` */
     size_t kept_bytes;
     raft_index old_index;    /* entries up to here were applied a while ago */
-    raft_index ageing_index; /* takes its place at `ageing_until_ns` */
+    raft_index ageing_index; /* becomes `old_index` at `ageing_until_ns` */
     int64_t ageing_until_ns;
     size_t backlog_bound; /* bytes waiting for apply when last summed, plus all received since */
     raft_index floor_wanted;
@@ -158,27 +139,19 @@ struct node_raft {
     struct list moves; /* waiters of MoveLeader */
     size_t move_count;
     bool leaving;
-    struct node__rejoin rejoin;
     uint32_t handover_ticks; /* left for the handover */
     bool disk_full;          /* PERSISTs wait for space */
 
     /* Elections (node_raft_elect.c). */
     struct node__ballot ballot;
     struct node__suspicion suspicion;
-    raft_id failed_lead; /* given up early; 0 once there is a leader again */
+    raft_id failed_lead; /* a leader that was given up early; 0 once there is a new one */
     raft_term failed_term;
     uint32_t failover_ticks; /* left for the early election */
     raft_id removed_id;      /* the last member that was removed */
-    bool turn_due;           /* its pre-vote waits for the WAL */
+    bool turn_due;           /* this member's pre-vote waits for the WAL */
 
-    struct node__condition condition;
-    struct node__yielding yielding;
-    struct node__isolation isolation;
-    struct node__history history;
-    struct node__comparison comparison;
-    struct node__repair repair;
-
-    /* Reads: those of the running round, and those of the next. */
+    /* Linearizable reads: the waiters of the running round, and those of the next. */
     struct list round;
     struct list next_round;
     size_t read_count;
@@ -206,9 +179,9 @@ static inline int64_t node__raft_election_ns(const struct node_raft *n)
     return (int64_t)n->opts.election_ticks * n->opts.tick_ns;
 }
 
-/* Room for `more` outputs. Errors: E_NOMEM. */
+/* Reserves space for `more` outputs. Errors: E_NOMEM. */
 int node__out_reserve(struct node_raft *n, size_t more);
-/* These three must have room. */
+/* These three queue one output each, which must be reserved. */
 void node__out(struct node_raft *n, struct node_raft_output o);
 void node__out_note(struct node_raft *n, struct node_to_apply note);
 void node__out_error(struct node_raft *n, struct node_waiter *w, int error);
@@ -218,34 +191,30 @@ void node__propose_waiting(struct node_raft *n);
 void node__waiting_tick(struct node_raft *n, bool first);
 int node__own_proposal(struct node_raft *n, struct node_to_raft *note);
 int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m);
-/* Answers all of them; their outputs must be reserved. */
+/* Replies `error` to all waiting proposals. Their outputs must be reserved. */
 void node__fail_waiting(struct node_raft *n, int error);
 
 /* The log. */
 void node__log_init(struct node_raft *n, const struct raft_restored *restored);
-/* More entries are applied, or more of the applied ones are synced. */
+/* Frees old entries from memory, after more were applied, or more applied ones were synced. */
 void node__log_applied(struct node_raft *n);
-/* Counts the entries of the append `m`. False if apply is so far behind that it must be dropped. */
+/* Counts the entries of the append `m`. Returns false if apply lags so far that `m` must be
+ * dropped. */
 bool node__log_admits(struct node_raft *n, const struct raft_message *m);
 void node__log_conf_change(struct node_raft *n, const struct node_to_raft *note);
-/* Sends no entry up to `index` from the time that it is applied and synced. */
+/* Stops sending the entries up to `index`, as soon as that index is applied and synced. */
 void node__log_barrier(struct node_raft *n, raft_index index);
 void node__log_step(struct node_raft *n);
 
-/* Early appends. Keeps a copy of `m` if the log does not reach it. */
+/* Early appends. Keeps a copy of the append `m` if the log ends before its first entry. */
 void node__early_keep(struct node_raft *n, const struct raft_message *m);
-/* Gives the next one that the log reaches now, or returns false. */
+/* Gives the next kept append that the log reaches now, or returns false. */
 bool node__early_take(struct node_raft *n, struct raft_message *out);
 void node__early_tick(struct node_raft *n);
 void node__early_clear(struct node_raft *n);
 
-/* Leadership. `out` holds NODE__FOLLOWERS_MAX items. */
-bool node__is_voter(const struct node_raft *n, raft_id id);
-size_t node__follower_count(const struct node_raft *n);
-size_t node__followers(const struct node_raft *n, struct raft_progress_status *out);
+/* Leadership. */
 int node__may_promote(const struct node_raft *n, raft_id id);
-/* Returns the best voter without a reason to hand over to, or 0. */
-raft_id node__sound_successor(const struct node_raft *n);
 void node__lead_tick(struct node_raft *n);
 void node__lead_pump(struct node_raft *n);
 
@@ -258,22 +227,30 @@ void node__election_tick(struct node_raft *n);
 void node__election_pump(struct node_raft *n);
 /* Returns true if `m` grants a pre-vote for a term in which this member has voted since. */
 bool node__grant_is_stale(const struct node_raft *n, const struct raft_message *m);
-/* Member `id` was removed. If it leads, an election begins early. */
+/* Notes that member `id` was removed. If that member leads, an election begins early. */
 void node__election_removed(struct node_raft *n, raft_id id);
 
-/* Removal: put the commit index into the messages of an election, and read it there. */
+/* Removal: the messages of an election carry the commit index, so that a voter learns of a
+ * committed removal even without a leader. The first function writes the index, the second reads
+ * it. */
 void node__removal_tell(const struct node_raft *n, struct raft_message *m);
 void node__removal_hear(struct node_raft *n, const struct raft_message *m);
 
-/* Repair. The first two follow the notes NODE_DAMAGED and NODE_REPAIRED. */
+/* The adapter to `health` (node_health.c). node__health_new() sets `health`. Errors: E_NOMEM. */
+int node__health_new(struct node_raft *n);
+/* Must follow every change of a field that struct health_observation has. */
+void node__health_observe(struct node_raft *n);
+/* Performs the actions that `health` has asked for. Must follow every input that acts. */
+void node__health_act(struct node_raft *n);
+/* The first precedes raft's tick. The other two follow the tick of the snapshot transfers. */
+void node__health_tick(struct node_raft *n);
+void node__health_tick_repair(struct node_raft *n);
+void node__health_tick_isolation(struct node_raft *n);
+/* These two handle the notes NODE_DAMAGED and NODE_REPAIRED. */
 void node__repair_begin(struct node_raft *n, const struct node_to_raft *note);
 void node__repair_end(struct node_raft *n);
-void node__repair_tick(struct node_raft *n);
-/* Returns true if a snapshot that raft has no use for will replace the damaged store. */
-bool node__repair_accepts(struct node_raft *n, const struct raft_snapshot_meta *meta);
-/* Returns true, once, when the entries and the commit index of that store have been handed out.
- * node__repair_synced() follows their sync, with room for one output. Errors: E_NOMEM, E_INVAL. */
-bool node__repair_needs_sync(struct node_raft *n);
+/* Switches to the members of a donor's store, after the sync that health_repair_needs_sync() has
+ * asked for. One output must be reserved. Errors: E_NOMEM, E_INVAL. */
 int node__repair_synced(struct node_raft *n, struct errmsg *em);
 
 /* Reads. */

@@ -5,27 +5,6 @@
 
 /* --- followers -------------------------------------------------------------------------------- */
 
-size_t node__follower_count(const struct node_raft *n)
-{
-    const struct raft_conf_state *conf = raft_conf(n->core);
-    size_t count = (size_t)conf->voter_count + conf->learner_count;
-    ASSERT(count <= NODE__FOLLOWERS_MAX);
-    return count > 0 ? count - 1 : 0;
-}
-
-size_t node__followers(const struct node_raft *n, struct raft_progress_status *out)
-{
-    const struct raft_conf_state *conf = raft_conf(n->core);
-    size_t count = 0;
-    for (uint32_t i = 0; i < conf->voter_count + conf->learner_count; i++) {
-        raft_id id = i < conf->voter_count ? conf->voters[i]
-                                           : conf->learners[i - conf->voter_count];
-        if (id != n->opts.id && raft_progress(n->core, id, &out[count]) == 0) count++;
-    }
-    ASSERT(count <= NODE__FOLLOWERS_MAX);
-    return count;
-}
-
 int node__may_promote(const struct node_raft *n, raft_id id)
 {
     struct raft_status st;
@@ -35,22 +14,12 @@ int node__may_promote(const struct node_raft *n, raft_id id)
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
     if (raft_progress(n->core, id, &learner) < 0) return E_MEMBER_NOT_FOUND;
     if (!learner.learner) return E_MEMBER_NOT_LEARNER;
-    if (!node__standing_of(n, id).votes) return E_LEARNER_NOT_READY;
+    if (!health_member_standing(n->health, id).votes) return E_LEARNER_NOT_READY;
     /* Upstream's threshold: 90 % of the leader's log. */
     return learner.match >= st.stable - st.stable / 10 ? 0 : E_LEARNER_NOT_READY;
 }
 
 /* --- MoveLeader ------------------------------------------------------------------------------- */
-
-bool node__is_voter(const struct node_raft *n, raft_id id)
-{
-    const struct raft_conf_state *conf = raft_conf(n->core);
-    ASSERT(conf->voter_count <= RAFT_MEMBERS_MAX);
-    for (uint32_t i = 0; i < conf->voter_count; i++) {
-        if (conf->voters[i] == id) return true;
-    }
-    return false;
-}
 
 int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *waiter)
 {
@@ -59,7 +28,8 @@ int node_raft_move_leader(struct node_raft *n, raft_id to, struct node_waiter *w
     ASSERT(waiter != NULL);
     if (n->stopping) return E_STOPPED;
     if (st.state != RAFT_LEADER) return E_NOT_LEADER;
-    if (!node__is_voter(n, to) || (to != st.id && !node__standing_of(n, to).votes))
+    if (!raft_is_voter(n->core, to) ||
+        (to != st.id && !health_member_standing(n->health, to).votes))
         return E_BAD_LEADER_TRANSFEREE;
     if (n->move_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     int rc = raft_transfer_leader(n->core, to);
@@ -90,37 +60,13 @@ static void answer_moves(struct node_raft *n, raft_id lead)
 
 /* --- handing over ----------------------------------------------------------------------------- */
 
-/* Returns the voter with the longest log among those that replicate and have responded lately, or
- * 0. With `sound`, it must have no reason to step aside. `*any` is false if no voter replicates. */
-static raft_id best_successor(const struct node_raft *n, bool sound, bool *any)
-{
-    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
-    size_t count = node__followers(n, followers);
-    const struct raft_progress_status *best = NULL;
-    ASSERT(any != NULL);
-    *any = false;
-    for (size_t i = 0; i < count; i++) {
-        const struct raft_progress_status *f = &followers[i];
-        if (f->learner || f->state != RAFT_REPLICATE) continue;
-        *any = true;
-        if (sound && node__reasons_of(n, f->id) != 0) continue;
-        if (f->recent_active && (best == NULL || f->match > best->match)) best = f;
-    }
-    return best == NULL ? 0 : best->id;
-}
-
-raft_id node__sound_successor(const struct node_raft *n)
-{
-    bool any = false;
-    return best_successor(n, true, &any);
-}
-
 void node_raft_hand_over(struct node_raft *n)
 {
     struct raft_status st;
     raft_status(n->core, &st);
     ASSERT(n->opts.election_ticks > 0);
     n->leaving = true;
+    node__health_observe(n);
     n->failover_ticks = 0;
     n->handover_ticks = st.state == RAFT_LEADER ? n->opts.election_ticks : 0;
 }
@@ -131,10 +77,10 @@ static void handover_step(struct node_raft *n, const struct raft_status *st)
     ASSERT(n->leaving);
     bool any = st->lead == 0 || st->transferee != 0;
     if (n->handover_ticks > 0 && st->state == RAFT_LEADER && st->transferee == 0) {
-        raft_id to = best_successor(n, true, &any);
+        raft_id to = health_successor(n->health, true, &any);
         /* A sound voter may only seem inactive, until its next response. */
         bool waited = n->handover_ticks + 2 <= n->opts.election_ticks;
-        if (to == 0 && waited) to = best_successor(n, false, &any);
+        if (to == 0 && waited) to = health_successor(n->health, false, &any);
         if (to != 0) (void)raft_transfer_leader(n->core, to);
     }
     if (!any) n->handover_ticks = 0;

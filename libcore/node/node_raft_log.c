@@ -73,7 +73,7 @@ void node__log_applied(struct node_raft *n)
         n->kept_bytes += bytes;
         node_log_sizes_add(&n->sizes, n->kept_index, bytes - KEPT_ENTRY_OVERHEAD_BYTES);
     }
-    evict(n, node__follower_count(n) == 0 ? index : 0);
+    evict(n, raft_follower_count(n->core) == 0 ? index : 0);
 }
 
 /* Only committed entries count: they drain without the leader's help, so dropping cannot stall the
@@ -100,8 +100,8 @@ bool node__log_admits(struct node_raft *n, const struct raft_message *m)
 /* Whether a follower that is being sent a snapshot, or just was, needs entries up to `index`. */
 static bool floor_held(struct node_raft *n, raft_index index)
 {
-    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
-    size_t count = node__followers(n, followers);
+    struct raft_progress_status followers[RAFT_FOLLOWERS_MAX];
+    size_t count = raft_followers(n->core, followers);
     bool lagging = false;
     ASSERT(index > 0);
     for (size_t i = 0; i < count; i++) {
@@ -153,8 +153,8 @@ static void raise_floor(struct node_raft *n, const struct raft_status *st, raft_
 /* Returns the lowest index from `from` on that a follower may still ask for, or 0. */
 static raft_index needed_from(const struct node_raft *n, raft_index from)
 {
-    struct raft_progress_status followers[NODE__FOLLOWERS_MAX];
-    size_t count = node__followers(n, followers);
+    struct raft_progress_status followers[RAFT_FOLLOWERS_MAX];
+    size_t count = raft_followers(n->core, followers);
     raft_index lowest = 0;
     ASSERT(from > 0);
     for (size_t i = 0; i < count; i++) {
@@ -222,16 +222,16 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     struct raft_status before;
     struct raft_status after;
     raft_status(n->core, &before);
-    if (node__abstains(n) || !node__blank_admits(n, m)) return false;
+    if (health_abstains(n->health) || !health_admits_message_if_blank(n->health, m)) return false;
     if (n->stopping || n->disk_full) return false;
     /* raft takes the sender of a snapshot for the leader, which a donor need not be. */
     bool of_leader = !m->reject || (m->from == before.lead && m->term == before.hard_state.term);
     if (of_leader && raft_step(n->core, m) < 0) return false;
     raft_status(n->core, &after);
-    if (after.first == before.first) return node__repair_accepts(n, &m->snapshot->meta);
+    if (after.first == before.first) return health_repair_accepts(n->health, &m->snapshot->meta);
     n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
     node_log_sizes_reset(&n->sizes, n->kept_index);
-    n->comparison.conflict = (struct node__conflict){0}; /* that entry is replaced */
+    health_log_replaced(n->health);
     return true;
 }

@@ -10,7 +10,7 @@ static int enqueue(struct node_raft *n, struct node__waiting w)
 {
     ASSERT(w.waiter == NULL || w.data != NULL);
     if (n->waiting_at.end - n->waiting_at.head >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
-    if (!node__condition_admits(n, rcbuf_bytes(w.data).len)) return E_TOO_MANY_REQUESTS;
+    if (!health_admits_proposal(n->health, rcbuf_bytes(w.data).len)) return E_TOO_MANY_REQUESTS;
     void *v = n->waiting;
     int rc = node__reserve(n->alloc, &v, &n->waiting_at, 1, sizeof *n->waiting);
     n->waiting = v;
@@ -42,7 +42,7 @@ int node_raft_propose(struct node_raft *n, const struct node_request *req)
 {
     ASSERT(req->waiter != NULL && req->waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
-    if (n->condition.now.refuses || node__isolation_refuses(n, req->waiter)) return E_STEPPED_ASIDE;
+    if (health_refuses(n->health, req->waiter->moves)) return E_STEPPED_ASIDE;
     if (n->disk_full) return E_QUOTA;
     if (backlog_full(n, req->kind)) return E_TOO_MANY_REQUESTS;
     enum raft_entry_type type = is_conf_change(req->kind) ? RAFT_ENTRY_CONF_CHANGE
@@ -239,7 +239,7 @@ void node__propose_waiting(struct node_raft *n)
     size_t total = n->waiting_at.end - n->waiting_at.head;
     ASSERT(n->waiting_at.head <= n->waiting_at.end);
     /* The first proposal publishes the member's URLs, which tell the others that it has run. */
-    if (total == 0 || node__is_blank(n)) return;
+    if (total == 0 || health_is_blank(n->health)) return;
     struct raft_status st;
     raft_status(n->core, &st);
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;
@@ -260,7 +260,8 @@ void node__propose_waiting(struct node_raft *n)
  * DeadlineExceeded after T." */
 static int end_of_wait(const struct node_raft *n, const struct node__waiting *w)
 {
-    if (w->waiter != NULL && w->waiter->moves && n->isolation.now.isolated) return E_STEPPED_ASIDE;
+    if (w->waiter != NULL && w->waiter->moves && health_is_isolated(n->health))
+        return E_STEPPED_ASIDE;
     if (w->waiter != NULL && n->lead_told == 0 && node__is_unwanted(w->waiter)) return E_CANCELED;
     return n->real_ns - w->start_ns >= n->timeout_ns || is_stranded(n, w) ? E_DEADLINE_EXCEEDED : 0;
 }

@@ -21,7 +21,7 @@ int node_raft_read(struct node_raft *n, struct node_waiter *waiter)
 {
     ASSERT(waiter->request_id != 0);
     if (n->stopping) return E_STOPPED;
-    if (n->condition.now.refuses || node__isolation_refuses(n, waiter)) return E_STEPPED_ASIDE;
+    if (health_refuses(n->health, waiter->moves)) return E_STEPPED_ASIDE;
     if (n->read_count >= NODE_WAITING_MAX) return E_TOO_MANY_REQUESTS;
     waiter->start_ns = n->real_ns;
     waiter->read = true;
@@ -83,16 +83,6 @@ void node__reads_fail_list(struct node_raft *n, struct list *head, int error)
         ASSERT(n->read_count > 0);
         n->read_count--;
     }
-}
-
-void node__reads_send_away(struct node_raft *n)
-{
-    struct list moving;
-    if (node__out_reserve(n, n->read_count) < 0) return;
-    list_init(&moving);
-    node__take_moving(&n->round, &moving);
-    node__take_moving(&n->next_round, &moving);
-    node__reads_fail_list(n, &moving, E_STEPPED_ASIDE);
 }
 
 void node__reads_leader_changed(struct node_raft *n)

@@ -2,12 +2,12 @@
 #include "node/node_read.h"
 
 #include "base/assert.h"
-#include "node/node_condition.h"
+#include "health/condition.h"
 
 /* The round also refuses the read of a member that has stepped aside. */
 static bool needs_round(const struct node_status *s)
 {
-    return !node_reads_alone(s) || node_condition(s).refuses;
+    return !node_reads_alone(s) || health_condition(&s->health).refuses;
 }
 
 int node_read_view(const struct node_status *s, struct mvcc *m, int64_t revision,

@@ -1,14 +1,14 @@
 /* Checks before a change of members is proposed (node/node_reconfig.h). */
 #include "node/node_reconfig.h"
 
-#include "node/node_condition.h"
+#include "health/condition.h"
 #include "node/node_int.h"
 
 static bool votes(const struct node_reach *r, uint64_t id)
 {
     if (r->status == NULL) return true;
-    if (id == r->own_id) return node_standing(node_condition(r->status).reasons).votes;
-    return node_standing_of(r->status, id).votes;
+    if (id == r->own_id) return health_standing(health_condition(&r->status->health).reasons).votes;
+    return health_standing_of(&r->status->health, id).votes;
 }
 
 /* For the changes that lead to the replacement of a member that has stepped aside. */

@@ -91,3 +91,10 @@ enum node_admission node_space_admit(const struct node_growth *g)
     if (g->alarm) return NODE_ADMIT_ALARM;
     return g->bytes <= g->room || g->consent ? NODE_ADMIT : NODE_ADMIT_RAISE;
 }
+
+bool node_disk_alarm_may_end(const struct health_status *status, int64_t room)
+{
+    const struct health_condition c = health_condition(status);
+    const bool has_room = room >= NODE_BALLAST_BYTES && !health_has_reason(c, HEALTH_DISK_FULL);
+    return atomic_load(&status->disk_alarm) && !c.refuses && (has_room || c.consent);
+}

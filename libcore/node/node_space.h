@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "health/condition.h"
+
 #define NODE_MIB INT64_C(1048576)
 /* The ballast at rest: enough for deletions and a compaction. Growth does not use it. */
 #define NODE_BALLAST_BYTES (16 * NODE_MIB)
@@ -63,12 +65,16 @@ bool node_space_cramped(const struct node_space_facts *f);
 /* Returns the size to which a ballast below NODE_BALLAST_BYTES can be refilled. */
 int64_t node_space_ballast_refill(const struct node_space_facts *f);
 
+/* Returns true if the member has raised NOSPACE only for its disk, and now has enough `room` not to
+ * raise the alarm again at once, or may step aside instead. */
+bool node_disk_alarm_may_end(const struct health_status *status, int64_t room);
+
 /* A request that grows the store, and the member that it has come to. */
 struct node_growth {
     int64_t bytes; /* with all that was admitted before it and is not in the WAL yet */
     int64_t room;
     bool wal_stalled;
-    bool consent; /* as in struct node_condition */
+    bool consent; /* as in struct health_condition */
     bool alarm;   /* NOSPACE is active, and the member is frugal or not alone */
 };
 

@@ -71,13 +71,25 @@ static void check_wanted(const struct node_raft *n, const struct raft_status *st
     ASSERT(st->id == n->opts.id);
     if (n->stopping) give_up(a, "the member is stopping");
     if (n->disk_full) give_up(a, "the disk is full");
-    if (node__abstains(n)) give_up(a, "the member has stepped aside");
+    if (health_abstains(n->health)) give_up(a, "the member has stepped aside");
     if (a->term < st->hard_state.term) give_up(a, "its sender is no longer the leader");
 }
 
 static bool installs(const struct node_raft *n)
 {
-    return n->transfers.installing != 0 || n->repair.store_index != 0;
+    return n->transfers.installing != 0 || health_repair_index(n->health) != 0;
+}
+
+bool node__transfer_arrives(const struct node_raft *n)
+{
+    return !list_empty(&n->transfers.arrivals) || n->transfers.installing != 0;
+}
+
+bool node__transfer_progresses(const struct node_raft *n)
+{
+    const struct node__transfers *t = &n->transfers;
+    if (list_empty(&t->arrivals)) return t->installing != 0;
+    return arrival_at(t->arrivals.next)->silent_ticks < n->opts.election_ticks;
 }
 
 static bool take_arrival(struct node_raft *n, struct node_arrival *a, struct node_transfer *out)
@@ -198,8 +210,9 @@ static bool receiver_tick(struct node_raft *n, const struct raft_status *st,
     bool leads = st->state == RAFT_LEADER && raft_progress(n->core, r->id, &pr) == 0;
     r->silent_ticks = pr.recent_active ? 0 : r->silent_ticks + 1;
     if (r->sending && r->donates) {
-        const struct node_condition theirs = {.reasons = node__reasons_of(n, r->id)};
-        if (!node_has_reason(theirs, NODE_STORE_DAMAGED))
+        const struct health_condition theirs = {
+            .reasons = health_reported_reasons(n->health, r->id)};
+        if (!health_has_reason(theirs, HEALTH_STORE_DAMAGED))
             r->cancel_why = "the member no longer asks for it";
         return true;
     }

@@ -33,6 +33,12 @@ void node__transfers_tick(struct node_raft *n);
  * names an arrival that has ended. */
 bool node__transfers_take(struct node_raft *n, struct node_transfer *out);
 
+/* Returns true while a snapshot waits for the receive slot, is received, or is installed. */
+bool node__transfer_arrives(const struct node_raft *n);
+
+/* Likewise, but returns false if the snapshot's sender has been silent for an election timeout. */
+bool node__transfer_progresses(const struct node_raft *n);
+
 /* Raft wants to send a snapshot. Returns false if the message must be dropped. */
 bool node__transfer_begins(struct node_raft *n, raft_id to);
 

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 /* Each slot has a range of offsets with at most one lock of a process in it. */
-enum slot { WANTED, INTERVAL, HISTORY, BEAT };
+enum slot { WANTED, INTERVAL, LINEAGE, BEAT };
 
 enum { ARCHIVERS_MAX = 16 }; /* of one member, whose positions are compared */
 
@@ -85,7 +85,7 @@ bool pulse_wanted(const struct pulse *p, uint64_t *segment)
 
 void pulse_publish(const struct pulse *p, struct pulse_beat beat)
 {
-    put(p, HISTORY, (struct pair){beat.history_id >> 32, (uint32_t)beat.history_id});
+    put(p, LINEAGE, (struct pair){beat.lineage_id >> 32, (uint32_t)beat.lineage_id});
     put(p, BEAT, (struct pair){(uint64_t)beat.mono_ms, beat.index});
 }
 
@@ -102,7 +102,7 @@ int64_t pulse_interval_ms(const struct pulse *p)
 struct pulse_beat pulse_read(const struct pulse *p)
 {
     const struct pair beat = get(p, BEAT);
-    const struct pair history = get(p, HISTORY);
+    const struct pair lineage = get(p, LINEAGE);
     return (struct pulse_beat){(int64_t)beat.first, beat.second,
-                               history.first << 32 | history.second};
+                               lineage.first << 32 | lineage.second};
 }

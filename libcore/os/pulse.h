@@ -21,7 +21,7 @@ struct pulse {
 struct pulse_beat {
     int64_t mono_ms; /* of CLOCK_MONOTONIC; 0: there is none */
     uint64_t index;
-    uint64_t history_id; /* 0: unknown */
+    uint64_t lineage_id; /* 0: unknown */
 };
 
 void pulse_close(struct pulse *p);

@@ -35,7 +35,7 @@ void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES])
 size_t peer__fields(struct peer_transport *t, const char *name, const char *value,
                     struct http1_field out[PEER_FIELDS_MAX])
 {
-    enum { COMMON = PEER_FIELDS_MAX - PEER_HISTORY_FIELDS };
+    enum { COMMON = PEER_FIELDS_MAX - PEER_LINEAGE_FIELDS };
     const char *const texts[COMMON][2] = {
         {"X-Server-From", t->id_text},
         {"X-Server-Version", t->version},
@@ -47,7 +47,7 @@ size_t peer__fields(struct peer_transport *t, const char *name, const char *valu
     for (size_t i = 0; i < COMMON; i++) {
         out[i] = (struct http1_field){bytes_str(texts[i][0]), bytes_str(texts[i][1])};
     }
-    return COMMON + peer__history_fields(t, &out[COMMON]);
+    return COMMON + peer__lineage_fields(t, &out[COMMON]);
 }
 
 int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,

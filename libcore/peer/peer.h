@@ -44,8 +44,8 @@ struct peer_batch {
     size_t count;
 };
 
-/* The history of a member and the extent of its data, which the transport only carries. */
-struct peer_history {
+/* The lineage of a member and the extent of its data, which the transport only carries. */
+struct peer_lineage {
     uint64_t origin, branch;          /* all zero: none */
     uint64_t revision, keys, written; /* likewise */
 };
@@ -53,7 +53,7 @@ struct peer_history {
 /* The other side of a raft request or of its refusal. It has this member's cluster ID. */
 struct peer_contact {
     raft_id id;
-    struct peer_history history;
+    struct peer_lineage lineage;
     bool removed; /* by peer_remove() */
     bool claims;  /* it is not a peer, and the request is a heartbeat for this member */
 };
@@ -106,9 +106,9 @@ struct peer_opts {
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);
-    /* Return this member's history, and whether raft traffic may pass to and from `contact`.
+    /* Return this member's lineage, and whether raft traffic may pass to and from `contact`.
      * Called in the same way. Both or neither may be NULL. */
-    struct peer_history (*history)(void *arg);
+    struct peer_lineage (*lineage)(void *arg);
     bool (*admits)(void *arg, const struct peer_contact *contact);
     struct peer_handler handler; /* every callback but on_promise is required */
 };

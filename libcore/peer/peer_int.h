@@ -16,7 +16,7 @@
 enum {
     PEER_ID_TEXT_BYTES = 17,
     PEER_VERSION_BYTES_MAX = 64,
-    PEER_HISTORY_FIELDS = 2,
+    PEER_LINEAGE_FIELDS = 2,
     PEER_FIELDS_MAX = 8, /* of a request of ours */
     /* Received messages that the owner has not released. Appends pause first, so that votes and
      * heartbeats still arrive. */
@@ -143,7 +143,7 @@ struct peer_transport {
     uint64_t stop_ns; /* when flushing ends; 0: not stopping */
     bool down;        /* everything is closed; remaining tasks only clean up */
     struct log_limit mismatch_lines;
-    char history_text[2 * PEER_ID_TEXT_BYTES];
+    char lineage_text[2 * PEER_ID_TEXT_BYTES];
     char data_text[3 * PEER_ID_TEXT_BYTES];
     struct peer_acceptor acceptors[PEER_LISTENERS_MAX];
     struct list members; /* removed ones last */
@@ -172,15 +172,15 @@ void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES]);
 int peer__urls_join(struct buf *out, const struct alloc *alloc, const char *const *urls,
                     size_t count);
 
-/* --- peer_history.c --------------------------------------------------------------------------- */
+/* --- peer_lineage.c --------------------------------------------------------------------------- */
 
-#define PEER_HISTORY_HEADER "X-Etcd-C-History"
+#define PEER_LINEAGE_HEADER "X-Etcd-C-History"
 #define PEER_DATA_HEADER    "X-Etcd-C-Data"
 
-/* Fills the headers with this member's history, valid until the next call. Returns their number. */
-size_t peer__history_fields(struct peer_transport *t, struct http1_field out[PEER_HISTORY_FIELDS]);
+/* Fills the headers with this member's lineage, valid until the next call. Returns their number. */
+size_t peer__lineage_fields(struct peer_transport *t, struct http1_field out[PEER_LINEAGE_FIELDS]);
 /* Reads the values of the two headers. One that is missing or malformed gives zeros. */
-struct peer_history peer__history_parse(struct bytes history, struct bytes data);
+struct peer_lineage peer__lineage_parse(struct bytes lineage, struct bytes data);
 /* Shows `contact` to the owner. Returns false if no raft traffic may pass. */
 bool peer__admits(struct peer_transport *t, const struct peer_contact *contact);
 

@@ -144,7 +144,7 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
     }
     const struct peer_contact contact = {
         .id = m->id,
-        .history = peer__history_parse(peer_response_get(resp, PEER_HISTORY_HEADER),
+        .lineage = peer__lineage_parse(peer_response_get(resp, PEER_LINEAGE_HEADER),
                                        peer_response_get(resp, PEER_DATA_HEADER))};
     if (bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"), bytes_str(t->cluster_text)))
         (void)peer__admits(t, &contact);

@@ -9,7 +9,7 @@
 #define STREAM_PREFIX "/raft/stream/"
 
 enum {
-    RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 2 + PEER_HISTORY_FIELDS,
+    RESPONSE_FIELDS_MAX = PEER_ERROR_FIELDS + 2 + PEER_LINEAGE_FIELDS,
     HEARTBEAT_BYTES_MAX = 1024
 };
 
@@ -64,7 +64,7 @@ static void add_fields(const struct peer_conn *c, struct http1_response *r,
     }
     fields[r->field_count++] = field("X-Etcd-Cluster-Id", c->t->cluster_text);
     if (c->route == &STREAM) fields[r->field_count++] = field("X-Server-Version", c->t->version);
-    if (r->status == 412) r->field_count += peer__history_fields(c->t, &fields[r->field_count]);
+    if (r->status == 412) r->field_count += peer__lineage_fields(c->t, &fields[r->field_count]);
 }
 
 void peer__respond(struct peer_conn *c, int status, const char *text)
@@ -136,10 +136,10 @@ static bool is_own_heartbeat(const struct peer_conn *c)
 }
 
 /* The owner logs a refusal. */
-static bool shares_history(struct peer_conn *c)
+static bool shares_lineage(struct peer_conn *c)
 {
     struct peer_contact from = {
-        .history = peer__history_parse(http1_request_get(c->req, PEER_HISTORY_HEADER),
+        .lineage = peer__lineage_parse(http1_request_get(c->req, PEER_LINEAGE_HEADER),
                                        http1_request_get(c->req, PEER_DATA_HEADER))};
     (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from.id, NULL);
     const struct peer_member *m = peer__member_find(c->t, from.id);
@@ -165,7 +165,7 @@ static bool admit(struct peer_conn *c)
                          bytes_str(c->t->cluster_text))) {
         log_mismatch(c, "request cluster ID mismatch", "X-Etcd-Cluster-ID");
         peer__respond(c, 412, "cluster ID mismatch");
-    } else if (!shares_history(c)) {
+    } else if (!shares_lineage(c)) {
         peer__respond(c, 412, "history mismatch");
     } else {
         return true;

@@ -20,11 +20,11 @@
 #include "env/clock.h"
 #include "grpc/grpc.h"
 #include "grpc/grpc_failover.h"
+#include "health/condition.h"
+#include "health/isolation.h"
 #include "http1/http1.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
-#include "node/node_condition.h"
-#include "node/node_isolation.h"
 #include "node/node_lease.h"
 #include "node/node_read.h"
 #include "os/actor.h"
@@ -88,7 +88,7 @@ struct rpc_status {
     uint64_t db_in_use_bytes;
     uint64_t db_plain_bytes; /* without compression */
     int64_t quota_bytes;     /* as configured, 0 resolved to its meaning */
-    struct node_condition condition;
+    struct health_condition condition;
     bool is_learner;
     bool stopping;
     bool defragmenting; /* and the gate says that health has to tell of it */

@@ -1,5 +1,6 @@
 /* Decides what a member may answer; see rpc_admit.h. */
 #include "rpc/rpc_admit.h"
+#include "health/lineage.h"
 
 #include "base/assert.h"
 #include "rpc/rpc_int.h"
@@ -9,12 +10,12 @@ bool rpc_is_catching_up(const struct rpc_member *m)
     return m->published != NULL && !atomic_load(m->published);
 }
 
-static enum rpc_state state_of(struct node_condition c)
+static enum rpc_state state_of(struct health_condition c)
 {
-    const bool diverged = node_has_reason(c, NODE_DIVERGED);
-    if (c.blocked || (diverged && node_has_reason(c, NODE_STORE_DAMAGED))) return RPC_CLOSED;
+    const bool diverged = health_has_reason(c, HEALTH_DIVERGED);
+    if (c.blocked || (diverged && health_has_reason(c, HEALTH_STORE_DAMAGED))) return RPC_CLOSED;
     if (diverged) return RPC_DIVERGED;
-    if (node_is_closed(c)) return c.no_donor ? RPC_INTACT_KEYS : RPC_CLOSED;
+    if (health_is_closed(c)) return c.no_donor ? RPC_INTACT_KEYS : RPC_CLOSED;
     return c.refuses ? RPC_FROZEN : RPC_SERVING;
 }
 
@@ -24,12 +25,14 @@ enum rpc_state rpc_state(const struct rpc_thread *t)
 {
     const struct node_status *node = t->member->node;
     if (node == NULL) return RPC_SERVING;
-    const struct node_condition c = node_condition(node);
-    if (atomic_load(&node->stand_in)) return RPC_UNKNOWING;
+    const struct health_condition c = health_condition(&node->health);
+    if (atomic_load(&node->health.stand_in)) return RPC_UNKNOWING;
     if (!rpc_is_catching_up(t->member)) return state_of(c);
-    if (node_has_reason(c, NODE_STORE_DAMAGED)) return c.goes_on ? RPC_INTACT_KEYS : state_of(c);
-    if (!node_holding(&node->history.holding).written) return RPC_EMPTY;
-    const bool stopped = node_has_reason(c, NODE_DIVERGED) || node_has_reason(c, NODE_FILES_GONE);
+    if (health_has_reason(c, HEALTH_STORE_DAMAGED))
+        return c.goes_on ? RPC_INTACT_KEYS : state_of(c);
+    if (!health_holding(&node->health.lineage.holding).written) return RPC_EMPTY;
+    const bool stopped = health_has_reason(c, HEALTH_DIVERGED) ||
+                         health_has_reason(c, HEALTH_FILES_GONE);
     return stopped ? state_of(c) : RPC_UNKNOWING;
 }
 

@@ -424,7 +424,8 @@ static bool logs_in_locally(const struct rpc_call *c)
 {
     const struct password_job *j = c->state;
     const struct node_status *node = c->t->member->node;
-    if (node == NULL || !node_has_reason(node_condition(node), NODE_FILES_GONE)) return false;
+    if (node == NULL || !health_has_reason(health_condition(&node->health), HEALTH_FILES_GONE))
+        return false;
     return j->one_endpoint || atomic_load(&node->sole_voter) || atomic_load(&node->lead) == 0;
 }
 

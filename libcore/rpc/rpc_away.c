@@ -85,12 +85,12 @@ void rpc__away_count(struct rpc_call *c, struct bytes msg)
 
 static void turn_away(const struct rpc_thread *t, struct grpc_call *call)
 {
-    const struct node_condition c = node_condition(t->member->node);
+    const struct health_condition c = health_condition(&t->member->node->health);
     const char *cause = RPC_CATCHING_UP_TEXT;
     char reason[256];
-    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
-        const struct node_reason_row *row = node_reason_row(r);
-        if (node_has_reason(c, r) && row->check != NULL) cause = row->text;
+    for (enum health_reason r = 0; r < HEALTH_REASONS; r++) {
+        const struct health_reason_row *row = health_reason_row(r);
+        if (health_has_reason(c, r) && row->check != NULL) cause = row->text;
     }
     (void)snprintf(reason, sizeof reason, "%s (%s)", err_text(E_STEPPED_ASIDE), cause);
     grpc_call_turn_away(call, bytes_str(reason));

@@ -1,4 +1,4 @@
-/* Carries out what node/node_isolation.h decides: holds refusals, and ends streams.
+/* Carries out what health/isolation.h decides: holds refusals, and ends streams.
  *
  * The timer runs only while the member is isolated or has refused a call. */
 #include "base/map.h"
@@ -17,18 +17,20 @@ static int64_t timeout_ns(const struct rpc_thread *t)
 
 static int64_t hold_ns(const struct rpc_thread *t)
 {
-    return node_refusal_hold_ns(timeout_ns(t));
+    return health_refusal_hold_ns(timeout_ns(t));
 }
 
-struct node_isolation rpc__isolation(const struct rpc_thread *t)
+struct health_isolation rpc__isolation(const struct rpc_thread *t)
 {
-    return t->member->node != NULL ? node_isolation(t->member->node) : (struct node_isolation){0};
+    return t->member->node != NULL ? health_isolation(&t->member->node->health)
+                                   : (struct health_isolation){0};
 }
 
 static bool refuses(const struct rpc_thread *t)
 {
     const struct node_status *node = t->member->node;
-    return node != NULL && (node_isolation(node).isolated || node_condition(node).refuses);
+    return node != NULL &&
+           (health_isolation(&node->health).isolated || health_condition(&node->health).refuses);
 }
 
 static void arm(struct rpc_thread *t)
@@ -129,10 +131,10 @@ void rpc__failover_request(struct rpc_call *c, struct bytes msg)
     if (f->retries == NULL) return;
     arm(t);
     const uint64_t call = rpc__failover_key(c, (uintptr_t)grpc_call_conn(c->call), msg);
-    const enum node_try fate = node_retry(f->retries, rpc__isolation(t), call, hurried_client(c),
-                                          rpc__now(t), timeout_ns(t));
-    if (fate == NODE_TRY_STAYS) c->failover.client = GRPC_FAILOVER_NONE;
-    c->failover.unheld = fate == NODE_TRY_REFUSED;
+    const enum health_try fate = health_retry(f->retries, rpc__isolation(t), call,
+                                              hurried_client(c), rpc__now(t), timeout_ns(t));
+    if (fate == HEALTH_TRY_STAYS) c->failover.client = GRPC_FAILOVER_NONE;
+    c->failover.unheld = fate == HEALTH_TRY_REFUSED;
 }
 
 /* --- refusals --------------------------------------------------------------------------------- */
@@ -232,7 +234,7 @@ static int verdict(struct rpc_call *c, bool starved, int64_t now_ns)
 /* The end of one call may end others, so each is put back before it is checked. */
 static void check_watched(struct rpc_thread *t, int64_t now_ns)
 {
-    const struct node_isolation i = rpc__isolation(t);
+    const struct health_isolation i = rpc__isolation(t);
     struct list due;
     struct list *at = NULL;
     if (!i.isolated || now_ns - t->failover.swept_ns < hold_ns(t)) return;

@@ -3,7 +3,7 @@
 #ifndef RPC_RPC_FAILOVER_INT_H
 #define RPC_RPC_FAILOVER_INT_H
 
-#include "node/node_isolation.h"
+#include "health/isolation.h"
 #include "rpc/rpc.h"
 
 struct rpc_call;
@@ -28,9 +28,9 @@ struct rpc_fresh {
 };
 
 struct rpc_failover_thread {
-    struct list watched;          /* streams and lease queries that an isolation may end */
-    struct rpc_wait *held;        /* refusals, by `next` */
-    struct node_retries *retries; /* NULL while the member serves */
+    struct list watched;            /* streams and lease queries that an isolation may end */
+    struct rpc_wait *held;          /* refusals, by `next` */
+    struct health_retries *retries; /* NULL while the member serves */
     struct rpc_fresh fresh;
     struct loop_timer *timer;
     bool armed;
@@ -43,7 +43,7 @@ int rpc__failover_init(struct rpc_thread *t);
 void rpc__failover_deinit(struct rpc_thread *t);
 
 /* Returns the member's isolation. */
-struct node_isolation rpc__isolation(const struct rpc_thread *t);
+struct health_isolation rpc__isolation(const struct rpc_thread *t);
 
 /* Begins to check the thread's calls if the member is isolated. */
 void rpc__failover_wake(struct rpc_thread *t);

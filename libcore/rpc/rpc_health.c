@@ -20,9 +20,9 @@ bool rpc_is_healthy(const struct rpc_member *m)
 {
     struct rpc_status s;
     m->status(m->arg, &s);
-    if (rpc_is_catching_up(m) || (m->node != NULL && node_isolation(m->node).others_led))
+    if (rpc_is_catching_up(m) || (m->node != NULL && health_isolation(&m->node->health).others_led))
         return false;
-    return !s.stopping && !s.defragmenting && node_is_ready(s.condition);
+    return !s.stopping && !s.defragmenting && health_is_ready(s.condition);
 }
 
 static uint8_t status_of(const struct rpc_thread *t)
@@ -103,7 +103,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     t->member->status(t->member->arg, &s);
     rpc__failover_wake(t);
     if (s.condition.refuses) rpc__watch_drain(t, E_STEPPED_ASIDE);
-    if (node_is_closed(s.condition)) rpc__keepalives_drain(t);
+    if (health_is_closed(s.condition)) rpc__keepalives_drain(t);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
         struct health_watch *w = (struct health_watch *)(void *)at;

@@ -244,21 +244,21 @@ static bool asks_liveness(const struct question *q)
 }
 
 /* Returns the first reason that fails the probe, or NULL. */
-static const struct node_reason_row *failing_reason(const struct rpc_member *m,
-                                                    const struct question *q)
+static const struct health_reason_row *failing_reason(const struct rpc_member *m,
+                                                      const struct question *q)
 {
-    static const struct node_reason_row CATCHING_UP = {.text = RPC_CATCHING_UP_TEXT,
-                                                       .check = "caught_up"};
+    static const struct health_reason_row CATCHING_UP = {.text = RPC_CATCHING_UP_TEXT,
+                                                         .check = "caught_up"};
     struct rpc_status s;
     m->status(m->arg, &s);
-    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
-        const struct node_reason_row *row = node_reason_row(r);
-        if (!node_is_impaired_by(s.condition, r) || row->check == NULL) continue;
-        if (asks_liveness(q) && (r != NODE_DISK_FULL || q->page == PAGE_LIVEZ)) continue;
+    for (enum health_reason r = 0; r < HEALTH_REASONS; r++) {
+        const struct health_reason_row *row = health_reason_row(r);
+        if (!health_is_impaired_by(s.condition, r) || row->check == NULL) continue;
+        if (asks_liveness(q) && (r != HEALTH_DISK_FULL || q->page == PAGE_LIVEZ)) continue;
         if (row->alarm != NULL && query_has(q->query, "exclude", row->alarm)) continue;
         if (!query_has(q->query, "exclude", row->check)) return row;
     }
-    const bool only_behind = node_is_ready(s.condition) && rpc_is_catching_up(m);
+    const bool only_behind = health_is_ready(s.condition) && rpc_is_catching_up(m);
     return only_behind && !asks_liveness(q) ? &CATCHING_UP : NULL;
 }
 
@@ -266,7 +266,7 @@ static const struct node_reason_row *failing_reason(const struct rpc_member *m,
 static const char *read_refusal(const struct rpc_thread *t, const struct question *q,
                                 bool linearizable)
 {
-    const struct node_reason_row *row = failing_reason(t->member, q);
+    const struct health_reason_row *row = failing_reason(t->member, q);
     if (row == NULL) return "";
     const enum rpc_state state = rpc_state(t);
     const bool refused = rpc_admit(state, rpc_method_find("etcdserverpb.KV", "Range")) < 0 ||
@@ -315,7 +315,7 @@ static const char *health_reason(const struct rpc_member *m, const struct questi
     struct rpc_status s;
     m->status(m->arg, &s);
     const char *reason = alarm_reason(m, q->query);
-    const struct node_reason_row *row = failing_reason(m, q);
+    const struct health_reason_row *row = failing_reason(m, q);
     if (reason[0] == '\0' && row != NULL) reason = row->text;
     if (reason[0] == '\0' && !serializable && s.leader == 0) reason = "RAFT NO LEADER";
     return reason;
@@ -372,7 +372,7 @@ static const char *check_run(const struct rpc_thread *t, const struct question *
         return read_rc < 0 ? err_text(read_rc) : read_refusal(t, q, true);
     if (check == CHECK_SERIALIZABLE_READ) return read_refusal(t, q, false);
     /* Where upstream raises the alarm, this member steps aside. */
-    if (node_is_closed(s.condition) && failing_reason(m, q) != NULL)
+    if (health_is_closed(s.condition) && failing_reason(m, q) != NULL)
         return "its data cannot be trusted";
     struct alarms *alarms = m->alarms(m->arg);
     bool corrupt = alarm_has(alarms, ALARM_CORRUPT);
@@ -390,8 +390,8 @@ static void count_check(const struct rpc_member *m, enum page page, size_t check
 }
 
 /* Upstream has no such checks, so they are listed only when they fail, and have no paths. */
-static const struct node_reason_row *disk_fault(const struct rpc_member *m,
-                                                const struct question *q)
+static const struct health_reason_row *disk_fault(const struct rpc_member *m,
+                                                  const struct question *q)
 {
     bool whole_page = q->page != PAGE_HEALTH && q->path.len == strlen(page_path(q->page));
     return whole_page ? failing_reason(m, q) : NULL;
@@ -413,7 +413,7 @@ static void checks_done(struct answer *a, const struct question *q, int read_rc)
         count_check(a->face->t->member, q->page, i, reason[0] == '\0');
         good = good && reason[0] == '\0';
     }
-    const struct node_reason_row *fault = disk_fault(a->face->t->member, q);
+    const struct health_reason_row *fault = disk_fault(a->face->t->member, q);
     if (fault != NULL) {
         len += (size_t)snprintf(body + len, sizeof body - len, "[-]%s failed: %s\n", fault->check,
                                 fault->text);

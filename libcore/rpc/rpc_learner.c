@@ -22,6 +22,6 @@ bool rpc__has_leader(const struct rpc_thread *t)
     m->status(m->arg, &s);
     if (s.leader == 0 || !s.is_learner) return s.leader != 0;
     /* A learner never campaigns, so raft does not forget a leader that has gone silent. */
-    const struct node_isolation i = rpc__isolation(t);
+    const struct health_isolation i = rpc__isolation(t);
     return (!i.starved || i.slow) && m->connected_ns(m->arg, s.leader) >= 0;
 }

@@ -7,6 +7,7 @@
 #include "alarm/alarm.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
+#include "health/lineage.h"
 #include "membership/membership.h"
 
 enum { STATUS_ERRORS_MAX = 64 };
@@ -158,13 +159,14 @@ static int alarm_texts(struct rpc_call *c, struct arena *a, char **errors, size_
 }
 
 /* Tools take a member with any error for unhealthy, and a slow one is not. */
-static int reason_texts(struct node_condition condition, bool all, struct arena *a, char **errors,
+static int reason_texts(struct health_condition condition, bool all, struct arena *a, char **errors,
                         size_t *count)
 {
-    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
+    for (enum health_reason r = 0; r < HEALTH_REASONS; r++) {
         char line[64];
-        if (!node_has_reason(condition, r) || (node_reason_row(r)->check == NULL && !all)) continue;
-        (void)snprintf(line, sizeof line, NODE_REASON_PREFIX "%s", node_reason_row(r)->name);
+        if (!health_has_reason(condition, r) || (health_reason_row(r)->check == NULL && !all))
+            continue;
+        (void)snprintf(line, sizeof line, HEALTH_REASON_PREFIX "%s", health_reason_row(r)->name);
         errors[*count] = text_of(a, bytes_str(line));
         if (errors[(*count)++] == NULL) return E_NOMEM;
     }
@@ -181,23 +183,23 @@ static int fill_downgrade(const struct membership *members, struct arena *a,
     return out->targetversion == NULL ? E_NOMEM : 0;
 }
 
-static void fill_history(const struct node_status *node, Etcdserverpb__StatusResponse *out)
+static void fill_lineage(const struct node_status *node, Etcdserverpb__StatusResponse *out)
 {
-    out->historyid = node_history_id(node_history(node));
-    out->comparedindex = atomic_load(&node->history.agreed_index);
-    out->datadiffers = atomic_load(&node->history.differs);
-    out->otherhistories = (uint32_t)atomic_load(&node->history.foreign_peers);
-    const struct node_holding other = node_holding(&node->history.other_holding);
-    out->keycount = node_holding(&node->history.holding).keys;
+    out->historyid = health_lineage_id(health_lineage(&node->health));
+    out->comparedindex = atomic_load(&node->health.lineage.agreed_index);
+    out->datadiffers = atomic_load(&node->health.lineage.differs);
+    out->otherhistories = (uint32_t)atomic_load(&node->health.lineage.foreign_peers);
+    const struct health_holding other = health_holding(&node->health.lineage.other_holding);
+    out->keycount = health_holding(&node->health.lineage.holding).keys;
     out->otherrevision = other.revision;
     out->otherkeycount = other.keys;
-    out->historycase = (uint32_t)atomic_load(&node->history.cause);
+    out->historycase = (uint32_t)atomic_load(&node->health.lineage.cause);
 }
 
 /* The member lacks its users, so anybody may be asking. */
-static void reply_condition(struct rpc_call *c, struct node_condition condition, bool all)
+static void reply_condition(struct rpc_call *c, struct health_condition condition, bool all)
 {
-    char *errors[NODE_REASONS];
+    char *errors[HEALTH_REASONS];
     Etcdserverpb__ResponseHeader header = ETCDSERVERPB__RESPONSE_HEADER__INIT;
     Etcdserverpb__StatusResponse out = ETCDSERVERPB__STATUS_RESPONSE__INIT;
     header.cluster_id = c->t->member->cluster_id;
@@ -248,7 +250,7 @@ void rpc__status(struct rpc_call *c, struct bytes msg)
     out.storageversion = s.storage_version;
     out.downgradeinfo = &downgrade;
     out.errors = errors;
-    if (q->history) fill_history(m->node, &out);
+    if (q->history) fill_lineage(m->node, &out);
     if (s.leader == 0) errors[out.n_errors++] = (char *)(uintptr_t)err_text(E_NO_LEADER);
     struct membership *members = m->members(m->arg);
     int rc = fill_downgrade(members, a, &downgrade);

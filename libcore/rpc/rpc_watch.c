@@ -135,7 +135,7 @@ bool rpc__watch_may_move(const struct rpc_call *c)
         struct rpc_watcher *w = value;
         const bool told = w->serial < s->progressed.serial && s->progressed.resume > w->resume;
         const int64_t resume = told ? s->progressed.resume : w->resume;
-        if (!node_watcher_may_move(c->t->member->node, resume)) return false;
+        if (!health_watcher_may_move(&c->t->member->node->health, resume)) return false;
         if (would_get_early_event(c, w, resume)) return false;
     }
     return true;

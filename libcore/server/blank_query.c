@@ -1,6 +1,7 @@
 /* Carries out the questions of a blank member (node_raft_next_question()). GET /members answers
  * them, so upstream's members and earlier releases can answer too. */
-#include "node/node_verdict.h"
+#include "health/verdict.h"
+#include "node/node_health.h"
 #include "server/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -12,7 +13,7 @@ struct question {
     struct server *s;
     raft_id to;
     char url[PEERS_URL_BYTES_MAX];
-    enum node_answer answer;
+    enum health_answer answer;
 };
 
 static void on_answer(struct server *s, struct call_item *call)
@@ -35,10 +36,11 @@ static void on_response(void *arg, const struct peer_response *resp)
         bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"),
                  server__cluster_field(s, id).value) &&
         server__parse_members(resp->body, &arena, listed, &count) == 0)
-        q->answer = node_id_has_run(listed, count, s->member_id) ? NODE_HAS_RUN : NODE_HAS_NOT_RUN;
+        q->answer = health_id_has_run(listed, count, s->member_id) ? HEALTH_HAS_RUN
+                                                                   : HEALTH_HAS_NOT_RUN;
     arena_deinit(&arena);
     /* A joiner that has restarted lists nobody, so no stream or probe finds a URL that works. */
-    if (q->answer == NODE_NO_ANSWER) peer_url_failed(s->peers.transport, q->to, q->url);
+    if (q->answer == HEALTH_NO_ANSWER) peer_url_failed(s->peers.transport, q->to, q->url);
     server__raft_call(s, &q->call, on_answer);
 }
 
@@ -47,7 +49,7 @@ void server__ask_peers(struct server *s)
     ASSERT(server__has_role(ROLE_RAFT));
     for (raft_id to; (to = node_raft_next_question(s->raft.node)) != 0;) {
         struct question *q = server__need(s, sizeof *q);
-        *q = (struct question){.s = s, .to = to, .answer = NODE_NO_ANSWER};
+        *q = (struct question){.s = s, .to = to, .answer = HEALTH_NO_ANSWER};
         const struct peer_request req = {.url = q->url,
                                          .method = "GET",
                                          .path = "/members",

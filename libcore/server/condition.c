@@ -1,6 +1,7 @@
-/* Carries out node/node_condition.h: tells the raft half about the disks, exchanges its reports
+/* Carries out health/condition.h: tells the raft half about the disks, exchanges its reports
  * with the other members, and passes its verdict on to the I/O threads. */
 #include "base/err.h"
+#include "node/node_health.h"
 #include "os/nocow.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -58,9 +59,9 @@ int64_t server__disk_running_ns(const struct server *s, const struct disk_calls 
     return began_ns == 0 ? 0 : now_ns(s) - began_ns;
 }
 
-static struct node_disk_calls calls_of(const struct server *s, const struct disk_calls *calls)
+static struct health_disk_calls calls_of(const struct server *s, const struct disk_calls *calls)
 {
-    struct node_disk_calls seen = {.running_ns = server__disk_running_ns(s, calls)};
+    struct health_disk_calls seen = {.running_ns = server__disk_running_ns(s, calls)};
     seen.count = atomic_load(&calls->count);
     seen.total_ns = (int64_t)atomic_load(&calls->total_ns);
     return seen;
@@ -69,14 +70,14 @@ static struct node_disk_calls calls_of(const struct server *s, const struct disk
 static void tell_disks(struct server *s)
 {
     const struct space *sp = &s->space;
-    struct node_disks disks = {.wal = calls_of(s, &s->wal.calls),
-                               .store = calls_of(s, &s->store.calls),
-                               .room = atomic_load(&sp->room),
-                               .ample = atomic_load(&sp->ample),
-                               .lent = atomic_load(&sp->lent),
-                               .files_gone = disk_guard_is_gone(&s->guard),
-                               .wal_stalled = atomic_load(&sp->wal_stalled),
-                               .store_stalled = atomic_load(&sp->store_stalled)};
+    struct health_disks disks = {.wal = calls_of(s, &s->wal.calls),
+                                 .store = calls_of(s, &s->store.calls),
+                                 .room = atomic_load(&sp->room),
+                                 .ample = atomic_load(&sp->ample),
+                                 .lent = atomic_load(&sp->lent),
+                                 .files_gone = disk_guard_is_gone(&s->guard),
+                                 .wal_stalled = atomic_load(&sp->wal_stalled),
+                                 .store_stalled = atomic_load(&sp->store_stalled)};
     /* The WAL's thread resizes the ballast, but that is on the store's disk. */
     int64_t resize_ns = sp->same_disk ? 0 : server__disk_running_ns(s, &sp->resizes);
     if (resize_ns > 0) disks.wal.running_ns = 0;
@@ -91,8 +92,8 @@ void server__stall_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
     const int64_t tick_ns = (int64_t)s->config->heartbeat_interval * 1000000;
-    struct node_stall stall = {.longest_ns = tick_ns * stall_look(&s->apply.stall),
-                               .all_ns = INT64_MAX};
+    struct health_stall stall = {.longest_ns = tick_ns * stall_look(&s->apply.stall),
+                                 .all_ns = INT64_MAX};
     for (unsigned i = 0; i < s->net.io_regular; i++) {
         int64_t ns = tick_ns * loop_stall_look(s->net.io[i].loop);
         s->net.io[i].stalled = ns > 0;
@@ -100,11 +101,11 @@ void server__stall_tick(struct server *s)
         if (ns < stall.all_ns) stall.all_ns = ns;
     }
     atomic_store(&s->control.stalled_ns, stall.longest_ns);
-    bool was_hung = node_has_reason(node_condition(&s->status), NODE_STORE_HUNG);
-    node_condition_stall(&s->status, stall, (int64_t)server__timeout_ms(s) * 1000000);
-    if (!was_hung && node_has_reason(node_condition(&s->status), NODE_STORE_HUNG)) {
+    bool was_hung = health_has_reason(health_condition(&s->status.health), HEALTH_STORE_HUNG);
+    health_condition_stall(&s->status.health, stall, (int64_t)server__timeout_ms(s) * 1000000);
+    if (!was_hung && health_has_reason(health_condition(&s->status.health), HEALTH_STORE_HUNG)) {
         LOG(s->log, LOG_ERROR, "a read of the store has not returned", LOGF_STR("path", s->dir.db),
-            LOGF_STR("advice", node_reason_row(NODE_STORE_HUNG)->advice));
+            LOGF_STR("advice", health_reason_row(HEALTH_STORE_HUNG)->advice));
     }
     server__unpark(s);
 }
@@ -127,8 +128,8 @@ void server__space_changed(struct server *s)
 struct report_item {
     struct call_item call; /* first */
     struct server *s;
-    struct node_report report;
-    enum node_report_outcome outcome;
+    struct health_report report;
+    enum health_report_outcome outcome;
 };
 
 static void on_report_sent(struct server *s, struct call_item *call)
@@ -141,8 +142,8 @@ static void on_report_sent(struct server *s, struct call_item *call)
 static void on_response(void *arg, const struct peer_response *resp)
 {
     struct report_item *item = arg;
-    if (resp->rc == 0 && resp->status == 204) item->outcome = NODE_REPORT_DELIVERED;
-    if (resp->rc == 0 && resp->status == 404) item->outcome = NODE_REPORT_UNKNOWN;
+    if (resp->rc == 0 && resp->status == 204) item->outcome = HEALTH_REPORT_DELIVERED;
+    if (resp->rc == 0 && resp->status == 404) item->outcome = HEALTH_REPORT_UNKNOWN;
     server__raft_call(item->s, &item->call, on_report_sent);
 }
 
@@ -150,7 +151,7 @@ static int post_report(struct server *s, struct report_item *item)
 {
     char url[PEERS_URL_BYTES_MAX];
     char cluster[MEMBER_ID_TEXT_BYTES];
-    uint8_t body[NODE_REPORT_BYTES_MAX];
+    uint8_t body[HEALTH_REPORT_BYTES_MAX];
     const struct http1_field field = server__cluster_field(s, cluster);
     if (!peer_url_of(s->peers.transport, item->report.to, url, sizeof url)) return E_NOTFOUND;
     const struct peer_request req = {.url = url,
@@ -158,16 +159,16 @@ static int post_report(struct server *s, struct report_item *item)
                                      .path = PEERS_CONDITION_PATH,
                                      .fields = &field,
                                      .field_count = 1,
-                                     .body = node_report_encode(&item->report, body),
+                                     .body = health_report_encode(&item->report, body),
                                      .timeout_ms = 1000 + 2 * s->config->election_timeout,
                                      .to = item->report.to};
     return peer_request(s->peers.transport, &req, on_response, item);
 }
 
-static void send_report(struct server *s, const struct node_report *report)
+static void send_report(struct server *s, const struct health_report *report)
 {
     struct report_item *item = server__need(s, sizeof *item);
-    *item = (struct report_item){.s = s, .report = *report, .outcome = NODE_REPORT_LOST};
+    *item = (struct report_item){.s = s, .report = *report, .outcome = HEALTH_REPORT_LOST};
     if (post_report(s, item) < 0) on_report_sent(s, &item->call);
 }
 
@@ -182,8 +183,8 @@ void server__serve_report(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req)
 {
     ASSERT(server__has_role(ROLE_PEER));
-    struct node_report report;
-    if (node_report_decode(req->body, &report) < 0) {
+    struct health_report report;
+    if (health_report_decode(req->body, &report) < 0) {
         server__respond_error(s, x, 400, "error unmarshalling request");
         return;
     }
@@ -198,7 +199,7 @@ void server__serve_report(struct server *s, struct peer_exchange *x,
 struct marks_item {
     struct call_item call; /* first */
     struct server *s;
-    struct node_marks marks;
+    struct health_marks marks;
     bool saved;
 };
 
@@ -225,7 +226,7 @@ static void save_marks(void *arg)
 void server__save_marks(struct server *s)
 {
     ASSERT(server__has_role(ROLE_RAFT));
-    struct node_marks marks;
+    struct health_marks marks;
     if (!node_raft_next_marks(s->raft.node, &marks)) return;
     struct marks_item *item = server__need(s, sizeof *item);
     *item = (struct marks_item){.s = s, .marks = marks};
@@ -238,19 +239,19 @@ void server__save_marks(struct server *s)
 void server__raft_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_RAFT));
-    struct node_report report;
+    struct health_report report;
     tell_disks(s);
     node_raft_compacted(s->raft.node, mvcc_compacted(s->face.member.mvcc));
     (void)node_raft_tick(s->raft.node, now_ns(s)); /* without memory, the next tick retries */
     server__rejoin_tick(s);
     while (node_raft_next_report(s->raft.node, &report))
         send_report(s, &report);
-    const struct node_condition now = node_condition(&s->status);
-    const struct node_condition told = s->raft.condition_told;
+    const struct health_condition now = health_condition(&s->status.health);
+    const struct health_condition told = s->raft.condition_told;
     s->raft.condition_told = now;
-    bool changed = node_is_ready(now) != node_is_ready(told) || now.refuses != told.refuses ||
-                   node_is_closed(now) != node_is_closed(told);
-    const uint32_t isolation = atomic_load(&s->status.isolation);
+    bool changed = health_is_ready(now) != health_is_ready(told) || now.refuses != told.refuses ||
+                   health_is_closed(now) != health_is_closed(told);
+    const uint32_t isolation = atomic_load(&s->status.health.isolation);
     changed |= isolation != s->raft.isolation_told;
     s->raft.isolation_told = isolation;
     if (changed && atomic_load(&s->phase) == SERVER_SERVING)

@@ -59,7 +59,7 @@ struct control {
     atomic_bool purging;   /* a worker has `purge` */
     atomic_bool wal_kept;  /* segments beyond --max-wals were kept for a member */
     uint64_t purge_due_ns;
-    _Atomic int64_t stalled_ns; /* node_stall.longest_ns at the last tick */
+    _Atomic int64_t stalled_ns; /* health_stall.longest_ns at the last tick */
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
     atomic_bool

@@ -34,7 +34,8 @@ int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer 
 
 bool server__is_sound(struct server *s)
 {
-    return !server__store_is_damaged(s) && node_standing(node_condition(&s->status).reasons).sound;
+    return !server__store_is_damaged(s) &&
+           health_standing(health_condition(&s->status.health).reasons).sound;
 }
 
 /* --- gathering -------------------------------------------------------------------------------- */
@@ -101,7 +102,8 @@ static void gather(struct server *s, struct hashes *h)
     h->count = 0;
     for (size_t i = 0; i < h->member_count; i++) {
         const struct member *m = membership_at(members, i);
-        if (m->id != s->member_id && node_standing_of(&s->status, m->id).sound) ask_member(s, m, h);
+        if (m->id != s->member_id && health_standing_of(&s->status.health, m->id).sound)
+            ask_member(s, m, h);
     }
     membership_unref(members);
 }

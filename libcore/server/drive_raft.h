@@ -2,7 +2,7 @@
 #ifndef SERVER_DRIVE_RAFT_H
 #define SERVER_DRIVE_RAFT_H
 
-#include "node/node_condition.h"
+#include "health/condition.h"
 #include "node/node_raft.h"
 #include "os/actor.h"
 #include "server/item.h"
@@ -28,7 +28,7 @@ struct raft_driver {
     struct wal_places places; /* of read_back.c */
     struct lone_input tick, hand_over, stop;
     uint32_t isolation_told;
-    struct node_condition condition_told; /* to the I/O threads */
+    struct health_condition condition_told; /* to the I/O threads */
 };
 
 void server__raft_init(struct server *s);

@@ -65,7 +65,7 @@ static void status(void *arg, struct rpc_status *out)
                                .stopping = atomic_load(&s->phase) >= SERVER_DRAINING,
                                .defragmenting = s->face.health_tells &&
                                                 atomic_load(&s->face.defragmenting)};
-    out->condition = node_condition(&s->status);
+    out->condition = health_condition(&s->status.health);
     int64_t quota = s->config->quota_backend_bytes;
     out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
     etcd_version_text(atomic_load(&s->store.storage_version), out->storage_version);

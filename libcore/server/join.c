@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/url.h"
 #include "config/cluster.h"
-#include "node/node_verdict.h"
+#include "health/verdict.h"
 #include "server/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -55,14 +55,14 @@ static bool same_urls(const struct member *a, const struct member *b)
 }
 
 /* Refuses the start unless the verdict lets member `id` begin on an empty directory. */
-static int check_verdict(const struct joiner *j, const struct node_facts *f, uint64_t id,
+static int check_verdict(const struct joiner *j, const struct health_facts *f, uint64_t id,
                          struct errmsg *em)
 {
-    const struct node_verdict verdict = node_judge(f);
-    const struct node_cause_text *text = node_cause_text(verdict.cause);
-    if (node_permits(verdict, NODE_MAY_FOUND)) return 0;
+    const struct health_verdict verdict = health_judge(f);
+    const struct health_cause_text *text = health_cause_text(verdict.cause);
+    if (health_permits(verdict, HEALTH_MAY_FOUND)) return 0;
     server__advise(j->s, text->code);
-    if (verdict.cause == NODE_ADDED) {
+    if (verdict.cause == HEALTH_ADDED) {
         errmsg_set(em,
                    "member %" PRIx64 " was added to the running cluster %" PRIx64
                    " with these peer URLs; %s",
@@ -78,8 +78,8 @@ static int check_verdict(const struct joiner *j, const struct node_facts *f, uin
 
 static int check_not_wiped(const struct joiner *j, uint64_t id, struct errmsg *em)
 {
-    const struct node_facts f = {.blank = true,
-                                 .id_has_run = node_id_has_run(j->remote, j->remote_count, id)};
+    const struct health_facts f = {.blank = true,
+                                   .id_has_run = health_id_has_run(j->remote, j->remote_count, id)};
     return check_verdict(j, &f, id, em);
 }
 
@@ -94,7 +94,7 @@ static int check_not_added(const struct joiner *j, struct errmsg *em)
     for (size_t i = 0; i < j->remote_count; i++) {
         const struct member *m = &j->remote[i];
         if (m->id != own->id && m->name.len == 0 && same_urls(own, m))
-            return check_verdict(j, &(struct node_facts){.was_added = true}, m->id, em);
+            return check_verdict(j, &(struct health_facts){.was_added = true}, m->id, em);
     }
     return 0;
 }

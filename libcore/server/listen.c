@@ -166,7 +166,7 @@ static struct io_thread *next_thread(struct server *s)
         struct io_thread *io = &s->net.io[s->net.io_next++ % s->net.io_regular];
         if (!io->stalled) return io;
     }
-    return node_condition(&s->status).blocked ? standby(s) : NULL;
+    return health_condition(&s->status.health).blocked ? standby(s) : NULL;
 }
 
 void server__unpark(struct server *s)

@@ -1,11 +1,11 @@
-/* Carries out node/node_lobby.h, before the member is opened: asks the other members in rounds, and
+/* Carries out health/lobby.h, before the member is opened: asks the other members in rounds, and
  * meanwhile answers their questions on the peer port. Main thread, but for on_request(). */
 #include <inttypes.h>
 
 #include "base/backoff.h"
 #include "base/err.h"
 #include "config/cluster.h"
-#include "node/node_lobby.h"
+#include "health/lobby.h"
 #include "os/disk.h"
 #include "os/seed.h"
 #include "server/convert_check.h"
@@ -31,10 +31,10 @@ struct lobby {
     struct first_cluster first;
     struct contact contacts[RAFT_MEMBERS_MAX]; /* the peers, then the leader */
     size_t peer_count;
-    bool has_files;                       /* old data, or a ticket */
-    struct node_rejoin_question identity; /* of the old data, when the wait began */
-    struct mutex mutex;                   /* for `node` */
-    struct node_lobby node;
+    bool has_files;                         /* old data, or a ticket */
+    struct health_rejoin_question identity; /* of the old data, when the wait began */
+    struct mutex mutex;                     /* for `node` */
+    struct health_lobby node;
 };
 
 /* --- answering: peer thread ------------------------------------------------------------------- */
@@ -43,7 +43,7 @@ struct lobby {
 static size_t find_peer(const struct lobby *l, const struct member *who)
 {
     size_t i = 0;
-    while (i < l->peer_count && !node_rejoin_share_a_url(&l->contacts[i].member, who))
+    while (i < l->peer_count && !health_rejoin_share_a_url(&l->contacts[i].member, who))
         i++;
     return i;
 }
@@ -60,7 +60,7 @@ static void on_request(void *arg, struct peer_exchange *x, const struct http1_re
 {
     struct lobby *l = arg;
     struct arena arena;
-    struct node_rejoin_question q;
+    struct health_rejoin_question q;
     arena_init(&arena, l->s->alloc, ARENA_BYTES_MAX);
     if (!bytes_eq(req->path, bytes_str(PEERS_REJOIN_PATH))) {
         peer_exchange_fail(x, 503, PEER_NO_MEMBER_TEXT, NULL);
@@ -68,11 +68,12 @@ static void on_request(void *arg, struct peer_exchange *x, const struct http1_re
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
     } else if (is_for_another(l, req)) {
         peer_exchange_fail(x, PEER_STATUS_MISDIRECTED, PEER_MISDIRECTED_TEXT, NULL);
-    } else if (node_rejoin_question_decode(req->body, &arena, &q) < 0) {
+    } else if (health_rejoin_question_decode(req->body, &arena, &q) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
     } else {
         mutex_lock(&l->mutex);
-        const struct node_rejoin_answer a = node_lobby_answer(&l->node, find_peer(l, &q.who), &q);
+        const struct health_rejoin_answer a =
+            health_lobby_answer(&l->node, find_peer(l, &q.who), &q);
         mutex_unlock(&l->mutex);
         server__respond_rejoin(l->s, x, &a);
     }
@@ -130,11 +131,11 @@ static int fetch_members(struct lobby *l, struct contact *c)
  * since they may not resolve yet. */
 static struct member as_listed(const struct membership *members, struct member who)
 {
-    if (members == NULL || node_rejoin_describe(members, &who).listed.id != 0) return who;
+    if (members == NULL || health_rejoin_describe(members, &who).listed.id != 0) return who;
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         struct errmsg em;
-        if (!node_rejoin_name_fits(m, &who)) continue;
+        if (!health_rejoin_name_fits(m, &who)) continue;
         if (config_cluster_check_urls(&who, m->peer_urls, m->peer_url_count, &em) < 0) continue;
         return (struct member){
             .name = who.name, .peer_urls = m->peer_urls, .peer_url_count = m->peer_url_count};
@@ -146,13 +147,13 @@ static struct member as_listed(const struct membership *members, struct member w
 static raft_id id_of(const struct contact *c)
 {
     if (c->members == NULL) return c->member.id;
-    return node_rejoin_describe(c->members, &c->member).listed.id;
+    return health_rejoin_describe(c->members, &c->member).listed.id;
 }
 
-static struct node_rejoin_answer post_question(struct lobby *l, struct contact *c,
-                                               const struct node_rejoin_question *q)
+static struct health_rejoin_answer post_question(struct lobby *l, struct contact *c,
+                                                 const struct health_rejoin_question *q)
 {
-    struct node_rejoin_answer a = {.verdict = NODE_REJOIN_SILENT};
+    struct health_rejoin_answer a = {.verdict = HEALTH_REJOIN_SILENT};
     char id[MEMBER_ID_TEXT_BYTES];
     const struct http1_field field = {bytes_str("X-Etcd-Cluster-ID"),
                                       bytes_of(id, member_id_text(c->cluster_id, id))};
@@ -163,13 +164,13 @@ static struct node_rejoin_answer post_question(struct lobby *l, struct contact *
                                .to = id_of(c)};
     struct buf body;
     buf_init(&body, l->s->alloc, PEER_REQUEST_BODY_BYTES_MAX);
-    if (node_rejoin_question_put(q, &body) == 0) {
+    if (health_rejoin_question_put(q, &body) == 0) {
         req.body = buf_bytes(&body);
         struct peer_reply reply = call(l, c, req);
-        if (reply.status == 200) (void)node_rejoin_answer_decode(buf_bytes(&reply.body), &a);
-        if (reply.status == 412 && c->members == NULL) a.verdict = NODE_REJOIN_OTHER_FLAGS;
+        if (reply.status == 200) (void)health_rejoin_answer_decode(buf_bytes(&reply.body), &a);
+        if (reply.status == 412 && c->members == NULL) a.verdict = HEALTH_REJOIN_OTHER_FLAGS;
         if (reply.status == 404 && c->members != NULL) {
-            a = node_rejoin_describe(c->members, &q->who);
+            a = health_rejoin_describe(c->members, &q->who);
             a.cluster_id = c->cluster_id;
         }
         buf_deinit(&reply.body);
@@ -182,17 +183,17 @@ static void ask(struct lobby *l, size_t peer)
 {
     struct contact *c = &l->contacts[peer];
     if (fetch_members(l, c) == 0) return;
-    struct node_rejoin_question q = l->node.question; /* only this thread changes it */
+    struct health_rejoin_question q = l->node.question; /* only this thread changes it */
     q.who = as_listed(c->members, q.who);
-    const struct node_rejoin_answer a = post_question(l, c, &q);
+    const struct health_rejoin_answer a = post_question(l, c, &q);
     mutex_lock(&l->mutex);
-    node_lobby_hear(&l->node, peer, &a);
+    health_lobby_hear(&l->node, peer, &a);
     mutex_unlock(&l->mutex);
 }
 
 static void ask_leader(struct lobby *l)
 {
-    raft_id lead = node_lobby_leader_to_ask(&l->node);
+    raft_id lead = health_lobby_leader_to_ask(&l->node);
     for (size_t i = 0; i < l->peer_count && lead != 0; i++) {
         const struct membership *members = l->contacts[i].members;
         const struct member *m = members != NULL ? membership_find(members, lead) : NULL;
@@ -203,14 +204,14 @@ static void ask_leader(struct lobby *l)
     }
 }
 
-static struct node_lobby_step ask_all(struct lobby *l)
+static struct health_lobby_step ask_all(struct lobby *l)
 {
     for (size_t i = 0; i < l->peer_count; i++)
         ask(l, i);
     ask_leader(l);
     mutex_lock(&l->mutex);
-    const struct node_lobby_step step =
-        node_lobby_decide(&l->node, (int64_t)l->s->clock.mono_ns(l->s->clock.arg));
+    const struct health_lobby_step step =
+        health_lobby_decide(&l->node, (int64_t)l->s->clock.mono_ns(l->s->clock.arg));
     mutex_unlock(&l->mutex);
     return step;
 }
@@ -226,15 +227,15 @@ static void forget_round(struct lobby *l)
 
 /* --- the steps: each returns 1 if another round follows --------------------------------------- */
 
-static int wait_on(const struct lobby *l, const struct node_lobby_step *step)
+static int wait_on(const struct lobby *l, const struct health_lobby_step *step)
 {
-    const struct node_lobby_reason *reason = node_lobby_reason(step->reason);
+    const struct health_lobby_reason *reason = health_lobby_reason(step->reason);
     const struct contact *c = &l->contacts[step->peer];
     struct errmsg peer = {""};
     struct errmsg detail = {""};
     if (!step->is_news) return 1;
-    if (step->reason == NODE_REJOIN_SILENT) detail = c->em;
-    if (step->reason == NODE_REJOIN_BACKS_OFF)
+    if (step->reason == HEALTH_REJOIN_SILENT) detail = c->em;
+    if (step->reason == HEALTH_REJOIN_BACKS_OFF)
         errmsg_set(&detail, "%" PRId64 " s are left", step->wait_ns / 1000000000 + 1);
     if (c->member.name.len > 0)
         errmsg_set(&peer, "%.*s", (int)c->member.name.len, (const char *)c->member.name.data);
@@ -256,11 +257,11 @@ static int check_start(struct server *s, struct errmsg *em)
     return rc;
 }
 
-static int take_ticket(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
+static int take_ticket(struct lobby *l, const struct health_lobby_step *step, struct errmsg *em)
 {
     const struct storage storage = server__storage(l->s);
     const struct membership *members = l->contacts[step->peer].members;
-    const struct node_ticket ticket = step->member;
+    const struct health_ticket ticket = step->member;
     if (members == NULL) return 1;
     int rc = check_start(l->s, em);
     if (rc == 0) rc = server__check_versions(l->s, members, em);
@@ -274,7 +275,7 @@ static int take_ticket(struct lobby *l, const struct node_lobby_step *step, stru
 }
 
 /* The list was fetched before the question, and may be older than the answer. */
-static int join(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
+static int join(struct lobby *l, const struct health_lobby_step *step, struct errmsg *em)
 {
     struct server *s = l->s;
     const struct contact *c = &l->contacts[step->peer];
@@ -292,9 +293,9 @@ static int join(struct lobby *l, const struct node_lobby_step *step, struct errm
     return rc < 0 ? rc : storage_rejoin_set_aside(&storage, os_disk_dir_is_fixed, em);
 }
 
-static int stay_out(struct server *s, enum node_rejoin_verdict verdict, struct errmsg *em)
+static int stay_out(struct server *s, enum health_rejoin_verdict verdict, struct errmsg *em)
 {
-    const struct node_lobby_reason *reason = node_lobby_reason(verdict);
+    const struct health_lobby_reason *reason = health_lobby_reason(verdict);
     server__advise(s, reason->code);
     errmsg_set(em, "this member does not rejoin: %s; %s", reason->text, reason->advice);
     return E_CONFIG;
@@ -308,18 +309,18 @@ static int nobody_to_ask(struct errmsg *em)
     return E_CONFIG;
 }
 
-static int take_step(struct lobby *l, const struct node_lobby_step *step, struct errmsg *em)
+static int take_step(struct lobby *l, const struct health_lobby_step *step, struct errmsg *em)
 {
     switch (step->action) {
-    case NODE_LOBBY_WAIT: return l->peer_count > 0 ? wait_on(l, step) : nobody_to_ask(em);
-    case NODE_LOBBY_TICKET: return take_ticket(l, step, em);
-    case NODE_LOBBY_JOIN: return join(l, step, em);
-    case NODE_LOBBY_FOUND:
+    case HEALTH_LOBBY_WAIT: return l->peer_count > 0 ? wait_on(l, step) : nobody_to_ask(em);
+    case HEALTH_LOBBY_TICKET: return take_ticket(l, step, em);
+    case HEALTH_LOBBY_JOIN: return join(l, step, em);
+    case HEALTH_LOBBY_FOUND:
         LOG(l->s->log, LOG_INFO, "auto-rejoin: no member has run; founding the cluster");
         return 0;
-    case NODE_LOBBY_STOP: break;
+    case HEALTH_LOBBY_STOP: break;
     }
-    if (l->s->rejoin.removed && step->reason == NODE_REJOIN_UNLISTED)
+    if (l->s->rejoin.removed && step->reason == HEALTH_REJOIN_UNLISTED)
         return server__removed_error(l->s, em);
     return stay_out(l->s, step->reason, em);
 }
@@ -335,11 +336,11 @@ static bool data_has_appeared(const struct server *s)
 static bool old_data_is_gone(const struct lobby *l)
 {
     const struct wal_opts quiet = {.disk = l->s->disk, .alloc = l->s->alloc};
-    struct node_rejoin_question now = {.lost = false};
+    struct health_rejoin_question now = {.lost = false};
     if (!l->s->rejoin.resumed) return false;
     storage_read_identity(&(struct storage){&l->s->dir, &quiet}, &now);
     return now.ran_id != l->identity.ran_id || now.cluster_id != l->identity.cluster_id ||
-           now.history != l->identity.history;
+           now.lineage != l->identity.lineage;
 }
 
 static int wait_in(struct lobby *l, struct errmsg *em)
@@ -348,13 +349,13 @@ static int wait_in(struct lobby *l, struct errmsg *em)
     struct backoff pauses;
     backoff_init(&pauses, PAUSE_MS_MIN, PAUSE_MS_MIN + c->election_timeout / 2, os_seed());
     for (;;) {
-        const struct node_lobby_step step = ask_all(l);
+        const struct health_lobby_step step = ask_all(l);
         const bool changed = data_has_appeared(l->s) || old_data_is_gone(l);
         int rc = changed ? 0 : take_step(l, &step, em);
         forget_round(l);
         if (changed) return 1;
         if (rc <= 0) return rc;
-        if (step.action == NODE_LOBBY_TICKET) backoff_reset(&pauses);
+        if (step.action == HEALTH_LOBBY_TICKET) backoff_reset(&pauses);
         thread_pause(backoff_next_ms(&pauses) * 1000000);
     }
 }
@@ -362,7 +363,7 @@ static int wait_in(struct lobby *l, struct errmsg *em)
 /* --- what the member has ---------------------------------------------------------------------- */
 
 /* A store without a WAL is old data, unless a first start has left it empty. */
-static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct errmsg *em)
+static int look_at_files(struct lobby *l, struct health_rejoin_question *q, struct errmsg *em)
 {
     struct server *s = l->s;
     const struct storage storage = server__storage(s);
@@ -378,15 +379,15 @@ static int look_at_files(struct lobby *l, struct node_rejoin_question *q, struct
     if (rc < 0 || !l->has_files) return rc;
     storage_read_identity(&storage, q);
     l->identity = *q;
-    if (q->history == 0 && s->rejoin.removed) q->history = s->rejoin.origin;
-    return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_HISTORY
-               ? stay_out(l->s, NODE_REJOIN_FOREIGN, em)
+    if (q->lineage == 0 && s->rejoin.removed) q->lineage = s->rejoin.origin;
+    return snap_divergence_read(s->disk, s->dir.member) == SNAP_DIVERGED_LINEAGE
+               ? stay_out(l->s, HEALTH_REJOIN_FOREIGN, em)
                : 0;
 }
 
 static int prepare(struct lobby *l, struct errmsg *em)
 {
-    struct node_rejoin_question q = {.lost = false};
+    struct health_rejoin_question q = {.lost = false};
     int rc = server__first_cluster(l->s, &l->arena, &l->first, em);
     if (rc == 0) rc = look_at_files(l, &q, em);
     if (rc == 0 && q.ticket.id != 0) rc = check_start(l->s, em);
@@ -395,13 +396,13 @@ static int prepare(struct lobby *l, struct errmsg *em)
         const struct member *m = &l->first.members[i];
         *(m->id == l->first.own_id ? &q.who : &l->contacts[l->peer_count++].member) = *m;
     }
-    const struct node_lobby_opts opts = {.peer_count = l->peer_count,
-                                         .member_id = server__joins(l->s->config) ? 0
-                                                                                  : l->first.own_id,
-                                         .cluster_id = l->first.cluster_id,
-                                         .has_data = l->has_files,
-                                         .removed = l->s->rejoin.removed};
-    node_lobby_init(&l->node, &opts, &q);
+    const struct health_lobby_opts opts = {
+        .peer_count = l->peer_count,
+        .member_id = server__joins(l->s->config) ? 0 : l->first.own_id,
+        .cluster_id = l->first.cluster_id,
+        .has_data = l->has_files,
+        .removed = l->s->rejoin.removed};
+    health_lobby_init(&l->node, &opts, &q);
     return 0;
 }
 

@@ -130,7 +130,7 @@ static struct maintenance_facts observe(struct server *s)
                                   .alarm = atomic_load(&s->space.alarm),
                                   .busy = atomic_load(&s->counts.defragmenting) ||
                                           atomic_load(&s->install.switching),
-                                  .aside = node_condition(&s->status).reasons != 0};
+                                  .aside = health_condition(&s->status.health).reasons != 0};
     const bool expands = atomic_load(&s->store.format) == 2 &&
                          server__store_encoding(s) != BACKEND_ZSTD;
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
@@ -139,7 +139,7 @@ static struct maintenance_facts observe(struct server *s)
     if (f.alarm) {
         struct alarms *alarms = s->face.member.alarms(s);
         f.own_alarm = alarm_find(alarms, own_alarm(s));
-        f.disk_relieved = node_disk_alarm_may_end(&s->status, atomic_load(&s->space.room));
+        f.disk_relieved = node_disk_alarm_may_end(&s->status.health, atomic_load(&s->space.room));
         alarm_unref(alarms);
     }
     return f;

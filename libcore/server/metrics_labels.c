@@ -28,11 +28,11 @@ int server__put_cluster_version(const struct scrape *c, const char *name, struct
 
 int server__put_condition(const struct scrape *c, const char *name, struct buf *out)
 {
-    const struct node_condition condition = node_condition(&c->s->status);
+    const struct health_condition condition = health_condition(&c->s->status.health);
     int rc = 0;
-    for (enum node_reason r = 0; r < NODE_REASONS && rc == 0; r++) {
-        rc = prom_put_count(out, name, PROM_LABELS("reason", node_reason_row(r)->name),
-                            node_has_reason(condition, r));
+    for (enum health_reason r = 0; r < HEALTH_REASONS && rc == 0; r++) {
+        rc = prom_put_count(out, name, PROM_LABELS("reason", health_reason_row(r)->name),
+                            health_has_reason(condition, r));
     }
     return rc;
 }

@@ -78,7 +78,7 @@ void server__respond_members(struct server *s, struct peer_exchange *x)
 static void serve_members(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req)
 {
-    if (node_lists_members(&s->status)) {
+    if (health_lists_members(&s->status.health)) {
         server__respond_members(s, x);
     } else {
         server__respond_error(s, x, 503, "this member has lost its data");

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/url.h"
+#include "node/node_health.h"
 #include "node/node_removal.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -48,7 +49,7 @@ struct peer_event {
     struct peer_batch *batch;
     raft_id id;
     bool open;
-    struct node_contact contact;
+    struct health_contact contact;
 };
 
 static void post_event(struct server *s, struct peer_event event,
@@ -135,26 +136,26 @@ static void step_contact(struct server *s, struct call_item *call)
     alloc_free(s->alloc, e, sizeof *e);
 }
 
-static struct peer_history own_history(void *arg)
+static struct peer_lineage own_lineage(void *arg)
 {
     const struct server *s = arg;
-    const struct node_history own = node_history(&s->status);
-    const struct node_holding h = node_holding(&s->status.history.holding);
-    return (struct peer_history){own.origin, own.branch, (uint64_t)h.revision, h.keys, h.written};
+    const struct health_lineage own = health_lineage(&s->status.health);
+    const struct health_holding h = health_holding(&s->status.health.lineage.holding);
+    return (struct peer_lineage){own.origin, own.branch, (uint64_t)h.revision, h.keys, h.written};
 }
 
 static bool admits(void *arg, const struct peer_contact *from)
 {
     struct server *s = arg;
-    const struct peer_history *h = &from->history;
-    const struct node_contact contact = {
+    const struct peer_lineage *h = &from->lineage;
+    const struct health_contact contact = {
         .id = from->id,
-        .history = {h->origin, h->branch},
+        .lineage = {h->origin, h->branch},
         .holding = {(int64_t)h->revision, h->keys, h->written != 0},
         .removed = from->removed,
         .claims = from->claims};
     const bool admitted = node_admits(&s->status, &contact);
-    if (!admitted || node_heeds(&s->status, &contact))
+    if (!admitted || health_heeds(&s->status.health, &contact))
         post_event(s, (struct peer_event){.contact = contact}, step_contact);
     return admitted;
 }
@@ -379,7 +380,7 @@ int server__transport_new(struct server *s, const struct peer_handler *handler, 
         .source = s->peers.source,
         .needs_clocks = c->enable_v2,
         .connections_max = member ? server__descriptors_for_peers : NULL,
-        .history = member ? own_history : NULL,
+        .lineage = member ? own_lineage : NULL,
         .admits = member ? admits : NULL,
         .handler = *handler};
     int rc = peer_transport_new(&opts, &s->peers.transport, em);

@@ -1,10 +1,11 @@
 /* --auto-rejoin in a member that starts or runs: the ways into the lobby (lobby.c), and the
- * questions of others (node/node_rejoin.h). */
+ * questions of others (health/rejoin.h). */
 #include "storage/rejoin.h"
 
 #include "base/err.h"
 #include "config/cluster.h"
-#include "node/node_verdict.h"
+#include "health/verdict.h"
+#include "node/node_health.h"
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -77,7 +78,7 @@ static int take_late_data(struct server *s, struct errmsg *em)
 int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em)
 {
     const struct storage storage = server__storage(s);
-    struct node_ticket ticket;
+    struct health_ticket ticket;
     while (!has_wal || s->rejoin.resumed) {
         int rc = server__lobby(s, em);
         if (rc <= 0) return rc;
@@ -123,7 +124,7 @@ void server__rejoin_after_damage(struct server *s, const struct errmsg *em)
 void server__rejoin_after_boot(struct server *s)
 {
     const struct storage storage = server__storage(s);
-    struct node_ticket ticket;
+    struct health_ticket ticket;
     struct errmsg em = {""};
     if (storage_read_ticket(&storage, &ticket, NULL) < 0) return;
     if (storage_drop_ticket(&storage, &em) < 0) {
@@ -153,7 +154,7 @@ static void mark_lost_log(struct server *s)
     const struct storage storage = server__storage(s);
     struct errmsg em = {""};
     if (!s->rejoin.may_ask) return;
-    if (storage_write_ticket(&storage, (struct node_ticket){0}, &em) < 0) {
+    if (storage_write_ticket(&storage, (struct health_ticket){0}, &em) < 0) {
         LOG(s->log, LOG_ERROR, "auto-rejoin: cannot mark the data", LOGF_STR("error", em.text));
     } else {
         LOG(s->log, LOG_WARN, "auto-rejoin: the next start asks for a replacement");
@@ -165,8 +166,8 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
     bool again = s->rejoin.again && end->stop_signal == 0;
     end->rejoins = again && !end->threads_left;
     end->removed = atomic_load(&s->peers.removed);
-    if (node_holding(&s->status.history.holding).written)
-        end->origin = node_history(&s->status).origin;
+    if (health_holding(&s->status.health.lineage.holding).written)
+        end->origin = health_lineage(&s->status.health).origin;
     if (atomic_load(&s->status.lost_log)) {
         advise_on_lost_log(s, em);
         mark_lost_log(s);
@@ -180,19 +181,20 @@ int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct 
  * without a write. The latter needs no --auto-rejoin. */
 static bool holds_no_last_copy(const struct server *s)
 {
-    const struct node_holding held = node_holding(&s->status.history.holding);
+    const struct health_holding held = health_holding(&s->status.health.lineage.holding);
     const uint64_t lead = atomic_load(&s->status.lead);
-    if (node_divergence(&s->status) != NODE_NOT_DIVERGED && held.revision != 0 && !held.written)
+    if (health_divergence(&s->status.health) != HEALTH_NOT_DIVERGED && held.revision != 0 &&
+        !held.written)
         return true;
     return s->rejoin.may_ask && s->peers.joined != NULL && lead != 0 && lead != s->member_id &&
-           node_standing_of(&s->status, lead).votes;
+           health_standing_of(&s->status.health, lead).votes;
 }
 
 /* The files of a run in the directory beneath a volume that came later will not return. */
 static void end_if_covered(struct server *s)
 {
     const struct config *c = s->config;
-    const bool gone = node_has_reason(node_condition(&s->status), NODE_FILES_GONE) &&
+    const bool gone = health_has_reason(health_condition(&s->status.health), HEALTH_FILES_GONE) &&
                       holds_no_last_copy(s);
     s->rejoin.covered_ticks = gone ? s->rejoin.covered_ticks + 1 : 0;
     if (s->rejoin.covered_ticks * c->heartbeat_interval <
@@ -218,11 +220,11 @@ bool server__rejoin_is_due(struct server *s)
         return true;
     }
     /* Without a leader nobody could replace an emptied member, and its volume may yet appear. */
-    const enum node_divergence mark = node_divergence(&s->status);
-    const bool emptied = mark == NODE_DIVERGED_EMPTIED && atomic_load(&s->status.lead) != 0;
-    if (mark != NODE_DIVERGED_DATA && !emptied) return false;
-    start_again(s, emptied ? node_cause_text(NODE_EMPTIED)->cause
-                           : node_reason_row(NODE_DIVERGED)->text);
+    const enum health_divergence mark = health_divergence(&s->status.health);
+    const bool emptied = mark == HEALTH_DIVERGED_EMPTIED && atomic_load(&s->status.lead) != 0;
+    if (mark != HEALTH_DIVERGED_DATA && !emptied) return false;
+    start_again(s, emptied ? health_cause_text(HEALTH_EMPTIED)->cause
+                           : health_reason_row(HEALTH_DIVERGED)->text);
     return true;
 }
 
@@ -231,7 +233,7 @@ bool server__awaits_promotion(struct server *s)
     ASSERT(server__has_role(ROLE_CONTROL));
     if (!s->config->auto_rejoin) return false;
     struct membership *members = s->face.member.members(s);
-    bool awaits = node_rejoin_stands_in(members, s->member_id, NODE_REJOIN_VOTER_STEP);
+    bool awaits = health_rejoin_stands_in(members, s->member_id, HEALTH_REJOIN_VOTER_STEP);
     membership_unref(members);
     if (awaits && !s->rejoin.said_waiting) {
         LOG(s->log, LOG_INFO, "auto-rejoin: clients are served after the promotion",
@@ -245,16 +247,17 @@ bool server__awaits_promotion(struct server *s)
 /* --- the raft actor --------------------------------------------------------------------------- */
 
 /* The caller drops the reference to `*members`. */
-static struct node_rejoin_view view_of(struct server *s, struct membership **members)
+static struct health_rejoin_view view_of(struct server *s, struct membership **members)
 {
     int64_t learners_max = s->config->max_learners;
     *members = s->face.member.members(s);
-    return (struct node_rejoin_view){.members = *members,
-                                     .cluster_id = s->cluster_id,
-                                     .history = node_history_id(node_history(&s->status)),
-                                     .learners_max = learners_max > 0 ? (size_t)learners_max : 0,
-                                     .voter_step = NODE_REJOIN_VOTER_STEP,
-                                     .now_ns = (int64_t)s->clock.mono_ns(s->clock.arg)};
+    return (struct health_rejoin_view){
+        .members = *members,
+        .cluster_id = s->cluster_id,
+        .lineage = health_lineage_id(health_lineage(&s->status.health)),
+        .learners_max = learners_max > 0 ? (size_t)learners_max : 0,
+        .voter_step = HEALTH_REJOIN_VOTER_STEP,
+        .now_ns = (int64_t)s->clock.mono_ns(s->clock.arg)};
 }
 
 void server__rejoin_tick(struct server *s)
@@ -262,23 +265,23 @@ void server__rejoin_tick(struct server *s)
     ASSERT(server__has_role(ROLE_RAFT));
     struct membership *members = NULL;
     if (!s->config->auto_rejoin) return;
-    const struct node_rejoin_view view = view_of(s, &members);
+    const struct health_rejoin_view view = view_of(s, &members);
     node_raft_rejoin_tick(s->raft.node, &view);
     membership_unref(members);
 }
 
 void server__respond_rejoin(struct server *s, struct peer_exchange *x,
-                            const struct node_rejoin_answer *a)
+                            const struct health_rejoin_answer *a)
 {
-    uint8_t body[NODE_REJOIN_ANSWER_BYTES_MAX];
-    server__respond(s, x, 0, "application/protobuf", node_rejoin_answer_encode(a, body));
+    uint8_t body[HEALTH_REJOIN_ANSWER_BYTES_MAX];
+    server__respond(s, x, 0, "application/protobuf", health_rejoin_answer_encode(a, body));
 }
 
 struct question_item {
     struct call_item call; /* first */
     struct peer_exchange *x;
     struct arena arena;
-    struct node_rejoin_question question;
+    struct health_rejoin_question question;
 };
 
 static void item_free(struct server *s, struct question_item *item)
@@ -291,8 +294,8 @@ static void on_question(struct server *s, struct call_item *call)
 {
     struct question_item *item = (struct question_item *)(void *)call;
     struct membership *members = NULL;
-    const struct node_rejoin_view view = view_of(s, &members);
-    const struct node_rejoin_answer a = node_raft_rejoin(s->raft.node, &view, &item->question);
+    const struct health_rejoin_view view = view_of(s, &members);
+    const struct health_rejoin_answer a = node_raft_rejoin(s->raft.node, &view, &item->question);
     membership_unref(members);
     server__respond_rejoin(s, item->x, &a);
     item_free(s, item);
@@ -308,7 +311,7 @@ void server__serve_rejoin(struct server *s, struct peer_exchange *x,
     struct question_item *item = server__need(s, sizeof *item);
     item->x = x;
     arena_init(&item->arena, s->alloc, ARENA_BYTES_MAX);
-    if (node_rejoin_question_decode(req->body, &item->arena, &item->question) == 0) {
+    if (health_rejoin_question_decode(req->body, &item->arena, &item->question) == 0) {
         server__raft_call(s, &item->call, on_question);
     } else {
         server__respond_error(s, x, 400, "error unmarshalling request");

@@ -75,8 +75,8 @@ static void serve_if_ready(struct server *s)
     int starting = SERVER_STARTING;
     /* A member that serves no data cannot publish itself, but must answer probes. What
      * else it answers is up to rpc/rpc_admit.h. */
-    const struct node_condition condition = node_condition(&s->status);
-    bool closed = node_is_closed(condition) || node_has_reason(condition, NODE_FILES_GONE);
+    const struct health_condition condition = health_condition(&s->status.health);
+    bool closed = health_is_closed(condition) || health_has_reason(condition, HEALTH_FILES_GONE);
     const bool published = atomic_load(&s->control.published);
     if (!(published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
     if (!closed && !s->control.said_ready && server__awaits_promotion(s)) return;

@@ -14,7 +14,7 @@ struct server_end {
      * run has been logged. */
     bool rejoins;
     bool removed;            /* with `rejoins`: because its ID was removed */
-    uint64_t origin;         /* with `removed`: of its history, if it has data; else 0 */
+    uint64_t origin;         /* with `removed`: of its lineage, if it has data; else 0 */
     const char *advice_code; /* with an error: its advice for programs, or NULL; static */
     int stop_signal;         /* the signal that ended it, 0 for none */
     bool

@@ -6,8 +6,9 @@
 
 #include "config/config.h"
 #include "env/failpoint.h"
+#include "health/lineage.h"
+#include "health/rejoin.h"
 #include "mvcc/mvcc.h"
-#include "node/node_rejoin.h"
 #include "os/disk_guard.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
@@ -18,9 +19,9 @@
 #include "server/descriptors.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
-#include "server/job_threads.h"
 #include "server/face.h"
 #include "server/install.h"
+#include "server/job_threads.h"
 #include "server/listen.h"
 #include "server/pace.h"
 #include "server/peers.h"
@@ -159,7 +160,7 @@ void server__rejoin_tick(struct server *s);
 void server__serve_rejoin(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req);
 void server__respond_rejoin(struct server *s, struct peer_exchange *x,
-                            const struct node_rejoin_answer *a);
+                            const struct health_rejoin_answer *a);
 
 /* --- tracing.c: --enable-distributed-tracing. Control thread. --- */
 
@@ -205,7 +206,7 @@ void server__space_changed(struct server *s);
 void server__stall_tick(struct server *s);
 /* Ticks the raft half, with the state of the disks, and sends its reports. Raft actor. */
 void server__raft_tick(struct server *s);
-/* Begins to write the history and the mark of divergence, if they have changed. Raft actor. */
+/* Begins to write the lineage and the mark of divergence, if they have changed. Raft actor. */
 void server__save_marks(struct server *s);
 /* Serves POST PEERS_CONDITION_PATH. Peer thread. */
 void server__serve_report(struct server *s, struct peer_exchange *x,

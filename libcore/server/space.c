@@ -95,7 +95,7 @@ enum rpc_space server__space_admit(void *server, uint64_t cost)
     struct node_growth g = {.bytes = (admitted > 0 ? admitted : 0) + bytes,
                             .room = atomic_load(&sp->room),
                             .wal_stalled = atomic_load(&sp->wal_stalled),
-                            .consent = node_condition(&s->status).consent,
+                            .consent = health_condition(&s->status.health).consent,
                             .alarm = atomic_load(&sp->alarm) &&
                                      (atomic_load(&sp->frugal) || in_cluster(s))};
     if (node_space_admit(&g) == NODE_ADMIT_RAISE) {
@@ -137,7 +137,7 @@ static void record_cause(struct server *s, enum snap_marker m, bool for_disk, bo
 void server__space_record_alarm(struct server *s)
 {
     ASSERT(server__has_role(ROLE_STORE));
-    record_cause(s, SNAP_MARKER_DISK_ALARM, atomic_load(&s->status.disk_alarm),
+    record_cause(s, SNAP_MARKER_DISK_ALARM, atomic_load(&s->status.health.disk_alarm),
                  &s->space.alarm_recorded);
     record_cause(s, SNAP_MARKER_OTHERS_DISK_ALARMS, atomic_load(&s->status.others_disk_alarms),
                  &s->space.others_recorded);

@@ -368,7 +368,8 @@ static void recall_alarm(struct server *s)
 {
     const struct pb_alarm own = {.member_id = s->member_id, .type = ALARM_NOSPACE};
     s->space.alarm_recorded = snap_marker_exists(s->disk, s->dir.member, SNAP_MARKER_DISK_ALARM);
-    atomic_store(&s->status.disk_alarm, s->space.alarm_recorded && alarm_find(s->face.alarms, own));
+    atomic_store(&s->status.health.disk_alarm,
+                 s->space.alarm_recorded && alarm_find(s->face.alarms, own));
     s->space.others_recorded =
         snap_marker_exists(s->disk, s->dir.member, SNAP_MARKER_OTHERS_DISK_ALARMS);
     atomic_store(&s->status.others_disk_alarms,

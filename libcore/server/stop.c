@@ -11,7 +11,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "node/node_history.h"
+#include "health/lineage.h"
 #include "node/node_removal.h"
 #include "os/log.h"
 #include "os/sdnotify.h"
@@ -167,8 +167,8 @@ static const char *const keep = "move the directory away instead of deleting it,
 
 int server__removed_error(struct server *s, struct errmsg *em)
 {
-    /* In the lobby no history is known, so there too the data may have just been restored. */
-    const char *unless = node_history(&s->status).branch == 0
+    /* In the lobby no lineage is known, so there too the data may have just been restored. */
+    const char *unless = health_lineage(&s->status.health).branch == 0
                              ? "if it is to begin a restored or new cluster, stop the members of "
                                "the old one; otherwise "
                              : "";

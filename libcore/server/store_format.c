@@ -66,11 +66,11 @@ void server__store_damaged(void *tables, const char *what)
     if (now_ns < due_ns ||
         !atomic_compare_exchange_strong(&s->store.damage_due_ns, &due_ns, now_ns + SECOND_NS))
         return;
-    const bool repairs = node_repairs(&s->status) && !node_condition(&s->status).goes_on;
+    const bool repairs = node_repairs(&s->status) && !health_condition(&s->status.health).goes_on;
     LOG(s->log, LOG_ERROR, "the store is damaged", LOGF_STR("error", what),
         LOGF_STR("remedy", repairs ? "check the disk; the member repairs itself from another one"
-                                   : NODE_SOLE_DAMAGE_ADVICE),
-        LOGF_STR("advice-code", repairs ? "wait" : NODE_SOLE_DAMAGE_CODE));
+                                   : HEALTH_SOLE_DAMAGE_ADVICE),
+        LOGF_STR("advice-code", repairs ? "wait" : HEALTH_SOLE_DAMAGE_CODE));
 }
 
 /* --- the job thread --------------------------------------------------------------------------- */

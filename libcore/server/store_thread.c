@@ -287,7 +287,7 @@ static uint64_t recheck(struct server *s)
 {
     struct store_thread *t = &s->store;
     const uint64_t start_ns = now_ns(s);
-    if (node_repairs(&s->status) && !node_condition(&s->status).goes_on) {
+    if (node_repairs(&s->status) && !health_condition(&s->status.health).goes_on) {
         t->recheck.begun = false; /* it may get another store */
         return UINT64_MAX;
     }
@@ -401,7 +401,7 @@ static void work_compact(struct work *w)
     server__job_end(&job);
     if (rc == E_CORRUPT) {
         LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text),
-            LOGF_STR("advice", NODE_RESCUE_ADVICE), LOGF_STR("advice-code", "keep,rescue"));
+            LOGF_STR("advice", HEALTH_RESCUE_ADVICE), LOGF_STR("advice-code", "keep,rescue"));
         server__store_damaged(s->store.tables, em.text);
     } else if (rc < 0) {
         errmsg_prefix(&em, "cannot list the revisions to compact");

@@ -14,7 +14,7 @@ enum snap_marker {
     SNAP_MARKER_FOUNDED,            /* snap/marks.h */
     SNAP_MARKER_DIVERGED,           /* snap/marks.h */
     SNAP_MARKER_EMPTIED,            /* storage/marks.h */
-    SNAP_MARKER_HISTORY,            /* snap/marks.h */
+    SNAP_MARKER_LINEAGE,            /* snap/marks.h */
     SNAP_MARKER_LOG_FLOOR,          /* storage/sendable.h */
     SNAP_MARKER_REBUILDING,         /* storage/start.h */
     SNAP_MARKER_REJOIN,             /* storage/rejoin.h */

@@ -1,4 +1,4 @@
-/* Three small files in DATADIR/member: the member's history, that it has diverged, and when it was
+/* Three small files in DATADIR/member: the member's lineage, that it has diverged, and when it was
  * founded alone (doc/formats/snap.md). `member_dir` is that directory. Any thread; the functions
  * block. */
 #ifndef SNAP_MARKS_H
@@ -7,20 +7,20 @@
 #include "base/errmsg.h"
 #include "env/disk.h"
 
-/* As struct node_history. All zero: there is none. */
-struct snap_history {
+/* As struct health_lineage. All zero: there is none. */
+struct snap_lineage {
     uint64_t origin, branch;
 };
 
 enum snap_divergence {
     SNAP_NOT_DIVERGED,
     SNAP_DIVERGED_DATA,
-    SNAP_DIVERGED_HISTORY,
+    SNAP_DIVERGED_LINEAGE,
     SNAP_DIVERGED_REFOUNDED
 };
 
-/* Returns the history. A file that is missing or damaged holds none. */
-struct snap_history snap_history_read(const struct disk *d, const char *member_dir);
+/* Returns the lineage. A file that is missing or damaged holds none. */
+struct snap_lineage snap_lineage_read(const struct disk *d, const char *member_dir);
 
 /* Returns the mark. A file that is there but cannot be understood means SNAP_DIVERGED_DATA. */
 enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir);
@@ -29,7 +29,7 @@ enum snap_divergence snap_divergence_read(const struct disk *d, const char *memb
 int64_t snap_founded_read(const struct disk *d, const char *member_dir);
 
 /* Replace the file, or remove it, atomically and durably. Errors: those of the disk. */
-int snap_history_write(const struct disk *d, const char *member_dir, struct snap_history history,
+int snap_lineage_write(const struct disk *d, const char *member_dir, struct snap_lineage lineage,
                        struct errmsg *em);
 int snap_divergence_write(const struct disk *d, const char *member_dir,
                           enum snap_divergence divergence, struct errmsg *em);

@@ -25,7 +25,7 @@ static const struct {
     [SNAP_MARKER_DIVERGED] = {"diverged", DURABLE, SNAP_AT_NEW_WAL},
     /* Likewise, or the WAL has an entry of a leader. */
     [SNAP_MARKER_EMPTIED] = {"emptied", DURABLE, SNAP_AT_NEW_WAL},
-    [SNAP_MARKER_HISTORY] = {"history", DURABLE, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
+    [SNAP_MARKER_LINEAGE] = {"history", DURABLE, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
     /* A WAL is created, and gets its own. */
     [SNAP_MARKER_LOG_FLOOR] = {"log-floor", HINT, SNAP_AT_CONVERSION},
     /* The rebuilt store has reached the newest snapshot. */

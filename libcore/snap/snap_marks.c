@@ -17,7 +17,7 @@ enum { LINE_BYTES_MAX = 64, PART_DIGITS = 16 };
 
 static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
                                                [SNAP_DIVERGED_DATA] = "data\n",
-                                               [SNAP_DIVERGED_HISTORY] = "history\n",
+                                               [SNAP_DIVERGED_LINEAGE] = "history\n",
                                                [SNAP_DIVERGED_REFOUNDED] = "refounded\n"};
 
 /* Fills `line`, which begins zeroed. */
@@ -35,7 +35,7 @@ static int write_line(const struct disk *d, const char *dir, enum snap_marker m,
     return snap_marker_write(d, dir, m, bytes_str(line), em);
 }
 
-static void history_line(struct snap_history h, char line[LINE_BYTES_MAX])
+static void lineage_line(struct snap_lineage h, char line[LINE_BYTES_MAX])
 {
     const size_t len = 2 * (PART_DIGITS + (size_t)1);
     (void)snprintf(line, LINE_BYTES_MAX, "%016" PRIx64 " %016" PRIx64 " ", h.origin, h.branch);
@@ -43,25 +43,25 @@ static void history_line(struct snap_history h, char line[LINE_BYTES_MAX])
                    crc32c(bytes_of(line, len)));
 }
 
-struct snap_history snap_history_read(const struct disk *d, const char *member_dir)
+struct snap_lineage snap_lineage_read(const struct disk *d, const char *member_dir)
 {
-    const struct snap_history none = {0, 0};
-    struct snap_history h = none;
+    const struct snap_lineage none = {0, 0};
+    struct snap_lineage h = none;
     char line[LINE_BYTES_MAX] = "";
     char expected[LINE_BYTES_MAX];
-    if (read_line(d, member_dir, SNAP_MARKER_HISTORY, line) < 0) return none;
+    if (read_line(d, member_dir, SNAP_MARKER_LINEAGE, line) < 0) return none;
     (void)text_parse_uint(bytes_of(line, PART_DIGITS), 16, &h.origin, NULL);
     (void)text_parse_uint(bytes_of(line + PART_DIGITS + 1, PART_DIGITS), 16, &h.branch, NULL);
-    history_line(h, expected);
+    lineage_line(h, expected);
     return strcmp(line, expected) == 0 && h.origin != 0 && h.branch != 0 ? h : none;
 }
 
-int snap_history_write(const struct disk *d, const char *member_dir, struct snap_history history,
+int snap_lineage_write(const struct disk *d, const char *member_dir, struct snap_lineage lineage,
                        struct errmsg *em)
 {
     char line[LINE_BYTES_MAX] = "";
-    if (history.origin != 0) history_line(history, line);
-    return write_line(d, member_dir, SNAP_MARKER_HISTORY, line, em);
+    if (lineage.origin != 0) lineage_line(lineage, line);
+    return write_line(d, member_dir, SNAP_MARKER_LINEAGE, line, em);
 }
 
 enum snap_divergence snap_divergence_read(const struct disk *d, const char *member_dir)
@@ -69,7 +69,7 @@ enum snap_divergence snap_divergence_read(const struct disk *d, const char *memb
     char line[LINE_BYTES_MAX] = "";
     if (!snap_marker_exists(d, member_dir, SNAP_MARKER_DIVERGED)) return SNAP_NOT_DIVERGED;
     (void)read_line(d, member_dir, SNAP_MARKER_DIVERGED, line);
-    for (enum snap_divergence v = SNAP_DIVERGED_HISTORY; v <= SNAP_DIVERGED_REFOUNDED; v++) {
+    for (enum snap_divergence v = SNAP_DIVERGED_LINEAGE; v <= SNAP_DIVERGED_REFOUNDED; v++) {
         if (strcmp(line, DIVERGENCE_LINES[v]) == 0) return v;
     }
     return SNAP_DIVERGED_DATA;

@@ -1,4 +1,4 @@
-/* The files of a rejoin (node/node_rejoin.h): the ticket, and old data that is set aside.
+/* The files of a rejoin (health/rejoin.h): the ticket, and old data that is set aside.
  *
  * The ticket is the file member/rejoin. While it exists, the rest of the directory is not used. It
  * goes when the old data is set aside, which is before the new ID writes anything, or when an
@@ -8,7 +8,7 @@
 #ifndef STORAGE_REJOIN_H
 #define STORAGE_REJOIN_H
 
-#include "node/node_rejoin.h"
+#include "health/rejoin.h"
 #include "storage/start.h"
 #include "wal/wal_fs.h"
 
@@ -18,17 +18,17 @@ bool storage_is_beyond_repair(const struct storage_start *st, int rc);
 
 /* Reads the ticket, and syncs its name in case its writer was killed. One that is damaged counts
  * as one with the ID 0. Errors: E_NOENT there is none; of the disk. */
-int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct errmsg *em);
+int storage_read_ticket(const struct storage *s, struct health_ticket *out, struct errmsg *em);
 
 /* Writes or replaces the ticket, durably. With the ID 0 it only marks the directory as unusable.
  * Errors: of the disk. */
-int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em);
+int storage_write_ticket(const struct storage *s, struct health_ticket ticket, struct errmsg *em);
 
 /* Deletes the ticket durably, if there is one. Errors: of the disk. */
 int storage_drop_ticket(const struct storage *s, struct errmsg *em);
 
-/* Sets `ran_id`, `cluster_id` and `history` to those of the old data, if they can be read. */
-void storage_read_identity(const struct storage *s, struct node_rejoin_question *q);
+/* Sets `ran_id`, `cluster_id` and `lineage` to those of the old data, if they can be read. */
+void storage_read_identity(const struct storage *s, struct health_rejoin_question *q);
 
 /* Returns the lowest N from `from` on that is above those of all names NAME.replaced.N. */
 unsigned storage_next_generation(const struct wal_fs_names *names, unsigned from);

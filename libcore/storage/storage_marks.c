@@ -2,13 +2,14 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "node/node_health.h"
 #include "snap/marker.h"
 #include "snap/marks.h"
 #include "storage/marks.h"
 
-_Static_assert((int)SNAP_DIVERGED_DATA == NODE_DIVERGED_DATA, "the enums are cast to each other");
-_Static_assert((int)SNAP_DIVERGED_HISTORY == NODE_DIVERGED_HISTORY, "likewise");
-_Static_assert((int)SNAP_DIVERGED_REFOUNDED == NODE_DIVERGED_REFOUNDED, "likewise");
+_Static_assert((int)SNAP_DIVERGED_DATA == HEALTH_DIVERGED_DATA, "the enums are cast to each other");
+_Static_assert((int)SNAP_DIVERGED_LINEAGE == HEALTH_DIVERGED_LINEAGE, "likewise");
+_Static_assert((int)SNAP_DIVERGED_REFOUNDED == HEALTH_DIVERGED_REFOUNDED, "likewise");
 
 static int hash_keys(const struct backend *b, struct backend_read *r, enum table t, uint32_t *crc)
 {
@@ -39,37 +40,38 @@ static int origin_of(const struct storage_loaded *store, uint64_t *out, struct e
     if (rc < 0) (void)backend_read_failed(b, r, rc, em);
     b->read_end(r);
     const struct mvcc_digest keys = mvcc_digest(store->mvcc);
-    if (rc == 0) *out = node_history_origin(&keys, crc);
+    if (rc == 0) *out = health_lineage_origin(&keys, crc);
     return rc;
 }
 
-static struct node_marks read_marks(const struct storage *s)
+static struct health_marks read_marks(const struct storage *s)
 {
-    const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
-    return (struct node_marks){
-        .history = {h.origin, h.branch},
+    const struct snap_lineage h = snap_lineage_read(s->opts->disk, s->dir->member);
+    return (struct health_marks){
+        .lineage = {h.origin, h.branch},
         .founded_ms = snap_founded_read(s->opts->disk, s->dir->member),
-        .divergence = (enum node_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
+        .divergence = (enum health_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
 }
 
 /* Before its first leader, a member can have marks of its own only as an emptied one or as a sole
  * founder. The WAL of an emptied one that joins may still be empty. */
 static int open_marks(const struct storage *s, const struct storage_loaded *store,
-                      const struct node_raft *raft, struct node_marks *out, struct errmsg *em)
+                      const struct node_raft *raft, struct health_marks *out, struct errmsg *em)
 {
     *out = read_marks(s);
     const bool emptied = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_EMPTIED);
-    if (emptied && out->divergence == NODE_NOT_DIVERGED) out->divergence = NODE_DIVERGED_EMPTIED;
-    if (node_raft_past(raft) == NODE_PAST_RAN) return 0;
+    if (emptied && out->divergence == HEALTH_NOT_DIVERGED)
+        out->divergence = HEALTH_DIVERGED_EMPTIED;
+    if (node_raft_past(raft) == HEALTH_PAST_RAN) return 0;
     if (!store->new_wal && emptied) {
-        *out = (struct node_marks){.divergence = NODE_DIVERGED_EMPTIED};
+        *out = (struct health_marks){.divergence = HEALTH_DIVERGED_EMPTIED};
         return 0;
     }
     if (!store->fresh && node_raft_founds_alone(raft) && out->founded_ms != 0) {
-        out->history = (struct node_history){0, 0};
+        out->lineage = (struct health_lineage){0, 0};
         return 0;
     }
-    *out = (struct node_marks){.divergence = NODE_NOT_DIVERGED};
+    *out = (struct health_marks){.divergence = HEALTH_NOT_DIVERGED};
     return snap_markers_end(s->opts->disk, s->dir->member, SNAP_AT_NEW_WAL, em);
 }
 
@@ -77,31 +79,31 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
                        struct node_raft *raft, struct errmsg *em)
 {
     const struct membership *members = store->state->members;
-    struct node_history_start start = {
+    struct health_lineage_start start = {
         .had_others = membership_count(members) + membership_removed_count(members) > 1,
         .forced = store->forced && !store->fresh, /* an empty directory has nothing to force */
         .listens = store->listens,
         .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1,
         .joined = store->joined};
     int rc = open_marks(s, store, raft, &start.marks, em);
-    if (rc == 0 && node_raft_past(raft) == NODE_PAST_BEGINNING)
+    if (rc == 0 && node_raft_past(raft) == HEALTH_PAST_BEGINNING)
         rc = origin_of(store, &start.origin, em);
-    if (rc == 0) node_raft_start_history(raft, &start);
+    if (rc == 0) node_raft_start_lineage(raft, &start);
     return rc;
 }
 
 /* Earlier releases would read an unknown word in member/diverged as other data, or delete the file.
  * They leave member/emptied alone. */
-int storage_save_marks(const struct storage *s, struct node_marks marks, struct errmsg *em)
+int storage_save_marks(const struct storage *s, struct health_marks marks, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
-    const struct snap_history h = {marks.history.origin, marks.history.branch};
-    const bool emptied = marks.divergence == NODE_DIVERGED_EMPTIED;
+    const struct snap_lineage h = {marks.lineage.origin, marks.lineage.branch};
+    const bool emptied = marks.divergence == HEALTH_DIVERGED_EMPTIED;
     const enum snap_divergence mark = emptied ? SNAP_NOT_DIVERGED
                                               : (enum snap_divergence)marks.divergence;
     int rc = emptied ? snap_marker_write(d, s->dir->member, SNAP_MARKER_EMPTIED, BYTES_EMPTY, em)
                      : snap_marker_remove(d, s->dir->member, SNAP_MARKER_EMPTIED, em);
     if (rc == 0) rc = snap_founded_write(d, s->dir->member, marks.founded_ms, em);
     if (rc == 0) rc = snap_divergence_write(d, s->dir->member, mark, em);
-    return rc < 0 ? rc : snap_history_write(d, s->dir->member, h, em);
+    return rc < 0 ? rc : snap_lineage_write(d, s->dir->member, h, em);
 }

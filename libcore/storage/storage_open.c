@@ -72,8 +72,8 @@ static int serve_intact_keys(struct storage_start *st, const struct storage_open
     const struct storage *s = &st->storage;
     if (o->open_damaged == NULL || o->open_damaged(o->arg, em) < 0) return refuse_lost(st, why, em);
     LOG(s->opts->log, LOG_ERROR, "the store is damaged; serving the intact keys",
-        LOGF_STR("reason", why), LOGF_STR("advice", NODE_SOLE_DAMAGE_ADVICE),
-        LOGF_STR("advice-code", NODE_SOLE_DAMAGE_CODE));
+        LOGF_STR("reason", why), LOGF_STR("advice", HEALTH_SOLE_DAMAGE_ADVICE),
+        LOGF_STR("advice-code", HEALTH_SOLE_DAMAGE_CODE));
     st->damaged = true;
     const raft_index index = o->state->consistent_index;
     if (st->wal == NULL) return storage_survey(st, index, em);

@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
-#include "node/node_history.h"
+#include "health/lineage.h"
 #include "pb/raftpb.h"
 #include "snap/marker.h"
 #include "snap/marks.h"
@@ -39,25 +39,25 @@ bool storage_is_beyond_repair(const struct storage_start *st, int rc)
 
 /* --- the ticket ------------------------------------------------------------------------------- */
 
-static struct bytes ticket_text(struct node_ticket t, char out[TICKET_BYTES_MAX])
+static struct bytes ticket_text(struct health_ticket t, char out[TICKET_BYTES_MAX])
 {
     (void)snprintf(out, TICKET_BYTES_MAX, "%s %016" PRIx64 "\n", t.voter ? "voter" : "learner",
                    t.id);
     return bytes_str(out);
 }
 
-static struct node_ticket parse_ticket(struct bytes text)
+static struct health_ticket parse_ticket(struct bytes text)
 {
     const size_t digits = MEMBER_ID_TEXT_BYTES - 1;
     char expected[TICKET_BYTES_MAX];
-    struct node_ticket t = {.voter = text.len > 0 && text.data[0] == 'v'};
+    struct health_ticket t = {.voter = text.len > 0 && text.data[0] == 'v'};
     bool valid = text.len > digits &&
                  member_id_parse(bytes_of(text.data + text.len - digits - 1, digits), &t.id) == 0 &&
                  bytes_eq(text, ticket_text(t, expected));
-    return valid ? t : (struct node_ticket){0};
+    return valid ? t : (struct health_ticket){0};
 }
 
-int storage_read_ticket(const struct storage *s, struct node_ticket *out, struct errmsg *em)
+int storage_read_ticket(const struct storage *s, struct health_ticket *out, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
     char text[TICKET_BYTES_MAX];
@@ -80,7 +80,7 @@ static int rename_to(const struct disk *d, const char *from, const char *to, str
     return rc < 0 ? wal_fs_fail(em, rc, "rename", from) : 0;
 }
 
-int storage_write_ticket(const struct storage *s, struct node_ticket ticket, struct errmsg *em)
+int storage_write_ticket(const struct storage *s, struct health_ticket ticket, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;
     char text[TICKET_BYTES_MAX];
@@ -98,11 +98,11 @@ int storage_drop_ticket(const struct storage *s, struct errmsg *em)
 
 /* --- old data --------------------------------------------------------------------------------- */
 
-void storage_read_identity(const struct storage *s, struct node_rejoin_question *q)
+void storage_read_identity(const struct storage *s, struct health_rejoin_question *q)
 {
     struct pb_metadata meta;
-    const struct snap_history h = snap_history_read(s->opts->disk, s->dir->member);
-    q->history = node_history_id((struct node_history){h.origin, h.branch});
+    const struct snap_lineage h = snap_lineage_read(s->opts->disk, s->dir->member);
+    q->lineage = health_lineage_id((struct health_lineage){h.origin, h.branch});
     if (wal_read_first_owner(s->opts, s->dir->wal, &meta) < 0) return;
     q->ran_id = meta.node_id;
     q->cluster_id = meta.cluster_id;
@@ -243,9 +243,9 @@ int storage_rejoin_set_aside(const struct storage *s, storage_fixed_fn is_fixed,
 {
     const char *const dirs[PLACES] = {s->dir->wal, s->dir->snap, s->dir->member, s->dir->root};
     struct wal_fs_names names[PLACES] = {{0}};
-    struct node_ticket ticket;
+    struct health_ticket ticket;
     int rc = storage_read_ticket(s, &ticket, em);
-    if (rc == E_NOENT) rc = storage_write_ticket(s, (struct node_ticket){0}, em);
+    if (rc == E_NOENT) rc = storage_write_ticket(s, (struct health_ticket){0}, em);
     for (enum place p = WAL; p < PLACES && rc == 0; p++)
         rc = list(s, dirs[p], &names[p], em);
     if (rc == 0) rc = set_aside(s, dirs, names, member_stays(s->dir, is_fixed), em);

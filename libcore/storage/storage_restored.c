@@ -33,7 +33,7 @@ static bool has_snapshot(const struct wal_survey *survey, raft_index index)
 
 static bool is_of_a_member(const struct storage *s, const struct membership *members)
 {
-    struct node_rejoin_question identity = {.ran_id = 0};
+    struct health_rejoin_question identity = {.ran_id = 0};
     storage_read_identity(s, &identity);
     return identity.ran_id == 0 || membership_find(members, identity.ran_id) != NULL;
 }

@@ -51,7 +51,7 @@ static bool is_corrupt(struct probe *p)
 /* Such a member serves no linearizable read, but may hold the last copy of the data. */
 static bool is_last_resort(const struct probe *p)
 {
-    return probe_has_reason(p, NODE_FILES_GONE) && !probe_is_closed(p);
+    return probe_has_reason(p, HEALTH_FILES_GONE) && !probe_is_closed(p);
 }
 
 /* After a linearizable read, a member has every write that was acknowledged before it. */

@@ -9,7 +9,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "exam.h"
-#include "node/node_condition.h"
+#include "health/condition.h"
 #include "node/node_repair.h"
 #include "os/clock.h"
 #include "tls/tls.h"
@@ -286,7 +286,7 @@ static bool has_full_disk(const struct probe *p)
 {
     struct metrics_sample room;
     size_t at = 0;
-    return probe_has_reason(p, NODE_DISK_FULL) ||
+    return probe_has_reason(p, HEALTH_DISK_FULL) ||
            (metrics_next(&p->metrics, "etcd_server_disk_room_bytes", &at, &room) &&
             room.value < FULL_DISK_BYTES);
 }
@@ -346,8 +346,8 @@ static void check_alarms(struct exam *x)
 
 static void judge_reason(struct exam *x, const struct probe *p, const char *name)
 {
-    for (enum node_reason r = 0; r < NODE_REASONS; r++) {
-        const struct node_reason_row *row = node_reason_row(r);
+    for (enum health_reason r = 0; r < HEALTH_REASONS; r++) {
+        const struct health_reason_row *row = health_reason_row(r);
         if (strcmp(row->name, name) != 0) continue;
         exam_find(x, row->check != NULL ? DOCTOR_BROKEN : DOCTOR_WARNING, p, row->advice,
                   "has stepped aside: %s", row->text);
@@ -367,22 +367,22 @@ static bool has_damage(const struct probe *p)
 
 static void check_condition(struct exam *x)
 {
-    const size_t prefix_len = strlen(NODE_REASON_PREFIX);
+    const size_t prefix_len = strlen(HEALTH_REASON_PREFIX);
     const struct probe *p = NULL;
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         for (size_t k = 0; k < p->status->n_errors; k++) {
             const char *text = p->status->errors[k];
-            if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0)
+            if (strncmp(text, HEALTH_REASON_PREFIX, prefix_len) == 0)
                 judge_reason(x, p, text + prefix_len);
         }
         if (metrics_sum(&p->metrics, "etcd_server_scrub_wal_damaged", "") > 0) {
             exam_find(x, DOCTOR_WARNING, p, "save a backup, and check its disk",
                       "a segment of its WAL is damaged, so it may not start again");
         }
-        if (has_damage(p) && !probe_has_reason(p, NODE_STORE_DAMAGED)) {
+        if (has_damage(p) && !probe_has_reason(p, HEALTH_STORE_DAMAGED)) {
             exam_find(
                 x, DOCTOR_BROKEN, p,
-                "if other members serve, replace this one; otherwise " NODE_SOLE_DAMAGE_ADVICE,
+                "if other members serve, replace this one; otherwise " HEALTH_SOLE_DAMAGE_ADVICE,
                 "its store is damaged; its log names the rows");
         }
     }

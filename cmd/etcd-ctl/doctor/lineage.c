@@ -4,7 +4,7 @@
 
 #include "backup/revision.h"
 #include "exam.h"
-#include "node/node_verdict.h"
+#include "health/verdict.h"
 
 #define SAVE_FIRST                                                                                 \
     "save a snapshot of each member (if it refuses, stop it and use etcd-utl); replace the one "   \
@@ -13,10 +13,10 @@
 /* A member of an earlier release does not count its keys. */
 static struct errmsg holding_of(const struct probe *p)
 {
-    const struct node_holding h = {.revision = p->status->header->revision,
-                                   .keys = p->status->keycount};
-    struct errmsg text = node_holding_text(h);
-    if (h.keys == 0 && h.revision > 1 && p->status->historycase == NODE_NO_CAUSE)
+    const struct health_holding h = {.revision = p->status->header->revision,
+                                     .keys = p->status->keycount};
+    struct errmsg text = health_holding_text(h);
+    if (h.keys == 0 && h.revision > 1 && p->status->historycase == HEALTH_NO_CAUSE)
         errmsg_set(&text, "revision %" PRId64, h.revision);
     return text;
 }
@@ -24,16 +24,16 @@ static struct errmsg holding_of(const struct probe *p)
 /* Returns the cause of the member's verdict. Earlier releases name none, or not for other data. */
 static uint32_t cause_of(const struct probe *p)
 {
-    if (probe_has_reason(p, NODE_DIVERGED) && p->status->datadiffers) return NODE_OTHER_DATA;
-    if (p->status->historycase != NODE_NO_CAUSE) return p->status->historycase;
-    return p->status->otherhistories > 0 ? NODE_TWO_HISTORIES : NODE_NO_CAUSE;
+    if (probe_has_reason(p, HEALTH_DIVERGED) && p->status->datadiffers) return HEALTH_OTHER_DATA;
+    if (p->status->historycase != HEALTH_NO_CAUSE) return p->status->historycase;
+    return p->status->otherhistories > 0 ? HEALTH_TWO_LINEAGES : HEALTH_NO_CAUSE;
 }
 
 static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p)
 {
-    const struct node_cause_text *text = node_cause_text(cause_of(p));
+    const struct health_cause_text *text = health_cause_text(cause_of(p));
     const struct errmsg own = holding_of(p);
-    const struct errmsg other = node_holding_text((struct node_holding){
+    const struct errmsg other = health_holding_text((struct health_holding){
         .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
     if (p->status->otherhistories == 0) {
         exam_find(x, severity, p, text->advice, "has %s: %s", own.text, text->cause);
@@ -59,7 +59,7 @@ static void compare_ids(struct exam *x, const struct probe *p)
     if (other == NULL || 2 * equal > known) return;
     const struct errmsg own = holding_of(p);
     const struct errmsg others = holding_of(other);
-    exam_find(x, DOCTOR_BROKEN, p, node_cause_text(NODE_TWO_HISTORIES)->advice,
+    exam_find(x, DOCTOR_BROKEN, p, health_cause_text(HEALTH_TWO_LINEAGES)->advice,
               "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
               own.text, other->name, other->status->historyid, others.text);
 }
@@ -67,11 +67,11 @@ static void compare_ids(struct exam *x, const struct probe *p)
 static void judge(struct exam *x, const struct probe *p)
 {
     const uint32_t cause = cause_of(p);
-    const bool aside = probe_has_reason(p, NODE_DIVERGED);
-    if (cause == NODE_OTHER_DATA) {
-        exam_find(x, DOCTOR_BROKEN, p, node_cause_text(cause)->advice,
+    const bool aside = probe_has_reason(p, HEALTH_DIVERGED);
+    if (cause == HEALTH_OTHER_DATA) {
+        exam_find(x, DOCTOR_BROKEN, p, health_cause_text(cause)->advice,
                   "has other data than a majority of the voters");
-    } else if ((aside && cause != NODE_NO_CAUSE) || cause == NODE_CLAIMED) {
+    } else if ((aside && cause != HEALTH_NO_CAUSE) || cause == HEALTH_CLAIMED) {
         report_case(x, DOCTOR_BROKEN, p);
     } else {
         compare_ids(x, p);
@@ -85,7 +85,7 @@ static void compare_lineages(struct exam *x)
     bool judged = false; /* a member has stepped aside, which explains what the others see */
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         judge(x, p);
-        judged |= probe_has_reason(p, NODE_DIVERGED);
+        judged |= probe_has_reason(p, HEALTH_DIVERGED);
         if (p->status->historyid != 0) id = p->status->historyid;
     }
     judged |= !exam_found_nothing(x);
@@ -93,7 +93,7 @@ static void compare_lineages(struct exam *x)
         if (p->status->datadiffers) {
             exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST,
                       "has found that another member's data differs from its own");
-        } else if (cause_of(p) != NODE_NO_CAUSE) {
+        } else if (cause_of(p) != HEALTH_NO_CAUSE) {
             report_case(x, DOCTOR_WARNING, p);
         }
     }

@@ -52,13 +52,13 @@ int probe_read(struct probe *p)
     return rpc->rc;
 }
 
-bool probe_has_reason(const struct probe *p, enum node_reason reason)
+bool probe_has_reason(const struct probe *p, enum health_reason reason)
 {
-    const size_t prefix_len = strlen(NODE_REASON_PREFIX);
+    const size_t prefix_len = strlen(HEALTH_REASON_PREFIX);
     for (size_t i = 0; i < p->status->n_errors; i++) {
         const char *text = p->status->errors[i];
-        if (strncmp(text, NODE_REASON_PREFIX, prefix_len) == 0 &&
-            strcmp(text + prefix_len, node_reason_row(reason)->name) == 0)
+        if (strncmp(text, HEALTH_REASON_PREFIX, prefix_len) == 0 &&
+            strcmp(text + prefix_len, health_reason_row(reason)->name) == 0)
             return true;
     }
     return false;
@@ -66,7 +66,7 @@ bool probe_has_reason(const struct probe *p, enum node_reason reason)
 
 bool probe_is_closed(const struct probe *p)
 {
-    return probe_has_reason(p, NODE_STORE_DAMAGED) || probe_has_reason(p, NODE_DIVERGED);
+    return probe_has_reason(p, HEALTH_STORE_DAMAGED) || probe_has_reason(p, HEALTH_DIVERGED);
 }
 
 void probe_fetch_metrics(struct probe *p)

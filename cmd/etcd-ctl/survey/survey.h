@@ -7,8 +7,8 @@
 #define ETCD_CTL_SURVEY_H
 
 #include "../ctl.h"
+#include "health/condition.h"
 #include "metrics.h"
-#include "node/node_condition.h"
 
 enum { SURVEY_PROBES_MAX = 64, SURVEY_ENDPOINT_BYTES = 320, SURVEY_NAME_BYTES = 64 };
 
@@ -67,7 +67,7 @@ const Etcdserverpb__Member *survey_member(const struct survey *s, const struct p
 
 /* For a probe with a status: whether its condition has the reason, and whether it has one that
  * makes its data worthless. */
-bool probe_has_reason(const struct probe *p, enum node_reason reason);
+bool probe_has_reason(const struct probe *p, enum health_reason reason);
 bool probe_is_closed(const struct probe *p);
 /* Returns true for the status of a member without a usable store: it gives only its condition. */
 bool status_is_brief(const Etcdserverpb__StatusResponse *status);

@@ -15,7 +15,7 @@
 #include "backup/witness.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "node/node_history.h"
+#include "health/lineage.h"
 #include "offline/replay/log.h"
 #include "offline/wal_check_int.h"
 #include "os/disk.h"
@@ -345,8 +345,8 @@ uint64_t offline_wal_lineage_id(const struct disk *disk, const char *wal_dir)
 {
     struct wal_path member;
     if (wal_fs_join(wal_dir, "..", &member, NULL) < 0) return 0;
-    const struct snap_history h = snap_history_read(disk, member.text);
-    return node_history_id((struct node_history){.origin = h.origin, .branch = h.branch});
+    const struct snap_lineage h = snap_lineage_read(disk, member.text);
+    return health_lineage_id((struct health_lineage){.origin = h.origin, .branch = h.branch});
 }
 
 static int64_t mono_ms(const struct archive *a)
@@ -360,7 +360,7 @@ static struct backup_pass observe(struct archive *a)
     struct backup_pass p = {.interval_ms = pulse_interval_ms(&a->pulse),
                             .beat = pulse_read(&a->pulse)};
     if (p.interval_ms == 0) pulse_close(&a->pulse); /* a stopped member's disk can be unmounted */
-    if (p.beat.history_id == 0) p.beat.history_id = offline_wal_lineage_id(a->disk, a->job->source);
+    if (p.beat.lineage_id == 0) p.beat.lineage_id = offline_wal_lineage_id(a->disk, a->job->source);
     p.mono_before_ms = mono_ms(a);
     p.wall_ms = now_ms(a);
     p.mono_ms = mono_ms(a);
@@ -371,7 +371,7 @@ static struct backup_pass observe(struct archive *a)
 static int write_lineage(struct archive *a, uint64_t id, struct errmsg *em)
 {
     const struct backup_dir archive = dir_of(a, a->job->destination);
-    if (id == 0 || id == a->lineage_id || observe(a).beat.history_id != id) return 0;
+    if (id == 0 || id == a->lineage_id || observe(a).beat.lineage_id != id) return 0;
     a->lineage_id = id;
     return backup_origin_record(&archive, id, em);
 }
@@ -400,7 +400,7 @@ static int pass(struct archive *a, struct errmsg *em)
     struct backup_pass seen = observe(a);
     int rc = copy_all(a, em);
     if (rc < 0 || a->at.name[0] == '\0') return rc;
-    rc = write_lineage(a, seen.beat.history_id, em);
+    rc = write_lineage(a, seen.beat.lineage_id, em);
     return rc < 0 ? rc : write_checks(a, &seen, em);
 }
 

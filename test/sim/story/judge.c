@@ -41,7 +41,7 @@ void story_fail(struct story *s, const char *format, ...)
 
 static bool has_client_data(const struct machine *m)
 {
-    return node_holding(&m->p->status.history.holding).written;
+    return health_holding(&m->p->status.health.lineage.holding).written;
 }
 
 /* A stray must not stop a cluster that has a leader, so there only a listed peer counts. */
@@ -68,7 +68,7 @@ void judge_claim(const struct machine *leader, struct machine *to)
 void judge_reads(struct story *s)
 {
     for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
-        if (m->p == NULL || !m->p->ready || node_condition(&m->p->status).refuses ||
+        if (m->p == NULL || !m->p->ready || health_condition(&m->p->status.health).refuses ||
             (machine_writes(m) & s->given_up) == 0)
             continue;
         size_t others = 0;

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "etcdserverpb.pb-c.h"
+#include "node/node_health.h"
 #include "pb/pack.h"
 #include "storage/marks.h"
 #include "story.h"
@@ -266,7 +267,7 @@ static bool new_raft(struct machine *m)
 }
 
 static int with_marks(struct machine *m, const struct storage_loaded *store,
-                      const struct node_marks *save)
+                      const struct health_marks *save)
 {
     struct datadir dir;
     struct errmsg em = {""};
@@ -469,7 +470,7 @@ bool machine_work(struct machine *m)
     struct process *p = m->p;
     struct node_raft_output r;
     struct node_apply_output a;
-    struct node_marks marks;
+    struct health_marks marks;
     bool any = false;
     for (; !p->exits && node_raft_take(p->raft, &r) > 0; any = true)
         raft_output(m, &r);
@@ -495,7 +496,7 @@ const struct membership *machine_members(const struct machine *m)
 bool machine_serves(const struct machine *m)
 {
     return m->p != NULL && m->p->ready && atomic_load(&m->p->status.lead) != 0 &&
-           !node_condition(&m->p->status).refuses;
+           !health_condition(&m->p->status.health).refuses;
 }
 
 uint64_t machine_writes(const struct machine *m)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "node/node_health.h"
 #include "story.h"
 
 enum { ROUNDS_MAX = 1000 };
@@ -48,24 +49,27 @@ static bool has_stream(const struct machine *from, const struct machine *to, raf
 {
     return id == to->volume->id && lists(to, from->volume->id) && lists(from, id) &&
            !(from->blocked && to->blocked) &&
-           !node_histories_differ(node_history(&from->p->status), node_history(&to->p->status));
+           !health_lineages_differ(health_lineage(&from->p->status.health),
+                                   health_lineage(&to->p->status.health));
 }
 
 static bool shows(const struct machine *from, raft_id id, struct machine *to, bool claims)
 {
-    const struct node_contact contact = {.id = id,
-                                         .history = node_history(&from->p->status),
-                                         .holding = node_holding(&from->p->status.history.holding),
-                                         .removed = has_removed(to, id),
-                                         .claims = claims};
+    const struct health_contact contact = {
+        .id = id,
+        .lineage = health_lineage(&from->p->status.health),
+        .holding = health_holding(&from->p->status.health.lineage.holding),
+        .removed = has_removed(to, id),
+        .claims = claims};
     const bool admitted = node_admits(&to->p->status, &contact);
-    if (!admitted || node_heeds(&to->p->status, &contact)) node_raft_contact(to->p->raft, &contact);
+    if (!admitted || health_heeds(&to->p->status.health, &contact))
+        node_raft_contact(to->p->raft, &contact);
     judge_contact(from, to);
     if (claims) judge_claim(from, to);
     return admitted;
 }
 
-/* A request on the raft routes. A refusal shows the history of its sender too. */
+/* A request on the raft routes. A refusal shows the lineage of its sender too. */
 static bool request(struct machine *from, struct machine *to, raft_id id, bool heartbeat)
 {
     const raft_id own = from->volume->id;
@@ -120,7 +124,7 @@ void network_send(struct machine *from, struct raft_message *m)
 static bool knows_to_have_run(const struct machine *m, raft_id id)
 {
     const struct member *listed = membership_find(machine_members(m), id);
-    return listed != NULL && node_id_has_run(listed, 1, id);
+    return listed != NULL && health_id_has_run(listed, 1, id);
 }
 
 static bool ask_peers(struct machine *m)
@@ -128,9 +132,9 @@ static bool ask_peers(struct machine *m)
     bool any = false;
     for (raft_id id; m->p != NULL && (id = node_raft_next_question(m->p->raft)) != 0; any = true) {
         const struct machine *to = find(m, id);
-        enum node_answer answer = NODE_NO_ANSWER;
-        if (to != NULL && !to->blocked && node_lists_members(&to->p->status))
-            answer = knows_to_have_run(to, m->volume->id) ? NODE_HAS_RUN : NODE_HAS_NOT_RUN;
+        enum health_answer answer = HEALTH_NO_ANSWER;
+        if (to != NULL && !to->blocked && health_lists_members(&to->p->status.health))
+            answer = knows_to_have_run(to, m->volume->id) ? HEALTH_HAS_RUN : HEALTH_HAS_NOT_RUN;
         node_raft_answer(m->p->raft, id, answer);
     }
     return any;
@@ -151,7 +155,7 @@ static void note_other_clusters(struct machine *m)
 static void dial_and_report(struct machine *m)
 {
     const struct membership *members = machine_members(m);
-    struct node_report report;
+    struct health_report report;
     for (size_t i = 0; i < membership_count(members); i++) {
         const raft_id id = membership_at(members, i)->id;
         struct machine *to = find(m, id);
@@ -164,17 +168,17 @@ static void dial_and_report(struct machine *m)
         if (arrives) node_raft_report(to->p->raft, &report);
         if (arrives) judge_contact(m, to);
         node_raft_report_sent(m->p->raft, report.to,
-                              arrives ? NODE_REPORT_DELIVERED : NODE_REPORT_LOST);
+                              arrives ? HEALTH_REPORT_DELIVERED : HEALTH_REPORT_LOST);
     }
 }
 
 /* --- the start -------------------------------------------------------------------------------- */
 
-static bool permits(struct machine *m, struct node_facts facts)
+static bool permits(struct machine *m, struct health_facts facts)
 {
-    const struct node_verdict verdict = node_judge(&facts);
-    if (node_permits(verdict, NODE_MAY_FOUND)) return true;
-    (void)snprintf(m->advice, sizeof m->advice, "%s", node_cause_text(verdict.cause)->code);
+    const struct health_verdict verdict = health_judge(&facts);
+    if (health_permits(verdict, HEALTH_MAY_FOUND)) return true;
+    (void)snprintf(m->advice, sizeof m->advice, "%s", health_cause_text(verdict.cause)->code);
     story_note(m->story, "%c does not start: %s", 'a' + (int)machine_number(m), verdict.name);
     return false;
 }
@@ -184,7 +188,7 @@ static const struct machine *answering(const struct machine *m, size_t number)
     const struct machine *peer = &m->story->machines[number];
     const bool asked = (m->initial_cluster >> number & 1) != 0;
     if (!asked || peer->p == NULL || peer->blocked) return NULL;
-    return node_lists_members(&peer->p->status) ? peer : NULL;
+    return health_lists_members(&peer->p->status.health) ? peer : NULL;
 }
 
 /* The first peer that answers decides. */
@@ -192,7 +196,7 @@ static bool founds(struct machine *m, struct volume *v)
 {
     const size_t own = machine_number(m);
     const struct machine *peer = NULL;
-    struct node_facts facts = {.blank = true};
+    struct health_facts facts = {.blank = true};
     for (size_t i = 0; i < MACHINES && peer == NULL; i++)
         peer = answering(m, i);
     if (peer != NULL) {
@@ -227,8 +231,8 @@ static bool joins(struct machine *m, struct volume *v, struct membership **joine
         if (peer == NULL) continue;
         const struct membership *members = machine_members(peer);
         const raft_id id = listed_id(members, machine_number(m));
-        const struct node_facts facts = {.blank = true,
-                                         .id_has_run = any_knows(m, peer->volume->cluster_id, id)};
+        const struct health_facts facts = {
+            .blank = true, .id_has_run = any_knows(m, peer->volume->cluster_id, id)};
         (void)snprintf(m->advice, sizeof m->advice, "join,replace");
         if (id == 0 || !permits(m, facts)) continue;
         *joined = membership_ref((struct membership *)(uintptr_t)members);

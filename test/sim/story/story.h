@@ -8,9 +8,9 @@
 #include "backend_memory.h"
 #include "base/err.h"
 #include "base/prng.h"
-#include "node/node_condition.h"
+#include "health/condition.h"
+#include "health/verdict.h"
 #include "node/node_raft.h"
-#include "node/node_verdict.h"
 #include "region.h"
 #include "simdisk.h"
 #include "storage/tables.h"
@@ -187,7 +187,7 @@ void stories_draw(uint64_t seed, char text[STORY_BYTES_MAX]);
 
 /* --- rules.c --- */
 
-/* The name of the rule that node_judge() leaves out, or NULL. */
+/* The name of the rule that health_judge() leaves out, or NULL. */
 extern const char *story_without;
 /* Returns the name of a rule, or NULL after the last one that can be left out. */
 const char *story_rule(size_t i);

@@ -9,7 +9,8 @@ bool client_is_connected(const struct client *c)
 
 static bool serves(const struct host *h)
 {
-    if (h == NULL || h->p == NULL || node_is_closed(node_condition(&h->p->status))) return false;
+    if (h == NULL || h->p == NULL || health_is_closed(health_condition(&h->p->status.health)))
+        return false;
     return h->p->ready && !atomic_load(&h->p->status.learner);
 }
 

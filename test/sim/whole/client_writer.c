@@ -4,7 +4,7 @@
 
 void writer_read_at(struct host *h)
 {
-    if (node_is_closed(node_condition(&h->p->status))) return;
+    if (health_is_closed(health_condition(&h->p->status.health))) return;
     struct client *c = &h->sim->clients[SIM_CLIENTS_MAX - 1]; /* no plan has so many */
     *c = (struct client){.sim = h->sim, .user = AUTH_ROOT, .host = h, .life = h->life};
     call_read(c, draw_read(c), true, NULL);

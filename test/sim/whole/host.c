@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "mvcc/replace.h"
+#include "node/node_health.h"
 #include "sim.h"
 
 int64_t host_now_ns(const struct host *h)
@@ -125,7 +126,7 @@ static void tick_raft(struct host *h, struct job *job)
     catch_up_check(h);
     host_send_reports(h);
     host_tend_streams(h);
-    host_check_history(h);
+    host_check_lineage(h);
     if (p->leaving && atomic_load(&p->status.handed_over)) (void)node_raft_stop(p->raft);
 }
 

@@ -9,11 +9,11 @@
 #include "auth/live.h"
 #include "backend_memory.h"
 #include "base/map.h"
+#include "health/report.h"
 #include "maintenance/compaction.h"
 #include "maintenance/reclaim.h"
 #include "net.h"
 #include "node/node_admit.h"
-#include "node/node_condition.h"
 #include "node/node_lease.h"
 #include "node/node_peers.h"
 #include "node/node_space.h"
@@ -42,8 +42,8 @@ struct job {
         struct node_apply_output output;
         struct node_persist persist;
         struct raft_message message;
-        struct node_report report;
-        struct node_marks marks;
+        struct health_report report;
+        struct health_marks marks;
         struct {
             struct raft_load request;
             int rc;
@@ -83,7 +83,7 @@ struct tables {
 /* The calls of one thread to its disk. */
 struct host_calls {
     int64_t began_ns; /* 0: none is running */
-    struct node_disk_calls ended;
+    struct health_disk_calls ended;
 };
 
 /* A connection on which a peer takes marked proposals. */
@@ -166,7 +166,7 @@ struct host {
     raft_index synced;             /* the highest index that a sync has covered */
     raft_index applied;            /* the highest that it has ever applied */
     struct map_u64 synced_entries; /* by index and term, also those that were replaced later */
-    uint64_t history_id;           /* the last that it has had */
+    uint64_t lineage_id;           /* the last that it has had */
     raft_index synced_snapshot;    /* the newest one that was received */
 
     /* Faults. */
@@ -309,15 +309,15 @@ struct node_space_facts host_space(const struct host *h);
 void host_maintenance_start(struct host *h);
 void host_maintenance_tick(struct host *h);
 
-/* --- the member's history (host_history.c) --- */
+/* --- the member's lineage (host_lineage.c) --- */
 
 int host_open_marks(struct host *h, struct errmsg *em);
 void host_save_marks(struct host *h);
 void host_ask_peers(struct host *h);
 /* Checks the rule `divergence`; after a tick of the raft half. */
-void host_check_history(struct host *h);
-/* Returns true if the running member has no history, although it could have one. */
-bool host_lacks_history(const struct host *h);
+void host_check_lineage(struct host *h);
+/* Returns true if the running member has no lineage, although it could have one. */
+bool host_lacks_lineage(const struct host *h);
 /* --- damage to a store (damage.c) --- */
 
 void damage_begin(struct sim *s);

@@ -1,4 +1,5 @@
 /* What a host tells its member about the disks, and the transport of the members' reports. */
+#include "node/node_health.h"
 #include "node/node_space.h"
 #include "sim.h"
 
@@ -17,9 +18,9 @@ void host_disk_leave(struct host *h, struct host_calls *calls)
     calls->began_ns = 0;
 }
 
-static struct node_disk_calls calls_of(const struct host *h, const struct host_calls *calls)
+static struct health_disk_calls calls_of(const struct host *h, const struct host_calls *calls)
 {
-    struct node_disk_calls seen = calls->ended;
+    struct health_disk_calls seen = calls->ended;
     if (calls->began_ns != 0) seen.running_ns = host_now_ns(h) - calls->began_ns;
     return seen;
 }
@@ -37,12 +38,12 @@ void host_tell_disks(struct host *h)
 {
     const struct process *p = h->p;
     const struct node_space_facts f = host_space(h);
-    const struct node_disks disks = {.wal = calls_of(h, &p->wal_calls),
-                                     .store = calls_of(h, &p->store_calls),
-                                     .room = node_space_room(&f),
-                                     .ample = node_space_ample(&f),
-                                     .wal_stalled = p->stalled,
-                                     .store_stalled = p->store_stalled};
+    const struct health_disks disks = {.wal = calls_of(h, &p->wal_calls),
+                                       .store = calls_of(h, &p->store_calls),
+                                       .room = node_space_room(&f),
+                                       .ample = node_space_ample(&f),
+                                       .wal_stalled = p->stalled,
+                                       .store_stalled = p->store_stalled};
     node_raft_disks(p->raft, &disks);
 }
 
@@ -66,19 +67,19 @@ static void step_report(struct host *h, struct job *job)
 static void step_delivered(struct host *h, struct job *job)
 {
     node_raft_report_sent(h->p->raft, job->u.number,
-                          job->ok ? NODE_REPORT_DELIVERED : NODE_REPORT_UNKNOWN);
+                          job->ok ? HEALTH_REPORT_DELIVERED : HEALTH_REPORT_UNKNOWN);
 }
 
 static void step_lost(struct host *h, struct job *job)
 {
-    node_raft_report_sent(h->p->raft, job->u.number, NODE_REPORT_LOST);
+    node_raft_report_sent(h->p->raft, job->u.number, HEALTH_REPORT_LOST);
 }
 
 static void arrive(void *arg, uint64_t life, void *payload)
 {
     struct host *from = arg;
     struct sim *s = from->sim;
-    const struct node_report report = *(struct node_report *)payload;
+    const struct health_report report = *(struct health_report *)payload;
     struct host *to = &s->hosts[report.to];
     bool reaches = to->p != NULL && !s->net.cut[from->id][to->id] &&
                    !world_chance(&s->world, s->net.weather.loss_percent);
@@ -93,12 +94,12 @@ static void arrive(void *arg, uint64_t life, void *payload)
 
 static void count_reasons(struct host *h)
 {
-    const struct node_condition c = node_condition(&h->p->status);
+    const struct health_condition c = health_condition(&h->p->status.health);
     uint64_t *counts = h->sim->counts;
-    counts[COUNT_SLOW_TICKS] += node_has_reason(c, NODE_DISK_SLOW);
-    counts[COUNT_HUNG_WAL_TICKS] += node_has_reason(c, NODE_WAL_HUNG);
-    counts[COUNT_HUNG_STORE_TICKS] += node_has_reason(c, NODE_STORE_HUNG);
-    counts[COUNT_CONSENTED_TICKS] += node_has_reason(c, NODE_DISK_FULL) && c.consent;
+    counts[COUNT_SLOW_TICKS] += health_has_reason(c, HEALTH_DISK_SLOW);
+    counts[COUNT_HUNG_WAL_TICKS] += health_has_reason(c, HEALTH_WAL_HUNG);
+    counts[COUNT_HUNG_STORE_TICKS] += health_has_reason(c, HEALTH_STORE_HUNG);
+    counts[COUNT_CONSENTED_TICKS] += health_has_reason(c, HEALTH_DISK_FULL) && c.consent;
     counts[COUNT_REFUSING_TICKS] += c.refuses;
 }
 
@@ -106,10 +107,10 @@ void host_send_reports(struct host *h)
 {
     struct sim *s = h->sim;
     const struct net_weather *weather = &s->net.weather;
-    struct node_report report;
+    struct health_report report;
     count_reasons(h);
     while (!h->lacks_reports && node_raft_next_report(h->p->raft, &report)) {
-        struct node_report *copy = alloc_new(&s->region.alloc, sizeof *copy);
+        struct health_report *copy = alloc_new(&s->region.alloc, sizeof *copy);
         *copy = report;
         lasting_saw_yield(h, report.yield.term);
         int64_t delay_us = world_between(&s->world, weather->delay_low_us, weather->delay_high_us);

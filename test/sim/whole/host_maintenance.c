@@ -1,5 +1,6 @@
 /* Runs the policies of the maintenance module on a host, as server/maintenance.c does. */
 #include "alarm/alarm.h"
+#include "node/node_health.h"
 #include "node/node_space.h"
 #include "overload.h"
 #include "sim.h"
@@ -115,9 +116,9 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
         .ample = node_space_ample(&space),
         .alarm = alarm_has(alarms, ALARM_NOSPACE),
         .own_alarm = alarm_find(alarms, own),
-        .disk_relieved = node_disk_alarm_may_end(&h->p->status, node_space_room(&space)),
+        .disk_relieved = node_disk_alarm_may_end(&h->p->status.health, node_space_room(&space)),
         .busy = h->p->defragmenting,
-        .aside = node_condition(&h->p->status).reasons != 0};
+        .aside = health_condition(&h->p->status.health).reasons != 0};
 }
 
 void host_maintenance_tick(struct host *h)

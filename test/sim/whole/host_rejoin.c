@@ -2,6 +2,7 @@
  * time, and answers that come later are lost. */
 #include <inttypes.h>
 
+#include "node/node_health.h"
 #include "sim.h"
 #include "storage/rejoin.h"
 
@@ -11,8 +12,8 @@ enum { CLUSTER_ID = 1 };
 struct exchange {
     struct machine *from, *to;
     uint64_t round;
-    struct node_rejoin_question question;
-    struct node_rejoin_answer answer;
+    struct health_rejoin_question question;
+    struct health_rejoin_answer answer;
 };
 
 static size_t peer_number(const struct machine *asker, const struct machine *peer)
@@ -22,14 +23,15 @@ static size_t peer_number(const struct machine *asker, const struct machine *pee
 
 /* --- a running member ------------------------------------------------------------------------- */
 
-static struct node_rejoin_view view_of(const struct host *h)
+static struct health_rejoin_view view_of(const struct host *h)
 {
-    return (struct node_rejoin_view){.members = apply_members(node_apply_core(h->p->apply)),
-                                     .cluster_id = CLUSTER_ID,
-                                     .history = node_history_id(node_history(&h->p->status)),
-                                     .learners_max = h->p->learners_max,
-                                     .voter_step = h->sim->plan.founders,
-                                     .now_ns = host_now_ns(h)};
+    return (struct health_rejoin_view){
+        .members = apply_members(node_apply_core(h->p->apply)),
+        .cluster_id = CLUSTER_ID,
+        .lineage = health_lineage_id(health_lineage(&h->p->status.health)),
+        .learners_max = h->p->learners_max,
+        .voter_step = h->sim->plan.founders,
+        .now_ns = host_now_ns(h)};
 }
 
 static bool is_settled(const struct host *h)
@@ -47,7 +49,7 @@ static void aim_at_leader(struct host *h)
 
 void rejoin_tick(struct host *h)
 {
-    const struct node_rejoin_view view = view_of(h);
+    const struct health_rejoin_view view = view_of(h);
     bool was_settled = is_settled(h);
     node_raft_rejoin_tick(h->p->raft, &view);
     if (was_settled && !is_settled(h)) aim_at_leader(h);
@@ -73,14 +75,14 @@ static void answer_arrives(void *arg, uint64_t life, void *payload)
 {
     struct exchange *x = arg;
     if (x->from->round == x->round)
-        node_lobby_hear(&x->from->lobby, peer_number(x->from, x->to), &x->answer);
+        health_lobby_hear(&x->from->lobby, peer_number(x->from, x->to), &x->answer);
     alloc_free(&x->from->sim->region.alloc, x, sizeof *x);
 }
 
 static void step_question(struct host *h, struct job *job)
 {
     struct exchange *x = job->u.object;
-    const struct node_rejoin_view view = view_of(h);
+    const struct health_rejoin_view view = view_of(h);
     bool was_settled = is_settled(h);
     x->answer = node_raft_rejoin(h->p->raft, &view, &x->question);
     bool proposed = was_settled && !is_settled(h);
@@ -95,7 +97,7 @@ static void question_arrives(void *arg, uint64_t life, void *payload)
     if (x->to->host->p != NULL) {
         host_post(x->to->host, LANE_RAFT, step_question)->u.object = x;
     } else if (x->to->waits) {
-        x->answer = node_lobby_answer(&x->to->lobby, peer_number(x->to, x->from), &x->question);
+        x->answer = health_lobby_answer(&x->to->lobby, peer_number(x->to, x->from), &x->question);
         transmit(x->to, x->from, answer_arrives, x);
     }
 }
@@ -135,7 +137,7 @@ static bool crashes(struct sim *s, uint64_t percent)
 
 /* Writes the ticket, or without one sets the old data aside. The process may end at any operation
  * on the disk, or just after the last. Returns true if it lives on. */
-static bool change_files(struct machine *m, const struct node_ticket *ticket)
+static bool change_files(struct machine *m, const struct health_ticket *ticket)
 {
     struct sim *s = m->sim;
     struct host *h = m->host;
@@ -154,7 +156,7 @@ static bool change_files(struct machine *m, const struct node_ticket *ticket)
     return !dies;
 }
 
-static void take_ticket(struct machine *m, struct node_ticket ticket)
+static void take_ticket(struct machine *m, struct health_ticket ticket)
 {
     world_note(&m->sim->world, "ticket", m->host->id, ticket.id, ticket.voter);
     m->sim->rejoins.ticketed |= model_bit(ticket.id);
@@ -194,19 +196,19 @@ static void end_round(void *arg, uint64_t round, void *payload)
     struct sim *s = m->sim;
     if (m->round != round) return;
     m->round++;
-    const struct node_lobby_step step = node_lobby_decide(&m->lobby, host_now_ns(m->host));
+    const struct health_lobby_step step = health_lobby_decide(&m->lobby, host_now_ns(m->host));
     if (step.is_news)
-        world_note(&s->world, node_lobby_reason(step.reason)->name, m->host->id, 0, 0);
-    s->counts[COUNT_BACK_OFFS] += step.is_news && step.reason == NODE_REJOIN_BACKS_OFF;
-    s->counts[COUNT_KEPT_OUT] += step.action == NODE_LOBBY_STOP && m->doomed;
+        world_note(&s->world, health_lobby_reason(step.reason)->name, m->host->id, 0, 0);
+    s->counts[COUNT_BACK_OFFS] += step.is_news && step.reason == HEALTH_REJOIN_BACKS_OFF;
+    s->counts[COUNT_KEPT_OUT] += step.action == HEALTH_LOBBY_STOP && m->doomed;
     switch (step.action) {
-    case NODE_LOBBY_WAIT:
-        if (crashes(s, step.reason == NODE_REJOIN_WORKING ? 25 : 1)) rejoin_crash(m, true);
+    case HEALTH_LOBBY_WAIT:
+        if (crashes(s, step.reason == HEALTH_REJOIN_WORKING ? 25 : 1)) rejoin_crash(m, true);
         break;
-    case NODE_LOBBY_FOUND: admit(m, m->lobby.opts.member_id); break;
-    case NODE_LOBBY_TICKET: take_ticket(m, step.member); break;
-    case NODE_LOBBY_JOIN: admit(m, step.member.id); break;
-    case NODE_LOBBY_STOP: rejoin_crash(m, false); break;
+    case HEALTH_LOBBY_FOUND: admit(m, m->lobby.opts.member_id); break;
+    case HEALTH_LOBBY_TICKET: take_ticket(m, step.member); break;
+    case HEALTH_LOBBY_JOIN: admit(m, step.member.id); break;
+    case HEALTH_LOBBY_STOP: rejoin_crash(m, false); break;
     }
     if (m->waits) begin_round(m);
 }
@@ -218,7 +220,8 @@ static void begin_round(struct machine *m)
          to++) {
         if (to == m) continue;
         struct exchange *x = alloc_new(&s->region.alloc, sizeof *x);
-        *x = (struct exchange){m, to, m->round, m->lobby.question, {.verdict = NODE_REJOIN_SILENT}};
+        *x = (struct exchange){
+            m, to, m->round, m->lobby.question, {.verdict = HEALTH_REJOIN_SILENT}};
         transmit(m, to, question_arrives, x);
     }
     world_at(&s->world, world_scale(&s->world, 20 * WORLD_MS, 500 * WORLD_MS),
@@ -230,7 +233,7 @@ bool rejoin_holds_back(struct host *h)
     struct machine *m = rejoin_machine(h);
     const struct wal_opts opts = disk_of(h);
     const struct storage storage = {&h->dir, &opts};
-    struct node_rejoin_question q = {
+    struct health_rejoin_question q = {
         .who = {.name = bytes_str("m"), .peer_urls = &m->url, .peer_url_count = 1}};
     bool has_wal = false;
     bool admitted = m->admitted;
@@ -240,11 +243,11 @@ bool rejoin_holds_back(struct host *h)
     m->has_files = storage_read_ticket(&storage, &q.ticket, NULL) == 0 || m->resumed;
     if (has_wal && !m->has_files) return false;
     if (m->has_files) storage_read_identity(&storage, &q);
-    const struct node_lobby_opts lobby = {.peer_count = h->sim->plan.founders - 1,
-                                          .member_id = (h->id - 1) % h->sim->plan.founders + 1,
-                                          .cluster_id = CLUSTER_ID,
-                                          .has_data = m->has_files};
-    node_lobby_init(&m->lobby, &lobby, &q);
+    const struct health_lobby_opts lobby = {.peer_count = h->sim->plan.founders - 1,
+                                            .member_id = (h->id - 1) % h->sim->plan.founders + 1,
+                                            .cluster_id = CLUSTER_ID,
+                                            .has_data = m->has_files};
+    health_lobby_init(&m->lobby, &lobby, &q);
     m->waits = true;
     begin_round(m);
     return true;

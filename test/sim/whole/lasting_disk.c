@@ -25,13 +25,13 @@ static struct host *dispensable_victim(struct sim *s)
     return listed && model_quorum(conf, conf.voters & ~model_bit(h->id)) ? h : NULL;
 }
 
-static void check_aside(struct sim *s, const struct host *h, enum node_reason reason)
+static void check_aside(struct sim *s, const struct host *h, enum health_reason reason)
 {
-    const struct node_condition c = node_condition(&h->p->status);
+    const struct health_condition c = health_condition(&h->p->status.health);
     bool lags = atomic_load(&h->p->status.applied) < s->lasting.due_index;
-    if (!node_has_reason(c, reason)) violate(s, h, "does not report it");
+    if (!health_has_reason(c, reason)) violate(s, h, "does not report it");
     if (sim_leader(s) == h) violate(s, h, "keeps leading");
-    if (lags && !node_is_ready(c) && !c.refuses) violate(s, h, "lags, and keeps its clients");
+    if (lags && !health_is_ready(c) && !c.refuses) violate(s, h, "lags, and keeps its clients");
 }
 
 /* --- another program fills one disk ----------------------------------------------------------- */
@@ -64,7 +64,7 @@ static void check_filled(struct sim *s, bool settled)
     /* Fewer voters cannot do without one, and a removal may have got the cluster there. */
     if (s->ref.nospace_raised && s->ref.now.conf.removed == 0)
         violate(s, h, "raises NOSPACE for all");
-    if (settled) check_aside(s, h, NODE_DISK_FULL);
+    if (settled) check_aside(s, h, HEALTH_DISK_FULL);
 }
 
 const struct lasting_kind lasting_filled = {
@@ -134,7 +134,7 @@ static void check_hung(struct sim *s, bool settled)
     bool wal = h->hung[LANE_WAL];
     int64_t began_ns = wal ? h->p->wal_calls.began_ns : h->p->store_calls.began_ns;
     if (began_ns != 0 && host_now_ns(h) - began_ns > 4 * lasting_timeout_us(s) * 1000)
-        check_aside(s, h, wal ? NODE_WAL_HUNG : NODE_STORE_HUNG);
+        check_aside(s, h, wal ? HEALTH_WAL_HUNG : HEALTH_STORE_HUNG);
 }
 
 const struct lasting_kind lasting_hung_store = {.name = "HUNG IN ITS STORE",
@@ -157,8 +157,8 @@ static void check_slow(struct sim *s, bool settled)
 {
     const struct host *h = dispensable_victim(s);
     if (h == NULL || !settled) return;
-    if (!node_is_ready(node_condition(&h->p->status))) violate(s, h, "fails its probes");
-    if (!node_has_reason(node_condition(&h->p->status), NODE_DISK_SLOW))
+    if (!health_is_ready(health_condition(&h->p->status.health))) violate(s, h, "fails its probes");
+    if (!health_has_reason(health_condition(&h->p->status.health), HEALTH_DISK_SLOW))
         violate(s, h, "does not report it");
 }
 
@@ -176,7 +176,7 @@ static void check_nobody_aside(struct sim *s, bool settled)
 {
     for (raft_id id = 1; id <= s->plan.founders; id++) {
         const struct host *h = &s->hosts[id];
-        if (h->p != NULL && node_condition(&h->p->status).reasons != 0)
+        if (h->p != NULL && health_condition(&h->p->status.health).reasons != 0)
             violate(s, h, "steps aside");
     }
 }

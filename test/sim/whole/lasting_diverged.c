@@ -16,11 +16,11 @@ static void plan_quiet(struct plan *p, struct world *w)
     p->snapshot_count = 100000;
 }
 
-static void check_found(struct sim *s, bool settled, enum node_divergence expected)
+static void check_found(struct sim *s, bool settled, enum health_divergence expected)
 {
     struct host *odd = &s->hosts[s->odd_one];
     if (odd->p == NULL) return;
-    if (node_divergence(&odd->p->status) != expected) {
+    if (health_divergence(&odd->p->status.health) != expected) {
         if (settled || odd->was_marked) {
             world_fail(&s->world, "divergence: member %" PRIu64 " is %s, and serves", odd->id,
                        s->plan.lasting->name);
@@ -34,7 +34,7 @@ static void check_found(struct sim *s, bool settled, enum node_divergence expect
         world_fail(&s->world, "divergence: member %" PRIu64 " does not record it", odd->id);
     if (!marked || odd->was_marked) return;
     odd->was_marked = true;
-    s->counts[expected == NODE_DIVERGED_DATA ? COUNT_WRONG_APPLIES : COUNT_OTHER_HISTORIES]++;
+    s->counts[expected == HEALTH_DIVERGED_DATA ? COUNT_WRONG_APPLIES : COUNT_OTHER_LINEAGES]++;
     host_crash(odd, true);
 }
 
@@ -66,7 +66,7 @@ void lasting_misapply(struct host *h, struct node_to_apply *span)
 
 static void check_wrong(struct sim *s, bool settled)
 {
-    check_found(s, settled, NODE_DIVERGED_DATA);
+    check_found(s, settled, HEALTH_DIVERGED_DATA);
 }
 
 const struct lasting_kind lasting_wrong_apply = {.name = "WRONG",
@@ -75,14 +75,14 @@ const struct lasting_kind lasting_wrong_apply = {.name = "WRONG",
                                                  .check = check_wrong,
                                                  .bound_timeouts = FOUND_TIMEOUTS};
 
-/* --- another history -------------------------------------------------------------------------- */
+/* --- another lineage -------------------------------------------------------------------------- */
 
 static uint32_t begin_foreign(struct sim *s, struct host *victim)
 {
     s->odd_one = victim->id;
     host_crash(victim, false);
-    (void)snap_history_write(simdisk_face(victim->disk), victim->dir.member,
-                             (struct snap_history){7, 7}, NULL);
+    (void)snap_lineage_write(simdisk_face(victim->disk), victim->dir.member,
+                             (struct snap_lineage){7, 7}, NULL);
     return model_bit(victim->id);
 }
 
@@ -90,8 +90,8 @@ static uint32_t begin_foreign(struct sim *s, struct host *victim)
 static void check_foreign(struct sim *s, bool settled)
 {
     const struct host *odd = &s->hosts[s->odd_one];
-    if (odd->p != NULL && node_history(&odd->p->status).origin == 7)
-        check_found(s, settled, NODE_DIVERGED_HISTORY);
+    if (odd->p != NULL && health_lineage(&odd->p->status.health).origin == 7)
+        check_found(s, settled, HEALTH_DIVERGED_LINEAGE);
 }
 
 static void plan_foreign(struct plan *p, struct world *w)
@@ -100,7 +100,7 @@ static void plan_foreign(struct plan *p, struct world *w)
     p->fault_lasts_us = WORLD_S;
 }
 
-const struct lasting_kind lasting_other_history = {.name = "OF ANOTHER HISTORY",
+const struct lasting_kind lasting_other_lineage = {.name = "OF ANOTHER LINEAGE",
                                                    .plan = plan_foreign,
                                                    .begin = begin_foreign,
                                                    .check = check_foreign};

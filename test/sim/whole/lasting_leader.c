@@ -155,7 +155,7 @@ static void check_only_yields(struct sim *s, bool settled)
         world_fail(&s->world, "yield: the quorum check deposes the leader that follows a yield");
     l->term = term;
     if (s->world.now_us - l->yield_us > lasting_timeout_us(s) / 2 &&
-        !node_isolation(&s->hosts[l->yielder].p->status).isolated)
+        !health_isolation(&s->hosts[l->yielder].p->status.health).isolated)
         world_fail(&s->world,
                    "isolation: a leader has yielded for its links, and keeps its clients");
 }
@@ -229,7 +229,7 @@ static void stream_puts(void *arg, uint64_t life, void *payload)
 {
     struct host *h = arg;
     if (large_has_arrived(h->sim)) return;
-    if (node_has_reason(node_condition(&h->p->status), NODE_DISK_SLOW))
+    if (health_has_reason(health_condition(&h->p->status.health), HEALTH_DISK_SLOW))
         world_fail(&h->sim->world, "condition: a disk counts as slow for the bytes of its syncs");
     (void)overload_put_in_vain(h, STREAM_BYTES);
     world_at(&h->sim->world, STREAM_EVERY_US, (struct world_event){.fn = stream_puts, .arg = h});

@@ -1,7 +1,7 @@
 /* Lasting faults of the link between the leader and one follower, and the rule `isolation`. */
 #include <inttypes.h>
 
-#include "node/node_isolation.h"
+#include "health/isolation.h"
 #include "sim.h"
 
 static void violate(const struct host *h, const char *what)
@@ -14,11 +14,12 @@ static void violate(const struct host *h, const char *what)
 void isolation_refused(struct host *h, const struct node_waiter *w)
 {
     struct ref *ref = &h->sim->ref;
-    h->sim->counts[COUNT_SENT_AWAY] += node_isolation(&h->p->status).isolated;
+    h->sim->counts[COUNT_SENT_AWAY] += health_isolation(&h->p->status.health).isolated;
     if (map_u64_get(&ref->answers, w->request_id) != NULL)
         violate(h, "refuses a request that is committed");
     (void)map_u64_put(&ref->refused, w->request_id, h);
-    if (!w->moves && h->sim->lasting.bad_link_to == h->id && !node_condition(&h->p->status).refuses)
+    if (!w->moves && h->sim->lasting.bad_link_to == h->id &&
+        !health_condition(&h->p->status.health).refuses)
         violate(h, "refuses a client that does not move");
 }
 
@@ -75,13 +76,15 @@ static void check_streams(struct sim *s, const struct host *h, bool settled)
 {
     const struct node_status *status = &h->p->status;
     const bool hears_peer = !s->net.cut[h->id % s->plan.founders + 1][h->id];
-    if (!hears_peer && node_isolation(status).others_led) violate(h, "trusts an old report");
+    if (!hears_peer && health_isolation(&status->health).others_led)
+        violate(h, "trusts an old report");
     if (!settled) return;
     if (atomic_load(&status->commit) >= s->lasting.due_index) return;
-    if (!node_isolation(status).starved) violate(h, "keeps the streams that require a leader");
-    if (node_watcher_may_move(status, s->ref.now.revision + 1) != hears_peer)
+    if (!health_isolation(&status->health).starved)
+        violate(h, "keeps the streams that require a leader");
+    if (health_watcher_may_move(&status->health, s->ref.now.revision + 1) != hears_peer)
         violate(h, "misjudges whether its watchers have a better member");
-    if (node_watcher_may_move(status, s->ref.states[s->lasting.due_index].compacted))
+    if (health_watcher_may_move(&status->health, s->ref.states[s->lasting.due_index].compacted))
         violate(h, "sends a watcher to a compacted revision");
 }
 
@@ -91,10 +94,10 @@ static void check_link(struct sim *s, bool settled)
     const struct host *h = &s->hosts[l->bad_link_to];
     if (h->p == NULL || sim_leader(s) != &s->hosts[l->subject]) return;
     for (const struct host *o = s->hosts + 1; o <= s->hosts + s->plan.founders; o++) {
-        if (o != h && o->p != NULL && node_isolation(&o->p->status).isolated)
+        if (o != h && o->p != NULL && health_isolation(&o->p->status.health).isolated)
             violate(o, "is isolated with a good link");
     }
-    if (!node_isolation(&h->p->status).isolated) {
+    if (!health_isolation(&h->p->status.health).isolated) {
         if (s->world.now_us - l->phase_us > 4 * lasting_timeout_us(s))
             violate(h, "does not notice its bad link");
         return;

@@ -6,8 +6,8 @@
 #ifndef TEST_SIM_REJOIN_H
 #define TEST_SIM_REJOIN_H
 
+#include "health/lobby.h"
 #include "host.h"
-#include "node/node_lobby.h"
 
 struct plan;
 struct world;
@@ -31,7 +31,7 @@ struct machine {
     bool waits;    /* in the lobby */
     bool has_files;
     uint64_t round; /* answers to an earlier one are late */
-    struct node_lobby lobby;
+    struct health_lobby lobby;
 };
 
 struct rejoins {

@@ -98,10 +98,10 @@ static const char *host_lacks(const struct sim *s, const struct host *h)
     if (h->p == NULL || h->p->leaving) return "a member does not run";
     if (h->id == s->odd_one) return NULL;
     if (!h->p->ready) return "a member is not ready";
-    if (!node_is_ready(node_condition(&h->p->status))) return "a member stays aside";
-    if (node_isolation(&h->p->status).isolated) return "a member stays isolated";
+    if (!health_is_ready(health_condition(&h->p->status.health))) return "a member stays aside";
+    if (health_isolation(&h->p->status.health).isolated) return "a member stays isolated";
     if (atomic_load(&h->p->status.applied) < s->ref.index) return "a member lags";
-    if (host_lacks_history(h)) return "a member has no history";
+    if (host_lacks_lineage(h)) return "a member has no lineage";
     if (h->p->open_waits > 0) return "a request gets no response";
     return mvcc_compact_pending(h->p->tables->mvcc) ? "a compaction does not end" : NULL;
 }

@@ -3,17 +3,18 @@
 #define TEST_UNIT_NODE_DISKS_H
 
 #include "cluster.h"
-#include "node/node_condition.h"
+#include "health/condition.h"
+#include "node/node_health.h"
 #include "node/node_space.h"
 
 #define MS        INT64_C(1000000)
-#define BIT(name) (1U << NODE_##name)
+#define BIT(name) (1U << HEALTH_##name)
 
 enum { E = ELECTION_TICKS };
 
 /* What the driver of each member sees. */
 static struct sight {
-    struct node_disks disks;
+    struct health_disks disks;
     int64_t sync_ns;  /* one sync follows another, and each takes this long */
     bool store_hangs; /* in a commit */
     bool mute;        /* it lacks the feature */
@@ -25,14 +26,14 @@ static inline struct sight *sight(const struct peer *p)
     return &sights[p - peers];
 }
 
-static inline struct node_condition condition(const struct peer *p)
+static inline struct health_condition condition(const struct peer *p)
 {
-    return node_condition(&p->w.status);
+    return health_condition(&p->w.status.health);
 }
 
 static inline void advance_disks(struct sight *s)
 {
-    struct node_disk_calls *wal = &s->disks.wal;
+    struct health_disk_calls *wal = &s->disks.wal;
     wal->running_ns += MEMBER_TICK_NS;
     if (wal->running_ns >= s->sync_ns) {
         wal->count++;
@@ -44,15 +45,15 @@ static inline void advance_disks(struct sight *s)
 
 static inline void send_reports(struct peer *from)
 {
-    struct node_report report;
-    uint8_t wire[NODE_REPORT_BYTES_MAX];
+    struct health_report report;
+    uint8_t wire[HEALTH_REPORT_BYTES_MAX];
     while (node_raft_next_report(from->w.raft, &report)) {
         struct peer *to = peer_of(report.to);
-        enum node_report_outcome outcome = !reaches(from, to) ? NODE_REPORT_LOST
-                                           : sight(to)->mute  ? NODE_REPORT_UNKNOWN
-                                                              : NODE_REPORT_DELIVERED;
-        assert_int_equal(node_report_decode(node_report_encode(&report, wire), &report), 0);
-        if (outcome == NODE_REPORT_DELIVERED) node_raft_report(to->w.raft, &report);
+        enum health_report_outcome outcome = !reaches(from, to) ? HEALTH_REPORT_LOST
+                                             : sight(to)->mute  ? HEALTH_REPORT_UNKNOWN
+                                                                : HEALTH_REPORT_DELIVERED;
+        assert_int_equal(health_report_decode(health_report_encode(&report, wire), &report), 0);
+        if (outcome == HEALTH_REPORT_DELIVERED) node_raft_report(to->w.raft, &report);
         node_raft_report_sent(from->w.raft, report.to, outcome);
         sight(to)->reports++;
     }

@@ -1,6 +1,7 @@
 /* A member's condition in a cluster of three: slow, hung and full disks. */
 #include "alarm/alarm.h"
 #include "disks.h"
+#include "node/node_health.h"
 #include "node/node_reconfig.h"
 #include "node/node_repair.h"
 
@@ -91,11 +92,11 @@ static void a_leader_with_a_hung_wal_hands_over_without_any_report(void **state)
     assert_int_equal(condition(old).reasons, BIT(WAL_HUNG));
     assert_ptr_not_equal(elect(), old);
     pass(5 * E);
-    assert_false(node_is_ready(condition(old)));
+    assert_false(health_is_ready(condition(old)));
     old->disk_stuck = false;
     sight(old)->sync_ns = MS;
     pass(1);
-    assert_true(node_is_ready(condition(old)));
+    assert_true(health_is_ready(condition(old)));
     cluster_end();
 }
 
@@ -259,7 +260,7 @@ static void the_leader_can_withhold_its_consent(void **state)
 {
     struct peer *first = begin();
     struct peer *follower = other(first, 0);
-    struct node_report report = {
+    struct health_report report = {
         .from = other(first, 1)->w.id, .to = follower->w.id, .ample = true};
     node_raft_report(follower->w.raft, &report);
     node_raft_disks(follower->w.raft, &sight(follower)->disks);
@@ -320,27 +321,27 @@ static void a_calm_cluster_reports_rarely(void **state)
 
 static void a_report_may_have_unknown_fields_but_must_name_both_ends(void **state)
 {
-    struct node_report r = {.from = 0};
-    assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x7a\x01x\x70\x01"), &r), 0);
+    struct health_report r = {.from = 0};
+    assert_int_equal(health_report_decode(bytes_str("\x08\x01\x10\x02\x7a\x01x\x70\x01"), &r), 0);
     assert_int_equal(r.to, 2);
-    assert_int_equal(node_report_decode(bytes_str("\x08\x01"), &r), E_PROTO);
-    assert_int_equal(node_report_decode(bytes_str("\x08\x01\x10\x02\x18"), &r), E_PROTO);
+    assert_int_equal(health_report_decode(bytes_str("\x08\x01"), &r), E_PROTO);
+    assert_int_equal(health_report_decode(bytes_str("\x08\x01\x10\x02\x18"), &r), E_PROTO);
 }
 
 /* --- what a member counts for ----------------------------------------------------------------- */
 
-static void set_cause(struct peer *p, enum node_reason reason, bool present)
+static void set_cause(struct peer *p, enum health_reason reason, bool present)
 {
     struct node_to_raft damage = {.kind = present ? NODE_DAMAGED : NODE_REPAIRED, .index = 1000};
     switch (reason) {
-    case NODE_DISK_SLOW: sight(p)->sync_ns = present ? 400 * MS : MS; break;
-    case NODE_WAL_HUNG: sight(p)->sync_ns = present ? INT64_MAX : MS; break;
-    case NODE_STORE_HUNG: sight(p)->store_hangs = present; break;
-    case NODE_DISK_FULL: set_room(p, present ? 0 : 1024); break;
-    case NODE_STORE_DAMAGED: assert_int_equal(node_raft_note(p->w.raft, &damage), 0); break;
-    case NODE_DIVERGED: node_raft_diverged(p->w.raft, present); break;
-    case NODE_FILES_GONE: sight(p)->disks.files_gone = present; break;
-    case NODE_REASONS: fail();
+    case HEALTH_DISK_SLOW: sight(p)->sync_ns = present ? 400 * MS : MS; break;
+    case HEALTH_WAL_HUNG: sight(p)->sync_ns = present ? INT64_MAX : MS; break;
+    case HEALTH_STORE_HUNG: sight(p)->store_hangs = present; break;
+    case HEALTH_DISK_FULL: set_room(p, present ? 0 : 1024); break;
+    case HEALTH_STORE_DAMAGED: assert_int_equal(node_raft_note(p->w.raft, &damage), 0); break;
+    case HEALTH_DIVERGED: node_raft_diverged(p->w.raft, present); break;
+    case HEALTH_FILES_GONE: sight(p)->disks.files_gone = present; break;
+    case HEALTH_REASONS: fail();
     }
 }
 
@@ -364,15 +365,15 @@ static void every_reason_counts_while_its_cause_lasts_and_no_longer(void **state
 {
     struct peer *first = begin();
     struct peer *odd = other(first, 0);
-    for (unsigned turn = 0; turn < 2 * NODE_REASONS; turn++) {
-        const enum node_reason r = turn / 2;
+    for (unsigned turn = 0; turn < 2 * HEALTH_REASONS; turn++) {
+        const enum health_reason r = turn / 2;
         set_cause(odd, r, true);
         pass(8 * E);
-        assert_true(node_has_reason(condition(odd), r));
-        assert_int_equal(node_standing_of(&first->w.status, odd->w.id).sound,
-                         r != NODE_STORE_DAMAGED && r != NODE_DIVERGED);
-        expect_changes(first, odd, r == NODE_DISK_SLOW ? 0 : E_UNHEALTHY);
-        expect_changes(odd, odd, r == NODE_DISK_SLOW ? 0 : E_UNHEALTHY);
+        assert_true(health_has_reason(condition(odd), r));
+        assert_int_equal(health_standing_of(&first->w.status.health, odd->w.id).sound,
+                         r != HEALTH_STORE_DAMAGED && r != HEALTH_DIVERGED);
+        expect_changes(first, odd, r == HEALTH_DISK_SLOW ? 0 : E_UNHEALTHY);
+        expect_changes(odd, odd, r == HEALTH_DISK_SLOW ? 0 : E_UNHEALTHY);
         set_cause(odd, r, false);
         pass(6 * E);
         assert_int_equal(condition(odd).reasons, 0);
@@ -414,10 +415,10 @@ static void an_alarm_stays_while_the_store_cannot_commit(void **state)
     sight(first)->disks.store_stalled = true;
     pass(E);
     assert_true(alarmed(first));
-    assert_false(node_disk_alarm_may_end(&first->w.status, 1024 * NODE_MIB));
+    assert_false(node_disk_alarm_may_end(&first->w.status.health, 1024 * NODE_MIB));
     sight(first)->disks.store_stalled = false;
     pass(3);
-    assert_true(node_disk_alarm_may_end(&first->w.status, 1024 * NODE_MIB));
+    assert_true(node_disk_alarm_may_end(&first->w.status.health, 1024 * NODE_MIB));
     cluster_end();
 }
 
@@ -427,16 +428,16 @@ static void an_alarm_is_the_disks_until_it_is_also_set_by_hand(void **state)
     set_room(other(first, 0), 50);
     set_room(first, 0);
     pass(E);
-    assert_true(alarmed(first) && atomic_load(&first->w.status.disk_alarm));
-    assert_false(atomic_load(&other(first, 0)->w.status.disk_alarm));
-    assert_false(node_disk_alarm_may_end(&first->w.status, NODE_MIB));
-    assert_true(node_disk_alarm_may_end(&first->w.status, 20 * NODE_MIB));
+    assert_true(alarmed(first) && atomic_load(&first->w.status.health.disk_alarm));
+    assert_false(atomic_load(&other(first, 0)->w.status.health.disk_alarm));
+    assert_false(node_disk_alarm_may_end(&first->w.status.health, NODE_MIB));
+    assert_true(node_disk_alarm_may_end(&first->w.status.health, 20 * NODE_MIB));
     set_room(other(first, 0), 1024);
     pass(3);
-    assert_true(node_disk_alarm_may_end(&first->w.status, 0));
+    assert_true(node_disk_alarm_may_end(&first->w.status.health, 0));
     raise_by_hand(first, first);
     pass(E);
-    assert_false(atomic_load(&first->w.status.disk_alarm));
+    assert_false(atomic_load(&first->w.status.health.disk_alarm));
     cluster_end();
 }
 

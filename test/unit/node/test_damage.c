@@ -1,5 +1,6 @@
 /* A member whose data is damaged, has diverged or is gone, in a cluster of three. */
 #include "disks.h"
+#include "node/node_health.h"
 #include "node/node_repair.h"
 
 /* --- a damaged store -------------------------------------------------------------------------- */
@@ -13,9 +14,9 @@ static void a_damaged_majority_goes_on_until_there_is_a_donor(void **state)
     node_apply_damaged(first->w.apply);
     node_apply_damaged(other(first, 0)->w.apply);
     pass(2 * E);
-    assert_true(node_is_closed(condition(first)));
+    assert_true(health_is_closed(condition(first)));
     pass(8 * E);
-    assert_true(node_is_ready(condition(first)));
+    assert_true(health_is_ready(condition(first)));
     assert_int_equal(condition(first).reasons, BIT(STORE_DAMAGED));
     put_many(leader(), 2);
     assert_true(node_apply_intact(other(first, 0)->w.apply));
@@ -88,10 +89,10 @@ static void damage_that_is_found_during_an_entry_does_not_stop_it_for_good(void 
     for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
         node_apply_damaged(p->w.apply);
     pass(2 * E);
-    assert_true(node_is_closed(condition(peers)));
+    assert_true(health_is_closed(condition(peers)));
     pass(8 * E);
     for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++)
-        assert_true(node_is_ready(condition(p)));
+        assert_true(health_is_ready(condition(p)));
     put_many(leader(), 2);
     cluster_end();
 }
@@ -103,7 +104,7 @@ static void a_diverged_leader_hands_over_and_refuses_at_once(void **state)
     struct peer *old = begin();
     struct node_waiter read = {.request_id = 1};
     node_raft_diverged(old->w.raft, true);
-    assert_true(node_is_closed(condition(old)));
+    assert_true(health_is_closed(condition(old)));
     assert_int_equal(node_raft_read(old->w.raft, &read), E_STEPPED_ASIDE);
     pass(3);
     assert_non_null(leader());
@@ -138,7 +139,7 @@ static void without_its_files_a_member_abstains_until_they_return(void **state)
     struct peer *old = begin();
     sight(old)->disks.files_gone = true;
     pass(3);
-    assert_true(condition(old).refuses && !node_is_closed(condition(old)));
+    assert_true(condition(old).refuses && !health_is_closed(condition(old)));
     struct peer *next = leader();
     assert_true(next != NULL && next != old);
     const unsigned acks = old->acks_sent;

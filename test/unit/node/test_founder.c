@@ -1,16 +1,17 @@
 /* A sole founder, and the peers of another cluster that has its IDs. */
 #include "cluster.h"
-#include "node/node_verdict.h"
+#include "health/verdict.h"
+#include "node/node_health.h"
 
 enum { E = ELECTION_TICKS, ORIGIN = 5, NOW_MS = 1000000, E_MS = E * MEMBER_TICK_NS / 1000000 };
 
-static const struct node_contact FOLLOWER = {
-    .id = 8, .history = {ORIGIN, 9}, .holding = {7, 3, true}};
-static const struct node_contact LEADER = {
-    .id = 9, .history = {ORIGIN, 9}, .holding = {7, 3, true}, .claims = true};
+static const struct health_contact FOLLOWER = {
+    .id = 8, .lineage = {ORIGIN, 9}, .holding = {7, 3, true}};
+static const struct health_contact LEADER = {
+    .id = 9, .lineage = {ORIGIN, 9}, .holding = {7, 3, true}, .claims = true};
 
 static struct member_world *const w = &peers[0].w;
-static struct node_marks disk;
+static struct health_marks disk;
 
 static void pass(int count)
 {
@@ -21,17 +22,17 @@ static void pass(int count)
     }
 }
 
-static void start(struct node_history_start how)
+static void start(struct health_lineage_start how)
 {
     struct errmsg em = {""};
     assert_int_equal(member_up(w, &em), 0);
     how.marks = disk;
     how.wall_ms += NOW_MS;
-    how.origin = node_raft_past(w->raft) == NODE_PAST_BEGINNING ? ORIGIN : 0;
-    node_raft_start_history(w->raft, &how);
+    how.origin = node_raft_past(w->raft) == HEALTH_PAST_BEGINNING ? ORIGIN : 0;
+    node_raft_start_lineage(w->raft, &how);
 }
 
-static void restart(struct node_history_start how)
+static void restart(struct health_lineage_start how)
 {
     member_stop(w);
     member_down(w);
@@ -42,8 +43,8 @@ static void restart(struct node_history_start how)
 static int found(void **state)
 {
     member_world_init(w, 1);
-    disk = (struct node_marks){.founded_ms = 0};
-    start((struct node_history_start){.listens = true});
+    disk = (struct health_marks){.founded_ms = 0};
+    start((struct health_lineage_start){.listens = true});
     pass(1);
     return 0;
 }
@@ -69,12 +70,12 @@ static void write_a_key(void)
     assert_true(c->state == CLIENT_DONE && c->error == 0);
 }
 
-static bool yields_to(const struct node_contact *contact)
+static bool yields_to(const struct health_contact *contact)
 {
     node_raft_contact(w->raft, contact);
     pass(1);
-    assert_int_equal(disk.divergence, node_divergence(&w->status));
-    return disk.divergence == NODE_DIVERGED_REFOUNDED;
+    assert_int_equal(disk.divergence, health_divergence(&w->status.health));
+    return disk.divergence == HEALTH_DIVERGED_REFOUNDED;
 }
 
 static void only_the_founding_start_listens(void **state)
@@ -83,42 +84,42 @@ static void only_the_founding_start_listens(void **state)
     assert_false(leads());
     pass(1);
     assert_true(leads());
-    restart((struct node_history_start){.listens = true});
+    restart((struct health_lineage_start){.listens = true});
     assert_true(leads());
 }
 
-/* Upstream's members tell neither a history nor their data. */
+/* Upstream's members tell neither a lineage nor their data. */
 static void a_follower_stops_an_empty_founder_while_it_calls(void **state)
 {
-    const struct node_contact callers[] = {FOLLOWER, {.id = 8}};
+    const struct health_contact callers[] = {FOLLOWER, {.id = 8}};
     for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
         for (int tick = 0; tick < 70 * E; tick++) {
             node_raft_contact(w->raft, &callers[i]);
-            assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
+            assert_int_equal(health_divergence(&w->status.health), HEALTH_DIVERGED_EMPTY);
             pass(1);
         }
-        assert_int_equal(atomic_load(&w->status.history.cause), NODE_CALLED);
-        assert_int_equal(disk.divergence, NODE_NOT_DIVERGED);
+        assert_int_equal(atomic_load(&w->status.health.lineage.cause), HEALTH_CALLED);
+        assert_int_equal(disk.divergence, HEALTH_NOT_DIVERGED);
         pass(55 * E); /* it may be restarting */
-        assert_int_equal(node_divergence(&w->status), NODE_DIVERGED_EMPTY);
+        assert_int_equal(health_divergence(&w->status.health), HEALTH_DIVERGED_EMPTY);
         pass(8 * E);
-        assert_int_equal(node_divergence(&w->status), NODE_NOT_DIVERGED);
+        assert_int_equal(health_divergence(&w->status.health), HEALTH_NOT_DIVERGED);
         assert_true(leads());
     }
     write_a_key();
     assert_false(yields_to(&FOLLOWER));
-    assert_int_equal(atomic_load(&w->status.history.foreign_peers), 1);
+    assert_int_equal(atomic_load(&w->status.health.lineage.foreign_peers), 1);
 }
 
 static void a_leader_stops_it_until_it_is_forced(void **state)
 {
     assert_false(node_admits(&w->status, &LEADER));
     assert_true(yields_to(&LEADER));
-    restart((struct node_history_start){.listens = true});
+    restart((struct health_lineage_start){.listens = true});
     pass(10 * E);
     assert_false(leads());
-    restart((struct node_history_start){.forced = true});
-    restart((struct node_history_start){.listens = true});
+    restart((struct health_lineage_start){.forced = true});
+    restart((struct health_lineage_start){.listens = true});
     assert_false(yields_to(&LEADER));
     assert_true(leads());
 }
@@ -132,63 +133,63 @@ static void without_a_write_it_yields_at_any_age(void **state)
 static void with_a_write_it_yields_while_it_is_young(void **state)
 {
     write_a_key();
-    restart((struct node_history_start){.wall_ms = INT64_C(59) * E_MS});
+    restart((struct health_lineage_start){.wall_ms = INT64_C(59) * E_MS});
     assert_true(yields_to(&LEADER));
 }
 
-static void once_established_it_yields_only_to_its_own_history(void **state)
+static void once_established_it_yields_only_to_its_own_lineage(void **state)
 {
     write_a_key();
-    restart((struct node_history_start){.wall_ms = INT64_C(59) * E_MS});
+    restart((struct health_lineage_start){.wall_ms = INT64_C(59) * E_MS});
     pass(E);
     assert_false(yields_to(&LEADER));
-    assert_int_equal(atomic_load(&w->status.history.cause), NODE_CLAIMED);
-    restart((struct node_history_start){.wall_ms = -1});
+    assert_int_equal(atomic_load(&w->status.health.lineage.cause), HEALTH_CLAIMED);
+    restart((struct health_lineage_start){.wall_ms = -1});
     assert_false(yields_to(&LEADER));
     assert_true(
-        yields_to(&(struct node_contact){.id = 9, .history = disk.history, .claims = true}));
+        yields_to(&(struct health_contact){.id = 9, .lineage = disk.lineage, .claims = true}));
 }
 
 static void a_member_that_has_had_others_never_yields(void **state)
 {
     pass(E);
-    restart((struct node_history_start){.had_others = true});
+    restart((struct health_lineage_start){.had_others = true});
     assert_false(yields_to(&LEADER));
     assert_int_equal(disk.founded_ms, 0);
 }
 
-static void only_forced_data_without_a_history_tells_another_one_of_a_removal(void **state)
+static void only_forced_data_without_a_lineage_tells_another_one_of_a_removal(void **state)
 {
-    struct node_contact removed = FOLLOWER;
+    struct health_contact removed = FOLLOWER;
     removed.removed = true;
     pass(E);
-    const struct node_history kept = disk.history;
-    disk.history = (struct node_history){0, 0};
-    restart((struct node_history_start){.forced = true});
+    const struct health_lineage kept = disk.lineage;
+    disk.lineage = (struct health_lineage){0, 0};
+    restart((struct health_lineage_start){.forced = true});
     assert_false(node_admits(&w->status, &removed));
     write_a_key();
     assert_true(node_admits(&w->status, &removed));
     assert_false(node_admits(&w->status, &FOLLOWER));
-    disk.history = kept;
-    restart((struct node_history_start){.forced = true});
+    disk.lineage = kept;
+    restart((struct health_lineage_start){.forced = true});
     assert_false(node_admits(&w->status, &removed));
 }
 
-static void a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal(void **state)
+static void a_sole_voter_tells_a_lineage_that_has_not_begun_of_a_removal(void **state)
 {
-    struct node_contact restored = {
-        .id = 8, .history = {ORIGIN + 1, 0}, .holding = FOLLOWER.holding, .removed = true};
+    struct health_contact restored = {
+        .id = 8, .lineage = {ORIGIN + 1, 0}, .holding = FOLLOWER.holding, .removed = true};
     atomic_store(&w->status.sole_voter, true);
     assert_false(node_admits(&w->status, &restored));
     write_a_key();
     assert_true(node_admits(&w->status, &restored));
-    restored.history.branch = 9;
+    restored.lineage.branch = 9;
     assert_false(node_admits(&w->status, &restored));
 }
 
 static void one_of_several_voters_tells_it_only_under_a_leader(void **state)
 {
-    const struct node_contact restored = {.id = 8, .history = {ORIGIN + 1, 0}, .removed = true};
+    const struct health_contact restored = {.id = 8, .lineage = {ORIGIN + 1, 0}, .removed = true};
     write_a_key();
     atomic_store(&w->status.sole_voter, false);
     assert_true(node_admits(&w->status, &restored));
@@ -196,13 +197,13 @@ static void one_of_several_voters_tells_it_only_under_a_leader(void **state)
     assert_false(node_admits(&w->status, &restored));
 }
 
-static void a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal(void **state)
+static void a_sole_voter_that_has_lost_its_lineage_still_tells_of_a_removal(void **state)
 {
-    struct node_contact removed = FOLLOWER;
+    struct health_contact removed = FOLLOWER;
     removed.removed = true;
     write_a_key();
-    disk.history = (struct node_history){0, 0};
-    restart((struct node_history_start){.had_others = true});
+    disk.lineage = (struct health_lineage){0, 0};
+    restart((struct health_lineage_start){.had_others = true});
     pass(E);
     assert_false(node_admits(&w->status, &FOLLOWER));
     assert_true(node_admits(&w->status, &removed));
@@ -215,14 +216,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(only_the_founding_start_listens),
         CASE(a_follower_stops_an_empty_founder_while_it_calls),
-        CASE(a_sole_voter_tells_a_history_that_has_not_begun_of_a_removal),
+        CASE(a_sole_voter_tells_a_lineage_that_has_not_begun_of_a_removal),
         CASE(one_of_several_voters_tells_it_only_under_a_leader),
-        CASE(a_sole_voter_that_has_lost_its_history_still_tells_of_a_removal),
+        CASE(a_sole_voter_that_has_lost_its_lineage_still_tells_of_a_removal),
         CASE(a_leader_stops_it_until_it_is_forced),
         CASE(without_a_write_it_yields_at_any_age),
         CASE(with_a_write_it_yields_while_it_is_young),
-        CASE(once_established_it_yields_only_to_its_own_history),
+        CASE(once_established_it_yields_only_to_its_own_lineage),
         CASE(a_member_that_has_had_others_never_yields),
-        CASE(only_forced_data_without_a_history_tells_another_one_of_a_removal)};
+        CASE(only_forced_data_without_a_lineage_tells_another_one_of_a_removal)};
     return cmocka_run_group_tests_name("founder", tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 /* When a leader gives up its leadership for a slow disk or slow links. */
 #include "disks.h"
-#include "node/node_isolation.h"
+#include "health/isolation.h"
 
 /* --- a slow disk ------------------------------------------------------------------------------ */
 
@@ -12,7 +12,7 @@ static void a_slow_leader_that_keeps_up_stays_and_returns_by_itself(void **state
     assert_ptr_equal(leader(), old);
     pass(5);
     assert_int_equal(condition(old).reasons, BIT(DISK_SLOW));
-    assert_true(node_is_ready(condition(old)));
+    assert_true(health_is_ready(condition(old)));
     pass(70 * E);
     assert_ptr_equal(leader(), old);
     sight(old)->sync_ns = MS;
@@ -131,10 +131,10 @@ static void a_leader_that_steps_down_is_isolated_until_it_gets_entries(void **st
         pass(1);
     assert_ptr_not_equal(elect(), old);
     pass(2);
-    assert_true(node_isolation(&old->w.status).isolated);
+    assert_true(health_isolation(&old->w.status.health).isolated);
     leader()->throttled = false;
     pass(E);
-    assert_false(node_isolation(&old->w.status).isolated);
+    assert_false(health_isolation(&old->w.status.health).isolated);
     cluster_end();
 }
 

@@ -1,5 +1,5 @@
 /* Each state of a member, and each way out of it, against each row of rpc.def. */
-#include "node/node_condition_int.h"
+#include "health/health_condition_int.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
 #include "rpc/rpc_local.h"
@@ -12,17 +12,17 @@
 #define ALL      "-"
 
 enum {
-    FULL = 1 << NODE_DISK_FULL,
-    DAMAGED = 1 << NODE_STORE_DAMAGED,
-    DIVERGED = 1 << NODE_DIVERGED,
-    GONE = 1 << NODE_FILES_GONE
+    FULL = 1 << HEALTH_DISK_FULL,
+    DAMAGED = 1 << HEALTH_STORE_DAMAGED,
+    DIVERGED = 1 << HEALTH_DIVERGED,
+    GONE = 1 << HEALTH_FILES_GONE
 };
 
 enum start { CAUGHT_UP, WITH_DATA, EMPTY, STAND_IN };
 
 static const struct row {
     enum start start;
-    struct node_condition condition;
+    struct health_condition condition;
     const char *admitted;
 } ROWS[] = {
     {CAUGHT_UP, {0}, ALL},
@@ -71,11 +71,12 @@ static void ignore(void *arg)
 static void enter(const struct row *r)
 {
     atomic_store(&w.published, r->start == CAUGHT_UP);
-    atomic_store(&w.node.history.holding.written, r->start <= WITH_DATA);
-    atomic_store(&w.node.stand_in, r->start == STAND_IN);
-    node__condition_publish(&w.node, r->condition);
-    const struct node_stall stall = {INT64_MAX, INT64_MAX};
-    node_condition_stall(&w.node, r->condition.blocked ? stall : (struct node_stall){0}, 1);
+    atomic_store(&w.node.health.lineage.holding.written, r->start <= WITH_DATA);
+    atomic_store(&w.node.health.stand_in, r->start == STAND_IN);
+    health__condition_publish(&w.node.health, r->condition);
+    const struct health_stall stall = {INT64_MAX, INT64_MAX};
+    health_condition_stall(&w.node.health, r->condition.blocked ? stall : (struct health_stall){0},
+                           1);
 }
 
 static void expect_row(const struct row *r)

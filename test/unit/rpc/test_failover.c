@@ -1,6 +1,5 @@
 /* What the clients of an isolated member are told, and when. The test is the member. */
-#include "node/node_condition_int.h"
-#include "node/node_isolation_int.h"
+#include "health/health_int.h"
 #include "rpc/rpc_away.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
@@ -78,15 +77,15 @@ static void pass_ms(int64_t ms)
     settle();
 }
 
-static void isolate(struct node_isolation i)
+static void isolate(struct health_isolation i)
 {
-    node__isolation_publish(&w.node, i);
+    health__isolation_publish(&w.node.health, i);
     rpc_thread_health_changed(w.wire.thread);
 }
 
-static const struct node_isolation ISOLATED = {.isolated = true};
-static const struct node_isolation STARVED = {.isolated = true, .starved = true};
-static const struct node_isolation LEFT_OUT = {
+static const struct health_isolation ISOLATED = {.isolated = true};
+static const struct health_isolation STARVED = {.isolated = true, .starved = true};
+static const struct health_isolation LEFT_OUT = {
     .isolated = true, .others_led = true, .starved = true};
 
 static void on_message(void *arg, struct grpc_client_call *call, struct bytes msg)
@@ -194,7 +193,7 @@ static void a_held_call_is_served_when_the_isolation_ends(void **state)
     isolate(ISOLATED);
     const struct call *c = start(DELETE, GO, KEY);
     answer(E_STEPPED_ASIDE);
-    isolate((struct node_isolation){0});
+    isolate((struct health_isolation){0});
     pass_ms(1);
     answer(E_PERMISSION_DENIED);
     assert_string_equal(c->text, err_text(E_PERMISSION_DENIED));
@@ -237,7 +236,7 @@ static void a_call_that_keeps_coming_back_waits_here(void **state)
 
 static void a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint(void **state)
 {
-    isolate((struct node_isolation){.isolated = true, .slow = true});
+    isolate((struct health_isolation){.isolated = true, .slow = true});
     for (int tries = 0; tries < 8; tries++) {
         const struct call *c = start(DELETE, GO, KEY);
         answer(E_STEPPED_ASIDE);
@@ -305,7 +304,7 @@ static void renewals_after_a_login_move_only_to_a_known_leader(void **state)
     pass_ms(E_MS);
     pass_ms(E_MS);
     assert_string_equal(c->text, "");
-    isolate((struct node_isolation){.isolated = true, .others_led = true});
+    isolate((struct health_isolation){.isolated = true, .others_led = true});
     pass_ms(E_MS);
     pass_ms(E_MS);
     assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
@@ -365,7 +364,7 @@ static void a_plain_watch_moves_only_if_it_can_resume(void **state)
     const struct call *others[] = {start(WATCH, 0, WATCH_KEY), start(WATCH, GO | TOKEN, WATCH_KEY)};
     say(quiet, WATCH_QUIET_KEY);
     put_key(1);
-    atomic_store(&w.node.others_compacted, 2);
+    atomic_store(&w.node.health.others_compacted, 2);
     isolate(STARVED);
     pass_ms(E_MS);
     assert_string_equal(busy->text, "");
@@ -383,8 +382,9 @@ static void a_plain_watch_moves_only_if_it_can_resume(void **state)
 
 static void step_aside(bool led_elsewhere)
 {
-    node__condition_publish(&w.node, (struct node_condition){1 << NODE_DISK_FULL, .refuses = true});
-    isolate((struct node_isolation){.led_elsewhere = led_elsewhere});
+    health__condition_publish(&w.node.health,
+                              (struct health_condition){1 << HEALTH_DISK_FULL, .refuses = true});
+    isolate((struct health_isolation){.led_elsewhere = led_elsewhere});
     w.may_close = led_elsewhere;
 }
 

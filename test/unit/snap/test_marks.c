@@ -1,4 +1,4 @@
-/* Markers, and the contents of those that hold a member's history and its divergence. */
+/* Markers, and the contents of those that hold a member's lineage and its divergence. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,25 +27,25 @@ static int teardown(void **state)
 static void both_are_written_and_removed(void **state)
 {
     const struct disk *d = simdisk_face(*state);
-    assert_int_equal(snap_history_write(d, "m", (struct snap_history){UINT64_MAX, 2}, NULL), 0);
-    assert_int_equal(snap_history_read(d, "m").origin, UINT64_MAX);
-    assert_int_equal(snap_history_read(d, "m").branch, 2);
-    assert_int_equal(snap_history_write(d, "m", (struct snap_history){0, 0}, NULL), 0);
+    assert_int_equal(snap_lineage_write(d, "m", (struct snap_lineage){UINT64_MAX, 2}, NULL), 0);
+    assert_int_equal(snap_lineage_read(d, "m").origin, UINT64_MAX);
+    assert_int_equal(snap_lineage_read(d, "m").branch, 2);
+    assert_int_equal(snap_lineage_write(d, "m", (struct snap_lineage){0, 0}, NULL), 0);
     assert_false(simdisk_exists(*state, "m/history"));
-    for (int mark = SNAP_DIVERGED_HISTORY; mark >= 0; mark--) {
+    for (int mark = SNAP_DIVERGED_LINEAGE; mark >= 0; mark--) {
         assert_int_equal(snap_divergence_write(d, "m", (enum snap_divergence)mark, NULL), 0);
         assert_int_equal(snap_divergence_read(d, "m"), mark);
     }
 }
 
-static void damage_gives_no_history_and_lifts_no_mark(void **state)
+static void damage_gives_no_lineage_and_lifts_no_mark(void **state)
 {
     static const char *const lines[] = {"", "1 2", "0000000000000001 0000000000000002 00000000\n"};
     const struct disk *d = simdisk_face(*state);
     for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
         simdisk_put_file(*state, "m/history", bytes_str(lines[i]));
         simdisk_put_file(*state, "m/diverged", bytes_str(lines[i]));
-        assert_int_equal(snap_history_read(d, "m").origin, 0);
+        assert_int_equal(snap_lineage_read(d, "m").origin, 0);
         assert_int_equal(snap_divergence_read(d, "m"), SNAP_DIVERGED_DATA);
     }
 }
@@ -53,12 +53,12 @@ static void damage_gives_no_history_and_lifts_no_mark(void **state)
 static void a_power_loss_leaves_the_old_mark_or_the_new(void **state)
 {
     const struct disk *d = simdisk_face(*state);
-    assert_int_equal(snap_divergence_write(d, "m", SNAP_DIVERGED_HISTORY, NULL), 0);
+    assert_int_equal(snap_divergence_write(d, "m", SNAP_DIVERGED_LINEAGE, NULL), 0);
     const size_t end = simdisk_op_count(*state);
     for (size_t at = 0; at <= end; at++) {
         struct simdisk *left = simdisk_crash(*state, at, SIMDISK_TORN, at);
         const enum snap_divergence mark = snap_divergence_read(simdisk_face(left), "m");
-        assert_true(mark == SNAP_DIVERGED_HISTORY || (mark == SNAP_NOT_DIVERGED && at < end));
+        assert_true(mark == SNAP_DIVERGED_LINEAGE || (mark == SNAP_NOT_DIVERGED && at < end));
         simdisk_free(left);
     }
 }
@@ -135,7 +135,7 @@ int main(void)
                                        T(only_hints_are_overwritten_on_a_full_disk),
                                        T(only_hints_are_lost_with_the_power),
                                        T(an_event_removes_only_its_markers),
-                                       T(damage_gives_no_history_and_lifts_no_mark),
+                                       T(damage_gives_no_lineage_and_lifts_no_mark),
                                        T(a_power_loss_leaves_the_old_mark_or_the_new)};
     return cmocka_run_group_tests_name("marks", tests, NULL, NULL);
 }

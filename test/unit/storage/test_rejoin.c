@@ -13,7 +13,7 @@
 #include "storage/rejoin.h"
 #include "test_heap.h"
 
-static const struct node_ticket TICKET = {UINT64_C(0xfedcba9876543210), true};
+static const struct health_ticket TICKET = {UINT64_C(0xfedcba9876543210), true};
 static const char *const SEGMENTS[] = {"w/0.wal", "w/1.wal", "w/1.wal.broken"};
 
 static struct test_heap heap;
@@ -62,7 +62,7 @@ static bool is_aside(struct simdisk *d, const char *path, const char *inside)
 
 static void a_ticket_is_durable_and_a_damaged_one_names_nobody(void **state)
 {
-    struct node_ticket read = {0};
+    struct health_ticket read = {0};
     assert_int_equal(storage_read_ticket(&storage, &read, NULL), E_NOENT);
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
     struct simdisk *left = simdisk_crash(disk, simdisk_op_count(disk), SIMDISK_LOST, 0);
@@ -90,7 +90,7 @@ static bool snap_is_fixed(const char *path)
 
 static void lose_power_while_setting_aside(storage_fixed_fn is_fixed)
 {
-    struct node_ticket read;
+    struct health_ticket read;
     put_old_data();
     assert_int_equal(storage_write_ticket(&storage, TICKET, NULL), 0);
     simdisk_settle(disk);
@@ -131,7 +131,7 @@ static void a_dead_link_and_a_strange_file_are_found_beforehand(void **state)
 static void neither_a_later_rejoin_nor_a_new_wal_deletes_old_data(void **state)
 {
     struct storage_start st = {.storage = storage};
-    struct node_rejoin_question q = {.lost = true};
+    struct health_rejoin_question q = {.lost = true};
     opts.segment_bytes = 4096;
     for (int round = 0; round < 2; round++) {
         put_old_data();

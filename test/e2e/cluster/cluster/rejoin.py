@@ -423,7 +423,7 @@ def two_of_five(folder):
     for member, old_id in old.items():
         expect_back(cluster, member, old_id)
     steps = [json.loads(line) for m in cluster.members for line in m.whole_log().splitlines()
-             if "node_raft_rejoin.c" in line]
+             if "health_rejoin_leader.c" in line]
     expect([step["msg"].split()[1] for step in sorted(steps, key=lambda step: step["ts"])],
            ["removing", "adding", "promoting"] * 2, "one at a time")
 
