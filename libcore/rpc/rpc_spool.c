@@ -9,8 +9,10 @@
 
 enum {
     CHECK_MS = 100,
-    COPY_MS = 1,              /* between two chunks of a thread */
-    CHUNK_BYTES = 512 * 1024, /* takes about half of that */
+    COPY_MS = 1,              /* between two turns of a thread's copying */
+    TURN_NS = 500 * 1000,     /* a turn copies pieces for this long, or until its chunk is full */
+    PIECE_BYTES = 64 * 1024,  /* as much as the client's connection pulls at once */
+    CHUNK_BYTES = 512 * 1024, /* of large rows, it takes about one turn */
     SLOW_MS = READ_PIN_MAX_MS / 2
 };
 
@@ -32,9 +34,10 @@ struct spool {
     struct list chunks;
     struct rpc_spool_file *file; /* in place of the chunks; may be NULL */
     int error;
-    bool pulled;       /* since the last check */
-    int64_t pulled_ms; /* when that was last so */
-    int64_t passed_ms; /* since when it is below the compacted revision; -1: it is not */
+    bool pulled;         /* since the last check */
+    int64_t pulled_ms;   /* when that was last so */
+    int64_t passed_ms;   /* since when it is below the compacted revision; -1: it is not */
+    int64_t turn_end_ns; /* of the copying; 0: the turn is over */
 };
 
 static struct chunk *chunk_of(struct list *link)
@@ -77,11 +80,12 @@ static void fail(struct spool *s, int error)
 
 /* --- the source --- */
 
-static int pull_inner(void *arg, uint8_t *out, size_t cap)
+static int pull_inner(struct spool *s, uint8_t *out, size_t cap)
 {
-    struct spool *s = arg;
     ASSERT(cap <= s->unmade_bytes);
+    const struct meter outer = meter_enter(METER_FRAME);
     int rc = s->inner.pull(s->inner.arg, out, cap);
+    meter_leave(outer);
     if (rc > 0) s->unmade_bytes -= (uint64_t)rc;
     if (s->unmade_bytes == 0) release_inner(s);
     return rc;
@@ -102,10 +106,7 @@ static int pull(void *arg, uint8_t *out, size_t cap)
         if (c->at == c->len) free_first_chunk(s);
         if (n > 0) return (int)n;
     }
-    const struct meter outer = meter_enter(METER_FRAME);
-    const int rc = pull_inner(s, out, cap < s->unmade_bytes ? cap : (size_t)s->unmade_bytes);
-    meter_leave(outer);
-    return rc;
+    return pull_inner(s, out, cap < s->unmade_bytes ? cap : (size_t)s->unmade_bytes);
 }
 
 static void release(void *arg)
@@ -137,6 +138,17 @@ static bool reserve(struct spool *s)
     return false;
 }
 
+/* A chunk of small rows takes many milliseconds, so the clock is read after each piece. Returns
+ * E_AGAIN once the turn is over. */
+static int pull_piece(void *arg, uint8_t *out, size_t cap)
+{
+    struct spool *s = arg;
+    if (s->turn_end_ns == 0) return E_AGAIN;
+    const int rc = pull_inner(s, out, cap < PIECE_BYTES ? cap : PIECE_BYTES);
+    if (rpc__clock(s->t) >= s->turn_end_ns) s->turn_end_ns = 0;
+    return rc;
+}
+
 /* Returns the chunk that is being filled, or NULL without memory. */
 static struct chunk *open_chunk(struct spool *s)
 {
@@ -156,7 +168,7 @@ static void copy_chunk(struct spool *s)
     struct chunk *c = open_chunk(s);
     int rc = c == NULL ? E_AGAIN : 1;
     while (rc > 0 && c->len < c->cap) {
-        rc = pull_inner(s, c->data + c->len, c->cap - c->len);
+        rc = pull_piece(s, c->data + c->len, c->cap - c->len);
         if (rc > 0) c->len += (size_t)rc;
     }
     if (rc <= 0 && rc != E_AGAIN) fail(s, rc == 0 ? E_IO : rc);
@@ -164,7 +176,7 @@ static void copy_chunk(struct spool *s)
 
 static void copy_to_file(struct spool *s)
 {
-    const struct grpc_source rest = {.len = s->unmade_bytes, .pull = pull_inner, .arg = s};
+    const struct grpc_source rest = {.len = s->unmade_bytes, .pull = pull_piece, .arg = s};
     int rc = rpc__spool_file_fill(s->file, &rest);
     if (rc < 0) fail(s, rc);
 }
@@ -208,7 +220,10 @@ static void on_tick(void *arg)
         struct spool *s = LIST_OBJECT(at, struct spool, link);
         if (check(s, now_ms) && copied == NULL) copied = s;
     }
-    if (copied != NULL) (copied->reserved_bytes > 0 ? copy_chunk : copy_to_file)(copied);
+    if (copied != NULL) {
+        copied->turn_end_ns = rpc__clock(t) + TURN_NS;
+        (copied->reserved_bytes > 0 ? copy_chunk : copy_to_file)(copied);
+    }
     t->spools.ticking = !list_empty(&t->spools.all);
     if (t->spools.ticking)
         loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : CHECK_MS, 0);

@@ -143,6 +143,18 @@ def a_defragmentation_passes_lists_beyond_the_memory_for_copies(folder):
         expect(m.stop(), -signal.SIGTERM)
 
 
+def small_rows_are_copied_in_short_steps(folder):
+    """A sanitized member aborts if one step reads a whole chunk of these rows."""
+    count = 30000
+    m = filled(folder, count, 1)
+    with ask(m, "KV/Range", message((1, "k"), (2, "l"))) as link, Raw(m.endpoint) as raw:
+        until(lambda: samples(m)["etcd_network_client_grpc_sent_bytes_total"] > count, "the list")
+        revision = raw.delete("k", "l").header[3]
+        expect(raw.call("/etcdserverpb.KV/Compact", message((1, revision), (2, True))).code, 0)
+        rows = [row[:2] for row in kvs(read_response(link))]
+        expect(rows == [(f"k{i:07d}", "v") for i in range(count)], True, f"{len(rows)} rows")
+
+
 def a_stop_interrupts_copies_to_files(folder):
     """When a worker has written a part of a copy, the completion of its job submits the next."""
     m = filled(folder, 20, MIB, "--memory-limit=64MiB", "--election-timeout=30000")
@@ -160,6 +172,8 @@ def a_stop_interrupts_copies_to_files(folder):
 
 
 def add(tap):
+    tap.long_case("stalled: small rows are copied in short steps",
+                  small_rows_are_copied_in_short_steps)
     tap.case("stalled: a stop interrupts copies to files", a_stop_interrupts_copies_to_files)
     tap.case("stalled: a defragmentation passes lists beyond the memory for copies",
              a_defragmentation_passes_lists_beyond_the_memory_for_copies)
