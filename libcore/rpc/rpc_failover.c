@@ -2,11 +2,13 @@
  *
  * The timer runs only while the member is isolated or has refused a call. */
 #include "base/map.h"
+#include "os/meter.h"
 #include "rpc/rpc_learner.h"
 
 enum {
     NS_PER_MS = 1000 * 1000,
     CHECKS_PER_HOLD = 4,
+    ROWS_PER_CHECK = 512,
     DEADLINE_SHIFT = 27 /* the deadlines of a call's tries differ by far less than 134 ms */
 };
 
@@ -238,7 +240,8 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
     struct list due;
     struct list *at = NULL;
     if (!i.isolated || now_ns - t->failover.swept_ns < hold_ns(t)) return;
-    t->failover.swept_ns = now_ns;
+    const struct meter outer = meter_enter(METER_LEAVING);
+    t->failover.rows_left = ROWS_PER_CHECK;
     list_init(&due);
     list_splice_back(&due, &t->failover.watched);
     while ((at = list_pop_front(&due)) != NULL) {
@@ -247,6 +250,9 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
         const int rc = verdict(c, i.starved, now_ns);
         if (rc < 0) rpc__fail(c, rc);
     }
+    meter_leave(outer);
+    /* A check that has used up its budget goes on at the timer's next call. */
+    if (t->failover.rows_left > 0) t->failover.swept_ns = now_ns;
 }
 
 /* --- the thread ------------------------------------------------------------------------------- */

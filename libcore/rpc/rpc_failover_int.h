@@ -35,6 +35,7 @@ struct rpc_failover_thread {
     struct loop_timer *timer;
     bool armed;
     int64_t swept_ns;
+    int rows_left;             /* that the running check of the watchers may still read */
     int64_t answered_until_ns; /* the leader counts as answering renewals until then */
 };
 

@@ -3,7 +3,6 @@
  * Requests are answered at once, in the handler; events come from the thread's shard. The answer to a create is queued before
  * the shard can give that watcher anything, so it always comes first. */
 #include "base/assert.h"
-#include "os/meter.h"
 #include "rpc/rpc_watch_int.h"
 
 enum { INVALID_ID = -1, EARLY_CHANGES_MAX = 256 /* a larger revision counts as having an event */ };
@@ -91,35 +90,36 @@ static bool covers(const struct watch_watcher *w, struct bytes key)
 }
 
 /* Returns false if the revision is known to change none of the watcher's keys. */
-static bool may_have_event(struct mvcc *m, const struct watch_watcher *w, int64_t revision)
+static bool may_have_event(struct rpc_thread *t, const struct watch_watcher *w, int64_t revision)
 {
     struct mvcc_view view;
     struct mvcc_history history;
     struct mvcc_change change;
-    int rc = mvcc_view_open_history(m, revision, &view);
+    int rc = mvcc_view_open_history(t->member->mvcc, revision, &view);
     if (rc < 0) return true;
     mvcc_history_init(&history, &view, revision, revision);
     history.mode = MVCC_HISTORY_BRIEF;
-    const struct meter outer = meter_enter(METER_LEAVING);
     for (int i = 0; i < EARLY_CHANGES_MAX; i++) {
+        t->failover.rows_left--;
         rc = mvcc_history_next(&history, &change, NULL);
         if (rc < 0) break;
         struct pb_reader fields = pb_reader_of(change.kv);
         struct pb_field key; /* the first field of a KeyValue */
         if (pb_next(&fields, &key) != 1 || covers(w, key.data)) break;
     }
-    meter_leave(outer);
     mvcc_history_deinit(&history);
     mvcc_view_close(&view);
     return rc != E_NOTFOUND;
 }
 
 /* Until a watcher from "now" has had a response, Go's client resumes it at the revision of its
- * creation, which is one too early. The history is read once for each watcher. */
+ * creation, which is one too early. The history is read once for each watcher. Without any budget
+ * for that, the watcher stays until the next check. */
 static bool would_get_early_event(const struct rpc_call *c, struct rpc_watcher *w, int64_t resume)
 {
     if (c->failover.client != GRPC_FAILOVER_GO || resume != w->early) return false;
-    w->early_event = w->early_event || may_have_event(c->t->member->mvcc, &w->w, w->early);
+    if (w->early_event || c->t->failover.rows_left <= 0) return true;
+    w->early_event = may_have_event(c->t, &w->w, w->early);
     if (!w->early_event) w->early = 0;
     return w->early_event;
 }

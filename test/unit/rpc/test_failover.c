@@ -357,6 +357,19 @@ static void a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start
     assert_string_equal(stay[0]->text, err_text(E_STEPPED_ASIDE));
 }
 
+static void the_revisions_of_many_watchers_are_read_in_several_checks(void **state)
+{
+    put_key(1);
+    const struct call *c = start(WATCH, GO, WATCH_QUIET_KEY);
+    for (int i = 0; i < 300; i++)
+        say(c, WATCH_QUIET_KEY);
+    isolate(LEFT_OUT);
+    pass_ms(E_MS);
+    assert_string_equal(c->text, "");
+    pass_ms(0);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+}
+
 static void a_plain_watch_moves_only_if_it_can_resume(void **state)
 {
     const struct call *busy = start(WATCH, GO, WATCH_KEY);
@@ -485,6 +498,7 @@ int main(void)
         CASE(other_renewals_move_without_any_leader),
         CASE(a_watch_stays_after_a_login_that_gave_no_token),
         CASE(a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start),
+        CASE(the_revisions_of_many_watchers_are_read_in_several_checks),
         CASE(a_plain_watch_moves_only_if_it_can_resume),
         CASE(a_linearizable_read_is_turned_away_before_raft_sees_it),
         CASE(nobody_is_turned_away_without_a_leader_elsewhere),
