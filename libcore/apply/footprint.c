@@ -3,24 +3,24 @@
 
 #include "apply/apply_int.h"
 #include "apply/walk.h"
-#include "pb/wire.h"
-
-enum { KV_VALUE = 5 }; /* the field of a KeyValue */
+#include "pb/kv.h"
 
 static int64_t larger(int64_t a, int64_t b)
 {
     return a > b ? a : b;
 }
 
-/* Returns the length of the row's encoded field `value`, or an error. */
-static int64_t value_field_bytes(struct mvcc_view *v, const struct mvcc_row *row)
+/* Returns the length of the row's encoded value and lease, or an error. The index has the length of
+ * a key's newest row, so a row is read only if the key was written after the view had opened. */
+static int64_t content_bytes(struct mvcc_view *v, struct bytes key, const struct mvcc_row *row)
 {
-    struct backend_brief kv;
-    struct bytes head = BYTES_EMPTY;
-    struct bytes lease = BYTES_EMPTY;
-    int rc = mvcc_view_brief(v, row, BACKEND_NEED_FIELDS, &kv, NULL);
-    if (rc == 0) rc = mvcc_kv_strip(kv.bytes, &head, &lease);
-    return rc < 0 ? rc : (int64_t)(kv.whole_bytes - head.len - lease.len);
+    const struct pb_kv head = {.key = key,
+                               .create_revision = row->create,
+                               .mod_revision = row->mod,
+                               .version = row->version};
+    struct backend_brief kv = {.whole_bytes = row->kv_bytes};
+    int rc = row->kv_bytes > 0 ? 0 : mvcc_view_brief(v, row, BACKEND_NEED_LENGTH, &kv, NULL);
+    return rc < 0 ? rc : (int64_t)kv.whole_bytes - (int64_t)pb_kv_size(&head);
 }
 
 /* `then` may be NULL. */
@@ -30,13 +30,16 @@ static void add_put(struct mvcc_view *now, struct mvcc_view *then,
     const struct bytes key = apply__bytes(q->key);
     struct mvcc_row row;
     struct mvcc_row old;
-    const int64_t bytes = mvcc_view_get(now, key, &row) < 0 ? -1 : value_field_bytes(now, &row);
+    const int64_t bytes = mvcc_view_get(now, key, &row) < 0 ? -1 : content_bytes(now, key, &row);
     if (bytes < 0) {
         f->creates = true;
         return;
     }
     ASSERT(row.version > 0);
-    const int64_t growth = (int64_t)pb_len_size(KV_VALUE, q->value.len) - bytes;
+    /* The index does not have the lease that is kept, so that counts with its greatest length. */
+    const struct pb_kv content = {.value = apply__bytes(q->value),
+                                  .lease = q->ignore_lease ? -1 : q->lease};
+    const int64_t growth = (int64_t)pb_kv_size(&content) - bytes;
     const bool existed = then != NULL && mvcc_view_get(then, key, &old) == 0 &&
                          old.create == row.create;
     f->growth_bytes = larger(f->growth_bytes, q->ignore_value ? 0 : growth);

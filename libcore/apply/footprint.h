@@ -12,12 +12,12 @@ struct mvcc;
 
 struct apply_footprint {
     bool creates;         /* a key does not exist, or cannot be read */
-    int64_t growth_bytes; /* of the value that grows most; negative if all shrink */
+    int64_t growth_bytes; /* of the row that grows most; negative if all shrink */
     int64_t rewrites;     /* of the key that has been overwritten most often */
     uint64_t kept_bytes;  /* of the values that ignore_value writes again */
 };
 
-/* Examines the puts of both branches, at every level, without decompressing a value. Rewrites count
+/* Examines the puts of both branches, at every level, in the key index. Rewrites count
  * from the revision `since`, or from the last compaction if that is later. Borrows all.
  * Thread: any. Errors: E_NOMEM. */
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,

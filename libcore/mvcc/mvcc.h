@@ -34,7 +34,7 @@ struct mvcc_row {
     uint32_t key_len;
     const uint8_t *key;
     uint32_t
-        kv_bytes;   /* of a range's row that is its key's newest: the KeyValue's length; else 0 */
+        kv_bytes;   /* of a row that is its key's newest: the length of its KeyValue; otherwise 0 */
     uint32_t moves; /* of a range's row: tells whether `key` is still there */
 };
 

@@ -14,7 +14,6 @@
 #include "node/node_admit.h"
 #include "node/node_repair.h"
 #include "node/node_version.h"
-#include "os/meter.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "rpc/rpc_fetch.h"
@@ -219,9 +218,7 @@ static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64
         return false;
     }
     if (m->admit == NULL || cost == 0 || c->admitted > 0) return true;
-    const struct meter outer = meter_enter(METER_RESERVE);
     int rc = node_admit_write(m->admit, denial < 0 ? NULL : q, cost);
-    meter_leave(outer);
     if (rc == 0) {
         c->admitted = cost;
         return true;

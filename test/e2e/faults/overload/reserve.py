@@ -91,6 +91,21 @@ def a_refusal_does_not_show_which_keys_exist(folder):
             expect(raw.txn(success=[message((2, invalid))]).status, NO_USER, f"{key}, {size}")
 
 
+def a_long_txn_is_admitted_without_reading_its_rows(folder):
+    """A sanitized member aborts if one step reads all these rows."""
+    m = sole_member(folder, "--auto-defrag=false")
+
+    def put_all(value):
+        return [op_txn(success=[op_put(f"k/{level}/{n}", value) for n in range(50)])
+                for level in range(40)]
+
+    with Raw(m.endpoint) as raw:
+        expect(raw.txn(success=put_all("old value")).status, OK)
+        fill(m, raw, 1, 100 * KIB, numbered("junk"))
+        expect(raw.txn(success=put_all("a longer value")).status, REFUSED)
+        expect(raw.txn(success=put_all("shorter")).status, OK)
+
+
 def a_bad_percentage_is_refused(folder):
     expect_in("give a percentage from 0 to 50", Member(folder, "--quota-reserve=51").fails()[1])
 
@@ -115,5 +130,6 @@ def register(tap):
     for add, case in ((tap.case, each_stage_refuses_more_and_it_ends_by_itself),
                       (tap.case, a_refusal_does_not_show_which_keys_exist),
                       (tap.case, a_bad_percentage_is_refused),
+                      (tap.long_case, a_long_txn_is_admitted_without_reading_its_rows),
                       (tap.long_case, floods_through_all_members_raise_no_alarm)):
         add(f"reserve: {case.__name__.replace('_', ' ')}", case)
