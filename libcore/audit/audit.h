@@ -1,8 +1,8 @@
-/* The audit log: one JSON line for each action that somebody may have to account for
- * (doc/security.md). It never holds a value, a password or a token.
+/* The audit log: one JSON line for each audited action (doc/security.md lists the actions). A line
+ * never contains a value, a password or a token.
  *
- * Lines wait in a bounded queue for a thread of their own, so a stuck file delays no request.
- * Lines that do not fit, or that the file does not take, are dropped and counted. */
+ * Lines wait in a bounded queue for a writer thread, so a blocked file delays no request. A line is
+ * dropped and counted if the queue is full or the write fails. */
 #ifndef AUDIT_AUDIT_H
 #define AUDIT_AUDIT_H
 
@@ -16,7 +16,7 @@ struct audit;
 
 struct audit_opts {
     const char *path;                    /* as log_output_open() takes it */
-    const struct log_rotation *rotation; /* NULL: the file grows */
+    const struct log_rotation *rotation; /* NULL: no rotation */
     const struct clock *clock;           /* must outlive the log */
     bool writes;                         /* --audit-writes */
 };
@@ -25,7 +25,7 @@ enum audit_outcome {
     AUDIT_OK,
     AUDIT_DENIED,
     AUDIT_FAILED,
-    AUDIT_UNKNOWN /* it was proposed, and may still take effect */
+    AUDIT_UNKNOWN /* the request was proposed, and may still take effect */
 };
 
 /* A zero field is written as empty, or left out. */
@@ -34,10 +34,10 @@ struct audit_record {
     const char *address; /* NULL: the server acted by itself */
     const char *method;
     struct bytes keys;     /* the elements of a JSON array, from audit/audit_keys.h */
-    uint64_t keys_omitted; /* beyond those */
+    uint64_t keys_omitted; /* the number of keys that `keys` omits */
     const ProtobufCMessageDescriptor *type; /* of `request`, which is shown without its secrets */
     struct bytes request;
-    uint64_t member; /* whom a change of the cluster concerns */
+    uint64_t member; /* the member that a change of membership concerns */
     enum audit_outcome outcome;
     const char *error;
     int64_t revision;
@@ -47,7 +47,8 @@ struct audit_record {
  * log_queue_open(). */
 int audit_open(const struct audit_opts *opts, struct audit **out, struct errmsg *em);
 
-/* Write what is queued, unless the file is stuck; audit_close() also frees. NULL is allowed. */
+/* Write the queued lines, unless the file is blocked. audit_close() also frees `a`. NULL is
+ * allowed. */
 void audit_flush(struct audit *a);
 void audit_close(struct audit *a);
 
@@ -73,8 +74,8 @@ struct audit_own {
     int64_t revision;
 };
 
-/* Records the entry if it changed members or alarms, is a compaction or, with --audit-writes, is
- * the expiry of a lease. */
+/* Records the entry if it changed the members or alarms, or is a compaction. With --audit-writes,
+ * also records the expiry of a lease. */
 void audit_write_own(struct audit *a, const struct audit_own *own);
 
 #endif

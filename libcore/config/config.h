@@ -1,7 +1,8 @@
-/* Settings of the server: one table of flags makes the command line, environment, YAML file and help.
+/* The server's settings. One table, config.def, defines the flags, the environment variables, the
+ * YAML keys and the help.
  *
- * Precedence as upstream: a config file replaces all flags and variables; without one a flag beats its variable,
- * a variable beats the default, and both at once are an error. */
+ * Precedence is upstream's. A configuration file replaces all flags and variables. Without a file,
+ * a flag or a variable overrides the default, and giving both for one setting is an error. */
 #ifndef CONFIG_CONFIG_H
 #define CONFIG_CONFIG_H
 
@@ -23,7 +24,7 @@ enum config_kind {
     CONFIG_UINT,
     CONFIG_UINT32,
     CONFIG_INT,
-    CONFIG_SIZE,     /* bytes; ours */
+    CONFIG_SIZE,     /* bytes; not in upstream */
     CONFIG_DURATION, /* nanoseconds */
     CONFIG_STRING,
     CONFIG_LIST,
@@ -59,11 +60,11 @@ struct config {
 #include "config/config.def"
 #undef FLAG
     enum config_origin origin[CONFIG_COUNT];
-    struct config_former_value *former; /* given under other names: config/former.h */
-    struct config_list warnings;        /* what to log once the log is there */
+    struct config_former_value *former; /* values given under old names: config/former.h */
+    struct config_list warnings;        /* to be logged once the log output is open */
     struct arena arena;                 /* holds every string above */
-    uint64_t auto_memory_limit;         /* config/size.h; the program sets it before the sandbox */
-    bool memory_limit_follows;          /* it was given as "auto" */
+    uint64_t auto_memory_limit;         /* config/size.h; must be set before entering the sandbox */
+    bool memory_limit_follows;          /* --memory-limit=auto: the limit follows the cgroup's */
 };
 
 /* One row of the table, for help, man page and completion. */
@@ -81,24 +82,25 @@ const struct config_flag *config_flags(void); /* CONFIG_COUNT of them, static */
 
 enum config_result { CONFIG_RUN, CONFIG_SHOW_HELP, CONFIG_SHOW_VERSION };
 
-/* Reads the command line, then file or environment, and checks the whole. `*c` must be config_deinit()ed
- * whatever comes out.
+/* Parses the command line, then the configuration file or the environment, and validates the
+ * result. The caller must call config_deinit() afterwards, even after an error.
  *
- * Owner: `argv` and `envp` are borrowed for the call.   Thread: any.
- * Errors: E_INVAL bad syntax of a flag (a program shows its usage and exits with 2);
- *         E_NOTFOUND a flag that does not exist, likewise;
- *         E_CONFIG anything else that is wrong (exit 1); E_NOMEM. */
+ * Owner: borrows `argv` and `envp` for the call. Thread: any.
+ * Errors: E_INVAL a flag has bad syntax, or E_NOTFOUND a flag is unknown (the program then prints
+ * its usage and exits with 2); E_CONFIG any other invalid setting (exit code 1); E_NOMEM. */
 int config_parse(struct config *c, const struct alloc *alloc, int argc, char *const *argv,
                  char *const *envp, enum config_result *result, struct errmsg *em);
 void config_deinit(struct config *c);
 
-/* How the program is called, for who called it wrongly. */
+/* Returns the short usage text that is printed after a usage error, in static storage. */
 const char *config_usage_brief(void);
-/* The same, and all flags with their defaults, by section. Errors: as buf_put(). */
+/* Appends the full help: the usage, examples, and all flags with their defaults, by section.
+ * Errors: as buf_put(). */
 struct buf;
 int config_usage(struct buf *out);
 
-/* Splits at commas; items live in `arena`. Errors: E_NOMEM; E_TOOBIG over 1024 items. */
+/* Splits `text` at commas, and allocates the items in `arena`.
+ * Errors: E_NOMEM; E_TOOBIG over 1024 items. */
 int config_split(struct arena *arena, const char *text, struct config_list *out);
 
 /* A feature gate. */
@@ -107,18 +109,19 @@ struct config_gate_row {
     const char *stage; /* "ALPHA" or "BETA" */
     bool on;           /* by default */
 };
-/* The gates in name order; NULL behind the last. Static. */
+/* Returns gate number `i` in order of name, in static storage, or NULL after the last gate. */
 const struct config_gate_row *config_gate_at(size_t i);
 
-/* Whether a feature gate is on: by its own word, that for its stage, or by default. `c` has been parsed. */
+/* Returns whether the feature gate `name` is on. An entry for the gate in --feature-gates overrides
+ * an entry for its whole stage, which overrides the default. `c` must have been parsed. */
 bool config_gate(const struct config *c, const char *name);
 
-/* What --log-rotation-config-json says. E_CONFIG with Go's words. */
+/* Parses --log-rotation-config-json. Errors: E_CONFIG, with the message of Go's JSON decoder. */
 int config_log_rotation(const struct config *c, struct log_rotation *out, struct errmsg *em);
 
-/* --- shared inside the config files ------------------------------------------------------------ */
+/* --- shared inside the config files ---------------------------------------------------------- */
 
-/* Sets one flag from text. Errors: as config__bad_value(); E_NOMEM, E_TOOBIG. */
+/* Sets one setting from text. Errors: as config__bad_value(); E_NOMEM, E_TOOBIG. */
 int config__set(struct config *c, enum config_id id, const char *text, enum config_origin origin,
                 struct errmsg *em);
 /* Adds one item to a list setting. Errors: E_CONFIG too many items; E_NOMEM. */
@@ -127,20 +130,23 @@ int config__append(struct config *c, enum config_id id, const char *item, struct
 int config__clean(struct config *c);
 /* Sorts each list of URLs. Runs after the checks, whose messages quote lists as given. */
 void config__sort_urls(struct config *c);
-/* Says in `em` that a value is wrong, in Go's words for a flag, a variable or a file. Returns E_INVAL for a flag,
- * else E_CONFIG. */
+/* Writes upstream's message for an invalid value of a flag, a variable or a file to `em`. Returns
+ * E_INVAL for a flag or a default, otherwise E_CONFIG. */
 int config__bad_value(enum config_id id, enum config_origin origin, const char *value,
                       const char *why, struct errmsg *em);
-/* Reports that the variable of `flag` is set beside the flag. Returns E_CONFIG. */
+/* Reports that both `flag` and its environment variable are set. Returns E_CONFIG. */
 int config__shadowed(const char *flag, struct errmsg *em);
-/* Returns whether --feature-gates has a word on the gate `name` itself. */
+/* Returns whether --feature-gates names the gate `name` itself, and not just its stage. */
 bool config__gate_is_named(const struct config *c, const char *name);
-/* The flag called `name`, or CONFIG_COUNT. */
+/* Returns the ID of the flag called `name`, or CONFIG_COUNT if there is no such flag. */
 enum config_id config__find(const char *name, size_t len);
+/* Adds a message to `c->warnings`. Messages beyond a limit are dropped. Errors: E_NOMEM. */
 int config__warn(struct config *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Reads the YAML file `path` into `c`. E_CONFIG names the line. */
+/* Reads the YAML file `path` into `c`. Errors: E_CONFIG, with the line in `em`. */
 int config__load_file(struct config *c, const char *path, struct errmsg *em);
-/* Everything that concerns more than one flag or the meaning of a value. E_CONFIG. */
+/* Normalizes the settings, validates their values and combinations, and fills in the defaults that
+ * depend on other settings. The three functions below each validate one area.
+ * Errors: E_CONFIG, E_NOMEM. */
 int config__check(struct config *c, struct errmsg *em);
 int config__check_gates(const struct config *c, struct errmsg *em);
 int config__check_log(const struct config *c, struct errmsg *em);

@@ -1,11 +1,11 @@
 /* The JSON gateway: the v3 API as JSON over HTTP and WebSocket, under /v3/ and /v3beta/.
  *
- * Each request becomes an in-process call (rpc/rpc_local.h), so it passes the same checks and
- * counts in the same metrics as one over gRPC. The routes come from the rows of rpc/rpc.def and the
- * JSON mapping from the protobuf descriptors; nothing here knows a particular method. The behaviour
- * is specified in doc/spec/http.md 4.
+ * Each request becomes an in-process call (rpc/rpc_local.h), and so passes the same checks and
+ * counts in the same metrics as a gRPC request. The routes come from the rows of rpc/rpc.def, and
+ * the JSON mapping from the protobuf descriptors; the gateway has no code for a particular method.
+ * doc/spec/http.md, section 4, specifies the behaviour.
  *
- * A gateway belongs to one io thread, and all functions but gateway_body_bytes_max() to that. */
+ * Thread: a gateway belongs to one I/O thread. Any thread may call gateway_body_bytes_max(). */
 #ifndef GATEWAY_GATEWAY_H
 #define GATEWAY_GATEWAY_H
 
@@ -25,14 +25,16 @@ struct gateway_opts {
 /* Gives a gateway; gateway_free() frees it. Borrows what `opts` points to. Errors: E_NOMEM. */
 int gateway_new(const struct gateway_opts *opts, struct gateway **out);
 
-/* Frees a gateway whose connections are all freed, before its `rpc`. A NULL `g` is allowed. */
+/* Frees `g`. Free the connections first, and the `rpc` of the options afterwards. A NULL `g` is
+ * allowed. */
 void gateway_free(struct gateway *g);
 
-/* Returns the handler for the HTTP connections of a client listener. It serves the gateway's paths
- * and passes all others to rpc_thread_http(). It uses the connection's data pointer. */
+/* Returns the handler for the HTTP connections of a client listener. The handler serves the
+ * gateway's paths, passes other paths to rpc_thread_http(), and uses the connection's data
+ * pointer. */
 const struct http1_handler *gateway_http(struct gateway *g);
 
-/* Returns the size limit of one JSON request, which connections must allow for a body. */
+/* Returns the size limit of one JSON request. HTTP connections must accept a body of that size. */
 size_t gateway_body_bytes_max(uint32_t message_bytes_max);
 
 #endif

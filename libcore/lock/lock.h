@@ -1,21 +1,22 @@
 /* The recipe for locks and elections on top of keys, leases and watches.
  *
- * A contender puts the key NAME/LEASE, attached to its lease. The key with the lowest create
- * revision owns the lock. Every other contender watches only the key just before its own, so a
- * release wakes one waiter. The keys are those of clientv3's concurrency package, and the two
- * exclude each other.
+ * A contender puts the key NAME/LEASE, attached to the contender's lease. The key with the lowest
+ * create revision owns the lock. Every other contender watches only the preceding key, so a release
+ * wakes one waiter. The keys are the same as in clientv3's concurrency package, so the two
+ * implementations exclude each other.
  *
- * A call and its repeats share one key. Three rules keep an abandoned call from deleting the key
- * that another was told it holds (doc/decisions/repeated-locks.md):
- *   1. A claim owns the lock only if it has created the key and nobody has written it since, or if
- *      it adopts the key at the head of the queue, by writing it again.
- *   2. A claim withdraws the key only if the latest write is its own, or was made while an older
- *      key existed.
- *   3. A claim that has adopted the key at the head of the queue never withdraws it.
+ * A call and its retries use the same lease, and therefore share one key. An abandoned call must
+ * not delete the key after a retry was granted the lock, or two clients could hold the lock. Three
+ * rules prevent that (doc/decisions/repeated-locks.md):
+ *   1. A claim owns the lock only if the claim has created the key and the key was not written
+ *      since, or if the claim adopts the key at the head of the queue by writing the key again.
+ *   2. A claim withdraws the key only if the latest write is the claim's own, or was made while an
+ *      older key existed.
+ *   3. A claim that has adopted the key at the head of the queue never withdraws the key.
  *
  * This module builds the requests and reads the responses; the Lock and Election services and
- * etcd-ctl send them. Each lock_put_... function appends an encoded request to `out` and fails as
- * buf_put(). Pure; any thread. */
+ * etcd-ctl send the requests. Each lock_put_... function appends an encoded request to `out`, and
+ * fails as buf_put(). The functions do no I/O, and any thread may call them. */
 #ifndef LOCK_LOCK_H
 #define LOCK_LOCK_H
 
@@ -29,14 +30,14 @@ struct lock_claim {
     struct bytes prefix_end; /* NAME0 */
     struct bytes key;        /* followed by a zero byte */
     int64_t lease;
-    int64_t revision; /* at which the key was created; 0 before that is known */
-    int64_t written;  /* the mod revision that it may withdraw; 0: none */
+    int64_t revision; /* the key's create revision; 0 while unknown */
+    int64_t written;  /* the mod revision at which the claim may withdraw the key; 0: none */
 };
 
 enum lock_state {
     LOCK_OWNED,
     LOCK_WAITING,
-    LOCK_SHARED, /* the key has more writes than the claim's first; adopt it */
+    LOCK_SHARED, /* another call has written the key, which the claim must adopt */
     LOCK_EXPIRED /* the claim's key is gone, usually with its lease */
 };
 
@@ -44,54 +45,56 @@ enum lock_state {
 int lock_claim_init(struct lock_claim *claim, struct bytes name, int64_t lease,
                     struct arena *arena);
 
-/* A transaction that creates the key with `value` unless it exists, and finds the owner. It can be
- * repeated safely. */
+/* Builds a transaction that creates the key with `value` unless the key exists, and finds the
+ * owner. The transaction is safe to repeat. */
 int lock_put_enqueue(const struct lock_claim *claim, struct bytes value, struct buf *out);
 
-/* Reads the response to that and sets the claim's revisions. Returns LOCK_OWNED, LOCK_WAITING,
- * LOCK_SHARED if the key existed, or E_PROTO for a response of another shape. */
+/* Reads the response to lock_put_enqueue(), and sets the claim's revisions. Returns LOCK_OWNED,
+ * LOCK_WAITING, LOCK_SHARED if the key existed, or E_PROTO for a malformed response. */
 int lock_read_enqueue(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response);
 
-/* A transaction that writes the existing key again, and finds the owner. With a NULL `value` the
- * key keeps its value and its lease. */
+/* Builds a transaction that writes the existing key again, and finds the owner. With a NULL
+ * `value`, the key keeps its value and lease. */
 int lock_put_adopt(const struct lock_claim *claim, const struct bytes *value, struct buf *out);
 
-/* Reads the response to that and updates the claim. Returns LOCK_OWNED, LOCK_WAITING, LOCK_EXPIRED
- * or E_PROTO. */
+/* Reads the response to lock_put_adopt(), and updates the claim. Returns LOCK_OWNED, LOCK_WAITING,
+ * LOCK_EXPIRED or E_PROTO. */
 int lock_read_adopt(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response);
 
-/* A read-only transaction that finds the claim's state. The key and the owner are read at one
- * revision, so a lock is never granted to a lease that has been revoked. */
+/* Builds a read-only transaction that finds the claim's state. The key and the owner are read at
+ * one revision, so a lock is never granted to a lease that has been revoked. */
 int lock_put_check(const struct lock_claim *claim, struct buf *out);
 
-/* Reads the response to that. Returns an enum lock_state or E_PROTO. With LOCK_WAITING,
+/* Reads the response to lock_put_check(). Returns an enum lock_state or E_PROTO. With LOCK_WAITING,
  * `*predecessor` is the key to wait for, borrowed from the response. */
 int lock_read_check(const struct lock_claim *claim, const Etcdserverpb__TxnResponse *response,
                     struct bytes *predecessor);
 
-/* A watch request for the deletion of `key` after `revision`. */
+/* Builds a watch request for the deletion of `key` after `revision`. */
 int lock_put_watch_delete(struct bytes key, int64_t revision, struct buf *out);
 
-/* A watch request for all changes to contenders' keys after `revision`. */
+/* Builds a watch request for all changes to contenders' keys after `revision`. */
 int lock_put_watch_all(const struct lock_claim *claim, int64_t revision, struct buf *out);
 
-/* A range request for the owner's key. */
+/* Builds a range request for the owner's key. */
 int lock_put_owner(const struct lock_claim *claim, struct buf *out);
 
-/* A transaction that deletes a waiter's key, unless that is at the head of the queue and its mod
- * revision is not `written`. */
+/* Builds a transaction that deletes a waiter's key. A key at the head of the queue is deleted only
+ * if its mod revision is `claim->written`, because a retry may hold the lock by now. */
 int lock_put_withdraw(const struct lock_claim *claim, struct buf *out);
 
-/* Reads the response to that. Returns the mod revision of a key that has stayed, or 0. */
+/* Reads the response to lock_put_withdraw(). Returns the key's mod revision if the key was kept,
+ * otherwise 0. */
 int64_t lock_read_withdraw(const struct lock_claim *claim,
                            const Etcdserverpb__TxnResponse *response);
 
-/* A range request for a key that was ahead of the claim's at `revision`. If there is one, the write
- * of that revision may be withdrawn. */
+/* Builds a range request for a key that was ahead of the claim's key at `revision`. If such a key
+ * existed, the write at `revision` cannot have won the lock, and may be withdrawn (rule 2). */
 int lock_put_older(const struct lock_claim *claim, int64_t revision, struct buf *out);
 
-/* Transactions that delete the key, or set its value, if it is still the one created at the claim's
- * revision. They use only key, lease and revision; with lease 0 the key keeps its lease. */
+/* Build a transaction that deletes the key or sets its value, provided that the key's create
+ * revision is still `claim->revision`. Only the claim's key, lease and revision are used. With
+ * lease 0, the key keeps its lease. */
 int lock_put_resign(const struct lock_claim *claim, struct buf *out);
 int lock_put_proclaim(const struct lock_claim *claim, struct bytes value, struct buf *out);
 

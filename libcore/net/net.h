@@ -30,7 +30,7 @@ enum {
     NET_HANDSHAKES_MAX = 1024 /* in progress per loop; then the oldest is dropped */
 };
 
-struct net;         /* what the connections of one loop share */
+struct net;         /* the state that the connections of one loop share */
 struct net_conn;    /* one connection */
 struct tls_context; /* certificates and rules: tls/tls.h; may be shared between threads */
 
@@ -42,13 +42,14 @@ int net_new(struct loop *loop, const struct alloc *alloc, struct net **out);
  * NULL is allowed. */
 void net_free(struct net *n);
 
-/* Has accepted connections that are refused over TLS logged as `message`, with the reason, at a
- * limited rate. Borrows both arguments for the life of `n`. */
+/* Enables rate-limited logging of accepted connections that are refused over TLS, as `message` with
+ * the reason. Borrows `log` and `message` for the life of `n`. */
 void net_log_refusals(struct net *n, const struct log *log, const char *message);
 
 /* --- addresses -------------------------------------------------------------------------------- */
 
-/* Which variable names the proxy for an address, unless NO_PROXY covers it or it is loopback. */
+/* Which environment variable names the proxy for an address. Loopback addresses and those that
+ * NO_PROXY covers are always dialled directly. */
 enum net_proxy_rule {
     NET_PROXY_NONE,
     NET_PROXY_GRPC, /* HTTPS_PROXY, with or without TLS */
@@ -89,12 +90,13 @@ struct net_handler {
      *   E_PROTO              TLS failed, or a certificate was refused by either side
      * or another error of the system (E_IO for an unreachable host, E_FILES, E_NOMEM). */
     void (*closed)(void *arg, int rc, const char *why);
-    /* The dial has connected directly, because the proxy at "host:port" has failed. Only for a
-     * report: it must not close the connection. At most once a minute per net. Optional. */
+    /* The dial has connected directly, because the proxy at "host:port" has failed. The callback is
+     * only for reporting, and must not close the connection. Called at most once a minute per
+     * `struct net`. Optional. */
     void (*proxy_failed)(void *arg, const char *proxy, const char *why);
 };
 
-/* Logs what proxy_failed() reports. Any thread. */
+/* Logs the arguments of a proxy_failed() callback. Any thread. */
 void net_log_proxy_failure(const struct log *log, const char *proxy, const char *why);
 
 struct net_dial_opts {
@@ -113,20 +115,20 @@ int net_dial(struct net *n, const struct net_dial_opts *opts, const struct net_h
 /* Returns how long the dial has waited for name lookups so far, for a caller whose own deadline
  * must not count them. */
 uint64_t net_lookup_ms(const struct net_conn *c);
-/* Returns whether it is waiting for one now. */
+/* Returns whether the dial is waiting for a name lookup now. */
 bool net_is_resolving(const struct net_conn *c);
 
 /* Returns whether the socket is connected, even if the TLS handshake is still to come. */
 bool net_is_connected(const struct net_conn *c);
 
-/* Reports that the target was not reached over this connection, or has refused it. If there is a
- * proxy, later dials of the target prefer the other route. Returns whether `c` went through the
- * proxy. A connection that fails before any input reports itself. */
+/* Records that the target was not reached over `c`, or has refused `c`. If a proxy is configured
+ * for the target, later dials prefer the other route, direct or proxied. Returns whether `c` used
+ * the proxy. A connection that fails before any input is recorded without this call. */
 bool net_blame_route(struct net_conn *c);
 
 struct net_accept_opts {
     struct tls_context *tls; /* NULL: plain text; must outlive the connection */
-    bool plain_too;          /* with `tls`: a client that does not begin with TLS is let in too */
+    bool plain_too;          /* with `tls`: also accept a client that does not begin with TLS */
     bool opaque;             /* without `tls`: a client's TLS is passed on instead of refused */
 };
 
@@ -142,8 +144,8 @@ void net_close(struct net_conn *c);
 /* Sends all further events to another handler, for a connection that changes its protocol. */
 void net_set_handler(struct net_conn *c, const struct net_handler *handler, void *arg);
 
-/* Stops or resumes received(); a new connection is reading. While it is not, the kernel's buffers
- * fill and the sender waits, and a reset may go unnoticed until the next write. */
+/* Stops or resumes calls of received(); a new connection is reading. While reading is stopped, the
+ * kernel's buffers fill and the sender waits, and a reset may go unnoticed until the next write. */
 void net_set_reading(struct net_conn *c, bool reading);
 
 /* --- sending ---------------------------------------------------------------------------------- */
@@ -163,8 +165,9 @@ int net_send_shared(struct net_conn *c, struct rcbuf *owner, struct bytes data);
  * that batch their output themselves. drained() follows only if something was queued. */
 int net_write(struct net_conn *c, struct bytes data);
 
-/* Writes the queue now; like net_send(), it may be called with a borrowed loop. Returns true if
- * that was all, and then no drained() follows. Otherwise the end of the round does the rest. */
+/* Writes the queue now. Like net_send(), may be called by a thread that has borrowed the loop.
+ * Returns true if the whole queue was written; no drained() follows then. Otherwise the remainder
+ * is written from the end of the loop's round on. */
 bool net_flush(struct net_conn *c);
 
 /* Returns the number of bytes not yet handed to the kernel. For back-pressure: stop producing
@@ -179,8 +182,8 @@ void net_remote_text(const struct net_conn *c, char out[SOCK_TEXT_BYTES_MAX]);
 /* Returns whether the connection uses TLS. Valid from opened() on. */
 bool net_is_tls(const struct net_conn *c);
 
-/* Returns the CommonName of the other side's verified certificate, which may be empty; its `data`
- * is NULL only without one. Valid from opened() until net_close(). */
+/* Returns the CommonName of the other side's verified certificate. The name may be empty; `data` is
+ * NULL only if there is no verified certificate. Valid from opened() until net_close(). */
 struct bytes net_common_name(const struct net_conn *c);
 
 /* As tls_session_server_certificate(); false without TLS. Valid from opened() on. */

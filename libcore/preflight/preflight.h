@@ -1,5 +1,6 @@
-/* Checks that a member will rejoin its cluster, before its store is converted from upstream's
- * format. Until then the operator can simply start upstream's program again. */
+/* Checks that a member will be able to rejoin its cluster, before the store is converted from
+ * upstream's format. If the check fails, the operator can still start upstream's program on the
+ * unchanged directory. */
 #ifndef PREFLIGHT_PREFLIGHT_H
 #define PREFLIGHT_PREFLIGHT_H
 
@@ -11,7 +12,7 @@
 #include "wal/wal.h"
 
 struct preflight_opts {
-    const struct wal_opts *wal; /* its disk, allocator and log are used for everything */
+    const struct wal_opts *wal; /* also provides the disk, allocator and log for the check */
     const char *wal_dir;
     const char *db;                 /* the bbolt file */
     struct tls_context *listening;  /* of the peer listeners; NULL if none has TLS */
@@ -19,13 +20,16 @@ struct preflight_opts {
     const struct sock_addr *source; /* the local address of dials, or NULL */
 };
 
-/* Sends a request to the other members, if any has a TLS peer URL and any votes. One response
- * suffices. Without one, a refused connection fails the check. If no member can be reached, the
- * member's own certificates decide, judged by its own CA and CRL files; if their CA is unknown, it
- * waits for a peer. Files that cannot be read pass; the conversion reports those.
+/* Sends a request to the other members, provided that at least one has a TLS peer URL and at least
+ * one is a voter.
  *
- * Owner:  borrows `o` for the call. Changes no file.
- * Thread: any. Blocks for about a minute at most, except while it waits for a peer.
+ * The check passes if any peer responds, and fails if TLS fails with every reachable peer. If no
+ * peer is reachable, the member validates its own certificates against its own CA and CRL files. If
+ * those files do not know the certificates' CA, the check waits for a peer. An unreadable WAL or
+ * store passes, because the conversion reports that error.
+ *
+ * Owner: borrows `o` for the call. Changes no file.
+ * Thread: any. Blocks for about a minute at most, except while waiting for a peer.
  * Errors: E_CONFIG, with the reason and the next step in `em`; E_NOMEM, E_FILES. */
 int preflight_check(const struct preflight_opts *o, struct errmsg *em);
 

@@ -1,4 +1,5 @@
-/* Answers in the five output formats (cli-etcdctl.md 5), byte for byte as scripts know them. */
+/* Prints responses in etcdctl's five output formats (doc/spec/cli-etcdctl.md, section 5), and as
+ * JSON lines. Scripts parse the five formats, so the output must match upstream's byte for byte. */
 #ifndef PRINT_PRINT_H
 #define PRINT_PRINT_H
 
@@ -10,23 +11,23 @@
 #include "cli/out.h"
 #include "etcdserverpb.pb-c.h"
 
-/* CLI_JSONL is ours: one object a line, for pipes (cli_put_pair()). */
+/* CLI_JSONL is not in upstream. It prints one object per line, for pipes; see cli_put_pair(). */
 enum cli_format { CLI_SIMPLE, CLI_JSON, CLI_FIELDS, CLI_PROTOBUF, CLI_TABLE, CLI_JSONL };
 
-/* How pairs stand in format simple. All but the first are ours. */
+/* How the simple format prints a key and its value. Only CLI_LINES is in upstream. */
 enum cli_style {
-    CLI_LINES, /* key and value, each with a newline behind it */
-    CLI_NULS,  /* each with a zero byte behind it */
-    CLI_ESCAPED, /* KEY<tab>VALUE, a pair a line; \xHH \n \r \t \\ stand for what would be in the way */
-    CLI_RAW      /* nothing but the value */
+    CLI_LINES,   /* key and value, each followed by a newline */
+    CLI_NULS,    /* key and value, each followed by NUL */
+    CLI_ESCAPED, /* KEY<tab>VALUE on one line, with the escapes \xHH \n \r \t \\ */
+    CLI_RAW      /* only the value */
 };
 
 struct cli_printer {
     struct cli_out *out;
     enum cli_format format;
-    bool hex;        /* --hex: another meaning in each format */
-    bool value_only; /* simple: values without their keys */
-    bool keys_only;  /* there are no values: styles but CLI_LINES, and jsonl, show none */
+    bool hex;        /* --hex: simple prints keys and values in hex; json and fields, IDs */
+    bool value_only; /* the simple format omits the keys */
+    bool keys_only;  /* values were not requested; jsonl and all styles but CLI_LINES omit them */
     enum cli_style style;
     struct json_writer range; /* from cli_range_begin() to cli_range_end() */
 };
@@ -34,13 +35,15 @@ struct cli_printer {
 /* Prints the JSON line {"NAME":count,"revision":revision}. */
 void cli_put_count(struct cli_out *o, const char *name, int64_t count, int64_t revision);
 
-/* E_INVAL: no such format. */
+/* Parses the name of an output format. Errors: E_INVAL the name is unknown. */
 int cli_format_parse(struct bytes name, enum cli_format *out);
 
-/* Each returns an exit code: CLI_BAD_FEATURE when the answer has no such form, and nothing was printed. */
+/* The cli_print_ and cli_range_ functions return an exit code. CLI_BAD_FEATURE means that the
+ * response cannot be printed in the chosen format, and that nothing was printed. */
 int cli_print_range(struct cli_printer *p, const Etcdserverpb__RangeResponse *r, struct errmsg *em);
-/* The same, pair by pair as they come: begin, then each pair, then end. The text is that of cli_print_range(). An answer
- * without header has none (`h` is NULL). */
+/* Print a range incrementally, with the same output as cli_print_range(): call cli_range_begin(),
+ * cli_range_pair() for each pair, and cli_range_end(). `h` is NULL for a response without a header.
+ * `any` is true if at least one pair was printed. */
 int cli_range_begin(struct cli_printer *p, const Etcdserverpb__ResponseHeader *h,
                     struct errmsg *em);
 int cli_range_pair(struct cli_printer *p, const Mvccpb__KeyValue *kv, bool first,
@@ -61,7 +64,7 @@ int cli_print_keep_alive(struct cli_printer *p, const Etcdserverpb__LeaseKeepAli
                          struct errmsg *em);
 int cli_print_revoke(struct cli_printer *p, int64_t id, const Etcdserverpb__LeaseRevokeResponse *r,
                      struct errmsg *em);
-/* `keys`: they were asked for. */
+/* `keys` is true if the request asked for the lease's keys. */
 int cli_print_time_to_live(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLiveResponse *r,
                            bool keys, struct errmsg *em);
 int cli_print_leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesResponse *r,
@@ -69,7 +72,7 @@ int cli_print_leases(struct cli_printer *p, const Etcdserverpb__LeaseLeasesRespo
 
 int cli_print_watch(struct cli_printer *p, const Etcdserverpb__WatchResponse *r, struct errmsg *em);
 
-/* What one endpoint said of itself. */
+/* The result of one endpoint's health check. */
 struct cli_health {
     struct bytes endpoint;
     bool healthy;
@@ -85,7 +88,7 @@ struct cli_response {
     };
 };
 
-/* In simple form an unhealthy endpoint is a line for `err`. */
+/* In the simple format, the line of an unhealthy endpoint is written to `err`. */
 int cli_print_health(struct cli_printer *p, const struct cli_health *rows, size_t count,
                      struct cli_out *err, struct errmsg *em);
 int cli_print_status(struct cli_printer *p, const struct cli_response *rows, size_t count,
@@ -93,18 +96,20 @@ int cli_print_status(struct cli_printer *p, const struct cli_response *rows, siz
 int cli_print_hash(struct cli_printer *p, const struct cli_response *rows, size_t count,
                    struct errmsg *em);
 
-/* The objects of a pair's JSON line: {"key":...,"value":...,"create_revision":...} without its newline. What is not UTF-8 stands as
- * base64 in key_b64 and value_b64; the lease is a hexadecimal string, left out when there is none. */
+/* Prints a pair as the JSON object {"key":...,"value":...,"create_revision":...}, without a
+ * newline. A key or value that is not UTF-8 is printed in base64, as key_b64 or value_b64. The
+ * lease is a hexadecimal string, and is omitted for a key without a lease. */
 void cli_put_pair(struct cli_out *o, const Mvccpb__KeyValue *kv, bool with_value);
 
-/* Where zero bytes end fields, none may hold one: nobody could tell where it ends. Looks at those that are printed. Returns an exit
- * code. */
+/* Checks that the printed parts of a pair contain no NUL, which a reader of --null output would
+ * take for the end of the field. Returns an exit code. */
 int cli_check_nulls(struct bytes key, struct bytes value, bool prints_key, bool prints_value,
                     struct errmsg *em);
 
-/* --- parts --------------------------------------------------------------------------------------- */
+/* --- parts --------------------------------------------------------------------------------- */
 
-/* Draws `row_count` rows of `column_count` cells (row by row in `cells`) under their headings in a frame of lines. */
+/* Prints a framed table with `row_count` rows and `column_count` columns. `cells` is ordered row by
+ * row. */
 void cli_print_table(struct cli_out *o, const char *const *headings, size_t column_count,
                      const struct bytes *cells, size_t row_count);
 

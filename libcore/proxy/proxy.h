@@ -23,8 +23,8 @@ enum { PROXY_MEMORY_BYTES_MIN = 64 * 1024 * 1024 }; /* for the cache, shared wat
 
 struct proxy;
 
-/* No text is NULL, except inside the TLS options; "" means that it is not set. A duration of 0
- * turns its feature off. */
+/* Strings must not be NULL, except inside the TLS options; "" means not set. A duration of 0 turns
+ * the feature off. */
 struct proxy_opts {
     const struct alloc *alloc;
     const struct log *log;
@@ -53,7 +53,7 @@ struct proxy_opts {
     bool dial_ping_without_calls;
     uint32_t send_bytes_max;
     uint32_t recv_bytes_max;
-    struct bytes user; /* of the proxy's own calls; empty: they have no token */
+    struct bytes user; /* for the proxy's own calls; empty: no login */
     struct bytes password;
     const char *password_file; /* instead of `password` */
 
@@ -67,17 +67,18 @@ struct proxy_opts {
     bool pprof; /* /debug/pprof/ responds with 501 instead of 404 */
 };
 
-/* Gives a proxy that listens, and serves once `loop` runs; proxy_close() frees it. It needs no
- * reachable endpoint. Copies `opts`, and borrows the loop and all that `opts` points to for its
- * life. Errors, named in `em`: E_CONFIG, E_INVAL, E_NOMEM, and those of net_listen(). */
+/* Gives a listening proxy, which serves once `loop` runs; proxy_close() frees the proxy. Succeeds
+ * even if no endpoint is reachable. Copies `opts`, and borrows the loop and everything that `opts`
+ * points to until proxy_close().
+ * Errors, named in `em`: E_CONFIG, E_INVAL, E_NOMEM, and those of net_listen(). */
 int proxy_open(const struct proxy_opts *opts, struct loop *loop, struct proxy **out,
                struct errmsg *em);
 
-/* Has the certificate files read again soon. */
+/* Schedules a reload of the certificate files. */
 void proxy_reload(struct proxy *p);
 
-/* Stops listening and revokes the proxy's leases. Stops the loop when that is done, which may
- * take five seconds, and the unary calls in flight have ended or have had a second. */
+/* Stops listening and revokes the proxy's leases, which may take five seconds. Unary calls in
+ * flight get up to a second to finish. The loop is stopped when both are done. */
 void proxy_stop(struct proxy *p);
 
 /* Closes all connections and frees `p`. The loop must not run again. NULL is allowed. */

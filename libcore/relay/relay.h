@@ -1,9 +1,9 @@
-/* `etcd gateway`: forwards TCP connections to the members of a cluster.
+/* `etcd-server gateway`: forwards TCP connections to the members of a cluster.
  *
- * The relay never looks into a stream, so TLS passes through. Each connection goes to one endpoint,
- * which relay_pick() chooses. An endpoint that cannot be connected to is inactive until a
- * connection to it succeeds. When either side of a connection ends, the bytes that it sent are
- * delivered and both sides are closed.
+ * The relay never inspects a stream, so TLS passes through. relay_pick() chooses one endpoint for
+ * each connection. After a failed dial, an endpoint is inactive until a dial succeeds. When either
+ * side of a connection ends, the relay delivers the remaining bytes from that side, and closes both
+ * sides.
  *
  * Thread: a relay belongs to its loop's thread. */
 #ifndef RELAY_RELAY_H
@@ -37,9 +37,9 @@ struct relay_picker {
     size_t next; /* where the round robin continues */
 };
 
-/* Returns the index of the endpoint to try next, or `p->count` if `tried` marks them all. Active
- * endpoints come before inactive ones, and then the lowest priority counts. Among those the choice
- * is random by weight (RFC 2782), or round robin if no weight is set. */
+/* Returns the index of the endpoint to try next, or `p->count` if `tried` marks every endpoint.
+ * Prefers active endpoints, and among equals the lowest `priority`. The remaining choice is random
+ * by weight (RFC 2782), or round robin if no weight is set. */
 size_t relay_pick(struct relay_picker *p, const bool *tried);
 
 struct relay;

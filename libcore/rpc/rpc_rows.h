@@ -1,11 +1,12 @@
-/* The KeyValues of a response: their length, and their bytes. Ranges and the results of
- * transactions share it.
+/* Measures and encodes the KeyValues of a response, for ranges and for the results of transactions.
  *
- * A row is decompressed only to be sent, part by part. What does not fit into a frame is copied for
- * the next one (rpc_unsent.h).
+ * A row is decompressed only when it is sent, and in parts, so a large response is never in memory
+ * as a whole. The bytes of a part that do not fit into a frame are copied for the next frame
+ * (rpc_unsent.h).
  *
- * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the response waits
- * for its rows (rpc_fetch.h) or for space, and the call is to be repeated after the wake-up. */
+ * Thread: the response's I/O thread.
+ * Errors: those of mvcc_view_kv(); E_AGAIN the response is waiting for its rows (rpc_fetch.h) or
+ * for buffer space, and the caller must repeat the call after the wake-up. */
 #ifndef RPC_RPC_ROWS_H
 #define RPC_RPC_ROWS_H
 
@@ -14,26 +15,26 @@
 #include "rpc/rpc_fetch.h"
 
 enum {
-    RPC_ONE_PIECE_BYTES_MAX = 48 * 1024, /* a shorter response is cheaper copied than as a source */
-    RPC_ONE_PIECE_ROWS_MAX = 64,         /* so many rows are tried as one piece at once */
-    RPC_ROWS_PER_SLICE = 256,            /* are measured before other requests have their turn */
+    RPC_ONE_PIECE_BYTES_MAX = 48 * 1024, /* a shorter response is cheaper to copy than to stream */
+    RPC_ONE_PIECE_ROWS_MAX = 64,         /* the most rows that rpc__rows_try() accepts */
+    RPC_ROWS_PER_SLICE = 256,            /* rows measured before other requests get a turn */
 };
 
-/* Some rows, and how they are shown. All is borrowed. */
+/* The rows of a response, and the options for encoding them. All pointers are borrowed. */
 struct rpc_rows {
     struct mvcc_view *view;
-    const struct mvcc_range *range; /* has the rows; NULL: `array` has them */
+    const struct mvcc_range *range; /* the source of the rows; NULL: use `array` */
     const struct mvcc_row *array;
-    size_t end; /* the rows before it may be read */
+    size_t end; /* only rows below this index may be read */
     uint32_t field;
     bool keys_only;
     bool keeps_lease; /* with keys_only: upstream drops the lease too, unless it sorts by value */
-    bool were_read;   /* by a sort, so that measuring would find nothing new */
+    bool were_read;   /* a sort has read the rows, so measuring cannot find new damage */
     bool may_repeat;  /* see rpc__source_may_repeat() */
-    bool verifies;    /* measuring finds all damage, while the call can still get a status */
+    bool verifies;    /* measuring verifies each row, so damage is found before any is sent */
 };
 
-/* Returns true if damage is known, so that `verifies` is worth its cost. */
+/* Returns true if the store is known to be damaged, so that `verifies` is worth its cost. */
 bool rpc__store_is_damaged(const struct rpc_thread *t);
 
 static inline const struct mvcc_row *rpc__row_at(const struct rpc_rows *rows, size_t i)
@@ -41,49 +42,56 @@ static inline const struct mvcc_row *rpc__row_at(const struct rpc_rows *rows, si
     return rows->range != NULL ? mvcc_range_row(rows->range, i) : &rows->array[i];
 }
 
-/* A place in the rows. All zeros but `fetch.t` is the beginning; it must not be moved. Without
- * `fetch.t` nothing is fetched, any thread may use it, and it cannot be pulled. */
+/* A cursor over the rows. To start at the first row, zero the struct and set `fetch.t`. The struct
+ * must not be moved. With a NULL `fetch.t`, no rows are fetched, any thread may use the cursor, and
+ * rpc__rows_pull() is not allowed. */
 struct rpc_place {
     size_t at; /* the next row */
     struct rpc_fetch fetch;
-    size_t prefix_at, kv_at;  /* bytes of that row that were sent */
-    struct backend_part part; /* its `bytes` are the unsent ones in `unsent`, or empty */
+    size_t prefix_at, kv_at;  /* bytes sent of that row's prefix and of its KeyValue */
+    struct backend_part part; /* `part.bytes` points into `unsent`, or is empty */
     uint8_t *unsent;
     size_t unsent_bytes;
-    size_t lost_bytes; /* of a long copy that was taken away; else 0 */
+    size_t lost_bytes; /* the size of a long copy that was evicted; otherwise 0 */
     bool waits;
-    struct list link; /* in the thread's `unsent`, while it has one or waits */
+    struct list link; /* in the thread's list of copies or of waiters */
 };
 
-/* Goes to row `at`, possibly of other rows. */
+/* Moves the cursor to row `at`, which may belong to a different `struct rpc_rows`. No row may be
+ * partly sent, and no fetch may be in flight. */
 void rpc__place_seek(struct rpc_place *p, size_t at);
+/* Frees the cursor's unsent bytes, and cancels its fetch. */
 void rpc__place_deinit(struct rpc_place *p);
 
-/* Adds the encoded length of up to `count` rows to `*bytes`, and moves past them. It stops early
- * when it has read many bytes, unless `count` is SIZE_MAX. */
+/* Adds the encoded length of up to `count` rows to `*bytes`, and moves past those rows. Stops early
+ * after reading many bytes, to keep the thread responsive, unless `count` is SIZE_MAX. */
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes);
 
-/* Appends the remaining rows, which were measured, to `out`. */
+/* Appends the remaining rows, which the caller has measured, to `out`. */
 int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
 
-/* The same for rows of unknown length. Returns 1, having decompressed nothing, if they have to be
- * measured first. */
+/* Appends rows that were not measured, which saves a pass for a small response. Returns 1, without
+ * having decompressed a row, if the rows are too many, too long or possibly uncached; the caller
+ * must then discard the partial output and measure. */
 int rpc__rows_try(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out);
 
-/* The space that a source fills. */
+/* The buffer that a source of response bytes (grpc_source) fills in one pull. */
 struct rpc_frame {
     uint8_t *data;
     size_t len, cap;
 };
 
-/* Copies what fits of `from` after `*at`, and adds that to `*at`. Returns true at its end. */
+/* Copies `from`, starting at offset `*at`, into the frame as far as there is space, and advances
+ * `*at`. Returns true if the end of `from` was reached. */
 bool rpc__frame_take(struct rpc_frame *f, struct bytes from, size_t *at);
 
-/* Returns what a source's pull() returns after the result `rc` of filling `f`. */
+/* Converts the result `rc` of filling `f` into the result of a source's pull(): the frame's length
+ * or an error. E_AGAIN is returned only for an empty frame. */
 int rpc__frame_pulled(const struct rpc_frame *f, int rc);
 
-/* Copies rows until they end or the frame is full. The view may be suspended afterwards. */
+/* Copies rows into `f` until no row is left or the frame is full. The caller may suspend the view
+ * afterwards. */
 int rpc__rows_pull(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f);
 
 #endif

@@ -1,9 +1,11 @@
-/* The unsent bytes of decompressed parts, which a thread keeps for its responses.
+/* Keeps copies of the decompressed bytes that did not fit into a response's last frame, so that the
+ * next frame need not decompress the same part again.
  *
- * Their number and size are bounded. Beyond that, the response that has not been pulled for longest
- * loses its copy, and decompresses that part again. A part can be a whole long value, and busy
- * responses would take those from each other at every turn. So one that has lost such a copy waits
- * for space, as long as the others make progress.
+ * The number and size of the copies are limited per thread. At the limit, the response that has not
+ * been pulled for longest loses its copy, and must decompress the part again. A part can be a whole
+ * long value, and busy responses would evict each other's long copies at every frame. A response
+ * that has lost a long copy therefore waits for space, as long as the other responses make
+ * progress.
  *
  * Thread: the I/O thread. */
 #ifndef RPC_RPC_UNSENT_H
@@ -16,13 +18,15 @@ enum {
     RPC_UNSENT_BYTES_MAX = 64 * 1024 * 1024 /* reached only by parts that are whole long values */
 };
 
-/* Makes `p->part.bytes` a copy that lasts until it is lost, or empty without memory. */
+/* Points `p->part.bytes` at a copy, which lasts until it is dropped or evicted. Without memory,
+ * `p->part.bytes` becomes empty. */
 void rpc__unsent_keep(struct rpc_place *p);
 
 /* Frees the copy or ends the wait, and makes `p->part.bytes` empty. */
 void rpc__unsent_drop(struct rpc_place *p);
 
-/* To be called before a source reads a part. Returns true if it has to wait until it is woken. */
+/* Must be called before a source reads a part. Returns true if the source has to wait for a
+ * wake-up. */
 bool rpc__unsent_waits(struct rpc_place *p);
 
 #endif

@@ -1,8 +1,11 @@
-/* Confines a serving process, to contain a bug that nobody has found (doc/decisions/sandbox.md).
+/* Confines a serving process with seccomp and Landlock, to limit the harm of an exploited bug
+ * (doc/decisions/sandbox.md).
  *
- * A program calls sandbox_init(), names what it will write with sandbox_allow(), and calls
- * sandbox_enter(). Landlock binds only the caller and the threads that it starts later, so all
- * functions belong to the main thread, and sandbox_enter() comes before the first other thread. */
+ * A program calls sandbox_init(), then sandbox_allow() for each path that will be written, then
+ * sandbox_enter().
+ *
+ * Thread: the main thread. Landlock restricts only the caller and threads that start later, so
+ * sandbox_enter() must come before any other thread is started. */
 #ifndef SANDBOX_SANDBOX_H
 #define SANDBOX_SANDBOX_H
 
@@ -15,19 +18,19 @@
 #include "base/log.h"
 
 enum sandbox_mode {
-    SANDBOX_AUTO,     /* uses what the system offers */
-    SANDBOX_REQUIRED, /* fails unless every part is in force */
+    SANDBOX_AUTO,     /* uses the mechanisms that the system offers */
+    SANDBOX_REQUIRED, /* fails unless every mechanism is in force */
     SANDBOX_OFF
 };
 
-/* What the process does at a path. */
+/* How the process uses a path. */
 enum sandbox_use {
-    SANDBOX_DIRECTORY, /* keeps files in it; a missing one is created, with mode 0700 */
-    SANDBOX_LINK,      /* lies in such a directory, but may be a symbolic link that leaves it */
-    SANDBOX_FILE,      /* appends to it; a missing one is created, with mode 0666 */
-    SANDBOX_PRIVATE,   /* the same with mode 0600 */
-    SANDBOX_ROTATED,   /* appends to it, and keeps copies beside it */
-    SANDBOX_SOCKET     /* listens on it */
+    SANDBOX_DIRECTORY, /* a directory for files; created with mode 0700 if missing */
+    SANDBOX_LINK,      /* an entry of such a directory that may be a symlink to elsewhere */
+    SANDBOX_FILE,      /* a file to append to; created with mode 0666 if missing */
+    SANDBOX_PRIVATE,   /* as SANDBOX_FILE, with mode 0600 */
+    SANDBOX_ROTATED,   /* a file to append to, with rotated copies in the same directory */
+    SANDBOX_SOCKET     /* a unix socket to listen on */
 };
 
 enum { SANDBOX_MADE_MAX = 2 }; /* the data directory and the WAL directory */
@@ -35,16 +38,18 @@ enum { SANDBOX_MADE_MAX = 2 }; /* the data directory and the WAL directory */
 struct sandbox {
     enum sandbox_mode mode;
     bool core_dumps;
-    bool no_new_privs, seccomp, landlock; /* what is in force */
-    bool may_ask;                         /* no outer filter kills for asking the kernel */
-    int ruleset;                          /* Landlock's descriptor, or -1 */
-    int abi;                              /* Landlock's version, or 0 */
-    uint64_t handled;                     /* the rights that Landlock withholds */
-    struct errmsg missing;                /* why parts are not in force */
-    struct errmsg writable;               /* the paths that have a rule, for the log */
+    bool no_new_privs, seccomp, landlock; /* the mechanisms in force */
+    /* The sandbox's own system calls are safe: no inherited seccomp filter kills the process for
+     * them. */
+    bool may_ask;
+    int ruleset;            /* Landlock's descriptor, or -1 */
+    int abi;                /* Landlock's version, or 0 */
+    uint64_t handled;       /* the rights that Landlock withholds */
+    struct errmsg missing;  /* why some mechanisms are not in force */
+    struct errmsg writable; /* the paths that have a rule, for the log */
     struct sandbox_made {
         char path[PATH_MAX];
-        size_t kept_len; /* of its prefix that existed before */
+        size_t kept_len; /* the length of the prefix of `path` that already existed */
     } made[SANDBOX_MADE_MAX];
     size_t made_count;
 };
@@ -52,25 +57,25 @@ struct sandbox {
 /* Parses the value of --sandbox. Errors: E_CONFIG. */
 int sandbox_mode_parse(const char *word, enum sandbox_mode *out, struct errmsg *em);
 
-/* Begins the list of what may be written. Turns core dumps off at once, in every mode, unless
+/* Initializes `s` with no writable paths. Turns core dumps off at once, in every mode, unless
  * `core_dumps` is set. */
 void sandbox_init(struct sandbox *s, enum sandbox_mode mode, bool core_dumps);
 
-/* Allows a use of `path`, which is borrowed. Does nothing where Landlock will not be used. A path
- * that cannot be created is left for its user to report. */
+/* Allows a use of `path`, which is borrowed. Does nothing if Landlock will not be used. A failure
+ * to create the path is ignored, because the code that opens the path reports the error. */
 void sandbox_allow(struct sandbox *s, enum sandbox_use use, const char *path);
 
-/* Confines the process for good. Errors: E_UNSUPPORTED, in SANDBOX_REQUIRED only. */
+/* Confines the process irreversibly. Errors: E_UNSUPPORTED, in SANDBOX_REQUIRED only. */
 int sandbox_enter(struct sandbox *s, struct errmsg *em);
 
-/* Logs one line with what is in force. */
+/* Logs one line that lists the mechanisms in force. */
 void sandbox_log(const struct sandbox *s, const struct log *log);
 
 /* Removes the directories that sandbox_allow() created, if they are still empty. */
 void sandbox_deinit(struct sandbox *s);
 
-/* Returns true if no outer filter kills the process for mincore(). Call it before
- * sandbox_enter(). */
+/* Returns true if mincore() is safe: no inherited seccomp filter kills the process for calling it.
+ * Must be called before sandbox_enter(). */
 bool sandbox_allows_mincore(const struct sandbox *s);
 
 #endif

@@ -1,8 +1,8 @@
-/* The scrubber reads the whole store and the WAL's segments again and again, to find damage before
- * a client or a restart does. maintenance/scrub.h has its schedule. Its place is kept in the file
+/* The scrubber repeatedly reads the whole store and all WAL segments, to find damage before a
+ * client or a restart does. maintenance/scrub.h has the schedule. The position is saved in the file
  * member/scrub, so that a pass continues after a restart.
  *
- * Thread: the store's writer, between two commits; `struct scrub_status` may be read by any. */
+ * Thread: the store's writer, between two commits. Any thread may read `struct scrub_status`. */
 #ifndef SCRUB_SCRUB_H
 #define SCRUB_SCRUB_H
 
@@ -15,15 +15,15 @@
 #include "wal/wal.h"
 
 struct scrub_status {
-    _Atomic uint32_t progress; /* of MAINTENANCE_SCRUB_WHOLE */
+    _Atomic uint32_t progress; /* of the current pass; MAINTENANCE_SCRUB_WHOLE is 100 % */
     /* Unix times; 0: never. */
     _Atomic int64_t began_s, clean_s;
     atomic_bool wal_damaged; /* in the running pass or the last one */
 };
 
-/* All is borrowed for the life of the scrubber. */
+/* All pointers are borrowed for the life of the scrubber. */
 struct scrub_opts {
-    int64_t interval_ns; /* 0: it does nothing */
+    int64_t interval_ns; /* 0: scrubbing is off */
     const struct datadir *dir;
     const struct wal_opts *wal; /* also the allocator, clock and log output */
     const struct disk *reads;   /* for the store and the WAL */
@@ -35,7 +35,7 @@ struct scrub_wal_place {
     uint32_t crc;
 };
 
-/* In the caller's storage; it owns nothing. */
+/* Lives in the caller's storage, and needs no deinit. */
 struct scrub {
     struct scrub_status status;
     /* private */
@@ -45,27 +45,27 @@ struct scrub {
     struct scrub_wal_place wal;
     bool dirty; /* this pass has met damage or an error */
     bool wal_dirty;
-    int64_t save_ns; /* when the place is next written */
+    int64_t save_ns; /* when the position is next saved */
 };
 
-/* Continues in `store` where member/scrub says. */
+/* Initializes `s`, and resumes in `store` at the position that member/scrub records. */
 void scrub_init(struct scrub *s, const struct scrub_opts *opts, struct backend_lmdb *store);
 
 /* Returns the monotonic time at which the next slice is due, or INT64_MAX. */
 int64_t scrub_due_ns(const struct scrub *s);
 
-/* Verifies the slice that is due. `synced` is an index up to which the WAL is known to be synced.
- * A slice that fails is read again.
- * Damage to the WAL, and errors that say nothing about the data, are only logged.
+/* Verifies the slice that is due. `synced` is an index up to which the WAL is known to be synced. A
+ * slice that fails is read again later. Damage to the WAL is only logged, as are errors that do not
+ * indicate damage.
  * Errors: E_CORRUPT the store is damaged or cannot be read. */
 int scrub_step(struct scrub *s, struct backend_lmdb *store, raft_index synced, struct errmsg *em);
 
-/* Verifies a slice of a store that was damaged, outside the schedule and from its beginning if
- * `first`. Returns 1 while there is more, and 0 if all of it is intact. Errors: it is not known to
- * be. */
+/* Verifies one slice of a store that was found damaged, regardless of the schedule. `first`
+ * restarts at the beginning of the store. Returns 1 if slices remain, 0 if the whole store is
+ * intact, and an error if the slice could not be verified. */
 int scrub_recheck(struct scrub *s, struct backend_lmdb *store, bool first);
 
-/* Writes the place to member/scrub. A failure only costs progress, and is ignored. */
+/* Saves the position in member/scrub. A failure only loses progress, and is ignored. */
 void scrub_save(struct scrub *s);
 
 #endif

@@ -1,11 +1,13 @@
-/* What the steps of a start share. Control thread. */
+/* The state that the steps of a member's start share.
+ *
+ * Thread: the control thread. */
 #ifndef SERVER_BOOT_H
 #define SERVER_BOOT_H
 
 #include "server/server_int.h"
 #include "storage/start.h"
 
-/* What is known about the directory while starting. */
+/* The contents of the data directory, as far as the start has read them. */
 struct start {
     bool wal_exists;
     struct storage_start files;
@@ -15,16 +17,18 @@ struct start {
     struct arena arena;
 };
 
-/* Makes both halves of the node from the opened files. Errors: E_NOMEM, E_CONFIG, E_CORRUPT, and
- * those of the WAL. */
+/* Creates the raft half and the apply half of the node from the opened files.
+ * Errors: E_NOMEM, E_CONFIG, E_CORRUPT, and those of the WAL. */
 int server__boot_node(struct server *s, struct start *st, struct errmsg *em);
 
-/* Gives the error of a failed start its next step, if the files are damaged or the store is a
- * copied backup. */
+/* Adds the operator's next step to `em` after a start has failed with `rc`, if the files are
+ * damaged or the store is a copied backup. */
 void server__boot_advise(struct server *s, const struct start *st, int rc, struct errmsg *em);
-/* Logs a warning if the store is a copied backup. Before it is converted. */
+/* Logs a warning if the store is a copied backup. Must be called before the conversion, because a
+ * backup is recognized by its original bytes. */
 void server__boot_warn_of_backup(const struct server *s);
-/* Logs what --force-new-cluster will do and has left undone, if it is set. After a start. */
+/* Warns that --force-new-cluster, if set, removes the other members at every start, and that the
+ * old peer URLs remain if the settings name others. Called after a successful start. */
 void server__boot_warn_of_force(const struct server *s, const struct start *st);
 
 #endif

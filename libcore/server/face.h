@@ -1,4 +1,7 @@
-/* What requests see of the member; any io thread. */
+/* The member's interface to request handlers: the `struct rpc_member` and the state that its
+ * callbacks read.
+ *
+ * Thread: any I/O thread may use the interface. */
 #ifndef SERVER_FACE_H
 #define SERVER_FACE_H
 
@@ -12,16 +15,17 @@ struct server;
 
 struct face {
     struct rpc_member member;
-    struct otlp *exporter; /* of spans; NULL without tracing */
+    struct otlp *exporter; /* the exporter of spans; NULL without tracing */
     struct audit *audit;   /* NULL without --audit-log */
     struct rpc_clients clients;
     struct rpc_tries tries;
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
-    bool health_tells;         /* gate StopGRPCServiceOnDefrag */
-    atomic_bool defragmenting; /* at a client's request */
+    bool health_tells;         /* the feature gate StopGRPCServiceOnDefrag is on */
+    atomic_bool defragmenting; /* a defragmentation that a client requested is running */
 
-    /* versions that io threads look at */
+    /* The newest versions of the member and alarm tables. The apply actor replaces them, and other
+     * threads take a reference under the mutex. */
     struct mutex versions_mutex;
     struct membership *members;
     struct alarms *alarms;
@@ -30,9 +34,12 @@ struct face {
 /* Opens the audit log, if the settings name one. Errors: as audit_open(). */
 int server__audit_open(struct server *s, struct errmsg *em);
 
+/* Fills `s->face.member` from the settings, once, during the start. Control thread. */
 void server__face_init(struct server *s);
+/* Make a new version of a table visible to other threads. Apply actor. */
 void server__publish_members(struct server *s, struct membership *m); /* takes the reference */
 void server__publish_alarms(struct server *s, struct alarms *a);      /* takes the reference */
+/* Append the body of /metrics or of /debug/vars. `arg` is the server. Errors: as buf_put(). */
 int server__metrics(void *arg, struct buf *out);
 int server__vars(void *arg, struct buf *out); /* vars.c */
 

@@ -1,9 +1,9 @@
 /* TLS settings and certificates, on OpenSSL.
  *
- * A context holds the rules of one side of one kind of connection, and the files that were loaded
- * last. Loading again affects new handshakes only. Sessions are never resumed, so every connection
- * is verified against the current CA and CRL. Certificates are judged as Go's crypto/x509 judges
- * them, so that those that work with upstream etcd work here. */
+ * A context holds the rules for one side of one kind of connection, and the most recently loaded
+ * files. A reload affects only new handshakes. Sessions are never resumed, so every connection is
+ * verified against the current CA and CRL. Certificates are validated by the rules of Go's
+ * crypto/x509, so that a certificate that works with upstream etcd works here. */
 #ifndef TLS_TLS_H
 #define TLS_TLS_H
 
@@ -43,23 +43,26 @@ struct tls_opts {
     const struct log *log;         /* for warnings about the files; may be NULL */
 };
 
-/* Gives a context, which tls_context_free() frees; reads no file yet. Copies `opts` and borrows
- * what it points to for its life. Errors: E_NOMEM; E_CONFIG only one of certificate and key. */
+/* Gives a context, which tls_context_free() frees. Reads no file yet. Copies `opts`, and borrows
+ * everything that `opts` points to for the life of the context.
+ * Errors: E_NOMEM; E_CONFIG a certificate without a key, or a key without a certificate. */
 int tls_context_new(const struct tls_opts *opts, struct tls_context **out, struct errmsg *em);
 
 /* Frees a context that no connection uses any more. NULL is allowed. */
 void tls_context_free(struct tls_context *t);
 
-/* Reads the files and puts them in force; a context that was never loaded does so at its first
- * handshake. Blocks. Any thread. On an error `em` names the file and the fault. The faulty part
- * (the certificate with its key, the CAs, or the CRLs) then stays as it was, and the others are
- * still updated. Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
+/* Reads the files, and uses them for new handshakes. A context that was never loaded is loaded at
+ * its first handshake. Blocks. Any thread.
+ *
+ * The certificate with its key, the CAs, and the CRLs are updated independently. After an error,
+ * the faulty part keeps its old content, and `em` names the file and the fault.
+ * Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
 int tls_context_load(struct tls_context *t, struct errmsg *em);
 
-/* Verifies the certificate of `other` as `t` would in a handshake with it, except for its names.
- * Returns 0 also if `other` has no certificate, or if `t` verifies nothing. Any thread.
- * Errors: E_NOTFOUND `t` has no CA that it can verify it with, and E_PROTO another fault, both with
- * the reason; those of tls_context_load(). */
+/* Verifies the certificate of `other` as a handshake of `t` would, but ignores the names. Also
+ * returns 0 if `other` has no certificate or `t` does not verify. Any thread.
+ * Errors: E_NOTFOUND no usable CA of `t` has issued the certificate, and E_PROTO any other fault of
+ * the certificate, both with the reason in `em`; those of tls_context_load(). */
 int tls_context_verify(struct tls_context *t, struct tls_context *other, struct errmsg *em);
 
 enum { TLS_SUBJECT_BYTES_MAX = 256, TLS_TIME_BYTES = 24 };
@@ -72,8 +75,9 @@ struct tls_certificate {
     char expires[TLS_TIME_BYTES]; /* "2006-01-02T15:04:05Z" */
 };
 
-/* Calls `visit` for each certificate in force from `cert_file` and `ca_file`, until it returns an
- * error, which is returned. The certificate is borrowed for the call. Any thread. */
+/* Calls `visit` for each loaded certificate from `cert_file` and `ca_file`. Stops at the first
+ * error of `visit`, and returns that error. `visit` borrows the certificate for the call. Any
+ * thread. */
 int tls_context_certificates(struct tls_context *t,
                              int (*visit)(void *arg, const struct tls_certificate *cert),
                              void *arg);
@@ -85,7 +89,7 @@ struct tls_self_signed_opts {
     uint64_t years;
 };
 
-/* Returns whether both files exist and neither is empty, as one can be after a crash. */
+/* Returns whether both files exist and are not empty. A crash can leave an empty file. */
 bool tls_self_signed_exists(const char *cert_file, const char *key_file);
 
 /* Writes a new key and a self-signed certificate for it, each atomically, the certificate last.

@@ -19,7 +19,7 @@ enum {
     TRACE_SPAN_ID_BYTES = 8,
     TRACE_PARENT_BYTES = 55,      /* "00-TRACEID-SPANID-FLAGS" */
     TRACE_VALUE_BYTES_MAX = 1024, /* longer attribute values, such as keys, are truncated */
-    TRACE_BATCH_SPANS = 512,      /* so many wake the exporter before its time */
+    TRACE_BATCH_SPANS = 512,      /* this many queued spans wake the exporter early */
     TRACE_QUEUE_BYTES_MAX = 3 * 1024 * 1024, /* one export; collectors accept 4 MiB by default */
     TRACE_RATE_MAX = 1000000
 };
@@ -54,13 +54,13 @@ struct tracer_opts {
 int tracer_new(const struct tracer_opts *opts, struct tracer **out);
 void tracer_free(struct tracer *t);
 
-/* Waits until a batch is full, `timeout_ns` has passed or the tracer is closed. Then exchanges the
- * queue with `spans`, which it empties first and which must have the tracer's allocator and the
- * bound TRACE_QUEUE_BYTES_MAX. The content is the repeated field `spans` of a ScopeSpans message.
- * Returns the number of spans, and sets `*closed`. One thread. */
+/* Waits until a batch is full, `timeout_ns` has passed or the tracer is closed. Then empties
+ * `spans`, and swaps that buffer with the queue. `spans` must use the tracer's allocator and the
+ * limit TRACE_QUEUE_BYTES_MAX, and receives the repeated field `spans` of a ScopeSpans message.
+ * Returns the number of spans, and sets `*closed`. Only one thread may call the function. */
 size_t tracer_take(struct tracer *t, uint64_t timeout_ns, struct buf *spans, bool *closed);
 
-/* Keeps tracer_take() from waiting from now on. */
+/* Wakes tracer_take(), and makes later calls return without waiting. */
 void tracer_close(struct tracer *t);
 
 struct tracer_counts {
@@ -68,7 +68,7 @@ struct tracer_counts {
     uint64_t dropped;
 };
 
-/* Adds to the counts what became of spans that were taken. */
+/* Adds the numbers of exported and dropped spans to the totals, after tracer_take(). */
 void tracer_count(struct tracer *t, struct tracer_counts more);
 struct tracer_counts tracer_counts(struct tracer *t);
 
@@ -84,8 +84,8 @@ struct trace_span {
     uint64_t start_mono_ns;
 };
 
-/* Returns the context of a new span below `parent`, whose sampling decision it keeps. Without a
- * parent it begins a trace, which is sampled at the tracer's rate. */
+/* Returns the context of a new span, which inherits the sampling decision of `parent`. With a NULL
+ * `parent`, begins a new trace, which is sampled at the tracer's rate. */
 struct trace_context trace_context_new(struct tracer *t, const struct trace_context *parent);
 
 struct trace_span_opts {

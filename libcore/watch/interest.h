@@ -1,11 +1,12 @@
-/* A summary of the keys that a shard's watchers cover, which the publisher may read.
+/* A summary of the keys that a shard's watchers cover, which lets the publisher avoid waking a
+ * shard for events that the shard does not need.
  *
- * Most revisions concern only one of the I/O threads, and each thread that is woken costs some tens
- * of microseconds. The summary counts watchers by a hash of the directory that contains their whole
- * range, such as "/registry/pods/". It may claim a key that no watcher covers, and claims all keys
- * for a range without such a directory.
+ * Most revisions concern only one I/O thread, and waking a thread costs some tens of microseconds.
+ * The summary counts watchers by a hash of the directory that contains the watcher's whole range,
+ * such as "/registry/pods/". False positives are possible, and a range outside any such directory
+ * matches all keys.
  *
- * Thread: the shard's thread changes it, and any thread may read it. */
+ * Thread: only the shard's thread changes the summary; any thread may read. */
 #ifndef WATCH_INTEREST_H
 #define WATCH_INTEREST_H
 
@@ -15,12 +16,12 @@
 
 enum { WATCH_INTEREST_SLOTS = 1024 };
 
-/* All zero is empty. */
+/* A zeroed struct is an empty summary. */
 struct watch_interest {
     _Atomic uint32_t counts[WATCH_INTEREST_SLOTS];
 };
 
-/* Counts a watcher's range, given as in struct watch_watcher, or stops counting it. */
+/* Add or remove a watcher's range, with `key` and `end` as in struct watch_watcher. */
 void watch_interest_add(struct watch_interest *in, struct bytes key, struct bytes end);
 void watch_interest_remove(struct watch_interest *in, struct bytes key, struct bytes end);
 
