@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
-from divergence import DIVERGED, backup, history, restore
+from divergence import DIVERGED, backup, lineage, restore
 from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
 from harness import expect, expect_in, until
 from ports import free_port
@@ -25,7 +25,7 @@ def record(member):
 
 def expect_emptied(member):
     until(record(member).exists, f"{member} records that it has lost its data")
-    until(lambda: DIVERGED in history(member).get("errors", ()), f"{member} says so")
+    until(lambda: DIVERGED in lineage(member).get("errors", ()), f"{member} says so")
     expect(member.http("/readyz")[0], 503)
 
 
@@ -329,7 +329,7 @@ def doctor_names_a_late_founder(folder):
         member.kill()
     added.spawn()
     expect_logged(late.spawn(), '"verdict":"beside_added"')
-    until(lambda: DIVERGED in history(late).get("errors", ()), f"{late} says so")
+    until(lambda: DIVERGED in lineage(late).get("errors", ()), f"{late} says so")
     added.kill()
     a.spawn()
     until(lambda: '"verdict":"late"' in late.log().rpartition("beside_added")[2], "the stop ends")

@@ -1,4 +1,4 @@
-"""Members with different data: histories, and the comparison of data."""
+"""Members with different data: lineages, and the comparison of data."""
 import json
 import os
 import shutil
@@ -16,8 +16,8 @@ DIVERGED = "condition:diverged"
 FINDINGS = ("belongs to another history", "data differs", '"reason":"diverged"')
 
 
-def history(member):
-    """Returns Status with the fields about history, in the gateway's JSON; {} without one."""
+def lineage(member):
+    """Returns Status with the fields about the lineage, in the gateway's JSON; {} without one."""
     request = urllib.request.Request(f"http://{member.endpoint}/v3/maintenance/status",
                                      data=b'{"history":true}')
     try:
@@ -27,10 +27,10 @@ def history(member):
         return {}
 
 
-def history_id(*members):
-    """Waits until the members have a history; returns it, which must be the same."""
-    ids = {until(lambda m=m: history(m).get("historyId"), f"a history at {m}") for m in members}
-    expect(len(ids), 1, f"the histories {ids}")
+def lineage_id(*members):
+    """Waits until the members have a lineage; returns it, which must be the same."""
+    ids = {until(lambda m=m: lineage(m).get("historyId"), f"a lineage at {m}") for m in members}
+    expect(len(ids), 1, f"the lineages {ids}")
     return ids.pop()
 
 
@@ -46,10 +46,10 @@ def expect_agreement(cluster, members=None):
     """The members have never found a difference, and find none at the present index."""
     members = members or cluster.members
     for member in members if len(members) > 1 else ():
-        applied = int(history(member)["raftAppliedIndex"])
-        until(lambda m=member, index=applied: int(history(m).get("comparedIndex", 0)) >= index,
+        applied = int(lineage(member)["raftAppliedIndex"])
+        until(lambda m=member, index=applied: int(lineage(m).get("comparedIndex", 0)) >= index,
               f"{member} compares its data at index {applied}")
-    history_id(*members)
+    lineage_id(*members)
     for member in members:
         found = [line for line in member.whole_log().splitlines()
                  if any(text in line for text in FINDINGS)]
@@ -58,7 +58,7 @@ def expect_agreement(cluster, members=None):
 
 def expect_aside(member, cause):
     until(lambda: mark(member) == cause + "\n", f"{member} records that it has diverged")
-    until(lambda: DIVERGED in history(member).get("errors", ()), f"{member} says so")
+    until(lambda: DIVERGED in lineage(member).get("errors", ()), f"{member} says so")
     checks = ("", "/data_corruption", "/serializable_read", "/linearizable_read")
     expect([member.http(f"/readyz{check}")[0] for check in checks], [503] * 4)
     expect(member.http("/livez/serializable_read")[0], 200)
@@ -103,7 +103,7 @@ def cluster_with_a_backup(folder, **options):
 def restore_without_the_third(cluster, path, *flags, program=None):
     """The third member then returns with the longest log and the highest term."""
     old = cluster[2]
-    before = (history_id(*cluster.members), old.status()["header"]["cluster_id"], cluster[0].id)
+    before = (lineage_id(*cluster.members), old.status()["header"]["cluster_id"], cluster[0].id)
     cluster.make_leader(old)
     old.kill()
     for member in cluster[:2]:
@@ -111,10 +111,10 @@ def restore_without_the_third(cluster, path, *flags, program=None):
     start(*cluster[:2])
     header = cluster[0].status()["header"]
     expect((header["cluster_id"], header["member_id"]), before[1:])
-    expect(history_id(*cluster[:2]) != before[0], True, "a restore changes the history")
+    expect(lineage_id(*cluster[:2]) != before[0], True, "a restore changes the lineage")
     value = cluster[0].insist("get", "a")
     expect_aside(old.spawn(), "history")
-    expect(history_id(old), before[0])
+    expect(lineage_id(old), before[0])
     for member in cluster[:2]:
         until(lambda m=member: m.metric("etcd_server_other_history_peers") == 1, "the metric")
         expect_in("a peer belongs to another history; dropping its raft messages", member.log())
@@ -141,7 +141,7 @@ def an_old_member_returns(folder, *flags):
     expect_aside(old.spawn(), "history")  # it remembers without the others
     restore(old, path, *flags)
     cluster.start()
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     expect(old.insist("get", "a"), "a\nold\n")
 
 
@@ -151,7 +151,7 @@ def after_upstreams_restore(folder):
     expect(restore_without_the_third(cluster, path, program=program), "a\nold\n")
     restore(cluster[2], path)
     cluster.start()
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
 
 
 def one_backup_twice(folder):
@@ -175,13 +175,13 @@ def after_a_replay(folder):
 
 def founded_again(folder):
     cluster, _ = cluster_with_a_backup(folder)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     for member in cluster.members:
         member.kill()
     for member in cluster[:2]:
         shutil.rmtree(member.data)
     start(*cluster[:2])
-    history_id(*cluster[:2])
+    lineage_id(*cluster[:2])
     cluster[0].insist("put", "b", "both sides have writes")
     cluster[1].insist("get", "b")
     expect_aside(cluster[2].spawn(), "history")
@@ -193,7 +193,7 @@ def a_member_added_after_the_backup_returns(folder):
     """The restored cluster does not know it, so only its refused connections tell it."""
     cluster, path = cluster_with_a_backup(folder)
     added = cluster.add().start()
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     added.initial_cluster = cluster.initial_cluster()
     cluster.members.remove(added)
     for member in [added, *cluster.members]:
@@ -217,7 +217,7 @@ def each_from_its_own_backup(folder):
         restore(member, path)
     for member in [m.spawn() for m in cluster.members]:
         expect_aside(member, "history")
-        until(lambda m=member: history(m).get("otherHistories") == 2, f"{member} counts them")
+        until(lambda m=member: lineage(m).get("otherHistories") == 2, f"{member} counts them")
     restore(cluster[0], first)
     start(cluster[0])  # which gives the third its majority
     expect(cluster[2].insist("get", "a"), "a\nold\n")
@@ -303,7 +303,7 @@ def two_members_only_report(folder):
         until(lambda m=member, n=rounds: m.metric("etcd_server_data_comparisons_total") > n + 3,
               "more rounds than a verdict takes")
         expect_in("no majority says which is right", member.log())
-        expect((history(member).get("dataDiffers"), mark(member)), (True, None))
+        expect((lineage(member).get("dataDiffers"), mark(member)), (True, None))
         member.insist("put", "b", "1")
 
 
@@ -326,19 +326,19 @@ def stores_of_every_kind_agree(folder):
     expect_agreement(cluster.start())
 
 
-def a_forced_cluster_keeps_its_history(folder):
+def a_forced_cluster_keeps_its_lineage(folder):
     cluster, _ = cluster_with_a_backup(folder)
-    before = history_id(*cluster.members)
+    before = lineage_id(*cluster.members)
     for member in cluster.members:
         member.kill()
     cluster.members = cluster[:1]
     cluster[0].flags += ("--force-new-cluster",)
     cluster.start().add().start()
     expect_agreement(cluster)
-    expect(history_id(cluster[1]), before)
+    expect(lineage_id(cluster[1]), before)
 
 
-def a_damaged_restore_is_not_another_history(folder):
+def a_damaged_restore_is_not_another_lineage(folder):
     cluster, _ = cluster_with_a_backup(folder)
     cluster[2].insist("put", "b", "right-value")
     path = backup(cluster[2])
@@ -359,7 +359,7 @@ def run_as(member, program):
     member.start()
 
 
-def an_upgraded_cluster_gets_a_history(folder):
+def an_upgraded_cluster_gets_a_lineage(folder):
     cluster, path = cluster_with_a_backup(folder, programs=[release_0_1()] * 3)
     for member in cluster.members:
         run_as(member, None)
@@ -369,7 +369,7 @@ def an_upgraded_cluster_gets_a_history(folder):
 
 def to_upstream_and_back(folder):
     cluster, _ = cluster_with_a_backup(folder)
-    before, member = history_id(*cluster.members), cluster[2]
+    before, member = lineage_id(*cluster.members), cluster[2]
     member.stop()
     utl("migrate", "--data-dir", member.data, "--to-storage", "bbolt")
     member.program = upstream()
@@ -377,14 +377,14 @@ def to_upstream_and_back(folder):
     expect_agreement(cluster, cluster[:2])
     run_as(member, None)
     expect_agreement(cluster)
-    expect(history_id(member), before)
+    expect(lineage_id(member), before)
     go_on(cluster, upstream())
 
 
 def rolled_back_in_two_ways(folder):
-    """The first member loses its history on the way back, and is the first to be upgraded."""
+    """The first member loses its lineage on the way back, and is the first to be upgraded."""
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
-    before = history_id(*cluster.members)
+    before = lineage_id(*cluster.members)
     for member in cluster.members:
         member.stop()
         member.program = release_0_1()
@@ -395,11 +395,11 @@ def rolled_back_in_two_ways(folder):
     run_as(cluster[0], None)
     for number in range(20):
         cluster[0].insist("put", "a", str(number))
-    expect_in(history(cluster[0]).get("historyId"), (None, before))  # if that release tells it
+    expect_in(lineage(cluster[0]).get("historyId"), (None, before))  # if that release tells it
     for member in cluster[1:]:
         run_as(member, None)
     expect_agreement(cluster)
-    expect(history_id(cluster[0]), before)
+    expect(lineage_id(cluster[0]), before)
 
 
 def start_alone(member):
@@ -468,11 +468,11 @@ def register(tap):
     tap.long_case("divergence: two members only report it", two_members_only_report)
     tap.long_case("divergence: stores of every kind agree", stores_of_every_kind_agree)
     tap.long_case("divergence: a forced cluster keeps its history",
-                  a_forced_cluster_keeps_its_history)
+                  a_forced_cluster_keeps_its_lineage)
     tap.long_case("divergence: a damaged restore is repaired, and is not another history",
-                  a_damaged_restore_is_not_another_history)
+                  a_damaged_restore_is_not_another_lineage)
     tap.long_case("divergence: an upgraded cluster gets a history",
-                  an_upgraded_cluster_gets_a_history)
+                  an_upgraded_cluster_gets_a_lineage)
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
     tap.long_case("divergence: rolled back in two ways, and upgraded again",
                   rolled_back_in_two_ways)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
 from disks import utl
-from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, history, history_id,
+from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, lineage, lineage_id,
                         mark, restore)
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from recovery import LAX
@@ -17,7 +17,7 @@ FORCE = "--force-new-cluster"
 
 
 def expect_finding(member, *texts):
-    """Waits until doctor says all that about the member's history; it may be slow to answer."""
+    """Waits until doctor says all that about the member's lineage; it may be slow to answer."""
     def found():
         report = json.loads(member.cluster.ctl("doctor", "-w", "json").stdout)
         return any((f["check"], f.get("member")) == ("history", member.name) and
@@ -31,7 +31,7 @@ def expect_logged(member, text):
 
 def holding(member):
     """A put that was repeated may have counted twice."""
-    return f"revision {history(member)['header']['revision']} and 1 key"
+    return f"revision {lineage(member)['header']['revision']} and 1 key"
 
 
 def start_once_with(member, flag):
@@ -66,7 +66,7 @@ def wipe(member):
 
 def the_first_member_is_wiped(folder):
     cluster, first = grown(folder, *QUICK_ELECTIONS)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     wipe(first)
     expect_aside(first.spawn(), "refounded")
     expect(cluster[1].insist("get", "a"), "a\nreal\n")
@@ -78,7 +78,7 @@ def the_first_member_is_wiped(folder):
     first.kill()
     start_once_with(first, FORCE).insist("put", "a", "new")
     until(lambda: mark(first) is None and not founded(first).exists(), "the marks are removed")
-    history_id(first)
+    lineage_id(first)
     first.kill()
     cluster.start()
     until(lambda: first.metric("etcd_server_other_history_peers") == 1, "the metric")
@@ -94,7 +94,7 @@ def the_first_of_two_is_wiped(folder, others=lambda: None):
     second.kill()
     second.spawn()
     expect_logged(first.spawn(), "a member of a larger cluster with the same ID calls it")
-    until(lambda: DIVERGED in history(first).get("errors", ()) and
+    until(lambda: DIVERGED in lineage(first).get("errors", ()) and
           first.refuses_json(), "it refuses clients")
     expect(mark(first), None)
     first.kill()
@@ -160,12 +160,12 @@ def it_never_serves(folder, others):
 
 def the_others_return_later(folder, established):
     cluster, first = grown(folder)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     for member in cluster.members:
         member.stop()
     os.rename(first.data, f"{folder}/volume")
     first.start().insist("put", "a", "new")
-    history_id(first)
+    lineage_id(first)
     if established:
         first.kill()
         founded(first).write_text(f"{int(founded(first).read_text()) - 60000}\n")
@@ -177,7 +177,7 @@ def the_others_return_later(folder, established):
             shutil.rmtree(f"{first.data}/{part}")
             os.rename(f"{folder}/volume/{part}", f"{first.data}/{part}")
         expect(first.start().insist("get", "a"), "a\nreal\n")
-        history_id(*cluster.members)
+        lineage_id(*cluster.members)
         expect((mark(first), founded(first).exists()), (None, False))
         return
     expect_logged(first, "both accept writes")
@@ -190,18 +190,18 @@ def the_others_return_later(folder, established):
 
 def two_return_empty(folder, way_out):
     cluster, _ = cluster_with_a_backup(folder)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     *empty, survivor = cluster.members
     for member in cluster.members:
         member.stop()
     for member in empty:
         os.rename(member.data, f"{member.data}.volume")
         member.spawn()
-    history_id(*empty)
+    lineage_id(*empty)
     expect_aside(survivor.spawn(), "history")
     data = holding(survivor)
     for member in empty:
-        until(lambda m=member: DIVERGED in history(m).get("errors", ()) and
+        until(lambda m=member: DIVERGED in lineage(m).get("errors", ()) and
               m.refuses_json(), f"{member} stops")
         expect_logged(member, f'"remote-peer-data":"{data}"')
     expect_finding(empty[0], "keep the peer's data directory")
@@ -236,13 +236,13 @@ def the_survivor_is_forced(survivor, empty):
     until(lambda: mark(survivor) is None, "the mark is removed")
     survivor.await_ticks(70)
     for member in empty:
-        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stays aside")
+        until(lambda m=member: DIVERGED in lineage(m).get("errors", ()), f"{member} stays aside")
 
 
 def the_survivor_is_stopped(survivor, empty):
     survivor.kill()
     empty[0].await_ticks(100)
-    expect_in(DIVERGED, history(empty[0]).get("errors", ()))  # it may only be restarting
+    expect_in(DIVERGED, lineage(empty[0]).get("errors", ()))  # it may only be restarting
     for member in empty:
         expect(member.insist("get", "a"), "")
     utl("snapshot", "save", f"{survivor.folder}/aside.db", f"--data-dir={survivor.data}")
@@ -263,7 +263,7 @@ def all_founders_return_empty(folder, *flags):
         os.rename(member.data, f"{member.data}.volume")
     added.spawn()
     for member in [m.spawn() for m in founders]:
-        until(lambda m=member: DIVERGED in history(m).get("errors", ()), f"{member} stops")
+        until(lambda m=member: DIVERGED in lineage(m).get("errors", ()), f"{member} stops")
     expect_logged(founders[0], "keep the peer's data directory")
     founders[0].await_ticks(40)
     expect([m.name for m in cluster.members if "became leader" in m.log()], [])
@@ -272,15 +272,15 @@ def all_founders_return_empty(folder, *flags):
 
 # --- a forced copy --------------------------------------------------------------------------------
 
-def a_forced_copy_without_its_history(folder, *flags):
+def a_forced_copy_without_its_lineage(folder, *flags):
     cluster, _ = cluster_with_a_backup(folder)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     *removed, forced = cluster.members
     for member in cluster.members:
         member.stop()
         member.flags += flags
     os.remove(f"{forced.data}/member/history")
-    history_id(start_once_with(forced, FORCE))
+    lineage_id(start_once_with(forced, FORCE))
     forced.kill()
     forced.start()
     for member in [m.spawn() for m in removed]:
@@ -307,7 +307,7 @@ def the_removed_acknowledge_nothing_while_they_stop(folder):
 
 def the_removed_are_restored_beside_a_forced_member(folder):
     cluster, path = cluster_with_a_backup(folder)
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     *removed, forced = cluster.members
     for member in cluster.members:
         member.stop()
@@ -320,7 +320,7 @@ def the_removed_are_restored_beside_a_forced_member(folder):
         expect_in("stop the members of the old one", member.log())
     removed[1].flags = plain
     forced.kill()
-    history_id(*[member.spawn() for member in removed])
+    lineage_id(*[member.spawn() for member in removed])
     forced.start()  # now it is a stray, and closes nothing
     for member in cluster.members:
         until(lambda m=member: m.metric("etcd_server_other_history_peers") == 1, "the metric")
@@ -346,7 +346,7 @@ def a_restore_is_killed(folder, signum):
     expect(tree(member.data), before)
     utl(*restore, path)
     expect(member.start().insist("get", "a"), "a\nsaved\n")
-    history_id(member)
+    lineage_id(member)
     expect((os.listdir(member.data), founded(member).exists()), (["member"], False))
 
 
@@ -357,7 +357,7 @@ def register(tap):
     tap.case("empty: the wiped first member is forced", the_wiped_first_member_is_forced)
     tap.case("empty: the volume of the first member is late", its_volume_is_late)
     tap.case("empty: two return empty, then their volumes", two_return_empty, the_volumes_return)
-    tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_history)
+    tap.case("empty: a forced copy stops the others", a_forced_copy_without_its_lineage)
     tap.case("empty: the removed acknowledge nothing",
              the_removed_acknowledge_nothing_while_they_stop)
     tap.case("empty: the second member of a grown cluster is wiped", the_second_is_wiped)
@@ -376,5 +376,5 @@ def register(tap):
             ("two return empty, and the third leaves", two_return_empty, the_survivor_is_stopped),
             ("all founders return empty", all_founders_return_empty),
             ("all founders return to the lobby", all_founders_return_empty, "--auto-rejoin"),
-            ("the removed do not rejoin", a_forced_copy_without_its_history, "--auto-rejoin")):
+            ("the removed do not rejoin", a_forced_copy_without_its_lineage, "--auto-rejoin")):
         tap.long_case(f"empty: {name}", *case)

@@ -227,7 +227,7 @@ def no_write_is_applied_twice(folder, rounds):
     expect(({kv["version"] for kv in found}, repeated >= rounds), ({1}, True))
 
 
-def a_member_of_another_history(folder, first_wiped):
+def a_member_of_another_lineage(folder, first_wiped):
     """It hears no leader, but the others' reports, or their leader's call."""
     if first_wiped:
         _, odd = grown(folder, *QUICK_ELECTIONS)
@@ -247,5 +247,5 @@ def register(tap):
     tap.long_case("leaving: no write is applied twice in 30 rounds", no_write_is_applied_twice, 30)
     tap.long_case("leaving: nobody is sent to members without a leader",
                   nobody_is_sent_to_members_without_a_leader)
-    tap.long_case("leaving: a member from before a restore", a_member_of_another_history, False)
-    tap.long_case("leaving: a wiped first member", a_member_of_another_history, True)
+    tap.long_case("leaving: a member from before a restore", a_member_of_another_lineage, False)
+    tap.long_case("leaving: a wiped first member", a_member_of_another_lineage, True)

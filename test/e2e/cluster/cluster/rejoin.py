@@ -14,7 +14,7 @@ from pathlib import Path
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, release_0_1,
                      upstream)
 from disks import utl, volume
-from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, history_id,
+from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, lineage_id,
                         restore, start)
 from harness import expect, expect_in, tree, until
 from ports import free_ports
@@ -295,7 +295,7 @@ def a_restore_into_a_waiting_member(folder):
 def a_restore_replaces_the_data_of_a_waiting_member(folder):
     cluster = started(folder, size=2)
     member, other = cluster.members
-    history_id(member)
+    lineage_id(member)
     path, ticket = backup(member), f"voter {member.id:016x}\n"
     member.kill()
     restore(other, path)
@@ -552,11 +552,11 @@ def another_cluster(folder):
     expect_in("its data is of another cluster or history", log)
 
 
-def another_history(folder, known):
+def another_lineage(folder, known):
     """The third member has missed a restore. `known`: it finds that out before its WAL fails."""
     cluster, path = cluster_with_a_backup(folder)
     member = cluster[2]
-    history_id(*cluster.members)
+    lineage_id(*cluster.members)
     member.insist("put", "key", "value")
     member.insist("put", "later", "entry")
     member.stop()
@@ -566,7 +566,7 @@ def another_history(folder, known):
         restore(other, path)
     for other in [m.spawn() for m in cluster.others(member)]:
         other.wait_ready()
-    history_id(*cluster.others(member))
+    lineage_id(*cluster.others(member))
     before = listed(cluster[0])
     if known:
         expect_aside(member.spawn(), "history")
@@ -588,7 +588,7 @@ def a_replaced_member_is_restored(folder, alone):
         for other in others:
             restore(other, path)
         start(*others)
-    history_id(*others)
+    lineage_id(*others)
     expect_back(cluster, member.spawn(), old)
     if alone:  # with a second new ID, too few of the members that it lists can outvote it
         old = wipe(cluster[1])
@@ -742,8 +742,8 @@ def register(tap):
             ("refuses a removed member", a_removed_member, False),
             ("refuses a removed member with damaged data", a_removed_member, True),
             ("refuses the data of another cluster", another_cluster),
-            ("refuses a member that knows of its other history", another_history, True),
-            ("refuses a damaged member of another history", another_history, False),
+            ("refuses a member that knows of its other history", another_lineage, True),
+            ("refuses a damaged member of another history", another_lineage, False),
             ("refuses under a leader without the flag", the_leader_lacks_the_flag, lambda: None),
             ("refuses under upstream's leader", the_leader_lacks_the_flag, upstream),
             ("an operator can do the promotion", promoted_by_hand),

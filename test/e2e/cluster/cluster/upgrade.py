@@ -4,7 +4,7 @@ import json
 import random
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, last_release, release
-from divergence import expect_agreement, history_id
+from divergence import expect_agreement, lineage_id
 from faults import stop
 from harness import BIN, expect, until
 from workload import Workload
@@ -36,12 +36,12 @@ def under_load(folder, version):
     cluster, programs = old_cluster(folder, version)
     load = Workload(cluster, env={"LOAD_LEASES": "1"})
     load.wait_for_progress()
-    lineage = history_id(*cluster.members)
+    lineage = lineage_id(*cluster.members)
     for program in programs:
         backup = cluster.ctl("backup", f"{folder}/backups", "--accept-shrink")
         expect(backup.returncode, 0, backup.stderr)
         roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
-        expect(history_id(*cluster.members), lineage)
+        expect(lineage_id(*cluster.members), lineage)
         with load.paused():
             cluster.expect_equal_hashes()
     print(f"# {load.finish()}", flush=True)
