@@ -21,7 +21,7 @@
 #include "raft/raft_types.h"
 
 enum {
-    PEER_URLS_MAX = 16,                     /* of one member; further ones are not dialled */
+    PEER_URLS_MAX = 16,                     /* per member; further URLs are not dialled */
     PEER_LISTENERS_MAX = 16,                /* --listen-peer-urls */
     PEER_STOP_FLUSH_MS = 250,               /* how long a stop waits for queued output */
     PEER_QUEUE_BYTES_MAX = 64 * 1024 * 1024 /* unsent, per peer and channel */
@@ -55,7 +55,7 @@ struct peer_contact {
     raft_id id;
     struct peer_lineage lineage;
     bool removed; /* by peer_remove() */
-    bool claims;  /* it is not a peer, and the request is a heartbeat for this member */
+    bool claims;  /* `id` is not a peer, but has sent a heartbeat addressed to this member */
 };
 
 struct peer_handler {
@@ -65,8 +65,8 @@ struct peer_handler {
     void (*on_messages)(void *arg, struct peer_batch *batch);
     /* A message to `id` was dropped, or may have been. */
     void (*on_unreachable)(void *arg, raft_id id);
-    /* The streams in both directions were closed by the side of `id`, and a new dial was refused:
-     * its process has probably ended. Called once per such outage. */
+    /* Peer `id` has closed the streams in both directions, and a new dial was refused, so the
+     * peer's process has probably ended. Called once per such outage. */
     void (*on_refused)(void *arg, raft_id id);
     /* Peer `id` answered 403 or 410: this member was removed from the cluster. Once per peer. */
     void (*on_removed)(void *arg, raft_id id);
@@ -75,8 +75,9 @@ struct peer_handler {
     /* Gives a request for a path outside /raft (peer/exchange.h), unknown paths included. `req`
      * stays valid until peer_exchange_respond(), which must follow. */
     void (*on_request)(void *arg, struct peer_exchange *x, const struct http1_request *req);
-    /* A stream on which `id` takes marked proposals has opened or closed. An owner with this
-     * callback makes the same promise to its peers (doc/decisions/repeated-proposals.md). */
+    /* A stream has opened or closed on which peer `id` promises to append a marked proposal only in
+     * the marked term, and never to forward it. Setting this callback makes the same promise to all
+     * peers (doc/decisions/repeated-proposals.md). */
     void (*on_promise)(void *arg, raft_id id, bool open);
 };
 
@@ -102,7 +103,7 @@ struct peer_opts {
     size_t listener_count;
     struct tls_context *dial_tls;   /* for https and unixs URLs; may be NULL */
     const struct sock_addr *source; /* the local address of dials; NULL: any */
-    bool needs_clocks;              /* peer_wall_ns() is to work as soon as a peer is active */
+    bool needs_clocks;              /* make peer_wall_ns() work as soon as a peer is active */
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);
@@ -161,20 +162,26 @@ uint64_t peer_foreign_since_ns(struct peer_transport *t, raft_id id);
  * at the next probe, within seconds. Returns false if the peer has not answered a probe yet. */
 bool peer_wall_ns(struct peer_transport *t, raft_id id, int64_t *out);
 
-/* Writes the URL to which posts for a peer or a remote go now. Returns false if it has none. */
+/* Writes the URL that POST requests to the peer or remote `id` currently use. Returns false if no
+ * URL is known. */
 bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap);
-/* Moves those posts on to the next URL, unless they have left the borrowed `url` already. */
+/* Switches the POST requests for `id` to the next URL, unless the current URL already differs from
+ * the failed `url`. Borrows `url` for the call. */
 void peer_url_failed(struct peer_transport *t, raft_id id, const char *url);
 
 /* --- messages --------------------------------------------------------------------------------- */
 
-/* Queues messages, in order per peer and stream. Always takes their contents, which must come from
- * peer_opts.alloc, and leaves them empty; the array stays the caller's. Not for MsgSnap. A message
- * to an unknown ID is dropped; one that meets a full queue or a lack of memory is dropped too, and
- * in the first case on_unreachable is called. Small messages may be written to the socket by this
- * call, which does not block. A MsgProp with a `log_term` is marked: it is written to a stream
- * with the promise, or else dropped. A marked MsgHeartbeatResp for a peer that has promised takes
- * the stream of entries, where it does not wait behind proposals. */
+/* Queues messages, in order per peer and stream. Always takes the contents of the messages, which
+ * must come from peer_opts.alloc, and leaves the messages empty; the array stays the caller's. Not
+ * for MsgSnap. The call may write small messages to the socket, but does not block.
+ *
+ * A message is dropped if the ID is unknown, memory runs out, or a queue is full. on_unreachable
+ * reports a full queue of a peer, but not an overflow of the shared queue to the peer thread.
+ *
+ * A MsgProp with a `log_term` is marked (see on_promise). A marked MsgProp is written only to a
+ * stream with the promise, and is otherwise dropped, because a forwarded copy could commit twice. A
+ * marked MsgHeartbeatResp for a peer that has promised uses the stream of entries, so that the
+ * response does not wait behind proposals. */
 void peer_send(struct peer_transport *t, struct raft_message *messages, size_t count);
 
 /* Frees a batch and whatever its messages still hold; the owner may have moved entries out of a

@@ -1,4 +1,7 @@
-/* The control loop, on the main thread: signals, accept, ticks, start and stop. */
+/* The control loop handles signals, accepts connections, sends ticks, and starts and stops the
+ * member.
+ *
+ * Thread: the main thread, unless a comment says otherwise. */
 #ifndef SERVER_CONTROL_H
 #define SERVER_CONTROL_H
 
@@ -26,19 +29,21 @@ enum server_phase {
 /* Scheduled work; see maintenance.c. */
 struct upkeep {
     struct maintenance_compaction compaction;
-    int64_t compact_rev, compact_start_ns; /* of the compaction in flight; 0: there is none */
+    /* The revision and start time of the compaction in flight; 0 without a compaction. */
+    int64_t compact_rev, compact_start_ns;
     struct maintenance_reclaim reclaim;
     struct rpc_wait compact, defragment, disarm;
 };
 
-/* The WAL segments that stay for an archiver (purge.c). Positions are a segment's number plus 1. */
+/* Tracks which WAL segments are kept because an archiver has not copied them yet (purge.c). A
+ * position is a segment's number plus 1. */
 struct archiver {
-    bool follows;      /* at the last tick */
-    uint64_t position; /* when it was last seen; 0: never */
+    bool follows;      /* an archiver was present at the last tick */
+    uint64_t position; /* the archiver's last reported position; 0: none yet */
     uint64_t seen_ns;
-    uint64_t harmless_ns;      /* when there last was space, or no segment was kept */
-    _Atomic uint64_t granted;  /* the position from which segments stay; 0: none do */
-    _Atomic uint64_t kept_for; /* `granted` at the last purge, if that kept any; otherwise 0 */
+    uint64_t harmless_ns;      /* when space last sufficed, or no segment was kept */
+    _Atomic uint64_t granted;  /* segments are kept from this position on; 0: none are */
+    _Atomic uint64_t kept_for; /* `granted` at the last purge; 0 if that kept no segment */
 };
 
 struct control {
@@ -48,47 +53,55 @@ struct control {
     atomic_bool arm_queued;
     _Atomic int64_t deadline_ns;
     struct loop_timer *pause_timer;      /* --compaction-sleep-interval */
-    struct compact_item *compact_paused; /* waits for it */
+    struct compact_item *compact_paused; /* waits for `pause_timer` */
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
     struct upkeep upkeep;
     struct pulse pulse; /* for an archiver; see pulse.c */
     struct archiver archiver;
     struct rpc_wait pulse_read;
-    int64_t pulse_read_ms; /* when that began; 0: none is in flight */
-    struct work purge;     /* of old .snap files */
-    atomic_bool purging;   /* a worker has `purge` */
+    int64_t pulse_read_ms; /* when `pulse_read` began; 0: no read is in flight */
+    struct work purge;     /* removes old .snap files and WAL segments */
+    atomic_bool purging;   /* a worker has `purge` queued or running */
     atomic_bool wal_kept;  /* segments beyond --max-wals were kept for a member */
     uint64_t purge_due_ns;
     _Atomic int64_t stalled_ns; /* health_stall.longest_ns at the last tick */
     struct signals *signals;
     struct task ready_task, stopped_task, fatal_task;
-    atomic_bool
-        published;       /* clients are served once the initial corruption check has passed, too */
-    bool said_ready;     /* in the log output */
-    uint64_t removed_ns; /* when it learnt of its removal; 0: it has not */
-    bool removal_logged; /* it has said why it still runs */
+    /* The member has published its attributes through raft. Serving clients also waits for the
+     * initial corruption check. */
+    atomic_bool published;
+    bool said_ready;     /* the ready message has been logged */
+    uint64_t removed_ns; /* when the member learnt of its removal; 0: not removed */
+    bool removal_logged; /* the reason for running after removal has been logged */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */
-    uint64_t stop_start_ns; /* of the phase DRAINING or STOPPING */
-    bool idle_closed;       /* draining: connections without a call were told to go */
-    bool abandoned;         /* the store could not commit in time: everything is left as it is */
+    uint64_t stop_start_ns; /* when the phase DRAINING or STOPPING began */
+    bool idle_closed;       /* idle connections have been closed during the drain */
+    /* The stop skips server__take_down(), for example because the store could not commit in
+     * time. */
+    bool abandoned;
 };
 
-/* Lets each io thread call `fn` for its connections. Any thread. */
+/* Makes each I/O thread call `fn` with its set of connections. Does not wait. Any thread. */
 void server__call_io(struct server *s, void (*fn)(struct conn_set *set));
 /* Prepares the control loop's side of a stop. Errors: E_NOMEM. */
 int server__stop_init(struct server *s);
+/* Handles a signal; `arg` is the server. SIGHUP reloads the certificates, and SIGUSR1 toggles the
+ * log level. Any other signal begins a stop, or skips the current phase of a stop. */
 void server__on_signal(void *arg, int signum);
-/* Stops a member that was removed from the cluster, or must rejoin it. At each tick. */
+/* Stops a member that was removed from the cluster or must rejoin. Called at each tick. */
 void server__removal_tick(struct server *s);
-/* Shows an archiver that the member is current. At each tick. */
+/* Starts a linearizable read if an archiver is present, and then publishes the applied index to the
+ * archiver (os/pulse.h). Called at each tick. */
 void server__pulse_tick(struct server *s);
-/* Removes old files when that is due. At each tick. */
+/* Starts a worker that removes old files, if a purge is due. Called at each tick. */
 void server__purge_tick(struct server *s);
-/* Removes the WAL segments that neither --max-wals nor a member that is away keeps. A worker. */
+/* Removes the WAL segments that are not kept for --max-wals, an absent member or an archiver.
+ * Blocks. A worker or the WAL thread. */
 void server__purge_wal(struct server *s);
-/* Ends all threads and frees everything that start() made, from whatever point it reached. False when something did not
- * come home: all threads have ended, and the memory is left as it is. */
+/* Joins all threads and frees everything that the start has created, also after a failed start.
+ * Returns false if some task has not finished; the memory is then not freed, because the task may
+ * still refer to it. */
 bool server__take_down(struct server *s);
 
 #endif

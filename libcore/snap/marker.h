@@ -1,9 +1,11 @@
-/* Markers: the small files that we add to DATADIR/member (doc/formats/snap.md). The table in
- * snap_marker.c has their names, their durability and what removes them. Their contents are their
- * users' business.
+/* Markers are the small files that this implementation adds to DATADIR/member
+ * (doc/formats/snap.md). The table in snap_marker.c lists each marker's name, durability, and the
+ * events that remove it. The header named beside each marker below defines the content.
  *
- * `member_dir` is that directory. The functions borrow their arguments, and block. Any thread, but
- * one at a time for each marker. Errors: those of the disk, with the path in `em`. */
+ * `member_dir` is the path of DATADIR/member. The functions borrow their arguments, and block.
+ *
+ * Thread: any, but only one at a time for each marker.
+ * Errors: those of the disk, with the path in `em`. */
 #ifndef SNAP_MARKER_H
 #define SNAP_MARKER_H
 
@@ -24,33 +26,34 @@ enum snap_marker {
     SNAP_MARKERS
 };
 
-/* Events that make several markers false at once. */
+/* Events after which several markers are out of date. */
 enum snap_marker_event {
-    SNAP_AT_CONVERSION = 1, /* the store comes from upstream or goes to it, which ignores markers */
+    SNAP_AT_CONVERSION = 1, /* a conversion from or to upstream, which does not update markers */
     SNAP_AT_NEW_WAL = 2     /* a member starts whose WAL has never had a leader */
 };
 
 /* Returns the file's name, in static storage. */
 const char *snap_marker_name(enum snap_marker m);
 
-/* Returns false also if that cannot be told. */
+/* Returns true if the marker exists, and false if it is missing or the check fails. */
 bool snap_marker_exists(const struct disk *d, const char *member_dir, enum snap_marker m);
 
-/* Reads up to `cap` bytes, and returns how many. Errors: also E_NOENT, without a message. */
+/* Reads up to `cap` bytes, and returns the number read. Errors: also E_NOENT, without a message. */
 int snap_marker_read(const struct disk *d, const char *member_dir, enum snap_marker m, void *out,
                      size_t cap, struct errmsg *em);
 
-/* Creates or replaces the marker atomically, with the owner of its directory. After an error it is
- * the old one or the new one. A marker that is not durable may be torn by a power loss, and is
- * overwritten in place on a full disk. */
+/* Creates or replaces the marker atomically, with the same owner as `member_dir`. After an error,
+ * the file has either the old or the new content. A marker that is not durable is not synced, and
+ * is overwritten in place on a full disk, so its reader must detect torn content. */
 int snap_marker_write(const struct disk *d, const char *member_dir, enum snap_marker m,
                       struct bytes content, struct errmsg *em);
 
-/* Removes the marker, if it exists. That is durable for every marker. */
+/* Removes the marker, if it exists. The removal is synced, even for a marker that is not
+ * durable. */
 int snap_marker_remove(const struct disk *d, const char *member_dir, enum snap_marker m,
                        struct errmsg *em);
 
-/* Likewise for all markers that `event` ends. */
+/* Removes all markers that `event` makes out of date, and stops at the first error. */
 int snap_markers_end(const struct disk *d, const char *member_dir, enum snap_marker_event event,
                      struct errmsg *em);
 
