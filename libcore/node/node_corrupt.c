@@ -20,8 +20,8 @@ const struct node_hash *node_hash_mismatch(const struct node_hash *own,
     return NULL;
 }
 
-enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_hash *peers,
-                                size_t count, bool sole_voter)
+enum node_agreement node_hash_agreement(const struct node_hash *own, const struct node_hash *peers,
+                                        size_t count, bool sole_voter)
 {
     size_t equal = 1;
     size_t different = 0;
@@ -30,8 +30,8 @@ enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_h
         if (!comparable(own, &peers[i])) continue;
         ++*(peers[i].answer.hash == own->answer.hash ? &equal : &different);
     }
-    if (equal <= different) return NODE_VOUCH_NO;
-    return equal > 1 || sole_voter ? NODE_VOUCH_YES : NODE_VOUCH_UNKNOWN;
+    if (equal <= different) return NODE_HASH_DIFFERS;
+    return equal > 1 || sole_voter ? NODE_HASH_AGREES : NODE_HASH_UNKNOWN;
 }
 
 /* Item `count` stands for the leader. */

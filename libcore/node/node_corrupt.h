@@ -16,12 +16,12 @@ struct node_hash {
 const struct node_hash *node_hash_mismatch(const struct node_hash *own,
                                            const struct node_hash *peers, size_t count);
 
-enum node_vouch { NODE_VOUCH_YES, NODE_VOUCH_NO, NODE_VOUCH_UNKNOWN };
+enum node_agreement { NODE_HASH_AGREES, NODE_HASH_DIFFERS, NODE_HASH_UNKNOWN };
 
 /* Before a store gets checksums: do most of the comparable hashes, `own` included, equal `own`?
  * Without any other, only a sole voter's data counts as right. */
-enum node_vouch node_hash_vouch(const struct node_hash *own, const struct node_hash *peers,
-                                size_t count, bool sole_voter);
+enum node_agreement node_hash_agreement(const struct node_hash *own, const struct node_hash *peers,
+                                        size_t count, bool sole_voter);
 
 /* The leader's periodic check. `own` was taken before the peers' hashes and `later` after them and
  * after a linearizable read. Fills `blamed` as node_compact_verdict() does, and returns how

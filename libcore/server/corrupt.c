@@ -108,14 +108,14 @@ static void gather(struct server *s, struct hashes *h)
     membership_unref(members);
 }
 
-int server__compare_hashes(struct server *s, enum node_vouch *out)
+int server__compare_hashes(struct server *s, enum node_agreement *out)
 {
     enum { SLOWER_PEER = 10, NS_PER_MS = 1000000 };
     struct membership *members = s->face.member.members(s);
     const bool alone = membership_count(members) == 1;
     const size_t voters = membership_voter_count(members);
     membership_unref(members);
-    *out = NODE_VOUCH_YES;
+    *out = NODE_HASH_AGREES;
     if (alone) return 0;
     struct hashes h = {.count = 0};
     uint64_t start_ns = s->clock.mono_ns(s->clock.arg);
@@ -124,8 +124,8 @@ int server__compare_hashes(struct server *s, enum node_vouch *out)
     uint64_t took_ms = (s->clock.mono_ns(s->clock.arg) - start_ns) / NS_PER_MS;
     h.timeout_ms = server__timeout_ms(s) + SLOWER_PEER * took_ms;
     gather(s, &h);
-    *out =
-        node_hash_vouch(&h.own, h.peers, h.count, voters == 1 && !atomic_load(&s->status.learner));
+    *out = node_hash_agreement(&h.own, h.peers, h.count,
+                               voters == 1 && !atomic_load(&s->status.learner));
     return 0;
 }
 
@@ -150,7 +150,7 @@ static void check_initial(void *arg)
     if (server__hash_kv(s, 0, &h.own.answer) == 0) gather(s, &h);
     const struct node_hash *other = node_hash_mismatch(&h.own, h.peers, h.count);
     /* No report has come, so a peer that differs from the rest may be known to have diverged. */
-    if (other != NULL && node_hash_vouch(&h.own, h.peers, h.count, false) == NODE_VOUCH_YES) {
+    if (other != NULL && node_hash_agreement(&h.own, h.peers, h.count, false) == NODE_HASH_AGREES) {
         LOG(s->log, LOG_WARN, "a peer's hash differs from that of most members",
             LOGF_HEX("remote-peer-id", other->member_id));
     } else if (other != NULL) {

@@ -28,7 +28,7 @@ void server__corrupt_tick(struct server *s);
 int server__hash_kv(struct server *s, int64_t revision, struct mvcc_hash_answer *out);
 
 /* Compares this member's hash with those of the others, blocking. Errors: as server__hash_kv(). */
-int server__compare_hashes(struct server *s, enum node_vouch *out);
+int server__compare_hashes(struct server *s, enum node_agreement *out);
 
 /* Returns true unless the member is damaged or diverged, so its hash would mislead. Any thread. */
 bool server__is_sound(struct server *s);

@@ -77,7 +77,7 @@ void server__store_damaged(void *tables, const char *what)
 
 static int compare_with_peers(struct server *s, struct errmsg *em)
 {
-    enum node_vouch agreement = NODE_VOUCH_UNKNOWN;
+    enum node_agreement agreement = NODE_HASH_UNKNOWN;
     int rc = server__await(s, RPC_ASK_READ, NULL, 0);
     if (rc == 0) rc = server__compare_hashes(s, &agreement);
     if (rc < 0) {
@@ -85,9 +85,9 @@ static int compare_with_peers(struct server *s, struct errmsg *em)
         return rc;
     }
     switch (agreement) {
-    case NODE_VOUCH_YES: return 0;
-    case NODE_VOUCH_UNKNOWN: errmsg_set(em, "no other member has a hash to compare with"); break;
-    case NODE_VOUCH_NO:
+    case NODE_HASH_AGREES: return 0;
+    case NODE_HASH_UNKNOWN: errmsg_set(em, "no other member has a hash to compare with"); break;
+    case NODE_HASH_DIFFERS:
         errmsg_set(em, "this member's hash differs from that of others; compare `etcd-ctl endpoint "
                        "hashkv --cluster`, then replace the member that differs");
         break;

@@ -52,7 +52,7 @@ static void step_answer(struct host *h, struct job *job)
             membership_find(apply_members(node_apply_core(peer->p->apply)), h->id);
         answer = health_id_has_run(listed, listed != NULL, h->id) ? HEALTH_HAS_RUN
                                                                   : HEALTH_HAS_NOT_RUN;
-        h->sim->counts[COUNT_VOUCHERS]++;
+        h->sim->counts[COUNT_BLANK_QUERIES]++;
     }
     node_raft_answer(h->p->raft, peer->id, answer);
 }

@@ -161,7 +161,7 @@ static void an_added_member_joins_without_a_leader(void **state)
     assert_true(step.action == HEALTH_LOBBY_JOIN && step.member.id == NEW_ID && step.peer == 1);
 }
 
-static void the_only_voter_vouches_for_an_addition_to_a_long_list(void **state)
+static void the_only_voter_confirms_an_addition_to_a_long_list(void **state)
 {
     struct health_rejoin_answer added = {
         .verdict = HEALTH_REJOIN_FOLLOWS, .listed = {NEW_ID, true}, .other_voters = 4};
@@ -226,7 +226,7 @@ int main(void)
         CASE(other_flags_explain_only_a_founding_that_waits),
         CASE(any_member_can_veto_an_id_that_has_run),
         CASE(an_added_member_joins_without_a_leader),
-        CASE(the_only_voter_vouches_for_an_addition_to_a_long_list),
+        CASE(the_only_voter_confirms_an_addition_to_a_long_list),
         CASE(a_restored_member_is_joined_if_all_answer_and_none_has_voted),
         CASE(a_removed_id_returns_only_in_place_of_its_successor),
         CASE(a_reason_is_logged_when_it_changes_and_twice_a_minute)};

@@ -134,17 +134,17 @@ static void a_change_must_leave_a_connected_quorum(void **state)
     membership_unref(m);
 }
 
-static void only_a_majority_of_hashes_vouches_for_a_store(void **state)
+static void only_a_majority_of_hashes_confirms_a_store(void **state)
 {
     const struct node_hash own = {1, {.hash = 7, .compact_rev = 5}};
     const struct node_hash peers[] = {{2, {.hash = 7, .compact_rev = 4}},
                                       {3, {.hash = 8, .compact_rev = 5}},
                                       {4, {.hash = 7, .compact_rev = 5}}};
-    assert_int_equal(node_hash_vouch(&own, NULL, 0, true), NODE_VOUCH_YES);
-    assert_int_equal(node_hash_vouch(&own, peers, 1, false), NODE_VOUCH_UNKNOWN);
-    assert_int_equal(node_hash_vouch(&own, peers, 2, false), NODE_VOUCH_NO);
-    assert_int_equal(node_hash_vouch(&own, peers, 2, true), NODE_VOUCH_NO);
-    assert_int_equal(node_hash_vouch(&own, peers, 3, false), NODE_VOUCH_YES);
+    assert_int_equal(node_hash_agreement(&own, NULL, 0, true), NODE_HASH_AGREES);
+    assert_int_equal(node_hash_agreement(&own, peers, 1, false), NODE_HASH_UNKNOWN);
+    assert_int_equal(node_hash_agreement(&own, peers, 2, false), NODE_HASH_DIFFERS);
+    assert_int_equal(node_hash_agreement(&own, peers, 2, true), NODE_HASH_DIFFERS);
+    assert_int_equal(node_hash_agreement(&own, peers, 3, false), NODE_HASH_AGREES);
 }
 
 int main(void)
@@ -154,7 +154,7 @@ int main(void)
         cmocka_unit_test(a_downgrade_goes_one_minor_version_down_once),
         cmocka_unit_test(the_periodic_check_blames_the_member_that_cannot_be_right),
         cmocka_unit_test(the_compaction_check_blames_the_minority),
-        cmocka_unit_test(only_a_majority_of_hashes_vouches_for_a_store),
+        cmocka_unit_test(only_a_majority_of_hashes_confirms_a_store),
         cmocka_unit_test(a_change_must_leave_a_connected_quorum),
     };
     return cmocka_run_group_tests_name("node verdicts", tests, NULL, NULL);
