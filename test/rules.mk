@@ -125,7 +125,7 @@ units-busy: asan-busy
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
 # The target asan-NAME builds the files in asan-NAME_FILES; asan-gate those that `make check` needs.
 ASAN_TARGETS := asan-programs asan-planted asan-server asan-ctl asan-units asan-busy asan-replays \
-    asan-gate
+    asan-llhttp asan-gate
 asan-programs_FILES = $(PROGRAMS:%=$(ASAN_B)/bin/%)
 asan-planted_FILES = $(ASAN_B)/test/lib/programs/planted
 asan-server_FILES = $(ASAN_B)/bin/etcd-server
@@ -304,6 +304,34 @@ asan_JOBS = $(ASAN_UNITS:%=asan=%) \
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
 	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster sim/stories upstream/raft/raft_data)
+
+# The tests of HTTP/1.1 on Debian 13's llhttp. Only http1 knows its parser, so its objects are
+# compiled again, and linked before those of the library.
+LONG_PARTS += llhttp
+LONG_PACKAGES += debian-archive-keyring
+LLHTTP_B := $(ASAN_B)-llhttp
+LLHTTP_ROOT := build/foreign/llhttp
+LLHTTP_O := $(patsubst %.c,$(LLHTTP_B)/%.o,$(wildcard libcore/http1/*.c))
+LLHTTP_UNITS := $(patsubst %.c,$(LLHTTP_B)/%,$(wildcard \
+    $(patsubst %,test/unit/%/test_*.c,http1 peer v2) test/unit/server/test_conn.c))
+llhttp_NEEDS = asan-llhttp
+llhttp_JOBS = $(LLHTTP_UNITS:%=llhttp=%) \
+    $(foreach f,api http1,llhttp="LONG= CASE=$(f) REPLAYS=$(LLHTTP_B)/test/fuzz test/fuzz/run") \
+    $(foreach s,gateway v2,llhttp="LONG= $(subst $(ASAN_B),$(LLHTTP_B),$(ASAN_ENV)) $($(s)_DIR)/run")
+asan-llhttp_FILES = $(LLHTTP_UNITS) $(PROGRAMS:%=$(LLHTTP_B)/bin/%) \
+    $(addprefix $(LLHTTP_B)/test/fuzz/fuzz_,api http1 http1_client)
+$(LLHTTP_ROOT)/usr/include/llhttp.h:
+	@python3 test/lib/foreign.py trixie libllhttp-dev $(LLHTTP_ROOT)
+$(LLHTTP_O): $(LLHTTP_B)/%.o: %.c $(B)/%.o $(LLHTTP_ROOT)/usr/include/llhttp.h
+	@mkdir -p $(@D)
+	@$(CC) $(CFLAGS_ALL) -DHTTP1_LLHTTP=1 -isystem $(LLHTTP_ROOT)/usr/include -c -o $@ $<
+$(asan-llhttp_FILES): $(LLHTTP_O) $(B)/libcore.a
+	@mkdir -p $(@D)
+	@$(CC) $(LDFLAGS_ALL) -o $@ $(filter %.o,$^) $(B)/libcore.a \
+	    $(LLHTTP_ROOT)/usr/lib/*/libllhttp.a $(filter-out -lhttp_parser,$(PKG_LIBS)) $(TEST_LIBS)
+$(foreach p,$(PROGRAMS),$(eval $(LLHTTP_B)/bin/$(p): $(call program_objs,$(p)) $(B)/test/lib/linked/traced.o))
+$(foreach t,$(filter $(LLHTTP_B)/test/%,$(asan-llhttp_FILES)),$(eval $(t): $(t:$(LLHTTP_B)/%=$(B)/%.o) \
+    $(TESTLIB_O) $(if $(findstring /fuzz/,$(t)),$(B)/test/fuzz/replay.o)))
 
 # The timing cases of a suite form the part SUITE-timing. With CASE, a suite runs the matching cases
 # of every kind instead.

@@ -1,6 +1,8 @@
 """Debian packages that the tests run but must not install, unpacked below build/foreign.
 
 Some of them enable a service, and Debian's etcd-client conflicts with our own package of the tools.
+
+As a program, it unpacks one package of another release: foreign.py RELEASE PACKAGE DIRECTORY
 """
 import fcntl
 import glob
@@ -8,11 +10,13 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 
 from harness import ROOT, Skip
 
 TOP = os.path.join(ROOT, "build/foreign")
+KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 
 def apt(*arguments, cwd=None):
@@ -59,6 +63,28 @@ def unpacked(*packages):
     return root
 
 
+def mirror():
+    return os.environ.get("DEBIAN_MIRROR") or apt(
+        "indextargets", "--format", "$(REPO_URI)", "Label: Debian").stdout.split()[0]
+
+
+def unpack_from(release, package, root):
+    """Unpacks the package without its dependencies. The system's lists are left alone."""
+    with tempfile.TemporaryDirectory() as folder:
+        os.makedirs(f"{folder}/lists/partial")
+        with open(f"{folder}/sources.list", "w") as sources:
+            print(f"deb [signed-by={KEYRING}] {mirror()} {release} main", file=sources)
+        options = (f"-oDir::Etc::SourceList={folder}/sources.list", "-oDir::Etc::SourceParts=-",
+                   f"-oDir::State::Lists={folder}/lists", f"-oDir::Cache={folder}",
+                   "-oDir::State::Status=/dev/null")
+        for command in (["update", "--error-on=any"], ["download", package]):
+            done = apt(*options, *command, cwd=folder)
+            if done.returncode != 0:
+                raise AssertionError(f"cannot download {package} of {release}:\n{done.stderr}")
+        os.makedirs(root, exist_ok=True)
+        subprocess.run(["dpkg-deb", "--extract", *glob.glob(f"{folder}/*.deb"), root], check=True)
+
+
 def environment(root):
     """Returns the variables with which the programs below `root` find their libraries."""
     libraries = glob.glob(f"{root}/usr/lib/*-linux-gnu") + glob.glob(f"{root}/lib/*-linux-gnu")
@@ -77,3 +103,7 @@ def debians_etcd():
     if version != "3.4.23":
         raise Skip(f"needs Debian 12's etcd 3.4.23, and this system's package has {version}")
     return program
+
+
+if __name__ == "__main__":
+    unpack_from(*sys.argv[1:])

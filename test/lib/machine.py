@@ -10,6 +10,7 @@ import subprocess
 
 import harness
 from builds import CACHE, Background, call, read, write
+from foreign import mirror
 from harness import DEADLINE_S, Skip, until
 
 ENVIRONMENT = ["env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root",
@@ -28,11 +29,6 @@ DOMAIN = "etcd.test"
 def needs_root():
     if subprocess.run([*UNSHARE, "--net", "true"], capture_output=True).returncode != 0:
         raise Skip("needs root that may mount")
-
-
-def mirror():
-    return os.environ.get("DEBIAN_MIRROR") or call(
-        "apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()[0]
 
 
 def bootstrap(suite):
