@@ -151,22 +151,44 @@ static void probes_and_oversized_bodies_do_not_reach_the_owner(void **state)
     assert_string_equal(o.body, "404 page not found\n");
 }
 
-/* Gives a socket that has sent a little more than half of what all bodies may hold together. */
-static int send_unfinished_body(const struct member *to)
+#define FIELDS                                                                                     \
+    "Host: a\r\nX-Server-Version: 3.7.1\r\nX-Min-Cluster-Version: 3.0.0\r\n"                       \
+    "X-Etcd-Cluster-Id: c1\r\n"
+#define LONG_POST "POST /raft HTTP/1.1\r\n" FIELDS "Content-Length: 200000000\r\n\r\n"
+
+/* Gives a socket that has sent `head`, and at least `body_bytes` after it. */
+static int send_request(const struct member *to, const char *head, size_t body_bytes)
 {
-    static const char HEAD[] = "POST /raft HTTP/1.1\r\nHost: a\r\nX-Server-Version: 3.7.1\r\n"
-                               "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-Id: c1\r\n"
-                               "Content-Length: 100000000\r\n\r\n";
     static const uint8_t block[1 << 20];
     struct sock_addr addrs[SOCK_ADDRS_MAX];
     size_t count = 0;
     assert_int_equal(sock_resolve(to->url + strlen("http://"), addrs, &count, NULL), 0);
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(fd, (struct sockaddr *)&addrs[0].storage, addrs[0].len), 0);
-    assert_int_equal(send(fd, HEAD, strlen(HEAD), 0), strlen(HEAD));
-    for (size_t sent = 0; sent <= PEER_BODIES_BYTES_MAX / 2; sent += sizeof block)
+    assert_int_equal(send(fd, head, strlen(head), 0), strlen(head));
+    for (size_t sent = 0; sent < body_bytes; sent += sizeof block)
         (void)send(fd, block, sizeof block, MSG_NOSIGNAL);
     return fd;
+}
+
+/* Takes the socket. */
+static void expect_status(int fd, const char *status)
+{
+    char line[sizeof "HTTP/1.1 200"] = "";
+    assert_int_equal(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, PATIENCE_MS), 1);
+    assert_int_equal(recv(fd, line, sizeof line - 1, MSG_WAITALL), sizeof line - 1);
+    assert_string_equal(line + strlen("HTTP/1.1 "), status);
+    sock_close(fd);
+}
+
+static void a_stream_without_chunks_and_an_endless_message_are_refused(void **state)
+{
+    static const char STREAM[] = "GET /raft/stream/message/2 HTTP/1.0\r\n" FIELDS
+                                 "X-Raft-To: 1\r\n\r\n";
+    struct pair *p = *state;
+    pair_connect(p);
+    expect_status(send_request(&p->a, STREAM, 0), "505");
+    expect_status(send_request(&p->a, LONG_POST, PEER_BODIES_BYTES_MAX + 1), "400");
 }
 
 static void a_connection_is_closed_when_unfinished_bodies_hold_too_much(void **state)
@@ -174,8 +196,10 @@ static void a_connection_is_closed_when_unfinished_bodies_hold_too_much(void **s
     const struct pair *p = *state;
     struct pollfd senders[2];
     char byte = 0;
-    for (size_t i = 0; i < 2; i++)
-        senders[i] = (struct pollfd){.fd = send_unfinished_body(&p->a), .events = POLLIN};
+    for (size_t i = 0; i < 2; i++) {
+        const int fd = send_request(&p->a, LONG_POST, PEER_BODIES_BYTES_MAX / 2 + 1);
+        senders[i] = (struct pollfd){.fd = fd, .events = POLLIN};
+    }
     assert_int_equal(poll(senders, 2, PATIENCE_MS), 1);
     assert_true(recv(senders[senders[0].revents == 0].fd, &byte, 1, 0) <= 0);
     sock_close(senders[0].fd);
@@ -259,6 +283,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         PAIR_CASE(each_refusal_has_its_status_and_text),
         PAIR_CASE(probes_and_oversized_bodies_do_not_reach_the_owner),
+        PAIR_CASE(a_stream_without_chunks_and_an_endless_message_are_refused),
         PAIR_CASE(a_connection_is_closed_when_unfinished_bodies_hold_too_much),
         PAIR_CASE(more_requests_than_connections_each_complete_once),
         PAIR_CASE(a_request_without_a_response_times_out),

@@ -208,6 +208,13 @@ static void a_write_that_raft_has_had_is_not_repeated(void **state)
     assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
 }
 
+static void a_list_of_leases_ends_when_the_member_stops(void **state)
+{
+    const struct call *c = start("/etcdserverpb.Lease/LeaseLeases", GO, "");
+    answer(E_STOPPED);
+    assert_string_equal(c->text, err_text(E_STOPPED));
+}
+
 static void other_clients_do_not_move(void **state)
 {
     isolate(ISOLATED);
@@ -488,6 +495,7 @@ int main(void)
         CASE(a_refusal_is_held),
         CASE(a_held_call_is_served_when_the_isolation_ends),
         CASE(a_write_that_raft_has_had_is_not_repeated),
+        CASE(a_list_of_leases_ends_when_the_member_stops),
         CASE(other_clients_do_not_move),
         CASE(a_call_that_keeps_coming_back_waits_here),
         CASE(a_slow_member_holds_only_the_first_try_of_a_client_with_one_endpoint),

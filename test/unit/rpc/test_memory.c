@@ -66,6 +66,9 @@ struct world {
     struct rpc_member member;
     struct rpc_job_times times;
     struct rpc_health_counts health;
+    _Atomic int shed;
+    _Atomic uint64_t sheds;
+    unsigned readings_to_limit; /* of the clock, until the memory limit is reached; 0: never */
     struct wire wire;
     struct told told;
 };
@@ -74,7 +77,8 @@ struct world {
 
 static uint64_t mono_ns(void *arg)
 {
-    (void)arg;
+    struct world *w = arg;
+    if (w->readings_to_limit > 0 && --w->readings_to_limit == 0) w->shed = RPC_SHED_LARGE;
     return 1;
 }
 
@@ -212,7 +216,7 @@ static void ask(struct world *w, const struct request *r)
 
 static void make_member(struct world *w)
 {
-    w->clock = (struct clock){.mono_ns = mono_ns, .wall_ns = wall_ns};
+    w->clock = (struct clock){.arg = w, .mono_ns = mono_ns, .wall_ns = wall_ns};
     w->member = (struct rpc_member){.arg = w,
                                     .cluster_id = 5,
                                     .member_id = SELF,
@@ -221,6 +225,8 @@ static void make_member(struct world *w)
                                     .clock = &w->clock,
                                     .times = &w->times,
                                     .health = &w->health,
+                                    .shed = &w->shed,
+                                    .sheds = &w->sheds,
                                     .request_bytes_max = 1 << 20,
                                     .txn_ops_max = 128,
                                     .next_request_id = next_request_id,
@@ -295,10 +301,35 @@ static void an_answer_is_whole_or_an_error(void **state)
     }
 }
 
+/* Both calls open a watch of their own, which may be refused as a stream or as a watcher. */
+static void a_wait_ends_if_the_memory_limit_refuses_its_watch(void **state)
+{
+    static const char HOLDER[] = "\x08\x01\x22\x05\x0a\x03l/1";
+    static const struct request WAITS[] = {
+        REQUEST("/v3lockpb.Lock/Lock", GRPC_UNARY, "\x0a\x01l\x10\x07"),
+        REQUEST("/v3electionpb.Election/Observe", GRPC_SERVER_STREAM, "\x0a\x01l")};
+    static struct world w;
+    for (const struct request *r = WAITS; r < WAITS + sizeof WAITS / sizeof *WAITS; r++) {
+        bool reached = true;
+        for (unsigned n = 1; reached; n++) {
+            begin(&w, r);
+            apply_result_free(applied(&w, bytes_str(HOLDER)));
+            w.readings_to_limit = n;
+            ask(&w, r);
+            reached = w.readings_to_limit == 0;
+            assert_true(n > 1 || w.told.over);
+            assert_int_equal(w.told.over, w.sheds > 0);
+            assert_int_equal(w.told.over, w.told.code != GRPC_OK);
+            end(&w);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_is_whole_or_an_error),
+        cmocka_unit_test(a_wait_ends_if_the_memory_limit_refuses_its_watch),
     };
     return cmocka_run_group_tests_name("rpc_memory", tests, NULL, NULL);
 }

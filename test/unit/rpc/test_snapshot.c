@@ -5,6 +5,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "os/clock.h"
 #include "os/sha256.h"
+#include "rpc/rpc_local.h"
 #include "simdisk.h"
 #include "wire.h"
 
@@ -282,6 +283,34 @@ static void a_client_that_does_not_read_is_dropped(void **state)
     end(&w);
 }
 
+static void never_read(void *arg)
+{
+    (void)arg;
+}
+
+/* The JSON gateway is such a client. */
+static void a_local_client_that_does_not_read_is_dropped(void **state)
+{
+    (void)state;
+    struct world w;
+    struct rpc_local *call = NULL;
+    struct rpc_piece piece;
+    const struct rpc_local_opts opts = {
+        .method = rpc_method_find("etcdserverpb.Maintenance", "Snapshot"), .on_ready = never_read};
+    begin(&w);
+    assert_int_equal(rpc_local_open(w.wire.thread, &opts, &call), 0);
+    rpc_local_send(call, BYTES_EMPTY);
+    uint64_t deadline = os_clock.mono_ns(os_clock.arg) + UINT64_C(60000000000);
+    while (w.times.snapshots_open > 0 && os_clock.mono_ns(os_clock.arg) < deadline)
+        loop_run_once(w.wire.loop);
+    assert_int_equal(w.store.open_reads, 0);
+    while (rpc_local_read(call, &piece) > 0)
+        continue;
+    assert_int_equal(rpc_local_status(call).code, GRPC_INTERNAL);
+    rpc_local_close(call);
+    end(&w);
+}
+
 static void a_client_that_goes_leaves_nothing(void **state)
 {
     (void)state;
@@ -306,6 +335,7 @@ int main(void)
         cmocka_unit_test(a_store_that_takes_no_reader_is_told),
         cmocka_unit_test(a_client_that_waits_holds_back_the_work),
         cmocka_unit_test(a_client_that_does_not_read_is_dropped),
+        cmocka_unit_test(a_local_client_that_does_not_read_is_dropped),
         cmocka_unit_test(a_client_that_goes_leaves_nothing),
     };
     return cmocka_run_group_tests_name("rpc_snapshot", tests, NULL, NULL);

@@ -32,6 +32,7 @@ def routes(folder):
             ("GET", "/members/hashkv", b'{"revision":9}',
              (400, b"mvcc: required revision is a future revision\n")),
             ("POST", "/leases", b"\xff", (400, b"error unmarshalling request\n")),
+            ("POST", "/leases/internal", b"\xff", (400, b"error unmarshalling request\n")),
             ("POST", "/leases", message((1, 5)), (404, b"lease not found\n")),
             ("POST", "/leases/internal", message((1, message((1, 5)))),
              (404, b"lease not found\n")),

@@ -1,11 +1,15 @@
 """A transaction that waits for pages of the store holds up no client that does not need them."""
 import concurrent.futures
+import contextlib
+import signal
 
+import h2
 from cluster import Cluster
 from emulated import Profile, Volume
-from harness import DEADLINE_S, Member, expect, until
+from harness import DEADLINE_S, Member, expect, expect_in, until
 from page_cache import drop_store
-from raw import Raw, message, one, op_put, op_txn
+from raw import Raw, message, one, op_put, op_txn, txn
+from sample import db, flip, noise
 
 KEYS, KEYS_PER_TXN, VALUE_BYTES = 2000, 100, 8000
 CRAWLING = Profile(20, 1e6, 50)
@@ -14,6 +18,7 @@ NO_VALUE_IS_X = message((1, 3), (2, 3), (3, "k/"), (7, "x"), (64, "k0"))
 SERIALIZABLE, KEYS_ONLY = (7, True), (8, True)  # the latter needs no page of the store
 WRITES = message((2, message((1, "mark"))))
 READS = message((1, message((1, "small"), SERIALIZABLE)))
+CANCELED = 'grpc_server_handled_total{grpc_code="Canceled",grpc_method="%s"'
 
 
 def fill(raw, value_bytes=VALUE_BYTES):
@@ -24,8 +29,8 @@ def fill(raw, value_bytes=VALUE_BYTES):
     raw.put("small", "value")
 
 
-def a_txn_waits_aside(folder, size, operation):
-    """A sole voter reads the rows before it proposes the txn, and others when they apply it."""
+@contextlib.contextmanager
+def on_a_volume(folder, size):
     with Volume(folder) as volume:
         cluster = Cluster(folder, "--io-threads=1", "--store-compression=none", size=size)
         m = cluster[0]
@@ -34,24 +39,72 @@ def a_txn_waits_aside(folder, size, operation):
         with Raw(m.endpoint) as raw:
             fill(raw)
         m.stop()
-        m.start()
+        yield m.start(), volume
+
+
+@contextlib.contextmanager
+def stalled_in(m, volume, begin):
+    """Gives what `begin` returns, once the reads that it has caused wait for the volume."""
+    drop_store(m)
+    volume.limit(CRAWLING)
+    before = volume.counts()
+    try:
+        begun = begin()
+        until(lambda: (volume.counts() - before).reads >= READS_TO_NOTICE, "reads")
+        volume.stall()
+        yield begun
+    finally:
+        volume.heal()
+
+
+def a_txn_waits_aside(folder, size, operation):
+    """A sole voter reads the rows before it proposes the txn, and others when they apply it."""
+    with on_a_volume(folder, size) as (m, volume):
         with (Raw(m.endpoint) as heavy, Raw(m.endpoint) as bystander,
               concurrent.futures.ThreadPoolExecutor(2) as pool):
-            drop_store(m)
-            volume.limit(CRAWLING)
-            before = volume.counts()
-            txn = pool.submit(heavy.txn, [NO_VALUE_IS_X], [operation])
-            try:
-                until(lambda: (volume.counts() - before).reads >= READS_TO_NOTICE, "reads")
-                volume.stall()
+            with stalled_in(m, volume,
+                            lambda: pool.submit(heavy.txn, [NO_VALUE_IS_X], [operation])) as call:
                 asked = pool.submit(bystander.range, "small", b"", SERIALIZABLE, KEYS_ONLY)
                 get = asked.result(DEADLINE_S)
                 expect((get.code, one(get.body, 4)), (0, 1), "the get beside the txn")
-            finally:
-                volume.heal()
-            txn.result()
+            call.result()
             until(lambda: m.ctl("get", "mark", check=False).returncode == 0, "the txn's end")
         expect(m.ctl("get", "mark", "--keys-only").split(), ["mark"] * (operation is WRITES))
+
+
+def a_txn_is_abandoned_aside(folder, size, operation):
+    """Its client leaves and the member begins to stop while a worker holds the txn."""
+    body = txn([NO_VALUE_IS_X], [operation])
+    with on_a_volume(folder, size) as (m, volume):
+        with stalled_in(m, volume, lambda: h2.ask(m, "KV/Txn", body)) as link, link:
+            link.sendall(h2.cancel(1))
+            until(lambda: m.metric(CANCELED % "Txn"), "the end of the call")
+            m.child.send_signal(signal.SIGTERM)
+        expect(m.child.wait(DEADLINE_S), -signal.SIGTERM)
+        expect(m.start().insist("get", "mark", "--keys-only").split(), ["mark"] * (size > 1))
+
+
+def a_watcher_leaves_while_previous_values_are_read(folder):
+    create = message((1, message((1, "k/"), (2, "k0"), (6, True))))
+    with on_a_volume(folder, 1) as (m, volume), Raw(m.endpoint) as raw:
+        with h2.ask(m, "Watch/Watch", create, ends=False) as link:
+            until(lambda: m.metric("etcd_debugging_mvcc_watcher_total"), "the watcher")
+            with stalled_in(m, volume, lambda: raw.delete("k/", "k0")):
+                link.sendall(h2.cancel(1))
+                until(lambda: m.metric(CANCELED % "Watch"), "the end of the call")
+        expect(m.stop(), -signal.SIGTERM)
+
+
+def a_probe_finds_a_damaged_row_on_a_worker(folder):
+    m = Member(folder, "--store-compression=none").start()
+    with Raw(m.endpoint) as raw:
+        fill(raw, 10)
+        raw.put("k/last", noise(9000, 1))
+    m.stop()
+    flip(db(m.start()), noise(9000, 1)[:16])
+    with Raw(m.endpoint) as raw:
+        expect_in("data is corrupt", raw.txn([NO_VALUE_IS_X], [WRITES]).text)
+    expect(m.ctl("get", "mark"), "")
 
 
 def a_sole_voter_probes_a_long_compare_in_short_steps(folder):
@@ -101,3 +154,9 @@ def register(tap):
                              ("is applied", 3, WRITES)):
         tap.long_case(f"uncached: a txn that {name} leaves the I/O thread", a_txn_waits_aside,
                       *arguments)
+        tap.long_case(f"uncached: a txn that {name} outlasts its client", a_txn_is_abandoned_aside,
+                      *arguments)
+    tap.long_case("uncached: a probe finds a damaged row on a worker",
+                  a_probe_finds_a_damaged_row_on_a_worker)
+    tap.long_case("uncached: a watcher leaves while previous values are read",
+                  a_watcher_leaves_while_previous_values_are_read)

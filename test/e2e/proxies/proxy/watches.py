@@ -170,7 +170,8 @@ def a_member_that_lags_is_not_taken_for_a_restored_one(folder):
     proxy.wait_for("connected to an endpoint", 2)
     first.kill()
     checks = 'grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Txn"'
-    until(lambda: second.metric(checks) > 0, "a linearizable check fails")
+    for failed in range(6):  # all five attempts of one check, and one of the next
+        until(lambda n=failed: second.metric(checks) > n, "a linearizable check fails")
     group.heal()
     until(lambda: client(leader).put("k", "1").code == 0, "a write")
     until(lambda: watch.next().events[-1].value == "1", "its event")
