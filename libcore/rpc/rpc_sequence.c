@@ -1,6 +1,7 @@
 /* Sequences: the life of the in-process calls that a handler makes; see rpc_sequence.h. */
 #include "rpc/rpc_sequence.h"
 
+#include "base/assert.h"
 #include "pb/unpack.h"
 #include "rpc/rpc_trace.h"
 
@@ -176,13 +177,13 @@ static void send_away(struct rpc_sequence *seq)
     sequence_free(seq);
 }
 
+/* The response of a unary call replaces that call, and a watch ends only with an error. */
 static void call_ended(struct rpc_sequence *seq)
 {
     const struct rpc_local_status status = rpc_local_status(seq->call);
+    ASSERT(status.code != GRPC_OK);
     if (status.refused) {
         send_away(seq);
-    } else if (status.code == GRPC_OK) {
-        step_failed_rc(seq, E_WATCH_CANCELED); /* only a stream can end without a new step */
     } else if (is_passing(status.code) && seq->step->repeatable && seq->tries < TRIES_MAX) {
         send_request(seq);
     } else {
