@@ -39,7 +39,7 @@ static int show(struct cli_rows *rows, const struct backup_entry *e)
         texts[i] = cells[i];
     }
     (void)snprintf(cells[CLUSTER], sizeof cells[CLUSTER], "%" PRIx64 "/%" PRIx64, m->cluster_id,
-                   m->history_id);
+                   m->lineage_id);
     (void)snprintf(cells[STATE], sizeof cells[STATE], "%s%s%s",
                    m->confirmed ? "confirmed" : "unconfirmed", m->suspect ? " suspect" : "",
                    m->filtered ? " filtered" : "");

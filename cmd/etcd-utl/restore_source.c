@@ -37,7 +37,7 @@ static const char *spool_dir(const struct offline_opts *o, const char *target, s
 }
 
 /* `m` is NULL for a snapshot without a manifest. */
-static int check_history(struct restore_source *s, const struct backup_origin *origin,
+static int check_lineage(struct restore_source *s, const struct backup_origin *origin,
                          const struct backup_manifest *m, struct errmsg *em)
 {
     const enum backup_match match = m != NULL ? backup_origin_match(origin, m)
@@ -89,7 +89,7 @@ static int from_directory(struct restore_source *s, const struct backup_wish *wi
         return 0;
     }
     r->replay->refuses_doubt = true;
-    return check_history(s, &wish->origin, m, em);
+    return check_lineage(s, &wish->origin, m, em);
 }
 
 /* Reads the manifest beside the file that is named. */
@@ -107,7 +107,7 @@ static int check_named(struct restore_source *s, const struct backup_wish *wish,
 {
     struct backup_manifest m;
     if (wish->archive == NULL) return 0;
-    const int rc = check_history(s, &wish->origin, find_manifest(s, &m) ? &m : NULL, em);
+    const int rc = check_lineage(s, &wish->origin, find_manifest(s, &m) ? &m : NULL, em);
     if (rc < 0 || wish->cut == NULL || !backup_cut_is_open(wish->cut)) return rc;
     if (s->cut.index != 0) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_LOWER});
     if (!s->cut.at_end) restore_offer(s, (struct backup_option){NULL, BACKUP_TO_UPPER});
@@ -121,8 +121,8 @@ static int wish_replay(struct restore_source *s, struct offline_restore_replay *
     wish->archive = &s->archive;
     wish->origin = backup_origin_read(&s->archive);
     if (wish->origin.count == 0) {
-        wish->origin.history_ids[0] = offline_wal_lineage_id(s->archive.disk, s->archive.path);
-        wish->origin.count = wish->origin.history_ids[0] != 0;
+        wish->origin.lineage_ids[0] = offline_wal_lineage_id(s->archive.disk, s->archive.path);
+        wish->origin.count = wish->origin.lineage_ids[0] != 0;
     }
     wish->revision = replay->to_revision;
     wish->index = (int64_t)replay->to_index;
@@ -144,7 +144,7 @@ static void ignore_skipped(void *source, bool expected, const char *text)
 {
 }
 
-/* A later history rivals the base of an earlier archive, which is then only offered. */
+/* A later lineage rivals the base of an earlier archive, which is then only offered. */
 static void keep_base(void *source, struct backup_option option)
 {
     struct restore_source *s = source;
@@ -172,7 +172,7 @@ static bool finds_base(struct restore_source *s, const char *path,
 }
 
 /* Offers the replay of each archive that was set aside in the one of --replay. With `other_than`,
- * only those of another history than that backup's; without, it also names the others. */
+ * only those of another lineage than that backup's; without, it also names the others. */
 static void offer_earlier_archives(struct restore_source *s,
                                    const struct offline_restore_replay *replay,
                                    const struct backup_manifest *other_than)

@@ -174,8 +174,8 @@ static int check_owner(const struct backup_dir *archive, uint64_t cluster_id, st
 }
 
 /* A cluster that is founded again may have the same ID. The archiver may not have reached the
- * newest backup yet, so an earlier one of its history is proof too. */
-static int check_history(const struct backup_dir *archive, const struct backup_catalog *c,
+ * newest backup yet, so an earlier one of its lineage is proof too. */
+static int check_lineage(const struct backup_dir *archive, const struct backup_catalog *c,
                          const struct backup_entry *newest, struct errmsg *em)
 {
     const struct backup_origin origin = backup_origin_read(archive);
@@ -185,7 +185,7 @@ static int check_history(const struct backup_dir *archive, const struct backup_c
         return E_NOTFOUND;
     }
     for (size_t i = c->count; i-- > 0 && tried < PROOFS_TRIED_MAX;) {
-        if (c->v[i].history != newest->history) continue;
+        if (c->v[i].lineage != newest->lineage) continue;
         if (backup_archive_holds(archive, &c->v[i].manifest.content)) return 0;
         tried++;
     }
@@ -194,7 +194,7 @@ static int check_history(const struct backup_dir *archive, const struct backup_c
 }
 
 /* Finds the backup with the lowest index among those that the archive, which begins at `first`, may
- * serve. Other histories count unless their IDs rule it out. */
+ * serve. Other lineages count unless their IDs rule it out. */
 static int find_oldest(const struct backup_dir *archive, const struct backup_catalog *c,
                        raft_index first, const struct backup_entry **oldest, struct errmsg *em)
 {
@@ -242,7 +242,7 @@ int backup_archive_prune(const struct backup_dir *archive, const struct backup_c
     const raft_index first = wal_reader_segment(r, 0).first;
     wal_reader_close(r);
     rc = check_owner(archive, newest->manifest.cluster_id, em);
-    if (rc == 0) rc = check_history(archive, c, newest, em);
+    if (rc == 0) rc = check_lineage(archive, c, newest, em);
     if (rc == 0) rc = find_oldest(archive, c, first, &out->held_by, em);
     if (rc < 0) return rc;
     /* The segments that stay serve a backup that stays, and the newest one. */

@@ -40,7 +40,7 @@ struct backup_pruned {
 /* Deletes the segments that no backup of `c` needs, other than the expired ones. `newest` has just
  * been taken. The last segment always stays.
  *
- * Errors: E_NOTFOUND there is no segment, or no proof that the archive is of the history of
+ * Errors: E_NOTFOUND there is no segment, or no proof that the archive is of the lineage of
  *         `newest`, or a manifest cannot be read; E_WAL_METADATA the directory is not an archive of
  *         that cluster. Nothing was deleted after these. E_NOMEM, those of the disk. */
 int backup_archive_prune(const struct backup_dir *archive, const struct backup_catalog *c,

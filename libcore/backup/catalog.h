@@ -27,14 +27,14 @@ struct backup_entry {
     enum backup_state state;
     int rc; /* unless present: E_CORRUPT, E_NOENT, E_ACCES, ... */
     char problem[BACKUP_PROBLEM_BYTES];
-    size_t history; /* from 1, in the order of their first backups' times; 0: it is undescribed */
+    size_t lineage; /* from 1, in the order of their first backups' times; 0: it is undescribed */
     bool checked;   /* set by backup_choose(): `rc` covers the checksum */
     bool expired;   /* set by backup_retention_mark() */
 };
 
 struct backup_catalog {
-    struct backup_entry *v; /* by history, then by raft index, then by time */
-    size_t count, history_count;
+    struct backup_entry *v; /* by lineage, then by raft index, then by time */
+    size_t count, lineage_count;
     int64_t last_sequence; /* in any name of the directory; 0: none */
     struct buf memory;
 };

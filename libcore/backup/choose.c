@@ -1,6 +1,6 @@
 /* The choice of a backup; see choose.h.
  *
- * Each history has a *head*, its newest good backup that fits the request, and with an archive a
+ * Each lineage has a *head*, its newest good backup that fits the request, and with an archive a
  * *base*, the newest from which the archive can reach the target. */
 #include "backup/choose.h"
 
@@ -55,31 +55,31 @@ static bool fits(const struct backup_wish *w, const struct backup_manifest *m)
     return is_within(w, m) && (w->cut == NULL || m->taken.time_ms <= w->time_ms);
 }
 
-static const struct backup_entry *head_of(const struct choice *c, size_t history)
+static const struct backup_entry *head_of(const struct choice *c, size_t lineage)
 {
     for (size_t i = c->catalog.count; i-- > 0;) {
         struct backup_entry *e = &c->catalog.v[i];
-        if (e->history == history && fits(c->wish, &e->manifest) && is_good(c, e)) return e;
+        if (e->lineage == lineage && fits(c->wish, &e->manifest) && is_good(c, e)) return e;
     }
     return NULL;
 }
 
-static const struct backup_entry *base_of(const struct choice *c, size_t history, int64_t reach)
+static const struct backup_entry *base_of(const struct choice *c, size_t lineage, int64_t reach)
 {
     for (size_t i = c->catalog.count; i-- > 0;) {
         struct backup_entry *e = &c->catalog.v[i];
         const struct backup_manifest *m = &e->manifest;
-        if (e->history != history || m->content.index > reach || !is_within(c->wish, m)) continue;
+        if (e->lineage != lineage || m->content.index > reach || !is_within(c->wish, m)) continue;
         if (backup_origin_match(&c->wish->origin, m) != BACKUP_MATCH_NO && is_good(c, e)) return e;
     }
     return NULL;
 }
 
-/* Returns whether the history of `e` began after `other` was taken. */
+/* Returns whether the lineage of `e` began after `other` was taken. */
 static bool supersedes(const struct choice *c, const struct backup_entry *e,
                        const struct backup_entry *other)
 {
-    while (e > c->catalog.v && e[-1].history == e->history)
+    while (e > c->catalog.v && e[-1].lineage == e->lineage)
         e--;
     return backup_surely_before(&other->manifest, &e->manifest);
 }
@@ -87,7 +87,7 @@ static bool supersedes(const struct choice *c, const struct backup_entry *e,
 static const struct backup_entry *latest_head(const struct choice *c)
 {
     const struct backup_entry *best = NULL;
-    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+    for (size_t h = 1; h <= c->catalog.lineage_count; h++) {
         const struct backup_entry *e = head_of(c, h);
         if (e != NULL && (best == NULL || !supersedes(c, best, e))) best = e;
     }
@@ -95,17 +95,17 @@ static const struct backup_entry *latest_head(const struct choice *c)
 }
 
 /* Returns the base with the best evidence that the archive continues it. `*equal` is set to one of
- * another history that it may continue just as well, or to NULL. */
+ * another lineage that it may continue just as well, or to NULL. */
 static const struct backup_entry *best_base(const struct choice *c, int64_t reach,
                                             const struct backup_entry **equal)
 {
     const struct backup_entry *best = NULL;
     int best_rank = 0;
     *equal = NULL;
-    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+    for (size_t h = 1; h <= c->catalog.lineage_count; h++) {
         const struct backup_entry *e = base_of(c, h, reach);
         if (e == NULL) continue;
-        const bool held = c->catalog.history_count == 1 ||
+        const bool held = c->catalog.lineage_count == 1 ||
                           backup_archive_holds(c->wish->archive, &e->manifest.content);
         const int rank = 2 * (int)backup_origin_match(&c->wish->origin, &e->manifest) + held;
         if (rank < best_rank) continue;
@@ -124,7 +124,7 @@ static bool rivals(const struct choice *c, const struct backup_entry *chosen,
     const struct backup_cut *cut = c->wish->cut;
     if (head == NULL || head == chosen) return false;
     if (chosen == NULL) return true;
-    if (head->history != chosen->history) return !supersedes(c, chosen, head);
+    if (head->lineage != chosen->lineage) return !supersedes(c, chosen, head);
     if (cut != NULL && cut->verdict == BACKUP_CUT_CURRENT) return false;
     return head->manifest.content.index > c->reach;
 }
@@ -134,7 +134,7 @@ static const struct backup_entry *offer_rivals(const struct choice *c,
                                                const struct backup_entry *chosen)
 {
     const struct backup_entry *last = NULL;
-    for (size_t h = 1; h <= c->catalog.history_count; h++) {
+    for (size_t h = 1; h <= c->catalog.lineage_count; h++) {
         const struct backup_entry *head = head_of(c, h);
         if (!rivals(c, chosen, head)) continue;
         offer(c, head, BACKUP_ALONE);
@@ -178,13 +178,13 @@ static void report_newer(const struct choice *c, const struct backup_entry *chos
 {
     if (e->rc < 0) {
         report(c, e, false, e->problem);
-    } else if (e->manifest.suspect && chosen != NULL && e->history != chosen->history) {
+    } else if (e->manifest.suspect && chosen != NULL && e->lineage != chosen->lineage) {
         report(c, e, false,
                "it is of another history, whose revision fell or whose keys halved; if that "
                "cluster was restored on purpose, this restore undoes it, so name the file");
     } else if (e->manifest.suspect) {
         report(c, e, false, "its revision fell or its keys halved; to restore it, name the file");
-    } else if (chosen != NULL && e->history != chosen->history) {
+    } else if (chosen != NULL && e->lineage != chosen->lineage) {
         report_other(c, e);
     } else if (chosen != NULL && e < chosen) {
         report(c, e, false, "it has a later time, but a lower raft index");
@@ -195,13 +195,13 @@ static void report_newer(const struct choice *c, const struct backup_entry *chos
 
 static bool may_be_newer(const struct backup_entry *e, const struct backup_entry *chosen)
 {
-    if (chosen == NULL || e->history == 0) return has_later_name(e->name.text, chosen);
+    if (chosen == NULL || e->lineage == 0) return has_later_name(e->name.text, chosen);
     if (e->manifest.taken.time_ms > chosen->manifest.taken.time_ms) return true;
-    return e->history == chosen->history ? e > chosen
+    return e->lineage == chosen->lineage ? e > chosen
                                          : !backup_surely_before(&e->manifest, &chosen->manifest);
 }
 
-/* Reports all that may be newer than `chosen`, and the heads of earlier histories. Fails at a newer
+/* Reports all that may be newer than `chosen`, and the heads of earlier lineages. Fails at a newer
  * backup that may be intact but cannot be read. */
 static int report_skipped(const struct choice *c, const struct backup_entry *chosen,
                           struct errmsg *em)
@@ -209,7 +209,7 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
     for (size_t i = c->catalog.count; i-- > 0;) {
         const struct backup_entry *e = &c->catalog.v[i];
         if (!may_be_newer(e, chosen)) {
-            if (e->checked && e->rc == 0 && e->history != chosen->history) report_other(c, e);
+            if (e->checked && e->rc == 0 && e->lineage != chosen->lineage) report_other(c, e);
         } else if (e->rc == 0 || e->rc == E_CORRUPT || e->rc == E_NOENT) {
             report_newer(c, chosen, e);
         } else {
@@ -244,7 +244,7 @@ static int report_files_without_manifest(const struct choice *c, const struct ba
 /* A cluster that has lost its keys and partly filled again no longer looks suspect. */
 static void report_shrink(const struct choice *c, const struct backup_entry *chosen)
 {
-    const struct backup_entry *suspect = backup_unaccepted(&c->catalog, chosen->history);
+    const struct backup_entry *suspect = backup_unaccepted(&c->catalog, chosen->lineage);
     struct errmsg text;
     if (suspect == NULL || !backup_came_before(suspect, chosen)) return;
     errmsg_set(&text,
@@ -302,7 +302,7 @@ static int refuse_for_rival(const struct choice *c, const struct backup_entry *c
     if (archive == NULL) {
         errmsg_set(em, "%s and %s are of different histories, and either may be the current one",
                    name_of(chosen), name_of(rival));
-    } else if (rival->history != chosen->history) {
+    } else if (rival->lineage != chosen->lineage) {
         errmsg_set(em, "%s and the backup %s, which may be newer, are of different histories",
                    archive->path, name_of(rival));
     } else {

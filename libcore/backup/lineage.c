@@ -1,4 +1,4 @@
-/* Histories among backups; see lineage.h. */
+/* Lineages among backups; see lineage.h. */
 #include "backup/lineage.h"
 
 #include <stdlib.h>
@@ -6,14 +6,14 @@
 /* A backup is compared with so many before it, which bounds the time for a large directory. */
 enum { COMPARED_MAX = 1000 };
 
-uint64_t backup_history_id(const struct backup_manifest *m)
+uint64_t backup_lineage_id(const struct backup_manifest *m)
 {
-    return m->history_id != 0 ? m->history_id : BACKUP_HISTORY_INHERITED;
+    return m->lineage_id != 0 ? m->lineage_id : BACKUP_LINEAGE_INHERITED;
 }
 
 static bool same_ids(const struct backup_manifest *a, const struct backup_manifest *b)
 {
-    return a->cluster_id == b->cluster_id && backup_history_id(a) == backup_history_id(b);
+    return a->cluster_id == b->cluster_id && backup_lineage_id(a) == backup_lineage_id(b);
 }
 
 bool backup_same_branch(const struct backup_manifest *a, const struct backup_manifest *b)
@@ -39,7 +39,7 @@ bool backup_came_before(const struct backup_entry *a, const struct backup_entry 
 {
     const struct backup_manifest *x = &a->manifest;
     const struct backup_manifest *y = &b->manifest;
-    int order = a->history == b->history ? compare(x->content.index, y->content.index) : 0;
+    int order = a->lineage == b->lineage ? compare(x->content.index, y->content.index) : 0;
     if (order == 0 && backup_same_boot(&x->taken, &y->taken))
         order = compare(x->taken.uptime_ms, y->taken.uptime_ms);
     return order != 0 ? order < 0 : x->sequence < y->sequence;
@@ -53,16 +53,16 @@ static int by_time(const void *a, const void *b)
     return order != 0 ? order : strcmp(x->name.text, y->name.text);
 }
 
-static int by_history(const void *a, const void *b)
+static int by_lineage(const void *a, const void *b)
 {
     const struct backup_entry *x = a;
     const struct backup_entry *y = b;
-    int order = compare((int64_t)x->history, (int64_t)y->history);
+    int order = compare((int64_t)x->lineage, (int64_t)y->lineage);
     if (order == 0) order = compare(x->manifest.content.index, y->manifest.content.index);
     return order != 0 ? order : by_time(a, b);
 }
 
-/* --- histories -------------------------------------------------------------------------------- */
+/* --- lineages --------------------------------------------------------------------------------- */
 
 /* Up to 0.3.0, the count included the empty key that --bump-revision leaves. */
 static bool has_keys_of(const struct backup_content *a, const struct backup_content *b)
@@ -90,32 +90,32 @@ static bool can_precede(const struct backup_manifest *a, const struct backup_man
     return !a->lacks_branch || !backup_surely_before(b, a);
 }
 
-/* Returns the history of the last entry before `at` with the same IDs and branch, or 0 if there is
- * none or a backup of that history contradicts the entry `at`. */
-static size_t find_history(const struct backup_catalog *c, size_t at)
+/* Returns the lineage of the last entry before `at` with the same IDs and branch, or 0 if there is
+ * none or a backup of that lineage contradicts the entry `at`. */
+static size_t find_lineage(const struct backup_catalog *c, size_t at)
 {
     const struct backup_manifest *m = &c->v[at].manifest;
-    size_t history = 0;
+    size_t lineage = 0;
     for (size_t i = at; i-- > 0 && at - i <= COMPARED_MAX;) {
         const struct backup_entry *e = &c->v[i];
-        if (history == 0 && backup_same_branch(&e->manifest, m)) history = e->history;
-        if (history == 0 || e->history != history) continue;
+        if (lineage == 0 && backup_same_branch(&e->manifest, m)) lineage = e->lineage;
+        if (lineage == 0 || e->lineage != lineage) continue;
         if (!can_precede(&e->manifest, m) && !can_precede(m, &e->manifest)) return 0;
     }
-    return history;
+    return lineage;
 }
 
 void backup_lineage_sort(struct backup_catalog *c)
 {
-    c->history_count = 0;
+    c->lineage_count = 0;
     if (c->count == 0) return;
     qsort(c->v, c->count, sizeof *c->v, by_time);
     for (size_t i = 0; i < c->count; i++) {
         const bool described = c->v[i].state != BACKUP_UNDESCRIBED;
-        c->v[i].history = described ? find_history(c, i) : 0;
-        if (described && c->v[i].history == 0) c->v[i].history = ++c->history_count;
+        c->v[i].lineage = described ? find_lineage(c, i) : 0;
+        if (described && c->v[i].lineage == 0) c->v[i].lineage = ++c->lineage_count;
     }
-    qsort(c->v, c->count, sizeof *c->v, by_history);
+    qsort(c->v, c->count, sizeof *c->v, by_lineage);
 }
 
 size_t backup_lineage_place(const struct backup_catalog *c, struct backup_manifest *m,
@@ -126,18 +126,18 @@ size_t backup_lineage_place(const struct backup_catalog *c, struct backup_manife
     *other = NULL;
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_entry *e = &c->v[i];
-        if (e->history == 0 || !same_ids(&e->manifest, m)) continue;
+        if (e->lineage == 0 || !same_ids(&e->manifest, m)) continue;
         if (last == NULL || backup_came_before(last, e)) last = e;
     }
     if (last == NULL) return 0;
-    /* Histories that share a branch would merge once their contradicting backups are deleted. */
+    /* Lineages that share a branch would merge once their contradicting backups are deleted. */
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_entry *e = &c->v[i];
         if (!backup_same_branch(&e->manifest, &last->manifest)) continue;
-        if (e->history != last->history || !leads_to(&e->manifest.content, &m->content))
+        if (e->lineage != last->lineage || !leads_to(&e->manifest.content, &m->content))
             *other = &e->manifest;
     }
     const uint64_t unused = (uint64_t)m->taken.time_ms << 16 | (uint16_t)m->sequence;
     m->branch = *other == NULL ? last->manifest.branch : unused;
-    return *other == NULL ? last->history : 0;
+    return *other == NULL ? last->lineage : 0;
 }

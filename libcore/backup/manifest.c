@@ -42,7 +42,7 @@ static const struct field FIELDS[] = {{"format", NUMBER, offsetof(struct documen
                                       {"time", TIME, AT(taken.time_ms)},
                                       {"sequence", NUMBER, AT(sequence)},
                                       {"cluster_id", ID, AT(cluster_id)},
-                                      {"history_id", ID, AT(history_id)},
+                                      {"history_id", ID, AT(lineage_id)},
                                       {"member_id", ID, AT(member_id)},
                                       {"server_version", TEXT, AT(server_version)},
                                       {"confirmed", FLAG, AT(confirmed)},

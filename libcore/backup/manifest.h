@@ -33,8 +33,8 @@ struct backup_manifest {
     int64_t sequence;             /* counts the runs into one directory */
     struct backup_moment taken;
     uint64_t cluster_id, member_id;
-    uint64_t history_id; /* 0: the cluster reported none */
-    uint64_t branch;     /* tells histories with the same IDs apart */
+    uint64_t lineage_id; /* 0: the cluster reported none */
+    uint64_t branch;     /* tells lineages with the same IDs apart */
     bool lacks_branch;   /* an earlier release wrote it, without `branch` and `accepted` */
     char server_version[BACKUP_TEXT_BYTES];
     struct backup_content content;

@@ -9,13 +9,13 @@ static bool is_baseline(const struct backup_entry *e)
     return e->state != BACKUP_UNDESCRIBED && !e->manifest.suspect;
 }
 
-const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t history,
+const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t lineage,
                                                   const struct backup_manifest *m)
 {
     const struct backup_entry *own = NULL;
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_entry *e = &c->v[i];
-        if (!is_baseline(e) || e->history != history) continue;
+        if (!is_baseline(e) || e->lineage != lineage) continue;
         if (own == NULL || backup_came_before(own, e)) own = e;
     }
     for (size_t i = c->count; i-- > 0;) {
@@ -41,28 +41,28 @@ bool backup_has_shrunk(const struct backup_content *before, const struct backup_
     return before->keys > 0 && now->keys <= before->keys / 2;
 }
 
-/* Another history's backup may have a higher number only because an earlier machine took it. */
+/* Another lineage's backup may have a higher number only because an earlier machine took it. */
 static bool is_accepted(const struct backup_catalog *c, const struct backup_entry *suspect,
-                        size_t history)
+                        size_t lineage)
 {
     for (size_t i = c->count; i-- > 0;) {
         const struct backup_entry *e = &c->v[i];
         if (!e->manifest.accepted || !backup_came_before(suspect, e)) continue;
-        if (history == 0 || e->history == history ||
+        if (lineage == 0 || e->lineage == lineage ||
             backup_surely_before(&suspect->manifest, &e->manifest))
             return true;
     }
     return false;
 }
 
-const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t history)
+const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t lineage)
 {
     const struct backup_entry *last = NULL;
     for (size_t i = c->count; i-- > 0;) {
         const struct backup_entry *e = &c->v[i];
-        if (history != 0 && e->history != history) continue;
+        if (lineage != 0 && e->lineage != lineage) continue;
         if (is_baseline(e) || (last != NULL && !backup_came_before(last, e))) continue;
-        if (!is_accepted(c, e, history)) last = e;
+        if (!is_accepted(c, e, lineage)) last = e;
     }
     return last;
 }
@@ -90,7 +90,7 @@ size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry
 {
     ASSERT(newest >= c->v);
     ASSERT(newest < c->v + c->count);
-    const struct backup_entry *own = backup_unaccepted(c, newest->history);
+    const struct backup_entry *own = backup_unaccepted(c, newest->lineage);
     const struct backup_entry *any = backup_unaccepted(c, 0);
     const struct backup_moment *now = &newest->manifest.taken;
     int64_t newer_good = 1;
@@ -98,7 +98,7 @@ size_t backup_retention_mark(struct backup_catalog *c, const struct backup_entry
     if (!is_good(newest) || (r.count == 0 && r.age_ms == 0)) return 0;
     for (size_t i = c->count; i-- > 0;) {
         struct backup_entry *e = &c->v[i];
-        if (e == newest || e->history != newest->history || e->state == BACKUP_CHANGED) continue;
+        if (e == newest || e->lineage != newest->lineage || e->state == BACKUP_CHANGED) continue;
         ASSERT(e->state != BACKUP_UNDESCRIBED); /* such an entry is of no lineage */
         const bool young = r.age_ms > 0 && age_ms(&e->manifest.taken, now) < r.age_ms;
         const bool due = newer_good >= r.count && !young;

@@ -15,10 +15,10 @@ struct backup_retention {
 };
 
 /* Returns the backup that makes `m` suspect, or NULL. `m` is compared with the newest backup of the
- * `history` that it continues, and with its cluster's since. Without such a backup it is compared
+ * `lineage` that it continues, and with its cluster's since. Without such a backup it is compared
  * with all, since a wipe may change both IDs. Suspect backups do not count, so a wiped cluster
  * stays suspect however often it is saved. */
-const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t history,
+const struct backup_manifest *backup_shrunk_since(const struct backup_catalog *c, size_t lineage,
                                                   const struct backup_manifest *m);
 
 /* Returns whether only the keys without a lease count, since the others may simply have expired. */
@@ -29,12 +29,12 @@ bool backup_compares_unleased(const struct backup_content *before,
 bool backup_has_shrunk(const struct backup_content *before, const struct backup_content *now);
 
 /* Returns the last backup that is suspect, or may be since its manifest is unreadable, and that no
- * backup with --accept-shrink follows. Returns NULL if there is none. `history` 0 stands for all,
+ * backup with --accept-shrink follows. Returns NULL if there is none. `lineage` 0 stands for all,
  * among which the order is less sure than within one. */
-const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t history);
+const struct backup_entry *backup_unaccepted(const struct backup_catalog *c, size_t lineage);
 
 /* Sets `expired` in the entries that `r` does not keep, now that the entry `newest` has been taken.
- * Only other backups of its history expire, and none unless it is present and not suspect. A backup
+ * Only other backups of its lineage expire, and none unless it is present and not suspect. A backup
  * whose file has changed does not expire.
  *
  * Returns how many stay only because they do not follow backup_unaccepted(). */

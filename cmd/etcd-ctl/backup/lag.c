@@ -49,7 +49,7 @@ static void await_lineage(const struct backup_dir *archive, const struct backup_
 {
     for (int i = 0; i < ALIVE_MS / POLL_MS; i++) {
         const struct backup_origin origin = backup_origin_read(archive);
-        const bool is_whole = origin.cluster_id != 0 && (origin.count > 0 || m->history_id == 0);
+        const bool is_whole = origin.cluster_id != 0 && (origin.count > 0 || m->lineage_id == 0);
         if ((i == 0 || is_whole) && backup_origin_match(&origin, m) != BACKUP_MATCH_NO) return;
         (void)nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
     }

@@ -33,11 +33,11 @@ static int delete_expired(struct backup_run *b, const struct backup_catalog *c,
         if (e->state == BACKUP_CHANGED || e->state == BACKUP_UNDESCRIBED) {
             cli_warn(&b->ctl->err, "%s is never deleted: %s", e->name.text, e->problem);
         } else {
-            others += e->history != newest->history;
+            others += e->lineage != newest->lineage;
         }
         if (!e->expired) continue;
         ASSERT(e != newest);
-        ASSERT(e->history == newest->history);
+        ASSERT(e->lineage == newest->lineage);
         ASSERT(e->state == BACKUP_PRESENT || e->state == BACKUP_MISSING);
         ASSERT(newest->state == BACKUP_PRESENT);
         if (backup_delete(&b->dir, &e->manifest, em) < 0) return CLI_ERROR;
@@ -61,7 +61,7 @@ static int prune_archive(struct backup_run *b, const struct backup_catalog *c,
     errmsg_prefix(&why, "the archive %s was not pruned", archive.path);
     if (rc == E_NOTFOUND) cli_warn(&b->ctl->err, "%s", why.text);
     if (rc < 0) return rc == E_NOTFOUND ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
-    if (done.held_by->history != newest->history)
+    if (done.held_by->lineage != newest->lineage)
         cli_warn(&b->ctl->err, "%s is kept from %s on, which is of another history", archive.path,
                  done.held_by->manifest.file);
     if (done.segments > 0 && prints_text(b))
@@ -92,7 +92,7 @@ static int prune(struct backup_run *b, struct backup_catalog *c, struct errmsg *
     if (rc < 0) errmsg_prefix(&why, "nothing was deleted: %s", b->manifest.file);
     if (rc == E_NOENT) cli_warn(&b->ctl->err, "%s", why.text);
     if (rc < 0) return rc == E_NOENT ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
-    warn_of_held(b, c, newest->history, backup_retention_mark(c, newest, r));
+    warn_of_held(b, c, newest->lineage, backup_retention_mark(c, newest, r));
     int status = delete_expired(b, c, newest, em);
     return status == CLI_OK && v->archive.len > 0 ? prune_archive(b, c, newest, em) : status;
 }

@@ -193,7 +193,7 @@ static void describe(struct taking *t, struct probe *p)
 {
     struct backup_manifest *m = &t->b->manifest;
     m->cluster_id = t->survey.cluster_id;
-    m->history_id = lineage_of(t, p);
+    m->lineage_id = lineage_of(t, p);
     m->member_id = p->id;
     (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->status->version);
     backup_moment_now(&m->taken);

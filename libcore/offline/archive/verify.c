@@ -87,7 +87,7 @@ static const struct backup_entry *base_of(const struct backup_dir *archive,
     const struct backup_origin origin = backup_origin_read(archive);
     for (size_t i = c->count; i-- > 0;) {
         const struct backup_entry *e = &c->v[i];
-        if (e->history != 0 && backup_origin_match(&origin, &e->manifest) != BACKUP_MATCH_NO)
+        if (e->lineage != 0 && backup_origin_match(&origin, &e->manifest) != BACKUP_MATCH_NO)
             return e;
     }
     return NULL;
@@ -139,7 +139,7 @@ int offline_archive_continues(const struct offline_opts *o, const char *archive,
 {
     const struct wal_opts wal = {.disk = o->disk, .alloc = o->alloc};
     struct offline__replay_log rl;
-    if (c->history_count == 0) return 0;
+    if (c->lineage_count == 0) return 0;
     const struct backup_entry *base = base_of(&(struct backup_dir){o->disk, o->alloc, archive}, c);
     if (base == NULL) {
         errmsg_set(em, "all backups are of another history; take a backup, and run `etcd-wal "

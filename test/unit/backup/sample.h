@@ -21,7 +21,7 @@ static inline struct backup_manifest sample(int64_t sequence)
     struct backup_manifest m = {.sequence = sequence,
                                 .taken.time_ms = (500000 + sequence) * HOUR_MS + 7,
                                 .cluster_id = UINT64_MAX,
-                                .history_id = 5,
+                                .lineage_id = 5,
                                 .content = {.revision = 9, .compact_revision = -1, .keys = 10},
                                 .compressed = true,
                                 .file_bytes = 4};

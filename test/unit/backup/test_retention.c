@@ -1,4 +1,4 @@
-/* Which backups are of one history, which expire, and which one a new backup is compared with. */
+/* Which backups are of one lineage, which expire, and which one a new backup is compared with. */
 #include "sample.h"
 
 #include "backup/lineage.h"
@@ -65,7 +65,7 @@ static void the_index_orders_whatever_numbers_and_clocks_say(void **state)
     expect_expired(1, 0, "xxxx.");
 }
 
-static void a_revision_term_or_hash_against_the_index_begins_a_history(void **state)
+static void a_revision_term_or_hash_against_the_index_begins_a_lineage(void **state)
 {
     v[3].manifest.content.revision = v[4].manifest.content.revision = 8;
     expect_expired(1, 0, "...x.");
@@ -87,7 +87,7 @@ static void an_earlier_release_may_have_counted_one_key_more(void **state)
     expect_expired(1, 0, ".xxx.");
 }
 
-static void an_index_that_falls_begins_a_history_that_lasts(void **state)
+static void an_index_that_falls_begins_a_lineage_that_lasts(void **state)
 {
     const struct backup_manifest *other = NULL;
     struct backup_manifest next = sample(6);
@@ -124,7 +124,7 @@ static void what_came_before_a_suspect_backup_stays_until_it_is_accepted(void **
 
 static void an_earlier_machines_numbers_release_no_suspect_backup(void **state)
 {
-    v[0].manifest.history_id = 6;
+    v[0].manifest.lineage_id = 6;
     v[0].manifest.sequence = 7;
     v[1].manifest.sequence = 8;
     v[0].manifest.accepted = v[2].manifest.suspect = true;
@@ -146,10 +146,10 @@ static void a_backup_stays_if_either_rule_keeps_it(void **state)
     expect_expired(4, 1, "x....");
 }
 
-static void other_clusters_and_histories_stay_and_do_not_count(void **state)
+static void other_clusters_and_lineages_stay_and_do_not_count(void **state)
 {
     v[0].manifest.cluster_id = 1;
-    v[3].manifest.history_id = 0;
+    v[3].manifest.lineage_id = 0;
     expect_expired(2, 0, ".x...");
 }
 
@@ -186,8 +186,8 @@ static void a_clock_that_jumps_deletes_nothing_early(void **state)
 
 static void backups_from_before_an_upgrade_expire(void **state)
 {
-    v[0].manifest.history_id = v[1].manifest.history_id = 0;
-    v[3].manifest.history_id = v[4].manifest.history_id = BACKUP_HISTORY_INHERITED;
+    v[0].manifest.lineage_id = v[1].manifest.lineage_id = 0;
+    v[3].manifest.lineage_id = v[4].manifest.lineage_id = BACKUP_LINEAGE_INHERITED;
     expect_expired(3, 0, "x....");
 }
 
@@ -204,10 +204,10 @@ static void the_baseline_is_the_last_unsuspected_backup_of_the_cluster(void **st
     assert_int_equal(shrunk_since(next), 0);
 }
 
-static void a_new_cluster_or_history_is_compared_with_all(void **state)
+static void a_new_cluster_or_lineage_is_compared_with_all(void **state)
 {
     struct backup_manifest next = sample(6);
-    next.history_id = 6;
+    next.lineage_id = 6;
     assert_int_equal(shrunk_since(next), 0);
     v[1].manifest.cluster_id = 1;
     v[1].manifest.content.keys = 100;
@@ -251,19 +251,19 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keys_with_a_lease_count_only_without_others),
         cmocka_unit_test_setup(the_index_orders_whatever_numbers_and_clocks_say, reset),
-        cmocka_unit_test_setup(a_revision_term_or_hash_against_the_index_begins_a_history, reset),
+        cmocka_unit_test_setup(a_revision_term_or_hash_against_the_index_begins_a_lineage, reset),
         cmocka_unit_test_setup(an_earlier_release_may_have_counted_one_key_more, reset),
-        cmocka_unit_test_setup(an_index_that_falls_begins_a_history_that_lasts, reset),
+        cmocka_unit_test_setup(an_index_that_falls_begins_a_lineage_that_lasts, reset),
         cmocka_unit_test_setup(without_a_branch_the_fall_shows_in_number_and_time, reset),
         cmocka_unit_test_setup(what_came_before_a_suspect_backup_stays_until_it_is_accepted, reset),
         cmocka_unit_test_setup(an_earlier_machines_numbers_release_no_suspect_backup, reset),
         cmocka_unit_test_setup(a_backup_stays_if_either_rule_keeps_it, reset),
-        cmocka_unit_test_setup(other_clusters_and_histories_stay_and_do_not_count, reset),
+        cmocka_unit_test_setup(other_clusters_and_lineages_stay_and_do_not_count, reset),
         cmocka_unit_test_setup(only_good_backups_count, reset),
         cmocka_unit_test_setup(nothing_expires_unless_the_newest_is_good, reset),
         cmocka_unit_test_setup(a_clock_that_jumps_deletes_nothing_early, reset),
         cmocka_unit_test_setup(the_baseline_is_the_last_unsuspected_backup_of_the_cluster, reset),
-        cmocka_unit_test_setup(a_new_cluster_or_history_is_compared_with_all, reset),
+        cmocka_unit_test_setup(a_new_cluster_or_lineage_is_compared_with_all, reset),
         cmocka_unit_test_setup(backups_from_before_an_upgrade_expire, reset),
         cmocka_unit_test(a_lower_revision_or_half_the_keys_is_a_shrink),
     };
