@@ -11,7 +11,7 @@ import os
 import subprocess
 
 from catch_up import RECEIVED
-from cluster import QUICK_ELECTIONS, Cluster
+from cluster import QUICK_ELECTIONS, READY, Cluster
 from harness import BIN, DEADLINE_S, expect, until
 from lag import outrun
 
@@ -118,6 +118,8 @@ def segments_are_kept(folder, *flags):
         until(lambda: segments(leader) <= MAX_WALS + 1, "--max-wals is obeyed")
     else:
         expect(segments(leader) > MAX_WALS + 1, True, f"{segments(leader)} segments")
+    behind.spawn()
+    until(lambda: READY in behind.log(), f"{behind} has received 500 MB", deadline_s=5 * DEADLINE_S)
     expect(snapshots_received(cluster, behind) > 0, bool(flags))
     until(lambda: segments(leader) <= MAX_WALS + 1, "the segments are given up")
     expect(behind.metric(RECEIVED) > 0, bool(flags))
