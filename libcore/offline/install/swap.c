@@ -325,6 +325,12 @@ int offline_swap_run(const struct offline_swap *s, unsigned from, struct errmsg 
         if (rc == 0) rc = sync_dir(s, dir.text, em);
     }
     const struct journal j = {LEAVING, from, offline_swap_last(s) + 1};
+    /* If a listing has failed, that generation may be an earlier one, whose files must stay. */
+    for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal && rc == 0; p++) {
+        const struct wal_path dir = offline_swap_path(s, p, j.aside);
+        if (offline_swap_exists(s, dir.text))
+            rc = wal_fs_fail(em, E_IO, "list the directories beside", dir.text);
+    }
     return rc < 0 ? rc : follow_journal(s, j, em);
 }
 

@@ -137,6 +137,28 @@ static void an_error_does_too(void **state)
     }
 }
 
+static int list_all_but_the_root(void *arg, const char *path, disk_list_fn fn, void *fn_arg)
+{
+    return strcmp(path, ROOT) == 0 ? E_IO : simdisk_face(arg)->list(arg, path, fn, fn_arg);
+}
+
+static void a_failed_listing_costs_no_earlier_generation(void **state)
+{
+    const struct layout *l = *state;
+    struct simdisk *d = old_member(l);
+    assert_int_equal(install(d, l), 0);
+    struct offline_swap s = swap_on(d, l);
+    struct disk disk = *s.disk;
+    disk.list = list_all_but_the_root;
+    s.disk = &disk;
+    assert_int_equal(offline_swap_mark(&s, NULL), 0);
+    assert_int_equal(offline_swap_stage(&s, NULL), 0);
+    assert_int_equal(offline_swap_run(&s, OFFLINE_STAGED, NULL), E_IO);
+    assert_true(holds(d, &s, 1, "old"));
+    assert_true(holds(d, &s, -1, "new"));
+    simdisk_free(d);
+}
+
 static bool all_are_fixed(const char *path)
 {
     return true;
@@ -152,6 +174,7 @@ int main(void)
         cmocka_unit_test_prestate(a_power_loss_leaves_old_new_or_no_start, &wal_dir),
         cmocka_unit_test_prestate(a_power_loss_leaves_old_new_or_no_start, &mounts),
         cmocka_unit_test_prestate(an_error_does_too, &wal_dir),
+        cmocka_unit_test_prestate(a_failed_listing_costs_no_earlier_generation, &plain),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
