@@ -83,8 +83,8 @@ static void put_enum(struct json_writer *w, const char *name, const ProtobufCEnu
     }
 }
 
-/* A long value also makes room for what follows it. Otherwise the buffer would double, and once it
- * is freed it would not be the spare block that the next such message asks for (os/spares.h). */
+/* Appends a field in base64. A long value also reserves space for the fields that follow it, since
+ * the buffer would otherwise double for those few bytes. */
 static void put_bytes(struct json_writer *w, const char *name, struct bytes value)
 {
     enum { LONG_BYTES = 64 * 1024, AFTER_BYTES = 4096 };

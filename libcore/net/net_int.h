@@ -126,7 +126,7 @@ struct net_conn {
     bool reading;  /* the owner wants received() */
     bool eof;      /* the input has ended */
     bool blocked;  /* output waits for the socket to become writable */
-    bool in_event; /* net_close() must leave the memory to net__leave() */
+    bool in_event; /* net_close() must leave the memory to serve() */
     bool released; /* net_close() was called during the event */
 };
 
