@@ -251,8 +251,13 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
         if (rc < 0) rpc__fail(c, rc);
     }
     meter_leave(outer);
-    /* A check that has used up its budget goes on at the timer's next call. */
-    if (t->failover.rows_left > 0) t->failover.swept_ns = now_ns;
+    if (t->failover.rows_left > 0) {
+        t->failover.swept_ns = now_ns;
+        return;
+    }
+    /* The budget is used up, so the check goes on after the thread's other work. */
+    t->failover.armed = true;
+    loop_timer_start(t->failover.timer, 1, 0);
 }
 
 /* --- the thread ------------------------------------------------------------------------------- */

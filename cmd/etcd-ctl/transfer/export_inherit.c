@@ -10,7 +10,7 @@
 
 static const char ACL[] = "system.posix_acl_access";
 
-/* These vouch for the old content, so a write in place would not keep them either. */
+/* These attributes certify the old content, so a write in place would not keep them either. */
 static bool belongs_to_content(const char *attribute)
 {
     return strcmp(attribute, "security.capability") == 0 ||
