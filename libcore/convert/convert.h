@@ -19,8 +19,8 @@
 #include "base/upstream.h"
 #include "bbolt/bbolt_write.h"
 #include "env/backend.h"
-#include "env/parallel.h"
 #include "env/disk.h"
+#include "env/parallel.h"
 #include "snap/datadir.h"
 
 struct member;

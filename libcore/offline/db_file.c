@@ -10,8 +10,8 @@
 #include "offline/dir/paths.h"
 #include "offline/snap_digest.h"
 #include "offline/spool.h"
-#include "os/parallel.h"
 #include "os/filelock.h"
+#include "os/parallel.h"
 #include "snap/datadir.h"
 
 struct offline_db {
