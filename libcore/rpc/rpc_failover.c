@@ -9,6 +9,7 @@ enum {
     NS_PER_MS = 1000 * 1000,
     CHECKS_PER_HOLD = 4,
     ROWS_PER_CHECK = 512,
+    CONTINUE_MS = 1, /* libuv would run a timer of 0 ms before it polls the sockets */
     DEADLINE_SHIFT = 27 /* the deadlines of a call's tries differ by far less than 134 ms */
 };
 
@@ -257,7 +258,7 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
     }
     /* The budget is used up, so the check goes on after the thread's other work. */
     t->failover.armed = true;
-    loop_timer_start(t->failover.timer, 1, 0);
+    loop_timer_start(t->failover.timer, CONTINUE_MS, 0);
 }
 
 /* --- the thread ------------------------------------------------------------------------------- */

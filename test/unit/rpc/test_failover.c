@@ -371,8 +371,10 @@ static void the_revisions_of_many_watchers_are_read_in_several_checks(void **sta
     for (int i = 0; i < 300; i++)
         say(c, WATCH_QUIET_KEY);
     isolate(LEFT_OUT);
-    pass_ms(E_MS);
-    assert_string_equal(c->text, "");
+    /* The loop must not run between the two checks, or its real timer may start the second. */
+    w.now_ns += E_MS * MS;
+    rpc__failover_check(w.wire.thread);
+    assert_false(list_empty(&w.wire.thread->failover.watched));
     pass_ms(0);
     assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
 }
