@@ -37,13 +37,16 @@ DURATION = re.compile(rb"(?:\d+h)?(?:\d+m)?[0-9.]+(?:ns|\xc2\xb5s|ms|s)\b")
 class Line:
     """One command line: its words, what it reads, its variables, and how its outputs are compared."""
 
-    def __init__(self, *words, stdin="", env=None, writes=False, help=False, stop=None, endpoints=True, durations=False):
+    def __init__(self, *words, stdin="", env=None, writes=False, help=False, steps=(),
+                 endpoints=True, durations=False):
         self.words, self.stdin, self.env, self.writes = list(words), stdin, env or {}, writes
-        self.help, self.stop, self.endpoints, self.durations = help, stop, endpoints, durations
+        self.help, self.steps, self.endpoints, self.durations = help, steps, endpoints, durations
 
     def title(self):
         shown = " ".join(word if word and " " not in word else repr(word) for word in self.words)
-        return " ".join([*(f"{k}={v}" for k, v in self.env.items()), shown, *([f"< {self.stdin!r}"] if self.stdin else [])])
+        stdin = self.stdin + "".join(self.steps)
+        return " ".join([*(f"{k}={v}" for k, v in self.env.items()), shown,
+                         *([f"< {stdin!r}"] if stdin else [])])
 
 
 def formats(*words, **how):
@@ -197,9 +200,12 @@ def variables():
 def watches():
     out = []
     for words in (["a", "--rev=1"], ["p/", "--prefix", "--rev=1"], ["a", "c", "--rev=1"], ["p/", "--prefix", "--rev=1", "--prev-kv"],
-                  ["", "--prefix", "--rev=20"], ["a", "--rev=1", "--hex"]):
-        out += [Line("watch", *words, "-w", name, stop=0.6) for name in ("simple", "json", "fields", "protobuf", "table")]
-    return out + [Line("watch", "-i", stdin="watch a --rev=1\nprogress\nfoo\n\nwatch\nwatch b c --prefix\n", stop=0.6),
+                  ["", "--prefix", "--rev=15"], ["a", "--rev=1", "--hex"]):
+        out += [Line("watch", *words, "-w", name, steps=[""])
+                for name in ("simple", "json", "fields", "protobuf")]
+        out.append(Line("watch", *words, "-w", "table"))
+    typed = "watch a --rev=1\nprogress\nfoo\n\nwatch\nwatch b c --prefix\n"
+    return out + [Line("watch", "-i", steps=typed.splitlines(keepends=True)),
                   Line("watch", "-i", stdin='watch "a\n'), Line("watch", "-i", stdin="watch --nope a\n")]
 
 
@@ -278,25 +284,48 @@ def as_user():
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
-def run(client, server, line, folder):
+def start(client, server, line, folder):
     words = [client, *(["--endpoints", server.endpoint] if line.endpoints else []), *line.words]
     environment = dict(inherited(), PATH=os.environ["PATH"], HOME=folder) | line.env
     child = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=folder, preexec_fn=as_user)
-    if line.stop is not None:
-        if line.stdin:
-            child.stdin.write(line.stdin.encode())
-            child.stdin.flush()
-        select.select([child.stdout, child.stderr], [], [], 10)  # a busy machine starts it late
-        time.sleep(line.stop)
-        child.send_signal(signal.SIGINT)
-        child.wait(20)  # what it says fits into a pipe; its input must not end before the signal has come
-        try:
-            out, err = child.communicate(timeout=20)
-        except ValueError:
-            out, err = child.stdout.read(), child.stderr.read()
-    else:
-        out, err = child.communicate(line.stdin.encode(), timeout=60)
+    return child
+
+
+def run(client, server, line, folder):
+    child = start(client, server, line, folder)
+    out, err = child.communicate(line.stdin.encode(), timeout=60)
     return child.returncode, out, err
+
+
+def await_same_news(children, said):
+    """Reads into `said` until both clients have printed the same, and more than before. A client
+    that ends, or a minute without agreement, is left to the comparison."""
+    def shown(child):
+        return said[child.stdout], LOG_LINE.sub(b"", said[child.stderr])
+
+    before, deadline = shown(children[0]), time.monotonic() + 60
+    while not before != shown(children[0]) == shown(children[1]):
+        ready = select.select([*said], [], [], max(0, deadline - time.monotonic()))[0]
+        news = {pipe: os.read(pipe.fileno(), 1 << 16) for pipe in ready}
+        for pipe, text in news.items():
+            said[pipe] += text
+        if not (news and all(news.values())):
+            return
+
+
+def run_until_interrupted(clients, server, line, folder):
+    """Runs both clients side by side. Each step is an input that they answer with one output."""
+    children = [start(client, server, line, folder) for client in clients]
+    said = {pipe: b"" for child in children for pipe in (child.stdout, child.stderr)}
+    for step in line.steps:
+        for child in children if step else ():
+            os.write(child.stdin.fileno(), step.encode())
+        await_same_news(children, said)
+    for child in children:
+        child.send_signal(signal.SIGINT)
+        child.wait(60)  # its input must not end before the signal has come
+    return [(child.returncode, *(said[pipe] + pipe.read() for pipe in (child.stdout, child.stderr)))
+            for child in children]
 
 
 def without_ids(message):
@@ -351,11 +380,14 @@ class Differ:
 
     def compare(self, line):
         """None, or how they differ."""
-        seen = []
-        for i, client in enumerate(self.clients):
-            server = self.servers[i if line.writes else 0]
-            code, out, err = run(client, server, line, self.folder)
-            seen.append((code, *cleaned(line, server, out, err)))
+        servers = self.servers if line.writes else self.servers[:1] * 2
+        if line.steps:
+            ends = run_until_interrupted(self.clients, servers[0], line, self.folder)
+        else:
+            ends = [run(client, server, line, self.folder)
+                    for client, server in zip(self.clients, servers)]
+        seen = [(code, *cleaned(line, server, out, err))
+                for server, (code, out, err) in zip(servers, ends)]
         if seen[0] == seen[1] or on_purpose(line, *seen):
             return None
         parts = [f"{name}: ours {a!r:.1500}, upstream's {b!r:.1500}" for name, a, b in zip(("exit", "stdout", "stderr"), *seen) if a != b]
