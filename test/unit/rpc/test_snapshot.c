@@ -149,7 +149,6 @@ static void begin(struct world *w)
                                     .mvcc = w->mvcc,
                                     .clock = &os_clock,
                                     .times = &w->times,
-                                    .snapshot_window_ms = 20,
                                     .submit = submit,
                                     .work = work,
                                     .status = wire_status,
@@ -245,7 +244,6 @@ static void a_client_that_waits_holds_back_the_work(void **state)
     (void)state;
     struct world w;
     begin(&w);
-    w.member.snapshot_window_ms = 0; /* the long one */
     start(&w);
     grpc_client_hold(w.told.call);
     exchange(&w);
@@ -316,7 +314,6 @@ static void a_client_that_goes_leaves_nothing(void **state)
     (void)state;
     struct world w;
     begin(&w);
-    w.member.snapshot_window_ms = 0;
     start(&w);
     grpc_client_hold(w.told.call);
     exchange(&w);
