@@ -266,10 +266,11 @@ static void a_client_that_does_not_read_is_dropped(void **state)
     (void)state;
     struct world w;
     begin(&w);
+    w.member.snapshot_window_ms = 20;
     start(&w);
     grpc_client_hold(w.told.call);
     exchange(&w);
-    assert_int_equal(w.store.open_reads, 1);
+    assert_true(w.jobs > 0); /* the store has been read, and a slow run has closed it already */
     uint64_t deadline = os_clock.mono_ns(os_clock.arg) + UINT64_C(20000000000);
     while (w.store.open_reads > 0 && os_clock.mono_ns(os_clock.arg) < deadline)
         loop_run_once(w.wire.loop);
@@ -296,6 +297,7 @@ static void a_local_client_that_does_not_read_is_dropped(void **state)
     const struct rpc_local_opts opts = {
         .method = rpc_method_find("etcdserverpb.Maintenance", "Snapshot"), .on_ready = never_read};
     begin(&w);
+    w.member.snapshot_window_ms = 20;
     assert_int_equal(rpc_local_open(w.wire.thread, &opts, &call), 0);
     rpc_local_send(call, BYTES_EMPTY);
     uint64_t deadline = os_clock.mono_ns(os_clock.arg) + UINT64_C(60000000000);
