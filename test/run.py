@@ -39,6 +39,7 @@ import named
 import plan
 import queued
 import sanitizers
+import sizes
 import workers
 from harness import go_version, shared
 
@@ -537,7 +538,7 @@ def environment_for(options):
         found["KINDS"] = options.kinds
     if options.long:
         found.update(named.derived(found), LONG="1")
-        found["SEED"] = found.get("SEED") or ledger.FIXED_SEED
+        found["SEED"] = found.get("SEED") or sizes.FIXED_SEED
     return found
 
 

@@ -8,7 +8,8 @@ import json
 import os
 from pathlib import Path
 
-FIXED_SEED = "1"
+from sizes import FIXED_SEED
+
 # `job` is a hash of the command, and `scope` one of the settings that may narrow the case.
 Name = collections.namedtuple("Name", "part job scope case seed")
 

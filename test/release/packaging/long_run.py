@@ -351,6 +351,21 @@ def a_search_has_the_cases_that_depend_on_the_seed(folder):
     expect(sorted(ran(folder)), [(name, "7") for name in "bpqr"], "a replay runs each once")
 
 
+def a_search_and_its_replay_have_the_large_size(folder):
+    sizes = f"{ROOT}/test/lib/sizes.py"
+    expect(call(sizes, "1", "2", "3", env={"LONG": "", "SEED": "7"}), "1\n")
+    suite(folder, "a", f'''echo 1..1; size=$({sizes} 1 2 3); echo size $size >>build/ran
+        [ $size = 2 ] || [ -e build/fixed ] && echo ok 1 || echo not ok 1''', draws=True)
+    suite(folder, "b", PASSES)
+
+    def sizes_of(*options, **more):
+        output(folder, *options, **more)
+        return sorted(size for name, size in ran(folder) if name == "size")
+    expect(sizes_of("--seeds=fixed fresh", code=1), ["2", "3"])
+    write(f"{folder}/build/fixed", "")
+    expect(sizes_of(), ["3"], "the release check replays the failure")
+
+
 def a_search_finds_modules_that_are_imported_by_a_computed_name(folder):
     python_suite(folder)
     write(f"{folder}/test/upstream/a/more.py", "from step import step  # It reads SEED.")
@@ -431,6 +446,7 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         a_source_that_is_edited_during_the_build_ends_the_run,
         only_the_suites_of_a_release_depend_on_the_commit_and_its_files,
         a_pass_after_a_failure_with_the_same_inputs_is_named,
+        a_search_and_its_replay_have_the_large_size,
         a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 

@@ -16,6 +16,7 @@ from divergence import expect_agreement, utl
 from handover import go_on
 from harness import BIN, LONG, expect, fresh_seed, until
 from lost_leader import REPEATED
+from sizes import size
 from workload import Workload, check
 
 RECEIVED = "etcd_network_snapshot_receive_success"
@@ -132,11 +133,11 @@ ALL = [*EACH_ONCE, (Run.pause, Run.follower), (Run.isolate, Run.follower), (Run.
 
 
 def fault_run(folder, count, programs=None):
-    """Injects each kind of fault once, and then random ones up to `count`."""
+    """Injects `count` faults: first those of ALL in their order, and then random ones."""
     seed = int(fresh_seed()) if LONG else 1
     print(f"# SEED={seed}", flush=True)
     run = Run(folder, seed, programs)
-    for fault, role in (EACH_ONCE + run.random.choices(ALL, k=count))[:count]:
+    for fault, role in (ALL + run.random.choices(ALL, k=count))[:count]:
         run.inject(fault, role)
     run.finish(handed_over=len(run.ours()) < len(run.cluster.members))
 
@@ -150,20 +151,28 @@ def mixed_programs(ours):
 
 
 def mixed_run(folder, ours):
-    fault_run(folder, 30, mixed_programs(ours))
+    fault_run(folder, size(release=len(ALL), search=30), mixed_programs(ours))
 
 
-def swapping_run(folder, rounds):
-    """Leaders are lost, and restart as programs that do and do not pass marked proposals on."""
+def swapping_run(folder):
+    """Leaders are lost, and restart as programs that do and do not pass marked proposals on.
+
+    A search pairs each program with each loss. The release check ends once each of both has
+    occurred, and some write has been repeated.
+    """
     seed = int(fresh_seed())
     print(f"# SEED={seed}", flush=True)
     ours = os.path.join(BIN, "etcd-server")
     programs = [upstream(), ours, release("0.2.0"), ours]
     run, repeated = Run(folder, seed, locks=False), False
-    for turn in range(rounds):
+    losses = run.random.sample([Run.isolate, Run.deafen, Run.kill], 3)
+    pairs = len(programs) * len(losses)
+    for turn in range(pairs):
+        if repeated and turn >= size(release=len(programs), search=pairs):
+            break
         victim = run.leader()
         run.swap(victim, programs[turn % len(programs)])
-        for fault in (Run.pause, run.random.choice([Run.isolate, Run.deafen, Run.kill])):
+        for fault in (Run.pause, losses[turn % len(losses)]):
             run.inject(Run.transfer, victim)
             run.inject(fault, victim)
         repeated = repeated or any(m.metric(REPEATED) for m in run.cluster.members)
@@ -217,9 +226,10 @@ def register(tap):
     tap.case("faults: the checker finds planted faults", checker_finds_planted_faults)
     with cores.for_cases(tap):
         tap.case("faults: each kind once", fault_run, len(EACH_ONCE))
-        tap.long_case("faults: 300 at random", fault_run, 300)
-        tap.long_case("faults: under ThreadSanitizer", sanitized_run, 40, "thread")
-    tap.long_case("faults: while members swap programs", swapping_run, 12)
+        tap.long_case("faults: at random", fault_run, size(release=20, search=300))
+        tap.long_case("faults: under ThreadSanitizer", sanitized_run,
+                      size(release=len(ALL), search=40), "thread")
+    tap.long_case("faults: while members swap programs", swapping_run)
     for ours in (1, 2):
         mix = f"mixed, {ours} of ours and {3 - ours} of upstream's"
         tap.long_case(f"{mix}: each kind leads and sends a snapshot", mixed_snapshots, ours)

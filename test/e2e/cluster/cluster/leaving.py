@@ -18,6 +18,7 @@ from harness import expect, expect_in, until
 from isolation import GO, RETRY, RST_STREAM
 from process import gateway
 from raw import KV, Raw, message
+from sizes import size
 
 REFUSED_STREAM = 7
 # A busy machine must not make the others seem to have no leader.
@@ -243,8 +244,8 @@ def a_member_of_another_lineage(folder, first_wiped):
 
 def register(tap):
     tap.case("leaving: every front sends its clients away", every_front_sends_away)
-    tap.case("leaving: no write is applied twice", no_write_is_applied_twice, 2)
-    tap.long_case("leaving: no write is applied twice in 30 rounds", no_write_is_applied_twice, 30)
+    tap.case("leaving: no write is applied twice", no_write_is_applied_twice,
+             size(gate=2, release=6, search=32))
     tap.long_case("leaving: nobody is sent to members without a leader",
                   nobody_is_sent_to_members_without_a_leader)
     tap.long_case("leaving: a member from before a restore", a_member_of_another_lineage, False)

@@ -14,6 +14,7 @@ from handover import go_on
 from harness import BIN, LONG, expect, expect_in, fresh_seed, until
 from ports import free_port
 from removal import wal_holds
+from sizes import size
 from workload import Workload
 
 SHIM = os.path.join(os.environ.get("BUILD", os.path.dirname(BIN)), "test/lib/programs/iotrace.so")
@@ -195,8 +196,8 @@ def register(tap):
              an_overwritten_entry_is_not_taken_for_committed)
     tap.case("unsynced: a change of members is checked against the confirmed one",
              a_change_is_checked_against_the_confirmed_one)
-    rounds = 18 if LONG else 1
-    tap.case(f"unsynced: {rounds} power losses under load", power_losses_lose_nothing, rounds)
+    tap.case("unsynced: power losses under load", power_losses_lose_nothing,
+             size(gate=1, release=4, search=18))
     tap.long_case("unsynced: the median with syncs of 400 ms",
                   the_median_is_as_without_the_slow_disk)
     tap.long_case("unsynced: the last release opens what a power loss leaves",

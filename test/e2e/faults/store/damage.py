@@ -12,6 +12,7 @@ import struct
 from disks import logged, revision
 from harness import LONG, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, text, tool, utl
+from sizes import size
 
 PAGE = 4096
 BRANCH, LEAF, META = 1, 2, 8
@@ -451,7 +452,8 @@ class Sweep:
 
 
 def flipped(sweep):
-    places = random.Random(os.environ.get("SEED", 1)).sample(range(len(sweep.good)), 60)
+    count = size(gate=60, release=12, search=60)
+    places = random.Random(os.environ.get("SEED", 1)).sample(range(len(sweep.good)), count)
     return [(at, bytes([sweep.good[at] ^ 1 << at % 8])) for at in places]
 
 

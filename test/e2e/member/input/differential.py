@@ -11,6 +11,7 @@ import shutil
 
 from harness import Skip, expect, free_ports, fresh_seed, until
 from invocations import Server, ctl, write
+from sizes import size
 
 # Fields of the line "starting an etcd server".
 COMPARED = (
@@ -180,7 +181,8 @@ def both_servers_agree(folder):
     upstream = os.environ.get("ETCD_PEER")
     if not upstream:
         raise Skip("ETCD_PEER is not set")
-    first, count, started = int(fresh_seed()), int(os.environ.get("N", "150")), 0
+    first, started = int(fresh_seed()), 0
+    count = int(os.environ.get("N", size(release=50, search=150)))
     for seed in range(first, first + count):
         rng, server = random.Random(seed), Server(folder)
         ours = server.program

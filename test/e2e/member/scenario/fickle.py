@@ -19,6 +19,7 @@ import process
 from cluster import EARLY_SNAPSHOTS, Cluster
 from harness import DEADLINE_S, expect, expect_in, until
 from raw import message, op_put, op_range, txn
+from sizes import size
 from tls_cluster import SecureCluster
 from tls_members import LOOPBACK, authority, client_context, ctl_flags, file_flags, identity
 
@@ -282,7 +283,7 @@ def remove_a_member(world, _dice):
 
 
 EVENTS = [compact, reload, restart_a_member, restart_the_proxies]
-LONG_EVENTS = 4 * [*EVENTS, defragment, crash_a_member, move_the_leader, revoke_the_lease]
+LONG_EVENTS = [*EVENTS, defragment, crash_a_member, move_the_leader, revoke_the_lease]
 
 
 def run(folder, secure):
@@ -290,7 +291,8 @@ def run(folder, secure):
     world, dice = World(folder, secure), random.Random(seed)
     events = EVENTS
     if harness.LONG:
-        events = [*dice.sample(LONG_EVENTS, len(LONG_EVENTS)), remove_a_member]
+        events = LONG_EVENTS * size(release=1, search=4)
+        events = [*dice.sample(events, len(events)), remove_a_member]
     world.check_that_calls_are_valid()
     clients = [Client(world, f"{seed}-{number}") for number in range(CLIENTS)]
     try:

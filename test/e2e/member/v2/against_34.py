@@ -8,9 +8,10 @@ import re
 
 from harness import expect
 from random_requests import random_request
+from sizes import size
 from v2_api import Client, add_cases, start, start_34
 
-REQUESTS = int(os.environ.get("N", "50000"))
+REQUESTS = int(os.environ.get("N", size(release=5000, search=50000)))
 HEADERS = ("Content-Type", "Allow")
 PRESENT = ("X-Etcd-Cluster-Id", "X-Raft-Index", "X-Raft-Term")
 

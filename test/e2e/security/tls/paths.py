@@ -4,10 +4,11 @@ import os
 
 import kinds
 from cluster import upstream
-from harness import BIN, DEADLINE_S, LONG, expect, expect_in, go_build, until
+from harness import BIN, DEADLINE_S, expect, expect_in, go_build, until
 from peers import expect_replication
 from pki import CA_EXTENSIONS, Authority, Identity, openssl, read, write
 from ports import free_port
+from sizes import size
 from tls_cluster import SecureCluster
 from tls_members import (BUILD, LOOPBACK, Child, TlsMember, authority, client_context,
                          ctl_complaint, ctl_flags, file_flags, identity, run, scratch, served)
@@ -157,7 +158,7 @@ def the_system_store_has_plain_file_names(folder):
 
 @kinds.golden
 def generated_chains_get_the_verdicts_of_go(_):
-    count = int(os.environ.get("CHAINS", 20000 if LONG else 400))
+    count = int(os.environ.get("CHAINS", size(gate=400, release=2000, search=20000)))
     generator = go_build(os.path.join(HERE, "chains"), os.path.join(scratch(), "chains"))
     child = Child([generator, f"-seed={os.environ.get('SEED', 1)}", f"-count={count}",
                    os.path.join(BUILD, "test/e2e/security/tls/verdicts")],

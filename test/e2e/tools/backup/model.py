@@ -1,7 +1,7 @@
 """Stories of writes, backups and mishaps. After each, restores must give the state that the model
 has for their request, or fail for a reason that the story has given.
 
-The long form draws STORIES of them from SEED, and a quarter as many disasters.
+A search draws STORIES of them from SEED, and a quarter as many disasters.
 """
 import datetime
 import os
@@ -10,6 +10,7 @@ import re
 import shutil
 import subprocess
 
+import sizes
 from cluster import upstream
 from disaster import STEPS, Plan, survives_each_stop
 from handover import go_on
@@ -27,6 +28,8 @@ MISHAPS = ["stop_member write", "stop_member write start_member", "freeze_member
            "restore_with_same_ids new_archive register_again", "step_clock", "repeat_time write",
            "lose_a_file", "write replace_machine", "restore_in_vain write",
            "restore_and_undo write", "restore_after_disaster write"]
+# The stories of the release check, which together have every episode.
+RELEASE_SEEDS = (3, 6, 17, 19, 22, 27, 30)
 
 # (name, members, actions)
 FIXED = [
@@ -230,13 +233,21 @@ def draw_disaster(folder, seed):
          "write restore_after_disaster write")
 
 
-def draw(folder, seed):
+def episodes_of(seed):
     dice = random.Random(seed)
     episodes = dice.choices(ORDINARY, k=dice.randint(2, 6))
     episodes += dice.choices(MISHAPS, k=dice.randint(0, 5))
     dice.shuffle(episodes)
-    actions = " ".join(episodes)
+    return episodes
+
+
+def draw(folder, seed):
+    actions = " ".join(episodes_of(seed))
     tell(folder, seed, 3 if "_member" in actions else 1, actions)
+
+
+def the_release_has_every_episode(_):
+    expect({*ORDINARY, *MISHAPS}.difference(*map(episodes_of, RELEASE_SEEDS)), set())
 
 
 def add(tap):
@@ -249,7 +260,11 @@ def add(tap):
     for name, size, actions in FIXED[:4]:
         tap.long_case(f"model: with upstream, {name}", tell, 1, size, actions, "ETCD_PEER")
     first = int(os.environ.get("SEED", "1"))
-    for seed in range(first, first + int(os.environ.get("STORIES", "40"))):
+    drawn = range(first, first + int(os.environ.get("STORIES", "40")))
+    seeds = drawn if "STORIES" in os.environ else sizes.size(release=RELEASE_SEEDS, search=drawn)
+    tap.case("model: the stories of the release check have every episode",
+             the_release_has_every_episode)
+    for seed in seeds:
         tap.long_case(f"model: the story of seed {seed}", draw, seed)
-        if seed % 4 == 1:
-            tap.long_case(f"model: the disaster of seed {seed}", draw_disaster, seed)
+    for seed in seeds[::4]:
+        tap.long_case(f"model: the disaster of seed {seed}", draw_disaster, seed)

@@ -28,6 +28,7 @@ from kit import (
 )
 from ports import free_ports
 from sanitizers import inherited
+from sizes import size
 from tool_runs import Background, member, put, refused, run
 
 
@@ -218,7 +219,7 @@ def kills_at_random_moments_leave_only_whole_backups(folder):
     start = time.monotonic()
     backup(server, backups)
     duration = time.monotonic() - start
-    for _ in range(100):
+    for _ in range(size(release=25, search=100)):
         with subprocess.Popen([f"{BIN}/etcd-ctl", *arguments(server, backups, "--keep=1")],
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as child:
             time.sleep(dice.uniform(0, 1.2 * duration))

@@ -17,6 +17,7 @@ import subprocess
 from unittest import mock
 from zlib import crc32
 
+import sizes
 from auth_api import CHEAP, ROOT, Api
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, Cluster, flavour, upstream
 from harness import BIN, DEADLINE_S, RUNNING, Member, expect, expect_in, until
@@ -368,7 +369,8 @@ def add(tap):
     for seed in GATE_SEEDS:
         tap.case(f"story {seed}", story, seed)
     first = int(os.environ.get("SEED", "100"))
-    for seed in range(first, first + int(os.environ.get("STORIES", "20"))):
+    count = int(os.environ.get("STORIES", sizes.size(release=len(PLOTS), search=20)))
+    for seed in range(first, first + count):
         tap.long_case(f"story {seed} with a kill", story, seed)
         tap.long_case(
             f"story {seed} with a failpoint", story, seed, lambda: flavour("failpoints"), True

@@ -12,6 +12,7 @@ from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in, until
 from raw import message
 from rows import Bolt, rows_of
+from sizes import size
 from tool_runs import (Background, Wal, member, overwrite, pairs, put, records, refused, run,
                        segments, values)
 
@@ -113,7 +114,7 @@ def any_revision_is_restored(folder, programs=(None, None, None)):
     cluster[0].insist("snapshot", "save", f"{folder}/backup.db")
     status = run("etcd-utl", "snapshot", "status", "-w", "json", f"{folder}/backup.db").stdout
     load.next = max(json.loads(status)["revision"], 1)
-    for number in range(9 if LONG else 3):
+    for number in range(size(release=3, search=9)):
         load.change_leader(number % 3)
         cluster.leader()
         for _ in range(35):
