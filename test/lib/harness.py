@@ -86,6 +86,7 @@ class Tap:
     def __init__(self, parallel=True, isolate=lambda: None):
         self.cases, self.sampled, self.parallel = [], collections.Counter(), parallel
         self.isolate, self.added_by = isolate, collections.defaultdict(set)
+        self.programs = []
 
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
@@ -103,6 +104,19 @@ class Tap:
         if LONG or self.sampled[run] % 5 == 0:
             self.case(name, run, *arguments)
         self.sampled[run] += 1
+
+    def program(self, name, *command, kind="plain", env=None):
+        """A program that prints TAP with a plan of its own; in the queue it is one case. $CASE is
+        left to the program, and so becomes part of the name."""
+        def run():
+            code = subprocess.run(command, env={**os.environ, **(env or {})}).returncode
+            if code and queued.is_asked():
+                print(f"Bail out! {name} has ended with {code}", flush=True)
+            return code == 0
+
+        if kinds.is_wanted(kind):
+            only = os.environ.get("CASE")
+            self.programs.append(queued.Case(f"{name}: {only}" if only else name, run, kind))
 
     def chosen(self, only=None):
         return [(name, run, arguments) for name, run, arguments in self.cases
@@ -124,9 +138,10 @@ class Tap:
                    "patterns of test/unsanitized that match no case")
         chosen = self.chosen(only)
         if queued.is_asked():
-            queued.serve([self.for_queue(*case) for case in chosen], self.parallel,
-                         set().union(*self.added_by.values()))
+            queued.serve([*(self.for_queue(*case) for case in chosen), *self.programs],
+                         self.parallel, set().union(*self.added_by.values()))
             return 0
+        passed = all([program.run() for program in self.programs])
         print(f"1..{len(chosen)}", flush=True)
         jobs = int(os.environ.get("CASE_JOBS") or 1) if self.parallel else 1
 
@@ -137,8 +152,10 @@ class Tap:
 
         if jobs > 1:
             import workers  # slow to import, and the gate does not need it
-            return 0 if workers.run_all(run_one, [case[0] for case in chosen], jobs) else 1
-        return 0 if all([*map(run_one, range(len(chosen)))]) else 1
+            passed &= workers.run_all(run_one, [case[0] for case in chosen], jobs)
+        else:
+            passed &= all([*map(run_one, range(len(chosen)))])
+        return 0 if passed else 1
 
 
 def run_case(number, name, run, arguments):
@@ -250,13 +267,14 @@ def end_all():
 class Member:
     """One etcd-server on loopback ports of its own."""
 
-    def __init__(self, folder, *flags, name="default", env=None, program=None, wrap=()):
+    def __init__(self, folder, *flags, name="default", env=None, program=None, wrap=(),
+                 ports=None):
         self.folder, self.flags, self.name, self.env = folder, flags, name, env or {}
         self.program = program or SERVER
         self.wrap = list(wrap)
         self.data = os.path.join(folder, "data")
         self.log_path = os.path.join(folder, f"{name}.log")
-        self.port, self.peer_port = free_ports(2)
+        self.port, self.peer_port = ports or free_ports(2)
         self.child = None
 
     @property
@@ -376,6 +394,6 @@ def tree(folder):
 
 def main(tap):
     if os.environ.get("LIST_CASES"):
-        print(*(case[0] for case in tap.chosen()), sep="\n")
+        print(*(case[0] for case in (*tap.programs, *tap.chosen())), sep="\n")
         sys.exit(0)
     sys.exit(tap.run(os.environ.get("CASE")))

@@ -55,7 +55,8 @@ def free_port():
         fcntl.flock(counter, fcntl.LOCK_EX)
         last = int(counter.read() or FIRST)
         turns = (FIRST + (last - FIRST + step) % COUNT for step in range(1, COUNT))
-        port = next(filter(take, turns))
+        port = next(filter(take, turns), None)
+        assert port, f"cases hold all {COUNT} ports; `lslocks` shows who locks {COUNTER}.locks"
         counter.seek(0)
         counter.write(str(port))
         return port

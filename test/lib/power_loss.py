@@ -16,6 +16,7 @@ sync of its folder that began later has returned. What is not durable is kept, l
 for writes, by a prefix of the changes of each folder for names.
 """
 import argparse
+import hashlib
 import os
 import random
 import re
@@ -189,17 +190,17 @@ class Image:
         else:
             self.write(what[1], what[2])
 
-    def tear(self, off, data, chance):
-        """Each sector of a write for itself."""
-        at = 0
-        while at < len(data):
-            end = min(len(data), at + SECTOR - (off + at) % SECTOR)
-            if chance():
-                self.write(off + at, data[at:end])
-            at = end
-
     def close(self):
         os.close(self.fd)
+
+
+def sectors(off, data):
+    """Splits a write at the boundaries of sectors."""
+    at = 0
+    while at < len(data):
+        end = min(len(data), at + SECTOR - (off + at) % SECTOR)
+        yield "write", off + at, data[at:end]
+        at = end
 
 
 class Cut:
@@ -209,24 +210,31 @@ class Cut:
         self.world, self.prefix, self.loss = world, prefix, loss
         self.cut = prefix - 1 if inflight else prefix
         self.random = random.Random(seed)
+        self.files = [(path, inode, list(self.remains(inode)))
+                      for path, inode in sorted(self.names().items())
+                      if path == world.top or path.startswith(world.top + "/")]
 
     def chance(self):
         return self.loss == "kept" or (self.loss == "torn" and self.random.random() < 0.5)
 
-    def rebuild(self, inode, path):
-        out = Image(path)
-        out.write(0, inode.content)
-        out.resize(inode.size)
+    def remains(self, inode):
+        """Yields the number of the record, and what is left of it, for the changes of a file."""
         for change in inode.changes:
             if change.seq > self.prefix:
                 break
             if durable(change, self.cut):
-                out.apply(change.what)
+                yield change.seq, change.what
             elif change.what[0] == "write" and self.loss == "torn":
-                out.tear(change.what[1], change.what[2], self.chance)
+                parts = sectors(*change.what[1:])
+                yield from ((change.seq, part) for part in parts if self.chance())
             elif self.chance():
-                out.apply(change.what)
-        out.close()
+                yield change.seq, change.what
+
+    def fingerprint(self):
+        """Two cuts of one world with the same fingerprint leave the same files."""
+        facts = [(path, id(inode), [(seq, *what[:2], *map(len, what[2:])) for seq, what in remains])
+                 for path, inode, remains in self.files]
+        return hashlib.sha256(repr(facts).encode()).digest()
 
     def survivors(self, changes):
         """Names change in order: once one is lost, so are all later ones of that folder. A rename within a folder is one change: file
@@ -256,17 +264,19 @@ class Cut:
         return found
 
     def save(self, out):
-        top = self.world.top
         shutil.rmtree(out, ignore_errors=True)
         os.makedirs(out)
-        for path, inode in sorted(self.names().items()):
-            if path != top and not path.startswith(top + "/"):
-                continue
-            target = os.path.join(out, os.path.relpath(path, top))
+        for path, inode, remains in self.files:
+            target = os.path.join(out, os.path.relpath(path, self.world.top))
             if inode.is_dir:
                 os.makedirs(target, mode=0o700, exist_ok=True)
             elif os.path.isdir(os.path.dirname(target)):  # else its folder is lost, and it with it
-                self.rebuild(inode, target)
+                image = Image(target)
+                image.write(0, inode.content)
+                image.resize(inode.size)
+                for _, what in remains:
+                    image.apply(what)
+                image.close()
 
 
 def uncovered_sends(records, part, min_bytes):

@@ -160,8 +160,8 @@ def power_cuts_lose_nothing(power_cuts, choose):
         cuts.look = look_at_store
         near = cuts_while_it_defragments(cuts)
         chosen = choose(near)
-        in_parallel(cuts.restart, chosen)
         print(f"# {len(chosen)} cuts of {len(near)}, {len(records)} records, {cuts.history.last} revisions")
+        print(f"# {cuts.restart_each(chosen)} images")
     return case
 
 

@@ -32,11 +32,10 @@ class Node(Member):
     same peer URL, so that a folder can be carried from one to another (ids are made of it)."""
 
     def __init__(self, folder, *flags, **settings):
-        super().__init__(folder, *flags, **settings)
+        super().__init__(folder, *flags, ports=PORTS, **settings)
         with ADDRESS_LOCK:
             n = next(ADDRESSES)
         self.host = f"127.{1 + os.getpid() % 200}.{n // 250 % 250}.{1 + n % 250}"
-        self.port, self.peer_port = PORTS
 
     @property
     def endpoint(self):

@@ -3,6 +3,7 @@
 
   test_replay.py IOTRACE_SO
 """
+import itertools
 import os
 import subprocess
 import sys
@@ -42,8 +43,12 @@ class Traced(unittest.TestCase):
         return done.stdout.strip()
 
     def image(self, prefix, loss, seed=1, inflight=False):
+        world = replay.World(self.records, None, self.dir)
+        return self.files_of(replay.Cut(world, prefix, loss, seed, inflight))
+
+    def files_of(self, cut):
         out = self.tmp.name + "/image"
-        replay.Cut(replay.World(self.records, None, self.dir), prefix, loss, seed, inflight).save(out)
+        cut.save(out)
         found = {}
         for root, _, files in os.walk(out):
             for name in files:
@@ -67,6 +72,18 @@ class Traced(unittest.TestCase):
         torn = {self.image(end, "torn", seed)["a"] for seed in range(20)}
         self.assertGreater(len(torn), 2)
         self.assertTrue(all(t[:600] == b"x" * 600 for t in torn))
+
+    def test_equal_fingerprints_mean_equal_files(self):
+        self.run_traced('f = new("a"); sync_dir(); os.write(f, b"x" * 600);'
+                        'os.pwrite(f, b"y" * 600, 0); os.fdatasync(f); os.ftruncate(f, 9);'
+                        'new("b"); os.rename(d + "/b", d + "/a")')
+        world, seen = replay.World(self.records, None, self.dir), {}
+        ways = (range(len(self.records) + 1), ("kept", "lost", "torn"), range(4), (False, True))
+        cuts = [replay.Cut(world, *way) for way in itertools.product(*ways)]
+        for cut in cuts:
+            files = self.files_of(cut)
+            self.assertEqual(seen.setdefault(cut.fingerprint(), files), files)
+        self.assertLess(len(seen), len(cuts) / 4)
 
     def test_sync_in_flight_covers_nothing(self):
         self.run_traced('f = new("a"); sync_dir(); os.write(f, b"x"); os.fdatasync(f)')
