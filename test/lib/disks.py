@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 
@@ -24,6 +25,18 @@ def tool(program, *arguments, status=0, wrap=(), **options):
 
 def utl(*arguments, **options):
     return tool("etcd-utl", *arguments, **options)
+
+
+def copy_tree(source, target):
+    """Replaces `target`. The zeros of a WAL become holes, which are quick to copy."""
+    shutil.rmtree(target, ignore_errors=True)
+    subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
+
+
+def copy_without_ballast(data, target):
+    copy_tree(data, target)
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(f"{target}/member/ballast")
 
 
 def content(member):

@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 from cluster import Cluster, upstream
+from disks import copy_tree, copy_without_ballast
 from handover import go_on
 from harness import Member, Skip, expect, expect_in, tree, until
 from sample import (
@@ -110,7 +111,7 @@ def a_kill_at_any_step_loses_nothing(folder):
     pairs, hashed = fill(m, 40), m.hash_kv()
     m.stop()
     m.flags, saved, kills = (), f"{folder}/saved", 0
-    shutil.copytree(m.data, saved, ignore=shutil.ignore_patterns("ballast"))
+    copy_without_ballast(m.data, saved)
     paths = [f"-P{db(m)}.tmp.defrag", f"-P{db(m)}.tmp.defrag-lock", f"-P{m.data}/member/snap"]
     for call in (
         "openat",
@@ -124,8 +125,7 @@ def a_kill_at_any_step_loses_nothing(folder):
         "fsync",
     ):
         for nth in itertools.count(1):
-            shutil.rmtree(m.data)
-            shutil.copytree(saved, m.data)
+            copy_tree(saved, m.data)
             m.wrap = [
                 "strace",
                 "-Df",

@@ -9,7 +9,7 @@ import shutil
 import signal
 import struct
 
-from disks import logged, revision
+from disks import copy_tree, copy_without_ballast, logged, revision
 from harness import LONG, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, metric, noise, patch, put_all, read, text, tool, utl
 from sizes import size
@@ -377,14 +377,13 @@ class Sweep:
         self.hash = self.member.hash_kv()
         self.member.stop()
         self.good = read(db(self.member))
-        shutil.copytree(self.member.data, self.saved, ignore=shutil.ignore_patterns("ballast"))
+        copy_without_ballast(self.member.data, self.saved)
         self.right = [
             self.run(command, 0, b"")[1] for command in offline(self.member.data, self.out)
         ]
 
     def restore(self):
-        shutil.rmtree(self.member.data)
-        shutil.copytree(self.saved, self.member.data)
+        copy_tree(self.saved, self.member.data)
 
     def reset(self, at, data):
         if any(name.endswith(".snap") for name in os.listdir(os.path.dirname(db(self.member)))):

@@ -20,6 +20,7 @@ from zlib import crc32
 import sizes
 from auth_api import CHEAP, ROOT, Api
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, Cluster, flavour, upstream
+from disks import copy_tree
 from harness import BIN, DEADLINE_S, RUNNING, Member, expect, expect_in, until
 from harness import ROOT as SOURCES
 from kit import NEVER_COMMITS, db, utl
@@ -36,11 +37,6 @@ REFUSALS = re.compile("a cluster of|start and stop the member once|no such file|
 PLOTS = {"serving": (200, 0), "converting": (12, 3), "installing": (30, 4), "rebuilding": (40, 2)}
 
 State = collections.namedtuple("State", "revision keys hash leases auth")
-
-
-def copy_tree(source, target):
-    shutil.rmtree(target, ignore_errors=True)
-    subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 
 
 def killer(rng, place, writes, renames):
