@@ -1,15 +1,12 @@
 """Our packages and Debian's replace each other, in the orders that apt and dpkg allow."""
-import functools
-import glob
 import re
-import shutil
-import tempfile
 
-from builds import call, product, read, variable
+from builds import call, read
 from debs import DATA, serve
 from harness import ROOT, expect, expect_in
 from machine import Machine
 from packaged import packages
+from sources import built_on
 
 APT = "apt-get -qy --no-install-recommends -o Dpkg::Options::=--force-confold"
 SERVER, TOOLS = "./etcd-c-server_*.deb", "./etcd-c-tools_*.deb"
@@ -51,24 +48,11 @@ LAST_WALK = (
 )
 
 
-@functools.cache
-def built_on(suite):
-    """Returns a temporary directory with the last commit's packages, built quickly on `suite`."""
-    kept = tempfile.TemporaryDirectory(prefix="etcd-test-")
-    machine = Machine(kept.name, suite)
-    machine.put(product("dist", f"etcd-c-{variable('VERSION')}.tar.gz"))
-    machine.install("make")
-    machine.run("tar -xf etcd-c-*.tar.gz; make -C etcd-c-*/ CFLAGS='-O0 -g0' WERROR= deb")
-    call("sh", "-c", "mv root/root/etcd-c-*/build/*.deb .", cwd=kept.name)
-    shutil.rmtree(machine.root)
-    return kept
-
-
 def with_packages(folder, suite):
     """Debian 12 has units in /lib and 13 in /usr/lib, so each gets packages of its own."""
     machine = Machine(folder, suite)
     native = f"VERSION_CODENAME={suite}" in read("/etc/os-release")
-    machine.put(*(packages() if native else glob.glob(f"{built_on(suite).name}/*.deb")))
+    machine.put(*(packages() if native else built_on(suite)))
     return machine
 
 

@@ -1,8 +1,11 @@
 """Builds from source: the version, missing libraries, bare systems, arm64 and the last release."""
+import functools
+import glob
 import json
 import os
 import re
 import shutil
+import tempfile
 
 from builds import BUILD, MAKE, Background, call, make, product, read, variable, write
 from harness import BIN, ROOT, Member, expect, expect_in, shared
@@ -132,6 +135,28 @@ def clone_on_debian_12(folder):
     expect_no_warnings(machine)
 
 
+@functools.cache
+def shelf(_suite):
+    """Returns the temporary directory for the packages that were built on that release."""
+    return tempfile.TemporaryDirectory(prefix="etcd-test-")
+
+
+def keep_packages(machine, suite):
+    call("cp", *glob.glob(f"{machine.root}/root/etcd-c*/build/*.deb"), shelf(suite).name)
+
+
+def built_on(suite):
+    """Returns the last commit's packages. Unless another case has kept some, it builds quickly."""
+    if not os.listdir(shelf(suite).name):
+        with tempfile.TemporaryDirectory(prefix="etcd-test-") as folder:
+            machine = Machine(folder, suite)
+            machine.put(product("dist", f"etcd-c-{variable('VERSION')}.tar.gz"))
+            machine.install("make")
+            machine.run("tar -xf etcd-c-*.tar.gz; make -C etcd-c-*/ CFLAGS='-O0 -g0' WERROR= deb")
+            keep_packages(machine, suite)
+    return glob.glob(f"{shelf(suite).name}/*.deb")
+
+
 def archive_on_debian_13(folder):
     commit, archive = head(), product("dist", f"etcd-c-{variable('VERSION')}.tar.gz")
     machine = Machine(folder, "trixie")
@@ -141,6 +166,7 @@ def archive_on_debian_13(folder):
     quick_start(machine)
     expect(session(machine), {commit})
     machine.run("cd etcd-c; make uninstall; make deb image")
+    keep_packages(machine, "trixie")
     machine.install("./etcd-c/build/*.deb")
     expect(session(machine), {commit})
     machine.run("command -v git", code=1)
@@ -175,15 +201,17 @@ def arm64(folder):
 
 
 def release(folder):
-    """The files of $PACKAGING_FILES stand for those of the first clone."""
+    """The files of $PACKAGING_FILES stand for those of the first clone. Only the first may use a
+    compiler cache, which would give the second the same objects."""
     given = os.environ.get("PACKAGING_FILES")
     sums, clone = [read(product("release", "SHA256SUMS"))] if given else [], ROOT
-    clones = (("a", "022", "UTC"), ("another/path", "077", "Asia/Tokyo"))
-    for name, umask, zone in clones[len(sums):]:
+    clones = (("a", "022", {"TZ": "UTC"}),
+              ("another/path", "077", {"TZ": "Asia/Tokyo", "CCACHE_DISABLE": "1"}))
+    for name, umask, env in clones[len(sums):]:
         origin, clone = clone, f"{folder}/{name}"
         shell = ("sh", "-c", f'umask {umask}; "$@" 2>&1', "-")
         call(*shell, "git", "clone", origin, clone)
-        call(*shell, *MAKE, "release", cwd=clone, env={"TZ": zone})
+        call(*shell, *MAKE, "release", cwd=clone, env=env)
         call("sha256sum", "--check", "SHA256SUMS", cwd=f"{clone}/build/release")
         sums.append(read(f"{clone}/build/release/SHA256SUMS"))
     expect(sums[1], sums[0])
@@ -205,9 +233,8 @@ def contents(member):
 
 
 def released_data(folder):
-    call("sh", "-c", f"git archive --prefix=old/ {RELEASED} | tar -xC {folder}")
-    old = f"{folder}/old/build/gcc/bin"
-    call(*MAKE, "-j2", "-C", f"{folder}/old", "CFLAGS=-O0 -g0", "WERROR=", "all")
+    old = f"{os.path.realpath(ROOT)}/build/releases/{RELEASED}"
+    call(*MAKE, "-j2", "CFLAGS=-O0 -g0", old)
     member = Member(folder, "--snapshot-count=50", program=f"{old}/etcd-server").start()
     lease = member.ctl("lease", "grant", "100000").split()[1]
     for number in range(120):
