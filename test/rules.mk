@@ -341,8 +341,11 @@ $(foreach s,$(TIMED_SUITES),$(eval $(s)-timing_NEEDS = $$($(s)_NEEDS) $$($(s)_LO
 ALONE += $(TIMED_SUITES:%=%-timing)
 ALL_PARTS := $(sort $(SUITES) $(LONG_PARTS) $(SEARCH_PARTS) $(TIMED_SUITES:%=%-timing))
 PARTS ?= $(ALL_PARTS)
-# PARTS=NAME includes NAME-timing and NAME-search.
-CHOSEN = $(filter-out $(if $(filter fresh,$(SEED_KINDS)),,$(SEARCH_PARTS)),\
+LEDGER := build/record.jsonl
+FAILED_PARTS = $(if $(wildcard $(LEDGER)),$(shell python3 test/lib/ledger.py $(LEDGER)))
+# PARTS=NAME includes NAME-timing and NAME-search. The release check has a part of the search only to
+# replay its failures.
+CHOSEN = $(filter-out $(if $(filter fresh,$(SEED_KINDS)),,$(filter-out $(FAILED_PARTS),$(SEARCH_PARTS))),\
     $(sort $(PARTS) $(filter $(ALL_PARTS),$(PARTS:%=%-search) $(if $(CASE),,$(PARTS:%=%-timing)))))
 SYSTEM = $(shell { uname -mr; cat /etc/os-release; $(CC) --version; $(PKG_CONFIG) --modversion $(PKGS); \
     dpkg-query --show $(BUILD_PACKAGES); } 2>/dev/null | sha256sum | cut -c-16)
@@ -361,7 +364,7 @@ check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,
 	$(if $(CHOSEN),,$(error only `make search` runs $(PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
 	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
-	@$(RUN) --long --record build/record.jsonl --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
+	@$(RUN) --long --record $(LEDGER) --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
 	    --build-began $(shell date +%s%N) \
 	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \
 	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --search-only '$(SEARCH_PARTS)' \

@@ -2,10 +2,12 @@
 
 A later line replaces an earlier one of the same case and seed. A pass holds for the key of
 inputs.py under which it ran. A failure outlasts changes of the sources, so that a fix meets it.
+`python3 ledger.py FILE` prints the parts that have such a failure.
 """
 import collections
 import json
 import os
+import sys
 from pathlib import Path
 
 from sizes import FIXED_SEED
@@ -58,3 +60,7 @@ class Ledger:
         self.remember(result)
         with self.path.open("a") as file:
             file.write("\n" + json.dumps(result))  # ends a line that was cut off
+
+
+if __name__ == "__main__":
+    print(*{name.part for name, result in Ledger(sys.argv[1]).results.items() if result["failed"]})

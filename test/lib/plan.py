@@ -10,7 +10,7 @@ import queued
 from ledger import Name
 
 # A program that has this text lists its cases. Any other counts as one case.
-LISTS_CASES = re.compile(r"\b(Tap|namespace\.tap|queued\.serve)\(")
+LISTS_CASES = re.compile(r"\b(Tap|namespace\.tap|queued\.serve)\(|--list-cases")
 # Starting Python takes longer than many cases do, so short ones share a process for this long.
 TASK_S = 20
 UNKNOWN_CASE_S, UNKNOWN_PROGRAM_S = 2, 60
@@ -114,10 +114,13 @@ class Job:
 
 def ordered(tasks, options, is_cut_short):
     """Earlier failures come first, and then the parts of --first. The longest task of each group
-    starts first, so that all end together. A search that is cut short takes a random sample."""
+    starts first, so that all end together. Tasks that run alone begin or end the queue, since in
+    its middle they would wait for the longest other one. A search that is cut short takes a random
+    sample."""
     def place(task):
         if is_cut_short:
             return not task.has_failed, random.random()
-        return not task.has_failed, task.job.part not in options.first, task.alone, -task.seconds
+        is_first = task.job.part in options.first
+        return not task.has_failed, not is_first, task.alone != is_first, -task.seconds
 
     return sorted(tasks, key=place)

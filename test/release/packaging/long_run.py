@@ -9,6 +9,7 @@ import time
 
 from builds import call, make, read, write
 from harness import ROOT, Skip, expect, expect_in
+from ledger import Ledger, Name
 from ports import free_port
 
 PASSES = "echo 1..1; echo ok 1"
@@ -232,7 +233,8 @@ def the_first_parts_and_the_longest_cases_start_first(folder):
     run(folder)
     results = [json.loads(line) for line in read(f"{folder}/build/record").split("\n")[1:]]
     seconds = {"": 40, "p": 30, "q": 1, "r": 50}
-    for options, order in (([], "rbpq"), (["--first=b"], "brpq"), (["--alone=b"], "rpqb")):
+    for options, order in (([], "rbpq"), (["--first=b"], "brpq"), (["--alone=b"], "rpqb"),
+                           (["--first=a b", "--alone=b"], "brpq")):
         write(f"{folder}/build/record", "\n".join(
             json.dumps({**result, "seconds": seconds[result["case"]]}) for result in results))
         expect("".join(run(folder, *options, AGAIN="1")[0]), order, options)
@@ -394,15 +396,47 @@ def an_interrupted_run_is_continued(folder):
     expect(names(folder), "qr")
 
 
-def the_release_and_the_search_have_all_parts(_):
+def the_release_and_the_search_have_all_parts(folder):
     def parts(target, *more):
-        said = make("-n", "SUBMAKE=:", "-o", "golden", target, "CASE=", *more)
+        said = make("-n", "SUBMAKE=:", "-o", "golden", target, "CASE=", f"LEDGER={folder}/record",
+                    *more)
         return set(re.findall(r' ([a-z][\w-]*)=["b]', said[said.rindex("test/run.py"):]))
 
     expect({"fuzz-search", "mutants-search", "stories", "upstream-robustness-search"},
            parts("check-long", "PARTS=$(ALL_PARTS)") - parts("check-release", "PARTS=$(ALL_PARTS)"))
     expect(parts("check-long", "PARTS=fuzz cluster"),
            {"fuzz", "fuzz-search", "cluster", "cluster-timing"})
+    record, name = Ledger(f"{folder}/record"), Name("fuzz-search", "", "", "", "7")
+    for failed, more in ((1, {"fuzz-search"}), (0, set())):
+        record.write(name, "", 1, failed, 1)
+        expect(parts("check-release", "PARTS=fuzz"), {"fuzz", *more})
+
+
+def the_release_replays_a_failure_of_the_search(folder):
+    suite(folder, "a", PASSES)
+    suite(folder, "b", "echo 1..1; [ -e build/fixed ] && echo ok 1 || echo not ok 1")
+    run(folder, "--seeds=fixed fresh", "--search-only=b", code=1)
+    seed = dict(ran(folder))["b"]
+    expect(run(folder, "--search-only=b", code=1)[0], {"b": seed})
+    write(f"{folder}/build/fixed", "")
+    expect([run(folder, "--search-only=b")[0] for _ in range(2)], [{"b": seed}, {}])
+
+
+def each_program_of_a_suite_is_resumed_alone(folder):
+    python_suite(folder)
+    write(f"{folder}/test/upstream/a/two.py", """
+def add(tap):
+    for name in "xy":
+        tap.program(name, "sh", "-c", f"echo {name} 1 >>build/ran; echo 1..2; echo ok 1; echo ok 2;"
+                                      f"test ! -e build/fails/{name}")
+""")
+    expect(names(folder, CASE="p"), "bpxy")
+    write(f"{folder}/build/fails/y", "")
+    expect(names(folder, code=1), "bqxy", "a narrower run does not stand for the whole")
+    call("python3", "test/upstream/a/run", cwd=folder, code=1, env={**UNSET, "SEED": "1"})
+    os.remove(f"{folder}/build/fails/y")
+    expect(output(folder).splitlines()[-1], "7 passed, 0 failed, 0 skipped")
+    expect(ran(folder), [("y", "1")])
 
 
 def it_fails_while_upstream_is_not_named(folder):
@@ -446,7 +480,8 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         a_source_that_is_edited_during_the_build_ends_the_run,
         only_the_suites_of_a_release_depend_on_the_commit_and_its_files,
         a_pass_after_a_failure_with_the_same_inputs_is_named,
-        a_search_and_its_replay_have_the_large_size,
+        a_search_and_its_replay_have_the_large_size, the_release_replays_a_failure_of_the_search,
+        each_program_of_a_suite_is_resumed_alone,
         a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 

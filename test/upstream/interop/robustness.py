@@ -11,9 +11,11 @@
 The suite draws a failpoint for each exploratory run, and omits without notice those that the server
 does not list. So after the rounds it draws again, until each failpoint has had a run. Its draws
 have no seed; the output and the suite's report of a failed run are kept in build/robustness.
+Each regression scenario and each setup is a case of the long run's queue.
 """
 import collections
 import dataclasses
+import functools
 import itertools
 import json
 import os
@@ -25,6 +27,7 @@ import tempfile
 from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+import queued
 import upstream
 from cluster import flavour
 from harness import BIN, ROOT
@@ -132,7 +135,6 @@ def link_programs(setup, links):
     if setup.name == "3.6":  # a downgrade starts it on our store, which needs converting
         env["ETCD_36"] = programs[setup.link]
         programs[setup.link] = os.path.join(HERE, "last_release")
-    os.mkdir(links)
     for name, program in programs.items():
         os.symlink(os.path.abspath(program), os.path.join(links, name))
     return env
@@ -193,18 +195,34 @@ class Run:
 
 class Suite:
     def __init__(self, source, scratch):
-        self.folder, self.scratch = os.path.join(source, "tests/robustness"), scratch
-        self.program = os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
-            source, "robustness", directory=scratch, flags=[corrections(source, scratch)])
+        self.source, self.scratch = source, scratch
+        self.folder = os.path.join(source, "tests/robustness")
         alone = upstream.alone()
         self.wrap = alone and ["unshare", "--mount", *alone]  # LazyFS's mounts end with the run
         self.links, self.env = None, {}
         self.count, self.tally = 0, collections.Counter()
         self.passed = collections.Counter()  # by failpoint, in clusters that began as ours alone
 
-    def use(self, setup):
-        self.links = os.path.join(self.scratch, setup.name)
-        self.env = link_programs(setup, self.links)
+    @functools.cached_property
+    def program(self):
+        return os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
+            self.source, "robustness", directory=self.scratch,
+            flags=[corrections(self.source, self.scratch)])
+
+    def case(self, name, play, setup, scenarios):
+        """Returns a case of the queue, whose runs have a plan of their own."""
+        def run():
+            self.count, self.tally = 0, collections.Counter()
+            if setup.variable and not os.environ.get(setup.variable):
+                self.tap(True, f"{setup.name} # SKIP {setup.variable} does not name its program")
+            else:
+                self.links = tempfile.mkdtemp(dir=self.scratch)
+                self.env = link_programs(setup, self.links)
+                play(self, setup, scenarios)
+            for (group, outcome), count in sorted(self.tally.items()):
+                print(f"# {group}: {count} {outcome}")
+            print(f"1..{self.count}", flush=True)
+        return queued.Case(name, run)
 
     def execute(self, flags, needs):
         """Runs the test program once. EXPECT_DEBUG adds the members' logs to its output."""
@@ -269,18 +287,13 @@ class Suite:
         return self.run(setup, scenario, flags, needs)
 
 
-def selected(setup, scenarios):
-    return [s for s in scenarios if re.search(os.environ.get("CASE", ""), f"{setup.name} {s}")]
+def selected(setup):
+    wanted = os.environ.get("CASE", "")
+    return [s for s in setup.scenarios if re.search(wanted, f"{setup.name} {s}")]
 
 
-def regressions(suite):
-    with open(os.path.join(suite.folder, "scenarios/scenarios.go")) as source:
-        scenarios = re.findall(r'Name:\s+"(Issue\d+)"', source.read())
-    if not scenarios:
-        suite.tap(False, "regression: scenarios.go names no scenario")
-    setup = Setup("regression", scenarios, [])
-    suite.use(setup)
-    for scenario in selected(setup, scenarios):
+def regress(suite, setup, scenarios):
+    for scenario in scenarios:
         flag = f"-test.run={pattern('TestRobustnessRegression', scenario)}"
         if suite.run(setup, scenario, [flag]) is None:
             suite.tap(False, f"regression: {scenario} did not run")
@@ -294,7 +307,6 @@ def precondition(failpoints):
 
 
 def explore(suite, setup, scenarios):
-    suite.use(setup)
     needs = MIXED if setup.link == "etcd-last-release" else None
     for scenario in scenarios * int(os.environ.get("ROUNDS", "4")):
         if not any(suite.explore(setup, scenario, needs=needs) for _ in range(DRAWS_MAX)):
@@ -312,24 +324,29 @@ def explore(suite, setup, scenarios):
         suite.tap(False, f"{setup.name}: the suite never drew {name}")
 
 
+def cases(suite):
+    """A name lists the scenarios if CASE has left out some, so that it does not stand for all."""
+    with open(os.path.join(suite.folder, "scenarios/scenarios.go")) as source:
+        regression = Setup("regression", re.findall(r'Name:\s+"(Issue\d+)"', source.read()), [])
+    assert regression.scenarios, "scenarios.go names no scenario"
+    for scenario in selected(regression):
+        yield suite.case(f"regression: {scenario}", regress, regression, [scenario])
+    for setup in SETUPS:
+        if scenarios := selected(setup):
+            narrowed = f": {' '.join(scenarios)}" if scenarios != setup.scenarios else ""
+            yield suite.case(setup.name + narrowed, explore, setup, scenarios)
+
+
 def main():
     if not os.environ.get("UPSTREAM_SOURCE"):
-        print("1..1\nok 1 - upstream's tests # SKIP needs a checkout, named by UPSTREAM_SOURCE")
+        skip = "1..1\nok 1 - upstream's tests # SKIP needs a checkout, named by UPSTREAM_SOURCE"
+        queued.serve([queued.Case("upstream's tests", lambda: print(skip))])
         return
     with tempfile.TemporaryDirectory(prefix="robustness-") as scratch:
         suite = Suite(os.path.abspath(os.environ["UPSTREAM_SOURCE"]), scratch)
-        regressions(suite)
-        for setup in SETUPS:
-            scenarios = selected(setup, setup.scenarios)
-            if scenarios and setup.variable and not os.environ.get(setup.variable):
-                suite.tap(True, f"{setup.name} # SKIP {setup.variable} does not name its program")
-            elif scenarios:
-                explore(suite, setup, scenarios)
-    for (group, outcome), count in sorted(suite.tally.items()):
-        print(f"# {group}: {count} {outcome}")
+        queued.serve(cases(suite), parallel=False)
     for failpoint, count in sorted((+suite.passed).items()):
         print(f"# {failpoint}: {count} passed")
-    print(f"1..{suite.count}")
 
 
 if __name__ == "__main__":

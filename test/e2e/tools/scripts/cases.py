@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""The cases of this suite that need more than a shell. `run` starts it."""
+"""The cases of this suite. `run` starts it."""
+import os
+
+import bats
 import deliver
 import doctor
 import following
@@ -8,8 +11,18 @@ import harness
 import hazards
 import top
 import vocabulary
+from cluster import upstream
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+EVERYDAY_JOBS = ("jobs", "transfer", "follow", "traps", "failover")
 
 tap = harness.Tap()
+bats.add_files(tap, HERE)
+if not os.environ.get("ETCD_PEER"):
+    tap.long_case("upstream: the everyday jobs", lambda _: upstream())
+elif harness.LONG:
+    for name in EVERYDAY_JOBS:
+        bats.add_file(tap, f"{HERE}/{name}.bats", prefix="upstream: ", SERVER_PROGRAM=upstream())
 for module in (guards, hazards, following, deliver, doctor, top, vocabulary):
     module.add(tap)
 harness.main(tap)
