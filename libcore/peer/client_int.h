@@ -67,7 +67,8 @@ bool peer__link_reusable(const struct peer_link *l);
 
 struct peer_pool {
     const struct peer_dialer *dialer;
-    size_t conns_max; /* per URL */
+    size_t conns_max;         /* per URL */
+    size_t backlog_conns_max; /* in its place while calls wait for long; the owner may change it */
     /* Repeat a request whose reused connection closed without a response. Not for raft messages:
      * a proposal that was delivered twice would be applied twice. */
     bool repeats;

@@ -9,7 +9,7 @@ enum {
     PEER_REQUEST_BODY_BYTES_MAX = 64 * 1024,          /* served; above it 413, as upstream */
     PEER_RESPONSE_BODY_BYTES_MAX = 512 * 1024 * 1024, /* received: the keys of a lease */
     PEER_REQUESTS_MAX = 65536,                        /* sent or waiting for a connection */
-    PEER_REQUEST_CONNS_MAX = 32                       /* per URL; further requests wait */
+    PEER_REQUEST_CONNS_MAX = 32                       /* per URL, until requests wait for long */
 };
 
 /* The header that names a request's addressee, and the response of any other member. */

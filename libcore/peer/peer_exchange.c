@@ -119,11 +119,23 @@ static void on_request_done(void *arg, const struct peer_response *resp)
     p->done(p->arg, resp);
 }
 
+/* The leader probably accepts as many connections as this member. Each follower takes one member's
+ * share of them, which leaves the leader's own share for raft. */
+static size_t share_of_connections(const struct peer_transport *t)
+{
+    size_t members = 1;
+    for (const struct list *at = t->members.next; at != &t->members; at = at->next)
+        members += LIST_OBJECT(at, const struct peer_member, link)->role == PEER_ROLE_PEER;
+    return peer__server_conns_max(t) / members;
+}
+
 static void on_request(struct task *task)
 {
     struct peer_call *c = LIST_OBJECT(task, struct peer_call, task);
     const struct pending *p = c->arg;
-    peer__pool_start(&p->t->requests, c);
+    struct peer_pool *pool = &p->t->requests;
+    if (pool->call_count >= pool->conns_max) pool->backlog_conns_max = share_of_connections(p->t);
+    peer__pool_start(pool, c);
 }
 
 static int post_request(struct peer_call *c, struct pending pending)

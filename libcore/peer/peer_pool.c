@@ -3,7 +3,10 @@
  *
  * Dials and connections belong to the host. A call takes the first connection that is ready, so a
  * dial that hangs delays no call while another connection works. The end of a call's time stops no
- * dial, so queued calls cannot make a slow peer begin one handshake after another. */
+ * dial, so queued calls cannot make a slow peer begin one handshake after another.
+ *
+ * A connection carries one call per round trip, so a distant peer may need many more than a near
+ * one. They are added one for each response, which a peer that stalls does not send. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -19,7 +22,8 @@ enum {
     DIALS_MAX = 8,       /* at once, to a host that responds; to any other, one */
     LOOKUP_MS = 5000,    /* of a dial; the next dial gets the result of a slower lookup */
     PAUSE_FIRST_MS = 50, /* between a failure and the next dial */
-    PAUSE_MS_MAX = 1000
+    PAUSE_MS_MAX = 1000,
+    BACKLOG_MS = 250 /* that a call waits before connections beyond `conns_max` are opened */
 };
 
 struct peer_host {
@@ -36,6 +40,7 @@ struct peer_host {
     struct loop_timer *pause_timer;
     bool paused;   /* no dial starts */
     bool responds; /* a response has arrived since the last failure */
+    bool doubted;  /* a call has timed out, so the next new connection replaces the idle ones */
 };
 
 enum slot_state { SLOT_DIALING, SLOT_IDLE, SLOT_BUSY };
@@ -231,6 +236,12 @@ static struct peer_slot *idle_slot(struct peer_host *h)
     return s->state == SLOT_IDLE ? s : NULL;
 }
 
+static void close_idle_slots(struct peer_host *h)
+{
+    while (idle_slot(h) != NULL)
+        slot_close(idle_slot(h));
+}
+
 static bool may_repeat(const struct peer_slot *s, int rc)
 {
     return s->host->pool->repeats && s->reused && (rc == E_EOF || rc == E_CLOSED) &&
@@ -267,10 +278,21 @@ static void end_exchange(struct peer_slot *s, const struct peer_response *resp)
         slot_close(s);
     }
     /* The other connections probably lead to the same wrong member. */
-    while (misdirected && idle_slot(h) != NULL)
-        slot_close(idle_slot(h));
+    if (misdirected) close_idle_slots(h);
     /* With TLS 1.3, the refusal of our certificate arrives in place of the first response. */
     if (misdirected || refused) pause_dials(h);
+}
+
+static void slot_dial(struct peer_host *h);
+
+static bool has_backlog(const struct peer_host *h)
+{
+    const struct peer_pool *p = h->pool;
+    if (h->paused || h->waiting_count <= h->dial_count || h->dial_count >= p->conns_max ||
+        h->dial_count + h->slot_count >= p->backlog_conns_max)
+        return false;
+    const struct peer_call *oldest = LIST_OBJECT(h->waiting.next, struct peer_call, link);
+    return loop_now_ns(p->dialer->loop) - oldest->started_ns >= BACKLOG_MS * UINT64_C(1000000);
 }
 
 static void on_response(void *arg, const struct peer_response *resp)
@@ -282,7 +304,9 @@ static void on_response(void *arg, const struct peer_response *resp)
         dial_failed(h, resp->rc, resp->error, peer__link_misrouted(s->conn));
         slot_free(s); /* last, because it owns `resp->error` */
     } else {
+        const bool responded = resp->rc == 0;
         end_exchange(s, resp);
+        if (responded && has_backlog(h)) slot_dial(h);
     }
     dispatch(h);
 }
@@ -290,6 +314,8 @@ static void on_response(void *arg, const struct peer_response *resp)
 static void on_opened(void *arg)
 {
     struct peer_slot *s = arg;
+    if (s->host->doubted) close_idle_slots(s->host);
+    s->host->doubted = false;
     s->reused = s->host->waiting_count == 0;
     slot_move(s, SLOT_IDLE);
     dispatch(s->host);
@@ -402,6 +428,15 @@ static uint64_t lookup_ms_of(const struct peer_call *c)
     return s != NULL ? net_lookup_ms(peer__link_net(s->conn)) : 0;
 }
 
+/* If a firewall has forgotten the connections, each idle one would cost a call its timeout. They
+ * stay until a new one has opened, because they are all there is while no name resolves. */
+static void doubt_idle_slots(struct peer_host *h)
+{
+    if (idle_slot(h) == NULL) return;
+    h->doubted = true;
+    if (!h->paused && h->dial_count == 0) slot_dial(h);
+}
+
 static void on_call_timer(void *arg)
 {
     struct peer_call *c = arg;
@@ -422,6 +457,7 @@ static void on_call_timer(void *arg)
         peer__link_deadline(c->slot->conn, c->waited_ms);
     }
     call_fail(h->pool, c, E_DEADLINE_EXCEEDED, err_text(E_DEADLINE_EXCEEDED));
+    doubt_idle_slots(h);
     dispatch(h);
 }
 

@@ -234,11 +234,16 @@ static void on_accepted(void *arg, int fd)
     }
 }
 
-static bool at_limit(const struct peer_transport *t)
+size_t peer__server_conns_max(const struct peer_transport *t)
 {
     const struct peer_opts *o = &t->opts;
-    if (t->conn_count >= CONNS_MAX) return true;
-    return o->connections_max != NULL && t->conn_count >= o->connections_max(o->handler.arg);
+    const size_t most = o->connections_max != NULL ? o->connections_max(o->handler.arg) : CONNS_MAX;
+    return most < CONNS_MAX ? most : CONNS_MAX;
+}
+
+static bool at_limit(const struct peer_transport *t)
+{
+    return t->conn_count >= peer__server_conns_max(t);
 }
 
 /* Idle connections must not keep out a member that has restarted. */

@@ -34,6 +34,8 @@ struct peer_conn {
 /* --- peer_server.c ---------------------------------------------------------------------------- */
 
 int peer__server_start(struct peer_transport *t);
+/* Returns how many connections this member accepts. */
+size_t peer__server_conns_max(const struct peer_transport *t);
 bool peer__server_flushed(struct peer_transport *t);
 void peer__server_close(struct peer_transport *t);
 

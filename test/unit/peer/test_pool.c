@@ -6,6 +6,7 @@
 
 enum { CALLS = 600, TIMEOUT_MS = 200 };
 
+static const char OK[] = "HTTP/1.1 200 x\r\nContent-Length: 0\r\n\r\n";
 static const char MISDIRECTED[] = "HTTP/1.1 421 x\r\nContent-Length: 0\r\n\r\n";
 
 struct outcome {
@@ -110,7 +111,6 @@ static bool has_request(struct mute *m, size_t index)
 
 static void test_the_idle_connections_to_a_wrong_member_are_closed_too(void **state)
 {
-    static const char OK[] = "HTTP/1.1 200 x\r\nContent-Length: 0\r\n\r\n";
     struct pair *p = *state;
     static struct outcome o;
     struct mute m;
@@ -127,6 +127,70 @@ static void test_the_idle_connections_to_a_wrong_member_are_closed_too(void **st
     EVENTUALLY(o.count == 1);
     assert_int_equal(sock_write(m.accepted[1], bytes_str(MISDIRECTED), &got), 0);
     EVENTUALLY(sock_read(m.accepted[0], &byte, 1, &got) == E_EOF);
+    mute_close(&m);
+}
+
+/* The call outlasts the test, so no timeout frees its connection. */
+static void ask(struct pair *p, const struct mute *m, struct outcome *o)
+{
+    const struct peer_request req = {
+        .url = m->url, .method = "GET", .path = "/", .timeout_ms = (uint64_t)10 * PATIENCE_MS};
+    assert_int_equal(peer_request(p->a.t, &req, on_response, o), 0);
+}
+
+static void occupy(struct pair *p, struct mute *m, struct outcome *o, size_t connections)
+{
+    for (size_t i = 0; i < connections; i++) {
+        ask(p, m, o);
+        EVENTUALLY(has_request(m, i));
+    }
+}
+
+/* As when a firewall has forgotten the connections, so that each would cost a call its timeout. */
+static void test_after_a_timeout_a_new_connection_replaces_the_idle_ones(void **state)
+{
+    struct pair *p = *state;
+    static struct outcome o;
+    struct mute m;
+    size_t got = 0;
+    char byte = 0;
+    mute_open(&m);
+    occupy(p, &m, &o, 2);
+    for (unsigned i = 0; i < 2; i++) {
+        assert_int_equal(sock_write(m.accepted[i], bytes_str(OK), &got), 0);
+        EVENTUALLY(o.count == i + 1);
+    }
+    const struct peer_request req = {.url = m.url, .method = "GET", .path = "/", .timeout_ms = 1};
+    assert_int_equal(peer_request(p->a.t, &req, on_response, &o), 0);
+    EVENTUALLY(mute_accept(&m) == 3);
+    EVENTUALLY(sock_read(m.accepted[0], &byte, 1, &got) == E_EOF);
+    ask(p, &m, &o);
+    EVENTUALLY(has_request(&m, 2));
+    mute_close(&m);
+}
+
+/* Responds on the first connection, which the next waiting call takes, and adds another call.
+ * Returns the number of connections. */
+static size_t respond_once(struct pair *p, struct mute *m, struct outcome *o)
+{
+    size_t got = 0;
+    ask(p, m, o);
+    assert_int_equal(sock_write(m->accepted[0], bytes_str(OK), &got), 0);
+    EVENTUALLY(has_request(m, 0));
+    return mute_accept(m);
+}
+
+/* As at a distant leader, where a connection carries only a few renewals a second. */
+static void test_a_backlog_gets_more_connections_while_the_peer_responds(void **state)
+{
+    struct pair *p = *state;
+    static struct outcome o;
+    struct mute m;
+    mute_open(&m);
+    occupy(p, &m, &o, PEER_REQUEST_CONNS_MAX);
+    for (size_t i = 0; i < CALLS; i++)
+        ask(p, &m, &o);
+    EVENTUALLY(respond_once(p, &m, &o) > (size_t)2 * PEER_REQUEST_CONNS_MAX);
     mute_close(&m);
 }
 
@@ -170,6 +234,8 @@ int main(void)
         PAIR_CASE(test_calls_that_expire_in_the_queue_open_no_further_connections),
         PAIR_CASE(test_a_connection_to_the_wrong_member_is_closed),
         PAIR_CASE(test_the_idle_connections_to_a_wrong_member_are_closed_too),
+        PAIR_CASE(test_after_a_timeout_a_new_connection_replaces_the_idle_ones),
+        PAIR_CASE(test_a_backlog_gets_more_connections_while_the_peer_responds),
         PAIR_CASE(test_a_request_that_cannot_be_sent_completes_with_an_error),
         PAIR_CASE(test_a_member_refuses_requests_for_another),
     };
