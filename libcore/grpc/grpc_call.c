@@ -8,7 +8,10 @@
 
 #include "base/assert.h"
 
-enum { SOURCES_QUEUED_MAX = 2 };
+enum {
+    SOURCES_QUEUED_MAX = 2,
+    GZIP_AT_ONCE_BYTES_MAX = 64 * 1024 /* of a stream's message: about a millisecond */
+};
 
 static inline nghttp2_nv nv_static(const char *name, struct bytes value)
 {
@@ -45,11 +48,26 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
     return call;
 }
 
+/* A stream that is not read takes nothing beyond its limit and one message, which may be a huge
+ * deletion. If that message counted, one such watch would stop all other calls of its client. */
+void grpc__call_count_queued(struct grpc_call *call, size_t before)
+{
+    struct grpc_conn *c = call->conn;
+    const size_t bytes = call->out.bytes;
+    const size_t most = call->kind == GRPC_BIDI && !call->http ? c->opts.call_queue_bytes
+                                                               : SIZE_MAX;
+    c->queued_bytes = c->queued_bytes - before + bytes;
+    c->crowd_bytes -= call->crowd_bytes;
+    call->crowd_bytes = bytes < most ? bytes : most;
+    c->crowd_bytes += call->crowd_bytes;
+}
+
 static void call_drop_queue(struct grpc_call *call)
 {
+    const size_t before = call->out.bytes;
     grpc__turn_leave(call);
-    call->conn->queued_bytes -= call->out.bytes;
     grpc__queue_deinit(&call->out, call->conn->opts.pool);
+    grpc__call_count_queued(call, before);
 }
 
 static void call_stop_timer(struct grpc_call *call)
@@ -107,6 +125,7 @@ uint64_t grpc_call_deadline_ns(const struct grpc_call *call)
 
 static bool call_takes_more(const struct grpc_call *call)
 {
+    if (call->queue_bytes == SIZE_MAX) return true; /* however its messages are queued */
     return call->out.bytes <= call->queue_bytes && call->out.source_count < SOURCES_QUEUED_MAX;
 }
 
@@ -176,9 +195,12 @@ static int call_send_check(struct grpc_call *call, uint64_t total)
     return E_AGAIN;
 }
 
-static int call_put_gzip(struct grpc_call *call, const struct grpc_part *parts, size_t count)
+static int call_put_gzip(struct grpc_call *call, const struct grpc_part *parts, size_t count,
+                         size_t total)
 {
     struct grpc_conn *c = call->conn;
+    if (call->kind == GRPC_BIDI && total > GZIP_AT_ONCE_BYTES_MAX)
+        return grpc__zip_put_parts(call, parts, count, total);
     struct buf zipped = BUF_EMPTY;
     buf_init(&zipped, grpc_pool_alloc(c->opts.pool), UINT32_MAX);
     int rc = grpc__gzip(c->opts.pool, parts, count, &zipped);
@@ -201,10 +223,10 @@ int grpc_call_send_parts(struct grpc_call *call, const struct grpc_part *parts, 
     size_t before = call->out.bytes;
     /* An empty message is never compressed, as upstream. */
     rc = call->gzip_in && total > 0
-             ? call_put_gzip(call, parts, count)
+             ? call_put_gzip(call, parts, count, (size_t)total)
              : grpc__queue_put_message(&call->out, c->opts.pool, 0, parts, count, (size_t)total);
     if (rc < 0) return rc;
-    c->queued_bytes += call->out.bytes - before;
+    grpc__call_count_queued(call, before);
     rc = call_open_answer(call);
     if (rc < 0) { /* nothing was queued before, or the headers would have been sent */
         call_drop_queue(call);
@@ -232,7 +254,7 @@ int grpc_call_send_source(struct grpc_call *call, const struct grpc_source *sour
              : grpc__queue_put_source(&call->out, c->opts.pool, source);
     if (rc < 0) return rc;
     call->source_bytes += source->len;
-    c->queued_bytes += call->out.bytes - before;
+    grpc__call_count_queued(call, before);
     call_wake(call);
     return 0;
 }
@@ -404,7 +426,7 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap)
     struct grpc_conn *c = call->conn;
     size_t before = call->out.bytes;
     int n = grpc__queue_read(&call->out, c->opts.pool, out, cap);
-    c->queued_bytes -= before - call->out.bytes;
+    grpc__call_count_queued(call, before);
     grpc__park_note_sent(c, before - call->out.bytes);
     grpc__call_moved(call);
     call_note_room(call);

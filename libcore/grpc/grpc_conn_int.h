@@ -64,6 +64,7 @@ struct grpc_call {
     struct grpc__in in;
     struct grpc__queue out;
     size_t queue_bytes; /* with more in `out` it is not writable */
+    size_t crowd_bytes; /* its part of conn->crowd_bytes */
     struct buf text;    /* the encoded grpc-message */
     struct buf
         backlog; /* what arrived while held or waiting; of GRPC_SERVER_STREAM its one message */
@@ -109,6 +110,7 @@ struct grpc_conn {
     size_t turn_count; /* calls that wait in a lane */
     size_t call_count;
     size_t queued_bytes;
+    size_t crowd_bytes; /* those of them that make new calls wait */
     size_t assembling_bytes;
     size_t waiting_count;
     struct {
@@ -196,6 +198,9 @@ int grpc__call_take(struct grpc_call *call, uint8_t *out, size_t cap);
 ssize_t grpc__call_read(nghttp2_session *session, int32_t stream_id, uint8_t *out, size_t cap,
                         uint32_t *flags, nghttp2_data_source *source, void *arg);
 
+/* To be called when the bytes of the call's queue have changed from `before`. */
+void grpc__call_count_queued(struct grpc_call *call, size_t before);
+
 /* Notes that neither the call nor those that wait for it are stalled. */
 static inline void grpc__call_moved(struct grpc_call *call)
 {
@@ -217,6 +222,9 @@ bool grpc__turn_due(const struct grpc_conn *c);
 
 /* As grpc__queue_put_source(), for a message that is to be compressed. */
 int grpc__zip_put_source(struct grpc_call *call, const struct grpc_source *source);
+/* Likewise, for a message that is at hand: `len` bytes in parts. Errors: E_NOMEM. */
+int grpc__zip_put_parts(struct grpc_call *call, const struct grpc_part *parts, size_t count,
+                        size_t len);
 /* Compresses a piece for the next call of c->zipping, if there is one. */
 void grpc__zip_step(struct grpc_conn *c);
 

@@ -66,7 +66,7 @@ int grpc_http_write(struct grpc_call *call, struct bytes piece)
     ASSERT(call->headers_sent);
     size_t before = call->out.bytes;
     int rc = grpc__queue_put(&call->out, call->conn->opts.pool, piece);
-    call->conn->queued_bytes += call->out.bytes - before;
+    grpc__call_count_queued(call, before);
     if (rc == 0) grpc_call_resume(call);
     return rc;
 }

@@ -19,7 +19,7 @@ enum {
 
 static bool is_crowded(const struct grpc_conn *c)
 {
-    return c->queued_bytes > c->opts.conn_queue_bytes_max;
+    return c->crowd_bytes > c->opts.conn_queue_bytes_max;
 }
 
 static struct grpc_call *first_parked(const struct grpc_conn *c)

@@ -153,6 +153,42 @@ int grpc__zip_put_source(struct grpc_call *call, const struct grpc_source *sourc
     return E_NOMEM;
 }
 
+/* A message that was at hand, as a source. */
+struct held {
+    struct grpc__queue queue;
+    struct grpc_pool *pool;
+};
+
+static int pull_held(void *arg, uint8_t *out, size_t cap)
+{
+    struct held *h = arg;
+    return grpc__queue_read(&h->queue, h->pool, out, cap);
+}
+
+static void release_held(void *arg)
+{
+    struct held *h = arg;
+    grpc__queue_deinit(&h->queue, h->pool);
+    grpc_pool_put(h->pool, h, sizeof *h);
+}
+
+int grpc__zip_put_parts(struct grpc_call *call, const struct grpc_part *parts, size_t count,
+                        size_t len)
+{
+    struct grpc_pool *pool = call->conn->opts.pool;
+    struct held *h = grpc_pool_get(pool, sizeof *h);
+    uint8_t prefix[GRPC_PREFIX_BYTES];
+    if (h == NULL) return E_NOMEM;
+    *h = (struct held){.pool = pool};
+    int rc = grpc__queue_put_message(&h->queue, pool, 0, parts, count, len);
+    if (rc == 0) {
+        (void)pull_held(h, prefix, sizeof prefix); /* the zipper makes its own */
+        rc = grpc__zip_put_source(call, &(struct grpc_source){len, pull_held, release_held, h});
+    }
+    if (rc < 0) release_held(h);
+    return rc;
+}
+
 static int compress_more(struct grpc__zipper *z)
 {
     uint8_t piece[STEP_BYTES];

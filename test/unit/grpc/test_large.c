@@ -229,6 +229,31 @@ static void gzip_survives_every_failed_allocation(void **state)
     }
 }
 
+static void test_a_large_message_of_a_stream_is_compressed_in_steps(void **state)
+{
+    static uint8_t msg[LARGE];
+    struct rig *r = begin(NULL, 0, 0, NULL);
+    (void)make(&(struct maker){0}, msg, sizeof msg);
+    widen(r, wire_call(r, "/t.S/Sink", "grpc-encoding", "gzip", bytes_of("\0\0\0\0\0", 5), false));
+    const struct grpc_part parts[] = {{bytes_of(msg, 10), NULL},
+                                      {bytes_of(msg + 10, LARGE - 10), NULL}};
+    assert_int_equal(grpc_call_send_parts(r->last, parts, 2), 0);
+    (void)rig_conn_to_wire(r);
+    (void)rig_conn_to_wire(r);
+    assert_true(grpc_conn_busy(r->conn));
+    drain(r);
+    expect_body(r, true);
+    for (size_t n = 1, failures = 1; failures > 0; n++) {
+        const size_t before = r->heap.failure_count;
+        r->heap.fail_at = r->heap.allocation_count + n;
+        const int rc = grpc_call_send_parts(r->last, parts, 2);
+        failures = r->heap.failure_count - before;
+        r->heap.fail_at = 0;
+        assert_int_equal(rc, failures > 0 ? E_NOMEM : 0);
+    }
+    rig_free(r); /* with the last message unsent */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -240,6 +265,7 @@ int main(void)
         RIG_TEST(gzip_beyond_the_budget_continues_in_stored_blocks),
         RIG_TEST(gzip_is_skipped_while_the_budget_is_taken),
         RIG_TEST(gzip_survives_every_failed_allocation),
+        RIG_TEST(test_a_large_message_of_a_stream_is_compressed_in_steps),
     };
     return cmocka_run_group_tests_name("grpc large", tests, NULL, NULL);
 }

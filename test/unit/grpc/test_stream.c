@@ -232,6 +232,25 @@ static void test_a_call_goes_on_while_a_stream_keeps_the_queue_full(void **state
     rig_free(r);
 }
 
+/* As with a watcher that does not take a huge deletion, while its program renews a lease. */
+static void test_one_stuck_stream_holds_up_no_other_call(void **state)
+{
+    static uint8_t msg[200000];
+    struct rig *r = malloc(sizeof *r);
+    rig_init_opts(r);
+    r->opts.call_queue_bytes = 10000;
+    r->opts.conn_queue_bytes_max = 50000;
+    rig_open(r);
+    rig_run(r);
+    struct grpc_call *call = later(r, "/t.S/Sink");
+    r->deaf = true;
+    assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
+    wire_call(r, "/t.S/Echo", NULL, NULL, framed(room, 0, "b", 1), true);
+    rig_run(r);
+    assert_non_null(strstr(r->seen.text, "msg"));
+    rig_free(r);
+}
+
 static void serves_streams_by_bytes(void **state)
 {
     struct rig *r = rig_new();
@@ -474,6 +493,7 @@ int main(void)
         RIG_TEST(test_a_call_waits_while_too_much_is_queued),
         RIG_TEST(test_the_calls_of_a_client_that_does_not_read_are_refused),
         RIG_TEST(test_a_call_goes_on_while_a_stream_keeps_the_queue_full),
+        RIG_TEST(test_one_stuck_stream_holds_up_no_other_call),
         RIG_TEST(serves_streams_by_bytes),
         RIG_TEST(holds_back_what_the_handler_does_not_take),
         RIG_TEST(large_requests_wait_for_their_budget),
