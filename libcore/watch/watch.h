@@ -133,7 +133,7 @@ struct watch_opts {
     size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
     uint64_t seed;             /* of hash tables and trees; best an unknown one */
     size_t prev_rows_max;      /* previous values read in a step; 0: a few dozen */
-    size_t live_prev_rows_max; /* of one response outside the lane; 0: a few hundred */
+    size_t live_prev_rows_max; /* of one revision outside the lane; 0: a few hundred */
     bool gathers;              /* the caller will call watch_shard_admit() */
 
     struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */

@@ -29,8 +29,8 @@ enum {
     WATCH_STEP_BYTES = 256 * 1024,
     /* Previous values read in one step. They lie apart, and each may wait for the disk. */
     WATCH_STEP_PREV_ROWS = 32,
-    /* A live watcher that needs more of them for one revision moves to the lane. A transaction of
-     * the default size stays below that. */
+    /* Of one revision, for all live watchers; the others move to the lane. A revision with fewer
+     * events, such as a transaction of the default size, moves nobody. */
     WATCH_LIVE_PREV_ROWS = 256,
     /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
     WATCH_STEP_LISTED_ROWS = 16,

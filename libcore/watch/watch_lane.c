@@ -6,18 +6,17 @@
  * up. */
 #include "watch/watch_int.h"
 
-static bool reads_too_many(const struct watch_shard *s, const struct watch_watcher *w)
+/* Returns how many previous values a watcher needs. The count ends just above `most`. */
+static size_t prev_rows(const struct watch_group *g, const struct watch_watcher *w, size_t most)
 {
-    const struct watch_group *g = &s->live;
-    const size_t most = s->opts.live_prev_rows_max;
     size_t rows = 0;
-    if (!w->prev_kv || w->leaving) return false;
+    if (!w->prev_kv || w->leaving) return 0;
     for (size_t at = w->hit_first; at != 0 && rows <= most; at = g->hits[at - 1].next) {
         const struct watch__hit *h = &g->hits[at - 1];
         for (size_t i = h->first; i <= h->last && rows <= most; i++)
             rows += !g->batch->events[i].creation;
     }
-    return rows > most;
+    return rows;
 }
 
 /* Without memory the watcher stays live, which only costs the others time. */
@@ -41,12 +40,18 @@ void watch__lane_take(struct watch_shard *s)
     const bool begins = lane->count == 0;
     if (!begins && watch__group_from(lane) > last->main) return;
     ASSERT(!begins || (lane->batch == NULL && lane->builder.batch == NULL));
+    size_t rows_left = most; /* for all watchers that stay */
     struct list *at = NULL;
     struct list *spare = NULL;
     LIST_EACH_SAFE(&live->touched, at, spare)
     {
         struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, touched);
-        if (reads_too_many(s, w)) move(s, w, last->main);
+        const size_t rows = prev_rows(live, w, rows_left);
+        if (rows > rows_left) {
+            move(s, w, last->main);
+        } else {
+            rows_left -= rows;
+        }
     }
     if (!begins || lane->count == 0) return;
     lane->pos = last->main;

@@ -94,6 +94,7 @@ static void test_a_large_deletion_is_one_response_of_many_steps(void **state)
 
 static void test_watchers_of_single_keys_share_the_budget_of_a_step(void **state)
 {
+    r.shard->opts.live_prev_rows_max = KEYS; /* they stay in one group */
     for (unsigned i = 0; i < KEYS; i++)
         watch(names[i], NULL, 0, true);
     (void)erase_all();
@@ -135,6 +136,7 @@ static void test_no_progress_notice_takes_a_watcher_back(void **state)
 static void test_a_held_shard_reads_only_what_has_been_fetched(void **state)
 {
     struct mvcc_row rows[KEYS];
+    r.shard->opts.live_prev_rows_max = KEYS;
     for (unsigned i = 0; i < KEYS; i++)
         watch(names[i], NULL, 0, true);
     (void)erase_all();
@@ -182,6 +184,23 @@ static void test_live_watchers_do_not_wait_for_the_rows_of_a_large_deletion(void
     finish();
     assert_int_equal(r.events, 3 + KEYS);
     assert_true(watch_is_current(&watchers[0].w));
+}
+
+static void test_live_watchers_do_not_wait_for_the_rows_of_many_single_keys(void **state)
+{
+    watch("other", NULL, 0, true);
+    for (unsigned i = 1; i < KEYS; i++)
+        watch(names[i], NULL, 0, true);
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, 0);
+    (void)erase_all();
+    const int64_t rev = put_another();
+    finish();
+    assert_int_equal(reads, WATCH_LIVE_PREV_ROWS);
+    assert_int_equal(watch_shard_position(r.shard), rev);
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.events, KEYS);
+    assert_true(watch_is_current(&watchers[KEYS - 1].w));
 }
 
 static void test_a_compaction_does_not_overtake_the_lane(void **state)
@@ -246,6 +265,7 @@ int main(void)
         CASE(test_no_progress_notice_takes_a_watcher_back),
         CASE(test_a_held_shard_reads_only_what_has_been_fetched),
         CASE(test_live_watchers_do_not_wait_for_the_rows_of_a_large_deletion),
+        CASE(test_live_watchers_do_not_wait_for_the_rows_of_many_single_keys),
         CASE(test_a_compaction_does_not_overtake_the_lane),
         CASE(test_the_last_watcher_of_the_lane_takes_its_pin_along),
         CASE(test_a_sweep_does_not_wait_for_the_large_deletion_of_another),
