@@ -2,6 +2,7 @@
 #include "rpc/rpc_fetch.h"
 
 #include "base/assert.h"
+#include "os/page_waits.h"
 #include "rpc/rpc_int.h"
 #include "rpc/rpc_rows.h"
 
@@ -13,9 +14,7 @@ enum {
     HISTORY_ROW_BYTES = 512, /* are added for each row, which bounds their number */
     /* Other watchers wait for previous values. More reads at once would delay the WAL's writes. */
     PREV_ROWS_AHEAD = 8,
-    /* Counting waits is a system call. It is made when the clock allows that there was one. */
-    ROWS_PER_CLOCK = 4,
-    COUNT_EVERY_NS = 100000
+    ROWS_PER_CLOCK = 4 /* between two looks at the thread's waits */
 };
 
 struct rpc_fetch_job {
@@ -95,11 +94,8 @@ static void worked(struct task *task)
 
 static bool thread_has_waited(struct rpc_thread *t, uint64_t now_ns)
 {
-    const uint64_t before = t->page_waits.count;
-    if (now_ns < t->page_waits.counted_ns + COUNT_EVERY_NS) return false;
-    t->page_waits.counted_ns = now_ns;
-    t->page_waits.count = t->member->page_waits();
-    return t->page_waits.count != before;
+    return page_waits_grew(t->member->page_waits, &t->page_waits.count, &t->page_waits.counted_ns,
+                           now_ns);
 }
 
 bool rpc__fetch_is_due(struct rpc_fetch *f)

@@ -1,14 +1,11 @@
 /* The apply actor on a store that is not in the page cache; see apply_cold.h. */
 #include "server/apply_cold.h"
 
+#include "os/page_waits.h"
 #include "os/thread.h"
 #include "server/server_int.h"
 
-enum {
-    CACHED_RUNS = 32, /* in a row bring the actor back to the I/O threads */
-    /* Counting waits is a system call. It is made when the clock allows that there was one. */
-    COUNT_EVERY_NS = 100000
-};
+enum { CACHED_RUNS = 32 }; /* in a row bring the actor back to the I/O threads */
 
 /* A wait of the thread's earlier work counts too, since that has met the same store. */
 static bool has_waited(struct server *s)
@@ -16,12 +13,9 @@ static bool has_waited(struct server *s)
     static _Thread_local uint64_t waits;
     struct apply_cold *c = &s->apply.cold;
     const uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
-    if (now_ns < c->counted_ns + COUNT_EVERY_NS) return false;
-    const uint64_t before = waits;
-    c->counted_ns = now_ns;
-    waits = thread_page_waits();
-    if (waits != before) c->runs_left = CACHED_RUNS + 1;
-    return waits != before;
+    const bool waited = page_waits_grew(thread_page_waits, &waits, &c->counted_ns, now_ns);
+    if (waited) c->runs_left = CACHED_RUNS + 1;
+    return waited;
 }
 
 bool server__cold_may_read(void *arg)
