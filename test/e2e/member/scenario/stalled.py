@@ -155,6 +155,23 @@ def small_rows_are_copied_in_short_steps(folder):
         expect(rows == [(f"k{i:07d}", "v") for i in range(count)], True, f"{len(rows)} rows")
 
 
+def small_rows_are_copied_to_files(folder):
+    """The lists exceed the memory for copies, and a file's buffer is filled over several turns."""
+    count = 30000
+    m = filled(folder, count, 1, "--memory-limit=64MiB")
+    with contextlib.ExitStack() as stack, Raw(m.endpoint) as raw:
+        links = [stack.enter_context(ask(m, "KV/Range", message((1, "k"), (2, "l"))))
+                 for _ in range(16)]
+        until(lambda: samples(m)["etcd_network_client_grpc_sent_bytes_total"] > 10 * MIB, "lists")
+        revision = raw.delete("k", "l").header[3]
+        expect(raw.call("/etcdserverpb.KV/Compact", message((1, revision), (2, True))).code, 0)
+        expect(len(spool_files(m)) > 0, True, "a list is in a file")
+        responses = {read_response(link) for link in links}
+    expect(len(responses), 1, "all lists are alike")
+    rows = [row[:2] for row in kvs(responses.pop())]
+    expect(rows == [(f"k{i:07d}", "v") for i in range(count)], True, f"{len(rows)} rows")
+
+
 def a_stop_interrupts_copies_to_files(folder):
     """When a worker has written a part of a copy, the completion of its job submits the next."""
     m = filled(folder, 20, MIB, "--memory-limit=64MiB", "--election-timeout=30000")
@@ -174,6 +191,7 @@ def a_stop_interrupts_copies_to_files(folder):
 def add(tap):
     tap.long_case("stalled: small rows are copied in short steps",
                   small_rows_are_copied_in_short_steps)
+    tap.long_case("stalled: small rows are copied to files", small_rows_are_copied_to_files)
     tap.case("stalled: a stop interrupts copies to files", a_stop_interrupts_copies_to_files)
     tap.case("stalled: a defragmentation passes lists beyond the memory for copies",
              a_defragmentation_passes_lists_beyond_the_memory_for_copies)
