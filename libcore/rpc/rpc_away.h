@@ -4,6 +4,7 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 struct rpc_thread;
@@ -26,5 +27,10 @@ struct rpc_tries {
 /* Returns true while the member does not serve and the others have a leader. A request that it then
  * refuses before that has had any effect costs its connection. The I/O thread of `t`. */
 bool rpc_sends_away(const struct rpc_thread *t);
+
+/* rpc_thread_drain() leaves the keepalive streams open. These count them, and end each of them once
+ * its pending renewals are answered. The I/O thread of `t`. */
+size_t rpc_thread_keepalives(const struct rpc_thread *t);
+void rpc_thread_end_keepalives(struct rpc_thread *t);
 
 #endif

@@ -2,6 +2,7 @@
 #include "rpc/rpc_int.h"
 
 #include "grpc_health_v1.pb-c.h"
+#include "rpc/rpc_away.h"
 
 enum {
     NOT_SERVING = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING,
@@ -130,6 +131,24 @@ void rpc_thread_drain(struct rpc_thread *t)
         rpc__finish(c, rc);
     }
     rpc__watch_drain(t, E_STOPPED);
+    rpc_thread_submit(t);
+}
+
+static size_t length_of(const struct list *head)
+{
+    size_t count = 0;
+    for (const struct list *at = head->next; at != head; at = at->next)
+        count++;
+    return count;
+}
+
+size_t rpc_thread_keepalives(const struct rpc_thread *t)
+{
+    return length_of(&t->keepalives) + length_of(&t->keepalives_idle);
+}
+
+void rpc_thread_end_keepalives(struct rpc_thread *t)
+{
     rpc__keepalives_drain(t);
     rpc_thread_submit(t);
 }

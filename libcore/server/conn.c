@@ -77,7 +77,8 @@ struct conn_set {
     unsigned feeds_held; /* since the last submit */
     bool draining;
     size_t count;
-    atomic_size_t open; /* the same as count, for other threads */
+    atomic_size_t open;      /* the same as count, for other threads */
+    atomic_bool only_renews; /* see conn_set_note_work() */
     struct heap timers;
     struct loop_timer *timer;
     struct map_u64 by_http; /* http1_conn pointer to its conn */
@@ -707,6 +708,27 @@ void conn_set_close_idle(struct conn_set *s)
         struct conn *c = (struct conn *)(void *)at;
         if (is_idle(c)) conn_close(c);
     }
+}
+
+void conn_set_note_work(struct conn_set *s)
+{
+    size_t calls = 0;
+    for (const struct list *at = s->conns.next; at != &s->conns; at = at->next) {
+        const struct conn *c = LIST_OBJECT(at, const struct conn, link);
+        const size_t open = c->grpc != NULL ? grpc_conn_call_count(c->grpc) : 0;
+        calls += open > 0 ? open : !is_idle(c);
+    }
+    atomic_store(&s->only_renews, calls <= rpc_thread_keepalives(s->rpc));
+}
+
+bool conn_set_has_work(const struct conn_set *s)
+{
+    return !atomic_load(&s->only_renews);
+}
+
+void conn_set_end_keepalives(struct conn_set *s)
+{
+    rpc_thread_end_keepalives(s->rpc);
 }
 
 void conn_set_close(struct conn_set *s)

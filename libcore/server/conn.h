@@ -53,6 +53,14 @@ void conn_set_health_changed(struct conn_set *s);
 /* Closes connections on which nothing is asked or answered; while draining. */
 void conn_set_close_idle(struct conn_set *s);
 
+/* While draining: notes whether any call is open besides keepalive streams. Until it has found
+ * none, conn_set_has_work() is true; any thread may ask that. */
+void conn_set_note_work(struct conn_set *s);
+bool conn_set_has_work(const struct conn_set *s);
+
+/* Ends the keepalive streams, which conn_set_drain() leaves open. */
+void conn_set_end_keepalives(struct conn_set *s);
+
 /* Closes all connections now. */
 void conn_set_close(struct conn_set *s);
 

@@ -71,6 +71,16 @@ static bool io_idle(struct server *s)
     return open == 0;
 }
 
+/* A client without another endpoint cannot renew again before the restart. So renewals go on for as
+ * long as the stop waits for other calls. */
+static void end_keepalives_last(struct server *s)
+{
+    bool has_work = false;
+    for (unsigned i = 0; i < s->net.io_count; i++)
+        has_work |= conn_set_has_work(s->net.io[i].conns);
+    server__call_io(s, has_work ? conn_set_note_work : conn_set_end_keepalives);
+}
+
 static void begin_drain(struct server *s)
 {
     if (!s->rejoin.again) (void)sdnotify("STOPPING=1", NULL);
@@ -79,6 +89,7 @@ static void begin_drain(struct server *s)
     s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
     server__lone_post(s, &s->raft.hand_over, true, RAFT_IN_HAND_OVER, true);
     server__call_io(s, conn_set_drain);
+    end_keepalives_last(s);
     loop_timer_start(s->control.stop_timer, POLL_MS, POLL_MS);
 }
 
@@ -86,6 +97,7 @@ static void stop_raft(struct server *s)
 {
     atomic_store(&s->phase, SERVER_STOPPING);
     s->control.stop_start_ns = s->clock.mono_ns(s->clock.arg);
+    server__call_io(s, conn_set_end_keepalives);
     server__lone_post(s, &s->raft.stop, true, RAFT_IN_STOP, true);
 }
 
@@ -108,6 +120,7 @@ static void on_poll(void *arg)
             s->control.idle_closed = true;
             server__call_io(s, conn_set_close_idle);
         }
+        end_keepalives_last(s);
         if (late || (io_idle(s) && atomic_load(&s->status.handed_over))) stop_raft(s);
         break;
     case SERVER_STOPPING:

@@ -3,6 +3,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "os/clock.h"
 #include "pb/wire.h"
+#include "rpc/rpc_away.h"
 #include "wire.h"
 
 enum { ASKED_MAX = 16, ANSWERS_MAX = 16384, MANY = 10000 };
@@ -302,6 +303,10 @@ static void a_stop_ends_streams_after_their_answers(void **state)
     renew(&w, 1, 1);
     exchange(&w);
     rpc_thread_drain(w.wire.thread);
+    exchange(&w);
+    assert_false(two.over);
+    assert_int_equal(rpc_thread_keepalives(w.wire.thread), 2);
+    rpc_thread_end_keepalives(w.wire.thread);
     exchange(&w);
     assert_true(two.over);
     assert_int_equal(two.code, GRPC_UNAVAILABLE);

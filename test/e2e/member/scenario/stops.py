@@ -3,9 +3,9 @@ import os
 import signal
 import time
 
-from h2 import HEADERS, PREFACE, SETTINGS, call, connect, frame
+from h2 import DATA, GOAWAY, HEADERS, PREFACE, SETTINGS, ask, call, connect, frame, frames
 from harness import Member, Skip, expect, expect_in, until
-from raw import MAINTENANCE, Raw
+from raw import MAINTENANCE, Raw, message
 from threads import of_each_thread
 
 BUILD = os.environ.get("BUILD", os.path.join(os.path.dirname(os.environ.get("BIN", "build/gcc/bin"))))
@@ -70,6 +70,26 @@ def a_second_signal_does_not_wait_for_calls(folder):
     hanging.close()
     m.start()
     expect_in("v" * 1000, m.ctl("get", "big"))
+
+
+def renewals_go_on_while_a_stop_waits_for_calls(folder):
+    m = filled(folder, *PATIENT)
+    lease = int(m.ctl("lease", "grant", "600").split()[1], 16)
+    renewal = message((1, lease))
+    with hanging_call(m) as hanging, ask(m, "Lease/LeaseKeepAlive", renewal, ends=False) as keeper:
+        received = frames(keeper.makefile("rb"))
+
+        def next_of(*kinds):
+            return next(kind for kind, *_ in received if kind in kinds)
+        next_of(DATA)
+        m.child.send_signal(signal.SIGTERM)
+        next_of(GOAWAY)
+        for _ in range(3):
+            keeper.sendall(frame(DATA, 0, 1, len(renewal).to_bytes(5, "big") + renewal))
+            expect(next_of(DATA, HEADERS), DATA, "the response to a renewal")
+        hanging.close()
+        expect(next_of(DATA, HEADERS), HEADERS, "the end of the stream")
+    expect(m.stop(), -signal.SIGTERM)
 
 
 def a_call_that_hangs_is_waited_for_T(folder):
@@ -168,6 +188,8 @@ def clients_leave_descriptors_for_the_log(folder):
 
 
 def add(tap):
+    tap.case("renewals go on while a stop waits for calls",
+             renewals_go_on_while_a_stop_waits_for_calls)
     tap.case("idle clients do not hold up a stop", idle_clients_do_not_hold_up_a_stop)
     tap.case("a second signal does not wait for running calls", a_second_signal_does_not_wait_for_calls)
     tap.long_case("a call that hangs is waited for T at most", a_call_that_hangs_is_waited_for_T)
