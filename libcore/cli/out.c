@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/secret.h"
 #include "base/text.h"
+#include "cli/cut.h"
 #include "os/file_util.h"
 
 /* A large answer is written in pieces of about this size. */
@@ -62,16 +63,24 @@ static int write_json_messages(const struct cli_out *o)
     return rc;
 }
 
+/* Returns how many bytes of `rest` to write next: at most `most`, which is less than all. */
+static size_t unclosed_length(struct bytes rest, size_t most, char closer)
+{
+    const uint8_t *last = memrchr(rest.data + 1, closer, most);
+    if (last != NULL) return (size_t)(last - rest.data);
+    if (rest.len - most < CLI_CUT_BYTES || memchr(rest.data + most, closer, CLI_CUT_BYTES) != NULL)
+        most -= CLI_CUT_BYTES;
+    return most - most % CLI_CUT_BYTES;
+}
+
 /* Writes most of what was gathered, and never its last byte. A signal can cut a write to a pipe at
  * any place, unless it has at most PIPE_BUF bytes. */
 static void write_unclosed(struct cli_out *o)
 {
-    struct stat st;
-    const size_t most = fstat(o->fd, &st) == 0 && S_ISFIFO(st.st_mode) ? PIPE_BUF : o->buf.len - 1;
+    const size_t most = o->buf.len <= PIPE_BUF || cli_out_is_pipe(o) ? PIPE_BUF : o->buf.len - 1;
     struct bytes rest = buf_bytes(&o->buf);
     while (rest.len > most) {
-        const uint8_t *closer = memrchr(rest.data + 1, *o->closer, most);
-        const size_t len = closer != NULL ? (size_t)(closer - rest.data) : most;
+        const size_t len = unclosed_length(rest, most, *o->closer);
         if (o->rc == 0) o->rc = file_write_fd(o->fd, bytes_of(rest.data, len));
         rest = bytes_of(rest.data + len, rest.len - len);
     }

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "bulk.h"
+#include "cli/cut.h"
 #include "os/heap.h"
 
 void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings)
@@ -102,6 +103,19 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
     return 1;
 }
 
+/* Scripts may omit the last newline, so only a line that ends where `get` and `export` can be
+ * killed is refused. */
+static int check_unterminated(struct bulk_in *in, struct bytes line, struct errmsg *em)
+{
+    const uint8_t *tab = memchr(line.data, '\t', line.len);
+    if (tab != NULL && (size_t)(line.data + line.len - tab) % CLI_CUT_BYTES == 0)
+        return CLI_INVALID(em, "the input ends inside a long value, as if its producer was killed; "
+                               "if it is complete, end it with a newline");
+    if (tab != NULL && in->o->plan.deletes)
+        bulk_warn(in, "no newline ends the input, so it may be incomplete");
+    return 0;
+}
+
 static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     if (in->o->form == BULK_JSONL) return take_json(in, line, out, em);
@@ -109,6 +123,7 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
+    if (rc == 0 && in->input.unterminated) rc = check_unterminated(in, line, em);
     if (rc == 0 && !out->has_value && !in->o->keys_only)
         return CLI_INVALID(em, "no tab between key and value");
     return rc < 0 ? rc : 1;
