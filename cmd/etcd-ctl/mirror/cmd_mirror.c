@@ -155,12 +155,12 @@ static int finish_once(struct mirror *m, int64_t current)
     return rc;
 }
 
-/* Only a mirror that compares may read the destination. Others learn from their first write. */
+/* Only a mirror that compares may read the destination. Others learn from their writes. */
 static int read_dest_revision(struct mirror *m)
 {
     struct key_pager dest = mirror_keys(m, true, 0);
     const int rc = compares(m->v) ? key_pager_peek(&dest, m->em) : 0;
-    m->dest_revision = dest.revision;
+    if (dest.revision > 0) m->dest_revision = dest.revision;
     m->dest_went_back = false;
     return rc;
 }
@@ -191,7 +191,7 @@ static int prepare(struct mirror *m, int64_t *current)
     if (rc == 0) rc = check_overlap(m);
     if (rc == 0) rc = check_start(m, *current);
     if (rc == 0) rc = mirror_load(m);
-    if (rc == 0) rc = mirror_check_loss(m, *current);
+    if (rc == 0 && *current < m->saved) rc = mirror_check_loss(m, *current);
     if (rc == 0) rc = check_checkpoint(m, *current);
     return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
 }

@@ -60,9 +60,23 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     return rc;
 }
 
+/* Any write makes a source that has lost its data look like a restored one. */
+static int check_keys_remain(struct mirror *m)
+{
+    struct key_pager source = mirror_keys(m, false, 0);
+    struct key_pager dest = mirror_keys(m, true, 0);
+    int rc = key_pager_peek(&source, m->em);
+    if (rc == 0 && source.total == 0) rc = key_pager_peek(&dest, m->em);
+    if (rc < 0 || dest.total == 0) return rc;
+    return CLI_INVALID(m->em,
+                       "the source was restored or replaced, and has none of the keys; the "
+                       "destination is left as it is; restore the source first, or empty the "
+                       "destination with `del`");
+}
+
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
-    if (current > 1 || m->revision <= 1) return 0;
+    if (current > 1 || m->revision <= 1) return m->v->delete_extra ? check_keys_remain(m) : 0;
     return CLI_INVALID(
         m->em,
         "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
@@ -73,6 +87,10 @@ int mirror_check_loss(struct mirror *m, int64_t current)
 /* Describes a source that was restored or replaced. Returns the error. */
 static int explain_gap(struct mirror *m, const struct follower *source)
 {
+    /* Each write would come back as an event, and overwrite later values for ever. */
+    if (source->gap == FOLLOW_OTHER_CLUSTER && source->cluster_id == m->dest_id)
+        return CLI_INVALID(m->em, "the source's endpoints now lead to the destination, as after a "
+                                  "failover; do not restart this mirror");
     if (mirror_check_loss(m, source->known) < 0) return E_INVAL;
     if (source->gap == FOLLOW_RESTORED)
         errmsg_set(m->em,

@@ -58,8 +58,8 @@ int mirror_verify(struct mirror *m);
 
 /* --- follow.c --- */
 
-/* Fails with E_INVAL if the source, which is at revision `current`, has never been written to,
- * although the mirror has had changes from it. Copying it would empty the only remaining copy. */
+/* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
+ * if it seems to have lost its data, since copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an

@@ -120,6 +120,7 @@ static int run_plan(struct mirror *m, struct plan *p)
     if (rc == 0)
         rc = plan_compare(p, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
     if (m->copying) rc = plan_finish(p, rc);
+    if (p->out.counts.revision > 0) m->dest_revision = p->out.counts.revision;
     key_pager_close(&s.keys);
     plan_deinit(p);
     return rc;
