@@ -323,6 +323,8 @@ int plan_finish(struct plan *p, int rc)
     if (rc == 0) rc = plan__apply(p);
     cli_bar_end(&p->out.bar);
     if (!p->rules.holds) warn(p);
+    if (rc == E_LEASE_NOT_FOUND && copies_leases(&p->rules) && p->rules.lease == 0)
+        errmsg_advise(p->out.em, rc, "--no-leases writes the keys without their leases");
     return rc < 0 ? writer_fail(&p->out, CLI_ERROR, rc) : 0;
 }
 

@@ -170,8 +170,8 @@ const struct cli_command ctl_import_command = {
     .details =
         "Put the keys that export or get -w json has printed, from a file or standard input, and "
         "print the number changed. Of a repeated key the last value counts. --dir, --env, --sync "
-        "and --atomic read all input first. --sync keeps a key that is written meanwhile, and "
-        "exits with 9.\n\n"
+        "and --atomic read all input first. --sync does not delete a key that is written "
+        "meanwhile, and exits with 9.\n\n"
         "Examples:\n"
         "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
         "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "
