@@ -116,7 +116,9 @@ def lease_has_ended(folder, column):
     job.input.write_text(job.member.ctl("export", "d/"))
     flags = [f"--rev={job.revision()}"] * (column == "back")
     job.member.ctl("lease", "revoke", ended)
-    return ends_at({}, job, *flags)
+    done = ends_at({}, job, *flags)
+    expect_in("--no-leases", done.stderr)
+    return done
 
 
 def copy_of_a_lock(folder, column, *permissions, auth=True):
@@ -184,17 +186,32 @@ def source_is_empty(folder, column):
     return done
 
 
-def source_lost_its_data(folder, column):
-    """A mirror that has a checkpoint knows that its source was not always empty."""
+def with_a_lost_source(folder, column):
     job = Job(folder, column, WANTED, STORED)
     job.words[1] = job.member.endpoint
     os.mkdir(f"{folder}/source")
     source = Member(f"{folder}/source").start()
-    source.ctl("import", input=lines_of(WANTED, "s/"))
+    source.ctl("import", "--batch=1", input=lines_of(WANTED, "s/"))
     succeeds(job, endpoint=source.endpoint)
     source.kill()
     shutil.rmtree(source.data)
-    return ends_at(WANTED, job, endpoint=source.start().endpoint)
+    return job, source.start()
+
+
+def source_lost_its_data(folder, column):
+    """A mirror that has a checkpoint knows that its source was not always empty."""
+    job, source = with_a_lost_source(folder, column)
+    return ends_at(WANTED, job, endpoint=source.endpoint)
+
+
+def lost_source_is_written(folder, column):
+    """As above, but a client has written another key. The advice in the error works."""
+    job, source = with_a_lost_source(folder, column)
+    source.ctl("put", "health", "1")
+    done = ends_at(WANTED, job, endpoint=source.endpoint)
+    job.member.ctl("del", "d/", "--prefix")
+    expect(job.run(endpoint=source.endpoint).stderr, "")
+    return done
 
 
 def with_an_ending(folder, column, ending, *flags):
@@ -221,6 +238,38 @@ def escaped(job, text):
 def escaped_input_is_cut(folder, column):
     """A failed `get --escape` ends with a backslash. For the commands that read that format."""
     return ends_at(STORED, escaped(Job(folder, column, WANTED, STORED), "d/same\\"))
+
+
+def cut_at_each_write(command):
+    """Yields what the command has printed before each of its writes but the first."""
+    reader, writer = os.pipe2(os.O_DIRECT)  # each read returns one write
+    with subprocess.Popen(command, stdout=writer), open(reader, "rb", buffering=0) as pipe:
+        os.close(writer)
+        writes = list(iter(lambda: pipe.read(1 << 16), b""))
+    yield from itertools.accumulate(write.decode() for write in writes[:-1])
+
+
+def long_value_is_cut(folder, column):
+    """`export --escape` is killed. The value of b ends where a write of PIPE_BUF would. For the
+    commands that read that format."""
+    stored = {"a": "v" * 5000, "b": "v" * 4094, "c": "v" * 4092, "d": "v" * 4200}
+    job = Job(folder, column, {}, stored)
+    cuts = list(cut_at_each_write(["etcd-ctl", f"--endpoints={job.member.endpoint}", *PATIENCE,
+                                   "export", "d/", "--escape"]))
+    if column == "del":  # a line that ends before its tab has a whole key
+        expect({line.split("\t")[0][2:] for cut in cuts for line in cut.split("\n")}, set(stored))
+        return escaped(job, cuts[1]).run()
+    for cut in cuts:
+        done = ends_at(stored, escaped(job, cut))
+        expect(done.returncode, 3, f"a cut after {len(cut)} bytes")
+    return done
+
+
+def last_newline_is_absent(folder, column):
+    """As from printf, but also from a connection that broke. For those too."""
+    job = Job(folder, column, WANTED, STORED)
+    pairs = {"extra": ""} if column == "del" else WANTED
+    return succeeds(escaped(job, "\n".join(f"d/{name}\t{value}" for name, value in pairs.items())))
 
 
 def first_key_has_a_bom(folder, column):
@@ -578,7 +627,8 @@ def power_is_lost(folder, column):
 HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
            keep_leased, input_moves_a_lease, lease_has_ended, renamed_lease, renamed_lease_is_safe,
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
-           producer_has_failed, producer_was_killed, escaped_input_is_cut, first_key_has_a_bom,
+           lost_source_is_written, producer_has_failed, producer_was_killed, escaped_input_is_cut,
+           long_value_is_cut, last_newline_is_absent, first_key_has_a_bom,
            keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
            last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, conflict_is_unreadable,
            edit_between_conflicts, key_was_deleted, deletion_is_compacted, failure_in_a_file,

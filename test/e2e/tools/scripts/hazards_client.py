@@ -9,7 +9,7 @@ from cluster import QUICK_ELECTIONS
 from deliver import fill
 from harness import Member, expect, expect_in, until
 from hazards_change import STORED, WANTED, ends_at, succeeds
-from hazards_read import READERS, Following, ctl
+from hazards_read import READERS, Following, await_watchers, ctl
 
 PROMPTS = "--user=root"
 FUTURE = 'grpc_server_handled_total{grpc_code="OutOfRange"'
@@ -52,14 +52,14 @@ def password_is_rotated(folder, column):
     source = Member(f"{folder}/source", *QUICK_ELECTIONS, "--bcrypt-cost=4").start()
     f, file = Following(folder, column, source), Path(folder, "password")
     f.command.kill()
-    until(lambda: "mvcc_watcher_total 0\n" in source.http("/metrics")[2], "the end of its watch")
+    await_watchers(source, 0)
     for words in ("user add root:root", "user add app:old", "user grant-role app root",
                   "auth enable"):
         source.ctl(*words.split())
     source.ctl = functools.partial(source.ctl, "--user=root:root")
     file.write_text("old\n")
     f.start("--user=app", f"--password-file={file}")
-    until(lambda: "mvcc_watcher_total 1\n" in source.http("/metrics")[2], "its watch")
+    await_watchers(source, 1)
     with f.away():
         file.write_text("new\n")
         source.ctl("user", "passwd", "app", f"--new-password-file={file}")

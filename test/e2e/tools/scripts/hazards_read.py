@@ -152,6 +152,11 @@ def saved_in(path):
     return found["revision"] if isinstance(found, dict) else found
 
 
+def await_watchers(member, count):
+    until(lambda: f"mvcc_watcher_total {count}\n" in member.http("/metrics")[2],
+          f"{count} watcher(s)")
+
+
 class Following:
     """A command that follows p/ through a relay, and has seen p/a and p/b. `wait` awaits p/goal."""
 
@@ -163,7 +168,7 @@ class Following:
         self.position = Path(folder, "position")
         self.source.ctl("put", "p/a", "old")
         self.start()
-        until(lambda: "mvcc_watcher_total 1\n" in self.source.http("/metrics")[2], "its watch")
+        await_watchers(self.source, 1)
         self.source.ctl("put", "p/b", "old")
         self.await_source()
         self.reached = saved_in(self.position)
@@ -282,6 +287,41 @@ def cluster_is_replaced(folder, column):
     return f.outcome("but this is cluster")
 
 
+def delete_extra_meets(f, other):
+    """A mirror that keeps the prefix must end, and leave the destination as it is."""
+    f.command.kill()
+    await_watchers(f.source, 0)
+    f.position.unlink()
+    f.start("--delete-extra", "--no-dest-prefix=false")
+    await_watchers(f.source, 1)
+    before = revision(f.dest)
+    with f.away():
+        f.source = other
+    done = f.result()
+    expect(revision(f.dest), before, "the revision of the destination")
+    return done
+
+
+def other_cluster_is_empty(folder, column):
+    """It has only other keys. For those that delete what the source lacks."""
+    f, other = Following(folder, column), started(folder, "other")
+    other.ctl("put", "health", "1")
+    if column == "mirror":
+        return delete_extra_meets(f, other)
+    with f.away():
+        f.source = other
+    f.command.wait_for("the prefix has no keys")
+    return expect(files(f"{folder}/out"), {"a": "old", "b": "old"})
+
+
+def source_is_the_copy(folder, column):
+    """A failover gives the source's address to the destination of a mirror."""
+    f = Following(folder, column)
+    done = delete_extra_meets(f, f.dest)
+    expect_in("lead to the destination", done.stderr)
+    return done
+
+
 def resumes_elsewhere(folder, column):
     """For those that keep a position or files between runs. A second try fares no better."""
     f = Following(folder, column)
@@ -318,6 +358,21 @@ def copy_is_lost_meanwhile(folder, column):
         shutil.rmtree(f"{folder}/out")
     f.source.ctl("put", "p/c", "new")
     f.await_source()
+
+
+def first_copy_is_lost(folder, _column):
+    """As above, for a mirror that never reads its destination, and has had no event yet."""
+    source, dest = started(folder, "source"), started(folder, "dest")
+    fill(source, {"p/a": "old", "p/b": "old"})
+    Background(folder, ["etcd-ctl", f"--endpoints={source.endpoint}", *PATIENCE, "make-mirror",
+                        dest.endpoint])
+    await_watchers(source, 1)
+    dest.kill()
+    shutil.rmtree(dest.data)
+    dest.start()
+    source.ctl("put", "p/c", "new")
+    until(lambda: dest.ctl("get", "p/", "--prefix") == source.ctl("get", "p/", "--prefix"),
+          "the second copy")
 
 
 def events_come_late(folder, column):
@@ -388,6 +443,7 @@ def revision_repeats_a_key(folder, column):
 
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
-           source_is_restored, source_has_lost_all, cluster_is_replaced, resumes_elsewhere,
-           destination_is_lost, copy_is_lost_meanwhile, events_come_late, reader_is_a_pipe,
-           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key)
+           source_is_restored, source_has_lost_all, cluster_is_replaced, other_cluster_is_empty,
+           source_is_the_copy, resumes_elsewhere, destination_is_lost, copy_is_lost_meanwhile,
+           first_copy_is_lost, events_come_late, reader_is_a_pipe, identity_is_anothers,
+           sigchld_is_ignored, revision_repeats_a_key)
