@@ -236,8 +236,8 @@ def clients_that_do_not_read_keep_few_watches(folder):
 
 def clients_that_do_not_read_keep_no_other_out(folder):
     """Each revision fills a response from history. Five clients stall at the first, the proxy
-    keeps the second, and the member the third, a deletion. Those 45 MB are more than it allows
-    for one connection, so it refuses further calls there."""
+    keeps the second, and the member the third, a deletion. Those 45 MB are more than its limit
+    for one connection, but a stream counts only with a part of them."""
     m, proxy, direct, through = setup(folder)
     start = revision(direct.put("a", "0")) + 10
     pairs = [(f"k{i}", 1_000_000) for i in range(9)] + [(f"ka{i}", 1_100_000) for i in range(2)]
@@ -247,12 +247,10 @@ def clients_that_do_not_read_keep_no_other_out(folder):
     for i in range(5):
         create = message((1, message((1, "k"), (2, f"l{i}"), (3, start), (6, True))))
         CLIENTS.enter_context(h2.ask(proxy, "Watch/Watch", create, ends=False))
-
-    def served_after_a_refusal():
-        expect(through.put("a", "1").status, (0, ""))
-        return SETTINGS["member"] or "on which the member refuses calls" in proxy.log()
-
-    until(served_after_a_refusal, "a second connection")
+    sent = "etcd_network_client_grpc_sent_bytes_total"
+    until(lambda: SETTINGS["member"] or metric(m, sent) > 45_000_000, "the deletions are queued")
+    expect(through.put("a", "1").status, (0, ""))
+    expect("on which the member refuses calls" in proxy.log(), False, "a second connection")
     expect(Watch(proxy).create("a", start=start - 10).values(2)[:2], ["0", "1"])
 
 
