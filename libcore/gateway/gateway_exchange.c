@@ -12,7 +12,10 @@ enum {
     KEPT_BYTES_MAX = 256 * 1024, /* a larger buffer is freed after use */
     /* Each stream has a buffer for its longest value. A larger one is freed after this pause. */
     IDLE_BYTES_MAX = 16 * 1024,
-    IDLE_MS = 1000
+    IDLE_MS = 1000,
+    /* Transcoded in one step. The largest event with its previous value still fits, because some
+     * clients parse each chunk of a watch by itself. */
+    STEP_BYTES_MAX = 4 * 1024 * 1024
 };
 
 struct gateway_exchange *gateway__exchange_new(struct gateway *g, struct http1_conn *conn)
@@ -218,6 +221,19 @@ static void await_idleness(struct gateway_exchange *x)
     }
 }
 
+/* As rpc_local_read(), but divides a huge piece, such as the events of a large deletion. */
+static int read_piece(struct gateway_exchange *x, struct rpc_piece *out)
+{
+    const int rc = x->rest.bytes.len > 0 ? 1 : rpc_local_read(x->call, &x->rest);
+    *out = x->rest;
+    x->rest = (struct rpc_piece){.last = out->last};
+    if (rc <= 0 || out->bytes.len <= STEP_BYTES_MAX) return rc;
+    x->rest.bytes = bytes_of(out->bytes.data + STEP_BYTES_MAX, out->bytes.len - STEP_BYTES_MAX);
+    out->bytes.len = STEP_BYTES_MAX;
+    out->last = false;
+    return rc;
+}
+
 /* Writes the next thing that is due. Returns false when there is none, or no buffer space. */
 static bool reply_next(struct gateway_exchange *x)
 {
@@ -231,7 +247,7 @@ static bool reply_next(struct gateway_exchange *x)
         return true;
     }
     struct rpc_piece piece;
-    int rc = rpc_local_read(x->call, &piece);
+    int rc = read_piece(x, &piece);
     if (rc == E_AGAIN) return false;
     if (rc > 0) {
         gateway__reply_piece(x, &piece);

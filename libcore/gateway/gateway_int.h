@@ -48,6 +48,7 @@ struct gateway_exchange {
     bool input_ended;
     bool requests_ended; /* the call takes no more of them */
 
+    struct rpc_piece rest; /* of the piece that the call has lent last */
     struct transcode_response response;
     struct json_writer writer;
     bool begun;      /* the status line has been written */

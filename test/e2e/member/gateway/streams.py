@@ -142,6 +142,23 @@ def a_websocket_carries_a_large_unary_response(folder):
     socket.expect_close(1000)
 
 
+def a_huge_deletion_is_transcoded_in_steps(folder):
+    """Each step makes a fragment of the WebSocket's message."""
+    m = Member(folder).start()
+    for i in range(5):
+        put(m, f"k{i}", bytes([i]) * 1_000_000)
+    keys = {"key": b64("k"), "range_end": b64("l")}
+    socket = WebSocket(m, "watch")
+    socket.send({"create_request": {**keys, "prev_kv": True}})
+    socket.next()
+    post(m, "kv/deleterange", keys)
+    expect(socket.stream.peek(1)[0], socket.TEXT, "a frame that is not the last")
+    values = [event["prev_kv"]["value"] for event in socket.next()["result"]["events"]]
+    expect(values == [b64(bytes([i]) * 1_000_000) for i in range(5)], True, "the previous values")
+    put(m, "k", "next")
+    expect(text(socket.next()["result"]["events"][0]["kv"]["value"]), "next")
+
+
 def a_broken_websocket_is_refused(folder):
     m = Member(folder).start()
     socket = WebSocket(m, "watch")
@@ -168,5 +185,6 @@ def add(tap):
         a_client_that_goes_away_frees_its_watchers,
         a_websocket_carries_a_watch,
         a_websocket_carries_a_large_unary_response,
+        a_huge_deletion_is_transcoded_in_steps,
         a_broken_websocket_is_refused,
     )
