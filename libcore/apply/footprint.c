@@ -44,7 +44,20 @@ static void add_put(struct mvcc_view *now, struct mvcc_view *then,
                          old.create == row.create;
     f->growth_bytes = larger(f->growth_bytes, q->ignore_value ? 0 : growth);
     f->rewrites = larger(f->rewrites, row.version - (existed ? old.version : 1));
-    if (q->ignore_value) f->kept_bytes += (uint64_t)bytes;
+}
+
+/* Sets `*put` and returns 1, or returns 0 at the end. Errors: E_NOMEM. */
+static int next_put(struct apply__walk *walk, const Etcdserverpb__PutRequest **put)
+{
+    int rc;
+    while ((rc = apply__walk_next(walk)) > APPLY__END) {
+        if (rc == APPLY__OP &&
+            walk->op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+            *put = walk->op->request_put;
+            return 1;
+        }
+    }
+    return rc;
 }
 
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
@@ -54,20 +67,45 @@ int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t
     struct apply__walk walk;
     struct mvcc_view now;
     struct mvcc_view then;
+    const Etcdserverpb__PutRequest *put = NULL;
     ASSERT(since >= 0);
     int rc = mvcc_view_open(m, 0, &now);
     if (rc < 0) return rc;
     /* If a compaction passes that revision just now, all of a key's rewrites count. */
     const bool has_past = mvcc_view_open(m, larger(since, mvcc_compacted(m)), &then) == 0;
     apply__walk_init(&walk, txn, alloc);
-    while ((rc = apply__walk_next(&walk)) > APPLY__END) {
-        if (rc == APPLY__OP &&
-            walk.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT)
-            add_put(&now, has_past ? &then : NULL, walk.op->request_put, &f);
-    }
+    while ((rc = next_put(&walk, &put)) > 0)
+        add_put(&now, has_past ? &then : NULL, put, &f);
     apply__walk_deinit(&walk);
     if (has_past) mvcc_view_close(&then);
     mvcc_view_close(&now);
     if (rc == 0) *out = f;
+    return rc;
+}
+
+static int add_kept_value(struct mvcc *m, struct bytes key, uint64_t *cost)
+{
+    struct mvcc_view now;
+    struct mvcc_row row;
+    const int rc = mvcc_view_open(m, 0, &now);
+    if (rc < 0) return rc;
+    const int64_t bytes = mvcc_view_get(&now, key, &row) < 0 ? 0 : content_bytes(&now, key, &row);
+    mvcc_view_close(&now);
+    *cost += (uint64_t)larger(bytes, 0);
+    return 0;
+}
+
+int apply_add_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
+                          const struct alloc *alloc, uint64_t *cost)
+{
+    struct apply__walk walk;
+    const Etcdserverpb__PutRequest *put = NULL;
+    int rc = 0;
+    ASSERT(cost != NULL);
+    apply__walk_init(&walk, txn, alloc);
+    while (rc >= 0 && (rc = next_put(&walk, &put)) > 0) {
+        if (put->ignore_value) rc = add_kept_value(m, apply__bytes(put->key), cost);
+    }
+    apply__walk_deinit(&walk);
     return rc;
 }

@@ -14,7 +14,6 @@ struct apply_footprint {
     bool creates;         /* a key does not exist, or cannot be read */
     int64_t growth_bytes; /* of the row that grows most; negative if all shrink */
     int64_t rewrites;     /* of the key that has been overwritten most often */
-    uint64_t kept_bytes;  /* of the values that ignore_value writes again */
 };
 
 /* Examines the puts of both branches, at every level, in the key index. Rewrites count
@@ -22,5 +21,10 @@ struct apply_footprint {
  * Thread: any. Errors: E_NOMEM. */
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
                     const struct alloc *alloc, struct apply_footprint *out);
+
+/* Adds to `*cost` the size of the values that puts with ignore_value write again, in both branches
+ * and at every level. Borrows all. Thread: any. Errors: E_NOMEM. */
+int apply_add_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
+                          const struct alloc *alloc, uint64_t *cost);
 
 #endif

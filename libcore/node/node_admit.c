@@ -81,7 +81,6 @@ static int check_reserve(struct node_admit *a, const Etcdserverpb__TxnRequest *t
     if (txn == NULL) return E_QUOTA;
     int rc = apply_footprint(o->mvcc, txn, atomic_load(&a->clear_revision), o->alloc, &f);
     if (rc < 0) return rc;
-    cost += f.kept_bytes;
     if (fits_reserve(a, share_of(txn, &f, cost), cost)) return 0;
     atomic_fetch_add(&a->reserve_refusals, 1);
     return E_QUOTA;

@@ -9,6 +9,7 @@
 #include "rpc/rpc_int.h"
 
 #include "apply/check.h"
+#include "apply/footprint.h"
 #include "apply/txn.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_admit.h"
@@ -218,7 +219,8 @@ static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64
         return false;
     }
     if (m->admit == NULL || cost == 0 || c->admitted > 0) return true;
-    int rc = node_admit_write(m->admit, denial < 0 ? NULL : q, cost);
+    int rc = denial < 0 ? 0 : apply_add_kept_values(m->mvcc, q, c->t->alloc, &cost);
+    if (rc == 0) rc = node_admit_write(m->admit, denial < 0 ? NULL : q, cost);
     if (rc == 0) {
         c->admitted = cost;
         return true;

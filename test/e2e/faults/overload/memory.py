@@ -30,6 +30,15 @@ def a_write_that_cannot_fit_is_refused(folder):
         m.insist(longest, "put", "large", input="v" * (4 * MIB))
 
 
+def kept_values_count(folder):
+    m = Cluster(folder, LIMIT, "--unsafe-no-fsync", size=1).start()[0]
+    m.ctl("import", "--stdin0", input="".join(f"{n}\0{'v' * MIB}\0" for n in range(20)))
+    puts = [op_put(str(n), "", (5, True)) for n in range(20)]
+    with Raw(m.endpoint) as raw:
+        expect(raw.txn(success=puts).status, EXCEEDED)
+        until(lambda: raw.txn(success=puts[:2]).status == OK, "a part of it")
+
+
 def a_json_upload_that_cannot_fit_gets_the_error(folder):
     m = TlsMember(folder, LIMIT, f"--max-request-bytes={30 * MIB}").start()
     body = json.dumps({"key": "YQ==", "value": "A" * (30 * MIB)})
@@ -178,6 +187,7 @@ def an_unread_list_is_not_copied_beyond_the_cgroups_limit(folder):
 
 def register(tap):
     tap.case("memory: a write that cannot fit is refused", a_write_that_cannot_fit_is_refused)
+    tap.case("memory: values that ignore_value keeps count", kept_values_count)
     tap.case("memory: a JSON upload that cannot fit gets the error",
              a_json_upload_that_cannot_fit_gets_the_error)
     tap.case("memory: large requests are received in turn", large_requests_are_received_in_turn)

@@ -106,6 +106,18 @@ def a_long_txn_is_admitted_without_reading_its_rows(folder):
         expect(raw.txn(success=put_all("shorter")).status, OK)
 
 
+def kept_values_do_not_jump_over_the_reserve(folder):
+    m = sole_member(folder, "--quota-reserve=25")
+    keys = [f"k{n}" for n in range(18)]
+    with Raw(m.endpoint) as raw:
+        for key in keys:
+            until(lambda key=key: raw.put(key, noise(200 * KIB)).status == OK, "a put")
+        expect(raw.call("/etcdserverpb.Maintenance/Hash").status, OK)
+        expect(m.metric(STAGE), 0)
+        expect(raw.txn(success=[op_put(key, "", IGNORE_VALUE) for key in keys]).status, REFUSED)
+    expect(m.ctl("alarm", "list"), "")
+
+
 def a_bad_percentage_is_refused(folder):
     expect_in("give a percentage from 0 to 50", Member(folder, "--quota-reserve=51").fails()[1])
 
@@ -129,6 +141,7 @@ def floods_through_all_members_raise_no_alarm(folder):
 def register(tap):
     for add, case in ((tap.case, each_stage_refuses_more_and_it_ends_by_itself),
                       (tap.case, a_refusal_does_not_show_which_keys_exist),
+                      (tap.case, kept_values_do_not_jump_over_the_reserve),
                       (tap.case, a_bad_percentage_is_refused),
                       (tap.long_case, a_long_txn_is_admitted_without_reading_its_rows),
                       (tap.long_case, floods_through_all_members_raise_no_alarm)):
