@@ -70,6 +70,7 @@ struct rpc_call {
         void (*resume)(struct rpc_call *c);
     } alarmed;
     uint64_t admitted; /* the cost that node_admit_write() has counted */
+    bool unshed;       /* as in struct rpc_local_opts */
     bool heard_out;    /* a stream of many messages has had its last */
     bool wants_leader; /* metadata hasleader: a stream ends when there is none */
     struct {

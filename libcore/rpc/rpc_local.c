@@ -308,6 +308,7 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     l->c->transport = &TRANSPORT;
     l->c->call = l;
     l->c->id.refusal = opts->refusal;
+    l->c->unshed = opts->unshed;
     l->c->id.checked_at = opts->auth_revision;
     if (l->origin.method != NULL) l->c->account.origin = &l->origin;
     *out = l;

@@ -75,7 +75,7 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     if (q == NULL) return NULL;
     int rc = stream ? apply_check_range_stream(q) : apply_check_range(q);
     if (!q->serializable && rpc__is_learner(c->t)) rc = E_NOT_SUPPORTED_FOR_LEARNER;
-    if (rc == 0 && sheds_range(c->t, q)) rc = E_MEMORY_LIMIT;
+    if (rc == 0 && !c->unshed && sheds_range(c->t, q)) rc = E_MEMORY_LIMIT;
     to_opts(q, &opts);
     struct rpc_range *r = rc == 0 ? range_of(c->t, &opts) : NULL;
     if (r == NULL) {

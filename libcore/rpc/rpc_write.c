@@ -369,7 +369,7 @@ static void step_read(struct rpc_call *c)
     if (x->moved) rpc__fetch_note(c->t, x->waited);
     int rc = x->moved ? x->step_rc : apply_read_step(x->read, &budget, NULL);
     /* It keeps all the rows that it will show. */
-    if (rc > 0 && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
+    if (rc > 0 && !c->unshed && rpc__sheds(c->t, RPC_SHED_GROWTH)) rc = E_MEMORY_LIMIT;
     if (rc > 0 && x->moved) {
         rpc__work(c, work_read, step_read);
         return;
@@ -505,11 +505,12 @@ static bool may_propose_txn(struct rpc_call *c, int denial, struct bytes msg)
     return false;
 }
 
-static bool sheds_txn(const struct rpc_thread *t, const Etcdserverpb__TxnRequest *q, bool reads,
+static bool sheds_txn(const struct rpc_call *c, const Etcdserverpb__TxnRequest *q, bool reads,
                       uint64_t cost)
 {
-    if (reads) return rpc__sheds(t, RPC_SHED_GROWTH);
-    return cost > 0 && !node_announces_compaction(q, cost) && rpc__sheds_put(t);
+    if (c->unshed) return false;
+    if (reads) return rpc__sheds(c->t, RPC_SHED_GROWTH);
+    return cost > 0 && !node_announces_compaction(q, cost) && rpc__sheds_put(c->t);
 }
 
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
@@ -527,7 +528,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     }
     if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
     if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
-    if (rc == 0 && sheds_txn(c->t, q, reads, cost)) rc = E_MEMORY_LIMIT;
+    if (rc == 0 && sheds_txn(c, q, reads, cost)) rc = E_MEMORY_LIMIT;
     if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial, msg);
     if (rc == RPC_WRITE_PROBE_LEFT) return;
     if (rc < 0) {

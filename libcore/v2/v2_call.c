@@ -157,7 +157,10 @@ int v2__call_for(struct v2_exchange *x, struct v2_call *c, enum v2_rpc rpc,
                                   .arg = arg};
     if (x->for_keys && rpc != V2_RPC_AUTHENTICATE) opts.origin = origin_of(x);
     /* A listing has calls of its own. It is checked once, before its response begins. */
-    if (c == &x->call) opts.auth_revision = x->auth_revision;
+    if (c == &x->call) {
+        opts.auth_revision = x->auth_revision;
+        opts.unshed = opts.origin.reads || opts.origin.deletes;
+    }
     return v2__call_start(x->v, c, rpc, &opts);
 }
 

@@ -71,7 +71,8 @@ static void remove_all(struct v2_sweeper *s, const Etcdserverpb__RangeResponse *
     s->more = due->more;
     for (size_t i = 0; i < due->n_kvs; i++) {
         struct removal *r = &s->removals[i];
-        struct rpc_local_opts opts = {.common_name = AUTH_ROOT, .on_ready = on_removed, .arg = r};
+        struct rpc_local_opts opts = {
+            .common_name = AUTH_ROOT, .unshed = true, .on_ready = on_removed, .arg = r};
         opts.origin = (struct rpc_origin){.method = "v2 expire", .deletes = true};
         int rc = put_removal(s, due->kvs[i], &opts.origin);
         if (rc == 0) rc = v2__call_start(s->v, &r->call, V2_RPC_TXN, &opts);
@@ -103,7 +104,8 @@ static void scan(struct v2_sweeper *s)
     const struct v2_range due = {.key = bytes_str(V2_TTL_PREFIX),
                                  .end = v2_ttl_key(&end, now_ns - delay_ns, BYTES_EMPTY),
                                  .limit = BATCH_NODES};
-    struct rpc_local_opts opts = {.common_name = AUTH_ROOT, .on_ready = on_scanned, .arg = s};
+    struct rpc_local_opts opts = {
+        .common_name = AUTH_ROOT, .unshed = true, .on_ready = on_scanned, .arg = s};
     if (v2_range_request(&v->message, &due) == 0) {
         (void)v2__call_start(v, &s->scan, V2_RPC_RANGE, &opts);
     }

@@ -13,6 +13,7 @@ from harness import Member, Skip, expect, expect_in, until
 from kit import KIB, MIB, flood, noise
 from raw import KV, Raw, message, op_put, op_range
 from tls_members import DATA, WINDOW_UPDATE, Http2, TlsMember, curl, identity
+from v2_api import Client
 
 LIMIT = "--memory-limit=64MiB"
 REFUSED = "etcd_server_memory_refused_total"
@@ -115,9 +116,9 @@ def resize(folder, limit):
         Path(folder, "limit").rename(Path(folder, "groups", name))
 
 
-def with_a_large_index(folder):
+def with_a_large_index(folder, *flags):
     """Returns a member without a limit, whose key index takes more than 64 MiB."""
-    m = Cluster(folder, "--memory-limit=auto", "--unsafe-no-fsync", size=1)[0]
+    m = Cluster(folder, "--memory-limit=auto", "--unsafe-no-fsync", *flags, size=1)[0]
     m.wrap = in_cgroup(folder, "max")
     m.start().ctl("import", "--stdin0", "--batch=20",
                   input="".join(f"{n}{'k' * 20000}\0v\0" for n in range(3500)))
@@ -155,6 +156,25 @@ def a_compaction_ends_the_refusals(folder, announced):
         expect(raw.compact(write.header[3], True).status, OK)
         until(lambda: m.metric("etcd_server_memory_shedding") == 0, "relief", pause_s=0.2)
         expect([raw.put(key).status for key in "cd"], [OK, OK])
+
+
+def v2_keys_are_deleted_and_expire(folder):
+    m = with_a_large_index(folder, "--enable-v2")
+    client = Client(m)
+    client.put("/dir/a", "1")
+    client.put("/b", "1")
+    # The keys expire one after the other, so that one does after the limit has fallen.
+    for ttl in range(1, 180):
+        client.put(f"/ttl/{ttl}", "1", ttl=ttl)
+    resize(folder, 70 * MIB)
+    until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
+    expect_in(EXCEEDED[1], m.http("/v2/keys/b?value=2", "PUT")[2])
+    for method, path, status in (("GET", "absent", 404), ("DELETE", "b", 200), ("GET", "b", 404),
+                                 ("DELETE", "dir?recursive=true", 200), ("GET", "dir/a", 404)):
+        expect(m.http(f"/v2/keys/{path}", method)[0], status, f"{method} {path}")
+    with Raw(m.endpoint) as raw:
+        before = raw.range("a").header[3]
+        until(lambda: raw.range("a").header[3] > before, "an expiry", pause_s=0.2)
 
 
 def auto_takes_a_share_of_the_cgroups_limit(folder):
@@ -197,6 +217,7 @@ def register(tap):
     for whose, announced in (("kube-apiserver's", True), ("a second", False)):
         tap.case(f"memory: {whose} compaction ends the refusals", a_compaction_ends_the_refusals,
                  announced)
+    tap.case("memory: v2 keys are deleted and expire at the limit", v2_keys_are_deleted_and_expire)
     tap.case("memory: an unread list is not copied beyond the cgroup's limit",
              an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
