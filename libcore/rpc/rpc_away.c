@@ -22,9 +22,10 @@ bool rpc_sends_away(const struct rpc_thread *t)
     return rpc__isolation(t).led_elsewhere && rpc_state(t) != RPC_SERVING;
 }
 
-bool rpc__needs_log(const struct rpc_method *m)
+bool rpc__belongs_elsewhere(const struct rpc_method *m)
 {
-    return m->rule == RPC_RULE_APPLY || m->drop == rpc__sequence_drop;
+    return m->rule == RPC_RULE_APPLY || m->drop == rpc__sequence_drop ||
+           m->handle == rpc__lease_grant || m->handle == rpc__lease_leases;
 }
 
 /* --- clients that have no other member -------------------------------------------------------- */

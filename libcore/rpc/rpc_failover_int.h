@@ -17,7 +17,7 @@ struct rpc_failover {
     bool unheld;               /* a refusal is sent at once */
     bool refused;              /* it has ended so that it can be repeated */
     enum grpc_library library;
-    bool away;  /* it has begun while the member was sending its clients away */
+    bool away;  /* the member was sending its clients away at its first request */
     bool stays; /* but its client seems to have no other member */
 };
 
@@ -72,8 +72,9 @@ bool rpc__failover_holds(struct rpc_call *c);
 
 /* --- rpc_away.c --- */
 
-/* Returns true for a method whose every call needs the log. Others may, by their request. */
-bool rpc__needs_log(const struct rpc_method *m);
+/* Returns true for a method that is sent away before the frozen data or the member's limits can
+ * decide its answer. Others are sent away if their request turns out to need the log. */
+bool rpc__belongs_elsewhere(const struct rpc_method *m);
 
 /* Counts a try of a gRPC call with `away`, by its request (borrowed), and sets `stays`. */
 void rpc__away_count(struct rpc_call *c, struct bytes msg);

@@ -395,13 +395,17 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return lasts && rpc__sheds(t, RPC_SHED_LARGE);
 }
 
+static int admit_in_state(enum rpc_state state, bool away, const struct rpc_method *method)
+{
+    if (away && rpc__belongs_elsewhere(method)) return E_STEPPED_ASIDE;
+    return rpc_admit(state, (size_t)(method - rpc__methods));
+}
+
 /* Returns the error that refuses a call on its metadata alone, or 0. */
-static int admit(const struct rpc_thread *t, enum rpc_state state, const struct rpc_method *method,
+static int admit(const struct rpc_thread *t, const struct rpc_method *method,
                  const struct rpc_metadata *metadata)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
-    const int rc = rpc_admit(state, (size_t)(method - rpc__methods));
-    if (rc < 0) return rc;
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
     if (sheds_method(t, method)) return E_MEMORY_LIMIT;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
@@ -414,8 +418,8 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
 {
     const enum rpc_state state = rpc_state(t);
     const bool away = state != RPC_SERVING && rpc_sends_away(t);
-    const int rc = away && rpc__needs_log(method) ? E_STEPPED_ASIDE
-                                                  : admit(t, state, method, metadata);
+    int rc = admit_in_state(state, away, method);
+    if (rc == 0) rc = admit(t, method, metadata);
     /* Its request tells which call this is a try of. The gate then refuses it. */
     const bool counted = rc == E_STEPPED_ASIDE && away &&
                          rpc__away_counts(metadata->library, method);
@@ -428,7 +432,6 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     c->method = method;
     if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
     c->wants_leader = metadata->wants_leader;
-    c->id.admitted_in = state;
     c->id.refusal = rc;
     c->failover.away = away;
     rpc__failover_begin(c, metadata);
@@ -453,9 +456,20 @@ static void refuse_waits(struct rpc_fresh *fresh)
     }
 }
 
+/* The first request may come long after the headers. A change of the member's state has not ended
+ * the call meanwhile, because its handler knew nothing of it. */
+static void admit_first_request(struct rpc_call *c)
+{
+    const enum rpc_state state = rpc_state(c->t);
+    c->id.admitted_in = state;
+    c->failover.away = state != RPC_SERVING && rpc_sends_away(c->t);
+    c->id.refusal = admit_in_state(state, c->failover.away, c->method);
+}
+
 void rpc__call_message(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_thread *t = c->t;
+    if (!c->id.gated && c->id.refusal == 0) admit_first_request(c);
     const struct rpc_fresh outer = t->failover.fresh; /* a handler may make a call of its own */
     t->failover.fresh = (struct rpc_fresh){.call = c->failover.away && !c->id.gated ? c : NULL};
     rpc__count_received(c, msg.len);

@@ -523,6 +523,11 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     int rc = 0;
     int denial = 0;
     if (!reads) {
+        /* As for a put, the frozen store must not decide the answer. */
+        if (c->failover.away) {
+            rpc__fail(c, E_STEPPED_ASIDE);
+            return;
+        }
         rc = apply_cost_txn(q, c->t->alloc, &cost);
         denial = rpc__permit_write_txn(c, q);
     }

@@ -79,19 +79,24 @@ static void enter(const struct row *r)
                            1);
 }
 
+static bool admits(const struct row *r, size_t method)
+{
+    const struct rpc_method_name m = rpc_method_name(method);
+    char name[64];
+    (void)snprintf(name, sizeof name, " %s/%s ", strrchr(m.service, '.') + 1, m.name);
+    return (strstr(r->admitted, name) != NULL) != (r->admitted[0] == '-');
+}
+
 static void expect_row(const struct row *r)
 {
     enter(r);
     for (size_t i = 0; i < rpc_method_count(); i++) {
-        const struct rpc_method_name m = rpc_method_name(i);
         struct rpc_local *call = NULL;
-        char name[64];
-        (void)snprintf(name, sizeof name, " %s/%s ", strrchr(m.service, '.') + 1, m.name);
-        const bool admitted = (strstr(r->admitted, name) != NULL) != (r->admitted[0] == '-');
         const struct rpc_local_opts opts = {.method = i, .on_ready = ignore};
         const int rc = rpc_local_open(w.wire.thread, &opts, &call);
         rpc_local_close(call);
-        if (rc != (admitted ? 0 : E_STEPPED_ASIDE)) fail_msg("row %td,%s: %d", r - ROWS, name, rc);
+        if (rc != (admits(r, i) ? 0 : E_STEPPED_ASIDE))
+            fail_msg("row %td, %s: %d", r - ROWS, rpc_method_name(i).name, rc);
     }
 }
 
@@ -103,6 +108,34 @@ static void each_state_admits_its_methods_after_any_other(void **state)
             expect_row(from);
             expect_row(to);
         }
+    }
+}
+
+/* The call begins while the member serves, and its first request arrives in the row's state. */
+static void expect_late_refusal(const struct row *r, size_t method, struct bytes request)
+{
+    const struct rpc_local_opts opts = {.method = method, .on_ready = ignore};
+    struct rpc_local *call = NULL;
+    struct rpc_piece piece;
+    enter(&ROWS[0]);
+    assert_int_equal(rpc_local_open(w.wire.thread, &opts, &call), 0);
+    enter(r);
+    rpc_local_send(call, request);
+    if (rpc_local_read(call, &piece) != 0 ||
+        !bytes_eq(rpc_local_status(call).text, bytes_str(err_text(E_STEPPED_ASIDE))))
+        fail_msg("row %td admits %s", r - ROWS, rpc_method_name(method).name);
+    rpc_local_close(call);
+}
+
+static void the_state_at_the_first_request_decides(void **state)
+{
+    const size_t time_to_live = rpc_method_find("etcdserverpb.Lease", "LeaseTimeToLive");
+    for (const struct row *r = ROWS; r < ROWS + sizeof ROWS / sizeof *ROWS; r++) {
+        for (size_t i = 0; i < rpc_method_count(); i++) {
+            if (!admits(r, i)) expect_late_refusal(r, i, BYTES_EMPTY);
+        }
+        if (strcmp(r->admitted, ALL) != 0)
+            expect_late_refusal(r, time_to_live, bytes_str("\x08\x07\x10\x01")); /* with keys */
     }
 }
 
@@ -156,6 +189,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(each_state_admits_its_methods_after_any_other, begin, end),
+        cmocka_unit_test_setup_teardown(the_state_at_the_first_request_decides, begin, end),
         cmocka_unit_test_setup_teardown(a_part_of_the_data_shows_nothing_in_the_status, begin, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,7 +17,7 @@ from empty import grown, wipe
 from harness import expect, expect_in, until
 from isolation import GO, RETRY, RST_STREAM
 from process import gateway
-from raw import KV, Raw, message
+from raw import KV, Raw, message, op_put, txn
 from sizes import size
 
 REFUSED_STREAM = 7
@@ -167,6 +167,34 @@ def every_front_sends_away(folder):
         until(lambda: ASIDE[1] in aside.ctl(*brief, check=False).stderr, "with time for one try")
 
 
+def frozen_data_decides_no_answer(folder):
+    """The store is within the quota's reserve, and the calls begin while the member serves."""
+    cluster = steady_cluster(folder, "--quota-backend-bytes=1000000", "--quota-reserve=50")
+    aside, lease = cluster[0], "/etcdserverpb.Lease/Lease"
+    with Raw(cluster.start()[1].endpoint) as raw:
+        until(lambda: raw.put(os.urandom(8), os.urandom(8000)).code != 0 and
+              aside.metric("etcd_server_quota_reserve_stage") > 0, "the reserve")
+    calls = ((KV + "Txn", txn(success=[op_put("new", "v" * 16200)])),
+             (KV + "Txn", txn(success=[op_put("a", "v", (6, True))])),
+             (lease + "Leases", b""), (lease + "TimeToLive", message((1, 7), (2, True))),
+             ("/etcdserverpb.Watch/Watch", message((1, message((1, "a"))))))
+    with contextlib.ExitStack() as stack:
+        begun = []
+        for path, request in calls:
+            head = h2.PREFACE + h2.frame(h2.SETTINGS) + h2.call(path, b"")[:-14]
+            link = stack.enter_context(h2.connect(aside, head + h2.frame(h2.PING, 0, 0, bytes(8))))
+            frames = h2.frames(link.makefile("rb"))
+            next(kind for kind, *_ in frames if kind == h2.PING)
+            begun.append((path, request, link, frames))
+        with files_gone(cluster):
+            await_sending_away(aside)
+            for path, request, link, frames in begun:
+                link.sendall(h2.frame(h2.DATA, h2.END_STREAM, 1,
+                                      struct.pack(">BI", 0, len(request)) + request))
+                answers = (data for kind, _, _, data in frames if kind in (h2.HEADERS, h2.GOAWAY))
+                expect_in(bytes(8) + ASIDE[1].encode(), next(answers), f"a GOAWAY for {path}")
+
+
 def nobody_is_sent_to_members_without_a_leader(folder):
     cluster = steady_cluster(folder)
     aside = cluster[0]
@@ -244,6 +272,7 @@ def a_member_of_another_lineage(folder, first_wiped):
 
 def register(tap):
     tap.case("leaving: every front sends its clients away", every_front_sends_away)
+    tap.case("leaving: frozen data decides no answer", frozen_data_decides_no_answer)
     tap.case("leaving: no write is applied twice", no_write_is_applied_twice,
              size(gate=2, release=6, search=32))
     tap.long_case("leaving: nobody is sent to members without a leader",
