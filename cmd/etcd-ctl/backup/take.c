@@ -31,11 +31,6 @@ static const char *label(const struct probe *p)
 
 /* --- the members ------------------------------------------------------------------------------ */
 
-static bool is_given(const struct probe *p)
-{
-    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->endpoint));
-}
-
 static bool is_corrupt(struct probe *p)
 {
     struct errmsg ignored = {""};
@@ -89,12 +84,12 @@ static int rank_members(struct taking *t, struct errmsg *em)
     survey_each(s, examine, NULL);
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->foreign && is_given(p))
+        if (p->foreign && probe_is_given(p))
             return cli_fail(em, CLI_ERROR, "%s: %s; give the endpoints of one cluster", label(p),
                             p->why.text);
         const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
         if (usable) t->ranked[t->count++] = p;
-        if (!usable && is_given(p))
+        if (!usable && probe_is_given(p))
             cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->why.text);
     }
     qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
@@ -245,7 +240,7 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
     for (size_t i = 0; i < t->count; i++) {
         struct probe *p = t->ranked[i];
         struct errmsg why = {""};
-        if (!is_given(p)) continue;
+        if (!probe_is_given(p)) continue;
         enum attempt outcome = save_from(t, p, fd, &why);
         if (outcome == SAVED && !p->serves)
             cli_warn(&t->b->ctl->err,

@@ -52,6 +52,11 @@ int probe_read(struct probe *p)
     return rpc->rc;
 }
 
+bool probe_is_given(const struct probe *p)
+{
+    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->endpoint));
+}
+
 bool probe_has_reason(const struct probe *p, enum health_reason reason)
 {
     const size_t prefix_len = strlen(HEALTH_REASON_PREFIX);
@@ -248,13 +253,17 @@ const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s)
     return source == NULL ? NULL : source->members;
 }
 
-const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p)
+static const Etcdserverpb__Member *listed(const Etcdserverpb__MemberListResponse *list, uint64_t id)
 {
-    const Etcdserverpb__MemberListResponse *list = survey_members(s);
     for (size_t i = 0; list != NULL && i < list->n_members; i++) {
-        if (list->members[i]->id == p->id) return list->members[i];
+        if (list->members[i]->id == id) return list->members[i];
     }
     return NULL;
+}
+
+const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p)
+{
+    return listed(survey_members(s), p->id);
 }
 
 static const char *without_scheme(const char *url)
@@ -291,6 +300,22 @@ static void describe(struct probe *p, const Etcdserverpb__Member *m)
     }
 }
 
+/* --force-new-cluster keeps the cluster ID, so both sides can serve under it. A member that was
+ * only removed has no leader outside `list`, or knows of its removal. */
+static void mark_if_split_off(struct probe *p, const Etcdserverpb__MemberListResponse *list)
+{
+    if (p->status == NULL || p->status->leader == 0 || !probe_is_given(p)) return;
+    if (listed(list, p->id) != NULL || listed(list, p->status->leader) != NULL ||
+        listed(p->members, p->id) == NULL)
+        return;
+    errmsg_set(&p->why, "it has the cluster's ID, but other members and another leader, as after "
+                        "--force-new-cluster");
+    p->foreign = true;
+    p->status = NULL;
+    p->id = 0;
+    p->name[0] = '\0';
+}
+
 /* Removes the probes of former members, and all but the first probe of each member. */
 static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListResponse *list)
 {
@@ -315,6 +340,8 @@ static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListRespons
 static int follow_members(struct survey *s, const Etcdserverpb__MemberListResponse *list,
                           struct errmsg *em)
 {
+    for (size_t i = 0; i < s->count; i++)
+        mark_if_split_off(s->probes[i], list);
     for (size_t i = 0; i < list->n_members; i++) {
         struct probe *p = find_probe(s, list->members[i]);
         if (p == NULL && add_probe(s, "", em) != CLI_OK) return CLI_ERROR;

@@ -20,7 +20,7 @@ struct probe {
     char name[SURVEY_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
     char endpoint[SURVEY_ENDPOINT_BYTES]; /* "": the member has never started */
     bool learner;
-    bool foreign;          /* the endpoint belongs to another cluster */
+    bool foreign;          /* the endpoint belongs to another cluster, even under the same ID */
     struct client *client; /* NULL until it has been dialled and has logged in */
     struct arena arena;    /* of the responses since the last survey_refresh() */
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
@@ -64,6 +64,9 @@ const struct probe *survey_newest(const struct survey *s);
 const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s);
 /* Returns the member of that list for which `p` stands, or NULL. */
 const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p);
+
+/* Returns whether the user has given the probe's endpoint. */
+bool probe_is_given(const struct probe *p);
 
 /* For a probe with a status: whether its condition has the reason, and whether it has one that
  * makes its data worthless. */
