@@ -448,7 +448,7 @@ static int step_begin(struct step_lock *s, const struct convert_dir_opts *o, boo
     *s = (struct step_lock){FILELOCK_NONE, CONVERT_OTHER};
     (void)convert_kind(o->base.disk, o->dir->db, &s->kind, NULL);
     if (o->dry_run || (opens_lmdb && s->kind == CONVERT_LMDB)) return 0;
-    if (filelock_take(o->dir->db, &s->lock) != E_LOCKED) return 0;
+    if (filelock_take_readable(o->dir->db, &s->lock) != E_LOCKED) return 0;
     errmsg_set(em, "%s is in use by a running server: stop it first", o->dir->db);
     return E_LOCKED;
 }
@@ -506,18 +506,6 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     return rc < 0 ? rc : change_store(u, v, &o, m->target, em);
 }
 
-/* A store that has the version already needs no write access. */
-static int open_to_migrate(struct utl *u, const struct utl_dir_values *v, struct offline_dir *d,
-                           enum offline_dir_use use, struct errmsg *em)
-{
-    const char *root = cli_text(v->data_dir);
-    int rc = offline_dir_open(d, &u->tool.opts, root, cli_text(v->wal_dir), use, em);
-    if (use != OFFLINE_DIR_WRITE || (rc != E_ACCES && rc != E_READ_ONLY)) return rc;
-    offline_dir_close(d);
-    em->text[0] = '\0';
-    return offline_dir_open(d, &u->tool.opts, root, cli_text(v->wal_dir), OFFLINE_DIR_READ, em);
-}
-
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
@@ -534,7 +522,9 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     const bool plain = m.target == 0;
     enum offline_dir_use use = plain || v->dry_run ? OFFLINE_DIR_READ : OFFLINE_DIR_WRITE;
     if (plain && !m.to_upstream) use = OFFLINE_DIR_STORE;
-    int rc = open_to_migrate(u, v, &d, use, em);
+    u->tool.opts.locks_readable = true; /* a store that has the version needs no write access */
+    int rc =
+        offline_dir_open(&d, &u->tool.opts, cli_text(v->data_dir), cli_text(v->wal_dir), use, em);
     /* With two stores of upstream's, there is nothing to convert for it. */
     if (rc == E_EXIST && plain) {
         em->text[0] = '\0';

@@ -35,6 +35,8 @@ struct offline_opts {
     /* Only for a copy of the store: damaged revisions of format 2 are left out, and a scan tells
      * `warn` of them. */
     bool skips_damaged;
+    /* A store that may only be read is locked for a change too, since there may be none to make. */
+    bool locks_readable;
     /* For offline_db_open_current(): */
     const char *wal_dir; /* NULL or "": member/wal of the data directory */
     bool store_only;     /* the WAL is not read */

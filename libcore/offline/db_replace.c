@@ -21,7 +21,7 @@ int offline__target_open(const struct offline_opts *o, const char *file,
         return E_FILE_TYPE;
     }
     /* Opening looked for a server; from here on none can come. */
-    rc = filelock_take(out->path, &out->lock);
+    rc = (o->locks_readable ? filelock_take_readable : filelock_take)(out->path, &out->lock);
     if (rc == E_LOCKED)
         errmsg_set(em, "%s is in use by a running server: stop it first", out->path);
     else if (rc < 0)

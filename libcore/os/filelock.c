@@ -55,12 +55,14 @@ int filelock_test(const char *path)
     return rc;
 }
 
-int filelock_take(const char *path, struct filelock *out)
+/* A range can be locked for writing only through a writable descriptor, but a lock for reading
+ * keeps a server out too. */
+static int take(const char *path, int flags, struct filelock *out)
 {
     int fd = -1;
-    int rc = open_file(path, O_RDWR, &fd);
+    int rc = open_file(path, flags, &fd);
     if (rc < 0) return rc;
-    struct flock whole = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    struct flock whole = {.l_type = flags == O_RDWR ? F_WRLCK : F_RDLCK, .l_whence = SEEK_SET};
     while (rc == 0 && fcntl(fd, F_OFD_SETLK, &whole) != 0) {
         if (errno == EINTR) continue;
         rc = errno == EAGAIN || errno == EACCES ? E_LOCKED : err_from_errno(errno);
@@ -73,6 +75,17 @@ int filelock_take(const char *path, struct filelock *out)
     struct stat st;
     *out = (struct filelock){.fd = fd, .had_links = fstat(fd, &st) == 0 && st.st_nlink > 0};
     return 0;
+}
+
+int filelock_take(const char *path, struct filelock *out)
+{
+    return take(path, O_RDWR, out);
+}
+
+int filelock_take_readable(const char *path, struct filelock *out)
+{
+    const int rc = filelock_take(path, out);
+    return rc == E_ACCES || rc == E_READ_ONLY ? take(path, O_RDONLY, out) : rc;
 }
 
 int filelock_take_dir(const char *path, struct filelock *out)

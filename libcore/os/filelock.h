@@ -24,6 +24,9 @@ int filelock_wait(const char *path, int64_t wait_ns);
 /* Takes both locks for writing, at once. E_LOCKED, E_NOENT, E_ACCES, E_IO: `*out` holds nothing. */
 int filelock_take(const char *path, struct filelock *out);
 
+/* As filelock_take(), but also locks a file that may only be read, which a rename can replace. */
+int filelock_take_readable(const char *path, struct filelock *out);
+
 /* Locks a directory against other callers. If the file system cannot, `*out` protects nothing.
  * Errors: E_LOCKED, and those of opening it. */
 int filelock_take_dir(const char *path, struct filelock *out);

@@ -27,6 +27,13 @@ def refused(status, text, program, *arguments, **options):
     return done
 
 
+def without_privilege(program, *arguments):
+    """Runs one of our programs, to which the modes of files apply even if it is root's."""
+    drop = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
+    return subprocess.run([*drop, f"{BIN}/{program}", *arguments], capture_output=True, text=True,
+                          timeout=2 * DEADLINE_S, check=False)
+
+
 class Background:
     """One of our programs that runs until the case stops it or ends."""
 

@@ -4,13 +4,12 @@ import fcntl
 import glob
 import os
 import shutil
-import subprocess
 
 from cluster import Cluster, upstream
 from handover import go_on
-from harness import BIN, expect, expect_in, tree, until
+from harness import expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
-from tool_runs import overwrite, records, refused, run, segments
+from tool_runs import overwrite, records, refused, run, segments, without_privilege
 
 OUT_OF_RANGE = 11
 
@@ -106,12 +105,24 @@ def a_version_that_stays_needs_no_write_access(folder):
     member.stop()
     os.chmod(db(member), 0o400)
     before = tree(member.data)
-    without_privilege = ["setpriv", "--bounding-set=-dac_override"] * (os.geteuid() == 0)
     for version, status, text in (("3.7", 0, "up-to-date"), ("3.6", 1, "permission denied")):
-        words = (f"{BIN}/etcd-utl", "migrate", member.data, f"--target-version={version}")
-        done = subprocess.run([*without_privilege, *words], capture_output=True, text=True)
+        done = without_privilege("etcd-utl", "migrate", member.data, f"--target-version={version}")
         expect(done.returncode, status, done.stderr)
         expect_in(text, done.stderr)
+    expect(tree(member.data), before)
+
+
+def a_store_without_write_access_is_locked(folder):
+    """A shared lock passes the check for a server, and stops only a tool that takes the lock."""
+    member = single(folder)
+    member.kill()
+    os.chmod(db(member), 0o400)
+    before = tree(member.data)
+    with open(db(member), "rb") as store:
+        fcntl.flock(store, fcntl.LOCK_SH)
+        for flag in ("--target-version=3.6", "--to-storage=bbolt"):
+            done = without_privilege("etcd-utl", "migrate", member.data, flag)
+            expect((done.returncode, "is in use" in done.stderr), (1, True), done.stderr)
     expect(tree(member.data), before)
 
 
@@ -276,6 +287,7 @@ def add(tap):
         a_rebuild_does_not_undo_a_compaction,
         a_replay_repeats_a_compaction,
         a_version_that_stays_needs_no_write_access,
+        a_store_without_write_access_is_locked,
         lowering_the_version_applies_the_wal,
         a_downgrade_without_its_snapshot_gets_one,
         a_directory_is_an_argument_or_a_flag,
