@@ -303,10 +303,11 @@ static int complete(void *arg, const struct offline_restore_content *content, si
     j->revision = j->saved_revision = content->revision;
     if (is_auto(&j->v)) {
         rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
-        if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->revision);
+        if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->last_row);
     } else if (r->bump_revision > 0 &&
-               r->bump_revision <= (uint64_t)(INT64_MAX - content->revision)) {
-        j->revision += (int64_t)r->bump_revision;
+               r->bump_revision <= (uint64_t)(INT64_MAX - content->last_row)) {
+        const int64_t bumped = content->last_row + (int64_t)r->bump_revision;
+        if (bumped > j->revision) j->revision = bumped;
         restore_warn_of_low_revision(&j->source, j->revision);
     }
     return rc;

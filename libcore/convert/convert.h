@@ -128,6 +128,11 @@ int convert_dir_to_bbolt(const struct convert_dir_opts *o, bool *changed,
 /* True for a hash that upstream can check: bcrypt's text, or none. */
 bool convert_hash_is_portable(struct bytes password);
 
+/* Returns the number of users in `s` with another hash, and passes each to `each` unless NULL.
+ * Errors: those of reading the store. */
+int convert_count_unportable_users(const struct convert_source *s, convert_user_fn each, void *arg,
+                                   struct errmsg *em);
+
 /* --- the storage version: upstream's own `migrate` -------------------------------------------------- */
 
 struct convert_version_result {

@@ -258,40 +258,42 @@ static bool user_is_portable(struct bytes user)
     return rc == 0 && convert_hash_is_portable(password);
 }
 
-static int look_at_users(struct job *j, const struct convert_source *s, size_t *bad)
+int convert_count_unportable_users(const struct convert_source *s, convert_user_fn each, void *arg,
+                                   struct errmsg *em)
 {
     struct backend_read *read = NULL;
     struct backend_cursor *c = NULL;
     struct bytes name, user;
-    int rc = s->face.read_begin(s->face.arg, &read, j->em);
+    int count = 0;
+    int rc = s->face.read_begin(s->face.arg, &read, em);
     if (rc == 0) rc = s->face.cursor_open(read, TABLE_AUTH_USERS, &c);
     if (rc == 0) {
         for (rc = s->face.seek(c, BYTES_EMPTY, &name, &user); rc == 0;
              rc = s->face.next(c, &name, &user)) {
             if (user_is_portable(user)) continue;
-            ++*bad;
-            if (j->o->user != NULL) j->o->user(j->o->user_arg, name);
+            count++;
+            if (each != NULL) each(arg, name);
         }
         s->face.cursor_close(c);
     }
     if (read != NULL) s->face.read_end(read);
-    return rc == E_NOTFOUND ? 0 : rc;
+    return rc == E_NOTFOUND ? count : rc;
 }
 
 static int check_users(struct job *j)
 {
     struct convert_source s = {.o = j->base, .path = j->db};
-    size_t bad = 0;
     int rc = convert_source_open(&s, j->em);
     if (rc < 0) return rc;
-    rc = look_at_users(j, j->o->current != NULL ? j->o->current : &s, &bad);
+    rc = convert_count_unportable_users(j->o->current != NULL ? j->o->current : &s, j->o->user,
+                                        j->o->user_arg, j->em);
     convert_source_close(&s);
     if (rc < 0) return wal_fs_fail(j->em, rc, "read", j->db);
-    if (bad == 0 || j->o->force) return 0;
+    if (rc == 0 || j->o->force) return 0;
     errmsg_set(j->em,
-               "%zu users have a password that upstream etcd cannot check; set new passwords "
+               "%d users have a password that upstream etcd cannot check; set new passwords "
                "hashed with bcrypt, or use --force",
-               bad);
+               rc);
     return E_UNSUPPORTED;
 }
 

@@ -94,6 +94,12 @@ int offline__meta_u64(const struct offline_db *db, const char *name, uint64_t *o
     return rc;
 }
 
+int64_t offline__revision(const struct offline__marks *marks, int64_t last_row)
+{
+    const int64_t revision = marks->compacted > last_row ? marks->compacted : last_row;
+    return revision > 1 ? revision : 1;
+}
+
 int offline__marks_read(const struct offline_db *db, struct offline__marks *out, struct errmsg *em)
 {
     int rc = offline__meta_rev(db, "finishedCompactRev", &out->finished, em);

@@ -36,6 +36,8 @@ struct offline__marks {
     int64_t compacted;           /* the larger; -1: never */
 };
 int offline__marks_read(const struct offline_db *db, struct offline__marks *out, struct errmsg *em);
+/* Returns the revision that a server reports for a store whose last row has `last_row`. */
+int64_t offline__revision(const struct offline__marks *marks, int64_t last_row);
 
 /* --- which rows are the newest of their keys ---------------------------------------------------------- */
 

@@ -30,7 +30,7 @@ int offline_format(const struct offline_tool *t, unsigned allowed, enum cli_form
 static void put_warning(void *arg, const char *text)
 {
     cli_put(arg, "warning: ");
-    cli_put(arg, text);
+    cli_put_visible(arg, bytes_str(text));
     cli_put(arg, "\n");
 }
 

@@ -368,7 +368,7 @@ static void warn_of_alarms(const struct offline_opts *o, struct offline_db *db)
     struct backend_read *read = NULL;
     struct alarms *alarms = NULL;
     struct errmsg text = {""};
-    if (o->warn == NULL || b->read_begin(b->arg, &read, &text) < 0) return;
+    if (b->read_begin(b->arg, &read, &text) < 0) return;
     int rc = alarm_load(o->alloc, b, read, &alarms, &text);
     b->read_end(read);
     for (size_t i = 0; rc == 0 && i < alarm_count(alarms); i++) {
@@ -383,6 +383,49 @@ static void warn_of_alarms(const struct offline_opts *o, struct offline_db *db)
         o->warn(o->warn_arg, text.text);
     }
     alarm_unref(alarms);
+}
+
+static void warn_of_password(void *arg, struct bytes user)
+{
+    const struct offline_opts *o = arg;
+    struct errmsg text;
+    errmsg_set(&text,
+               "user \"%.*s\" has a password that upstream cannot check; restore for our server, "
+               "and set it again without --auth-password-hash=argon2id",
+               (int)user.len, (const char *)user.data);
+    o->warn(o->warn_arg, text.text);
+}
+
+/* Our store is committed only once a second, so after a crash the WAL beside it has more writes.
+ * They are not applied, since a copy of the same file must give the other members the same data. */
+static void warn_of_wal(const struct offline_restore *r)
+{
+    const struct offline_opts quiet = {.disk = r->opts->disk, .alloc = r->opts->alloc};
+    char root[DATADIR_PATH_BYTES_MAX];
+    struct offline_dir d;
+    struct errmsg text = {""};
+    if (r->replay != NULL || !offline_dir_of(quiet.disk, r->snapshot, root)) return;
+    if (offline_dir_open(&d, &quiet, root, NULL, OFFLINE_DIR_READ, &text) == 0 &&
+        (!d.has_wal || offline_dir_requests_after(&d, d.stored.index) > 0)) {
+        errmsg_set(&text,
+                   "%s %s the last writes of its member's WAL; to keep them, run `etcd-utl "
+                   "snapshot save FILE --data-dir %s%s`, and restore that file",
+                   r->snapshot, d.has_wal ? "lacks" : "may lack", root,
+                   d.has_wal ? "" : " --wal-dir DIR");
+        r->opts->warn(r->opts->warn_arg, text.text);
+    }
+    offline_dir_close(&d);
+}
+
+static void warn_of_result(const struct offline_restore *r, struct offline_db *db)
+{
+    struct offline_opts o = *r->opts;
+    struct errmsg ignored = {""};
+    if (o.warn == NULL) return;
+    warn_of_alarms(&o, db);
+    warn_of_wal(r);
+    if (r->to_bbolt)
+        (void)convert_count_unportable_users(offline_db_source(db), warn_of_password, &o, &ignored);
 }
 
 static int make_all(const struct offline_restore *r, const struct convert_copy *copy,
@@ -467,9 +510,13 @@ static int complete(const struct offline_restore *r, struct offline_db *db, int6
                     size_t *count, struct errmsg *em)
 {
     struct storage_state state = {0};
+    struct offline__marks marks = {0};
+    struct errmsg ignored = {""};
     if (r->complete == NULL) return 0;
     int rc = r->wants_members ? offline_dir_read_state(db, &state, em) : 0;
-    const struct offline_restore_content content = {latest, state.members};
+    (void)offline__marks_read(db, &marks, &ignored); /* the copy reports any damage */
+    const struct offline_restore_content content = {latest, offline__revision(&marks, latest),
+                                                    state.members};
     if (rc == 0) rc = r->complete(r->arg, &content, count, em);
     storage_state_deinit(&state);
     return rc;
@@ -502,7 +549,7 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     rc = hash_end(&hash, rc, em);
     if (db != NULL) rc = offline_db_outcome(db, rc, em);
     if (rc == 0) rc = place_all(r, dirs, count, em);
-    if (rc == 0) warn_of_alarms(r->opts, db);
+    if (rc == 0) warn_of_result(r, db);
     offline_db_close(db);
     offline_spool_close(&copy);
     for (size_t i = count; i-- > 0 && dirs != NULL;)

@@ -43,7 +43,8 @@ struct offline_restore_target {
 
 /* What the snapshot has, after any replay. */
 struct offline_restore_content {
-    int64_t revision; /* to which the bump is added */
+    int64_t last_row; /* its revision, to which the bump is added, as upstream does */
+    int64_t revision; /* that clients have seen; higher if a compaction has removed the last rows */
     const struct membership *members;
 };
 

@@ -61,8 +61,7 @@ static int read_position(struct recovery *c, int64_t latest, struct errmsg *em)
         rc = offline__meta_u64(c->snapshot, "consistent_index", &c->replay->from_index, em);
     if (rc < 0) return rc;
     c->compacted = marks.compacted;
-    if (marks.compacted > latest) latest = marks.compacted;
-    c->replay->from_revision = latest > 1 ? latest : 1;
+    c->replay->from_revision = offline__revision(&marks, latest);
     return 0;
 }
 
