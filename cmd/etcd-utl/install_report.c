@@ -88,8 +88,13 @@ static void warn_of_falling_revision(const struct install_report *r)
     if (r->done->revision >= before) return;
     cli_printf(out,
                "warning: the revision falls from %" PRId64 " to %" PRId64 ", so watchers may miss "
-               "events; to avoid that, restore all members again with ",
+               "events; ",
                before, r->done->revision);
+    if (r->job->undo != 0) {
+        cli_put(out, "restart all clients once the members serve\n");
+        return;
+    }
+    cli_put(out, "to avoid that, restore all members again with ");
     if (before / BACKUP_REVISIONS_PER_MS < backup_time_now_ms()) {
         cli_put(out, "--bump-revision auto\n");
         return;
@@ -137,6 +142,16 @@ static void warn_of_other_urls(const struct install_report *r, const struct memb
     cli_put(out, "\n");
 }
 
+/* The setting may be left from an attempt to continue from a survivor. */
+static void warn_of_forced_start(const struct install_report *r)
+{
+    if (r->settings == NULL || !r->settings->force_new_cluster) return;
+    if (membership_count(r->done->members) == 1) return;
+    cli_put(&r->u->err,
+            "warning: the settings have --force-new-cluster, so this member would "
+            "remove the others and serve alone; delete that setting before you start it\n");
+}
+
 void install_report_print(const struct install_report *r)
 {
     const struct offline_installed *done = r->done;
@@ -157,8 +172,10 @@ void install_report_print(const struct install_report *r)
         print_generation(r, &done->generations[i]);
     if (served != NULL) print_undo(r, served);
     (void)cli_out_flush(out);
+    if (r->job->undo != 0 && done->revision != 0) warn_of_falling_revision(r);
     if (m == NULL) return;
     if (served != NULL) warn_of_served_restore(r, served);
     warn_of_falling_revision(r);
     warn_of_other_urls(r, m);
+    warn_of_forced_start(r);
 }

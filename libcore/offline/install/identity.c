@@ -11,6 +11,7 @@
 #include "offline/dir/dir.h"
 #include "offline/replay/evidence.h"
 #include "offline/restore_int.h"
+#include "wal/wal_log.h"
 
 enum { UNWRITTEN_ENTRIES_MAX = 10000 /* a longer WAL is not searched for a client's write */ };
 
@@ -35,7 +36,7 @@ static void read_store(const struct offline_opts *o, const char *path,
         out->member_count = membership_count(state.members);
         out->compacted = marks.compacted;
         (void)offline__seek_latest(offline_db_face(db), &out->revision);
-        if (out->revision < out->compacted) out->revision = out->compacted;
+        out->revision = offline__revision(&marks, out->revision);
     }
     if (out->has_store && members != NULL) {
         membership_unref(*members);
@@ -45,12 +46,30 @@ static void read_store(const struct offline_opts *o, const char *path,
     offline_db_close(db);
 }
 
+/* Ends the scan at a term after the first, which only an election begins. */
+static int find_election(void *arg, const struct wal_step *step, struct errmsg *em)
+{
+    return step->record.type == WAL_STATE && step->state.term > 1;
+}
+
+static bool has_voted(const struct offline_opts *o, const char *wal)
+{
+    const struct wal_opts wal_opts = {.disk = o->disk, .alloc = o->alloc};
+    struct wal_log_reader log;
+    struct errmsg ignored = {""};
+    int rc = wal_log_open(&log, &wal_opts, wal, 0, &ignored);
+    if (rc == 0) rc = wal_log_scan(&log, find_election, NULL, &ignored);
+    wal_log_close(&log);
+    return rc > 0;
+}
+
 struct offline__identity offline__identify(const struct offline_opts *o, const char *store,
                                            const char *wal, struct membership **members)
 {
     const struct backup_dir dir = {o->disk, o->alloc, wal};
     struct offline__identity id = {.ids = backup_archive_owner(&dir)};
     (void)backup_archive_end(&dir, &id.wal_end, NULL);
+    id.has_voted = id.wal_end <= RAFT_MEMBERS_MAX && has_voted(o, wal);
     read_store(o, store, &id, members);
     return id;
 }
@@ -66,7 +85,7 @@ struct offline__identity offline__identify_aside(const struct offline_opts *o,
 bool offline__can_undo(const struct offline_swap *s, unsigned generation)
 {
     ASSERT(generation != OFFLINE_STAGED);
-    return offline_swap_exists(s, offline_swap_path(s, s->wal, generation).text) &&
+    return offline_swap_absent(s, generation) == OFFLINE_PLACES &&
            offline_swap_has_files(s, generation);
 }
 
@@ -104,10 +123,12 @@ static bool is_unwritten_restore(const struct offline_swap *s, const struct offl
            offline_wal_has_no_write(&o, offline_swap_path(s, s->wal, g->number).text, id->applied);
 }
 
-void offline__list_generations(const struct offline_opts *o, struct offline_installed *out)
+int offline__list_generations(const struct offline_opts *o, struct offline_installed *out,
+                              struct errmsg *em)
 {
     const struct offline_swap *s = &out->swap;
-    const unsigned last = offline_swap_last(s);
+    unsigned last = 0;
+    const int rc = offline_swap_last(s, &last, em);
     struct offline_generation *first_led = NULL;
     out->generation_count = 0;
     for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
@@ -127,4 +148,5 @@ void offline__list_generations(const struct offline_opts *o, struct offline_inst
     }
     /* A cluster may begin with a restore, and only ever be read. */
     if (first_led != NULL) first_led->has_served = true;
+    return rc;
 }

@@ -11,6 +11,7 @@ enum { OFFLINE__NAME_BYTES = 256 };
 struct offline__identity {
     struct pb_metadata ids;
     int64_t wal_end;
+    bool has_voted; /* since a founding or restore; only read if the WAL is as short as theirs */
     bool has_store;
     char name[OFFLINE__NAME_BYTES];
     uint64_t applied, member_count;
@@ -29,7 +30,8 @@ struct offline__identity offline__identify_aside(const struct offline_opts *o,
 /* Returns whether an undo with the directories of `s` can bring `generation` back. */
 bool offline__can_undo(const struct offline_swap *s, unsigned generation);
 
-/* Fills `out->generations` with those that it can. */
-void offline__list_generations(const struct offline_opts *o, struct offline_installed *out);
+/* Fills `out->generations` with those that it can. Errors: those of offline_swap_last(). */
+int offline__list_generations(const struct offline_opts *o, struct offline_installed *out,
+                              struct errmsg *em);
 
 #endif

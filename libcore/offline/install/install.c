@@ -49,6 +49,11 @@ static int check_source(const struct installation *in, struct errmsg *em)
     if (n->name[0] != '\0' && n->applied == n->member_count && n->wal_end == (int64_t)n->applied)
         return 0;
     const bool is_stream = strcmp(source, "-") == 0;
+    if (n->ids.cluster_id != 0 && !n->has_store) {
+        errmsg_set(em, "the restored member is damaged: its store is missing or cannot be read; "
+                       "copy it again");
+        return E_CORRUPT;
+    }
     errmsg_set(em,
                "%s is not a member as a restore has left it; %s after `snapshot restore --all "
                "--output-dir OUT`",
@@ -64,7 +69,7 @@ static bool has_run_on(const struct offline__identity *old, const struct offline
     const bool same = old->ids.cluster_id != 0
                           ? old->ids.cluster_id == new->ids.cluster_id
                           : new->compacted > 0 && old->compacted == new->compacted;
-    return same && (old->wal_end > new->wal_end || old->applied > new->applied);
+    return same && (old->has_voted || old->wal_end > new->wal_end || old->applied > new->applied);
 }
 
 static int check_pair(const struct installation *in, struct errmsg *em)
@@ -93,7 +98,8 @@ static int check_pair(const struct installation *in, struct errmsg *em)
 static int check_set_aside(const struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
-    const unsigned last = offline_swap_last(s);
+    unsigned last = 0;
+    const int rc = offline_swap_last(s, &last, em);
     for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
         const struct offline__identity aside = offline__identify_aside(in->job->opts, s, n);
         if (!has_run_on(&aside, &in->new)) continue;
@@ -104,7 +110,7 @@ static int check_set_aside(const struct installation *in, struct errmsg *em)
                    s->paths.root, n);
         return E_CONFIG;
     }
-    return 0;
+    return rc;
 }
 
 /* --- the directories -------------------------------------------------------------------------- */
@@ -126,9 +132,11 @@ static int check_target(const struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
     struct disk_stat st;
-    const int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
+    unsigned last = 0;
+    int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
-    if (in->job->empty || in->job->undo != 0) return 0;
+    /* An undo may follow --set-aside, and a start that has left a store without members. */
+    if (in->job->empty || (in->job->undo != 0 && in->old.member_count == 0)) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
         errmsg_set(
             em,
@@ -138,9 +146,10 @@ static int check_target(const struct installation *in, struct errmsg *em)
         return E_CONFIG;
     }
     if (has_wal(s, s->paths.wal)) return 0;
+    rc = offline_swap_last(s, &last, em);
+    if (rc < 0) return rc;
     /* Setting an emptied member aside again changes nothing. */
-    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db) && offline_swap_last(s) > 0)
-        return 0;
+    if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db) && last > 0) return 0;
     errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
                s->paths.wal);
     return E_CONFIG;
@@ -153,7 +162,7 @@ static void unlock_member(struct installation *in)
     in->member_locked = false;
 }
 
-/* Files that cannot be locked for another reason are missing or damaged. */
+/* A file that fails for another reason than a lock or its permissions is missing or damaged. */
 static int lock_member(struct installation *in, struct errmsg *em)
 {
     const struct offline_swap *s = in->swap;
@@ -167,11 +176,19 @@ static int lock_member(struct installation *in, struct errmsg *em)
     wal_fs_names_deinit(&names);
     unlock_member(in);
     const int64_t wait_ns = in->job->opts->lock_wait_ns;
-    if (filelock_wait(s->paths.db, wait_ns) != E_LOCKED &&
-        filelock_wait(last.text, wait_ns) != E_LOCKED) {
+    int rc = filelock_wait(s->paths.db, wait_ns);
+    if (rc != E_LOCKED && rc != E_ACCES) rc = filelock_wait(last.text, wait_ns);
+    if (rc == E_ACCES) {
+        errmsg_set(em,
+                   "cannot tell whether the member in %s is running: permission denied; run this "
+                   "as root, or as the owner of its files",
+                   s->paths.root);
+        return rc;
+    }
+    if (rc != E_LOCKED) {
         in->old = offline__identify(in->job->opts, s->paths.db, s->paths.wal, NULL);
-        in->member_locked = filelock_take(s->paths.db, &in->store) != E_LOCKED &&
-                            filelock_take(last.text, &in->segment) != E_LOCKED;
+        in->member_locked = filelock_take_readable(s->paths.db, &in->store) != E_LOCKED &&
+                            filelock_take_readable(last.text, &in->segment) != E_LOCKED;
         if (in->member_locked) return 0;
     }
     errmsg_set(em, "the member in %s is running; stop all members first", s->paths.root);
@@ -301,10 +318,12 @@ static int undo(const struct installation *in, struct errmsg *em)
     const struct offline_swap *s = in->swap;
     const unsigned from = in->job->undo;
     if (offline__can_undo(s, from)) return swap_in(in, from, em);
-    errmsg_set(em,
-               "nothing is set aside in %s; it is back in place already, or the flags differ from "
-               "those that the installation has printed",
-               offline_swap_path(s, s->wal, from).text);
+    const enum offline_place absent = offline_swap_absent(s, from);
+    errmsg_set(
+        em,
+        "nothing is set aside in %s; it is back in place already, its volume is not mounted, "
+        "or the flags differ from those that the installation has printed",
+        offline_swap_path(s, absent == OFFLINE_PLACES ? s->wal : absent, from).text);
     return E_CONFIG;
 }
 
@@ -349,7 +368,10 @@ int offline_install(const struct offline_install *job, struct offline_installed 
     int rc = offline_swap_init(in.swap, &o, job->data_dir, job->wal_dir, os_disk_dir_is_fixed, em);
     if (rc == 0) rc = run(&in, em);
     unlock_member(&in); /* the locks have moved with the old files, which are read next */
-    if (rc == 0) offline__list_generations(job->opts, out);
+    if (rc == 0) rc = offline__list_generations(job->opts, out, em);
+    if (rc == 0 && job->undo != 0)
+        in.new.revision =
+            offline__identify(job->opts, in.swap->paths.db, in.swap->paths.wal, NULL).revision;
     filelock_drop(&in.marker);
     if (rc < 0) {
         membership_unref(in.members);

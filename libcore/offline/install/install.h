@@ -45,17 +45,17 @@ struct offline_installed {
     /* These describe `source`, and are zero without one. */
     struct membership *members;
     uint64_t member_id, cluster_id;
-    int64_t revision;
+    int64_t revision; /* also of the store that an undo has brought back */
 };
 
 /* Installs `job->source`, after finishing any interrupted installation. If that source is in place
  * already, nothing changes, so the command can be repeated safely.
  *
  * Owner:  on success, gives `out->members`, for membership_unref().
- * Errors: E_LOCKED the member, or another installation, is running; E_CONFIG the source or the
- *         directories are the wrong ones; E_CORRUPT the source is damaged; E_NOSPACE. These errors
- *         leave the member unchanged. After E_NOMEM or an error of the disk, a second call finishes
- *         the installation. */
+ * Errors: E_LOCKED the member, or another installation, is running; E_ACCES the member's files
+ *         cannot be read; E_CONFIG the source or the directories are the wrong ones; E_CORRUPT the
+ *         source is damaged; E_NOSPACE. These errors leave the member unchanged. After E_NOMEM or
+ *         an error of the disk, a second call finishes the installation. */
 int offline_install(const struct offline_install *job, struct offline_installed *out,
                     struct errmsg *em);
 

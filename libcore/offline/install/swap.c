@@ -106,16 +106,33 @@ struct wal_path offline_swap_path(const struct offline_swap *s, enum offline_pla
     return place == top ? path : join(path.text, NAMES[place]);
 }
 
-unsigned offline_swap_last(const struct offline_swap *s)
+enum offline_place offline_swap_absent(const struct offline_swap *s, unsigned generation)
+{
+    if (!offline_swap_exists(s, offline_swap_path(s, s->wal, generation).text)) return s->wal;
+    return offline_swap_exists(s, offline_swap_path(s, OFFLINE_SNAP, generation).text)
+               ? OFFLINE_PLACES
+               : OFFLINE_SNAP;
+}
+
+/* A directory that does not exist has no names. */
+static int list(const struct offline_swap *s, const char *dir, struct wal_fs_names *out,
+                struct errmsg *em)
+{
+    return offline_swap_exists(s, dir) ? wal_fs_list(s->disk, s->alloc, dir, out, em) : 0;
+}
+
+int offline_swap_last(const struct offline_swap *s, unsigned *out, struct errmsg *em)
 {
     unsigned next = 1;
     for (int p = -1; p <= (int)s->wal; p++) {
         struct wal_fs_names names = {0};
-        (void)wal_fs_list(s->disk, s->alloc, p < 0 ? s->paths.root : s->dir[p].text, &names, NULL);
+        const int rc = list(s, p < 0 ? s->paths.root : s->dir[p].text, &names, em);
+        if (rc < 0) return rc;
         next = storage_next_generation(&names, next);
         wal_fs_names_deinit(&names);
     }
-    return next - 1;
+    *out = next - 1;
+    return 0;
 }
 
 /* --- directories ------------------------------------------------------------------------------ */
@@ -194,7 +211,7 @@ bool offline_swap_has_files(const struct offline_swap *s, unsigned generation)
     for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
         const struct wal_path dir = offline_swap_path(s, p, generation);
         struct wal_fs_names names = {0};
-        (void)wal_fs_list(s->disk, s->alloc, dir.text, &names, NULL);
+        any |= list(s, dir.text, &names, NULL) < 0;
         for (size_t i = 0; i < names.count; i++)
             any |= moves(s, p, dir.text, names.v[i]);
         wal_fs_names_deinit(&names);
@@ -303,8 +320,9 @@ static int follow_journal(const struct offline_swap *s, struct journal j, struct
     int rc = write_journal(s, j, em);
     if (rc == 0 && j.phase == LEAVING) {
         j.phase = ARRIVING;
-        /* Even an empty directory shows an undo which WAL directory the member had. */
+        /* Even empty directories show an undo that it has the member's volumes. */
         rc = make_dir(s, offline_swap_path(s, s->wal, j.aside), em);
+        if (rc == 0) rc = make_dir(s, offline_swap_path(s, OFFLINE_SNAP, j.aside), em);
         if (rc == 0) rc = move_all(s, j.aside, LEAVING, em);
         if (rc == 0) rc = write_journal(s, j, em);
     }
@@ -324,14 +342,22 @@ int offline_swap_run(const struct offline_swap *s, unsigned from, struct errmsg 
         if (from == OFFLINE_STAGED) rc = give_away(s, dir.text, em);
         if (rc == 0) rc = sync_dir(s, dir.text, em);
     }
-    const struct journal j = {LEAVING, from, offline_swap_last(s) + 1};
-    /* If a listing has failed, that generation may be an earlier one, whose files must stay. */
-    for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal && rc == 0; p++) {
-        const struct wal_path dir = offline_swap_path(s, p, j.aside);
-        if (offline_swap_exists(s, dir.text))
-            rc = wal_fs_fail(em, E_IO, "list the directories beside", dir.text);
-    }
-    return rc < 0 ? rc : follow_journal(s, j, em);
+    unsigned last = 0;
+    if (rc == 0) rc = offline_swap_last(s, &last, em);
+    return rc < 0 ? rc : follow_journal(s, (struct journal){LEAVING, from, last + 1}, em);
+}
+
+/* The directories that the new files come from stay until the journal has ended. */
+static int check_volumes(const struct offline_swap *s, unsigned from, struct errmsg *em)
+{
+    const enum offline_place place = offline_swap_absent(s, from);
+    if (place == OFFLINE_PLACES) return 0;
+    errmsg_set(em,
+               "an installation into %s was interrupted, and %s is missing; mount the volume of "
+               "%s, or delete %s if that volume is lost",
+               s->paths.root, offline_swap_path(s, place, from).text, s->dir[place].text,
+               s->marker.text);
+    return E_CONFIG;
 }
 
 int offline_swap_resume(const struct offline_swap *s, unsigned *from, struct errmsg *em)
@@ -339,6 +365,7 @@ int offline_swap_resume(const struct offline_swap *s, unsigned *from, struct err
     struct journal j = {0, 0, 0};
     if (!is_unfinished(s)) return end_journal(s, em);
     int rc = read_journal(s, &j, em);
+    if (rc == 0) rc = check_volumes(s, j.from, em);
     if (rc == 0) rc = follow_journal(s, j, em);
     *from = j.from;
     return rc < 0 ? rc : 1;

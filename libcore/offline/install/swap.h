@@ -47,10 +47,15 @@ struct wal_path offline_swap_path(const struct offline_swap *s, enum offline_pla
 /* Returns false only if `path` is known not to exist. Any other error counts as true. */
 bool offline_swap_exists(const struct offline_swap *s, const char *path);
 
-/* Returns the highest generation that has been set aside, or 0. */
-unsigned offline_swap_last(const struct offline_swap *s);
+/* Returns the place of the WAL or of the store if a generation lacks its directory, as when a
+ * volume is not mounted, and otherwise OFFLINE_PLACES. Moving the rest would separate the two. */
+enum offline_place offline_swap_absent(const struct offline_swap *s, unsigned generation);
 
-/* Returns whether a generation has any file. */
+/* Sets `*out` to the highest generation that has been set aside, or to 0.
+ * Errors: E_NOMEM; those of listing a directory that exists. */
+int offline_swap_last(const struct offline_swap *s, unsigned *out, struct errmsg *em);
+
+/* Returns false only if a generation is known to have no file. */
 bool offline_swap_has_files(const struct offline_swap *s, unsigned generation);
 
 /* Creates the marker, durably. While the marker exists, a server that finds no store refuses to
@@ -68,7 +73,8 @@ int offline_swap_run(const struct offline_swap *s, unsigned from, struct errmsg 
 
 /* Finishes an interrupted offline_swap_run(). Returns 1 and sets `*from` to that run's argument, or
  * returns 0 if no run is unfinished.
- * Errors: also E_CONFIG the interrupted run had another WAL directory. */
+ * Errors: also E_CONFIG the interrupted run had another WAL directory, or a volume that is not
+ * there now. */
 int offline_swap_resume(const struct offline_swap *s, unsigned *from, struct errmsg *em);
 
 /* Deletes the staged files and, if `unmarks`, the marker. Does nothing while a run is unfinished,

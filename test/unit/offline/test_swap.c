@@ -100,7 +100,9 @@ static void expect_safe_and_finished_by_a_repeat(struct simdisk *d, const struct
                 holds(d, &s, -1, "new"));
     assert_true(install(d, l) >= 0);
     assert_true(holds(d, &s, -1, "new"));
-    assert_true(holds(d, &s, (int)offline_swap_last(&s), "old"));
+    unsigned last = 0;
+    assert_int_equal(offline_swap_last(&s, &last, NULL), 0);
+    assert_true(holds(d, &s, (int)last, "old"));
     assert_false(simdisk_exists(d, s.marker.text));
 }
 

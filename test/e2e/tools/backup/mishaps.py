@@ -1,0 +1,165 @@
+"""Restores beside a leftover setting, an absent volume or unreadable files."""
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from cluster import QUICK_ELECTIONS, Cluster
+from harness import BIN, expect, expect_in, tree, until
+from installing import INSTALL, confirm, keys, prepare, receipt, saved_and_stopped, undo
+from kit import add_cases, backup, restored
+from tool_runs import member, put, refused, run, without_privilege
+
+
+def installed_as_a_pair(folder, *flags):
+    """Returns a stopped cluster of two that has got a restore, and the restore's output."""
+    saved_and_stopped(folder)
+    cluster, out = Cluster(folder, *QUICK_ELECTIONS, *flags, size=2), f"{folder}/pair"
+    voters = ",".join(f"{server.name}={server.peer_url}" for server in cluster.members)
+    prepare(f"{folder}/backups", out, f"--initial-cluster={voters}")
+    for server in cluster.members:
+        run(*INSTALL, f"{out}/{server.name}", "--data-dir", server.data, "--empty")
+    return cluster, out
+
+
+def forced_members_are_not_one_cluster(folder):
+    cluster, out = installed_as_a_pair(folder, "--force-new-cluster")
+    settings = Path(f"{folder}/settings")
+    settings.write_text(f"ETCD_DATA_DIR={cluster[0].data}\nETCD_FORCE_NEW_CLUSTER=true\n")
+    warned = run(*INSTALL, f"{out}/m1", "--env-file", settings).stderr
+    for server in cluster.members:
+        server.start()
+    cause = "as after --force-new-cluster"
+    expect_in(cause, confirm(out, *cluster.members, status=1))
+    expect_in(cause, run("etcd-ctl", "doctor", f"--endpoints={cluster.endpoints}", status=2).stdout)
+    expect_in(cause, backup(cluster, f"{folder}/after", status=1).stderr)
+    expect_in("the settings have --force-new-cluster", warned)
+
+
+def a_vote_is_not_forgotten(folder):
+    cluster, out = installed_as_a_pair(folder, "--pre-vote=false")
+    server = cluster[0].spawn()
+    until(lambda: re.search(r"term=[2-9]", run("etcd-wal", "dump", server.data).stdout), "it votes")
+    server.stop()
+    refused(1, "has already run", *INSTALL, f"{out}/m1", "--data-dir", server.data)
+
+
+def traced(options, *command):
+    return subprocess.run(["strace", "-o/dev/null", *options, f"{BIN}/{command[0]}", *command[1:]],
+                          capture_output=True, text=True, check=False)
+
+
+def a_repeat_waits_for_an_absent_volume(folder):
+    server, source = saved_and_stopped(folder)
+    volume, command = f"{folder}/volume", (*INSTALL, source, "--data-dir", server.data)
+    for place in ("wal", "snap"):
+        link = Path(server.data, "member", place)
+        link.rename(volume)
+        link.symlink_to(volume)
+        traced(["-einject=/^rename:signal=KILL:when=3"], *command)
+        os.rename(volume, f"{volume}.away")
+        os.mkdir(volume)
+        error = run(*command, status=1).stderr
+        shutil.rmtree(volume)
+        os.rename(f"{volume}.away", volume)
+        undo(run(*command).stdout)
+        expect(keys(server), ["later", "saved"], place)
+        expect_in(f"mount the volume of {link}", error)
+        link.unlink()
+        os.rename(volume, link)
+
+
+def an_undo_needs_the_store_and_the_wal(folder):
+    server, source = saved_and_stopped(folder)
+    snap, flags = Path(server.data, "member/snap"), ("--data-dir", server.data)
+    snap.rename(f"{folder}/volume")
+    snap.symlink_to(f"{folder}/volume")
+    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal", copy_function=os.link)
+    wal = f"--wal-dir={folder}/wal"
+    server.flags += (wal,)
+    printed = run(*INSTALL, source, *flags, wal).stdout
+    refused(1, "give the server's --wal-dir", *INSTALL, "--undo=1", *flags)
+    os.rename(f"{folder}/volume", f"{folder}/away")
+    os.mkdir(f"{folder}/volume")
+    refused(1, "its volume is not mounted", *INSTALL, "--undo=1", *flags, wal)
+    os.rename(f"{folder}/away", f"{folder}/volume")
+    undo(printed)
+    expect(keys(server), ["later", "saved"])
+
+
+def a_failed_listing_hides_no_write(folder):
+    server, source = saved_and_stopped(folder)
+    command = (*INSTALL, source, "--data-dir", server.data)
+    printed = run(*command).stdout
+    put(server.start(), "acknowledged")
+    server.stop()
+    undo(printed)
+    before = tree(server.data)
+    done = traced(["-P", server.data, "-einject=/^getdents:error=EIO"], *command)
+    expect((done.returncode, tree(server.data)), (1, before), done.stderr)
+    expect_in("list directory", done.stderr)
+
+
+def an_unreadable_member_may_be_running(folder):
+    server, source = saved_and_stopped(folder)
+    server.start()
+    for path in Path(server.data).glob("member/*/*"):
+        path.chmod(0)
+    done = without_privilege(*INSTALL, source, "--data-dir", server.data)
+    expect((done.returncode, os.listdir(server.data)), (1, ["member"]), done.stderr)
+    expect_in("cannot tell whether", done.stderr)
+
+
+def an_undo_warns_of_the_falling_revision(folder):
+    server, source = saved_and_stopped(folder)
+    flags = ("--data-dir", server.data)
+    run(*INSTALL, source, *flags)
+    keys(server)
+    expect_in(f"the revision falls from {receipt(f'{folder}/out')['revision']} to 3, so watchers "
+              "may miss events; restart all clients", run(*INSTALL, "--undo=1", *flags).stderr)
+    expect(run(*INSTALL, "--undo=2", *flags).stderr, "")
+
+
+def a_members_store_lacks_its_wal(folder):
+    """The earlier store stands for one that a crash has left behind its WAL."""
+    server = member(folder)
+    store, flag = Path(server.data, "member/snap/db"), "--skip-hash-check"
+    server.stop()
+    earlier = store.read_bytes()
+    expect("warning" in restored(folder, store, flag)[1], False)
+    put(server.start(), "key")
+    server.stop()
+    store.write_bytes(earlier)
+    found, log = restored(folder, store, flag)
+    expect((found, "lacks the last writes" in log), ({}, True), log)
+    run(*re.search("`(.*)`", log)[1].replace("FILE", f"{folder}/all.db").split())
+    expect(restored(folder, f"{folder}/all.db")[0], {"key": "v"})
+    os.rename(f"{server.data}/member/wal", f"{folder}/wal")
+    expect_in("may lack the last writes", restored(folder, store, flag)[1])
+
+
+def passwords_that_upstream_cannot_check_are_named(folder):
+    server = member(folder, "default", "--auth-password-hash=argon2id")
+    backups = f"{folder}/backups"
+    server.ctl("user", "add", "app:pw")
+    backup(server, backups)
+    for storage, warns in (("bbolt", True), ("lmdb", False)):
+        log = prepare(backups, f"{folder}/{storage}", f"--to-storage={storage}").stderr
+        expect('user "app" has a password that upstream cannot check' in log, warns, log)
+    expect_in("Revision: 1, raised", log)
+
+
+def a_damaged_store_is_not_a_wrong_path(folder):
+    server, source = saved_and_stopped(folder)
+    os.truncate(f"{source}/member/snap/db", 100)
+    refused(1, "is damaged", *INSTALL, source, "--data-dir", server.data)
+
+
+def add(tap):
+    add_cases(tap, "mishaps",
+              [forced_members_are_not_one_cluster, a_vote_is_not_forgotten,
+               an_unreadable_member_may_be_running, an_undo_warns_of_the_falling_revision,
+               a_members_store_lacks_its_wal, passwords_that_upstream_cannot_check_are_named,
+               a_damaged_store_is_not_a_wrong_path, an_undo_needs_the_store_and_the_wal],
+              [a_repeat_waits_for_an_absent_volume, a_failed_listing_hides_no_write])
