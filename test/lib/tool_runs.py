@@ -4,6 +4,7 @@ import json
 import os
 import struct
 import subprocess
+import tempfile
 
 import harness
 from cluster import QUICK_ELECTIONS
@@ -14,9 +15,14 @@ METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5
 
 
 def run(program, *arguments, status=0, **options):
-    """Runs one of our programs and checks its exit status; returns the completed process."""
-    done = subprocess.run([f"{BIN}/{program}", *map(str, arguments)], capture_output=True,
-                          text=True, timeout=2 * DEADLINE_S, check=False, **options)
+    """Runs one of our programs and checks its exit status; returns the completed process.
+
+    It runs in an empty directory, since a restore would find the default.etcd of `make run`.
+    """
+    with tempfile.TemporaryDirectory() as empty:
+        done = subprocess.run([os.path.abspath(f"{BIN}/{program}"), *map(str, arguments)],
+                              capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False,
+                              **{"cwd": empty, **options})
     expect(done.returncode, status, f"{program} {arguments}: {done.stderr}")
     return done
 
