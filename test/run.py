@@ -234,7 +234,9 @@ def execute(command, options, in_background, **variables):
         child = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                  env=options.environment, start_new_session=True, umask=0o022)
         RUNNING.add(child.pid)
-        timer = threading.Timer(options.timeout, kill_group, [child.pid])
+        # On a busy machine, a command in the background hardly advances.
+        timeout = LONG_TIMEOUT_S if in_background else options.timeout
+        timer = threading.Timer(timeout, kill_group, [child.pid])
         timer.start()
         _, status, usage = os.wait4(child.pid, 0)
         child.returncode = os.waitstatus_to_exitcode(status)

@@ -455,6 +455,8 @@ def only_the_late_suites_wait_for_the_build(folder):
     expect(said.splitlines()[-1], "2 passed, 0 failed, 0 skipped")
     said = call(*runner, "--build=echo no compiler; false", f"a={PASSES}", f"b={PASSES}", code=1)
     expect_in("no compiler", said)
+    expect_in("built", call(*runner, "--timeout=1e-9", "--build=python3 -c ''; echo built", "a=:",
+                            code=1), "the build may take longer than a suite")
     expect(said.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
 
 
