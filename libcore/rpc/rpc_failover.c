@@ -9,7 +9,7 @@ enum {
     NS_PER_MS = 1000 * 1000,
     CHECKS_PER_HOLD = 4,
     ROWS_PER_CHECK = 512,
-    CONTINUE_MS = 1, /* libuv would run a timer of 0 ms before it polls the sockets */
+    CONTINUE_MS = 1,    /* libuv would run a timer of 0 ms before it polls the sockets */
     DEADLINE_SHIFT = 27 /* the deadlines of a call's tries differ by far less than 134 ms */
 };
 
