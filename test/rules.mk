@@ -190,7 +190,8 @@ TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
     $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
-LINT_JOBS = lint="test/lint/lint.py --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
+LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py
+LINT_JOBS = lint="$(LINT_C) --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
     lint="$(LINT_ENV) test/lint/test_new.py" \
     lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt go-vet" \
     lint="$(LINT_ENV) test/lint/new.py"
@@ -205,11 +206,12 @@ CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/nu
 F ?= $(CHANGED)
 
 # Debian 12 does not package ruff. Each release of clang-format and clang-tidy has other findings,
-# so a system with another release than 14 gets these from PyPI too.
+# so a system with another release than 14 gets these from PyPI too. If that fails, make deletes ruff,
+# which pip would not install again without --clear.
 LLVM_14 := $(CURDIR)/build/tools/llvm
 export PATH := $(LLVM_14)/clang_format/data/bin:$(LLVM_14)/clang_tidy/data/bin:$(PATH)
 $(RUFF): test/lint/requirements.txt
-	@python3 -m venv build/tools && build/tools/bin/pip install -q --retries 10 -r $<
+	@python3 -m venv --clear build/tools && build/tools/bin/pip install -q --retries 10 -r $<
 	@[[ $$(clang-format --version) = *'version 14.'* ]] || build/tools/bin/pip install -q --retries 10 \
 	    --target $(LLVM_14) clang-format==14.0.6 clang-tidy==14.0.6
 	@touch $@
@@ -220,7 +222,7 @@ lint: $(LINT_NEEDS)
 lint-changed: $(GEN_H) $(RUFF)
 	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
 	    lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
-	    lint="test/lint/lint.py layers banned reserved headers size format text --only $(F)"
+	    lint="$(LINT_C) layers banned reserved headers size format text --only $(F)"
 tidy: $(GEN_H) $(RUFF)
 	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
 format: $(RUFF)

@@ -20,7 +20,7 @@ COLUMNS_MAX = 100
 PURE_SYMBOLS = set("""
 memcpy memmove memset memcmp memchr strlen strcmp strncmp strnlen strchr strrchr strtoull strtoll snprintf
 vsnprintf __snprintf_chk __vsnprintf_chk __memcpy_chk __memmove_chk __memset_chk __stack_chk_fail qsort bsearch
-bcmp strtod __isoc99_sscanf __strcpy_chk strspn strcspn strcasecmp strncasecmp strstr
+bcmp strtod sscanf __isoc99_sscanf __strcpy_chk strspn strcspn strcasecmp strncasecmp strstr
 assert_failed failpoint_hit failpoint_delays _GLOBAL_OFFSET_TABLE_ __tls_get_addr
 __cpu_model __cpu_indicator_init getauxval
 """.split())
@@ -151,7 +151,8 @@ def check_purity(tree):
     for archive in archives:
         out = subprocess.run(["nm", "-A", "-u", archive], capture_output=True, text=True).stdout
         for line in out.splitlines():
-            symbol = line.split()[-1].split("@")[0]
+            # Since version 2.38, glibc gives strtoll() and its like this prefix.
+            symbol = line.split()[-1].split("@")[0].removeprefix("__isoc23_")
             if symbol in defined or symbol in PURE_SYMBOLS or symbol.startswith(PURE_PREFIXES):
                 continue
             tree.say(archive, 1, f"{line.split(':')[1]} needs {symbol}, which the heart may not")
@@ -222,8 +223,7 @@ def check_reserved(tree):
 
 def check_headers(tree):
     compiler = os.environ.get("CC", "gcc")
-    flags = subprocess.run(["pkg-config", "--cflags", "libprotobuf-c", "lmdb", "libnghttp2", "libuv"],
-                           capture_output=True, text=True).stdout.split()
+    flags = os.environ.get("PKG_CFLAGS", "").split()  # the Makefile's, which select the HTTP parser
     for path in tree.files(["libcore"], (".h",)):
         name = os.path.relpath(path, os.path.join(tree.root, "libcore"))
         if name == "base/banned.h":
