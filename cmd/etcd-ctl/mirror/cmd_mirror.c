@@ -191,7 +191,11 @@ static int prepare(struct mirror *m, int64_t *current)
     if (rc == 0) rc = check_overlap(m);
     if (rc == 0) rc = check_start(m, *current);
     if (rc == 0) rc = mirror_load(m);
-    if (rc == 0 && *current < m->saved) rc = mirror_check_loss(m, *current);
+    if (rc == 0 && *current < m->saved) {
+        rc = mirror_check_loss(m, *current);
+    } else if (rc == 0 && m->saved > 1 && !m->copying) { /* else it may still have keys to delete */
+        rc = mirror_check_keys(m, m->saved);
+    }
     if (rc == 0) rc = check_checkpoint(m, *current);
     return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
 }

@@ -60,23 +60,43 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     return rc;
 }
 
-/* Any write makes a source that has lost its data look like a restored one. */
-static int check_keys_remain(struct mirror *m)
+/* Returns 1 if the destination has a key that may be a copy, 0, or an error. A copy has no lease,
+ * unlike the key of a lock under which the mirror runs. */
+static int has_copies(struct mirror *m)
 {
-    struct key_pager source = mirror_keys(m, false, 0);
     struct key_pager dest = mirror_keys(m, true, 0);
+    struct pb_kv kv = {.lease = 1};
+    int rc = key_pager_open(&dest, m->em);
+    while (rc == 0 && kv.lease != 0)
+        rc = key_pager_next(&dest, &kv, m->em);
+    key_pager_close(&dest);
+    return rc < 0 && rc != E_NOTFOUND ? rc : rc == 0;
+}
+
+int mirror_check_keys(struct mirror *m, int64_t copied)
+{
+    if (!m->v->delete_extra) return 0;
+    struct key_pager source = mirror_keys(m, false, 0);
     int rc = key_pager_peek(&source, m->em);
-    if (rc == 0 && source.total == 0) rc = key_pager_peek(&dest, m->em);
-    if (rc < 0 || dest.total == 0) return rc;
+    if (rc == 0 && source.total == 0 && copied > 0) {
+        source = mirror_keys(m, false, copied);
+        rc = key_pager_peek(&source, m->em);
+    }
+    if (rc == E_COMPACTED) { /* it cannot be told from a deletion, which must pass */
+        ctl_forget_error(m->ctl, m->em);
+        return 0;
+    }
+    if (rc == 0 && source.total == 0) rc = has_copies(m);
+    if (rc <= 0) return rc;
     return CLI_INVALID(m->em,
-                       "the source was restored or replaced, and has none of the keys; the "
+                       "the source has none of the keys, as if it was restored or replaced; the "
                        "destination is left as it is; restore the source first, or empty the "
                        "destination with `del`");
 }
 
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
-    if (current > 1 || m->revision <= 1) return m->v->delete_extra ? check_keys_remain(m) : 0;
+    if (current > 1 || m->revision <= 1) return mirror_check_keys(m, 0);
     return CLI_INVALID(
         m->em,
         "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
@@ -96,7 +116,12 @@ static int explain_gap(struct mirror *m, const struct follower *source)
         errmsg_set(m->em,
                    "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64,
                    m->revision, source->known);
-    errmsg_advise(m->em, E_FUTURE_REV, "if it was restored, --delete-extra copies it again");
+    /* A mirror that does not read its destination does not know that cluster's ID. */
+    errmsg_advise(
+        m->em, E_FUTURE_REV,
+        source->gap == FOLLOW_OTHER_CLUSTER && m->dest_id == 0
+            ? "if that is the destination, as after a failover, do not restart this mirror"
+            : "if it was restored, --delete-extra copies it again");
     m->source_id = source->cluster_id;
     return E_FUTURE_REV;
 }

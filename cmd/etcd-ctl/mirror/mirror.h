@@ -58,6 +58,10 @@ int mirror_verify(struct mirror *m);
 
 /* --- follow.c --- */
 
+/* Any write makes a source that has lost its data look like a restored one, and enough writes like
+ * the old one. So with --delete-extra, this fails with E_INVAL if only the destination has keys,
+ * unless the source had some at revision `copied` (0: none), or has compacted that. */
+int mirror_check_keys(struct mirror *m, int64_t copied);
 /* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
  * if it seems to have lost its data, since copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);
