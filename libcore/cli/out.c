@@ -63,10 +63,22 @@ static int write_json_messages(const struct cli_out *o)
     return rc;
 }
 
-/* Returns how many bytes of `rest` to write next: at most `most`, which is less than all. */
-static size_t unclosed_length(struct bytes rest, size_t most, char closer)
+/* Returns the last closer among the `most` bytes after the first one of `rest`, or NULL. */
+static const uint8_t *last_closer(const struct cli_out *o, struct bytes rest, size_t most)
 {
-    const uint8_t *last = memrchr(rest.data + 1, closer, most);
+    const uint8_t *last = memrchr(rest.data + 1, *o->closer, most);
+    if (last == NULL || *o->closer != '=') return last;
+    const uint8_t *line = memrchr(rest.data, '\n', (size_t)(last - rest.data));
+    if (line == NULL && o->is_unclosed) return NULL;
+    if (line == NULL) line = rest.data;
+    return memchr(line + 1, '=', (size_t)(last - line));
+}
+
+/* Returns how many bytes of `rest` to write next: at most `most`, which is less than all. */
+static size_t unclosed_length(const struct cli_out *o, struct bytes rest, size_t most)
+{
+    const char closer = *o->closer;
+    const uint8_t *last = last_closer(o, rest, most);
     if (last != NULL) return (size_t)(last - rest.data);
     if (rest.len - most < CLI_CUT_BYTES || memchr(rest.data + most, closer, CLI_CUT_BYTES) != NULL)
         most -= CLI_CUT_BYTES;
@@ -80,7 +92,8 @@ static void write_unclosed(struct cli_out *o)
     const size_t most = o->buf.len <= PIPE_BUF || cli_out_is_pipe(o) ? PIPE_BUF : o->buf.len - 1;
     struct bytes rest = buf_bytes(&o->buf);
     while (rest.len > most) {
-        const size_t len = unclosed_length(rest, most, *o->closer);
+        const size_t len = unclosed_length(o, rest, most);
+        o->is_unclosed = true;
         if (o->rc == 0) o->rc = file_write_fd(o->fd, bytes_of(rest.data, len));
         rest = bytes_of(rest.data + len, rest.len - len);
     }
@@ -157,6 +170,7 @@ int cli_out_flush(struct cli_out *o)
         int rc = o->json_messages ? write_json_messages(o)
                                   : file_write_fd(o->fd, buf_bytes(&o->buf));
         if (o->rc == 0) o->rc = rc;
+        o->is_unclosed = false;
         buf_reset(&o->buf);
     }
     return o->rc;

@@ -20,8 +20,10 @@ struct cli_out {
     bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
     bool hides_secrets; /* passwords in URLs are overwritten; at first only on standard error */
     /* NULL, or the byte that closes a record or a key. Each write but the last of cli_out_flush()
-     * then stops before it, so that a reader is not misled if the program is killed. */
+     * then stops before it, so that a reader is not misled if the program is killed. A value
+     * may contain "=", so only the first one of a line counts. */
     const char *closer;
+    bool is_unclosed; /* private: the last write has stopped inside a record */
     /* private: of cli_out_hold() */
     const char *hold_dir; /* NULL: nothing is held back */
     int held_fd;          /* open if `held_bytes` is not 0 */

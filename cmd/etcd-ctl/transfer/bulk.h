@@ -80,6 +80,11 @@ void bulk_warn(struct bulk_in *in, const char *text);
 /* The same, but only the first call counts. */
 void bulk_warn_once(struct bulk_in *in, const char *text);
 
+/* Checks a line whose value runs from its first `closer` to its end. Scripts may omit the last
+ * newline, so the line is refused only if it ends where `get` and `export` can be killed, and the
+ * run deletes other keys. Either of those alone gives a warning. Errors: E_INVAL. */
+int bulk_check_end(struct bulk_in *in, struct bytes line, char closer, struct errmsg *em);
+
 /* Sets the rules of `o` from the values of --prefix-map, in the run's arena. Returns an exit
  * code. */
 int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct bulk_opts *o,

@@ -183,11 +183,13 @@ static int take_quoted(struct parser *p)
     return rc;
 }
 
-static int take_value(struct parser *p)
+static int take_value(struct parser *p, struct bytes line)
 {
     const bool apart = is_one_of(peek(p, 0), " \t");
-    if (at_end(p)) return 0;
+    const bool empty = at_end(p);
     if (is_one_of(peek(p, 0), "'\"")) return take_quoted(p);
+    const int rc = bulk_check_end(p->in, line, '=', p->em);
+    if (rc < 0 || empty) return rc;
     check_bare(p, apart);
     return take_bare(p);
 }
@@ -200,7 +202,7 @@ int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, s
     buf_reset(p.out);
     rc = take_name(&p);
     const size_t key_len = p.out->len;
-    if (rc == 0) rc = take_value(&p);
+    if (rc == 0) rc = take_value(&p, line);
     if (rc < 0) return rc;
     if (p.doubt != NULL) bulk_warn(in, p.doubt);
     *out = (struct cli_pair){.key = bytes_of(p.out->data, key_len),

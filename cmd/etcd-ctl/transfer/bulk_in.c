@@ -103,15 +103,15 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
     return 1;
 }
 
-/* Scripts may omit the last newline, so only a line that ends where `get` and `export` can be
- * killed is refused. */
-static int check_unterminated(struct bulk_in *in, struct bytes line, struct errmsg *em)
+int bulk_check_end(struct bulk_in *in, struct bytes line, char closer, struct errmsg *em)
 {
-    const uint8_t *tab = memchr(line.data, '\t', line.len);
-    if (tab != NULL && (size_t)(line.data + line.len - tab) % CLI_CUT_BYTES == 0)
+    const uint8_t *at = in->input.unterminated ? memchr(line.data, closer, line.len) : NULL;
+    if (at == NULL || in->o->keys_only) return 0;
+    const bool looks_cut = (size_t)(line.data + line.len - at) % CLI_CUT_BYTES == 0;
+    if (looks_cut && in->o->plan.deletes)
         return CLI_INVALID(em, "the input ends inside a long value, as if its producer was killed; "
                                "if it is complete, end it with a newline");
-    if (tab != NULL && in->o->plan.deletes)
+    if (looks_cut || in->o->plan.deletes)
         bulk_warn(in, "no newline ends the input, so it may be incomplete");
     return 0;
 }
@@ -123,7 +123,7 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
-    if (rc == 0 && in->input.unterminated) rc = check_unterminated(in, line, em);
+    if (rc == 0) rc = bulk_check_end(in, line, '\t', em);
     if (rc == 0 && !out->has_value && !in->o->keys_only)
         return CLI_INVALID(em, "no tab between key and value");
     return rc < 0 ? rc : 1;
