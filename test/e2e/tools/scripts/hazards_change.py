@@ -214,6 +214,31 @@ def lost_source_is_written(folder, column):
     return done
 
 
+def lost_source_catches_up(folder, column):
+    """As above, but such writes have passed the revision of the checkpoint."""
+    job, source = with_a_lost_source(folder, column)
+    source.ctl("import", "--batch=1", input=lines_of({**WANTED, **STORED}, "other/"))
+    return ends_at(WANTED, job, endpoint=source.endpoint)
+
+
+def source_is_emptied(folder, column):
+    """For mirrors. A real deletion of all keys passes, also after a compaction or a failed run."""
+    job = Job(folder, column, WANTED, STORED)
+    succeeds(job)
+    job.member.ctl("del", "s/", "--prefix")
+    ends_at({}, job)
+    job.fill(WANTED, "s/")
+    succeeds(job)
+    job.member.ctl("compaction", str(job.fill({}, "s/")))
+    ends_at({}, job)
+    job.fill(STORED)
+    unfinished = job.checkpoint.read_text().replace('"copying":false', '"copying":true')
+    job.checkpoint.write_text(unfinished)
+    ends_at({}, job)
+    lease(job, "d/lock", "")  # a key with a lease is no copy
+    return ends_at({}, job)
+
+
 def with_an_ending(folder, column, ending, *flags):
     """For the commands that read records. A stream applies those before the failure."""
     job = Job(folder, column, WANTED, STORED)
@@ -240,8 +265,9 @@ def escaped_input_is_cut(folder, column):
     return ends_at(STORED, escaped(Job(folder, column, WANTED, STORED), "d/same\\"))
 
 
-def cut_at_each_write(command):
-    """Yields what the command has printed before each of its writes but the first."""
+def cut_at_each_write(job, *flags):
+    """Yields what an export has printed before each of its writes but the first."""
+    command = ["etcd-ctl", f"--endpoints={job.member.endpoint}", *PATIENCE, "export", "d/", *flags]
     reader, writer = os.pipe2(os.O_DIRECT)  # each read returns one write
     with subprocess.Popen(command, stdout=writer), open(reader, "rb", buffering=0) as pipe:
         os.close(writer)
@@ -249,20 +275,47 @@ def cut_at_each_write(command):
     yield from itertools.accumulate(write.decode() for write in writes[:-1])
 
 
+def with_each_cut(job, cuts):
+    """--sync refuses each. The others refuse it or warn. Returns the result of the second,
+    which is inside the first value."""
+    results = []
+    for cut in cuts:
+        job.input.write_text(cut)
+        done = job.run()
+        results.append(done)
+        if "--sync" in job.words or "Warning" not in done.stderr:
+            expect((done.returncode, job.result()), (3, job.stored), f"a cut at {len(cut)} bytes")
+        else:
+            job.fill(job.stored)
+    return results[1]
+
+
 def long_value_is_cut(folder, column):
     """`export --escape` is killed. The value of b ends where a write of PIPE_BUF would. For the
     commands that read that format."""
     stored = {"a": "v" * 5000, "b": "v" * 4094, "c": "v" * 4092, "d": "v" * 4200}
     job = Job(folder, column, {}, stored)
-    cuts = list(cut_at_each_write(["etcd-ctl", f"--endpoints={job.member.endpoint}", *PATIENCE,
-                                   "export", "d/", "--escape"]))
+    cuts = list(cut_at_each_write(job, "--escape"))
     if column == "del":  # a line that ends before its tab has a whole key
         expect({line.split("\t")[0][2:] for cut in cuts for line in cut.split("\n")}, set(stored))
         return escaped(job, cuts[1]).run()
-    for cut in cuts:
-        done = ends_at(stored, escaped(job, cut))
-        expect(done.returncode, 3, f"a cut after {len(cut)} bytes")
-    return done
+    return with_each_cut(escaped(job, ""), cuts)
+
+
+def env_value_is_cut(folder, column):
+    """The same for a format without quotes, whose values may contain "=". For import."""
+    stored = {"A": "v" * 5000, "B": "v=" * 3500, "C": "v" * 4093 + "=", "D": "v=v", "E": "v" * 4200}
+    job = Job(folder, column, {}, stored)
+    job.words += ["--env", "--prefix=d/"]
+    return with_each_cut(job, cut_at_each_write(job, "--env", "--env-format=docker"))
+
+
+def whole_value_looks_cut(folder, column):
+    """As from printf, with the length of a cut value. For the commands that read --escape."""
+    job = escaped(Job(folder, column, {"extra": "v" * 2047}, STORED), "d/extra\t" + "v" * 2047)
+    if column == "del":
+        return ends_at({"changed": "old", "same": "old"}, job)
+    return ends_at(STORED if "--sync" in job.words else job.goal(), job)
 
 
 def last_newline_is_absent(folder, column):
@@ -627,8 +680,9 @@ def power_is_lost(folder, column):
 HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
            keep_leased, input_moves_a_lease, lease_has_ended, renamed_lease, renamed_lease_is_safe,
            renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
-           lost_source_is_written, producer_has_failed, producer_was_killed, escaped_input_is_cut,
-           long_value_is_cut, last_newline_is_absent, first_key_has_a_bom,
+           lost_source_is_written, lost_source_catches_up, source_is_emptied, producer_has_failed,
+           producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
+           whole_value_looks_cut, last_newline_is_absent, first_key_has_a_bom,
            keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
            last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, conflict_is_unreadable,
            edit_between_conflicts, key_was_deleted, deletion_is_compacted, failure_in_a_file,

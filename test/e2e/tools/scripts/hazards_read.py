@@ -322,6 +322,22 @@ def source_is_the_copy(folder, column):
     return done
 
 
+def plain_copy_is_source(folder, column):
+    """The same for one that does not read its destination. --delete-extra would never end."""
+    f = Following(folder, column)
+    f.command.kill()
+    await_watchers(f.source, 0)
+    f.start("--checkpoint-file=")
+    await_watchers(f.source, 1)
+    f.source.ctl("put", "p/c", "new")
+    until(lambda: f.dest.ctl("get", "c"), "the event")
+    with f.away():
+        f.source = f.dest
+    done = f.result()
+    expect(("do not restart" in done.stderr, "--delete-extra" in done.stderr), (True, False))
+    return done
+
+
 def resumes_elsewhere(folder, column):
     """For those that keep a position or files between runs. A second try fares no better."""
     f = Following(folder, column)
@@ -444,6 +460,6 @@ def revision_repeats_a_key(folder, column):
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
            source_is_restored, source_has_lost_all, cluster_is_replaced, other_cluster_is_empty,
-           source_is_the_copy, resumes_elsewhere, destination_is_lost, copy_is_lost_meanwhile,
-           first_copy_is_lost, events_come_late, reader_is_a_pipe, identity_is_anothers,
-           sigchld_is_ignored, revision_repeats_a_key)
+           source_is_the_copy, plain_copy_is_source, resumes_elsewhere, destination_is_lost,
+           copy_is_lost_meanwhile, first_copy_is_lost, events_come_late, reader_is_a_pipe,
+           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key)
