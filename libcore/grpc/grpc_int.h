@@ -42,6 +42,8 @@ nghttp2_mem grpc__pool_mem(struct grpc_pool *p);
 /* Counts `bytes` against a budget that the pool's connections share; false if they exceed it. */
 bool grpc__pool_reserve(struct grpc_pool *p, size_t bytes, size_t bytes_max);
 void grpc__pool_unreserve(struct grpc_pool *p, size_t bytes);
+/* Adds `more` to the steps of compression that its connections have made, and returns them. */
+uint64_t grpc__pool_zip_steps(struct grpc_pool *p, unsigned more);
 
 /* ---- heads ----------------------------------------------------------------------------------- */
 

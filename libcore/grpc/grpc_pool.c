@@ -28,6 +28,7 @@ struct grpc_pool {
     size_t idle_bytes_max;
     size_t used_bytes;
     size_t reserved_bytes;
+    uint64_t zip_steps;
     struct pool_block *idle[POOL_CLASSES];
 };
 
@@ -162,6 +163,11 @@ void grpc__pool_unreserve(struct grpc_pool *p, size_t bytes)
 {
     ASSERT(p->reserved_bytes >= bytes);
     p->reserved_bytes -= bytes;
+}
+
+uint64_t grpc__pool_zip_steps(struct grpc_pool *p, unsigned more)
+{
+    return p->zip_steps += more;
 }
 
 /* ---- nghttp2's allocator ---------------------------------------------------------------------- */

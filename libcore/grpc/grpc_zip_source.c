@@ -4,7 +4,10 @@
  * leaves. That starts when the call has its turn, and takes one step in each pull, so that other
  * calls continue. When the thread's budget runs out, the rest of the message follows in stored
  * blocks (RFC 1951, 3.2.4), whose length is known beforehand. Without any budget it is sent as it
- * is, which gRPC allows for any message. */
+ * is, which gRPC allows for any message.
+ *
+ * One event reaches many streams at once, whose deflaters alone would fill the budget. So the
+ * message of a stream waits until few are running, for as long as those make progress. */
 #include "grpc/grpc_conn_int.h"
 
 #include <zlib.h>
@@ -16,7 +19,10 @@ enum {
     STEP_BYTES = 32 * 1024, /* under a millisecond */
     STORED_HEAD_BYTES = 5,
     STORED_BYTES_MAX = UINT16_MAX,
-    TRAILER_BYTES = 8
+    TRAILER_BYTES = 8,
+    START_SHARE = 4,        /* a stream's message begins while this part of the budget has room */
+    IDLE_LOOKS_MAX = 64,    /* at a budget that nobody works on: more than the pulls of one turn */
+    WAITED_STEPS_MAX = 2048 /* of other messages: about two seconds */
 };
 
 enum stage { STAGE_NEW, STAGE_ZIPPING, STAGE_SENDING };
@@ -38,6 +44,9 @@ struct grpc__zipper {
     bool stores;
     size_t block_left;
     uint32_t crc;
+    /* While a stream's message waits to begin. */
+    unsigned idle_looks;
+    uint64_t seen_steps, last_step; /* of the pool */
 };
 
 /* Returns true if the budget covers a deflater beside the output so far. */
@@ -49,8 +58,24 @@ static bool reserve(struct grpc__zipper *z)
     return true;
 }
 
+static bool waits(struct grpc__zipper *z)
+{
+    if (z->call->kind != GRPC_BIDI) return false;
+    const size_t most = z->call->conn->opts.gzip_bytes_max / START_SHARE;
+    if (grpc__pool_reserve(z->pool, GRPC_DEFLATER_BYTES, most)) {
+        z->reserved = GRPC_DEFLATER_BYTES;
+        return false;
+    }
+    const uint64_t steps = grpc__pool_zip_steps(z->pool, 0);
+    if (z->last_step == 0) z->last_step = steps + WAITED_STEPS_MAX;
+    z->idle_looks = steps == z->seen_steps ? z->idle_looks + 1 : 0;
+    z->seen_steps = steps;
+    return z->idle_looks < IDLE_LOOKS_MAX && steps < z->last_step;
+}
+
 static void begin(struct grpc__zipper *z)
 {
+    if (waits(z)) return;
     grpc__prefix_make(z->mark, 0, (size_t)z->left);
     z->unsent = bytes_of(z->mark, GRPC_PREFIX_BYTES);
     z->stage = STAGE_SENDING;
@@ -118,7 +143,7 @@ static int pull(void *arg, uint8_t *out, size_t cap)
     struct grpc_call *call = z->call;
     if (z->stage == STAGE_NEW) begin(z);
     if (z->failure < 0) return z->failure;
-    if (z->stage == STAGE_ZIPPING) {
+    if (z->stage != STAGE_SENDING) {
         call->zipper = z;
         if (list_empty(&call->zip_link)) list_push_back(&call->conn->zipping, &call->zip_link);
         return E_AGAIN;
@@ -207,8 +232,18 @@ void grpc__zip_step(struct grpc_conn *c)
     if (link == NULL) return;
     struct grpc_call *call = LIST_OBJECT(link, struct grpc_call, zip_link);
     struct grpc__zipper *z = call->zipper;
+    if (z->stage == STAGE_NEW) {
+        begin(z);
+        if (z->stage == STAGE_SENDING) {
+            grpc_call_resume(call);
+        } else {
+            list_push_back(&c->zipping, link);
+        }
+        return;
+    }
     int rc = compress_more(z);
     if (rc == E_AGAIN) return; /* grpc_call_resume() leads to the next pull() */
+    (void)grpc__pool_zip_steps(z->pool, 1);
     grpc__call_moved(call);
     if (rc == 0 && z->left > 0 && reserve(z)) {
         list_push_back(&c->zipping, link);

@@ -229,12 +229,21 @@ static void gzip_survives_every_failed_allocation(void **state)
     }
 }
 
+static struct grpc_call *gzip_stream(struct rig *r)
+{
+    const int32_t id =
+        wire_call(r, "/t.S/Sink", "grpc-encoding", "gzip", bytes_of("\0\0\0\0\0", 5), false);
+    while (rig_wire_to_conn(r)) {}
+    widen(r, id);
+    return r->last;
+}
+
 static void test_a_large_message_of_a_stream_is_compressed_in_steps(void **state)
 {
     static uint8_t msg[LARGE];
     struct rig *r = begin(NULL, 0, 0, NULL);
     (void)make(&(struct maker){0}, msg, sizeof msg);
-    widen(r, wire_call(r, "/t.S/Sink", "grpc-encoding", "gzip", bytes_of("\0\0\0\0\0", 5), false));
+    (void)gzip_stream(r);
     const struct grpc_part parts[] = {{bytes_of(msg, 10), NULL},
                                       {bytes_of(msg + 10, LARGE - 10), NULL}};
     assert_int_equal(grpc_call_send_parts(r->last, parts, 2), 0);
@@ -254,6 +263,46 @@ static void test_a_large_message_of_a_stream_is_compressed_in_steps(void **state
     rig_free(r); /* with the last message unsent */
 }
 
+static void test_messages_of_many_streams_take_turns_to_be_compressed(void **state)
+{
+    enum { STREAMS = 16 };
+    static uint8_t msg[LARGE];
+    struct grpc_call *calls[STREAMS];
+    struct rig *r = malloc(sizeof *r);
+    rig_init_opts(r);
+    r->opts.gzip_bytes_max = (size_t)8 * GRPC_DEFLATER_BYTES;
+    rig_open(r);
+    widen(r, 0);
+    for (size_t i = 0; i < STREAMS; i++)
+        calls[i] = gzip_stream(r);
+    for (size_t i = 0; i < STREAMS; i++)
+        assert_int_equal(grpc_call_send(calls[i], bytes_of(msg, sizeof msg)), 0);
+    drain(r);
+    assert_in_range(r->body_len, STREAMS * 100, LARGE / 4);
+    for (size_t i = 0; i < STREAMS; i++)
+        assert_true(grpc_call_writable(calls[i]));
+    rig_free(r);
+}
+
+static void test_a_stream_does_not_wait_for_a_compression_that_stands_still(void **state)
+{
+    static uint8_t msg[LARGE];
+    struct maker m = {.error = E_AGAIN};
+    struct rig *r = malloc(sizeof *r);
+    (void)make(&(struct maker){0}, msg, sizeof msg);
+    rig_init_opts(r);
+    r->opts.gzip_bytes_max = LARGE + GRPC_DEFLATER_BYTES;
+    rig_open(r);
+    widen(r, 0);
+    respond(r, &m, LARGE, "gzip");
+    drain(r);
+    struct grpc_call *call = gzip_stream(r);
+    assert_int_equal(grpc_call_send(call, bytes_of(msg, sizeof msg)), 0);
+    drain(r);
+    expect_body(r, false);
+    rig_free(r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -266,6 +315,8 @@ int main(void)
         RIG_TEST(gzip_is_skipped_while_the_budget_is_taken),
         RIG_TEST(gzip_survives_every_failed_allocation),
         RIG_TEST(test_a_large_message_of_a_stream_is_compressed_in_steps),
+        RIG_TEST(test_messages_of_many_streams_take_turns_to_be_compressed),
+        RIG_TEST(test_a_stream_does_not_wait_for_a_compression_that_stands_still),
     };
     return cmocka_run_group_tests_name("grpc large", tests, NULL, NULL);
 }
