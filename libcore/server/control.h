@@ -76,7 +76,7 @@ struct control {
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */
     uint64_t stop_start_ns; /* when the phase DRAINING or STOPPING began */
-    bool idle_closed;       /* idle connections have been closed during the drain */
+    uint64_t led_ns;        /* when the drain last saw a leader; 0: never */
     /* The stop skips server__take_down(), for example because the store could not commit in
      * time. */
     bool abandoned;

@@ -23,6 +23,7 @@
 enum {
     POLL_MS = 20,
     IDLE_GRACE_MS = 1000,   /* for clients without a call to see the GOAWAY and leave */
+    LEADERLESS_MS = 500,    /* until keepalive streams end and their clients go elsewhere */
     QUIET_ROUNDS_MAX = 1000 /* each lets every loop run what it has; a stop takes a handful */
 };
 
@@ -71,14 +72,24 @@ static bool io_idle(struct server *s)
     return open == 0;
 }
 
+/* A hand-over leaves the member without a leader for a moment. */
+static bool can_renew(struct server *s)
+{
+    const uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
+    uint64_t *led_ns = &s->control.led_ns;
+    if (atomic_load(&s->status.lead) != 0) *led_ns = now_ns;
+    return *led_ns != 0 && now_ns - *led_ns < LEADERLESS_MS * 1000000ULL &&
+           !atomic_load(&s->peers.removed);
+}
+
 /* A client without another endpoint cannot renew again before the restart. So renewals go on for as
- * long as the stop waits for other calls. */
+ * long as the stop waits for other calls, if they can. */
 static void end_keepalives_last(struct server *s)
 {
     bool has_work = false;
     for (unsigned i = 0; i < s->net.io_count; i++)
         has_work |= conn_set_has_work(s->net.io[i].conns);
-    server__call_io(s, has_work ? conn_set_note_work : conn_set_end_keepalives);
+    server__call_io(s, can_renew(s) && has_work ? conn_set_note_work : conn_set_end_keepalives);
 }
 
 static void begin_drain(struct server *s)
@@ -116,10 +127,7 @@ static void on_poll(void *arg)
     bool late = stopping_ns(s) > limit_ns(s);
     switch ((enum server_phase)atomic_load(&s->phase)) {
     case SERVER_DRAINING:
-        if (!s->control.idle_closed && stopping_ns(s) > IDLE_GRACE_MS * 1000000ULL) {
-            s->control.idle_closed = true;
-            server__call_io(s, conn_set_close_idle);
-        }
+        if (stopping_ns(s) > IDLE_GRACE_MS * 1000000ULL) server__call_io(s, conn_set_close_idle);
         end_keepalives_last(s);
         if (late || (io_idle(s) && atomic_load(&s->status.handed_over))) stop_raft(s);
         break;

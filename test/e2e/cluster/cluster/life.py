@@ -1,11 +1,14 @@
 """Starting, serving on every member, losing the leader, and stopping."""
 import json
 import os
+import signal
 import socket
 
+import h2
 from background import watch_key
 from cluster import QUICK_ELECTIONS, Cluster, ClusterMember, upstream
 from harness import Skip, expect, expect_in, until
+from raw import message
 
 
 def sizes(folder, size):
@@ -137,6 +140,25 @@ def a_stopping_leader_hands_over(folder):
           "a member takes over in the next term")
 
 
+def a_stop_without_a_leader_ends_renewals_at_once(folder):
+    """The unread range holds the stop for longer than the test waits."""
+    cluster = Cluster(folder, size=2)
+    m = cluster[1]
+    m.flags = ("--election-timeout=40000",)
+    cluster.start()
+    m.insist("put", "big", "v" * 100000)
+    renewal = message((1, int(m.insist("lease", "grant", "600").split()[1], 16)))
+    with (h2.ask(m, "KV/Range", message((1, "big"))) as unread,
+          h2.ask(m, "Lease/LeaseKeepAlive", renewal, ends=False) as keeper):
+        next(kind for kind, *_ in h2.frames(unread.makefile("rb")) if kind == h2.DATA)
+        kinds = (kind for kind, *_ in h2.frames(keeper.makefile("rb")))
+        next(kind for kind in kinds if kind == h2.DATA)
+        cluster[0].kill()
+        until(lambda: m.metric("etcd_server_has_leader") == 0, "no leader")
+        m.child.send_signal(signal.SIGTERM)
+        expect(h2.HEADERS in kinds, True, "the end of the stream")
+
+
 def a_paused_leader_revokes_no_renewed_lease(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     old = cluster.leader()
@@ -172,5 +194,7 @@ def register(tap):
     tap.case("life: what works without a leader", without_a_leader)
     tap.long_case("life: requests time out without a leader", server_timeouts_without_a_leader)
     tap.case("life: a stopping leader hands over", a_stopping_leader_hands_over)
+    tap.case("life: a stop without a leader ends renewals at once",
+             a_stop_without_a_leader_ends_renewals_at_once)
     tap.long_case("life: a paused leader revokes no renewed lease",
                   a_paused_leader_revokes_no_renewed_lease)
