@@ -3,16 +3,20 @@
     namespace.enter()      # first; starts the suite again inside, if the machine allows it
     tap = namespace.tap()  # its cases may then run side by side, each in namespaces of its own
     namespace.require()    # in a case that must not run outside
+
+A case that first needs the machine's network, as for downloads, uses `with namespace.own():`.
 """
+import contextlib
 import os
 import socket
 import subprocess
 import sys
 
-from harness import Skip, Tap
+from harness import Skip, Tap, end_all
+from sanitizers import setting
 
 OUTSIDE = "ETCD_TEST_OUTER_NAMESPACES"
-CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
+CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
 
 
 def current():
@@ -38,11 +42,36 @@ def enter():
     os.execvp("unshare", [*unshare, "sh", "-c", script, "sh", sys.executable, *sys.argv])
 
 
-def renew():
+def system_call(name, *arguments):
     import ctypes  # slow to import, and the gate does not need it
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET) != 0:
-        raise OSError(ctypes.get_errno(), "cannot make namespaces for a case")
+    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
+        raise OSError(ctypes.get_errno(), f"{name}() for the namespaces of a case")
+
+
+def renew():
+    system_call("unshare", CLONE_NEWNS | CLONE_NEWNET)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+@contextlib.contextmanager
+def own():
+    """Puts this thread into new namespaces, and ends the case's processes before it returns."""
+    outer, directory = current(), os.getcwd()
+    with open("/proc/self/ns/net") as net, open("/proc/self/ns/mnt") as mounts:
+        try:
+            renew()
+        except PermissionError:
+            raise Skip("needs root that may mount and make a network namespace")
+        try:
+            subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+            with setting({OUTSIDE: outer}):
+                yield
+        finally:
+            end_all()
+            system_call("unshare", CLONE_FS)  # which other threads may still share
+            system_call("setns", net.fileno(), CLONE_NEWNET)
+            system_call("setns", mounts.fileno(), CLONE_NEWNS)
+            os.chdir(directory)
 
 
 def tap():

@@ -44,12 +44,17 @@ class Patroni:
         path = os.path.join(self.folder, "patroni.yml")
         with open(path, "w") as file:
             json.dump(self.settings(cluster), file)
-        identity = {"user": USER.pw_uid, "group": USER.pw_gid, "extra_groups": []} if USER else {}
         for owned in (self.folder, path) if USER else ():
             os.chown(owned, USER.pw_uid, USER.pw_gid)
-        with open(os.path.join(self.folder, "log"), "w") as log:
+        self.command = [f"{programs}/patroni", path]
+        self.spawn()
+        harness.RUNNING.append(self)
+
+    def spawn(self):
+        identity = {"user": USER.pw_uid, "group": USER.pw_gid, "extra_groups": []} if USER else {}
+        with open(os.path.join(self.folder, "log"), "a") as log:
             self.child = subprocess.Popen(
-                [f"{programs}/patroni", path],
+                self.command,
                 cwd=self.folder,
                 env=self.environment,
                 stdout=log,
@@ -57,7 +62,6 @@ class Patroni:
                 start_new_session=True,
                 **identity,
             )
-        harness.RUNNING.append(self)
 
     def settings(self, cluster):
         api, postgres = f"127.0.0.1:{self.api_port}", f"127.0.0.1:{self.port}"
@@ -85,11 +89,14 @@ class Patroni:
             },
         }
 
-    def kill(self):
-        """Kills Patroni, which so cannot give up its key, and then shuts PostgreSQL down."""
+    def kill_patroni(self):
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.child.pid, signal.SIGKILL)
         self.child.wait()
+
+    def kill(self):
+        """Kills Patroni, which so cannot give up its key, and then shuts PostgreSQL down."""
+        self.kill_patroni()
         with contextlib.suppress(OSError), open(f"{self.folder}/data/postmaster.pid") as file:
             os.kill(int(file.readline()), signal.SIGQUIT)
         until(lambda: self.sql("select 1") is None, "the end of PostgreSQL")

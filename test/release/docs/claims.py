@@ -5,9 +5,9 @@ import re
 import subprocess
 from pathlib import Path
 
-from examples import BLOCK, read
+from examples import read
 from harness import BIN, ROOT, Member, expect
-from manual import PAGES, text_of
+from manual import BLOCK, PAGES, text_of
 from references import anchors
 
 # A quotation that begins with one of these words is a command, and no text of our programs.

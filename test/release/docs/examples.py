@@ -8,14 +8,12 @@ Environment variables move the server to free ports. `make` runs in the checkout
 is left out, because it is what runs this suite.
 """
 import os
-import re
 import signal
 import subprocess
 
 from harness import BIN, DEADLINE_S, ROOT, expect, until
+from manual import BLOCK, matches
 from ports import free_ports
-
-BLOCK = re.compile(r"(<!-- server -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
 
 # Variables and the working directory carry over from block to block, as in one terminal.
 PROLOGUE = r"""
@@ -32,10 +30,6 @@ make() {
 EPILOGUE = r"""
 { export -p; printf 'cd %q\n' "$PWD"; } > "$HOME/state"
 """
-
-
-def matches(expected, seen):
-    return re.fullmatch(".*".join(map(re.escape, expected.split("..."))), seen, re.S) is not None
 
 
 class Terminal:

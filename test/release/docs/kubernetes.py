@@ -1,7 +1,7 @@
 """Follows doc/kubernetes.md with the real kubeadm, kubectl and kube-apiserver in $KUBERNETES.
 
-There is no container engine: standins/kubelet runs the static pods' commands, and the pods of the
-StatefulSet are run from what the API server has stored. `packaging` runs the image itself.
+There is no container engine: the kubelet's stand-in runs the static pods' commands, and the pods of
+the StatefulSet are run from what the API server has stored. `packaging` runs the image itself.
 """
 import base64
 import json
@@ -10,7 +10,7 @@ import re
 from pathlib import Path
 
 from harness import BIN, ROOT, Skip, expect, until
-from hosts import STANDINS, A, B, C, D, Site
+from sites import STANDINS, A, B, C, D, Site
 from manifests import RECOVERIES
 from manual import Page
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 from harness import ROOT, expect, until
-from hosts import STANDINS, A, B, C, Site
+from sites import STANDINS, A, B, C, Site
 from manual import Page
 
 HOSTS = {"etcd-0": A, "etcd-1": B, "etcd-2": C}

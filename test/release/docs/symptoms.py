@@ -2,7 +2,7 @@
 import walks
 from claims import quotations
 from harness import expect, expect_in, until
-from hosts import A, B, C, Site
+from sites import A, B, C, Site
 from manual import text_of
 
 SERVER = "set -a; ETCD_DATA_DIR=/var/lib/etcd/default; . /etc/default/etcd; "

@@ -8,15 +8,8 @@ import re
 
 from examples import run_blocks
 from harness import expect, expect_in, until
-from hosts import A, B, C, D, Site, SystemdSite
-from manual import PAGES, Page, checked, text_of
-
-EXAMPLE = "Three members with TLS"
-
-
-def paste(site, script):
-    """Runs commands where the manual says that its examples run."""
-    return site.run(f"cd cluster; . ./env\n{script}")
+from manual import EXAMPLE, PAGES, Page, checked, text_of, unattended_settings
+from sites import A, B, C, D, Site, SystemdSite, paste
 
 
 def at(host):
@@ -61,8 +54,8 @@ def without_tls(site, page):
 
 
 def make_unattended(site, host):
-    settings = re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)
-    site.run(f"cat >>/etc/default/etcd <<END\n{settings[1]}END\nsystemctl restart etcd", host)
+    settings = unattended_settings()
+    site.run(f"cat >>/etc/default/etcd <<END\n{settings}END\nsystemctl restart etcd", host)
 
 
 def running(site, page):

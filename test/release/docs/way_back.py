@@ -6,7 +6,7 @@ import walks
 from cluster import upstream
 from examples import read
 from harness import ROOT, expect, expect_in
-from hosts import A, B, C, Site
+from sites import A, B, C, Site
 from manual import Page, checked
 
 

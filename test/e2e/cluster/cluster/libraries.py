@@ -12,8 +12,8 @@ import types
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
+import pinned
 import steady_client
-from builds import BUILD
 from cluster import Cluster, upstream
 from harness import DEADLINE_S, expect, expect_in, until
 from leaving import (ASIDE, REASONS, STEADY, await_sending_away, disk_full, files_gone,
@@ -65,28 +65,12 @@ class Balancer:
         harness.RUNNING.remove(self)
 
 
-def from_pypi(name, venv):
-    with harness.making(venv):
-        subprocess.run(["/usr/bin/python3", "-m", "venv", venv], check=True, umask=0o022)
-        subprocess.run([f"{venv}/bin/pip", "install", "-q", "-r", f"{CLIENTS}/{name}.txt"],
-                       check=True, umask=0o022)
-    return f"{venv}/bin"
-
-
 def grpcio():
-    return [f"{from_pypi('grpcio', f'{BUILD}/grpcio')}/python", f"{CLIENTS}/use_grpcio.py"]
+    return [pinned.grpcios_python(), f"{CLIENTS}/use_grpcio.py"]
 
 
 def jetcd():
-    listed = f"{BUILD}/jetcd/classpath"
-    with harness.making(listed):
-        if not os.path.exists(listed):
-            subprocess.run(["mvn", "-q", "-B", "-f", f"{CLIENTS}/pom.xml",
-                            "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:build-classpath",
-                            f"-Dmdep.outputFile={listed}"], check=True, stdout=subprocess.PIPE)
-    with open(listed) as file:
-        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", file.read(),
-                f"{CLIENTS}/UseJetcd.java"]
+    return [*pinned.jetcds_java(), f"{CLIENTS}/UseJetcd.java"]
 
 
 def outcomes(*command):
@@ -207,7 +191,7 @@ def patroni_fails_over(folder, debians_version):
     """Both nodes use the member that then steps aside, since it is the only one at their start."""
     os.chmod(folder, 0o755)
     root = debians(folder, *(["patroni", "python3-etcd"] if debians_version else []))
-    programs = f"{root}/usr/bin" if debians_version else from_pypi("patroni", f"{folder}/venv")
+    programs = f"{root}/usr/bin" if debians_version else pinned.patroni(folder)
     cluster, nodes = Cluster(folder), []
     with disk_full(cluster, lambda: nodes.extend(start_patroni(cluster, root, programs))):
         await_sending_away(cluster[0])

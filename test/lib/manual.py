@@ -1,9 +1,11 @@
 """The operator's pages, and their blocks of commands."""
 import re
 
-from examples import BLOCK, matches, read
+from builds import read
 from harness import ROOT, expect
 
+BLOCK = re.compile(r"(<!-- server -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
+EXAMPLE = "Three members with TLS"  # the heading of the example cluster
 PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
          "upgrading", "concepts", "sizing",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
@@ -12,6 +14,14 @@ PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring"
 
 def text_of(name):
     return read(f"{ROOT}/doc/{name}.md")
+
+
+def matches(expected, seen):
+    return re.fullmatch(".*".join(map(re.escape, expected.split("..."))), seen, re.S) is not None
+
+
+def unattended_settings():
+    return re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)[1]
 
 
 def checked(block):

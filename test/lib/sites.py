@@ -13,7 +13,7 @@ import harness
 from harness import BIN, DEADLINE_S, ROOT, Skip, until
 from packaged import packaged
 
-STANDINS = f"{ROOT}/test/release/docs/standins"
+STANDINS = f"{ROOT}/test/lib/standins"
 A, B, C, D = (f"10.0.0.{n}" for n in (1, 2, 3, 4))
 HUB = "10.0.0.254"
 BRIDGE = f"""mount -t tmpfs none /run; ip link set lo up
@@ -99,6 +99,11 @@ class Site:
         self.hub.kill()
         self.hub.wait()
         harness.RUNNING.remove(self)
+
+
+def paste(site, script):
+    """Runs commands where the manual says that its examples run."""
+    return site.run(f"cd cluster; . ./env\n{script}")
 
 
 class SystemdSite(Site):
