@@ -39,11 +39,12 @@ static void read_from(void *arg, struct probe *p, size_t index)
     probe_fetch_metrics(p);
 }
 
-enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, VERDICTS };
+enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, SPLIT, VERDICTS };
 
 /* A login stalls at a member that runs without a majority. */
 static enum verdict judge_without_status(const struct probe *p)
 {
+    if (p->split_off) return SPLIT;
     if (p->rc == E_AUTH_FAILED || p->rc == E_USER_EMPTY || p->rc == E_PERMISSION_DENIED)
         return REFUSES;
     return p->rc == 0 || p->login_stalls ? OTHER : SILENT;
@@ -63,6 +64,7 @@ struct tally {
     uint64_t endpoints[VERDICTS];
     uint64_t voters;    /* of the member list, or else of the receipt */
     uint64_t unreached; /* members that run, but not at their recorded peer URLs */
+    uint64_t unlisted;  /* silent endpoints that are no member's */
 };
 
 static void print_endpoints(struct cli_out *out, const struct survey *s,
@@ -73,12 +75,14 @@ static void print_endpoints(struct cli_out *out, const struct survey *s,
         [WAITS] = "has the restored data, but does not serve",
         [SILENT] = "is silent",
         [REFUSES] = "refuses the credentials",
-        [OTHER] = "is not known to have the restored data"};
+        [OTHER] = "is not known to have the restored data",
+        [SPLIT] = "serves as a separate cluster"};
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
         if (p->endpoint[0] == '\0') continue;
         const enum verdict v = judge(p, r);
         t->endpoints[v]++;
+        t->unlisted += v == SILENT && p->id == 0;
         cli_printf_visible(out, "%s %s%s%s\n", p->endpoint, TEXTS[v], v == SERVES ? "" : ": ",
                            v == SERVES ? "" : p->why.text);
     }
@@ -107,8 +111,13 @@ static bool has_majority(const struct tally *t)
     return t->endpoints[SERVES] > t->voters / 2;
 }
 
-static int conclude(const struct survey *s, const struct tally *t, struct errmsg *em)
+#define UNFORCE "delete --force-new-cluster from the settings of every member, and restore again"
+
+static int conclude(const struct survey *s, const struct backup_receipt *r, const struct tally *t,
+                    struct errmsg *em)
 {
+    if (t->endpoints[SPLIT] > 0)
+        return cli_fail(em, CLI_ERROR, "the members serve as separate clusters; " UNFORCE);
     if (t->endpoints[OTHER] > 0)
         return cli_fail(em, CLI_ERROR,
                         "%" PRIu64 " of the endpoints may still serve the old data; stop those "
@@ -118,6 +127,12 @@ static int conclude(const struct survey *s, const struct tally *t, struct errmsg
         return cli_fail(em, CLI_ERROR,
                         "not all endpoints could be checked; repeat only this command, with "
                         "credentials that were valid at the time of the backup");
+    /* The members that a forced one has removed exit. */
+    if (t->voters == 1 && r->voters > 1 && t->unlisted > 0)
+        return cli_fail(em, CLI_ERROR,
+                        "only one of the %" PRIu64 " restored voters is still a member; " UNFORCE
+                        "; if you have removed the others, leave out their endpoints",
+                        r->voters);
     if (t->unreached > 0 && has_majority(t))
         return cli_fail(em, CLI_ERROR,
                         "the cluster serves, but may not survive a failure, since a member cannot "
@@ -138,8 +153,13 @@ static int report(struct cli_out *out, const struct survey *s, const struct back
     struct tally t = {.voters = s->has_members ? 0 : r->voters};
     print_endpoints(out, s, r, &t);
     if (s->has_members) print_members(out, s, r, &t);
-    const int status = conclude(s, &t, em);
+    const int status = conclude(s, r, &t, em);
     if (status != CLI_OK) return status;
+    if (t.voters < r->voters)
+        cli_warn(&s->ctl->err,
+                 "the restore had %" PRIu64 " voters, but the cluster has %" PRIu64
+                 "; unless you have removed the others, " UNFORCE,
+                 r->voters, t.voters);
     cli_printf(out, "%" PRIu64 " of %" PRIu64 " voters serve, so %" PRIu64 " more may fail.\n",
                t.endpoints[SERVES], t.voters, t.endpoints[SERVES] - t.voters / 2 - 1);
     cli_printf(out, "The restore is confirmed: cluster %" PRIx64 " serves.\n", r->cluster_id);

@@ -130,7 +130,7 @@ static void forget_responses(struct probe *p)
     p->members = NULL;
     p->why.text[0] = '\0';
     p->rc = p->read_rc = 0;
-    p->serves = p->foreign = p->login_stalls = false;
+    p->serves = p->foreign = p->split_off = p->login_stalls = false;
 }
 
 static void probe_free(struct probe *p)
@@ -300,20 +300,34 @@ static void describe(struct probe *p, const Etcdserverpb__Member *m)
     }
 }
 
-/* --force-new-cluster keeps the cluster ID, so both sides can serve under it. A member that was
- * only removed has no leader outside `list`, or knows of its removal. */
-static void mark_if_split_off(struct probe *p, const Etcdserverpb__MemberListResponse *list)
+/* Returns whether `p` is a member by its own list, under a leader, and `other` lists neither. A
+ * member that was only removed has no such leader, or knows of its removal. */
+static bool is_stranger_to(const struct probe *p, const struct probe *other)
 {
-    if (p->status == NULL || p->status->leader == 0 || !probe_is_given(p)) return;
-    if (listed(list, p->id) != NULL || listed(list, p->status->leader) != NULL ||
-        listed(p->members, p->id) == NULL)
-        return;
-    errmsg_set(&p->why, "it has the cluster's ID, but other members and another leader, as after "
-                        "--force-new-cluster");
-    p->foreign = true;
-    p->status = NULL;
-    p->id = 0;
-    p->name[0] = '\0';
+    return p->status->leader != 0 && listed(p->members, p->id) != NULL &&
+           listed(other->members, p->id) == NULL &&
+           listed(other->members, p->status->leader) == NULL;
+}
+
+/* --force-new-cluster keeps the cluster ID, so both sides can serve under it. Only the forced side
+ * has removed the other, and either may have the newest list. */
+static void mark_split_off(struct survey *s)
+{
+    const struct probe *source = newest(s, true);
+    for (size_t i = 0; source != NULL && i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        if (p->status == NULL || p->members == NULL || p->status->leader == 0) continue;
+        if (!(is_stranger_to(p, source) && probe_is_given(p)) && !is_stranger_to(source, p))
+            continue;
+        errmsg_set(&p->why,
+                   "it has the cluster's ID, but other members and another leader, as after "
+                   "--force-new-cluster");
+        p->foreign = p->split_off = true;
+        p->status = NULL;
+        if (listed(source->members, p->id) != NULL || !probe_is_given(p)) continue;
+        p->id = 0; /* or it would be dropped as a former member */
+        p->name[0] = '\0';
+    }
 }
 
 /* Removes the probes of former members, and all but the first probe of each member. */
@@ -340,8 +354,6 @@ static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListRespons
 static int follow_members(struct survey *s, const Etcdserverpb__MemberListResponse *list,
                           struct errmsg *em)
 {
-    for (size_t i = 0; i < s->count; i++)
-        mark_if_split_off(s->probes[i], list);
     for (size_t i = 0; i < list->n_members; i++) {
         struct probe *p = find_probe(s, list->members[i]);
         if (p == NULL && add_probe(s, "", em) != CLI_OK) return CLI_ERROR;
@@ -366,11 +378,13 @@ int survey_refresh(struct survey *s, struct errmsg *em)
         forget_responses(s->probes[i]);
     visit_chosen(s, is_unqueried, query, s);
     identify(s);
+    mark_split_off(s);
     const struct probe *source = newest(s, true);
     int status = source == NULL ? CLI_OK : follow_members(s, source->members, em);
     if (status != CLI_OK) return status;
     visit_chosen(s, is_unqueried, query, s);
     identify(s);
+    mark_split_off(s);
     qsort(s->probes, s->count, sizeof *s->probes, by_name);
     return CLI_OK;
 }

@@ -20,7 +20,8 @@ struct probe {
     char name[SURVEY_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
     char endpoint[SURVEY_ENDPOINT_BYTES]; /* "": the member has never started */
     bool learner;
-    bool foreign;          /* the endpoint belongs to another cluster, even under the same ID */
+    bool foreign;          /* the endpoint belongs to another cluster */
+    bool split_off;        /* that cluster has the same ID */
     struct client *client; /* NULL until it has been dialled and has logged in */
     struct arena arena;    /* of the responses since the last survey_refresh() */
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
