@@ -405,13 +405,13 @@ static void warn_of_wal(const struct offline_restore *r)
     struct offline_dir d;
     struct errmsg text = {""};
     if (r->replay != NULL || !offline_dir_of(quiet.disk, r->snapshot, root)) return;
-    if (offline_dir_open(&d, &quiet, root, NULL, OFFLINE_DIR_READ, &text) == 0 &&
-        (!d.has_wal || offline_dir_requests_after(&d, d.stored.index) > 0)) {
+    const int rc = offline_dir_open(&d, &quiet, root, NULL, OFFLINE_DIR_READ, &text);
+    const bool is_known = d.has_wal && d.tail_error.rc == 0;
+    if (rc == 0 && (!is_known || offline_dir_requests_after(&d, d.stored.index) > 0)) {
         errmsg_set(&text,
                    "%s %s the last writes of its member's WAL; to keep them, run `etcd-utl "
-                   "snapshot save FILE --data-dir %s%s`, and restore that file",
-                   r->snapshot, d.has_wal ? "lacks" : "may lack", root,
-                   d.has_wal ? "" : " --wal-dir DIR");
+                   "snapshot save FILE --data-dir DIR%s`, and restore that file",
+                   r->snapshot, is_known ? "lacks" : "may lack", d.has_wal ? "" : " --wal-dir DIR");
         r->opts->warn(r->opts->warn_arg, text.text);
     }
     offline_dir_close(&d);
@@ -423,7 +423,7 @@ static void warn_of_result(const struct offline_restore *r, struct offline_db *d
     struct errmsg ignored = {""};
     if (o.warn == NULL) return;
     warn_of_alarms(&o, db);
-    warn_of_wal(r);
+    if (!offline_db_info(db)->has_trailer) warn_of_wal(r);
     if (r->to_bbolt)
         (void)convert_count_unportable_users(offline_db_source(db), warn_of_password, &o, &ignored);
 }

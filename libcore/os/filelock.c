@@ -68,6 +68,8 @@ static int take(const char *path, int flags, struct filelock *out)
         rc = errno == EAGAIN || errno == EACCES ? E_LOCKED : err_from_errno(errno);
     }
     if (rc == 0) rc = flock_now(fd, LOCK_EX);
+    /* On NFS, flock() has the same rule. */
+    if (rc < 0 && rc != E_LOCKED && flags == O_RDONLY) rc = flock_now(fd, LOCK_SH);
     if (rc < 0) {
         (void)close(fd);
         return rc;

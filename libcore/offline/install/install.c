@@ -127,6 +127,13 @@ static bool has_wal(const struct offline_swap *s, const char *dir)
     return wal_exists(&o, dir, &exists, NULL) == 0 && exists;
 }
 
+static int refuse_without_wal(const struct offline_swap *s, struct errmsg *em)
+{
+    errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
+               s->paths.wal);
+    return E_CONFIG;
+}
+
 /* A wrong path must not look like a restore, while the server goes on with its real directories. */
 static int check_target(const struct installation *in, struct errmsg *em)
 {
@@ -135,8 +142,7 @@ static int check_target(const struct installation *in, struct errmsg *em)
     unsigned last = 0;
     int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
-    /* An undo may follow --set-aside, and a start that has left a store without members. */
-    if (in->job->empty || (in->job->undo != 0 && in->old.member_count == 0)) return 0;
+    if (in->job->empty || in->job->undo != 0) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
         errmsg_set(
             em,
@@ -150,9 +156,7 @@ static int check_target(const struct installation *in, struct errmsg *em)
     if (rc < 0) return rc;
     /* Setting an emptied member aside again changes nothing. */
     if (in->job->source == NULL && !offline_swap_exists(s, s->paths.db) && last > 0) return 0;
-    errmsg_set(em, "%s has no WAL; give the server's --wal-dir, or --empty if its WAL is lost",
-               s->paths.wal);
-    return E_CONFIG;
+    return refuse_without_wal(s, em);
 }
 
 static void unlock_member(struct installation *in)
@@ -312,11 +316,22 @@ static int install(struct installation *in, struct errmsg *em)
     return rc < 0 ? rc : 0;
 }
 
+/* Returns whether both the member and `generation` seem to have their WAL in another directory. A
+ * leftover member/wal ends before its store. */
+static bool misses_wal_dir(const struct installation *in, unsigned generation)
+{
+    const struct offline_swap *s = in->swap;
+    if (in->job->empty || in->old.member_count == 0 || has_wal(s, s->paths.wal)) return false;
+    const struct offline__identity aside = offline__identify_aside(in->job->opts, s, generation);
+    return (uint64_t)aside.wal_end < aside.applied;
+}
+
 static int undo(const struct installation *in, struct errmsg *em)
 {
     ASSERT(in->job->undo != OFFLINE_STAGED);
     const struct offline_swap *s = in->swap;
     const unsigned from = in->job->undo;
+    if (misses_wal_dir(in, from)) return refuse_without_wal(s, em);
     if (offline__can_undo(s, from)) return swap_in(in, from, em);
     const enum offline_place absent = offline_swap_absent(s, from);
     errmsg_set(

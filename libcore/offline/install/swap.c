@@ -109,9 +109,12 @@ struct wal_path offline_swap_path(const struct offline_swap *s, enum offline_pla
 enum offline_place offline_swap_absent(const struct offline_swap *s, unsigned generation)
 {
     if (!offline_swap_exists(s, offline_swap_path(s, s->wal, generation).text)) return s->wal;
-    return offline_swap_exists(s, offline_swap_path(s, OFFLINE_SNAP, generation).text)
-               ? OFFLINE_PLACES
-               : OFFLINE_SNAP;
+    if (offline_swap_exists(s, offline_swap_path(s, OFFLINE_SNAP, generation).text))
+        return OFFLINE_PLACES;
+    /* Release 0.4.0 made no such directory for a member without one. A mount point without its
+     * volume does not look apart, but has no store. */
+    const bool is_there = !s->apart[OFFLINE_SNAP] && offline_swap_exists(s, s->paths.db);
+    return is_there ? OFFLINE_PLACES : OFFLINE_SNAP;
 }
 
 /* A directory that does not exist has no names. */

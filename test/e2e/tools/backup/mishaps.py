@@ -7,15 +7,15 @@ from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, expect, expect_in, tree, until
-from installing import INSTALL, confirm, keys, prepare, receipt, saved_and_stopped, undo
-from kit import add_cases, backup, restored
-from tool_runs import member, put, refused, run, without_privilege
+from installing import INSTALL, confirm, keys, move, prepare, receipt, saved_and_stopped, undo
+from kit import add_cases, backup, flip, restored
+from tool_runs import member, put, refused, run, segments, without_privilege
 
 
-def installed_as_a_pair(folder, *flags):
-    """Returns a stopped cluster of two that has got a restore, and the restore's output."""
+def installed(folder, *flags, size=2):
+    """Returns a stopped cluster that has got a restore, and the restore's output."""
     saved_and_stopped(folder)
-    cluster, out = Cluster(folder, *QUICK_ELECTIONS, *flags, size=2), f"{folder}/pair"
+    cluster, out = Cluster(folder, *QUICK_ELECTIONS, *flags, size=size), f"{folder}/all"
     voters = ",".join(f"{server.name}={server.peer_url}" for server in cluster.members)
     prepare(f"{folder}/backups", out, f"--initial-cluster={voters}")
     for server in cluster.members:
@@ -24,7 +24,7 @@ def installed_as_a_pair(folder, *flags):
 
 
 def forced_members_are_not_one_cluster(folder):
-    cluster, out = installed_as_a_pair(folder, "--force-new-cluster")
+    cluster, out = installed(folder, "--force-new-cluster")
     settings = Path(f"{folder}/settings")
     settings.write_text(f"ETCD_DATA_DIR={cluster[0].data}\nETCD_FORCE_NEW_CLUSTER=true\n")
     warned = run(*INSTALL, f"{out}/m1", "--env-file", settings).stderr
@@ -35,10 +35,35 @@ def forced_members_are_not_one_cluster(folder):
     expect_in(cause, run("etcd-ctl", "doctor", f"--endpoints={cluster.endpoints}", status=2).stdout)
     expect_in(cause, backup(cluster, f"{folder}/after", status=1).stderr)
     expect_in("the settings have --force-new-cluster", warned)
+    command = ("etcd-ctl", "snapshot", "confirm", out)
+    refused(1, "delete --force-new-cluster", *command, f"--endpoints={cluster.endpoints}")
+
+
+def a_forced_member_is_not_the_restored_cluster(folder):
+    cluster, out = installed(folder)
+    cluster[0].flags += ("--force-new-cluster",)
+    command = ("etcd-ctl", "snapshot", "confirm", out, f"--endpoints={cluster[0].start().endpoint}")
+    expect_in("the restore had 2 voters", run(*command).stderr)
+    refused(1, "is still a member", *command[:-1], f"--endpoints={cluster.endpoints}")
+
+
+def a_forced_member_is_noticed_beside_a_newer_majority(folder):
+    cluster, out = installed(folder, size=3)
+    forced, second, third = cluster.members
+    second.spawn()
+    third.spawn().wait_ready()
+    for _ in range(10):
+        second.wait_ready().insist("put", "key", "majority")
+    forced.flags += ("--force-new-cluster",)
+    move(forced)  # or the others would learn of their removal, and exit
+    forced.wait_ready()
+    for given in (cluster.members, (second, third, forced)):
+        expect_in(f"{forced.endpoint} serves as a separate", confirm(out, *given, status=1))
+    expect_in("as after --force-new-cluster", backup(cluster, f"{folder}/after", status=1).stderr)
 
 
 def a_vote_is_not_forgotten(folder):
-    cluster, out = installed_as_a_pair(folder, "--pre-vote=false")
+    cluster, out = installed(folder, "--pre-vote=false")
     server = cluster[0].spawn()
     until(lambda: re.search(r"term=[2-9]", run("etcd-wal", "dump", server.data).stdout), "it votes")
     server.stop()
@@ -75,15 +100,34 @@ def an_undo_needs_the_store_and_the_wal(folder):
     snap, flags = Path(server.data, "member/snap"), ("--data-dir", server.data)
     snap.rename(f"{folder}/volume")
     snap.symlink_to(f"{folder}/volume")
-    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal", copy_function=os.link)
+    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal")
     wal = f"--wal-dir={folder}/wal"
     server.flags += (wal,)
+    keys(server)
     printed = run(*INSTALL, source, *flags, wal).stdout
     refused(1, "give the server's --wal-dir", *INSTALL, "--undo=1", *flags)
     os.rename(f"{folder}/volume", f"{folder}/away")
     os.mkdir(f"{folder}/volume")
     refused(1, "its volume is not mounted", *INSTALL, "--undo=1", *flags, wal)
     os.rename(f"{folder}/away", f"{folder}/volume")
+    undo(printed)
+    expect(keys(server), ["later", "saved"])
+
+
+def an_undo_accepts_a_lost_wal(folder):
+    server, source = saved_and_stopped(folder)
+    command = (*INSTALL, source, "--data-dir", server.data)
+    printed = run(*command).stdout
+    shutil.rmtree(f"{server.data}/member/wal")
+    undo(printed)
+    expect(keys(server), ["later", "saved"])
+
+
+def a_generation_without_snap_comes_back(folder):
+    """Release 0.4.0 has left such generations."""
+    server, source = saved_and_stopped(folder)
+    printed = run(*INSTALL, source, "--data-dir", server.data).stdout
+    shutil.rmtree(f"{server.data}/member.replaced.1/snap")
     undo(printed)
     expect(keys(server), ["later", "saved"])
 
@@ -133,10 +177,15 @@ def a_members_store_lacks_its_wal(folder):
     store.write_bytes(earlier)
     found, log = restored(folder, store, flag)
     expect((found, "lacks the last writes" in log), ({}, True), log)
-    run(*re.search("`(.*)`", log)[1].replace("FILE", f"{folder}/all.db").split())
+    advice = re.search("`(.*)`", log)[1]
+    run(*advice.replace("FILE", f"{folder}/all.db").replace("DIR", server.data).split())
     expect(restored(folder, f"{folder}/all.db")[0], {"key": "v"})
+    flip(segments(server.data)[0], 120)
+    expect_in("may lack the last writes", restored(folder, store, flag)[1])
     os.rename(f"{server.data}/member/wal", f"{folder}/wal")
     expect_in("may lack the last writes", restored(folder, store, flag)[1])
+    os.rename(f"{folder}/all.db", store)
+    expect("warning" in restored(folder, store)[1], False)
 
 
 def passwords_that_upstream_cannot_check_are_named(folder):
@@ -161,5 +210,8 @@ def add(tap):
               [forced_members_are_not_one_cluster, a_vote_is_not_forgotten,
                an_unreadable_member_may_be_running, an_undo_warns_of_the_falling_revision,
                a_members_store_lacks_its_wal, passwords_that_upstream_cannot_check_are_named,
-               a_damaged_store_is_not_a_wrong_path, an_undo_needs_the_store_and_the_wal],
-              [a_repeat_waits_for_an_absent_volume, a_failed_listing_hides_no_write])
+               a_damaged_store_is_not_a_wrong_path, an_undo_needs_the_store_and_the_wal,
+               a_forced_member_is_not_the_restored_cluster, an_undo_accepts_a_lost_wal],
+              [a_repeat_waits_for_an_absent_volume, a_failed_listing_hides_no_write,
+               a_forced_member_is_noticed_beside_a_newer_majority,
+               a_generation_without_snap_comes_back])
