@@ -70,6 +70,10 @@ struct query {
     const ProtobufCMessage *request;
     struct cli_response *rows;
     size_t count;
+    int (*print)(struct cli_printer *p, const struct cli_response *rows, size_t count,
+                 struct errmsg *em);
+    struct ctl_error login; /* of the first login that got no answer; its `rc` is 0 without one */
+    struct errmsg login_why;
 };
 
 bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc)
@@ -80,6 +84,18 @@ bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int
     return true;
 }
 
+/* Returns whether the login that has failed with `em` concerns only its endpoint. The first such
+ * failure is kept, and ends the command once the other endpoints have been asked. */
+static bool defers_login(const struct ctl *ctl, struct query *q, const struct errmsg *em)
+{
+    const enum grpc_code code = ctl->error->code;
+    if (q->login.rc < 0) return true;
+    if (code != GRPC_UNAVAILABLE && code != GRPC_DEADLINE_EXCEEDED) return false;
+    q->login = *ctl->error;
+    q->login_why = *em;
+    return true;
+}
+
 /* Queries one endpoint and prints a failure. Returns an exit code, which is CLI_OK unless the
  * command must end. */
 static int ask(struct ctl *ctl, bool cluster, struct bytes *endpoint, struct query *q,
@@ -87,12 +103,17 @@ static int ask(struct ctl *ctl, bool cluster, struct bytes *endpoint, struct que
 {
     struct ctl_rpc rpc = {.client = NULL};
     struct errmsg why = {""};
-    const int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &rpc.client, em, &rpc.rc);
+    int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &rpc.client, em, &rpc.rc);
     const void *answer = status == CLI_OK ? ctl_call(ctl, &rpc, q->request, &why) : NULL;
     client_free(rpc.client);
     if (ctl_skips_learner(ctl, cluster, *endpoint, rpc.rc)) {
         ctl_forget_error(ctl, em);
         return CLI_OK;
+    }
+    if (status != CLI_OK && rpc.rc < 0 && defers_login(ctl, q, em)) {
+        why = *em;
+        ctl_forget_error(ctl, em);
+        status = CLI_OK;
     }
     if (answer != NULL) {
         q->rows[q->count++] = (struct cli_response){*endpoint, {answer}};
@@ -104,6 +125,7 @@ static int ask(struct ctl *ctl, bool cluster, struct bytes *endpoint, struct que
     return status;
 }
 
+/* Queries all endpoints, and prints their responses. Returns an exit code. */
 static int ask_all(struct ctl *ctl, struct cli_call *call, struct query *q, struct errmsg *em)
 {
     const struct ctl_endpoint_values *v = call->group_values;
@@ -113,7 +135,12 @@ static int ask_all(struct ctl *ctl, struct cli_call *call, struct query *q, stru
     if (q->rows == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
         status = ask(ctl, v->cluster, &endpoints.items[i], q, em);
-    return status;
+    if (status == CLI_OK && (q->count > 0 || q->login.rc == 0))
+        status = q->print(&ctl->printer, q->rows, q->count, em);
+    if (q->login.rc == 0) return status;
+    *ctl->error = q->login;
+    *em = q->login_why;
+    return CLI_BAD_CONNECTION;
 }
 
 static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *em)
@@ -121,9 +148,8 @@ static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *
     struct ctl *ctl = arg;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
-    struct query q = {.what = "status", .request = &request.base};
+    struct query q = {.what = "status", .request = &request.base, .print = cli_print_status};
     int status = ask_all(ctl, call, &q, em);
-    if (status == CLI_OK) status = cli_print_status(&ctl->printer, q.rows, q.count, em);
     /* What went wrong was said above, so nothing more is. */
     return status == CLI_OK && ctl->cause_rc < 0 ? CLI_ERROR : status;
 }
@@ -133,10 +159,9 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
     struct ctl *ctl = arg;
     const struct ctl_hashkv_values *v = call->values;
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
-    struct query q = {.what = "hash", .request = &request.base};
+    struct query q = {.what = "hash", .request = &request.base, .print = cli_print_hash};
     request.revision = v->revision;
     int status = ask_all(ctl, call, &q, em);
-    if (status == CLI_OK) status = cli_print_hash(&ctl->printer, q.rows, q.count, em);
     if (status != CLI_OK || ctl->cause_rc == 0) return status;
     return cli_fail(em, CLI_ERROR, "%s", ctl->cause.text);
 }
