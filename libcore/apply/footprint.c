@@ -46,20 +46,6 @@ static void add_put(struct mvcc_view *now, struct mvcc_view *then,
     f->rewrites = larger(f->rewrites, row.version - (existed ? old.version : 1));
 }
 
-/* Sets `*put` and returns 1, or returns 0 at the end. Errors: E_NOMEM. */
-static int next_put(struct apply__walk *walk, const Etcdserverpb__PutRequest **put)
-{
-    int rc;
-    while ((rc = apply__walk_next(walk)) > APPLY__END) {
-        if (rc == APPLY__OP &&
-            walk->op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
-            *put = walk->op->request_put;
-            return 1;
-        }
-    }
-    return rc;
-}
-
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
                     const struct alloc *alloc, struct apply_footprint *out)
 {
@@ -67,15 +53,17 @@ int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t
     struct apply__walk walk;
     struct mvcc_view now;
     struct mvcc_view then;
-    const Etcdserverpb__PutRequest *put = NULL;
     ASSERT(since >= 0);
     int rc = mvcc_view_open(m, 0, &now);
     if (rc < 0) return rc;
     /* If a compaction passes that revision just now, all of a key's rewrites count. */
     const bool has_past = mvcc_view_open(m, larger(since, mvcc_compacted(m)), &then) == 0;
     apply__walk_init(&walk, txn, alloc);
-    while ((rc = next_put(&walk, &put)) > 0)
-        add_put(&now, has_past ? &then : NULL, put, &f);
+    while ((rc = apply__walk_next(&walk)) > APPLY__END) {
+        if (rc == APPLY__OP &&
+            walk.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT)
+            add_put(&now, has_past ? &then : NULL, walk.op->request_put, &f);
+    }
     apply__walk_deinit(&walk);
     if (has_past) mvcc_view_close(&then);
     mvcc_view_close(&now);
@@ -83,29 +71,32 @@ int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t
     return rc;
 }
 
-static int add_kept_value(struct mvcc *m, struct bytes key, uint64_t *cost)
-{
+/* The view is opened for the first put that keeps a value. */
+struct kept {
+    struct mvcc *m;
     struct mvcc_view now;
+    bool open;
+};
+
+static int64_t kept_bytes(void *arg, const Etcdserverpb__PutRequest *put)
+{
+    struct kept *k = arg;
     struct mvcc_row row;
-    const int rc = mvcc_view_open(m, 0, &now);
+    if (!put->ignore_value) return 0;
+    const int rc = k->open ? 0 : mvcc_view_open(k->m, 0, &k->now);
     if (rc < 0) return rc;
-    const int64_t bytes = mvcc_view_get(&now, key, &row) < 0 ? 0 : content_bytes(&now, key, &row);
-    mvcc_view_close(&now);
-    *cost += (uint64_t)larger(bytes, 0);
-    return 0;
+    k->open = true;
+    const struct bytes key = apply__bytes(put->key);
+    if (mvcc_view_get(&k->now, key, &row) < 0) return 0;
+    return larger(content_bytes(&k->now, key, &row), 0);
 }
 
-int apply_add_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
-                          const struct alloc *alloc, uint64_t *cost)
+int apply_cost_with_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
+                                const struct alloc *alloc, uint64_t *out)
 {
-    struct apply__walk walk;
-    const Etcdserverpb__PutRequest *put = NULL;
-    int rc = 0;
-    ASSERT(cost != NULL);
-    apply__walk_init(&walk, txn, alloc);
-    while (rc >= 0 && (rc = next_put(&walk, &put)) > 0) {
-        if (put->ignore_value) rc = add_kept_value(m, apply__bytes(put->key), cost);
-    }
-    apply__walk_deinit(&walk);
+    struct kept k = {.m = m};
+    ASSERT(out != NULL);
+    const int rc = apply__cost_txn(txn, alloc, kept_bytes, &k, out);
+    if (k.open) mvcc_view_close(&k.now);
     return rc;
 }

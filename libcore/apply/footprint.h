@@ -22,9 +22,9 @@ struct apply_footprint {
 int apply_footprint(struct mvcc *m, const Etcdserverpb__TxnRequest *txn, int64_t since,
                     const struct alloc *alloc, struct apply_footprint *out);
 
-/* Adds to `*cost` the size of the values that puts with ignore_value write again, in both branches
- * and at every level. Borrows all. Thread: any. Errors: E_NOMEM. */
-int apply_add_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
-                          const struct alloc *alloc, uint64_t *cost);
+/* As apply_cost_txn(), but a put with ignore_value also costs the value that it writes again. Only
+ * such puts are looked up in the key index. Borrows all. Thread: any. Errors: E_NOMEM. */
+int apply_cost_with_kept_values(struct mvcc *m, const Etcdserverpb__TxnRequest *txn,
+                                const struct alloc *alloc, uint64_t *out);
 
 #endif

@@ -71,7 +71,9 @@ int apply_txn_kept_leases(const Etcdserverpb__TxnRequest *r, const struct alloc 
 
 /* ---- cost: a level's notes are the costs of its two branches ---- */
 
-int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, uint64_t *out)
+int apply__cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
+                    int64_t (*extra)(void *arg, const Etcdserverpb__PutRequest *put), void *arg,
+                    uint64_t *out)
 {
     struct apply__walk w;
     apply__walk_init(&w, r, alloc);
@@ -88,11 +90,22 @@ int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
         } else if (rc == APPLY__OP &&
                    w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
             const Etcdserverpb__PutRequest *p = w.op->request_put;
-            costs[apply__in_failure(w.level)] += apply_cost_put(p->key.len, p->value.len);
+            const int64_t more = extra != NULL ? extra(arg, p) : 0;
+            if (more < 0) {
+                rc = (int)more;
+                break;
+            }
+            costs[apply__in_failure(w.level)] += apply_cost_put(p->key.len, p->value.len) +
+                                                 (uint64_t)more;
         }
     }
     apply__walk_deinit(&w);
     return rc;
+}
+
+int apply_cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc, uint64_t *out)
+{
+    return apply__cost_txn(r, alloc, NULL, NULL, out);
 }
 
 /* ---- encoding: protobuf-c recurses, so it gets only the messages without a txn inside ---- */

@@ -41,6 +41,12 @@ void apply__walk_deinit(struct apply__walk *w);
 /* Returns the next enum apply__event. Errors: E_NOMEM. */
 int apply__walk_next(struct apply__walk *w);
 
+/* As apply_cost_txn(), with `extra` (may be NULL) added to the cost of each put. It returns
+ * a number of bytes, or an error that ends the walk. */
+int apply__cost_txn(const Etcdserverpb__TxnRequest *r, const struct alloc *alloc,
+                    int64_t (*extra)(void *arg, const Etcdserverpb__PutRequest *put), void *arg,
+                    uint64_t *out);
+
 /* Whether the level's latest op is in its failure branch. */
 static inline bool apply__in_failure(const struct apply__level *l)
 {

@@ -44,7 +44,7 @@ struct node_admit {
 };
 
 /* Judges a write with a `cost` above 0, and counts it as in flight until node_admit_done(). A put
- * is given as a transaction of one operation, and the cost includes apply_add_kept_values().
+ * is given as a transaction of one operation, and its cost is apply_cost_with_kept_values().
  * Borrows `txn`. If it is NULL, no key is read, and the write gets no share of the reserve.
  * Errors: E_MEMORY_LIMIT; E_QUOTA, for which no alarm is to be raised; E_NOMEM. */
 int node_admit_write(struct node_admit *a, const Etcdserverpb__TxnRequest *txn, uint64_t cost);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "apply/check.h"
 #include "base/map.h"
 #include "grpc/grpc_away.h"
 #include "rpc/rpc_int.h"
@@ -26,6 +27,32 @@ bool rpc__belongs_elsewhere(const struct rpc_method *m)
 {
     return m->rule == RPC_RULE_APPLY || m->drop == rpc__sequence_drop ||
            m->handle == rpc__lease_grant || m->handle == rpc__lease_leases;
+}
+
+static bool has_other_members(const struct rpc_member *m)
+{
+    struct membership *members = m->members(m->arg);
+    const bool others = membership_count(members) > 1;
+    membership_unref(members);
+    return others;
+}
+
+bool rpc__request_belongs_elsewhere(const struct rpc_call *c, const ProtobufCMessage *request)
+{
+    if (c->method->handle == rpc__kv_txn)
+        return c->failover.away &&
+               !apply_txn_is_readonly((const Etcdserverpb__TxnRequest *)request);
+    ASSERT(c->method->handle == rpc__lease_time_to_live);
+    /* The keys would be the leader's present ones, and the permissions this member's old ones. */
+    return ((const Etcdserverpb__LeaseTimeToLiveRequest *)request)->keys &&
+           c->id.admitted_in != RPC_SERVING && has_other_members(c->t->member);
+}
+
+/* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not
+ * a watch, so a serializable read would keep its replicas on the frozen data for good. */
+bool rpc__must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m)
+{
+    return (m->handle == rpc__kv_range || m->handle == rpc__kv_txn) && rpc_sends_away(t);
 }
 
 /* --- clients that have no other member -------------------------------------------------------- */

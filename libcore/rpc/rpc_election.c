@@ -177,6 +177,7 @@ static void on_changes(struct rpc_sequence *seq, const void *response)
     if (rc < 0) {
         refuse(seq, err_grpc_code(rc), err_text(rc));
     } else if (deposed || r->compact_revision != 0) {
+        seq->unshed = true;
         read_leader(seq);
     } else if (r->canceled) {
         refuse(seq, GRPC_CANCELED, r->cancel_reason);

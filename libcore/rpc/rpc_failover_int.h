@@ -76,6 +76,12 @@ bool rpc__failover_holds(struct rpc_call *c);
  * decide its answer. Others are sent away if their request turns out to need the log. */
 bool rpc__belongs_elsewhere(const struct rpc_method *m);
 
+/* The same for Txn and LeaseTimeToLive, where the decoded request (borrowed) decides. */
+bool rpc__request_belongs_elsewhere(const struct rpc_call *c, const ProtobufCMessage *request);
+
+/* Returns true for a read that an in-process call must not make now, though gRPC may. */
+bool rpc__must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m);
+
 /* Counts a try of a gRPC call with `away`, by its request (borrowed), and sets `stays`. */
 void rpc__away_count(struct rpc_call *c, struct bytes msg);
 

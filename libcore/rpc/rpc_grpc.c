@@ -130,7 +130,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     metadata.logged_in = grpc_conn_has_logged_in(grpc_call_conn(call));
     if (t->member->tracer != NULL) metadata.traceparent = grpc_head_get(head, "traceparent");
     struct rpc_call *c = NULL;
-    int rc = rpc__call_begin(t, method, &metadata, &c);
+    int rc = rpc__call_begin(t, method, &metadata, false, &c);
     if (rc == E_STEPPED_ASIDE && rpc_sends_away(t)) {
         rpc__away_refuse(t, call, method, metadata.library);
         return GRPC_UNARY;

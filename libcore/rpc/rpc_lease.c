@@ -327,8 +327,7 @@ void rpc__lease_time_to_live(struct rpc_call *c, struct bytes msg)
     const Etcdserverpb__LeaseTimeToLiveRequest *q =
         rpc__unpack(c, &etcdserverpb__lease_time_to_live_request__descriptor, msg);
     if (q == NULL) return;
-    /* The keys would be the leader's present ones, and the permissions this member's old ones. */
-    if (q->keys && c->id.admitted_in != RPC_SERVING) {
+    if (rpc__request_belongs_elsewhere(c, &q->base)) {
         rpc__fail(c, E_STEPPED_ASIDE);
         return;
     }

@@ -273,17 +273,10 @@ size_t rpc_method_find(const char *service, const char *name)
     return (size_t)(m - rpc__methods);
 }
 
-/* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not
- * a watch, so a serializable read would keep its replicas on the frozen data for good. */
-static bool must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m)
-{
-    return (m->handle == rpc__kv_range || m->handle == rpc__kv_txn) && rpc_sends_away(t);
-}
-
 int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out)
 {
     ASSERT(opts->method < rpc__method_count);
-    if (must_read_elsewhere(t, &rpc__methods[opts->method])) return E_STEPPED_ASIDE;
+    if (rpc__must_read_elsewhere(t, &rpc__methods[opts->method])) return E_STEPPED_ASIDE;
     const struct bytes name = opts->common_name;
     struct rpc_local *l = grpc_pool_get(t->pool, sizeof *l + name.len + opts->address.len);
     if (l == NULL) return E_NOMEM;
@@ -300,7 +293,7 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     buf_init(&l->text, t->alloc, STATUS_BYTES_MAX);
     if (name.data != NULL) memcpy(l->identity, name.data, name.len);
     if (l->address_len > 0) memcpy(l->identity + name.len, opts->address.data, l->address_len);
-    int rc = rpc__call_begin(t, &rpc__methods[opts->method], &opts->metadata, &l->c);
+    int rc = rpc__call_begin(t, &rpc__methods[opts->method], &opts->metadata, opts->unshed, &l->c);
     if (rc < 0) {
         rpc_local_close(l);
         return rc;
@@ -308,7 +301,6 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     l->c->transport = &TRANSPORT;
     l->c->call = l;
     l->c->id.refusal = opts->refusal;
-    l->c->unshed = opts->unshed;
     l->c->id.checked_at = opts->auth_revision;
     if (l->origin.method != NULL) l->c->account.origin = &l->origin;
     *out = l;

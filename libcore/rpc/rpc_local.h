@@ -35,8 +35,8 @@ struct rpc_local_opts {
     /* An E_... with which the first message fails at once. A caller that checks rights itself has
      * its denial logged and counted like any other in this way. */
     int refusal;
-    /* This Range or Txn is a bounded step of a deletion or of a read of one key, which the memory
-     * limit never refuses. */
+    /* This call is a bounded step of a deletion, a renewal, a read of one key or a wait that has
+     * begun. The memory limit refuses it only if it is a large write. */
     bool unshed;
     /* There may be a response or the status to read, or the call accepts requests again. It may
      * use and close any call. */

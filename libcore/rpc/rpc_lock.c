@@ -230,6 +230,7 @@ static void adopt(struct rpc_sequence *seq)
 
 static void on_enqueued(struct rpc_sequence *seq, const void *response)
 {
+    seq->unshed = true;
     proceed(seq, response, lock_read_enqueue(&seq->claim, response));
 }
 

@@ -155,6 +155,7 @@ static void send_request(struct rpc_sequence *seq)
         .metadata = seq->metadata,
         .common_name = seq->common_name,
         .address = bytes_str(seq->address),
+        .unshed = seq->unshed,
         .on_ready = on_ready,
         .arg = seq};
     rpc_local_close(seq->call);

@@ -54,6 +54,7 @@ struct rpc_sequence {
     struct errmsg error;
     bool passing; /* the latest failure was a timeout or Unavailable */
     bool denied;  /* the latest failure concerned the client's token or permissions */
+    bool unshed;  /* it has a place in a queue or a watcher, which the memory limit must not take */
 
     /* The state of the Lock and Election services. */
     struct lock_claim claim;

@@ -403,23 +403,23 @@ static int admit_in_state(enum rpc_state state, bool away, const struct rpc_meth
 
 /* Returns the error that refuses a call on its metadata alone, or 0. */
 static int admit(const struct rpc_thread *t, const struct rpc_method *method,
-                 const struct rpc_metadata *metadata)
+                 const struct rpc_metadata *metadata, bool unshed)
 {
     FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
     if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
-    if (sheds_method(t, method)) return E_MEMORY_LIMIT;
+    if (!unshed && sheds_method(t, method)) return E_MEMORY_LIMIT;
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
     if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
     return 0;
 }
 
 int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
-                    const struct rpc_metadata *metadata, struct rpc_call **out)
+                    const struct rpc_metadata *metadata, bool unshed, struct rpc_call **out)
 {
     const enum rpc_state state = rpc_state(t);
     const bool away = state != RPC_SERVING && rpc_sends_away(t);
     int rc = admit_in_state(state, away, method);
-    if (rc == 0) rc = admit(t, method, metadata);
+    if (rc == 0) rc = admit(t, method, metadata, unshed);
     /* Its request tells which call this is a try of. The gate then refuses it. */
     const bool counted = rc == E_STEPPED_ASIDE && away &&
                          rpc__away_counts(metadata->library, method);
@@ -432,6 +432,7 @@ int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
     c->method = method;
     if (token.data != NULL) c->token = bytes_of(memcpy(c + 1, token.data, token.len), token.len);
     c->wants_leader = metadata->wants_leader;
+    c->unshed = unshed;
     c->id.refusal = rc;
     c->failover.away = away;
     rpc__failover_begin(c, metadata);

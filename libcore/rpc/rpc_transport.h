@@ -68,9 +68,10 @@ struct bytes rpc__common_name(const struct rpc_call *c);
 /* --- for transports --------------------------------------------------------------------------- */
 
 /* Admits a call and gives it, with `method`, the metadata and `t` set; the transport sets
- * `transport` and `call` next. Borrows `metadata`. Errors: the E_... to refuse the call with. */
+ * `transport` and `call` next. Borrows `metadata`. `unshed` is as in struct rpc_local_opts.
+ * Errors: the E_... to refuse the call with. */
 int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
-                    const struct rpc_metadata *metadata, struct rpc_call **out);
+                    const struct rpc_metadata *metadata, bool unshed, struct rpc_call **out);
 
 /* Runs the handler on a request message (borrowed). The call may have ended on return. */
 void rpc__call_message(struct rpc_call *c, struct bytes msg);

@@ -236,7 +236,7 @@ static int create(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *
         refuse(s, err_text(E_COMPACTED));
         return 0;
     }
-    if (rpc__sheds(t, RPC_SHED_LARGE)) {
+    if (!s->c->unshed && rpc__sheds(t, RPC_SHED_LARGE)) {
         refuse(s, err_text(E_MEMORY_LIMIT));
         return 0;
     }

@@ -209,9 +209,10 @@ bool rpc__has_room(struct rpc_call *c, uint64_t cost)
     return false;
 }
 
-/* Asks node/node_admit.h, once for each call. `denial` is that of rpc__permit_write_txn(). On
- * false, the call has failed. */
-static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost, int denial)
+/* Asks node/node_admit.h, once for each call. `denial` is that of rpc__permit_write_txn().
+ * `may_keep` is false if no put has ignore_value. On false, the call has failed. */
+static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost,
+                   bool may_keep, int denial)
 {
     const struct rpc_member *m = c->t->member;
     if (denial == E_NOMEM) {
@@ -219,7 +220,8 @@ static bool admits(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64
         return false;
     }
     if (m->admit == NULL || cost == 0 || c->admitted > 0) return true;
-    int rc = denial < 0 ? 0 : apply_add_kept_values(m->mvcc, q, c->t->alloc, &cost);
+    int rc = 0;
+    if (may_keep && denial == 0) rc = apply_cost_with_kept_values(m->mvcc, q, c->t->alloc, &cost);
     if (rc == 0) rc = node_admit_write(m->admit, denial < 0 ? NULL : q, cost);
     if (rc == 0) {
         c->admitted = cost;
@@ -235,7 +237,9 @@ static bool admits_op(struct rpc_call *c, Etcdserverpb__RequestOp *op, uint64_t 
 {
     const Etcdserverpb__TxnRequest txn = {.n_success = 1, .success = &op};
     *denial = rpc__permit_write_txn(c, &txn);
-    return admits(c, &txn, cost, *denial);
+    const bool keeps = op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT &&
+                       op->request_put->ignore_value;
+    return admits(c, &txn, cost, keeps, *denial);
 }
 
 void rpc__kv_put(struct rpc_call *c, struct bytes msg)
@@ -513,26 +517,28 @@ static bool sheds_txn(const struct rpc_call *c, const Etcdserverpb__TxnRequest *
     return cost > 0 && !node_announces_compaction(q, cost) && rpc__sheds_put(c->t);
 }
 
+/* Sets `*cost` if the txn writes, even if it is invalid. Errors: those of apply_check_txn(). */
+static int check_txn(const struct rpc_call *c, const Etcdserverpb__TxnRequest *q, bool reads,
+                     uint64_t *cost)
+{
+    const int rc = reads ? 0 : apply_cost_txn(q, c->t->alloc, cost);
+    return rc < 0 ? rc : apply_check_txn(q, c->t->member->txn_ops_max, c->t->alloc);
+}
+
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
 {
-    const struct rpc_member *m = c->t->member;
     Etcdserverpb__TxnRequest *q = rpc__unpack(c, &etcdserverpb__txn_request__descriptor, msg);
     if (q == NULL) return;
+    if (rpc__request_belongs_elsewhere(c, &q->base)) {
+        rpc__fail(c, E_STEPPED_ASIDE);
+        return;
+    }
     bool reads = apply_txn_is_readonly(q);
     uint64_t cost = 0;
-    int rc = 0;
-    int denial = 0;
-    if (!reads) {
-        /* As for a put, the frozen store must not decide the answer. */
-        if (c->failover.away) {
-            rpc__fail(c, E_STEPPED_ASIDE);
-            return;
-        }
-        rc = apply_cost_txn(q, c->t->alloc, &cost);
-        denial = rpc__permit_write_txn(c, q);
-    }
-    if (!admits(c, q, cost, denial) || !rpc__has_room(c, cost)) return;
-    if (rc == 0) rc = apply_check_txn(q, m->txn_ops_max, c->t->alloc);
+    const int denial = reads ? 0 : rpc__permit_write_txn(c, q);
+    int rc = check_txn(c, q, reads, &cost);
+    /* No key of an invalid txn is looked up. As upstream, a full store is reported first. */
+    if ((rc == 0 && !admits(c, q, cost, true, denial)) || !rpc__has_room(c, cost)) return;
     if (rc == 0 && sheds_txn(c, q, reads, cost)) rc = E_MEMORY_LIMIT;
     if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial, msg);
     if (rc == RPC_WRITE_PROBE_LEFT) return;

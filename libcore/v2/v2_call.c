@@ -159,7 +159,7 @@ int v2__call_for(struct v2_exchange *x, struct v2_call *c, enum v2_rpc rpc,
     /* A listing has calls of its own. It is checked once, before its response begins. */
     if (c == &x->call) {
         opts.auth_revision = x->auth_revision;
-        opts.unshed = opts.origin.reads || opts.origin.deletes;
+        opts.unshed = opts.origin.reads || opts.origin.deletes || x->renews;
     }
     return v2__call_start(x->v, c, rpc, &opts);
 }

@@ -93,6 +93,7 @@ struct v2_exchange {
     unsigned conflicts;
     bool linearizable;
     bool unmarked;           /* the store is full: a deletion must not write V2_DELETED_KEY */
+    bool renews;             /* it may only renew a TTL; known for sure once the node is read */
     struct bytes path;       /* that is written: that of the request, or the child of a POST */
     struct v2_record record; /* that is written */
     uint64_t member_id;

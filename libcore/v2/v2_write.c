@@ -285,6 +285,7 @@ static void on_read(struct v2_exchange *x, const void *response)
     const bool exists = !posts && walk.missing.code == V2_OK;
     x->path = x->q.path;
     x->record = record_of(x, exists ? &walk.last : NULL);
+    x->renews = x->renews && exists && bytes_eq(x->record.value, walk.last.record.value);
     if (!permitted(x, x->record.dir)) {
         v2__reply_failure(x, E_PERMISSION_DENIED);
         return;
@@ -339,6 +340,7 @@ void v2__serve_write(struct v2_exchange *x)
     const struct v2_request *q = &x->q;
     x->action = action_of(q);
     x->on_failure = on_failure;
+    x->renews = q->method == V2_METHOD_PUT && q->has_ttl;
     if (!permitted(x, false)) {
         v2__reply_failure(x, E_PERMISSION_DENIED);
         return;

@@ -63,6 +63,15 @@ static uint64_t now(void *arg)
     return 1;
 }
 
+static struct membership *two_members(void *arg)
+{
+    const struct member both[] = {{.id = 1}, {.id = 2}};
+    const struct membership_content content = {.members = both, .member_count = 2};
+    struct membership *m = NULL;
+    assert_int_equal(membership_new(&w.heap.alloc, &content, &m), 0);
+    return m;
+}
+
 static void ignore(void *arg)
 {
     /* The test reads a response without being told of it. */
@@ -164,8 +173,11 @@ static int begin(void **state)
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     fake_backend_init(&w.store);
-    w.member = (struct rpc_member){
-        .clock = &CLOCK, .node = &w.node, .published = &w.published, .status = wire_status};
+    w.member = (struct rpc_member){.clock = &CLOCK,
+                                   .node = &w.node,
+                                   .published = &w.published,
+                                   .status = wire_status,
+                                   .members = two_members};
     const struct mvcc_opts mo = {
         .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
     assert_int_equal(mvcc_open(&mo, &w.member.mvcc, NULL), 0);

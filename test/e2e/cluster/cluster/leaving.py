@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import struct
+from types import SimpleNamespace
 
 import h2
 from auth_api import CHEAP
@@ -14,8 +15,9 @@ from condition import ASIDE, MEGABYTE, reasons
 from disks import fill, fill_under, volume
 from divergence import cluster_with_a_backup, restore_without_the_third
 from empty import grown, wipe
-from harness import expect, expect_in, until
+from harness import Member, expect, expect_in, until
 from isolation import GO, RETRY, RST_STREAM
+from ports import free_port
 from process import gateway
 from raw import KV, Raw, message, op_put, txn
 from sizes import size
@@ -195,6 +197,37 @@ def frozen_data_decides_no_answer(folder):
                 expect_in(bytes(8) + ASIDE[1].encode(), next(answers), f"a GOAWAY for {path}")
 
 
+def a_sole_member_shows_the_keys_of_a_lease(folder):
+    m = Cluster(folder, size=1).start()[0]
+    lease = m.ctl("lease", "grant", "3600").split()[1]
+    m.ctl("put", "--lease", lease, "held", "1")
+    os.rename(f"{m.data}/member", f"{folder}/away")
+    until(lambda: "files_gone" in m.log(), "it steps aside")
+    with Raw(m.endpoint) as raw:
+        until(lambda: raw.put("a").status == ASIDE, "a refused write")
+    expect_in("[held]", m.ctl("lease", "timetolive", "--keys", lease))
+    os.rename(f"{folder}/away", f"{m.data}/member")
+
+
+def the_status_goes_on_after_an_unanswered_login(folder):
+    m = Cluster(folder, CHEAP, size=1).start()[0]
+    for command in ("user add root:r", "user grant-role root root", "auth enable"):
+        m.ctl(*command.split())
+    down = f"127.0.0.1:{free_port()}"
+    first = SimpleNamespace(endpoint=f"{down},{m.endpoint}")
+
+    def shows_the_other():
+        done = Member.ctl(first, "--user=root:r", "--dial-timeout=1s", "endpoint", "status",
+                          check=False)
+        expect(done.returncode, 2)
+        expect_in(f"Failed to get the status of endpoint {down} (context deadline", done.stderr)
+        expect(done.stderr.splitlines()[-1], "Error: context deadline exceeded")
+        return done.stdout.startswith(m.endpoint)
+    until(shows_the_other, "a login within the second")
+    done = m.ctl("--user=root:wrong", "--dial-timeout=60s", "endpoint", "status", check=False)
+    expect((done.returncode, "Failed to get" in done.stderr), (2, False))
+
+
 def nobody_is_sent_to_members_without_a_leader(folder):
     cluster = steady_cluster(folder)
     aside = cluster[0]
@@ -273,6 +306,10 @@ def a_member_of_another_lineage(folder, first_wiped):
 def register(tap):
     tap.case("leaving: every front sends its clients away", every_front_sends_away)
     tap.case("leaving: frozen data decides no answer", frozen_data_decides_no_answer)
+    tap.case("leaving: a sole member shows the keys of a lease",
+             a_sole_member_shows_the_keys_of_a_lease)
+    tap.case("leaving: the status goes on after an unanswered login",
+             the_status_goes_on_after_an_unanswered_login)
     tap.case("leaving: no write is applied twice", no_write_is_applied_twice,
              size(gate=2, release=6, search=32))
     tap.long_case("leaving: nobody is sent to members without a leader",

@@ -8,10 +8,10 @@ import subprocess
 from pathlib import Path
 
 from cluster import Cluster
-from h2 import ask, frames
+from h2 import END_STREAM, HEADERS, PREFACE, SETTINGS, ask, call, connect, frame, frames
 from harness import Member, Skip, expect, expect_in, until
 from kit import KIB, MIB, flood, noise
-from raw import KV, Raw, message, op_put, op_range
+from raw import KV, Raw, message, op_put, op_range, op_txn
 from tls_members import DATA, WINDOW_UPDATE, Http2, TlsMember, curl, identity
 from v2_api import Client
 
@@ -38,6 +38,28 @@ def kept_values_count(folder):
     with Raw(m.endpoint) as raw:
         expect(raw.txn(success=puts).status, EXCEEDED)
         until(lambda: raw.txn(success=puts[:2]).status == OK, "a part of it")
+
+
+def only_values_that_can_be_written_count(folder):
+    m = Cluster(folder, "--memory-limit=128MiB", "--unsafe-no-fsync", size=1).start()[0]
+    with Raw(m.endpoint) as raw:
+        until(lambda: raw.put("k", "v" * MIB).status == OK, "a put")
+        put = op_put("k", "", (5, True))
+        with_each = [put]
+        for _ in range(6):  # 64 branches, of which one is taken
+            with_each = [op_txn(success=with_each, failure=with_each)]
+        expect(raw.txn(success=with_each).status, OK)
+        expect(raw.txn(success=[put] * 129).status,
+               (3, "etcdserver: too many operations in txn request"))
+
+
+def a_single_put_counts_with_its_kept_value(folder):
+    m = Cluster(folder, f"--max-request-bytes={30 * MIB}", "--unsafe-no-fsync", size=1).start()[0]
+    m.ctl(f"--max-request-bytes={30 * MIB}", "put", "k", input="v" * (20 * MIB))
+    m.stop()
+    m.flags += (LIMIT,)
+    with Raw(m.start().endpoint) as raw:
+        expect(raw.put("k", "", (5, True)).status, EXCEEDED)
 
 
 def a_json_upload_that_cannot_fit_gets_the_error(folder):
@@ -163,18 +185,64 @@ def v2_keys_are_deleted_and_expire(folder):
     client = Client(m)
     client.put("/dir/a", "1")
     client.put("/b", "1")
+    client.put("/live", "1", ttl=1000)
+    client.put("/large", "v" * (100 * KIB), ttl=1000)
     # The keys expire one after the other, so that one does after the limit has fallen.
     for ttl in range(1, 180):
         client.put(f"/ttl/{ttl}", "1", ttl=ttl)
     resize(folder, 70 * MIB)
     until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
-    expect_in(EXCEEDED[1], m.http("/v2/keys/b?value=2", "PUT")[2])
+    for refused in ("b?value=2", "live?value=2&ttl=999", "new?value=1&ttl=999",
+                    "new?refresh=true&prevExist=false&ttl=999", "large?refresh=true&ttl=999"):
+        expect_in(EXCEEDED[1], m.http(f"/v2/keys/{refused}", "PUT")[2], refused)
+    for renewal in ("live?refresh=true", "live?value=1", "live?value=1&prevValue=1",
+                    "dir?dir=true&prevExist=true"):
+        expect(m.http(f"/v2/keys/{renewal}&ttl=999", "PUT")[0], 200, renewal)
     for method, path, status in (("GET", "absent", 404), ("DELETE", "b", 200), ("GET", "b", 404),
                                  ("DELETE", "dir?recursive=true", 200), ("GET", "dir/a", 404)):
         expect(m.http(f"/v2/keys/{path}", method)[0], status, f"{method} {path}")
     with Raw(m.endpoint) as raw:
         before = raw.range("a").header[3]
         until(lambda: raw.range("a").header[3] > before, "an expiry", pause_s=0.2)
+
+
+def waiters_keep_their_places(folder):
+    m = with_a_large_index(folder)
+    leases = [m.ctl("lease", "grant", "3600").split()[1] for _ in range(4)]
+    with contextlib.ExitStack() as stack:
+        def begin(path, watchers, *fields):
+            """Returns the call's messages, once the member has that many watchers."""
+            head = PREFACE + frame(SETTINGS) + call(path, message((1, "l"), *fields))
+            received = frames(stack.enter_context(connect(m, head)).makefile("rb"))
+            await_watchers(watchers)
+            return (data for kind, flags, _, data in received
+                    if kind == DATA or (kind == HEADERS and flags & END_STREAM))
+
+        def await_watchers(count):
+            until(lambda: m.metric("etcd_debugging_mvcc_watcher_total") == count, "the watchers")
+
+        def expect_key(messages, n):
+            expect_in(f"l/{int(leases[n], 16):x}".encode(), next(messages))
+
+        locks = []
+        for n, lease in enumerate(leases):
+            locks.append(begin("/v3lockpb.Lock/Lock", 2 * n, (2, int(lease, 16))))
+            if n == 0:
+                expect_key(locks[0], 0)
+        observer = begin("/v3electionpb.Election/Observe", 7)
+        expect_key(observer, 0)
+        resize(folder, 70 * MIB)
+        until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
+        m.ctl("lease", "revoke", leases[1])
+        await_watchers(5)
+        for holder, successor in ((0, 2), (2, 3)):
+            m.ctl("lease", "revoke", leases[holder])
+            expect_key(locks[successor], successor)
+            expect_key(observer, successor)
+        expect(m.metric(REFUSED), 0)
+        with Raw(m.endpoint) as raw:
+            late = raw.call("/v3lockpb.Lock/Lock", message((1, "m"), (2, int(leases[3], 16))))
+            expect(late.status[1], EXCEEDED[1])
 
 
 def auto_takes_a_share_of_the_cgroups_limit(folder):
@@ -208,6 +276,9 @@ def an_unread_list_is_not_copied_beyond_the_cgroups_limit(folder):
 def register(tap):
     tap.case("memory: a write that cannot fit is refused", a_write_that_cannot_fit_is_refused)
     tap.case("memory: values that ignore_value keeps count", kept_values_count)
+    tap.case("memory: kept values count only if they can be written",
+             only_values_that_can_be_written_count)
+    tap.case("memory: kept values count in a single put", a_single_put_counts_with_its_kept_value)
     tap.case("memory: a JSON upload that cannot fit gets the error",
              a_json_upload_that_cannot_fit_gets_the_error)
     tap.case("memory: large requests are received in turn", large_requests_are_received_in_turn)
@@ -217,7 +288,9 @@ def register(tap):
     for whose, announced in (("kube-apiserver's", True), ("a second", False)):
         tap.case(f"memory: {whose} compaction ends the refusals", a_compaction_ends_the_refusals,
                  announced)
-    tap.case("memory: v2 keys are deleted and expire at the limit", v2_keys_are_deleted_and_expire)
+    tap.case("memory: v2 keys are renewed, deleted and expire at the limit",
+             v2_keys_are_deleted_and_expire)
+    tap.case("memory: waiters for a lock keep their places", waiters_keep_their_places)
     tap.case("memory: an unread list is not copied beyond the cgroup's limit",
              an_unread_list_is_not_copied_beyond_the_cgroups_limit)
     tap.long_case("memory: an import of large values slows down",
