@@ -75,6 +75,7 @@ class Database:
         self.nodes = [self.new_node()]
         await_true(lambda: self.nodes[0].sql("create table t (n int)") == "", "a primary")
         self.nodes.append(self.new_node())
+        await_true(self.replicates, "a replica")
         self.lookout = threading.Thread(target=self.look_for_two_primaries, daemon=True)
         self.lookout.start()
         RUNNING.append(self)
