@@ -287,8 +287,8 @@ def as_user():
 def start(client, server, line, folder):
     words = [client, *(["--endpoints", server.endpoint] if line.endpoints else []), *line.words]
     environment = dict(inherited(), PATH=os.environ["PATH"], HOME=folder) | line.env
-    child = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment, cwd=folder, preexec_fn=as_user)
-    return child
+    return subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                            stderr=subprocess.PIPE, env=environment, cwd=folder, preexec_fn=as_user)
 
 
 def run(client, server, line, folder):
@@ -313,14 +313,19 @@ def await_same_news(children, said):
             return
 
 
-def run_until_interrupted(clients, server, line, folder):
-    """Runs both clients side by side. Each step is an input that they answer with one output."""
-    children = [start(client, server, line, folder) for client in clients]
+def run_until_interrupted(clients, servers, line, folder):
+    """Runs both clients side by side. Each step is an input that they answer with one output. A
+    last event follows, so that any surplus output comes before the end."""
+    children = [start(client, servers[0], line, folder) for client in clients]
     said = {pipe: b"" for child in children for pipe in (child.stdout, child.stderr)}
     for step in line.steps:
         for child in children if step else ():
             os.write(child.stdin.fileno(), step.encode())
         await_same_news(children, said)
+    for server in servers:  # their histories stay equal
+        subprocess.run([clients[0], "--endpoints", server.endpoint, "txn"], check=True,
+                       input=b"\nput a 1\nput p/0 9\n\n\n", capture_output=True)
+    await_same_news(children, said)
     for child in children:
         child.send_signal(signal.SIGINT)
         child.wait(60)  # its input must not end before the signal has come
@@ -382,7 +387,7 @@ class Differ:
         """None, or how they differ."""
         servers = self.servers if line.writes else self.servers[:1] * 2
         if line.steps:
-            ends = run_until_interrupted(self.clients, servers[0], line, self.folder)
+            ends = run_until_interrupted(self.clients, self.servers, line, self.folder)
         else:
             ends = [run(client, server, line, self.folder)
                     for client, server in zip(self.clients, servers)]
