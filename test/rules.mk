@@ -207,11 +207,12 @@ F ?= $(CHANGED)
 
 # Debian 12 does not package ruff. Each release of clang-format and clang-tidy has other findings,
 # so a system with another release than 14 gets these from PyPI too. If that fails, make deletes ruff,
-# which pip would not install again without --clear.
+# which pip would not install again into the old directory.
 LLVM_14 := $(CURDIR)/build/tools/llvm
 export PATH := $(LLVM_14)/clang_format/data/bin:$(LLVM_14)/clang_tidy/data/bin:$(PATH)
 $(RUFF): test/lint/requirements.txt
-	@python3 -m venv --clear build/tools && build/tools/bin/pip install -q --retries 10 -r $<
+	@rm -rf build/tools && python3 -m venv build/tools
+	@build/tools/bin/pip install -q --retries 10 -r $<
 	@[[ $$(clang-format --version) = *'version 14.'* ]] || build/tools/bin/pip install -q --retries 10 \
 	    --target $(LLVM_14) clang-format==14.0.6 clang-tidy==14.0.6
 	@touch $@

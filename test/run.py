@@ -498,6 +498,10 @@ class LongRun:
     def print_table(self):
         for name in sorted(filter(self.ledger.was_repeated, self.taken)):
             print(f"passed only when repeated: {name.part}: {name.case or 'a whole program'}")
+        for name in sorted(self.ledger.failures() - self.taken):
+            if name.part in self.suites:
+                print(f"failed with seed {name.seed}, and not replayed under these settings:"
+                      f" {name.part}: {name.case or 'a whole program'}")
         row = "{:<28}{:<12}{:>7}{:>7}{:>9}{:>9}".format
         print(row("part", "result", "passed", "failed", "not run", "minutes"))
         for s in self.suites.values():

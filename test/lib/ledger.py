@@ -44,9 +44,11 @@ class Ledger:
         """Whether the case has passed after it had failed with the same inputs."""
         return self.results.get(name, {}).get("repeated", False)
 
+    def failures(self):
+        return {name for name, result in self.results.items() if result["failed"]}
+
     def failed_seeds(self, job, scope):
-        return {name.seed for name, result in self.results.items()
-                if result["failed"] and (name.job, name.scope) == (job, scope)}
+        return {name.seed for name in self.failures() if (name.job, name.scope) == (job, scope)}
 
     def write(self, name, key, passed, failed, seconds):
         """A pass with another seed than the fixed one is kept only if it ends a failure."""
@@ -63,4 +65,4 @@ class Ledger:
 
 
 if __name__ == "__main__":
-    print(*{name.part for name, result in Ledger(sys.argv[1]).results.items() if result["failed"]})
+    print(*{name.part for name in Ledger(sys.argv[1]).failures()})

@@ -220,7 +220,8 @@ def a_narrower_run_does_not_clear_a_failure(folder):
         elif [ -z "$ETCD_PEER" ]; then echo 'ok 2 # SKIP needs ETCD_PEER'
         else echo not ok 2; fi""")
     run(folder, code=1, SEED="7", ETCD_PEER="etcd")
-    run(folder, SEED="7", ETCD_PEER="etcd", STORIES="1")
+    expect_in("failed with seed 7, and not replayed under these settings: b:",
+              output(folder, SEED="7", ETCD_PEER="etcd", STORIES="1"))
     run(folder, code=1, SEED="7")
     write(f"{folder}/build/fixed", "")
     for seeds in ([("b", "7"), ("a", "1"), ("b", "1")], []):
@@ -455,9 +456,9 @@ def only_the_late_suites_wait_for_the_build(folder):
     expect(said.splitlines()[-1], "2 passed, 0 failed, 0 skipped")
     said = call(*runner, "--build=echo no compiler; false", f"a={PASSES}", f"b={PASSES}", code=1)
     expect_in("no compiler", said)
-    expect_in("built", call(*runner, "--timeout=1e-9", "--build=python3 -c ''; echo built", "a=:",
-                            code=1), "the build may take longer than a suite")
     expect(said.splitlines()[-1], "1 passed, 1 failed, 0 skipped")
+    said = call(*runner, "--timeout=1e-9", "--build=python3 -c ''; echo built", "a=:", code=1)
+    expect_in("built", said, "the build may take longer than a suite")
 
 
 def a_case_keeps_its_port_when_the_counter_comes_round(_folder):

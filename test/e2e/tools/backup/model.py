@@ -30,6 +30,7 @@ MISHAPS = ["stop_member write", "stop_member write start_member", "freeze_member
            "restore_and_undo write", "restore_after_disaster write"]
 # The stories of the release check, which together have every episode.
 RELEASE_SEEDS = (3, 6, 17, 19, 22, 27, 30)
+RELEASE_DISASTERS = (3, 9, 29)  # of three members, five and one
 
 # (name, members, actions)
 FIXED = [
@@ -261,10 +262,13 @@ def add(tap):
         tap.long_case(f"model: with upstream, {name}", tell, 1, size, actions, "ETCD_PEER")
     first = int(os.environ.get("SEED", "1"))
     drawn = range(first, first + int(os.environ.get("STORIES", "40")))
-    seeds = drawn if "STORIES" in os.environ else sizes.size(release=RELEASE_SEEDS, search=drawn)
+    seeds, disasters = drawn, drawn[::4]
+    if "STORIES" not in os.environ:
+        seeds = sizes.size(release=RELEASE_SEEDS, search=seeds)
+        disasters = sizes.size(release=RELEASE_DISASTERS, search=disasters)
     tap.case("model: the stories of the release check have every episode",
              the_release_has_every_episode)
     for seed in seeds:
         tap.long_case(f"model: the story of seed {seed}", draw, seed)
-    for seed in seeds[::4]:
+    for seed in disasters:
         tap.long_case(f"model: the disaster of seed {seed}", draw_disaster, seed)

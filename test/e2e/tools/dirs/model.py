@@ -1,7 +1,7 @@
 """Random stories: a member crashes, the tools work on its directory, and the cluster grows.
 
 The model is a server that starts on a copy of the directory. Each command agrees with it or
-refuses. The long form draws STORIES of each kind from SEED.
+refuses. A search draws STORIES of each kind from SEED.
 """
 
 import base64
@@ -30,6 +30,8 @@ from raw import all_of, fields, one
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
 GATE_SEEDS = (9, 12, 14)
+# Together these have each plot with each of its sizes, and stories with users and with --wal-dir.
+RELEASE_SEEDS = (1, 2, 3, 4, 5, 8, 20)
 # The only causes for which a command may refuse a directory on which the server starts.
 REFUSALS = re.compile("a cluster of|start and stop the member once|no such file|upstream's store")
 
@@ -365,8 +367,9 @@ def add(tap):
     for seed in GATE_SEEDS:
         tap.case(f"story {seed}", story, seed)
     first = int(os.environ.get("SEED", "100"))
-    count = int(os.environ.get("STORIES", sizes.size(release=len(PLOTS), search=20)))
-    for seed in range(first, first + count):
+    drawn = range(first, first + int(os.environ.get("STORIES", "20")))
+    seeds = drawn if "STORIES" in os.environ else sizes.size(release=RELEASE_SEEDS, search=drawn)
+    for seed in seeds:
         tap.long_case(f"story {seed} with a kill", story, seed)
         tap.long_case(
             f"story {seed} with a failpoint", story, seed, lambda: flavour("failpoints"), True
