@@ -13,9 +13,8 @@ enum {
     /* Each stream has a buffer for its longest value. A larger one is freed after this pause. */
     IDLE_BYTES_MAX = 16 * 1024,
     IDLE_MS = 1000,
-    /* Transcoded in one step. The largest event with its previous value still fits, because some
-     * clients parse each chunk of a watch by itself. */
-    STEP_BYTES_MAX = 4 * 1024 * 1024
+    STEP_BYTES_MAX = 1024 * 1024, /* are transcoded in one step */
+    NEXT_STEP_MS = 1
 };
 
 struct gateway_exchange *gateway__exchange_new(struct gateway *g, struct http1_conn *conn)
@@ -28,6 +27,7 @@ struct gateway_exchange *gateway__exchange_new(struct gateway *g, struct http1_c
     buf_init(&x->input, g->pool,
              gateway_body_bytes_max(g->opts.message_bytes_max) + INPUT_SLACK_BYTES);
     buf_init(&x->error_text, g->pool, ERROR_BYTES_MAX);
+    buf_init(&x->chunk, g->pool, g->json.bytes_max);
     transcode_response_init(&x->response, g->pool);
     http1_conn_set_data(conn, x);
     return x;
@@ -39,9 +39,11 @@ void gateway__exchange_free(struct gateway_exchange *x)
     rpc_local_close(x->call);
     if (x->deadline != NULL) loop_timer_close(x->deadline);
     if (x->idle != NULL) loop_timer_close(x->idle);
+    if (x->next_step != NULL) loop_timer_close(x->next_step);
     alloc_free(x->g->pool, x->websocket, sizeof *x->websocket);
     buf_deinit(&x->input);
     buf_deinit(&x->error_text);
+    buf_deinit(&x->chunk);
     transcode_response_deinit(&x->response);
     alloc_free(x->g->pool, x, sizeof *x);
 }
@@ -214,7 +216,7 @@ static void on_idle(void *arg)
 /* Without memory for the timer, the buffer stays until the next try. */
 static void await_idleness(struct gateway_exchange *x)
 {
-    if (x->in_message || x->response.rest.cap <= IDLE_BYTES_MAX) {
+    if (x->in_message || x->chunk.len > 0 || x->response.rest.cap <= IDLE_BYTES_MAX) {
         if (x->idle != NULL) loop_timer_stop(x->idle);
     } else if (x->idle != NULL || loop_timer_open(x->g->opts.loop, on_idle, x, &x->idle) == 0) {
         loop_timer_start(x->idle, IDLE_MS, 0);
@@ -234,7 +236,19 @@ static int read_piece(struct gateway_exchange *x, struct rpc_piece *out)
     return rc;
 }
 
-/* Writes the next thing that is due. Returns false when there is none, or no buffer space. */
+/* A step that writes nothing fills no buffer, so a timer lets the thread's other work in. Returns
+ * false without memory for that timer. */
+static bool defer_next_step(struct gateway_exchange *x)
+{
+    if (x->next_step == NULL &&
+        loop_timer_open(x->g->opts.loop, gateway__advance, x, &x->next_step) < 0)
+        return false;
+    loop_timer_start(x->next_step, NEXT_STEP_MS, 0);
+    return true;
+}
+
+/* Writes the next thing that is due. Returns false when there is none, no buffer space, or when the
+ * next step must wait. */
 static bool reply_next(struct gateway_exchange *x)
 {
     if (x->over || (x->begun && !http1_writable(x->conn))) return false;
@@ -251,7 +265,7 @@ static bool reply_next(struct gateway_exchange *x)
     if (rc == E_AGAIN) return false;
     if (rc > 0) {
         gateway__reply_piece(x, &piece);
-        return true;
+        return x->chunk.len == 0 || !defer_next_step(x);
     }
     struct rpc_local_status status = rpc_local_status(x->call);
     if (status.code == GRPC_OK) {
@@ -275,6 +289,7 @@ void gateway__advance(void *arg)
     if (x->over) {
         gateway__exchange_free(x);
     } else {
+        if (x->chunk.len == 0) shrink(&x->chunk);
         regulate_input(x);
         await_idleness(x);
     }

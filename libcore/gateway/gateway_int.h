@@ -48,7 +48,9 @@ struct gateway_exchange {
     bool input_ended;
     bool requests_ended; /* the call takes no more of them */
 
-    struct rpc_piece rest; /* of the piece that the call has lent last */
+    struct rpc_piece rest;        /* of the piece that the call has lent last */
+    struct buf chunk;             /* the JSON so far, if that piece is to become one HTTP chunk */
+    struct loop_timer *next_step; /* NULL until there has been such a chunk */
     struct transcode_response response;
     struct json_writer writer;
     bool begun;      /* the status line has been written */

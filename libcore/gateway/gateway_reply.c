@@ -53,10 +53,9 @@ static void write_head(struct gateway_exchange *x, struct bytes body, bool whole
     x->over = whole || rc < 0;
 }
 
-/* Writes the JSON that the writer has produced; `last` ends the message. */
-static void write_json(struct gateway_exchange *x, bool last)
+/* Writes the next JSON of a message; `last` ends the message. */
+static void write_json(struct gateway_exchange *x, struct bytes json, bool last)
 {
-    const struct bytes json = buf_bytes(x->writer.out);
     if (x->websocket != NULL) {
         write_frame(x, x->in_message ? WEBSOCKET_CONTINUATION : WEBSOCKET_TEXT, last, json);
     } else if (!x->begun) {
@@ -83,6 +82,16 @@ static int end_message(struct gateway_exchange *x)
     return x->writer.rc;
 }
 
+/* Gathers the steps of a divided piece, and writes them as one chunk after the last. */
+static int write_as_one_chunk(struct gateway_exchange *x, bool last)
+{
+    const int rc = buf_put_bytes(&x->chunk, buf_bytes(&x->g->json));
+    if (rc < 0 || x->rest.bytes.len > 0) return rc;
+    write_json(x, buf_bytes(&x->chunk), last);
+    buf_reset(&x->chunk);
+    return 0;
+}
+
 void gateway__reply_piece(struct gateway_exchange *x, const struct rpc_piece *piece)
 {
     int rc = 0;
@@ -94,11 +103,13 @@ void gateway__reply_piece(struct gateway_exchange *x, const struct rpc_piece *pi
     if (rc == 0) rc = transcode_response_feed(&x->response, piece->bytes, &x->writer);
     if (rc == 0 && piece->last) rc = transcode_response_end(&x->response, &x->writer);
     if (rc == 0 && piece->last) rc = end_message(x);
-    if (rc < 0) {
-        gateway__fail_rc(x, rc);
-    } else {
-        write_json(x, piece->last);
+    const bool is_divided = x->rest.bytes.len > 0 || x->chunk.len > 0;
+    if (rc == 0 && is_divided && x->websocket == NULL) {
+        rc = write_as_one_chunk(x, piece->last);
+    } else if (rc == 0) {
+        write_json(x, buf_bytes(&x->g->json), piece->last);
     }
+    if (rc < 0) gateway__fail_rc(x, rc);
 }
 
 void gateway__reply_error(struct gateway_exchange *x)
@@ -118,7 +129,7 @@ void gateway__reply_error(struct gateway_exchange *x)
         abort_response(x);
         return;
     }
-    write_json(x, true);
+    write_json(x, buf_bytes(&x->g->json), true);
     if (!x->over) gateway__reply_end(x);
 }
 

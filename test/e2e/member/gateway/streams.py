@@ -159,6 +159,27 @@ def a_huge_deletion_is_transcoded_in_steps(folder):
     expect(text(socket.next()["result"]["events"][0]["kv"]["value"]), "next")
 
 
+def a_huge_deletion_is_one_chunk(folder):
+    """Some clients parse each chunk by itself."""
+    m = Member(folder).start()
+    for i in range(5):
+        put(m, f"k{i}", bytes([i]) * 1_000_000)
+    keys = {"key": b64("k"), "range_end": b64("l")}
+    watch = Stream(m, "watch", {"create_request": {**keys, "prev_kv": True}})
+    response = watch.conn.getresponse()
+    wire = response.fp
+
+    def chunk():
+        return json.loads(wire.read(int(wire.readline(), 16) + 2))["result"]
+
+    expect(chunk()["created"], True)
+    post(m, "kv/deleterange", keys)
+    values = [event["prev_kv"]["value"] for event in chunk()["events"]]
+    expect(values == [b64(bytes([i]) * 1_000_000) for i in range(5)], True, "the previous values")
+    put(m, "k", "next")
+    expect(text(chunk()["events"][0]["kv"]["value"]), "next")
+
+
 def a_broken_websocket_is_refused(folder):
     m = Member(folder).start()
     socket = WebSocket(m, "watch")
@@ -186,5 +207,6 @@ def add(tap):
         a_websocket_carries_a_watch,
         a_websocket_carries_a_large_unary_response,
         a_huge_deletion_is_transcoded_in_steps,
+        a_huge_deletion_is_one_chunk,
         a_broken_websocket_is_refused,
     )
