@@ -29,6 +29,7 @@ struct mirror {
     int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
     bool dest_went_back;   /* since then, so it has lost writes */
     int64_t saved;         /* the revision in the checkpoint file */
+    bool doubts_source;    /* it may have lost its data, so the checkpoint must stay */
 
     struct writer revisions; /* that come after the copy */
     struct buf key;          /* the last one, with the destination's prefix */

@@ -227,6 +227,12 @@ def source_is_emptied(folder, column):
     succeeds(job)
     job.member.ctl("del", "s/", "--prefix")
     ends_at({}, job)
+    while_empty = job.checkpoint.read_text()
+    job.fill(WANTED, "s/")
+    succeeds(job)
+    job.member.ctl("del", "s/", "--prefix")
+    job.checkpoint.write_text(while_empty)  # as if the run had died before it saved
+    ends_at({}, job)
     job.fill(WANTED, "s/")
     succeeds(job)
     job.member.ctl("compaction", str(job.fill({}, "s/")))
