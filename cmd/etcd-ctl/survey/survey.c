@@ -317,6 +317,7 @@ static void mark_split_off(struct survey *s)
     for (size_t i = 0; source != NULL && i < s->count; i++) {
         struct probe *p = s->probes[i];
         if (p->status == NULL || p->members == NULL || p->status->leader == 0) continue;
+        if (p->status->leader == source->status->leader) continue; /* one of them only lags */
         if (!(is_stranger_to(p, source) && probe_is_given(p)) && !is_stranger_to(source, p))
             continue;
         errmsg_set(&p->why,
