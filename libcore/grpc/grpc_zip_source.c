@@ -234,6 +234,7 @@ void grpc__zip_step(struct grpc_conn *c)
     struct grpc__zipper *z = call->zipper;
     if (z->stage == STAGE_NEW) {
         begin(z);
+        grpc__call_moved(call); /* it waits for its turn, not for its client */
         if (z->stage == STAGE_SENDING) {
             grpc_call_resume(call);
         } else {
