@@ -144,8 +144,9 @@ def a_stop_without_a_leader_ends_renewals_at_once(folder):
     """The unread range holds the stop for longer than the test waits."""
     cluster = Cluster(folder, size=2)
     m = cluster[1]
-    m.flags = ("--election-timeout=40000",)
+    m.flags = ("--election-timeout=40000", "--initial-election-tick-advance=false")
     cluster.start()
+    expect(cluster.leader(), cluster[0])
     m.insist("put", "big", "v" * 100000)
     renewal = message((1, int(m.insist("lease", "grant", "600").split()[1], 16)))
     with (h2.ask(m, "KV/Range", message((1, "big"))) as unread,
