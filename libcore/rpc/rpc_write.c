@@ -525,6 +525,15 @@ static int check_txn(const struct rpc_call *c, const Etcdserverpb__TxnRequest *q
     return rc < 0 ? rc : apply_check_txn(q, c->t->member->txn_ops_max, c->t->alloc);
 }
 
+/* No key of an invalid or denied txn is looked up. As upstream, a full store is reported before an
+ * invalid txn is. On false, the call has failed or waits. */
+static bool admits_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *q, uint64_t cost,
+                       bool is_valid, int denial)
+{
+    if ((is_valid || denial < 0) && !admits(c, q, cost, true, denial)) return false;
+    return rpc__has_room(c, cost);
+}
+
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__TxnRequest *q = rpc__unpack(c, &etcdserverpb__txn_request__descriptor, msg);
@@ -537,8 +546,7 @@ void rpc__kv_txn(struct rpc_call *c, struct bytes msg)
     uint64_t cost = 0;
     const int denial = reads ? 0 : rpc__permit_write_txn(c, q);
     int rc = check_txn(c, q, reads, &cost);
-    /* No key of an invalid txn is looked up. As upstream, a full store is reported first. */
-    if ((rc == 0 && !admits(c, q, cost, true, denial)) || !rpc__has_room(c, cost)) return;
+    if (!admits_txn(c, q, cost, rc == 0, denial)) return;
     if (rc == 0 && sheds_txn(c, q, reads, cost)) rc = E_MEMORY_LIMIT;
     if (rc == 0 && !reads) rc = check_writing_txn(c, q, denial, msg);
     if (rc == RPC_WRITE_PROBE_LEFT) return;
