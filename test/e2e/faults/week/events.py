@@ -57,7 +57,8 @@ def a_cut_off_leader(cluster, leader):
 
 
 def a_full_disk(cluster, leader):
-    """Another program takes all space, and also what the member releases."""
+    """Another program takes all space, and also what the member releases. Other servers than the
+    current one may exit."""
     def has_run_out():
         fill(cluster.volumes[leader])
         cluster.paste("for _ in {1..8}; do etcd-ctl put /large <large || true; done")
@@ -203,3 +204,10 @@ EVENTS = (the_move_from_upstream, a_killed_leader, a_cut_off_leader, a_full_disk
           a_repaired_store, a_wiped_member, rotated_certificates, a_defragmentation,
           the_memory_limit, a_full_stop, a_restore, the_way_back)
 ONLY_CONVERGENCE = (a_full_stop, a_restore)
+
+
+def stopped_by(event, leader):
+    """Returns the members that the event itself stops."""
+    if event in (the_move_from_upstream, a_full_stop, a_restore, the_way_back):
+        return MEMBERS
+    return (leader,) if event in (a_killed_leader, a_wiped_member) else ()

@@ -12,7 +12,7 @@ import resolver
 import sanitizers
 from builds import call, write
 from disks import volume
-from harness import until
+from harness import SERVER, until
 from manual import EXAMPLE, Page, checked, unattended_settings
 from sites import STANDINS, A, B, C, Site, paste
 
@@ -117,6 +117,13 @@ class Example:
     def is_running(self, member):
         lock = f"{self.folder}/{ADDRESSES[member]}/lib/unit.lock"
         return subprocess.run(["flock", "--nonblock", lock, "true"]).returncode != 0
+
+    def process(self, member):
+        """Returns the id of its process, or None if it has ended."""
+        return self.on(member, "cat /var/lib/unit.pid") if self.is_running(member) else None
+
+    def runs_current_server(self, member):
+        return self.on(member, f"readlink -f {PROGRAM}").strip() == os.path.realpath(SERVER)
 
     def await_health(self):
         until(lambda: self.site.attempt("cd cluster; . ./env; etcd-ctl endpoint health")

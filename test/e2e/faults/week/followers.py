@@ -10,20 +10,26 @@ Each writes a key a second, follows a prefix, holds a lease, and prints what it 
     error TEXT
 """
 import base64
+import difflib
 import json
 import os
+import re
 import subprocess
 
 import pinned
 from example import MEMBERS, host, url
-from harness import RUNNING, expect
+from harness import DEADLINE_S, RUNNING, expect, until
 from kube_apiserver import KubeApiServer
 from resolver import DOMAIN
-from rules import (LOST_LEASE, LOST_WRITE, NO_RECOVERY, NO_RENEWALS, NO_WRITES, STALE_VIEW,
-                   WRONG_VIEW, broken, within_patience)
+from rules import (LOST_LEASE, LOST_WRITE, NO_RECOVERY, NO_RENEWALS, NO_WRITES, REFUSED_WRITE,
+                   STALE_VIEW, WRONG_EVENTS, WRONG_VIEW, broken, within_patience)
 
 PROGRAMS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "programs")
 HOSTS = [host(member) for member in MEMBERS]
+
+
+def key_of(kv):
+    return base64.b64decode(kv["key"]).decode()
 
 
 class Follower:
@@ -35,6 +41,8 @@ class Follower:
         self.path, self.children = f"{folder}/{type(self).__name__}.out", []
         self.lines, self.offset, self.began, self.kept_since = [], 0, 0, 0
         self.view, self.revision, self.differences = {}, 0, set()
+        # The events since the revision of the latest list or comparison with the store's history.
+        self.events, self.compared, self.wrong_events = [], 0, []
 
     def start(self, cluster):
         self.cluster = cluster
@@ -60,10 +68,13 @@ class Follower:
             self.lines.append(words)
             if words[0] == "list":
                 self.view = {key: int(at) for key, at in (word.split("=") for word in words[2:])}
+                self.events, self.compared = [], int(words[1])
             elif words[0] == "put":
                 self.view[words[2]] = int(words[1])
             elif words[0] == "delete":
                 self.view.pop(words[2], None)
+            if words[0] in ("put", "delete"):
+                self.events.append(" ".join(words))
             if words[0] in ("list", "put", "delete"):
                 self.revision = int(words[1])
         expect([child.poll() for child in self.children], [None] * len(self.children),
@@ -79,23 +90,52 @@ class Follower:
         told = [" ".join(words[:2] if words[0] == "list" else words)[:200]
                 for words in self.lines[self.began:]
                 if words[0] not in ("put", "delete", "wrote", "renewed")]
+        told += self.wrong_events[:10]
         return "\n".join([*told[-25:], *(f"the view and the store differ in {key} at {revision}"
                                          for key, revision in sorted(self.differences)[:10])])
 
     def stored(self, revision=0):
         """Returns the store's keys, or None if the revision is compacted or future."""
-        text = self.cluster.paste(f"etcd-ctl get {self.prefix} --prefix --rev {revision} -w json "
-                                  "2>&1 || true")
-        if "required revision" in text:
+        def answer():
+            text = self.cluster.paste(f"etcd-ctl get {self.prefix} --prefix --rev {revision} "
+                                      "-w json 2>&1 && echo succeeded || true")
+            return text if text.endswith("succeeded\n") or "required revision" in text else None
+
+        text = until(answer, f"a read of {self.prefix}", pause_s=0.5)
+        if not text.endswith("succeeded\n"):
             return None
-        return {base64.b64decode(kv["key"]).decode(): kv
-                for kv in json.loads(text.splitlines()[-1]).get("kvs", [])}
+        return {key_of(kv): kv for kv in json.loads(text.splitlines()[-2]).get("kvs", [])}
+
+    def history(self):
+        """Returns the events that it should have seen, or None if they are compacted."""
+        last = f'"mod_revision":{self.revision}[,}}]'
+
+        def answer():
+            text = self.cluster.paste(
+                f"exec 3< <(exec timeout {DEADLINE_S / 4} etcd-ctl watch {self.prefix} --prefix "
+                f"--rev {self.compared + 1} -w json 2>&1)\nsed '/{last}/q' <&3; kill $! || true")
+            return text if re.search(f"{last}|has been compacted", text) else None
+
+        text = until(answer, f"the history of {self.prefix} up to {self.revision}", pause_s=0.5)
+        if "has been compacted" in text:
+            return None
+        return [f"{'delete' if event.get('type') else 'put'} {kv['mod_revision']} {key_of(kv)}"
+                for line in text.splitlines() if line.startswith('{"Header"')
+                for event in json.loads(line)["Events"]
+                if (kv := event["kv"])["mod_revision"] <= self.revision]
+
+    def compare_events(self):
+        history = self.events and self.history()
+        if history and history != self.events:
+            self.wrong_events += difflib.unified_diff(history, self.events, "the store's events",
+                                                      "those seen", n=0, lineterm="")
+        self.events, self.compared = [], self.revision
 
     def prepare(self):
         """No earlier event affects the next one."""
 
     def begin(self):
-        self.began = self.read()
+        self.began, self.wrong_events = self.read(), []
 
     def forget(self):
         """Accepts the loss of earlier writes."""
@@ -113,12 +153,13 @@ class Follower:
             kv.get("lease") for kv in self.stored().values()}
 
     def has_passed(self, revision):
-        """Once the view is beyond that revision, compares it with the store at its own."""
+        """Once the view is beyond that revision, compares it and its events with the store."""
         self.read()
         stored = self.revision > revision and self.stored(self.revision)
         if stored:
             self.differences = self.view.items() ^ {
                 (key, kv["mod_revision"]) for key, kv in stored.items()}
+            self.compare_events()
         return stored
 
     def kept_keys(self):
@@ -127,7 +168,9 @@ class Follower:
     def losses(self):
         """Returns the rules that are broken for good since begin()."""
         return broken({LOST_WRITE: self.kept_keys() - set(self.stored()),
-                       LOST_LEASE: self.said("lost", self.began), WRONG_VIEW: self.differences})
+                       LOST_LEASE: self.said("lost", self.began), WRONG_VIEW: self.differences,
+                       WRONG_EVENTS: self.wrong_events,
+                       REFUSED_WRITE: self.said("refused", self.began)})
 
     def works(self):
         """Returns whether it writes, renews its lease, and follows the store from now on."""

@@ -7,12 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 import namespace
 from database import Database
 from disks import needs_root
-from events import ONLY_CONVERGENCE, name_of
+from events import ONLY_CONVERGENCE, name_of, stopped_by
 from example import MEMBERS, Example
 from followers import Cjson, Etcd3, Grpcio, Jetcd, Kubernetes
 from harness import Skip, expect
 
 APPLICATIONS = {kind.name: kind for kind in (Database, Kubernetes, Jetcd, Grpcio, Etcd3, Cjson)}
+MAX_GATHERINGS = 3
 
 
 class Week:
@@ -27,30 +28,43 @@ class Week:
     def gather(self):
         """Returns the leader, once all applications use it. Otherwise chance would decide which of
         them meet its fault."""
-        self.cluster.await_health()
-        self.each(lambda app: app.prepare())
-        leader = self.cluster.leader()
-        with self.cluster.only_reachable(leader):
-            for name, rules in self.each(lambda app: app.converge()).items():
-                expect(rules, set(), f"{name} at the leader\n{self.applications[name].story()}")
-        return leader
+        for _ in range(MAX_GATHERINGS):
+            self.cluster.await_health()
+            self.each(lambda app: app.prepare())
+            leader = self.cluster.leader()
+            with self.cluster.only_reachable(leader):
+                for name, rules in self.each(lambda app: app.converge()).items():
+                    expect(rules, set(), f"{name} at the leader\n{self.applications[name].story()}")
+            self.each(lambda app: app.begin())
+            if self.cluster.leader() == leader:
+                return leader
+        raise AssertionError("the leader keeps changing although nothing has failed")
 
     def play(self, event):
         """Returns the rules that each application breaks in the event."""
         began, leader = time.monotonic(), self.gather()
-        self.each(lambda app: app.begin())
+        survivors = {member: self.cluster.process(member) for member in MEMBERS
+                     if member not in stopped_by(event, leader)
+                     and self.cluster.runs_current_server(member)}
         with contextlib.contextmanager(event)(self.cluster, leader):
             broken = self.each(lambda app: set() if event in ONLY_CONVERGENCE else app.judge())
+        self.expect_alive(survivors)
         self.cluster.await_health()
         for name, rules in self.each(lambda app: app.converge()).items():
             broken[name] |= rules
             if event not in ONLY_CONVERGENCE:
                 broken[name] |= self.applications[name].losses()
             self.report(event, name, broken[name])
+        self.expect_alive(survivors)
         if event in ONLY_CONVERGENCE:
             self.each(lambda app: app.forget())
         print(f"# {name_of(event)} took {time.monotonic() - began:.0f} s", flush=True)
         return broken
+
+    def expect_alive(self, processes):
+        for member, process in processes.items():
+            if self.cluster.process(member) != process:
+                raise AssertionError(f"{member} has crashed:\n{self.cluster.log(member)[-4000:]}")
 
     def report(self, event, name, rules):
         lines = [f"{name_of(event)}, {name}: {', '.join(sorted(rules)) or 'ok'}"]

@@ -51,10 +51,11 @@ end
 
 local steps = {}
 
--- Each write is conditional on the revision of another key, which changes in each round.
+-- Each write is conditional on the revision of another key. That key is new in each round, so that
+-- a put which has timed out cannot change it later.
 function steps.write()
     round = round + 1
-    local guard, key = encoded "/app/cjson/guard", "/app/cjson/" .. round
+    local guard, key = encoded("/app/cjson/guard" .. round), "/app/cjson/" .. round
     call("kv/put", {key = guard})
     local revision = tonumber(call("kv/range", {key = guard}).kvs[1].mod_revision)
     local done = call("kv/txn", {compare = {{key = guard, target = "MOD", mod_revision = revision}},
