@@ -301,8 +301,9 @@ static void an_answer_is_whole_or_an_error(void **state)
     }
 }
 
-/* Both calls open a watch of their own, which may be refused as a stream or as a watcher. */
-static void a_wait_ends_if_the_memory_limit_refuses_its_watch(void **state)
+/* Both calls open a watch of their own, which may be refused as a stream or as a watcher. A Lock
+ * call has its place in the queue by then, and keeps it. */
+static void the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock(void **state)
 {
     static const char HOLDER[] = "\x08\x01\x22\x05\x0a\x03l/1";
     static const struct request WAITS[] = {
@@ -317,7 +318,8 @@ static void a_wait_ends_if_the_memory_limit_refuses_its_watch(void **state)
             w.readings_to_limit = n;
             ask(&w, r);
             reached = w.readings_to_limit == 0;
-            assert_true(n > 1 || w.told.over);
+            const bool is_lock = r == WAITS;
+            if (is_lock || n == 1) assert_int_equal(w.told.over, !is_lock);
             assert_int_equal(w.told.over, w.sheds > 0);
             assert_int_equal(w.told.over, w.told.code != GRPC_OK);
             end(&w);
@@ -329,7 +331,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_is_whole_or_an_error),
-        cmocka_unit_test(a_wait_ends_if_the_memory_limit_refuses_its_watch),
+        cmocka_unit_test(the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock),
     };
     return cmocka_run_group_tests_name("rpc_memory", tests, NULL, NULL);
 }
