@@ -30,7 +30,7 @@ static int encode(const struct mirror *m, struct buf *out)
 int mirror_save(struct mirror *m)
 {
     struct buf text;
-    if (m->v->checkpoint_file.len == 0 || m->doubts_source) return 0;
+    if (m->v->checkpoint_file.len == 0 || m->trial != NULL) return 0;
     buf_init(&text, &os_heap, FILE_BYTES_MAX);
     int rc = encode(m, &text);
     if (rc == 0)

@@ -183,19 +183,6 @@ static int follow_for_ever(struct mirror *m)
     return rc;
 }
 
-/* An earlier run may have copied keys after its last checkpoint, and the source may have deleted
- * them since. Its events then remove them. A source that has lost its data has no such events. */
-static int check_emptied_source(struct mirror *m, int64_t current)
-{
-    int rc = mirror_check_keys(m, m->saved);
-    if (rc != E_INVAL || current == m->saved) return rc;
-    ctl_forget_error(m->ctl, m->em);
-    m->doubts_source = true;
-    rc = mirror_follow(m, current);
-    m->doubts_source = false;
-    return rc < 0 ? rc : mirror_check_keys(m, 0);
-}
-
 /* Finds the position to resume at, and the current revision of the source. */
 static int prepare(struct mirror *m, int64_t *current)
 {
@@ -207,7 +194,7 @@ static int prepare(struct mirror *m, int64_t *current)
     if (rc == 0 && *current < m->saved) {
         rc = mirror_check_loss(m, *current);
     } else if (rc == 0 && m->saved > 1 && !m->copying) { /* else it may still have keys to delete */
-        rc = check_emptied_source(m, *current);
+        rc = mirror_check_history(m, *current);
     }
     if (rc == 0) rc = check_checkpoint(m, *current);
     return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;

@@ -10,8 +10,11 @@
 #include "../follow/follower.h"
 #include "cli/kv.h"
 #include "mirror.h"
+#include "os/heap.h"
+#include "os/seed.h"
 
 enum {
+    TRIAL_BYTES_MAX = 64 << 20,  /* of the deleted keys that a trial remembers */
     POLL_NS = 100 * 1000 * 1000, /* the longest wait for a response */
     TICK_NS = 1000 * 1000 * 1000 /* between checkpoints under load, and progress requests */
 };
@@ -60,20 +63,30 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     return rc;
 }
 
-/* Returns 1 if the destination has a key that may be a copy, 0, or an error. A copy has no lease,
- * unlike the key of a lock under which the mirror runs. */
+/* A copy has no lease, unlike the key of a lock under which the mirror runs. */
+static bool is_lasting_copy(const struct mirror *m, const struct pb_kv *kv)
+{
+    return kv->lease == 0 &&
+           (m->trial == NULL || map_bytes_get(&m->trial->deleted, kv->key) == NULL);
+}
+
+/* Returns 1 if the destination has a key that may be a copy, and that the trial has not deleted,
+ * 0, or an error. */
 static int has_copies(struct mirror *m)
 {
     struct key_pager dest = mirror_keys(m, true, 0);
     struct pb_kv kv = {.lease = 1};
     int rc = key_pager_open(&dest, m->em);
-    while (rc == 0 && kv.lease != 0)
+    while (rc == 0 && !is_lasting_copy(m, &kv))
         rc = key_pager_next(&dest, &kv, m->em);
     key_pager_close(&dest);
     return rc < 0 && rc != E_NOTFOUND ? rc : rc == 0;
 }
 
-int mirror_check_keys(struct mirror *m, int64_t copied)
+/* Any write makes a source that has lost its data look like a restored one, and enough writes like
+ * the old one. So with --delete-extra, this fails with E_INVAL if only the destination has keys,
+ * unless the source had some at revision `copied` (0: none), or has compacted that. */
+static int check_keys(struct mirror *m, int64_t copied)
 {
     if (!m->v->delete_extra) return 0;
     struct key_pager source = mirror_keys(m, false, 0);
@@ -94,9 +107,28 @@ int mirror_check_keys(struct mirror *m, int64_t copied)
                        "destination with `del`");
 }
 
+/* An earlier run may have copied keys after its last checkpoint, and the source may have deleted
+ * them since. It then has an event for each. A source that has lost its data has no such events. */
+int mirror_check_history(struct mirror *m, int64_t current)
+{
+    int rc = check_keys(m, m->saved);
+    if (rc != E_INVAL || current == m->saved) return rc;
+    ctl_forget_error(m->ctl, m->em);
+    struct mirror_trial trial;
+    map_bytes_init(&trial.deleted, &os_heap, os_seed());
+    arena_init(&trial.keys, &os_heap, TRIAL_BYTES_MAX);
+    m->trial = &trial;
+    rc = mirror_follow(m, current);
+    if (rc == 0) rc = check_keys(m, 0);
+    m->trial = NULL;
+    map_bytes_deinit(&trial.deleted);
+    arena_deinit(&trial.keys);
+    return rc;
+}
+
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
-    if (current > 1 || m->revision <= 1) return mirror_check_keys(m, 0);
+    if (current > 1 || m->revision <= 1) return check_keys(m, 0);
     return CLI_INVALID(
         m->em,
         "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "

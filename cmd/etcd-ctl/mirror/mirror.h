@@ -7,12 +7,19 @@
 
 #include "../change/writer.h"
 #include "../keys/pager.h"
+#include "base/map.h"
 
 struct mirror_values {
     struct bytes prefix, dest_prefix, checkpoint_file;
     struct bytes cert, key, cacert, user, password;
     int64_t revision, max_txn_ops;
     bool no_dest_prefix, insecure_transport, once, delete_extra;
+};
+
+/* The keys of the destination that the source's events would delete. */
+struct mirror_trial {
+    struct map_bytes deleted;
+    struct arena keys;
 };
 
 struct mirror {
@@ -29,7 +36,8 @@ struct mirror {
     int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
     bool dest_went_back;   /* since then, so it has lost writes */
     int64_t saved;         /* the revision in the checkpoint file */
-    bool doubts_source;    /* it may have lost its data, so the checkpoint must stay */
+
+    struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
     struct writer revisions; /* that come after the copy */
     struct buf key;          /* the last one, with the destination's prefix */
@@ -45,7 +53,7 @@ void mirror_deinit(struct mirror *m);
 /* Returns a pager of the destination's keys, or else of the source's at `revision`. */
 struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision);
 
-/* Adds the change of an event to `revisions`. */
+/* Adds the change of an event to `revisions`, or else to `trial`. */
 int mirror_add(struct mirror *m, const Mvccpb__Event *event);
 /* Prints the number of keys written, if that is due. */
 void mirror_report(struct mirror *m);
@@ -59,10 +67,10 @@ int mirror_verify(struct mirror *m);
 
 /* --- follow.c --- */
 
-/* Any write makes a source that has lost its data look like a restored one, and enough writes like
- * the old one. So with --delete-extra, this fails with E_INVAL if only the destination has keys,
- * unless the source had some at revision `copied` (0: none), or has compacted that. */
-int mirror_check_keys(struct mirror *m, int64_t copied);
+/* Checks a source at revision `current`, which has reached the checkpoint. With --delete-extra,
+ * fails with E_INVAL if it seems to have lost its data. Writes nothing, but may move
+ * `m->revision`. */
+int mirror_check_history(struct mirror *m, int64_t current);
 /* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
  * if it seems to have lost its data, since copying it would empty the only remaining copy. */
 int mirror_check_loss(struct mirror *m, int64_t current);

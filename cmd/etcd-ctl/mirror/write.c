@@ -80,13 +80,23 @@ static int rename_key(struct mirror *m, struct bytes *key)
     return rc;
 }
 
+/* A key that does not fit counts as kept, which can only cause a refusal. */
+static int note_deletion(struct mirror_trial *t, struct bytes key)
+{
+    if (map_bytes_get(&t->deleted, key) != NULL) return 0;
+    const struct bytes copy = arena_copy(&t->keys, key);
+    return copy.data == NULL ? 0 : map_bytes_put(&t->deleted, copy, t);
+}
+
 int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 {
     const struct pb_kv kv = key_pair(event->kv);
     struct op op = {
         .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
     const int rc = rename_key(m, &op.key);
-    return rc < 0 ? rc : writer_add(&m->revisions, &op);
+    if (rc < 0) return rc;
+    if (m->trial != NULL) return op.deletes ? note_deletion(m->trial, op.key) : 0;
+    return writer_add(&m->revisions, &op);
 }
 
 /* --- the copy --------------------------------------------------------------------------------- */

@@ -215,9 +215,12 @@ def lost_source_is_written(folder, column):
 
 
 def lost_source_catches_up(folder, column):
-    """As above, but such writes have passed the revision of the checkpoint."""
+    """As above, but such writes have passed the revision of the checkpoint. A client has then
+    written and deleted a key of which the destination has the only copy."""
     job, source = with_a_lost_source(folder, column)
     source.ctl("import", "--batch=1", input=lines_of({**WANTED, **STORED}, "other/"))
+    source.ctl("put", "s/same", "another")
+    source.ctl("del", "s/same")
     return ends_at(WANTED, job, endpoint=source.endpoint)
 
 
