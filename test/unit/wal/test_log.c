@@ -93,7 +93,7 @@ static void act(struct member *m, struct prng *g)
     const raft_index open = m->commit + 1 + prng_below(g, m->last - m->commit + 1);
     const uint64_t catching_up = m->last < m->owed ? 9 : 2;
     switch (m->commit < m->owed ? catching_up : prng_below(g, 10)) {
-    case 0: m->term++; /* FALLTHROUGH */
+    case 0: m->term++; __attribute__((fallthrough));
     case 1: append(m, open); break;
     case 2: commit(m, open - 1); break;
     case 3: record_snapshot(m, (struct wal_snapshot){m->commit, m->terms[m->commit]}); break;
