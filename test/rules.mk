@@ -16,6 +16,7 @@
 #   SEARCH_PARTS += PART         such a part that `make check-release` leaves to `make search`
 #   FIRST_PARTS += PART          in a long run, it starts before the others
 #   ALONE += PART                in a long run, no other case runs beside one of its own
+#   FILLERS += PART              but this one does, beside a part that is both first and alone
 #   SHIM_C += FILE.c             built as FILE.so, for LD_PRELOAD
 #   OWN_TARGET += NAME           suite.mk has the rule for `make NAME`
 #
@@ -370,5 +371,6 @@ check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,
 	@$(RUN) --long --record $(LEDGER) --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
 	    --build-began $(shell date +%s%N) \
 	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \
-	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --search-only '$(SEARCH_PARTS)' \
+	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --filler '$(FILLERS)' \
+	    --search-only '$(SEARCH_PARTS)' \
 	    $(if $(CASE),,--kinds 'plain golden') $(foreach p,$(CHOSEN),$(or $($(p)_JOBS),$(call job,$(p))))

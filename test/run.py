@@ -458,7 +458,7 @@ class LongRun:
         print(f"seed {seed}: {sum(len(task.cases) for task in tasks)} cases to run", flush=True)
         empty_logs({task.job.part for task in tasks} - self.logged, self.options)
         self.logged.update(task.job.part for task in tasks)
-        workers.run_queue(self.run_task, plan.ordered(tasks, self.options, deadline < math.inf),
+        workers.run_queue(self.run_task, plan.ordered(tasks, deadline < math.inf),
                           self.options.jobs, self.options.case_jobs, lambda: self.goes_on(deadline))
         return bool(tasks)
 
@@ -578,6 +578,7 @@ def parse_options():
                        help="draw fresh seeds, and start cases with them, for this long")
     for name, meaning in (("first", "these run before the others"),
                           ("alone", "no other case runs beside one of these"),
+                          ("filler", "but these do, if that one is also among the first"),
                           ("search-only", "these run only with fresh seeds")):
         queue.add_argument(f"--{name}", type=str.split, default=[], metavar="SUITES", help=meaning)
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")

@@ -45,6 +45,23 @@ class Task:
         return any(case.alone for case in self.cases)
 
     @property
+    def is_first(self):
+        return self.job.part in self.job.options.first
+
+    @property
+    def is_filler(self):
+        return self.job.part in self.job.options.filler
+
+    @property
+    def bears_filler(self):
+        return self.is_first and self.job.part in self.job.options.alone
+
+    def excludes(self, other):
+        """Whether the two must not run at the same time."""
+        return any(one.alone and not (one.bears_filler and two.is_filler)
+                   for one, two in ((self, other), (other, self)))
+
+    @property
     def seconds(self):
         return sum(case.seconds for case in self.cases)
 
@@ -112,15 +129,16 @@ class Job:
         return found
 
 
-def ordered(tasks, options, is_cut_short):
+def ordered(tasks, is_cut_short):
     """Earlier failures come first, and then the parts of --first. The longest task of each group
     starts first, so that all end together. Tasks that run alone begin or end the queue, since in
-    its middle they would wait for the longest other one. A search that is cut short takes a random
-    sample."""
+    its middle they would wait for the longest other one. A filler starts just before the tasks that
+    bear it. A search that is cut short takes a random sample."""
     def place(task):
         if is_cut_short:
             return not task.has_failed, random.random()
-        is_first = task.job.part in options.first
-        return not task.has_failed, not is_first, task.alone != is_first, -task.seconds
+        early = (task.is_first and task.alone and not task.bears_filler, task.is_filler,
+                 task.bears_filler, task.is_first, not task.alone, True)
+        return not task.has_failed, early.index(True), -task.seconds
 
     return sorted(tasks, key=place)

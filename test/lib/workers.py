@@ -34,14 +34,14 @@ class Capacity:
 
 
 def run_queue(run, tasks, jobs_min, jobs_max, goes_on):
-    """Calls `run` with each task in turn, in threads, as long as `goes_on()` is true. A task that
-    is `alone` has no other beside it. Returns when the last has ended."""
+    """Calls `run` with each task in turn, in threads, as long as `goes_on()` is true. A task waits
+    for those that it `excludes`. Returns when the last has ended."""
     waiting, busy, capacity = collections.deque(tasks), {}, Capacity()
     with concurrent.futures.ThreadPoolExecutor(max(jobs_min, jobs_max)) as pool:
         while (wanted := goes_on() and waiting) or busy:
             jobs = jobs_max if capacity.is_left() else 0
             if wanted and (not busy or len(busy) < max(jobs, jobs_min)
-                           and not any(task.alone for task in (waiting[0], *busy.values()))):
+                           and not any(map(waiting[0].excludes, busy.values()))):
                 task = waiting.popleft()
                 busy[pool.submit(run, task)] = task
                 continue

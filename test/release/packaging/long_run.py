@@ -235,7 +235,8 @@ def the_first_parts_and_the_longest_cases_start_first(folder):
     results = [json.loads(line) for line in read(f"{folder}/build/record").split("\n")[1:]]
     seconds = {"": 40, "p": 30, "q": 1, "r": 50}
     for options, order in (([], "rbpq"), (["--first=b"], "brpq"), (["--alone=b"], "rpqb"),
-                           (["--first=a b", "--alone=b"], "brpq")):
+                           (["--first=a b", "--alone=b"], "brpq"),
+                           (["--first=b", "--alone=b", "--filler=a"], "rpqb")):
         write(f"{folder}/build/record", "\n".join(
             json.dumps({**result, "seconds": seconds[result["case"]]}) for result in results))
         expect("".join(run(folder, *options, AGAIN="1")[0]), order, options)
@@ -305,6 +306,17 @@ def add(tap):
     tap.case("meets b", lambda _: open("pipe", "w").close())
 """)
     expect(run(folder, "--jobs=3", "--timeout=60")[1], ["passed", "passed"])
+
+
+def a_filler_runs_beside_a_first_part_that_is_alone(folder):
+    os.mkfifo(f"{folder}/pipe")
+    suite(folder, "a", f"cat pipe; {PASSES}")
+    suite(folder, "b", f": >pipe; {PASSES}")
+    options = ("--jobs=2", "--timeout=60", "--alone=b", "--filler=a")
+    expect(run(folder, *options, "--first=b")[1], ["passed", "passed"])
+    suite(folder, "a", f"{PASSES}; touch build/a")
+    suite(folder, "b", f"test -e build/a && {{ {PASSES}; }}")
+    expect(run(folder, *options)[1], ["passed", "passed"])
 
 
 # Each case finds no address but its own, although they share processes.
@@ -484,7 +496,7 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         only_the_suites_of_a_release_depend_on_the_commit_and_its_files,
         a_pass_after_a_failure_with_the_same_inputs_is_named,
         a_search_and_its_replay_have_the_large_size, the_release_replays_a_failure_of_the_search,
-        each_program_of_a_suite_is_resumed_alone,
+        each_program_of_a_suite_is_resumed_alone, a_filler_runs_beside_a_first_part_that_is_alone,
         a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 
