@@ -12,10 +12,10 @@ import types
 import urllib.request
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
-from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
+from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
-from raw import varint
+from raw import message, varint
 from relay import Relay
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
@@ -338,6 +338,18 @@ def revisions_differ_at_one_index(folder):
                     saying="has revision 7 at applied index")
 
 
+def a_member_that_does_not_list_its_leader_only_lags(folder):
+    """A relay takes the leader out of the follower's list, as before its addition is applied."""
+    cluster = Cluster(folder, size=2).start()
+    leader = cluster.leader()
+    listed, former = (message((1, member_id)) for member_id in (leader.id, leader.id ^ 1))
+    lagging = Relay(*cluster.others(leader), on_response=lambda data: data.replace(listed, former))
+    command = ["etcd-ctl", f"--endpoints={lagging.endpoint}", *PATIENCE, "member", "list",
+               "--consistency=s"]
+    expect_in(f"{leader.id ^ 1:x}", subprocess.check_output(command, text=True))
+    expect_problems(f"{leader.endpoint},{lagging.endpoint}", [])
+
+
 def one_member_is_restored_differently(folder, variable):
     """It lacks the others' bump, so its revision is one that they have compacted."""
     backup, bump = backups(folder, 1)[0], ("--bump-revision=1000", "--mark-compacted")
@@ -560,6 +572,8 @@ def add(tap):
     tap.long_case("doctor: a member has missed a restore", a_member_has_missed_a_restore)
     tap.case("doctor: two members differ without a majority", two_members_differ_without_a_majority)
     tap.case("doctor: revisions differ at one index", revisions_differ_at_one_index)
+    tap.case("doctor: a member that does not list its leader only lags",
+             a_member_that_does_not_list_its_leader_only_lags)
     for variable, name in ((None, "doctor"), ("ETCD_PEER", "doctor, upstream")):
         tap.long_case(f"{name}: a slow link", a_slow_link, variable)
         tap.long_case(f"{name}: a login without a quorum", a_login_without_a_quorum, variable)
