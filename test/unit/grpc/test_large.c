@@ -303,6 +303,25 @@ static void test_a_stream_does_not_wait_for_a_compression_that_stands_still(void
     rig_free(r);
 }
 
+static void test_a_stream_that_waits_for_a_deflater_is_not_stalled(void **state)
+{
+    static uint8_t msg[LARGE];
+    struct rig *r = begin(NULL, 0, 0, NULL);
+    const size_t budget = r->opts.gzip_bytes_max;
+    (void)make(&(struct maker){0}, msg, sizeof msg);
+    assert_true(grpc__pool_reserve(r->pool, budget, budget));
+    assert_int_equal(grpc_call_send(gzip_stream(r), bytes_of(msg, sizeof msg)), 0);
+    for (uint64_t now = 1; now <= 8; now++) {
+        (void)rig_conn_to_wire(r);
+        assert_int_equal(grpc_conn_reset_stalled(r->conn, now, 1), 0);
+    }
+    assert_int_equal(r->body_len, 0);
+    grpc__pool_unreserve(r->pool, budget);
+    drain(r);
+    expect_body(r, true);
+    rig_free(r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -317,6 +336,7 @@ int main(void)
         RIG_TEST(test_a_large_message_of_a_stream_is_compressed_in_steps),
         RIG_TEST(test_messages_of_many_streams_take_turns_to_be_compressed),
         RIG_TEST(test_a_stream_does_not_wait_for_a_compression_that_stands_still),
+        RIG_TEST(test_a_stream_that_waits_for_a_deflater_is_not_stalled),
     };
     return cmocka_run_group_tests_name("grpc large", tests, NULL, NULL);
 }
