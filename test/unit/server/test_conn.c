@@ -19,6 +19,7 @@
 #include "os/sock.h"
 #include "pb/wire.h"
 #include "server/conn.h"
+#include "server/server_int.h"
 #include "test_heap.h"
 
 enum {
@@ -401,7 +402,13 @@ static void last_words_that_nobody_takes_are_given_up(void **state)
 
 /* --- calls ---------------------------------------------------------------------------------------------------- */
 
-enum { FRAME_DATA = 0, FRAME_HEADERS = 1, FRAME_SETTINGS = 4, FRAME_WINDOW_UPDATE = 8 };
+enum {
+    FRAME_DATA = 0,
+    FRAME_HEADERS = 1,
+    FRAME_SETTINGS = 4,
+    FRAME_RST_STREAM = 3,
+    FRAME_WINDOW_UPDATE = 8
+};
 enum { END_STREAM = 1, END_HEADERS = 4, FRAME_HEAD_BYTES = 9, FRAME_BYTES_MAX = 512 };
 
 static void say_frame(struct world *w, int fd, const uint8_t head[3], const void *body, size_t len)
@@ -566,6 +573,46 @@ static void draining_lets_calls_end_and_takes_no_more(void **state)
     end(&w);
 }
 
+/* Polls once, `ms` after the stop began. A timer without a delay fires in the next round. */
+static void poll_stop(struct world *w, struct server *s, uint64_t ms)
+{
+    w->now_ns = s->control.stop_start_ns + ms * 1000000;
+    loop_timer_start(s->control.stop_timer, 0, 0);
+    run(w);
+}
+
+/* The clients never answer the draining ping, and the clock stays within its 5 s. */
+static void a_stop_closes_a_connection_that_becomes_idle_late(void **state)
+{
+    static const struct config CONFIG;
+    static struct server s = {.config = &CONFIG, .phase = SERVER_DRAINING, .net.io_count = 1};
+    struct world w;
+    begin(&w);
+    s.alloc = &w.heap.alloc;
+    s.clock = w.clock;
+    s.net.io[0] = (struct io_thread){.s = &s, .loop = w.loop, .conns = w.set};
+    s.control.loop = w.loop;
+    s.control.stop_start_ns = w.now_ns;
+    assert_int_equal(server__stop_init(&s), 0);
+    const int idle = add(&w, ALL), busy = add(&w, ALL);
+    say(&w, idle, PREFACE, PREFACE_BYTES);
+    say(&w, busy, PREFACE, PREFACE_BYTES);
+    say_call(&w, busy, "/etcdserverpb.KV/Put");
+    conn_set_drain(w.set);
+    poll_stop(&w, &s, 500);
+    assert_int_equal(conn_set_open(w.set), 2);
+    poll_stop(&w, &s, 2000);
+    expect_over(idle);
+    say_frame(&w, busy, (const uint8_t[]){FRAME_RST_STREAM, 0, 1}, "\0\0\0\x08", 4); /* CANCEL */
+    assert_int_equal(conn_set_open(w.set), 1);
+    poll_stop(&w, &s, 3000);
+    assert_int_equal(conn_set_open(w.set), 0);
+    close(idle);
+    close(busy);
+    loop_timer_close(s.control.stop_timer);
+    end(&w);
+}
+
 static void a_stalled_reader_is_closed_when_memory_is_short(void **state)
 {
     struct world w;
@@ -664,6 +711,7 @@ int main(void)
         cmocka_unit_test(a_large_range_waits_for_its_reader),
         cmocka_unit_test(only_a_backlog_gets_longer_turns),
         cmocka_unit_test(draining_lets_calls_end_and_takes_no_more),
+        cmocka_unit_test(a_stop_closes_a_connection_that_becomes_idle_late),
         cmocka_unit_test(a_stalled_reader_is_closed_when_memory_is_short),
         cmocka_unit_test(unfinished_requests_are_refused_when_memory_is_short),
         cmocka_unit_test(every_allocation_may_fail),
