@@ -1,11 +1,15 @@
 /* Locks of ours and of upstream's. */
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/file.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -23,6 +27,18 @@ struct place {
 };
 
 static struct place place;
+
+static bool is_nfs;
+
+/* Takes the place of the C library's. On NFS, an exclusive lock needs a writable descriptor. */
+int flock(int fd, int operation)
+{
+    if (is_nfs && (operation & LOCK_EX) != 0 && (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY) {
+        errno = EBADF;
+        return -1;
+    }
+    return (int)syscall(SYS_flock, fd, operation);
+}
 
 static int set_up(void **state)
 {
@@ -104,6 +120,44 @@ static void a_taken_lock_keeps_both_out(void **state)
     assert_int_equal(l.fd, -1);
 }
 
+/* Takes the lock while the file may only be read, even by root. */
+static int take_read_only(bool on_nfs, struct filelock *out)
+{
+    struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct before[_LINUX_CAPABILITY_U32S_3] = {0};
+    assert_int_equal(syscall(SYS_capget, &self, before), 0);
+    struct __user_cap_data_struct reduced[] = {before[0], before[1]};
+    reduced[0].effective &= ~(1U << CAP_DAC_OVERRIDE);
+    assert_int_equal(fchmod(place.fd, 0400), 0);
+    assert_int_equal(syscall(SYS_capset, &self, reduced), 0);
+    is_nfs = on_nfs;
+    const int rc = filelock_take_readable(place.path, out);
+    is_nfs = false;
+    assert_int_equal(syscall(SYS_capset, &self, before), 0);
+    assert_int_equal(fchmod(place.fd, 0600), 0);
+    return rc;
+}
+
+static void a_read_only_file_gets_a_shared_lock_only_on_nfs(void **state)
+{
+    const struct disk *d = os_disk();
+    for (int on_nfs = 0; on_nfs < 2; on_nfs++) {
+        struct filelock l = FILELOCK_NONE;
+        struct disk_file *f = NULL;
+        assert_int_equal(flock(place.fd, LOCK_EX | LOCK_NB), 0);
+        assert_int_equal(take_read_only(on_nfs, &l), E_LOCKED);
+        assert_int_equal(flock(place.fd, LOCK_UN), 0);
+        assert_int_equal(take_read_only(on_nfs, &l), 0);
+        assert_int_equal(filelock_test(place.path), on_nfs ? 0 : E_LOCKED);
+        /* Either lock keeps out upstream's server and ours. */
+        assert_int_equal(flock(place.fd, LOCK_EX | LOCK_NB), -1);
+        assert_int_equal(d->open(d->arg, place.path, DISK_WRITE, 0, &f), 0);
+        assert_int_equal(d->lock(d->arg, f, false), E_LOCKED);
+        d->close(d->arg, f);
+        filelock_drop(&l);
+    }
+}
+
 static char first_byte_after_a_drop(const char *path, bool replaced)
 {
     struct filelock l = FILELOCK_NONE;
@@ -134,6 +188,7 @@ int main(void)
         cmocka_unit_test(our_lock_is_seen),
         cmocka_unit_test(upstreams_lock_is_seen),
         cmocka_unit_test(a_taken_lock_keeps_both_out),
+        cmocka_unit_test(a_read_only_file_gets_a_shared_lock_only_on_nfs),
         cmocka_unit_test(only_a_file_that_lost_its_name_under_the_lock_is_spoiled), /* last */
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
