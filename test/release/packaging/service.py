@@ -42,6 +42,7 @@ def restore(folder, prepare):
     recipe = "".join(re.findall(r"```sh\n(.*?)```", section, re.S)[:3])
     run(machine, f"touch /etc/default/etcd\n{recipe}")
     expect(run(machine, "etcdctl get key"), "key\nsaved\n")
+    run(machine, "for _ in {1..6}; do systemctl restart etcd; done")  # above the default limit
 
     expect(machine.run("systemctl is-enabled etcd-backup.timer etcd-archive.service", code=None),
            "disabled\ndisabled\n")
@@ -62,7 +63,7 @@ def restore(folder, prepare):
 def expect_no_data_that_a_stop_deletes(machine, dynamic_user):
     for place, refused in (("/dev/shm", dynamic_user), ("/tmp", True), ("/var/tmp", True)):
         machine.run(f"echo ETCD_DATA_DIR={place}/etcd >/etc/default/etcd\n"
-                    "systemctl reset-failed; systemctl restart etcd", code=int(refused))
+                    "systemctl restart etcd", code=int(refused))
         if not refused:
             run(machine, f"ls {place}/etcd/member/wal; touch {place}/etcd/kept\n"
                          f"systemctl restart etcd; ls {place}/etcd/kept")
