@@ -6,10 +6,12 @@ import re
 import shutil
 import sys
 import time
+from argparse import Namespace
 
 from builds import call, make, read, write
 from harness import ROOT, Skip, expect, expect_in
 from ledger import Ledger, Name
+from plan import Task
 from ports import free_port
 
 PASSES = "echo 1..1; echo ok 1"
@@ -312,11 +314,21 @@ def a_filler_runs_beside_a_first_part_that_is_alone(folder):
     os.mkfifo(f"{folder}/pipe")
     suite(folder, "a", f"cat pipe; {PASSES}")
     suite(folder, "b", f": >pipe; {PASSES}")
-    options = ("--jobs=2", "--timeout=60", "--alone=b", "--filler=a")
-    expect(run(folder, *options, "--first=b")[1], ["passed", "passed"])
-    suite(folder, "a", f"{PASSES}; touch build/a")
-    suite(folder, "b", f"test -e build/a && {{ {PASSES}; }}")
+    options = ("--jobs=2", "--timeout=60", "--alone=b", "--filler=a", "--first=b")
     expect(run(folder, *options)[1], ["passed", "passed"])
+
+
+def a_filler_runs_beside_no_other_case_that_is_alone(_):
+    options = Namespace(first=["both", "first"], alone=["both", "alone"], filler=["filler"])
+
+    def task(part, alone):
+        return Task(Namespace(part=part, options=options), [Namespace(alone=alone)])
+
+    filler = task("filler", False)
+    for part, excludes in (("both", False), ("first", True), ("alone", True), ("other", True)):
+        other = task(part, True)
+        expect((filler.excludes(other), other.excludes(filler)), (excludes, excludes), part)
+    expect(task("other", False).excludes(task("both", True)), True)
 
 
 # Each case finds no address but its own, although they share processes.
@@ -497,6 +509,7 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         a_pass_after_a_failure_with_the_same_inputs_is_named,
         a_search_and_its_replay_have_the_large_size, the_release_replays_a_failure_of_the_search,
         each_program_of_a_suite_is_resumed_alone, a_filler_runs_beside_a_first_part_that_is_alone,
+        a_filler_runs_beside_no_other_case_that_is_alone,
         a_search_finds_modules_that_are_imported_by_a_computed_name)
 
 

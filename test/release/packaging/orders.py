@@ -109,7 +109,7 @@ def go_back(folder, suite):
     # The user insists, finds that Debian's server does not start, and purges it.
     expect_in("cannot open", machine.run(f"{APT} remove etcd-c-server; {APT} install etcd-server"))
     machine.run(f"! systemctl is-active etcd || exit 1; {APT} purge etcd-server\n"
-                f"{APT} install {SERVER}; systemctl reset-failed; systemctl start etcd")
+                f"{APT} install {SERVER}; systemctl start etcd")
     expect(machine.run("etcdctl get kept"), "kept\nyes\n")
 
     block = re.search(r"```sh\n(etcdctl snapshot save back.*?)```",
