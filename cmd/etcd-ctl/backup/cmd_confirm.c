@@ -44,7 +44,7 @@ enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, SPLIT, VERDICTS };
 /* A login stalls at a member that runs without a majority. */
 static enum verdict judge_without_status(const struct probe *p)
 {
-    if (p->split_off) return SPLIT;
+    if (p->split_off != NULL) return SPLIT;
     if (p->rc == E_AUTH_FAILED || p->rc == E_USER_EMPTY || p->rc == E_PERMISSION_DENIED)
         return REFUSES;
     return p->rc == 0 || p->login_stalls ? OTHER : SILENT;

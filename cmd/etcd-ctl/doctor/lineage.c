@@ -11,12 +11,12 @@
     "that differs from the majority, or restore all members from one backup"
 
 /* A member of an earlier release does not count its keys. */
-static struct errmsg holding_of(const struct probe *p)
+static struct errmsg holding_of(const Etcdserverpb__StatusResponse *status)
 {
-    const struct health_holding h = {.revision = p->status->header->revision,
-                                     .keys = p->status->keycount};
+    const struct health_holding h = {.revision = status->header->revision,
+                                     .keys = status->keycount};
     struct errmsg text = health_holding_text(h);
-    if (h.keys == 0 && h.revision > 1 && p->status->historycase == HEALTH_NO_CAUSE)
+    if (h.keys == 0 && h.revision > 1 && status->historycase == HEALTH_NO_CAUSE)
         errmsg_set(&text, "revision %" PRId64, h.revision);
     return text;
 }
@@ -29,13 +29,15 @@ static uint32_t cause_of(const struct probe *p)
     return p->status->otherhistories > 0 ? HEALTH_TWO_LINEAGES : HEALTH_NO_CAUSE;
 }
 
-static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p)
+static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p,
+                        uint32_t cause)
 {
-    const struct health_cause_text *text = health_cause_text(cause_of(p));
-    const struct errmsg own = holding_of(p);
-    const struct errmsg other = health_holding_text((struct health_holding){
-        .revision = p->status->otherrevision, .keys = p->status->otherkeycount});
-    if (p->status->otherhistories == 0) {
+    const Etcdserverpb__StatusResponse *status = p->status != NULL ? p->status : p->split_off;
+    const struct health_cause_text *text = health_cause_text(cause);
+    const struct errmsg own = holding_of(status);
+    const struct errmsg other = health_holding_text(
+        (struct health_holding){.revision = status->otherrevision, .keys = status->otherkeycount});
+    if (status->otherhistories == 0) {
         exam_find(x, severity, p, text->advice, "has %s: %s", own.text, text->cause);
         return;
     }
@@ -57,8 +59,8 @@ static void compare_ids(struct exam *x, const struct probe *p)
         if (q->status->historyid != 0 && q->status->historyid != id) other = q;
     }
     if (other == NULL || 2 * equal > known) return;
-    const struct errmsg own = holding_of(p);
-    const struct errmsg others = holding_of(other);
+    const struct errmsg own = holding_of(p->status);
+    const struct errmsg others = holding_of(other->status);
     exam_find(x, DOCTOR_BROKEN, p, health_cause_text(HEALTH_TWO_LINEAGES)->advice,
               "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
               own.text, other->name, other->status->historyid, others.text);
@@ -72,9 +74,19 @@ static void judge(struct exam *x, const struct probe *p)
         exam_find(x, DOCTOR_BROKEN, p, health_cause_text(cause)->advice,
                   "has other data than a majority of the voters");
     } else if ((aside && cause != HEALTH_NO_CAUSE) || cause == HEALTH_CLAIMED) {
-        report_case(x, DOCTOR_BROKEN, p);
+        report_case(x, DOCTOR_BROKEN, p, cause);
     } else {
         compare_ids(x, p);
+    }
+}
+
+/* No other check examines a member that serves as a separate cluster, but it may know why. */
+static void judge_split_off(struct exam *x)
+{
+    for (size_t i = 0; i < x->s->count; i++) {
+        const struct probe *p = x->s->probes[i];
+        if (p->split_off != NULL && p->split_off->historycase == HEALTH_CLAIMED)
+            report_case(x, DOCTOR_BROKEN, p, HEALTH_CLAIMED);
     }
 }
 
@@ -83,6 +95,7 @@ static void compare_lineages(struct exam *x)
     const struct probe *p = NULL;
     uint64_t id = 0;
     bool judged = false; /* a member has stepped aside, which explains what the others see */
+    judge_split_off(x);
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
         judge(x, p);
         judged |= probe_has_reason(p, HEALTH_DIVERGED);
@@ -94,7 +107,7 @@ static void compare_lineages(struct exam *x)
             exam_find(x, DOCTOR_BROKEN, p, SAVE_FIRST,
                       "has found that another member's data differs from its own");
         } else if (cause_of(p) != HEALTH_NO_CAUSE) {
-            report_case(x, DOCTOR_WARNING, p);
+            report_case(x, DOCTOR_WARNING, p, cause_of(p));
         }
     }
     if (!exam_found_nothing(x)) return;

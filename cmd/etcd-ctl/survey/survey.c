@@ -126,11 +126,11 @@ static void query(void *arg, struct probe *p, size_t index)
 static void forget_responses(struct probe *p)
 {
     arena_reset(&p->arena);
-    p->status = NULL;
+    p->status = p->split_off = NULL;
     p->members = NULL;
     p->why.text[0] = '\0';
     p->rc = p->read_rc = 0;
-    p->serves = p->foreign = p->split_off = p->login_stalls = false;
+    p->serves = p->foreign = p->login_stalls = false;
 }
 
 static void probe_free(struct probe *p)
@@ -323,7 +323,8 @@ static void mark_split_off(struct survey *s)
         errmsg_set(&p->why,
                    "it has the cluster's ID, but other members and another leader, as after "
                    "--force-new-cluster");
-        p->foreign = p->split_off = true;
+        p->foreign = true;
+        p->split_off = p->status;
         p->status = NULL;
         if (listed(source->members, p->id) != NULL || !probe_is_given(p)) continue;
         p->id = 0; /* or it would be dropped as a former member */

@@ -21,11 +21,11 @@ struct probe {
     char endpoint[SURVEY_ENDPOINT_BYTES]; /* "": the member has never started */
     bool learner;
     bool foreign;          /* the endpoint belongs to another cluster */
-    bool split_off;        /* that cluster has the same ID */
     struct client *client; /* NULL until it has been dialled and has logged in */
     struct arena arena;    /* of the responses since the last survey_refresh() */
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
     const Etcdserverpb__MemberListResponse *members; /* or NULL */
+    const Etcdserverpb__StatusResponse *split_off;   /* its status, if `foreign` with our ID */
     struct errmsg why;
     int rc;            /* of the login or the status request */
     bool login_stalls; /* it has accepted the connection, but the login has timed out */
