@@ -186,9 +186,10 @@ $(foreach s,$(SUITES),$(eval $(call suite_rule,$(s))))
 
 # ---- lint ---------------------------------------------------------------------------------------
 RUFF := build/tools/bin/ruff
-# PyPI's clang-tidy lacks the compiler's own headers.
+# PyPI's clang-tidy lacks the compiler's own headers, and only gcc comes with the sanitizers'.
 TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
-    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include)))
+    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include))) \
+    -idirafter$(shell $(CC) -print-file-name=include)
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py

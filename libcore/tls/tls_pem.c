@@ -15,7 +15,7 @@ static int read_content(struct tls_file *f, struct errmsg *em)
 {
     FILE *in = fopen(f->path, "re");
     int rc = in == NULL ? err_from_errno(errno) : 0;
-    if (rc < 0) {
+    if (in == NULL) {
         errmsg_set(em, "open %s: %s", f->path, err_text(rc));
         return rc;
     }
