@@ -153,10 +153,13 @@ def kubernetes_cycle_leaves_less_than_half_free(folder):
 
 
 def an_emptied_member_leaves_its_memory_limit(folder):
-    """LMDB keeps the pages of one commit that is larger than the limit."""
-    m = Member(folder, "--memory-limit=64MiB", QUICK).start()
+    """LMDB keeps the pages of one commit that is larger than the limit. The member would refuse
+    that transaction, so it comes through one without a limit."""
+    cluster = Cluster(folder, QUICK, size=1)
+    m = cluster.new_member("--memory-limit=64MiB")
+    cluster.start()
     keys, value, ignore_value = [f"/{n}" for n in range(70)], noise(MB), (5, True)
-    with Raw(m.endpoint) as raw:
+    with Raw(cluster[0].endpoint) as raw:
         for key in keys:
             until(lambda key=key: raw.put(key, value).status == (0, ""), "an accepted put")
         rewrites = [op_put(key, "", ignore_value) for key in keys]
