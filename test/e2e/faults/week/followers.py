@@ -94,20 +94,24 @@ class Follower:
         return "\n".join([*told[-25:], *(f"the view and the store differ in {key} at {revision}"
                                          for key, revision in sorted(self.differences)[:10])])
 
-    def stored(self, revision=0):
-        """Returns the store's keys, or None if the revision is compacted or future."""
+    def get(self, revision=0):
+        """Returns the store's response, or None if the revision is compacted or future."""
         def answer():
             text = self.cluster.paste(f"etcd-ctl get {self.prefix} --prefix --rev {revision} "
                                       "-w json 2>&1 && echo succeeded || true")
             return text if text.endswith("succeeded\n") or "required revision" in text else None
 
         text = until(answer, f"a read of {self.prefix}", pause_s=0.5)
-        if not text.endswith("succeeded\n"):
-            return None
-        return {key_of(kv): kv for kv in json.loads(text.splitlines()[-2]).get("kvs", [])}
+        return json.loads(text.splitlines()[-2]) if text.endswith("succeeded\n") else None
+
+    def stored(self, revision=0):
+        response = self.get(revision)
+        return response and {key_of(kv): kv for kv in response.get("kvs", [])}
 
     def history(self):
         """Returns the events that it should have seen, or None if they are compacted."""
+        if self.revision <= self.compared:  # it has seen old events again
+            return []
         last = f'"mod_revision":{self.revision}[,}}]'
 
         def answer():
@@ -126,7 +130,7 @@ class Follower:
 
     def compare_events(self):
         history = self.events and self.history()
-        if history and history != self.events:
+        if history is not None and history != self.events:
             self.wrong_events += difflib.unified_diff(history, self.events, "the store's events",
                                                       "those seen", n=0, lineterm="")
         self.events, self.compared = [], self.revision
@@ -174,8 +178,7 @@ class Follower:
 
     def works(self):
         """Returns whether it writes, renews its lease, and follows the store from now on."""
-        now = self.read()
-        revision = max((kv["mod_revision"] for kv in self.stored().values()), default=0)
+        now, revision = self.read(), self.get()["header"]["revision"]
         return within_patience(lambda: self.writes(now), lambda: self.holds_its_lease(now),
                                lambda: self.has_passed(revision))
 
