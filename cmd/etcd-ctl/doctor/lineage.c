@@ -10,9 +10,15 @@
     "save a snapshot of each member (if it refuses, stop it and use etcd-utl); replace the one "   \
     "that differs from the majority, or restore all members from one backup"
 
-/* A member of an earlier release does not count its keys. */
-static struct errmsg holding_of(const Etcdserverpb__StatusResponse *status)
+static const Etcdserverpb__StatusResponse *status_of(const struct probe *p)
 {
+    return p->status != NULL ? p->status : p->split_off;
+}
+
+/* A member of an earlier release does not count its keys. */
+static struct errmsg holding_of(const struct probe *p)
+{
+    const Etcdserverpb__StatusResponse *status = status_of(p);
     const struct health_holding h = {.revision = status->header->revision,
                                      .keys = status->keycount};
     struct errmsg text = health_holding_text(h);
@@ -32,9 +38,9 @@ static uint32_t cause_of(const struct probe *p)
 static void report_case(struct exam *x, enum doctor_severity severity, const struct probe *p,
                         uint32_t cause)
 {
-    const Etcdserverpb__StatusResponse *status = p->status != NULL ? p->status : p->split_off;
+    const Etcdserverpb__StatusResponse *status = status_of(p);
     const struct health_cause_text *text = health_cause_text(cause);
-    const struct errmsg own = holding_of(status);
+    const struct errmsg own = holding_of(p);
     const struct errmsg other = health_holding_text(
         (struct health_holding){.revision = status->otherrevision, .keys = status->otherkeycount});
     if (status->otherhistories == 0) {
@@ -48,7 +54,7 @@ static void report_case(struct exam *x, enum doctor_severity severity, const str
 /* For members that do not reach each other. */
 static void compare_ids(struct exam *x, const struct probe *p)
 {
-    const uint64_t id = p->status->historyid;
+    const uint64_t id = status_of(p)->historyid;
     const struct probe *other = NULL;
     const struct probe *q = NULL;
     size_t known = 0;
@@ -59,8 +65,8 @@ static void compare_ids(struct exam *x, const struct probe *p)
         if (q->status->historyid != 0 && q->status->historyid != id) other = q;
     }
     if (other == NULL || 2 * equal > known) return;
-    const struct errmsg own = holding_of(p->status);
-    const struct errmsg others = holding_of(other->status);
+    const struct errmsg own = holding_of(p);
+    const struct errmsg others = holding_of(other);
     exam_find(x, DOCTOR_BROKEN, p, health_cause_text(HEALTH_TWO_LINEAGES)->advice,
               "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
               own.text, other->name, other->status->historyid, others.text);
@@ -85,8 +91,12 @@ static void judge_split_off(struct exam *x)
 {
     for (size_t i = 0; i < x->s->count; i++) {
         const struct probe *p = x->s->probes[i];
-        if (p->split_off != NULL && p->split_off->historycase == HEALTH_CLAIMED)
+        if (p->split_off == NULL) continue;
+        if (p->split_off->historycase == HEALTH_CLAIMED) {
             report_case(x, DOCTOR_BROKEN, p, HEALTH_CLAIMED);
+        } else {
+            compare_ids(x, p);
+        }
     }
 }
 

@@ -309,15 +309,34 @@ static bool is_stranger_to(const struct probe *p, const struct probe *other)
            listed(other->members, p->status->leader) == NULL;
 }
 
-/* --force-new-cluster keeps the cluster ID, so both sides can serve under it. Only the forced side
- * has removed the other, and either may have the newest list. */
-static void mark_split_off(struct survey *s)
+/* Returns whether `p` serves under another leader than `other`. Under the same one, it only lags.
+ * A member that has stepped aside reports a leader too, but does not serve. */
+static bool serves_apart(const struct probe *p, const struct probe *other)
+{
+    return p->status != NULL && p->members != NULL && !probe_is_closed(p) &&
+           p->status->leader != 0 && p->status->leader != other->status->leader;
+}
+
+/* Returns the probe that stands for the cluster, or NULL. The side that lacks a given member is the
+ * one that has split off, however many entries it has applied. */
+static const struct probe *main_side(const struct survey *s)
 {
     const struct probe *source = newest(s, true);
+    for (size_t i = 0; source != NULL && source->status->leader != 0 && i < s->count; i++) {
+        const struct probe *p = s->probes[i];
+        if (serves_apart(p, source) && probe_is_given(p) && is_stranger_to(p, source)) return p;
+    }
+    return source;
+}
+
+/* --force-new-cluster keeps the cluster ID, as does a founder that starts again without its data.
+ * So both sides can serve under that ID. */
+static void mark_split_off(struct survey *s)
+{
+    const struct probe *source = main_side(s);
     for (size_t i = 0; source != NULL && i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->status == NULL || p->members == NULL || p->status->leader == 0) continue;
-        if (p->status->leader == source->status->leader) continue; /* one of them only lags */
+        if (!serves_apart(p, source)) continue;
         if (!(is_stranger_to(p, source) && probe_is_given(p)) && !is_stranger_to(source, p))
             continue;
         errmsg_set(&p->why,

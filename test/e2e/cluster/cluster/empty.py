@@ -11,6 +11,7 @@ from disks import utl
 from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, lineage, lineage_id,
                         mark, restore)
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
+from ports import free_port
 from recovery import LAX
 
 FORCE = "--force-new-cluster"
@@ -164,7 +165,9 @@ def the_others_return_later(folder, established):
     for member in cluster.members:
         member.stop()
     os.rename(first.data, f"{folder}/volume")
-    first.start().insist("put", "a", "new")
+    first.start()
+    for _ in range(40):  # more entries than the others have
+        first.insist("put", "a", "new")
     lineage_id(first)
     if established:
         first.kill()
@@ -172,6 +175,9 @@ def the_others_return_later(folder, established):
     cluster.start()
     if not established:
         expect_aside(first, "refounded")
+        cluster.leader(cluster.members[1:])
+        expect_finding(first, "started on an empty or outdated directory")
+        expect(cluster.ctl("backup", f"{folder}/backups").returncode, 0, "a backup of the others")
         first.kill()
         for part in ("member/snap", "member/wal"):  # the marks stay
             shutil.rmtree(f"{first.data}/{part}")
@@ -184,6 +190,12 @@ def the_others_return_later(folder, established):
     expect((first.metric("etcd_server_other_history_peers"), mark(first)), (1, None))
     expect_finding(first, "both accept writes")
     expect([m.insist("get", "a") for m in cluster[:2]], ["a\nnew\n", "a\nreal\n"])
+    expect_in(f"{first.endpoint}: it has the cluster's ID", cluster.ctl("backup", folder).stderr)
+    cluster[1].ctl("backup", f"{folder}/backups")
+
+    first.stop()
+    first.peer_port = free_port()  # so that it does not learn of the others
+    expect_finding(first.start(), "belongs to history")
 
 
 # --- a majority that returns empty ----------------------------------------------------------------
