@@ -1,5 +1,5 @@
 # Runs the test gate on Debian 12, the system that the project is developed on, and on two others.
-# The gate has not been seen to pass on those, so their failures do not fail the workflow.
+# The gate has not been seen to pass as root on those, so their failures do not fail the workflow.
 name: check
 on:
   push:
