@@ -43,7 +43,7 @@ RELEASE_COMMITS := 623b98f 47a04028 46d90b4c 57ca01e8
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert clang-format clang-tidy \
     python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
     zsh fish systemd strace shellcheck git
-LONG_PACKAGES := clang llvm libclang-rt-dev
+LONG_PACKAGES := clang llvm
 
 TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
@@ -186,10 +186,10 @@ $(foreach s,$(SUITES),$(eval $(call suite_rule,$(s))))
 
 # ---- lint ---------------------------------------------------------------------------------------
 RUFF := build/tools/bin/ruff
-# PyPI's clang-tidy lacks the compiler's own headers, and only gcc comes with the sanitizers'.
+# PyPI's clang-tidy lacks the compiler's own headers. Those of the sanitizers have their own package.
+TEST_PACKAGES += libclang-rt-dev
 TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
-    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include))) \
-    -idirafter$(shell $(CC) -print-file-name=include)
+    $(addprefix -idirafter,$(lastword $(wildcard /usr/lib*/clang/*/include /usr/lib/llvm-*/lib/clang/*/include)))
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py
