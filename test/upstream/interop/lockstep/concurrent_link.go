@@ -76,7 +76,13 @@ func dial(address, via string, slow bool) (*link, error) {
 		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(4 * window),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: quick, MinConnectTimeout: callLimit})}
 	l := &link{namespaced: via == viaNamespace, slow: slow, web: &http.Transport{MaxIdleConnsPerHost: 64,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return connect(ctx, "") }}}
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			conn, err := connect(ctx, "")
+			if err != nil {
+				return nil, err
+			}
+			return watched(conn), nil
+		}}}
 	if via == viaGateway {
 		options = append(options, gatewayOptionsOver(address, l.web)...)
 	}

@@ -6,7 +6,9 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -46,6 +48,23 @@ type gateway struct {
 
 func gatewayOptions(address string) []grpc.DialOption {
 	return gatewayOptionsOver(address, &http.Transport{MaxIdleConnsPerHost: readsAtOnce})
+}
+
+// watchedConn has a context that ends when the transport closes the connection.
+type watchedConn struct {
+	net.Conn
+	open context.Context
+	end  context.CancelFunc
+}
+
+func watched(conn net.Conn) net.Conn {
+	open, end := context.WithCancel(context.Background())
+	return watchedConn{conn, open, end}
+}
+
+func (c watchedConn) Close() error {
+	c.end()
+	return c.Conn.Close()
 }
 
 func gatewayOptionsOver(address string, transport *http.Transport) []grpc.DialOption {
@@ -118,10 +137,16 @@ func (g gateway) stream(ctx context.Context, kind *grpc.StreamDesc, conn *grpc.C
 	body, requests := io.Pipe()
 	s := &gatewayStream{requests: requests, begun: make(chan struct{})}
 	context.AfterFunc(ctx, func() { requests.CloseWithError(ctx.Err()) })
+	// net/http reports a lost connection only once the body has ended.
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		if c, is := got.Conn.(watchedConn); is {
+			context.AfterFunc(c.open, func() { requests.CloseWithError(net.ErrClosed) })
+		}
+	}})
 	go func() {
 		defer close(s.begun)
 		var response *http.Response
-		if response, s.err = g.post(ctx, route, body); s.err == nil {
+		if response, s.err = g.post(traced, route, body); s.err == nil {
 			s.lines = bufio.NewReader(response.Body)
 		}
 	}()
