@@ -89,7 +89,7 @@ static int rank_members(struct taking *t, struct errmsg *em)
                             p->why.text);
         const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
         if (usable) t->ranked[t->count++] = p;
-        if (!usable && probe_is_given(p))
+        if (!usable && (probe_is_given(p) || p->split_off != NULL))
             cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->why.text);
     }
     qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);

@@ -317,14 +317,16 @@ static bool serves_apart(const struct probe *p, const struct probe *other)
            p->status->leader != 0 && p->status->leader != other->status->leader;
 }
 
-/* Returns the probe that stands for the cluster, or NULL. The side that lacks a given member is the
- * one that has split off, however many entries it has applied. */
+/* Returns the probe that stands for the cluster, or NULL. A side that lacks a given member, which
+ * still lists it, is the one that has split off, however many entries it has applied. */
 static const struct probe *main_side(const struct survey *s)
 {
     const struct probe *source = newest(s, true);
     for (size_t i = 0; source != NULL && source->status->leader != 0 && i < s->count; i++) {
         const struct probe *p = s->probes[i];
-        if (serves_apart(p, source) && probe_is_given(p) && is_stranger_to(p, source)) return p;
+        if (serves_apart(p, source) && probe_is_given(p) && is_stranger_to(p, source) &&
+            listed(p->members, source->id) != NULL)
+            return p;
     }
     return source;
 }
@@ -345,9 +347,6 @@ static void mark_split_off(struct survey *s)
         p->foreign = true;
         p->split_off = p->status;
         p->status = NULL;
-        if (listed(source->members, p->id) != NULL || !probe_is_given(p)) continue;
-        p->id = 0; /* or it would be dropped as a former member */
-        p->name[0] = '\0';
     }
 }
 
@@ -357,9 +356,14 @@ static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListRespons
     bool needed[SURVEY_PROBES_MAX];
     size_t kept = 0;
     for (size_t i = 0; i < s->count; i++) {
-        needed[i] = s->probes[i]->id == 0;
+        struct probe *p = s->probes[i];
+        if (p->split_off != NULL && probe_is_given(p) && listed(list, p->id) == NULL) {
+            p->id = 0; /* it stays, as an endpoint of another cluster */
+            p->name[0] = '\0';
+        }
+        needed[i] = p->id == 0;
         for (size_t k = 0; k < list->n_members; k++)
-            needed[i] = needed[i] || find_probe(s, list->members[k]) == s->probes[i];
+            needed[i] = needed[i] || find_probe(s, list->members[k]) == p;
     }
     /* Only now, since `list` lives in one of the probes. */
     for (size_t i = 0; i < s->count; i++) {

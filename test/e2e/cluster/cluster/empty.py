@@ -190,12 +190,21 @@ def the_others_return_later(folder, established):
     expect((first.metric("etcd_server_other_history_peers"), mark(first)), (1, None))
     expect_finding(first, "both accept writes")
     expect([m.insist("get", "a") for m in cluster[:2]], ["a\nnew\n", "a\nreal\n"])
-    expect_in(f"{first.endpoint}: it has the cluster's ID", cluster.ctl("backup", folder).stderr)
-    cluster[1].ctl("backup", f"{folder}/backups")
+    apart = f"{first.endpoint}: it has the cluster's ID"
+    expect_in(apart, cluster.ctl("backup", folder).stderr)
+    done = cluster[1].ctl("backup", f"{folder}/backups", check=False)
+    expect((done.returncode, apart in done.stderr), (0, True), done.stderr)
 
     first.stop()
     first.peer_port = free_port()  # so that it does not learn of the others
     expect_finding(first.start(), "belongs to history")
+
+    for _ in range(60):  # once neither side lists the other, the one with more entries counts
+        cluster[1].insist("put", "a", "real")
+    cluster[1].insist("member", "remove", first.hex_id)
+    until(lambda: all(first.hex_id not in m.insist("member", "list") for m in cluster[1:]),
+          "the removal")
+    expect_in(apart, cluster.ctl("backup", folder).stderr)
 
 
 # --- a majority that returns empty ----------------------------------------------------------------
