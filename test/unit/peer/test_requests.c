@@ -166,8 +166,11 @@ static int send_request(const struct member *to, const char *head, size_t body_b
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(connect(fd, (struct sockaddr *)&addrs[0].storage, addrs[0].len), 0);
     assert_int_equal(send(fd, head, strlen(head), 0), strlen(head));
-    for (size_t sent = 0; sent < body_bytes; sent += sizeof block)
-        (void)send(fd, block, sizeof block, MSG_NOSIGNAL);
+    for (size_t sent = 0; sent < body_bytes;) {
+        const ssize_t n = send(fd, block, sizeof block, MSG_NOSIGNAL);
+        if (n < 0) break; /* the member has closed the connection */
+        sent += (size_t)n;
+    }
     return fd;
 }
 
