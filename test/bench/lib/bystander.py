@@ -39,7 +39,10 @@ class Bystanders:
         self.lock = threading.Lock()
 
     def repeat(self, name, call, pause_s):
-        while not self.ended.wait(pause_s):
+        """Calls at least once, or a request that is shorter than the pause would get 0 ms."""
+        ended = False
+        while not ended:
+            ended = self.ended.wait(pause_s)
             began = time.monotonic()
             succeeded = call()
             with self.lock:
