@@ -10,7 +10,7 @@ import urllib.request
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from foreign import debians_etcd, debians_etcdctl
 from handover import OURS, change, go_on, join, leave
-from harness import expect, expect_in, fresh_seed, until
+from harness import DEADLINE_S, expect, expect_in, fresh_seed, until
 from helpers import UTL, output
 from logs import CHEAP_LOGINS, await_storage_version
 from ports import free_port
@@ -190,9 +190,12 @@ class Changes:
         until(self.member.has_cluster_version, "the cluster's version")
 
     def ask(self, verb, **body):
+        """Upstream can answer a change before its raft counts it as applied, and then drops the
+        next one without an answer. A linearizable read waits for raft, and adds no entry."""
+        self.member.insist("get", "key")
         url = f"http://{self.member.endpoint}/v3/cluster/member/{verb}"
         try:
-            with urllib.request.urlopen(url, json.dumps(body).encode()) as answer:
+            with urllib.request.urlopen(url, json.dumps(body).encode(), DEADLINE_S) as answer:
                 return json.load(answer)
         except urllib.error.HTTPError:
             return None
