@@ -205,8 +205,8 @@ static int level_memory(struct backend_build *b, struct level *l)
 static int lead_to(struct backend_build *b, unsigned depth, struct bytes first_key, uint64_t child)
 {
     uint8_t key[KEY_STORED_BYTES_MAX];
-    struct bytes up = bytes_of(key, first_key.len);
     memcpy(key, first_key.data, first_key.len);
+    struct bytes up = bytes_of(key, first_key.len);
     for (;; depth++) {
         ASSERT(depth < LEVELS_MAX);
         struct level *l = &b->level[depth];
