@@ -184,6 +184,7 @@ define module_rule
 $(B)/lib/$(1).a: $(call mod_objs,$(1))
 	@mkdir -p $$(@D)
 	@rm -f $$@; $(CROSS)ar rcs $$@ $$^
+	$(if $(PROGRESS),@echo built libcore/$(1))
 endef
 $(foreach m,$(MODULES),$(eval $(call module_rule,$(m))))
 
@@ -253,12 +254,14 @@ uninstall:
 
 # ---- packages -----------------------------------------------------------------------------------
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
-# Debian has llhttp since version 13.
-HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9])\b' /etc/debian_version)
+# Debian has llhttp since version 13. Its testing and unstable releases have a name instead.
+HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9]|forky|duke)\b' /etc/debian_version)
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
     libnghttp2-dev libssl-dev libuv1-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
     libzstd-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
 
+# This make has looked for the compiler and the libraries before it installs them. So a target that
+# depends on one of these must leave all building and testing to a second make.
 .PHONY: deps deps-build deps-test
 deps: deps-build deps-test
 deps-build:

@@ -62,7 +62,8 @@ $(if $(findstring address,$(SANITIZE)),$(BINS)): $(B)/test/lib/linked/traced.o
 # does. The cases that test/unsanitized lists run in a second job, with the ordinary programs.
 E2E_SUITES := $(notdir $(patsubst %/run,%,$(wildcard test/e2e/*/*/run)))
 SANITIZED_SUITES := $(if $(COVERAGE),,auth gateway v2 tls proxy)
-ifneq ($(filter check-release search check-long,$(MAKECMDGOALS)),)
+LONG_RUNS := check-release search check-long
+ifneq ($(filter $(LONG_RUNS:%=%-now),$(MAKECMDGOALS)),)
 SANITIZED_SUITES := $(E2E_SUITES) stories
 endif
 UNSANITIZED_ROWS := $(shell awk '/^[a-z]/ {print $$1}' test/unsanitized)
@@ -277,18 +278,21 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-CHECK_NEEDS = all docs test-programs asan-units $(PLAIN_UNITS) $(LINT_NEEDS) \
+CHECK_NEEDS = $(LINT_NEEDS) all docs test-programs asan-units $(PLAIN_UNITS) \
     $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
 # Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
 # has no deadlines, and takes the CPU time that is still idle.
-.PHONY: check check-build check-release search check-long
+.PHONY: check check-now check-build $(LONG_RUNS) $(LONG_RUNS:%=%-now)
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
 LATE_SUITES = golden unit $(foreach s,$(CHECK_SUITES),$(if $(filter $(ASAN_TARGETS),$(call needs,$(s))),$(s)))
 LATE_BUILD = $(SUBMAKE) -k -j$(JOBS) $(MAKEOVERRIDES) WERROR=-Werror asan-gate
 check: deps
-	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror check-build
+check $(LONG_RUNS):
+	+@$(SUBMAKE) $@-now
+check-now:
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror PROGRESS=1 check-build
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
@@ -358,12 +362,13 @@ SYSTEM = $(shell { uname -mr; cat /etc/os-release; $(CC) --version; $(PKG_CONFIG
 .PHONY: deps-long
 deps-long: deps
 	@.ci/packages $(LONG_PACKAGES)
-check-release: SEED_KINDS = fixed
-search: SEED_KINDS = fresh
-check-long: SEED_KINDS = fixed fresh
-check-release search check-long: export RELEASES ?= $(strip $(BUILT_RELEASES))
+$(LONG_RUNS): deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
+check-release-now: SEED_KINDS = fixed
+search-now: SEED_KINDS = fresh
+check-long-now: SEED_KINDS = fixed fresh
+$(LONG_RUNS:%=%-now): export RELEASES ?= $(strip $(BUILT_RELEASES))
 # make expands a whole recipe before it runs the first line, so --build-began precedes the build.
-check-release search check-long: deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
+$(LONG_RUNS:%=%-now):
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	$(if $(CHOSEN),,$(error only `make search` runs $(PARTS)))

@@ -96,6 +96,24 @@ def without_protoc_c(folder):
     expect(read(f"{folder}/gen/mvccpb.pb-c.c"), read(f"{ROOT}/build/gen/mvccpb.pb-c.c"))
 
 
+def probes_after_installing(folder):
+    """pkg-config reports a flag only once the stand-in for the installation has run."""
+    installed = f"{folder}/installed"
+    tool = write(f"{folder}/pkg-config", f"#!/bin/sh\ntest -e {installed} && echo -DFOUND_LATE\n")
+    os.chmod(tool, 0o755)
+    for target in (["check"], ["check-release", "PARTS=tidy-added"]):
+        said = make("-n", f"PKG_CONFIG={tool}", "TIMED_BUILD=:", "UPSTREAM=",
+                    f"--eval=deps:;+@touch {installed}", *target)
+        expect(bool(re.search(r"TIDY_FLAGS='[^']*-DFOUND_LATE", said)), True, target)
+        os.remove(installed)
+
+
+def debug_build(folder):
+    make(f"B={folder}", "CFLAGS=-O0", "WERROR=-Werror", "-j2", "all")
+    member = Member(folder, program=f"{folder}/bin/etcd-server").start()
+    expect(member.ctl("put", "a", "b"), "OK\n")
+
+
 def session(machine):
     """Runs session.sh; returns the commits that the programs report."""
     machine.install("man-db")
@@ -266,6 +284,8 @@ def add(tap):
     tap.case("without apt, make names what is missing", without_apt)
     tap.case("make names libraries that are too old, as the manual does", old_libraries)
     tap.case("make uses protoc where protobuf-c has no protoc-c", without_protoc_c)
+    tap.case("the tests use the libraries that make has just installed", probes_after_installing)
+    tap.long_case("a debug build has no warnings, and serves", debug_build)
     tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
     tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",
                   archive_on_debian_13)
