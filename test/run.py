@@ -45,7 +45,12 @@ from harness import go_version, shared
 
 LINE = re.compile(r"^(not )?ok\b\s*(\d+)?\s*(?:-\s*)?(.*?)(?:\s*#\s*(SKIP|TODO)\b\s*(.*))?$", re.I)
 TIMEOUT_S, LONG_TIMEOUT_S = 1800, 4 * 3600
-PROGRESS_S = 300
+# A case of the queue hangs once it has taken this many times as long as its slowest recorded pass.
+# The minimum leaves time for downloads and builds that the recorded pass found done.
+HUNG_FACTOR, HUNG_MIN_S = 4, 600
+UNRECORDED_TIMEOUT_S = 3600  # with the fixed seed
+PROGRESS_S, LONG_PROGRESS_S = 60, 300
+POLL_S = 1
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
@@ -222,8 +227,40 @@ def kill_group(group):
         pass
 
 
-def execute(command, options, in_background, **variables):
-    """Returns (exit code, output lines, CPU seconds). Ends whatever the command left running."""
+class Watchdog(threading.Thread):
+    """Kills a command that stays in one case for too long. `limits` has the seconds of each case,
+    and the command's output shows where a case ends. The last limit covers all the rest."""
+
+    def __init__(self, group, output, limits):
+        super().__init__()
+        self.group, self.output, self.limits = group, output.fileno(), limits
+        self.stopped = threading.Event()
+        self.exceeded = None  # the limit at which it has killed the command
+        self.start()
+
+    def cases_ended(self):
+        text = os.pread(self.output, os.fstat(self.output).st_size, 0).decode(errors="replace")
+        return len(queued.ENDED.findall(text))
+
+    def run(self):
+        for number, limit in enumerate(self.limits, 1):
+            deadline = time.monotonic() + limit
+            while number == len(self.limits) or self.cases_ended() < number:
+                if time.monotonic() >= deadline:
+                    self.exceeded = limit
+                    kill_group(self.group)
+                    return
+                if self.stopped.wait(min(POLL_S, limit)):
+                    return
+
+    def stop(self):
+        self.stopped.set()
+        self.join()
+
+
+def execute(command, options, in_background, limits=None, **variables):
+    """Returns (exit code, output lines, CPU seconds, the limit that it exceeded or None). Ends
+    whatever the command left running."""
     # A shell ignores SIGINT in a background job, and the programs under test would inherit that.
     arguments = ["env", "--default-signal",
                  *(f"{name}={value}" for name, value in variables.items() if value),
@@ -236,16 +273,15 @@ def execute(command, options, in_background, **variables):
         RUNNING.add(child.pid)
         # On a busy machine, a command in the background hardly advances.
         timeout = LONG_TIMEOUT_S if in_background else options.timeout
-        timer = threading.Timer(timeout, kill_group, [child.pid])
-        timer.start()
+        watchdog = Watchdog(child.pid, output, limits or [timeout])
         _, status, usage = os.wait4(child.pid, 0)
         child.returncode = os.waitstatus_to_exitcode(status)
-        timer.cancel()
+        watchdog.stop()
         kill_group(child.pid)
         RUNNING.discard(child.pid)
         output.seek(0)
         lines = output.read().decode(errors="replace").removesuffix("\n").split("\n")
-    return child.returncode, lines, usage.ru_utime + usage.ru_stime
+    return child.returncode, lines, usage.ru_utime + usage.ru_stime, watchdog.exceeded
 
 
 def build(options):
@@ -253,23 +289,23 @@ def build(options):
     if not options.build:
         return True
     start = time.monotonic()
-    code, lines, cpu_seconds = execute(options.build, options, True)
+    code, lines, cpu_seconds, _ = execute(options.build, options, True)
     with LOCK:
         print(*filter(None, lines), f"build for the late suites: {time.monotonic() - start:.0f} s,"
               f" {cpu_seconds:.0f} s of CPU", sep="\n", flush=True)
     return code == 0
 
 
-Outcome = collections.namedtuple("Outcome", "code lines report seconds")
+Outcome = collections.namedtuple("Outcome", "code lines report seconds exceeded")
 
 
-def observe(suite, command, options, **variables):
+def observe(suite, command, options, limits=None, **variables):
     """Runs a command of a suite under the sanitizers' options, and logs it."""
     start = time.monotonic()
     in_background = suite.name == options.background
     with sanitizers.report_folder() as reports:
-        code, lines, cpu_seconds = execute(
-            command, options, in_background, **variables,
+        code, lines, cpu_seconds, exceeded = execute(
+            command, options, in_background, limits, **variables,
             **sanitizers.variables(reports), **({} if in_background else sanitizers.PERTURB))
         report = sanitizers.reports_in(reports).splitlines()
     seconds = time.monotonic() - start
@@ -280,18 +316,18 @@ def observe(suite, command, options, **variables):
                       f"# {seconds:.1f} s, {cpu_seconds:.1f} s of CPU\n", sep="\n", file=log)
         suite.seconds += seconds
         suite.cpu_seconds += cpu_seconds
-    return Outcome(code, lines, report, seconds)
+    return Outcome(code, lines, report, seconds, exceeded)
 
 
 def judge(suite, command, outcome, options, may_be_empty=False):
-    code, lines, report, seconds = outcome
+    code, lines, report, _, exceeded = outcome
     failed_before = suite.failed
     planned, seen, noise = read_tap(suite, lines, options)
     if report:
         suite.fail(f"{command}: a sanitizer has reported an error", report[:SHOWN_LINES])
     wrong = None
-    if code == -signal.SIGKILL and seconds >= options.timeout:
-        wrong = f"timed out after {options.timeout:g} s and {seen} cases"
+    if exceeded:
+        wrong = f"timed out after {exceeded:g} s and {seen} cases"
     elif planned is None:
         wrong = f"printed no plan after {seen} cases (exit {code})"
     elif seen < planned:
@@ -328,6 +364,14 @@ def empty_logs(names, options):
             open(os.path.join(options.logs, f"{name}.log"), "w").close()
 
 
+def print_progress(futures, seconds):
+    suites = set(futures.values())
+    running = sorted({suite.name for future, suite in futures.items() if future.running()})
+    with LOCK:
+        print(f"minute {seconds / 60:.0f}: {sum(not suite.commands for suite in suites)} of"
+              f" {len(suites)} suites are done; running: {', '.join(running)}", flush=True)
+
+
 def run_commands(commands, options):
     for suite, _ in commands:
         suite.commands += 1
@@ -336,8 +380,12 @@ def run_commands(commands, options):
           concurrent.futures.ThreadPoolExecutor(1) as background):
         options.built = background.submit(build, options)
         pools = {options.background: background}
-        for done in [pools.get(suite.name, pool).submit(run, suite, command, options) for
-                     suite, command in sorted(commands, key=lambda c: c[0].name in options.late)]:
+        futures = {pools.get(suite.name, pool).submit(run, suite, command, options): suite for
+                   suite, command in sorted(commands, key=lambda c: c[0].name in options.late)}
+        began = time.monotonic()
+        while concurrent.futures.wait(futures, options.progress).not_done:
+            print_progress(futures, time.monotonic() - began)
+        for done in futures:
             done.result()
 
 
@@ -361,7 +409,8 @@ class LongRun:
     def list_cases(self, job, seed):
         listing = None
         if job.lists:
-            code, lines, _ = execute(f"{job.command} {queued.LIST}", self.options, False, SEED=seed)
+            code, lines, *_ = execute(f"{job.command} {queued.LIST}", self.options, False,
+                                      [HUNG_MIN_S], SEED=seed)
             listing = None if code else queued.listing_in(lines)
             if not listing or not (listing["cases"] or job.command.startswith(SELECTIONS)):
                 wrong = "ran no case" if listing else f"cannot list its cases (exit {code})"
@@ -411,22 +460,30 @@ class LongRun:
         spoilt = outcome.report or all_ended and outcome.code and not self.signal
         for case, (lines, seconds) in zip(task.cases, ended):
             before, about = counts(suite), f"{task.job.command}: {case.name.case}"
-            judge(suite, about, Outcome(0, lines, [], seconds), self.options, may_be_empty=True)
+            judge(suite, about, Outcome(0, lines, [], seconds, None), self.options,
+                  may_be_empty=True)
             if spoilt:
                 suite.fail(f"{about}: its process has failed (exit {outcome.code})",
                            outcome.report[:SHOWN_LINES] or rest)
             self.record(suite, case, before, seconds)
         if not all_ended and not self.signal:
             before, case = counts(suite), task.cases[len(ended)]
-            how = "timed out" if outcome.seconds >= self.options.timeout else "ended"
+            how = f"timed out after {outcome.exceeded:g} s" if outcome.exceeded else "ended"
             suite.fail(f"{case.name.case}: its process has {how} (exit {outcome.code})",
                        rest + outcome.report[:SHOWN_LINES])
             self.record(suite, case, before, outcome.seconds)
 
+    def limit_of(self, case):
+        if (recorded := self.ledger.slowest_pass(case.name)) is not None:
+            return max(HUNG_FACTOR * recorded, self.options.hung_min)
+        is_fixed = case.name.seed == sizes.FIXED_SEED
+        return min(self.options.timeout, UNRECORDED_TIMEOUT_S if is_fixed else math.inf)
+
     def run_task(self, task):
         suite = self.suites[task.job.part]
         case_jobs = 1 if task.alone else self.options.case_jobs
-        outcome = observe(suite, task.command, self.options, SEED=task.seed, CASE_JOBS=case_jobs)
+        outcome = observe(suite, task.command, self.options, [*map(self.limit_of, task.cases)],
+                          SEED=task.seed, CASE_JOBS=case_jobs)
         with LOCK:
             if task.job.lists:
                 self.judge_cases(suite, task, outcome)
@@ -439,7 +496,7 @@ class LongRun:
 
     def goes_on(self, deadline):
         now = time.monotonic()
-        if now - self.told >= PROGRESS_S:
+        if now - self.told >= self.options.progress:
             self.told = now
             print(f"after {(now - self.began) / 60:.0f} minutes,"
                   f" {sum(s.waiting for s in self.suites.values())} cases are left", flush=True)
@@ -555,6 +612,7 @@ def parse_options():
     parser.add_argument("--not-run", action="append", default=[], metavar="SUITE=REASON",
                         help="report a suite that cannot run here")
     parser.add_argument("--timeout", type=float, help="seconds that one command may take")
+    parser.add_argument("--progress", type=float, help="seconds between two lines of progress")
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1, and SEED if it is unset")
     parser.add_argument("--background", metavar="SUITE",
@@ -570,6 +628,8 @@ def parse_options():
                        help="a result holds only for a system with the same description")
     queue.add_argument("--build-began", type=int, default=math.inf, metavar="NS",
                        help="stop at once if a source has changed since that time of day")
+    queue.add_argument("--hung-min", type=float, default=HUNG_MIN_S, metavar="SECONDS",
+                       help="a case may take this long, however short its recorded passes")
     queue.add_argument("--case-jobs", type=int, default=1,
                        help="cases that may run at a time while a core is idle")
     queue.add_argument("--seeds", type=str.split, default=["fixed"], metavar="'fixed fresh'",
@@ -584,6 +644,7 @@ def parse_options():
     parser.add_argument("commands", nargs="+", metavar="SUITE=COMMAND")
     options = parser.parse_args()
     options.timeout = options.timeout or (LONG_TIMEOUT_S if options.long else TIMEOUT_S)
+    options.progress = options.progress or (LONG_PROGRESS_S if options.long else PROGRESS_S)
     options.environment = environment_for(options)
     options.skips = read_skips()
     return options

@@ -16,9 +16,15 @@ from sizes import FIXED_SEED
 Name = collections.namedtuple("Name", "part job scope case seed")
 
 
+def size_of(name):
+    """Results with the same value have done as much work. A search plays more rounds."""
+    return name._replace(seed=name.seed == FIXED_SEED)
+
+
 class Ledger:
     def __init__(self, path):
         self.path, self.results, self.seconds = Path(path), {}, {}
+        self.longest = {}  # size_of(name) -> the seconds of its slowest pass
         os.makedirs(self.path.parent, exist_ok=True)
         self.path.touch()
         for line in self.path.read_text(errors="replace").splitlines():
@@ -28,9 +34,17 @@ class Ledger:
                 continue
 
     def remember(self, result):
-        self.results[Name(*(result[field] for field in Name._fields))] = result
-        if not result["failed"]:
-            self.seconds[result["job"], result["case"]] = result["seconds"]
+        name = Name(*(result[field] for field in Name._fields))
+        self.results[name] = result
+        if result["failed"]:
+            return
+        self.longest[size_of(name)] = max(result["seconds"], self.slowest_pass(name) or 0)
+        if name.seed == FIXED_SEED:
+            self.seconds[name.job, name.case] = result["seconds"]
+
+    def slowest_pass(self, name):
+        """Returns its seconds, or None if the case has never passed at this size."""
+        return self.longest.get(size_of(name))
 
     def passed(self, name, key):
         """Returns the result if the case has passed with these inputs."""
@@ -51,8 +65,10 @@ class Ledger:
         return {name.seed for name in self.failures() if (name.job, name.scope) == (job, scope)}
 
     def write(self, name, key, passed, failed, seconds):
-        """A pass with another seed than the fixed one is kept only if it ends a failure."""
-        if not failed and name.seed != FIXED_SEED and not self.has_failed(name):
+        """A pass with another seed than the fixed one is kept only if it ends a failure, or is
+        the slowest so far."""
+        if not (failed or name.seed == FIXED_SEED or self.has_failed(name)
+                or seconds > (self.slowest_pass(name) or 0)):
             return
         result = {**name._asdict(), "key": key, "passed": passed, "failed": failed,
                   "seconds": round(seconds, 2)}

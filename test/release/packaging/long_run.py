@@ -8,7 +8,7 @@ import sys
 import time
 from argparse import Namespace
 
-from builds import call, make, read, write
+from builds import Background, call, make, read, write
 from harness import ROOT, Skip, expect, expect_in
 from ledger import Ledger, Name
 from plan import Task
@@ -25,7 +25,7 @@ def suite(folder, name, text, draws=False):
     write(f"{folder}/test/upstream/{name}/run", f"echo {name} {seed} >>build/ran\n{text}\n")
 
 
-# A suite in Python. Files in build/ name the cases that fail, die or interrupt the runner.
+# A suite in Python. Files in build/ name the cases that fail, die, hang or interrupt the runner.
 # getattr() hides the marks from the Makefile, which would take them for this suite's.
 PROGRAM = """
 import harness, one, two
@@ -43,6 +43,8 @@ def step(_, name):
     assert not os.path.exists(f"build/fails/{name}")
     if os.path.exists(f"build/dies/{name}"):
         os._exit(0)
+    if os.path.exists(f"build/hangs/{name}"):
+        signal.pause()
     if os.path.exists(f"build/ends/{name}"):
         os.remove(f"build/ends/{name}")
         os.kill(os.getppid(), signal.SIGTERM)
@@ -252,6 +254,37 @@ def a_case_whose_process_ends_fails_alone(folder):
     expect(names(folder), "qr")
 
 
+def a_hung_case_ends_after_four_times_its_recorded_duration(folder):
+    python_suite(folder)
+    run(folder)
+    results = [json.loads(line) for line in read(f"{folder}/build/record").split("\n")[1:]]
+    seconds = {"": 15, "p": 15, "q": 4, "r": 0.01}
+    write(f"{folder}/build/record", "\n".join(
+        json.dumps({**result, "seconds": seconds[result["case"]]}) for result in results))
+    write(f"{folder}/build/hangs/r", "")
+    said = output(folder, "--hung-min=0", code=1, AGAIN="1")
+    expect_in("not ok - a: r: its process has timed out after 0.04 s", said)
+    expect(said.splitlines()[-1], "3 passed, 1 failed, 0 skipped")
+
+
+def a_search_has_durations_of_its_own(folder):
+    fixed = Name("a", "", "", "", "1")
+    for seed, seconds in (("1", 2), ("1", 1), ("7", 30), ("8", 20)):
+        Ledger(f"{folder}/record").write(fixed._replace(seed=seed), "", 1, 0, seconds)
+    record = Ledger(f"{folder}/record")
+    expect([record.slowest_pass(name) for name in
+            (fixed, fixed._replace(seed="9"), fixed._replace(scope="larger"))], [2, 30, None])
+
+
+def the_gate_names_the_suites_that_still_run(folder):
+    os.mkfifo(f"{folder}/pipe")
+    runner = Background(f"{folder}/log", f"{ROOT}/test/run.py", "--progress=0.05", f"a={PASSES}",
+                        f"b=cat {folder}/pipe")
+    runner.wait_for("1 of 2 suites are done; running: b\n")
+    write(f"{folder}/pipe", "1..1\nok 1\n")
+    expect(runner.child.wait(), 0)
+
+
 def a_suite_that_lists_or_ends_badly_fails(folder):
     python_suite(folder)
     expect_in("ran no case", output(folder, code=1, CASE="none"))
@@ -423,8 +456,8 @@ def an_interrupted_run_is_continued(folder):
 
 def the_release_and_the_search_have_all_parts(folder):
     def parts(target, *more):
-        said = make("-n", "SUBMAKE=:", "-o", "golden", target, "CASE=", f"LEDGER={folder}/record",
-                    *more)
+        said = make("-n", "SUBMAKE=:", "-o", "golden", f"{target}-now", "CASE=",
+                    f"LEDGER={folder}/record", *more)
         return set(re.findall(r' ([a-z][\w-]*)=["b]', said[said.rindex("test/run.py"):]))
 
     expect({"fuzz-search", "mutants-search", "stories", "upstream-robustness-search"},
@@ -499,7 +532,8 @@ SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          suites_share_the_queue_and_timing_cases_run_alone,
          the_gate_reports_the_golden_part_as_not_run, pages_flags_and_linked_programs_count_too,
          a_part_that_is_edited_while_it_runs_is_not_recorded,
-         only_the_late_suites_wait_for_the_build,
+         only_the_late_suites_wait_for_the_build, the_gate_names_the_suites_that_still_run,
+         a_hung_case_ends_after_four_times_its_recorded_duration, a_search_has_durations_of_its_own,
          a_case_keeps_its_port_when_the_counter_comes_round)
 LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
         a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
