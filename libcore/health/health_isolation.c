@@ -218,12 +218,9 @@ static void set_isolated(struct health *h, const char *why)
         return;
     }
     LOG(h->opts.log, LOG_WARN, "this member is isolated", LOGF_STR("cause", why),
-        LOGF_STR("advice", "unless `etcd-ctl doctor` names another cause, check that the other "
-                           "members run, and the links to them for loss, bandwidth and MTU; "
-                           "if they serve but no longer list this member, set its data aside, "
-                           "and add it again; "
-                           "if half of the voters have lost their data, start the most recent "
-                           "survivor once with --force-new-cluster, and add the others"),
+        LOGF_STR("advice", "check that the other members run, and the links to them for loss, "
+                           "bandwidth and MTU; if they no longer list this member, stop it; see "
+                           "\"A member is isolated\" in troubleshooting.md"),
         LOGF_STR("advice-code", "start-peers,add-again,force"));
 }
 

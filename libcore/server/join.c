@@ -69,10 +69,8 @@ static int check_verdict(const struct joiner *j, const struct health_facts *f, u
                    id, j->cluster_id, text->advice);
         return E_CONFIG;
     }
-    errmsg_set(em,
-               "member %" PRIx64
-               " has already been bootstrapped; its data directory is empty, so %s; or %s",
-               id, text->advice, server__rejoin_advice(j->s));
+    errmsg_set(em, "member %" PRIx64 " has already been bootstrapped; %s", id,
+               j->s->config->auto_rejoin ? server__rejoin_advice(j->s) : text->advice);
     return E_EXIST;
 }
 

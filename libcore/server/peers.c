@@ -249,10 +249,9 @@ void server__foreign_tick(struct server *s)
     errmsg_set(
         &em,
         "cluster ID mismatch: %zu of the %zu voters are not in this member's cluster %" PRIx64
-        "; keep %s, which may be the only copy of the data; if they were started on empty "
-        "directories, stop them, and see \"Most members started empty\" in recovery.md; only if "
-        "they have the right data, move the directory away, then start with their "
-        "--initial-cluster and --initial-cluster-token, or join them with `etcd-ctl member add`",
+        "; keep %s, which may be the only copy of the data; at a first start, compare "
+        "--initial-cluster and --initial-cluster-token; see \"A member has other data\" in "
+        "recovery.md",
         foreign, voters, s->cluster_id, s->config->data_dir);
     server__advise(s, "keep,replace");
     server__fatal(s, &em);

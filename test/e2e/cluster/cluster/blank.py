@@ -363,7 +363,7 @@ def a_rebuild_beside_an_old_member(folder):
     start_alone(new[0])
     old.spawn()
     expect_emptied(new[0])
-    expect_logged(new[0], "stop all old members, and start this one on an empty directory again")
+    expect_logged(new[0], "One member has lost its data")
     old.kill()
     new[0].kill()
     for member in cluster.members:

@@ -101,7 +101,7 @@ def a_wrong_token_harms_nobody(folder):
     expect(wrong.child.wait(DEADLINE_S), 1)
     line = wrong.log().splitlines()[-1]
     expect_in("cluster ID mismatch: 2 of the 3 voters", line)
-    expect_in("move the directory away, then start with their --initial-cluster and", line)
+    expect_in("at a first start, compare --initial-cluster and --initial-cluster-token", line)
     cluster[0].insist("put", "a", "1")
     shutil.rmtree(wrong.data)
     wrong.flags = ()

@@ -640,7 +640,7 @@ def promoted_by_hand(folder):
 def without_the_flag(folder):
     cluster = Cluster(folder).start()
     wipe(cluster[2])
-    expect_in("give all members --auto-rejoin", cluster[2].fails()[1])
+    expect_in("replace the member with `etcd-ctl member remove`", cluster[2].fails()[1])
 
 
 def the_learner_limit(folder):
