@@ -8,6 +8,7 @@
 #include "backend/extents.h"
 #include "net/net.h"
 #include "os/log_output.h"
+#include "os/optional.h"
 
 void confine_allow_listener(struct sandbox *s, const char *url)
 {
@@ -56,6 +57,6 @@ int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
         for (size_t j = 0; j < listeners[i]->count; j++)
             confine_allow_listener(s, listeners[i]->items[j]);
     }
-    if (sandbox_allows_mincore(s)) extents_use_mincore();
+    if (optional_is_safe(OPTIONAL_MINCORE)) extents_use_mincore();
     return sandbox_enter(s, em);
 }

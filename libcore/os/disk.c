@@ -27,6 +27,7 @@
 #include "os/disk_reserve.h"
 #include "os/flusher.h"
 #include "os/heap.h"
+#include "os/optional.h"
 #include "os/thread.h"
 
 /* A stream is handed to the device in steps, of which a few may be on their way: what a sync of another file may wait behind. */
@@ -147,9 +148,10 @@ static int stream_on(struct disk_file *f, uint64_t end)
 {
     end -= end % STREAM_STEP_BYTES;
     if (end <= f->sent_bytes) return 0;
-    int rc = sync_file_range(f->fd, (off_t)f->sent_bytes, (off_t)(end - f->sent_bytes),
-                             SYNC_FILE_RANGE_WRITE);
+    const uint64_t from = f->sent_bytes;
     f->sent_bytes = end;
+    if (!optional_is_safe(OPTIONAL_SYNC_FILE_RANGE)) return 0;
+    int rc = sync_file_range(f->fd, (off_t)from, (off_t)(end - from), SYNC_FILE_RANGE_WRITE);
     uint64_t ahead = f->paced ? STREAM_STEP_BYTES : STREAM_AHEAD_BYTES;
     if (rc == 0 && end > ahead) rc = stream_wait(f, end - ahead);
     if (rc == 0) return 0;
@@ -272,6 +274,7 @@ static int disk_own_like(void *arg, struct disk_file *f, const char *path)
     struct stat like, own;
     if (stat(path, &like) < 0 || fstat(f->fd, &own) < 0) return err_from_errno(errno);
     if (like.st_uid == own.st_uid && like.st_gid == own.st_gid) return 0;
+    if (!optional_is_safe(OPTIONAL_CHOWN)) return 0;
     if (fchown(f->fd, like.st_uid, like.st_gid) == 0) return 0;
     if (errno == EPERM && fchown(f->fd, (uid_t)-1, like.st_gid) == 0) return 0;
     return errno == EPERM || errno == EINVAL ? 0 : err_from_errno(errno);
@@ -352,6 +355,13 @@ static int add_flock(int fd)
     return 0;
 }
 
+/* For a system without open-file-description locks, such as an older gVisor. */
+static int flock_alone(int fd, bool wait)
+{
+    if (!wait && add_flock(fd) == E_LOCKED) return E_LOCKED;
+    return TEMP_FAILURE_RETRY(flock(fd, LOCK_EX)) == 0 ? 0 : err_from_errno(errno);
+}
+
 static int disk_lock(void *arg, struct disk_file *f, bool wait)
 {
     (void)arg;
@@ -359,7 +369,7 @@ static int disk_lock(void *arg, struct disk_file *f, bool wait)
     while (fcntl(f->fd, wait ? F_OFD_SETLKW : F_OFD_SETLK, &whole) != 0) {
         if (errno == EINTR) continue;
         if (errno == EAGAIN || errno == EACCES) return E_LOCKED;
-        return err_from_errno(errno);
+        return errno == EINVAL ? flock_alone(f->fd, wait) : err_from_errno(errno);
     }
     return add_flock(f->fd);
 }
@@ -444,7 +454,7 @@ static int disk_own_tree_like(void *arg, const char *path, const char *like)
 {
     struct stat owner;
     char *const roots[] = {(char *)(uintptr_t)path, NULL};
-    if (geteuid() != 0) return 0;
+    if (geteuid() != 0 || !optional_is_safe(OPTIONAL_CHOWN)) return 0;
     if (stat(like, &owner) != 0) return err_from_errno(errno);
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     if (walk == NULL) return err_from_errno(errno);
@@ -459,6 +469,7 @@ static int disk_own_tree_like(void *arg, const char *path, const char *like)
 
 static void disk_prefetch(void *arg, struct disk_file *f, uint64_t offset, size_t len)
 {
+    if (!optional_is_safe(OPTIONAL_FADVISE)) return;
     (void)posix_fadvise(os_disk_fd(f), (off_t)offset, (off_t)len, POSIX_FADV_WILLNEED);
 }
 

@@ -35,11 +35,11 @@ static int flock_now(int fd, int how)
     return 0;
 }
 
-/* Asks for the lock of another without taking one. */
+/* Asks for the lock of another without taking one. EINVAL: the system has only flock(). */
 static int range_held(int fd)
 {
     struct flock whole = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    if (fcntl(fd, F_OFD_GETLK, &whole) != 0) return err_from_errno(errno);
+    if (fcntl(fd, F_OFD_GETLK, &whole) != 0) return errno == EINVAL ? 0 : err_from_errno(errno);
     return whole.l_type == F_UNLCK ? 0 : E_LOCKED;
 }
 
@@ -65,6 +65,7 @@ static int take(const char *path, int flags, struct filelock *out)
     struct flock whole = {.l_type = flags == O_RDWR ? F_WRLCK : F_RDLCK, .l_whence = SEEK_SET};
     while (rc == 0 && fcntl(fd, F_OFD_SETLK, &whole) != 0) {
         if (errno == EINTR) continue;
+        if (errno == EINVAL) break; /* the system has only flock() */
         rc = errno == EAGAIN || errno == EACCES ? E_LOCKED : err_from_errno(errno);
     }
     if (rc == 0) rc = flock_now(fd, LOCK_EX);

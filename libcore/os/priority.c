@@ -3,8 +3,10 @@
 
 #include <sched.h>
 
+#include "os/optional.h"
+
 void priority_set_lowest(void)
 {
     const struct sched_param param = {.sched_priority = 0};
-    (void)sched_setscheduler(0, SCHED_IDLE, &param);
+    if (optional_is_safe(OPTIONAL_SCHEDULING)) (void)sched_setscheduler(0, SCHED_IDLE, &param);
 }

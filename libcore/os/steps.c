@@ -5,17 +5,24 @@
 #include <fcntl.h>
 
 #include "env/disk.h"
+#include "os/optional.h"
 
 static _Thread_local struct {
     const struct pace_steps *steps;
     int fd;         /* of the last write */
     unsigned units; /* written to it since the last step */
+    uint64_t written_bytes;
 } own;
 
 void steps_follow(const struct pace_steps *steps)
 {
     own.steps = steps;
     own.units = 0;
+}
+
+uint64_t steps_written_bytes(void)
+{
+    return own.written_bytes;
 }
 
 /* Returns false if the device has failed. Linux reports that once to a descriptor, so the caller's
@@ -25,6 +32,7 @@ static bool write_back(int fd)
     const unsigned flags = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
                            SYNC_FILE_RANGE_WAIT_AFTER;
     own.units = 0;
+    if (!optional_is_safe(OPTIONAL_SYNC_FILE_RANGE)) return true;
     own.steps->begin(own.steps->arg);
     if (sync_file_range(fd, 0, 0, flags) != 0) return sync_file_range(fd, 0, 0, 0) != 0;
     own.steps->end(own.steps->arg, PACE_WRITES);
@@ -70,6 +78,7 @@ static ssize_t write_in_steps(steps_write_fn put, int fd, off_t offset, struct r
         const ssize_t n = put_next(put, fd, offset < 0 ? offset : offset + done, &r, &bytes);
         if (n < 0) return done > 0 ? done : n;
         done += n;
+        own.written_bytes += (uint64_t)n;
         if ((size_t)n < bytes) break;
         if (units == 0) continue;
         own.units += (unsigned)((bytes + PACE_UNIT_BYTES - 1) / PACE_UNIT_BYTES);

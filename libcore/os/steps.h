@@ -13,6 +13,9 @@
 /* The calling thread's writes follow `steps`, which is borrowed until a call with NULL. */
 void steps_follow(const struct pace_steps *steps);
 
+/* Returns the bytes that the calling thread has written in steps so far. */
+uint64_t steps_written_bytes(void);
+
 /* Writes as pwritev() does, or as writev() if `offset` is negative. */
 typedef ssize_t (*steps_write_fn)(int fd, const struct iovec *v, int count, off_t offset);
 

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "os/fault.h"
 #include "os/heap.h"
+#include "os/optional.h"
 
 /* ThreadSanitizer keeps its state for a thread on that thread's stack. */
 #ifdef __SANITIZE_THREAD__
@@ -78,7 +79,10 @@ int thread_start(struct thread *t, const char *name, void (*run)(void *arg), voi
     (void)pthread_attr_destroy(&attr);
     if (rc == 0) return 0;
     alloc_free(&os_heap, s, sizeof *s);
-    errmsg_set(em, "cannot start thread \"%s\": %s", name, strerror(rc));
+    errmsg_set(em,
+               "cannot start thread \"%s\": %s; raise the limit of tasks (ulimit -u, TasksMax) or "
+               "of memory",
+               name, strerror(rc));
     return rc == ENOMEM ? E_NOMEM : E_BUSY;
 }
 
@@ -103,6 +107,7 @@ struct schedule {
 void thread_give_way(void)
 {
     struct schedule s = {0};
+    if (!optional_is_safe(OPTIONAL_SCHEDULING)) return;
     if (syscall(SYS_sched_getattr, 0, &s, sizeof s, 0) < 0 || s.policy != SCHED_OTHER) return;
     s.policy = SCHED_BATCH;
     s.slice_ns = LONG_SLICE_NS;
@@ -112,6 +117,7 @@ void thread_give_way(void)
 uint64_t thread_page_waits(void)
 {
     struct rusage usage;
+    if (!optional_is_safe(OPTIONAL_GETRUSAGE)) return 0;
     return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
 }
 

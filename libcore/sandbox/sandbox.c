@@ -6,6 +6,7 @@
 #include <sys/prctl.h>
 
 #include "base/err.h"
+#include "os/optional.h"
 #include "sandbox/sandbox_int.h"
 
 /* Each is defined only if the runtime of a sanitizer, gcov or LLVM's coverage is linked. */
@@ -62,9 +63,9 @@ void sandbox_init(struct sandbox *s, enum sandbox_mode mode, bool core_dumps)
 {
     *s = (struct sandbox){.mode = mode, .core_dumps = core_dumps, .ruleset = -1};
     if (!core_dumps) sandbox__forbid_core();
+    optional_try_all();
     if (mode == SANDBOX_OFF) return;
-    s->may_ask = sandbox__may_ask();
-    if (!s->may_ask) {
+    if (!optional_is_safe(OPTIONAL_SANDBOX)) {
         sandbox__lacks(s, "seccomp and Landlock", "an outer system call filter forbids them");
     } else if ((gcov_runtime != NULL && coverage_begin == NULL) || llvm_cov_runtime != NULL) {
         sandbox__lacks(s, "Landlock", "this build writes coverage data");
@@ -82,7 +83,7 @@ int sandbox_enter(struct sandbox *s, struct errmsg *em)
     s->no_new_privs = prctl(PR_SET_NO_NEW_PRIVS, 1UL, 0UL, 0UL, 0UL) == 0;
     if (!s->no_new_privs) sandbox__lacks(s, "no_new_privs", strerror(errno));
     sandbox__files_enter(s);
-    if (s->may_ask) sandbox__deny_calls(s, sanitizer_runtime != NULL);
+    if (optional_is_safe(OPTIONAL_SANDBOX)) sandbox__deny_calls(s, sanitizer_runtime != NULL);
     if (s->mode == SANDBOX_AUTO || (s->no_new_privs && s->seccomp && s->landlock)) return 0;
     errmsg_set(em, "--sandbox=required, but this system lacks %s; --sandbox=auto uses the rest",
                s->missing.text);

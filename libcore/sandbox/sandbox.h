@@ -39,14 +39,11 @@ struct sandbox {
     enum sandbox_mode mode;
     bool core_dumps;
     bool no_new_privs, seccomp, landlock; /* the mechanisms in force */
-    /* The sandbox's own system calls are safe: no inherited seccomp filter kills the process for
-     * them. */
-    bool may_ask;
-    int ruleset;            /* Landlock's descriptor, or -1 */
-    int abi;                /* Landlock's version, or 0 */
-    uint64_t handled;       /* the rights that Landlock withholds */
-    struct errmsg missing;  /* why some mechanisms are not in force */
-    struct errmsg writable; /* the paths that have a rule, for the log */
+    int ruleset;                          /* Landlock's descriptor, or -1 */
+    int abi;                              /* Landlock's version, or 0 */
+    uint64_t handled;                     /* the rights that Landlock withholds */
+    struct errmsg missing;                /* why some mechanisms are not in force */
+    struct errmsg writable;               /* the paths that have a rule, for the log */
     struct sandbox_made {
         char path[PATH_MAX];
         size_t kept_len; /* the length of the prefix of `path` that already existed */
@@ -73,9 +70,5 @@ void sandbox_log(const struct sandbox *s, const struct log *log);
 
 /* Removes the directories that sandbox_allow() created, if they are still empty. */
 void sandbox_deinit(struct sandbox *s);
-
-/* Returns true if mincore() is safe: no inherited seccomp filter kills the process for calling it.
- * Must be called before sandbox_enter(). */
-bool sandbox_allows_mincore(const struct sandbox *s);
 
 #endif

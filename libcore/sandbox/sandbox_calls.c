@@ -3,16 +3,11 @@
  * It is a deny-list, since a list of allowed calls breaks with the next C library or name service
  * module. A denied call returns an error; nothing is killed. */
 #include <errno.h>
-#include <fcntl.h>
 #include <sched.h>
 #include <seccomp.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "sandbox/sandbox_int.h"
 
@@ -111,57 +106,4 @@ void sandbox__deny_calls(struct sandbox *s, bool for_sanitizer)
     seccomp_release(filter);
     s->seccomp = rc == 0;
     if (rc < 0) sandbox__lacks(s, "seccomp", strerror(-rc));
-}
-
-/* These two make each call with arguments that have no effect. */
-static void try_sandbox_calls(void)
-{
-    (void)syscall(SYS_seccomp, -1, 0, NULL);
-    (void)syscall(SYS_landlock_create_ruleset, NULL, 0, -1);
-    (void)syscall(SYS_landlock_add_rule, -1, 0, NULL, -1);
-    (void)syscall(SYS_landlock_restrict_self, -1, -1);
-}
-
-static void try_mincore(void)
-{
-    (void)syscall(SYS_mincore, NULL, 0, NULL);
-}
-
-/* Reports having survived, and exits. */
-static void run_child(void (*try_calls)(void), int report)
-{
-    (void)prctl(PR_SET_DUMPABLE, 0UL, 0UL, 0UL, 0UL);
-    try_calls();
-    (void)syscall(SYS_exit_group, write(report, "", 1) == 1 ? 0 : 1);
-}
-
-static bool has_filter(void)
-{
-    return prctl(PR_GET_SECCOMP, 0UL, 0UL, 0UL, 0UL) != 0;
-}
-
-/* systemd's SystemCallFilter= kills by default. Its set for services lacks mincore, and before
- * version 254 the sandbox's calls. Only a child can find that out. */
-static bool survives(void (*try_calls)(void))
-{
-    int ends[2];
-    char byte = 0;
-    if (pipe2(ends, O_CLOEXEC) != 0) return false;
-    pid_t child = fork();
-    if (child == 0) run_child(try_calls, ends[1]);
-    (void)close(ends[1]);
-    bool survived = TEMP_FAILURE_RETRY(read(ends[0], &byte, 1)) == 1;
-    (void)close(ends[0]);
-    if (child > 0) (void)TEMP_FAILURE_RETRY(waitpid(child, NULL, 0));
-    return survived;
-}
-
-bool sandbox__may_ask(void)
-{
-    return !has_filter() || survives(try_sandbox_calls);
-}
-
-bool sandbox_allows_mincore(const struct sandbox *s)
-{
-    return !has_filter() || (s->may_ask && survives(try_mincore));
 }

@@ -13,9 +13,6 @@ void sandbox__lacks(struct sandbox *s, const char *part, const char *why);
 /* Loads the seccomp filter. `for_sanitizer` leaves it the calls that its reports need. */
 void sandbox__deny_calls(struct sandbox *s, bool for_sanitizer);
 
-/* Returns false if an outer seccomp filter would kill the process for using seccomp or Landlock. */
-bool sandbox__may_ask(void);
-
 /* Opens Landlock's ruleset. `for_sanitizer` leaves programs executable. */
 void sandbox__files_begin(struct sandbox *s, bool for_sanitizer);
 

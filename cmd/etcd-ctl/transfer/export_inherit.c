@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "export_tree.h"
+#include "os/optional.h"
 
 static const char ACL[] = "system.posix_acl_access";
 
@@ -40,11 +41,20 @@ static bool copy_attributes(int from, int to)
     return all;
 }
 
+/* Returns whether the file now has this owner and group. An owner of -1 stands for any. */
+static bool give_to(int fd, uid_t owner, gid_t group)
+{
+    struct stat now;
+    if (fstat(fd, &now) == 0 && (owner == (uid_t)-1 || now.st_uid == owner) && now.st_gid == group)
+        return true;
+    return optional_is_safe(OPTIONAL_CHOWN) && fchown(fd, owner, group) == 0;
+}
+
 int export_inherit(int fd, int dir, const char *name, const struct stat *old, const char **lost)
 {
     const int from = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    const bool has_owner = fchown(fd, old->st_uid, old->st_gid) == 0;
-    const bool has_group = has_owner || fchown(fd, (uid_t)-1, old->st_gid) == 0;
+    const bool has_owner = give_to(fd, old->st_uid, old->st_gid);
+    const bool has_group = has_owner || give_to(fd, (uid_t)-1, old->st_gid);
     const bool has_attributes = from >= 0 && copy_attributes(from, fd);
     /* A file without an ACL must not get the one that its directory gives to new files. */
     const bool has_acl = from >= 0 && copy_attribute(from, fd, ACL);
