@@ -4,6 +4,8 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include "os/hangup.h"
+
 static void exit_now(int signum)
 {
     _exit(0);
@@ -11,8 +13,8 @@ static void exit_now(int signum)
 
 void handle_early_signals(void)
 {
-    /* The running server blocks these two, and so receives them all the same. */
-    (void)signal(SIGHUP, SIG_IGN);
+    /* The running server blocks SIGHUP and SIGUSR1, and so receives them all the same. */
+    hangup_init();
     (void)signal(SIGUSR1, SIG_IGN);
     if (getpid() != 1) return;
     (void)signal(SIGTERM, exit_now);

@@ -18,6 +18,7 @@
 #include "member.h"
 #include "open_log.h"
 #include "os/failpoint.h"
+#include "os/hangup.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
@@ -87,7 +88,9 @@ static int run(struct config *c)
     if (address != NULL && failpoint_http_start(address, &failpoints, &em) < 0)
         LOG(face, LOG_WARN, "cannot serve failpoints", LOGF_STR("error", em.text));
 #endif
+    hangup_watch(face);
     rc = run_member(c, face, &end, &em);
+    hangup_unwatch();
     if (rc < 0) log_fatal(face, em.text[0] != '\0' ? em.text : err_text(rc), end.advice_code);
 #ifdef FAILPOINTS
     failpoint_http_stop(failpoints);

@@ -5,6 +5,7 @@
 
 #include "base/json_write.h"
 #include "confine.h"
+#include "os/hangup.h"
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/rand.h"
@@ -66,6 +67,7 @@ const struct log *subcommand_open_log(struct subcommand *s, enum log_level level
         "Running: ", LOGF_JSON("args", subcommand_json_list(&arena, s->argv)));
     arena_deinit(&arena);
     sandbox_log(&s->sandbox, os_log_face(s->log));
+    hangup_watch(os_log_face(s->log));
     return os_log_face(s->log);
 }
 
@@ -101,6 +103,7 @@ int subcommand_run(int argc, char **argv, char **shown, int *stop_signal)
                                         .out = &out,
                                         .err = &err};
     int status = cli_run(&program, (size_t)argc - 1, argv + 1);
+    hangup_unwatch();
     sandbox_deinit(&s.sandbox);
     if (s.log != NULL) os_log_close(s.log);
     (void)cli_out_flush(&err);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "os/hangup.h"
 #include "os/heap.h"
 
 struct signals {
@@ -47,7 +48,9 @@ static void on_readable(void *arg, unsigned events)
     struct signalfd_siginfo info;
     (void)events;
     ssize_t n = read(s->fd, &info, sizeof info);
-    if (n == (ssize_t)sizeof info) s->fn(s->arg, (int)info.ssi_signo);
+    if (n != (ssize_t)sizeof info) return;
+    if (info.ssi_signo == SIGHUP) hangup_note((pid_t)info.ssi_pid);
+    s->fn(s->arg, (int)info.ssi_signo);
 }
 
 int signals_open(struct loop *l, signals_fn fn, void *arg, struct signals **out, struct errmsg *em)
