@@ -2,13 +2,15 @@
 #include "member.h"
 
 #include "../version.h"
+#include "advertise.h"
 #include "discover.h"
 #include "own_values.h"
 
 int run_member(struct config *c, const struct log *log, struct server_end *end, struct errmsg *em)
 {
     const bool is_new = is_new_member(c);
-    int rc = check_own_values(c, is_new, log, em);
+    int rc = advertise_default_host(c, log);
+    if (rc == 0) rc = check_own_values(c, is_new, log, em);
     if (rc < 0) return rc;
     do {
         *em = (struct errmsg){""};
