@@ -66,19 +66,32 @@ static int listen_at(const struct sock_addr *a, const struct sock_listen_opts *o
     return 0;
 }
 
-/* Listens on `a`; for 0.0.0.0 on the dual-stack wildcard, where the system has IPv6. */
+/* Returns whether `a` is 0.0.0.0 or [::], and sets `*port`, in network byte order. */
+static bool is_wildcard(const struct sock_addr *a, in_port_t *port)
+{
+    const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)&a->storage;
+    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)(const void *)&a->storage;
+    const bool is_v4 = a->storage.ss_family == AF_INET;
+    *port = is_v4 ? v4->sin_port : v6->sin6_port;
+    return is_v4 ? v4->sin_addr.s_addr == htonl(INADDR_ANY)
+                 : IN6_IS_ADDR_UNSPECIFIED(&v6->sin6_addr);
+}
+
+/* Listens on `a`. Either wildcard means IPv4 and, if the system has it, IPv6. */
 static int listen_dual(const struct sock_addr *a, const struct sock_listen_opts *opts, int *out,
                        const char **step)
 {
-    const struct sockaddr_in *v4 = (const struct sockaddr_in *)(const void *)&a->storage;
-    if (a->storage.ss_family == AF_INET && v4->sin_addr.s_addr == htonl(INADDR_ANY)) {
-        const struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = v4->sin_port};
-        struct sock_addr any = {.len = sizeof v6};
-        memcpy(&any.storage, &v6, sizeof v6);
-        int errno_value = listen_at(&any, opts, out, step);
-        if (errno_value != EAFNOSUPPORT && errno_value != EADDRNOTAVAIL) return errno_value;
-    }
-    return listen_at(a, opts, out, step);
+    in_port_t port = 0;
+    if (!is_wildcard(a, &port)) return listen_at(a, opts, out, step);
+    const struct sockaddr_in6 v6 = {.sin6_family = AF_INET6, .sin6_port = port};
+    const struct sockaddr_in v4 = {.sin_family = AF_INET, .sin_port = port};
+    struct sock_addr any = {.len = sizeof v6};
+    memcpy(&any.storage, &v6, sizeof v6);
+    const int errno_value = listen_at(&any, opts, out, step);
+    if (errno_value == 0 || errno_value == EADDRINUSE) return errno_value;
+    any = (struct sock_addr){.len = sizeof v4};
+    memcpy(&any.storage, &v4, sizeof v4);
+    return listen_at(&any, opts, out, step);
 }
 
 int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, int *out,

@@ -9,6 +9,7 @@
 #include "peer/peer.h"
 #include "rpc/rpc_admit.h"
 #include "server/role.h"
+#include "server/start_advice.h"
 
 /* A socket on its way to its io thread. */
 struct handover {
@@ -60,7 +61,7 @@ static int add_listener(struct server *s, const char *url, struct conn_face face
     *l = (struct listener){.s = s, .url = url, .face = face};
     rc = net_listen(s->alloc, &address, &opts, &l->socket, em);
     if (rc == 0) s->net.listener_count++;
-    return rc;
+    return server__start_advice(address.unix_socket ? START_UNIX_SOCKET : START_TCP, rc, em);
 }
 
 static int add_listeners(struct server *s, const struct config_list *urls, struct conn_face face,

@@ -12,6 +12,7 @@
 #include "server/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/start_advice.h"
 #include "snap/marks.h"
 #include "storage/rejoin.h"
 
@@ -252,7 +253,7 @@ static int check_start(struct server *s, struct errmsg *em)
 {
     const struct storage storage = server__storage(s);
     int rc = storage_rejoin_check(&storage, os_disk_dir_is_fixed, em);
-    if (rc == 0) rc = server__listen_clients(s, em);
+    if (server__start_advice(START_DATA, rc, em) == 0) rc = server__listen_clients(s, em);
     server__unlisten(s);
     return rc;
 }
@@ -265,7 +266,8 @@ static int take_ticket(struct lobby *l, const struct health_lobby_step *step, st
     if (members == NULL) return 1;
     int rc = check_start(l->s, em);
     if (rc == 0) rc = server__check_versions(l->s, members, em);
-    if (rc == 0) rc = storage_write_ticket(&storage, ticket, em);
+    if (rc == 0)
+        rc = server__start_advice(START_DATA, storage_write_ticket(&storage, ticket, em), em);
     if (rc < 0) return rc;
     l->has_files = true;
     l->node.question.ticket = ticket;
@@ -290,7 +292,8 @@ static int join(struct lobby *l, const struct health_lobby_step *step, struct er
     int rc = server__check_versions(s, s->peers.joined, em);
     if (rc < 0 || !l->has_files) return rc;
     rc = storage_rejoin_check(&storage, os_disk_dir_is_fixed, em);
-    return rc < 0 ? rc : storage_rejoin_set_aside(&storage, os_disk_dir_is_fixed, em);
+    if (rc == 0) rc = storage_rejoin_set_aside(&storage, os_disk_dir_is_fixed, em);
+    return server__start_advice(START_DATA, rc, em);
 }
 
 static int stay_out(struct server *s, enum health_rejoin_verdict verdict, struct errmsg *em)
@@ -389,7 +392,7 @@ static int prepare(struct lobby *l, struct errmsg *em)
 {
     struct health_rejoin_question q = {.lost = false};
     int rc = server__first_cluster(l->s, &l->arena, &l->first, em);
-    if (rc == 0) rc = look_at_files(l, &q, em);
+    if (rc == 0) rc = server__start_advice(START_DATA, look_at_files(l, &q, em), em);
     if (rc == 0 && q.ticket.id != 0) rc = check_start(l->s, em);
     if (rc < 0) return rc;
     for (size_t i = 0; i < l->first.count; i++) {

@@ -6,7 +6,6 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/err_kind.h"
 #include "base/limits.h"
 #include "gateway/gateway.h"
 #include "os/clock.h"
@@ -16,6 +15,7 @@
 #include "os/sdnotify.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/start_advice.h"
 
 /* --- the end of everything ----------------------------------------------------------------------------- */
 
@@ -224,13 +224,13 @@ static int load_credentials(struct server *s, struct errmsg *em)
 
 static int start(struct server *s, struct errmsg *em)
 {
-    int rc = datadir_check_restored(&s->dir, s->disk, em);
+    int rc = server__start_advice(START_DATA, datadir_check_restored(&s->dir, s->disk, em), em);
     if (rc == 0) rc = server__tracing_start(s, em);
     (void)proc_raise_fd_limit();
-    if (rc == 0) rc = load_credentials(s, em);
+    if (rc == 0) rc = server__start_advice(START_FILE, load_credentials(s, em), em);
     if (rc == 0) rc = server__listen(s, em);
     if (rc == 0) rc = make_loops(s, em);
-    if (rc == 0) rc = server__boot(s, em);
+    if (rc == 0) rc = server__start_advice(START_DATA, server__boot(s, em), em);
     if (rc < 0) return rc;
     server__raft_init(s);
     server__apply_init(s);
@@ -286,7 +286,7 @@ static int init(struct server *s, const struct config *config, const struct log 
     }
     int rc = backend_check_library(em);
     if (rc == 0) rc = os_rand_init();
-    if (rc == 0) rc = server__audit_open(s, em);
+    if (rc == 0) rc = server__start_advice(START_FILE, server__audit_open(s, em), em);
     if (rc == 0) rc = datadir_init(&s->dir, config->data_dir, config->wal_dir);
     return rc < 0 ? rc : loop_new(s->alloc, &s->control.loop, em);
 }
@@ -343,33 +343,6 @@ static void log_start(const struct server *s)
         LOGF_STR("initial-cluster", c->initial_cluster), LOGF_STR("v2-deprecation", "write-only"));
 }
 
-/* What to do next about an error, where the place that met it does not say. */
-static const struct {
-    int rc;
-    const char *text;
-} ADVICE[] = {{E_NOSPACE, "free some space and start again"},
-              {E_BUSY, "stop the process that uses it, or choose another address"},
-              {E_FILES, "raise the limit of open files (ulimit -n, LimitNOFILE)"},
-              {E_NOMEM, "give it more memory, or raise its limit (ulimit -v)"},
-              {E_TOOBIG, "raise the limit that it exceeds"},
-              {E_ACCES, "check its owner and permissions, and the user that runs the server"},
-              {E_READ_ONLY, "mount it writable, or use another directory"},
-              {E_UNSUPPORTED, "use the program that wrote it, or another directory"},
-              {E_NOT_DIR, "move it away, or use another directory"},
-              {E_IS_DIR, "move it away, or use another directory"},
-              {E_EXIST, "move it away, or use another directory"},
-              {E_NOENT, "check the path, or use another one"},
-              {E_NOTFOUND, "listen on an address of this machine"},
-              {E_INVAL, "see --help"},
-              {E_CONFIG, "see --help"}};
-
-static void add_advice(int rc, struct errmsg *em)
-{
-    for (size_t i = 0; i < sizeof ADVICE / sizeof *ADVICE; i++) {
-        if (ADVICE[i].rc == err_kind(rc)) errmsg_advise(em, rc, ADVICE[i].text);
-    }
-}
-
 int server_run(const struct config *config, struct server_build build, const struct log *log,
                struct server_end *end, struct errmsg *em)
 {
@@ -386,7 +359,7 @@ int server_run(const struct config *config, struct server_build build, const str
     if (rc == 0) log_start(s);
     if (rc == 0) server__rejoin_init(s, &last);
     if (rc == 0) rc = start(s, em);
-    if (rc < 0) add_advice(rc, em);
+    rc = server__start_advice(START_ANY, rc, em);
     if (rc == 0) loop_run(s->control.loop);
     end->stop_signal = s->control.stop_signal;
     /* After a fatal error nothing may be written any more: memory goes with the process. */
