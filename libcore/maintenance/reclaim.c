@@ -6,15 +6,18 @@
 #define NOT_HELD       INT64_C(-1)
 #define DISK_DISARM_NS INT64_C(1000000000)
 #define MARGIN_BYTES   (INT64_C(16) << 20) /* for the writes that arrive during the copy */
-#define KEPT_BYTES_MIN (INT64_C(16) << 20) /* less is not why memory is short */
+#define KEPT_BYTES_MIN                                                                             \
+    (INT64_C(8) << 20) /* ordinary commits would soon take a smaller amount again */
 
 enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
+enum { MEMORY_GAIN_SHARE = 20 };  /* nor is a smaller part of the memory limit */
 
 /* The times, in seconds for a delay of 15 minutes. */
 enum {
     LONG_S = 900,
     SHORT_S = 60,
     WAIT_S = 30,
+    MEMORY_S = 5, /* in which buffers are freed, which may end the shortage without a copy */
     /* Under an alarm there are no writes to spare, and every member should have shrunk before the
      * first one disarms. Otherwise the next write raises the alarm again. */
     ALARM_WAIT_S = 10,
@@ -36,8 +39,8 @@ void maintenance_reclaim_init(struct maintenance_reclaim *r,
     ASSERT(opts->delay_ns >= MAINTENANCE_DELAY_NS_MIN);
     ASSERT(opts->delay_ns <= MAINTENANCE_DELAY_NS_MAX);
     *r = (struct maintenance_reclaim){.opts = *opts};
-    r->sparse_ns = r->pressed_ns = r->idle_ns = r->due_ns = r->relieved_ns = r->disk_relieved_ns =
-        NOT_HELD;
+    r->sparse_ns = r->pressed_ns = r->kept_ns = r->idle_ns = r->due_ns = r->relieved_ns =
+        r->disk_relieved_ns = NOT_HELD;
     prng_init(&r->prng, opts->seed);
     backoff_init(&r->retries, (uint64_t)scaled_ns(r, SHORT_S) / NS_PER_MS,
                  (uint64_t)scaled_ns(r, RETRY_S_MAX) / NS_PER_MS, prng_next(&r->prng));
@@ -78,19 +81,22 @@ static bool relieves_reserve(const struct maintenance_facts *f)
     return f->copy < f->quota - f->reserve || f->counted >= f->quota - f->reserve / 2;
 }
 
+static bool frees_memory(const struct maintenance_facts *f)
+{
+    return f->short_of_memory && f->memory_kept >= KEPT_BYTES_MIN &&
+           f->memory_kept >= f->memory_limit / MEMORY_GAIN_SHARE;
+}
+
 static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN;
     const bool cures = f->alarm && !near_quota(f, f->copy);
-    /* LMDB keeps the memory of its largest commit, such as a deletion's, until it is closed. */
-    const bool frees_memory = f->short_of_memory && half && free_bytes >= KEPT_BYTES_MIN;
-    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f) ||
-                         frees_memory;
+    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f);
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
-    if (!sparse && !pressed) {
+    if (!sparse && !pressed && !frees_memory(f)) {
         backoff_reset(&r->retries);
         r->retry_ns = 0;
         r->lacks_space = false;
@@ -99,6 +105,7 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
     const bool idle = held_ns(&r->idle_ns, true, f->now_ns) >= short_ns;
     const int64_t sparse_ns = held_ns(&r->sparse_ns, sparse, f->now_ns);
     const int64_t pressed_ns = held_ns(&r->pressed_ns, pressed, f->now_ns);
+    if (held_ns(&r->kept_ns, frees_memory(f), f->now_ns) >= scaled_ns(r, MEMORY_S)) return true;
     return pressed_ns >= short_ns || sparse_ns >= (idle ? short_ns : scaled_ns(r, LONG_S));
 }
 
@@ -106,7 +113,7 @@ static enum maintenance_action defragment_step(struct maintenance_reclaim *r,
                                                const struct maintenance_facts *f)
 {
     const bool due = is_due(r, f);
-    const bool urgent = f->alarm || in_reserve(f);
+    const bool urgent = f->alarm || in_reserve(f) || frees_memory(f);
     if (due && r->due_ns == NOT_HELD)
         r->wait_ns = prng_between(&r->prng, 0, scaled_ns(r, urgent ? ALARM_WAIT_S : WAIT_S));
     if (held_ns(&r->due_ns, due, f->now_ns) < r->wait_ns) return MAINTENANCE_NOTHING;

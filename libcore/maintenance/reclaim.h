@@ -5,7 +5,7 @@
  *   - half of the store, and at least 256 MiB, has been free for 15 minutes,
  *   - or for one minute in which the revision has not changed,
  *   - or, for one minute, the store has been near its quota and half of it free,
- *   - or, for one minute, memory has been short and half of the store, at least 16 MiB, free,
+ *   - or, for 5 s, memory has been short while LMDB keeps 5 % of the limit, and at least 8 MiB,
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
  *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
@@ -47,13 +47,15 @@ struct maintenance_facts {
     int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t room;                /* node_space_store_room() */
-    bool ample;                  /* node_space_ample() */
-    bool short_of_memory;        /* --memory-limit rejects requests */
-    bool alarm;                  /* NOSPACE, of any member */
-    bool own_alarm;              /* and of this one */
-    bool disk_relieved; /* it was raised for this member's disk, which no longer needs it */
-    bool busy;          /* the store is being copied or replaced */
-    bool aside;         /* the member's condition has a reason */
+    int64_t memory_limit;
+    int64_t memory_kept;  /* by LMDB since its largest commit; replacing the store frees it */
+    bool ample;           /* node_space_ample() */
+    bool short_of_memory; /* --memory-limit rejects requests */
+    bool alarm;           /* NOSPACE, of any member */
+    bool own_alarm;       /* and of this one */
+    bool disk_relieved;   /* it was raised for this member's disk, which no longer needs it */
+    bool busy;            /* the store is being copied or replaced */
+    bool aside;           /* the member's condition has a reason */
 };
 
 enum maintenance_action {
@@ -66,7 +68,7 @@ enum maintenance_action {
 struct maintenance_reclaim {
     struct maintenance_reclaim_opts opts;
     /* Since when each has held without a break; negative: it does not hold. */
-    int64_t sparse_ns, pressed_ns, idle_ns, due_ns, relieved_ns, disk_relieved_ns;
+    int64_t sparse_ns, pressed_ns, kept_ns, idle_ns, due_ns, relieved_ns, disk_relieved_ns;
     int64_t revision;
     struct prng prng;
     int64_t wait_ns;  /* the random wait after `due_ns` */

@@ -75,6 +75,7 @@ int proc_anonymous_bytes(uint64_t *out)
     uint64_t shared = 0;
     if (!read_text("/proc/self/statm", text)) return E_IO;
     if (sscanf(text, "%*u %" SCNu64 " %" SCNu64, &resident, &shared) != 2) return E_IO;
+    if (shared == 0) return E_UNSUPPORTED; /* not even the program counts as a file */
     *out = resident > shared ? (resident - shared) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
     return 0;
 }

@@ -29,7 +29,8 @@ int proc_stats_read(struct proc_stats *out);
 uint64_t proc_open_fds(void);
 
 /* Resident memory that belongs to no file, as the system counts it: exact to a few pages a thread. Any thread; three system
- * calls. E_IO when there is no /proc. */
+ * calls. E_IO when there is no /proc; E_UNSUPPORTED where mapped files are not counted apart, as
+ * under gVisor. */
 int proc_anonymous_bytes(uint64_t *out);
 
 /* Processors that this process may use, by its affinity mask and its cgroup's quota; 0 when

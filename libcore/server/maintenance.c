@@ -134,6 +134,8 @@ static struct maintenance_facts observe(struct server *s)
     const bool expands = atomic_load(&s->store.format) == 2 &&
                          server__store_encoding(s) != BACKEND_ZSTD;
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
+    f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
+    f.memory_kept = (int64_t)atomic_load(&s->pressure.lmdb_bytes);
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
     if (f.alarm) {

@@ -80,7 +80,7 @@ static void look(struct scrape *c)
         rpc_thread_times(t, &c->times);
     }
     (void)proc_stats_read(&c->process); /* what cannot be read is 0 */
-    (void)proc_anonymous_bytes(&c->anonymous_bytes);
+    (void)server__memory_used(c->s, &c->anonymous_bytes);
 }
 
 int server__metrics(void *arg, struct buf *out)

@@ -141,6 +141,14 @@ static void say(const struct server *s, enum rpc_shed shed, uint64_t used)
         LOGF_UINT("used-bytes", used), LOGF_UINT("limit-bytes", s->pressure.limit));
 }
 
+int server__memory_used(const struct server *s, uint64_t *out)
+{
+    const int rc = proc_anonymous_bytes(out);
+    if (rc != E_UNSUPPORTED) return rc;
+    *out = os_heap_used_bytes() + atomic_load(&s->pressure.lmdb_bytes);
+    return 0;
+}
+
 static void trim(struct work *w)
 {
     struct server *s =
@@ -149,10 +157,10 @@ static void trim(struct work *w)
     uint64_t resident = 0;
     pool_trim(s->pool);
     /* Without a free descriptor the cgroup would seem to have no limit. */
-    const bool can_read = proc_anonymous_bytes(&resident) == 0;
-    if (can_read && s->config->memory_limit_follows)
+    const int rc = proc_anonymous_bytes(&resident);
+    if (rc != E_IO && s->config->memory_limit_follows)
         p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
-    if (atomic_exchange(&p->store_closed, false) || p->urgent || !can_read ||
+    if (atomic_exchange(&p->store_closed, false) || p->urgent || rc < 0 ||
         pressure_wants_trim(&p->least_slack, resident, os_heap_used_bytes())) {
         os_heap_trim();
         if (proc_anonymous_bytes(&resident) == 0)
@@ -214,7 +222,7 @@ static void look(void *arg)
 {
     struct server *s = arg;
     uint64_t used = 0;
-    if (proc_anonymous_bytes(&used) < 0) return;
+    if (server__memory_used(s, &used) < 0) return;
 #if POISON_ON || defined(__SANITIZE_THREAD__)
     used = os_heap_used_bytes(); /* what the sanitizer keeps would exceed any small limit */
 #endif
@@ -234,7 +242,7 @@ int server__pressure_start(struct server *s, struct errmsg *em)
     const uint64_t limit = s->config->memory_limit;
     if (limit == 0 && !s->config->memory_limit_follows) return 0;
     uint64_t used = 0;
-    int rc = proc_anonymous_bytes(&used);
+    int rc = server__memory_used(s, &used);
     if (rc < 0 && limit > 0) {
         errmsg_set(em, "--memory-limit needs /proc/self/statm, which cannot be read");
         return rc;

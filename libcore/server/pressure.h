@@ -39,6 +39,9 @@ struct pressure {
     /* Any thread sets it. LMDB's pages count as slack whether it holds them or has freed them, so
      * pressure_wants_trim() does not notice when a replaced store is closed. */
     atomic_bool store_closed;
+    /* The size of the present store's largest commit. LMDB keeps that much memory until the store
+     * is replaced. The store thread sets it. */
+    _Atomic uint64_t lmdb_bytes;
 };
 
 struct server;
@@ -60,6 +63,10 @@ struct node_admit *server__admit_init(struct server *s);
  * freed memory to the system if there is enough of it, and lets --memory-limit=auto follow the
  * cgroup. The buffers keep the sizes that they got at the start. Control loop. */
 void server__pressure_tick(struct server *s);
+
+/* Measures the memory that the limit counts. Where the system does not report anonymous memory,
+ * that is what the member and LMDB have allocated. Any thread. Errors: E_IO without /proc. */
+int server__memory_used(const struct server *s, uint64_t *out);
 
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */
 int server__pressure_start(struct server *s, struct errmsg *em);

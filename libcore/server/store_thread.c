@@ -12,6 +12,7 @@
 #include "node/node_repair.h"
 #include "os/clock.h"
 #include "os/fault.h"
+#include "os/steps.h"
 #include "server/role.h"
 
 enum {
@@ -75,6 +76,16 @@ static void after_portion(const struct store_item *item)
     }
 }
 
+/* LMDB does not report how many pages it holds in memory, but a commit writes all of them. */
+static int commit_pages(struct server *s, struct backend_tx *tx, struct errmsg *em)
+{
+    const uint64_t before = steps_written_bytes();
+    const int rc = s->store.backend.commit(tx, em);
+    const uint64_t bytes = steps_written_bytes() - before;
+    if (bytes > atomic_load(&s->pressure.lmdb_bytes)) atomic_store(&s->pressure.lmdb_bytes, bytes);
+    return rc;
+}
+
 static int commit_once(struct server *s, const struct store_item *item, struct commit_times *times,
                        struct errmsg *em)
 {
@@ -94,7 +105,7 @@ static int commit_once(struct server *s, const struct store_item *item, struct c
     before_portion(item);
     FAILPOINT("beforeCommit");
     uint64_t start_ns = now_ns(s);
-    rc = s->store.backend.commit(tx, em);
+    rc = commit_pages(s, tx, em);
     times->written_ns = now_ns(s) - start_ns;
     FAILPOINT("afterCommit");
     after_portion(item);
@@ -253,9 +264,12 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
 static enum store_next work_on(struct server *s, struct store_item *item, struct list *more,
                                struct old_store *old)
 {
-    if (item->installs) return server__install_step(s, item, old);
-    if (item->defragments) return server__defragment_step(s, item, old);
-    return commit(s, item, more, old) ? STORE_GIVES : STORE_ENDS;
+    if (!item->installs && !item->defragments)
+        return commit(s, item, more, old) ? STORE_GIVES : STORE_ENDS;
+    const enum store_next next = item->installs ? server__install_step(s, item, old)
+                                                : server__defragment_step(s, item, old);
+    if (next == STORE_GIVES && item->rc == 0) atomic_store(&s->pressure.lmdb_bytes, 0);
+    return next;
 }
 
 static void clear_stale_readers(struct server *s)

@@ -133,15 +133,20 @@ static void near_the_quota_half_and_one_minute_suffice(void **state)
     expect_defragment(&m, MINUTE_S);
 }
 
-static void short_of_memory_half_and_16_mib_suffice(void **state)
+static void memory_that_lmdb_keeps_is_freed_when_it_is_needed(void **state)
 {
-    struct member m = busy_member(16, 1);
+    struct member m = busy_member(80, 80);
+    m.f.memory_limit = 64 << 20;
+    m.f.memory_kept = 40 << 20;
+    expect_nothing(&m, DAY_S);
     m.f.short_of_memory = true;
+    m.f.memory_kept = 7 << 20;
     expect_nothing(&m, DAY_S);
-    resize(&m, 80, 41);
+    m.f.memory_kept = 8 << 20;
+    m.f.memory_limit = 161 << 20;
     expect_nothing(&m, DAY_S);
-    resize(&m, 32, 16);
-    expect_defragment(&m, MINUTE_S);
+    m.f.memory_limit = 160 << 20;
+    assert_in_range(until(&m, MAINTENANCE_DEFRAGMENT, DAY_S), 5, 15);
 }
 
 static void without_a_quota_no_store_is_near_it(void **state)
@@ -305,7 +310,7 @@ int main(void)
         cmocka_unit_test(a_moment_of_use_starts_the_time_again),
         cmocka_unit_test(an_idle_member_waits_one_minute),
         cmocka_unit_test(near_the_quota_half_and_one_minute_suffice),
-        cmocka_unit_test(short_of_memory_half_and_16_mib_suffice),
+        cmocka_unit_test(memory_that_lmdb_keeps_is_freed_when_it_is_needed),
         cmocka_unit_test(without_a_quota_no_store_is_near_it),
         cmocka_unit_test(under_an_alarm_less_than_half_suffices_if_it_helps),
         cmocka_unit_test(a_steady_cycle_of_writes_and_compaction_is_left_alone),

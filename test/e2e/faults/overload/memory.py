@@ -180,6 +180,18 @@ def a_compaction_ends_the_refusals(folder, announced):
         expect([raw.put(key).status for key in "cd"], [OK, OK])
 
 
+def a_large_deletion_needs_no_operator(folder, count, key_bytes, *flags):
+    """The index fits the limit, but not together with the pages that LMDB keeps of the deletion."""
+    m = Cluster(folder, "--unsafe-no-fsync", "--store-compression=none", *flags, size=1).start()[0]
+    m.ctl("import", "--stdin0", input="".join(f"{n:k<{key_bytes}}\0v\0" for n in range(count)))
+    m.stop()
+    m.flags += (LIMIT,)
+    expect(m.start().ctl("del", "", "--prefix"), f"{count}\n")
+    until(lambda: "finished defragmenting" in m.log(), "a defragmentation", pause_s=0.2)
+    until(lambda: m.metric("etcd_server_memory_shedding") == 0, "relief", pause_s=0.2)
+    expect(m.ctl("put", "a", "b"), "OK\n")
+
+
 def v2_keys_are_deleted_and_expire(folder):
     m = with_a_large_index(folder, "--enable-v2")
     client = Client(m)
@@ -288,6 +300,10 @@ def register(tap):
     for whose, announced in (("kube-apiserver's", True), ("a second", False)):
         tap.case(f"memory: {whose} compaction ends the refusals", a_compaction_ends_the_refusals,
                  announced)
+    tap.case("memory: a large deletion needs no operator", a_large_deletion_needs_no_operator,
+             40000, 900, "--auto-defrag-delay=1s")
+    tap.long_case("memory: a large deletion needs no operator, with the real times",
+                  a_large_deletion_needs_no_operator, 140000, 200)
     tap.case("memory: v2 keys are renewed, deleted and expire at the limit",
              v2_keys_are_deleted_and_expire)
     tap.case("memory: waiters for a lock keep their places", waiters_keep_their_places)
