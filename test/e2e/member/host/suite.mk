@@ -1,0 +1,1 @@
+SHIM_C += $(host_DIR)/no_ipv6.c
