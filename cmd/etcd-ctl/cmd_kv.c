@@ -158,8 +158,9 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
-    struct bulk_opts o = {.keys_only = true};
-    bool other = v->prefix || v->from_key || v->prev_kv || v->range || compares(call);
+    struct bulk_opts o = {.keys_only = true, .plan.dry_run = v->dry_run};
+    bool other = v->prefix || v->from_key || v->prev_kv || v->range || compares(call) ||
+                 ctl_flag_given(call, "expect");
     int status = bulk_opts_of(&v->bulk, &call->args, "del", other, &o, em);
     return status == CLI_OK ? bulk_run(ctl, call, &o, em) : status;
 }
@@ -190,8 +191,8 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(
             em, CLI_BAD_ARGS,
             "`--if-mod-rev` and `--if-value` need a single key, without `--dry-run` or `--expect`");
-    if (guarded) return ctl_del_guarded(arg, call, em);
-    return bulk_wanted(&v->bulk) ? del_bulk(arg, call, em) : del_range(arg, call, em);
+    if (bulk_wanted(&v->bulk)) return del_bulk(arg, call, em);
+    return guarded ? ctl_del_guarded(arg, call, em) : del_range(arg, call, em);
 }
 
 /* --- compaction ----------------------------------------------------------------------------------- */

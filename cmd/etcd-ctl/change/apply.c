@@ -24,6 +24,7 @@ static void list(struct plan *p, const struct pb_kv *stored, const struct pb_kv 
     Mvccpb__KeyValue key = MVCCPB__KEY_VALUE__INIT;
     key.key = cli_data(shown.key);
     shown.mod_revision = shown.create_revision = shown.version = 0;
+    if (wanted != NULL && p->rules.leases == PLAN_LEASES_COPIED) plan__check_lease(p, wanted);
     if (p->shares_terminal) cli_bar_end(&p->out.bar);
     if (!p->rules.compares) {
         get_show_only_keys(&ctl->printer);
@@ -56,14 +57,41 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count)
     (void)cli_out_flush(&p->out.ctl->out);
 }
 
-static void end_dry_run(struct plan *p)
+/* Lists a change of a dry run that compares nothing, if the real run would make it. */
+static int rehearse(struct plan *p, const struct op *op, const struct pb_kv *kv)
 {
+    struct pb_kv stored = {.mod_revision = 0};
+    const bool guarded = op->guard != OP_ALWAYS;
+    const int rc = guarded || op->deletes ? key_read(p->out.ctl, kv->key, 0, &stored, p->out.em)
+                                          : 0;
+    if (rc < 0) return rc;
+    if (guarded && stored.mod_revision != op->revision) {
+        if (!p->out.skips_unmet) writer_conflict(&p->out, kv->key);
+    } else if (!op->deletes) {
+        list(p, NULL, kv);
+    } else if (stored.mod_revision != 0) {
+        list(p, kv, NULL);
+    }
+    return 0;
+}
+
+static int end_dry_run(struct plan *p)
+{
+    const struct plan_rules *r = &p->rules;
     struct ctl *ctl = p->out.ctl;
     cli_bar_end(&p->out.bar);
-    if (p->rules.lists || cli_out_flush(&ctl->out) < 0) return;
-    cli_printf(&ctl->err, "%" PRIu64 " key(s) would be written", p->listed - p->deletions);
-    if (p->rules.compares) cli_printf(&ctl->err, " and %" PRIu64 " deleted", p->deletions);
+    if (r->lists || cli_out_flush(&ctl->out) < 0) return 0;
+    if (p->unknown.count > 0) {
+        (void)ctl_fail_as(ctl, CLI_ERROR, E_LEASE_NOT_FOUND, p->out.em);
+        errmsg_set(p->out.em, "%" PRIu64 " key(s) would fail, such as %s", p->unknown.count,
+                   p->unknown.first.text);
+        return E_LEASE_NOT_FOUND;
+    }
+    cli_printf(&ctl->err, "%" PRIu64 " key(s) would be %s", r->compares ? p->puts : p->listed,
+               r->names_deletions ? "deleted" : "written");
+    if (r->compares) cli_printf(&ctl->err, " and %" PRIu64 " deleted", p->deletions);
     cli_put(&ctl->err, "\n");
+    return 0;
 }
 
 /* --- sending ---------------------------------------------------------------------------------- */
@@ -79,14 +107,8 @@ static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
                     .guard = r->guard == PLAN_UNGUARDED ? OP_ALWAYS : OP_IF_AT,
                     .deletes = deletes,
                     .keeps_lease = r->leases == PLAN_LEASES_STORED};
-    if (r->dry_run) {
-        struct pb_kv stored = {.mod_revision = 0};
-        const int rc =
-            r->guard == PLAN_IF_ABSENT ? key_read(p->out.ctl, kv->key, 0, &stored, p->out.em) : 0;
-        if (rc == 0 && stored.mod_revision == 0) list(p, NULL, kv);
-        return rc;
-    }
-    if (op.revision > 0 && op.revision >= p->spared_min && op.revision <= p->spared_max) {
+    if (r->dry_run) return rehearse(p, &op, kv);
+    if (map_u64_get(&p->spared, (uint64_t)op.revision) != NULL) {
         writer_conflict(&p->out, op.key);
         return 0;
     }
@@ -183,8 +205,7 @@ int plan__apply(struct plan *p)
     if (p->divert != NULL) return 0;
     if (r->dry_run) {
         const int rc = send_held(p, false);
-        if (rc == 0) end_dry_run(p);
-        return rc;
+        return rc < 0 ? rc : end_dry_run(p);
     }
     if (r->holds) w->total = p->puts + p->deletions;
     if (r->catches_signals) signals_catch(w->client);
@@ -193,6 +214,5 @@ int plan__apply(struct plan *p)
     if (rc < 0) return rc;
     rc = flush(p, send_held(p, false));
     p->written = w->done - w->counts.unmet;
-    if (rc == 0) rc = plan__rescue(p);
     return rc < 0 || plan__spares_all(p) ? rc : flush(p, send_held(p, true));
 }

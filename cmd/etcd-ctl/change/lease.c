@@ -1,4 +1,5 @@
-/* Whether a key may get a lease.
+/* Whether a key may get a lease: the cluster must know the lease, and its holder must still be able
+ * to renew it.
  *
  * A user can renew a lease only while that user may write all of its keys. So a copy of a leased
  * key under a name that the holder may not write makes the original expire. The holder is not
@@ -6,6 +7,13 @@
 #include "../auth/auth.h"
 #include "../keys/call.h"
 #include "plan_int.h"
+
+/* A plain dry run needs a server only for keys with a lease, so it connects late. */
+static int connect_late(struct ctl *ctl, struct errmsg *why)
+{
+    if (ctl->client != NULL) return 0;
+    return ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, why, NULL) == CLI_OK ? 0 : E_CLOSED;
+}
 
 int plan__lease_lives(struct plan *p, int64_t id)
 {
@@ -18,6 +26,18 @@ int plan__lease_lives(struct plan *p, int64_t id)
         ctl_call(p->out.ctl, &rpc, &request.base, p->out.em);
     p->last_lease_lives = r != NULL && r->ttl >= 0;
     return r == NULL ? rpc.rc : p->last_lease_lives;
+}
+
+void plan__check_lease(struct plan *p, const struct pb_kv *put)
+{
+    if (put->lease == 0 || p->cannot_check_leases) return;
+    const int rc = connect_late(p->out.ctl, p->out.em);
+    const int lives = rc < 0 ? rc : plan__lease_lives(p, put->lease);
+    if (lives == 0) plan__doubt(&p->unknown, put->key, err_text(E_LEASE_NOT_FOUND));
+    if (lives >= 0) return;
+    p->cannot_check_leases = true;
+    cli_warn(&p->out.ctl->err, "cannot check that the leases exist: %s", p->out.em->text);
+    ctl_forget_error(p->out.ctl, p->out.em);
 }
 
 /* An element of `plan.grants`: a role of a user. Those of one user are adjacent. Both live in the
@@ -47,11 +67,8 @@ static int read_grants(struct plan *p, struct errmsg *why)
     const Etcdserverpb__AuthStatusResponse *status = NULL;
     const Etcdserverpb__AuthUserListResponse *r = NULL;
     struct ctl *ctl = p->out.ctl;
-    int rc = 0;
-    /* A dry run needs a server only for this. */
-    if (ctl->client == NULL &&
-        ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, why, NULL) != CLI_OK)
-        return E_CLOSED;
+    int rc = connect_late(ctl, why);
+    if (rc < 0) return rc;
     (void)auth_call(ctl, &(struct auth_request){.method = "AuthStatus"}, &status, &rc, why);
     /* etcd 3.4 lacks that call. */
     if (rc == 0 ? !status->enabled : rc != E_PROTO) return rc;
@@ -102,7 +119,7 @@ int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key)
             key_blame(&why, old_key);
             cli_warn(&p->out.ctl->err,
                      "cannot read the roles for the lease of %s; a holder who may not "
-                     "write its new name cannot renew the lease; --no-leases avoids that",
+                     "write its new name cannot renew the lease; " PLAN_LEASE_ADVICE,
                      why.text);
         }
     }
@@ -110,7 +127,7 @@ int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key)
     if (user == NULL) return 0;
     errmsg_set(p->out.em,
                "it has a lease, which user \"%s\" could not renew any more without the permission "
-               "to write the new name; add --no-leases",
+               "to write the new name; " PLAN_LEASE_ADVICE,
                user);
     key_blame(p->out.em, old_key);
     return E_INVAL;

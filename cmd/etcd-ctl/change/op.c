@@ -93,7 +93,6 @@ struct op op_first(struct bytes ops)
     struct op op = {.key = field(request.data, KEY).data, .deletes = request.number == DELETE};
     if (head.number != TXN_COMPARE) return op;
     op.revision = (int64_t)field(head.data, COMPARE_MOD_REVISION).value;
-    op.value = field(request.data, VALUE).data;
     return op;
 }
 
@@ -116,19 +115,22 @@ struct client_request op_request(struct bytes ops, uint64_t timeout_ns)
 
 /* Counts the response to the one operation `ops`. */
 static void count_one(struct bytes ops, struct pb_field response, int64_t revision,
-                      struct op_counts *counts, op_fn on_guarded, void *arg)
+                      struct op_counts *counts, op_fn on_unmet, void *arg)
 {
     if (response.number == TXN) {
         const struct op op = op_first(ops);
         const bool applied = field(response.data, SUCCEEDED).value != 0;
         counts->unmet += !applied;
-        on_guarded(arg, &op, applied ? revision : 0);
+        if (!applied) on_unmet(arg, &op);
         response = field(field(response.data, RESPONSES).data, 0);
     }
-    if (response.number == DELETE) counts->deleted += field(response.data, DELETED).value;
+    const uint64_t deleted = response.number == DELETE ? field(response.data, DELETED).value : 0;
+    const int64_t before = response.number == PUT || deleted > 0 ? revision - 1 : revision;
+    counts->deleted += deleted;
+    if (counts->before == 0 || before < counts->before) counts->before = before;
 }
 
-bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_guarded,
+bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_unmet,
               void *arg)
 {
     const int64_t revision = (int64_t)field(field(response, HEADER).data, HEADER_REVISION).value;
@@ -136,12 +138,12 @@ bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
     struct pb_field f = {.number = first_request(ops).number, .data = response};
     if (revision > counts->revision) counts->revision = revision;
     if (is_single(ops)) {
-        count_one(ops, f, revision, counts, on_guarded, arg);
+        count_one(ops, f, revision, counts, on_unmet, arg);
         return true;
     }
     while (pb_next(&r, &f) > 0) {
         if (f.number == RESPONSES)
-            count_one(op_take(&ops, 1), field(f.data, 0), revision, counts, on_guarded, arg);
+            count_one(op_take(&ops, 1), field(f.data, 0), revision, counts, on_unmet, arg);
     }
     return field(response, SUCCEEDED).value != 0;
 }

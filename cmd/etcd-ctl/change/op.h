@@ -23,6 +23,7 @@ struct op_counts {
     uint64_t unmet;   /* operations whose own guard was false */
     uint64_t deleted; /* keys */
     int64_t revision; /* the highest */
+    int64_t before;   /* a revision just before the first change; 0: there was no response */
 };
 
 /* Returns the most bytes that op_put() appends. */
@@ -37,19 +38,18 @@ int op_put_guard(const struct op *op, struct buf *txn);
 /* Removes up to `count` operations from the start of `*ops`, and returns them. */
 struct bytes op_take(struct bytes *ops, size_t count);
 
-/* Returns `key` and `deletes` of the first of `ops`; with a guard, also `revision` and `value`. */
+/* Returns `key` and `deletes` of the first of `ops`; with a guard, also `revision`. */
 struct op op_first(struct bytes ops);
 
 /* Returns the call for `ops`. A single operation is sent as the request that it contains. */
 struct client_request op_request(struct bytes ops, uint64_t timeout_ns);
 
-/* Borrows an operation with a nested guard, and the revision that it has made; 0: the guard was
- * false. */
-typedef void (*op_fn)(void *arg, const struct op *op, int64_t revision);
+/* Borrows an operation whose nested guard was false. */
+typedef void (*op_fn)(void *arg, const struct op *op);
 
 /* Adds the response to that call to `counts`. Returns false if a guard of the whole request was
  * false, so that nothing was applied. */
-bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_guarded,
+bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_unmet,
               void *arg);
 
 #endif

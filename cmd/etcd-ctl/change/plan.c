@@ -1,4 +1,8 @@
-/* The rules: which differences become changes, and which plans are refused; see plan.h. */
+/* The rules: which differences become changes, and which plans are refused; see plan.h.
+ *
+ * Each key is judged alone, by its stored and its wanted version, and an accepted change goes on to
+ * apply.c. Only note_conflict() lets one key affect others. A change that deserves a warning is
+ * counted, and each kind of warning is printed once, with its first key. */
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -11,8 +15,11 @@
 #include "plan_int.h"
 #include "signals.h"
 
-/* Stands for 0 in a held key, so that offline_diff() does not overlook a different lease. */
-enum { NO_REVISION = -1 };
+/* No stored key has this revision or version. offline_diff() therefore reports each held key that
+ * has it, and plan_put() can compare the leases. */
+enum { UNMATCHED = -1 };
+
+enum { SPARED_REVISIONS_MAX = 4 * 1000 * 1000 };
 
 /* `status` is the result of cli_fail(). */
 static int refuse(struct plan *p, int status)
@@ -45,48 +52,71 @@ static bool copies_leases(const struct plan_rules *r)
     return r->leases == PLAN_LEASES_COPIED || r->leases == PLAN_LEASES_IF_ALIVE;
 }
 
-static void doubt(struct plan_doubt *d, struct bytes key, const char *why)
+void plan__doubt(struct plan_doubt *d, struct bytes key, const char *why)
 {
     if (d->count++ > 0) return;
     errmsg_set(&d->first, "%s", why);
     key_blame(&d->first, key);
 }
 
-/* Returns whether `put` was exported under its present name, so that another client has caused its
- * conflict. After a compaction, that is known only of a key that was updated. */
-static bool has_its_old_name(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
+/* An export does not state its revision. Its newest key errs only towards a conflict. */
+static int64_t exported_revision(const struct plan *p)
 {
-    if (stored != NULL && stored->create_revision == put->create_revision &&
-        stored->mod_revision > plan__exported_revision(p))
-        return true;
-    if (put->mod_revision == 0 || p->spares_all) return false;
-    struct pb_kv then;
-    if (key_read(p->out.ctl, put->key, plan__exported_revision(p), &then, p->out.em) < 0)
-        ctl_forget_error(p->out.ctl, p->out.em);
-    return then.mod_revision == put->mod_revision;
+    return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
 }
 
-/* The value of a renamed key in conflict exists only under its old name, which is not known. The
- * key of that name has the line's revision, unless the line has none. */
-static void note_conflict(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
+/* If a line in conflict was renamed, its value exists only under the old name. So nothing is
+ * deleted unless the line was surely exported under its present name. If the history proves that
+ * it was not, the old name is among the keys of the line's revision, and those are spared. */
+static int note_conflict(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
 {
     const int64_t revision = put->mod_revision;
+    const int64_t exported = revision > exported_revision(p) ? revision : exported_revision(p);
+    struct pb_kv then;
     writer_conflict(&p->out, put->key);
-    plan__note_guarded(p, &(struct op){.key = put->key, .value = put->value, .revision = revision},
-                       0);
-    if (has_its_old_name(p, stored, put)) return;
+    p->spares_all |= revision == 0;
+    if (revision == 0 || map_u64_get(&p->spared, (uint64_t)revision) != NULL) return 0;
+    if (stored->create_revision == put->create_revision && stored->mod_revision > exported)
+        return 0;
+    const int rc = key_read(p->out.ctl, put->key, exported, &then, p->out.em);
+    if (rc == 0 && then.mod_revision == revision) return 0;
     p->spares_all = true;
-    if (revision > 0 && (p->spared_min == 0 || revision < p->spared_min)) p->spared_min = revision;
-    if (revision > p->spared_max) p->spared_max = revision;
+    if (rc == E_COMPACTED || rc == E_FUTURE_REV) {
+        ctl_forget_error(p->out.ctl, p->out.em);
+        return 0;
+    }
+    if (rc < 0) return rc;
+    if (p->spared.count == 0)
+        cli_warn(&p->out.ctl->err,
+                 "the line of that key has another key's mod_revision, so no key of that revision "
+                 "is overwritten; remove mod_revision from renamed lines");
+    if (p->spared.count == SPARED_REVISIONS_MAX) return E_TOOBIG;
+    return map_u64_put(&p->spared, (uint64_t)revision, p);
 }
 
 static int64_t choose_lease(struct plan *p, int64_t stored, const struct pb_kv *wanted)
 {
-    const int64_t lease = copies_leases(&p->rules) ? wanted->lease : 0;
-    if (!p->rules.keep_leased || stored == 0) return lease;
+    const struct plan_rules *r = &p->rules;
+    const int64_t lease = r->lease == 0 && copies_leases(r) ? wanted->lease : r->lease;
+    if (!r->keep_leased || stored == 0) return lease;
     if (lease != 0 && lease != stored)
-        doubt(&p->unmoved, wanted->key, "the input has another lease for it");
+        plan__doubt(&p->unmoved, wanted->key, "--keep-leased ignores its lease in the input");
     return stored;
+}
+
+/* Counts a put that changes its key's stored lease, or else the one in the source. */
+static void note_lease(struct plan *p, const struct pb_kv *put, int64_t stored, int64_t wanted)
+{
+    const int64_t had = stored != 0 ? stored : wanted;
+    if (had == 0 || had == put->lease || p->rules.leases == PLAN_LEASES_STORED) return;
+    if (put->lease != 0) {
+        plan__doubt(&p->moved, put->key, "once written, it expires with another lease than before");
+    } else {
+        plan__doubt(&p->unleased, put->key,
+                    stored != 0 && p->rules.holds
+                        ? "it loses its lease and never expires, unless --keep-leased is given"
+                        : "once written without its lease, it never expires");
+    }
 }
 
 static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted)
@@ -94,18 +124,15 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     const struct plan_rules *r = &p->rules;
     const struct pb_kv was = stored != NULL ? *stored : (struct pb_kv){.lease = 0};
     struct pb_kv put = *wanted;
-    if (put.mod_revision == NO_REVISION) put.mod_revision = 0;
+    if (r->compares && put.mod_revision == UNMATCHED) put.mod_revision = 0;
     put.lease = choose_lease(p, was.lease, wanted);
     if (stored != NULL && was.lease == put.lease && bytes_eq(was.value, put.value)) return 0;
-    if (r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision) {
-        note_conflict(p, stored, &put);
-        return 0;
-    }
+    if (r->compares && r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision)
+        return note_conflict(p, &was, &put);
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
     p->skipped += lives == 0;
     if (lives <= 0) return lives;
-    if (was.lease != 0 && put.lease == 0)
-        doubt(&p->unleased, put.key, "it loses its lease, and so never expires");
+    note_lease(p, &put, was.lease, wanted->lease);
     return plan__submit(p, stored, &put);
 }
 
@@ -141,13 +168,17 @@ static int plan_deletion(struct plan *p, const struct pb_kv *stored)
         key_blame(p->out.em, stored->key);
         return E_INVAL;
     }
-    if (r->guard == PLAN_IF_UNCHANGED && stored->mod_revision > plan__exported_revision(p)) {
+    if (r->guard == PLAN_IF_UNCHANGED && stored->mod_revision > exported_revision(p)) {
         if (stored->mod_revision > p->kept_revision) p->kept_revision = stored->mod_revision;
         writer_conflict(&p->out, stored->key);
         return 0;
     }
     if (stored->lease != 0)
-        doubt(&p->leased, stored->key, "it has a lease, and may be a lock or a registration");
+        plan__doubt(
+            &p->leased, stored->key,
+            r->holds
+                ? "it has a lease, as a lock does, and is deleted unless --keep-leased is given"
+                : "it has a lease, as a lock does, and is deleted");
     const int rc = p->deletions == 0 ? check_empty(p) : 0;
     return rc < 0 ? rc : plan__submit(p, stored, NULL);
 }
@@ -180,13 +211,13 @@ int plan_take(struct plan *p, const struct pb_kv *kv, struct bytes old_key)
         return CLI_INVALID(p->out.em, "the key is empty");
     if (kv->mod_revision > p->source_revision) p->source_revision = kv->mod_revision;
     if (r->holds && note_held(p, kv)) return 0;
-    if (r->lease != 0 || !copies_leases(r)) wanted.lease = r->lease;
-    const int rc = wanted.lease != 0 && old_key.len > 0 ? plan__check_rename(p, old_key, kv->key)
-                                                        : 0;
+    const bool copies_lease = kv->lease != 0 && copies_leases(r);
+    const int rc = copies_lease && old_key.len > 0 ? plan__check_rename(p, old_key, kv->key) : 0;
     if (rc < 0) return rc;
-    if (r->names_deletions) return plan__submit(p, &wanted, NULL);
-    if (!r->compares) return plan__submit(p, NULL, &wanted);
-    if (wanted.mod_revision == 0) wanted.mod_revision = NO_REVISION;
+    if (r->names_deletions) return plan__submit(p, kv, NULL);
+    if (!r->compares) return plan_put(p, NULL, kv);
+    if (wanted.mod_revision == 0) wanted.mod_revision = UNMATCHED;
+    wanted.version = UNMATCHED;
     return key_sort_put(&p->source, &wanted, p->out.em);
 }
 
@@ -197,6 +228,7 @@ static struct key_pager stored_keys(const struct plan *p)
     return (struct key_pager){.ctl = p->out.ctl,
                               .client = p->out.client,
                               .prefix = p->rules.prefix,
+                              .revision = p->rules.holds ? 0 : p->stored_revision,
                               .no_timeout = p->out.no_timeout};
 }
 
@@ -215,6 +247,33 @@ static int next_of_side(void *arg, struct pb_kv *out, struct errmsg *em)
     return s->keys.next != NULL ? s->keys.next(s->keys.arg, out, em) : E_NOTFOUND;
 }
 
+/* Gives the most deletions that `text` allows among `keys` keys. */
+static int delete_limit(struct bytes text, uint64_t keys, uint64_t *out)
+{
+    const bool percent = text.len > 0 && text.data[text.len - 1] == '%';
+    uint64_t number = 0;
+    text.len -= percent;
+    if (text_parse_uint(text, 10, &number, NULL) < 0 || (percent && number > 100)) return E_INVAL;
+    *out = percent ? keys * number / 100 : number;
+    return 0;
+}
+
+static int check_deletions(struct plan *p)
+{
+    const struct bytes text = p->rules.max_deletes;
+    uint64_t limit = 0;
+    if (p->may_be_cut && p->deletions > 0)
+        return refuse(p, cli_fail(p->out.em, CLI_BAD_INPUT,
+                                  "the input ends inside a long value, as if its producer was "
+                                  "killed; if it is complete, end it with a newline"));
+    if (delete_limit(text, p->stored_count, &limit) < 0 || p->deletions <= limit) return 0;
+    return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
+                              "%" PRIu64 " of %" PRIu64 " key(s) would be deleted, which is "
+                              "more than --max-deletes %s; nothing was changed; check the "
+                              "source and --prefix, or raise the limit",
+                              p->deletions, p->stored_count, cli_text(text)));
+}
+
 int plan_compare(struct plan *p, struct offline_key_stream source, uint64_t count)
 {
     struct key_pager stored = stored_keys(p);
@@ -230,7 +289,7 @@ int plan_compare(struct plan *p, struct offline_key_stream source, uint64_t coun
     if (rc == 0)
         rc = offline_diff(sides, p->rules.leases == PLAN_LEASES_IGNORED, plan_add, p, p->out.em);
     key_pager_close(&stored);
-    return rc;
+    return rc < 0 ? rc : check_deletions(p);
 }
 
 /* --- the whole plan --------------------------------------------------------------------------- */
@@ -243,21 +302,17 @@ const char *plan_check_prefix(struct bytes prefix, bool allow_root)
            "`--allow-root`";
 }
 
-int plan_delete_limit(struct bytes text, uint64_t keys, uint64_t *out)
+const char *plan_check_limit(struct bytes text)
 {
-    const bool percent = text.len > 0 && text.data[text.len - 1] == '%';
-    uint64_t number = 0;
-    text.len -= percent;
-    if (text_parse_uint(text, 10, &number, NULL) < 0 || (percent && number > 100)) return E_INVAL;
-    *out = percent ? keys * number / 100 : number;
-    return 0;
+    uint64_t limit = 0;
+    if (delete_limit(text, 0, &limit) == 0) return NULL;
+    return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
 }
 
-static void warn_of(const struct plan *p, const char *verb, const struct plan_doubt *d)
+static void warn_of(struct cli_out *err, const struct plan_doubt *d)
 {
-    if (d->count == 0) return;
-    cli_warn(&p->out.ctl->err, "this %s %s; %s %" PRIu64 " such key(s)", verb, d->first.text,
-             p->rules.holds ? "--keep-leased prevents that for all" : "there are", d->count);
+    if (d->count > 0)
+        cli_warn(err, "%s; there are %" PRIu64 " such key(s)", d->first.text, d->count);
 }
 
 static void warn(struct plan *p)
@@ -269,27 +324,24 @@ static void warn(struct plan *p)
                  "client may have created them; if you removed all of them, add --rev %" PRId64
                  "; if only some, give the mod_revision of the newest of those",
                  p->kept_revision);
-    if (!p->spares_all) warn_of(p, "deletes", &p->leased);
-    warn_of(p, "changes", &p->unleased);
-    if (p->unmoved.count > 0)
-        cli_warn(err,
-                 "--keep-leased keeps the stored lease of %s; there are %" PRIu64 " such key(s)",
-                 p->unmoved.first.text, p->unmoved.count);
+    if (!p->spares_all) warn_of(err, &p->leased);
+    warn_of(err, &p->unleased);
+    warn_of(err, &p->moved);
+    warn_of(err, &p->unmoved);
     if (p->skipped > 0)
         cli_warn(err,
                  "skipped %" PRIu64 " key(s) whose lease has ended; --no-leases "
-                 "restores them",
+                 "restores them as permanent keys",
                  p->skipped);
 }
 
 bool plan__spares_all(struct plan *p)
 {
-    if (!p->rules.holds || p->deletions == 0 || (!p->spares_all && p->out.counts.unmet == 0))
+    if (!p->rules.holds || p->deletions == 0 || (!p->spares_all && !p->out.name_was_taken))
         return false;
     cli_warn(&p->out.ctl->err,
              "nothing is deleted, since a key in conflict may be the new name of one of "
-             "%" PRIu64 " key(s) that the input lacks; the line of a renamed key must have no "
-             "mod_revision",
+             "%" PRIu64 " key(s) that the input lacks; export the keys again, and repeat the edit",
              p->deletions);
     return true;
 }
@@ -297,34 +349,28 @@ bool plan__spares_all(struct plan *p)
 /* Plans the changes for a held source, and decides whether they may be made. */
 static int check_held(struct plan *p)
 {
-    const struct plan_rules *r = &p->rules;
-    uint64_t limit = 0;
     int rc =
         plan_compare(p, (struct offline_key_stream){key_sort_next, &p->source}, p->source.count);
     key_sort_deinit(&p->source);
     if (rc < 0) return rc;
-    if (plan_delete_limit(r->max_deletes, p->stored_count, &limit) == 0 && p->deletions > limit)
-        return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
-                                  "%" PRIu64 " of %" PRIu64 " key(s) would be deleted, which is "
-                                  "more than --max-deletes %s; nothing was changed; check the "
-                                  "input and --prefix",
-                                  p->deletions, p->stored_count, cli_text(r->max_deletes)));
     warn(p);
-    if (r->dry_run) (void)plan__spares_all(p);
-    if (p->out.conflicts == 0 || !(p->out.mode == WRITER_ATOMIC || r->dry_run)) return 0;
-    return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
-                              "%" PRIu64 " key(s) had a conflict; nothing was changed",
-                              p->out.conflicts));
+    if (p->rules.dry_run) (void)plan__spares_all(p);
+    return 0;
 }
 
 int plan_finish(struct plan *p, int rc)
 {
-    if (rc == 0 && p->rules.holds && p->rules.compares) rc = check_held(p);
+    const bool checks_first = p->rules.holds && p->rules.compares;
+    if (rc == 0 && checks_first) rc = check_held(p);
+    if (rc == 0 && p->out.conflicts > 0 && (p->out.mode == WRITER_ATOMIC || p->rules.dry_run))
+        rc = refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
+                                "%" PRIu64 " key(s) had a conflict; nothing was changed",
+                                p->out.conflicts));
     if (rc == 0) rc = plan__apply(p);
     cli_bar_end(&p->out.bar);
-    if (!p->rules.holds) warn(p);
-    if (rc == E_LEASE_NOT_FOUND && copies_leases(&p->rules) && p->rules.lease == 0)
-        errmsg_advise(p->out.em, rc, "--no-leases writes the keys without their leases");
+    if (!checks_first) warn(p);
+    if (rc == E_LEASE_NOT_FOUND && p->rules.leases == PLAN_LEASES_COPIED && p->rules.lease == 0)
+        errmsg_advise(p->out.em, rc, PLAN_LEASE_ADVICE);
     return rc < 0 ? writer_fail(&p->out, CLI_ERROR, rc) : 0;
 }
 
@@ -343,14 +389,12 @@ int plan_init(struct plan *p)
     key_sort_init(&p->source);
     key_sort_init(&p->held_puts);
     key_sort_init(&p->held_deletions);
-    key_sort_init(&p->overwritten);
-    key_sort_init(&p->refused);
+    map_u64_init(&p->spared, &os_heap, ctl_now_ns());
     p->held_puts.keeps_first = r->guard == PLAN_IF_ABSENT;
     buf_init(&p->largest, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
     buf_init(&p->grants, &os_heap, INPUT_RECORD_BYTES_MAX);
     p->shares_terminal = p->out.bar.to != NULL && isatty(STDOUT_FILENO) == 1;
     if (r->lists) p->out.on_applied = plan__list_applied;
-    if (r->guard == PLAN_IF_UNCHANGED) p->out.on_guarded = plan__note_guarded;
     if (p->out.arg == NULL) p->out.arg = p;
     if (!r->dry_run && p->divert == NULL) {
         writer_init(&p->out);
@@ -368,8 +412,7 @@ void plan_deinit(struct plan *p)
     key_sort_deinit(&p->source);
     key_sort_deinit(&p->held_puts);
     key_sort_deinit(&p->held_deletions);
-    key_sort_deinit(&p->overwritten);
-    key_sort_deinit(&p->refused);
+    map_u64_deinit(&p->spared);
     buf_deinit(&p->largest);
     buf_deinit(&p->grants);
 }

@@ -56,7 +56,7 @@ struct plan_rules {
     enum plan_empty on_empty;
     int64_t lease;            /* of every put; 0: see `leases` */
     int64_t revision;         /* of the source, for PLAN_IF_UNCHANGED; 0: that of its newest key */
-    struct bytes max_deletes; /* see plan_delete_limit(); needs `holds` */
+    struct bytes max_deletes; /* N or N%; needs `holds` or `divert` */
 };
 
 /* Counts the keys that share one warning, and describes the first of them. */
@@ -71,12 +71,15 @@ struct plan {
     struct writer out;      /* only the fields that writer.h leaves to its caller */
     offline_diff_fn divert; /* gets each stored and wanted key in place of `out`; may be NULL */
     void *arg;
+    bool may_be_cut; /* the source may lack its end, so a deletion refuses the held plan */
     /* Results: */
-    uint64_t source_count;    /* set by a caller of plan_add() */
-    uint64_t puts, deletions; /* the numbers of planned changes */
-    uint64_t written;         /* after plan_finish(); `out` has the other counts */
-    uint64_t skipped;         /* keys whose lease has ended */
-    int64_t stored_revision;  /* at which the destination was first read */
+    uint64_t source_count;      /* set by a caller of plan_add() */
+    uint64_t puts, deletions;   /* the numbers of planned changes */
+    uint64_t written;           /* after plan_finish(); `out` has the other counts */
+    uint64_t skipped;           /* keys whose lease has ended */
+    struct plan_doubt unleased; /* keys that had a lease, and are written without one */
+    /* At which the destination was first read. Without `holds`, the caller may choose it. */
+    int64_t stored_revision;
     /* private */
     uint64_t stored_count, listed;
     int64_t source_revision; /* the highest modification revision in the source */
@@ -84,16 +87,13 @@ struct plan {
     bool has_sibling;        /* the source has a key for which is_sibling() holds */
     bool shares_terminal;    /* the listing goes to the terminal of the progress bar */
     bool spares_all;         /* a value may exist only under a key that would be deleted */
-    /* Stored keys with these modification revisions may hold the only copy of a renamed value, so
-     * they are not overwritten. */
-    int64_t spared_min, spared_max;
-    struct plan_doubt leased, unleased, unmoved;
+    struct map_u64 spared; /* the revisions of renamed lines; keys that have one are not written */
+    struct plan_doubt leased, moved, unmoved, unknown;
     struct key_sort source, held_puts, held_deletions;
-    struct key_sort overwritten, refused; /* see rescue.c */
-    struct errmsg unnoted;                /* why these two lists are incomplete, or empty */
     struct buf largest; /* the largest held put, as an operation, if it is worth a probe */
     int64_t last_lease; /* the lease that was looked up last */
     bool last_lease_lives;
+    bool cannot_check_leases;
     bool has_grants;
     struct buf grants; /* see lease.c */
 };
@@ -110,7 +110,7 @@ void plan_deinit(struct plan *p);
 int plan_take(struct plan *p, const struct pb_kv *kv, struct bytes old_key);
 
 /* Merges the `count` keys of `source` with the stored ones, and plans each difference. Without
- * `compares`, the destination counts as empty. */
+ * `compares`, the destination counts as empty. Errors: E_INVAL too many deletions; others. */
 int plan_compare(struct plan *p, struct offline_key_stream source, uint64_t count);
 
 /* Plans one change, for a caller that compares the keys itself. `stored` is NULL for a new key, and
@@ -122,9 +122,8 @@ int plan_add(void *plan, const struct pb_kv *stored, const struct pb_kv *wanted)
  * Conflicts of single keys are not errors. */
 int plan_finish(struct plan *p, int rc);
 
-/* Gives the most deletions that `text`, a number or a percentage, allows among `keys` keys.
- * Errors: E_INVAL. */
-int plan_delete_limit(struct bytes text, uint64_t keys, uint64_t *out);
+/* Returns the reason why `text` is not a value of --max-deletes, or NULL if it is. */
+const char *plan_check_limit(struct bytes text);
 
 /* Returns the reason why --sync must not delete below `prefix`, or NULL if it may. */
 const char *plan_check_prefix(struct bytes prefix, bool allow_root);

@@ -9,18 +9,8 @@
 /* Returns whether the conflicts of the puts forbid the held deletions, and then warns of that. */
 bool plan__spares_all(struct plan *p);
 
-/* An export does not state its revision. Its newest key errs only towards a conflict. */
-static inline int64_t plan__exported_revision(const struct plan *p)
-{
-    return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
-}
-
-/* --- rescue.c --- */
-
-/* The writer's `on_guarded` for PLAN_IF_UNCHANGED. */
-void plan__note_guarded(void *plan, const struct op *op, int64_t revision);
-/* Puts back each overwritten value that a conflict has kept from getting its new name. */
-int plan__rescue(struct plan *p);
+/* Counts `key` in `d`. If it is the first key, `why` describes it. */
+void plan__doubt(struct plan_doubt *d, struct bytes key, const char *why);
 
 /* --- apply.c --- */
 
@@ -33,8 +23,14 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count);
 
 /* --- lease.c --- */
 
+#define PLAN_LEASE_ADVICE                                                                          \
+    "leave out the leased keys, such as locks, with `jq -c 'select(.lease | not)'`, or make "      \
+    "them permanent with --no-leases"
+
 /* Returns 1 if the lease has not ended or is 0; otherwise 0 or an error. */
 int plan__lease_lives(struct plan *p, int64_t id);
+/* For a dry run: counts `put` in `p->unknown` if the cluster lacks its lease. */
+void plan__check_lease(struct plan *p, const struct pb_kv *put);
 /* Fails with E_INVAL if some user could not renew the lease of `old_key` once `key` has it too. */
 int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key);
 

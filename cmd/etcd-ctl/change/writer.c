@@ -143,11 +143,11 @@ void writer_conflict(struct writer *w, struct bytes key)
     CLI_SAY(&w->ctl->err, "\n");
 }
 
-static void on_guarded(void *arg, const struct op *op, int64_t revision)
+static void on_unmet(void *arg, const struct op *op)
 {
     struct writer *w = arg;
-    if (revision == 0 && !w->skips_unmet) writer_conflict(w, op->key);
-    if (w->on_guarded != NULL) w->on_guarded(w->arg, op, revision);
+    if (!w->skips_unmet) writer_conflict(w, op->key);
+    w->name_was_taken |= op->revision == 0;
 }
 
 /* --- one piece at a time ---------------------------------------------------------------------- */
@@ -164,7 +164,7 @@ static int send_piece(struct writer *w, struct piece piece, bool *applied, struc
         (void)poll(NULL, 0, MEMORY_PAUSE_MS);
         rc = client_unary(w->client, &req, &response, st);
     }
-    *applied = rc == 0 && op_count(piece.ops, buf_bytes(&response), &w->counts, on_guarded, w);
+    *applied = rc == 0 && op_count(piece.ops, buf_bytes(&response), &w->counts, on_unmet, w);
     buf_deinit(&response);
     return rc;
 }
@@ -269,7 +269,7 @@ static void on_done(void *arg, const struct client_result *r)
         return;
     }
     part->applied = k->partly = true;
-    (void)op_count(part->ops, r->answer, &k->w->counts, on_guarded, k->w);
+    (void)op_count(part->ops, r->answer, &k->w->counts, on_unmet, k->w);
 }
 
 /* Starts the parts that have not been applied. What cannot be started fails as a call would. */

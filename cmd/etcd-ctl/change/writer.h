@@ -37,13 +37,13 @@ struct writer {
     const uint64_t *number; /* of the record that is being read; may be NULL */
     /* Borrows each txn of WRITER_ORDERED once it is applied; may be NULL. */
     void (*on_applied)(void *arg, struct bytes ops, size_t count);
-    op_fn on_guarded; /* of WRITER_PARALLEL; may be NULL */
     void *arg;
     struct cli_bar bar; /* the caller may use it too */
     uint64_t total;     /* operations, for the bar; 0: not known */
     /* Results: */
     uint64_t done; /* operations, also those that were unmet or replaced by a later one */
     uint64_t conflicts;
+    bool name_was_taken; /* a key that had to be absent was not */
     struct op_counts counts;
     int rc, status;
     uint64_t failed_at;    /* the record that `em` is about */

@@ -4,8 +4,8 @@
  * requires every key of the range to have existed then: an uncounted key is never deleted. */
 #include <inttypes.h>
 
-#include "../transfer/bulk.h"
 #include "call.h"
+#include "cli/kv.h"
 #include "get_show.h"
 #include "pb/compare.h"
 
@@ -68,8 +68,6 @@ int ctl_del_guarded(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     Etcdserverpb__DeleteRangeRequest del;
     bool risky = false; /* both flags make the warning about ranges unnecessary */
     uint64_t count = 0;
-    if (bulk_wanted(&v->bulk))
-        return cli_fail(em, CLI_BAD_ARGS, "`--dry-run` and `--expect` do not take keys from stdin");
     if (v->expect < 0) return cli_fail(em, CLI_BAD_ARGS, "`--expect` must not be negative");
     int status = cli_del_request(v, &call->args, &ctl->arena, &del, &risky, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);

@@ -1,6 +1,7 @@
 /* make-mirror: its flags, the connection to the destination, and the order of its phases. */
 #include <inttypes.h>
 
+#include "../change/plan.h"
 #include "../keys/call.h"
 #include "../settings/context.h"
 #include "mirror.h"
@@ -43,7 +44,10 @@ static int check_flags(const struct mirror_values *v, struct cli_call *call, str
     if (v->delete_extra && v->prefix.len == 0 && ctl_flag_given(call, "prefix"))
         return cli_fail(em, CLI_BAD_ARGS,
                         "`--delete-extra` refuses an empty `--prefix`; omit it to mirror all keys");
-    return CLI_OK;
+    if (!ctl_flag_given(call, "max-deletes")) return CLI_OK;
+    const char *problem = v->delete_extra ? plan_check_limit(v->max_deletes)
+                                          : "`--max-deletes` needs `--delete-extra`";
+    return problem == NULL ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "%s", problem);
 }
 
 /* Only the timeouts and size limits of the source's flags apply to the destination. */
@@ -210,7 +214,7 @@ static int run(struct mirror *m)
     (void)cli_explain(rc, m->em);
     if (rc == E_COMPACTED && m->saved > 0 && !m->v->delete_extra)
         errmsg_advise(m->em, rc, "--delete-extra brings the mirror up to date");
-    return CLI_ERROR;
+    return m->exceeds_limit ? CLI_CONDITION_FALSE : CLI_ERROR;
 }
 
 static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
@@ -256,7 +260,9 @@ static const struct cli_flag ROWS[] = {
      "record the mirrored revision here, and resume from it", NULL},
     {"once", CLI_BOOL, 0, AT(once), NULL, "catch up, verify the destination, and exit", NULL},
     {"delete-extra", CLI_BOOL, 0, AT(delete_extra), NULL,
-     "delete keys under the destination prefix that the source lacks", NULL}};
+     "delete keys under the destination prefix that the source lacks", NULL},
+    {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
+     "exit if --delete-extra finds more than N or N% extra keys", NULL}};
 
 const struct cli_command ctl_make_mirror_command = {
     .name = "make-mirror",
@@ -269,7 +275,7 @@ const struct cli_command ctl_make_mirror_command = {
                "Examples:\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"
-               "      --checkpoint-file mirror.json",
+               "      --max-deletes 10% --checkpoint-file mirror.json",
     .group = CTL_GROUP_UTILITY,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -88,7 +88,7 @@ static int has_copies(struct mirror *m)
  * unless the source had some at revision `copied` (0: none), or has compacted that. */
 static int check_keys(struct mirror *m, int64_t copied)
 {
-    if (!m->v->delete_extra) return 0;
+    if (!m->v->delete_extra || m->v->max_deletes.len > 0) return 0;
     struct key_pager source = mirror_keys(m, false, 0);
     int rc = key_pager_peek(&source, m->em);
     if (rc == 0 && source.total == 0 && copied > 0) {
@@ -103,8 +103,8 @@ static int check_keys(struct mirror *m, int64_t copied)
     if (rc <= 0) return rc;
     return CLI_INVALID(m->em,
                        "the source has none of the keys, as if it was restored or replaced; the "
-                       "destination is left as it is; restore the source first, or empty the "
-                       "destination with `del`");
+                       "destination is left as it is; restore the source first, or allow the "
+                       "deletions with --max-deletes");
 }
 
 /* An earlier run may have copied keys after its last checkpoint, and the source may have deleted
@@ -128,12 +128,13 @@ int mirror_check_history(struct mirror *m, int64_t current)
 
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
-    if (current > 1 || m->revision <= 1) return check_keys(m, 0);
-    return CLI_INVALID(
-        m->em,
-        "the mirror is at revision %" PRId64 ", but the source is new and empty, as if it "
-        "had lost its data; the destination is left as it is; restore the source first",
-        m->revision);
+    if (current > 1 || m->revision <= 1 || m->v->max_deletes.len > 0) return check_keys(m, 0);
+    return CLI_INVALID(m->em,
+                       "the mirror is at revision %" PRId64
+                       ", but the source is new and empty, as if it "
+                       "had lost its data; the destination is left as it is; restore the source "
+                       "first, or allow the deletions with --delete-extra and --max-deletes",
+                       m->revision);
 }
 
 /* Describes a source that was restored or replaced. Returns the error. */
@@ -205,7 +206,13 @@ static int step(struct following *f)
     } else if (r->created) {
         f->source.watch.wants_progress = m->v->once;
     } else if (r->n_events > 0) {
+        const bool has_warned = m->unleased > 0;
         rc = apply_events(f, r);
+        if (!has_warned && m->unleased > 0)
+            cli_warn(&m->ctl->err,
+                     "leases are not mirrored, so the copy of a leased key never expires by "
+                     "itself; there are %" PRIu64 " such key(s) so far",
+                     m->unleased);
     } else if (r->header->revision > m->revision) {
         rc = take_progress(f, r->header->revision);
     }

@@ -10,7 +10,7 @@
 #include "base/map.h"
 
 struct mirror_values {
-    struct bytes prefix, dest_prefix, checkpoint_file;
+    struct bytes prefix, dest_prefix, checkpoint_file, max_deletes;
     struct bytes cert, key, cacert, user, password;
     int64_t revision, max_txn_ops;
     bool no_dest_prefix, insecure_transport, once, delete_extra;
@@ -42,6 +42,8 @@ struct mirror {
     struct writer revisions; /* that come after the copy */
     struct buf key;          /* the last one, with the destination's prefix */
     uint64_t written, reported_ns;
+    uint64_t unleased;  /* keys that were copied without their lease */
+    bool exceeds_limit; /* a comparison has failed for --max-deletes */
 };
 
 /* --- write.c --- */
@@ -60,7 +62,8 @@ void mirror_report(struct mirror *m);
 void mirror_print_count(struct mirror *m);
 
 /* Copies the source at `m->revision` (0: the latest, which is filled in). With `compare`, reads the
- * destination too, and writes only what differs, in batches. */
+ * destination too, and writes only what differs, in batches. If that would exceed --max-deletes,
+ * fails with E_INVAL, and changes neither the destination nor the checkpoint. */
 int mirror_copy(struct mirror *m, bool compare);
 /* Checks that the destination has the source's keys of `m->revision`. */
 int mirror_verify(struct mirror *m);
@@ -72,7 +75,8 @@ int mirror_verify(struct mirror *m);
  * `m->revision`. */
 int mirror_check_history(struct mirror *m, int64_t current);
 /* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
- * if it seems to have lost its data, since copying it would empty the only remaining copy. */
+ * if it seems to have lost its data, since copying it would empty the only remaining copy.
+ * With --max-deletes, both checks pass, and that limit decides. */
 int mirror_check_loss(struct mirror *m, int64_t current);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an

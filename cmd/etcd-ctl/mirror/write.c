@@ -96,6 +96,7 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
     const int rc = rename_key(m, &op.key);
     if (rc < 0) return rc;
     if (m->trial != NULL) return op.deletes ? note_deletion(m->trial, op.key) : 0;
+    m->unleased += !op.deletes && kv.lease != 0;
     return writer_add(&m->revisions, &op);
 }
 
@@ -126,29 +127,37 @@ static int run_plan(struct mirror *m, struct plan *p)
     int rc = plan_init(p);
     if (rc == 0) rc = key_pager_open(&s.keys, m->em);
     m->revision = s.keys.revision;
-    if (rc == 0 && m->copying) rc = mirror_save(m);
+    if (rc == 0 && p->divert == NULL) rc = mirror_save(m);
     if (rc == 0)
         rc = plan_compare(p, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
-    if (m->copying) rc = plan_finish(p, rc);
+    if (p->divert == NULL) rc = plan_finish(p, rc);
     if (p->out.counts.revision > 0) m->dest_revision = p->out.counts.revision;
     key_pager_close(&s.keys);
     plan_deinit(p);
     return rc;
 }
 
-int mirror_copy(struct mirror *m, bool compare)
-{
-    m->copying = true;
-    const int rc =
-        run_plan(m, &(struct plan){.rules = {.compares = compare, .on_empty = PLAN_EMPTY_WARNS}});
-    if (rc < 0) return rc;
-    m->copying = false;
-    return mirror_save(m);
-}
-
 static int only_count(void *arg, const struct pb_kv *stored, const struct pb_kv *wanted)
 {
     return 0;
+}
+
+/* The copy writes while it compares, so a limit needs an earlier pass over the same revisions. */
+int mirror_copy(struct mirror *m, bool compare)
+{
+    struct plan count = {.rules = {.compares = true, .max_deletes = m->v->max_deletes},
+                         .divert = only_count};
+    int rc = m->v->max_deletes.len > 0 ? run_plan(m, &count) : 0;
+    m->exceeds_limit = count.out.status == CLI_CONDITION_FALSE;
+    if (rc < 0) return rc;
+    struct plan copy = {.rules = {.compares = compare, .on_empty = PLAN_EMPTY_WARNS},
+                        .stored_revision = count.stored_revision};
+    m->copying = true;
+    rc = run_plan(m, &copy);
+    if (rc < 0) return rc;
+    m->unleased += copy.unleased.count;
+    m->copying = false;
+    return mirror_save(m);
 }
 
 int mirror_verify(struct mirror *m)

@@ -59,6 +59,7 @@ static int read_records(struct bulk *b)
         if (rc < 0) return rc;
     }
     if (rc < 0) return fail_input(b, CLI_BAD_INPUT, rc, &why);
+    b->plan.may_be_cut = b->in.looks_cut && !b->is_file;
     if (!b->o->plan.compares || b->in.json.count <= (int64_t)count) return 0;
     errmsg_set(w->em,
                "the input is incomplete: it has %" PRIu64 " key(s), but its \"count\" is %" PRId64,
@@ -97,9 +98,14 @@ static void tell_position(const struct bulk *b, struct cli_out *err)
 {
     const struct writer *w = &b->plan.out;
     const uint64_t next = w->first_unsure > b->o->skip ? w->first_unsure : b->o->skip + 1;
-    cli_printf(err, "%" PRIu64 " %s %s, including all before %s %" PRIu64 "; ", w->done,
-               w->done == 1 ? "key was" : "keys were", done_with(&b->o->plan),
-               bulk_record_name(&b->in), next);
+    if (w->done == 0 && b->o->skip == 0 && w->failed_at <= next) return;
+    cli_printf(err, "%" PRIu64 " %s %s", w->done, w->done == 1 ? "key was" : "keys were",
+               done_with(&b->o->plan));
+    if (next == 1) {
+        cli_put(err, "; start again from the beginning\n");
+        return;
+    }
+    cli_printf(err, ", including all before %s %" PRIu64 "; ", bulk_record_name(&b->in), next);
     if (b->is_file) {
         cli_printf(err, "continue with --skip %" PRIu64 "\n", next - 1);
     } else {
@@ -156,7 +162,10 @@ static int report(const struct plan *p)
                 r->names_deletions || r->deletes ? &w->counts.deleted : NULL, w->counts.revision);
     if (w->conflicts == 0) return CLI_OK;
     return cli_fail(w->em, CLI_CONDITION_FALSE,
-                    "%" PRIu64 " key(s) had a conflict, and were left as they are", w->conflicts);
+                    "%" PRIu64
+                    " key(s) had a conflict, and were left as they are; revision %" PRId64
+                    " has the old values",
+                    w->conflicts, w->counts.before > 0 ? w->counts.before : p->stored_revision);
 }
 
 int bulk_check_format(const struct ctl *ctl, struct errmsg *em)
@@ -173,7 +182,7 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
     const bool only_lists = r->dry_run && !r->compares;
     int status = open_input(b, ctl, em);
     if (status != CLI_OK) return status;
-    if (only_lists && r->guard != PLAN_IF_ABSENT) {
+    if (only_lists && r->guard != PLAN_IF_ABSENT && !r->names_deletions) {
         status = ctl_settings(ctl, call, em);
     } else if (ctl->client == NULL) {
         status = ctl_connect(ctl, call, em);
@@ -246,7 +255,7 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
             "with keys from stdin, %s accepts only %s`--if-unchanged`, `--batch` and `--skip`",
             name,
             out->keys_only
-                ? ""
+                ? "`--dry-run`, "
                 : "`--lease`, `--ignore-lease`, `--no-leases`, `--ttl`, `--if-absent`, ");
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);

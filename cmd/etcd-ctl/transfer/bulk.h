@@ -52,6 +52,7 @@ struct bulk_in {
     uint64_t number;
     uint64_t continued; /* further lines of the last record */
     bool listing;       /* inside such a list */
+    bool looks_cut;     /* the input ends where `get` and `export` can be killed */
     bool had_list, had_pair, warned, had_unmapped;
     unsigned warning_count;
 };
@@ -81,9 +82,8 @@ void bulk_warn(struct bulk_in *in, const char *text);
 void bulk_warn_once(struct bulk_in *in, const char *text);
 
 /* Checks a line whose value runs from its first `closer` to its end. Scripts may omit the last
- * newline, so the line is refused only if it ends where `get` and `export` can be killed, and the
- * run deletes other keys. Either of those alone gives a warning. Errors: E_INVAL. */
-int bulk_check_end(struct bulk_in *in, struct bytes line, char closer, struct errmsg *em);
+ * newline, so that gets a warning only if the run deletes keys, or the line `looks_cut`. */
+void bulk_check_end(struct bulk_in *in, struct bytes line, char closer);
 
 /* Sets the rules of `o` from the values of --prefix-map, in the run's arena. Returns an exit
  * code. */

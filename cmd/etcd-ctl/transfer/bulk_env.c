@@ -188,8 +188,8 @@ static int take_value(struct parser *p, struct bytes line)
     const bool apart = is_one_of(peek(p, 0), " \t");
     const bool empty = at_end(p);
     if (is_one_of(peek(p, 0), "'\"")) return take_quoted(p);
-    const int rc = bulk_check_end(p->in, line, '=', p->em);
-    if (rc < 0 || empty) return rc;
+    bulk_check_end(p->in, line, '=');
+    if (empty) return 0;
     check_bare(p, apart);
     return take_bare(p);
 }

@@ -71,6 +71,14 @@ static bool may_skip(const struct bulk_in *in, struct bytes line)
              !contains(line, "\"key"));
 }
 
+/* Input that does not even begin as JSON needs the flag of its format. */
+static int fail_json(const struct bulk_in *in, struct bytes line, int rc, struct errmsg *em)
+{
+    if (!in->had_pair && !in->o->keys_only && line.data[0] != '{' && line.data[0] != '[')
+        errmsg_set(em, "%s; for NAME=VALUE lines, use `import --env --prefix P`", em->text);
+    return rc;
+}
+
 static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     /* Of skipped lines only lists are parsed, to count their pairs. */
@@ -78,7 +86,7 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (may_skip(in, line) && !contains(line, "kvs\"")) return 0;
     if (line.len == 0 || (line.data[0] != '{' && text_trim(line).len == 0)) return 0;
     int kind = cli_jsonl_line(&in->json, line, out, em);
-    if (kind < 0) return may_skip(in, line) ? 0 : kind;
+    if (kind < 0) return may_skip(in, line) ? 0 : fail_json(in, line, kind, em);
     if (kind == CLI_JSONL_NOTHING) return 0;
     if (kind == CLI_JSONL_LIST) return begin_list(in, skipped, em);
     if (!in->had_pair && !skipped && cli_jsonl_looks_base64(&in->json, out))
@@ -103,17 +111,13 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
     return 1;
 }
 
-int bulk_check_end(struct bulk_in *in, struct bytes line, char closer, struct errmsg *em)
+void bulk_check_end(struct bulk_in *in, struct bytes line, char closer)
 {
     const uint8_t *at = in->input.unterminated ? memchr(line.data, closer, line.len) : NULL;
-    if (at == NULL || in->o->keys_only) return 0;
-    const bool looks_cut = (size_t)(line.data + line.len - at) % CLI_CUT_BYTES == 0;
-    if (looks_cut && in->o->plan.deletes)
-        return CLI_INVALID(em, "the input ends inside a long value, as if its producer was killed; "
-                               "if it is complete, end it with a newline");
-    if (looks_cut || in->o->plan.deletes)
+    if (at == NULL || in->o->keys_only) return;
+    in->looks_cut = (size_t)(line.data + line.len - at) % CLI_CUT_BYTES == 0;
+    if (in->looks_cut || in->o->plan.deletes)
         bulk_warn(in, "no newline ends the input, so it may be incomplete");
-    return 0;
 }
 
 static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
@@ -123,7 +127,7 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
-    if (rc == 0) rc = bulk_check_end(in, line, '\t', em);
+    if (rc == 0) bulk_check_end(in, line, '\t');
     if (rc == 0 && !out->has_value && !in->o->keys_only)
         return CLI_INVALID(em, "no tab between key and value");
     return rc < 0 ? rc : 1;

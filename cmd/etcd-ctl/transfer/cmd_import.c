@@ -50,14 +50,11 @@ static const char *check_filter(const struct import_values *v)
 static const char *check_guards(const struct import_values *v, struct cli_call *call)
 {
     const bool limited = ctl_flag_given(call, "max-deletes");
-    uint64_t limit = 0;
     if ((limited || v->plan.keep_leased) && !v->sync)
         return "`--max-deletes` and `--keep-leased` need `--sync`";
-    if (limited && plan_delete_limit(v->plan.max_deletes, 0, &limit) < 0)
-        return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
     if (ctl_flag_given(call, "rev") && (v->plan.revision <= 0 || !v->sync || !v->bulk.if_unchanged))
         return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
-    return NULL;
+    return limited ? plan_check_limit(v->plan.max_deletes) : NULL;
 }
 
 static const char *check_condition(const struct import_values *v)
@@ -128,7 +125,7 @@ static const struct cli_flag ROWS[] = {
     {"batch", CLI_INT, 0, AT(bulk.batch), "100", "keys per transaction", NULL},
     {"dir", CLI_STRING, 0, AT(dir), NULL, "read the files below this directory", NULL},
     {"dry-run", CLI_BOOL, 0, AT(plan.dry_run), NULL,
-     "check the input and list the keys that would be changed", NULL},
+     "check the input and its leases, and list what would change", NULL},
     {"env", CLI_BOOL, 0, AT(env), NULL, "read the NAME=VALUE lines of a .env file instead of JSON",
      NULL},
     {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
@@ -145,7 +142,8 @@ static const struct cli_flag ROWS[] = {
      "let --sync neither delete a leased key nor remove its lease", NULL},
     {"max-deletes", CLI_STRING, 0, AT(plan.max_deletes), NULL,
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
-    {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL, "ignore the leases in the input", NULL},
+    {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL,
+     "make the leased keys of the input permanent", NULL},
     {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
     {"prefix", CLI_STRING, 0, AT(plan.prefix), NULL,

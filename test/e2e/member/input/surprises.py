@@ -138,7 +138,7 @@ def an_exit_code_follows_the_servers_status(_):
 
 def del_names_only_its_own_flags(folder):
     done = run("etcd-ctl", "del", "--stdin0", "--prefix")
-    fails(done, 128, "del accepts only `--if-unchanged`, `--batch` and `--skip`")
+    fails(done, 128, "del accepts only `--dry-run`, `--if-unchanged`, `--batch` and `--skip`")
 
 
 def log_outputs_take_urls_and_rotation_makes_directories(folder):

@@ -144,10 +144,10 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_output 0
 }
 
-@test "bulk: without a server it says that nothing was written" {
+@test "bulk: without a server it fails at the first record, and names no position" {
     run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --stdin0 < <(printf 'a\0b\0')
     assert_failure 1
-    assert_equal "${stderr_lines[-2]}" "0 keys were written, including all before pair 1; a pipe cannot be resumed, so repeat it all if that is harmless"
+    [[ $stderr != *"keys were written"* ]]
     assert_equal "${stderr_lines[-1]}" "Error: pair 1: context deadline exceeded"
 }
 

@@ -211,6 +211,23 @@ def a_source_that_lost_its_data_is_not_copied(folder):
     expect(values(p.dest), {"a": "v", "b": "v"})
 
 
+def a_limit_stops_a_running_mirror(folder):
+    """It applies to a comparison, and not to the deletions that the mirror follows."""
+    p = Pair(folder)
+    refused(128, "needs `--delete-extra`", *p.command("--max-deletes=1"))
+    refused(128, "a number of keys", *p.command("--delete-extra", "--max-deletes="))
+    fill(p.source, {b"a": "v", b"b": "v"})
+    mirror = Background(*p.command(p.checkpoint, "--delete-extra", "--max-deletes=0"))
+    p.wait_for({"a": "v", "b": "v"})
+    p.source.ctl("del", "b")
+    until(lambda: p.saved().get("revision") == 3, "the mirror follows")
+    before = p.saved()
+    p.source.kill()
+    shutil.rmtree(p.source.data)
+    put(p.source.start(), "registered")
+    expect((mirror.wait()[0], values(p.dest), p.saved()), (9, {"a": "v"}, before))
+
+
 def a_revision_may_have_a_key_twice(folder, program):
     p = Pair(folder, program=program)
     fill(p.source, {b"a": "1", b"b": "2"})
@@ -288,7 +305,7 @@ def add(tap):
     for case in (follows_revision_by_revision, once_writes_only_what_differs, a_checkpoint_resumes,
                  an_interrupted_copy_sees_later_deletions, delete_extra_recovers_from_a_compaction,
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
-                 a_revision_is_split_only_if_it_is_too_large,
+                 a_revision_is_split_only_if_it_is_too_large, a_limit_stops_a_running_mirror,
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)

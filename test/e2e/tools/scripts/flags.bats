@@ -103,7 +103,11 @@ load helper
     run -9 etcd-ctl del d/ --prefix --expect 3
     assert_output --partial "found 2 key(s)"
     run -128 etcd-ctl del d/ --prefix --expect=-1
-    run -128 etcd-ctl del --lines --dry-run <<<d/1
+    run -128 etcd-ctl del --lines --expect 1 <<<d/1
+    run -0 etcd-ctl del --lines --dry-run <<<$'d/1\nd/absent'
+    assert_output $'d/1\n1 key(s) would be deleted'
+    run -9 etcd-ctl del --jsonl --if-unchanged --dry-run <<<'{"key":"d/1","mod_revision":1}'
+    assert_line "conflict: d/1"
     assert_equal "$(pairs d)" "d/1=a d/2=b d0=c"
     run -0 etcd-ctl del d/ --prefix --expect 2 --prev-kv
     assert_output $'2\nd/1\na\nd/2\nb'

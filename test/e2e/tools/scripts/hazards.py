@@ -7,10 +7,11 @@ function gets a directory and the column's name, checks the data, and returns th
     0w, 9w      the same with a warning
     ok          the function returns nothing, as for a command that keeps running
     .           the hazard cannot meet this command; the function's text says which ones it can
+    *           after one cell of each row: the gate runs this cell, and the long form all of them
 
-The gate runs every fifth cell. It fails if a cell is missing, if a hazard has no row, if a
-command of etcd-ctl is in neither COLUMNS nor OTHERS, or if an entry of the changelog names a
-command of COLUMNS and has no line in hazards_changelog.txt.
+Give the star to a cheap cell in which the hazard does the most harm. The gate fails if a cell or a
+star is missing, if a hazard has no row, if a command of etcd-ctl is in neither COLUMNS nor OTHERS,
+or if an entry of the changelog names a command of COLUMNS and has no line in hazards_changelog.txt.
 """
 import re
 from pathlib import Path
@@ -47,7 +48,7 @@ OTHERS = {"alarm", "auth", "backup", "check", "compaction", "complete", "complet
           "lease", "lock", "ls", "manual", "member", "move_leader", "options", "register", "role",
           "snapshot", "top", "txn", "update", "user", "version"}
 
-CELL = re.compile(r"-?\d+w?|ok|\.")
+CELL = re.compile(r"(-?\d+w?|ok)\*?|\.")
 
 
 def rows():
@@ -68,8 +69,13 @@ def gaps(commands, names, head, table):
     for name in sorted((set(COLUMNS) ^ set(head)) | (set(names) ^ set(table))):
         yield f"{name} needs both a definition and its cells"
     for name, cells in table.items():
-        if len(cells) != len(head) or not all(map(CELL.fullmatch, cells)) or set(cells) == {"."}:
-            yield f"{name} needs a cell for each column, and one that runs"
+        if len(cells) != len(head) or not all(map(CELL.fullmatch, cells)):
+            yield f"{name} needs a cell for each column"
+        if "".join(cells).count("*") != 1:
+            yield f"{name} needs exactly one star"
+    for column, *cells in zip(head, *table.values(), strict=False):
+        if "*" not in "".join(cells):
+            yield f"the column {column} needs a star"
 
 
 def uncovered(changelog, table):
@@ -92,7 +98,9 @@ def the_table_is_complete(_folder):
     names, (head, table) = list(hazards()), rows()
     expect(list(gaps(commands, names, head, table)), [])
     short = {**table, names[0]: table[names[0]][1:]}
+    starless = {**table, names[0]: [cell.rstrip("*") for cell in table[names[0]]]}
     for planted in (([*commands, "new"], names, head, table), (commands, names, head, short),
+                    (commands, names, head, starless),
                     (commands, [*names, "new"], head, table), (commands, names, head[1:], table)):
         expect(any(gaps(*planted)), True, "a planted gap is found")
     expect(list(uncovered(Path(ROOT, "CHANGELOG.md").read_text(), table)), [])
@@ -116,5 +124,6 @@ def add(tap):
     for name, hazard in hazards().items():
         for column, cell in zip(head, table.get(name, ()), strict=False):
             if cell != ".":
-                tap.sampled_case(f"hazards: {name.replace('_', ' ')}: {COLUMNS[column]}", run_cell,
-                                 hazard, column, cell)
+                add_case = tap.case if cell.endswith("*") else tap.long_case
+                add_case(f"hazards: {name.replace('_', ' ')}: {COLUMNS[column]}", run_cell, hazard,
+                         column, cell.rstrip("*"))

@@ -42,8 +42,8 @@ def no_hazard(folder, column):
 def dry_run(folder, column):
     """For the commands with that flag."""
     done = ends_at(STORED, Job(folder, column, WANTED, STORED), "--dry-run")
-    expect(done.stdout, "d/added\nd/changed\nd/same\n" if column == "import"
-           else "+ d/added\n! d/changed\n- d/extra\n")
+    listed = {"import": "d/added\nd/changed\nd/same\n", "del": "d/extra\n"}
+    expect(done.stdout, listed.get(column, "+ d/added\n! d/changed\n- d/extra\n"))
     return done
 
 
@@ -121,6 +121,63 @@ def lease_has_ended(folder, column):
     return done
 
 
+def with_two_locks(folder, column):
+    """The source has two keys with a lease that the destination does not know, and one without."""
+    job = Job(folder, column, {"a": "v", "lock1": "v", "lock2": "v"}, {"a": "v"})
+    prefix = "s/" if job.column == "once" else "d/"
+    leases = [lease(job, prefix + name, "v") for name in ("lock1", "lock2")]
+    job.input.write_text(job.member.ctl("export", "d/"))
+    if column == "back":
+        job.words.append(f"--rev={job.revision()}")
+    for granted in leases if prefix == "d/" else ():
+        job.member.ctl("lease", "revoke", granted)
+    return job
+
+
+def lease_is_unknown(folder, column):
+    """The dry run of import finds that, and the filter in its error works."""
+    job = with_two_locks(folder, column)
+    job.fill({})
+    done = ends_at({}, job, "--dry-run")
+    expect_in('2 key(s) would fail, such as key "d/lock1"', done.stderr)
+    expect_in("permanent with --no-leases", done.stderr)
+    advised = re.search("`jq -c '(.*)'`", done.stderr)[1]
+    kept = subprocess.check_output(["jq", "-c", advised, job.input], text=True)
+    expect(ends_at({"a": "v"}, job, input=kept).stderr, "")
+    return done
+
+
+def warns_of_two(done):
+    expect((done.stderr.count("Warning"), "are 2 such" in done.stderr), (1, True), done.stderr)
+    return done
+
+
+def locks_become_permanent(folder, column):
+    """For the commands whose source has leases."""
+    job = with_two_locks(folder, column)
+    if column == "sync":  # a key that has a lease on both sides counts once
+        lease(job, "d/lock1", "v")
+    done = succeeds(job, *["--no-leases"] * (job.column != "once"))
+    expect(job.keys("lease"), {})
+    return warns_of_two(done)
+
+
+def locks_get_a_new_lease(folder, column):
+    """For the command with --ttl."""
+    return warns_of_two(succeeds(with_two_locks(folder, column), "--ttl=1h"))
+
+
+def locks_arrive_later(folder, column):
+    """For the mirror that keeps running. It warns only of the first."""
+    job = Job(folder, column, {}, {})
+
+    def take_locks():
+        for pairs in ({"a": "v", "b": "v"}, {"c": "v"}, {"d": "v"}):
+            job.member.ctl("put", "--jsonl", "--ttl=1h", input=lines_of(pairs, "s/"))
+            job.member.ctl("wait", f"d/{max(pairs)}")
+    return warns_of_two(job.run(meanwhile=take_locks))
+
+
 def copy_of_a_lock(folder, column, *permissions, auth=True):
     """The user `app` has a lock in p/, of which the job's input is an export."""
     job = Job(folder, column, {"lock": "v"}, {}, "--bcrypt-cost=4")
@@ -154,6 +211,7 @@ def renamed_lease(folder, column):
 def renamed_lease_is_safe(folder, column):
     """As above, but another role of the holder permits the new name."""
     job, held = copy_of_a_lock(folder, column, "readwrite p/lock", "write c --from-key")
+    expect(job.run("--dry-run").returncode, 0)
     done = succeeds(job)
     expect(job.keys("lease"), {"lock": held})
     return done
@@ -173,6 +231,7 @@ def roles_are_unreadable(folder, column):
         job.member.stop()
         rehearsal = job.run("--dry-run", "--dial-timeout=50ms", "--command-timeout=50ms")
         expect((rehearsal.returncode, "cannot read the roles" in rehearsal.stderr), (0, True))
+        expect_in("cannot check that the leases exist", rehearsal.stderr)
     return done
 
 
@@ -198,14 +257,23 @@ def with_a_lost_source(folder, column):
     return job, source.start()
 
 
+def empties_only_with_a_limit(job, stored, **options):
+    """A run with too low a limit must not weaken the refusal of the next."""
+    expect(ends_at(stored, job, "--max-deletes=99%", **options).returncode, 9)
+    done = ends_at(stored, job, **options)
+    expect_in("--max-deletes", done.stderr)
+    ends_at({}, job, f"--max-deletes={len(stored)}", **options)
+    return done
+
+
 def source_lost_its_data(folder, column):
     """A mirror that has a checkpoint knows that its source was not always empty."""
     job, source = with_a_lost_source(folder, column)
-    return ends_at(WANTED, job, endpoint=source.endpoint)
+    return empties_only_with_a_limit(job, WANTED, endpoint=source.endpoint)
 
 
 def lost_source_is_written(folder, column):
-    """As above, but a client has written another key. The advice in the error works."""
+    """As above, but a client has written another key. An empty destination is accepted."""
     job, source = with_a_lost_source(folder, column)
     source.ctl("put", "health", "1")
     done = ends_at(WANTED, job, endpoint=source.endpoint)
@@ -222,6 +290,22 @@ def lost_source_catches_up(folder, column):
     source.ctl("put", "s/same", "another")
     source.ctl("del", "s/same")
     return ends_at(WANTED, job, endpoint=source.endpoint)
+
+
+def lost_source_gets_a_key(folder, column):
+    """As above, but a client has written a key of the prefix, so only the limit keeps the copy."""
+    job, source = with_a_lost_source(folder, column)
+    source.ctl("put", "s/same", "registered")
+    return ends_at(WANTED, job, "--max-deletes=50%", endpoint=source.endpoint)
+
+
+def only_key_is_a_stray(folder, column):
+    """For mirrors. A healthy source without keys looks like a lost one."""
+    job = Job(folder, column, {}, {})
+    job.member.ctl("put", "other", "v")
+    succeeds(job)
+    job.member.ctl("put", "d/stray", "v")
+    return empties_only_with_a_limit(job, {"stray": "v"})
 
 
 def source_is_emptied(folder, column):
@@ -285,14 +369,14 @@ def cut_at_each_write(job, *flags):
 
 
 def with_each_cut(job, cuts):
-    """--sync refuses each. The others refuse it or warn. Returns the result of the second,
-    which is inside the first value."""
+    """--sync refuses each that would cause a deletion. The others are refused or get a warning.
+    Returns the result of the second, which is inside the first value."""
     results = []
     for cut in cuts:
-        job.input.write_text(cut)
-        done = job.run()
+        done = job.run(input=cut)
         results.append(done)
-        if "--sync" in job.words or "Warning" not in done.stderr:
+        deletes = "--sync" in job.words and len(cut.splitlines()) < len(job.stored)
+        if deletes or "Warning" not in done.stderr:
             expect((done.returncode, job.result()), (3, job.stored), f"a cut at {len(cut)} bytes")
         else:
             job.fill(job.stored)
@@ -320,11 +404,29 @@ def env_value_is_cut(folder, column):
 
 
 def whole_value_looks_cut(folder, column):
-    """As from printf, with the length of a cut value. For the commands that read --escape."""
+    """A whole file ends with the length of a cut value. For the commands with --escape."""
     job = escaped(Job(folder, column, {"extra": "v" * 2047}, STORED), "d/extra\t" + "v" * 2047)
     if column == "del":
         return ends_at({"changed": "old", "same": "old"}, job)
-    return ends_at(STORED if "--sync" in job.words else job.goal(), job)
+    return succeeds(job)
+
+
+def whole_env_looks_cut(folder, column):
+    """The same for import --env. Even a pipe passes if nothing is to be deleted."""
+    job = Job(folder, column, {"A": "v" * 2047}, STORED)
+    job.words += ["--env", "--prefix=d/"]
+    job.input.write_text("A=" + "w" * 2047)
+    expect(job.run(str(job.input), input="").returncode, 0)
+    return succeeds(job, input="A=" + "v" * 2047)
+
+
+def env_flag_is_missing(folder, column):
+    """For import. The error names the flag, and no position to continue at."""
+    job = Job(folder, column, {}, STORED)
+    job.input.write_text("# settings\nA=1\n")
+    done = ends_at(STORED, job, str(job.input))
+    expect((done.stderr.count("\n"), "--env" in done.stderr), (1, True), done.stderr)
+    return done
 
 
 def last_newline_is_absent(folder, column):
@@ -365,7 +467,17 @@ def renames_form_a_chain(folder, column):
     """Each key gets the name of the next, and the last one cannot be created. For the commands as
     above."""
     job = chain(folder, column, {"a": "first", "b": "second", "c": "third"}, "abcd")
-    return ends_at(job.stored, job, "--if-unchanged", "--batch=1")
+    shifted = {"a": "first", "b": "first", "c": "second"}
+    return keeps_old_values(job.stored if "--sync" in job.words else shifted, job, "--batch=1")
+
+
+def keeps_old_values(expected, job, *flags, **options):
+    """Unless nothing was changed, the error names a revision at which b has its old value."""
+    done = ends_at(expected, job, "--if-unchanged", *flags, **options)
+    if job.column != "atomic":
+        revision = re.search(r"revision (\d+) has the old values", done.stderr)[1]
+        expect(job.member.ctl("get", "d/b", "--raw", f"--rev={revision}"), job.stored["b"])
+    return done
 
 
 def chain(folder, column, stored, names):
@@ -384,58 +496,30 @@ def last_name_is_written(folder, column):
     job.input.write_text(job.input.read_text()
                          + '{"key":"d/added","value":"second","mod_revision":0}\n')
     relay = at_first_write(job, lambda: job.member.ctl("put", "d/added", "theirs"))
-    return ends_at({**job.stored, "added": "theirs"}, job, "--if-unchanged",
-                   endpoint=relay.endpoint)
+    expected = {"a": "first", "b": "second" if column == "atomic" else "first", "added": "theirs"}
+    return keeps_old_values(expected, job, endpoint=relay.endpoint)
 
 
-def last_name_is_updated(folder, column):
-    """As above, but the last name exists, and another client has written it since the export."""
-    job = chain(folder, column, {"a": "first", "b": "second", "c": "third"}, "abc")
-    job.member.ctl("put", "d/c", "theirs")
-    return ends_at({**job.stored, "c": "theirs"}, job, "--if-unchanged")
-
-
-def chains_share_a_value(folder, column):
-    """As above, in two chains whose middle keys have the same value."""
-    job = Job(folder, column, {}, {"1a": "first", "1b": "on", "2a": "second", "2b": "on"})
-    job.input.write_text(job.member.ctl("export", "d/").replace('b",', 'c",').replace('a",', 'b",'))
-    return ends_at(job.stored, job, "--if-unchanged")
-
-
-def new_key_is_as_wanted(folder, column):
-    """Its value is not lost, so an edit that replaces the same value stays. For the commands that
-    stream and have --if-unchanged."""
-    job = edit_beside_a_wanted_key(folder, column)
-    return ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged")
-
-
-def edit_beside_a_wanted_key(folder, column):
-    job = Job(folder, column, {}, {"edited": "on"})
-    job.input.write_text(job.member.ctl("export", "d/").replace('"on"', '"off"')
-                         + '{"key":"d/added","value":"on","mod_revision":0}\n')
-    job.member.ctl("put", "d/added", "on")
-    return job
-
-
-def conflict_is_unreadable(folder, column):
-    """As above, but the read of the key in conflict fails, which must not pass for its absence."""
-    job = edit_beside_a_wanted_key(folder, column)
-    read, without_key = b"\0\0\0\x09\x0a\x07d/added", b"\0\0\0\x09\x12\x07d/added"
-    relay = Relay(job.member, lambda data: data.replace(read, without_key))
-    done = ends_at({"added": "on", "edited": "off"}, job, "--if-unchanged", endpoint=relay.endpoint)
-    expect_in("cannot tell whether a chain of renames", done.stderr)
-    return done
-
-
-def edit_between_conflicts(folder, column):
-    """It replaces a value that a line of another revision has, so it stays. For those too."""
-    job = Job(folder, column, {}, {"a": "on"})
+def edit_between_renames(folder, column):
+    """Its revision is between those of two renamed lines. For the commands as above."""
+    job = Job(folder, column, {}, {"a1": "old"})
     job.member.ctl("put", "d/b", "off")
-    job.member.ctl("put", "d/c", "on")
-    job.input.write_text(job.member.ctl("export", "d/").replace('"off"', '"new"')
-                         .replace('"on"', '"off"'))
-    job.member.ctl("import", input=lines_of({"a": "theirs", "c": "theirs"}))
-    return ends_at({"a": "theirs", "b": "new", "c": "theirs"}, job, "--if-unchanged")
+    job.member.ctl("put", "d/c1", "old")
+    job.input.write_text(job.member.ctl("export", "d/").replace('1",', '2",').replace("off", "on"))
+    return ends_at({"a1": "old", "b": "off" if column == "atomic" else "on", "c1": "old"}, job,
+                   "--if-unchanged")
+
+
+def edits_look_like_chain(folder, column):
+    """Consecutive numbers are raised, and one has a conflict. For the commands as above."""
+    job = Job(folder, column, {}, {f"{n:02}": str(n) for n in range(50)})
+    job.input.write_text(re.sub(r'(?<="value":")\d+', lambda number: str(int(number[0]) + 1),
+                                job.member.ctl("export", "d/")))
+    job.member.ctl("put", "d/00", "theirs")
+    raised = {name: str(int(name) + (column != "atomic")) for name in job.stored}
+    done = ends_at({**raised, "00": "theirs"}, job, "--if-unchanged")
+    expect(re.findall("conflict: (.*)", done.stderr), ["d/00"])
+    return done
 
 
 def after_their_deletion(folder, column):
@@ -458,7 +542,17 @@ def deletion_is_compacted(folder, column):
     """As above, but nothing tells it from a rename any more. For the commands with --sync."""
     job = after_their_deletion(folder, column)
     job.member.ctl("compaction", str(job.revision()))
-    return ends_at({"edited": "old", "removed": "old"}, job, "--if-unchanged")
+    return ends_at({"edited": "old" if column == "atomic" else "new", "removed": "old"}, job,
+                   "--if-unchanged")
+
+
+def conflict_is_unreadable(folder, column):
+    """As above, but the read of the history fails, which proves nothing."""
+    job = after_their_deletion(folder, column)
+    read, without_key = b"\x0a\x08d/theirs\x20", b"\x12\x08d/theirs\x20"
+    relay = Relay(job.member, lambda data: data.replace(read, without_key))
+    return ends_at({"edited": "old", "removed": "old"}, job, "--if-unchanged",
+                   endpoint=relay.endpoint)
 
 
 # --- --skip, which the streaming commands have ----------------------------------------------------
@@ -630,7 +724,7 @@ def signal_arrives(folder, column):
         errors = child.communicate(timeout=DEADLINE_S)[1]
     ended.set()
     expect_in({"back": "undoes that", "sync": "run the import again", "dir": "run the import again",
-               "atomic": "", "once": ""}.get(column, "continue with --skip 0"), errors)
+               "atomic": "", "once": ""}.get(column, "from the beginning"), errors)
     return subprocess.CompletedProcess(command, child.returncode, "", errors)
 
 
@@ -687,14 +781,16 @@ def power_is_lost(folder, column):
 
 
 HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
-           keep_leased, input_moves_a_lease, lease_has_ended, renamed_lease, renamed_lease_is_safe,
-           renamed_lease_no_auth, roles_are_unreadable, source_is_empty, source_lost_its_data,
-           lost_source_is_written, lost_source_catches_up, source_is_emptied, producer_has_failed,
+           keep_leased, input_moves_a_lease, lease_has_ended, lease_is_unknown,
+           locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
+           renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
+           source_lost_its_data, lost_source_is_written, lost_source_catches_up,
+           lost_source_gets_a_key, only_key_is_a_stray, source_is_emptied, producer_has_failed,
            producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
-           whole_value_looks_cut, last_newline_is_absent, first_key_has_a_bom,
-           keys_are_renamed, new_name_is_taken, renames_form_a_chain, last_name_is_written,
-           last_name_is_updated, chains_share_a_value, new_key_is_as_wanted, conflict_is_unreadable,
-           edit_between_conflicts, key_was_deleted, deletion_is_compacted, failure_in_a_file,
-           failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure, skip_past_the_end,
-           extra_key_is_written, new_name_is_written, response_is_lost, server_limits_txns,
-           link_is_slow, reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
+           whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
+           first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
+           last_name_is_written, edit_between_renames, edits_look_like_chain, key_was_deleted,
+           deletion_is_compacted, conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe,
+           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
+           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow, reader_has_left,
+           signal_arrives, on_a_terminal, power_is_lost)
