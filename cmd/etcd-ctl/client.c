@@ -29,19 +29,31 @@ static const char ENV_PREFIX[] = CTL_ENV_PREFIX;
 
 /* --- environment ------------------------------------------------------------------------------------- */
 
-/* Returns the environment, without what --endpoints or --context replaces; NULL without memory. */
+/* Most of upstream's commands never read this variable, so scripts work there with a value that
+ * would end every command at once. */
+static bool is_spent_timeout(const char *variable)
+{
+    static const char NAME[] = "ETCDCTL_COMMAND_TIMEOUT=";
+    int64_t ns = 0;
+    return strncmp(variable, NAME, strlen(NAME)) == 0 &&
+           cli_parse_duration(bytes_str(variable + strlen(NAME)), &ns, NULL) == 0 && ns <= 0;
+}
+
+/* Returns the environment, without what --endpoints or --context replaces and without a timeout
+ * that is not positive; NULL without memory. */
 static char *const *effective_environment(struct ctl *ctl, struct cli_call *call)
 {
     static const char NAME[] = "ETCDCTL_ENDPOINTS=";
     size_t count = 0;
     const bool has_context = ctl_flag_given(call, "context");
-    if (!has_context && !ctl_flag_given(call, "endpoints")) return environ;
+    const bool has_endpoints = has_context || ctl_flag_given(call, "endpoints");
     while (environ[count] != NULL)
         count++;
     char **kept = arena_zero(&ctl->arena, (count + 1) * sizeof *kept);
     for (size_t i = 0, n = 0; kept != NULL && i < count; i++) {
         if (has_context && context_hides(environ[i])) continue;
-        if (strncmp(environ[i], NAME, strlen(NAME)) != 0) {
+        if (is_spent_timeout(environ[i])) continue;
+        if (!has_endpoints || strncmp(environ[i], NAME, strlen(NAME)) != 0) {
             kept[n++] = environ[i];
         } else if (environ[i][strlen(NAME)] != '\0') {
             cli_warn(&ctl->err, "--endpoints overrides ETCDCTL_ENDPOINTS");

@@ -73,14 +73,21 @@ static int take_line(struct input *in, struct cli_txn *t, size_t *total_bytes, s
     return cli_txn_line(t, line, em);
 }
 
-/* Refuses text that follows the end of the txn and has already arrived; it never waits for more. */
-static int check_rest(struct input *in, const struct cli_txn *t, struct errmsg *em)
+/* Reports text that follows the end of the txn and has already arrived; it never waits for more.
+ * That is an error only if the txn has no request, and so would do nothing. */
+static int check_rest(struct ctl *ctl, struct input *in, const struct cli_txn *t, struct errmsg *em)
 {
     struct bytes line = BYTES_EMPTY;
     in->wait = input_never_wait;
     for (size_t number = t->line + 1; number <= TXN_LINES_MAX; number++) {
         if (input_line(in, &line, NULL) <= 0) break;
         if (text_trim(line).len == 0) continue;
+        if (t->request.n_success + t->request.n_failure > 0) {
+            cli_warn(&ctl->err,
+                     "line %zu is ignored, since the third empty line (%zu) ends the txn", number,
+                     t->line);
+            break;
+        }
         return cli_fail(em, CLI_BAD_INPUT,
                         "line %zu follows the third empty line (%zu), which ends the txn; remove "
                         "the empty line that is too many",
@@ -124,11 +131,13 @@ static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn
     while (status == CLI_OK && t->part != CLI_TXN_DONE) {
         enum cli_txn_part part = t->part;
         status = take_line(&in, t, &total_bytes, em);
+        if (status == CLI_OK && t->dropped != NULL)
+            cli_warn(&ctl->err, "line %zu: %s", t->line, t->dropped);
         if (status == CLI_OK && t->risky) ctl_warn_range(ctl, t->from, t->to);
         if (status == CLI_OK && t->part != part) prompt(ctl, call, t->part);
     }
     if (status != CLI_OK && t->usage_of != NULL) show_usage_of(ctl, call, t->usage_of);
-    if (status == CLI_OK) status = check_rest(&in, t, em);
+    if (status == CLI_OK) status = check_rest(ctl, &in, t, em);
     if (status == CLI_OK) status = check_reachable(ctl, t, em);
     if (status == CLI_OK) {
         warn_of_deletions(ctl, t->request.success, t->request.n_success);
@@ -171,6 +180,27 @@ static int read_json(struct ctl *ctl, ProtobufCMessage **out, struct errmsg *em)
     return status;
 }
 
+/* Upstream's check for duplicate keys overlooks a deletion without an upper end. */
+static bool deletes_to_the_end(Etcdserverpb__RequestOp **ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i]->request_case != ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE)
+            continue;
+        const ProtobufCBinaryData end = ops[i]->request_delete_range->range_end;
+        if (end.len == 1 && end.data[0] == 0) return true;
+    }
+    return false;
+}
+
+static void explain_duplicate(struct ctl *ctl, const Etcdserverpb__TxnRequest *q)
+{
+    if (!deletes_to_the_end(q->success, q->n_success) &&
+        !deletes_to_the_end(q->failure, q->n_failure))
+        return;
+    cli_warn(&ctl->err, "a txn cannot put a key that it also deletes; delete only the ranges "
+                        "around such keys, or use `import --sync --atomic`");
+}
+
 static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
@@ -186,8 +216,9 @@ static int ctl_txn(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK)
         status = v->json ? read_json(ctl, &request, em) : read_txn(ctl, call, &t, em);
     if (status != CLI_OK) return status;
-    const Etcdserverpb__TxnResponse *r =
-        ctl_call(ctl, &(struct ctl_rpc){.no_timeout = true}, request, em);
+    struct ctl_rpc rpc = {.no_timeout = true};
+    const Etcdserverpb__TxnResponse *r = ctl_call(ctl, &rpc, request, em);
+    if (rpc.rc == E_DUPLICATE_KEY) explain_duplicate(ctl, (const void *)request);
     status = r == NULL ? CLI_ERROR : cli_print_txn(&ctl->printer, r, em);
     if (status != CLI_OK || r->succeeded) return status;
     return ctl_fail_if_strict(ctl, CLI_CONDITION_FALSE, "a comparison of the txn is false", em);

@@ -235,16 +235,12 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
         t->usage_of = v->name;
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
     }
-    if (cli_has_open_quote(line))
-        return cli_fail(
-            em, CLI_BAD_INPUT,
-            "line %zu: a quote is not closed; write a newline inside a value as \"\\n\"", t->line);
-    /* Upstream drops further words of get and put, and would store the first word of a value. */
-    if (args.count > 2 && v->rows != cli_del_rows) {
-        return cli_fail(em, CLI_BAD_INPUT,
-                        "line %zu: %s has %zu arguments but takes at most 2; put quotes around a "
-                        "key or value with spaces, as in put key '{\"a\": 1}'",
-                        t->line, v->name, args.count);
+    if (args.count > 2) {
+        t->dropped = "arguments after the second are ignored; put quotes around a key or value "
+                     "with spaces, as in put key '{\"a\": 1}'";
+    } else if (cli_has_open_quote(line)) {
+        t->dropped = "a quote is not closed, and is ignored; write a newline inside a value as "
+                     "\"\\n\"";
     }
     return make_request(t, v, values, &args, op, em);
 }
@@ -296,6 +292,7 @@ int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
 {
     ASSERT(t->part < CLI_TXN_DONE);
     t->risky = false;
+    t->dropped = NULL;
     t->line++;
     line = text_trim(line);
     if (line.len == 0) {

@@ -27,6 +27,7 @@ struct cli_txn {
     const char *usage_of;          /* after a bad flag: whose usage helps; else NULL */
     bool risky; /* the line was a `del` of a range without --range, from .. to: */
     struct bytes from, to;
+    const char *dropped; /* a warning about what the line loses, as on upstream; static, or NULL */
 };
 
 void cli_txn_init(struct cli_txn *t, struct arena *arena);

@@ -16,7 +16,7 @@ def groups(program):
 
     def offered(*words):
         env = dict(inherited(), ETCDCTL_ENDPOINTS="unix:/dev/null",  # no keys
-                   ETCDCTL_COMMAND_TIMEOUT="0s")
+                   ETCDCTL_COMMAND_TIMEOUT="1ns")
         rows = succeeds(run(program, "__complete", *words, "", env=env)).decode().splitlines()
         return [row.split("\t")[0] for row in rows if "\t" in row]
 

@@ -155,10 +155,8 @@ def escaped_output_is_read_back(folder):
 def mistakes_in_a_txn_are_named(folder):
     m = Member(folder).start()
     for text, *parts in (
-        ('\nput j {"size": 1}\n\n\n', "line 2", "put quotes around"),
-        ('\nput j "open\n\n\n', "line 2", "quote is not closed"),
         ("\n\nput k v\n\n", "line 3 is a failure request", "remove the empty line 2"),
-        ('ver("k") = "0"\n\n\nput k v\n\nput k w\n\n', "line 6 follows the third empty line"),
+        ("\n\n\nput k w\n\n", "line 4 follows the third empty line"),
         ('\nver("k") = "0"\n\nput k v\n\n\n', "line 2 is a comparison, so remove"),
         ("put k v\n\n\n", "line 1 is a request, so an empty line"),
         ("\nput k v\n\n", "EOF after line 3", "add 1 more"),
@@ -168,6 +166,30 @@ def mistakes_in_a_txn_are_named(folder):
     expect(stored(m), {})
     succeeds(ctl(m, "txn", data=b"\nput j '{\"size\": 1}'\n\n\n\n \n\n"))
     expect(stored(m), {b"j": b'{"size": 1}'})
+
+
+def a_txn_warns_of_text_that_upstream_drops(folder):
+    m = Member(folder).start()
+    for text, value, warning in (
+        (b"\nput k 1 # a comment\nget k\n\n\n", b"1", "line 2: arguments after the second"),
+        (b"\nput k 2 # of the '90s\n\n\n", b"2", "line 2: arguments after the second"),
+        (b'\nput k "3\n\n\n', b"3", "line 2: a quote is not closed"),
+        (b"\nput k 4\n\n\nput k 5\nput k 6\n", b"4", "line 5 is ignored"),
+    ):
+        done = ctl(m, "txn", data=text)
+        expect_in(b"SUCCESS", succeeds(done))
+        expect_in(warning, done.stderr.decode())
+        expect((stored(m), done.stderr.count(b"\n")), ({b"k": value}, 1))
+    fails(ctl(m, "txn", data=b"\ndel a --from-key\nput k v\n\n\n"), 1, "duplicate key",
+          "delete only the ranges around")
+
+
+def a_timeout_of_zero_in_the_environment_is_ignored(folder):
+    m = Member(folder).start()
+    for value in ("0", "0s", "-1s"):
+        done = run("etcd-ctl", "--endpoints", m.endpoint, "txn", data=b"\nput k v\n\n\n",
+                   env={**os.environ, "ETCDCTL_COMMAND_TIMEOUT": value})
+        expect((succeeds(done), done.stderr), (b"SUCCESS\n\nOK\n", b""))
 
 
 def a_complete_txn_does_not_wait(folder):
@@ -245,6 +267,8 @@ def register(tap):
         keys_come_one_per_line,
         escaped_output_is_read_back,
         mistakes_in_a_txn_are_named,
+        a_txn_warns_of_text_that_upstream_drops,
+        a_timeout_of_zero_in_the_environment_is_ignored,
         a_complete_txn_does_not_wait,
         endless_input_is_refused,
         a_repeated_key_shares_batches,
