@@ -10,7 +10,7 @@
 
 enum {
     CANDIDATES_MAX = 100, /* in one search; each costs at most one signature check */
-    PRESENTED_MAX = 128,
+    PRESENTED_MAX = 256,  /* some programs present the system's whole bundle of CAs */
     KEY_USAGE_BITS = 9,
     KEY_USAGE_CERT_SIGN = 5,
     SERIAL_TEXT_BYTES = 64
@@ -288,7 +288,7 @@ static bool take_presented(struct search *s)
 {
     const STACK_OF(X509) *all = s->o->presented;
     if (!require(s, sk_X509_num(all) <= PRESENTED_MAX, RANK_FINAL, X509_V_ERR_CERT_CHAIN_TOO_LONG,
-                 s->path[0], "too many certificates"))
+                 s->path[0], "too many certificates; present only the leaf and its issuers"))
         return false;
     for (int i = 0; i < sk_X509_num(all); i++) {
         X509 *cert = sk_X509_value(all, i);

@@ -17,11 +17,10 @@ enum {
     SECURITY_LEVEL = 1 /* as Go: RSA from 1024 bits, and no SHA-1 in handshakes */
 };
 
-enum part { PART_IDENTITY, PART_TRUST, PART_CRLS, PART_COUNT };
-
 struct loading {
-    const struct tls_files *kept[PART_COUNT]; /* the source of a part, or NULL to read it */
-    enum part failed;                         /* PART_COUNT if no part has failed */
+    const struct tls_files *in_force;             /* NULL at the first load */
+    const struct tls_files *kept[TLS_PART_COUNT]; /* the source of a part, or NULL to read it */
+    enum tls_part failed;                         /* TLS_PART_COUNT if no part has failed */
     struct tls_warnings warnings;
 };
 
@@ -176,14 +175,15 @@ static int keep_crls(struct tls_files *f, const struct tls_files *old)
     return f->crls != NULL ? 0 : E_NOMEM;
 }
 
-static int load_part(struct tls_files *f, const struct tls_opts *o, enum part part,
+static int load_part(struct tls_files *f, const struct tls_opts *o, enum tls_part part,
                      struct loading *l, struct errmsg *em)
 {
     const struct tls_files *old = l->kept[part];
     struct tls_warnings *w = &l->warnings;
-    if (part == PART_IDENTITY)
+    if (part == TLS_PART_IDENTITY)
         return old != NULL ? tls__keep_identity(f, o, old, em) : tls__load_identity(f, o, w, em);
-    if (part == PART_TRUST) return old != NULL ? keep_trust(f, o, old) : load_trust(f, o, w, em);
+    if (part == TLS_PART_TRUST)
+        return old != NULL ? keep_trust(f, o, old) : load_trust(f, o, w, em);
     if (!tls__is_set(o->crl_file)) return 0;
     return old != NULL ? keep_crls(f, old) : tls__read_crls(o->crl_file, &f->crls, w, em);
 }
@@ -197,8 +197,12 @@ static int load(struct tls_files *f, const struct tls_opts *o, struct loading *l
         return E_NOMEM;
     }
     int rc = set_protocol(f->ssl, o, em);
-    for (enum part part = PART_IDENTITY; part < PART_COUNT && rc == 0; part++) {
+    l->warnings.trust_may_be_empty = l->in_force == NULL || sk_X509_num(l->in_force->trusted) == 0;
+    for (enum tls_part part = TLS_PART_IDENTITY; part < TLS_PART_COUNT && rc == 0; part++) {
+        l->warnings.gaps = l->kept[part] != NULL ? l->kept[part]->gaps[part] : 0;
+        l->warnings.gaps_max = l->in_force != NULL ? l->in_force->gaps[part] : SIZE_MAX;
         rc = load_part(f, o, part, l, em);
+        f->gaps[part] = l->warnings.gaps;
         if (rc < 0) l->failed = part;
     }
     if (o->verify)
@@ -225,7 +229,7 @@ static int files_new(const struct tls_opts *o, struct loading *l, struct tls_fil
                      struct errmsg *em)
 {
     struct tls_files *f = alloc_zero(&os_heap, sizeof *f);
-    l->failed = PART_COUNT;
+    l->failed = TLS_PART_COUNT;
     l->warnings.count = 0;
     errmsg_set(em, "cannot load the TLS files: %s", err_text(E_NOMEM)); /* unless more is said */
     if (f == NULL) return E_NOMEM;
@@ -277,10 +281,10 @@ static struct tls_files *swap_files(struct tls_context *t, struct tls_files *f)
 int tls_context_load(struct tls_context *t, struct errmsg *em)
 {
     struct tls_files *old = files_in_force(t), *f = NULL;
-    struct loading l = {.failed = PART_COUNT};
+    struct loading l = {.in_force = old, .failed = TLS_PART_COUNT};
     int rc = files_new(&t->opts, &l, &f, em);
     if (rc == 0) errmsg_set(em, "%s", "");
-    while (old != NULL && l.failed < PART_COUNT && l.kept[l.failed] == NULL) {
+    while (old != NULL && l.failed < TLS_PART_COUNT && l.kept[l.failed] == NULL) {
         struct errmsg why;
         l.kept[l.failed] = old;
         if (files_new(&t->opts, &l, &f, &why) < 0) errmsg_prefix(em, "%s; also", why.text);

@@ -14,6 +14,8 @@
 
 enum { TLS_CHAIN_BYTES_MAX = 256 * 1024 /* that the other side may present, as in Go */ };
 
+enum tls_part { TLS_PART_IDENTITY, TLS_PART_TRUST, TLS_PART_CRLS, TLS_PART_COUNT };
+
 /* The result of one load. Immutable; shared by the context and the sessions that began with it. */
 struct tls_files {
     atomic_uint refs;
@@ -25,6 +27,7 @@ struct tls_files {
     STACK_OF(X509) * trusted;  /* of ca_file; NULL without one */
     STACK_OF(X509) * roots;    /* those, each once, or the system's; NULL if nothing is verified */
     STACK_OF(X509_CRL) * crls; /* of crl_file; NULL without one */
+    size_t gaps[TLS_PART_COUNT]; /* see tls_warnings */
 };
 
 struct tls_context {
@@ -77,6 +80,9 @@ struct tls_warnings {
         struct errmsg reason;
     } items[TLS_WARNINGS_MAX];
     size_t count; /* may exceed the maximum */
+    /* The damaged certificates that were skipped in the current file; more are an error. */
+    size_t gaps, gaps_max;
+    bool trust_may_be_empty;
 };
 
 /* Adds a warning; borrows both texts. Returns where its reason goes, or NULL. */

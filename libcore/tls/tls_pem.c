@@ -1,10 +1,14 @@
 /* Reads certificates, keys and revocation lists. Each item of a file is used, or it is reported:
- * by a warning if the file works without it, and otherwise by an error. Damage is an error, so that
- * a file that is still being written is not mistaken for a shorter bundle. */
+ * by a warning if the file works without it, and otherwise by an error.
+ *
+ * As upstream does, the first load skips a certificate whose PEM is damaged, and accepts an empty
+ * CA file; neither makes anybody trusted. A reload accepts no more of that than the files in force
+ * had, so that a file that is still being written is not mistaken for a shorter bundle. */
 #include <errno.h>
 
 #include "base/err.h"
 #include "base/pem.h"
+#include "base/text.h"
 #include "os/heap.h"
 #include "tls/tls_int.h"
 
@@ -108,7 +112,8 @@ struct reading {
     struct tls_file file;
     STACK_OF(X509) * list;
     struct tls_warnings *warnings;
-    bool has_key;          /* it is the key file too */
+    bool has_key; /* it is the key file too */
+    bool may_be_empty;
     struct errmsg refusal; /* of a certificate that was not used */
 };
 
@@ -146,28 +151,47 @@ static int take_trusted(struct reading *r, const struct pem_item *item, X509 *ce
     return 0;
 }
 
+static const char WHAT[] = "PEM certificate";
+
+/* Go skips a block whose PEM is damaged, but fails on one whose content is. */
+static int skip_damaged(struct reading *r, const struct pem_item *item, struct errmsg *em)
+{
+    struct tls_warnings *w = r->warnings;
+    if (item->fault == NULL || w->gaps == w->gaps_max)
+        return fail_as_damaged(&r->file, item, WHAT, sk_X509_num(r->list) + (int)w->gaps, em);
+    w->gaps++;
+    warn_unused(&r->file, item, NULL, w);
+    return 0;
+}
+
+static int report_none(const struct reading *r, struct errmsg *em)
+{
+    if (r->may_be_empty && text_trim(buf_bytes(&r->file.content)).len == 0) {
+        errmsg_set(tls__warn(r->warnings, "a CA file trusts nobody", r->file.path),
+                   "it is empty; check the step that writes it");
+        return 0;
+    }
+    if (r->refusal.text[0] == '\0') return fail_as_lacking(&r->file, WHAT, em);
+    errmsg_set(em, "%s contains no usable %s (%s); replace the file", r->file.path, WHAT,
+               r->refusal.text);
+    return E_CONFIG;
+}
+
 static int read_certificates(struct reading *r, const char *path,
                              int (*take)(struct reading *, const struct pem_item *, X509 *),
                              struct errmsg *em)
 {
-    static const char WHAT[] = "PEM certificate";
     struct pem_item item;
     int rc = tls__file_open(&r->file, path, em);
     if (rc == 0 && r->list == NULL) rc = E_NOMEM;
     while (rc == 0 && (rc = pem_next(&r->file.reader, &item)) == 1) {
         X509 *cert = tls__decode_certificate(item.der);
         bool damaged = cert == NULL && item.form == PEM_FORM_BLOCK && is_certificate_label(&item);
-        rc = damaged ? fail_as_damaged(&r->file, &item, WHAT, sk_X509_num(r->list), em)
-                     : take(r, &item, cert);
+        rc = damaged ? skip_damaged(r, &item, em) : take(r, &item, cert);
         if (item.fault != NULL && (is_certificate_label(&item) || item.form == PEM_FORM_COMMENTED))
             errmsg_set(&r->refusal, "line %zu: %s", item.line, item.fault);
     }
-    if (rc == 0 && sk_X509_num(r->list) == 0) {
-        rc = fail_as_lacking(&r->file, WHAT, em);
-        if (r->refusal.text[0] != '\0')
-            errmsg_set(em, "%s contains no usable %s (%s); replace the file", path, WHAT,
-                       r->refusal.text);
-    }
+    if (rc == 0 && sk_X509_num(r->list) == 0) rc = report_none(r, em);
     tls__file_close(&r->file);
     return rc;
 }
@@ -185,7 +209,8 @@ int tls__read_chain(const struct tls_opts *o, STACK_OF(X509) * *out, struct tls_
 int tls__read_trusted(const char *path, STACK_OF(X509) * *out, struct tls_warnings *w,
                       struct errmsg *em)
 {
-    struct reading r = {.list = sk_X509_new_null(), .warnings = w};
+    struct reading r = {
+        .list = sk_X509_new_null(), .warnings = w, .may_be_empty = w->trust_may_be_empty};
     *out = r.list;
     return read_certificates(&r, path, take_trusted, em);
 }

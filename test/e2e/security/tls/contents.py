@@ -107,7 +107,7 @@ def wrong_files_are_recognized(folder):
             ("cert", read(authority().path("good.csr")), "it is a certificate request"),
             ("cacert", base64.b64encode(read(good.cert)), "in base64 once more"),
             ("cacert", indented(read(good.cert)), "line 1: its BEGIN or END is indented"),
-            ("cacert", b"", "it is empty"),
+            ("cert", b"", "it is empty"),
             ("key", b"\n", "it is empty")):
         path = write(f"{folder}/wrong", content)
         done = run([os.path.join(BIN, "etcd-ctl"), f"--endpoints={Member(folder).endpoint}",

@@ -14,7 +14,7 @@ FAILED = "cannot reload files"
 
 def bad_files_are_named(folder):
     good, other = identity(), identity("nameless", names=())
-    truncated = write(f"{folder}/truncated", read(authority().cert) + read(good.cert)[:300])
+    truncated = write(f"{folder}/truncated", read(good.cert)[:300])
     cut_crl = write(f"{folder}/cut-crl", read(revoked()[2]) + read(revoked()[2])[:50])
     openssl("pkey", "-in", good.key, "-aes128", "-passout", "pass:x", "-out", f"{folder}/locked")
     for flag, message in (
@@ -25,7 +25,7 @@ def bad_files_are_named(folder):
             (f"--key-file={other.key}", f"{other.key} is not the key of {good.cert}"),
             (f"--key-file={folder}/locked", f"{folder}/locked is encrypted"),
             ("--key-file=", "KeyFile and CertFile must both be present"),
-            (f"--trusted-ca-file={truncated}", f"{truncated}: PEM certificate number 2 is damaged"),
+            (f"--trusted-ca-file={truncated}", f"{truncated} contains no usable PEM certificate"),
             (f"--client-crl-file={good.cert}", f"{good.cert} contains no revocation list"),
             (f"--client-crl-file={cut_crl}", f"{cut_crl}: revocation list number 2 is damaged"),
             (f"--peer-client-cert-file={good.cert}", "must both be present or both absent")):
@@ -94,6 +94,38 @@ def a_bad_file_holds_back_no_other(folder, *bad):
         write(f"{folder}/{name}", versions[name][1])
     m.child.send_signal(signal.SIGHUP)
     until(lambda: all(updated().values()), "all files are updated")
+
+
+def damage_is_skipped_unless_it_is_new(folder):
+    ours, other = read(authority().cert), read(authority("other").cert)
+    cut, stranger = other[:300] + b"\n", client_context(identity("stranger", by="other"))
+    ca, chain = write(f"{folder}/ca", cut + ours), write(f"{folder}/c", read(identity().cert) + cut)
+    m = TlsMember(folder, f"--trusted-ca-file={ca}", f"--cert-file={chain}").start()
+    expect({line["file"] for line in m.logged("ignoring a part of a TLS file")}, {ca, chain})
+    expect([served(m.port, who) for who in (client_context(identity()), stranger)], [True, False])
+    write(ca, cut + ours + other)
+    until(lambda: served(m.port, stranger), "the added CA is in force")
+    for content, error in ((cut + ours + cut, "number 3 is damaged"), (b"", "it is empty")):
+        write(ca, content)
+        until(lambda error=error: error in str(m.logged(FAILED)), error)
+        expect(served(m.port, stranger), True)
+
+
+def an_empty_ca_file_trusts_nobody(folder):
+    ca = write(f"{folder}/ca", b"")
+    m = TlsMember(folder, f"--trusted-ca-file={ca}")
+    m.env["SSL_CERT_FILE"] = authority().cert
+    expect(m.start().logged("a CA file trusts nobody")[0]["file"], ca)
+    expect([served(m.port, client_context(who)) for who in (identity(), None)], [False, False])
+    write(ca, read(authority().cert))
+    until(lambda: served(m.port, client_context(identity())), "the CA is in force")
+
+
+def a_client_may_present_a_bundle(folder):
+    m, own = TlsMember(folder).start(), identity()
+    for count, accepted in ((255, True), (256, False)):
+        chain = write(f"{folder}/{count}", read(own.cert) + read(authority("other").cert) * count)
+        expect(served(m.port, client_context(Identity(chain, own.key, 0))), accepted)
 
 
 def a_bad_file_is_logged_once(folder):
@@ -247,6 +279,9 @@ def register(tap):
     for bad in (("key",), ("client-crl",), ("key", "trusted-ca")):
         tap.case(f"files: a missing {' and '.join(bad)} file holds back no other",
                  a_bad_file_holds_back_no_other, *bad)
+    tap.case("files: damage is skipped unless it is new", damage_is_skipped_unless_it_is_new)
+    tap.case("files: an empty CA file trusts nobody", an_empty_ca_file_trusts_nobody)
+    tap.case("files: a client may present a bundle", a_client_may_present_a_bundle)
     tap.case("files: a bad file is logged once", a_bad_file_is_logged_once)
     tap.case("files: a swapped link replaces the CA", a_swapped_link_replaces_the_ca)
     tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
