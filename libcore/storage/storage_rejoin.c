@@ -134,10 +134,11 @@ unsigned storage_next_generation(const struct wal_fs_names *names, unsigned from
     return from;
 }
 
-/* The ballast and the lock file hold no data, and serve the new ID too. */
+/* The ballast and the lock file hold no data, and serve the new ID too. Hidden files belong to
+ * other programs. */
 static bool stays(const char *name)
 {
-    return wal_fs_is_replaced(name) ||
+    return name[0] == '.' || wal_fs_is_replaced(name) ||
            wal_fs_has_prefix(name, snap_marker_name(SNAP_MARKER_REJOIN)) ||
            wal_fs_has_suffix(name, ".tmp") || strcmp(name, "ballast") == 0 ||
            strcmp(name, "db-lock") == 0;

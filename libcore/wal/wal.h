@@ -73,7 +73,7 @@ struct wal_contents; /* wal/wal_read.h */
  * records crc(0), metadata, snapshot (0,0), and gets its name when it is durable.
  *
  * Owner:   borrows metadata; gives `*out` (wal_close()).
- * Errors:  E_EXIST `dir` has segments, or holds something other than lost+found and leftovers of a
+ * Errors:  E_EXIST `dir` has segments, or a visible file other than lost+found and leftovers of a
  *          WAL, and nothing was changed; E_NOMEM; those of the disk. Nothing new is left then. */
 int wal_create(const struct wal_opts *o, const char *dir, struct bytes metadata, struct wal **out,
                struct errmsg *em);

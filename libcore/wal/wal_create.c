@@ -3,7 +3,8 @@
  * The first segment is written and synced under a temporary name, then renamed; a directory without
  * a segment is not a WAL. Everything happens inside the directory, which may be a mount point or a
  * symbolic link, or have a parent that we cannot write to. Files that a WAL may have left are
- * removed; with any other file the directory is refused (upstream deletes it). */
+ * removed. Hidden ones, such as a file server's .snapshot, stay. With any other file the directory
+ * is refused (upstream deletes it). */
 #include "base/assert.h"
 #include "base/err.h"
 #include "wal/wal_int.h"
@@ -12,6 +13,7 @@ static const char BUILDING[] = "0.tmp";
 
 static bool is_leftover(const char *name)
 {
+    if (name[0] == '.') return false;
     return wal_fs_has_suffix(name, ".tmp") || wal_fs_has_suffix(name, ".broken");
 }
 
@@ -22,13 +24,17 @@ static int check_names(const struct disk *d, const char *dir, const struct wal_f
     for (size_t i = 0; i < names->count; i++) {
         struct disk_stat st;
         struct wal_path path;
+        if (names->v[i][0] == '.') continue;
         if (wal_fs_is_lost_found(names->v[i]) || wal_fs_is_replaced(names->v[i])) continue;
         if (wal_fs_has_suffix(names->v[i], ".wal")) continue; /* wal_exists() is for those */
         int rc = wal_fs_join(dir, names->v[i], &path, em);
         if (rc < 0) return rc;
         if (is_leftover(names->v[i]) && d->stat(d->arg, path.text, &st) == 0 && !st.is_dir)
             continue;
-        errmsg_set(em, "cannot create a WAL in \"%s\": it contains \"%s\"", dir, names->v[i]);
+        errmsg_set(em,
+                   "cannot create a WAL in \"%s\": it contains \"%s\"; move that away, or give "
+                   "--wal-dir a directory of its own",
+                   dir, names->v[i]);
         return E_EXIST;
     }
     return 0;

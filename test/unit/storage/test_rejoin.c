@@ -128,6 +128,15 @@ static void a_dead_link_and_a_strange_file_are_found_beforehand(void **state)
     assert_int_equal(storage_rejoin_check(&storage, NULL, NULL), E_EXIST);
 }
 
+static void a_hidden_file_stays_in_the_wal_directory(void **state)
+{
+    put_old_data();
+    simdisk_put_file(disk, "w/.keep", bytes_str("x"));
+    assert_int_equal(storage_rejoin_check(&storage, NULL, NULL), 0);
+    assert_int_equal(storage_rejoin_set_aside(&storage, NULL, NULL), 0);
+    assert_true(simdisk_exists(disk, "w/.keep"));
+}
+
 static void neither_a_later_rejoin_nor_a_new_wal_deletes_old_data(void **state)
 {
     struct storage_start st = {.storage = storage};
@@ -167,6 +176,7 @@ int main(void)
                                        CASE(after_a_power_loss_the_ticket_is_there_or_all_is_aside),
                                        CASE(the_same_holds_in_a_mount_point),
                                        CASE(a_dead_link_and_a_strange_file_are_found_beforehand),
+                                       CASE(a_hidden_file_stays_in_the_wal_directory),
                                        CASE(neither_a_later_rejoin_nor_a_new_wal_deletes_old_data),
                                        CASE(only_damage_is_beyond_repair)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -171,7 +171,11 @@ static void test_leftovers_give_way_to_a_new_log(void **state)
 {
     struct world *w = *state;
     simdisk_put_file(w->disk, DIR "/0.tmp", bytes_str("old"));
+    simdisk_put_file(w->disk, DIR "/.snapshot/hourly", bytes_str("x"));
+    simdisk_put_file(w->disk, DIR "/.other.tmp", bytes_str("x"));
     create(w);
+    assert_true(simdisk_exists(w->disk, DIR "/.snapshot/hourly"));
+    assert_true(simdisk_exists(w->disk, DIR "/.other.tmp"));
     assert_false(simdisk_exists(w->disk, DIR "/0.tmp"));
     shut(w);
     open_at(w, 0, 0);
@@ -194,7 +198,9 @@ static void test_what_is_not_of_a_log_stays(void **state)
     simdisk_put_file(w->disk, DIR "/0.tmp", bytes_str("old"));
     simdisk_put_file(w->disk, DIR "/notes", bytes_str("x"));
     assert_int_equal(wal_create(&w->o, DIR, bytes_of(METADATA, 4), &log, &w->em), E_EXIST);
-    assert_string_equal(w->em.text, "cannot create a WAL in \"" DIR "\": it contains \"notes\"");
+    assert_string_equal(w->em.text, "cannot create a WAL in \"" DIR
+                                    "\": it contains \"notes\"; move that away, or "
+                                    "give --wal-dir a directory of its own");
     assert_true(simdisk_exists(w->disk, DIR "/notes"));
     assert_true(simdisk_exists(w->disk, DIR "/0.tmp"));
     assert_false(simdisk_exists(w->disk, DIR ".tmp"));
