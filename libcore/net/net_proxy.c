@@ -133,6 +133,9 @@ int net__proxy_parse(const char *url, enum net_proxy_rule rule, struct net_proxy
     static const char SCHEME[] = "http://";
     if (strncasecmp(url, SCHEME, strlen(SCHEME)) == 0) {
         url += strlen(SCHEME);
+    } else if (strstr(url, "://") != NULL && rule == NET_PROXY_GRPC && strchr(url, '@') == NULL) {
+        /* Go's gRPC speaks plain HTTP whatever the scheme. We do not send a password that way. */
+        url = strstr(url, "://") + strlen("://");
     } else if (strstr(url, "://") != NULL) {
         errmsg_set(em, "only http:// proxies are supported");
         return E_UNSUPPORTED;

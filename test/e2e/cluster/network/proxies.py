@@ -105,6 +105,9 @@ def tls_and_a_login(folder):
     expect((done.stdout, done.stderr), ("OK\n", ""))
     expect_in(f"|Proxy-Authorization: Basic {base64.b64encode(b'u:p@ss').decode()}|",
               proxy.requests[0])
+    done = ctl(f"https://{FAR}:{port}", f"--cacert={ca.cert}", *PATIENT, "put", "a", "1",
+               env={**proxy.env, "HTTPS_PROXY": f"https://{proxy.place}"})
+    expect((done.stdout, done.stderr), ("OK\n", ""), "without a login, the scheme is ignored")
 
 
 def failing_proxies(folder):
