@@ -5,6 +5,7 @@
 #include "config/cluster.h"
 #include "discovery/peers.h"
 #include "discovery/registry.h"
+#include "net/net.h"
 #include "os/disk.h"
 #include "os/heap.h"
 #include "os/rand.h"
@@ -13,7 +14,7 @@
 #include "tls/tls.h"
 #include "wal/wal.h"
 
-enum { CLUSTER_BYTES_MAX = 1024 * 1024 };
+enum { CLUSTER_BYTES_MAX = 1024 * 1024, HELD_PORTS_MAX = 64 };
 
 /* Gives the content of `text` as a string that lives as long as the settings. */
 static int keep(struct config *c, struct bytes text, const char **out)
@@ -111,6 +112,46 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
     return rc < 0 ? rc : discovery_registry_join(&opts, cluster, em);
 }
 
+struct held_ports {
+    struct net_address addresses[HELD_PORTS_MAX];
+    struct net_listener *listeners[HELD_PORTS_MAX];
+    size_t count;
+};
+
+static int hold_port(struct held_ports *h, const struct config *c, const char *url,
+                     struct errmsg *em)
+{
+    const struct sock_listen_opts opts = {.reuse_port = c->socket_reuse_port};
+    struct net_address *address = &h->addresses[h->count];
+    int rc = net_address_parse(address, url, em);
+    if (rc < 0) return rc;
+    for (size_t i = 0; i < h->count; i++) { /* http and https may share an address */
+        if (strcmp(h->addresses[i].place, address->place) == 0) return 0;
+    }
+    rc = net_listen(&os_heap, address, &opts, &h->listeners[h->count], em);
+    if (rc == 0) h->count++;
+    return rc;
+}
+
+/* Holds the member's ports until the others have registered, as upstream does. A TCP probe then
+ * passes, and a member that cannot listen fails before it has taken a place in the cluster. */
+static int ask_with_ports_held(struct config *c, const struct log *log, struct buf *cluster,
+                               struct errmsg *em)
+{
+    const struct config_list lists[] = {c->listen_peer_urls, c->listen_client_urls,
+                                        c->listen_client_http_urls};
+    struct held_ports held = {.count = 0};
+    int rc = 0;
+    for (size_t k = 0; k < sizeof lists / sizeof *lists; k++) {
+        for (size_t i = 0; i < lists[k].count && held.count < HELD_PORTS_MAX && rc == 0; i++)
+            rc = hold_port(&held, c, lists[k].items[i], em);
+    }
+    if (rc == 0) rc = ask_registry(c, log, cluster, em);
+    while (held.count > 0)
+        net_listener_close(held.listeners[--held.count]);
+    return rc;
+}
+
 /* --- both ------------------------------------------------------------------------------------- */
 
 bool is_new_member(const struct config *c)
@@ -134,7 +175,8 @@ int discover_cluster(struct config *c, bool rejoins, const struct log *log, stru
     buf_init(&cluster, &os_heap, CLUSTER_BYTES_MAX);
     signals_ignore_pipe();
     int rc = os_rand_init();
-    if (rc == 0) rc = by_dns ? ask_dns(c, log, &cluster, em) : ask_registry(c, log, &cluster, em);
+    if (rc == 0)
+        rc = by_dns ? ask_dns(c, log, &cluster, em) : ask_with_ports_held(c, log, &cluster, em);
     if (rc == 0) rc = keep(c, buf_bytes(&cluster), &c->initial_cluster);
     if (rc == 0)
         LOG(log, LOG_INFO, "discovered the cluster", LOGF_STR("cluster", c->initial_cluster));

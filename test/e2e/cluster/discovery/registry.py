@@ -2,6 +2,7 @@
 import json
 import shutil
 import signal
+import socket
 
 from cluster import QUICK_ELECTIONS, READY, upstream
 from harness import Member, expect, expect_in
@@ -41,6 +42,19 @@ def full(folder):
     seeker(folder, "first", at).start()
     seeker(folder, "late", at).expect_refusal("discovery: cluster is full")
     expect("late=" in at.ctl("get", "--prefix", PREFIX), False, "it has not registered")
+
+
+def ports(folder):
+    at = service(folder, 2)
+    member = seeker(folder, "m", at)
+    with socket.create_server(("127.0.0.1", member.port)):
+        member.expect_refusal("address already in use")
+    expect(at.ctl("get", "--prefix", f"{PREFIX}/members"), "", "it has not registered")
+    member.flags += ("--auto-tls",
+                     f"--listen-client-urls=http://{member.endpoint},https://{member.endpoint}")
+    member.spawn().await_log(WAITING)
+    with socket.create_connection(("127.0.0.1", member.port)):
+        expect_one_cluster([member, seeker(folder, "other", at).spawn()])
 
 
 def bad_size(folder):
@@ -180,6 +194,7 @@ def add(tap):
     tap.case("a restart does not need the discovery cluster", restart)
     tap.case("a wiped member finds its cluster again with --auto-rejoin", rejoin)
     tap.case("discovery survives restarts of the member and of the service", interruptions)
+    tap.case("a member holds its ports before it registers", ports)
     tap.case("discovery logs in", with_auth)
     tap.case("discovery uses TLS", with_tls)
     tap.case("a discovery request times out and is retried", request_timeout)
