@@ -322,8 +322,10 @@ static const struct grpc_client_events UNARY = {
 static const struct grpc_client_events ASYNC = {
     .on_piece = on_piece, .on_message = on_answer, .on_end = on_async_end};
 
+enum { FIELDS_MAX = 4 + CLIENT_METADATA_MAX };
+
 static size_t put_fields(const struct client *c, const struct client_request *req,
-                         struct grpc_field out[4])
+                         struct grpc_field out[FIELDS_MAX])
 {
     size_t n = 0;
     const struct bytes token = c->opts.token != NULL ? bytes_str(c->opts.token)
@@ -335,13 +337,16 @@ static size_t put_fields(const struct client *c, const struct client_request *re
         out[n++] = (struct grpc_field){bytes_str("hasleader"), bytes_str("true")};
     const char *has_choice = c->channel.count > 1 ? "true" : "false";
     out[n++] = (struct grpc_field){bytes_str(GRPC_FAILOVER_FIELD), bytes_str(has_choice)};
+    ASSERT(c->opts.metadata_count <= CLIENT_METADATA_MAX);
+    for (size_t i = 0; i < c->opts.metadata_count; i++)
+        out[n++] = (struct grpc_field){c->opts.metadata[i].name, c->opts.metadata[i].value};
     return n;
 }
 
 static int start_on(struct client_stream *s, const struct client_request *req, enum grpc_kind kind,
                     const struct grpc_client_events *events, uint64_t deadline_ns)
 {
-    struct grpc_field fields[4];
+    struct grpc_field fields[FIELDS_MAX];
     struct grpc_client_call_opts o = {.path = req->path,
                                       .fields = fields,
                                       .field_count = put_fields(s->c, req, fields),

@@ -29,13 +29,21 @@ struct net_dial_opts;
 struct tls_certificate;
 struct tls_opts;
 
+enum { CLIENT_METADATA_MAX = 32 };
+
+struct client_field {
+    struct bytes name, value;
+};
+
 struct client_opts {
     const char *const
         *endpoints; /* host:port, http(s)://host:port, unix(s):path; borrowed for life */
     size_t endpoint_count;
     const char *user_agent;
-    const char *token; /* sent as it is; NULL: none */
-    const char *user;  /* NULL: none; then with a password: client_login() gets a token */
+    const struct client_field *metadata; /* added to every call; borrowed for life */
+    size_t metadata_count;               /* at most CLIENT_METADATA_MAX */
+    const char *token;                   /* sent as it is; NULL: none */
+    const char *user; /* NULL: none; then with a password: client_login() gets a token */
     const char *password;
     const char *password_file; /* has that password, and is read again at each login; may be NULL */
     uint64_t keepalive_time_ns;

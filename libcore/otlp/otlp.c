@@ -14,6 +14,7 @@
 #include "os/rand.h"
 #include "os/seed.h"
 #include "os/thread.h"
+#include "otlp/variables_int.h"
 #include "pb/wire.h"
 #include "pb/writer.h"
 
@@ -29,6 +30,7 @@ enum {
     ATTEMPTS_MAX = 5, /* for one batch */
     STOP_TIMEOUT_MS = 2000,
     RESOURCE_BYTES_MAX = 64 * 1024,
+    VARIABLES_BYTES_MAX = 1024 * 1024,
     RESPONSE_BYTES_MAX = 64 * 1024,
     REQUEST_BYTES_MAX = TRACE_QUEUE_BYTES_MAX + 2 * RESOURCE_BYTES_MAX
 };
@@ -38,6 +40,8 @@ struct otlp {
     struct tracer *tracer;
     struct client *client;
     struct buf resource;
+    struct otlp_pairs headers;
+    struct arena variables;
     struct thread thread;
     struct latch stopping, finished;
     atomic_bool failing;   /* the last export failed */
@@ -52,24 +56,24 @@ struct otlp {
 /* --- messages --------------------------------------------------------------------------------- */
 
 /* Appends a KeyValue with a string to a Resource. */
-static int put_attribute(struct buf *resource, const char *key, const char *value)
+static int put_attribute(struct buf *resource, struct bytes key, struct bytes value)
 {
-    if (!pb_utf8_valid(bytes_str(value))) return E_CONFIG;
+    if (!pb_utf8_valid(value)) return E_CONFIG;
     struct pb_writer w = pb_writer_take(resource);
     const size_t pair = pb_begin(&w, 1);
-    pb_add_bytes(&w, 1, bytes_str(key));
+    pb_add_bytes(&w, 1, key);
     const size_t any = pb_begin(&w, 2);
-    pb_add_bytes(&w, 1, bytes_str(value));
+    pb_add_bytes(&w, 1, value);
     pb_end(&w, any);
     pb_end(&w, pair);
     return pb_writer_give(&w, resource);
 }
 
-static int make_resource(struct otlp *o, struct errmsg *em)
+static int make_resource(struct otlp *o, const struct otlp_pairs *attributes, struct errmsg *em)
 {
-    int rc = put_attribute(&o->resource, "service.name", o->opts.service_name);
-    if (rc == 0 && o->opts.instance_id[0] != '\0')
-        rc = put_attribute(&o->resource, "service.instance.id", o->opts.instance_id);
+    int rc = 0;
+    for (size_t i = 0; i < attributes->count && rc == 0; i++)
+        rc = put_attribute(&o->resource, attributes->items[i].name, attributes->items[i].value);
     if (rc == 0 || rc == E_NOMEM) return rc;
     errmsg_set(em, "the service name and instance ID for tracing must be short and valid UTF-8");
     return E_CONFIG;
@@ -169,6 +173,7 @@ static void otlp_free(struct otlp *o)
 {
     client_free(o->client);
     tracer_free(o->tracer);
+    arena_deinit(&o->variables);
     buf_deinit(&o->resource);
     buf_deinit(&o->spans);
     buf_deinit(&o->request);
@@ -193,14 +198,19 @@ int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *e
     struct tracer_opts tracer = {
         .rate_per_million = opts->rate_per_million, .clock = &os_clock, .alloc = &os_heap};
     os_rand.fill(os_rand.arg, tracer.seed, sizeof tracer.seed);
+    struct otlp_pairs attributes = {.count = 0};
+    arena_init(&o->variables, &os_heap, VARIABLES_BYTES_MAX);
+    int rc = otlp__read_variables(opts, &o->variables, &attributes, &o->headers);
     const struct client_opts client = {.endpoints = &o->opts.address,
                                        .endpoint_count = 1,
                                        .user_agent = "etcd-server",
+                                       .metadata = o->headers.items,
+                                       .metadata_count = o->headers.count,
                                        .send_bytes_max = REQUEST_BYTES_MAX,
                                        .recv_bytes_max = RESPONSE_BYTES_MAX,
                                        .alloc = &os_heap,
                                        .log = opts->log};
-    int rc = make_resource(o, em);
+    if (rc == 0) rc = make_resource(o, &attributes, em);
     if (rc == 0) rc = tracer_new(&tracer, &o->tracer);
     if (rc == 0) rc = client_new(&client, &o->client, em);
     if (rc == 0) rc = thread_start(&o->thread, "otlp", run, o, em);

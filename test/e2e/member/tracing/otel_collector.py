@@ -1,6 +1,6 @@
 """A receiver built on OpenTelemetry's own protobuf package. Usage: otel_collector.py PORT
 
-It prints what plain_collector.py prints.
+It prints what plain_collector.py prints, and the metadata of each export.
 """
 import concurrent.futures
 import json
@@ -27,6 +27,7 @@ class Collector(trace_service_pb2_grpc.TraceServiceServicer):
     def Export(self, request, context):
         spans = [describe(span, group.resource) for group in request.resource_spans
                  for scope in group.scope_spans for span in scope.spans]
+        print("metadata", dict(context.invocation_metadata()))
         print(json.dumps(spans), flush=True)
         response = trace_service_pb2.ExportTraceServiceResponse()
         response.partial_success.rejected_spans = sum(
