@@ -221,7 +221,8 @@ static int set_setting(struct reader *r, enum config_id id, bool by_key, const c
     int rc = r->line[id] > 0 ? warn_overridden(r, path, r->line[id], line) : 0;
     if (rc == 0 && !by_key && upstream_key[0] != '\0') {
         rc = config__warn(r->c,
-                          "%s:%zu: \"%s\" takes effect here, but upstream etcd reads only \"%s\"",
+                          "%s:%zu: \"%s\" takes effect here, but upstream etcd reads only \"%s\"; "
+                          "move it there, or remove it",
                           r->path, line, path, upstream_key);
     }
     r->line[id] = line;

@@ -134,6 +134,18 @@ static void open_call(struct gateway_exchange *x, const struct http1_request *re
     }
 }
 
+/* Upstream takes a WebSocket's token from a cookie, from any origin. A browser sends the cookie for
+ * other pages too, which could then act as its user. */
+static void warn_of_cookie(struct gateway *g, const struct http1_request *req)
+{
+    static const uint64_t INTERVAL_NS = UINT64_C(10000000000);
+    if (!header_has(req, "Cookie", "token=") || read_metadata(req).token.data != NULL) return;
+    if (!rpc_http_auth_enabled(g->opts.rpc)) return;
+    if (!log_limit_admit(&g->cookies, loop_now_ns(g->opts.loop), INTERVAL_NS, 1)) return;
+    LOG(g->opts.log, LOG_WARN, "ignored the cookie of a WebSocket",
+        LOGF_STR("advice", "send the token in the subprotocols \"Bearer, TOKEN\""));
+}
+
 /* Completes the handshake; what the call reports, a refusal too, then travels as messages. */
 static void open_websocket(struct gateway_exchange *x, const struct http1_request *req)
 {
@@ -146,6 +158,7 @@ static void open_websocket(struct gateway_exchange *x, const struct http1_reques
                                 "and Sec-WebSocket-Version: 13"));
         return;
     }
+    warn_of_cookie(x->g, req);
     open_call(x, req);
     if (x->over) return;
     struct buf *accept = &x->g->scratch;

@@ -25,6 +25,7 @@ struct gateway {
     const struct http1_handler *plain; /* serves all other paths */
     struct buf routes;                 /* of struct gateway_route */
     struct log_limit ignored;          /* of log lines about unknown names */
+    struct log_limit cookies;          /* of log lines about tokens in cookies */
     /* Working memory of whichever exchange runs. */
     struct buf message;
     struct buf json;

@@ -226,11 +226,14 @@ void http1_abort(struct http1_conn *c)
 void http1__refuse(struct http1_conn *c, int status)
 {
     const char *text = http1_status_text(status);
+    const char *advice = status == 400 && http1__has_two_framings(c)
+                             ? ": send only one Content-Length or Transfer-Encoding"
+                             : "";
     size_t before = c->out.len;
     int rc = buf_printf(&c->out,
                         "HTTP/1.1 %d %s\r\nContent-Type: text/plain; charset=utf-8\r\n"
-                        "Connection: close\r\n\r\n%d %s",
-                        status, text, status, text);
+                        "Connection: close\r\n\r\n%d %s%s",
+                        status, text, status, text, advice);
     if (rc < 0) c->out.len = before;
     http1__move(c, HTTP1__OVER);
 }

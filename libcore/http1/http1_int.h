@@ -87,6 +87,8 @@ void http1__move(struct http1_conn *c, enum http1__state to);
 
 /* Parses `input`; returns how much was used, and may set c->event or c->failed. */
 size_t http1__parse(struct http1_conn *c, struct bytes input);
+/* Returns whether more than one of the headers so far says where the body ends. */
+bool http1__has_two_framings(const struct http1_conn *c);
 /* Checks the announced body and handles Expect, after on_head; may set c->failed. */
 void http1__await_body(struct http1_conn *c);
 /* Makes the parser ready for the next request. */

@@ -160,6 +160,12 @@ static int framing_fault(const struct http1_conn *c)
     return c->parser.chunked ? 0 : 400; /* the parser has not seen through a tab or a fold */
 }
 
+bool http1__has_two_framings(const struct http1_conn *c)
+{
+    struct bytes value;
+    return head_find(c, "content-length", &value) + head_find(c, "transfer-encoding", &value) > 1;
+}
+
 static enum http1__next on_head(void *arg)
 {
     struct http1_conn *c = arg;

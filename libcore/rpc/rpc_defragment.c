@@ -8,6 +8,10 @@ static void defragmented(struct rpc_call *c)
     const struct rpc_wait *w = &c->job.wait;
     if ((w->rc == E_IO || w->rc == E_TOOBIG) && w->why->text[0] != '\0') {
         rpc__fail_text(c, err_grpc_code(w->rc), w->why->text);
+    } else if (w->rc == E_BUSY) {
+        rpc__fail_text(
+            c, err_grpc_code(w->rc),
+            "resource is in use; repeat the defragmentation when running backups have ended");
     } else if (w->rc < 0) {
         rpc__fail(c, w->rc);
     } else {

@@ -165,6 +165,7 @@ struct talk {
 };
 
 #define BAD    REFUSED("400 Bad Request")
+#define TWICE  BAD ": send only one Content-Length or Transfer-Encoding"
 #define CHUNKS "POST /a HTTP/1.1\r\n" H "Transfer-Encoding: chunked\r\n\r\n"
 
 static const struct talk TALKS[] = {
@@ -253,10 +254,10 @@ static const struct talk TALKS[] = {
     {"garbage", "\x16\x03\x01\r\n\r\n", "", REFUSED("400 Bad Request"), true},
     {"connect", "CONNECT a:1 HTTP/1.1\r\n" H "\r\n", "", REFUSED("400 Bad Request"), true},
     {"two lengths", "POST /a HTTP/1.1\r\n" H "Content-Length: 1\r\nContent-Length: 2\r\n\r\nx", "",
-     REFUSED("400 Bad Request"), true},
+     TWICE, true},
     {"length and chunks",
      "POST /a HTTP/1.1\r\n" H "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-     "", REFUSED("400 Bad Request"), true},
+     "", TWICE, true},
     {"a space before the colon",
      "POST /a HTTP/1.1\r\n" H "Transfer-Encoding : chunked\r\n\r\n0\r\n\r\n", "",
      REFUSED("400 Bad Request"), true},

@@ -34,6 +34,10 @@ def a_token_is_taken_from_each_kind_of_header(folder):
     for key, refused in (("l/k", False), ("other", True)):
         socket.send({"create_request": {"key": b64(key)}})
         expect(socket.next()["result"].get("canceled", False), refused)
+    socket = WebSocket(m, "watch", f"Cookie: token={token}\r\n")
+    socket.send({"create_request": request})
+    expect(socket.next()["result"]["canceled"], True)
+    until(lambda: "ignored the cookie of a WebSocket" in m.log(), "the advice")
 
 
 def locks_and_elections_have_the_permissions_of_the_caller(folder):
