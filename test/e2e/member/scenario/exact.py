@@ -329,7 +329,7 @@ CASES = (("an empty store", an_empty_store), ("puts are refused in order", puts_
 # --- metrics -----------------------------------------------------------------------------------------------------------
 
 
-# doc/reference/differences.md tells what each is for.
+# doc/reference/metrics.md tells what each is for.
 OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_refused_total": "counter",
                "etcd_server_memory_shedding": "gauge", "etcd_server_quota_warning_percent": "gauge",
                "etcd_server_memory_in_use_bytes": "gauge",

@@ -360,7 +360,7 @@ def cleaned(line, server, out, err):
 
 
 def on_purpose(line, ours, theirs):
-    """Whether the difference is one of doc/reference/differences.md: get has tables and counts, an
+    """Whether the difference is a documented one: get has tables and counts, an
     unknown subcommand fails, a watch's command has more variables, and RaftTerm is printed once.
     A duration needs no unit.
     """

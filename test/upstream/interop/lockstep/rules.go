@@ -2,7 +2,7 @@ package main
 
 // Differences that are meant. Each rule makes two answers alike where it applies, and only as far as what it says
 // holds; each counts how often it was needed, and each has a test of its own. A rule is here for one of two reasons:
-// upstream leaves the thing open (an order, a size, a moment), or doc/reference/differences.md says that we differ.
+// upstream leaves the thing open (an order, a size, a moment), or the documentation says that we differ.
 
 import (
 	"bytes"
@@ -39,8 +39,8 @@ var rules = []rule{
 	{"hash of the whole store", "it covers tables and marks of the store itself, not only what clients see", applyWholeHash},
 	{"words of the protobuf parser", "they are the parser's own, and change from build to build", applyParserWords},
 	{"deletion from a key on", "a txn that also puts inside is refused (doc/reference/differences.md)", applyFromKey},
-	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (doc/reference/differences.md)", applyHashOfZero},
-	{"zero byte in a string", "refused as malformed (doc/reference/differences.md)", applyZeroByte},
+	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (doc/spec/deviations.md)", applyHashOfZero},
+	{"zero byte in a string", "refused as malformed (doc/spec/deviations.md)", applyZeroByte},
 }
 
 func one[T proto.Message](a *answer) (m T, ok bool) {
