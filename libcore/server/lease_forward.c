@@ -1,7 +1,13 @@
 /* Lease renewals and time-to-live between a follower and the leader, on both sides
- * (doc/spec/peer-protocol.md, section 7). */
+ * (doc/spec/peer-protocol.md, section 7).
+ *
+ * Node names the leader, and the transport names its URL. The transport knows which URL works, and
+ * also knows a leader whose addition this member has not applied. A question that fails goes back
+ * to node, which asks again until its time is over. So does one whose leader or URL changes while
+ * it waits. The leader treats a forwarded question as a client's, but never forwards it again. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/err.h"
@@ -55,12 +61,14 @@ struct forward {
     atomic_size_t open;    /* requests in flight, and one for the sender */
     struct request {
         struct forward *forward;
+        bool reached; /* the leader has responded, if only with an error */
         bool answered;
         int64_t ttl_s;
     } requests[RENEWALS_MAX];
     size_t count;
     int64_t granted_s;
     struct buf keys;
+    char url[PEERS_URL_BYTES_MAX];
 };
 
 static struct rpc_wait *take_wait(struct forward *f)
@@ -71,17 +79,21 @@ static struct rpc_wait *take_wait(struct forward *f)
     return w;
 }
 
-/* A leader that is frozen or cut off would keep its requests until they time out. */
+/* A leader that is frozen or cut off, or a URL that drops packets, would keep its requests until
+ * they time out. */
 void server__recall_leases(struct server *s)
 {
     ASSERT(server__has_role(ROLE_APPLY));
     struct list *at;
     struct list *spare;
+    char url[PEERS_URL_BYTES_MAX];
+    if (list_empty(&s->apply.forwards)) return;
+    const uint64_t lead = atomic_load(&s->status.lead);
+    (void)peer_url_of(s->peers.transport, lead, url, sizeof url);
     LIST_EACH_SAFE(&s->apply.forwards, at, spare)
     {
         struct forward *f = LIST_OBJECT(at, struct forward, link);
-        uint64_t lead = atomic_load(&s->status.lead);
-        bool replaced = lead != 0 && lead != f->wait->lease->leader;
+        bool replaced = lead != 0 && (lead != f->wait->lease->leader || strcmp(url, f->url) != 0);
         if (replaced || atomic_load(&s->status.stopped))
             node_apply_ask_again(s->apply.node, take_wait(f)->lease);
     }
@@ -92,7 +104,7 @@ static void answer(struct server *s, const struct forward *f, struct rpc_wait *w
 {
     struct node_lease_question *q = w->lease;
     if (!f->requests[0].answered) {
-        atomic_fetch_add(&s->peers.url_turn, 1);
+        if (!f->requests[0].reached) peer_url_failed(s->peers.transport, q->leader, f->url);
         node_apply_ask_again(s->apply.node, q);
     } else if (q->ask == NODE_LEASE_RENEW) {
         for (; q->done < f->count && f->requests[q->done].answered; q->done++)
@@ -118,10 +130,17 @@ static void request_ended(struct forward *f)
     if (atomic_fetch_sub(&f->open, 1) == 1) server__apply_call(f->s, &f->done, on_forwarded);
 }
 
+/* A proxy in front of a peer URL responds with 502 to 504 if it cannot reach the member. */
+static bool is_from_leader(const struct peer_response *resp)
+{
+    return resp->rc == 0 && resp->status != PEER_STATUS_MISDIRECTED && resp->status <= 500;
+}
+
 static void on_renewed(void *arg, const struct peer_response *resp)
 {
     struct request *r = arg;
     struct pb_field ttl = {.value = 0};
+    r->reached = is_from_leader(resp);
     r->answered = resp->rc == 0 &&
                   (resp->status == 404 ||
                    (resp->status == 200 && field_of(resp->body, RESPONSE_TTL, &ttl) == 0));
@@ -150,21 +169,25 @@ static void on_time_to_live(void *arg, const struct peer_response *resp)
     struct request *r = arg;
     bool unknown = resp->rc == 0 && resp->status == 404;
     if (unknown) r->ttl_s = -1;
+    r->reached = is_from_leader(resp);
     r->answered = unknown || (resp->rc == 0 && resp->status == 200 &&
                               read_time_to_live(r->forward, resp->body) == 0);
     request_ended(r->forward);
 }
 
 /* The leader's URLs share what is left of the question's time. */
-static uint64_t attempt_ms(struct server *s, const struct node_lease_question *q, size_t url_count)
+static uint64_t attempt_ms(struct server *s, const struct node_lease_question *q)
 {
+    const struct member *leader =
+        membership_find(apply_members(node_apply_core(s->apply.node)), q->leader);
+    size_t url_count = leader != NULL && leader->peer_url_count > 0 ? leader->peer_url_count : 1;
     int64_t spent_ms = ((int64_t)s->clock.mono_ns(s->clock.arg) - q->place.start_ns) / 1000000;
     int64_t ms = ((int64_t)server__timeout_ms(s) - spent_ms) / (int64_t)url_count;
     int64_t least_ms = (int64_t)s->config->election_timeout;
     return (uint64_t)(ms > least_ms ? ms : least_ms);
 }
 
-static void send_request(struct forward *f, const char *url, uint64_t timeout_ms, size_t i)
+static void send_request(struct forward *f, uint64_t timeout_ms, size_t i)
 {
     const struct node_lease_question *q = f->wait->lease;
     char witness[HEX_BYTES_MAX];
@@ -184,7 +207,7 @@ static void send_request(struct forward *f, const char *url, uint64_t timeout_ms
     }
     at = pb_write_uint(at, REQUEST_ID, id);
     if (!renews) at = pb_write_uint(at, REQUEST_KEYS, q->keys);
-    const struct peer_request req = {.url = url,
+    const struct peer_request req = {.url = f->url,
                                      .method = "POST",
                                      .path = renews ? "/leases" : "/leases/internal",
                                      .fields = fields,
@@ -204,23 +227,18 @@ void server__forward_lease(struct server *s, struct rpc_wait *w)
 {
     ASSERT(server__has_role(ROLE_APPLY));
     const struct node_lease_question *q = w->lease;
-    const struct member *leader =
-        membership_find(apply_members(node_apply_core(s->apply.node)), q->leader);
     struct forward *f = server__need(s, sizeof *f);
-    char url[PEERS_URL_BYTES_MAX];
     ASSERT(q->ask != NODE_LEASE_LIST);
     f->s = s;
     f->wait = w;
     buf_init(&f->keys, s->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
     list_push_back(&s->apply.forwards, &f->link);
     atomic_init(&f->open, 1);
-    if (leader != NULL && leader->peer_url_count > 0) {
-        size_t turn = atomic_load(&s->peers.url_turn) % leader->peer_url_count;
-        server__url_text(leader->peer_urls[turn], url);
+    if (peer_url_of(s->peers.transport, q->leader, f->url, sizeof f->url)) {
         f->count = q->ask != NODE_LEASE_RENEW ? 1 : q->count;
         if (f->count > RENEWALS_MAX) f->count = RENEWALS_MAX;
         for (size_t i = 0; i < f->count; i++)
-            send_request(f, url, attempt_ms(s, q, leader->peer_url_count), i);
+            send_request(f, attempt_ms(s, q), i);
     }
     request_ended(f);
 }

@@ -22,7 +22,6 @@ struct peers {
     struct membership *joined; /* the members as the cluster listed them at a join, or NULL */
     atomic_bool removed;       /* from the cluster; the control loop polls it */
     atomic_bool refused;       /* a voter has said so too */
-    atomic_uint url_turn;      /* advances when a request to the leader fails */
 
     /* raft actor */
     struct raft_message outbox[PEERS_OUTBOX_MESSAGES];
@@ -89,7 +88,7 @@ void server__pace(struct server *s, struct node_pace *pace);
 
 /* Asks the leader that `w->lease` names, then answers `w` or gives it back to node. Apply actor. */
 void server__forward_lease(struct server *s, struct rpc_wait *w);
-/* Gives node the questions back whose leader has been replaced. Apply actor. */
+/* Gives node the questions back whose leader or URL has been replaced. Apply actor. */
 void server__recall_leases(struct server *s);
 /* Serve POST /leases and POST /leases/internal. Peer thread. */
 void server__serve_renewal(struct server *s, struct peer_exchange *x,

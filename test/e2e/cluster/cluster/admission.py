@@ -1,13 +1,16 @@
-"""A member that has never caught up does not know whether authentication is on."""
+"""What a member admits before it has caught up, and where it takes renewals."""
 import json
 import os
 import re
+import select
+import socket
 
 from auth_api import CHEAP, NO_USER, OK, ROOT
 from cluster import QUICK_ELECTIONS, Cluster
 from empty import expect_logged
 from harness import ROOT as TOP
 from harness import expect, expect_in, until
+from ports import free_port
 from raw import HEALTH, Raw, message, one
 from recovery import LAX
 
@@ -84,6 +87,26 @@ def a_late_founder_admits_nobody(folder):
     expect([line for line in lines if line["level"] == "error"], [], "a healthy late start")
 
 
+def renewals_take_the_url_that_works(folder):
+    """The leader's first URL accepts connections, but never responds."""
+    port = free_port()
+    cluster = Cluster(folder, LAX, size=1).start()
+    leader, follower = cluster[0], cluster.add().start()
+    lease = follower.insist("lease", "grant", "600").split()[1]
+    follower.insist("member", "update", leader.hex_id,
+                    f"--peer-urls=http://127.0.0.1:{port},{leader.peer_url}")
+    follower.stop()
+    follower.start()
+    cluster.make_leader(leader)
+    with socket.create_server(("127.0.0.1", port)) as silent:
+        expect_in("TTL(600)", follower.insist("lease", "keep-alive", "--once", lease))
+        follower.kill()
+        while select.select([silent], [], [], 0)[0]:
+            with silent.accept()[0] as link:
+                expect(b"/leases" in link.recv(100), False, "a renewal at the silent URL")
+
+
 def register(tap):
+    tap.case("admission: renewals take the URL that works", renewals_take_the_url_that_works)
     tap.case("admission: a late founder admits nobody until it has caught up",
              a_late_founder_admits_nobody)
