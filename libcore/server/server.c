@@ -69,21 +69,23 @@ static void say_ready(struct server *s)
     LOG(s->log, LOG_INFO, "ready to serve client requests");
 }
 
+/* A member that has stepped aside may never publish itself, but must answer probes and send clients
+ * away. So every reason opens the port; what the member answers there is up to rpc/rpc_admit.h.
+ * Its start ends once it is ready, or refuses its clients. */
 static void serve_if_ready(struct server *s)
 {
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
-    /* A member that serves no data cannot publish itself, but must answer probes. What
-     * else it answers is up to rpc/rpc_admit.h. */
+    if (atomic_load(&s->corrupt.initial_pending) || atomic_load(&s->phase) > SERVER_SERVING) return;
     const struct health_condition condition = health_condition(&s->status.health);
-    bool closed = health_is_closed(condition) || health_has_reason(condition, HEALTH_FILES_GONE);
-    const bool published = atomic_load(&s->control.published);
-    if (!(published || closed) || atomic_load(&s->corrupt.initial_pending)) return;
-    if (!closed && !s->control.said_ready && server__awaits_promotion(s)) return;
-    if (!closed && !s->control.said_ready && atomic_load(&s->phase) <= SERVER_SERVING) say_ready(s);
-    if (!atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING)) return;
+    if (!s->control.said_ready && atomic_load(&s->control.published) && !condition.refuses &&
+        !server__awaits_promotion(s))
+        say_ready(s);
+    const bool started = s->control.said_ready || condition.refuses;
+    if (!started && condition.reasons == 0) return;
     if (server__accept(s, true, &em) < 0) server__fatal(s, &em);
-    (void)sdnotify("READY=1", NULL);
+    if (started && atomic_compare_exchange_strong(&s->phase, &starting, SERVER_SERVING))
+        (void)sdnotify("READY=1", NULL);
 }
 
 static void on_tick(void *arg)
@@ -129,7 +131,7 @@ static void on_ready(struct task *t)
 {
     struct server *s = LIST_OBJECT(t, struct server, control.ready_task);
     atomic_store(&s->control.published, true);
-    if (atomic_load(&s->phase) == SERVER_SERVING) server__call_io(s, conn_set_health_changed);
+    if (atomic_load(&s->phase) <= SERVER_SERVING) server__call_io(s, conn_set_health_changed);
     serve_if_ready(s);
     server__log_service(s);
 }
