@@ -165,6 +165,7 @@ struct rpc_member {
     uint64_t thread_memory_bytes;  /* --memory-limit divided by the I/O threads; 0: no limit */
     const _Atomic bool *learner;   /* NULL: never */
     const _Atomic bool *published; /* see rpc_is_catching_up(); NULL: always */
+    const _Atomic bool *removed;   /* from the cluster; NULL: never */
     uint64_t learners_max;         /* --max-learners */
     bool strict_reconfig;          /* --strict-reconfig-check */
     uint32_t request_bytes_max;    /* --max-request-bytes */

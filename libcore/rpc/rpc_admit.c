@@ -1,4 +1,6 @@
-/* Decides what a member may answer; see rpc_admit.h. */
+/* Decides what a member may answer. Its state follows from its condition, from whether it has
+ * caught up since its start, and from its removal or stop. admits() is the table of the methods
+ * that each state answers. The state is computed for each call, so no change can be missed. */
 #include "rpc/rpc_admit.h"
 #include "health/lineage.h"
 
@@ -8,6 +10,11 @@
 bool rpc_is_catching_up(const struct rpc_member *m)
 {
     return m->published != NULL && !atomic_load(m->published);
+}
+
+bool rpc_is_removed(const struct rpc_member *m)
+{
+    return m->removed != NULL && atomic_load(m->removed);
 }
 
 static enum rpc_state state_of(struct health_condition c)
@@ -21,7 +28,7 @@ static enum rpc_state state_of(struct health_condition c)
 
 /* A member that has stopped at its start applies nothing new, so its own users guard its own data.
  * Once that stop ends, it applies what was written since, and must first catch up. */
-enum rpc_state rpc_state(const struct rpc_thread *t)
+static enum rpc_state state_of_data(const struct rpc_thread *t)
 {
     const struct node_status *node = t->member->node;
     if (node == NULL) return RPC_SERVING;
@@ -34,6 +41,13 @@ enum rpc_state rpc_state(const struct rpc_thread *t)
     const bool stopped = health_has_reason(c, HEALTH_DIVERGED) ||
                          health_has_reason(c, HEALTH_FILES_GONE);
     return stopped ? state_of(c) : RPC_UNKNOWING;
+}
+
+enum rpc_state rpc_state(const struct rpc_thread *t)
+{
+    const enum rpc_state state = state_of_data(t);
+    if (state < RPC_REMOVED && rpc_is_removed(t->member)) return RPC_REMOVED;
+    return state == RPC_SERVING && t->failover.stopping ? RPC_STOPPING : state;
 }
 
 static bool tells_state(const struct rpc_method *m)
@@ -53,11 +67,18 @@ static bool compares(const struct rpc_method *m)
     return m->handle == rpc__hash || m->handle == rpc__hash_kv || m->handle == rpc__member_list;
 }
 
+static bool asks_leader(const struct rpc_method *m)
+{
+    return m->handle == rpc__lease_keep_alive || m->handle == rpc__lease_time_to_live;
+}
+
 static bool admits(enum rpc_state state, const struct rpc_method *m)
 {
     switch (state) {
     case RPC_SERVING: return true;
+    case RPC_STOPPING:
     case RPC_FROZEN: return m->handle != rpc__watch;
+    case RPC_REMOVED: return m->handle != rpc__watch && !asks_leader(m);
     case RPC_INTACT_KEYS: return tells_state(m) || reads_keys(m);
     case RPC_DIVERGED: return tells_state(m) || compares(m);
     case RPC_CLOSED:
@@ -70,5 +91,6 @@ static bool admits(enum rpc_state state, const struct rpc_method *m)
 int rpc_admit(enum rpc_state state, size_t method)
 {
     ASSERT(method < rpc__method_count);
-    return admits(state, &rpc__methods[method]) ? 0 : E_STEPPED_ASIDE;
+    if (admits(state, &rpc__methods[method])) return 0;
+    return state == RPC_STOPPING ? E_STOPPED : E_STEPPED_ASIDE;
 }

@@ -7,10 +7,13 @@
 
 #include "rpc/rpc.h"
 
-/* Each state admits a part of what the one before it does, but for RPC_DIVERGED. */
+/* Each state admits a part of what the one before it does, but for RPC_DIVERGED. If several
+ * apply, the member is in the last of them. */
 enum rpc_state {
     RPC_SERVING,
+    RPC_STOPPING,    /* it finishes the calls that were on their way when its stop began */
     RPC_FROZEN,      /* its data is sound, but it cannot follow the log */
+    RPC_REMOVED,     /* it is no longer a member, and is about to stop */
     RPC_INTACT_KEYS, /* its store is damaged, and no member can replace that */
     RPC_DIVERGED,    /* its data may be compared with the others' */
     RPC_CLOSED,      /* its store is damaged or does not respond */
@@ -27,8 +30,9 @@ static inline bool rpc_knows_users(enum rpc_state state)
     return state < RPC_EMPTY;
 }
 
-/* Returns 0 if a member in `state` answers calls of the method with that index, or else
- * E_STEPPED_ASIDE. A frozen member also refuses, later, whatever turns out to need the log. */
+/* Returns 0 if a member in `state` answers calls of the method with that index. A frozen or
+ * removed member also refuses, later, whatever turns out to need the log.
+ * Errors: E_STOPPED in RPC_STOPPING, and E_STEPPED_ASIDE in the other states. */
 int rpc_admit(enum rpc_state state, size_t method);
 
 #define RPC_CATCHING_UP_TEXT "it has not caught up since its start"
@@ -36,6 +40,9 @@ int rpc_admit(enum rpc_state state, size_t method);
 /* Returns true until the member has published itself through raft, which proves that it has applied
  * all that was committed before its start. Any thread. */
 bool rpc_is_catching_up(const struct rpc_member *m);
+
+/* Returns true once the member has learned of its removal from the cluster. Any thread. */
+bool rpc_is_removed(const struct rpc_member *m);
 
 /* Returns true if gRPC health reports SERVING. Any thread. */
 bool rpc_is_healthy(const struct rpc_member *m);

@@ -20,7 +20,8 @@ enum { WRITE_TRIES = 6, READ_TRIES = 4, GO_STREAM_TRIES = 2 };
 
 bool rpc_sends_away(const struct rpc_thread *t)
 {
-    return rpc__isolation(t).led_elsewhere && rpc_state(t) != RPC_SERVING;
+    if (rpc_is_removed(t->member)) return true;
+    return rpc__isolation(t).led_elsewhere && rpc_state(t) >= RPC_FROZEN;
 }
 
 bool rpc__belongs_elsewhere(const struct rpc_method *m)
@@ -45,7 +46,7 @@ bool rpc__request_belongs_elsewhere(const struct rpc_call *c, const ProtobufCMes
     ASSERT(c->method->handle == rpc__lease_time_to_live);
     /* The keys would be the leader's present ones, and the permissions this member's old ones. */
     return ((const Etcdserverpb__LeaseTimeToLiveRequest *)request)->keys &&
-           c->id.admitted_in != RPC_SERVING && has_other_members(c->t->member);
+           c->id.admitted_in >= RPC_FROZEN && has_other_members(c->t->member);
 }
 
 /* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not
@@ -120,6 +121,7 @@ static void turn_away(const struct rpc_thread *t, struct grpc_call *call)
         const struct health_reason_row *row = health_reason_row(r);
         if (health_has_reason(c, r) && row->check != NULL) cause = row->text;
     }
+    if (rpc_is_removed(t->member)) cause = "it was removed from the cluster";
     (void)snprintf(reason, sizeof reason, "%s (%s)", err_text(E_STEPPED_ASIDE), cause);
     grpc_call_turn_away(call, bytes_str(reason));
 }
@@ -129,6 +131,13 @@ static bool keeps_connection(enum grpc_library library, const struct grpc_conn *
 {
     return library == GRPC_LIBRARY_MOVES ||
            (library == GRPC_LIBRARY_OLD_CTL && grpc_conn_call_count(conn) > 1);
+}
+
+void rpc__away_dismiss(struct grpc_call *call, enum grpc_library library)
+{
+    struct grpc_conn *conn = grpc_call_conn(call);
+    if (!keeps_connection(library, conn)) grpc_conn_see_off(conn);
+    grpc_call_finish_err(call, E_STEPPED_ASIDE);
 }
 
 void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
@@ -142,8 +151,7 @@ void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
         grpc_call_finish(call, GRPC_UNAVAILABLE, bytes_str(GRPC_FAILOVER_GO_TEXT));
     } else if (library == GRPC_LIBRARY_PROXY ||
                (library != GRPC_LIBRARY_OTHER && m->kind == GRPC_BIDI)) {
-        grpc_conn_see_off(conn); /* these clients repeat such a call themselves */
-        grpc_call_finish_err(call, E_STEPPED_ASIDE);
+        rpc__away_dismiss(call, library); /* these clients repeat such a call themselves */
     } else {
         turn_away(t, call);
     }

@@ -24,8 +24,9 @@ struct rpc_tries {
     } slots[RPC_TRIES_MAX];
 };
 
-/* Returns true while the member does not serve and the others have a leader. A request that it then
- * refuses before that has had any effect costs its connection. The I/O thread of `t`. */
+/* Returns true if the member is removed, or does not serve while the others have a leader. A
+ * request that it then refuses before that has had any effect costs its connection. The I/O thread
+ * of `t`. */
 bool rpc_sends_away(const struct rpc_thread *t);
 
 /* rpc_thread_drain() leaves the keepalive streams open. These count them, and end each of them once

@@ -1,6 +1,13 @@
-/* Carries out what health/isolation.h decides: holds refusals, and ends streams.
+/* Ends the calls that wait at this member although another one could serve them.
  *
- * The timer runs only while the member is isolated or has refused a call. */
+ * An isolated member (health/isolation.h) refuses the calls of clients that will repeat them
+ * elsewhere. Each refusal is held briefly, so that the client does not use up its tries.
+ *
+ * Streams and lease queries are on a list, which a timer sweeps. At an isolated member, the sweep
+ * ends those that get nothing from a leader. At a member that is removed, stopping or has stepped
+ * aside, it ends every keepalive stream before a renewal has waited for an election timeout,
+ * whatever that renewal waits for (doc/decisions/admission.md). The timer runs only in those
+ * states, or while a refusal is held. */
 #include "base/map.h"
 #include "os/meter.h"
 #include "rpc/rpc_learner.h"
@@ -36,6 +43,15 @@ static bool refuses(const struct rpc_thread *t)
            (health_isolation(&node->health).isolated || health_condition(&node->health).refuses);
 }
 
+/* Returns true if the member is removed, stopping or has stepped aside, and has other voters. */
+static bool is_withdrawn(const struct rpc_thread *t)
+{
+    const struct node_status *node = t->member->node;
+    if (rpc_is_removed(t->member)) return true;
+    if (node == NULL || atomic_load(&node->sole_voter)) return false;
+    return t->failover.stopping || !health_is_ready(health_condition(&node->health));
+}
+
 static void arm(struct rpc_thread *t)
 {
     if (t->failover.armed) return;
@@ -45,7 +61,7 @@ static void arm(struct rpc_thread *t)
 
 void rpc__failover_wake(struct rpc_thread *t)
 {
-    if (rpc__isolation(t).isolated) arm(t);
+    if (rpc__isolation(t).isolated || is_withdrawn(t)) arm(t);
 }
 
 /* --- which calls move ------------------------------------------------------------------------- */
@@ -86,7 +102,7 @@ static bool is_watched(const struct rpc_call *c)
     const bool moves = c->failover.client != GRPC_FAILOVER_NONE;
     if (m->kind == GRPC_UNARY) return moves && m->handle == rpc__lease_time_to_live;
     if (m->handle == rpc__snapshot || m->handle == rpc__kv_range_stream) return false;
-    return moves || c->wants_leader;
+    return moves || c->wants_leader || m->handle == rpc__lease_keep_alive;
 }
 
 void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
@@ -155,8 +171,10 @@ bool rpc__failover_holds(struct rpc_call *c)
     const bool moves = w->waiter.moves;
     w->waiter.moves = false;
     c->failover.since_ns = 0;
-    if (t->failover.armed && w->rc == 0 && asks_leader(w))
+    if (t->failover.armed && w->rc == 0 && asks_leader(w)) {
         t->failover.answered_until_ns = rpc__clock(t) + timeout_ns(t);
+        t->failover.renewals_stall = false;
+    }
     /* Raft has had its entry. */
     if (w->waiter.term != 0 && w->ask != RPC_ASK_READ) c->failover.client = GRPC_FAILOVER_NONE;
     if (w->rc != E_STEPPED_ASIDE || !moves || c->failover.client == GRPC_FAILOVER_NONE)
@@ -234,13 +252,46 @@ static int verdict(struct rpc_call *c, bool starved, int64_t now_ns)
     return moves && rpc__watch_may_move(c) ? E_STEPPED_ASIDE : 0;
 }
 
+/* Returns for how long a renewal may be seen waiting at a withdrawn member. The sweeps that notice
+ * the beginning and the end of that time take up the rest of the election timeout. A balancer can
+ * bring a dismissed client back several times, so it must not lose that much at each visit. */
+static int64_t renewal_patience_ns(const struct rpc_thread *t)
+{
+    const int64_t ns = t->member->election_ns - 3 * hold_ns(t);
+    return t->failover.renewals_stall || ns < hold_ns(t) ? hold_ns(t) : ns;
+}
+
+/* Returns true for a keepalive stream that a withdrawn member must give up. */
+static bool is_overdue(struct rpc_call *c, int64_t patience_ns, int64_t now_ns)
+{
+    const struct rpc_thread *t = c->t;
+    if (c->method->handle != rpc__lease_keep_alive) return false;
+    if (rpc_is_removed(t->member)) return true;
+    if (c->resume == NULL) return false;
+    /* Without a leader, the client could log in nowhere; see waits_in_vain(). */
+    if (c->failover.logs_in && !t->failover.stopping && !rpc__isolation(t).led_elsewhere)
+        return false;
+    if (c->failover.since_ns == 0) c->failover.since_ns = now_ns;
+    return now_ns - c->failover.since_ns >= patience_ns;
+}
+
+/* A stopping member has told all its clients to leave already. */
+static void dismiss(struct rpc_call *c)
+{
+    c->t->failover.renewals_stall = true;
+    c->failover.dismissed = true;
+    rpc__fail(c, c->t->failover.stopping ? E_STOPPED : E_STEPPED_ASIDE);
+}
+
 /* The end of one call may end others, so each is put back before it is checked. */
 static void check_watched(struct rpc_thread *t, int64_t now_ns)
 {
     const struct health_isolation i = rpc__isolation(t);
+    const bool withdrawn = is_withdrawn(t);
+    const int64_t patience_ns = renewal_patience_ns(t);
     struct list due;
     struct list *at = NULL;
-    if (!i.isolated || now_ns - t->failover.swept_ns < hold_ns(t)) return;
+    if (!(i.isolated || withdrawn) || now_ns - t->failover.swept_ns < hold_ns(t)) return;
     const struct meter outer = meter_enter(METER_LEAVING);
     t->failover.rows_left = ROWS_PER_CHECK;
     list_init(&due);
@@ -248,8 +299,12 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
     while ((at = list_pop_front(&due)) != NULL) {
         struct rpc_call *c = LIST_OBJECT(at, struct rpc_call, failover.link);
         list_push_back(&t->failover.watched, at);
-        const int rc = verdict(c, i.starved, now_ns);
-        if (rc < 0) rpc__fail(c, rc);
+        const int rc = i.isolated ? verdict(c, i.starved, now_ns) : 0;
+        if (withdrawn && is_overdue(c, rc == E_STEPPED_ASIDE ? 0 : patience_ns, now_ns)) {
+            dismiss(c);
+        } else if (rc < 0) {
+            rpc__fail(c, rc);
+        }
     }
     meter_leave(outer);
     if (t->failover.rows_left > 0) {
@@ -269,6 +324,7 @@ static void forget(struct rpc_thread *t)
     if (f->retries != NULL) alloc_free(t->alloc, f->retries, sizeof *f->retries);
     f->retries = NULL;
     f->answered_until_ns = 0;
+    f->renewals_stall = false;
 }
 
 void rpc__failover_check(void *thread)
@@ -279,7 +335,7 @@ void rpc__failover_check(void *thread)
     check_held(t, now_ns);
     check_watched(t, now_ns);
     rpc_thread_submit(t);
-    if (t->failover.held != NULL || refuses(t)) {
+    if (t->failover.held != NULL || refuses(t) || is_withdrawn(t)) {
         arm(t);
     } else {
         forget(t);

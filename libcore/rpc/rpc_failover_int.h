@@ -17,8 +17,9 @@ struct rpc_failover {
     bool unheld;               /* a refusal is sent at once */
     bool refused;              /* it has ended so that it can be repeated */
     enum grpc_library library;
-    bool away;  /* the member was sending its clients away at its first request */
-    bool stays; /* but its client seems to have no other member */
+    bool away;      /* the member was sending its clients away at its first request */
+    bool stays;     /* but its client seems to have no other member */
+    bool dismissed; /* a keepalive stream that is sent away after it has begun */
 };
 
 /* A call with `away`, while its first request is handled. Raft has seen nothing of it. */
@@ -28,7 +29,7 @@ struct rpc_fresh {
 };
 
 struct rpc_failover_thread {
-    struct list watched;            /* streams and lease queries that an isolation may end */
+    struct list watched;            /* streams and lease queries that a check may end */
     struct rpc_wait *held;          /* refusals, by `next` */
     struct health_retries *retries; /* NULL while the member serves */
     struct rpc_fresh fresh;
@@ -37,6 +38,8 @@ struct rpc_failover_thread {
     int64_t swept_ns;
     int rows_left;             /* that the running check of the watchers may still read */
     int64_t answered_until_ns; /* the leader counts as answering renewals until then */
+    bool renewals_stall; /* a stream was dismissed, and the leader has answered nothing since */
+    bool stopping;       /* rpc_thread_drain() was called */
 };
 
 /* Errors: E_NOMEM. */
@@ -46,7 +49,7 @@ void rpc__failover_deinit(struct rpc_thread *t);
 /* Returns the member's isolation. */
 struct health_isolation rpc__isolation(const struct rpc_thread *t);
 
-/* Begins to check the thread's calls if the member is isolated. */
+/* Begins to check the thread's calls if the member's state may end any of them. */
 void rpc__failover_wake(struct rpc_thread *t);
 
 /* The timer's callback: ends or repeats the calls that are due. */
@@ -91,6 +94,9 @@ bool rpc__away_counts(enum grpc_library library, const struct rpc_method *m);
 /* Ends a call that has had no effect, in the way that takes its client to another member. */
 void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
                       const struct rpc_method *m, enum grpc_library library);
+
+/* Likewise for a call that may have had responses, and so cannot be declared unprocessed. */
+void rpc__away_dismiss(struct grpc_call *call, enum grpc_library library);
 
 /* Return whether a Watch call has watchers, and whether all may resume elsewhere (rpc_watch.c). */
 bool rpc__watch_has_watchers(const struct rpc_call *c);

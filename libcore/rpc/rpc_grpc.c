@@ -65,6 +65,8 @@ static void send_away(struct rpc_call *c)
 {
     if (c->failover.stays) {
         grpc_call_finish_err(c->call, E_STEPPED_ASIDE);
+    } else if (c->failover.dismissed) {
+        rpc__away_dismiss(c->call, c->failover.library);
     } else {
         rpc__away_refuse(c->t, c->call, c->method, c->failover.library);
     }

@@ -23,7 +23,7 @@ bool rpc_is_healthy(const struct rpc_member *m)
     m->status(m->arg, &s);
     if (rpc_is_catching_up(m) || (m->node != NULL && health_isolation(&m->node->health).others_led))
         return false;
-    return !s.stopping && !s.defragmenting && health_is_ready(s.condition);
+    return !s.stopping && !rpc_is_removed(m) && !s.defragmenting && health_is_ready(s.condition);
 }
 
 static uint8_t status_of(const struct rpc_thread *t)
@@ -103,7 +103,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
     rpc__failover_wake(t);
-    if (s.condition.refuses) rpc__watch_drain(t, E_STEPPED_ASIDE);
+    if (s.condition.refuses || rpc_is_removed(t->member)) rpc__watch_drain(t, E_STEPPED_ASIDE);
     if (health_is_closed(s.condition)) rpc__keepalives_drain(t);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
@@ -130,6 +130,8 @@ void rpc_thread_drain(struct rpc_thread *t)
         if (rc == 0) rpc__count_sent(c, sizeof room);
         rpc__finish(c, rc);
     }
+    t->failover.stopping = true;
+    rpc__failover_wake(t);
     rpc__watch_drain(t, E_STOPPED);
     rpc_thread_submit(t);
 }

@@ -100,7 +100,7 @@ void rpc__finish(struct rpc_call *c, int rc)
     c->failover.refused = rc == E_STEPPED_ASIDE && c->failover.client != GRPC_FAILOVER_NONE;
     if (rc == E_INTR) {
         c->transport->reset(c);
-    } else if (rc == E_STEPPED_ASIDE && c == c->t->failover.fresh.call) {
+    } else if (rc == E_STEPPED_ASIDE && (c == c->t->failover.fresh.call || c->failover.dismissed)) {
         c->transport->send_away(c);
     } else {
         c->transport->finish(c, err_grpc_code(rc),

@@ -58,9 +58,12 @@ static uint64_t stopping_ns(const struct server *s)
     return s->clock.mono_ns(s->clock.arg) - s->control.stop_start_ns;
 }
 
-/* T: what upstream gives a request. */
+/* T: what upstream gives a request. A removed member gets no further entries, so its calls would
+ * wait in vain, and it only lets finished responses leave. */
 static uint64_t limit_ns(const struct server *s)
 {
+    if (atomic_load(&s->phase) == SERVER_DRAINING && atomic_load(&s->peers.removed))
+        return NODE_REMOVAL_GRACE_NS;
     return server__timeout_ms(s) * 1000000ULL;
 }
 
@@ -78,8 +81,7 @@ static bool can_renew(struct server *s)
     const uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     uint64_t *led_ns = &s->control.led_ns;
     if (atomic_load(&s->status.lead) != 0) *led_ns = now_ns;
-    return *led_ns != 0 && now_ns - *led_ns < LEADERLESS_MS * 1000000ULL &&
-           !atomic_load(&s->peers.removed);
+    return *led_ns != 0 && now_ns - *led_ns < LEADERLESS_MS * 1000000ULL;
 }
 
 /* A client without another endpoint cannot renew again before the restart. So renewals go on for as
@@ -207,7 +209,10 @@ void server__removal_tick(struct server *s)
     if (server__rejoin_is_due(s)) begin_drain(s);
     int phase = atomic_load(&s->phase);
     if (!is_removed || phase > SERVER_SERVING) return;
-    if (s->control.removed_ns == 0) s->control.removed_ns = now_ns;
+    if (s->control.removed_ns == 0) {
+        s->control.removed_ns = now_ns;
+        server__call_io(s, conn_set_health_changed);
+    }
     const int64_t since_ns = (int64_t)(now_ns - s->control.removed_ns);
     if (phase == SERVER_STARTING) {
         struct errmsg em = {""};

@@ -5,11 +5,12 @@
 #include "rpc/rpc_local.h"
 #include "wire.h"
 
-#define TELLS    " Maintenance/Status Health/Check Health/List Health/Watch "
-#define KEYS     TELLS "KV/Range KV/RangeStream KV/Txn "
-#define COMPARES TELLS "Maintenance/Hash Maintenance/HashKV Cluster/MemberList "
-#define NO_WATCH "- Watch/Watch " /* all but these */
-#define ALL      "-"
+#define TELLS     " Maintenance/Status Health/Check Health/List Health/Watch "
+#define KEYS      TELLS "KV/Range KV/RangeStream KV/Txn "
+#define COMPARES  TELLS "Maintenance/Hash Maintenance/HashKV Cluster/MemberList "
+#define NO_WATCH  "- Watch/Watch " /* all but these */
+#define NO_LEADER NO_WATCH "Lease/LeaseKeepAlive Lease/LeaseTimeToLive "
+#define ALL       "-"
 
 enum {
     FULL = 1 << HEALTH_DISK_FULL,
@@ -53,7 +54,7 @@ static struct {
     struct test_heap heap;
     struct fake_backend store;
     struct node_status node;
-    atomic_bool published;
+    atomic_bool published, removed;
     struct rpc_member member;
     struct wire wire;
 } w;
@@ -148,6 +149,27 @@ static void the_state_at_the_first_request_decides(void **state)
     }
 }
 
+static void expect_table(const struct row *r, int refusal)
+{
+    for (size_t i = 0; i < rpc_method_count(); i++)
+        assert_int_equal(rpc_admit(rpc_state(w.wire.thread), i), admits(r, i) ? 0 : refusal);
+}
+
+static void a_stop_or_a_removal_only_takes_methods_away(void **state)
+{
+    rpc_thread_drain(w.wire.thread);
+    for (const struct row *r = ROWS; r < ROWS + sizeof ROWS / sizeof *ROWS; r++) {
+        const bool serves = strcmp(r->admitted, ALL) == 0;
+        enter(r);
+        atomic_store(&w.removed, false);
+        expect_table(serves ? &(struct row){.admitted = NO_WATCH} : r,
+                     serves ? E_STOPPED : E_STEPPED_ASIDE);
+        atomic_store(&w.removed, true);
+        expect_table(r->admitted[0] == '-' ? &(struct row){.admitted = NO_LEADER} : r,
+                     E_STEPPED_ASIDE);
+    }
+}
+
 static void a_part_of_the_data_shows_nothing_in_the_status(void **state)
 {
     const struct rpc_local_opts opts = {
@@ -176,6 +198,7 @@ static int begin(void **state)
     w.member = (struct rpc_member){.clock = &CLOCK,
                                    .node = &w.node,
                                    .published = &w.published,
+                                   .removed = &w.removed,
                                    .status = wire_status,
                                    .members = two_members};
     const struct mvcc_opts mo = {
@@ -202,6 +225,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(each_state_admits_its_methods_after_any_other, begin, end),
         cmocka_unit_test_setup_teardown(the_state_at_the_first_request_decides, begin, end),
+        cmocka_unit_test_setup_teardown(a_stop_or_a_removal_only_takes_methods_away, begin, end),
         cmocka_unit_test_setup_teardown(a_part_of_the_data_shows_nothing_in_the_status, begin, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -490,11 +490,121 @@ static void equal_calls_at_one_time_are_not_tries_of_one(void **state)
         assert_string_equal(calls[i]->text, GRPC_FAILOVER_GO_TEXT);
 }
 
+/* Returns the milliseconds until the call ends, but at most three election timeouts. */
+static int ms_until_end(const struct call *c)
+{
+    enum { TIMER_MS = 18 };
+    int ms = 0;
+    for (; c->text[0] == '\0' && ms < 3 * E_MS; ms += TIMER_MS)
+        pass_ms(TIMER_MS);
+    return ms;
+}
+
+static void expect_dismissal(unsigned traits, int least_ms, int most_ms)
+{
+    const struct call *c = start(KEEP_ALIVE, traits, LEASE);
+    assert_in_range(ms_until_end(c), least_ms, most_ms);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    assert_true(grpc_client_conn_draining(w.wire.client));
+}
+
+static void a_member_that_has_stepped_aside_holds_no_renewal(void **state)
+{
+    static const unsigned CLIENTS[] = {0, GO, GO | TOKEN, OLD_CTL | RECONNECTS};
+    step_aside(true);
+    for (size_t i = 0; i < sizeof CLIENTS / sizeof *CLIENTS; i++) {
+        expect_dismissal(CLIENTS[i], E_MS * 3 / 4, E_MS);
+        answer(E_TIMEOUT);
+        reconnect_after_ms(0);
+    }
+}
+
+static void renewals_leave_sooner_until_the_leader_answers_one(void **state)
+{
+    struct call *calls[3];
+    step_aside(true);
+    for (size_t i = 0; i < 3; i++)
+        calls[i] = start(KEEP_ALIVE, GO, NULL);
+    for (size_t i = 0; i < 3; i++) {
+        say(calls[i], LEASE);
+        assert_int_equal(ms_until_end(calls[i]) < E_MS / 4, i == 1);
+        answer(i == 0 ? E_TIMEOUT : 0);
+    }
+}
+
+static void renewals_that_a_distant_leader_answers_stay(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO, NULL);
+    step_aside(true);
+    rpc_thread_drain(w.wire.thread);
+    for (int renewals = 0; renewals < 3; renewals++) {
+        say(c, LEASE);
+        for (int ms = 0; ms < E_MS * 3 / 4; ms += HOLD_MS)
+            pass_ms(HOLD_MS);
+        answer(0);
+        assert_true(ms_until_end(c) >= 3 * E_MS);
+    }
+}
+
+static void a_renewal_stays_while_its_client_could_log_in_nowhere(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO | TOKEN, LEASE);
+    step_aside(false);
+    assert_true(ms_until_end(c) >= 3 * E_MS);
+    step_aside(true);
+    assert_in_range(ms_until_end(c), E_MS * 3 / 4, E_MS);
+    answer(0);
+}
+
+static void a_sole_voter_keeps_its_renewals(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO, LEASE);
+    atomic_store(&w.node.sole_voter, true);
+    step_aside(false);
+    rpc_thread_drain(w.wire.thread);
+    assert_true(ms_until_end(c) >= 3 * E_MS);
+    answer(0);
+}
+
+static void a_stopping_member_holds_no_renewal(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO | TOKEN, LEASE);
+    assert_true(ms_until_end(c) >= 3 * E_MS);
+    rpc_thread_drain(w.wire.thread);
+    assert_in_range(ms_until_end(c), E_MS * 3 / 4, E_MS);
+    assert_string_equal(c->text, err_text(E_STOPPED));
+    answer(E_STOPPED);
+}
+
+static void a_removed_member_ends_its_streams_and_turns_calls_away(void **state)
+{
+    static const atomic_bool REMOVED = true;
+    const struct call *calls[] = {start(KEEP_ALIVE, GO | TOKEN, LEASE), start(KEEP_ALIVE, 0, NULL),
+                                  start(WATCH, GO, WATCH_KEY)};
+    w.member.removed = &REMOVED;
+    w.may_close = true;
+    rpc_thread_health_changed(w.wire.thread);
+    pass_ms(HOLD_MS);
+    for (size_t i = 0; i < 3; i++)
+        assert_string_equal(calls[i]->text, err_text(E_STEPPED_ASIDE));
+    answer(E_STOPPED);
+    assert_false(rpc_is_healthy(&w.member));
+    reconnect_after_ms(0);
+    assert_true(start(RANGE, 0, KEY)->unprocessed);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
         CASE(a_refusal_is_held),
+        CASE(a_member_that_has_stepped_aside_holds_no_renewal),
+        CASE(renewals_leave_sooner_until_the_leader_answers_one),
+        CASE(renewals_that_a_distant_leader_answers_stay),
+        CASE(a_renewal_stays_while_its_client_could_log_in_nowhere),
+        CASE(a_sole_voter_keeps_its_renewals),
+        CASE(a_stopping_member_holds_no_renewal),
+        CASE(a_removed_member_ends_its_streams_and_turns_calls_away),
         CASE(a_held_call_is_served_when_the_isolation_ends),
         CASE(a_write_that_raft_has_had_is_not_repeated),
         CASE(a_list_of_leases_ends_when_the_member_stops),

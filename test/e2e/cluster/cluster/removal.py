@@ -4,10 +4,11 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
+import h2
 from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
-from raw import Raw, varint
+from raw import Raw, message, varint
 
 REMOVED = "the member has been permanently removed from the cluster"
 # Without a refusal, a removed member runs for 30 election timeouts: with this flag 25 minutes.
@@ -26,8 +27,12 @@ def expect_stop(member):
 def a_refusal_stops_the_member(folder, variable=None):
     cluster = Cluster(folder, LAX, programs=[variable and upstream(variable)]).start()
     removed = cluster.add(SLOW_ELECTIONS, learner=True).start()
-    cluster[0].insist("member", "remove", removed.hex_id)
-    expect_stop(removed)
+    # Any other stop would wait for this call for longer than the case does.
+    with h2.ask(removed, "Maintenance/Status", b"") as link:
+        link.sendall(h2.call("/etcdserverpb.Maintenance/Status", b"", 3)[:-14])
+        next(kind for kind, *_ in h2.frames(link.makefile("rb")) if kind == h2.DATA)
+        cluster[0].insist("member", "remove", removed.hex_id)
+        expect_stop(removed)
 
 
 def wal_holds(member, data):
@@ -64,10 +69,12 @@ def the_member_runs_until_a_refusal(folder):
     follower = with_shim(cluster.add()).start()
     follower.insist("put", "a", "1")
     remove_leader_unnoticed(cluster)
-    # The read cannot reach a quorum, and so outlasts the time that a removed member always runs.
-    read = leader.ctl("--command-timeout=2s", "get", "a", check=False)
+    until(lambda: "it runs until a voter confirms" in leader.log(), "the end of its grace time")
+    for method, request in (("KV/Range", (1, "a")), ("Lease/LeaseKeepAlive", (1, 7))):
+        with h2.ask(leader, method, message(request)) as link:
+            ends = (data for kind, *_, data in h2.frames(link.makefile("rb")) if kind == h2.GOAWAY)
+            expect_in(b"it was removed from the cluster", next(ends), method)
     expect(REMOVED in leader.log(), False, "the member has stopped without a refusal")
-    expect_in("deadline exceeded", read.stderr)
     cluster.heal()
     expect_stop(leader)
     follower.insist("put", "a", "2")
