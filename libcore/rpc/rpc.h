@@ -166,6 +166,7 @@ struct rpc_member {
     const _Atomic bool *learner;   /* NULL: never */
     const _Atomic bool *published; /* see rpc_is_catching_up(); NULL: always */
     const _Atomic bool *removed;   /* from the cluster; NULL: never */
+    const _Atomic bool *wal_waits; /* for disk space; NULL: never */
     uint64_t learners_max;         /* --max-learners */
     bool strict_reconfig;          /* --strict-reconfig-check */
     uint32_t request_bytes_max;    /* --max-request-bytes */

@@ -17,6 +17,14 @@ bool rpc_is_removed(const struct rpc_member *m)
     return m->removed != NULL && atomic_load(m->removed);
 }
 
+/* The condition changes only after the WAL has waited for a while, since that fails the writes in
+ * flight. New writes must not join them meanwhile, if they can go elsewhere. */
+static bool is_about_to_freeze(const struct rpc_thread *t, struct health_condition c)
+{
+    return c.consent && health_has_reason(c, HEALTH_DISK_FULL) && t->member->wal_waits != NULL &&
+           atomic_load(t->member->wal_waits) && rpc__isolation(t).led_elsewhere;
+}
+
 static enum rpc_state state_of(struct health_condition c)
 {
     const bool diverged = health_has_reason(c, HEALTH_DIVERGED);
@@ -32,7 +40,8 @@ static enum rpc_state state_of_data(const struct rpc_thread *t)
 {
     const struct node_status *node = t->member->node;
     if (node == NULL) return RPC_SERVING;
-    const struct health_condition c = health_condition(&node->health);
+    struct health_condition c = health_condition(&node->health);
+    c.refuses |= is_about_to_freeze(t, c);
     if (atomic_load(&node->health.stand_in)) return RPC_UNKNOWING;
     if (!rpc_is_catching_up(t->member)) return state_of(c);
     if (health_has_reason(c, HEALTH_STORE_DAMAGED))

@@ -226,6 +226,7 @@ void server__face_init(struct server *s)
                                          .vars = server__vars,
                                          .watch_progress_ns = c->watch_progress_notify_interval,
                                          .election_ns = (int64_t)c->election_timeout * 1000000};
+    s->face.member.wal_waits = &s->wal.lacks_space;
     s->face.member.removed = &s->peers.removed;
     s->face.member.spool_dir = s->dir.snap;
     s->face.member.spooled_file_bytes = &s->pressure.spooled_file_bytes;

@@ -198,6 +198,7 @@ static void run(void *arg)
         if (list_empty(&waiting) || waiting.next != first || disk_guard_is_gone(&s->guard))
             short_since_ns = 0;
         if (!list_empty(&waiting) && short_since_ns == 0) short_since_ns = now_ns;
+        atomic_store(&s->wal.lacks_space, !list_empty(&waiting));
         /* A stall lasts until all is written, even if some of it fits meanwhile. */
         bool stalled = atomic_load(&s->space.wal_stalled) || now_ns - short_since_ns > STALL_NS;
         server__space_stall(s, short_since_ns != 0 && stalled);

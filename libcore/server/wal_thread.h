@@ -14,6 +14,7 @@ struct wal_thread {
     struct wal_opts opts;
     struct thread thread;
     struct thread_queue queue;
+    atomic_bool lacks_space; /* a write waits for space, if only since a moment ago */
     bool started;
     struct disk_calls calls;
     raft_index commit_seen;  /* the commit index at the last sync */

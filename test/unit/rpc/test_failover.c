@@ -593,11 +593,26 @@ static void a_removed_member_ends_its_streams_and_turns_calls_away(void **state)
     assert_true(start(RANGE, 0, KEY)->unprocessed);
 }
 
+static void new_writes_leave_as_soon_as_the_wal_waits_for_space(void **state)
+{
+    static const atomic_bool WAITS = true;
+    w.member.wal_waits = &WAITS;
+    w.may_close = true;
+    health__condition_publish(&w.node.health,
+                              (struct health_condition){1 << HEALTH_DISK_FULL, .consent = true});
+    const struct call *without_a_choice = start(DELETE, 0, KEY);
+    isolate((struct health_isolation){.led_elsewhere = true});
+    assert_true(start(DELETE, 0, KEY)->unprocessed);
+    assert_string_equal(without_a_choice->text, "");
+    answer(E_TIMEOUT);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
     const struct CMUnitTest tests[] = {
         CASE(a_refusal_is_held),
+        CASE(new_writes_leave_as_soon_as_the_wal_waits_for_space),
         CASE(a_member_that_has_stepped_aside_holds_no_renewal),
         CASE(renewals_leave_sooner_until_the_leader_answers_one),
         CASE(renewals_that_a_distant_leader_answers_stay),
