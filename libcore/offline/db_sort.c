@@ -44,6 +44,7 @@ struct offline_sort {
     size_t given;
     struct disk_file *file;
     uint64_t file_bytes;
+    struct buf overflow; /* continues the file, once that has taken no more */
     uint64_t run_at[OFFLINE_SORT_RUNS_MAX + 1];
     size_t run_count;
     struct run *runs; /* while merging */
@@ -65,6 +66,7 @@ int offline_sort_new(const struct offline_opts *o, size_t memory_bytes, struct o
         s->o = o;
         s->block_bytes = bytes / sizeof(struct place) * sizeof(struct place);
         s->block = alloc_new(o->alloc, s->block_bytes);
+        buf_init(&s->overflow, o->alloc, SIZE_MAX / 2); /* OFFLINE_SORT_RUNS_MAX limits it */
         buf_init(&s->current, o->alloc, OFFLINE_SORT_RECORD_BYTES_MAX);
     }
     if (s == NULL || s->block == NULL) {
@@ -92,6 +94,7 @@ void offline_sort_free(struct offline_sort *s)
     merge_end(s);
     if (s->file != NULL) s->o->disk->close(s->o->disk->arg, s->file);
     buf_deinit(&s->current);
+    buf_deinit(&s->overflow);
     alloc_free(a, s->block, s->block_bytes);
     alloc_free(a, s, sizeof *s);
 }
@@ -202,27 +205,49 @@ static const char *temp_dir(const struct offline_sort *s)
     return s->o->temp_dir != NULL ? s->o->temp_dir : "/tmp";
 }
 
-static int open_file(struct offline_sort *s, struct errmsg *em)
+static int open_file(struct offline_sort *s)
 {
     const struct disk *d = s->o->disk;
     char path[PATH_BYTES_MAX];
     uint64_t name = 0;
     /* Not os_rand, for which etcd-ctl would have to load libsodium at every start. */
-    if (getrandom(&name, sizeof name, 0) < 0) return disk_failed(temp_dir(s), E_IO, em);
+    if (getrandom(&name, sizeof name, 0) < 0) return E_IO;
     int n =
         snprintf(path, sizeof path, "%s/etcd-sort.%016llx", temp_dir(s), (unsigned long long)name);
-    if (n < 0 || (size_t)n >= sizeof path) return disk_failed(temp_dir(s), E_TOOBIG, em);
+    if (n < 0 || (size_t)n >= sizeof path) return E_TOOBIG;
     int rc = d->open(d->arg, path, DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE, 0600, &s->file);
-    if (rc == 0) rc = d->unlink(d->arg, path);
-    return rc < 0 ? disk_failed(temp_dir(s), rc, em) : 0;
+    return rc < 0 ? rc : d->unlink(d->arg, path);
+}
+
+static int append(struct offline_sort *s, struct bytes data)
+{
+    if (s->overflow.len == 0) {
+        int rc = s->file == NULL ? open_file(s) : 0;
+        if (rc == 0) rc = s->o->disk->write(s->o->disk->arg, s->file, s->file_bytes, data);
+        if (rc == 0) s->file_bytes += data.len;
+        if (rc == 0 || rc == E_INTR || rc == E_NOMEM) return rc;
+    }
+    return buf_put_bytes(&s->overflow, data);
+}
+
+/* Reads exactly `len` of the bytes that append() has taken. */
+static int read_back(const struct offline_sort *s, uint64_t at, uint8_t *to, size_t len)
+{
+    size_t got = 0;
+    if (at < s->file_bytes) {
+        const size_t want = len < s->file_bytes - at ? len : (size_t)(s->file_bytes - at);
+        const int rc = s->o->disk->read(s->o->disk->arg, s->file, at, to, want, &got);
+        if (rc < 0 || got != want) return rc < 0 ? rc : E_IO;
+    }
+    if (got < len) memcpy(to + got, s->overflow.data + (at + got - s->file_bytes), len - got);
+    return 0;
 }
 
 static int put_file(struct offline_sort *s, struct buf *out, size_t bytes_max, struct errmsg *em)
 {
     if (out->len <= bytes_max) return 0;
-    int rc = s->o->disk->write(s->o->disk->arg, s->file, s->file_bytes, buf_bytes(out));
+    int rc = append(s, buf_bytes(out));
     if (rc < 0) return disk_failed(temp_dir(s), rc, em);
-    s->file_bytes += out->len;
     buf_reset(out);
     return 0;
 }
@@ -233,8 +258,7 @@ static int write_run(struct offline_sort *s, struct errmsg *em)
     struct buf out;
     buf_init(&out, s->o->alloc, SIZE_MAX / 2);
     if (s->run_count == OFFLINE_SORT_RUNS_MAX) return disk_failed(temp_dir(s), E_TOOBIG, em);
-    int rc = s->file == NULL ? open_file(s, em) : 0;
-    if (rc == 0) rc = sort_places(s, em);
+    int rc = sort_places(s, em);
     for (size_t i = 0; i < s->place_count && rc == 0; i++) {
         if (i + AHEAD < s->place_count) __builtin_prefetch(s->block + s->order[i + AHEAD].at);
         struct bytes r = record_at(s, s->order[i].at);
@@ -244,7 +268,7 @@ static int write_run(struct offline_sort *s, struct errmsg *em)
     if (rc == 0) rc = put_file(s, &out, 0, em);
     buf_deinit(&out);
     if (rc < 0) return rc;
-    s->run_at[++s->run_count] = s->file_bytes;
+    s->run_at[++s->run_count] = s->file_bytes + s->overflow.len;
     s->data_bytes = 0;
     s->place_count = 0;
     return 0;
@@ -289,13 +313,8 @@ static int fill_window(struct offline_sort *s, struct run *r, size_t need)
     size_t want = share - left;
     if (want > r->end - r->at) want = (size_t)(r->end - r->at);
     int rc = buf_reserve(&r->window, want);
-    size_t got = 0;
-    if (rc == 0) {
-        rc = s->o->disk->read(s->o->disk->arg, s->file, r->at, r->window.data + r->window.len, want,
-                              &got);
-    }
+    if (rc == 0) rc = read_back(s, r->at, r->window.data + r->window.len, want);
     if (rc < 0) return rc;
-    if (got != want) return E_IO;
     r->window.len += want;
     r->at += want;
     return 0;

@@ -3,6 +3,7 @@
  * Records are byte strings, in the order of bytes_cmp(). They gather in one block of memory; when it is full it is sorted
  * and appended to a temporary file as a run; at the end the runs are merged. With few records no file is made. The
  * file is deleted as soon as it is open, so nothing stays behind whatever happens.
+ * If the file cannot be created or its disk is full, the remaining runs stay in memory.
  *
  * Rejected: a hash table in parts on disk (grace hash join): no order, which keys need; and one pass over the store
  * for each part of the keys: no file, but a large store is read many times. */

@@ -56,10 +56,19 @@ static struct record *random_records(uint64_t seed, size_t front)
     return r;
 }
 
+static uint64_t disk_bytes = UINT64_MAX;
+
+static int write_until_full(void *arg, struct disk_file *file, uint64_t at, struct bytes data)
+{
+    return at + data.len > disk_bytes ? E_NOSPACE : os_disk()->write(arg, file, at, data);
+}
+
 static int sort_all(struct test_heap *heap, const struct record *in, size_t count, size_t memory,
                     const char *folder, struct record *out, size_t *runs)
 {
-    const struct offline_opts o = {.disk = os_disk(), .alloc = &heap->alloc, .temp_dir = folder};
+    struct disk disk = *os_disk();
+    disk.write = write_until_full;
+    const struct offline_opts o = {.disk = &disk, .alloc = &heap->alloc, .temp_dir = folder};
     struct offline_sort *s = NULL;
     struct bytes got;
     int rc = offline_sort_new(&o, memory, &s, &place.em);
@@ -145,17 +154,31 @@ static void a_record_that_never_fits_is_refused(void **state)
     test_heap_check_empty(&heap);
 }
 
-static void a_folder_that_is_not_there_is_named(void **state)
+static void expect_sorted(const char *folder, size_t repeats, size_t memory)
 {
-    (void)state;
+    const size_t count = repeats * RECORDS;
     struct test_heap heap;
-    struct record *in = random_records(7, 0), *out = calloc(RECORDS, sizeof *out);
+    struct record *some = random_records(7, 0);
+    struct record *in = calloc(count, sizeof *in), *out = calloc(count, sizeof *out);
+    for (size_t i = 0; i < count; i++)
+        in[i] = some[i % RECORDS];
     test_heap_init(&heap);
-    assert_int_equal(sort_all(&heap, in, RECORDS, 4096, "/nonexistent", out, NULL), E_NOENT);
-    assert_non_null(strstr(place.em.text, "/nonexistent"));
+    assert_int_equal(sort_all(&heap, in, count, memory, folder, out, NULL), 0);
+    qsort(in, count, sizeof *in, by_bytes);
+    for (size_t i = 0; i < count; i++)
+        assert_true(bytes_eq(span(&in[i]), span(&out[i])));
     test_heap_check_empty(&heap);
+    free(some);
     free(in);
     free(out);
+}
+
+static void memory_takes_what_the_disk_does_not(void **state)
+{
+    expect_sorted("/nonexistent", 1, 4096);
+    disk_bytes = 300000; /* ends within the first run, after its first write */
+    expect_sorted(place.folder, 20, 1 << 20);
+    disk_bytes = UINT64_MAX;
 }
 
 struct failing {
@@ -203,7 +226,7 @@ int main(void)
         cmocka_unit_test(sorts_with_any_memory),
         cmocka_unit_test(nothing_is_nothing),
         cmocka_unit_test(a_record_that_never_fits_is_refused),
-        cmocka_unit_test(a_folder_that_is_not_there_is_named),
+        cmocka_unit_test(memory_takes_what_the_disk_does_not),
         cmocka_unit_test(running_out_of_memory_leaves_nothing),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
