@@ -1,12 +1,12 @@
-/* Finds the other members in upstream's files, and draws the conclusion from their responses. */
+/* Dials the other members, and draws the conclusion from their responses. */
+#include <stdio.h>
+
 #include "base/backoff.h"
 #include "base/err.h"
-#include "bbolt/bbolt.h"
 #include "membership/membership.h"
 #include "os/seed.h"
 #include "os/thread.h"
 #include "preflight/preflight_int.h"
-#include "wal/wal_read.h"
 
 /* A peer also drops a connection when it stops, or while DNS still has our previous address, which
  * Kubernetes caches for 30 s. */
@@ -27,28 +27,6 @@ enum own_verdict {
     OWN_FAULTY
 };
 
-static int read_members(const struct preflight_opts *o, struct membership **out)
-{
-    const struct bbolt_opts opts = {.alloc = o->wal->alloc, .disk = o->wal->disk, .path = o->db};
-    struct bbolt *file = NULL;
-    struct backend_read *read = NULL;
-    int rc = bbolt_open(&opts, &file, NULL);
-    if (rc < 0) return rc;
-    const struct backend store = bbolt_face(file);
-    rc = store.read_begin(store.arg, &read, NULL);
-    if (rc == 0) rc = membership_load(opts.alloc, &store, read, out, NULL);
-    if (read != NULL) store.read_end(read);
-    bbolt_close(file);
-    return rc;
-}
-
-int preflight_members(const struct preflight_opts *o, struct pb_metadata *own,
-                      struct membership **out)
-{
-    int rc = wal_read_owner(o->wal, o->wal_dir, own);
-    return rc < 0 ? rc : read_members(o, out);
-}
-
 static void add_urls(struct preflight_urls *urls, const struct member *m)
 {
     for (size_t i = 0; i < m->peer_url_count && urls->count < PREFLIGHT_URLS_MAX; i++) {
@@ -60,18 +38,13 @@ static void add_urls(struct preflight_urls *urls, const struct member *m)
     }
 }
 
-static int find_cluster(const struct preflight_opts *o, struct cluster *out)
+static void find_cluster(const struct preflight_opts *o, struct cluster *out)
 {
-    struct membership *members = NULL;
-    struct pb_metadata own = {0, 0};
-    int rc = preflight_members(o, &own, &members);
-    for (size_t i = 0; rc == 0 && i < membership_count(members); i++) {
-        const struct member *m = membership_at(members, i);
-        add_urls(m->id == own.node_id ? &out->own : &out->peers, m);
-        if (m->id != own.node_id && !m->is_learner) out->needs_peers = true;
+    for (size_t i = 0; i < membership_count(o->members); i++) {
+        const struct member *m = membership_at(o->members, i);
+        add_urls(m->id == o->own_id ? &out->own : &out->peers, m);
+        if (m->id != o->own_id && !m->is_learner) out->needs_peers = true;
     }
-    membership_unref(members);
-    return rc == E_NOMEM || rc == E_FILES ? rc : 0;
 }
 
 /* Members usually have the same CA files, so this one stands in for the others. They need not,
@@ -123,7 +96,7 @@ static int probe(const struct preflight_opts *o, const struct cluster *c, enum o
         if (outcome == PREFLIGHT_DROPPED && own == OWN_BEHIND_PROXY) return PREFLIGHT_SILENT;
         const char *reason = reason_to_wait(outcome, own, waited_ms);
         if (reason == NULL) return outcome;
-        if (reason != logged) LOG(o->wal->log, LOG_WARN, reason, LOGF_STR("error", why->text));
+        if (reason != logged) LOG(o->log, LOG_WARN, reason, LOGF_STR("error", why->text));
         logged = reason;
         uint64_t pause_ms = backoff_next_ms(&pauses);
         thread_pause(pause_ms * 1000000);
@@ -147,7 +120,7 @@ static int conclude(const struct preflight_opts *o, const struct cluster *c, str
     struct errmsg theirs = {""}, own = {""};
     enum own_verdict verdict = judge_own(o, c, &own);
     if (verdict == OWN_UNKNOWN_CA || verdict == OWN_FAULTY) {
-        LOG(o->wal->log, LOG_WARN, "peers with this member's TLS settings would refuse it",
+        LOG(o->log, LOG_WARN, "peers with this member's TLS settings would refuse it",
             LOGF_STR("error", own.text));
     }
     int outcome = probe(o, c, verdict, &theirs);
@@ -160,17 +133,20 @@ static int conclude(const struct preflight_opts *o, const struct cluster *c, str
     if (outcome == PREFLIGHT_ACCEPTED) return 0;
     if (verdict == OWN_FAULTY)
         return refuse("no peer can be reached, and this member would refuse itself", &own, em);
-    LOG(o->wal->log, LOG_WARN, "no peer can be reached; converting the store without a handshake",
+    LOG(o->log, LOG_WARN, "no peer can be reached; converting the store without a handshake",
         LOGF_STR("error", theirs.text));
     return 0;
 }
 
 int preflight_check(const struct preflight_opts *o, struct errmsg *em)
 {
-    struct cluster *c = alloc_zero(o->wal->alloc, sizeof *c);
-    int rc = c == NULL ? E_NOMEM : find_cluster(o, c);
-    if (rc < 0) errmsg_set(em, "cannot read the members from %s: %s", o->db, err_text(rc));
-    if (rc == 0 && c->needs_peers && c->peers.tls_count > 0) rc = conclude(o, c, em);
-    alloc_free(o->wal->alloc, c, sizeof *c);
+    struct cluster *c = alloc_zero(o->alloc, sizeof *c);
+    if (c == NULL) {
+        errmsg_set(em, "%s", err_text(E_NOMEM));
+        return E_NOMEM;
+    }
+    find_cluster(o, c);
+    const int rc = c->needs_peers && c->peers.tls_count > 0 ? conclude(o, c, em) : 0;
+    alloc_free(o->alloc, c, sizeof *c);
     return rc;
 }

@@ -5,16 +5,16 @@
 #define PREFLIGHT_PREFLIGHT_H
 
 #include "base/errmsg.h"
+#include "base/log.h"
 #include "membership/membership.h"
 #include "os/sock.h"
-#include "pb/raftpb.h"
 #include "tls/tls.h"
-#include "wal/wal.h"
 
 struct preflight_opts {
-    const struct wal_opts *wal; /* also provides the disk, allocator and log for the check */
-    const char *wal_dir;
-    const char *db;                 /* the bbolt file */
+    const struct alloc *alloc;
+    const struct log *log;
+    const struct membership *members;
+    uint64_t own_id;
     struct tls_context *listening;  /* of the peer listeners; NULL if none has TLS */
     struct tls_context *dialing;    /* towards the peers */
     const struct sock_addr *source; /* the local address of dials, or NULL */
@@ -25,17 +25,11 @@ struct preflight_opts {
  *
  * The check passes if any peer responds, and fails if TLS fails with every reachable peer. If no
  * peer is reachable, the member validates its own certificates against its own CA and CRL files. If
- * those files do not know the certificates' CA, the check waits for a peer. An unreadable WAL or
- * store passes, because the conversion reports that error.
+ * those files do not know the certificates' CA, the check waits for a peer.
  *
  * Owner: borrows `o` for the call. Changes no file.
  * Thread: any. Blocks for about a minute at most, except while waiting for a peer.
  * Errors: E_CONFIG, with the reason and the next step in `em`; E_NOMEM, E_FILES. */
 int preflight_check(const struct preflight_opts *o, struct errmsg *em);
-
-/* Reads the IDs of this member and its cluster from the WAL, and gives the store's members, which
- * can be stale for etcd 3.5 and older. Any thread. Errors: those of the WAL and of bbolt_open(). */
-int preflight_members(const struct preflight_opts *o, struct pb_metadata *own,
-                      struct membership **out);
 
 #endif

@@ -26,7 +26,7 @@ static const char *reason_of(const struct net_visit *v)
 int preflight__probe(const struct preflight_opts *o, const struct preflight_urls *urls,
                      unsigned patience_s, struct errmsg *why)
 {
-    const struct net_visit_opts opts = {o->wal->alloc, o->source, patience_s * UINT64_C(1000)};
+    const struct net_visit_opts opts = {o->alloc, o->source, patience_s * UINT64_C(1000)};
     struct net_visit visits[PREFLIGHT_URLS_MAX];
     enum preflight_outcome highest = PREFLIGHT_UNREACHABLE;
     enum preflight_outcome explained = PREFLIGHT_UNREACHABLE; /* of the visits that have ended */

@@ -22,6 +22,7 @@
 #include "server/store_format.h"
 #include "v2/legacy.h"
 #include "v2/takeover.h"
+#include "wal/wal_read.h"
 
 #define PROGRESS_NS (5 * UINT64_C(1000000000))
 
@@ -73,6 +74,13 @@ static void warn_of_v2_keys(const struct server *s)
         LOGF_STR("remedy", advice.text));
 }
 
+static void warn_of_members(const struct server *s, const struct errmsg *doubt)
+{
+    if (doubt->text[0] == '\0') return;
+    LOG(s->log, LOG_WARN, V2_TAKEOVER_DOUBT, LOGF_STR("error", doubt->text),
+        LOGF_STR("remedy", V2_TAKEOVER_REMEDY));
+}
+
 static int convert(struct server *s, bool fresh, struct errmsg *em)
 {
     struct conversion c = {
@@ -96,10 +104,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
         return rc;
     }
     if (!changed) return 0;
-    if (doubt.text[0] != '\0') {
-        LOG(s->log, LOG_WARN, V2_TAKEOVER_DOUBT, LOGF_STR("error", doubt.text),
-            LOGF_STR("remedy", V2_TAKEOVER_REMEDY));
-    }
+    warn_of_members(s, &doubt);
     LOG(s->log, LOG_INFO, "converted the store from bbolt to LMDB", LOGF_STR("path", s->dir.db),
         LOGF_UINT("revisions", result.row_count[TABLE_KEY]), LOGF_UINT("bytes", result.bytes),
         LOGF_DURATION("took", (int64_t)(now_ns(s) - c.start_ns)));
@@ -107,6 +112,20 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
 }
 
 /* --- a store that a leader has sent ---------------------------------------------------------------------- */
+
+static int stage_corrected(struct server *s, const struct convert_opts *o, const char *from,
+                           const char *to, struct errmsg *em)
+{
+    const struct convert_dir_opts in_dir = {.base = *o, .dir = &s->dir};
+    struct v2_correction c;
+    struct errmsg doubt;
+    int rc = v2_takeover_members(&in_dir, from, &c, &doubt, em);
+    const struct convert_opts corrected = v2_corrected(&c, *o);
+    if (rc == 0) rc = convert_stage_lmdb(&corrected, from, to, em);
+    if (rc == 0) warn_of_members(s, &doubt);
+    v2_correction_deinit(&c);
+    return rc;
+}
 
 static int convert_received(void *arg, const char *from, const char *to, struct errmsg *em)
 {
@@ -119,7 +138,7 @@ static int convert_received(void *arg, const char *from, const char *to, struct 
     int rc = server__convert_check(s, from, em);
     if (rc == 0) rc = convert_kind(s->disk, from, &kind, em);
     if (rc < 0) return rc;
-    if (kind != CONVERT_LMDB) return convert_stage_lmdb(&o, from, to, em);
+    if (kind != CONVERT_LMDB) return stage_corrected(s, &o, from, to, em);
     rc = backend_walk(s->disk, from, s->alloc, NULL, NULL, em);
     return rc < 0 ? rc : 1;
 }
@@ -146,37 +165,42 @@ static int convert_and_adopt(struct server *s, enum convert_kind left, struct er
     return rc == 0 && left == CONVERT_BBOLT ? adopt(s, em) : rc;
 }
 
-/* Files that cannot be read pass; the conversion reports those. */
-static int check_peer_releases(struct server *s, const struct preflight_opts *o, struct errmsg *em)
+static int check_peers(struct server *s, const struct membership *members, struct pb_metadata own,
+                       struct errmsg *em)
 {
-    struct pb_metadata own;
-    struct membership *members = NULL;
-    if (preflight_members(o, &own, &members) < 0) return 0;
-    const etcd_version cluster = etcd_version_parse(membership_version(members));
-    const bool is_old = cluster != 0 && cluster < ETCD_VERSION_PEER_MIN;
-    int rc = 0;
-    for (size_t i = 0; is_old && rc == 0 && i < membership_count(members); i++) {
+    const struct preflight_opts o = {.alloc = s->alloc,
+                                     .log = s->log,
+                                     .members = members,
+                                     .own_id = own.node_id,
+                                     .listening = s->net.tls.peer,
+                                     .dialing = s->net.tls.peer_dial,
+                                     .source = s->peers.source};
+    int rc = preflight_check(&o, em);
+    if (rc < 0 || !v2_members_are_old(members)) return rc;
+    for (size_t i = 0; rc == 0 && i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
         if (m->id != own.node_id) rc = server__check_peer_release(s, m, own.cluster_id, em);
     }
     if (rc < 0) errmsg_prefix(em, "the store was not converted");
-    membership_unref(members);
     return rc;
 }
 
-/* The later steps of the start that could still refuse it, and the peers. */
+/* The later steps of the start that could still refuse it, and the peers. Files that cannot be read
+ * pass; the conversion reports those. */
 static int check_start(struct server *s, struct errmsg *em)
 {
-    const struct preflight_opts o = {.wal = &s->wal.opts,
-                                     .wal_dir = s->dir.wal,
-                                     .db = s->dir.db,
-                                     .listening = s->net.tls.peer,
-                                     .dialing = s->net.tls.peer_dial,
-                                     .source = s->peers.source};
+    const struct convert_dir_opts o = {.base = {.disk = s->disk, .alloc = s->alloc},
+                                       .dir = &s->dir};
+    struct v2_correction c;
+    struct pb_metadata own;
+    struct errmsg ignored;
     int rc = server__descriptors_start(s, em);
     if (rc < 0 || s->config->force_new_cluster) return rc;
-    rc = preflight_check(&o, em);
-    return rc < 0 ? rc : check_peer_releases(s, &o, em);
+    (void)v2_takeover_members(&o, s->dir.db, &c, &ignored, NULL);
+    if (c.members != NULL && wal_read_owner(&s->wal.opts, s->dir.wal, &own) == 0)
+        rc = check_peers(s, c.members, own, em);
+    v2_correction_deinit(&c);
+    return rc;
 }
 
 static int convert_if_needed(struct server *s, struct errmsg *em)

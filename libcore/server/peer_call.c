@@ -133,7 +133,8 @@ int server__check_peer_release(struct server *s, const struct member *m, uint64_
     const etcd_version version = server__peer_version(s, m, "etcdserver");
     if (version == 0 || version >= ETCD_VERSION_PEER_MIN) return 0;
     errmsg_set(em,
-               "member %" PRIx64 " runs etcd %u.%u, which would crash beside this server; stop "
+               "member %" PRIx64
+               " runs etcd %u.%u, which is too old to run beside this server; stop "
                "all members before you replace their servers, or move the cluster through a "
                "snapshot",
                m->id, etcd_version_major(version), etcd_version_minor(version));

@@ -8,8 +8,9 @@
 #include "peer/exchange.h"
 #include "raft/raft_types.h"
 
-/* Older servers panic at the entry in which a member publishes its attributes. */
-#define ETCD_VERSION_PEER_MIN ETCD_VERSION(3, 5)
+/* As in upstream. etcd 3.4 panics at the entry in which a member publishes its attributes, and 3.5
+ * sends stores with wrong members (v2/correction.h). */
+#define ETCD_VERSION_PEER_MIN ETCD_VERSION(3, 6)
 
 struct server;
 

@@ -10,6 +10,7 @@
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/store_format.h"
+#include "v2/correction.h"
 
 enum {
     SHRINK_BYTES = 4 << 20,                         /* of a discarded file, in one step */
@@ -78,6 +79,19 @@ static int on_converted(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     return atomic_load(&r->aborted) != NULL ? E_CANCELED : 0;
 }
 
+/* Our leaders derive the ConfState from the store, so only a saved body can disagree with it. */
+static int convert_saved(struct receiver *r, const struct convert_opts *o)
+{
+    const struct storage_incoming *files = &r->s->install.files;
+    struct v2_correction c;
+    int rc = v2_correction_read(&c, o, files->body, &r->em);
+    if (rc == 0) rc = v2_correct_by_snapshot(&c, peer_snapshot_message(r->in)->snapshot, &r->em);
+    const struct convert_opts corrected = v2_corrected(&c, *o);
+    if (rc == 0) rc = convert_to_lmdb(&corrected, files->body, files->store, NULL, &r->em);
+    v2_correction_deinit(&c);
+    return rc;
+}
+
 static int build_store(struct receiver *r)
 {
     struct server *s = r->s;
@@ -94,7 +108,7 @@ static int build_store(struct receiver *r)
                      : storage_incoming_save(files, next_piece, r, &r->em);
     if (rc < 0) return rc;
     histogram_add(&s->counts.snap_db_fsync, &HISTOGRAM_1MS_14, now_ns(s) - r->written_ns);
-    return streams ? 0 : convert_to_lmdb(&o, files->body, files->store, NULL, &r->em);
+    return streams ? 0 : convert_saved(r, &o);
 }
 
 static int load_store(struct receiver *r)

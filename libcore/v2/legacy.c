@@ -230,6 +230,7 @@ int v2_legacy_members(const struct v2_legacy_dir *d, const struct membership *st
     if (rc == 0) rc = wal_read(&o, d->dir->wal, start, &wal, em);
     if (rc == E_WAL_SNAPSHOT_NOT_FOUND) rc = 0;
     if (rc == 0) rc = v2__members_at(first, &wal, stored, applied, out);
+    if (rc == 0) rc = v2__members_publish(out, s, &wal, applied);
     membership_unref(first);
     wal_contents_deinit(&wal);
     v2__store_free(s);

@@ -47,8 +47,8 @@ int v2_legacy_load(const struct v2_legacy_dir *d, raft_index applied, struct v2_
 /* A zeroed `l` is allowed. */
 void v2_legacy_deinit(struct v2_legacy *l);
 
-/* Gives the members at the entry `applied` as the newest .snap file and the WAL have them, without
- * the names and client URLs that they have published. `stored` are those of the store; a later
+/* Gives the members at the entry `applied` as the newest .snap file and the WAL have them.
+ * `stored` are those of the store; a later
  * change that they show may be included, if applying the entries up to it again changes nothing.
  * Drop `*out` in any case.
  * Errors: as v2_legacy_scan(); E_NOTFOUND that file is newer, or lists no member. */

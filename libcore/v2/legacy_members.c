@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "v2/legacy.h"
 
 enum { MEMBERS_BYTES_MAX = 16 * 1024 * 1024 };
 
@@ -63,6 +64,45 @@ int v2__members_change(struct membership **members, const struct pb_conf_change 
     membership_unref(*members);
     *members = change.next;
     return 1;
+}
+
+/* Takes a member's name and client URLs from a node of the old store, and skips other nodes. */
+static int publish(struct membership **members, const struct alloc *alloc, struct bytes path,
+                   struct bytes value)
+{
+    const uint64_t id = v2__id_below(path, "/0/members");
+    struct membership_change change = {.next = NULL};
+    struct member_context c;
+    struct arena arena;
+    if (membership_find(*members, id) == NULL) return 0;
+    arena_init(&arena, alloc, MEMBERS_BYTES_MAX);
+    int rc = member_decode(value, &arena, &c, NULL);
+    if (rc == 0 && c.member.name.len > 0)
+        rc = membership_set_attributes(*members, id, c.member.name, c.member.client_urls,
+                                       c.member.client_url_count, &change);
+    arena_deinit(&arena);
+    if (change.next == NULL) return rc == E_NOMEM ? rc : 0;
+    membership_unref(*members);
+    *members = change.next;
+    return 0;
+}
+
+int v2__members_publish(struct membership **members, const struct v2_store *s,
+                        const struct wal_contents *wal, raft_index applied)
+{
+    struct bytes path;
+    void *node = NULL;
+    int rc = 0;
+    for (size_t at = 0; rc == 0 && map_bytes_next(&s->nodes, &at, &path, &node);)
+        rc = publish(members, s->alloc, path, ((const struct v2_store_node *)node)->record.value);
+    for (size_t i = 0; rc == 0 && i < wal->entry_count && wal->entries[i].index <= applied; i++) {
+        const struct raft_entry *e = &wal->entries[i];
+        struct v2_store_request q;
+        if (e->type == RAFT_ENTRY_NORMAL &&
+            v2__store_decode(v2_legacy_request(rcbuf_bytes(e->data)), &q) == 0)
+            rc = publish(members, s->alloc, q.path, q.record.value);
+    }
+    return rc;
 }
 
 /* When 3.4 updates the URLs of a learner, it also lists it as a voter. A member whose .snap file

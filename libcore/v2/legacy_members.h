@@ -26,4 +26,9 @@ int v2__members_promote(struct membership **members, uint64_t id);
 int v2__members_at(struct membership *first, const struct wal_contents *wal,
                    const struct membership *stored, raft_index applied, struct membership **out);
 
+/* Replaces `*members` by a version with the names and client URLs that they have published in `s`,
+ * and in `wal` up to `applied`. Errors: E_NOMEM. */
+int v2__members_publish(struct membership **members, const struct v2_store *s,
+                        const struct wal_contents *wal, raft_index applied);
+
 #endif

@@ -1,22 +1,28 @@
 /* The conversion of a data directory that etcd 3.5 or older may have left.
  *
- * Those versions take their members from the .snap files and the WAL, and never read the store's
- * rows of members. The rows can therefore be wrong: a restore by 3.4 keeps those of the old
- * cluster, and some releases of 3.5 do not store a promotion. This server reads nothing else.
+ * The new store gets the real members (correction.h). If the files that have them are damaged, it
+ * keeps the old store's members, with a warning. But a store that lists a learner is then refused:
+ * that member may have been promoted, and a server that counts too few voters can commit alone.
  *
  * Thread: any that may block. */
 #ifndef V2_TAKEOVER_H
 #define V2_TAKEOVER_H
 
-#include "convert/convert.h"
+#include "v2/correction.h"
 
 /* Returns whether the store's last server may have been 3.5 or older. Such a server keeps the
  * storage version of a later one's backup. */
 bool v2_takeover_is_old(const char *storage_version, struct bytes cluster_version);
 
-/* As convert_dir_to_lmdb(), but while the cluster version is below 3.6, the new store gets the
- * members that the .snap file and the WAL have at its consistent index. If those cannot be read,
- * it keeps its own, and `doubt` gets the cause; otherwise that is empty. `o` has no overlay. */
+/* Gives the members with which `path`, a store of upstream's in the directory, is to be converted.
+ * If they cannot be checked, `doubt` gets the cause; otherwise it is empty. `out->members` is NULL
+ * if the store cannot be read. Call v2_correction_deinit() in any case.
+ * Errors: E_UNSUPPORTED there is such a doubt about a learner; E_NOMEM, E_IO. */
+int v2_takeover_members(const struct convert_dir_opts *o, const char *path,
+                        struct v2_correction *out, struct errmsg *doubt, struct errmsg *em);
+
+/* As convert_dir_to_lmdb(), with the members, the doubt and the errors of v2_takeover_members().
+ * `o` has no overlay. */
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,
                 struct errmsg *doubt, struct errmsg *em);
 
