@@ -12,7 +12,6 @@
 #include "convert/convert_int.h"
 
 enum { PIECE_BYTES = 1 << 18 };
-enum { ANY_HEARTBEAT_MS = 100, ANY_ELECTION_MS = 1000 }; /* no check depends on them */
 
 /* --- the rows that a copy must have ----------------------------------------------------------- */
 
@@ -76,60 +75,42 @@ static struct tally tally_meant(const struct convert__expected *x)
 
 /* --- what a start makes of a store ------------------------------------------------------------ */
 
-static void no_other_thread(void *arg)
-{
-}
-
 int convert__exam_begin(struct convert__exam *e, const struct alloc *alloc)
 {
-    static const struct rwlock unshared = {no_other_thread, no_other_thread, no_other_thread,
-                                           no_other_thread, NULL};
     *e = (struct convert__exam){.faults = {0}};
-    const struct storage_load_opts opts = {
-        .mvcc = {.alloc = alloc, .index_lock = &unshared, .backend = &e->face},
-        .heartbeat_ms = ANY_HEARTBEAT_MS,
-        .election_ms = ANY_ELECTION_MS};
-    return storage_load_begin(&e->load, &opts, &e->state);
+    return storage_trial_init(&e->trial, alloc);
 }
 
 /* Counts `rc` if it is a fault of the store, and otherwise returns it. */
 static int note(struct convert__exam *e, enum convert__part part, int rc, const struct errmsg *why)
 {
-    if (rc != E_CORRUPT && rc != E_TOOBIG) return rc;
-    if (e->faults[part]++ == 0)
-        errmsg_set(&e->first[part], "%s", why->text[0] != '\0' ? why->text : err_text(rc));
+    if (rc != E_CORRUPT) return rc;
+    if (e->faults[part]++ == 0) e->first[part] = *why;
     return 0;
 }
 
 int convert__exam_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct convert__exam *e = arg;
-    struct mvcc_load_change change;
     struct errmsg why;
     const struct row row = row_of(t, key, value);
-    why.text[0] = '\0';
     tally_add(&e->seen.table[t], &row);
-    if (t == TABLE_KEY)
-        return note(e, CONVERT__REVISIONS, mvcc_load_parse(key, value, &change, &why), &why);
-    return note(e, t == TABLE_LEASE ? CONVERT__LEASES : CONVERT__OTHER_TABLES,
-                storage_load_row(&e->load, t, key, value, &why), &why);
+    const int rc = storage_trial_row(&e->trial, t, key, value, &why);
+    if (t == TABLE_KEY) return note(e, CONVERT__REVISIONS, rc, &why);
+    return note(e, t == TABLE_LEASE ? CONVERT__LEASES : CONVERT__OTHER_TABLES, rc, &why);
 }
 
 int convert__exam_end(struct convert__exam *e, const struct backend *face, struct errmsg *em)
 {
-    struct errmsg why = {""};
-    e->face = *face;
-    const int rc = note(e, CONVERT__OTHER_TABLES, storage_load_end(&e->load, &why), &why);
+    struct errmsg why;
+    const int rc = note(e, CONVERT__OTHER_TABLES, storage_trial_end(&e->trial, face, &why), &why);
     if (rc < 0) *em = why;
     return rc;
 }
 
 void convert__exam_deinit(struct convert__exam *e)
 {
-    mvcc_free(e->load.mvcc);
-    lease_free(e->load.leases);
-    storage_load_deinit(&e->load);
-    storage_state_deinit(&e->state);
+    storage_trial_deinit(&e->trial);
 }
 
 static int examine(struct convert_source *s, struct convert__exam *e, struct errmsg *em)
@@ -267,7 +248,7 @@ static int compare(struct convert_source *result, const struct convert__expected
     if (rc == 0)
         rc = before != NULL ? compare_faults(before, &after, em)
                             : compare_with_source(c->from, &after, em);
-    if (rc == 0) rc = compare_intent(c, &after.state, em);
+    if (rc == 0) rc = compare_intent(c, &after.trial.state, em);
     convert__exam_deinit(&after);
     return rc == 0 && c->trailer != NULL ? compare_trailer(result, c->trailer, em) : rc;
 }

@@ -4,7 +4,7 @@
 
 #include "backend/row.h"
 #include "convert/copy.h"
-#include "storage/tables.h"
+#include "storage/trial.h"
 
 /* --- the rows that a copy must have ----------------------------------------------------------- */
 
@@ -28,15 +28,12 @@ void convert__expect_again(struct convert__expected *x, enum table t);
 
 enum convert__part { CONVERT__REVISIONS, CONVERT__LEASES, CONVERT__OTHER_TABLES, CONVERT__PARTS };
 
-/* Runs the loaders of a start, but builds no key index, so memory does not grow with the keys.
- * In the caller's storage, not to be moved. */
+/* Counts what a start refuses. In the caller's storage, not to be moved. */
 struct convert__exam {
     struct tally seen;
     uint64_t faults[CONVERT__PARTS];
     struct errmsg first[CONVERT__PARTS];
-    struct storage_state state; /* `members` is NULL if they cannot be read */
-    struct storage_load load;
-    struct backend face;
+    struct storage_trial trial;
 };
 
 /* Call convert__exam_deinit() in any case. Errors: E_NOMEM. */
