@@ -302,6 +302,7 @@ static int dump_db(struct dump *d, const char *path, enum cli_format format, str
     struct offline_status status;
     struct buf conf;
     d->t->tool.opts.keeps_kind = true;
+    d->t->tool.opts.lists_members = true;
     int rc = offline_db_open_current(&d->t->tool.opts, path, &db, em);
     if (rc < 0) return rc;
     buf_init(&conf, &os_heap, SIZE_MAX / 2);

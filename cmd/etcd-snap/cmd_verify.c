@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "offline/archive/verify.h"
 #include "offline/check.h"
+#include "offline/dir/current.h"
 #include "offline/dir/paths.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -37,7 +38,7 @@ static void on_finding(void *arg, enum offline_finding kind, const char *part, c
 {
     struct first_fault *f = arg;
     (void)part;
-    if (kind != OFFLINE_FAULT) return;
+    if (kind < OFFLINE_FLAW) return;
     if (f->count++ == 0) errmsg_set(&f->text, "%s", text);
 }
 
@@ -248,6 +249,7 @@ static int verify(struct verifier *v, struct bytes file, struct errmsg *em)
     if (wal_fs_has_suffix(path, ".filtered") && wal_fs_parent(path, &parent, NULL) == 0)
         count = verify_backups(v, parent.text, slash == NULL ? path : slash + 1, em);
     if (count != 0) return count < 0 ? count : 0;
+    offline_warn_of_wal(&v->t->tool.opts, path, false);
     return verify_file(v, cli_text(file), path);
 }
 
@@ -257,6 +259,7 @@ int snap_verify_command(void *arg, struct cli_call *call, struct errmsg *em)
     const struct snap_null_values *values = call->values;
     struct verifier v = {.t = t};
     snap_begin(t, call);
+    offline_use_source(&t->tool, &(struct offline_source){.wal_dir = bytes_str("")});
     if (call->args.count == 0)
         return cli_fail(em, CLI_BAD_ARGS,
                         "verify needs at least one argument, a file or directory");

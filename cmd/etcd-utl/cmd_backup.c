@@ -10,25 +10,6 @@
 
 static const char INPUT[] = "/proc/self/fd/0";
 
-static void keep_first_fault(void *arg, enum offline_finding kind, const char *part,
-                             const char *text)
-{
-    struct errmsg *em = arg;
-    if (kind == OFFLINE_FAULT && em->text[0] == '\0') errmsg_set(em, "%s", text);
-}
-
-static int check(const struct offline_opts *o, struct errmsg *em)
-{
-    struct errmsg first = {""};
-    const struct offline_check c = {
-        .opts = o, .path = INPUT, .finding = keep_first_fault, .arg = &first};
-    unsigned faults = 0;
-    int rc = offline_check(&c, &faults, em);
-    if (rc < 0 || faults == 0) return rc;
-    *em = first;
-    return E_CORRUPT;
-}
-
 static int describe(struct offline_db *db, struct backup_content *out, struct errmsg *em)
 {
     struct offline_status status;
@@ -53,7 +34,8 @@ int utl_inspect(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_db *db = NULL;
     struct backup_content content;
     utl_begin(u, call);
-    int rc = check(&u->tool.opts, em);
+    offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
+    int rc = offline_check_usable_file(&u->tool.opts, INPUT, em);
     if (rc == 0) rc = offline_db_open_as(&u->tool.opts, INPUT, "snapshot", &db, em);
     if (rc == 0) rc = describe(db, &content, em);
     if (rc == 0) rc = backup_content_put(&content, &u->out.buf);

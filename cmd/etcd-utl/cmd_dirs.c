@@ -197,8 +197,10 @@ struct check_out {
 
 static void put_finding(void *arg, enum offline_finding kind, const char *part, const char *text)
 {
-    static const char *const KINDS[] = {
-        [OFFLINE_SOUND] = "info", [OFFLINE_WARNING] = "warning", [OFFLINE_FAULT] = "fault"};
+    static const char *const KINDS[] = {[OFFLINE_SOUND] = "info",
+                                        [OFFLINE_WARNING] = "warning",
+                                        [OFFLINE_FLAW] = "fault",
+                                        [OFFLINE_FAULT] = "fault"};
     struct check_out *c = arg;
     utl_progress_end(c->u);
     if (c->rows.format == CLI_SIMPLE) {
@@ -282,6 +284,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     if (to[0] == '\0') return cli_fail(em, CLI_BAD_ARGS, "snapshot save needs a file name");
     offline_use_source(&u->tool, &v->source);
     u->tool.opts.skips_damaged = v->skip_damaged;
+    u->tool.opts.lists_members = true;
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);
@@ -512,6 +515,7 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     struct utl_dir_values values = *(const struct utl_dir_values *)call->values;
     const struct utl_dir_values *v = &values;
     struct offline_migration m = {.to_upstream = bytes_eq(v->storage, bytes_str("bbolt")),
+                                  .to_lmdb = bytes_eq(v->storage, bytes_str("lmdb")),
                                   .force = v->force};
     struct offline_dir d;
     int status = check_migrate(&values, call, &m.target, em);
@@ -521,7 +525,6 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
     const bool plain = m.target == 0;
     enum offline_dir_use use = plain || v->dry_run ? OFFLINE_DIR_READ : OFFLINE_DIR_WRITE;
-    if (plain && !m.to_upstream) use = OFFLINE_DIR_STORE;
     u->tool.opts.locks_readable = true; /* a store that has the version needs no write access */
     int rc =
         offline_dir_open(&d, &u->tool.opts, cli_text(v->data_dir), cli_text(v->wal_dir), use, em);

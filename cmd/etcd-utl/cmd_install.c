@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "config/env_file.h"
 #include "install_report.h"
 #include "utl.h"
@@ -18,13 +19,28 @@ const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
     {"env-file", CLI_STRING, 0, AT(env_file), NULL, "read them from its unit's environment file",
      NULL},
     {"empty", CLI_BOOL, 0, AT(empty), NULL, "accept directories without a member or a WAL", NULL},
-    {"undo", CLI_INT, 0, AT(undo), NULL, "bring back the files that were set aside as this number",
-     NULL},
+    {"undo", CLI_STRING, 0, AT(undo), NULL,
+     "bring back set-aside data, by its printed name or number", NULL},
     {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL,
      "only set the files aside, so that the member starts empty", NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
+
+/* Leaves `*number` at 0 for a name. Any other text gets the error of a numeric flag. */
+static int parse_undo(const struct utl_install_values *v, struct cli_call *call, int64_t *number,
+                      struct errmsg *em)
+{
+    if (!utl_given(call, "undo") || wal_fs_has_prefix(cli_text(v->undo), OFFLINE_DATA_PREFIX))
+        return CLI_OK;
+    if (text_parse_int(v->undo, 0, number, em) < 0) {
+        errmsg_prefix(em, "invalid argument \"%s\" for \"--undo\" flag", cli_text(v->undo));
+        call->show_usage = true;
+        return CLI_ERROR;
+    }
+    if (*number >= 1 && *number <= INT_MAX) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS, "--undo must be 1 or more");
+}
 
 static int check_flags(const struct utl_install_values *v, const struct cli_call *call,
                        struct errmsg *em)
@@ -34,8 +50,6 @@ static int check_flags(const struct utl_install_values *v, const struct cli_call
         return cli_fail(em, CLI_BAD_ARGS,
                         "snapshot install needs either a restored member's directory, --undo or "
                         "--set-aside");
-    if (undoes && (v->undo < 1 || v->undo > INT_MAX))
-        return cli_fail(em, CLI_BAD_ARGS, "--undo must be 1 or more");
     if (v->config_file.len > 0 && v->env_file.len > 0)
         return cli_fail(em, CLI_BAD_ARGS, "give only one of --config-file and --env-file");
     if (v->data_dir.len + v->config_file.len + v->env_file.len == 0)
@@ -90,7 +104,9 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
     const struct utl_install_values *v = call->values;
-    const int status = check_flags(v, call, em);
+    int64_t undo_number = 0;
+    int status = parse_undo(v, call, &undo_number, em);
+    if (status == CLI_OK) status = check_flags(v, call, em);
     if (status != CLI_OK) return status;
     /* Unlike other jobs it is not taken back at a signal, since a repeat finishes it. */
     utl_begin(u, call);
@@ -98,7 +114,9 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_install job = {.opts = &u->tool.opts,
                                   .source = call->args.count > 0 ? cli_text(call->args.items[0])
                                                                  : NULL,
-                                  .undo = (unsigned)v->undo,
+                                  .undoes = utl_given(call, "undo"),
+                                  .undo_number = (unsigned)undo_number,
+                                  .undo_name = cli_text(v->undo),
                                   .data_dir = cli_text(v->data_dir),
                                   .wal_dir = cli_text(v->wal_dir),
                                   .name = cli_text(v->name),

@@ -11,9 +11,7 @@ const char *const utl_groups[UTL_GROUPS] = {[FILES] = "Inspecting stores and sna
 
 const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
     {"timeout", CLI_DURATION, 0, GLOBAL(timeout_ns), "10s",
-     "wait this long for a store that a server has open (0s: forever); without the flag, fail at "
-     "once",
-     NULL},
+     "wait this long for a store that a server has open (0s: forever)", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json, protobuf, simple or table", "fields json protobuf simple table"},
     {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL, "do not show a progress bar or log output",
@@ -23,8 +21,8 @@ const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
 
 static const char RESTORE_DETAILS[] =
     "Restore a snapshot for a member of a new cluster, or with --all for all members. The file may "
-    "be zstd-compressed, - for standard input, or a directory of `etcd-ctl backup`. It is verified "
-    "before anything is written, and a failed restore removes its output.\n\n"
+    "be zstd-compressed, - for standard input, a directory of `etcd-ctl backup`, or a stopped "
+    "member's data directory. It is verified, and a failed restore removes its output.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backups --all --output-dir out --bump-revision auto\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";

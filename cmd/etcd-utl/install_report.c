@@ -7,6 +7,7 @@
 #include "backup/revision.h"
 #include "base/assert.h"
 #include "config/cluster.h"
+#include "offline/install/data_name.h"
 #include "restore_auto.h"
 
 /* --- standard output -------------------------------------------------------------------------- */
@@ -14,7 +15,7 @@
 /* An undo is itself undone only by the files that it has set aside. */
 static const struct offline_generation *last_served(const struct install_report *r)
 {
-    for (size_t i = 0; i < r->done->generation_count && (i == 0 || r->job->undo == 0); i++) {
+    for (size_t i = 0; i < r->done->generation_count && (i == 0 || !r->job->undoes); i++) {
         if (r->done->generations[i].has_served) return &r->done->generations[i];
     }
     return NULL;
@@ -40,8 +41,16 @@ static void print_generation(const struct install_report *r, const struct offlin
 static void print_undo(const struct install_report *r, const struct offline_generation *g)
 {
     struct cli_out *out = &r->u->out;
-    cli_put(out, "To go back to the last data that has served, stop the member and run:\n");
-    cli_printf(out, "  %s snapshot install --undo %u --data-dir ", r->program, g->number);
+    const bool by_name = offline_generation_named(r->done, g->name.text) == g->number;
+    cli_printf(out, "To go back to the last data that has served, stop the member and run%s:\n",
+               by_name ? "" : ", on this machine only");
+    cli_printf(out, "  %s snapshot install --undo ", r->program);
+    if (by_name) {
+        cli_put(out, g->name.text);
+    } else {
+        cli_printf(out, "%u", g->number);
+    }
+    cli_put(out, " --data-dir ");
     utl_put_word(out, r->job->data_dir);
     if (r->job->wal_dir[0] != '\0') {
         cli_put(out, " --wal-dir ");
@@ -90,7 +99,7 @@ static void warn_of_falling_revision(const struct install_report *r)
                "warning: the revision falls from %" PRId64 " to %" PRId64 ", so watchers may miss "
                "events; ",
                before, r->done->revision);
-    if (r->job->undo != 0) {
+    if (r->job->undoes) {
         cli_put(out, "restart all clients once the members serve\n");
         return;
     }
@@ -163,7 +172,7 @@ void install_report_print(const struct install_report *r)
         ASSERT(m != NULL);
         cli_printf_visible(out, "Installed member %.*s of cluster %" PRIx64 " in %s\n",
                            (int)m->name.len, m->name.data, done->cluster_id, r->job->data_dir);
-    } else if (r->job->undo != 0) {
+    } else if (r->job->undoes) {
         cli_printf_visible(out, "Brought back the earlier data in %s\n", r->job->data_dir);
     } else {
         cli_printf_visible(out, "The member in %s is now empty\n", r->job->data_dir);
@@ -172,7 +181,7 @@ void install_report_print(const struct install_report *r)
         print_generation(r, &done->generations[i]);
     if (served != NULL) print_undo(r, served);
     (void)cli_out_flush(out);
-    if (r->job->undo != 0 && done->revision != 0) warn_of_falling_revision(r);
+    if (r->job->undoes && done->revision != 0) warn_of_falling_revision(r);
     if (m == NULL) return;
     if (served != NULL) warn_of_served_restore(r, served);
     warn_of_falling_revision(r);

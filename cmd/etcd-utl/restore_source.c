@@ -1,4 +1,5 @@
-/* What `snapshot restore` begins with: a file, standard input, or a backup of a directory. */
+/* What `snapshot restore` begins with: a file, standard input, a member's data directory, or one
+ * backup out of a directory of backups. */
 #include "restore_source.h"
 
 #include <inttypes.h>
@@ -10,6 +11,7 @@
 #include "backup/lineage.h"
 #include "base/err.h"
 #include "offline/archive/archive.h"
+#include "offline/dir/paths.h"
 
 static struct backup_dir dir_of(const struct utl *u, const char *path)
 {
@@ -220,18 +222,44 @@ static int check_index(struct restore_source *s, const struct offline_restore_re
 
 /* --- the source ------------------------------------------------------------------------------- */
 
+/* A directory such as member.replaced.N counts too, unless it also holds backups. */
+static bool is_data_dir(const struct backup_dir *d)
+{
+    struct backup_catalog backups;
+    struct datadir paths;
+    if (backup_dir_is_member(d)) return true;
+    if (offline_dir_paths(d->disk, d->path, NULL, &paths, NULL) < 0 ||
+        strcmp(paths.member, paths.root) != 0)
+        return false;
+    const bool has_backups = backup_catalog_read(d, &backups, NULL) == 0 && backups.count > 0;
+    backup_catalog_deinit(&backups);
+    return !has_backups;
+}
+
+static void classify(struct restore_source *s)
+{
+    const struct backup_dir *d = &s->given;
+    struct disk_stat st;
+    if (d->disk->stat(d->disk->arg, d->path, &st) < 0 || !st.is_dir) return;
+    s->is_member = is_data_dir(d);
+    s->is_dir = !s->is_member;
+    if (s->is_member)
+        print(s, true,
+              "all members need the same source, so restore each from this data directory, and "
+              "not from its own; --all does that");
+}
+
 int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
                         struct errmsg *em)
 {
     struct offline_tool *tool = &s->u->tool;
     struct backup_wish wish = {.skipped = print, .offer = restore_offer, .arg = s};
     struct offline_opts spooling = tool->opts;
-    struct disk_stat st;
     s->given = dir_of(s->u, r->snapshot);
     r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
     const bool is_stdin = strcmp(r->snapshot, "-") == 0;
-    s->is_dir = !is_stdin && spooling.disk->stat(spooling.disk->arg, r->snapshot, &st) == 0 &&
-                st.is_dir && !backup_dir_is_member(&s->given);
+    if (!is_stdin) classify(s);
+    r->is_member = s->is_member;
     int rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
     if (r->replay != NULL && !s->by_time && wish.revision == 0 && wish.index == 0)
         restore_time_report_end(s);
@@ -249,8 +277,12 @@ void restore_source_describe(const struct restore_source *s)
     const bool is_chosen = m.file[0] != '\0';
     const char *path = is_chosen ? s->file.text : s->given.path;
     struct cli_out *out = &s->u->err;
+    char store[DATADIR_PATH_BYTES_MAX];
     if (strcmp(path, "-") == 0) {
         cli_put(out, "Backup:   standard input, of an unknown date\n");
+    } else if (s->is_member && offline_db_path(s->given.disk, path, store, NULL) == 0) {
+        cli_printf_visible(out, "Backup:   %s, whose store was last modified at %s\n", path,
+                           backup_time_text(backup_time_modified_ms(store)).text);
     } else if (is_chosen || find_manifest(s, &m)) {
         cli_printf_visible(out, "Backup:   %s, taken at %s\n", path,
                            backup_time_text(m.taken.time_ms).text);

@@ -18,13 +18,14 @@ struct restore_source {
     uint64_t intact_index;            /* up to which a replay that met a gap has come */
     struct backup_manifest chosen;    /* of a directory */
     bool is_dir;                      /* the argument is a directory of backups */
+    bool is_member;                   /* the argument is a data directory */
     const char *replay_flag;          /* replaces --replay in an offer; may be NULL */
     bool has_offered_earlier;         /* the archives that were set aside */
     size_t offered;                   /* commands that were printed */
     struct wal_path file, spool_dir;  /* the restore borrows these */
 };
 
-/* Replaces `r->snapshot` if it is `-` or a directory of backups, and makes the replay stop at
+/* Sets `r->is_member`, replaces `r->snapshot` if it is `-` or a directory of backups, and makes the replay stop at
  * --to-time. Unless TMPDIR is set, copies of the snapshot go to the file system of `target`.
  *
  * Errors: E_INVAL the user has to choose, and the commands have been printed; those of

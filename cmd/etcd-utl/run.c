@@ -21,10 +21,7 @@ void utl_begin(struct utl *u, const struct cli_call *call)
     struct offline_opts *o = &u->tool.opts;
     const char *temp = getenv("TMPDIR");
     o->temp_dir = temp != NULL && *temp != '\0' ? temp : NULL;
-    /* Unless somebody says how long, nobody wants to wait for a server to stop. */
-    if (utl_given(call, "timeout")) {
-        o->lock_wait_ns = u->globals.timeout_ns <= 0 ? -1 : u->globals.timeout_ns;
-    }
+    o->lock_wait_ns = u->globals.timeout_ns <= 0 ? -1 : u->globals.timeout_ns;
     if (!u->globals.quiet && isatty(STDERR_FILENO) == 1) {
         o->progress = utl_progress;
         o->progress_arg = u;

@@ -106,9 +106,8 @@ struct utl_restore_values {
 };
 
 struct utl_install_values {
-    struct bytes data_dir, wal_dir, name, config_file, env_file;
+    struct bytes data_dir, wal_dir, name, config_file, env_file, undo;
     bool empty, set_aside;
-    int64_t undo;
 };
 
 enum { UTL_INSTALL_ROWS = 8 };

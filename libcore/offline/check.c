@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "offline/check_int.h"
+#include "offline/dir/current.h"
 #include "offline/dir/dir_int.h"
 #include "offline/dir/paths.h"
 
@@ -19,6 +20,7 @@ void offline__check_say(struct offline__check *c, enum offline_finding kind, con
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
     c->faults += kind == OFFLINE_FAULT;
+    c->flaws += kind == OFFLINE_FLAW;
     if (c->watched != NULL && offline_db_outcome(c->watched, 0, NULL) < 0) return;
     c->c->finding(c->c->arg, kind, part, text);
 }
@@ -109,6 +111,22 @@ static int check_dir(struct offline__check *c, struct errmsg *em)
     return rc;
 }
 
+static void say_of_wal(void *check, const char *text)
+{
+    offline__check_say(check, OFFLINE_WARNING, "wal", "%s", text);
+}
+
+static int check_file(struct offline__check *c, struct errmsg *em)
+{
+    struct offline_opts o = *c->c->opts;
+    o.wal_dir = c->c->wal_dir;
+    o.warn = say_of_wal;
+    o.warn_arg = c;
+    const int rc = offline__check_db(c, c->c->path, em);
+    if (rc == 0) offline_warn_of_wal(&o, c->c->path, false);
+    return rc;
+}
+
 int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em)
 {
     char root[DATADIR_PATH_BYTES_MAX];
@@ -123,9 +141,53 @@ int offline_check(const struct offline_check *given, unsigned *faults, struct er
         errmsg_set(em, "stat %s: %s", o->path, err_text(rc));
         return rc;
     }
-    if (!st.is_dir && offline_ignores_wal_dir(d, o->path, o->wal_dir))
-        offline__check_say(&c, OFFLINE_WARNING, "wal", OFFLINE_WAL_DIR_IGNORED);
-    rc = st.is_dir ? check_dir(&c, em) : offline__check_db(&c, o->path, em);
-    *faults = c.faults;
+    rc = st.is_dir ? check_dir(&c, em) : check_file(&c, em);
+    *faults = c.faults + c.flaws;
     return rc;
+}
+
+/* --- whether a store can be used -------------------------------------------------------------- */
+
+struct first_findings {
+    struct errmsg of[OFFLINE_FAULT + 1];
+};
+
+static void keep_first(void *arg, enum offline_finding kind, const char *part, const char *text)
+{
+    struct errmsg *first = &((struct first_findings *)arg)->of[kind];
+    if (first->text[0] == '\0') errmsg_set(first, "%s", text);
+}
+
+/* Opens `path` if `db` is NULL. */
+static int check_usable(const struct offline_opts *o, const char *path, struct offline_db *db,
+                        struct errmsg *em)
+{
+    struct first_findings first = {{{""}}};
+    const struct offline_check job = {.opts = o, .finding = keep_first, .arg = &first};
+    struct offline__check c = {.c = &job};
+    struct errmsg text;
+    const int rc = db != NULL ? offline__check_open_db(&c, db, em)
+                              : offline__check_db(&c, path, em);
+    if (rc < 0) return rc;
+    if (c.faults > 0) {
+        *em = first.of[OFFLINE_FAULT];
+        return E_CORRUPT;
+    }
+    if (c.flaws == 0 || o->warn == NULL) return 0;
+    errmsg_set(&text,
+               "the data has a fault that does not prevent a start: %s; `etcd-utl check` lists all "
+               "such faults",
+               first.of[OFFLINE_FLAW].text);
+    o->warn(o->warn_arg, text.text);
+    return 0;
+}
+
+int offline_check_usable(struct offline_db *db, struct errmsg *em)
+{
+    return check_usable(offline_db_opts(db), NULL, db, em);
+}
+
+int offline_check_usable_file(const struct offline_opts *o, const char *path, struct errmsg *em)
+{
+    return check_usable(o, path, NULL, em);
 }

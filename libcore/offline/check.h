@@ -10,7 +10,13 @@
 
 #include "offline/db_file.h"
 
-enum offline_finding { OFFLINE_SOUND, OFFLINE_WARNING, OFFLINE_FAULT };
+/* In rising order. `check` and `verify` report the last two as faults. */
+enum offline_finding {
+    OFFLINE_SOUND,
+    OFFLINE_WARNING,
+    OFFLINE_FLAW, /* rows of a store contradict each other, but a server starts on it */
+    OFFLINE_FAULT /* in a store: it is damaged, or a start refuses it (storage/trial.h) */
+};
 
 /* Something that was found: a fault, or a part that is sound and what it holds. `text` is valid for the call. */
 typedef void (*offline_finding_fn)(void *arg, enum offline_finding kind, const char *part,
@@ -24,7 +30,14 @@ struct offline_check {
     void *arg;
 };
 
-/* `*faults` counts them. Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
+/* `*faults` counts faults and flaws. Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
 int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em);
+
+/* Checks the pages and rows of a store for a backup, a restore or an installation. Flaws are only
+ * summed up for the `warn` of its options. Errors: E_CORRUPT, with the first fault; as above. */
+int offline_check_usable(struct offline_db *db, struct errmsg *em);
+
+/* The same for a file, and its SHA-256 if it has one. */
+int offline_check_usable_file(const struct offline_opts *o, const char *path, struct errmsg *em);
 
 #endif

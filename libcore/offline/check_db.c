@@ -7,7 +7,7 @@
 #include "offline/check_int.h"
 #include "offline/db_gaps.h"
 #include "offline/db_rows.h"
-#include "storage/tables.h"
+#include "storage/trial.h"
 
 /* A record for the order by keys: hash of the key, number of the row, and what continues from row to row. */
 enum { HASH_BYTES = 16, RECORD_BYTES = HASH_BYTES + 8 + 8 + 8 + 8 + 8 + 1, ROW_FAULTS_MAX = 100 };
@@ -20,21 +20,21 @@ struct db_check {
     struct offline_sort *rows;
     uint64_t row_count[TABLE_COUNT];
     int64_t last;
-    uint64_t consistent_index;
-    unsigned row_faults;
+    struct storage_trial trial;
+    unsigned found[OFFLINE_FAULT + 1];
     struct errmsg *em;
 };
 
-static void bad(struct db_check *d, const char *text)
+static void bad(struct db_check *d, enum offline_finding kind, const char *text)
 {
-    if (d->row_faults++ < ROW_FAULTS_MAX) offline__check_say(d->c, OFFLINE_FAULT, "db", "%s", text);
+    if (d->found[kind]++ < ROW_FAULTS_MAX) offline__check_say(d->c, kind, "db", "%s", text);
 }
 
 static void bad_row(struct db_check *d, int64_t main, const char *why)
 {
     char text[160];
     (void)snprintf(text, sizeof text, "table key: revision %" PRId64 ": %s", main, why);
-    bad(d, text);
+    bad(d, OFFLINE_FLAW, text);
 }
 
 /* --- rows one by one ------------------------------------------------------------------------------------------ */
@@ -60,9 +60,9 @@ static int check_key_row(struct db_check *d, struct bytes key, struct bytes valu
 {
     struct offline__rev rev;
     struct pb_kv kv;
-    struct errmsg why = {{0}};
+    struct errmsg why;
     if (offline__row(key, value, &rev, &kv, &why) < 0) {
-        bad(d, why.text);
+        bad(d, OFFLINE_FLAW, why.text);
         return 0;
     }
     d->last = rev.main;
@@ -84,15 +84,22 @@ static void check_lease_row(struct db_check *d, struct bytes key, struct bytes v
     (void)snprintf(text, sizeof text,
                    "table lease: row %" PRIu64 " is invalid or does not match its key",
                    d->row_count[TABLE_LEASE]);
-    bad(d, text);
+    bad(d, OFFLINE_FLAW, text);
 }
 
 static int check_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct db_check *d = arg;
-    int rc = 0;
-    if (t == TABLE_KEY) rc = check_key_row(d, key, value);
-    if (t == TABLE_LEASE) check_lease_row(d, key, value);
+    struct errmsg why;
+    int rc = storage_trial_row(&d->trial, t, key, value, &why);
+    if (rc == E_CORRUPT) {
+        bad(d, OFFLINE_FAULT, why.text);
+        rc = 0;
+    } else if (rc == 0 && t == TABLE_KEY) {
+        rc = check_key_row(d, key, value);
+    } else if (rc == 0 && t == TABLE_LEASE) {
+        check_lease_row(d, key, value);
+    }
     d->row_count[t]++;
     return rc;
 }
@@ -160,24 +167,21 @@ static int check_histories(struct db_check *d)
 static int check_meta(struct db_check *d)
 {
     struct offline__marks marks;
-    uint64_t term = 0;
-    struct errmsg why = {{0}};
-    int rc = offline__marks_read(d->db, &marks, &why);
-    if (rc == 0) rc = offline__meta_u64(d->db, "consistent_index", &d->consistent_index, &why);
-    if (rc == 0) rc = offline__meta_u64(d->db, "term", &term, &why);
-    if (rc == E_CORRUPT) bad(d, why.text);
+    uint64_t number = 0;
+    struct errmsg why;
+    int rc = storage_trial_end(&d->trial, offline_db_face(d->db), &why);
+    const enum offline_finding kind = rc < 0 ? OFFLINE_FAULT : OFFLINE_FLAW;
+    if (rc == 0) rc = offline__marks_read(d->db, &marks, &why);
+    if (rc == 0) rc = offline__meta_u64(d->db, "consistent_index", &number, &why);
+    if (rc == 0) rc = offline__meta_u64(d->db, "term", &number, &why);
+    if (rc == E_CORRUPT) bad(d, kind, why.text);
     if (rc < 0) return rc == E_CORRUPT ? 0 : rc;
     if (marks.scheduled > marks.finished) {
         offline__check_say(d->c, OFFLINE_WARNING, "db",
                            "a compaction at %" PRId64 " is not finished; the next start resumes it",
                            marks.scheduled);
     }
-    struct storage_state tables = {.members = NULL};
-    rc = storage_load_small(offline_db_opts(d->db)->alloc, offline_db_face(d->db), d->read, &tables,
-                            &why);
-    storage_state_deinit(&tables);
-    if (rc == E_CORRUPT) bad(d, why.text);
-    return rc == E_CORRUPT ? 0 : rc;
+    return 0;
 }
 
 static void sum_up(struct db_check *d)
@@ -187,15 +191,15 @@ static void sum_up(struct db_check *d)
                            "a branch page has one child, so upstream etcd can panic in a "
                            "compaction; `etcd-utl defrag` or `etcd-utl snapshot save` rewrites it");
     }
-    if (d->row_faults > ROW_FAULTS_MAX) {
-        offline__check_say(d->c, OFFLINE_FAULT, "db", "and %u more",
-                           d->row_faults - ROW_FAULTS_MAX);
+    for (enum offline_finding kind = OFFLINE_FLAW; kind <= OFFLINE_FAULT; kind++) {
+        if (d->found[kind] > ROW_FAULTS_MAX)
+            offline__check_say(d->c, kind, "db", "and %u more", d->found[kind] - ROW_FAULTS_MAX);
     }
     offline__check_say(d->c, OFFLINE_SOUND, "db",
                        "checked: revision %" PRId64 ", %" PRIu64 " key revisions, %" PRIu64
                        " leases, %" PRIu64 " members, consistent index %" PRIu64,
                        d->last, d->row_count[TABLE_KEY], d->row_count[TABLE_LEASE],
-                       d->row_count[TABLE_MEMBERS], d->consistent_index);
+                       d->row_count[TABLE_MEMBERS], d->trial.state.consistent_index);
 }
 
 static int check_open(struct db_check *d)
@@ -209,10 +213,11 @@ static int check_open(struct db_check *d)
     unsigned before = d->c->faults;
     int rc = b->read_begin(b->arg, &d->read, d->em);
     if (rc < 0) return rc;
-    rc = offline_sort_new(offline_db_opts(d->db), 0, &d->rows, d->em);
+    rc = storage_trial_init(&d->trial, offline_db_opts(d->db)->alloc);
+    if (rc == 0) rc = offline_sort_new(offline_db_opts(d->db), 0, &d->rows, d->em);
     if (rc == 0) rc = offline_db_scan(d->db, &scan, d->em);
     if (rc == E_UNSUPPORTED) {
-        bad(d, d->em->text);
+        bad(d, OFFLINE_FAULT, d->em->text);
         d->em->text[0] = '\0';
         rc = E_CORRUPT;
     }
@@ -224,8 +229,15 @@ static int check_open(struct db_check *d)
     if (rc == 0) rc = check_meta(d);
     if (rc == 0) sum_up(d);
     offline_sort_free(d->rows);
+    storage_trial_deinit(&d->trial);
     b->read_end(d->read);
     return rc;
+}
+
+int offline__check_open_db(struct offline__check *c, struct offline_db *db, struct errmsg *em)
+{
+    struct db_check d = {.c = c, .path = offline_db_info(db)->path, .db = db, .em = em};
+    return check_open(&d);
 }
 
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em)

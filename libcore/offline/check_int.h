@@ -8,7 +8,7 @@
 
 struct offline__check {
     const struct offline_check *c;
-    unsigned faults;
+    unsigned faults, flaws;
     struct offline_db *watched; /* findings are dropped once a server has opened it; may be NULL */
     bool for_start;             /* the store is that of a data directory */
     bool has_log;               /* the WAL can be read to its end */
@@ -25,6 +25,7 @@ void offline__check_say(struct offline__check *c, enum offline_finding kind, con
 
 /* The store (check_db.c). Errors: those that are no fault of the file. */
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em);
+int offline__check_open_db(struct offline__check *c, struct offline_db *db, struct errmsg *em);
 /* Log and .snap files (check_log.c). */
 int offline__check_log(struct offline__check *c, const struct offline_dir *d, struct errmsg *em);
 

@@ -41,6 +41,7 @@ struct offline_opts {
     const char *wal_dir; /* NULL or "": member/wal of the data directory */
     bool store_only;     /* the WAL is not read */
     bool keeps_kind;     /* a copy with the WAL's entries has the store's kind and format */
+    bool lists_members;  /* the caller prints or copies the rows of members */
     void (*warn)(void *arg, const char *text); /* may be NULL */
     void *warn_arg;
 };

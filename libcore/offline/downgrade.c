@@ -73,6 +73,10 @@ int offline_migration_check(struct offline_dir *d, const struct offline_migratio
 {
     int rc = check_unfinished(d, m, em);
     if (rc < 0 || d->store.db == NULL) return rc;
+    if (m->to_lmdb && d->is_old && (!d->has_wal || d->tail_error.rc < 0)) {
+        *em = d->members_error.em;
+        return d->members_error.rc;
+    }
     rc = look_ahead(d, m, em);
     if (rc < 0 || !m->to_upstream || !cluster_is_above(d->members, m->target)) return rc;
     if (offline_dir_member_count(d) <= 1) return 0;

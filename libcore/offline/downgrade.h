@@ -12,12 +12,14 @@
 struct offline_migration {
     etcd_version target; /* 0: the version stays */
     bool to_upstream;    /* the store becomes bbolt, and the cluster gets the version */
+    bool to_lmdb;        /* the store becomes ours */
     bool force;          /* what would be refused is a warning */
 };
 
 /* Checks that the open directory can be migrated, and catches up (dir/dir.h) if that matters and is
  * possible. Changes nothing. Errors: E_UNSUPPORTED the member has diverged, a start has work to
- * finish, or the cluster has several members; those of offline_dir_prepare(). */
+ * finish, or the cluster has several members; `members_error` if an old store is to become ours
+ * without its WAL; those of offline_dir_prepare(). */
 int offline_migration_check(struct offline_dir *d, const struct offline_migration *m,
                             struct errmsg *em);
 

@@ -10,7 +10,9 @@
 #include "base/err.h"
 #include "bbolt/bbolt.h"
 #include "offline/advice.h"
+#include "offline/check.h"
 #include "offline/db_rows.h"
+#include "offline/dir/current.h"
 #include "offline/dir/dir.h"
 #include "offline/restore_int.h"
 #include "offline/snap_digest.h"
@@ -396,34 +398,14 @@ static void warn_of_password(void *arg, struct bytes user)
     o->warn(o->warn_arg, text.text);
 }
 
-/* Our store is committed only once a second, so after a crash the WAL beside it has more writes.
- * They are not applied, since a copy of the same file must give the other members the same data. */
-static void warn_of_wal(const struct offline_restore *r)
-{
-    const struct offline_opts quiet = {.disk = r->opts->disk, .alloc = r->opts->alloc};
-    char root[DATADIR_PATH_BYTES_MAX];
-    struct offline_dir d;
-    struct errmsg text = {""};
-    if (r->replay != NULL || !offline_dir_of(quiet.disk, r->snapshot, root)) return;
-    const int rc = offline_dir_open(&d, &quiet, root, NULL, OFFLINE_DIR_READ, &text);
-    const bool is_known = d.has_wal && d.tail_error.rc == 0;
-    if (rc == 0 && (!is_known || offline_dir_requests_after(&d, d.stored.index) > 0)) {
-        errmsg_set(&text,
-                   "%s %s the last writes of its member's WAL; to keep them, run `etcd-utl "
-                   "snapshot save FILE --data-dir DIR%s`, and restore that file",
-                   r->snapshot, is_known ? "lacks" : "may lack", d.has_wal ? "" : " --wal-dir DIR");
-        r->opts->warn(r->opts->warn_arg, text.text);
-    }
-    offline_dir_close(&d);
-}
-
 static void warn_of_result(const struct offline_restore *r, struct offline_db *db)
 {
     struct offline_opts o = *r->opts;
     struct errmsg ignored = {""};
     if (o.warn == NULL) return;
     warn_of_alarms(&o, db);
-    if (!offline_db_info(db)->has_trailer) warn_of_wal(r);
+    if (!r->is_member && r->replay == NULL && !offline_db_info(db)->has_trailer)
+        offline_warn_of_wal(&o, r->snapshot, true);
     if (r->to_bbolt)
         (void)convert_count_unportable_users(offline_db_source(db), warn_of_password, &o, &ignored);
 }
@@ -481,6 +463,49 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
     if (rc == 0) rc = find_latest(r, *db, latest, em);
     /* A replay takes long, and prints what it finds. */
     return r->replay != NULL ? hash_end(h, rc, em) : rc;
+}
+
+/* Nothing in a file of etcd 3.5 or older shows whether its rows of members are right. Version 3.0
+ * is no sign of such a file: every cluster has it until all its founders have started. */
+static int check_members(struct offline_db *db, struct errmsg *em)
+{
+    struct storage_state state = {0};
+    struct errmsg ignored = {""};
+    const bool is_old = offline_dir_read_state(db, &state, &ignored) == 0 &&
+                        v2_members_are_old(state.members) &&
+                        etcd_version_parse(membership_version(state.members)) != ETCD_VERSION_MIN;
+    storage_state_deinit(&state);
+    if (!is_old) return 0;
+    errmsg_set(em, "a store of etcd 3.5 or older may list the wrong members; give them with "
+                   "--initial-cluster NAME=PEER_URL,...");
+    return E_CONFIG;
+}
+
+static int open_source(const struct offline_restore *r, struct offline_spool *copy,
+                       struct hashing *h, struct offline_db **db, int64_t *latest,
+                       struct errmsg *em)
+{
+    bool knows_members = false;
+    int rc = r->is_member ? offline_db_open_member(r->opts, r->snapshot, r->replay == NULL, db,
+                                                   &knows_members, em)
+                          : look_into(r, copy, h, db, latest, em);
+    if (rc == 0 && r->is_member) rc = find_latest(r, *db, latest, em);
+    return rc == 0 && r->wants_members && !knows_members ? check_members(*db, em) : rc;
+}
+
+/* The source is cheaper to read than the result. But its faults may all be in rows that the restore
+ * has replaced, such as those of members, so the result has the last word. */
+static int check_result(const struct offline_restore *r, struct offline_db *source,
+                        const struct offline__restore_dir *dir, struct errmsg *em)
+{
+    struct errmsg why = {""};
+    int rc = offline_check_usable(source, &why);
+    if (rc == E_CORRUPT && !r->dry_run) rc = offline_check_usable_file(r->opts, dir->db, &why);
+    if (rc < 0) *em = why;
+    if (rc == E_CORRUPT)
+        errmsg_set(em, "no member can start on %s: %s; restore another backup", name_of(r),
+                   why.text);
+    return rc;
 }
 
 static int place_all(const struct offline_restore *r, struct offline__restore_dir *dirs,
@@ -541,12 +566,13 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
     struct offline__restore_dir *dirs = NULL;
     int rc = mark_and_find(r, t, count, &arena, &dirs, em);
-    if (rc == 0) rc = look_into(r, &copy, &hash, &db, &latest, em);
+    if (rc == 0) rc = open_source(r, &copy, &hash, &db, &latest, em);
     if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = complete(r, db, latest, &count, em);
     if (rc == 0 && dirs == NULL) rc = mark_all(r, t, count, &arena, &dirs, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
     rc = hash_end(&hash, rc, em);
+    if (rc == 0) rc = check_result(r, db, dirs, em);
     if (db != NULL) rc = offline_db_outcome(db, rc, em);
     if (rc == 0) rc = place_all(r, dirs, count, em);
     if (rc == 0) warn_of_result(r, db);

@@ -51,6 +51,7 @@ struct offline_restore_content {
 struct offline_restore {
     const struct offline_opts *opts;
     const char *snapshot;  /* plain or zstd-compressed */
+    bool is_member;        /* `snapshot` is a data directory instead */
     const char *name;      /* of the snapshot in messages; NULL: its path */
     const char *spool_dir; /* for its decompressed copy; NULL: `opts->temp_dir` */
     const struct config_cluster *cluster;
@@ -61,7 +62,8 @@ struct offline_restore {
     bool dry_run;                          /* look at everything, make nothing */
     struct offline_restore_replay *replay; /* may be NULL */
     /* Called once the targets are marked, for slow work that finds the snapshot. It may change
-     * `snapshot`, `name`, `spool_dir` and `*replay`; its error ends the restore. May be NULL. */
+     * `snapshot`, `is_member`, `name`, `spool_dir` and `*replay`; its error ends the restore.
+     * May be NULL. */
     int (*find_source)(void *arg, struct errmsg *em);
     /* Called before anything is copied. It may set `cluster`, `bump_revision` and the targets'
      * members. If there are no targets yet, it fills the caller's array and sets `*count`. Its
@@ -81,7 +83,9 @@ int offline_restore_check_targets(const struct offline_opts *o,
  *
  * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan();
  *         E_SNAP_HASH the SHA-256 is missing or another; E_UNSUPPORTED the snapshot has tables that
- *         our store has no place for; of the disk. With `replay`: E_INVAL the WAL does not continue
+ *         our store has no place for; E_CORRUPT a start would refuse the result; E_CONFIG
+ *         `wants_members`, but they may be wrong; of the disk.
+ *         With `replay`: E_INVAL the WAL does not continue
  *         the snapshot up to the target, and `em` names the revisions that are possible. No target
  *         has been touched then. */
 int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,

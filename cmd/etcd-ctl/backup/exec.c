@@ -167,6 +167,8 @@ int backup_exec_utl(struct backup_run *b, const char *command, int in, int out, 
     int status = execute(b, &p, em);
     struct bytes said = read_start(p.streams.err, text);
     (void)close(p.streams.err);
+    if (status == CLI_OK && said.len > 0) /* its warnings */
+        cli_printf_visible(&b->ctl->err, "%.*s\n", (int)said.len, said.data);
     if (status == CLI_OK) return status;
     size_t skip =
         said.len > strlen(LABEL) && memcmp(text, LABEL, strlen(LABEL)) == 0 ? strlen(LABEL) : 0;

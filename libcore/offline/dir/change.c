@@ -25,6 +25,7 @@ static int check_start(const struct offline_dir *d, struct errmsg *em)
 {
     if (offline__dir_need_wal(d, em) < 0) return E_NOENT;
     const struct offline_dir_error *e = d->has_wal ? &d->refusal : &d->tail_error;
+    if (e->rc == 0) e = &d->members_error;
     if (e->rc < 0) {
         *em = e->em;
         return e->rc;
@@ -47,6 +48,7 @@ static bool gains_learner(const struct offline_dir *d)
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em)
 {
     offline__dir_assert_with_wal(d);
+    how.corrects = true;
     int rc = check_start(d, em);
     if (rc == 0) rc = offline_dir_catch_up(d, how, em);
     if (rc == 0 && gains_learner(d)) {
@@ -99,7 +101,7 @@ static int apply(struct changing *c, struct errmsg *em)
     struct offline_dir *d = c->d;
     offline__dir_assert_with_wal(d);
     ASSERT(d->current != NULL); /* offline_dir_prepare() comes first */
-    if (d->current == d->store.db) return 0;
+    if (d->applied.index == d->stored.index) return 0;
     ASSERT(d->tail_error.rc == 0);
     ASSERT(d->applied.index > d->stored.index);
     struct convert_copy copy = offline__target_copy(&d->store);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "offline/dir/dir.h"
 #include "offline/dir/paths.h"
+#include "v2/takeover.h"
 
 static void warn_of_rest(const struct offline_dir *d)
 {
@@ -19,6 +20,8 @@ static void warn_of_rest(const struct offline_dir *d)
         offline_dir_warn(d, "the server does not start on %s: %s", d->paths.root,
                          d->refusal.em.text);
     }
+    if (d->o->lists_members && d->members_error.rc < 0)
+        offline_dir_warn(d, V2_TAKEOVER_DOUBT ": %s", d->members_error.em.text);
     if (rest == 0) return;
     offline_dir_warn(d,
                      "%s: entries that this member does not know to be committed are left out "
@@ -28,7 +31,8 @@ static void warn_of_rest(const struct offline_dir *d)
 
 static int catch_up(struct offline_dir *d, struct errmsg *em)
 {
-    const struct offline_catch_up how = {.keeps_kind = d->o->keeps_kind};
+    const struct offline_catch_up how = {.keeps_kind = d->o->keeps_kind,
+                                         .corrects = d->o->lists_members};
     static const struct convert_scan all = {.row = NULL};
     int rc = offline_dir_catch_up(d, how, em);
     if (rc == 0) warn_of_rest(d);
@@ -54,9 +58,9 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
     char root[DATADIR_PATH_BYTES_MAX];
     if (!o->store_only) path = offline_generation_or_file(path, o->wal_dir, root);
     if (o->disk->stat(o->disk->arg, path, &st) < 0 || !st.is_dir) {
-        if (o->warn != NULL && !o->store_only && offline_ignores_wal_dir(o->disk, path, o->wal_dir))
-            o->warn(o->warn_arg, OFFLINE_WAL_DIR_IGNORED);
-        return offline_db_open(o, path, out, em);
+        const int opened = offline_db_open(o, path, out, em);
+        if (opened == 0 && !o->store_only) offline_warn_of_wal(o, path, false);
+        return opened;
     }
     const enum offline_dir_use use = o->store_only ? OFFLINE_DIR_STORE : OFFLINE_DIR_READ;
     int rc = offline_dir_open(&d, o, path, o->wal_dir, use, em);
@@ -67,4 +71,68 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
     }
     offline_dir_close(&d);
     return rc;
+}
+
+/* The flags of a restore describe its target, so `snapshot save` has to read any other source. */
+static int catch_up_for_restore(struct offline_dir *d, bool needs_wal, struct errmsg *em)
+{
+    const bool lacks_wal = needs_wal && !d->has_wal && d->tail_error.rc == 0;
+    const int rc = lacks_wal
+                       ? E_NOENT
+                       : offline_dir_catch_up(d, (struct offline_catch_up){.corrects = true}, em);
+    if (lacks_wal) errmsg_set(em, "no WAL found in %s", d->paths.wal);
+    if (lacks_wal || d->tail_error.rc < 0) {
+        errmsg_set(
+            em,
+            "%s; run `etcd-utl snapshot save FILE --data-dir %s` with the member's --wal-dir, "
+            "or else with --store-only, and restore that file",
+            em->text, d->paths.root);
+    }
+    if (rc == 0 && d->has_wal) warn_of_rest(d);
+    return rc;
+}
+
+int offline_db_open_member(const struct offline_opts *o, const char *root, bool needs_wal,
+                           struct offline_db **out, bool *knows_members, struct errmsg *em)
+{
+    struct offline_dir d;
+    int rc = offline_dir_open(&d, o, root, NULL, OFFLINE_DIR_READ, em);
+    if (rc == 0) rc = catch_up_for_restore(&d, needs_wal, em);
+    if (rc == 0) {
+        offline_dir_warn_of_marks(&d);
+        *knows_members = d.members_error.rc == 0;
+        *out = offline_dir_take(&d);
+    }
+    offline_dir_close(&d);
+    return rc;
+}
+
+/* --- a member's store that is named as a file ------------------------------------------------- */
+
+static void compare_with_wal(const struct offline_dir *d, const char *file, bool expects_wal)
+{
+    const bool lacks = d->work == OFFLINE_DIR_INSTALLING || offline_dir_requests_after(d, 0) > 0;
+    const bool may_lack = d->tail_error.rc < 0 || (expects_wal && !d->has_wal);
+    if (!lacks && !may_lack) return;
+    offline_dir_warn(d,
+                     "%s %s the last writes of its member's WAL; to include them, name the "
+                     "directory %s instead",
+                     file, lacks ? "lacks" : "may lack", d->paths.root);
+}
+
+void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool expects_wal)
+{
+    const struct offline_opts plain = {
+        .disk = o->disk, .alloc = o->alloc, .warn = o->warn, .warn_arg = o->warn_arg};
+    char root[DATADIR_PATH_BYTES_MAX];
+    struct offline_dir d;
+    struct errmsg ignored = {""};
+    if (o->warn == NULL) return;
+    if (o->wal_dir != NULL && o->wal_dir[0] != '\0' && offline_is_members_store(o->disk, file))
+        o->warn(o->warn_arg,
+                "--wal-dir is ignored for a file; name the data directory to include its WAL");
+    if (!offline_dir_of(o->disk, file, root)) return;
+    if (offline_dir_open(&d, &plain, root, o->wal_dir, OFFLINE_DIR_READ, &ignored) == 0)
+        compare_with_wal(&d, file, expects_wal);
+    offline_dir_close(&d);
 }

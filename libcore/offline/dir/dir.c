@@ -119,6 +119,19 @@ static int inspect(struct offline_dir *d, struct errmsg *em)
     return rc;
 }
 
+static int correct_members(struct offline_dir *d, struct errmsg *em)
+{
+    const struct v2_legacy_dir dir = {d->o->disk, d->o->alloc, &d->paths};
+    *em = d->tail_error.em;
+    int rc = d->tail_error.rc < 0 ? d->tail_error.rc : offline__dir_need_wal(d, em);
+    v2_correction_init(&d->correction, d->o->alloc, d->state.members, d->stored.index);
+    if (rc == 0) rc = v2_correct_by_wal(&d->correction, &dir, em);
+    if (rc < 0) errmsg_prefix(em, "etcd 3.5 and older keep their members in the WAL");
+    membership_unref(d->state.members);
+    d->state.members = membership_ref(d->correction.members);
+    return rc;
+}
+
 int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const char *root,
                      const char *wal_dir, enum offline_dir_use use, struct errmsg *em)
 {
@@ -137,9 +150,12 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
     if (rc == 0) rc = open_store(d, use, em);
     if (rc < 0) return rc;
     d->refusal.rc = offline_dir_read_state(d->store.db, &d->state, &d->refusal.em);
+    d->is_old = offline_db_info(d->store.db)->kind == OFFLINE_BBOLT && d->state.members != NULL &&
+                v2_members_are_old(d->state.members);
     if (use == OFFLINE_DIR_READ || use == OFFLINE_DIR_WRITE) {
         d->refusal.rc = inspect(d, &d->refusal.em);
         offline__dir_find_tail(d, wal_dir != NULL && wal_dir[0] != '\0');
+        if (d->is_old) d->members_error.rc = correct_members(d, &d->members_error.em);
     }
     return offline_db_outcome(d->store.db, 0, em);
 }
@@ -164,6 +180,7 @@ void offline_dir_close(struct offline_dir *d)
     membership_unref(d->members);
     storage_state_deinit(&d->state);
     storage_start_deinit(&d->start);
+    v2_correction_deinit(&d->correction);
     d->current = NULL;
     d->members = NULL;
 }
@@ -175,12 +192,7 @@ bool offline_dir_is_unused_restore(const struct offline_dir *d)
            storage_is_unused_restore(&d->start.storage, &d->state);
 }
 
-/* --- paths and messages ----------------------------------------------------------------------- */
-
-bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir)
-{
-    return wal_dir != NULL && wal_dir[0] != '\0' && offline_is_members_store(disk, file);
-}
+/* --- messages --------------------------------------------------------------------------------- */
 
 const char *offline_dir_work_text(const struct offline_dir *d)
 {

@@ -3,7 +3,8 @@
  *
  * The server's own start code (storage/start.h) decides which file is the store, whether the WAL
  * belongs to that store, and which entries the store has not applied yet. Those entries are the
- * "tail". Opening a directory changes no file.
+ * "tail". The members of a store of etcd 3.5 or older are corrected as in the server's conversion
+ * (v2/correction.h), if the WAL is read. Opening a directory changes no file.
  * Thread: one at a time. */
 #ifndef OFFLINE_DIR_H
 #define OFFLINE_DIR_H
@@ -12,6 +13,7 @@
 #include "offline/dir/paths.h"
 #include "storage/start.h"
 #include "storage/transfer.h"
+#include "v2/correction.h"
 
 enum offline_dir_use {
     OFFLINE_DIR_STORE,  /* only the store and the markers; works with any WAL */
@@ -49,6 +51,10 @@ struct offline_dir {
     struct storage_state state;       /* its `members` are NULL if they cannot be read */
     struct offline_dir_error refusal; /* why the server does not start here */
 
+    /* The store is of etcd 3.5 or older, and why `state.members` are then not corrected. */
+    bool is_old;
+    struct offline_dir_error members_error;
+
     /* The tail. It can often be read even if the server refuses to start. */
     bool has_wal;
     struct offline_dir_error tail_error;
@@ -67,6 +73,7 @@ struct offline_dir {
     bool unlocked;
     struct wal_opts wal;
     struct storage_start start;
+    struct v2_correction correction;
 };
 
 /* Opens the data directory `root` (paths.h), with the WAL in `wal_dir`, or in member/wal if
@@ -96,12 +103,6 @@ const char *offline_dir_work_text(const struct offline_dir *d);
 void offline_dir_warn(const struct offline_dir *d, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* Returns whether the user has named a member's store file together with --wal-dir. That flag has
- * no effect on a single file, so the caller warns with the text below. */
-bool offline_ignores_wal_dir(const struct disk *disk, const char *file, const char *wal_dir);
-#define OFFLINE_WAL_DIR_IGNORED                                                                    \
-    "--wal-dir is ignored for a file; name the data directory to include its WAL"
-
 /* Warns if the member has diverged or has begun to rejoin, since its data may then not be the
  * cluster's. */
 void offline_dir_warn_of_marks(const struct offline_dir *d);
@@ -115,10 +116,11 @@ struct offline_catch_up {
     bool takes_all;  /* also the entries that are not known to be committed */
     bool skips_v2;   /* requests of the v2 API are left out, instead of being an error */
     bool keeps_kind; /* the copy has the store's kind and format; otherwise it is LMDB */
+    bool corrects;   /* wrong rows of members are reason enough for a copy */
 };
 
 /* Sets `current`, `members` and `applied`. If the tail has requests, the committed ones are applied
- * to a temporary copy of the store. After an error, the three fields describe the store without the
+ * to a temporary copy of the store, which has the corrected members. After an error, the three fields describe the store without the
  * tail.
  * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of
  *         writing the copy. */
@@ -135,10 +137,10 @@ struct offline_db *offline_dir_take(struct offline_dir *d);
 
 /* Checks that the server would start on this store and WAL, and calls offline_dir_catch_up(). On an
  * error, `em` tells the user what to do first.
- * Errors: E_UNSUPPORTED, `refusal`, those of offline_dir_catch_up(). */
+ * Errors: E_UNSUPPORTED, `refusal`, `members_error`, those of offline_dir_catch_up(). */
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
-/* Replaces the store by `current`, if they differ. The WAL is synced first, since no start accepts
+/* Replaces the store by `current`, if that has more entries. The WAL is synced first, since no start accepts
  * a store that is ahead of its WAL. If an applied entry would make upstream panic, a snapshot is
  * recorded as by offline_dir_cover_hazards().
  * Errors: those of the WAL and of convert_publish(). */

@@ -134,6 +134,8 @@ static int replay(struct offline_dir *d, struct offline_catch_up how, struct off
                                       .arg = &cursor,
                                       .commit = commit,
                                       .member_id = d->member_id,
+                                      .overlay = d->correction.rows,
+                                      .overlay_count = d->correction.row_count,
                                       .keeps_kind = how.keeps_kind};
     struct offline__replayed done;
     int rc = offline__replay(d->store.db, &r, &done, out, em);
@@ -164,14 +166,16 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
         *em = d->tail_error.em;
         return d->tail_error.rc;
     }
-    if (offline_dir_requests_after(d, 0) == 0) return 0;
+    const bool corrects = how.corrects && d->correction.row_count > 0;
+    if (!corrects && offline_dir_requests_after(d, 0) == 0) return 0;
     int rc = offline__target_check(&d->store, &all, em);
     if (rc == 0) rc = replay(d, how, &copy, em);
     if (rc == 0) rc = offline_dir_read_state(copy, &after, em);
-    if (rc == 0 && after.consistent_index > d->stored.index) {
+    const bool advanced = rc == 0 && after.consistent_index > d->stored.index;
+    if (advanced) d->applied = (struct wal_snapshot){after.consistent_index, after.consistent_term};
+    if (advanced || (rc == 0 && corrects)) {
         membership_unref(d->members);
         d->members = membership_ref(after.members);
-        d->applied = (struct wal_snapshot){after.consistent_index, after.consistent_term};
         d->current = copy;
         copy = NULL;
     }

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "offline/db_rows.h"
 #include "offline/dir/dir.h"
+#include "offline/install/data_name.h"
 #include "offline/replay/evidence.h"
 #include "offline/restore_int.h"
 #include "wal/wal_log.h"
@@ -123,6 +124,12 @@ static bool is_unwritten_restore(const struct offline_swap *s, const struct offl
            offline_wal_has_no_write(&o, offline_swap_path(s, s->wal, g->number).text, id->applied);
 }
 
+void offline__name_in_place(struct offline_installed *out, const struct offline__identity *id)
+{
+    const uint64_t cluster_id = had_leader(id) ? id->ids.cluster_id : 0;
+    out->in_place = offline_data_name(out->swap.disk, cluster_id, out->swap.paths.member);
+}
+
 int offline__list_generations(const struct offline_opts *o, struct offline_installed *out,
                               struct errmsg *em)
 {
@@ -138,9 +145,12 @@ int offline__list_generations(const struct offline_opts *o, struct offline_insta
         struct offline_generation *g = &out->generations[out->generation_count++];
         *g = (struct offline_generation){.number = n,
                                          .cluster_id = id.ids.cluster_id,
+                                         .last_index = id.wal_end,
                                          .revision = id.revision,
                                          .had_leader = had_leader(&id),
                                          .is_restore = id.revision >= RAISED_REVISION};
+        g->name =
+            offline_data_name(s->disk, g->cluster_id, offline_swap_path(s, OFFLINE_MEMBER, n).text);
         note_files(s, OFFLINE_SNAP, g);
         note_files(s, s->wal, g);
         g->has_served = g->had_leader && !is_unwritten_restore(s, g, &id);

@@ -34,4 +34,7 @@ bool offline__can_undo(const struct offline_swap *s, unsigned generation);
 int offline__list_generations(const struct offline_opts *o, struct offline_installed *out,
                               struct errmsg *em);
 
+/* Sets `out->in_place` for the member `id`, whose files are in place. */
+void offline__name_in_place(struct offline_installed *out, const struct offline__identity *id);
+
 #endif

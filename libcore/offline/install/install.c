@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "offline/check.h"
 #include "offline/install/copy.h"
+#include "offline/install/data_name.h"
 #include "offline/install/identity.h"
 #include "offline/snap_look.h"
 #include "offline/wal_check.h"
@@ -19,6 +20,7 @@ enum { COMPARE_BYTES = 32 * 1024 };
 
 struct installation {
     const struct offline_install *job;
+    struct offline_installed *result;
     struct offline_swap *swap;
     struct offline__identity old, new;
     struct membership *members; /* of `new` */
@@ -142,7 +144,7 @@ static int check_target(const struct installation *in, struct errmsg *em)
     unsigned last = 0;
     int rc = s->disk->stat(s->disk->arg, s->paths.snap, &st);
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
-    if (in->job->empty || in->job->undo != 0) return 0;
+    if (in->job->empty || in->job->undoes) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
         errmsg_set(
             em,
@@ -214,11 +216,6 @@ static int mark(struct installation *in, struct errmsg *em)
 
 /* --- the copy --------------------------------------------------------------------------------- */
 
-static void keep_fault(void *arg, enum offline_finding kind, const char *part, const char *text)
-{
-    if (kind == OFFLINE_FAULT) errmsg_set(arg, "%s", text);
-}
-
 /* Returns 0 if the restore's raft snapshot, which has the members, is intact. */
 static int check_snap_file(const struct installation *in, struct errmsg *em)
 {
@@ -239,17 +236,13 @@ static int verify(const struct installation *in, const char *store, const char *
     /* check_source() has accepted the identity, against which the files are checked. */
     ASSERT(in->new.applied == in->new.member_count);
     const struct wal_opts o = wal_opts_of(in->swap);
-    struct errmsg fault = {""};
-    const struct offline_check c = {
-        .opts = in->job->opts, .path = store, .finding = keep_fault, .arg = &fault};
     struct offline_wal_report report = {.fault = OFFLINE_WAL_SOUND};
-    unsigned faults = 0;
-    int rc = offline_check(&c, &faults, em);
+    int rc = offline_check_usable_file(in->job->opts, store, em);
     if (rc == 0) rc = offline_wal_check(&o, wal, in->new.applied, NULL, NULL, &report, em);
-    if (rc == 0 && faults == 0 && check_snap_file(in, &fault) < 0) faults++;
-    if (rc < 0 || (faults == 0 && report.fault == OFFLINE_WAL_SOUND)) return rc;
+    if (rc == 0 && check_snap_file(in, em) < 0) rc = E_CORRUPT;
+    if (rc != E_CORRUPT && report.fault == OFFLINE_WAL_SOUND) return rc;
     errmsg_set(em, "the restored member is damaged: %s; copy it again",
-               faults > 0 ? fault.text : report.words);
+               rc < 0 ? em->text : report.words);
     return E_CORRUPT;
 }
 
@@ -326,11 +319,10 @@ static bool misses_wal_dir(const struct installation *in, unsigned generation)
     return (uint64_t)aside.wal_end < aside.applied;
 }
 
-static int undo(const struct installation *in, struct errmsg *em)
+static int bring_back(const struct installation *in, unsigned from, struct errmsg *em)
 {
-    ASSERT(in->job->undo != OFFLINE_STAGED);
+    ASSERT(from != OFFLINE_STAGED);
     const struct offline_swap *s = in->swap;
-    const unsigned from = in->job->undo;
     if (misses_wal_dir(in, from)) return refuse_without_wal(s, em);
     if (offline__can_undo(s, from)) return swap_in(in, from, em);
     const enum offline_place absent = offline_swap_absent(s, from);
@@ -339,6 +331,32 @@ static int undo(const struct installation *in, struct errmsg *em)
         "nothing is set aside in %s; it is back in place already, its volume is not mounted, "
         "or the flags differ from those that the installation has printed",
         offline_swap_path(s, absent == OFFLINE_PLACES ? s->wal : absent, from).text);
+    return E_CONFIG;
+}
+
+/* `resumed` is the generation that an interrupted undo has just brought back, if any. */
+static int undo(const struct installation *in, unsigned resumed, struct errmsg *em)
+{
+    const struct offline_install *job = in->job;
+    if (job->undo_number != 0)
+        return job->undo_number == resumed ? 0 : bring_back(in, job->undo_number, em);
+    const int rc = offline__list_generations(job->opts, in->result, em);
+    if (rc < 0) return rc;
+    offline__name_in_place(in->result, &in->old);
+    const unsigned from = offline_generation_named(in->result, job->undo_name);
+    if (from != 0) return bring_back(in, from, em);
+    if (strcmp(in->result->in_place.text, job->undo_name) != 0) {
+        errmsg_set(em,
+                   "nothing is set aside as %s in %s, or more than one generation; check the "
+                   "volumes and flags, or replace this member once the others serve that data",
+                   job->undo_name, job->data_dir);
+        return E_CONFIG;
+    }
+    if (resumed != OFFLINE_STAGED) return 0;
+    errmsg_set(em,
+               "%s is back in place already in %s; start the member, or give --undo the number of "
+               "other files",
+               job->undo_name, job->data_dir);
     return E_CONFIG;
 }
 
@@ -362,9 +380,9 @@ static int run(struct installation *in, struct errmsg *em)
     rc = offline_swap_resume(s, &resumed, em);
     if (rc > 0) rc = lock_member(in, em);
     if (rc == 0) rc = check_target(in, em);
-    if (rc == 0 && in->job->undo == 0)
+    if (rc == 0 && !in->job->undoes)
         rc = in->job->source != NULL ? install(in, em) : set_aside(in, em);
-    if (rc == 0 && in->job->undo != 0 && in->job->undo != resumed) rc = undo(in, em);
+    if (rc == 0 && in->job->undoes) rc = undo(in, resumed, em);
     ASSERT(in->marker.fd >= 0); /* or the staged files might be another installation's */
     offline_swap_clean(s, rc == 0 || !was_marked || offline_swap_exists(s, s->paths.db));
     return rc;
@@ -373,9 +391,10 @@ static int run(struct installation *in, struct errmsg *em)
 int offline_install(const struct offline_install *job, struct offline_installed *out,
                     struct errmsg *em)
 {
-    ASSERT(job->undo == 0 || job->source == NULL);
+    ASSERT(!job->undoes || job->source == NULL);
     const struct snap_opts o = {.disk = job->opts->disk, .alloc = job->opts->alloc};
     struct installation in = {.job = job,
+                              .result = out,
                               .swap = &out->swap,
                               .marker = FILELOCK_NONE,
                               .store = FILELOCK_NONE,
@@ -384,9 +403,9 @@ int offline_install(const struct offline_install *job, struct offline_installed 
     if (rc == 0) rc = run(&in, em);
     unlock_member(&in); /* the locks have moved with the old files, which are read next */
     if (rc == 0) rc = offline__list_generations(job->opts, out, em);
-    if (rc == 0 && job->undo != 0)
-        in.new.revision =
-            offline__identify(job->opts, in.swap->paths.db, in.swap->paths.wal, NULL).revision;
+    if (rc == 0 && job->undoes)
+        in.new = offline__identify(job->opts, in.swap->paths.db, in.swap->paths.wal, NULL);
+    if (rc == 0) offline__name_in_place(out, &in.new);
     filelock_drop(&in.marker);
     if (rc < 0) {
         membership_unref(in.members);

@@ -11,12 +11,21 @@
 
 enum { OFFLINE_GENERATIONS_MAX = 64 /* the newest ones are read */ };
 
+/* See data_name.h. */
+#define OFFLINE_DATA_PREFIX "cluster-"
+struct offline_data_name {
+    char text[sizeof OFFLINE_DATA_PREFIX "0123456789abcdef-0123456789abcdef"];
+    bool has_lineage;
+};
+
 struct offline_install {
     const struct offline_opts *opts;
     /* The data directory that a restore has made, or "-" for a tar archive of that directory on
      * standard input. With NULL, the member's files are only set aside. */
     const char *source;
-    unsigned undo; /* not 0: the generation to bring back, instead of `source` */
+    bool undoes;          /* brings a generation back, instead of `source` */
+    unsigned undo_number; /* 0: `undo_name` names its data */
+    const char *undo_name;
     const char *data_dir;
     const char *wal_dir; /* "": member/wal */
     const char *name;    /* that the source must have; "": the old store's, if readable */
@@ -28,6 +37,8 @@ struct offline_install {
 struct offline_generation {
     unsigned number;
     uint64_t cluster_id;
+    struct offline_data_name name;
+    int64_t last_index; /* of its WAL */
     int64_t revision;   /* of the store, which after a crash lacks the last writes of the WAL */
     int64_t written_ms; /* when the store or the WAL was last modified */
     /* The member has entries from after its founding or restore, or its store is unreadable. */
@@ -42,10 +53,11 @@ struct offline_installed {
     struct offline_swap swap;
     struct offline_generation generations[OFFLINE_GENERATIONS_MAX]; /* the newest first */
     size_t generation_count;
-    /* These describe `source`, and are zero without one. */
+    struct offline_data_name in_place; /* of the member's present data, if that has had a leader */
+    /* These describe `source`. All but `members` also describe what an undo has brought back. */
     struct membership *members;
     uint64_t member_id, cluster_id;
-    int64_t revision; /* also of the store that an undo has brought back */
+    int64_t revision;
 };
 
 /* Installs `job->source`, after finishing any interrupted installation. If that source is in place

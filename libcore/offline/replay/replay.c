@@ -335,6 +335,8 @@ static int replay_copy(struct offline_db *store, struct replay p, const char *pa
     const unsigned format = offline_db_info(store)->format;
     const struct convert_copy copy = {
         .from = offline_db_source(store),
+        .overlay = p.r->overlay,
+        .overlay_count = p.r->overlay_count,
         .encoding = p.r->keeps_kind ? backend_encoding_in(format, BACKEND_ZSTD) : BACKEND_ZSTD};
     int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
                                         : convert_copy(&copy, path, NULL, p.em);

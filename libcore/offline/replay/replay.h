@@ -15,6 +15,8 @@ struct offline__replay {
      * limit is judged by upstream's default (doc/decisions/learner-limit.md). NULL: all have. */
     bool (*has_started)(void *arg, uint64_t member_id);
     void *arg;
+    const struct bbolt_overlay *overlay; /* rows that the copy gets before the first entry */
+    size_t overlay_count;
     raft_index commit;   /* the last commit index in the WAL */
     uint64_t member_id;  /* of the member that wrote the WAL */
     int64_t to_revision; /* stop when the store has this revision; 0: no limit */

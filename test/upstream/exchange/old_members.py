@@ -14,7 +14,7 @@ from harness import DEADLINE_S, expect, expect_in, fresh_seed, until
 from helpers import UTL, output
 from logs import CHEAP_LOGINS, await_storage_version
 from ports import free_port
-from tool_runs import run
+from tool_runs import refused, run
 
 UNCHECKED = "members may be out of date"
 
@@ -47,16 +47,27 @@ def stop_as_35(member):
 def members_that_cannot_be_checked_are_warned_of(folder):
     member = Cluster(folder, size=1).start()[0]
     stop_as_35(member)
-    for name, warnings in (("intact", 0), ("no-wal", 1)):
-        copy = shutil.copytree(member.data, f"{folder}/{name}", ignore=lambda *_: ["ballast"])
-        if warnings:
-            shutil.rmtree(f"{copy}/member/wal")
-        said = run("etcd-utl", "migrate", copy, "--to-storage=lmdb").stderr
-        expect((said.count(UNCHECKED), said.count("cannot check for v2 keys")), (warnings,) * 2)
-        expect(said.count("`etcd-utl import-v2` before you start it"), warnings)
     with open(f"{member.data}/member/snap/{9:016x}-{9:016x}.snap", "wb") as snap:
         snap.write(b"damaged")
+    copy = shutil.copytree(member.data, f"{folder}/copy", ignore=lambda *_: ["ballast"])
+    said = run("etcd-utl", "migrate", copy, "--to-storage=lmdb").stderr
+    expect((said.count(UNCHECKED), said.count("`etcd-utl import-v2` before you start it")), (1, 1))
     expect_in(UNCHECKED, member.start().log())
+
+
+def no_tool_records_them_without_the_wal(folder):
+    member = Cluster(folder, size=1).start()[0]
+    stop_as_35(member)
+    restore = ("etcd-utl", "snapshot", "restore", "--bump-revision=auto", "--dry-run")
+    run(*restore, member.data)
+    os.rename(f"{member.data}/member/wal", f"{folder}/wal")
+    expect_in(UNCHECKED, run("etcd-utl", "snapshot", "save", f"{folder}/s.db", member.data).stderr)
+    refused(1, "--initial-cluster", *restore, f"{folder}/s.db")
+    run(*restore, f"{folder}/s.db", "--initial-cluster=default=http://localhost:2380")
+    migrate = ("etcd-utl", "migrate", member.data, "--to-storage=lmdb")
+    refused(1, "name its directory with --wal-dir", *migrate)
+    refused(1, "check --wal-dir", *migrate, f"--wal-dir={folder}/absent")
+    expect(run(*migrate, f"--wal-dir={folder}/wal").stderr, "")
 
 
 def a_stale_row_is_replaced(folder, convert):
@@ -70,6 +81,8 @@ def a_stale_row_is_replaced(folder, convert):
         expect(content.count(row), 1)
         db.seek(0)
         db.write(content.replace(row, stale))
+    dump = json.loads(run("etcd-snap", "dump", member.data, "-w", "json").stdout)
+    expect([int(m["id"], 16) for m in dump["members"]], [own])
     convert(member)
     expect(members_of(member.start()), before)
 
@@ -280,7 +293,7 @@ def running_34(folder):
 
 def expect_only_34_starts(cluster, member):
     member.program = OURS
-    expect_in("runs etcd 3.4, which would crash", member.fails()[1])
+    expect_in("runs etcd 3.4, which is too old", member.fails()[1])
     member.program = upstream("ETCD_34")
     member.start()
     for each in cluster.members:
@@ -313,6 +326,8 @@ def register(tap):
                  a_stale_row_is_replaced, convert)
     tap.case("old members: members that cannot be checked are warned of",
              members_that_cannot_be_checked_are_warned_of)
+    tap.case("old members: no tool records them without the WAL",
+             no_tool_records_them_without_the_wal)
     for name, size, has_run in (("one member", 1, True), ("three members", 3, True),
                                 ("three that never ran", 3, False)):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,

@@ -59,7 +59,8 @@ def as_ours(member):
 
 def a_directory_without_v2_keys_is_left_alone(folder):
     member = start(folder)
-    expect_in("in use by a running server", utl("import-v2", "--data-dir", member.data, status=1))
+    expect_in("in use by a running server",
+              utl("import-v2", "--timeout=1ms", "--data-dir", member.data, status=1))
     member.stop()
     before = harness.tree(member.data)
     expect_in("Imported 0 of 0", utl("import-v2", "--data-dir", member.data))

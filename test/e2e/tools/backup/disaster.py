@@ -95,7 +95,7 @@ class Disaster:
         settings.write_text(f"ETCD_NAME={server.name}\nETCD_DATA_DIR={server.data}\n"
                             f"ETCD_INITIAL_ADVERTISE_PEER_URLS={server.peer_url}\n")
         script = (f"tar -cC {self.out}/{server.name} . | {through} | {BIN}/etcd-utl snapshot "
-                  f"install - --env-file {settings} {' '.join(flags)}")
+                  f"install - --timeout=1ms --env-file {settings} {' '.join(flags)}")
         return subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=False,
                               timeout=2 * DEADLINE_S)
 

@@ -17,6 +17,7 @@ from tool_runs import member, put, refused, run, segments, values
 from world import HOUR_MS, machine, real_ms
 
 INSTALL = ("etcd-utl", "snapshot", "install")
+AT_ONCE = "--timeout=1ms"
 
 
 def prepare(source, out, *flags, **options):
@@ -71,7 +72,7 @@ def a_cluster_is_restored_and_confirmed(folder):
     expect(began_ms * 30 <= receipt(out)["revision"] <= real_ms() * 30, True)
     expect(confirm(out, *cluster.members, status=1).count("belongs to cluster"), 3)
 
-    refused(1, "is running", *INSTALL, f"{out}/m2", "--data-dir", second.data)
+    refused(1, "is running", *INSTALL, AT_ONCE, f"{out}/m2", "--data-dir", second.data)
     for server in cluster.members:
         server.kill()
     refused(1, 'belongs to member "m2"', *INSTALL, f"{out}/m1", "--data-dir", second.data)
@@ -212,7 +213,8 @@ def only_an_intact_and_unused_restore_is_installed(folder):
 
 def a_member_that_starts_during_the_copy_keeps_its_data(folder):
     server, source = saved_and_stopped(folder)
-    with subprocess.Popen([f"{BIN}/{INSTALL[0]}", *INSTALL[1:], "-", "--data-dir", server.data],
+    with subprocess.Popen([f"{BIN}/{INSTALL[0]}", *INSTALL[1:], "-", "--data-dir", server.data,
+                           AT_ONCE],
                           stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as install:
         until(lambda: os.path.exists(f"{server.data}/member.restore/wal"), "the copy begins")
         server.start()
@@ -281,10 +283,12 @@ def the_undo_skips_an_attempt_without_a_write(folder):
     run(*INSTALL, source, *flags)
 
     def replace(name):
-        """Returns the number in the printed undo, and whether a served restore is mentioned."""
+        """Returns the number of the undo's data, and whether a served restore is mentioned."""
         prepare(f"{folder}/backups", f"{folder}/{name}")
         done = run(*INSTALL, f"{folder}/{name}/default", *flags)
-        return int(re.search(r"--undo (\d+)", done.stdout)[1]), "has served" in done.stderr
+        cluster_id = re.search(r"--undo cluster-(\w+)", done.stdout)[1]
+        number = re.search(rf"as (\d+): cluster {cluster_id},", done.stdout)[1]
+        return int(number), "has served" in done.stderr
     confirm(f"{folder}/out", server.start())
     for command in ("get saved", "endpoint health", "alarm list", "auth status", "user list"):
         server.ctl(*command.split())
@@ -368,7 +372,7 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     run("etcd-utl", "defrag", server.data, wal)
     expect(run("etcd-wal", "verify", server.data, wal).stderr, "")
     flags = ("--set-aside", "--data-dir", server.data, wal)
-    refused(1, "is running", *INSTALL, *flags[:2], server.start().data, wal)
+    refused(1, "is running", *INSTALL, AT_ONCE, *flags[:2], server.start().data, wal)
     server.stop()
     refused(1, "has no WAL", *INSTALL, *flags[:3])
     refused(1, "has no member", *INSTALL, *flags[:2], f"{folder}/mistyped")
@@ -514,7 +518,7 @@ def upstream_is_restored_too(folder):
     prepare(f"{folder}/backups", f"{folder}/out", "--to-storage=bbolt")
     command = (*INSTALL, f"{folder}/out/default", "--data-dir", server.data,
                f"--wal-dir={folder}/wal")
-    refused(1, "is running", *command)
+    refused(1, "is running", *command, AT_ONCE)
     server.stop()
     run(*command)
     confirm(f"{folder}/out", server.start())

@@ -165,27 +165,41 @@ def an_undo_warns_of_the_falling_revision(folder):
     expect(run(*INSTALL, "--undo=2", *flags).stderr, "")
 
 
-def a_members_store_lacks_its_wal(folder):
-    """The earlier store stands for one that a crash has left behind its WAL."""
-    server = member(folder)
-    store, flag = Path(server.data, "member/snap/db"), "--skip-hash-check"
-    server.stop()
-    earlier = store.read_bytes()
-    expect("warning" in restored(folder, store, flag)[1], False)
-    put(server.start(), "key")
-    server.stop()
-    store.write_bytes(earlier)
-    found, log = restored(folder, store, flag)
-    expect((found, "lacks the last writes" in log), ({}, True), log)
-    advice = re.search("`(.*)`", log)[1]
-    run(*advice.replace("FILE", f"{folder}/all.db").replace("DIR", server.data).split())
-    expect(restored(folder, f"{folder}/all.db")[0], {"key": "v"})
-    flip(segments(server.data)[0], 120)
-    expect_in("may lack the last writes", restored(folder, store, flag)[1])
-    os.rename(f"{server.data}/member/wal", f"{folder}/wal")
-    expect_in("may lack the last writes", restored(folder, store, flag)[1])
-    os.rename(f"{folder}/all.db", store)
-    expect("warning" in restored(folder, store)[1], False)
+def the_printed_undo_is_right_on_every_machine(folder):
+    """The second machine is new at the first restore, so its numbers are one lower. Both restores
+    have the same cluster ID."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    old, new = cluster.members
+    old.insist("snapshot", "save", f"{folder}/saved.db")
+
+    def write_and_stop(value):
+        for server in cluster.members:
+            server.insist("put", "key", value)
+            until(lambda s=server: "historyId" in s.http("/v3/maintenance/status")[1], "the lineage")
+        for server in cluster.members:
+            server.stop()
+
+    def install(bump):
+        run("etcd-utl", "snapshot", "restore", f"{folder}/saved.db", "--all", "--mark-compacted",
+            f"--output-dir={folder}/{bump}", f"--bump-revision={bump}",
+            f"--initial-cluster={cluster.initial_cluster()}")
+        printed = [run(*INSTALL, f"{folder}/{bump}/{s.name}", "--data-dir", s.data, "--empty").stdout
+                   for s in cluster.members]
+        return re.findall(r"--undo (\S+)", "".join(printed))
+
+    def value_after_undo(name, server):
+        run(*INSTALL, "--undo", name, "--data-dir", server.data)
+        refused(1, "back in place already", *INSTALL, "--undo", name, "--data-dir", server.data)
+        return run("etcd-utl", "get", server.data, "key").stdout.split()[1]
+    write_and_stop("original")
+    shutil.rmtree(new.data)
+    original, = install(100)
+    cluster.start()
+    write_and_stop("restored")
+    _, name = install(200)
+    expect([value_after_undo(name, server) for server in (old, new)], ["restored"] * 2)
+    refused(1, "nothing is set aside as", *INSTALL, "--undo", original, "--data-dir", new.data)
+    expect(value_after_undo(original, old), "original")
 
 
 def passwords_that_upstream_cannot_check_are_named(folder):
@@ -209,7 +223,8 @@ def add(tap):
     add_cases(tap, "mishaps",
               [forced_members_are_not_one_cluster, a_vote_is_not_forgotten,
                an_unreadable_member_may_be_running, an_undo_warns_of_the_falling_revision,
-               a_members_store_lacks_its_wal, passwords_that_upstream_cannot_check_are_named,
+               the_printed_undo_is_right_on_every_machine,
+               passwords_that_upstream_cannot_check_are_named,
                a_damaged_store_is_not_a_wrong_path, an_undo_needs_the_store_and_the_wal,
                a_forced_member_is_not_the_restored_cluster, an_undo_accepts_a_lost_wal],
               [a_repeat_waits_for_an_absent_volume, a_failed_listing_hides_no_write,

@@ -259,7 +259,8 @@ def a_waiting_server_does_not_get_the_replaced_store(folder):
     member.stop()
     with open(db(member), "rb") as held:
         fcntl.flock(held, fcntl.LOCK_SH)  # lets a reader pass, as a server that comes later would
-        refused(1, "in use", "etcd-utl", "migrate", member.data, "--to-storage=bbolt")
+        refused(1, "in use", "etcd-utl", "migrate", member.data, "--to-storage=bbolt",
+                "--timeout=1ms")
     utl("migrate", member.data, "--to-storage=bbolt")
     os.link(db(member), f"{folder}/link")
     utl("defrag", member.data)

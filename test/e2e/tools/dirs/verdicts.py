@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import subprocess
+from pathlib import Path
 
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, db, exported, keys, single, utl
@@ -21,6 +22,15 @@ def a_wal_dir_without_a_wal_is_an_error(folder):
     for wal in (f"{folder}/absent", folder):
         refused(1, "no WAL found", "etcd-utl", *words, "--wal-dir", wal)
     expect(os.path.exists(f"{folder}/s.db"), False)
+
+
+def a_tool_waits_for_a_member_that_stops(folder):
+    member = single(folder)
+    with subprocess.Popen([f"{BIN}/etcd-utl", "defrag", member.data, "--quiet"]) as tool:
+        stat = Path(f"/proc/{tool.pid}/stat")
+        until(lambda: stat.read_text().split()[2] in "SZ", "the tool sleeps or has ended")
+        member.kill()
+        expect(tool.wait(DEADLINE_S), 0)
 
 
 def restore(member, backup, data, *flags):
@@ -454,6 +464,7 @@ def add(tap):
         a_snapshot_whose_installation_was_cut_short_commits_nothing,
         an_interrupted_rebuild_is_read,
         a_reader_notices_a_server,
+        a_tool_waits_for_a_member_that_stops,
         a_damaged_snapshot_is_not_read_in_silence,
         a_snapshot_that_upstream_has_opened_is_read,
         a_damaged_snapshot_of_upstream_is_refused,

@@ -1,0 +1,113 @@
+"""What a restore accepts: data with faults, a member's store, and its data directory."""
+import hashlib
+import os
+import re
+import shutil
+from pathlib import Path
+
+from harness import expect, expect_in, tree
+from installing import INSTALL, keys, prepare
+from kit import add_cases, backup, flip, newest_file, restored
+from tool_runs import member, put, refused, run, segments
+
+HARMLESS = "warning: the data has a fault that does not prevent a start"
+RESTORE = ("etcd-utl", "snapshot", "restore")
+RECREATED = b"\n\x03key\x10\x04\x18\x04\x20\x01"  # created and modified at revision 4, version 1
+
+
+def saved_with(folder, old, new):
+    """Returns a stopped member, and its snapshot with other bytes and a fitting SHA-256."""
+    server, path = member(folder), Path(folder, "saved.db")
+    put(server, "key")
+    server.ctl("del", "key")
+    put(server, "key")
+    server.ctl("snapshot", "save", str(path))
+    server.stop()
+    pages = path.read_bytes()[:-32]
+    expect(pages.count(old), 1)
+    pages = pages.replace(old, new)
+    path.write_bytes(pages + hashlib.sha256(pages).digest())
+    return server, path
+
+
+def a_lost_first_version_stops_nothing(folder):
+    server, saved = saved_with(folder, RECREATED, RECREATED[:-1] + b"\x02")
+    expect_in("fault: db:", run("etcd-utl", "check", saved, status=3).stdout)
+    expect_in(HARMLESS, run(*RESTORE, saved, "--dry-run").stderr)
+    expect_in(HARMLESS, run(*RESTORE, saved, "--all", f"--output-dir={folder}/out",
+                            "--initial-cluster-token=new").stderr)
+    expect_in(HARMLESS, run(*INSTALL, f"{folder}/out/default", "--data-dir", server.data).stderr)
+    expect_in(HARMLESS, backup(server.start(), f"{folder}/backups").stderr)
+    run("etcd-snap", "verify", newest_file(f"{folder}/backups"), status=3)
+    expect(restored(folder, f"{folder}/backups")[0], {"key": "v"})
+
+
+def what_prevents_a_start_stops_the_first_step(folder):
+    _, saved = saved_with(folder, RECREATED, b"\n\x7f" + RECREATED[2:])
+    for flag in ("--dry-run", "--to-storage=bbolt", "--to-storage=lmdb"):
+        refused(1, "not a valid KeyValue", *RESTORE, saved, f"--data-dir={folder}/new", flag)
+        expect(os.path.exists(f"{folder}/new"), False)
+
+
+def a_fault_in_the_old_members_stops_no_restore(folder):
+    _, saved = saved_with(folder, b'{"id":', b'["id":')
+    run("etcd-utl", "check", saved, status=3)
+    expect(restored(folder, saved)[0], {"key": "v"})
+
+
+def behind_its_wal(folder):
+    """Returns a stopped member whose store lacks its key, as after a crash, and that store."""
+    server = member(folder)
+    store = Path(server.data, "member/snap/db")
+    server.stop()
+    earlier = store.read_bytes()
+    put(server.start(), "key")
+    server.stop()
+    expect("warning" in restored(folder, store, "--skip-hash-check")[1], False)
+    expect(run("etcd-utl", "export", store).stderr, "")
+    store.write_bytes(earlier)
+    return server, store
+
+
+def a_members_store_lacks_its_wal(folder):
+    (server, store), flag = behind_its_wal(folder), "--skip-hash-check"
+    warning = f"lacks the last writes of its member's WAL; .* name the directory {server.data} "
+    for command in ("etcd-utl export {0}", "etcd-utl get {0} key", "etcd-utl hashkv {0}",
+                    "etcd-utl snapshot status {0}", "etcd-utl du {0}", "etcd-utl diff {0} {0}",
+                    "etcd-utl check {0}", "etcd-utl snapshot save copy.db {0}",
+                    "etcd-snap dump {0}", "etcd-snap verify {0}",
+                    "etcd-snap extract {0} --output copy.db"):
+        done = run(*command.format(store).split())
+        assert re.search(warning, done.stdout + done.stderr), (command, done)
+    expect(run("etcd-utl", "export", store, "--store-only").stderr, "")
+    found, log = restored(folder, store, flag)
+    expect((found, bool(re.search(warning, log))), ({}, True), log)
+    run("etcd-utl", "snapshot", "save", f"{folder}/all.db", server.data)
+    flip(segments(server.data)[0], 120)
+    expect_in("may lack the last writes", restored(folder, store, flag)[1])
+    os.rename(f"{server.data}/member/wal", f"{folder}/wal")
+    expect_in("may lack the last writes", restored(folder, store, flag)[1])
+    os.rename(f"{folder}/all.db", store)
+    expect("warning" in restored(folder, store)[1], False)
+
+
+def a_data_directory_is_restored_with_its_wal(folder):
+    server, _ = behind_its_wal(folder)
+    before = tree(server.data)
+    expect_in("all members need the same source", prepare(server.data, f"{folder}/out").stderr)
+    expect(tree(server.data), before)
+    run(*INSTALL, f"{folder}/out/default", "--data-dir", server.data)
+    expect(keys(server), ["key"])
+    aside = f"{server.data}/member.replaced.1"
+    expect_in(f"name the directory {aside} ", run("etcd-utl", "export", f"{aside}/snap/db").stderr)
+    expect(restored(folder, aside, "--to-storage=bbolt")[0], {"key": "v"})
+    shutil.move(f"{aside}/wal", f"{folder}/wal")
+    refused(1, "with the member's --wal-dir", *RESTORE, aside)
+    expect(restored(folder, aside, "--replay", f"{folder}/wal")[0], {"key": "v"})
+
+
+def add(tap):
+    add_cases(tap, "sources",
+              [a_lost_first_version_stops_nothing, what_prevents_a_start_stops_the_first_step,
+               a_fault_in_the_old_members_stops_no_restore, a_members_store_lacks_its_wal,
+               a_data_directory_is_restored_with_its_wal])
