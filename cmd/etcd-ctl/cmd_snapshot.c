@@ -218,6 +218,18 @@ static int one_endpoint(const struct ctl *ctl, struct errmsg *em)
                     ctl_listed(e).text);
 }
 
+/* A snapshot needs no majority, but a login with a password does. */
+static int dial(struct ctl *ctl, struct errmsg *em)
+{
+    int rc = 0;
+    const int status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, &rc);
+    if (rc == E_DEADLINE_EXCEEDED || rc == E_TIMEOUT || rc == E_NO_LEADER)
+        cli_warn(&ctl->err,
+                 "a login needs a majority; without one, use root's client certificate instead of "
+                 "--user, or stop the member and run `etcd-utl snapshot save FILE --data-dir DIR`");
+    return status;
+}
+
 static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
@@ -228,7 +240,7 @@ static int ctl_snapshot_save(void *arg, struct cli_call *call, struct errmsg *em
     uint64_t stall_ns = v->stall_timeout_ns > 0 ? (uint64_t)v->stall_timeout_ns : 0;
     int status = ctl_settings(ctl, call, em);
     if (status == CLI_OK) status = one_endpoint(ctl, em);
-    if (status == CLI_OK) status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL);
+    if (status == CLI_OK) status = dial(ctl, em);
     /* Upstream takes a refused login for a failed save. */
     if (status == CLI_BAD_CONNECTION) status = CLI_INTERRUPTED;
     if (status != CLI_OK) return status;

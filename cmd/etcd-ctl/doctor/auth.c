@@ -79,18 +79,6 @@ static void judge(struct exam *x, const struct revisions *r, size_t index)
               r->of[index], x->s->probes[other]->name, r->of[other]);
 }
 
-static void report_agreement(struct exam *x, size_t known)
-{
-    if (known > 1) {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "%zu members agree", known);
-    } else if (x->s->count == 1 && x->s->has_members) {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "a single member has nothing to compare with");
-    } else {
-        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when two members respond",
-                  "there are not two auth revisions to compare");
-    }
-}
-
 void exam_auth_revisions(struct exam *x)
 {
     struct revisions r = {.committed = 0};
@@ -112,5 +100,5 @@ void exam_auth_revisions(struct exam *x)
                       "its auth revision was not compared");
         }
     }
-    if (exam_found_nothing(x)) report_agreement(x, known);
+    if (exam_found_nothing(x)) exam_report_agreement(x, known, "auth revisions");
 }

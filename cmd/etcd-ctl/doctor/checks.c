@@ -158,6 +158,18 @@ static void check_reachability(struct exam *x)
     EXAM_PASS(x, "%zu of %zu members respond", x->s->count, x->s->count);
 }
 
+void exam_report_agreement(struct exam *x, size_t known, const char *what)
+{
+    if (known > 1) {
+        exam_find(x, DOCTOR_OK, NULL, NULL, "%zu members agree", known);
+    } else if (x->s->count == 1 && x->s->has_members) {
+        exam_find(x, DOCTOR_OK, NULL, NULL, "a single member has nothing to compare with");
+    } else {
+        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when two members respond",
+                  "there are not two %s to compare", what);
+    }
+}
+
 const char *exam_name_of(const struct exam *x, uint64_t id)
 {
     for (size_t i = 0; i < x->s->count; i++) {
@@ -646,7 +658,9 @@ void doctor_examine(struct doctor *d)
                   {"sync-latency", check_sync_latency, ANY_STATUS},
                   {"peer-urls", exam_peer_urls, ANY_STATUS},
                   {"peer-latency", exam_peer_latency, ANY_STATUS},
-                  {"certificates", check_certificates, NOTHING}};
+                  {"certificates", check_certificates, NOTHING},
+                  {"member-list", exam_member_lists, ANY_STATUS}};
+    _Static_assert(sizeof CHECKS / sizeof *CHECKS <= DOCTOR_CHECKS_MAX, "each may be skipped");
     struct exam x = {.d = d, .s = &d->survey};
     const struct probe *p = NULL;
     for (size_t i = 0; (p = exam_next_up(&x, &i)) != NULL;) {

@@ -40,6 +40,7 @@ static const struct {
     {"peer-urls", "nothing-listens-at-a-peer-url"},
     {"peer-latency", "requests-are-slow-or-the-leader-keeps-changing"},
     {"certificates", "a-certificate-expires"},
+    {"member-list", "the-member-lists-differ"},
 };
 
 static void print_entry(struct cli_out *out, const char *check)
@@ -184,7 +185,7 @@ const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
     .details = "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
-               "hashes, auth revisions, "
+               "hashes, auth revisions, member lists, "
                "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
                "URLs and latency, and certificates. Each problem comes with its next step, and its "
                "entry in the manual, which is installed in "

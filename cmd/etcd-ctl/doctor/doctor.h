@@ -7,7 +7,7 @@
 /* In rising order. A skipped check does not affect the exit code, unless `strict`. */
 enum doctor_severity { DOCTOR_OK, DOCTOR_SKIPPED, DOCTOR_WARNING, DOCTOR_BROKEN };
 
-enum { DOCTOR_CHECKS_MAX = 16 };
+enum { DOCTOR_CHECKS_MAX = 17 };
 
 /* The flags: the limits beyond which a check warns. */
 struct doctor_limits {

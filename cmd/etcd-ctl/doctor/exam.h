@@ -23,6 +23,8 @@ bool exam_found_nothing(const struct exam *x);
 /* Adds the line that states what was checked, unless the running check has a finding. */
 #define EXAM_PASS(x, ...)                                                                          \
     (exam_found_nothing(x) ? exam_find(x, DOCTOR_OK, NULL, NULL, __VA_ARGS__) : (void)0)
+/* Ends a check in which `known` members have given the same `what`, a plural. */
+void exam_report_agreement(struct exam *x, size_t known, const char *what);
 /* Returns the next probe from `*i` on that has a status, or NULL. */
 const struct probe *exam_next_up(const struct exam *x, size_t *i);
 /* Returns the name of the member `id`, or a placeholder if no probe has that ID. */
@@ -34,6 +36,8 @@ void exam_auth_revisions(struct exam *x);
 void exam_hashes(struct exam *x);
 /* lineage.c */
 void exam_lineage(struct exam *x);
+/* members.c */
+void exam_member_lists(struct exam *x);
 /* peers.c */
 void exam_peer_urls(struct exam *x);
 void exam_peer_latency(struct exam *x);

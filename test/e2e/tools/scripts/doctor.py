@@ -20,7 +20,7 @@ from relay import Relay
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
           "alarms", "condition", "quota", "memory", "reclaimable", "sync-latency", "peer-urls",
-          "peer-latency", "certificates"]
+          "peer-latency", "certificates", "member-list"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
 ANY_LINK = "--max-peer-latency=1h"
@@ -427,6 +427,9 @@ def a_login_without_a_quorum(folder, variable):
     second.kill()
     expect_problems(first.endpoint, ["broken reachability"], "--user=root:secret", waits=True,
                     saying="is running, but cannot complete a login")
+    saving = first.ctl("snapshot", "save", f"{folder}/s.db", "--user=root:secret",
+                       "--dial-timeout=200ms", check=False)
+    expect_in("a login needs a majority", saving.stderr)
 
 
 def a_slow_link_is_read_from_the_metrics(folder):
@@ -490,6 +493,33 @@ def a_failed_read_is_no_difference(folder):
     findings = doctor(f"{relay.endpoint},{cluster[1].endpoint},{cluster[2].endpoint}")
     assert next(reads) > 2, "no read has failed"
     expect([f for f in findings if f["check"] == "hashes" and f["severity"] == "broken"], [])
+
+
+def member_lists_differ(folder):
+    """The relay changes one member's list: for good, or in the first response, as a change of
+    members between two responses would."""
+    def showing(old, new, times=-1):
+        left = [times]
+
+        def change(data):
+            if old not in data or left[0] == 0:
+                return data
+            left[0] -= 1
+            return data.replace(old, new)
+        relay = Relay(cluster[2], on_response=change)
+        return f"{cluster[0].endpoint},{cluster[1].endpoint},{relay.endpoint}"
+
+    def findings(endpoints):
+        return [(f["severity"], f.get("member")) for f in doctor(endpoints)
+                if f["check"] == "member-list"]
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    cluster[2].insist("get", "key")
+    voter = message((1, cluster[0].id), (2, b"m1"))
+    learner = message((1, cluster[0].id), (5, 1), (5, 1))
+    stranger = message((1, cluster[0].id ^ 1), (2, b"m1"))
+    for wrong in (showing(voter, learner), showing(voter, stranger)):
+        until(lambda wrong=wrong: findings(wrong) == [("broken", "m3")], "doctor blames m3")
+    expect(("broken", "m3") in findings(showing(voter, learner, times=1)), False)
 
 
 def auth_revisions_differ(folder):
@@ -582,6 +612,7 @@ def add(tap):
     tap.long_case("doctor, upstream: no false verdict under load", no_false_verdict_under_load,
                   [None, "ETCD_PEER", "ETCD_36"], 100)
     tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
+    tap.case("doctor: member lists differ", member_lists_differ)
     tap.case("doctor: auth revisions differ", auth_revisions_differ)
     for restarts, cure in ((True, "a restart"), (False, "a replacement")):
         tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
