@@ -12,7 +12,7 @@ enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
 
 #define REPLACE "replace this member with `etcd-ctl member remove` and `member add`"
 
-#define RESTORE "run `etcd-utl snapshot restore FILE --data-dir NEW` for every member"
+#define RESTORE "restore that file for all members, as under \"Restoring a cluster\" in backup.md"
 
 static bool is_damage(int rc)
 {
@@ -66,9 +66,9 @@ static struct errmsg after_damage(struct server *s, const struct start *st)
         errmsg_set(&next, "%srestore a backup", next.text);
     } else {
         errmsg_set(&next,
-                   "%stry its store, which may lack the last writes: `etcd-utl snapshot restore %s "
-                   "--skip-hash-check --data-dir NEW`",
-                   next.text, s->dir.db);
+                   "%stry its store, which may lack the last writes: run `etcd-utl snapshot save "
+                   "backup.db --data-dir %s --store-only`, and " RESTORE,
+                   next.text, s->dir.root);
     }
     return next;
 }

@@ -113,8 +113,12 @@ def recovery(site, page):
     site.run(page.block("A single member that does not start"), B)
     site.run(page.block("Rescuing a damaged store"), B)
     expect(site.run("etcd-utl get rescued.db greeting", B), "greeting\nhello\n")
-    copies = "for copy in a b; do ln -s /var/lib/etcd/default $copy.etcd; done\n"
-    site.run(copies + checked(page.block("Rescuing a damaged store", 1)), B)
+    paste(site, checked(page.block("Rescuing a damaged store", 1)).replace("$a ", "$b "))
+
+    site.run("mv /var/lib/etcd/{moved,default}", C)
+    add_b = Page("running").block("Adding a member").replace("$c", "$b").replace(" c", " b")
+    paste(site, page.block("Losing the majority", 1) + add_b)
+    expect(sorted(voters(site)), ["a", "b"])
 
 
 def revision(site):
@@ -158,7 +162,7 @@ def backup(site, page):
     start(site)
     paste(site, page.block("Taking a backup") + checked(page.block("Taking a backup", 1))
           + checked(page.block("Saving one member")))
-    paste(site, "mkdir offsite\n" + page.block("Encrypting and uploading")
+    paste(site, page.block("Encrypting and uploading")
           + page.block("Encrypting and uploading", 1) + "etcd-ctl put greeting later")
     before = voters(site)
     prepare_data, install, confirm, _ = (checked(page.block("Restoring a cluster", number))

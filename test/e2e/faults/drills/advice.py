@@ -272,8 +272,7 @@ class Round:
     def restore_store(self, machine):
         return self.is_most_recent(machine) and \
             self.stops_for_restore(machine, "restore-store") and \
-            self.restore_from(f"{machine.data}/member/snap/db", visible(machine),
-                              "--skip-hash-check")
+            self.save(machine, "--store-only") and self.restore_from(RESCUED, visible(machine))
 
     def restore(self, machine):
         """With `keep`, it prefers a new backup of the best copy to the story's own."""

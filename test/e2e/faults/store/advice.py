@@ -33,7 +33,8 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
     member.stop()
     flip(glob.glob(f"{member.data}/member/wal/*.wal")[0], b"in-the-middle")
     advice = advice_of(member)
-    expect([word in advice for word in ("replace", "--auto-rejoin", "backup")], [True, True, False])
+    expect([word in advice for word in ("replace", "--auto-rejoin", "a backup")],
+           [True, True, False])
     os.unlink(db(member))
     expect_in("otherwise keep the data directory, and restore a backup", advice_of(member))
 
@@ -44,9 +45,11 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
 
 def follow_advice(member):
     """Runs the restore that a refused start names, and starts the member on its result."""
-    command = re.search(r"`etcd-utl (snapshot restore .*) NEW`", advice_of(member))[1]
+    flags = re.search(r"`etcd-utl snapshot save backup.db (.*)`", advice_of(member))[1]
+    saved = f"{member.folder}/backup.db"
+    utl("snapshot", "save", saved, *flags.split())
     member.data += ".new"
-    utl(*command.split(), member.data)
+    utl("snapshot", "restore", saved, "--data-dir", member.data)
     return member.start()
 
 
@@ -111,7 +114,7 @@ def a_copied_backup_must_be_restored(folder):
     m.stop()
     for _ in ("beside a WAL", "without one"):
         shutil.copy(f"{folder}/backup.db", db(m))
-        expect_in("etcd-utl snapshot restore", advice_of(m))
+        expect_in("Restoring a cluster", advice_of(m))
         expect(os.path.getsize(db(m)), os.path.getsize(f"{folder}/backup.db"))
         shutil.rmtree(f"{m.data}/member/wal", ignore_errors=True)
 
