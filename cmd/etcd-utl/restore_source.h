@@ -25,8 +25,9 @@ struct restore_source {
     struct wal_path file, spool_dir;  /* the restore borrows these */
 };
 
-/* Sets `r->is_member`, replaces `r->snapshot` if it is `-` or a directory of backups, and makes the replay stop at
- * --to-time. Unless TMPDIR is set, copies of the snapshot go to the file system of `target`.
+/* Sets `r->is_member`, replaces `r->snapshot` if it is `-` or a directory of backups, and makes the
+ * replay stop at --to-time. Unless TMPDIR is set, copies of the snapshot go to the file system of
+ * `target`.
  *
  * Errors: E_INVAL the user has to choose, and the commands have been printed; those of
  *         backup_cut_find(), backup_choose() and offline_spool_stdin(). */

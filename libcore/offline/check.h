@@ -30,7 +30,8 @@ struct offline_check {
     void *arg;
 };
 
-/* `*faults` counts faults and flaws. Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
+/* `*faults` counts faults and flaws.
+ * Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
 int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em);
 
 /* Checks the pages and rows of a store for a backup, a restore or an installation. Flaws are only

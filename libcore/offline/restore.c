@@ -490,7 +490,8 @@ static int open_source(const struct offline_restore *r, struct offline_spool *co
                                                    &knows_members, em)
                           : look_into(r, copy, h, db, latest, em);
     if (rc == 0 && r->is_member) rc = find_latest(r, *db, latest, em);
-    return rc == 0 && r->wants_members && !knows_members ? check_members(*db, em) : rc;
+    if (rc == 0 && r->wants_members && !knows_members) rc = check_members(*db, em);
+    return rc == 0 && r->replay != NULL ? offline__restore_replay(r->replay, db, latest, em) : rc;
 }
 
 /* The source is cheaper to read than the result. But its faults may all be in rows that the restore
@@ -567,7 +568,6 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     struct offline__restore_dir *dirs = NULL;
     int rc = mark_and_find(r, t, count, &arena, &dirs, em);
     if (rc == 0) rc = open_source(r, &copy, &hash, &db, &latest, em);
-    if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, &db, &latest, em);
     if (rc == 0) rc = complete(r, db, latest, &count, em);
     if (rc == 0 && dirs == NULL) rc = mark_all(r, t, count, &arena, &dirs, em);
     if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);

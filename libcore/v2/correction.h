@@ -44,7 +44,7 @@ void v2_correction_deinit(struct v2_correction *c);
 int v2_correct_by_wal(struct v2_correction *c, const struct v2_legacy_dir *dir, struct errmsg *em);
 
 /* Corrects the members by the ConfState of `snapshot`, if that is at the store's index.
- * Errors: E_AGAIN the members are old, and the store is ahead of the snapshot; E_NOMEM, E_TOOBIG. */
+ * Errors: E_AGAIN the members are old, and the store is ahead of it; E_NOMEM, E_TOOBIG. */
 int v2_correct_by_snapshot(struct v2_correction *c, const struct raft_snapshot *snapshot,
                            struct errmsg *em);
 

@@ -2,10 +2,10 @@
  *
  * A member that takes voters for learners counts a smaller majority, and can commit writes alone.
  * Lists also differ for a moment while a change is applied. So if the survey's lists differ, each
- * member's commit index is read, and then its applied index and its list once more. Only a list that
- * has stayed the same counts. It is compared with the lists of the members whose commit index it had
- * reached, since it must include every change that those show. A member that takes itself for a
- * learner serves no list, so only that role is compared. */
+ * member's commit index is read, and then its applied index and its list once more. Only a list
+ * that has stayed the same counts. It is compared with the lists of the members whose commit index
+ * it had reached, since it must include every change that those show. A member that takes itself
+ * for a learner serves no list, so only that role is compared. */
 #include "exam.h"
 
 #define NEXT_STEP                                                                                  \

@@ -4,8 +4,8 @@
  * When there are such entries, they are applied to a temporary copy of the store in `temp_dir`. The
  * directory itself is never changed.
  *
- * A file always means only that file, even if it is a member's store, because a copy of it must give
- * the same data on another machine. The user is warned if the member's WAL has more.
+ * A file always means only that file, even if it is a member's store, because a copy of it must
+ * give the same data on another machine. The user is warned if the member's WAL has more.
  * Thread: one at a time. */
 #ifndef OFFLINE_DIR_CURRENT_H
 #define OFFLINE_DIR_CURRENT_H
@@ -28,8 +28,8 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
 int offline_db_open_member(const struct offline_opts *o, const char *root, bool needs_wal,
                            struct offline_db **out, bool *knows_members, struct errmsg *em);
 
-/* If `file` is a member's store, tells `o->warn` that the member's WAL has later writes or cannot be
- * read, and names the directory. A WAL that is not found is reported only with `expects_wal`. */
+/* If `file` is a member's store, tells `o->warn` that the member's WAL has later writes or cannot
+ * be read, and names the directory. A WAL that is not found is reported only with `expects_wal`. */
 void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool expects_wal);
 
 #endif

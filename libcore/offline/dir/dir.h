@@ -120,8 +120,8 @@ struct offline_catch_up {
 };
 
 /* Sets `current`, `members` and `applied`. If the tail has requests, the committed ones are applied
- * to a temporary copy of the store, which has the corrected members. After an error, the three fields describe the store without the
- * tail.
+ * to a temporary copy of the store, which has the corrected members. After an error, the three
+ * fields describe the store without the tail.
  * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of
  *         writing the copy. */
 int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
@@ -140,9 +140,9 @@ struct offline_db *offline_dir_take(struct offline_dir *d);
  * Errors: E_UNSUPPORTED, `refusal`, `members_error`, those of offline_dir_catch_up(). */
 int offline_dir_prepare(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
-/* Replaces the store by `current`, if that has more entries. The WAL is synced first, since no start accepts
- * a store that is ahead of its WAL. If an applied entry would make upstream panic, a snapshot is
- * recorded as by offline_dir_cover_hazards().
+/* Replaces the store by `current`, if that has more entries. The WAL is synced first, since no
+ * start accepts a store that is ahead of its WAL. If an applied entry would make upstream panic, a
+ * snapshot is recorded as by offline_dir_cover_hazards().
  * Errors: those of the WAL and of convert_publish(). */
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em);
 

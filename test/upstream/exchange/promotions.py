@@ -34,7 +34,8 @@ def voter_count(member):
 
 def broken_lists(cluster):
     findings = json.loads(cluster.ctl("doctor", "-w", "json").stdout)["findings"]
-    return [f["member"] for f in findings if (f["check"], f["severity"]) == ("member-list", "broken")]
+    return [f["member"] for f in findings
+            if (f["check"], f["severity"]) == ("member-list", "broken")]
 
 
 def no_conversion_or_join_beside_35(folder):

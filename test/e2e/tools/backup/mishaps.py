@@ -3,13 +3,14 @@ import os
 import re
 import shutil
 import subprocess
+import urllib.request
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
-from harness import BIN, expect, expect_in, tree, until
+from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from installing import INSTALL, confirm, keys, move, prepare, receipt, saved_and_stopped, undo
-from kit import add_cases, backup, flip, restored
-from tool_runs import member, put, refused, run, segments, without_privilege
+from kit import add_cases, backup
+from tool_runs import member, put, refused, run, without_privilege
 
 
 def installed(folder, *flags, size=2):
@@ -165,6 +166,12 @@ def an_undo_warns_of_the_falling_revision(folder):
     expect(run(*INSTALL, "--undo=2", *flags).stderr, "")
 
 
+def has_lineage(server):
+    url = f"http://{server.endpoint}/v3/maintenance/status"
+    with urllib.request.urlopen(url, b'{"history":true}', DEADLINE_S) as status:
+        return b"historyId" in status.read()
+
+
 def the_printed_undo_is_right_on_every_machine(folder):
     """The second machine is new at the first restore, so its numbers are one lower. Both restores
     have the same cluster ID."""
@@ -175,7 +182,7 @@ def the_printed_undo_is_right_on_every_machine(folder):
     def write_and_stop(value):
         for server in cluster.members:
             server.insist("put", "key", value)
-            until(lambda s=server: "historyId" in s.http("/v3/maintenance/status")[1], "the lineage")
+            until(lambda s=server: has_lineage(s), "the lineage")
         for server in cluster.members:
             server.stop()
 
@@ -183,9 +190,9 @@ def the_printed_undo_is_right_on_every_machine(folder):
         run("etcd-utl", "snapshot", "restore", f"{folder}/saved.db", "--all", "--mark-compacted",
             f"--output-dir={folder}/{bump}", f"--bump-revision={bump}",
             f"--initial-cluster={cluster.initial_cluster()}")
-        printed = [run(*INSTALL, f"{folder}/{bump}/{s.name}", "--data-dir", s.data, "--empty").stdout
+        printed = [run(*INSTALL, f"{folder}/{bump}/{s.name}", "--data-dir", s.data, "--empty")
                    for s in cluster.members]
-        return re.findall(r"--undo (\S+)", "".join(printed))
+        return re.findall(r"--undo (\S+)", "".join(done.stdout for done in printed))
 
     def value_after_undo(name, server):
         run(*INSTALL, "--undo", name, "--data-dir", server.data)
