@@ -367,7 +367,7 @@ static void count_finding(void *arg, enum offline_finding kind, const char *part
     (void)arg;
     (void)part;
     (void)text;
-    faults_seen += kind == OFFLINE_FAULT;
+    faults_seen += kind >= OFFLINE_FLAW;
 }
 
 static unsigned check(struct world *w, const char *path)

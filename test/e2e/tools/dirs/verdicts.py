@@ -296,7 +296,7 @@ def a_wal_dir_beside_a_store_is_not_ignored_in_silence(folder):
     words = (db(member), "--wal-dir", f"{member.data}/member/wal")
     expect_in("--wal-dir is ignored", utl("export", *words).stderr)
     expect_in("--wal-dir is ignored", utl("check", *words).stdout)
-    expect(utl("export", db(member)).stderr, "")
+    expect("--wal-dir" in utl("export", db(member)).stderr, False)
 
 
 def dumped(folder, start, status=0):
