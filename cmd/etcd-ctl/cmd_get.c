@@ -462,6 +462,7 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status == CLI_OK) status = set_style(ctl, v, em);
     if (status != CLI_OK) return status;
+    cli_out_spool(&ctl->out);
     struct cli_get_values strict = *v;
     strict.must_exist |= ctl->globals.strict_exit && !v->count_only;
     return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, em);

@@ -4,10 +4,9 @@
 #include "base/err.h"
 #include "cli/txn.h"
 #include "follow/hangup.h"
-#include "follow/resume.h"
 #include "input.h"
 #include "keys/call.h"
-#include "watch.h"
+#include "watch_output.h"
 
 enum {
     LINE_BYTES_MAX = 8 * INPUT_MIB,  /* of --interactive; far above any key */
@@ -20,7 +19,8 @@ struct watching {
     struct ctl *ctl;
     struct follower follower;
     struct arena arena; /* of one line of input */
-    struct resume resume;
+    struct watch_output output;
+    struct cli_out err; /* for invalid lines, since `output` owns that of `ctl` */
     struct hangup hangup;
     uint64_t events, events_max; /* handled so far; of --count, or 0 */
 };
@@ -56,28 +56,6 @@ static int print_canceled(struct watching *w, struct errmsg *em)
     return cli_print_watch(&w->ctl->printer, &bare, em);
 }
 
-static int64_t revision_of(const Mvccpb__Event *e)
-{
-    return e->kv->mod_revision;
-}
-
-static bool ends_revision(const Etcdserverpb__WatchResponse *r, size_t i)
-{
-    return i + 1 == r->n_events || revision_of(r->events[i + 1]) != revision_of(r->events[i]);
-}
-
-static int run_commands(struct watching *w, const struct watch_target *t,
-                        const Etcdserverpb__WatchResponse *r, struct errmsg *em)
-{
-    int status = CLI_OK;
-    for (size_t i = 0; t->command.count > 0 && i < r->n_events && status == CLI_OK; i++) {
-        status = watch_run(w->ctl, &t->command, r->header->revision, r->events[i]);
-        if (status == CLI_OK && ends_revision(r, i))
-            status = resume_save(&w->resume, &w->follower, revision_of(r->events[i]), em);
-    }
-    return status;
-}
-
 static bool count_reached(const struct watching *w)
 {
     return w->events_max > 0 && w->events >= w->events_max;
@@ -89,7 +67,7 @@ static size_t admit_events(struct watching *w, const Etcdserverpb__WatchResponse
 {
     size_t n = 0;
     while (n < r->n_events) {
-        bool unfinished = w->resume.path != NULL && n > 0 && !ends_revision(r, n - 1);
+        bool unfinished = w->output.resume.path != NULL && n > 0 && !watch_ends_revision(r, n - 1);
         if (count_reached(w) && !unfinished) break;
         n++;
         w->events++;
@@ -97,39 +75,20 @@ static size_t admit_events(struct watching *w, const Etcdserverpb__WatchResponse
     return n;
 }
 
-static int print_response(struct watching *w, const Etcdserverpb__WatchResponse *r, bool notice,
-                          struct errmsg *em)
-{
-    struct cli_out *out = &w->ctl->out;
-    if (notice && w->ctl->printer.format != CLI_JSONL)
-        cli_printf(out, "progress notify: %lld\n", (long long)r->header->revision);
-    int status = cli_print_watch(&w->ctl->printer, r, em);
-    return cli_out_flush(out) < 0 ? CLI_ERROR : status;
-}
-
-/* Takes back a progress notice that has overtaken these events, as one of upstream 3.4 can. */
-static int rewind_resume(struct watching *w, const Etcdserverpb__WatchResponse *r,
-                         struct errmsg *em)
-{
-    if (r->n_events == 0 || revision_of(r->events[0]) > w->resume.revision) return CLI_OK;
-    return resume_save(&w->resume, &w->follower, revision_of(r->events[0]) - 1, em);
-}
-
 static int show(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
-    const Etcdserverpb__WatchResponse *whole = w->follower.response;
-    Etcdserverpb__WatchResponse r = *whole;
-    bool notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
+    Etcdserverpb__WatchResponse r = *w->follower.response;
+    struct watch_delivery d = {.target = t, .cluster_id = w->follower.cluster_id};
     bool by_user = r.watch_id == -1 ? w->follower.watch.progress_interval_ns == 0
                                     : t->progress_notify;
-    bool unasked = notice && !by_user;
-    r.n_events = admit_events(w, whole);
-    int64_t handled = r.n_events > 0 ? revision_of(r.events[r.n_events - 1]) : t->watcher.next - 1;
-    int status = rewind_resume(w, whole, em);
-    if (status == CLI_OK && !unasked) status = print_response(w, &r, notice, em);
-    if (status == CLI_OK) status = run_commands(w, t, &r, em);
-    return status == CLI_OK && !r.canceled ? resume_save(&w->resume, &w->follower, handled, em)
-                                           : status;
+    d.is_notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
+    d.prints = r.canceled || (!r.created && (by_user || !d.is_notice));
+    r.n_events = d.prints ? admit_events(w, &r) : 0;
+    /* A watch that ends before its first event must not miss what happens until it runs again. */
+    d.position = r.n_events > 0 ? r.events[r.n_events - 1]->kv->mod_revision : t->watcher.next - 1;
+    if (r.canceled) d.position = 0;
+    int status = watch_output_put(&w->output, &d, &r, em);
+    return status == CLI_OK && r.canceled ? watch_output_drain(&w->output, em) : status;
 }
 
 static int on_response(struct watching *w, int rc, struct errmsg *em)
@@ -138,10 +97,18 @@ static int on_response(struct watching *w, int rc, struct errmsg *em)
     const struct watch_target *t = (const void *)w->follower.watch.watcher;
     bool is_status = r->canceled && strncmp(r->cancel_reason, "rpc error:", 10) == 0;
     if (r->canceled) tell_canceled(w, rc, is_status ? r->cancel_reason : NULL);
-    if (is_status && r->created) return print_canceled(w, em);
-    if (!r->created || r->canceled) return show(w, t, em);
-    /* A watch that ends before its first event must not miss what happens until it runs again. */
-    return resume_save(&w->resume, &w->follower, t->watcher.next - 1, em);
+    return is_status && r->created ? print_canceled(w, em) : show(w, t, em);
+}
+
+static int cancel_all(struct watching *w, int rc, struct errmsg *em)
+{
+    int status = CLI_OK;
+    while (status == CLI_OK && !list_empty(&w->follower.watch.watchers)) {
+        (void)list_pop_front(&w->follower.watch.watchers);
+        tell_canceled(w, rc, NULL);
+        status = print_canceled(w, em);
+    }
+    return status;
 }
 
 /* Waits for one response until `until_ns`, and shows it. Returns an exit code. */
@@ -150,23 +117,21 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
     struct follower *f = &w->follower;
     struct errmsg why = {""};
     int status = CLI_OK;
-    int rc = w->hangup.seen ? E_INTR : follow_next(f, until_ns, &why);
+    int rc = w->hangup.seen || w->output.failed ? E_INTR : follow_next(f, until_ns, &why);
+    /* An end or a gap is reported after the events that precede it. */
+    if (rc < 0 && rc != E_AGAIN) status = watch_output_drain(&w->output, em);
+    if (status != CLI_OK) return status;
     if (w->hangup.seen && rc < 0) return CLI_ERROR;
     if (f->response != NULL) status = on_response(w, rc, em);
-    if (status == CLI_OK && f->gap != FOLLOW_NO_GAP && w->resume.path != NULL) {
+    if (status == CLI_OK && f->gap != FOLLOW_NO_GAP && w->output.resume.path != NULL) {
         *em = why;
-        return resume_refuse(&w->resume, f, em);
+        return resume_refuse(&w->output.resume, f, em);
     }
     if (f->response != NULL || rc == E_AGAIN) return status;
-    if (f->gap != FOLLOW_NO_GAP) { /* upstream continues too, but in silence */
-        cli_warn(&w->ctl->err, "%s; changes may have been missed", why.text);
-    }
-    while (f->gap == FOLLOW_NO_GAP && status == CLI_OK && !list_empty(&f->watch.watchers)) {
-        (void)list_pop_front(&f->watch.watchers);
-        tell_canceled(w, rc, NULL);
-        status = print_canceled(w, em);
-    }
-    return status;
+    if (f->gap == FOLLOW_NO_GAP) return cancel_all(w, rc, em);
+    /* upstream continues too, but in silence */
+    cli_warn(&w->ctl->err, "%s; changes may have been missed", why.text);
+    return CLI_OK;
 }
 
 static int watch_one(struct watching *w, struct watch_target *t, struct errmsg *em)
@@ -184,7 +149,7 @@ static int watch_one(struct watching *w, struct watch_target *t, struct errmsg *
 
 static void invalid(struct watching *w, struct bytes line, const char *why)
 {
-    struct cli_out *to = &w->ctl->err;
+    struct cli_out *to = &w->err;
     cli_put(to, "Invalid command ");
     cli_put_visible(to, line);
     CLI_SAY(to, " (%s)\n", why);
@@ -226,9 +191,9 @@ static int take_line(struct watching *w, struct bytes borrowed, struct errmsg *e
         return CLI_OK;
     }
     if (words.count == 0) {
-        cli_put(&w->ctl->err, "Invalid command: ");
-        cli_put_visible(&w->ctl->err, line);
-        CLI_SAY(&w->ctl->err, " (watch and progress supported)\n");
+        cli_put(&w->err, "Invalid command: ");
+        cli_put_visible(&w->err, line);
+        CLI_SAY(&w->err, " (watch and progress supported)\n");
         return CLI_OK;
     }
     if (bytes_eq(words.items[0], bytes_str("watch"))) return watch_line(w, line, words, em);
@@ -263,6 +228,9 @@ static int interact(struct watching *w, struct errmsg *em)
     int status = CLI_OK;
     input_init(&in, LINE_BYTES_MAX);
     in.wait = input_never_wait;
+    cli_out_init(&w->err, w->ctl->arena.alloc, w->ctl->err.fd);
+    w->err.json_messages = w->ctl->err.json_messages;
+    (void)cli_out_flush(&w->ctl->err);
     w->follower.watch.progress_interval_ns = 0; /* the user requests progress */
     while (status == CLI_OK) {
         bool idle = list_empty(&w->follower.watch.watchers);
@@ -273,6 +241,7 @@ static int interact(struct watching *w, struct errmsg *em)
             status = hear(w, ctl_now_ns() + INPUT_POLL_NS, em);
         }
     }
+    cli_out_deinit(&w->err);
     input_deinit(&in);
     return status;
 }
@@ -291,18 +260,18 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (!resumes) return CLI_OK;
     if (v->resume_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
-    w->resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
+    w->output.resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
     if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out))
         cli_warn(&w->ctl->err, "--resume-file counts an event as handled once it is in the "
                                "pipe; only `-- COMMAND` handles each event at least once");
-    return resume_load(&w->resume, &t->watcher, em);
+    return resume_load(&w->output.resume, &t->watcher, em);
 }
 
 static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_watch_values *v = call->values;
-    struct watching w = {.ctl = ctl};
+    struct watching w = {.ctl = ctl, .output.ctl = ctl};
     struct bytes env[2];
     struct watch_target t = {0};
     bool range = false;
@@ -317,12 +286,14 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     arena_init(&w.arena, ctl->arena.alloc, SIZE_MAX / 2);
     follow_init(&w.follower, ctl);
-    w.follower.known = w.resume.revision;
-    w.follower.cluster_id = w.resume.cluster_id;
+    w.follower.known = w.output.resume.revision;
+    w.follower.cluster_id = w.output.resume.cluster_id;
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
     hangup_start(&w.hangup, ctl->client);
     status = v->interactive ? interact(&w, em) : watch_one(&w, &t, em);
+    const int delivered = watch_output_drain(&w.output, em);
+    if (delivered != CLI_OK) status = delivered;
     hangup_stop(&w.hangup, status);
     follow_deinit(&w.follower);
     arena_deinit(&w.arena);

@@ -5,7 +5,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -13,10 +12,19 @@
 #include "base/secret.h"
 #include "base/text.h"
 #include "cli/cut.h"
+#include "cli/spool.h"
 #include "os/file_util.h"
 
 /* A large answer is written in pieces of about this size. */
 enum { PIECE_BYTES = 64 * 1024, LINE_BYTES_MAX = 512 };
+
+/* Pieces that are not written yet. Until the spool is drained, its thread owns `sink`. */
+struct cli_backlog {
+    struct cli_spool *spool;
+    struct cli_out sink;
+};
+
+static void release(struct cli_out *o);
 
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 {
@@ -26,7 +34,7 @@ void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 
 void cli_out_deinit(struct cli_out *o)
 {
-    (void)cli_out_discard(o);
+    if (!cli_out_discard(o)) release(o);
     buf_deinit(&o->buf);
 }
 
@@ -107,63 +115,100 @@ bool cli_out_is_pipe(const struct cli_out *o)
     return fstat(o->fd, &st) == 0 && (S_ISFIFO(st.st_mode) || S_ISSOCK(st.st_mode));
 }
 
-void cli_out_hold(struct cli_out *o, const char *dir)
+bool cli_out_may_block(const struct cli_out *o)
 {
-    o->hold_dir = dir;
+    return cli_out_is_pipe(o) || isatty(o->fd);
+}
+
+void cli_out_spool(struct cli_out *o)
+{
+    o->spools = cli_out_may_block(o);
+}
+
+void cli_out_hold(struct cli_out *o)
+{
+    o->holds = o->spools = true;
+}
+
+static void write_piece(struct cli_out *o)
+{
+    if (o->closer != NULL && o->fd >= 0 && o->buf.len > 0) {
+        write_unclosed(o);
+    } else {
+        (void)cli_out_flush(o);
+    }
+}
+
+static int deliver_piece(void *arg, struct bytes piece, bool behind)
+{
+    struct cli_out *sink = arg;
+    if (sink->closer == NULL) return file_write_fd(sink->fd, piece);
+    sink->rc = buf_put_bytes(&sink->buf, piece);
+    write_unclosed(sink);
+    return sink->rc;
+}
+
+static void backlog_free(struct cli_out *o)
+{
+    if (o->backlog == NULL) return;
+    cli_spool_free(o->backlog->spool);
+    buf_deinit(&o->backlog->sink.buf);
+    alloc_free(o->buf.alloc, o->backlog, sizeof *o->backlog);
+    o->backlog = NULL;
+}
+
+static void backlog_new(struct cli_out *o)
+{
+    struct cli_backlog *b = alloc_new(o->buf.alloc, sizeof *b);
+    if (b == NULL) return;
+    cli_out_init(&b->sink, o->buf.alloc, o->fd);
+    b->sink.closer = o->closer;
+    b->sink.is_unclosed = o->is_unclosed;
+    b->spool = cli_spool_new(o->buf.alloc, deliver_piece, &b->sink);
+    o->backlog = b;
+    if (b->spool == NULL) backlog_free(o);
 }
 
 bool cli_out_discard(struct cli_out *o)
 {
-    if (o->hold_dir == NULL) return false;
-    if (o->held_bytes > 0) (void)close(o->held_fd);
-    o->hold_dir = NULL;
-    o->held_bytes = 0;
+    if (!o->holds) return false;
+    backlog_free(o);
+    o->holds = false;
     buf_reset(&o->buf);
     return true;
 }
 
-/* Moves what was gathered to the file, or returns false. Passing RLIMIT_FSIZE is fatal. */
-static bool hold_piece(struct cli_out *o)
+/* Moves what was gathered to the spool. The last byte stays, for cli_out_break_off(). */
+static void spool_piece(struct cli_out *o)
 {
-    struct rlimit limit;
-    const size_t total = o->held_bytes + o->buf.len;
-    if (total > CLI_OUT_HELD_BYTES_MAX || getrlimit(RLIMIT_FSIZE, &limit) < 0 ||
-        total > limit.rlim_cur)
-        return false;
-    if (o->held_bytes == 0 && file_open_nameless(o->hold_dir, &o->held_fd, NULL) < 0) return false;
-    if (file_write_fd(o->held_fd, buf_bytes(&o->buf)) < 0) {
-        if (o->held_bytes == 0) (void)close(o->held_fd);
-        return false;
-    }
-    o->held_bytes = total;
+    const uint8_t last = o->buf.data[--o->buf.len];
+    o->holds = o->holds && cli_spool_hold(o->backlog->spool, buf_bytes(&o->buf));
+    if (!o->holds && o->rc == 0) o->rc = cli_spool_put(o->backlog->spool, &o->buf);
     buf_reset(&o->buf);
-    return true;
+    if (o->rc == 0) o->rc = buf_reserve(&o->buf, PIECE_BYTES);
+    if (o->rc == 0) o->rc = buf_put_u8(&o->buf, last);
 }
 
-/* Ends the holding: writes the file, and leaves what was gathered after it in `buf`. */
+/* Writes the backlog. Its unwritten end, and what was gathered after it, are left in `buf`. */
 static void release(struct cli_out *o)
 {
-    struct buf later = o->buf;
-    const size_t size = o->held_bytes;
-    uint8_t piece[PIECE_BYTES];
-    buf_init(&o->buf, later.alloc, later.bytes_max);
-    o->hold_dir = NULL;
-    o->held_bytes = 0;
-    for (size_t at = 0; at < size && o->rc == 0; at += sizeof piece) {
-        const size_t len = size - at < sizeof piece ? size - at : sizeof piece;
-        if (pread(o->held_fd, piece, len, (off_t)at) != (ssize_t)len) o->rc = E_IO;
-        if (o->rc == 0) cli_put_bytes(o, bytes_of(piece, len));
-    }
-    if (o->rc == 0) o->rc = buf_put_bytes(&o->buf, buf_bytes(&later));
+    o->holds = false;
+    if (o->backlog == NULL) return;
+    struct cli_out *sink = &o->backlog->sink;
+    const struct buf later = o->buf;
+    const int rc = cli_spool_drain(o->backlog->spool);
+    o->buf = sink->buf;
+    o->is_unclosed = sink->is_unclosed;
+    sink->buf = later;
+    if (o->rc == 0) o->rc = rc < 0 ? rc : buf_put_bytes(&o->buf, buf_bytes(&later));
     if (o->rc < 0) buf_reset(&o->buf);
-    buf_deinit(&later);
-    if (size > 0) (void)close(o->held_fd);
+    backlog_free(o);
 }
 
 int cli_out_flush(struct cli_out *o)
 {
     if (o->fd < 0) return o->rc;
-    if (o->hold_dir != NULL) release(o);
+    release(o);
     if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
     if (o->closer != NULL && o->buf.len > PIPE_BUF) write_unclosed(o);
     if (o->buf.len > 0) {
@@ -186,12 +231,13 @@ void cli_out_break_off(struct cli_out *o)
 static void note(struct cli_out *o, int rc)
 {
     if (rc < 0 && o->rc == 0) o->rc = rc;
-    if (o->buf.len < PIECE_BYTES || (o->hold_dir != NULL && hold_piece(o))) return;
-    if (o->hold_dir != NULL) release(o);
-    if (o->closer != NULL && o->fd >= 0 && o->buf.len > 0) {
-        write_unclosed(o);
+    if (o->buf.len < PIECE_BYTES) return;
+    if (o->spools && o->backlog == NULL) backlog_new(o);
+    if (o->backlog != NULL) {
+        spool_piece(o);
     } else {
-        (void)cli_out_flush(o);
+        o->holds = false;
+        write_piece(o);
     }
 }
 

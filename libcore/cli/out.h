@@ -23,14 +23,10 @@ struct cli_out {
      * then stops before it, so that a reader is not misled if the program is killed. A value
      * may contain "=", so only the first one of a line counts. */
     const char *closer;
-    bool is_unclosed; /* private: the last write has stopped inside a record */
-    /* private: of cli_out_hold() */
-    const char *hold_dir; /* NULL: nothing is held back */
-    int held_fd;          /* open if `held_bytes` is not 0 */
-    size_t held_bytes;
+    bool is_unclosed;            /* private: the last write has stopped inside a record */
+    bool holds, spools;          /* private: see cli_out_hold() and cli_out_spool() */
+    struct cli_backlog *backlog; /* private: what precedes `buf`; may be NULL */
 };
-
-enum { CLI_OUT_HELD_BYTES_MAX = 128 * 1024 * 1024 };
 
 /* `alloc` must outlive it. The descriptor stays the caller's. */
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd);
@@ -43,9 +39,14 @@ void cli_out_break_off(struct cli_out *o);
 
 /* Returns whether the descriptor is a pipe or a socket. */
 bool cli_out_is_pipe(const struct cli_out *o);
-/* Holds back what is printed until cli_out_flush(), in a private file without a name in the
- * borrowed `dir`. Beyond CLI_OUT_HELD_BYTES_MAX, or without space there, writing begins anyway. */
-void cli_out_hold(struct cli_out *o, const char *dir);
+/* Returns whether a write may wait for a reader: that of a pipe, a socket or a terminal. */
+bool cli_out_may_block(const struct cli_out *o);
+/* From now on, printing does not wait for such a reader while a spool (cli/spool.h) has space.
+ * cli_out_flush() still does. The allocator must be thread-safe. */
+void cli_out_spool(struct cli_out *o);
+/* Holds back what is printed until cli_out_flush(), in a spool. When that is full, writing begins
+ * anyway, as after cli_out_spool(). */
+void cli_out_hold(struct cli_out *o);
 /* Forgets what is held back. Returns false, and does nothing, if writing has begun. */
 bool cli_out_discard(struct cli_out *o);
 

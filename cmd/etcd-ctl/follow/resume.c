@@ -106,16 +106,16 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
     return status;
 }
 
-int resume_save(struct resume *r, const struct follower *f, int64_t revision, struct errmsg *em)
+int resume_save(struct resume *r, uint64_t cluster_id, int64_t revision, struct errmsg *em)
 {
     uint64_t *id = r->identity;
     char text[FILE_BYTES_MAX];
     if (r->path == NULL || revision <= 0) return CLI_OK;
-    const bool moved = id[RESUME_CLUSTER] != f->cluster_id;
+    const bool moved = id[RESUME_CLUSTER] != cluster_id;
     if (revision == r->revision && r->is_saved && !moved) return CLI_OK;
-    if (moved && id[RESUME_REFUSED] == 0 && id[RESUME_CLUSTER] != 0 && f->cluster_id != 0)
+    if (moved && id[RESUME_REFUSED] == 0 && id[RESUME_CLUSTER] != 0 && cluster_id != 0)
         cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
-    id[RESUME_CLUSTER] = f->cluster_id;
+    id[RESUME_CLUSTER] = cluster_id;
     id[RESUME_OLD] = (uint64_t)r->revision;
     id[RESUME_NEW] = (uint64_t)revision;
     id[RESUME_REFUSED] = 0;

@@ -1,5 +1,5 @@
 /* The file of watch --resume-file: one decimal revision, the last one that was handled. Scripts may
- * replace it. Its cluster and range are in FILE.identity. One thread. */
+ * replace it. Its cluster and range are in FILE.identity. One thread at a time. */
 #ifndef ETCD_CTL_RESUME_H
 #define ETCD_CTL_RESUME_H
 
@@ -21,9 +21,8 @@ struct resume {
 /* Reads the file, if it exists, and has `w` begin after its revision. Returns an exit code. */
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em);
 
-/* Durably records `revision` of the follower's cluster, if there is a file.
- * Returns an exit code. */
-int resume_save(struct resume *r, const struct follower *f, int64_t revision, struct errmsg *em);
+/* Durably records `revision` of that cluster, if there is a file. Returns an exit code. */
+int resume_save(struct resume *r, uint64_t cluster_id, int64_t revision, struct errmsg *em);
 
 /* Describes the follower's gap, whose error is in `em`, and returns CLI_BAD_REVISION. */
 int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em);

@@ -82,6 +82,7 @@ static int ctl_ls(void *arg, struct cli_call *call, struct errmsg *em)
                           .prefix = call->args.count > 0 ? call->args.items[0] : BYTES_EMPTY,
                           .revision = v->revision > 0 ? v->revision : 0,
                           .keys_only = true};
+    cli_out_spool(&ctl->out);
     return list(&p, v->null, em);
 }
 

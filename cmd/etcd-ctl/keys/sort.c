@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "cli/spool.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -23,10 +24,7 @@ struct tail {
 
 struct offline_opts key_sort_opts(void)
 {
-    const char *temp = getenv("TMPDIR");
-    return (struct offline_opts){.disk = os_disk(),
-                                 .alloc = &os_heap,
-                                 .temp_dir = temp != NULL && *temp != '\0' ? temp : "/tmp"};
+    return (struct offline_opts){.disk = os_disk(), .alloc = &os_heap, .temp_dir = cli_temp_dir()};
 }
 
 void key_sort_init(struct key_sort *s)

@@ -1,7 +1,6 @@
 /* export: the keys of a prefix at one revision, in a form that import reads. */
 #include "../keys/call.h"
 #include "../keys/get_show.h"
-#include "../keys/sort.h"
 #include "bulk.h"
 #include "export.h"
 
@@ -40,7 +39,7 @@ int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void 
 
 void export_hold_output(struct ctl *ctl)
 {
-    if (cli_out_is_pipe(&ctl->out)) cli_out_hold(&ctl->out, key_sort_opts().temp_dir);
+    if (cli_out_is_pipe(&ctl->out)) cli_out_hold(&ctl->out);
 }
 
 static int export_stream(struct ctl *ctl, struct cli_call *call, const struct cli_get_values *v,

@@ -2,7 +2,9 @@
 import contextlib
 import json
 import os
+import re
 import shutil
+import signal
 import socket
 import subprocess
 from pathlib import Path
@@ -12,6 +14,7 @@ from cluster import QUICK_ELECTIONS
 from deliver import files, fill
 from disks import revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
+from raw import Raw
 from relay import Relay
 
 # --- reading --------------------------------------------------------------------------------------
@@ -457,9 +460,82 @@ def revision_repeats_a_key(folder, column):
                                else files(f"{folder}/out").get("same", "")), "the later value")
 
 
+# --- slow readers ---------------------------------------------------------------------------------
+
+LARGE = {f"p/{n:03}": f"{n:03}" * 30000 for n in range(300)}  # more than all buffers take
+
+
+@contextlib.contextmanager
+def unread(folder, column, *more, under=(), pairs=LARGE):
+    """Gives a member with the pairs, and a command for them whose output is not read yet."""
+    m = Member(folder).start()
+    with Raw(m.endpoint) as raw:
+        for key, value in pairs.items():
+            raw.put(key, value)
+    flags = ["--rev=1", f"--count={len(pairs)}"] if column == "watch" else []
+    words = [*under, "etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, column, "p/", "--prefix"]
+    with subprocess.Popen([*words, *flags, *more], stdout=subprocess.PIPE, text=True,
+                          cwd=folder) as child:
+        try:
+            yield m, child
+        finally:
+            child.kill()
+
+
+def compact_when_sent(m):
+    size = sum(map(len, LARGE.values()))
+    sent = re.compile(r"^etcd_network_client_grpc_sent_bytes_total (\S+)", re.M)
+    until(lambda: float(sent.search(m.http("/metrics")[2])[1]) > size, "all values")
+    m.ctl("del", "p/", "--prefix")
+    m.ctl("compaction", "--physical", str(revision(m)))
+
+
+def expect_output(child, form):
+    output = child.communicate(timeout=DEADLINE_S)[0]
+    expect((child.returncode, output), (0, "".join(form.format(*pair) for pair in LARGE.items())))
+
+
+FORMS = {"get": "{}\n{}\n", "watch": "PUT\n{}\n{}\n"}
+
+
+def reader_is_slow(folder, column):
+    """For those that print while they read. The first value is larger than the pipe."""
+    position = Path(folder, "position")
+    flags = [f"--resume-file={position}"] if column == "watch" else []
+    with unread(folder, column, *flags) as (m, child):
+        compact_when_sent(m)
+        expect(saved_in(position), None)
+        expect_output(child, FORMS[column])
+    expect(saved_in(position), len(LARGE) + 1 if flags else None)
+
+
+def slow_reader_leaves(folder, column):
+    """For the same. Without temporary space, they wait for their reader."""
+    pairs = dict(list(LARGE.items())[:30])
+    with unread(folder, column, under=["env", "TMPDIR=missing"], pairs=pairs) as (_, child):
+        head = "".join(FORMS[column].format(*pair) for pair in list(pairs.items())[:20])
+        expect(child.stdout.read(len(head)), head)
+        child.stdout.close()
+        expect(child.wait(DEADLINE_S), -signal.SIGPIPE)
+
+
+def command_is_slow(folder, column):
+    """For watch. The command waits at its second event, and fails at its fortieth."""
+    os.mkfifo(f"{folder}/gate")
+    script = "case $ETCD_WATCH_KEY_RAW in p/001) cat gate;; p/039) exit 1;; esac"
+    position = Path(folder, "position")
+    with unread(folder, column, f"--resume-file={position}", "--count=0", "--", "sh", "-c", script,
+                under=["sh", "-c", 'exec "$@" >/dev/null', "-"]) as (m, child):
+        with open(f"{folder}/gate", "w"):
+            compact_when_sent(m)
+            expect(saved_in(position), 2)
+        expect((child.wait(DEADLINE_S), saved_in(position)), (1, 40))
+
+
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
            source_is_restored, source_has_lost_all, cluster_is_replaced, other_cluster_is_empty,
            source_is_the_copy, plain_copy_is_source, resumes_elsewhere, destination_is_lost,
            copy_is_lost_meanwhile, first_copy_is_lost, events_come_late, reader_is_a_pipe,
-           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key)
+           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key, reader_is_slow,
+           slow_reader_leaves, command_is_slow)

@@ -1,0 +1,288 @@
+/* A queue of records in memory and in a file, and the thread that delivers them; see spool.h.
+ *
+ * Every record in memory is older than every record in the file, since none is added to memory
+ * while the file has any. In the file, each record follows its length. */
+#include "cli/spool.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/err.h"
+#include "os/file_util.h"
+#include "os/thread.h"
+
+/* A consumer that empties half of the memory in this time is fast enough to be waited for. */
+#define GRACE_NS (10 * UINT64_C(1000000))
+
+struct record {
+    struct list link;
+    struct buf body;
+};
+
+struct ring {
+    int fd; /* -1: it is empty */
+    uint64_t capacity;
+    uint64_t head, tail; /* the bytes read and written since the file was opened */
+};
+
+struct cli_spool {
+    const struct alloc *alloc;
+    cli_spool_fn deliver;
+    void *arg;
+    struct thread thread;
+    bool has_thread;
+    sigset_t signals; /* that the receiver blocks */
+
+    struct mutex mutex; /* guards the rest */
+    struct cond filled, emptied;
+    struct list records;
+    size_t memory_bytes;
+    struct ring file;
+    bool draining;
+    int error;
+};
+
+const char *cli_temp_dir(void)
+{
+    const char *dir = getenv("TMPDIR");
+    return dir != NULL && *dir != '\0' ? dir : "/tmp";
+}
+
+/* --- the file --- */
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Passing RLIMIT_FSIZE is fatal. `shares`: half of the free space is left to the consumer. */
+static bool ring_open(struct ring *r, bool shares)
+{
+    struct rlimit limit;
+    struct statvfs disk;
+    if (getrlimit(RLIMIT_FSIZE, &limit) < 0) return false;
+    if (file_open_nameless(cli_temp_dir(), &r->fd, NULL) < 0) return false;
+    r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, limit.rlim_cur);
+    if (shares && fstatvfs(r->fd, &disk) == 0 && disk.f_blocks > 0)
+        r->capacity = least(r->capacity, (uint64_t)disk.f_bavail * disk.f_frsize / 2);
+    return true;
+}
+
+static void ring_close(struct ring *r)
+{
+    if (r->fd >= 0) (void)close(r->fd);
+    *r = (struct ring){.fd = -1};
+}
+
+static bool ring_write(const struct ring *r, uint64_t at, struct bytes data)
+{
+    for (size_t done = 0; done < data.len;) {
+        const uint64_t offset = (at + done) % r->capacity;
+        const size_t len = (size_t)least(data.len - done, r->capacity - offset);
+        const ssize_t n = pwrite(r->fd, data.data + done, len, (off_t)offset);
+        if (n <= 0) return false;
+        done += (size_t)n;
+    }
+    return true;
+}
+
+static int ring_read(struct ring *r, void *out, size_t bytes)
+{
+    ASSERT(bytes <= r->tail - r->head);
+    for (size_t done = 0; done < bytes;) {
+        const uint64_t offset = (r->head + done) % r->capacity;
+        const size_t len = (size_t)least(bytes - done, r->capacity - offset);
+        const ssize_t n = pread(r->fd, (uint8_t *)out + done, len, (off_t)offset);
+        if (n <= 0) return E_IO;
+        done += (size_t)n;
+    }
+    r->head += bytes;
+    return 0;
+}
+
+static bool ring_put(struct ring *r, struct bytes record, bool shares)
+{
+    const struct bytes length = bytes_of(&record.len, sizeof record.len);
+    if (r->fd < 0 && !ring_open(r, shares)) return false;
+    const uint64_t tail = r->tail + length.len + record.len;
+    const bool written = tail - r->head <= r->capacity && ring_write(r, r->tail, length) &&
+                         ring_write(r, r->tail + length.len, record);
+    if (written) r->tail = tail;
+    if (r->head == r->tail) ring_close(r);
+    return written;
+}
+
+static int ring_take(struct ring *r, struct buf *out)
+{
+    size_t len = 0;
+    int rc = ring_read(r, &len, sizeof len);
+    if (rc == 0) rc = len <= r->tail - r->head ? buf_reserve(out, len) : E_IO;
+    if (rc == 0) rc = ring_read(r, out->data, len);
+    if (rc == 0) out->len = len;
+    if (r->head == r->tail) ring_close(r);
+    return rc;
+}
+
+/* --- memory --- */
+
+static void memory_put(struct cli_spool *s, struct buf *body)
+{
+    struct record *r = alloc_new(s->alloc, sizeof *r);
+    if (r == NULL) {
+        s->error = E_NOMEM;
+        return;
+    }
+    *r = (struct record){.body = *body};
+    buf_init(body, body->alloc, body->bytes_max);
+    list_push_back(&s->records, &r->link);
+    s->memory_bytes += sizeof *r + r->body.cap;
+}
+
+static void memory_take(struct cli_spool *s, struct buf *out)
+{
+    struct record *r = LIST_OBJECT(list_pop_front(&s->records), struct record, link);
+    *out = r->body;
+    s->memory_bytes -= sizeof *r + r->body.cap;
+    alloc_free(s->alloc, r, sizeof *r);
+}
+
+/* --- delivering --- */
+
+/* Called with the mutex, which it releases meanwhile. */
+static void deliver_first(struct cli_spool *s)
+{
+    struct buf record;
+    int rc = 0;
+    buf_init(&record, s->alloc, CLI_SPOOL_FILE_BYTES_MAX);
+    if (list_empty(&s->records)) {
+        rc = ring_take(&s->file, &record);
+    } else {
+        memory_take(s, &record);
+    }
+    const bool behind = s->file.fd >= 0;
+    if (s->memory_bytes <= CLI_SPOOL_MEMORY_BYTES / 2) cond_signal(&s->emptied);
+    mutex_unlock(&s->mutex);
+    if (rc == 0) rc = s->deliver(s->arg, buf_bytes(&record), behind);
+    buf_deinit(&record);
+    mutex_lock(&s->mutex);
+    if (rc != 0) s->error = rc;
+}
+
+static void deliver_until_drained(struct cli_spool *s)
+{
+    mutex_lock(&s->mutex);
+    while (s->error == 0) {
+        if (!list_empty(&s->records) || s->file.fd >= 0) {
+            deliver_first(s);
+        } else if (s->draining) {
+            break;
+        } else {
+            cond_wait(&s->filled, &s->mutex);
+        }
+    }
+    cond_signal(&s->emptied);
+    mutex_unlock(&s->mutex);
+}
+
+/* A write to a closed pipe must raise SIGPIPE, as it would on the receiver's thread. */
+static void run_thread(void *arg)
+{
+    struct cli_spool *s = arg;
+    (void)pthread_sigmask(SIG_SETMASK, &s->signals, NULL);
+    deliver_until_drained(s);
+}
+
+/* --- the receiver --- */
+
+static bool start_thread(struct cli_spool *s)
+{
+    (void)pthread_sigmask(SIG_SETMASK, NULL, &s->signals);
+    s->has_thread = thread_start(&s->thread, "spool", run_thread, s, NULL) == 0;
+    return s->has_thread;
+}
+
+static void enqueue(struct cli_spool *s, struct buf *record)
+{
+    size_t bytes_max = CLI_SPOOL_MEMORY_BYTES;
+    if (s->file.fd < 0 && s->memory_bytes > bytes_max) {
+        (void)cond_wait_for(&s->emptied, &s->mutex, GRACE_NS);
+        bytes_max /= 2;
+    }
+    while (s->error == 0) {
+        if (s->file.fd < 0 && s->memory_bytes <= bytes_max) {
+            memory_put(s, record);
+            return;
+        }
+        if (ring_put(&s->file, buf_bytes(record), true)) return;
+        cond_wait(&s->emptied, &s->mutex);
+    }
+}
+
+int cli_spool_put(struct cli_spool *s, struct buf *record)
+{
+    if (!s->has_thread && !start_thread(s)) {
+        if (cli_spool_drain(s) == 0) s->error = s->deliver(s->arg, buf_bytes(record), false);
+        buf_reset(record);
+        return s->error;
+    }
+    mutex_lock(&s->mutex);
+    enqueue(s, record);
+    const int rc = s->error;
+    mutex_unlock(&s->mutex);
+    cond_signal(&s->filled);
+    buf_reset(record);
+    return rc;
+}
+
+bool cli_spool_hold(struct cli_spool *s, struct bytes record)
+{
+    ASSERT(!s->has_thread);
+    return ring_put(&s->file, record, false);
+}
+
+int cli_spool_drain(struct cli_spool *s)
+{
+    mutex_lock(&s->mutex);
+    s->draining = true;
+    cond_signal(&s->filled);
+    mutex_unlock(&s->mutex);
+    if (s->has_thread) {
+        thread_join(&s->thread);
+    } else {
+        deliver_until_drained(s);
+    }
+    s->has_thread = s->draining = false;
+    return s->error;
+}
+
+struct cli_spool *cli_spool_new(const struct alloc *alloc, cli_spool_fn deliver, void *arg)
+{
+    struct cli_spool *s = alloc_new(alloc, sizeof *s);
+    if (s == NULL) return NULL;
+    *s = (struct cli_spool){.alloc = alloc, .deliver = deliver, .arg = arg, .file.fd = -1};
+    mutex_init(&s->mutex);
+    cond_init(&s->filled);
+    cond_init(&s->emptied);
+    list_init(&s->records);
+    return s;
+}
+
+void cli_spool_free(struct cli_spool *s)
+{
+    if (s == NULL) return;
+    ASSERT(!s->has_thread);
+    while (!list_empty(&s->records)) {
+        struct buf undelivered;
+        memory_take(s, &undelivered);
+        buf_deinit(&undelivered);
+    }
+    ring_close(&s->file);
+    cond_deinit(&s->emptied);
+    cond_deinit(&s->filled);
+    mutex_deinit(&s->mutex);
+    alloc_free(s->alloc, s, sizeof *s);
+}
