@@ -8,8 +8,9 @@
  * body, so that the client may still be sending. On the connection's thread. */
 bool http1_conn_cut_short(const struct http1_conn *c);
 
-/* Returns whether the connection has more to send than a stream may queue, or a stream that waits,
- * and has sent nothing since a call of this function at least `patience_ns` ago. */
+/* Returns whether the connection has more to send than a stream may queue, a stream that waits, or
+ * the rest of its last response, and has sent nothing since a call of this function at least
+ * `patience_ns` ago. */
 bool http1_conn_stalled(struct http1_conn *c, uint64_t now_ns, uint64_t patience_ns);
 
 /* Returns how much of the body of an unfinished request is in memory. */

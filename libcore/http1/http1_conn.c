@@ -333,7 +333,8 @@ bool http1_conn_cut_short(const struct http1_conn *c)
 bool http1_conn_stalled(struct http1_conn *c, uint64_t now_ns, uint64_t patience_ns)
 {
     size_t unsent = c->out.len - c->out_sent;
-    bool waits = c->state == HTTP1__STREAMING && c->unwritable;
+    bool waits = c->state == HTTP1__OVER ? unsent > 0
+                                         : c->state == HTTP1__STREAMING && c->unwritable;
     if (unsent <= c->opts.queue_bytes && !waits) return false;
     if (c->stalled_ns == 0) c->stalled_ns = now_ns;
     return now_ns - c->stalled_ns >= patience_ns;

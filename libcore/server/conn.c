@@ -246,6 +246,13 @@ static bool is_done(const struct conn *c)
     return c->http != NULL && http1_conn_done(c->http);
 }
 
+/* An HTTP connection that closes after its response waits for a slow reader as any other does. */
+static bool lingers(const struct conn *c)
+{
+    if (!is_done(c)) return false;
+    return c->http == NULL || c->closing || c->set->draining || http1_conn_cut_short(c->http);
+}
+
 static bool may_read(const struct conn *c)
 {
     if (c->eof || c->closing) return false;
@@ -295,7 +302,7 @@ static void conn_write(struct conn *c)
     }
     if (written == WRITTEN_PART) mark_bulk(c);
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
-    if (is_done(c) && c->linger_ns == GRPC_NEVER) c->linger_ns = now + LINGER_MS * 1000000ULL;
+    if (lingers(c) && c->linger_ns == GRPC_NEVER) c->linger_ns = now + LINGER_MS * 1000000ULL;
     uint64_t due_ns = c->grpc != NULL ? grpc_conn_tick(c->grpc, now) : c->due_ns;
     net_set_reading(c->net, may_read(c));
     set_due(c, due_ns < bridge_ns ? due_ns : bridge_ns);
