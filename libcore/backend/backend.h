@@ -53,6 +53,8 @@ struct backend_lmdb_opts {
     /* Set whenever LMDB has freed the pages that it kept for a file, which are not from `alloc`.
      * Outlives the store; may be NULL. */
     _Atomic bool *pages_freed;
+    /* True while open reads keep the map from growing. Outlives the store; may be NULL. */
+    _Atomic bool *map_blocked;
     const struct log *log; /* outlives the store; may be NULL */
 };
 

@@ -104,7 +104,7 @@ struct backend_lmdb {
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
     const struct log *log;
-    _Atomic bool *pages_freed;
+    _Atomic bool *pages_freed, *map_blocked;
     /* For messages on other threads: the name at the opening, or `path` after the one rename. */
     const char *_Atomic shown_path;
     char opened_as[BACKEND_PATH_BYTES_MAX];

@@ -276,6 +276,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->damaged_arg = o->damaged_arg;
     b->log = o->log;
     b->pages_freed = o->pages_freed;
+    b->map_blocked = o->map_blocked;
     b->shown_path = b->opened_as;
     row_tx_init(&b->tx.rows, &b->alloc);
     atomic_flag_clear(&b->size_busy);

@@ -82,7 +82,8 @@ static int remap(struct backend_lmdb *b, void *arg)
     return mdb_env_set_mapsize(b->env, (size_t)*bytes) == 0 ? 0 : E_IO;
 }
 
-int backend__map_grow(struct backend_lmdb *b, struct errmsg *em)
+/* Errors: E_BUSY reads are open; E_IO. */
+static int grow_if_due(struct backend_lmdb *b, struct errmsg *em)
 {
     ASSERT(b->tx.rows.txn == NULL);
     uint64_t bytes = 0;
@@ -94,10 +95,16 @@ int backend__map_grow(struct backend_lmdb *b, struct errmsg *em)
     uint64_t more = affordable(STEP_BYTES, bytes);
     if (more == 0) return 0;
     bytes += more;
-    if (backend__without_readers(b, full ? FULL_WAIT_MS : HALF_WAIT_MS, remap, &bytes) != E_IO)
-        return 0;
-    errmsg_set(em, "cannot map %" PRIu64 " bytes for %s", bytes, b->path);
-    return E_IO;
+    int rc = backend__without_readers(b, full ? FULL_WAIT_MS : HALF_WAIT_MS, remap, &bytes);
+    if (rc == E_IO) errmsg_set(em, "cannot map %" PRIu64 " bytes for %s", bytes, b->path);
+    return rc;
+}
+
+int backend__map_grow(struct backend_lmdb *b, struct errmsg *em)
+{
+    const int rc = grow_if_due(b, em);
+    if (b->map_blocked != NULL) *b->map_blocked = rc == E_BUSY;
+    return rc == E_BUSY ? 0 : rc;
 }
 
 int backend__map_full(const struct backend_lmdb *b, struct errmsg *em)

@@ -121,7 +121,7 @@ bool rpc_check_in(enum rpc_probe probe, size_t check);
 struct rpc_job_times {
     struct histogram hash, hash_rev; /* HISTOGRAM_10MS_15 */
     struct histogram snapshot;       /* HISTOGRAM_10MS_17 */
-    atomic_uint snapshots_open, hashes_open;
+    atomic_uint hashes_open;
 };
 
 /* What a member that is short of memory refuses, with E_MEMORY_LIMIT; each the one before it, too. */
@@ -154,14 +154,10 @@ struct rpc_member {
     int64_t election_ns;         /* E */
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
     struct rpc_health_counts *health;
-    uint64_t snapshot_window_ms;     /* in which a client must take some of its snapshot; 0: 30 s */
-    struct node_admit *admit;        /* node/node_admit.h; NULL: no reserve and no memory limit */
-    const _Atomic int *shed;         /* enum rpc_shed; NULL: nothing, ever */
-    _Atomic uint64_t *sheds;         /* counts what is refused; where `shed` is */
-    _Atomic uint64_t *spooled_bytes; /* rpc/rpc_spool.h; NULL: no response is copied */
-    uint64_t spooled_bytes_max;
-    const char *spool_dir; /* rpc/rpc_spool_file.h; NULL: none is copied to a file */
-    _Atomic uint64_t *spooled_file_bytes;
+    struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
+    const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */
+    _Atomic uint64_t *sheds;       /* counts what is refused; where `shed` is */
+    struct rpc_readers *readers;   /* rpc/rpc_reader.h; NULL: no response is copied */
     uint64_t thread_memory_bytes;  /* --memory-limit divided by the I/O threads; 0: no limit */
     const _Atomic bool *learner;   /* NULL: never */
     const _Atomic bool *published; /* see rpc_is_catching_up(); NULL: always */
@@ -182,8 +178,6 @@ struct rpc_member {
     void (*submit)(void *arg, struct rpc_wait *chain);
     /* Asked for each request with a `cost` (apply/check.h). NULL: always RPC_SPACE_OK. */
     enum rpc_space (*space)(void *arg, uint64_t cost);
-    /* Returns true if temporary files of `bytes` leave ample space in `spool_dir`. */
-    bool (*spares_space)(void *arg, uint64_t bytes);
     const struct node_status *node; /* decides whether a read needs a round */
     void (*status)(void *arg, struct rpc_status *out);
     uint64_t (*term)(void *arg); /* of the status, for headers */

@@ -5,13 +5,14 @@
  * have their turn; the io thread only cuts a piece into messages and hands them out as the client reads. While a piece
  * waits to be sent no other is made, so a stream holds one piece and what its call has queued.
  *
- * An open read transaction keeps the pages it sees from being used again. So a client that hardly reads is dropped:
- * it must take SNAPSHOT_WINDOW_BYTES in each window of time in which there was something to read. */
+ * An open read transaction keeps the pages it sees from being used again. A client is slow once it has
+ * taken less than WINDOW_BYTES in a window of time in which there was something to read, and
+ * rpc_reader.h decides how long it keeps the transaction then. */
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "os/sha256.h"
+#include "rpc/rpc_reader.h"
 #include "rpc/store_image.h"
 
 enum {
@@ -20,7 +21,7 @@ enum {
     PLAN_ROWS = 65536,                /* of one job: some ms */
     VERSION_BYTES = 32,
     WINDOW_BYTES = 512 * 1024,
-    WINDOW_MS_DEFAULT = 30000,
+    WINDOW_MS = 30000,
     FIELD_REMAINING = 2,
     FIELD_BLOB = 3,
     FIELD_VERSION = 4
@@ -42,6 +43,8 @@ struct snapshot {
 
     struct rpc_call *call;
     struct loop_timer *timer;
+    struct rpc_reader reader;
+    int64_t window_ms;     /* the start of this window */
     uint64_t window_bytes; /* sent at the start of this window */
     bool stalled;          /* it has waited for the client since then */
 };
@@ -53,9 +56,9 @@ void rpc__snapshot_drop(struct rpc_call *c)
     struct snapshot *s = c->state;
     const struct rpc_member *m = c->t->member;
     if (s == NULL) return;
-    atomic_fetch_sub(&m->times->snapshots_open, 1);
     if (s->timer != NULL) loop_timer_close(s->timer);
     store_image_close(&s->image);
+    rpc__reader_release(&s->reader);
     sha256_free(s->sha);
     rcbuf_unref(s->piece);
     if (s->planned) {
@@ -199,17 +202,25 @@ static void next_piece(struct rpc_call *c)
 
 /* --- time ------------------------------------------------------------------------------------------------ */
 
-/* The end of a window. The call is dropped with a reset: who does not read would not read a status either. */
+static bool is_slow(struct snapshot *s, int64_t now_ms)
+{
+    const bool took_little = s->sent_bytes - s->window_bytes < WINDOW_BYTES;
+    const bool waits = s->call->on_writable != NULL;
+    if (now_ms - s->window_ms < WINDOW_MS) return s->reader.slow && took_little && waits;
+    const bool slow = s->stalled && took_little && waits;
+    s->window_ms = now_ms;
+    s->window_bytes = s->sent_bytes;
+    s->stalled = waits;
+    return slow;
+}
+
+/* The call is dropped with a reset: who does not read would not read a status either. */
 static void look_at_pace(void *arg)
 {
     struct snapshot *s = arg;
     struct rpc_call *c = s->call;
-    bool slow = s->stalled && s->sent_bytes - s->window_bytes < WINDOW_BYTES;
-    s->window_bytes = s->sent_bytes;
-    s->stalled = c->on_writable != NULL;
-    if (c->call == NULL || !slow || c->on_writable == NULL) return;
-    LOG(c->t->member->log, LOG_WARN, "dropped a client that stopped reading its snapshot",
-        LOGF_UINT("sent-bytes", s->sent_bytes), LOGF_UINT("total-bytes", s->total_bytes));
+    if (c->call == NULL) return;
+    if (!rpc__reader_must_end(&s->reader, is_slow(s, rpc__clock(c->t) / 1000000))) return;
     rpc__output(c);
     rpc__finish(c, E_INTR);
 }
@@ -217,10 +228,9 @@ static void look_at_pace(void *arg)
 static int watch_pace(struct rpc_call *c)
 {
     struct snapshot *s = c->state;
-    uint64_t window_ms = c->t->member->snapshot_window_ms;
-    if (window_ms == 0) window_ms = WINDOW_MS_DEFAULT;
+    s->window_ms = rpc__clock(c->t) / 1000000;
     int rc = loop_timer_open(c->t->loop, look_at_pace, s, &s->timer);
-    if (rc == 0) loop_timer_start(s->timer, window_ms, window_ms);
+    if (rc == 0) loop_timer_start(s->timer, RPC_READER_CHECK_MS, RPC_READER_CHECK_MS);
     return rc;
 }
 
@@ -267,11 +277,12 @@ void rpc__snapshot(struct rpc_call *c, struct bytes msg)
         rpc__fail(c, E_NOMEM);
         return;
     }
-    *s = (struct snapshot){.call = c, .start_ns = m->clock->mono_ns(m->clock->arg)};
+    *s = (struct snapshot){
+        .call = c, .reader.member = m, .start_ns = m->clock->mono_ns(m->clock->arg)};
     c->state = s;
     c->job.background = true;
     rpc__set_queue(c, PIECE_BYTES); /* one piece travels while the next is made */
-    if (atomic_fetch_add(&m->times->snapshots_open, 1) < SNAPSHOT_STREAMS_MAX) {
+    if (rpc__reader_take(&s->reader, RPC_HOLDS_SNAPSHOT, 1, RPC_TAKE_FROM_SLOW)) {
         rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);
     } else {
         rpc__fail(c, E_TOO_MANY_REQUESTS);

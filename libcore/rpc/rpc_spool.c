@@ -5,15 +5,17 @@
 #include "base/limits.h"
 #include "os/meter.h"
 #include "rpc/rpc_int.h"
+#include "rpc/rpc_reader.h"
 #include "rpc/rpc_spool_file.h"
 
 enum {
-    CHECK_MS = 100,
     COPY_MS = 1,              /* between two turns of a thread's copying */
     TURN_NS = 500 * 1000,     /* a turn copies pieces for this long, or until its chunk is full */
     PIECE_BYTES = 64 * 1024,  /* as much as the client's connection pulls at once */
     CHUNK_BYTES = 512 * 1024, /* of large rows, it takes about one turn */
-    SLOW_MS = READ_PIN_MAX_MS / 2
+    /* From a compaction to the copy of a response that is being read, and of one that is not: */
+    READ_DUE_MS = READ_PIN_MAX_MS / 2,
+    UNREAD_DUE_MS = READ_DUE_MS + 1000
 };
 
 struct chunk {
@@ -29,10 +31,11 @@ struct spool {
     void *call;               /* the transport's */
     struct grpc_source inner; /* `pull` is NULL once it is released */
     int64_t revision;
-    uint64_t unmade_bytes;   /* that `inner` has yet to give */
-    uint64_t reserved_bytes; /* of the member's limit; not 0: it is being copied, or has been */
+    uint64_t unmade_bytes;    /* that `inner` has yet to give */
+    struct rpc_reader reader; /* holds an amount from the start of the copy */
     struct list chunks;
     struct rpc_spool_file *file; /* in place of the chunks; may be NULL */
+    bool file_failed;            /* it could not be created, and is not tried again */
     int error;
     bool pulled;         /* since the last check */
     int64_t pulled_ms;   /* when that was last so */
@@ -63,8 +66,7 @@ static void empty(struct spool *s)
     release_inner(s);
     while (!list_empty(&s->chunks))
         free_first_chunk(s);
-    if (s->reserved_bytes > 0) atomic_fetch_sub(s->t->member->spooled_bytes, s->reserved_bytes);
-    s->reserved_bytes = 0;
+    rpc__reader_release(&s->reader);
     rpc__spool_file_free(s->file);
     s->file = NULL;
     list_remove(&s->link);
@@ -123,19 +125,25 @@ static bool is_read(const struct spool *s)
     return s->pulled_ms > s->passed_ms;
 }
 
-static bool reserve(struct spool *s)
+/* Finds a place for the copy. `how` is as for rpc__reader_take(). */
+static bool reserve(struct spool *s, unsigned how)
 {
-    const struct rpc_member *m = s->t->member;
-    if (m->spooled_bytes == NULL) return false;
-    if (m->shed != NULL && atomic_load(m->shed) != RPC_SHED_NOTHING) return false;
-    const uint64_t bytes = s->unmade_bytes;
-    const uint64_t bytes_max = is_read(s) ? m->spooled_bytes_max : m->spooled_bytes_max / 2;
-    if (atomic_fetch_add(m->spooled_bytes, bytes) + bytes <= bytes_max) {
-        s->reserved_bytes = bytes;
-        return true;
-    }
-    atomic_fetch_sub(m->spooled_bytes, bytes);
-    return false;
+    const int64_t bytes = (int64_t)s->unmade_bytes;
+    const unsigned share = is_read(s) ? 0 : RPC_TAKE_HALF;
+    if (rpc__reader_take(&s->reader, RPC_HOLDS_MEMORY, bytes, how | share)) return true;
+    if (s->file_failed || !rpc__reader_take(&s->reader, RPC_HOLDS_FILE, bytes, how)) return false;
+    s->file = rpc__spool_file_new(s->t, s->transport->wake_source, s->call);
+    if (s->file == NULL) rpc__reader_release(&s->reader);
+    return s->file != NULL;
+}
+
+static void drop_unusable_file(struct spool *s)
+{
+    if (s->file == NULL || rpc__spool_file_is_usable(s->file)) return;
+    rpc__spool_file_free(s->file);
+    rpc__reader_release(&s->reader);
+    s->file = NULL;
+    s->file_failed = true;
 }
 
 /* A chunk of small rows takes many milliseconds, so the clock is read after each piece. Returns
@@ -183,6 +191,13 @@ static void copy_to_file(struct spool *s)
 
 /* --- checking --- */
 
+static bool is_due(const struct spool *s, int64_t now_ms)
+{
+    const struct node_status *node = s->t->member->node;
+    if (node != NULL && atomic_load(&node->compaction_awaited)) return true;
+    return now_ms - s->passed_ms >= (is_read(s) ? READ_DUE_MS : UNREAD_DUE_MS);
+}
+
 /* Returns true if the response is being copied. */
 static bool check(struct spool *s, int64_t now_ms)
 {
@@ -191,20 +206,17 @@ static bool check(struct spool *s, int64_t now_ms)
     s->pulled = false;
     if (s->revision >= mvcc_compacted(m->mvcc)) return false;
     if (s->passed_ms < 0) s->passed_ms = now_ms;
-    if (now_ms - s->pulled_ms > READ_PIN_MAX_MS) {
+    const bool slow = now_ms - s->pulled_ms > READ_PIN_MAX_MS;
+    drop_unusable_file(s);
+    if (s->reader.amount == 0) {
+        if (s->inner.pull == NULL || !(slow || is_due(s, now_ms))) return false;
+        if (!reserve(s, 0) && !slow) (void)reserve(s, RPC_TAKE_FROM_SLOW);
+    }
+    if (rpc__reader_must_end(&s->reader, slow)) {
         fail(s, E_INTR);
         return false;
     }
-    if (s->inner.pull == NULL) return false;
-    const bool awaited = m->node != NULL && atomic_load(&m->node->compaction_awaited);
-    const bool slow = now_ms - s->passed_ms >= SLOW_MS && is_read(s);
-    if (s->reserved_bytes > 0) return true;
-    if (s->file != NULL && rpc__spool_file_is_usable(s->file)) return true;
-    if (!awaited && !slow) return false;
-    if (reserve(s)) return true;
-    if (s->file != NULL) return false; /* it could not be created, and is not tried again */
-    s->file = rpc__spool_file_new(s->t, s->unmade_bytes, s->transport->wake_source, s->call);
-    return s->file != NULL;
+    return s->reader.amount > 0 && s->inner.pull != NULL;
 }
 
 static void on_tick(void *arg)
@@ -218,15 +230,15 @@ static void on_tick(void *arg)
     LIST_EACH_SAFE(&t->spools.all, at, spare)
     {
         struct spool *s = LIST_OBJECT(at, struct spool, link);
-        if (check(s, now_ms) && copied == NULL) copied = s;
+        if (check(s, now_ms) && (copied == NULL || (is_read(s) && !is_read(copied)))) copied = s;
     }
     if (copied != NULL) {
         copied->turn_end_ns = rpc__clock(t) + TURN_NS;
-        (copied->reserved_bytes > 0 ? copy_chunk : copy_to_file)(copied);
+        (copied->file == NULL ? copy_chunk : copy_to_file)(copied);
     }
     t->spools.ticking = !list_empty(&t->spools.all);
     if (t->spools.ticking)
-        loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : CHECK_MS, 0);
+        loop_timer_start(t->spools.timer, copied != NULL ? COPY_MS : RPC_READER_CHECK_MS, 0);
 }
 
 int rpc__send_pinned(struct rpc_call *c, const struct grpc_source *source, int64_t revision)
@@ -240,6 +252,7 @@ int rpc__send_pinned(struct rpc_call *c, const struct grpc_source *source, int64
                         .inner = *source,
                         .revision = revision,
                         .unmade_bytes = source->len,
+                        .reader.member = t->member,
                         .pulled = true,
                         .passed_ms = -1};
     list_init(&s->chunks);
@@ -250,7 +263,7 @@ int rpc__send_pinned(struct rpc_call *c, const struct grpc_source *source, int64
         release(s);
         return rc;
     }
-    if (!t->spools.ticking) loop_timer_start(t->spools.timer, CHECK_MS, 0);
+    if (!t->spools.ticking) loop_timer_start(t->spools.timer, RPC_READER_CHECK_MS, 0);
     t->spools.ticking = true;
     return 0;
 }

@@ -2,14 +2,14 @@
  *
  * A large response is made as its client reads, and pins its revision until then. Upstream has the
  * whole response in memory, so neither a compaction nor a defragmentation waits for a client. Here
- * the unsent part is copied into memory, which ends the pin, in two cases:
+ * the unsent part is copied, which ends the pin: at once if a client waits for that compaction or
+ * for a defragmentation, and otherwise in time before the pin is broken. The copy goes into memory,
+ * or if it does not fit there, into a file (rpc_spool_file.h).
  *
- *   - a client waits for that compaction, or for a defragmentation;
- *   - the response is still being read, but will not end before the pin is broken.
- *
- * A response that has not been read since the compaction may fill only half of the limit, so that
- * stalled clients cannot crowd out slow ones. It is reset if it is not read for READ_PIN_MAX_MS.
- * A response that does not fit is copied to a file instead (rpc_spool_file.h).
+ * A response that has not been read since the compaction is copied after the others, and may fill
+ * only half of the memory for copies, so that stalled clients cannot crowd out those that read.
+ * A client that has read nothing for READ_PIN_MAX_MS is slow, and rpc_reader.h decides how long it
+ * keeps its copy.
  *
  * Thread: the response's I/O thread. */
 #ifndef RPC_RPC_SPOOL_H
@@ -19,15 +19,6 @@
 #include "rpc/rpc.h"
 
 struct rpc_call;
-
-enum { RPC_SPOOL_BYTES_MAX = 1 << 30 };
-
-/* Returns the limit for all copies of a member that may use `memory_bytes` (0: no limit). */
-static inline uint64_t rpc_spool_limit(uint64_t memory_bytes)
-{
-    const uint64_t share = memory_bytes / 4;
-    return memory_bytes == 0 || share > RPC_SPOOL_BYTES_MAX ? RPC_SPOOL_BYTES_MAX : share;
-}
 
 /* A thread's part. */
 struct rpc_spools {

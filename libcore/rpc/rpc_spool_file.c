@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "os/file_util.h"
 #include "rpc/rpc_int.h"
+#include "rpc/rpc_reader.h"
 
 enum { BUFFER_BYTES = 512 * 1024 };
 
@@ -15,7 +16,6 @@ struct rpc_spool_file {
     struct rpc_thread *t;
     void (*wake)(struct rpc_thread *t, void *arg); /* NULL: the owner has gone */
     void *wake_arg;
-    uint64_t reserved_bytes;
     bool busy;     /* a worker has the fields from `fd` on */
     bool begun;    /* bytes were taken from the source, */
     bool complete; /* all of them */
@@ -39,7 +39,7 @@ static struct rpc_spool_file *file_of(struct rpc_job *job)
 static void work_open(struct rpc_job *job)
 {
     struct rpc_spool_file *f = file_of(job);
-    f->error = file_open_nameless(f->t->member->spool_dir, &f->fd, NULL);
+    f->error = file_open_nameless(f->t->member->readers->dir, &f->fd, NULL);
 }
 
 static void work_write(struct rpc_job *job)
@@ -83,7 +83,6 @@ static void dispose(struct rpc_spool_file *f)
         begin_job(f, work_close);
         return;
     }
-    atomic_fetch_sub(f->t->member->spooled_file_bytes, f->reserved_bytes);
     alloc_free(f->t->alloc, f, sizeof *f);
 }
 
@@ -102,24 +101,16 @@ static void worked(struct task *task)
     rpc__pending_add(t, -1);
 }
 
-struct rpc_spool_file *rpc__spool_file_new(struct rpc_thread *t, uint64_t bytes,
+struct rpc_spool_file *rpc__spool_file_new(struct rpc_thread *t,
                                            void (*wake)(struct rpc_thread *t, void *arg), void *arg)
 {
-    const struct rpc_member *m = t->member;
-    if (m->spool_dir == NULL) return NULL;
-    const uint64_t total = atomic_fetch_add(m->spooled_file_bytes, bytes) + bytes;
-    const bool fits = total <= RPC_SPOOL_FILES_BYTES_MAX && m->spares_space(m->arg, total);
-    struct rpc_spool_file *f = fits ? alloc_zero(t->alloc, sizeof *f) : NULL;
-    if (f == NULL) {
-        atomic_fetch_sub(m->spooled_file_bytes, bytes);
-        return NULL;
-    }
+    struct rpc_spool_file *f = alloc_zero(t->alloc, sizeof *f);
+    if (f == NULL) return NULL;
     f->job.wait.task.run = worked;
     f->job.wait.loop = t->loop;
     f->t = t;
     f->wake = wake;
     f->wake_arg = arg;
-    f->reserved_bytes = bytes;
     f->fd = -1;
     begin_job(f, work_open);
     return f;

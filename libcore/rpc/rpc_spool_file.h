@@ -8,16 +8,12 @@
 
 #include "rpc/rpc.h"
 
-/* Of all files of a member. An ordinary volume takes READ_PIN_MAX_MS to write so much. */
-#define RPC_SPOOL_FILES_BYTES_MAX (UINT64_C(8) << 30)
-
 struct rpc_spool_file;
 
-/* Gives a file for up to `bytes`, or NULL without memory or space. `wake` is called when a pull
- * that has returned E_AGAIN can be repeated. */
-struct rpc_spool_file *rpc__spool_file_new(struct rpc_thread *t, uint64_t bytes,
-                                           void (*wake)(struct rpc_thread *t, void *arg),
-                                           void *arg);
+/* Gives a file, or NULL without memory. `wake` is called when a pull that has returned E_AGAIN can
+ * be repeated. */
+struct rpc_spool_file *
+rpc__spool_file_new(struct rpc_thread *t, void (*wake)(struct rpc_thread *t, void *arg), void *arg);
 /* NULL is allowed. */
 void rpc__spool_file_free(struct rpc_spool_file *f);
 

@@ -26,6 +26,8 @@ enum {
 };
 
 #define READERS_POLL_NS 100000000ULL
+/* For slow readers to be ended; below the default timeout of clients. */
+#define READERS_WAIT_NS 3000000000ULL
 
 static uint64_t now_ns(const struct server *s)
 {
@@ -100,6 +102,14 @@ static void work_copy(struct work *w)
     ASSERT(put); /* it is closed when the workers have ended */
 }
 
+static void work_pause(struct work *w)
+{
+    struct store_item *item = LIST_OBJECT(w, struct store_item, release);
+    thread_pause(READERS_POLL_NS);
+    bool put = thread_queue_put(&item->s->store.queue, &item->link);
+    ASSERT(put);
+}
+
 /* --- the store thread --------------------------------------------------------------------------------------- */
 
 void server__old_store_drop(struct server *s, struct old_store *old)
@@ -141,14 +151,29 @@ static void begin(struct server *s, struct store_item *item)
                                           .arg = s,
                                           .format = format,
                                           .automatic = item->automatic};
+    if (item->start_ns == 0) {
+        item->start_ns = now_ns(s);
+        LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
+    }
     item->before_bytes = atomic_load(&s->store.db_bytes);
-    item->start_ns = now_ns(s);
-    LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
     /* Members do these at about the same time, and must not all report NOT_SERVING. */
     set_defragmenting(s, true, !unasked);
     item->rc = server__space_lend(s, backend_defrag_bytes(s->store.lmdb, format), &item->em);
     if (item->rc == 0) item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
+}
+
+/* Returns true if the copy could not begin, but may once the slow readers of the previous file have
+ * been ended (rpc/rpc_reader.h). */
+static bool awaits_readers(struct server *s, const struct store_item *item)
+{
+    struct rpc_readers *readers = &s->space.readers;
+    const bool awaits = item->rc == E_BUSY && item->copy == NULL && !ending(s) &&
+                        now_ns(s) - item->start_ns < READERS_WAIT_NS &&
+                        (atomic_load(&readers->defragmentation_blocked) ||
+                         atomic_load(&readers->budgets[RPC_HOLDS_SNAPSHOT].slow) > 0);
+    atomic_store(&readers->defragmentation_blocked, awaits);
+    return awaits;
 }
 
 static void say_end(struct server *s, const struct store_item *item, unsigned rounds,
@@ -207,6 +232,7 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
         server__job_begin(s, &job, &s->store.calls);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
         server__job_end(&job);
+        if (item->rc == 0) atomic_fetch_add(&s->space.readers.defragmentations, 1);
         if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
         backend_defrag_drop(item->copy);
@@ -230,7 +256,7 @@ enum store_next server__defragment_step(struct server *s, struct store_item *ite
                                         struct old_store *old)
 {
     ASSERT(server__has_role(ROLE_STORE));
-    if (item->start_ns == 0) {
+    if (item->start_ns == 0 || atomic_load(&s->space.readers.defragmentation_blocked)) {
         (void)backend_defrag_close_old(s->store.lmdb);
         server__old_store_drop(s, old); /* the copy may need its space */
         begin(s, item);
@@ -238,8 +264,8 @@ enum store_next server__defragment_step(struct server *s, struct store_item *ite
         item->rc = backend_defrag_next(item->copy, &item->em);
     }
     if (item->rc == 1 && ending(s)) item->rc = E_INTR;
-    if (item->rc == 1) {
-        item->release.run = work_copy;
+    if (awaits_readers(s, item) || item->rc == 1) {
+        item->release.run = item->rc == 1 ? work_copy : work_pause;
         workers_put(s->workers, &item->release);
         return STORE_KEEPS;
     }

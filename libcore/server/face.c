@@ -10,7 +10,6 @@
 #include "os/log.h"
 #include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
-#include "rpc/rpc_spool.h"
 #include "server/changes.h"
 #include "server/role.h"
 
@@ -118,14 +117,6 @@ void server__publish_alarms(struct server *s, struct alarms *a)
     alarm_unref(old);
 }
 
-/* A defragmentation, for which the files are written, needs space for its copy too. */
-static bool spares_space(void *arg, uint64_t bytes)
-{
-    struct server *s = arg;
-    const int64_t needed = (int64_t)(bytes + atomic_load(&s->store.db_in_use_bytes));
-    return atomic_load(&s->space.store_room) - needed >= NODE_PLENTY_BYTES;
-}
-
 static void run_job(struct work *w)
 {
     struct job_item *item =
@@ -197,8 +188,7 @@ void server__face_init(struct server *s)
                                          .admit = server__admit_init(s),
                                          .shed = &s->pressure.shed,
                                          .sheds = &s->pressure.refused,
-                                         .spooled_bytes = &s->pressure.spooled_bytes,
-                                         .spooled_bytes_max = rpc_spool_limit(memory_bytes),
+                                         .readers = server__space_readers(s, memory_bytes),
                                          .thread_memory_bytes = c->memory_limit / s->net.io_regular,
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
@@ -228,9 +218,6 @@ void server__face_init(struct server *s)
                                          .election_ns = (int64_t)c->election_timeout * 1000000};
     s->face.member.wal_waits = &s->wal.lacks_space;
     s->face.member.removed = &s->peers.removed;
-    s->face.member.spool_dir = s->dir.snap;
-    s->face.member.spooled_file_bytes = &s->pressure.spooled_file_bytes;
-    s->face.member.spares_space = spares_space;
     if (rpc_hub_new(s->mvcc, s->alloc, &s->face.member.hub) < 0) (void)server__need(s, SIZE_MAX);
     if (!c->enable_v2) return;
     if (v2_shared_new(s->alloc, &s->clock, c->name, &s->net.limits.v2) < 0)

@@ -27,14 +27,13 @@ struct pressure {
     _Atomic int quota_warning;      /* 0, 80, 90; the store thread sets it */
     _Atomic int shed;               /* enum rpc_shed; the control loop sets it */
     _Atomic uint64_t refused;       /* for it */
-    _Atomic uint64_t spooled_bytes, spooled_file_bytes; /* rpc/rpc_spool.h */
-    struct loop_timer *timer;                           /* NULL: there can be no limit */
-    uint64_t trimmed_ns; /* control loop: when freed memory last went back */
-    uint64_t tidied_ns;  /* control loop: when the I/O threads last freed blocks */
-    bool tidying;        /* control loop: that was at its last tick */
-    struct work trim;    /* a worker's while `trimming` */
-    bool urgent;         /* likewise: memory is short, so any gain counts */
-    int64_t least_slack; /* likewise; see pressure_wants_trim() */
+    struct loop_timer *timer;       /* NULL: there can be no limit */
+    uint64_t trimmed_ns;            /* control loop: when freed memory last went back */
+    uint64_t tidied_ns;             /* control loop: when the I/O threads last freed blocks */
+    bool tidying;                   /* control loop: that was at its last tick */
+    struct work trim;               /* a worker's while `trimming` */
+    bool urgent;                    /* likewise: memory is short, so any gain counts */
+    int64_t least_slack;            /* likewise; see pressure_wants_trim() */
     atomic_bool trimming;
     /* Any thread sets it. LMDB's pages count as slack whether it holds them or has freed them, so
      * pressure_wants_trim() does not notice when a replaced store is closed. */

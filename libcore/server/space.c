@@ -82,6 +82,27 @@ struct node_space_facts server__space_measure(struct server *s)
     return f;
 }
 
+static struct rpc_store_space measure_for_readers(void *server)
+{
+    struct server *s = server;
+    const struct node_admit_opts *o = &s->pressure.admit.opts;
+    const bool limited = s->config->quota_backend_bytes >= 0 && !s->config->quota_backend_in_use;
+    return (struct rpc_store_space){
+        .file_bytes = (int64_t)atomic_load(&s->store.db_bytes),
+        .in_use_bytes = (int64_t)atomic_load(&s->store.db_in_use_bytes),
+        .quota_bytes = limited ? (int64_t)(o->quota_bytes - o->reserve_bytes) : 0,
+        .disk_room_bytes = atomic_load(&s->space.store_room)};
+}
+
+struct rpc_readers *server__space_readers(struct server *s, uint64_t memory_bytes)
+{
+    struct rpc_readers *readers = &s->space.readers;
+    rpc_readers_set_budgets(readers, memory_bytes);
+    readers->dir = s->dir.snap;
+    readers->measure = measure_for_readers;
+    return readers;
+}
+
 /* --- admission -------------------------------------------------------------------------------- */
 
 enum rpc_space server__space_admit(void *server, uint64_t cost)

@@ -23,6 +23,7 @@
 #include "node/node_space.h"
 #include "os/thread.h"
 #include "rpc/rpc.h"
+#include "rpc/rpc_reader.h"
 #include "server/count.h"
 #include "snap/datadir.h"
 
@@ -70,6 +71,8 @@ struct space {
     atomic_bool wal_stalled;   /* step 3 */
     atomic_bool store_short;   /* a commit has failed for lack of space and is being retried */
     atomic_bool store_stalled; /* and the reserves had nothing left for it */
+
+    struct rpc_readers readers; /* what unread responses hold */
 };
 
 /* --- life: the control thread, while no other runs --- */
@@ -80,6 +83,8 @@ void server__space_deinit(struct server *s);
 void server__space_before_boot(struct server *s);
 /* With the WAL and the store open: measures, and creates the ballast if there is space. */
 void server__space_start(struct server *s);
+/* Prepares and returns `space.readers`, for a member that may use `memory_bytes` (0: no limit). */
+struct rpc_readers *server__space_readers(struct server *s, uint64_t memory_bytes);
 
 /* --- admission: any thread --- */
 

@@ -98,6 +98,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .roomy_bytes = quota_bytes / ROOMY_PART,
                                   .lengthens = true,
                                   .pages_freed = &s->pressure.store_closed,
+                                  .map_blocked = &s->space.readers.map_blocked,
                                   .walk = {.row = on_row,
                                            .revision = on_revision,
                                            .end = on_end,

@@ -1,4 +1,5 @@
 /* What only the LMDB store promises: one opener, bounded readers, a full map, a whole new file, the ballast. */
+#include "backend/backend_int.h"
 #include "fixture.h"
 #include "planted.h"
 
@@ -223,7 +224,8 @@ static void full_map_is_no_space_and_deletes_go_on(void **state)
     store_deinit(&s);
 }
 
-/* The map starts with BACKEND_MAP_BYTES_SLACK beyond twice the file. */
+/* The map starts with BACKEND_MAP_BYTES_SLACK beyond twice the file. An open read delays its
+ * growth, which is reported. */
 static void a_map_grows_beyond_its_first_size(void **state)
 {
     (void)state;
@@ -235,8 +237,16 @@ static void a_map_grows_beyond_its_first_size(void **state)
     store_prepare(&s, KIND_LMDB);
     s.map_bytes = 0;
     assert_int_equal(store_open(&s), 0);
+    _Atomic bool blocked = false;
+    s.lmdb->map_blocked = &blocked;
+    struct backend_read *old = read_begin(&s);
     for (uint64_t i = 1; i <= COMMITS; i++) {
         struct backend_tx *tx = tx_begin(&s);
+        if (blocked) {
+            assert_non_null(old);
+            s.face.read_end(old);
+            old = NULL;
+        }
         tx_put(&s, tx, TABLE_KEY, revision(key, i, 0), bytes_of(value, VALUE_BYTES));
         tx_commit(&s, tx);
         struct backend_read *r = read_begin(&s);
@@ -244,6 +254,7 @@ static void a_map_grows_beyond_its_first_size(void **state)
         assert_int_equal(v.data[VALUE_BYTES - 1], 0);
         s.face.read_end(r);
     }
+    assert_null(old);
     free(value);
     store_deinit(&s);
 }

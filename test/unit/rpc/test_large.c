@@ -3,9 +3,11 @@
 #include "base/limits.h"
 #include "etcdserverpb.pb-c.h"
 #include "mvcc/compact.h"
+#include "node/node_space.h"
 #include "os/clock.h"
 #include "pb/wire.h"
 #include "rpc/rpc_local.h"
+#include "rpc/rpc_reader.h"
 #include "wire.h"
 
 enum {
@@ -422,7 +424,9 @@ static void a_long_sort_is_given_up_when_memory_gets_short(void **state)
 /* --- responses that hold a compaction back ---------------------------------------------------- */
 
 static struct node_status node;
-static _Atomic uint64_t spooled_bytes;
+static struct rpc_readers readers;
+static struct rpc_budget *const memory = &readers.budgets[RPC_HOLDS_MEMORY];
+static int64_t spare_bytes;
 static uint64_t clock_ms;
 static unsigned clock_reads;
 
@@ -440,7 +444,12 @@ static void pass_ms(struct world *w, uint64_t ms)
         loop_run_once(w->wire.loop);
 }
 
-static void begin_stalled(struct world *w, void (*request)(struct world *w), uint64_t bytes_max)
+static struct rpc_store_space measure(void *arg)
+{
+    return (struct rpc_store_space){.disk_room_bytes = NODE_PLENTY_BYTES + spare_bytes};
+}
+
+static void begin_stalled(struct world *w, void (*request)(struct world *w), int64_t bytes_max)
 {
     static struct clock stepped;
     stepped = os_clock;
@@ -453,11 +462,13 @@ static void begin_stalled(struct world *w, void (*request)(struct world *w), uin
     server_speaks(w);
     node.compaction_awaited = false;
     w->member.node = &node;
-    w->member.spooled_bytes = &spooled_bytes;
-    w->member.spooled_bytes_max = bytes_max;
+    w->member.readers = &readers;
+    readers = (struct rpc_readers){.measure = measure};
+    rpc_readers_set_budgets(&readers, 0);
+    memory->max = bytes_max;
     compact_above_readers(w);
     pass_ms(w, 0);
-    assert_int_equal(spooled_bytes, 0);
+    assert_int_equal(memory->used, 0);
 }
 
 static void await_compaction(struct world *w)
@@ -474,13 +485,13 @@ static void end_whole_range(struct world *w)
         etcdserverpb__range_response__unpack(NULL, w->answer_bytes, w->answer);
     check_rows(r, ROWS, VALUE_BYTES);
     etcdserverpb__range_response__free_unpacked(r, NULL);
-    assert_int_equal(spooled_bytes, 0);
+    assert_int_equal(memory->used, 0);
     end(w);
 }
 
 static void end_reset(struct world *w)
 {
-    assert_int_equal(spooled_bytes, 0);
+    assert_int_equal(memory->used, 0);
     exchange(w);
     assert_int_equal(w->code, GRPC_INTERNAL);
     end(w);
@@ -489,7 +500,7 @@ static void end_reset(struct world *w)
 static void an_awaited_compaction_passes_a_range_that_stays_whole(void **state)
 {
     struct world w;
-    begin_stalled(&w, ask_range, UINT64_MAX);
+    begin_stalled(&w, ask_range, INT32_MAX);
     node.compaction_awaited = true;
     pass_ms(&w, 0);
     client_speaks(&w); /* it reads during the copy */
@@ -501,7 +512,7 @@ static void an_awaited_compaction_passes_a_range_that_stays_whole(void **state)
 static void an_awaited_compaction_passes_a_txn_that_stays_whole(void **state)
 {
     struct world w;
-    begin_stalled(&w, ask_txn, UINT64_MAX);
+    begin_stalled(&w, ask_txn, INT32_MAX);
     node.compaction_awaited = true;
     await_compaction(&w);
     exchange(&w);
@@ -515,24 +526,52 @@ static void an_awaited_compaction_passes_a_txn_that_stays_whole(void **state)
 static void a_slow_reader_is_copied_before_its_pin_is_broken(void **state)
 {
     struct world w;
-    begin_stalled(&w, ask_range, UINT64_MAX);
+    begin_stalled(&w, ask_range, INT32_MAX);
     pass_ms(&w, READ_PIN_MAX_MS / 2);
-    assert_int_equal(spooled_bytes, 0);
+    assert_int_equal(memory->used, 0);
     client_speaks(&w);
     server_speaks(&w);
     await_compaction(&w);
     end_whole_range(&w);
 }
 
-static void a_copy_that_nobody_reads_is_freed(void **state)
+static void a_reader_may_pause_for_any_time(void **state)
 {
     struct world w;
-    begin_stalled(&w, ask_range, UINT64_MAX);
+    begin_stalled(&w, ask_range, INT32_MAX);
+    pass_ms(&w, READ_PIN_MAX_MS * 2 / 3);
+    assert_true(memory->used > 0);
+    await_compaction(&w);
+    pass_ms(&w, UINT64_C(1000) * READ_PIN_MAX_MS);
+    end_whole_range(&w);
+}
+
+static void a_copy_that_nobody_reads_is_freed_when_needed(void **state)
+{
+    struct world w;
+    begin_stalled(&w, ask_range, INT32_MAX);
     node.compaction_awaited = true;
     await_compaction(&w);
-    assert_true(spooled_bytes > 0);
-    pass_ms(&w, READ_PIN_MAX_MS + 1);
+    memory->max = 0;
+    pass_ms(&w, READ_PIN_MAX_MS);
+    assert_true(memory->used > 0);
+    pass_ms(&w, 1);
     end_reset(&w);
+}
+
+static void a_copy_takes_the_place_of_a_slow_reader(void **state)
+{
+    struct world w;
+    struct rpc_reader other = {.member = &w.member};
+    begin_stalled(&w, ask_range, INT32_MAX);
+    assert_true(rpc__reader_take(&other, RPC_HOLDS_MEMORY, memory->max, 0));
+    assert_false(rpc__reader_must_end(&other, true));
+    node.compaction_awaited = true;
+    pass_ms(&w, 0);
+    assert_true(rpc__reader_must_end(&other, true));
+    rpc__reader_release(&other);
+    await_compaction(&w);
+    end_whole_range(&w);
 }
 
 static void beyond_the_limit_a_stalled_response_is_reset(void **state)
@@ -551,24 +590,18 @@ static void beyond_the_limit_a_stalled_response_is_reset(void **state)
 static void half_of_the_limit_is_kept_for_clients_that_read(void **state)
 {
     struct world w;
-    begin_stalled(&w, ask_range, (uint64_t)ROWS * VALUE_BYTES);
+    begin_stalled(&w, ask_range, (int64_t)ROWS * VALUE_BYTES);
     node.compaction_awaited = true;
     pass_ms(&w, READ_PIN_MAX_MS / 3);
-    assert_int_equal(spooled_bytes, 0);
+    assert_int_equal(memory->used, 0);
     client_speaks(&w);
     server_speaks(&w);
     await_compaction(&w);
     end_whole_range(&w);
 }
 
-static _Atomic uint64_t file_bytes;
-static uint64_t spare_bytes;
+static struct rpc_budget *const files = &readers.budgets[RPC_HOLDS_FILE];
 static unsigned file_jobs;
-
-static bool spares_space(void *arg, uint64_t bytes)
-{
-    return bytes <= spare_bytes;
-}
 
 static void work_at_once(void *arg, struct rpc_job *job)
 {
@@ -578,12 +611,10 @@ static void work_at_once(void *arg, struct rpc_job *job)
 }
 
 /* The response does not fit into memory, and is read a little just before half its time is over. */
-static void begin_slow_with_files(struct world *w, const char *dir, uint64_t spare)
+static void begin_slow_with_files(struct world *w, const char *dir, int64_t spare)
 {
     begin_stalled(w, ask_range, VALUE_BYTES);
-    w->member.spool_dir = dir;
-    w->member.spooled_file_bytes = &file_bytes;
-    w->member.spares_space = spares_space;
+    readers.dir = dir;
     w->member.work = work_at_once;
     spare_bytes = spare;
     file_jobs = 0;
@@ -595,7 +626,7 @@ static void begin_slow_with_files(struct world *w, const char *dir, uint64_t spa
 static void end_with_files(struct world *w)
 {
     exchange(w);
-    while (file_bytes > 0 || !w->over) {
+    while (files->used > 0 || !w->over) {
         client_speaks(w);
         server_speaks(w);
     }
@@ -605,13 +636,13 @@ static void end_with_files(struct world *w)
 static void beyond_the_limit_a_slow_reader_gets_its_range_from_a_file(void **state)
 {
     struct world w;
-    begin_slow_with_files(&w, P_tmpdir, UINT64_MAX);
+    begin_slow_with_files(&w, P_tmpdir, INT32_MAX);
     pass_ms(&w, 0);
     pass_ms(&w, 0);
     client_speaks(&w); /* it has room during the copy */
     server_speaks(&w);
     await_compaction(&w);
-    assert_true(file_bytes > 0);
+    assert_true(files->used > 0);
     end_with_files(&w);
 }
 
@@ -619,7 +650,7 @@ static void without_a_file_the_compaction_waits_for_the_reader(void **state)
 {
     for (unsigned has_space = 0; has_space < 2; has_space++) {
         struct world w;
-        begin_slow_with_files(&w, "/dev/null/none", has_space ? UINT64_MAX : VALUE_BYTES);
+        begin_slow_with_files(&w, "/dev/null/none", has_space ? INT32_MAX : VALUE_BYTES);
         pass_ms(&w, 0);
         pass_ms(&w, 0);
         assert_int_equal(file_jobs, has_space);
@@ -631,12 +662,12 @@ static void without_a_file_the_compaction_waits_for_the_reader(void **state)
 static void a_response_without_a_file_takes_memory_that_becomes_free(void **state)
 {
     struct world w;
-    begin_slow_with_files(&w, "/dev/null/none", UINT64_MAX);
+    begin_slow_with_files(&w, "/dev/null/none", INT32_MAX);
     pass_ms(&w, 0);
     pass_ms(&w, 0);
-    w.member.spooled_bytes_max = UINT64_MAX;
+    memory->max = INT32_MAX;
     pass_ms(&w, 0);
-    assert_true(spooled_bytes > 0);
+    assert_true(memory->used > 0);
     await_compaction(&w);
     end_with_files(&w);
 }
@@ -716,7 +747,9 @@ int main(void)
         cmocka_unit_test(an_awaited_compaction_passes_a_range_that_stays_whole),
         cmocka_unit_test(an_awaited_compaction_passes_a_txn_that_stays_whole),
         cmocka_unit_test(a_slow_reader_is_copied_before_its_pin_is_broken),
-        cmocka_unit_test(a_copy_that_nobody_reads_is_freed),
+        cmocka_unit_test(a_reader_may_pause_for_any_time),
+        cmocka_unit_test(a_copy_that_nobody_reads_is_freed_when_needed),
+        cmocka_unit_test(a_copy_takes_the_place_of_a_slow_reader),
         cmocka_unit_test(beyond_the_limit_a_stalled_response_is_reset),
         cmocka_unit_test(half_of_the_limit_is_kept_for_clients_that_read),
         cmocka_unit_test(beyond_the_limit_a_slow_reader_gets_its_range_from_a_file),

@@ -6,10 +6,11 @@
 #include "os/clock.h"
 #include "os/sha256.h"
 #include "rpc/rpc_local.h"
+#include "rpc/rpc_reader.h"
 #include "simdisk.h"
 #include "wire.h"
 
-enum { FILE_BYTES_MAX = 16 << 20, ROWS = 80000 };
+enum { FILE_BYTES_MAX = 16 << 20, ROWS = 80000, WINDOW_S = 30 };
 
 /* What a client was told. */
 struct told {
@@ -29,6 +30,10 @@ struct world {
     struct mvcc *mvcc;
     struct rpc_member member;
     struct rpc_job_times times;
+    struct rpc_readers readers;
+    struct clock clock;
+    uint64_t now_ns;
+    unsigned clock_reads;
     struct wire wire;
     struct rpc_wait *commit; /* asked for and not yet answered */
     int commit_rc;
@@ -60,6 +65,26 @@ static void work(void *arg, struct rpc_job *job)
     w->jobs++;
     job->work(job);
     loop_post(job->wait.loop, &job->wait.task);
+}
+
+static struct rpc_store_space measure(void *arg)
+{
+    return (struct rpc_store_space){.disk_room_bytes = INT32_MAX};
+}
+
+static uint64_t stepped_ns(void *arg)
+{
+    struct world *w = arg;
+    w->clock_reads++;
+    return w->now_ns;
+}
+
+/* Sets the clock ahead, and runs the loop until the stream has been checked. */
+static void pass_s(struct world *w, uint64_t seconds)
+{
+    w->now_ns += seconds * 1000000000;
+    for (const unsigned before = w->clock_reads; w->clock_reads == before;)
+        loop_run_once(w->wire.loop);
 }
 
 /* --- the wire -------------------------------------------------------------------------------------------- */
@@ -143,11 +168,18 @@ static void begin(struct world *w)
         .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
     assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
     fill_store(w);
+    w->clock = os_clock;
+    w->clock.mono_ns = stepped_ns;
+    w->clock.arg = w;
+    w->now_ns = 1;
+    w->readers.measure = measure;
+    rpc_readers_set_budgets(&w->readers, 0);
     w->member = (struct rpc_member){.arg = w,
                                     .cluster_id = 5,
                                     .member_id = 9,
                                     .mvcc = w->mvcc,
-                                    .clock = &os_clock,
+                                    .clock = &w->clock,
+                                    .readers = &w->readers,
                                     .times = &w->times,
                                     .submit = submit,
                                     .work = work,
@@ -251,6 +283,9 @@ static void a_client_that_waits_holds_back_the_work(void **state)
     assert_in_range(jobs, 1, 8);
     assert_int_equal(w.store.open_reads, 1);
     exchange(&w);
+    pass_s(&w, WINDOW_S);
+    pass_s(&w, UINT64_C(1000) * WINDOW_S);
+    assert_int_equal(w.readers.budgets[RPC_HOLDS_SNAPSHOT].slow, 1);
     assert_int_equal(w.jobs, jobs);
     grpc_client_release(w.told.call);
     exchange(&w);
@@ -261,19 +296,19 @@ static void a_client_that_waits_holds_back_the_work(void **state)
     end(&w);
 }
 
-static void a_client_that_does_not_read_is_dropped(void **state)
+static void a_client_that_is_slow_and_in_the_way_is_dropped(void **state)
 {
     (void)state;
     struct world w;
     begin(&w);
-    w.member.snapshot_window_ms = 20;
+    w.readers.map_blocked = true;
     start(&w);
     grpc_client_hold(w.told.call);
     exchange(&w);
-    assert_true(w.jobs > 0); /* the store has been read, and a slow run has closed it already */
-    uint64_t deadline = os_clock.mono_ns(os_clock.arg) + UINT64_C(20000000000);
-    while (w.store.open_reads > 0 && os_clock.mono_ns(os_clock.arg) < deadline)
-        loop_run_once(w.wire.loop);
+    pass_s(&w, WINDOW_S); /* in this one it has taken enough */
+    pass_s(&w, WINDOW_S - 1);
+    assert_int_equal(w.store.open_reads, 1);
+    pass_s(&w, 1);
     assert_int_equal(w.store.open_reads, 0);
     if (w.told.call != NULL) grpc_client_release(w.told.call);
     exchange(&w);
@@ -288,7 +323,7 @@ static void never_read(void *arg)
 }
 
 /* The JSON gateway is such a client. */
-static void a_local_client_that_does_not_read_is_dropped(void **state)
+static void a_local_client_that_is_slow_and_in_the_way_is_dropped(void **state)
 {
     (void)state;
     struct world w;
@@ -297,12 +332,12 @@ static void a_local_client_that_does_not_read_is_dropped(void **state)
     const struct rpc_local_opts opts = {
         .method = rpc_method_find("etcdserverpb.Maintenance", "Snapshot"), .on_ready = never_read};
     begin(&w);
-    w.member.snapshot_window_ms = 20;
+    w.readers.map_blocked = true;
     assert_int_equal(rpc_local_open(w.wire.thread, &opts, &call), 0);
     rpc_local_send(call, BYTES_EMPTY);
-    uint64_t deadline = os_clock.mono_ns(os_clock.arg) + UINT64_C(60000000000);
-    while (w.times.snapshots_open > 0 && os_clock.mono_ns(os_clock.arg) < deadline)
-        loop_run_once(w.wire.loop);
+    exchange(&w);
+    for (int i = 0; i < 2 && w.store.open_reads > 0; i++)
+        pass_s(&w, WINDOW_S);
     assert_int_equal(w.store.open_reads, 0);
     while (rpc_local_read(call, &piece) > 0)
         continue;
@@ -333,8 +368,8 @@ int main(void)
         cmocka_unit_test(no_commit_is_no_snapshot),
         cmocka_unit_test(a_store_that_takes_no_reader_is_told),
         cmocka_unit_test(a_client_that_waits_holds_back_the_work),
-        cmocka_unit_test(a_client_that_does_not_read_is_dropped),
-        cmocka_unit_test(a_local_client_that_does_not_read_is_dropped),
+        cmocka_unit_test(a_client_that_is_slow_and_in_the_way_is_dropped),
+        cmocka_unit_test(a_local_client_that_is_slow_and_in_the_way_is_dropped),
         cmocka_unit_test(a_client_that_goes_leaves_nothing),
     };
     return cmocka_run_group_tests_name("rpc_snapshot", tests, NULL, NULL);

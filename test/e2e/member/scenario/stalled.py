@@ -1,12 +1,18 @@
 """What clients cost that ask for much and read nothing."""
 import contextlib
 import glob
+import hashlib
+import http.client
+import json
 import os
 import re
 import signal
+import socket
+import subprocess
+import time
 
 from h2 import DATA, END_STREAM, HEADERS, WINDOW_UPDATE, ask, frame, frames
-from harness import Member, expect, until
+from harness import BIN, Member, expect, expect_in, until
 from metrics import samples
 from raw import Raw, kvs, message, op_range
 
@@ -188,7 +194,68 @@ def a_stop_interrupts_copies_to_files(folder):
     expect(m.start().ctl("get", "--prefix", "k"), "")
 
 
+SLOW_S = 65  # after which a member takes any client that has read nothing for slow
+
+
+def unread_json_list(m, limit):
+    """As urllib and nginx do, it asks for the connection to be closed after the response."""
+    link = http.client.HTTPConnection("127.0.0.1", m.port, timeout=60)
+    link.connect()
+    link.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
+    link.request("POST", "/v3/kv/range", json.dumps({"key": "aw==", "range_end": "bA==",
+                                                     "limit": limit}), {"Connection": "close"})
+    return link.getresponse()
+
+
+def paused_readers_lose_nothing(folder):
+    """Some of the lists end just beyond what the socket takes."""
+    m = filled(folder, 3000, 10000)
+    lists = {limit: unread_json_list(m, limit) for limit in (*range(100, 400, 10), 3000)}
+    save = [f"{BIN}/etcd-ctl", f"--endpoints={m.endpoint}", "snapshot", "save", "-"]
+    with subprocess.Popen(save, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as backup:
+        first = backup.stdout.read(MIB)
+        with Raw(m.endpoint) as raw:
+            raw.compact(raw.delete("k", "l").header[3])
+        time.sleep(SLOW_S + 10)
+        m.ctl("defrag")
+        file = first + backup.stdout.read()
+    expect((backup.returncode, hashlib.sha256(file[:-32]).digest()), (0, file[-32:]))
+    for limit, response in lists.items():
+        expect(len(json.load(response)["kvs"]), limit)
+
+
+def absent_readers_stop_nothing(folder):
+    """Each member has downloads of a snapshot whose clients never return."""
+    def member(name, downloads, *flags):
+        os.mkdir(f"{folder}/{name}")
+        m = filled(f"{folder}/{name}", 4, MIB, "--store-compression=none", *flags)
+        links.extend(ask(m, "Maintenance/Snapshot", b"") for _ in range(downloads))
+        until(lambda: m.log().count("sending database snapshot") == downloads, "the downloads")
+        return m
+
+    def overwrite(m, mib):
+        with Raw(m.endpoint) as raw:
+            for _ in range(mib):
+                expect(raw.compact(raw.put("k", bytes(MIB)).header[3], physical=True).code, 0)
+
+    links, quota = [], f"--quota-backend-bytes={64 * MIB}"
+    crowded, growing = member("crowded", 32), member("growing", 1, quota)
+    mapped = member("mapped", 1, quota, "--quota-backend-in-use")
+    time.sleep(SLOW_S)
+    crowded.ctl("snapshot", "save", f"{folder}/backup")
+    crowded.ctl("defrag")
+    expect(crowded.log().count("of a slow client") <= 1, True, crowded.log()[-3000:])
+    crowded.ctl("defrag")
+    expect_in("its snapshot blocks a defragmentation", crowded.log())
+    overwrite(growing, 100)
+    expect_in("its snapshot makes the store grow", growing.log())
+    overwrite(mapped, 230)
+    expect_in("keeps the store's map from growing", mapped.log())
+
+
 def add(tap):
+    tap.long_case("stalled: paused readers lose nothing", paused_readers_lose_nothing)
+    tap.long_case("stalled: absent readers stop nothing", absent_readers_stop_nothing)
     tap.long_case("stalled: small rows are copied in short steps",
                   small_rows_are_copied_in_short_steps)
     tap.long_case("stalled: small rows are copied to files", small_rows_are_copied_to_files)

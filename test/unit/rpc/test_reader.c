@@ -1,0 +1,168 @@
+/* The rule for slow readers: what they may hold, and each reason for ending one. */
+#include "base/limits.h"
+#include "rpc/rpc_reader.h"
+#include "wire.h"
+
+#define MIB INT64_C(1048576)
+
+struct world {
+    struct test_heap heap;
+    struct fake_backend store;
+    struct rpc_member member;
+    struct rpc_readers all;
+    struct rpc_store_space space;
+    _Atomic int shed;
+};
+
+static struct rpc_store_space measure(void *arg)
+{
+    const struct world *w = arg;
+    return w->space;
+}
+
+static int setup(void **state)
+{
+    static struct world w;
+    struct errmsg em = {""};
+    memset(&w, 0, sizeof w);
+    test_heap_init(&w.heap);
+    fake_backend_init(&w.store);
+    const struct mvcc_opts o = {
+        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
+    w.member = (struct rpc_member){.arg = &w, .readers = &w.all, .shed = &w.shed};
+    w.all.measure = measure;
+    w.all.dir = "unused";
+    w.space = (struct rpc_store_space){.file_bytes = 100 * MIB,
+                                       .in_use_bytes = 100 * MIB,
+                                       .quota_bytes = 900 * MIB,
+                                       .disk_room_bytes = 100000 * MIB};
+    rpc_readers_set_budgets(&w.all, 400 * MIB);
+    *state = &w;
+    return mvcc_open(&o, &w.member.mvcc, &em);
+}
+
+static int teardown(void **state)
+{
+    struct world *w = *state;
+    mvcc_free(w->member.mvcc);
+    fake_backend_deinit(&w->store);
+    return 0;
+}
+
+static struct rpc_reader slow_reader(struct world *w, enum rpc_holding holding, int64_t amount)
+{
+    struct rpc_reader r = {.member = &w->member};
+    assert_true(rpc__reader_take(&r, holding, amount, 0));
+    assert_false(rpc__reader_must_end(&r, true));
+    return r;
+}
+
+static void ends_only_if_slow(struct rpc_reader *r)
+{
+    assert_false(rpc__reader_must_end(r, false));
+    assert_true(rpc__reader_must_end(r, true));
+    rpc__reader_release(r);
+}
+
+static void a_new_reader_displaces_no_more_slow_ones_than_it_must(void **state)
+{
+    struct world *w = *state;
+    const int64_t halves[] = {50 * MIB, 4096 * MIB, SNAPSHOT_STREAMS_MAX / 2};
+    for (enum rpc_holding h = RPC_HOLDS_MEMORY; h <= RPC_HOLDS_SNAPSHOT; h++) {
+        struct rpc_reader first = slow_reader(w, h, halves[h]);
+        struct rpc_reader second = slow_reader(w, h, halves[h]);
+        struct rpc_reader fresh = {.member = &w->member};
+        assert_false(rpc__reader_take(&fresh, h, 1, 0));
+        assert_false(rpc__reader_take(&fresh, h, 2 * halves[h] + 1, RPC_TAKE_FROM_SLOW));
+        assert_true(rpc__reader_take(&fresh, h, halves[h], RPC_TAKE_FROM_SLOW));
+        ends_only_if_slow(&first);
+        assert_false(rpc__reader_must_end(&second, true));
+        assert_false(rpc__reader_must_end(&second, false));
+        assert_false(rpc__reader_take(&first, h, 1, RPC_TAKE_FROM_SLOW));
+    }
+}
+
+static void short_memory_ends_all_but_files(void **state)
+{
+    struct world *w = *state;
+    struct rpc_reader copy = slow_reader(w, RPC_HOLDS_MEMORY, 1);
+    struct rpc_reader file = slow_reader(w, RPC_HOLDS_FILE, 1);
+    struct rpc_reader snapshot = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->shed = RPC_SHED_LARGE;
+    ends_only_if_slow(&copy);
+    ends_only_if_slow(&snapshot);
+    assert_false(rpc__reader_must_end(&file, true));
+}
+
+static void a_short_disk_ends_those_that_hold_a_file(void **state)
+{
+    struct world *w = *state;
+    struct rpc_reader file = slow_reader(w, RPC_HOLDS_FILE, 1);
+    struct rpc_reader old = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->all.defragmentations++;
+    struct rpc_reader current = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.disk_room_bytes = 611 * MIB;
+    ends_only_if_slow(&file);
+    ends_only_if_slow(&old);
+    assert_false(rpc__reader_must_end(&current, true));
+}
+
+static void a_blocked_defragmentation_ends_the_readers_of_the_old_file(void **state)
+{
+    struct world *w = *state;
+    struct rpc_reader old = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->all.defragmentations++;
+    assert_false(rpc__reader_must_end(&old, true));
+    w->all.defragmentation_blocked = true;
+    (void)slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    ends_only_if_slow(&old);
+}
+
+static void a_series_of_snapshots_grows_the_store_only_halfway(void **state)
+{
+    struct world *w = *state;
+    struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.file_bytes = 500 * MIB;
+    assert_false(rpc__reader_must_end(&r, true));
+    w->space.file_bytes++;
+    ends_only_if_slow(&r);
+    r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.file_bytes++;
+    ends_only_if_slow(&r);
+}
+
+static void without_a_quota_the_disk_bounds_the_growth(void **state)
+{
+    struct world *w = *state;
+    w->space.quota_bytes = 0;
+    struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.file_bytes = 5000 * MIB;
+    assert_false(rpc__reader_must_end(&r, true));
+    w->space.disk_room_bytes = 4899 * MIB;
+    ends_only_if_slow(&r);
+}
+
+static void at_the_quota_a_snapshot_lasts_until_the_store_changes(void **state)
+{
+    struct world *w = *state;
+    w->space.file_bytes = 899 * MIB;
+    struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.in_use_bytes++;
+    ends_only_if_slow(&r);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(a_new_reader_displaces_no_more_slow_ones_than_it_must),
+        CASE(short_memory_ends_all_but_files),
+        CASE(a_short_disk_ends_those_that_hold_a_file),
+        CASE(a_blocked_defragmentation_ends_the_readers_of_the_old_file),
+        CASE(a_series_of_snapshots_grows_the_store_only_halfway),
+        CASE(without_a_quota_the_disk_bounds_the_growth),
+        CASE(at_the_quota_a_snapshot_lasts_until_the_store_changes),
+    };
+    return cmocka_run_group_tests_name("rpc_reader", tests, NULL, NULL);
+}
