@@ -32,7 +32,7 @@ void cli_spool_free(struct cli_spool *s);
  * before returning. Returns 0 or the spool's error, which may also be E_NOMEM or E_IO. */
 int cli_spool_put(struct cli_spool *s, struct buf *record);
 
-/* Copies a record to the file, without starting the deliveries. Returns false if it does not fit. */
+/* Copies a record to the file, and starts no delivery. Returns false if it does not fit. */
 bool cli_spool_hold(struct cli_spool *s, struct bytes record);
 
 /* Waits until all records are delivered and the thread has ended. The spool can be used again.

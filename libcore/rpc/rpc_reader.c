@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "mvcc/replace.h"
+#include "node/node_admit.h"
 #include "node/node_space.h"
 #include "rpc/rpc.h"
 
@@ -15,6 +16,7 @@
 
 enum {
     MEMORY_SHARE = 4,     /* of the member's memory */
+    SPARE_PERCENT = 85,   /* of the memory limit; at 90 % the member refuses requests */
     LAST_QUOTA_SHARE = 16 /* as LAST_DISK_BYTES, of the quota */
 };
 
@@ -38,6 +40,12 @@ static bool is_short_of_memory(const struct rpc_member *m)
     return m->shed != NULL && atomic_load(m->shed) != RPC_SHED_NOTHING;
 }
 
+static int64_t spare_memory_bytes(const struct node_admit *a)
+{
+    const int64_t limit = a == NULL ? 0 : (int64_t)a->opts.memory_bytes;
+    return limit == 0 ? INT64_MAX : limit / 100 * SPARE_PERCENT - (int64_t)a->memory_used;
+}
+
 /* Returns the disk space that readers may take. A defragmentation needs space for its copy too. */
 static int64_t spare_disk_bytes(const struct rpc_store_space *s)
 {
@@ -55,7 +63,7 @@ bool rpc__reader_take(struct rpc_reader *r, enum rpc_holding holding, int64_t am
     struct rpc_budget *b = &m->readers->budgets[holding];
     const struct rpc_store_space space = m->readers->measure(m->arg);
     const int64_t freed = how & RPC_TAKE_FROM_SLOW ? atomic_load(&b->slow) : 0;
-    int64_t max = how & RPC_TAKE_HALF ? b->max / 2 : b->max;
+    int64_t max = how & RPC_TAKE_HALF ? least(b->max / 2, spare_memory_bytes(m->admit)) : b->max;
     if (holding == RPC_HOLDS_FILE) max = least(max, spare_disk_bytes(&space) + freed);
     int64_t used = atomic_load(&b->used);
     do {

@@ -63,7 +63,7 @@ struct rpc_reader {
 
 /* What rpc__reader_take() may use; a set of bits. */
 enum {
-    RPC_TAKE_HALF = 1,     /* only the first half of the budget */
+    RPC_TAKE_HALF = 1,     /* only half of the budget, and nothing near the memory limit */
     RPC_TAKE_FROM_SLOW = 2 /* also what slow readers hold */
 };
 

@@ -5,8 +5,8 @@
  * have their turn; the io thread only cuts a piece into messages and hands them out as the client reads. While a piece
  * waits to be sent no other is made, so a stream holds one piece and what its call has queued.
  *
- * An open read transaction keeps the pages it sees from being used again. A client is slow once it has
- * taken less than WINDOW_BYTES in a window of time in which there was something to read, and
+ * An open read transaction keeps the pages it sees from being used again. A client is slow once it
+ * has taken less than WINDOW_BYTES in a window of time in which there was something to read, and
  * rpc_reader.h decides how long it keeps the transaction then. */
 #include "rpc/rpc_int.h"
 

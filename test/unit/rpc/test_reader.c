@@ -1,5 +1,6 @@
 /* The rule for slow readers: what they may hold, and each reason for ending one. */
 #include "base/limits.h"
+#include "node/node_admit.h"
 #include "rpc/rpc_reader.h"
 #include "wire.h"
 
@@ -82,6 +83,16 @@ static void a_new_reader_displaces_no_more_slow_ones_than_it_must(void **state)
     }
 }
 
+static void an_unread_response_does_not_make_memory_short(void **state)
+{
+    static struct node_admit admit = {.opts.memory_bytes = 400 * MIB, .memory_used = 320 * MIB};
+    struct world *w = *state;
+    struct rpc_reader r = {.member = &w->member};
+    w->member.admit = &admit;
+    assert_false(rpc__reader_take(&r, RPC_HOLDS_MEMORY, 21 * MIB, RPC_TAKE_HALF));
+    assert_true(rpc__reader_take(&r, RPC_HOLDS_MEMORY, 20 * MIB, RPC_TAKE_HALF));
+}
+
 static void short_memory_ends_all_but_files(void **state)
 {
     struct world *w = *state;
@@ -157,6 +168,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(a_new_reader_displaces_no_more_slow_ones_than_it_must),
+        CASE(an_unread_response_does_not_make_memory_short),
         CASE(short_memory_ends_all_but_files),
         CASE(a_short_disk_ends_those_that_hold_a_file),
         CASE(a_blocked_defragmentation_ends_the_readers_of_the_old_file),
