@@ -11,6 +11,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "http1/cut_short.h"
 #include "http1/http1.h"
 #include "test_heap.h"
 
@@ -453,6 +454,18 @@ static void a_stream_waits_for_its_reader(void **state)
     rig_free(r);
 }
 
+static void an_unread_last_response_counts_as_stalled(void **state)
+{
+    static const uint8_t IN[] = "GET /a HTTP/1.1\r\n" H "Connection: close\r\n\r\n";
+    struct rig *r = rig_new();
+    rig_open(r);
+    assert_int_equal(http1_conn_feed(r->conn, IN, sizeof IN - 1, START_NS), 0);
+    assert_true(http1_conn_stalled(r->conn, START_NS, 0));
+    take_out(r);
+    assert_false(http1_conn_stalled(r->conn, START_NS, 0));
+    rig_free(r);
+}
+
 static void drains_after_the_answer(void **state)
 {
     struct rig *r = rig_new();
@@ -522,6 +535,7 @@ int main(void)
         cmocka_unit_test(drops_what_takes_too_long),
         cmocka_unit_test(a_slow_head_is_not_saved_by_more_bytes),
         cmocka_unit_test(a_stream_waits_for_its_reader),
+        cmocka_unit_test(an_unread_last_response_counts_as_stalled),
         cmocka_unit_test(drains_after_the_answer),
         cmocka_unit_test(drains_at_once_when_idle),
         cmocka_unit_test(forges_no_header),
