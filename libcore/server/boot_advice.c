@@ -94,7 +94,8 @@ void server__boot_advise(struct server *s, const struct start *st, int rc, struc
     } else if (is_damage(rc) || (kind == E_NOENT && st->wal_exists)) {
         const struct errmsg next = after_damage(s, st);
         errmsg_advise(em, rc, next.text);
-    } else if (kind == E_EXIST && !st->wal_exists && st->store.state.members != NULL) {
+    } else if (kind == E_EXIST && !st->wal_exists &&
+               (st->store.state.consistent_index > 0 || st->store.state.has_keys)) {
         const struct errmsg next = after_damage(s, st);
         errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
     }

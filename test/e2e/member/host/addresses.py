@@ -1,5 +1,5 @@
-"""Wildcard listeners, the advertised client URL, and the advice when listening fails.
-Each case has a network namespace of its own."""
+"""Wildcard listeners, the advertised client URL, and the advice when a start fails.
+Wildcards and routes are confined to a network namespace of the case."""
 import json
 import os
 import subprocess
@@ -87,6 +87,13 @@ def advice_follows_the_step(folder):
             expect_in(f'"advice":"{advice}', log)
 
 
+def a_first_start_has_lost_no_wal(folder):
+    os.makedirs(f"{folder}/wal/notes")
+    _, log = Member(folder, f"--wal-dir={folder}/wal").fails()
+    expect_in("cannot create a WAL", log)
+    expect("If the WAL is lost" in log, False, log)
+
+
 def register(tap):
     tap.case("addresses: the default route gives the client URL", the_default_route_gives_the_url,
              SERVER)
@@ -95,3 +102,4 @@ def register(tap):
     tap.case("addresses: default URLs with only an IPv6 route", defaults_with_an_ipv6_route)
     tap.case("addresses: wildcards serve IPv4 where IPv6 is disabled", wildcards_without_ipv6)
     tap.case("addresses: advice follows from the step that failed", advice_follows_the_step)
+    tap.case("addresses: a first start gets no advice on a lost WAL", a_first_start_has_lost_no_wal)
