@@ -4,6 +4,7 @@
 #include "base/assert.h"
 
 enum { RESPONSE_BYTES = 64 * 1024 }; /* up to which batches are joined for a watcher that lags */
+enum { PART_REVISIONS = 1000 };      /* in one response of upstream */
 
 static struct watcher *watcher_at(struct list *link)
 {
@@ -83,6 +84,10 @@ static int add_batch(struct feed *f, struct bytes response)
         rcbuf_unref(made.events);
         return valid ? E_NOMEM : E_PROTO;
     }
+    /* Upstream's members put their current revision on each part of a long backlog. A client that
+     * resumed after it would miss the other parts. */
+    if (made.header.revision > made.last && made.header.revision - PART_REVISIONS >= f->next)
+        made.header.revision = made.last;
     *b = made;
     list_push_back(&hub->batches, &b->link);
     f->next = b->last + 1;

@@ -99,7 +99,7 @@ struct watch_piece {
     struct rcbuf *shared;
 };
 struct watch_out {
-    int64_t revision; /* for the header */
+    int64_t revision; /* for the header: with this response, the watcher has all up to it */
     int64_t last;     /* the revision of the last event */
     const struct watch_piece *pieces;
     size_t piece_count; /* each has whole events */

@@ -69,11 +69,26 @@ static void forget_through(struct watch_group *g, struct watch_watcher *w, struc
     w->next = g->batch->events[last.event].main + 1;
 }
 
+/* Some clients resume after the header's revision, so the watcher must have everything up to it.
+ * For the end of a backlog that is the current revision, which upstream sends with every part. */
+static int64_t header_revision(const struct watch_shard *s, const struct watch_group *g,
+                               struct watch__spot last)
+{
+    const struct watch_batch *b = g->batch;
+    const struct watch__hit *h = &g->hits[last.hit - 1];
+    const int64_t rev = b->events[last.event].main;
+    if (g->live || last.event < h->last || h->next != 0) return rev;
+    const int64_t matched = g->at < b->count ? b->events[g->at].main - 1 : b->to;
+    const int64_t live = watch__live_from(s) - 1; /* no later progress notice is below it */
+    const int64_t complete = matched < live ? matched : live;
+    return complete > rev ? complete : rev;
+}
+
 static int send_pieces(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     const struct watch__spot last = spot_of(g, w, s->event_count - 1);
     const int64_t rev = g->batch->events[last.event].main;
-    const struct watch_out out = {.revision = g->live ? rev : mvcc_revision(s->mvcc),
+    const struct watch_out out = {.revision = header_revision(s, g, last),
                                   .last = rev,
                                   .pieces = s->pieces,
                                   .piece_count = s->piece_count,

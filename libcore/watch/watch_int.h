@@ -134,6 +134,7 @@ struct watch_group {
     bool own;   /* it is among that stream's sweeps, and not among the shared ones */
     bool begun; /* it has opened a slice since it was placed */
     bool asleep;
+    int64_t awaited; /* it begins when the live group has passed this revision */
     size_t sleeping_bytes;
 };
 

@@ -42,6 +42,8 @@ static struct watch_group *sweep_new(struct watch_shard *s, const struct watch_w
     watch__group_init(g, s, false);
     g->pos = w->next;
     g->stream = w->stream;
+    /* So that a short history is one response with the current revision, as upstream's is. */
+    if (s->published - s->live.pos < WATCH_FAR_REVISIONS) g->awaited = s->published;
     list_push_back(&s->sweeps, &g->link);
     enlist(s, g, own);
     return g;

@@ -262,12 +262,20 @@ static bool ends_turn(const struct watch_shard *s, const struct watch_group *g, 
     return watch__pairs_large(g) && watch_shard_wants_prev(s, WATCH_READER_SWEEPS);
 }
 
+/* A new sweep waits only while the live group needs no previous values and no other shard. */
+static bool awaits_live(const struct watch_shard *s, const struct watch_group *g)
+{
+    return !g->begun && s->live.pos <= g->awaited && s->live.pairing.watcher == NULL &&
+           !watch__waits(&s->live);
+}
+
 /* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
 void watch__sweep_step(struct watch_shard *s)
 {
     if (list_empty(&s->sweeps) || s->held) return;
     struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
     if (!g->begun && !list_empty(&s->pending) && !s->starved) return; /* more may join it */
+    if (awaits_live(s, g)) return;
     bool gives = g->batch != NULL;
     int64_t compacted = mvcc_compacted(s->mvcc);
     if (!has_slice(g) && g->pos < compacted && watch__ring_find(s, g->pos) == NULL)

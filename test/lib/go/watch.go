@@ -254,7 +254,8 @@ func watchHistory(ctx context.Context, c *clientv3.Client) error {
 		if err != nil {
 			return err
 		}
-		if len(r.Events) != size || r.Header.Revision != base+2500 {
+		// Upstream's header has the current revision, and ours that of the last event.
+		if len(r.Events) != size || r.Header.Revision != base+2500 && r.Header.Revision != next+int64(size)-1 {
 			return fmt.Errorf("expected %d events, seen %d at revision %d", size, len(r.Events), r.Header.Revision-base)
 		}
 		for _, e := range r.Events {

@@ -80,6 +80,8 @@ static int on_events(void *arg, struct watch_watcher *w, const struct watch_out 
     if (at < r->change_count && r->changes[at].revision < cw->next)
         violate(c, "splits the events of", last->revision);
     if (out->revision < last->revision) violate(c, "sends a header below", last->revision);
+    if (at < r->change_count && r->changes[at].revision <= out->revision)
+        violate(c, "sends a header ahead of the events of", r->changes[at].revision);
     /* A linearizable read must see what a watcher has seen. */
     check_read(&s->check, 0, last->index, 0);
     world_note(&s->world, "events", c->host->id, (uint64_t)last->revision, out->count);

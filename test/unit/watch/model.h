@@ -194,6 +194,8 @@ static int on_events(void *arg, struct watch_watcher *watcher, const struct watc
         fault(m, "wrong header", out->revision, w->got);
     const struct event *rest = next_event(m, w, w->got);
     if (rest != NULL) fault(m, "a revision in two responses", rest->main, w->got);
+    rest = next_event(m, w, out->revision);
+    if (rest != NULL) fault(m, "a header ahead of events", out->revision, rest->main);
     return 0;
 }
 
