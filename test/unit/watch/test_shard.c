@@ -443,6 +443,26 @@ static void test_a_long_event_takes_no_more_than_its_length(void **state)
     rig_deinit(&r);
 }
 
+/* As upstream's, although the live group has not passed that revision when the watcher comes. */
+static void test_the_end_of_a_backlog_has_the_current_revision(void **state)
+{
+    struct rig r;
+    rig_init(&r, NULL);
+    three_puts(&r);
+    struct rig_watcher live = rig_watcher(1, "quiet", NULL, 0);
+    struct rig_watcher late = rig_watcher(2, "a", "c", 2);
+    rig_add(&r, &live);
+    for (int i = 0; i < 5; i++) {
+        (void)kit_put(&r.k, "z", "");
+        rig_publish(&r, NULL, true);
+    }
+    rig_add(&r, &late);
+    rig_expect(&r, "2:r9 a b; ");
+    watch_remove(&live.w);
+    watch_remove(&late.w);
+    rig_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -463,6 +483,7 @@ int main(void)
         cmocka_unit_test(test_compacted_start),
         cmocka_unit_test(test_compacted_start_in_a_batch),
         cmocka_unit_test(test_compaction_right_behind),
+        cmocka_unit_test(test_the_end_of_a_backlog_has_the_current_revision),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_slow_stream),
         cmocka_unit_test(test_empty_range),
