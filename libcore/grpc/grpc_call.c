@@ -45,6 +45,7 @@ struct grpc_call *grpc__call_new(struct grpc_conn *c, int32_t stream_id, uint64_
     }
     list_push_back(&c->calls, &call->link);
     c->call_count++;
+    grpc__turn_mark(call);
     return call;
 }
 

@@ -121,6 +121,7 @@ static int on_send_data(nghttp2_session *session, nghttp2_frame *frame, const ui
     int n = grpc__client_take(call, out + FRAME_HEAD_BYTES, len);
     if (n != (int)len) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     c->out.len += FRAME_HEAD_BYTES + len;
+    grpc__client_turn_end(call);
     return 0;
 }
 
@@ -186,6 +187,7 @@ static int conn_init(struct grpc_client_conn *c)
     list_init(&c->calls);
     list_init(&c->ending);
     list_init(&c->writable);
+    list_init(&c->round.resting);
     grpc__heads_init(&c->heads, c->opts.pool, GRPC_CLIENT_HEADER_BYTES_MAX);
     heap_init(&c->deadlines, a, call_before);
     buf_init(&c->authority, a, NAME_BYTES_MAX);
@@ -273,10 +275,11 @@ size_t grpc_client_conn_pull(struct grpc_client_conn *c, uint8_t *out, size_t ca
     grpc__out_begin(&c->out, out, cap);
     while (!c->lost && c->out.cap - c->out.len >= GRPC_PULL_BYTES_MIN) {
         const uint8_t *frame = NULL;
+        grpc__client_round_renew(c);
         ssize_t n = nghttp2_session_mem_send(c->session, &frame);
         if (n < 0) grpc_client_conn_lost(c, err_text(E_NOMEM));
-        if (n <= 0) break;
-        grpc__out_put(&c->out, frame, (size_t)n);
+        if (n <= 0 && !grpc__client_round_is_over(c)) break;
+        if (n > 0) grpc__out_put(&c->out, frame, (size_t)n);
     }
     /* A session that wants no more, without a GOAWAY of the server's, has ended itself over an error. */
     if (!c->lost && !c->draining && nghttp2_session_want_read(c->session) == 0) {

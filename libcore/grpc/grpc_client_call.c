@@ -19,6 +19,7 @@ static void call_free(struct grpc_client_call *call)
     if (heap_item_queued(&call->timer)) heap_remove(&c->deadlines, &call->timer);
     list_remove(&call->link);
     list_remove(&call->end_link);
+    list_remove(&call->rest_link);
     grpc__queue_deinit(&call->out, c->opts.pool);
     grpc__in_deinit(&call->in, c->opts.pool);
     buf_deinit(&call->backlog);
@@ -80,6 +81,7 @@ int grpc_client_start(struct grpc_client_conn *c, const struct grpc_client_call_
     const struct alloc *a = grpc_pool_alloc(c->opts.pool);
     list_init(&call->link);
     list_init(&call->end_link);
+    list_init(&call->rest_link);
     buf_init(&call->backlog, a, UINT32_MAX);
     buf_init(&call->text, a, 4 * GRPC_TEXT_BYTES_MAX);
     int rc = opts->deadline_ns == GRPC_NEVER ? 0 : heap_push(&c->deadlines, &call->timer);
@@ -179,7 +181,7 @@ bool grpc_client_writable(struct grpc_client_call *call)
     return room;
 }
 
-static void call_wake(struct grpc_client_call *call)
+void grpc__client_wake(struct grpc_client_call *call)
 {
     if (!call->deferred) return;
     call->deferred = false;
@@ -193,7 +195,7 @@ int grpc_client_send(struct grpc_client_call *call, struct bytes msg)
     if (!grpc_client_writable(call)) return E_AGAIN;
     const struct grpc_part part = {.bytes = msg};
     int rc = grpc__queue_put_message(&call->out, call->conn->opts.pool, 0, &part, 1, msg.len);
-    if (rc == 0) call_wake(call);
+    if (rc == 0) grpc__client_wake(call);
     return rc;
 }
 
@@ -201,7 +203,7 @@ void grpc_client_half_close(struct grpc_client_call *call)
 {
     if (call->half_closed || call->decided) return;
     call->half_closed = true;
-    call_wake(call);
+    grpc__client_wake(call);
 }
 
 int grpc__client_take(struct grpc_client_call *call, uint8_t *out, size_t cap)
@@ -223,7 +225,7 @@ ssize_t grpc__client_read(nghttp2_session *session, int32_t stream_id, uint8_t *
     struct grpc_client_call *call = nghttp2_session_get_stream_user_data(session, stream_id);
     if (call == NULL) return NGHTTP2_ERR_DEFERRED;
     size_t n = call->out.bytes < cap ? call->out.bytes : cap;
-    if (n == 0 && !call->half_closed) {
+    if ((n == 0 && !call->half_closed) || !grpc__client_turn_take(call)) {
         call->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }

@@ -22,6 +22,7 @@ struct grpc_client_call {
     void *arg;
     struct list link;       /* in conn->calls */
     struct list end_link;   /* in conn->ending */
+    struct list rest_link;  /* in conn->round.resting */
     struct heap_item timer; /* in conn->deadlines */
     uint64_t deadline_ns;
     struct grpc__in in;
@@ -58,6 +59,10 @@ struct grpc_client_conn {
     struct list ending;   /* cancelled: on_end is due */
     struct list writable; /* of struct grpc_client_call by end_link */
     size_t call_count;
+    struct {
+        struct list resting; /* calls that wait for the next round */
+        uint32_t new_id;     /* streams from this one on began during the round */
+    } round;                 /* see grpc_client_turn.c */
 
     struct grpc__out out;
 
@@ -86,8 +91,20 @@ void grpc__client_data(struct grpc_client_call *call, struct bytes chunk);
 void grpc__client_no_trailers(struct grpc_client_call *call);
 /* The stream is gone without trailers. */
 void grpc__client_closed(struct grpc_client_call *call, uint32_t http2_code);
+/* Has nghttp2 ask the call for data again. */
+void grpc__client_wake(struct grpc_client_call *call);
 int grpc__client_take(struct grpc_client_call *call, uint8_t *out, size_t cap);
 ssize_t grpc__client_read(nghttp2_session *session, int32_t stream_id, uint8_t *out, size_t cap,
                           uint32_t *flags, nghttp2_data_source *source, void *arg);
+
+/* ---- grpc_client_turn.c ---- */
+
+/* Returns whether the call may send a DATA frame. If not, it is woken for the next round. */
+bool grpc__client_turn_take(struct grpc_client_call *call);
+/* To be called when the call has sent a DATA frame. */
+void grpc__client_turn_end(struct grpc_client_call *call);
+bool grpc__client_round_is_over(const struct grpc_client_conn *c);
+/* Wakes the resting calls if the round is over. Not inside a callback of nghttp2. */
+void grpc__client_round_renew(struct grpc_client_conn *c);
 
 #endif

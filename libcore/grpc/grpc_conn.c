@@ -13,6 +13,8 @@
 enum {
     GOAWAY_CODE_AT = FRAME_HEAD_BYTES + 4,
     MAX_FRAME_BYTES = 16384,
+    SETTING_BYTES = 6,
+    SETTINGS_NO_RFC7540_PRIORITIES = 9, /* without it, nghttp2 ignores grpc__turn_mark() */
     HEADER_BYTES_DEFAULT = 128 * 1024
 };
 
@@ -205,8 +207,10 @@ static int session_new(struct grpc_conn *c)
 static int session_greet(struct grpc_conn *c)
 {
     /* MAX_CONCURRENT_STREAMS is added by out_settings(), unknown to nghttp2. */
-    const nghttp2_settings_entry entry = {NGHTTP2_SETTINGS_MAX_FRAME_SIZE, MAX_FRAME_BYTES};
-    int rc = nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, &entry, 1);
+    const nghttp2_settings_entry entries[] = {{NGHTTP2_SETTINGS_MAX_FRAME_SIZE, MAX_FRAME_BYTES},
+                                              {SETTINGS_NO_RFC7540_PRIORITIES, 1}};
+    const size_t count = grpc__turn_needs_marks() ? 2 : 1;
+    int rc = nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, entries, count);
     if (rc == 0) {
         rc = nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0,
                                                    GRPC_CONN_WINDOW);
@@ -287,19 +291,22 @@ int grpc_conn_feed(struct grpc_conn *c, const uint8_t *data, size_t len, uint64_
 
 /* ---- out ------------------------------------------------------------------------------------------ */
 
-/* Our first frame, with the limit of streams that nghttp2 must not know. */
+/* Our first frame is upstream's. It has the limit of streams, which nghttp2 must not know, and
+ * lacks the setting for priorities, which only nghttp2 needs to know. */
 static void out_settings(struct grpc_conn *c, const uint8_t *frame, size_t len)
 {
-    c->first_out = false;
-    ASSERT(frame[3] == NGHTTP2_SETTINGS && len == FRAME_HEAD_BYTES + 6);
-    grpc__out_put(&c->out, frame, len);
-    if (c->opts.streams_max == UINT32_MAX) return;
+    const size_t kept = FRAME_HEAD_BYTES + SETTING_BYTES;
     uint8_t *out = c->out.to + c->out.len;
-    ASSERT(c->out.cap - c->out.len >= 6);
-    endian_store_be16(out, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
-    endian_store_be32(out + 2, c->opts.streams_max);
-    out[-(ptrdiff_t)len + 2] = 12; /* the frame's length */
-    c->out.len += 6;
+    c->first_out = false;
+    ASSERT(frame[3] == NGHTTP2_SETTINGS && len >= kept);
+    ASSERT(c->out.cap - c->out.len >= kept + SETTING_BYTES);
+    grpc__out_put(&c->out, frame, kept);
+    out[2] = SETTING_BYTES; /* the frame's length */
+    if (c->opts.streams_max == UINT32_MAX) return;
+    endian_store_be16(out + kept, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
+    endian_store_be32(out + kept + 2, c->opts.streams_max);
+    out[2] = 2 * SETTING_BYTES;
+    c->out.len += SETTING_BYTES;
 }
 
 /* The notice of a graceful stop gets upstream's debug data; a frame too large gets no GOAWAY at all. */

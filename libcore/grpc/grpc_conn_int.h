@@ -210,6 +210,10 @@ static inline void grpc__call_moved(struct grpc_call *call)
 
 /* ---- grpc_turn.c: the order of large responses ---- */
 
+/* Returns whether the loaded nghttp2 lets only marked streams take turns. */
+bool grpc__turn_needs_marks(void);
+/* Marks the stream of a new call, if so. */
+void grpc__turn_mark(const struct grpc_call *call);
 /* Returns whether the call may send a frame. If not, it defers until grpc__turn_pass(). */
 bool grpc__turn_take(struct grpc_call *call);
 void grpc__turn_leave(struct grpc_call *call);

@@ -3,10 +3,39 @@
  * nghttp2 sends a frame of each stream in turn, so that of many large responses all would end last,
  * and under a deadline none. Here responses of similar size share a lane, in which only the oldest
  * call that can send does so. The lanes, and all other responses, still alternate frame by frame:
- * a response never waits for a much larger one. */
+ * a response never waits for a much larger one.
+ *
+ * Since version 1.65, nghttp2 has only the priorities of RFC 9218, by which streams take turns only
+ * if they are marked as incremental. Earlier versions keep their default scheduler: some lack the
+ * other, and that of 1.52 is not memory-safe. The loaded library decides, not its header. */
 #include "grpc/grpc_conn_int.h"
 
 enum { SMALL_BYTES_MAX = 64 * 1024, LANE_FACTOR = 8 };
+
+enum { MARKS_VERSION = 0x014100, DEFAULT_URGENCY = 3 };
+
+/* nghttp2_extpri and its setter, which older versions lack. */
+struct priority {
+    uint32_t urgency;
+    int incremental;
+};
+extern int
+grpc__set_priority(nghttp2_session *session, int32_t stream_id, const struct priority *p,
+                   int ignore_client) __asm__("nghttp2_session_change_extpri_stream_priority")
+    __attribute__((weak));
+
+bool grpc__turn_needs_marks(void)
+{
+    return grpc__set_priority != NULL && nghttp2_version(MARKS_VERSION) != NULL;
+}
+
+void grpc__turn_mark(const struct grpc_call *call)
+{
+    static const struct priority IN_TURN = {.urgency = DEFAULT_URGENCY, .incremental = 1};
+    /* It cannot fail for a stream that has nothing to send yet. */
+    if (grpc__turn_needs_marks())
+        (void)grpc__set_priority(call->conn->session, call->stream_id, &IN_TURN, 1);
+}
 
 static struct grpc_call *waiter_of(const struct list *link)
 {

@@ -584,6 +584,38 @@ static void is_done_after_the_call_with_the_last_stream_id(void **state)
     pair_free(p);
 }
 
+static void start_large(struct pair *p)
+{
+    static const uint8_t large[20000];
+    struct grpc_client_call *call = start(p, "/t.S/Client", GRPC_CLIENT_STREAM, GRPC_NEVER);
+    assert_int_equal(grpc_client_send(call, bytes_of(large, sizeof large)), 0);
+}
+
+static void a_small_request_does_not_wait_for_earlier_ones(void **state)
+{
+    struct pair *p = pair_new();
+    start_large(p);
+    start_large(p);
+    unary(p, "/t.S/Echo", "abc", GRPC_NEVER);
+    run(p);
+    assert_non_null(
+        strstr(p->r->seen.text, "msg Echo abc\nmsg Client of 20000\nmsg Client of 20000\n"));
+    pair_free(p);
+}
+
+static void new_calls_do_not_hold_up_a_large_request(void **state)
+{
+    enum { CALLS_PER_PULL = 4, PULLS_MAX = 12 }; /* a pull takes three of their frames */
+    struct pair *p = pair_new();
+    for (int pulls = 0; strstr(p->r->seen.text, "msg Client") == NULL; pulls++) {
+        assert_true(pulls < PULLS_MAX);
+        for (int i = 0; i < CALLS_PER_PULL; i++)
+            start_large(p);
+        assert_true(client_to_server(p));
+    }
+    pair_free(p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -597,6 +629,8 @@ int main(void)
         RIG_TEST(survives_responses_to_cancelled_calls),
         RIG_TEST(bounds_answers),
         RIG_TEST(bounds_requests),
+        RIG_TEST(a_small_request_does_not_wait_for_earlier_ones),
+        RIG_TEST(new_calls_do_not_hold_up_a_large_request),
         RIG_TEST(gives_large_answers_in_pieces),
         RIG_TEST(takes_an_answer_beyond_its_windows),
         RIG_TEST(a_call_on_hold_costs_one_window),
