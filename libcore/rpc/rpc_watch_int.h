@@ -45,6 +45,7 @@ struct rpc_watch {
     bool admit_armed;
     struct rpc_fetch fetch;                     /* of the history that sweeps read */
     struct rpc_fetch fetch_prev[WATCH_READERS]; /* of previous values */
+    uint64_t page_waits, page_waits_ns;         /* for page_waits_grew() */
     struct list calls;                          /* of struct watch_call */
     struct list failing;                        /* of them, those that end after this step */
     struct rpc_header header;                   /* of the present step */

@@ -1,6 +1,7 @@
 /* A thread's part of the Watch service: news in, the shard's steps, timers. */
 #include "base/assert.h"
 #include "os/meter.h"
+#include "os/page_waits.h"
 #include "rpc/rpc_watch_int.h"
 
 enum {
@@ -68,7 +69,7 @@ static void run_steps(struct rpc_watch *rw)
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
         const struct watch_reads reads = watch_shard_reads(rw->shard);
         watch_shard_hold(rw->shard, reads.from > 0 && rpc__fetch_history_waits(&rw->fetch, reads));
-        for (enum watch_reader r = 0; r < WATCH_READERS; r++) {
+        for (enum watch_reader r = 0; r < watch_shard_readers(rw->shard); r++) {
             if (watch_shard_wants_prev(rw->shard, r))
                 rpc__fetch_prev(&rw->fetch_prev[r], rw->shard, r);
         }
@@ -108,6 +109,13 @@ static void on_prev_fetched(struct rpc_thread *t, void *arg)
     const enum watch_reader reader = (enum watch_reader)(f - rw->fetch_prev);
     watch_shard_allow_prev(rw->shard, reader, f->until > 0 ? f->until : 1);
     on_fetched(t, rw);
+}
+
+static bool has_waited(void *arg)
+{
+    struct rpc_watch *rw = arg;
+    return page_waits_grew(rw->t->member->page_waits, &rw->page_waits, &rw->page_waits_ns,
+                           now_ns(rw));
 }
 
 static void on_admit(void *arg)
@@ -301,6 +309,7 @@ static int open_all(struct rpc_watch *rw)
         .ring_bytes_max = rpc_thread_budget(t->member, WATCH_RING_BYTES_MAX),
         .sleeping_bytes_max = rpc_thread_budget(t->member, WATCH_SLEEPING_BYTES_MAX),
         .gathers = true,
+        .has_waited = t->member->page_waits != NULL ? has_waited : NULL,
         .large = rpc__hub_large(t->member->hub),
         .deletion_bytes_max = rpc_thread_budget(t->member, DELETION_BYTES_MAX),
         .sink = rpc__watch_sink(rw),

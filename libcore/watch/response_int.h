@@ -55,11 +55,29 @@ void watch__pieces_release(struct watch_shard *s);
 /* --- watch_prev.c --- */
 
 /* Makes the group's `with_prev` the watcher's next response. Errors: E_AGAIN if the group is now
- * `deferred`, or its `pairing` is open; E_NOMEM, E_INTR, and those of the store. */
+ * `deferred`, its `pairing` is open, or the watcher has moved to a lane;
+ * E_NOMEM, E_INTR, and those of the store. */
 int watch__prev_make(struct watch_shard *s, const struct watch_watcher *w);
 /* Ends a step: gives up the read transaction, and the pin unless a pairing is open. */
 void watch__prev_rest(struct watch_group *g);
 /* Forgets `with_prev`, finished or not. */
 void watch__prev_abandon(struct watch_group *g);
+
+/* --- watch_lane.c --- */
+
+struct watch__lanes {
+    struct watch_group *at[WATCH_LANES]; /* NULL: the slot is free */
+    size_t count;
+    size_t turn; /* the slot that ran last */
+};
+
+/* Moves the watcher of the group's pairing to a lane, which closes the pairing. Returns false, and
+ * changes nothing, if that is not possible. */
+bool watch__lane_take(struct watch_shard *s, struct watch_group *g);
+/* Frees the slot of a lane that ends, or becomes a sweep. */
+void watch__lane_vacate(struct watch_shard *s, struct watch_group *g);
+/* Return the lane in `slot`, or the next one in turn, if it can make a step; else NULL. */
+struct watch_group *watch__lane_ready(const struct watch_shard *s, size_t slot);
+struct watch_group *watch__lane_next(struct watch_shard *s);
 
 #endif

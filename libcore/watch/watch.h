@@ -12,10 +12,10 @@
  * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
  * slice while the stream is full, so each row is read once, at the pace of the client.
  *
- * A live watcher that needs many previous values for one revision continues in the lane, a second
- * group, so that the others need not wait for it. It counts as behind until it is live again.
+ * A watcher whose previous values are slow to read continues in a lane, a group of its own, so that
+ * the others need not wait for it (watch_lane.c). It counts as behind until it is live again.
  *
- * The shard pins p and the lane's position, so a compaction removes nothing that their watchers
+ * The shard pins p and the lanes of live watchers, so a compaction removes nothing that they
  * have still to get, however late this thread runs. Only the others can be overtaken.
  *
  * Every watcher filters by its own next revision; that is what makes joining anywhere exact: no event is lost,
@@ -60,7 +60,7 @@ struct watch_stream {
 enum watch_place {
     WATCH_NEW,
     WATCH_PENDING,  /* to be given to a sweep */
-    WATCH_SWEEP,    /* in a sweep, or in the lane */
+    WATCH_SWEEP,    /* in a sweep, or in a lane */
     WATCH_LIVE,     /* up to date */
     WATCH_PARKED,   /* its stream takes no more */
     WATCH_OVERTAKEN /* by a compaction: it gets nothing any more */
@@ -133,8 +133,12 @@ struct watch_opts {
     size_t sleeping_bytes_max; /* 0: WATCH_SLEEPING_BYTES_MAX */
     uint64_t seed;             /* of hash tables and trees; best an unknown one */
     size_t prev_rows_max;      /* previous values read in a step; 0: a few dozen */
-    size_t live_prev_rows_max; /* of one revision outside the lane; 0: a few hundred */
+    size_t live_prev_rows_max; /* of one revision outside of lanes; 0: a few hundred */
     bool gathers;              /* the caller will call watch_shard_admit() */
+
+    /* Returns whether the thread has waited for the disk since the last call. It gets the sink's
+     * `arg`. If it is set, the caller must answer watch_shard_wants_prev(). */
+    bool (*has_waited)(void *arg);
 
     struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */
     size_t deletion_bytes_max;     /* of a deletion that it encodes for itself */
@@ -186,7 +190,15 @@ void watch_shard_hold(struct watch_shard *s, bool held);
  * group that waits for previous values does not count as work. Each reader has its own allowance,
  * so that none waits for the rows of another. */
 #define WATCH_PREV_ANY SIZE_MAX
-enum watch_reader { WATCH_READER_LIVE, WATCH_READER_LANE, WATCH_READER_SWEEPS, WATCH_READERS };
+enum { WATCH_LIVE_LANES = 8, WATCH_LANES = WATCH_LIVE_LANES + 4 }; /* the rest are for sweeps */
+enum watch_reader {
+    WATCH_READER_LIVE,
+    WATCH_READER_SWEEPS,
+    WATCH_READER_LANE, /* the first one */
+    WATCH_READERS = WATCH_READER_LANE + WATCH_LANES
+};
+/* Returns a bound below which all readers lie that are in use. */
+enum watch_reader watch_shard_readers(const struct watch_shard *s);
 bool watch_shard_wants_prev(const struct watch_shard *s, enum watch_reader reader);
 size_t watch_shard_prev_rows(const struct watch_shard *s, enum watch_reader reader,
                              struct mvcc_row *rows, size_t count_max);

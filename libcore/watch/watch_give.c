@@ -116,6 +116,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     const struct watch_batch *b = g->batch;
     int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
     int rc = make_pieces(s, g, w);
+    if (w->group != g) return true; /* it has moved to a lane */
     if (g->pairing.watcher != NULL) return false;
     if (rc == 0) rc = send_pieces(s, g, w);
     if (rc == E_AGAIN && (g->deferred || watch__may_sleep(g))) return false;
@@ -151,15 +152,15 @@ static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watc
  * false if give_one() does. */
 static bool give_touched(struct watch_shard *s, struct watch_group *g)
 {
-    if (g == &s->live) watch__lane_take(s);
     while (!list_empty(&g->touched)) {
         struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
         if (!give_one(s, g, w)) return false;
+        if (w->group != g) continue;
         list_remove(&w->touched);
         if (w->hit_first != 0) list_push_back(&g->touched, &w->touched);
         if (w->leaving) watch__leave(w);
     }
-    g->hit_count = 0;
+    g->hit_count = g->prev_rows = 0;
     return true;
 }
 

@@ -5,7 +5,8 @@
 
 void watch__group_init(struct watch_group *g, const struct watch_shard *s, bool live)
 {
-    *g = (struct watch_group){.live = live};
+    *g = (struct watch_group){.live = live,
+                              .reader = live ? WATCH_READER_LIVE : WATCH_READER_SWEEPS};
     watch__index_init(&g->index, s->alloc, s->opts.seed);
     list_init(&g->watchers);
     list_init(&g->link);
@@ -24,7 +25,7 @@ void watch__group_drop_slice(struct watch_group *g)
     watch_builder_close(&g->builder);
     while (!list_empty(&g->touched))
         list_remove(g->touched.next);
-    g->hit_count = 0;
+    g->hit_count = g->prev_rows = 0;
     watch_batch_unref(g->batch);
     g->batch = NULL;
 }

@@ -29,8 +29,7 @@ enum {
     WATCH_STEP_BYTES = 256 * 1024,
     /* Previous values read in one step. They lie apart, and each may wait for the disk. */
     WATCH_STEP_PREV_ROWS = 32,
-    /* Of one revision, for all live watchers; the others move to the lane. A revision with fewer
-     * events, such as a transaction of the default size, moves nobody. */
+    /* Of one revision, for all live watchers; the others move to lanes. */
     WATCH_LIVE_PREV_ROWS = 256,
     /* Rows that the index has listed. They lie apart, and each may wait for the disk. */
     WATCH_STEP_LISTED_ROWS = 16,
@@ -106,7 +105,9 @@ struct watch_group {
     struct list link; /* in the shard's sweeps; while asleep with a slice, in its sleepers */
     size_t count;
     int64_t pos; /* the next revision to be given; all below were */
-    bool live;   /* the live group or the lane: pinned, and given revision by revision */
+    bool live;   /* the live group or one of its lanes: pinned, and given revision by revision */
+    int64_t end; /* of a lane: its last revision */
+    enum watch_reader reader;
     struct watch_batch *batch; /* being given; NULL: none */
     size_t at;                 /* its next event */
     struct watch_builder builder;
@@ -121,6 +122,7 @@ struct watch_group {
     struct list touched;
     struct watch__hit *hits;
     size_t hit_count, hit_cap;
+    size_t prev_rows;              /* previous values that have been read for them */
     bool response_full;            /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
     bool deferred;                 /* another group is making that response */
     struct watch_paired with_prev; /* one response of `with_prev_of`, for the next watcher */
@@ -143,8 +145,8 @@ struct watch_shard {
     const struct alloc *alloc;
     struct mvcc *mvcc;
     struct watch_group live;
-    struct watch_group lane; /* see watch_lane.c */
-    struct list sweeps;      /* all that are awake */
+    struct watch__lanes lanes;
+    struct list sweeps; /* all that are awake */
     struct watch_sweeps shared;
     struct list sleepers; /* the longest first */
     size_t sleeping_bytes;
@@ -184,11 +186,15 @@ struct watch_shard {
     } prev;
 };
 
-static inline enum watch_reader watch__reader_of(const struct watch_shard *s,
-                                                 const struct watch_group *g)
+static inline bool watch__is_lane(const struct watch_group *g)
 {
-    if (!g->live) return WATCH_READER_SWEEPS;
-    return g == &s->live ? WATCH_READER_LIVE : WATCH_READER_LANE;
+    return g->reader >= WATCH_READER_LANE;
+}
+
+/* Returns whether the group waits for previous values that are being fetched. */
+static inline bool watch__is_held(const struct watch_shard *s, const struct watch_group *g)
+{
+    return s->prev.held[g->reader] && g->pairing.watcher != NULL;
 }
 
 /* --- watch_group.c ----------------------------------------------------------------------------------- */
@@ -240,22 +246,16 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until);
 int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until);
 /* One step of the next sweep in turn. */
 void watch__sweep_step(struct watch_shard *s);
-/* One step of the lane, which has watchers. */
-void watch__lane_step(struct watch_shard *s);
+/* One step of the next lane in turn. Returns false if none is ready. */
+bool watch__lane_step(struct watch_shard *s);
 /* Tells a watcher that a compaction has passed it, when its stream takes it. */
 void watch__tell_overtaken(struct watch_watcher *w);
-
-/* --- watch_lane.c --- */
-
-/* When the live group has gathered a revision: moves the watchers with too many previous values. */
-void watch__lane_take(struct watch_shard *s);
-/* Frees what the lane holds, if it has no watchers. */
-void watch__lane_settle(struct watch_shard *s);
 
 /* --- watch_place.c --- */
 
 /* Gives pending watchers to sweeps. */
 void watch__place_pending(struct watch_shard *s);
+/* Frees a sweep or a lane that has no watchers. */
 void watch__sweep_free(struct watch_shard *s, struct watch_group *g);
 /* Returns whether the group can wait for a full stream: it has no watcher of another one. */
 bool watch__may_sleep(const struct watch_group *g);

@@ -1,68 +1,131 @@
-/* The lane: where live watchers go while the previous values of a huge revision are read for them.
+/* Lanes: where watchers go while their previous values are slow to read.
  *
- * That can take seconds, and a group gives its revisions in order, so every other live watcher of
- * the thread would wait. The lane is a second group that works like the live one and that the
- * shard's pin covers too. It follows the live group, and its watchers return when it has caught
- * up. */
+ * A group gives its revisions in order, and sweeps run one at a time, so all other watchers would
+ * wait. A watcher therefore leaves its group as soon as one of its previous values has come from
+ * the disk, or if one revision has very many (watch_prev.c decides). It takes along the watchers
+ * that asked for the same events, because they share its responses. They form a lane: a group that
+ * continues with the same batch, and whose rows are fetched independently of all other groups.
+ *
+ * A lane from the live group works like that group, and the shard's pin covers it. It follows the
+ * live group, and its watchers return when it has caught up. A lane from a sweep finishes that
+ * sweep's slice, and its watchers are then placed again. If their stream fills up first, the lane
+ * becomes a sleeping sweep of that stream.
+ *
+ * Each lane matches events and holds a response, so there are only a few of each kind. The last one
+ * is common: it takes all watchers that want previous values at that moment. If a watcher finds no
+ * lane, or memory is short, it stays in its group, which only costs the others time. */
 #include "watch/watch_int.h"
 
-/* Returns how many previous values a watcher needs. The count ends just above `most`. */
-static size_t prev_rows(const struct watch_group *g, const struct watch_watcher *w, size_t most)
+enum { NO_LANE = WATCH_LANES };
+
+/* --- entering --- */
+
+static bool is_common(size_t slot)
 {
-    size_t rows = 0;
-    if (!w->prev_kv || w->leaving) return 0;
-    for (size_t at = w->hit_first; at != 0 && rows <= most; at = g->hits[at - 1].next) {
-        const struct watch__hit *h = &g->hits[at - 1];
-        for (size_t i = h->first; i <= h->last && rows <= most; i++)
-            rows += !g->batch->events[i].creation;
+    return slot == WATCH_LIVE_LANES - 1 || slot == WATCH_LANES - 1;
+}
+
+static int64_t first_unsent(const struct watch_group *g, const struct watch_watcher *w)
+{
+    return g->batch->events[g->hits[w->hit_first - 1].first].main;
+}
+
+/* Returns a free slot, or that of the live group's common lane if it can still give `rev`. */
+static size_t find_slot(const struct watch_shard *s, bool live, int64_t rev)
+{
+    const size_t end = live ? WATCH_LIVE_LANES : WATCH_LANES;
+    for (size_t slot = live ? 0 : WATCH_LIVE_LANES; slot < end; slot++) {
+        if (s->lanes.at[slot] == NULL) return slot;
     }
-    return rows;
+    return live && watch__group_from(s->lanes.at[end - 1]) <= rev ? end - 1 : NO_LANE;
 }
 
-/* Without memory the watcher stays live, which only costs the others time. */
-static void move(struct watch_shard *s, struct watch_watcher *w, int64_t rev)
+static bool wants_the_same(const struct watch_watcher *a, const struct watch_watcher *b)
 {
-    if (watch__index_reserve(&s->lane.index, 1) < 0) return;
-    watch__group_drop(w);
-    w->next = rev;
-    const int rc = watch__group_add(&s->lane, w);
-    ASSERT(rc == 0);
+    return a->no_put == b->no_put && a->no_delete == b->no_delete && bytes_eq(a->key, b->key) &&
+           bytes_eq(a->end, b->end);
 }
 
-void watch__lane_take(struct watch_shard *s)
+/* Moves the first of the touched watchers and its companions, as far as there is memory. */
+static void move_watchers(struct watch_group *g, struct watch_group *lane, bool common)
 {
-    struct watch_group *live = &s->live;
-    struct watch_group *lane = &s->lane;
-    const size_t most = s->opts.live_prev_rows_max;
-    if (live->at <= most || live->pairing.watcher != NULL) return;
-    const struct watch_event *last = &live->batch->events[live->at - 1];
-    if ((last - most)->main != last->main) return;
-    const bool begins = lane->count == 0;
-    if (!begins && watch__group_from(lane) > last->main) return;
-    ASSERT(!begins || (lane->batch == NULL && lane->builder.batch == NULL));
-    size_t rows_left = most; /* for all watchers that stay */
+    const struct watch_watcher *first = g->pairing.watcher;
     struct list *at = NULL;
     struct list *spare = NULL;
-    LIST_EACH_SAFE(&live->touched, at, spare)
+    ASSERT(g->touched.next == &first->touched);
+    LIST_EACH_SAFE(&g->touched, at, spare)
     {
         struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, touched);
-        const size_t rows = prev_rows(live, w, rows_left);
-        if (rows > rows_left) {
-            move(s, w, last->main);
-        } else {
-            rows_left -= rows;
-        }
+        if (!w->prev_kv || w->hit_first == 0 || (!common && !wants_the_same(w, first))) continue;
+        if (watch__index_reserve(&lane->index, 1) < 0) return;
+        watch__group_drop(w);
+        w->next = first_unsent(g, w);
+        if (w->next < lane->pos) lane->pos = w->next;
+        const int rc = watch__group_add(lane, w);
+        ASSERT(rc == 0);
     }
-    if (!begins || lane->count == 0) return;
-    lane->pos = last->main;
-    watch__take_batch(lane, watch_batch_ref(live->batch));
 }
 
-void watch__lane_settle(struct watch_shard *s)
+static void open_lane(struct watch_shard *s, struct watch_group *g, size_t slot)
 {
-    if (s->lane.count > 0) return;
-    watch__group_drop_slice(&s->lane);
-    watch__large_leave(s, &s->lane);
-    watch__group_free_hits(s, &s->lane);
-    watch__index_shrink(&s->lane.index, 0);
+    struct watch_group *lane = alloc_new(s->alloc, sizeof *lane);
+    if (lane == NULL) return;
+    watch__group_init(lane, s, g->live);
+    lane->reader = (enum watch_reader)(WATCH_READER_LANE + slot);
+    lane->begun = true;
+    lane->pos = g->batch->to;
+    lane->end = g->live ? INT64_MAX : g->batch->to;
+    s->lanes.at[slot] = lane;
+    s->lanes.count++;
+    /* After a wait for the disk, only the rows that have just been read are known to be cached. */
+    if (s->prev.allowed[g->reader] == 0 && !s->prev.held[lane->reader])
+        s->prev.allowed[lane->reader] = g->with_prev.count;
+    move_watchers(g, lane, is_common(slot));
+    watch__take_batch(lane, watch_batch_ref(g->batch));
+    if (lane->count == 0) watch__sweep_free(s, lane);
+}
+
+bool watch__lane_take(struct watch_shard *s, struct watch_group *g)
+{
+    ASSERT(g->pairing.watcher != NULL);
+    if (watch__is_lane(g)) return false;
+    const size_t slot = find_slot(s, g->live, first_unsent(g, g->pairing.watcher));
+    if (slot == NO_LANE) return false;
+    if (s->lanes.at[slot] == NULL) {
+        open_lane(s, g, slot);
+    } else {
+        move_watchers(g, s->lanes.at[slot], true);
+    }
+    if (g->pairing.watcher != NULL) return false;
+    if (!s->prev.held[g->reader]) s->prev.allowed[g->reader] = WATCH_PREV_ANY;
+    return true;
+}
+
+void watch__lane_vacate(struct watch_shard *s, struct watch_group *g)
+{
+    struct watch_group **slot = &s->lanes.at[g->reader - WATCH_READER_LANE];
+    ASSERT(*slot == g);
+    *slot = NULL;
+    s->lanes.count--;
+    g->reader = WATCH_READER_SWEEPS;
+}
+
+/* --- turns --- */
+
+struct watch_group *watch__lane_ready(const struct watch_shard *s, size_t slot)
+{
+    struct watch_group *g = s->lanes.at[slot];
+    /* While the live group pauses in a revision, more watchers may need the common lane for it. */
+    if (slot == WATCH_LIVE_LANES - 1 && s->live.pairing.watcher != NULL) return NULL;
+    return g == NULL || watch__is_held(s, g) ? NULL : g;
+}
+
+struct watch_group *watch__lane_next(struct watch_shard *s)
+{
+    struct watch_group *g = NULL;
+    for (size_t i = 0; s->lanes.count > 0 && i < WATCH_LANES && g == NULL; i++) {
+        s->lanes.turn = (s->lanes.turn + 1) % WATCH_LANES;
+        g = watch__lane_ready(s, s->lanes.turn);
+    }
+    return g;
 }

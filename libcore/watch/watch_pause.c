@@ -32,7 +32,10 @@ static uint32_t pauses_of(const struct watch_group *g)
 
 uint32_t watch_shard_pauses(const struct watch_shard *s)
 {
-    uint32_t pauses = pauses_of(&s->live) | pauses_of(&s->lane);
+    uint32_t pauses = pauses_of(&s->live);
+    for (size_t i = 0; i < WATCH_LANES; i++) {
+        if (s->lanes.at[i] != NULL) pauses |= pauses_of(s->lanes.at[i]);
+    }
     for (const struct list *at = s->sweeps.next; at != &s->sweeps; at = at->next)
         pauses |= pauses_of(LIST_OBJECT(at, const struct watch_group, link));
     return pauses;

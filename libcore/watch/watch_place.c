@@ -15,8 +15,12 @@ static void enlist(struct watch_shard *s, struct watch_group *g, bool own)
     g->own = own;
 }
 
-static void delist(struct watch_shard *s, const struct watch_group *g)
+static void delist(struct watch_shard *s, struct watch_group *g)
 {
+    if (watch__is_lane(g)) {
+        watch__lane_vacate(s, g);
+        return;
+    }
     struct watch_sweeps *set = g->own ? &g->stream->own : &s->shared;
     size_t kept = 0;
     for (size_t i = 0; i < set->count; i++) {

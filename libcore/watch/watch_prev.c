@@ -1,7 +1,11 @@
 /* A response with previous values.
  *
  * The values lie anywhere in the store, and one revision may need any number of them. So the group
- * pauses when a step has read its share, and continues with the same watcher in the next step. */
+ * pauses when a step has read its share, and continues with the same watcher in the next step.
+ * It also pauses when a value has come from the disk, so that the owner can fetch the next ones.
+ *
+ * Other watchers must not wait long for that. So the watcher moves to a lane (watch_lane.c) after
+ * such a read, or if one revision has too many previous values, or too many bytes of them. */
 #include "watch/watch_int.h"
 
 #include "pb/wire.h"
@@ -41,7 +45,7 @@ static int find_row(const struct watch_shard *s, const struct watch_group *g,
 static bool may_read(const struct watch_shard *s, const struct watch_group *g)
 {
     return s->prev.rows < s->opts.prev_rows_max && s->prev.bytes < WATCH_STEP_BYTES &&
-           s->prev.allowed[watch__reader_of(s, g)] > 0;
+           s->prev.allowed[g->reader] > 0;
 }
 
 static int read_prev(struct watch_shard *s, struct watch_group *g, const struct watch_event *e,
@@ -51,11 +55,16 @@ static int read_prev(struct watch_shard *s, struct watch_group *g, const struct 
     int rc = find_row(s, g, &g->prev_view, e, &row);
     s->prev.rows += !e->creation;
     if (rc < 0) return rc;
-    size_t *allowed = &s->prev.allowed[watch__reader_of(s, g)];
+    size_t *allowed = &s->prev.allowed[g->reader];
     ASSERT(*allowed > 0);
     if (*allowed != WATCH_PREV_ANY) (*allowed)--;
     rc = mvcc_view_kv(&g->prev_view.view, &row, kv, NULL);
     if (rc == 0) s->prev.bytes += kv->len;
+    g->prev_rows++;
+    if (s->opts.has_waited != NULL && s->opts.has_waited(s->opts.sink.arg)) {
+        *allowed = 0;
+        s->prev.rows = s->opts.prev_rows_max;
+    }
     return rc;
 }
 
@@ -165,6 +174,27 @@ static struct watch__spot first_spot(const struct watch_group *g, const struct w
     return (struct watch__spot){w->hit_first, g->hits[w->hit_first - 1].first};
 }
 
+/* Adds the next event. Returns 1 if the response is complete. Errors: as watch__prev_make(). */
+static int encode_one(struct watch_shard *s, struct watch_group *g)
+{
+    struct watch__pairing *job = &g->pairing;
+    const struct watch_event *e = &g->batch->events[job->at.event];
+    if (watch__ends_before(&job->sum, e, false)) return 1;
+    if (!job->large && watch__is_large(s, job->sum.deletion_bytes)) {
+        /* Only a stream's own sweep is sure to keep the result until the stream takes it. */
+        if (!g->own && watch__lane_take(s, g)) return E_AGAIN;
+        job->large = true;
+        const int joined = join_prev(s, g, g->with_prev_of);
+        if (joined != 0) return joined;
+    }
+    if (!e->creation && !may_read(s, g)) return E_AGAIN;
+    const int rc = append_paired(s, g, e);
+    if (rc < 0) return rc;
+    if (s->prev.allowed[g->reader] == 0 && watch__lane_take(s, g)) return E_AGAIN;
+    job->at = spot_after(g, job->at);
+    return job->at.hit == 0;
+}
+
 /* Continues the pairing, straight into the buffer that the streams will share. Returns E_AGAIN with
  * the pairing still open if the step has read its share. */
 static int encode(struct watch_shard *s, struct watch_group *g)
@@ -173,19 +203,12 @@ static int encode(struct watch_shard *s, struct watch_group *g)
     struct watch_paired *out = &g->with_prev;
     int rc = 0;
     ASSERT(job->watcher != NULL);
-    for (; job->at.hit != 0; job->at = spot_after(g, job->at)) {
-        const struct watch_event *e = &g->batch->events[job->at.event];
-        if (watch__ends_before(&job->sum, e, false)) break;
-        if (!job->large && watch__is_large(s, job->sum.deletion_bytes)) {
-            job->large = true;
-            rc = join_prev(s, g, g->with_prev_of);
-        }
-        if (rc == 0 && !e->creation && !may_read(s, g)) return E_AGAIN;
-        if (rc == 0) rc = append_paired(s, g, e);
-        if (rc != 0) break;
-    }
+    while (rc == 0)
+        rc = encode_one(s, g);
+    if (rc == E_AGAIN && !g->deferred) return rc;
     job->watcher = NULL;
-    if (rc == 0 && out->used < out->bytes->len - out->bytes->len / 4)
+    /* What another shard has made is already tight. */
+    if (rc > 0 && out->used < out->bytes->len - out->bytes->len / 4)
         rc = rcbuf_resize(s->alloc, &out->bytes, out->used);
     if (rc < 0) watch__group_forget_prev(g);
     watch__large_offer(s, g, WATCH_LARGE_PREV);
@@ -220,6 +243,18 @@ static struct watch__hit run_of(const struct watch_group *g, const struct watch_
                                .last = g->hits[w->hit_last - 1].last};
 }
 
+/* Returns whether the watcher's previous values exceed what is left for this revision. */
+static bool needs_too_many(const struct watch_shard *s, const struct watch_watcher *w)
+{
+    const struct watch_group *g = w->group;
+    size_t rows = g->prev_rows;
+    for (struct watch__spot at = first_spot(g, w); at.hit != 0; at = spot_after(g, at)) {
+        if (!g->batch->events[at.event].creation && ++rows > s->opts.live_prev_rows_max)
+            return true;
+    }
+    return false;
+}
+
 /* Watchers of the same keys follow each other, so their previous values are read only once. */
 int watch__prev_make(struct watch_shard *s, const struct watch_watcher *w)
 {
@@ -238,6 +273,7 @@ int watch__prev_make(struct watch_shard *s, const struct watch_watcher *w)
     g->with_prev_choice = choice;
     g->pairing = (struct watch__pairing){
         .watcher = w, .at = first_spot(g, w), .all_bytes = gathered_bytes(g, w)};
+    if (g == &s->live && needs_too_many(s, w) && watch__lane_take(s, g)) return E_AGAIN;
     return encode(s, g);
 }
 
@@ -264,12 +300,18 @@ void watch__prev_abandon(struct watch_group *g)
 /* Returns the reader's group that runs next if that has paused, or NULL. */
 static const struct watch_group *paused_group(const struct watch_shard *s, enum watch_reader reader)
 {
-    const struct watch_group *g = reader == WATCH_READER_LIVE ? &s->live : &s->lane;
+    const struct watch_group *g =
+        reader < WATCH_READER_LANE ? &s->live : s->lanes.at[reader - WATCH_READER_LANE];
     if (reader == WATCH_READER_SWEEPS) {
         if (list_empty(&s->sweeps)) return NULL;
         g = LIST_OBJECT(s->sweeps.next, const struct watch_group, link);
     }
-    return g->pairing.watcher != NULL ? g : NULL;
+    return g != NULL && g->pairing.watcher != NULL ? g : NULL;
+}
+
+enum watch_reader watch_shard_readers(const struct watch_shard *s)
+{
+    return s->lanes.count > 0 ? WATCH_READERS : WATCH_READER_LANE;
 }
 
 bool watch_shard_wants_prev(const struct watch_shard *s, enum watch_reader reader)

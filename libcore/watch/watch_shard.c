@@ -19,7 +19,6 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     s->alloc = opts->alloc;
     s->mvcc = opts->mvcc;
     watch__group_init(&s->live, s, true);
-    watch__group_init(&s->lane, s, true);
     list_init(&s->sweeps);
     list_init(&s->sleepers);
     list_init(&s->arrivals);
@@ -39,9 +38,8 @@ void watch_shard_free(struct watch_shard *s)
 {
     if (s == NULL) return;
     ASSERT(s->watcher_count == 0 && list_empty(&s->asking));
-    ASSERT(list_empty(&s->sweeps));
+    ASSERT(list_empty(&s->sweeps) && s->lanes.count == 0);
     watch__group_deinit(s, &s->live);
-    watch__group_deinit(s, &s->lane);
     watch__ring_clear(s);
     heap_deinit(&s->future);
     alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
@@ -143,16 +141,14 @@ static void follow(struct watch_shard *s)
     if (g->pos <= s->published) g->pos = s->published + 1;
 }
 
-/* Keeps the history that live watchers and the lane have not got yet. Errors: E_NOMEM. */
+/* Keeps the history that live watchers and their lanes have not got yet. Errors: E_NOMEM. */
 static int hold_position(struct watch_shard *s)
 {
-    const bool lags = s->lane.count > 0 && s->lane.pos < s->live.pos;
-    return mvcc_hold_keep(s->mvcc, lags ? s->lane.pos - 1 : watch_shard_position(s), &s->hold);
-}
-
-static bool is_held(const struct watch_shard *s, const struct watch_group *g)
-{
-    return s->prev.held[watch__reader_of(s, g)] && g->pairing.watcher != NULL;
+    int64_t pos = s->live.pos;
+    for (size_t i = 0; s->lanes.count > 0 && i < WATCH_LIVE_LANES; i++) {
+        if (s->lanes.at[i] != NULL && s->lanes.at[i]->pos < pos) pos = s->lanes.at[i]->pos;
+    }
+    return mvcc_hold_keep(s->mvcc, pos - 1, &s->hold);
 }
 
 static int work_of(const struct watch_group *g)
@@ -165,12 +161,15 @@ static int work_left(const struct watch_shard *s)
 {
     const struct watch_group *g = &s->live;
     const bool due = g->pos <= s->published || g->batch != NULL || g->builder.batch != NULL;
-    int rc = !due || is_held(s, g) ? 0 : work_of(g);
-    if (rc != 1 && s->lane.count > 0 && !is_held(s, &s->lane)) rc = work_of(&s->lane);
+    int rc = !due || watch__is_held(s, g) ? 0 : work_of(g);
+    for (size_t i = 0; s->lanes.count > 0 && i < WATCH_LANES && rc != 1; i++) {
+        g = watch__lane_ready(s, i);
+        if (g != NULL) rc = work_of(g);
+    }
     for (const struct list *at = s->sweeps.next; at != &s->sweeps && rc != 1 && !s->held;
          at = at->next) {
         g = LIST_OBJECT(at, const struct watch_group, link);
-        if (is_held(s, g)) break; /* it keeps the turn */
+        if (watch__is_held(s, g)) break; /* it keeps the turn */
         rc = work_of(g);
     }
     return list_empty(&s->pending) ? rc : 1;
@@ -184,8 +183,7 @@ int watch_shard_step(struct watch_shard *s)
     } else {
         (void)watch__advance(s, &s->live, s->published);
     }
-    s->lanes_turn = s->lane.count > 0 && (!s->lanes_turn || list_empty(&s->sweeps));
-    if (s->lanes_turn) watch__lane_step(s);
+    s->lanes_turn = (!s->lanes_turn || list_empty(&s->sweeps)) && watch__lane_step(s);
     if (s->watcher_count > 0 && hold_position(s) < 0) s->starved = true;
     pass_starts(s);
     watch__place_pending(s);
@@ -319,13 +317,6 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     return 0;
 }
 
-/* No step may follow that would move the pin. If that fails, the pin was broken anyway. */
-static void leave_lane(struct watch_shard *s)
-{
-    watch__lane_settle(s);
-    (void)hold_position(s);
-}
-
 void watch_remove(struct watch_watcher *w)
 {
     struct watch_stream *st = w->stream;
@@ -333,8 +324,11 @@ void watch_remove(struct watch_watcher *w)
     struct watch_group *g = w->group;
     if (g != NULL) {
         watch__group_drop(w);
-        if (g == &s->lane) leave_lane(s);
-        if (!g->live && g->count == 0) watch__sweep_free(s, g);
+        if (g != &s->live && g->count == 0) {
+            watch__sweep_free(s, g);
+            /* No step may follow that would move a lane's pin. If this fails, it was broken. */
+            (void)hold_position(s);
+        }
     } else {
         list_remove(&w->link);
     }

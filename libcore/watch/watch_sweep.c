@@ -246,12 +246,29 @@ void watch_shard_hold(struct watch_shard *s, bool held)
     s->held = held;
 }
 
-void watch__lane_step(struct watch_shard *s)
+static void place_again(struct watch_shard *s, struct watch_group *g)
 {
-    ASSERT(s->lane.count > 0);
-    if (watch__advance(s, &s->lane, sweep_until(s)) == 0) join(s, &s->lane);
-    watch__lane_settle(s);
-    watch__assert_paused(&s->lane);
+    for (int i = 0; i < WATCH_STEP_WATCHERS && !list_empty(&g->watchers); i++) {
+        struct watch_watcher *w = LIST_OBJECT(g->watchers.next, struct watch_watcher, link);
+        watch__group_drop(w);
+        watch__set_place(w, WATCH_PENDING);
+        list_push_back(&s->pending, &w->link);
+    }
+}
+
+bool watch__lane_step(struct watch_shard *s)
+{
+    struct watch_group *g = watch__lane_next(s);
+    if (g == NULL) return false;
+    ASSERT(g->count > 0);
+    if (g->end < sweep_until(s)) {
+        if (watch__advance(s, g, g->end) == 0) place_again(s, g);
+    } else if (watch__advance(s, g, sweep_until(s)) == 0) {
+        join(s, g);
+    }
+    watch__assert_paused(g);
+    if (g->count == 0) watch__sweep_free(s, g);
+    return true;
 }
 
 /* The previous values of a large deletion take too long to keep the turn for them. It passes

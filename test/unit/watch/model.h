@@ -47,6 +47,8 @@ struct model {
     struct rwlock large_lock;
     struct watch_shard *stepping; /* the other shard may run when this one unlocks */
     size_t waits;
+    bool cold;                              /* some previous values come from the disk */
+    size_t fetching[SHARDS][WATCH_READERS]; /* rows */
     struct model_stream streams[STREAMS];
     struct model_watcher watchers[WATCHERS];
     struct event *events;
@@ -339,10 +341,37 @@ static void on_unlock(void *arg)
     m->stepping = outer;
 }
 
+static bool on_has_waited(void *arg)
+{
+    return pick(arg, 6) == 0;
+}
+
+/* Starts the fetches that a shard wants, and ends others. Returns whether any is in flight. */
+static bool fetch(struct model *m, size_t shard)
+{
+    struct watch_shard *s = m->shards[shard];
+    struct mvcc_row rows[4];
+    bool any = false;
+    for (enum watch_reader r = 0; m->cold && r < WATCH_READERS; r++) {
+        size_t *count = &m->fetching[shard][r];
+        if (watch_shard_wants_prev(s, r)) {
+            *count = watch_shard_prev_rows(s, r, rows, pick(m, 5));
+            watch_shard_allow_prev(s, r, *count > 0 ? 0 : WATCH_PREV_ANY);
+        }
+        any |= *count > 0;
+        if (*count == 0 || pick(m, 4) != 0) continue;
+        watch_shard_allow_prev(s, r, *count);
+        *count = 0;
+    }
+    return any;
+}
+
 static void step(struct model *m)
 {
     for (uint64_t n = 1 + pick(m, 8); n > 0 && m->fault[0] == '\0'; n--) {
-        m->stepping = m->shards[pick(m, SHARDS)];
+        const size_t shard = pick(m, SHARDS);
+        (void)fetch(m, shard);
+        m->stepping = m->shards[shard];
         m->waits += watch_shard_step(m->stepping) == E_AGAIN;
     }
     m->stepping = NULL;
@@ -398,7 +427,7 @@ static void add_watcher(struct model *m, struct model_watcher *w)
     w->w.start = pick_start(m, now);
     w->w.no_put = pick(m, 8) == 0;
     w->w.no_delete = pick(m, 8) == 0;
-    w->w.prev_kv = pick(m, 3) == 0;
+    w->w.prev_kv = pick(m, 3) < (m->cold ? 2 : 1);
     int64_t current = 0;
     assert_int_equal(watch_add(&w->w, &s->st, &current), 0);
     if (current != now) fault(m, "wrong current revision", current, now);
@@ -459,8 +488,9 @@ static void settle(struct model *m)
             m->streams[k].blocked = false;
             watch_stream_wake(&m->streams[k].st);
         }
+        const int fetches = fetch(m, 0) + fetch(m, 1);
         const int first = watch_shard_step(m->shards[0]);
-        if (watch_shard_step(m->shards[1]) == 0 && first == 0) return;
+        if (watch_shard_step(m->shards[1]) == 0 && first == 0 && fetches == 0) return;
     }
     fault(m, "it does not come to rest", 0, 0);
 }
@@ -482,7 +512,7 @@ static void check_all(struct model *m)
 
 static void model_init(struct model *m, uint64_t seed)
 {
-    *m = (struct model){.next_value = 0};
+    *m = (struct model){.cold = seed % 5 >= 3};
     kit_init(&m->k);
     prng_init(&m->prng, seed);
     struct watch_opts o = {.mvcc = m->k.m,
@@ -492,6 +522,7 @@ static void model_init(struct model *m, uint64_t seed)
                            .deletion_bytes_max = seed % 4 == 1 ? 1 : 50,
                            .prev_rows_max = seed % 3,
                            .live_prev_rows_max = seed % 4,
+                           .has_waited = m->cold ? on_has_waited : NULL,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,

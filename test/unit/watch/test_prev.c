@@ -9,7 +9,7 @@ enum { KEYS = 10 * WATCH_STEP_PREV_ROWS, NAME_BYTES = 8 };
 
 static struct rig r;
 static struct backend inner;
-static size_t reads;
+static size_t reads, reads_seen;
 static char names[KEYS][NAME_BYTES];
 static struct rig_watcher watchers[KEYS];
 static size_t watcher_count;
@@ -33,7 +33,7 @@ static int fill(void **state)
     inner = r.k.backend.face;
     r.k.backend.face.get = count_get;
     r.quiet = true;
-    reads = 0;
+    reads = reads_seen = 0;
     return 0;
 }
 
@@ -133,25 +133,43 @@ static void test_no_progress_notice_takes_a_watcher_back(void **state)
     assert_int_equal(r.st.asked, 0);
 }
 
-static void test_a_held_shard_reads_only_what_has_been_fetched(void **state)
+static void allow_lanes(size_t rows)
 {
+    for (enum watch_reader lane = WATCH_READER_LANE; lane < WATCH_READERS; lane++)
+        watch_shard_allow_prev(r.shard, lane, rows);
+}
+
+/* Only the keys of fill() are in the store. */
+static bool store_was_read(void *arg)
+{
+    const size_t before = reads_seen;
+    reads_seen = reads;
+    return reads != before;
+}
+
+static void test_a_held_lane_reads_only_what_has_been_fetched(void **state)
+{
+    const enum watch_reader common = WATCH_READER_LANE + WATCH_LIVE_LANES - 1;
     struct mvcc_row rows[KEYS];
-    r.shard->opts.live_prev_rows_max = KEYS;
+    r.shard->opts.live_prev_rows_max = 1;
     for (unsigned i = 0; i < KEYS; i++)
         watch(names[i], NULL, 0, true);
+    watch_shard_allow_prev(r.shard, common, 0);
     (void)erase_all();
-    step_to_a_pause();
+    finish();
+    assert_int_equal(reads, WATCH_LIVE_LANES);
+    watch_shard_allow_prev(r.shard, common, WATCH_PREV_ANY);
     while (reads < KEYS) {
         const size_t before = reads;
-        assert_true(watch_shard_wants_prev(r.shard, WATCH_READER_LIVE));
-        const size_t count = watch_shard_prev_rows(r.shard, WATCH_READER_LIVE, rows, 50);
+        assert_true(watch_shard_wants_prev(r.shard, common));
+        const size_t count = watch_shard_prev_rows(r.shard, common, rows, 50);
         assert_int_equal(count, KEYS - before < 50 ? KEYS - before : 50);
         assert_int_equal(rows[0].sub, before);
-        watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, 0);
+        watch_shard_allow_prev(r.shard, common, 0);
         assert_int_equal(short_step(), 0);
         assert_int_equal(reads, before);
-        watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, count);
-        while (!watch_shard_wants_prev(r.shard, WATCH_READER_LIVE) && short_step() != 0) {}
+        watch_shard_allow_prev(r.shard, common, count);
+        while (!watch_shard_wants_prev(r.shard, common) && short_step() != 0) {}
         assert_int_equal(reads, before + count);
     }
     assert_int_equal(r.responses, KEYS);
@@ -191,13 +209,13 @@ static void test_live_watchers_do_not_wait_for_the_rows_of_many_single_keys(void
     watch("other", NULL, 0, true);
     for (unsigned i = 1; i < KEYS; i++)
         watch(names[i], NULL, 0, true);
-    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, 0);
+    allow_lanes(0);
     (void)erase_all();
     const int64_t rev = put_another();
     finish();
     assert_int_equal(reads, WATCH_LIVE_PREV_ROWS);
     assert_int_equal(watch_shard_position(r.shard), rev);
-    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, WATCH_PREV_ANY);
+    allow_lanes(WATCH_PREV_ANY);
     finish();
     assert_int_equal(r.events, KEYS);
     assert_true(watch_is_current(&watchers[KEYS - 1].w));
@@ -254,6 +272,91 @@ static void test_a_sweep_does_not_wait_for_the_large_deletion_of_another(void **
     r.shard->opts.large = NULL;
 }
 
+/* Deletes the keys one by one. Their previous values are on a disk that does not respond to the
+ * fetches of lanes. Returns the first revision. */
+static int64_t erase_uncached_keys(void)
+{
+    const int64_t first = mvcc_revision(r.k.m) + 1;
+    r.shard->opts.has_waited = store_was_read;
+    allow_lanes(0);
+    for (unsigned i = 0; i < KEYS; i++) {
+        mvcc_entry_begin(r.k.m);
+        assert_int_equal(kit_erase(&r.k, bytes_str(names[i]), BYTES_EMPTY), 1);
+        kit_seal(&r.k);
+        rig_publish(&r, NULL, true);
+    }
+    return first;
+}
+
+static void expect_events_once_cached(size_t events)
+{
+    r.shard->opts.has_waited = NULL;
+    allow_lanes(WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.events, events);
+    assert_int_equal(watch_shard_behind(r.shard), 0);
+}
+
+static void watch_with_and_without_prev(int64_t start)
+{
+    watch("k", "l", start, true);
+    watch("k", "l", start, true);
+    watch("k", "l", start, false);
+    watch("other", NULL, start, true);
+    watch("other", NULL, start, false);
+}
+
+static void expect_that_only_two_watchers_wait(void)
+{
+    (void)put_another();
+    (void)put_another();
+    finish();
+    assert_int_equal(reads, 1);
+    assert_int_equal(r.events, KEYS + 4);
+    expect_events_once_cached(3 * KEYS + 4);
+    assert_int_equal(reads, 1 + KEYS); /* they share a lane */
+}
+
+static void test_live_watchers_do_not_wait_for_a_deletion_in_pieces(void **state)
+{
+    watch_with_and_without_prev(0);
+    (void)erase_uncached_keys();
+    expect_that_only_two_watchers_wait();
+}
+
+static void test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces(void **state)
+{
+    watch_with_and_without_prev(erase_uncached_keys());
+    expect_that_only_two_watchers_wait();
+}
+
+static void test_a_lane_does_not_wait_for_another(void **state)
+{
+    watch("k", "l", 0, true);
+    watch(names[KEYS - 1], NULL, 0, true);
+    (void)erase_uncached_keys();
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE + 1, WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.events, 1);
+    assert_true(watch_is_current(&watchers[1].w));
+    expect_events_once_cached(KEYS + 1);
+}
+
+static void test_a_lane_keeps_its_response_for_a_full_stream(void **state)
+{
+    watch("k", "l", erase_uncached_keys(), true);
+    finish();
+    r.room = 0;
+    r.shard->opts.has_waited = NULL;
+    allow_lanes(WATCH_PREV_ANY);
+    finish();
+    assert_int_equal(r.shard->lanes.count, 0);
+    r.room = 1;
+    watch_stream_wake(&r.st);
+    expect_events_once_cached(KEYS);
+    assert_int_equal(reads, 1 + KEYS);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
 
 int main(void)
@@ -263,12 +366,16 @@ int main(void)
         CASE(test_watchers_of_single_keys_share_the_budget_of_a_step),
         CASE(test_a_watcher_that_comes_in_a_pause_gets_that_revision),
         CASE(test_no_progress_notice_takes_a_watcher_back),
-        CASE(test_a_held_shard_reads_only_what_has_been_fetched),
+        CASE(test_a_held_lane_reads_only_what_has_been_fetched),
         CASE(test_live_watchers_do_not_wait_for_the_rows_of_a_large_deletion),
         CASE(test_live_watchers_do_not_wait_for_the_rows_of_many_single_keys),
         CASE(test_a_compaction_does_not_overtake_the_lane),
         CASE(test_the_last_watcher_of_the_lane_takes_its_pin_along),
         CASE(test_a_sweep_does_not_wait_for_the_large_deletion_of_another),
+        CASE(test_live_watchers_do_not_wait_for_a_deletion_in_pieces),
+        CASE(test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces),
+        CASE(test_a_lane_does_not_wait_for_another),
+        CASE(test_a_lane_keeps_its_response_for_a_full_stream),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
 }

@@ -8,7 +8,7 @@ from cluster import Cluster
 from emulated import Profile, Volume
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from page_cache import drop_store
-from raw import Raw, message, one, op_put, op_txn, txn
+from raw import Raw, message, one, op_delete, op_put, op_txn, txn
 from sample import db, flip, noise
 
 KEYS, KEYS_PER_TXN, VALUE_BYTES = 2000, 100, 8000
@@ -95,6 +95,20 @@ def a_watcher_leaves_while_previous_values_are_read(folder):
         expect(m.stop(), -signal.SIGTERM)
 
 
+def a_watcher_does_not_wait_for_the_previous_values_of_another(folder):
+    """Both are on one connection, and the deletion is the earlier event of one revision."""
+    creates = {1: message((1, "k/"), (2, "k0"), (6, True)), 3: message((1, "small"))}
+    calls = [h2.call("/etcdserverpb.Watch/Watch", message((1, c)), n) for n, c in creates.items()]
+    with (on_a_volume(folder, 1) as (m, _), Raw(m.endpoint) as raw,
+          h2.connect(m, h2.PREFACE + h2.frame(h2.SETTINGS) + b"".join(calls)) as link,
+          link.makefile("rb") as reader):
+        streams = (stream for kind, _, stream, _ in h2.frames(reader) if kind == h2.DATA)
+        expect({next(streams), next(streams)}, set(creates))
+        drop_store(m)
+        expect(raw.txn(success=[op_delete("k/10", "k/11"), op_put("small")]).code, 0)
+        expect([next(streams), next(streams)], [3, 1], "the order of the responses")
+
+
 def a_probe_finds_a_damaged_row_on_a_worker(folder):
     m = Member(folder, "--store-compression=none").start()
     with Raw(m.endpoint) as raw:
@@ -158,5 +172,7 @@ def register(tap):
                       *arguments)
     tap.long_case("uncached: a probe finds a damaged row on a worker",
                   a_probe_finds_a_damaged_row_on_a_worker)
+    tap.long_case("uncached: a watcher does not wait for the previous values of another",
+                  a_watcher_does_not_wait_for_the_previous_values_of_another)
     tap.long_case("uncached: a watcher leaves while previous values are read",
                   a_watcher_leaves_while_previous_values_are_read)
