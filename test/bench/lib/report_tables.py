@@ -143,12 +143,15 @@ def memory(f):
 
 
 def bystanders(f):
-    yield "beside", "renewal, ms", "get, ms", "put, ms", "lost leases", "failed calls and probes"
+    columns = {"renew_ms": "renewal, ms", "get_ms": "get, ms", "put_ms": "put, ms",
+               "event_ms": "event, ms", "prev_kv_event_ms": "with `prev_kv`, ms",
+               "lock_ms": "lock, ms", "lost_leases": "lost leases"}
+    yield "beside", *columns.values(), "failed calls and probes"
     for row in f.values:
         failures = (sum(f.middle(row, figure, side) for figure in ("failed_calls", "failed_probes"))
                     for side in ("ours", "peer"))
         label = re.sub(r" (\w*cached)$", r", \1", row).replace("prev_kv", "`prev_kv`")
-        cells = (pair(f, row, figure) for figure in ("renew_ms", "get_ms", "put_ms", "lost_leases"))
+        cells = (pair(f, row, figure) for figure in columns)
         yield label[0].upper() + label[1:], *cells, " / ".join(map(rounded, failures))
 
 
