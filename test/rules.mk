@@ -127,7 +127,7 @@ units-busy: asan-busy
 flavour = mkdir -p $(1) && flock $(1) $(SUBMAKE)
 # The target asan-NAME builds the files in asan-NAME_FILES; asan-gate those that `make check` needs.
 ASAN_TARGETS := asan-programs asan-planted asan-server asan-ctl asan-units asan-busy asan-replays \
-    asan-llhttp asan-gate
+    asan-llhttp asan-nghttp2 asan-gate
 asan-programs_FILES = $(PROGRAMS:%=$(ASAN_B)/bin/%)
 asan-planted_FILES = $(ASAN_B)/test/lib/programs/planted
 asan-server_FILES = $(ASAN_B)/bin/etcd-server
@@ -313,6 +313,16 @@ asan_JOBS = $(ASAN_UNITS:%=asan=%) \
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
 	    $(addprefix $(ASAN_B)/test/,sim/sim sim/cluster sim/stories upstream/raft/raft_data)
+
+# The tests of HTTP/2 on Debian unstable's nghttp2, which schedules streams differently.
+LONG_PARTS += nghttp2
+NGHTTP2_DIR := build/foreign/nghttp2/lib
+asan-nghttp2_FILES = $(filter $(ASAN_B)/test/unit/grpc/% %/server/test_conn,$(ASAN_UNITS))
+nghttp2_NEEDS = asan-nghttp2 $(NGHTTP2_DIR)
+nghttp2_JOBS = $(foreach t,$(asan-nghttp2_FILES),nghttp2="LD_LIBRARY_PATH=$(CURDIR)/$(NGHTTP2_DIR) $(t)")
+$(NGHTTP2_DIR):
+	@python3 test/lib/foreign.py unstable libnghttp2-14 $(@D)
+	@mv $(@D)/usr/lib/*-linux-* $@
 
 # The tests of HTTP/1.1 on Debian 13's llhttp. Only http1 knows its parser, so its objects are
 # compiled again, and linked before those of the library.
