@@ -341,7 +341,8 @@ bool plan__spares_all(struct plan *p)
         return false;
     cli_warn(&p->out.ctl->err,
              "nothing is deleted, since a key in conflict may be the new name of one of "
-             "%" PRIu64 " key(s) that the input lacks; export the keys again, and repeat the edit",
+             "%" PRIu64
+             " key(s) that the input lacks; delete those once the conflicts are resolved",
              p->deletions);
     return true;
 }
