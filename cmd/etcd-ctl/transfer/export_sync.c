@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "os/optional.h"
 
 void export_sync_init(struct export_sync *s)
 {
@@ -65,7 +66,7 @@ int export_sync_run(struct export_sync *s)
     int rc = 0;
     if (s->has_unreadable) sync();
     /* With all writes under way, a file system commits its journal once for them. */
-    for (size_t i = 0; i < s->count; i++)
+    for (size_t i = 0; i < s->count && optional_is_safe(OPTIONAL_SYNC_FILE_RANGE); i++)
         (void)sync_file_range(s->held[i].fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     for (size_t i = 0; i < s->count && rc == 0; i++) {
         const int fd = s->held[i].fd;
