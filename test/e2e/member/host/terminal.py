@@ -86,6 +86,21 @@ def job_of_a_shell(folder, forwards):
     expect(HUNG_UP in m.log(), forwards)
 
 
+def signal_comes_first(folder):
+    """The shell passes SIGHUP on while the terminal is still open, and sends no second one."""
+    script = (f"trap 'kill -HUP $!; echo $! >{folder}/pid' USR1; "
+              'setpriv --pdeathsig KILL "$@" & trap "" HUP; wait; wait')
+    with terminal(script) as wrap:
+        m = Member(folder, wrap=wrap).start()
+        m.child.send_signal(signal.SIGUSR1)
+        file = Path(folder, "pid")
+        pid = int(until(lambda: file.exists() and file.read_text(), "the member's ID"))
+        until(lambda: f"ShdPnd:\t{0:016}" in Path(f"/proc/{pid}/status").read_text(),
+              "the delivery of the signal")
+    m.child.wait(DEADLINE_S)
+    expect_in(HUNG_UP, m.log())
+
+
 def register(tap):
     for what, start in (("a member", serving), ("a member that waits to join", waiting),
                         ("a gateway", relaying)):
@@ -94,3 +109,4 @@ def register(tap):
     tap.case("terminal: a shell passes the hang-up on", job_of_a_shell, True)
     tap.long_case("terminal: a disowned member survives, and a later SIGHUP too", job_of_a_shell,
                   False)
+    tap.long_case("terminal: SIGHUP may come before the terminal closes", signal_comes_first)
