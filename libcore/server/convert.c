@@ -189,14 +189,17 @@ static int check_peers(struct server *s, const struct membership *members, struc
  * pass; the conversion reports those. */
 static int check_start(struct server *s, struct errmsg *em)
 {
-    const struct convert_dir_opts o = {.base = {.disk = s->disk, .alloc = s->alloc},
-                                       .dir = &s->dir};
+    const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
+    const struct v2_legacy_dir dir = {s->disk, s->alloc, &s->dir};
     struct v2_correction c;
     struct pb_metadata own;
-    struct errmsg ignored;
+    struct errmsg ignored = {""};
     int rc = server__descriptors_start(s, em);
     if (rc < 0 || s->config->force_new_cluster) return rc;
-    (void)v2_takeover_members(&o, s->dir.db, &c, &ignored, NULL);
+    if (v2_correction_read(&c, &o, s->dir.db, &ignored) == 0) {
+        c.index = UINT64_MAX; /* the store's own can be from before any peer was added */
+        (void)v2_correct_by_wal(&c, &dir, &ignored);
+    }
     if (c.members != NULL && wal_read_owner(&s->wal.opts, s->dir.wal, &own) == 0)
         rc = check_peers(s, c.members, own, em);
     v2_correction_deinit(&c);

@@ -18,7 +18,7 @@
 
 struct v2_correction {
     struct membership *members; /* the store's own, until a correction has succeeded */
-    raft_index index;           /* the store's consistent index */
+    raft_index index;           /* of the members; at first the store's consistent index */
     struct bbolt_overlay *rows; /* sorted as a copy needs them; none if the store is right */
     size_t row_count;
     struct arena arena; /* private */

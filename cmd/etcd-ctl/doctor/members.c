@@ -8,11 +8,6 @@
  * for a learner serves no list, so only that role is compared. */
 #include "exam.h"
 
-#define NEXT_STEP                                                                                  \
-    "stop it and do not restart it, since it may commit writes alone; then replace it, or "        \
-    "restore "                                                                                     \
-    "the cluster"
-
 /* Indexed as the survey's probes. */
 struct lists {
     bool steady[SURVEY_PROBES_MAX];
@@ -97,7 +92,9 @@ static void judge(struct exam *x, const struct lists *l, size_t index)
             continue;
         const uint64_t id = missed_promotion(p, other->members);
         if (id != 0) {
-            exam_find(x, DOCTOR_BROKEN, p, NEXT_STEP,
+            exam_find(x, DOCTOR_BROKEN, p,
+                      "stop it and do not restart it, since it may commit writes alone; then "
+                      "replace it, or restore the cluster",
                       "takes %s for a learner, but %s knows it as a voter", exam_name_of(x, id),
                       other->name);
             return;
@@ -110,7 +107,9 @@ static void judge(struct exam *x, const struct lists *l, size_t index)
         }
     }
     if (differing == NULL || agree > disagree) return;
-    exam_find(x, DOCTOR_BROKEN, p, NEXT_STEP, "lists other members than %s does", differing->name);
+    exam_find(x, DOCTOR_BROKEN, p,
+              "run `member list --consistency s` at both, and replace the one that is wrong",
+              "lists other members than %s does", differing->name);
 }
 
 static void explain_difference(struct exam *x)

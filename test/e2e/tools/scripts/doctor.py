@@ -339,7 +339,8 @@ def revisions_differ_at_one_index(folder):
 
 
 def a_member_that_does_not_list_its_leader_only_lags(folder):
-    """A relay takes the leader out of the follower's list, as before its addition is applied."""
+    """A relay takes the leader out of the follower's list, as before its addition is applied.
+    It leaves the applied index, so the lists count as different, but both are of one cluster."""
     cluster = Cluster(folder, size=2).start()
     leader = cluster.leader()
     listed, former = (message((1, member_id)) for member_id in (leader.id, leader.id ^ 1))
@@ -347,7 +348,8 @@ def a_member_that_does_not_list_its_leader_only_lags(folder):
     command = ["etcd-ctl", f"--endpoints={lagging.endpoint}", *PATIENCE, "member", "list",
                "--consistency=s"]
     expect_in(f"{leader.id ^ 1:x}", subprocess.check_output(command, text=True))
-    expect_problems(f"{leader.endpoint},{lagging.endpoint}", [])
+    expect_problems(f"{leader.endpoint},{lagging.endpoint}",
+                    ["broken member-list m1", "broken member-list m2"])
 
 
 def one_member_is_restored_differently(folder, variable):
