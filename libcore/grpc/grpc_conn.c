@@ -228,6 +228,7 @@ struct grpc_conn *grpc_conn_new(const struct grpc_conn_opts *opts,
     *c = (struct grpc_conn){.opts = *opts,
                             .handler = handler,
                             .now_ns = now_ns,
+                            .frames.rest_bytes = NGHTTP2_CLIENT_MAGIC_LEN,
                             .born_ns = now_ns,
                             .read_ns = now_ns,
                             .reset_ns = now_ns,
@@ -282,8 +283,8 @@ int grpc_conn_feed(struct grpc_conn *c, const uint8_t *data, size_t len, uint64_
     c->ping_sent_ns = 0;
     if (c->dead) return E_CLOSED;
     if (c->close_ns != GRPC_NEVER) return 0; /* told off: only the time to read that is left */
-    ssize_t n = nghttp2_session_mem_recv(c->session, data, len);
-    if (n < 0) return feed_failed(c, n);
+    int rc = grpc__frames_feed(&c->frames, c->session, data, len);
+    if (rc < 0) return feed_failed(c, rc);
     grpc__run_waiting(c);
     grpc__park_run(c);
     return c->dead ? E_CLOSED : 0;

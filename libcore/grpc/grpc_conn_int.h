@@ -4,6 +4,7 @@
 
 #include "base/heap.h"
 #include "base/list.h"
+#include "grpc/grpc_frames_int.h"
 #include "grpc/grpc_http.h"
 #include "grpc/grpc_int.h"
 
@@ -100,6 +101,7 @@ struct grpc_conn {
     void *data;
     uint64_t now_ns; /* as last told */
 
+    struct grpc__frames frames;
     struct grpc__request req;
     struct heap deadlines;
     struct list calls;    /* all open ones */

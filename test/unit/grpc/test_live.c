@@ -39,6 +39,27 @@ static void announces_a_limit_of_streams(void **state)
     rig_free(r);
 }
 
+static void ignores_a_reset_of_an_unopened_stream(void **state)
+{
+    static const char FRAMES[] = "\0\0\4\3\0\0\0\0\1\0\0\0\10"  /* of an open stream */
+                                 "\0\0\4\3\0\0\0\0\7\0\0\0\10"  /* of an unopened one */
+                                 "\0\0\0\4\0\0\0\0\0"           /* empty SETTINGS */
+                                 "\0\0\4\3\0\0\0\0\11\0\0\0\10" /* of another unopened one */
+                                 "\0\0\4\3\0\0\0\0\5\0\0\0\10"; /* of the newest open one */
+    const size_t len = sizeof FRAMES - 1;
+    for (size_t piece = 1; piece <= len; piece++) {
+        struct rig *r = rig_new();
+        for (int i = 0; i < 3; i++)
+            wire_call(r, "/t.S/Later", NULL, NULL, framed(room, 0, "a", 1), true);
+        rig_run(r);
+        for (size_t at = 0; at < len; at += piece)
+            assert_int_equal(rig_feed(r, FRAMES + at, len - at < piece ? len - at : piece), 0);
+        assert_int_equal(grpc_conn_call_count(r->conn), 1);
+        assert_false(grpc_conn_done(r->conn));
+        rig_free(r);
+    }
+}
+
 static void drops_a_half_sent_preface(void **state)
 {
     struct rig *r = opened();
@@ -322,6 +343,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         RIG_TEST(greets_with_settings),
         RIG_TEST(announces_a_limit_of_streams),
+        RIG_TEST(ignores_a_reset_of_an_unopened_stream),
         RIG_TEST(drops_a_half_sent_preface),
         RIG_TEST(refuses_a_wrong_preface),
         RIG_TEST(drops_a_half_sent_header_block),
