@@ -100,7 +100,9 @@ def the_old_store_goes_with_its_last_reader(folder, repeated):
         m.ctl("defrag")
         expect("db (deleted)" in deleted_files(m), True)
         if repeated:
-            m.ctl("defrag", check=False)  # refused while the snapshot is open
+            done = m.ctl("--command-timeout=60s", "defrag", check=False)
+            if "of a slow client" not in m.log():  # a busy machine may have let it become one
+                expect_in("when running backups have ended", done.stderr)
     until(lambda: "db (deleted)" not in deleted_files(m), "the old file is let go")
 
 
