@@ -7,7 +7,7 @@ import threading
 from clients import ORIGIN, Client
 from clock import Clock
 from copies import Ledger
-from lessee import Lessee
+from lessee import Lessee, RoamingLessee
 from supervised import Machine
 
 REST_S = 2.5
@@ -46,8 +46,8 @@ class Fleet:
         machine = Machine(name, self.options, version, self.clock)
         self.clients[machine] = Client(machine, self.ledger, "careful" in self.options)
         self.machines.append(machine)
-        if self.has_lessees:
-            self.lessees.append(Lessee(self, self.clients[machine]))
+        for kind in (Lessee, RoamingLessee) if self.has_lessees else ():
+            self.lessees.append(kind(self, self.clients[machine]))
             self.lessees[-1].start()
         return machine
 

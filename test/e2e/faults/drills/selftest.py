@@ -5,6 +5,7 @@ from unittest import mock
 
 import advice
 import judge
+import lessee
 import namespace
 import programs
 import story
@@ -104,6 +105,28 @@ def the_operator_knows_the_codes_of_the_manual(_folder):
     expect(set(re.findall(r"`(.*?)`", "".join(cells))), {"wait", *advice.STEPS})
 
 
+def a_lease_without_answers_is_lost(_folder):
+    """The members never say that it is gone. Only the second acknowledges writes throughout."""
+    def is_lost(kind, error, writes_until_s):
+        def member(last_write_s, answer):
+            api = mock.Mock(**{"call.return_value": answer})
+            return mock.Mock(written_at=[*range(last_write_s)], **{"machine.api.return_value": api})
+
+        first = member(writes_until_s, {"error": error})
+        clients = {"a": first, "b": member(30, {"result": {"TTL": 10}})}
+        with mock.patch.object(lessee, "time") as clock:
+            holder = kind(mock.Mock(done=[], members=list, clients=clients), first)
+            holder.lease = 7
+            for now_s in range(1, lessee.TTL_S + 2):
+                clock.monotonic.return_value = now_s
+                holder.renew()
+        return bool(holder.loss)
+
+    expect([is_lost(lessee.Lessee, "request timed out", end_s) for end_s in (30, 1)], [True, False])
+    expect([is_lost(lessee.RoamingLessee, error, 1) for error in ("request timed out", "stopped")],
+           [True, False])
+
+
 def expect_failure(folder, check, text, program, prelude):
     """Plays a story in which shell commands run before each start of one program."""
     namespace.require()
@@ -136,7 +159,8 @@ def finds_in_a_rollback(folder, check, program, arguments, words):
 
 def add(tap):
     for case in (seeds_give_every_step_and_can_be_replayed, a_story_shrinks_to_what_fails,
-                 only_mishaps_allow_advice, the_operator_knows_the_codes_of_the_manual):
+                 only_mishaps_allow_advice, the_operator_knows_the_codes_of_the_manual,
+                 a_lease_without_answers_is_lost):
         tap.case(case.__name__.replace("_", " "), case)
     for planted in PLANTED:
         brief = "; ".join(dict.fromkeys(planted[1].split("; ")))

@@ -15,6 +15,8 @@ import json
 import os
 import re
 import subprocess
+import threading
+import time
 
 import pinned
 from example import MEMBERS, host, url
@@ -26,10 +28,29 @@ from rules import (LOST_LEASE, LOST_WRITE, NO_RECOVERY, NO_RENEWALS, NO_WRITES, 
 
 PROGRAMS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "programs")
 HOSTS = [host(member) for member in MEMBERS]
+TTL_S = 15  # of the programs' leases
 
 
 def key_of(kv):
     return base64.b64decode(kv["key"]).decode()
+
+
+class Silence(threading.Thread):
+    """Follows a program's output, and measures the longest time without an answer to a renewal.
+    After a TTL, a client must give its lease up, even if an election has extended it."""
+
+    def __init__(self, path):
+        super().__init__(daemon=True)
+        self.path, self.longest_s, self.ended = path, 0, threading.Event()
+
+    def run(self):
+        answered_at = time.monotonic()
+        with open(self.path, "rb") as output:
+            while not self.ended.wait(0.2):
+                now = time.monotonic()
+                if re.search(rb"^renewed ", output.read(), re.M):
+                    answered_at = now
+                self.longest_s = max(self.longest_s, now - answered_at)
 
 
 class Follower:
@@ -43,6 +64,7 @@ class Follower:
         self.view, self.revision, self.differences = {}, 0, set()
         # The events since the revision of the latest list or comparison with the store's history.
         self.events, self.compared, self.wrong_events = [], 0, []
+        self.silence = Silence(self.path)
 
     def start(self, cluster):
         self.cluster = cluster
@@ -51,9 +73,12 @@ class Follower:
             self.children = [subprocess.Popen(command, cwd=cluster.files, stdout=output,
                                               stdin=subprocess.DEVNULL, stderr=output)
                              for command in commands]
+        if self.has_lease:
+            self.silence.start()
         RUNNING.append(self)
 
     def kill(self):
+        self.silence.ended.set()
         for child in self.children:
             child.kill()
             child.wait()
@@ -91,6 +116,8 @@ class Follower:
                 for words in self.lines[self.began:]
                 if words[0] not in ("put", "delete", "wrote", "renewed")]
         told += self.wrong_events[:10]
+        if self.has_lease:
+            told.append(f"at most {self.silence.longest_s:.1f} s passed without a renewal")
         return "\n".join([*told[-25:], *(f"the view and the store differ in {key} at {revision}"
                                          for key, revision in sorted(self.differences)[:10])])
 
@@ -139,7 +166,7 @@ class Follower:
         """No earlier event affects the next one."""
 
     def begin(self):
-        self.began, self.wrong_events = self.read(), []
+        self.began, self.wrong_events, self.silence.longest_s = self.read(), [], 0
 
     def forget(self):
         """Accepts the loss of earlier writes."""
@@ -172,8 +199,8 @@ class Follower:
     def losses(self):
         """Returns the rules that are broken for good since begin()."""
         return broken({LOST_WRITE: self.kept_keys() - set(self.stored()),
-                       LOST_LEASE: self.said("lost", self.began), WRONG_VIEW: self.differences,
-                       WRONG_EVENTS: self.wrong_events,
+                       LOST_LEASE: self.said("lost", self.began) or self.silence.longest_s > TTL_S,
+                       WRONG_VIEW: self.differences, WRONG_EVENTS: self.wrong_events,
                        REFUSED_WRITE: self.said("refused", self.began)})
 
     def works(self):
