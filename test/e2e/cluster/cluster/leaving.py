@@ -197,6 +197,19 @@ def frozen_data_decides_no_answer(folder):
                 expect_in(bytes(8) + ASIDE[1].encode(), next(answers), f"a GOAWAY for {path}")
 
 
+def renewals_that_reach_no_leader_are_sent_away(folder):
+    """With a wrong URL of the leader, raft still works, but no renewal can be forwarded."""
+    cluster = steady_cluster(folder)
+    aside, leader = cluster[0], cluster[1]
+    cluster.start().make_leader(leader)
+    aside.insist("member", "update", leader.hex_id, f"--peer-urls=http://127.0.0.1:{free_port()}")
+    with files_gone(cluster):
+        await_sending_away(aside)
+        with h2.ask(aside, "Lease/LeaseKeepAlive", message((1, 7)), ends=False) as link:
+            expect_in(h2.GOAWAY, (kind for kind, *_ in h2.frames(link.makefile("rb"))))
+        expect(closes(aside, "POST", "/v3/lease/keepalive"), True)
+
+
 def a_sole_member_shows_the_keys_of_a_lease(folder):
     m = Cluster(folder, size=1).start()[0]
     lease = m.ctl("lease", "grant", "3600").split()[1]
@@ -306,6 +319,8 @@ def a_member_of_another_lineage(folder, first_wiped):
 def register(tap):
     tap.case("leaving: every front sends its clients away", every_front_sends_away)
     tap.case("leaving: frozen data decides no answer", frozen_data_decides_no_answer)
+    tap.long_case("leaving: renewals that reach no leader are sent away",
+                  renewals_that_reach_no_leader_are_sent_away)
     tap.case("leaving: a sole member shows the keys of a lease",
              a_sole_member_shows_the_keys_of_a_lease)
     tap.case("leaving: the status goes on after an unanswered login",
