@@ -43,8 +43,7 @@ static bool refuses(const struct rpc_thread *t)
            (health_isolation(&node->health).isolated || health_condition(&node->health).refuses);
 }
 
-/* Returns true if the member is removed, stopping or has stepped aside, and has other voters. */
-static bool is_withdrawn(const struct rpc_thread *t)
+bool rpc__is_withdrawn(const struct rpc_thread *t)
 {
     const struct node_status *node = t->member->node;
     if (rpc_is_removed(t->member)) return true;
@@ -61,7 +60,7 @@ static void arm(struct rpc_thread *t)
 
 void rpc__failover_wake(struct rpc_thread *t)
 {
-    if (rpc__isolation(t).isolated || is_withdrawn(t)) arm(t);
+    if (rpc__isolation(t).isolated || rpc__is_withdrawn(t)) arm(t);
 }
 
 /* --- which calls move ------------------------------------------------------------------------- */
@@ -287,7 +286,7 @@ static void dismiss(struct rpc_call *c)
 static void check_watched(struct rpc_thread *t, int64_t now_ns)
 {
     const struct health_isolation i = rpc__isolation(t);
-    const bool withdrawn = is_withdrawn(t);
+    const bool withdrawn = rpc__is_withdrawn(t);
     const int64_t patience_ns = renewal_patience_ns(t);
     struct list due;
     struct list *at = NULL;
@@ -335,7 +334,7 @@ void rpc__failover_check(void *thread)
     check_held(t, now_ns);
     check_watched(t, now_ns);
     rpc_thread_submit(t);
-    if (t->failover.held != NULL || refuses(t) || is_withdrawn(t)) {
+    if (t->failover.held != NULL || refuses(t) || rpc__is_withdrawn(t)) {
         arm(t);
     } else {
         forget(t);

@@ -49,6 +49,9 @@ void rpc__failover_deinit(struct rpc_thread *t);
 /* Returns the member's isolation. */
 struct health_isolation rpc__isolation(const struct rpc_thread *t);
 
+/* Returns true if the member is removed, stopping or has stepped aside, and has other voters. */
+bool rpc__is_withdrawn(const struct rpc_thread *t);
+
 /* Begins to check the thread's calls if the member's state may end any of them. */
 void rpc__failover_wake(struct rpc_thread *t);
 

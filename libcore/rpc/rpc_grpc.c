@@ -1,6 +1,7 @@
 /* The gRPC transport of the call interface: `c->call` is a struct grpc_call. */
 #include "rpc/rpc_int.h"
 
+#include "grpc/grpc_away.h"
 #include "os/go_debug.h"
 #include "rpc/rpc_away.h"
 
@@ -137,6 +138,9 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
         rpc__away_refuse(t, call, method, metadata.library);
         return GRPC_UNARY;
     }
+    /* Behind a balancer, only a new connection can take the renewals to a member with a leader. */
+    if (rc == E_NO_LEADER && method->handle == rpc__lease_keep_alive && rpc__is_withdrawn(t))
+        grpc_conn_see_off(grpc_call_conn(call));
     if (rc < 0) {
         const char *text = rpc__failover_text(method, rpc__failover_client(method, &metadata), rc);
         grpc_call_finish(call, err_grpc_code(rc), bytes_str(text));

@@ -556,6 +556,18 @@ static void a_renewal_stays_while_its_client_could_log_in_nowhere(void **state)
     answer(0);
 }
 
+static void renewals_that_require_a_missing_leader_lose_their_connection(void **state)
+{
+    w.leaderless = true;
+    for (int aside = 0; aside < 2; aside++) {
+        if (aside) step_aside(false);
+        w.may_close = aside;
+        const struct call *c = start(KEEP_ALIVE, GO | WANTS_LEADER, NULL);
+        assert_string_equal(c->text, err_text(E_NO_LEADER));
+        assert_int_equal(grpc_client_conn_draining(w.wire.client), aside);
+    }
+}
+
 static void a_sole_voter_keeps_its_renewals(void **state)
 {
     const struct call *c = start(KEEP_ALIVE, GO, LEASE);
@@ -617,6 +629,7 @@ int main(void)
         CASE(renewals_leave_sooner_until_the_leader_answers_one),
         CASE(renewals_that_a_distant_leader_answers_stay),
         CASE(a_renewal_stays_while_its_client_could_log_in_nowhere),
+        CASE(renewals_that_require_a_missing_leader_lose_their_connection),
         CASE(a_sole_voter_keeps_its_renewals),
         CASE(a_stopping_member_holds_no_renewal),
         CASE(a_removed_member_ends_its_streams_and_turns_calls_away),
