@@ -2,6 +2,7 @@
 
 Each case grows a cluster as kubeadm does, with such a release in ETCD_35, and then moves it to this
 server in one of the ways that an operator may try."""
+import glob
 import json
 import os
 import shutil
@@ -79,6 +80,21 @@ def a_received_store_is_corrected(folder):
         cluster[0].start()
     take_over(cluster)
     go_on(cluster)
+
+
+def a_store_that_35_had_yet_to_install_is_corrected(folder):
+    cluster = grown(folder, "--snapshot-count=5")
+    first, snap = cluster[0], f"{cluster[0].data}/member/snap"
+    first.stop()
+    shutil.copy(f"{snap}/db", f"{folder}/earlier")
+    for member in [first.start()] * 14:
+        member.insist("put", "key", "later")
+    first.stop()
+    index = max(glob.glob(f"{snap}/*.snap")).removesuffix(".snap")[-16:]
+    os.rename(f"{snap}/db", f"{snap}/{index}.snap.db")
+    os.rename(f"{folder}/earlier", f"{snap}/db")
+    take_over(cluster)
+    expect((voter_count(first), first.insist("get", "key")), (3, "key\nlater\n"))
 
 
 def a_miscounting_member_is_found_and_replaced(folder, index):
@@ -172,6 +188,7 @@ def register(tap):
             (a_miscounting_member_is_found_and_replaced, 1),
             (a_member_that_wrote_alone_is_restored,), (a_backup_needs_its_members_named,),
             (the_tools_see_the_promotions, 3), (the_tools_see_the_promotions, 1000),
-            (a_promoted_survivor_is_compacted,)):
+            (a_promoted_survivor_is_compacted,),
+            (a_store_that_35_had_yet_to_install_is_corrected,)):
         name = ", ".join([case.__name__.replace("_", " "), *map(str, arguments)])
         tap.long_case(f"promotions: {name}", case, *arguments)
