@@ -67,8 +67,8 @@ GEN := build/gen
 # ---- flags --------------------------------------------------------------------------------------
 # HTTP/1.1 is read by llhttp where the system has it, and by http-parser otherwise.
 LLHTTP := $(shell $(PKG_CONFIG) --atleast-version=9.2 libllhttp 2>/dev/null && echo libllhttp)
-PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd libcares \
-    libseccomp $(LLHTTP)
+PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd liblz4 \
+    libcares libseccomp $(LLHTTP)
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null) $(if $(LLHTTP),-DHTTP1_LLHTTP=1)
 # CROSS_ROOT has the libraries of another architecture; doc/packaging/sysroot makes it.
 ifneq ($(CROSS_ROOT),)
@@ -258,7 +258,7 @@ uninstall:
 HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9]|forky|duke)\b' /etc/debian_version)
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
     libnghttp2-dev libssl-dev libuv1-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
-    libzstd-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
+    libzstd-dev liblz4-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
 
 # This make has looked for the compiler and the libraries before it installs them. So a target that
 # depends on one of these must leave all building and testing to a second make.

@@ -31,10 +31,12 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
      NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "the member's WAL directory; accepted and ignored, since no WAL is needed", NULL},
-    {"store-format", CLI_INT, 0, DIRS(format), NULL,
-     "convert our store to this format, 1 or 2; by default it keeps its own", "1 2"},
-    {"store-compression", CLI_STRING, 0, DIRS(compression), "zstd",
-     "compression of values in format 2: zstd or none", "zstd none"},
+    {"store-format", CLI_STRING, 0, DIRS(format), "auto",
+     "convert our store to format 1, 2 or 3; auto keeps its own", "auto 1 2 3"},
+    {"store-compression", CLI_STRING, 0, DIRS(compression), "auto",
+     "compression of values: auto, zstd or none", "auto zstd none"},
+    {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
+     "the member's quota: compress harder above half of it, and do not grow beyond it", NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
@@ -101,19 +103,26 @@ static void log_defragmented(struct utl *u, const char *path, const struct offli
 }
 
 /* Returns an exit code. */
-static int defrag_how(const struct utl_dir_values *v, struct cli_call *call,
-                      struct offline_defrag_how *out, struct errmsg *em)
+static int defrag_how(const struct utl_dir_values *v, struct offline_defrag_how *out,
+                      struct errmsg *em)
 {
-    bool none = bytes_eq(v->compression, bytes_str("none"));
-    *out = (struct offline_defrag_how){.encoding = none ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD,
-                                       .converts = utl_given(call, "store-format"),
-                                       .dry_run = v->dry_run};
-    if (v->format == 1) out->encoding = BACKEND_FORMAT_1;
-    if (out->converts && v->format != 1 && v->format != 2)
-        return cli_fail(em, CLI_BAD_ARGS, "--store-format must be 1 or 2");
-    if (none || bytes_eq(v->compression, bytes_str("zstd"))) return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "--store-compression must be zstd or none, not \"%s\"",
-                    cli_text(v->compression));
+    *out = (struct offline_defrag_how){.quota_bytes = v->quota_bytes, .dry_run = v->dry_run};
+    int rc = backend_format_parse("--store-format", cli_text(v->format), &out->encoding.format, em);
+    if (rc == 0) {
+        rc = backend_compression_parse("--store-compression", cli_text(v->compression),
+                                       &out->encoding.compression, em);
+    }
+    return rc < 0 ? CLI_BAD_ARGS : CLI_OK;
+}
+
+/* Without the flag, the quota is not known, and so has not been enforced. */
+static void warn_of_growth(struct utl *u, const struct offline_defrag_result *r)
+{
+    if (r->after_bytes <= r->before_bytes || r->after_bytes <= APPLY_QUOTA_BYTES_DEFAULT) return;
+    cli_printf(&u->err,
+               "warning: the store has grown to %" PRIu64 " bytes; start the member with a "
+               "--quota-backend-bytes above that size\n",
+               r->after_bytes);
 }
 
 int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
@@ -126,13 +135,14 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_defrag_how how;
     int status = utl_take_data_dir(call, 0, &values.data_dir) ? CLI_OK
                                                               : utl_required(call, needed, em);
-    if (status == CLI_OK) status = defrag_how(v, call, &how, em);
+    if (status == CLI_OK) status = defrag_how(v, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     struct errmsg why = {{0}};
     int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), how, &r, &why);
     if (rc == 0 && !v->dry_run) log_defragmented(u, cli_text(v->data_dir), &r);
+    if (rc == 0 && v->quota_bytes == 0) warn_of_growth(u, &r);
     if (utl_job_end(u, rc, &why) == CLI_OK) return CLI_OK;
     return cli_fail(em, CLI_ERROR, "Failed to defragment etcd data[%s] (%s)", cli_text(v->data_dir),
                     why.text);
@@ -414,8 +424,9 @@ static int check_migrate(struct utl_dir_values *v, struct cli_call *call, etcd_v
     if (!storage || !has_dir) status = utl_required(call, has_dir ? both + 1 : both, em);
     if (status == CLI_OK && version) status = parse_version(v->target, target, em);
     if (status != CLI_OK || !storage) return status;
-    if (bytes_eq(v->storage, bytes_str("bbolt")) || bytes_eq(v->storage, bytes_str("lmdb")))
-        return CLI_OK;
+    if (bytes_eq(v->storage, bytes_str("bbolt"))) return CLI_OK;
+    if (bytes_eq(v->storage, bytes_str("lmdb")))
+        return utl_new_encoding(&v->encoding, em) < 0 ? CLI_ERROR : CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "--to-storage must be bbolt or lmdb, not \"%s\"",
                     cli_text(v->storage));
 }
@@ -486,6 +497,7 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     struct convert_dir_opts o = {.base = {.disk = &u->disk,
                                           .alloc = &os_heap,
                                           .parallel = &os_parallel,
+                                          .encoding = v->encoding,
                                           .progress = convert_progress,
                                           .arg = u},
                                  .dir = &d->paths,

@@ -145,7 +145,7 @@ static const char COMPACT_DETAILS[] =
 static const char MIGRATE_DETAILS[] =
     "Change the storage version (--target-version) or the storage engine (--to-storage) of a "
     "stopped member. Upstream etcd needs bbolt; etcd-server uses lmdb. To change between the store "
-    "formats 1 and 2, use defrag --store-format.\n\n"
+    "formats, use defrag --store-format. ETCD_STORE_FORMAT sets that of a new lmdb store.\n\n"
     "For upstream 3.6, give both flags. This also lowers the cluster version, and requires a "
     "single-member cluster.\n\n"
     "Examples:\n"

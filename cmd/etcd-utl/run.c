@@ -8,6 +8,17 @@
 #include "os/interrupt.h"
 #include "utl.h"
 
+int utl_new_encoding(struct backend_encoding *out, struct errmsg *em)
+{
+    static const char NAME[] = "ETCD_STORE_FORMAT";
+    const char *text = getenv(NAME);
+    struct backend_encoding wanted = {.format = BACKEND_FORMAT_AUTO};
+    const bool is_set = text != NULL && text[0] != '\0';
+    const int rc = is_set ? backend_format_parse(NAME, text, &wanted.format, em) : 0;
+    if (rc == 0) *out = backend_encoding_after(0, wanted);
+    return rc;
+}
+
 bool utl_given(const struct cli_call *call, const char *name)
 {
     struct cli_flags f = call->flags;

@@ -45,8 +45,8 @@ struct backend_lmdb_opts {
     bool lengthens;            /* the file is kept longer than its pages, until it is closed */
     unsigned reader_count_max; /* 0: BACKEND_READERS_DEFAULT */
     struct walk_opts walk;     /* what the start-up walk shall hand out; zero: it only validates */
-    /* Of a new store, and of new rows as far as the store's format allows. */
-    enum backend_encoding encoding;
+    /* The format of a store that is created, and the compression of new rows. */
+    struct backend_encoding encoding;
     /* Called on the reader's thread whenever a read finds damage. May be NULL. */
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
@@ -85,8 +85,11 @@ void backend_lmdb_close(struct backend_lmdb *b);
  * A look-up fails with E_INTR, and reports no damage, if a new transaction finds the row intact. */
 struct backend backend_lmdb_face(struct backend_lmdb *b);
 
-/* Returns the store's format, 1 or 2. Thread: the writer's. */
+/* Returns the store's format. Thread: the writer's. */
 unsigned backend_lmdb_format(const struct backend_lmdb *b);
+
+/* Returns true if nothing has been committed since the file was built. Thread: the writer's. */
+bool backend_lmdb_is_as_built(const struct backend_lmdb *b);
 
 /* Renames the store, whose name is `from` by now, and its lock file to `path`, over any that are
  * there, and syncs the directory.
@@ -104,7 +107,7 @@ int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em);
 
 /* Read transactions that are open now. Any thread. */
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
-/* Returns the bytes that reads have got out of zstd since the store was opened. Any thread. */
+/* Returns the bytes that reads have decompressed since the store was opened. Any thread. */
 uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
 
 /* Moves the store into a new file without free pages, at once; backend/defrag.h does it while the store goes on.

@@ -34,7 +34,9 @@ struct backend_defrag {
     char path[BACKEND_PATH_BYTES_MAX];
     char lock[BACKEND_PATH_BYTES_MAX];
     enum phase phase;
-    enum backend_encoding encoding; /* of the copy */
+    struct backend_encoding encoding; /* of the copy */
+    enum backend_effort effort;
+    unsigned kept_codecs;
     uint64_t expected_bytes;
     struct disk_file *file; /* the copy; holds its lock */
     uint64_t unsynced_bytes;
@@ -108,17 +110,31 @@ static int sync_copy(struct backend_defrag *d, struct errmsg *em)
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
 
-static enum backend_encoding encoding_for(const struct backend_lmdb *b, unsigned format)
+static struct backend_encoding encoding_for(const struct backend_lmdb *b, unsigned format)
 {
-    return backend_encoding_in(format != 0 ? format : backend_lmdb_format(b), b->encoding);
+    return (struct backend_encoding){format != 0 ? format : backend_lmdb_format(b), b->compression};
 }
 
-/* Full pages need no more than the rows take now, unless the copy does not compress them. */
+/* Full pages need no more than the rows take now, unless the copy lacks their codecs. */
 uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format)
 {
     struct backend_size size = {0};
     (void)backend__size(b, &size);
-    return encoding_for(b, format) == BACKEND_ZSTD ? size.in_use_bytes : size.plain_bytes;
+    const bool keeps = row_kept_codecs(backend_lmdb_format(b), encoding_for(b, format), false) != 0;
+    return keeps ? size.in_use_bytes : size.plain_bytes;
+}
+
+/* Rows are compressed as new ones would be. But a conversion also compresses again those that were
+ * dense, so it is tight unless even the uncompressed rows are far from the quota. */
+static void choose_compression(struct backend_defrag *d)
+{
+    struct backend_lmdb *b = d->b;
+    struct backend_size size = {0};
+    (void)backend__size(b, &size);
+    const bool densely = b->dense_bytes != 0 && size.in_use_bytes > b->dense_bytes;
+    d->effort = d->expected_bytes > b->dense_bytes ? BACKEND_TIGHT : BACKEND_FAST;
+    if (densely) d->effort = BACKEND_DENSE;
+    d->kept_codecs = row_kept_codecs(backend_lmdb_format(b), d->encoding, densely);
 }
 
 /* The space is reserved at once, so that a disk that is too small says so before anything was written, and a sync has no
@@ -145,9 +161,11 @@ static int begin_build(struct backend_defrag *d, struct errmsg *em)
     d->face = backend_file_face(d->now.file);
     rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, d->encoding, &d->build);
     if (rc < 0) return failed(em, d->path, rc);
-    /* Uncompressed rows are treated as new ones would be. Neither choice makes a row longer. */
-    backend_build_set_dense(d->build, d->expected_bytes > d->b->dense_bytes);
-    if (d->expected_bytes < d->b->roomy_bytes) backend_build_set_spare(d->build, d->b->roomy_bytes);
+    backend_build_set_effort(d->build, d->effort);
+    /* Rows that are decompressed only to get a denser codec must not stay uncompressed. */
+    const bool recompresses = d->kept_codecs == 1U << ROW_CODEC_ZSTD_DICTIONARY;
+    if (d->expected_bytes < d->b->roomy_bytes && !recompresses)
+        backend_build_set_spare(d->build, d->b->roomy_bytes);
     return 0;
 }
 
@@ -175,7 +193,9 @@ static int next_row(struct backend_defrag *d, struct bytes *key, struct bytes *v
     if (d->cursor != NULL) return d->face.next(d->cursor, key, value);
     int rc = d->face.cursor_open(d->now.rows, (enum table)d->table, &d->cursor);
     if (rc < 0) return rc;
-    if (d->encoding == BACKEND_ZSTD) file__cursor_rows(d->cursor)->reader.want = ROW_WANT_PACKED;
+    struct row_reader *reader = &file__cursor_rows(d->cursor)->reader;
+    reader->want = ROW_WANT_PACKED;
+    reader->kept_codecs = d->kept_codecs;
     return d->face.seek(d->cursor, BYTES_EMPTY, key, value);
 }
 
@@ -207,7 +227,7 @@ static int end_of_rows(struct backend_defrag *d, struct errmsg *em)
     return 1;
 }
 
-/* A compressed row is verified and copied as it is, at a fraction of the cost of zstd. */
+/* A row that keeps its codec is verified and copied, at a fraction of the cost of compression. */
 static int build_row(struct backend_defrag *d, struct bytes key, struct bytes value,
                      struct errmsg *em)
 {
@@ -290,11 +310,11 @@ static int put_change(struct backend_defrag *d, const struct backend_change *c, 
                       struct errmsg *em)
 {
     struct record row = {c->key, BYTES_EMPTY};
-    if (d->next.file->info.format == 2 && row_is_piece(c->table, c->key)) return 0;
+    if (d->next.file->info.format >= 2 && row_is_piece(c->table, c->key)) return 0;
     int rc = c->del ? 0 : file__find(d->next.rows, c->table, c->key, &row.bytes);
     if (rc < 0) return read_failed(d, rc == E_NOTFOUND ? E_CORRUPT : rc, em);
     *bytes += row.key.len + row.bytes.len;
-    rc = d->tx.txn == NULL ? row_tx_begin(&d->tx, d->env, d->dbi, d->encoding) : 0;
+    rc = d->tx.txn == NULL ? row_tx_begin(&d->tx, d->env, d->dbi, d->encoding.compression) : 0;
     if (rc == 0)
         rc = c->del ? row_tx_del(&d->tx, c->table, c->key) : row_tx_put(&d->tx, c->table, row);
     if (rc != MDB_NOTFOUND) return copy_failed(d, rc, em);
@@ -336,11 +356,11 @@ static int compare_table(struct backend_defrag *d, enum table t, struct errmsg *
     const struct backend_file *f = d->next.file;
     struct table_tally expected = {.rows = f->info.row_count[t]};
     struct table_tally found = {.rows = d->tx.tally.table[t].rows};
-    if (d->encoding == BACKEND_FORMAT_1) {
+    if (d->encoding.format == 1) {
         MDB_stat st = {0};
         (void)mdb_stat(d->tx.txn, d->dbi[t], &st);
         found.rows = st.ms_entries;
-    } else if (f->info.format == 2) {
+    } else if (f->info.format >= 2) {
         expected = f->tally.table[t];
         found = d->tx.tally.table[t];
     }
@@ -351,7 +371,7 @@ static int compare_table(struct backend_defrag *d, enum table t, struct errmsg *
 
 static int compare_tables(struct backend_defrag *d, struct errmsg *em)
 {
-    int rc = copy_failed(d, row_tx_begin(&d->tx, d->env, d->dbi, d->encoding), em);
+    int rc = copy_failed(d, row_tx_begin(&d->tx, d->env, d->dbi, d->encoding.compression), em);
     if (rc < 0) return rc;
     for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
         rc = compare_table(d, (enum table)t, em);
@@ -406,9 +426,10 @@ int backend_defrag_begin(struct backend_lmdb *b, const struct backend_defrag_opt
     if (o != NULL) d->opts = *o;
     d->encoding = encoding_for(b, d->opts.format);
     d->expected_bytes = backend_defrag_bytes(b, d->opts.format);
+    choose_compression(d);
     row_tx_init(&d->tx, &b->alloc);
     /* Rows that change meanwhile are compressed again, and those that were dense must not grow. */
-    d->tx.writer.dense = true;
+    d->tx.writer.effort = d->effort == BACKEND_DENSE ? BACKEND_DENSE : BACKEND_TIGHT;
     int rc = backend__path_join(d->path, b->path, ".tmp.defrag", em);
     if (rc == 0) rc = backend__path_join(d->lock, b->path, ".tmp.defrag-lock", em);
     backend__retired_close(b);

@@ -100,7 +100,7 @@ struct backend_lmdb {
     pid_t pid; /* of the opener: LMDB does not survive fork() */
     struct backend_tx tx;
     struct backend_scrub scrub;
-    enum backend_encoding encoding;
+    enum backend_compression compression;
     void (*damaged)(void *arg, const char *what);
     void *damaged_arg;
     const struct log *log;

@@ -101,16 +101,18 @@ int backend__env_open(const struct backend_lmdb *b, const char *path, size_t map
     return 0;
 }
 
-/* Any pointer stands for format 2. */
+/* LMDB keeps only a pointer for us, so the format is its distance from `env`, plus one. */
 void backend__env_set_format(MDB_env *env, unsigned format)
 {
-    ASSERT(format == 1 || format == 2);
-    (void)mdb_env_set_userctx(env, format == 2 ? env : NULL);
+    ASSERT(format >= 1 && format <= BACKEND_FORMAT_MAX);
+    (void)mdb_env_set_userctx(env, (char *)env + (format - 1));
 }
 
 unsigned backend__env_format(MDB_env *env)
 {
-    return mdb_env_get_userctx(env) != NULL ? 2 : 1;
+    const char *mark = mdb_env_get_userctx(env);
+    ASSERT(mark != NULL);
+    return (unsigned)(mark - (const char *)env) + 1;
 }
 
 /* LMDB's own order, found sooner: two revisions mostly differ in their first eight bytes. */
@@ -271,7 +273,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->roomy_bytes = o->roomy_bytes;
     b->map_fixed = o->map_fixed;
     b->lengthens = o->lengthens;
-    b->encoding = o->encoding;
+    b->compression = o->encoding.compression;
     b->damaged = o->damaged;
     b->damaged_arg = o->damaged_arg;
     b->log = o->log;
@@ -318,6 +320,13 @@ void backend_lmdb_close(struct backend_lmdb *b)
     b->disk->close(b->disk->arg, b->file);
     struct alloc a = b->alloc;
     alloc_free(&a, b, sizeof *b);
+}
+
+bool backend_lmdb_is_as_built(const struct backend_lmdb *b)
+{
+    MDB_envinfo info = {0};
+    (void)mdb_env_info(b->env, &info);
+    return info.me_last_txnid == 1;
 }
 
 unsigned backend_lmdb_format(const struct backend_lmdb *b)

@@ -91,7 +91,7 @@ static int read_table(struct backend_scrub *s, struct backend_file *f, struct ba
     if (rc < 0) return rc;
     struct row_cursor *rows = file__cursor_rows(cursor);
     rows->reader.want = ROW_WANT_VERIFIED;
-    s->lacks_rows |= f->info.format != 2;
+    s->lacks_rows |= f->info.format < 2;
     rc = read_rows(s, rows, budget);
     file__cursor_close(cursor);
     return rc == E_NOTFOUND ? end_table(s, f) : rc;

@@ -54,13 +54,13 @@ void backend__size_forget(struct backend_lmdb *b)
 static int measure(struct backend_read *r, uint64_t last_page, struct backend_size *out)
 {
     MDB_stat st;
-    struct tally tally = {{{0}}};
+    struct tally tally = {0};
     uint64_t used = 0;
     int rc = mdb_env_stat(r->env, &st);
     if (rc == 0) rc = count_used(r, &used);
     if (rc != 0) return backend__error(rc, "backend size", NULL);
     if (used > last_page + 1) return E_CORRUPT;
-    if (backend__env_format(r->env) == 2 && backend__read_tally(r, &tally) < 0) return E_CORRUPT;
+    if (backend__env_format(r->env) >= 2 && backend__read_tally(r, &tally) < 0) return E_CORRUPT;
     uint64_t plain = tally_plain_bytes(&tally);
     out->total_bytes = (last_page + 1) * st.ms_psize;
     out->in_use_bytes = used * st.ms_psize;

@@ -96,7 +96,7 @@ static void choose_compression(struct backend_lmdb *b)
     MDB_stat s = {0};
     if (mdb_stat(b->tx.rows.txn, b->dbi[TABLE_KEY], &s) != 0) return; /* the last choice stays */
     const uint64_t bytes = (uint64_t)(s.ms_leaf_pages + s.ms_overflow_pages) * s.ms_psize;
-    w->dense = b->dense_bytes != 0 && bytes > b->dense_bytes;
+    w->effort = b->dense_bytes != 0 && bytes > b->dense_bytes ? BACKEND_DENSE : BACKEND_FAST;
     w->spare_bytes = bytes < b->roomy_bytes ? b->roomy_bytes - bytes : 0;
 }
 
@@ -113,7 +113,7 @@ int backend__begin(void *arg, struct backend_tx **out, struct errmsg *em)
     b->tx.compacts = false;
     repack_begin(&b->tx.repack, &b->alloc);
     b->tx.scrubbed = (struct table_tally){0, 0, 0};
-    rc = row_tx_begin(&b->tx.rows, b->env, b->dbi, b->encoding);
+    rc = row_tx_begin(&b->tx.rows, b->env, b->dbi, b->compression);
     if (rc == MDB_CORRUPTED) return op_failed(&b->tx, rc, "backend begin", em);
     if (rc != 0) return backend__error(rc, "backend begin", em);
     b->tx.failed = false;

@@ -443,7 +443,7 @@ static bool in_group(const struct backend_build *b, struct bytes key)
 /* --- face --------------------------------------------------------------------------------------------- */
 
 int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct disk_file *file,
-                      enum backend_encoding encoding, struct backend_build **out_build)
+                      struct backend_encoding encoding, struct backend_build **out_build)
 {
     struct backend_build *b = alloc_zero(alloc, sizeof *b);
     if (b == NULL) return E_NOMEM;
@@ -454,8 +454,9 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     b->written = (uint64_t)FIRST_PAGE * BUILD_PAGE_BYTES; /* the meta pages come last */
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
-    row_writer_init(&b->writer, alloc, encoding);
-    b->writer.dense = true;
+    row_writer_init(&b->writer, alloc, backend_encoding_after(0, encoding));
+    b->tally.format = b->writer.encoding.format;
+    b->writer.effort = BACKEND_DENSE;
     b->block = alloc_new(alloc, BLOCK_BYTES);
     if (b->block == NULL) {
         backend_build_free(b);
@@ -481,9 +482,9 @@ void backend_build_free(struct backend_build *b)
     alloc_free(b->alloc, b, sizeof *b);
 }
 
-void backend_build_set_dense(struct backend_build *b, bool dense)
+void backend_build_set_effort(struct backend_build *b, enum backend_effort effort)
 {
-    b->writer.dense = dense;
+    b->writer.effort = effort;
 }
 
 void backend_build_set_spare(struct backend_build *b, uint64_t bytes)
@@ -527,7 +528,7 @@ static int check_order(struct backend_build *b, enum table t, struct bytes key, 
 {
     bool same = b->filling && t == b->table;
     if (key.len == 0) return wrong(em, E_CORRUPT, "a key is empty");
-    if (b->writer.encoding != BACKEND_FORMAT_1 && row_is_piece(t, key))
+    if (b->writer.encoding.format != 1 && row_is_piece(t, key))
         return wrong(em, E_CORRUPT, "a key is not a valid revision");
     if (!same && (b->begun & 1U << t) != 0) return wrong(em, E_CORRUPT, "a table appears twice");
     if (same && bytes_cmp(buf_bytes(&b->last_key), key) >= 0)
@@ -561,7 +562,8 @@ int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em)
 {
     const struct record_sink sink = {sink_put, sink_room, b};
-    ASSERT(b->writer.encoding != BACKEND_FORMAT_1 && head->codec == ROW_CODEC_ZSTD);
+    ASSERT(head->codec != ROW_CODEC_NONE);
+    ASSERT(b->writer.encoding.format >= (head->codec == ROW_CODEC_ZSTD ? 2U : 3U));
     ASSERT(row_is_revision(TABLE_KEY, row->key));
     int rc = check_order(b, TABLE_KEY, row->key, em);
     if (rc < 0) return rc;
@@ -605,7 +607,7 @@ static void make_meta(const struct backend_build *b, uint8_t *page, unsigned num
 static int put_tally(struct backend_build *b)
 {
     uint8_t raw[TALLY_BYTES];
-    if (b->writer.encoding == BACKEND_FORMAT_1) return 0;
+    if (b->writer.encoding.format == 1) return 0;
     tally_write(&b->tally, 1, raw);
     return leaf_put(b, bytes_str(TALLY_KEY), bytes_of(raw, sizeof raw), 0);
 }

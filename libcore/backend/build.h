@@ -21,16 +21,16 @@ struct backend_build;
 struct row;
 struct row_head;
 
-/* Starts. `file` is open for writing and empty.
+/* Starts. `file` is open for writing and empty. The format "auto" is that of a new store.
  *
  * Owner:   borrows all until backend_build_free(); gives `*out`. Thread: any one. Errors: E_NOMEM. */
 int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct disk_file *file,
-                      enum backend_encoding encoding, struct backend_build **out);
+                      struct backend_encoding encoding, struct backend_build **out);
 void backend_build_free(struct backend_build *b); /* NULL is allowed */
 
 /* Chooses how later rows are compressed (row.h). A new builder is dense: its source may have been,
  * and the copy must fit the same quota. */
-void backend_build_set_dense(struct backend_build *b, bool dense);
+void backend_build_set_effort(struct backend_build *b, enum backend_effort effort);
 
 /* Lets so many bytes of short and long values stay uncompressed (row.h). A new builder has none. */
 void backend_build_set_spare(struct backend_build *b, uint64_t bytes);
@@ -44,7 +44,7 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
                       struct errmsg *em);
 
 /* The same for a revision that is compressed already: `row` has the body that follows `head`
- * (row.h). The file must have format 2. */
+ * (row.h). The file must have a format with that codec. */
 int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em);
 

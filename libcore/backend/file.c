@@ -229,7 +229,7 @@ static int take_tally(struct backend_file *f, struct bytes value)
     int rc = tally_read(value, f->meta.txn_id, &f->tally, &why);
     if (rc == E_CORRUPT) return file__damaged(f, why.text);
     if (rc < 0) errmsg_set(&f->fault, "%s: %s", f->path, why.text);
-    f->info.format = 2;
+    if (rc == 0) f->info.format = f->tally.format;
     return rc;
 }
 
@@ -271,7 +271,7 @@ static int read_tables(struct backend_file *f)
     if (count != f->meta.main.rows)
         return file__bad(f, f->meta.main.root, "the table's row count is wrong");
     f->info.plain_bytes = tally_plain_bytes(&f->tally);
-    for (unsigned i = 0; f->info.format == 2 && i < TABLE_COUNT; i++)
+    for (unsigned i = 0; f->info.format >= 2 && i < TABLE_COUNT; i++)
         f->info.row_count[i] = f->tally.table[i].rows;
     return 0;
 }
@@ -302,7 +302,7 @@ static int open_state(struct backend_file *f, bool scans, struct errmsg *em)
         f->table[i].root = WALK_ROOT_NONE;
     rc = get_cache(f);
     if (rc == 0) rc = read_tables(f);
-    if (rc == 0 && scans && f->info.format == 2) rc = file__scan_small_tables(f);
+    if (rc == 0 && scans && f->info.format >= 2) rc = file__scan_small_tables(f);
     if (rc == 0) return 0;
     const char *why = rc == E_UNSUPPORTED ? "not an etcd store" : err_text(rc);
     errmsg_set(em, "%s", f->fault.text[0] != 0 ? f->fault.text : "");
@@ -333,7 +333,7 @@ int backend_file_open(const struct backend_file_opts *o, struct backend_file **o
         backend_file_close(f);
         return rc;
     }
-    f->salvages = o->salvages && f->info.format == 2;
+    f->salvages = o->salvages && f->info.format >= 2;
     *out = f;
     return 0;
 }

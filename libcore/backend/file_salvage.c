@@ -82,7 +82,7 @@ static int end(struct file_salvage *s)
 
 int file__salvage_next(struct file_salvage *s, struct row *out)
 {
-    ASSERT(s->reader->format == 2 && s->reader->want == ROW_WANT_VALUE);
+    ASSERT(s->reader->format >= 2 && s->reader->want == ROW_WANT_VALUE);
     for (;;) {
         struct record rec = {BYTES_EMPTY, BYTES_EMPTY};
         struct errmsg what;

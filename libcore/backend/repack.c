@@ -153,7 +153,7 @@ static bool plan_span(const struct repack *p, struct row_tx *x, MDB_cursor *c, s
     struct errmsg ignored;
     struct record rec;
     row_reader_init(&reader, p->alloc);
-    reader.format = 2;
+    reader.format = x->reader.format;
     reader.table = TABLE_KEY;
     reader.want = ROW_WANT_BODY;
     int rc = 0;

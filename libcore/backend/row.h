@@ -2,7 +2,8 @@
  *
  * In format 1 a row is one record with the same bytes. In format 2 every record ends with a tag and
  * a checksum, and a revision may be compressed and split into records of at most one page. A longer
- * record needs adjacent pages, and LMDB finds those by searching its free list.
+ * record needs adjacent pages, and LMDB finds those by searching its free list. Format 3
+ * only adds two codecs, so what this module says of format 2 holds for it too.
  *
  * Keys and values here are the stored ones of backend_key.h. Thread: one at a time per object. */
 #ifndef BACKEND_ROW_H
@@ -31,7 +32,8 @@ enum {
 /* The low four bits of a record's tag. The high four are the table. */
 enum row_kind { ROW_WHOLE = 1, ROW_FIRST = 2, ROW_PIECE = 3 };
 
-enum row_codec { ROW_CODEC_NONE, ROW_CODEC_ZSTD };
+/* The last two exist only in format 3, and use the dictionary of backend/dictionary.h. */
+enum row_codec { ROW_CODEC_NONE, ROW_CODEC_ZSTD, ROW_CODEC_LZ4, ROW_CODEC_ZSTD_DICTIONARY };
 
 /* One key and value of an LMDB table. */
 struct record {
@@ -65,6 +67,7 @@ struct table_tally {
 };
 
 struct tally {
+    unsigned format; /* of the store: 2 or later */
     struct table_tally table[TABLE_COUNT];
 };
 
@@ -124,15 +127,18 @@ struct record_sink {
 };
 
 struct row_writer {
-    enum backend_encoding encoding; /* may be changed between rows */
-    struct ZSTD_CCtx_s *zstd;       /* NULL until needed */
-    bool dense; /* may be set: values take less space, and twice the time to decompress */
+    struct backend_encoding encoding; /* may be changed between rows */
+    enum backend_effort effort;       /* likewise */
+    struct ZSTD_CCtx_s *zstd;         /* these three are NULL until needed */
+    struct ZSTD_CDict_s *zstd_dictionary;
+    struct row_lz4 *lz4;
     /* May be set. Values use it up; until then, short and long ones stay uncompressed. */
     uint64_t spare_bytes;
+    enum row_codec codec; /* of `packed` */
     struct buf packed, record;
 };
 
-void row_writer_init(struct row_writer *w, const struct alloc *alloc, enum backend_encoding e);
+void row_writer_init(struct row_writer *w, const struct alloc *alloc, struct backend_encoding e);
 void row_writer_deinit(struct row_writer *w); /* all zeros is allowed */
 
 /* Gives the records of a row to `sink`, and adds the row to `tally`. Borrows all.
@@ -152,12 +158,28 @@ int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struc
 int row_write_body(struct row_writer *w, struct bytes revision, const struct row_head *head,
                    struct bytes body, const struct record_sink *sink);
 
+/* --- row_compress.c --------------------------------------------------------------------------- */
+
+/* Below this, compression costs as much as the rest of the put, and saves little. */
+enum { ROW_COMPRESS_BYTES_MIN = 512 };
+
+/* Chooses `w->codec` for the middle of a value. Unless that is ROW_CODEC_NONE, `w->packed` holds
+ * the middle in at most seven eighths of its size. Errors: E_NOMEM. */
+int row_compress(struct row_writer *w, struct bytes middle);
+
+/* Frees the compressors that row_compress() has made. */
+void row_compress_deinit(struct row_writer *w);
+
+/* Returns the codecs, as bits, whose rows a copy in `to` takes as they are from a store of
+ * `from_format`. With `densely`, it compresses again what BACKEND_DENSE would make smaller. */
+unsigned row_kept_codecs(unsigned from_format, struct backend_encoding to, bool densely);
+
 /* --- row_read.c ------------------------------------------------------------------------------- */
 
 enum row_want {
     ROW_WANT_VALUE,    /* verifies every record, and decompresses */
     ROW_WANT_SHORT,    /* becomes ROW_WANT_BRIEF for a row of several parts, else ROW_WANT_VALUE */
-    ROW_WANT_PACKED,   /* as ROW_WANT_BODY for a compressed row, else as ROW_WANT_VALUE */
+    ROW_WANT_PACKED,   /* as ROW_WANT_BODY for a row of `kept_codecs`, else as ROW_WANT_VALUE */
     ROW_WANT_BODY,     /* verifies every record, and gives the body of a row with a head */
     ROW_WANT_VERIFIED, /* verifies every record, and gives the brief value */
     ROW_WANT_BRIEF,    /* gives the brief value as soon as it is complete */
@@ -181,9 +203,10 @@ static inline enum row_want row_want_of(enum backend_need need)
 enum { ROW_RESERVED_BYTES_MAX = 2 * 1024 * 1024 };
 
 struct row_reader {
-    unsigned format; /* these three may be changed between rows */
+    unsigned format; /* these four may be changed between rows */
     enum table table;
     enum row_want want;
+    unsigned kept_codecs;     /* from row_kept_codecs() */
     struct ZSTD_DCtx_s *zstd; /* NULL until needed */
     struct buf body, value, frame;
     _Atomic uint64_t *decompressed_bytes; /* is counted up, unless NULL */
@@ -213,16 +236,16 @@ int row_read(struct row_reader *r, struct record rec, struct row *out, struct er
 const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
                              struct bytes *payload);
 
-/* Decompresses whole frames to exactly `len` bytes, and may overwrite BACKEND_SLACK_BYTES after
- * them. Errors: E_CORRUPT; E_NOMEM. */
+/* Decompresses whole frames of the last row with a head to exactly `len` bytes, and may overwrite
+ * BACKEND_SLACK_BYTES after them. Errors: E_CORRUPT; E_NOMEM. */
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len);
 
 /* Writes the value of the last row with a head to `to`, from the two halves of its verified body.
  * Slack and errors are as above. */
 int row_expand(struct row_reader *r, const uint8_t *brief, struct bytes stored, uint8_t *to);
 
-/* Decompresses the complete blocks of a frame's beginning, until `len` bytes are out. Returns their
- * number, which is 0 after any error. */
+/* Decompresses what is cheap to get from a frame's beginning, until `len` bytes are out. Returns
+ * their number, which is 0 after any error. */
 size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to, size_t len);
 
 /* Reports that the table has no further record. Errors: E_CORRUPT a row is incomplete. */

@@ -82,7 +82,7 @@ int row_cursor_find(struct row_cursor *c, struct bytes stored_key)
     struct record rec;
     ASSERT(stored_key.len > 0);
     c->at = AT_START;
-    if (c->reader.format == 2 && row_is_piece(c->reader.table, stored_key)) return E_NOTFOUND;
+    if (c->reader.format >= 2 && row_is_piece(c->reader.table, stored_key)) return E_NOTFOUND;
     int rc = c->source->seek(c->arg, stored_key, &rec);
     if (rc < 0) return rc;
     return bytes_eq(rec.key, stored_key) ? decode(c, rec) : E_NOTFOUND;
@@ -184,7 +184,7 @@ static int check_scan(struct row_cursor *c)
 static int ended(struct row_cursor *c, int rc)
 {
     if (rc == 0) return 0;
-    if (rc == E_NOTFOUND && c->scans && c->reader.format == 2) rc = check_scan(c);
+    if (rc == E_NOTFOUND && c->scans && c->reader.format >= 2) rc = check_scan(c);
     c->at = AT_END;
     c->end_rc = rc;
     return rc;
@@ -207,7 +207,7 @@ static inline int give_short(struct row_cursor *c, struct record rec, struct bou
 static int settle(struct row_cursor *c, int rc, struct record rec, struct bound from)
 {
     /* A seek may land inside a row, and a brief row leaves its later pieces unread. */
-    const bool skips = c->reader.format == 2 &&
+    const bool skips = c->reader.format >= 2 &&
                        (c->at == AT_START ||
                         (!row_wants_all(c->reader.want) && c->reader.want != ROW_WANT_VERIFIED));
     while (rc == 0) {

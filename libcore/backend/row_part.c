@@ -1,10 +1,11 @@
-/* See row_part.h. A part is one zstd frame, or some pieces of an uncompressed row; the first also
+/* See row_part.h. A part is one frame, or some pieces of an uncompressed row; the first also
  * has the row's front, and the last its back. Every record is verified before it is used, and the
  * checksum of a decompressed value before its last part is given. */
 #include "backend/row_part.h"
 
 #include <zstd.h>
 
+#include "backend/row_lz4.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
@@ -75,6 +76,21 @@ static int append_plain(struct row_cursor *c, size_t *at)
     return rc;
 }
 
+/* Returns the stored length of the frame that `r->frame` begins with, or 0 if it is incomplete. */
+static size_t frame_bytes(const struct row_reader *r)
+{
+    if (r->head.codec == ROW_CODEC_LZ4) return row_lz4_frame_bytes(buf_bytes(&r->frame));
+    const size_t n = ZSTD_findFrameCompressedSize(r->frame.data, r->frame.len);
+    return ZSTD_isError(n) ? 0 : n;
+}
+
+/* Returns what that frame decompresses to, unless it is the row's last. */
+static uint64_t content_bytes(const struct row_reader *r)
+{
+    if (r->head.codec == ROW_CODEC_LZ4) return BACKEND_PART_BYTES;
+    return ZSTD_getFrameContentSize(r->frame.data, r->frame.len);
+}
+
 /* The value has `left` more bytes before its back. */
 static int append_frame(struct row_cursor *c, size_t *at, size_t left)
 {
@@ -87,11 +103,10 @@ static int append_frame(struct row_cursor *c, size_t *at, size_t left)
         if (end == r->head.body_bytes) return damaged(c, "the value does not decompress");
         int rc = append_record(c, &end, &follows, &r->frame);
         if (rc < 0) return rc;
-        packed = ZSTD_findFrameCompressedSize(r->frame.data, r->frame.len);
-    } while (ZSTD_isError(packed));
+        packed = frame_bytes(r);
+    } while (packed == 0);
     *at += packed;
-    const uint64_t len =
-        *at == r->head.body_bytes ? left : ZSTD_getFrameContentSize(r->frame.data, packed);
+    const uint64_t len = *at == r->head.body_bytes ? left : content_bytes(r);
     if (len > left) return damaged(c, "the row's lengths disagree");
     if (buf_reserve(&r->value, len + r->head.back_bytes + BACKEND_SLACK_BYTES) < 0) return E_NOMEM;
     int rc = row_decompress(r, bytes_of(r->frame.data, packed), r->value.data + r->value.len, len);
@@ -125,7 +140,7 @@ static int read_part(struct row_cursor *c, struct backend_mark *mark)
     return wrong ? damaged(c, "the value does not decompress") : 0;
 }
 
-/* Gives the front and the first zstd block, if that is short, or as many uncompressed bytes. */
+/* Gives the front and the first few hundred bytes after it, if those are cheap to get. */
 static int glance(struct row_cursor *c, struct backend_part *part)
 {
     enum { STORED_BYTES = BACKEND_GLANCE_BYTES + 32 }; /* with the headers of frame and block */

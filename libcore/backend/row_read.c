@@ -7,7 +7,9 @@
 #include <stdio.h>
 #include <zstd.h>
 
+#include "backend/dictionary.h"
 #include "backend/row.h"
+#include "backend/row_lz4.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
@@ -144,7 +146,7 @@ static const char *verify(const struct row_reader *r, struct record rec, uint32_
     return NULL;
 }
 
-static const char *read_head(struct bytes payload, struct row_head *h)
+static const char *read_head(unsigned format, struct bytes payload, struct row_head *h)
 {
     if (payload.len < ROW_HEAD_BYTES) return "the row's head is incomplete";
     const uint8_t *p = payload.data;
@@ -154,7 +156,8 @@ static const char *read_head(struct bytes payload, struct row_head *h)
                            .front_bytes = endian_load_le32(p + 9),
                            .back_bytes = endian_load_le32(p + 13),
                            .body_bytes = endian_load_le32(p + 17)};
-    if (h->codec != ROW_CODEC_NONE && h->codec != ROW_CODEC_ZSTD) return "unknown codec";
+    if (h->codec > (format == 2 ? ROW_CODEC_ZSTD : ROW_CODEC_ZSTD_DICTIONARY))
+        return "unknown codec";
     bool fits = h->value_bytes <= INT32_MAX &&
                 (uint64_t)h->front_bytes + h->back_bytes <= h->body_bytes &&
                 payload.len - ROW_HEAD_BYTES <= h->body_bytes &&
@@ -171,7 +174,7 @@ static void count_decompressed(struct row_reader *r, size_t len)
     atomic_fetch_add_explicit(r->decompressed_bytes, len, memory_order_relaxed);
 }
 
-size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to, size_t len)
+static size_t zstd_start(struct row_reader *r, struct bytes packed, void *to, size_t len)
 {
     ZSTD_inBuffer in = {packed.data, packed.len, 0};
     ZSTD_outBuffer out = {to, len, 0};
@@ -181,17 +184,30 @@ size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to,
     if (r->zstd == NULL) return 0;
     const size_t n = ZSTD_isError(ZSTD_decompressStream(r->zstd, &out, &in)) ? 0 : out.pos;
     (void)ZSTD_DCtx_reset(r->zstd, ZSTD_reset_session_only);
+    return n;
+}
+
+size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to, size_t len)
+{
+    size_t n = 0; /* a frame of zstd with the dictionary has no short first block */
+    if (r->head.codec == ROW_CODEC_ZSTD) n = zstd_start(r, packed, to, len);
+    if (r->head.codec == ROW_CODEC_LZ4) n = row_lz4_decompress_start(packed, to, len);
     count_decompressed(r, n);
     return n;
 }
 
 int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_t len)
 {
+    ASSERT(r->head.codec != ROW_CODEC_NONE);
+    count_decompressed(r, len);
+    if (r->head.codec == ROW_CODEC_LZ4) return row_lz4_decompress(packed, to, len);
     if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
     if (r->zstd == NULL) return E_NOMEM;
-    count_decompressed(r, len);
-    const size_t n =
-        ZSTD_decompressDCtx(r->zstd, to, len + BACKEND_SLACK_BYTES, packed.data, packed.len);
+    /* Our dictionary has no entropy tables, so zstd only notes its address. */
+    const struct bytes dictionary = r->head.codec == ROW_CODEC_ZSTD ? BYTES_EMPTY
+                                                                    : backend__dictionary();
+    const size_t n = ZSTD_decompress_usingDict(r->zstd, to, len + BACKEND_SLACK_BYTES, packed.data,
+                                               packed.len, dictionary.data, dictionary.len);
     return n == len ? 0 : E_CORRUPT;
 }
 
@@ -236,8 +252,8 @@ static int finish(struct row_reader *r, struct bytes body, struct row *out, stru
     struct bytes value = bytes_of(body.data, wanted_bytes(r));
     ASSERT(value.len <= body.len);
     r->open = false;
-    const bool expands = r->want == ROW_WANT_VALUE ||
-                         (r->want == ROW_WANT_PACKED && r->head.codec == ROW_CODEC_NONE);
+    const bool expands = r->want == ROW_WANT_VALUE || (r->want == ROW_WANT_PACKED &&
+                                                       (r->kept_codecs & 1U << r->head.codec) == 0);
     int rc = expands ? expand(r, body, &value) : 0;
     if (rc == E_CORRUPT) return open_damaged(r, body, "the value does not decompress", em);
     if (rc < 0) return rc;
@@ -295,7 +311,8 @@ static int begin_row(struct row_reader *r, struct record rec, const struct verif
                      struct row *out, struct errmsg *em)
 {
     bool allowed = v->kind == ROW_FIRST && row_is_revision(r->table, rec.key);
-    const char *why = allowed ? read_head(v->payload, &r->head) : "a record has a wrong tag";
+    const char *why = allowed ? read_head(r->format, v->payload, &r->head)
+                              : "a record has a wrong tag";
     if (why != NULL) return row_damaged(r->table, rec, why, em);
     memcpy(r->key, rec.key.data, sizeof r->key);
     r->first_checksum = v->checksum;
@@ -321,7 +338,7 @@ static int give_record(struct row *out, struct bytes key, struct bytes value)
 
 int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em)
 {
-    ASSERT(r->format == 1 || r->format == 2);
+    ASSERT(r->format >= 1 && r->format <= BACKEND_FORMAT_MAX);
     if (r->format == 1) return give_record(out, rec.key, rec.bytes);
     if (r->open) return add_piece(r, rec, out, em);
     /* Only the first byte is touched: the rest of the record is seldom in the processor's cache. */

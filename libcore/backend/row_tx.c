@@ -12,7 +12,7 @@
 void row_tx_init(struct row_tx *x, const struct alloc *alloc)
 {
     *x = (struct row_tx){.txn = NULL};
-    row_writer_init(&x->writer, alloc, BACKEND_FORMAT_1);
+    row_writer_init(&x->writer, alloc, (struct backend_encoding){.format = 1});
     row_reader_init(&x->reader, alloc);
     x->reader.want = ROW_WANT_FIRST_ONLY;
 }
@@ -34,16 +34,17 @@ int row_tx_read_tally(MDB_txn *txn, uint64_t txn_id, struct tally *out, struct e
     return rc == MDB_NOTFOUND ? MDB_CORRUPTED : rc;
 }
 
-int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi, enum backend_encoding wanted)
+int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi,
+                 enum backend_compression compression)
 {
     ASSERT(x->txn == NULL);
     MDB_txn *txn = NULL;
     x->damage.text[0] = '\0';
     x->reader.format = backend__env_format(env);
-    x->writer.encoding = backend_encoding_in(x->reader.format, wanted);
+    x->writer.encoding = (struct backend_encoding){x->reader.format, compression};
     int rc = mdb_txn_begin(env, NULL, 0, &txn);
     if (rc != 0) return rc;
-    if (x->reader.format == 2)
+    if (x->reader.format >= 2)
         rc = row_tx_read_tally(txn, mdb_txn_id(txn) - 1, &x->tally, &x->damage);
     if (rc != 0) {
         mdb_txn_abort(txn);
@@ -131,7 +132,7 @@ int row_tx_del(struct row_tx *x, enum table t, struct bytes key)
     MDB_val k = backend__val(key);
     MDB_val v = {0, NULL};
     struct row row;
-    if (x->reader.format == 2 && row_is_piece(t, key)) return MDB_NOTFOUND;
+    if (x->reader.format >= 2 && row_is_piece(t, key)) return MDB_NOTFOUND;
     if (t == TABLE_KEY) stop_appending(x);
     if (t != TABLE_KEY) row_tx_stop_deleting(x);
     int rc = x->deleter == NULL ? mdb_cursor_open(x->txn, x->dbi[t], &x->deleter) : 0;
@@ -185,7 +186,7 @@ static int displace(struct row_tx *x, struct bytes key)
     if (x->table == TABLE_KEY) {
         rc = row_tx_del(x, TABLE_KEY, key);
         row_tx_stop_deleting(x);
-    } else if (x->reader.format == 2) {
+    } else if (x->reader.format >= 2) {
         rc = mdb_get(x->txn, x->dbi[x->table], &k, &v);
         if (rc == 0) rc = subtract(x, x->table, (struct record){key, backend__bytes(&v)}, &row);
     }
@@ -250,7 +251,7 @@ static int put_tally(struct row_tx *x)
 int row_tx_commit(struct row_tx *x)
 {
     ASSERT(x->txn != NULL);
-    int rc = x->changed && x->reader.format == 2 ? put_tally(x) : 0;
+    int rc = x->changed && x->reader.format >= 2 ? put_tally(x) : 0;
     /* A transaction ID without its tally would be damage, so one that changed nothing is
      * dropped. */
     if (rc != 0 || !x->changed) {

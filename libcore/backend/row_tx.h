@@ -36,9 +36,9 @@ struct row_tx {
 void row_tx_init(struct row_tx *x, const struct alloc *alloc);
 void row_tx_deinit(struct row_tx *x); /* all zeros is allowed */
 
-/* Begins. New rows get the encoding that is closest to `wanted` in the format of `env`. Borrows
- * `dbi` until the transaction ends. */
-int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi, enum backend_encoding wanted);
+/* Begins. New rows get the format of `env`. Borrows `dbi` until the transaction ends. */
+int row_tx_begin(struct row_tx *x, MDB_env *env, const MDB_dbi *dbi,
+                 enum backend_compression compression);
 
 /* Adds or replaces a row. After an error of this or of row_tx_del(), only abort is left. */
 int row_tx_put(struct row_tx *x, enum table t, struct record row);

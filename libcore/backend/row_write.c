@@ -1,10 +1,8 @@
-/* Turns a row into records: compression, and the choice of where to split (backend/row.h).
+/* Turns a row into records, and chooses where to split it (backend/row.h).
  *
  * Readers accept any split, so the sizes here can change without a new format. A compressed row
  * fills the leaves that it meets, because whole pages would waste much of what was saved. An
  * uncompressed row is split only at whole pages, which a compaction frees as they are. */
-#include <zstd.h>
-
 #include "backend/row.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
@@ -15,21 +13,6 @@
 enum {
     FIELD_VALUE = 5, /* of mvccpb.KeyValue */
     FIELD_LEASE = 6,
-    /* Negative levels leave out Huffman coding, which is half the cost of decompression, and all
-     * that base64 would gain from. Longer matches are fewer to decode. */
-    FAST_LEVEL = -1,
-    DENSE_LEVEL = 1,
-    MATCH_BYTES_MIN = 7,
-    /* Below this, a call of zstd costs as much as the rest of the put, and saves little. */
-    COMPRESS_BYTES_MIN = 512,
-    /* These lengths, which most of Kubernetes' objects have, are compressed even when there is
-     * space to spare (doc/decisions/store-format.md). */
-    MEDIUM_BYTES_MIN = 1024,
-    MEDIUM_BYTES_MAX = 32 * 1024,
-    /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */
-    SAMPLED_BYTES_MAX = 16 * 1024,
-    SAMPLES = 256,
-    NOISE_DISTINCT_MIN = 140, /* 256 random bytes have 162 +- 5 distinct values */
     NODE_HEAD_BYTES = 8,
     OFFSET_BYTES = 2,
     INLINE_NODE_BYTES_MAX = ROW_PAGE_ROOM / 2 - OFFSET_BYTES, /* LMDB's me_nodemax */
@@ -42,7 +25,7 @@ enum {
 
 #define VALUE_BYTES_MAX ((size_t)INT32_MAX - ROW_HEAD_BYTES)
 
-void row_writer_init(struct row_writer *w, const struct alloc *alloc, enum backend_encoding e)
+void row_writer_init(struct row_writer *w, const struct alloc *alloc, struct backend_encoding e)
 {
     *w = (struct row_writer){.encoding = e};
     buf_init(&w->packed, alloc, INT32_MAX);
@@ -51,8 +34,7 @@ void row_writer_init(struct row_writer *w, const struct alloc *alloc, enum backe
 
 void row_writer_deinit(struct row_writer *w)
 {
-    (void)ZSTD_freeCCtx(w->zstd);
-    w->zstd = NULL;
+    row_compress_deinit(w);
     buf_deinit(&w->packed);
     buf_deinit(&w->record);
 }
@@ -166,7 +148,7 @@ static int write_pieces(struct row_writer *w, struct bytes revision, const struc
     return rc;
 }
 
-/* --- compression ------------------------------------------------------------------------------ */
+/* --- rows ------------------------------------------------------------------------------------- */
 
 /* Returns the field `value` of a KeyValue, tag and length included. It is empty, and at the end,
  * unless `kv` has that field and at most the lease after it. */
@@ -186,88 +168,6 @@ static struct bytes middle_of(struct bytes kv)
             return none;
         }
     }
-}
-
-/* Recognizes encrypted and compressed values at a small part of what zstd needs to give up. */
-static bool is_noise(struct bytes s)
-{
-    ASSERT(s.len >= SAMPLES);
-    if (s.len > SAMPLED_BYTES_MAX) return false;
-    uint8_t seen[256] = {0};
-    for (size_t i = 0; i < SAMPLES; i++)
-        seen[s.data[i * s.len / SAMPLES]] = 1;
-    unsigned distinct = 0;
-    for (size_t i = 0; i < sizeof seen; i++)
-        distinct += seen[i];
-    return distinct >= NOISE_DISTINCT_MIN;
-}
-
-/* Returns true if `out` had space for the frame. The first of a value begins with a short block,
- * which is all that most comparisons decompress. */
-static bool add_frame(struct row_writer *w, struct bytes plain, ZSTD_outBuffer *out)
-{
-    const bool glances = out->pos == 0 && !w->dense && plain.len > ROW_ONE_BLOCK_BYTES_MAX;
-    ZSTD_inBuffer in = {plain.data, BACKEND_GLANCE_BYTES, 0};
-    ASSERT(!glances || plain.len > in.size);
-    (void)ZSTD_CCtx_reset(w->zstd, ZSTD_reset_session_only);
-    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_compressionLevel,
-                                 w->dense ? DENSE_LEVEL : FAST_LEVEL);
-    (void)ZSTD_CCtx_setParameter(w->zstd, ZSTD_c_minMatch, w->dense ? 0 : MATCH_BYTES_MIN);
-    (void)ZSTD_CCtx_setPledgedSrcSize(w->zstd, plain.len);
-    if (glances && ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_flush) != 0) return false;
-    in.size = plain.len;
-    return ZSTD_compressStream2(w->zstd, out, &in, ZSTD_e_end) == 0;
-}
-
-/* Writes a frame for each part, so that a reader can begin at any of them. Returns their length, or
- * 0 if it exceeds `most`. */
-static size_t pack_parts(struct row_writer *w, struct bytes middle, size_t most)
-{
-    ZSTD_outBuffer out = {w->packed.data, most, 0};
-    for (size_t at = 0; at < middle.len; at += BACKEND_PART_BYTES) {
-        const size_t len = middle.len - at < BACKEND_PART_BYTES ? middle.len - at
-                                                                : BACKEND_PART_BYTES;
-        if (!add_frame(w, bytes_of(middle.data + at, len), &out)) return 0;
-    }
-    return out.pos;
-}
-
-/* Separate frames cannot use what a value repeats from far back. A single one replaces them if it
- * saves an eighth. */
-static int try_one_frame(struct row_writer *w, struct bytes middle)
-{
-    const size_t stored = w->packed.len > 0 ? w->packed.len : middle.len;
-    const size_t most = stored - stored / 8;
-    if (stored <= PAGE_PAYLOAD_BYTES || stored > VALUE_BYTES_MAX / 2) return 0;
-    if (buf_reserve(&w->packed, most) < 0) return E_NOMEM;
-    uint8_t *frame = w->packed.data + w->packed.len;
-    const size_t n = ZSTD_compressCCtx(w->zstd, frame, most, middle.data, middle.len, DENSE_LEVEL);
-    if (ZSTD_isError(n)) return 0;
-    memmove(w->packed.data, frame, n);
-    w->packed.len = n;
-    return 0;
-}
-
-/* Subtracts a value from the spare bytes. Returns true if it stays uncompressed. */
-static bool take_spare(struct row_writer *w, size_t len)
-{
-    const bool fits = len <= w->spare_bytes;
-    w->spare_bytes = fits ? w->spare_bytes - len : 0;
-    return fits && (len < MEDIUM_BYTES_MIN || len > MEDIUM_BYTES_MAX);
-}
-
-/* Returns 1 if `w->packed` holds `middle` in at most seven eighths of its size, and 0 if not. */
-static int compress(struct row_writer *w, struct bytes middle)
-{
-    if (w->encoding != BACKEND_ZSTD || middle.len < COMPRESS_BYTES_MIN) return 0;
-    if (take_spare(w, middle.len) || is_noise(middle)) return 0;
-    if (w->zstd == NULL) w->zstd = ZSTD_createCCtx();
-    const size_t most = middle.len - middle.len / 8;
-    buf_reset(&w->packed);
-    if (w->zstd == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
-    w->packed.len = pack_parts(w, middle, most);
-    if (w->dense && middle.len > BACKEND_PART_BYTES && try_one_frame(w, middle) < 0) return E_NOMEM;
-    return w->packed.len > 0;
 }
 
 static void write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])
@@ -290,17 +190,17 @@ int row_write_body(struct row_writer *w, struct bytes revision, const struct row
     return write_pieces(w, revision, head, parts, sink);
 }
 
-/* Returns the head of `kv`, and the parts of its body. Unless NULL, `packed` replaces `middle`. */
-static struct row_head lay_out(struct bytes kv, struct bytes middle, const struct buf *packed,
+/* Returns the head of `kv`, and the parts of its body. `w` has just compressed `middle`. */
+static struct row_head lay_out(const struct row_writer *w, struct bytes kv, struct bytes middle,
                                struct bytes body[PART_COUNT - 1])
 {
     const struct bytes front = bytes_of(kv.data, (size_t)(middle.data - kv.data));
     const struct bytes back = bytes_of(middle.data + middle.len, kv.len - front.len - middle.len);
-    const struct bytes stored = packed != NULL ? buf_bytes(packed) : middle;
+    const struct bytes stored = w->codec != ROW_CODEC_NONE ? buf_bytes(&w->packed) : middle;
     body[0] = front;
     body[1] = back;
     body[2] = stored;
-    return (struct row_head){.codec = packed != NULL ? ROW_CODEC_ZSTD : ROW_CODEC_NONE,
+    return (struct row_head){.codec = (uint8_t)w->codec,
                              .value_bytes = (uint32_t)kv.len,
                              .value_crc = crc32c(kv),
                              .front_bytes = (uint32_t)front.len,
@@ -310,7 +210,7 @@ static struct row_head lay_out(struct bytes kv, struct bytes middle, const struc
 
 bool row_may_shrink(enum table t, struct record row)
 {
-    return row_is_revision(t, row.key) && row.bytes.len >= COMPRESS_BYTES_MIN;
+    return row_is_revision(t, row.key) && row.bytes.len >= ROW_COMPRESS_BYTES_MIN;
 }
 
 int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struct buf *body)
@@ -318,9 +218,9 @@ int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struc
     struct bytes parts[PART_COUNT] = {BYTES_EMPTY};
     if (kv.len > VALUE_BYTES_MAX) return E_TOOBIG;
     const struct bytes middle = middle_of(kv);
-    int rc = compress(w, middle);
-    if (rc <= 0) return rc;
-    const struct row_head made = lay_out(kv, middle, &w->packed, parts);
+    int rc = row_compress(w, middle);
+    if (rc < 0 || w->codec == ROW_CODEC_NONE) return rc;
+    const struct row_head made = lay_out(w, kv, middle, parts);
     rc = buf_reserve(body, made.body_bytes);
     if (rc < 0) return rc;
     take(parts, made.body_bytes, body);
@@ -333,12 +233,13 @@ static int write_revision(struct row_writer *w, struct record row, const struct 
 {
     const struct bytes kv = row.bytes;
     const struct bytes middle = middle_of(kv);
-    int packed = compress(w, middle);
-    if (packed < 0) return packed;
-    if (!packed && kv.len <= PAGE_PAYLOAD_BYTES) return write_whole(w, TABLE_KEY, row, sink, sum);
+    const int rc = row_compress(w, middle);
+    if (rc < 0) return rc;
+    if (w->codec == ROW_CODEC_NONE && kv.len <= PAGE_PAYLOAD_BYTES)
+        return write_whole(w, TABLE_KEY, row, sink, sum);
     uint8_t raw[ROW_HEAD_BYTES];
     struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw)};
-    const struct row_head head = lay_out(kv, middle, packed ? &w->packed : NULL, parts + 1);
+    const struct row_head head = lay_out(w, kv, middle, parts + 1);
     write_head(&head, raw);
     *sum = row_sum(TABLE_KEY, row.key, head.value_crc);
     return write_pieces(w, row.key, &head, parts, sink);
@@ -356,7 +257,7 @@ int row_write(struct row_writer *w, enum table t, struct record row, const struc
               struct table_tally *tally)
 {
     ASSERT(row.key.len > 0);
-    if (w->encoding == BACKEND_FORMAT_1) return sink->put(sink->arg, row);
+    if (w->encoding.format == 1) return sink->put(sink->arg, row);
     if (row_is_piece(t, row.key)) return E_INVAL;
     if (row.bytes.len > VALUE_BYTES_MAX) return E_TOOBIG;
     struct row counted = {.key = row.key, .value = {.whole_bytes = row.bytes.len}};

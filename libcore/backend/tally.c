@@ -1,4 +1,4 @@
-/* The record that makes a store format 2: count, size and digest of each table (backend/row.h).
+/* The record that names a store's format, with count, size and digest of each table (row.h).
  *
  * It is a plain row of LMDB's main table, whose one page every commit writes anyway. Releases that
  * know only format 1 take it for an unknown table, and refuse the store. */
@@ -10,7 +10,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 
-enum { FORMAT = 2, TXN_AT = 4, TABLES_AT = 12, ENTRY_BYTES = 24 };
+enum { TXN_AT = 4, TABLES_AT = 12, ENTRY_BYTES = 24 };
 enum { PAGE_BYTES = 4096, BBOLT_ELEMENT_BYTES = 16 };
 
 _Static_assert(TABLES_AT + ENTRY_BYTES * TABLE_COUNT + 4 == TALLY_BYTES, "a checksum ends it");
@@ -41,7 +41,8 @@ void tally_subtract(struct table_tally *t, const struct row *row)
 void tally_write(const struct tally *t, uint64_t txn_id, uint8_t out[TALLY_BYTES])
 {
     ASSERT(txn_id > 0);
-    endian_store_le32(out, FORMAT);
+    ASSERT(t->format >= 2);
+    endian_store_le32(out, t->format);
     endian_store_le64(out + TXN_AT, txn_id);
     uint8_t *at = out + TABLES_AT;
     for (unsigned i = 0; i < TABLE_COUNT; i++, at += ENTRY_BYTES) {
@@ -65,7 +66,7 @@ int tally_read(struct bytes record, uint64_t txn_id, struct tally *out, struct e
     if (crc32c(covered) != endian_load_le32(record.data + covered.len))
         return damaged("fails its checksum", em);
     uint32_t format = endian_load_le32(record.data);
-    if (format != FORMAT) {
+    if (format < 2 || format > BACKEND_FORMAT_MAX) {
         errmsg_set(em, "store format %" PRIu32 " is not supported; use the release that wrote it",
                    format);
         return E_UNSUPPORTED;
@@ -73,6 +74,7 @@ int tally_read(struct bytes record, uint64_t txn_id, struct tally *out, struct e
     if (record.len != TALLY_BYTES) return damaged("has a wrong length", em);
     if (endian_load_le64(record.data + TXN_AT) != txn_id)
         return damaged("is from another transaction", em);
+    out->format = format;
     const uint8_t *at = record.data + TABLES_AT;
     for (unsigned i = 0; i < TABLE_COUNT; i++, at += ENTRY_BYTES) {
         out->table[i] = (struct table_tally){endian_load_le64(at), endian_load_le64(at + 8),

@@ -157,7 +157,7 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
 {
     if ((n->flags & WALK_NODE_TABLE) != 0) return bad(w, page, "a row is marked as a table");
     bool wanted = is_wanted(w, t->table);
-    bool read = wanted || w->reader.format == 2 || n->key.len == KEY_STORED_BYTES_MAX;
+    bool read = wanted || w->reader.format >= 2 || n->key.len == KEY_STORED_BYTES_MAX;
     struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
     struct errmsg why;
     struct row row;
@@ -185,7 +185,7 @@ static int key_only_row(struct walk *w, const struct tree *t, uint64_t page,
     struct walk_node node = *n;
     struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
     if (row_is_piece(t->table, n->key)) return w->reader.open ? table_row(w, t, page, n) : 0;
-    if (t->table != TABLE_KEY || w->reader.format != 2) return table_row(w, t, page, n);
+    if (t->table != TABLE_KEY || w->reader.format < 2) return table_row(w, t, page, n);
     int rc = (n->flags & WALK_NODE_BIG) == 0
                  ? 0
                  : load_overflow(w, n, endian_load_le64(n->value), &rec.bytes);
@@ -202,7 +202,7 @@ static int tally_row(struct walk *w, const struct walk_node *n)
     struct errmsg why;
     int rc =
         tally_read(bytes_of(n->value, (size_t)n->value_bytes), w->meta.txn_id, &w->tally, &why);
-    w->reader.format = 2;
+    if (rc == 0) w->reader.format = w->tally.format;
     return rc < 0 ? rows_failed(w, rc, &why) : 0;
 }
 
@@ -392,7 +392,7 @@ static int walk_tree(struct walk *w, struct tree *t, uint64_t from)
 
 static int walk_table(struct walk *w, enum table table)
 {
-    bool checked = w->reader.format == 2;
+    bool checked = w->reader.format >= 2;
     if (!w->table_met[table]) return checked ? bad(w, w->meta.main.root, "a table is missing") : 0;
     struct tree t = {.record = &w->table[table], .row = table_row, .table = table};
     struct errmsg why;
@@ -400,6 +400,7 @@ static int walk_table(struct walk *w, enum table table)
     w->reader.table = table;
     w->reader.want = is_wanted(w, table) && !w->opts->brief ? ROW_WANT_VALUE : ROW_WANT_VERIFIED;
     if (w->opts->packed != NULL) w->reader.want = ROW_WANT_PACKED;
+    w->reader.kept_codecs = w->opts->kept_codecs;
     if (w->opts->trusts_values && checked) {
         w->reader.want = ROW_WANT_BRIEF;
         t.row = key_only_row;

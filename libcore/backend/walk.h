@@ -32,7 +32,8 @@ typedef int (*walk_packed_fn)(void *arg, const struct row *row, const struct row
 
 struct walk_opts {
     walk_row_fn row;       /* or NULL */
-    walk_packed_fn packed; /* unless NULL, nothing is decompressed for `row`; not with `brief` */
+    walk_packed_fn packed; /* unless NULL, it gets the rows of `kept_codecs`; not with `brief` */
+    unsigned kept_codecs;  /* from row_kept_codecs() */
     /* Unless NULL, it gets the rows of TABLE_KEY in place of `row`, always with `whole_crc`. */
     int (*revision)(void *arg, struct bytes key, const struct backend_brief *value);
     /* Called when all was found sound, as the last thing; non-zero is what the walk returns. Or NULL. */

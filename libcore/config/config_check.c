@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "backend/encoding.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/text.h"
@@ -283,13 +284,13 @@ static int check_sandbox(const struct config *c, struct errmsg *em)
 
 static int check_store(const struct config *c, struct errmsg *em)
 {
-    const char *codec = c->store_compression;
+    struct backend_encoding e;
+    if (backend_format_parse("--store-format", c->store_format, &e.format, em) < 0 ||
+        backend_compression_parse("--store-compression", c->store_compression, &e.compression, em) <
+            0)
+        return E_INVAL;
     if (c->scrub_interval < 0) {
         errmsg_set(em, "--scrub-interval is negative; use 0 to turn the scrubber off");
-    } else if (c->store_format != 1 && c->store_format != 2) {
-        errmsg_set(em, "--store-format=%" PRIu64 " is not supported; use 1 or 2", c->store_format);
-    } else if (strcmp(codec, "zstd") != 0 && strcmp(codec, "none") != 0) {
-        errmsg_set(em, "--store-compression=\"%s\" is not supported; use zstd or none", codec);
     } else if (c->quota_reserve > QUOTA_RESERVE_PERCENT_MAX) {
         errmsg_set(em, "--quota-reserve=%" PRIu64 " is too large; give a percentage from 0 to %d",
                    c->quota_reserve, QUOTA_RESERVE_PERCENT_MAX);

@@ -1,4 +1,7 @@
 /* Fills a new LMDB file in the pass that validates the source. */
+#include <inttypes.h>
+
+#include "apply/apply.h"
 #include "backend/build.h"
 #include "backend/row.h"
 #include "base/err.h"
@@ -107,34 +110,63 @@ static int push_rest(struct pusher *p)
     return rc == 0 ? end_table(p) : rc;
 }
 
+enum backend_effort convert__effort(const struct convert_opts *o, uint64_t source_bytes)
+{
+    if (o->dense_bytes != 0) return source_bytes > o->dense_bytes ? BACKEND_DENSE : BACKEND_FAST;
+    return source_bytes > APPLY_QUOTA_BYTES_DEFAULT / 2 ? BACKEND_DENSE : BACKEND_TIGHT;
+}
+
+/* Makes the builder. If no row comes compressed, a packer compresses for it on several cores. */
+static int begin_build(struct pusher *p, struct disk_file *file, struct backend_encoding encoding,
+                       bool keeps_rows)
+{
+    const struct convert_source *from = p->c->from;
+    const struct convert_opts *o = from->o;
+    const bool packs = o->parallel != NULL && backend_encoding_compresses(encoding) && !keeps_rows;
+    const struct backend_encoding plain = {encoding.format, BACKEND_COMPRESSION_NONE};
+    const uint64_t bytes = from->format >= 2 ? from->plain_bytes : from->total_bytes;
+    const enum backend_effort effort = p->c->densely ? BACKEND_DENSE : convert__effort(o, bytes);
+    const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
+    if (rc < 0) return rc;
+    backend_build_set_effort(p->build, effort);
+    return packs ? convert__packer_new(o->parallel, p->build, encoding, effort, &p->packer) : 0;
+}
+
+static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errmsg *em)
+{
+    if (c->quota_bytes == 0 || bytes <= c->quota_bytes || bytes <= c->from->total_bytes) return 0;
+    errmsg_set(em,
+               "the store would take %" PRIu64 " bytes, more than its quota, and is left as it "
+               "is; raise --quota-backend-bytes",
+               bytes);
+    return E_TOOBIG;
+}
+
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert__expected *expected, struct convert_result *result,
                        struct convert__faults *why)
 {
-    const struct convert_opts *o = c->from->o;
+    const struct backend_encoding encoding = backend_encoding_after(c->from->format, c->encoding);
+    const unsigned kept = row_kept_codecs(c->from->format, encoding, c->densely);
     struct pusher p = {.c = c,
                        .expected = expected,
                        .result = result,
                        .em = &why->target,
                        .source_em = &why->source};
     const struct convert_scan scan = {.row = push,
-                                      .packed = c->encoding == BACKEND_ZSTD ? push_packed : NULL,
+                                      .packed = push_packed,
+                                      .kept_codecs = kept,
                                       .arg = &p,
                                       .tables = CONVERT_ALL_TABLES,
                                       .for_copy = true};
-    /* A store of format 2 brings most rows compressed, and those go to the builder directly. */
-    const bool packs = o->parallel != NULL && c->encoding == BACKEND_ZSTD && c->from->format != 2;
-    int rc = backend_build_new(o->alloc, o->disk, file, packs ? BACKEND_UNCOMPRESSED : c->encoding,
-                               &p.build);
-    const bool dense = c->from->total_bytes > o->dense_bytes;
-    if (rc == 0) backend_build_set_dense(p.build, dense);
-    if (rc == 0 && packs) rc = convert__packer_new(o->parallel, p.build, dense, &p.packer);
+    int rc = begin_build(&p, file, encoding, kept != 0);
     if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
     if (rc == 0) rc = push_rest(&p);
-    if (rc == 0 && packs) rc = convert__packer_flush(p.packer, p.em);
+    if (rc == 0 && p.packer != NULL) rc = convert__packer_flush(p.packer, p.em);
     convert__packer_free(p.packer);
     if (rc == 0) rc = backend_build_end(p.build, p.em);
     if (rc == 0) result->bytes = backend_build_bytes(p.build);
+    if (rc == 0) rc = check_quota(c, result->bytes, &why->source);
     backend_build_free(p.build);
     return rc;
 }

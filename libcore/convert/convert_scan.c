@@ -133,6 +133,7 @@ static int scan_lmdb(struct scan *c)
     const struct convert_source *from = c->from;
     const struct walk_opts o = {.row = walked_row,
                                 .packed = c->s->packed != NULL ? walked_packed : NULL,
+                                .kept_codecs = c->s->kept_codecs,
                                 .arg = c,
                                 .tables = c->s->hash != NULL ? CONVERT_ALL_TABLES : c->s->tables};
     hash_bytes(&c->part[OF_KEY], bytes_str(table_name(TABLE_KEY)));
@@ -219,7 +220,7 @@ int convert_scan(struct convert_source *s, const struct convert_scan *scan, stru
 {
     ASSERT(scan->packed == NULL || scan->hash == NULL);
     struct scan c = {.from = s, .s = scan};
-    const bool salvages = s->lost != NULL && s->format == 2;
+    const bool salvages = s->lost != NULL && s->format >= 2;
     int rc = s->bbolt != NULL ? scan_bbolt(&c) : salvages ? salvage(&c) : scan_lmdb(&c);
     if (rc < 0 && c.why.text[0] != '\0') errmsg_set(em, "%s", c.why.text);
     if (rc == 0 && scan->for_copy) s->copyable = true;

@@ -3,6 +3,7 @@
 
 #include "backend/build.h"
 #include "base/err.h"
+#include "convert/convert_int.h"
 #include "wal/wal_fs.h"
 
 enum { FILE_MODE = 0600 };
@@ -10,15 +11,15 @@ enum { FILE_MODE = 0600 };
 struct target {
     struct backend_build *build;
     const struct bbolt_stream *stream;
-    uint64_t dense_bytes;
+    const struct convert_opts *o;
     struct errmsg why;
 };
 
 static int put_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct target *target = arg;
-    backend_build_set_dense(target->build,
-                            bbolt_stream_total_bytes(target->stream) > target->dense_bytes);
+    backend_build_set_effort(target->build,
+                             convert__effort(target->o, bbolt_stream_total_bytes(target->stream)));
     return backend_build_put(target->build, t, key, value, &target->why);
 }
 
@@ -44,7 +45,7 @@ int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct 
     const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_STREAM |
                            (o->paced ? DISK_PACED : 0);
     struct disk_file *file = NULL;
-    struct target target = {.dense_bytes = o->dense_bytes};
+    struct target target = {.o = o};
     int rc = o->disk->open(o->disk->arg, to, flags, FILE_MODE, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", to);
     rc = backend_build_new(o->alloc, o->disk, file, o->encoding, &target.build);

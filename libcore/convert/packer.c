@@ -126,7 +126,8 @@ int convert__packer_put(struct convert__packer *p, enum table t, struct bytes ke
     return rc < 0 || b->rows.len + b->items.len < BATCH_BYTES ? rc : turn(p, em);
 }
 
-int convert__packer_new(const struct parallel *parallel, struct backend_build *build, bool dense,
+int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
+                        struct backend_encoding encoding, enum backend_effort effort,
                         struct convert__packer **out)
 {
     struct convert__packer *p = alloc_zero(parallel->alloc, sizeof *p);
@@ -139,8 +140,8 @@ int convert__packer_new(const struct parallel *parallel, struct backend_build *b
         buf_init(&b->items, parallel->alloc, INT32_MAX);
         buf_init(&b->rows, parallel->alloc, INT32_MAX);
         buf_init(&b->bodies, parallel->alloc, INT32_MAX);
-        row_writer_init(&b->writer, parallel->alloc, BACKEND_ZSTD);
-        b->writer.dense = dense;
+        row_writer_init(&b->writer, parallel->alloc, encoding);
+        b->writer.effort = effort;
     }
     *out = p;
     return 0;

@@ -8,8 +8,10 @@
 
 struct convert__packer;
 
-/* Gives `*out`, which borrows both arguments. `build` has BACKEND_UNCOMPRESSED. Errors: E_NOMEM. */
-int convert__packer_new(const struct parallel *parallel, struct backend_build *build, bool dense,
+/* Gives `*out`, which borrows both pointers. `build` has the format of `encoding`, without
+ * compression. Errors: E_NOMEM. */
+int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
+                        struct backend_encoding encoding, enum backend_effort effort,
                         struct convert__packer **out);
 
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */

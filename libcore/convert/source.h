@@ -24,7 +24,7 @@ struct convert_source {
 
     /* Set by convert_source_open(). */
     enum convert_kind kind; /* also if the file then fails to open */
-    unsigned format;        /* of an LMDB store: 1 or 2 */
+    unsigned format;        /* of an LMDB store; 0 for bbolt */
     uint32_t page_bytes;
     uint64_t total_bytes; /* of all pages, used or free */
     uint64_t plain_bytes; /* format 2: about the size as a bbolt file */
@@ -50,7 +50,8 @@ enum { CONVERT_ALL_TABLES = (1 << TABLE_COUNT) - 1 };
 /* Spans are valid for the call. A function that returns anything but 0 ends the scan. */
 struct convert_scan {
     walk_row_fn row;       /* may be NULL */
-    walk_packed_fn packed; /* unless NULL, it gets compressed revisions as they are stored */
+    walk_packed_fn packed; /* unless NULL, it gets the rows of `kept_codecs` as they are stored */
+    unsigned kept_codecs;  /* from row_kept_codecs() */
     /* One fault; the scan continues where the format allows it. NULL: the first fault ends it. */
     int (*fault)(void *arg, const char *what);
     void *arg;

@@ -26,7 +26,7 @@ bool offline__check_list_damage(struct offline__check *c, const char *path)
     struct errmsg em = {""};
     const unsigned before = c->faults;
     if (backend_file_open(&o, &f, &em) < 0) return false;
-    if (backend_file_info(f)->format == 2) (void)backend_file_losses(f, say, &listing);
+    if (backend_file_info(f)->format >= 2) (void)backend_file_losses(f, say, &listing);
     backend_file_close(f);
     return c->faults > before;
 }

@@ -6,9 +6,9 @@
 #include "offline/db_file.h"
 
 struct offline_defrag_how {
-    enum backend_encoding
-        encoding; /* as far as the format of our store allows, unless `converts` */
-    bool converts;
+    struct backend_encoding encoding; /* a format other than "auto" converts our store */
+    /* The member's; negative: none. With 0 the default is assumed, but not enforced. */
+    int64_t quota_bytes;
     bool dry_run;
 };
 
@@ -17,11 +17,12 @@ struct offline_defrag_result {
 };
 
 /* Checks the store, writes db.tmp.defrag beside it, and renames that over it; at every moment the old file or the new one is there,
- * whole. With `dry_run` only the check. With `converts`, each LMDB INDEX.snap.db is converted too.
+ * whole. With `dry_run` only the check. With a format, each LMDB INDEX.snap.db is converted too.
  *
  * Errors: E_NOENT (`stat DIR/member/snap/db: no such file or directory`); E_LOCKED a server runs on it; those of
  *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and
- *         `converts`; E_NOSPACE, E_IO, ...: it is as before. */
+ *         a format is given; E_TOOBIG it would outgrow the quota;
+ *         E_NOSPACE, E_IO, ...: it is as before. */
 int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    struct offline_defrag_how how, struct offline_defrag_result *out,
                    struct errmsg *em);

@@ -435,6 +435,7 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     const struct config_cluster *c = r->cluster;
     const struct convert_copy copy = {.from = offline_db_source(db),
                                       .to_bbolt = r->to_bbolt,
+                                      .encoding = r->encoding,
                                       .is_revision = is_revision,
                                       .overlay = rows.rows,
                                       .overlay_count = rows.count,

@@ -90,7 +90,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
                                           .parallel = &os_parallel,
                                           .progress = on_progress,
                                           .arg = &c,
-                                          .encoding = server__store_encoding(s),
+                                          .encoding = server__new_store_encoding(s),
                                           .dense_bytes = server__dense_bytes(s)},
                                  .dir = &s->dir};
     struct convert_result result = {.bytes = 0};

@@ -18,6 +18,7 @@
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/store_format.h"
 
 enum {
     MEGABYTE = 1024 * 1024,
@@ -197,16 +198,14 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
         LOGF_DURATION("commits-waited", (int64_t)swap_ns), LOGF_DURATION("took", (int64_t)took_ns));
 }
 
-/* A copy that is not compressed, or has checksums added, can be the larger one. Beyond the quota
+/* A copy that is not compressed, or has another format, can be the larger one. Beyond the quota
  * it would stop the writes of the whole cluster. */
 static int check_quota(struct server *s, struct store_item *item)
 {
     int64_t quota = s->config->quota_backend_bytes;
     uint64_t bytes = backend_defrag_copy_bytes(item->copy);
     if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
-    bool expands = backend_lmdb_format(s->store.lmdb) == 2 &&
-                   server__store_encoding(s) != BACKEND_ZSTD &&
-                   bytes > atomic_load(&s->store.db_bytes);
+    bool expands = server__store_expands(s) && bytes > atomic_load(&s->store.db_bytes);
     if (!item->converts && !expands) return 0;
     if (quota < 0 || bytes <= (uint64_t)quota || bytes <= item->before_bytes) return 0;
     errmsg_set(&item->em,
@@ -279,12 +278,15 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
     uint64_t threshold = s->config->bootstrap_defrag_threshold_megabytes;
     struct backend_size size = {0};
     bool must_end = false;
-    if (threshold == 0 || server__store_is_damaged(s)) return 0;
+    const bool recompresses = server__store_needs_recompression(s);
+    if ((threshold == 0 && !recompresses) || server__store_is_damaged(s)) return 0;
     if (threshold > UINT64_MAX / MEGABYTE) threshold = UINT64_MAX / MEGABYTE;
     int rc = s->store.backend.size(s->store.backend.arg, &size);
     if (rc < 0) return rc;
     uint64_t free_bytes = size.total_bytes - size.in_use_bytes;
-    if (free_bytes < threshold * MEGABYTE) {
+    if (recompresses) {
+        LOG(s->log, LOG_INFO, "the new store takes over half its quota; compressing it harder");
+    } else if (free_bytes < threshold * MEGABYTE) {
         LOG(s->log, LOG_INFO, "Skipping defragmentation",
             LOGF_UINT("current-db-size-bytes", size.total_bytes),
             LOGF_UINT("current-db-size-in-use-bytes", size.in_use_bytes),

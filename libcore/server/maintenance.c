@@ -7,6 +7,7 @@
 #include "os/seed.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/store_format.h"
 
 static int64_t now_ns(const struct server *s)
 {
@@ -131,8 +132,7 @@ static struct maintenance_facts observe(struct server *s)
                                   .busy = atomic_load(&s->counts.defragmenting) ||
                                           atomic_load(&s->install.switching),
                                   .aside = health_condition(&s->status.health).reasons != 0};
-    const bool expands = atomic_load(&s->store.format) == 2 &&
-                         server__store_encoding(s) != BACKEND_ZSTD;
+    const bool expands = server__store_expands(s);
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
     f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
     f.memory_kept = (int64_t)atomic_load(&s->pressure.lmdb_bytes);

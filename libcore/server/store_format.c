@@ -1,24 +1,83 @@
 /* Brings the store to the format that --store-format names, while the member serves.
  *
- * Format 2 gives every row a checksum, so damage from before must not be in the store by then: an
+ * Format 2 gives every row a checksum, so damage from before must not be in the store by then: a
  * job thread first compares the member's hash with those of its peers. The conversion itself is a
  * defragmentation. A try that cannot go ahead is repeated, with growing pauses. */
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "convert/convert.h"
 #include "node/node_repair.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/store_format.h"
+#include "snap/marker.h"
 
 #define SECOND_NS    UINT64_C(1000000000)
 #define PAUSE_NS_MAX (600 * SECOND_NS)
 #define SPACE_NS     (5 * SECOND_NS) /* between two checks for space, which cost nothing */
 
-enum backend_encoding server__store_encoding(const struct server *s)
+/* The flags have been checked. */
+static struct backend_encoding wanted_encoding(const struct server *s)
 {
-    if (s->config->store_format == 1) return BACKEND_FORMAT_1;
-    return strcmp(s->config->store_compression, "none") == 0 ? BACKEND_UNCOMPRESSED : BACKEND_ZSTD;
+    struct backend_encoding e = {.format = BACKEND_FORMAT_AUTO};
+    (void)backend_format_parse("", s->config->store_format, &e.format, NULL);
+    (void)backend_compression_parse("", s->config->store_compression, &e.compression, NULL);
+    return e;
+}
+
+/* Returns the format of a store that is not open and may be lost, or 0 if the member has had no
+ * store of ours. */
+static unsigned remembered_format(const struct server *s)
+{
+    enum convert_kind kind = CONVERT_OTHER;
+    bool has_run = true;
+    (void)wal_exists(&s->wal.opts, s->dir.wal, &has_run, NULL);
+    (void)convert_kind(s->disk, s->dir.db, &kind, NULL);
+    if (!has_run || kind == CONVERT_BBOLT) return 0;
+    return snap_marker_exists(s->disk, s->dir.member, SNAP_MARKER_FORMAT_3) ? 3 : 2;
+}
+
+struct backend_encoding server__store_encoding(const struct server *s)
+{
+    const unsigned format = atomic_load(&s->store.format);
+    return backend_encoding_after(format != 0 ? format : remembered_format(s), wanted_encoding(s));
+}
+
+struct backend_encoding server__new_store_encoding(const struct server *s)
+{
+    return backend_encoding_after(0, wanted_encoding(s));
+}
+
+/* After an error, the next commit tries again. */
+void server__store_format_note(struct server *s)
+{
+    ASSERT(server__has_role(ROLE_STORE));
+    const unsigned format = atomic_load(&s->store.format);
+    const enum snap_marker m = SNAP_MARKER_FORMAT_3;
+    int rc = 0;
+    if (format == s->store.noted_format) return;
+    if (format != 3) {
+        rc = snap_marker_remove(s->disk, s->dir.member, m, NULL);
+    } else if (!snap_marker_exists(s->disk, s->dir.member, m)) {
+        rc = snap_marker_write(s->disk, s->dir.member, m, BYTES_EMPTY, NULL);
+    }
+    if (rc == 0) s->store.noted_format = format;
+}
+
+bool server__store_expands(const struct server *s)
+{
+    return atomic_load(&s->store.format) >= 2 &&
+           wanted_encoding(s).compression == BACKEND_COMPRESSION_NONE;
+}
+
+bool server__store_needs_recompression(const struct server *s)
+{
+    const uint64_t dense_bytes = server__dense_bytes(s);
+    return atomic_load(&s->store.format) >= 3 && !server__store_expands(s) &&
+           dense_bytes < APPLY_QUOTA_BYTES_DEFAULT / 2 &&
+           atomic_load(&s->store.db_in_use_bytes) > dense_bytes &&
+           backend_lmdb_is_as_built(s->store.lmdb);
 }
 
 uint64_t server__dense_bytes(const struct server *s)
@@ -99,9 +158,9 @@ static void convert(void *arg)
 {
     struct server *s = arg;
     struct store_conversion *c = &s->store.conversion;
-    const unsigned format = (unsigned)s->config->store_format;
+    const unsigned format = server__store_encoding(s).format;
     struct errmsg em = {""};
-    int rc = format == 2 ? compare_with_peers(s, &em) : 0;
+    int rc = atomic_load(&s->store.format) == 1 ? compare_with_peers(s, &em) : 0;
     if (rc == 0) {
         LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", format));
         atomic_store(&c->format, format);
@@ -140,8 +199,8 @@ void server__store_format_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
     struct store_conversion *c = &s->store.conversion;
-    if (atomic_load(&s->store.format) == s->config->store_format) return;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
+    if (atomic_load(&s->store.format) == server__store_encoding(s).format) return;
     if (server__store_is_damaged(s)) return;
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (now_ns < c->due_ns) return;

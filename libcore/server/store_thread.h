@@ -35,6 +35,7 @@ struct store_thread {
     _Atomic uint64_t db_bytes, db_in_use_bytes;
     _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
     atomic_uint format;
+    unsigned noted_format; /* that the marker is known to agree with, or 0 */
     struct store_conversion conversion;
     struct scrub scrub;
     struct {               /* of a damaged store, after a compaction or the scrubber's verdict */
@@ -66,8 +67,8 @@ void server__compact_unpause(void *arg);
 
 /* --- store_format.c --- */
 
-/* Returns what the flags ask of new stores and new rows. Any thread. */
-enum backend_encoding server__store_encoding(const struct server *s);
+/* Brings the marker of the store's format up to date (store_format.h). Store thread. */
+void server__store_format_note(struct server *s);
 /* Starts a conversion if one is needed and due. Control loop, at each tick. */
 void server__store_format_tick(struct server *s);
 /* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any

@@ -23,6 +23,7 @@ enum snap_marker {
     SNAP_MARKER_DISK_ALARM,         /* server/space.h */
     SNAP_MARKER_OTHERS_DISK_ALARMS, /* server/space.h */
     SNAP_MARKER_SCRUB,              /* scrub/scrub.h */
+    SNAP_MARKER_FORMAT_3,           /* server/store_format.h */
     SNAP_MARKERS
 };
 

@@ -36,6 +36,8 @@ static const struct {
     [SNAP_MARKER_DISK_ALARM] = {"disk-alarm", DURABLE, SNAP_AT_CONVERSION},
     [SNAP_MARKER_OTHERS_DISK_ALARMS] = {"disk-alarm-of-others", DURABLE, SNAP_AT_CONVERSION},
     [SNAP_MARKER_SCRUB] = {"scrub", HINT, 0},
+    /* The store has another format. */
+    [SNAP_MARKER_FORMAT_3] = {"store-format-3", HINT, SNAP_AT_CONVERSION},
 };
 
 const char *snap_marker_name(enum snap_marker m)

@@ -1,11 +1,13 @@
-/* The row decoder of store format 2 (backend/row.h).
+/* The row decoder of store formats 2 and 3 (backend/row.h).
  *
  * The input is a list of edits to the records of a valid row, which is made from the input too. The
  * first byte says whether the checksums are computed again afterwards, so that the checks behind
- * them are reached. Without that, a row that is accepted must be the one that was written. */
+ * them are reached. Without that, a row that is accepted must be the one that was written.
+ * The same byte chooses the codec. The input is also read as an LZ4 frame. */
 #include <stdlib.h>
 
 #include "backend/row.h"
+#include "backend/row_lz4.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
@@ -17,6 +19,7 @@ enum { RECORDS_MAX = 64, EDITS_AT = 4, EDIT_BYTES = 4, ALLOCATION_BYTES_MAX = 1 
 struct records {
     size_t count;
     size_t room;
+    unsigned format;
     struct {
         uint8_t key[ROW_PIECE_KEY_BYTES];
         size_t key_bytes, len;
@@ -95,7 +98,7 @@ static int decode(const struct records *all, enum row_want want, const struct by
     struct row row;
     int rc = 0;
     row_reader_init(&r, &small_heap);
-    r.format = 2;
+    r.format = all->format;
     r.table = TABLE_KEY;
     r.want = want;
     for (size_t i = 0; i < all->count && rc == 0; i++) {
@@ -113,6 +116,16 @@ static int decode(const struct records *all, enum row_want want, const struct by
     }
     row_reader_deinit(&r);
     return rc;
+}
+
+/* What we decode of a frame's beginning must be what liblz4 makes of the whole. */
+static void read_as_lz4(struct bytes frame)
+{
+    static uint8_t ours[4096];
+    static uint8_t theirs[sizeof ours];
+    const size_t len = row_lz4_decompress_start(frame, ours, sizeof ours);
+    (void)row_lz4_dictionary_gain(frame);
+    must(row_lz4_decompress(frame, theirs, len) < 0 || memcmp(ours, theirs, len) == 0);
 }
 
 /* The value repeats the input, or is noise. */
@@ -140,10 +153,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 #endif
     const bool seals = (data[0] & 1) != 0;
     const struct bytes kv = make_row(bytes_of(data, size));
-    struct records all = {.room = (size_t)data[3] * 16};
+    const unsigned way = data[0] >> 2 & 3U; /* format 2, or format 3 with each effort */
+    struct records all = {.room = (size_t)data[3] * 16, .format = way == 0 ? 2 : 3};
     struct table_tally tally = {0, 0, 0};
     struct row_writer w;
-    row_writer_init(&w, &os_heap, BACKEND_ZSTD);
+    row_writer_init(&w, &os_heap, (struct backend_encoding){.format = all.format});
+    if (way > 0) w.effort = (enum backend_effort)(way - 1);
     must(row_write(&w, TABLE_KEY, (struct record){bytes_of(revision, sizeof revision), kv},
                    &(struct record_sink){keep, room_of, &all}, &tally) == 0);
     row_writer_deinit(&w);
@@ -154,5 +169,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)decode(&all, (enum row_want)want, seals ? NULL : &kv);
     for (size_t i = 0; i < all.count; i++)
         free(all.of[i].data);
+    read_as_lz4(bytes_of(data, size));
     return 0;
 }

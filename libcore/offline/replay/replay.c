@@ -337,7 +337,7 @@ static int replay_copy(struct offline_db *store, struct replay p, const char *pa
         .from = offline_db_source(store),
         .overlay = p.r->overlay,
         .overlay_count = p.r->overlay_count,
-        .encoding = p.r->keeps_kind ? backend_encoding_in(format, BACKEND_ZSTD) : BACKEND_ZSTD};
+        .encoding = {.format = p.r->keeps_kind ? format : BACKEND_FORMAT_AUTO}};
     int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
                                         : convert_copy(&copy, path, NULL, p.em);
     rc = offline_db_outcome(store, rc, p.em);

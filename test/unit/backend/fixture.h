@@ -25,6 +25,11 @@
 
 enum kind { KIND_LMDB, KIND_MEMORY };
 
+#define FORMAT_1     ((struct backend_encoding){.format = 1})
+#define FORMAT_2     ((struct backend_encoding){.format = 2})
+#define FORMAT_3     ((struct backend_encoding){.format = 3})
+#define UNCOMPRESSED ((struct backend_encoding){3, BACKEND_COMPRESSION_NONE})
+
 struct store {
     struct test_heap heap;
     enum kind kind;
@@ -33,7 +38,7 @@ struct store {
     const struct disk *disk; /* NULL: realdisk() */
     uint64_t map_bytes;
     unsigned reader_count_max;
-    enum backend_encoding encoding;
+    struct backend_encoding encoding;
     struct errmsg damage; /* what the store has reported last */
     struct backend_lmdb *lmdb;
     struct backend_memory *memory;

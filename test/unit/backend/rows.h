@@ -9,6 +9,14 @@
 
 enum content { TEXT, NOISE, ONE_LETTER, CONTENT_COUNT };
 
+/* One for each codec, and format 1. */
+enum { ENCODING_COUNT = 5 };
+static const struct backend_encoding ENCODINGS[ENCODING_COUNT] = {{.format = 3},
+                                                                  {3, BACKEND_COMPRESSION_ZSTD},
+                                                                  {3, BACKEND_COMPRESSION_NONE},
+                                                                  {.format = 2},
+                                                                  {.format = 1}};
+
 /* TEXT shrinks to about a half. */
 UNUSED_FN void fill(uint8_t *to, size_t len, enum content content, uint64_t seed)
 {
@@ -40,7 +48,7 @@ UNUSED_FN struct bytes key_value(uint64_t rev, size_t len, enum content content)
     return bytes_of(out, (size_t)(pb_kv_write(&kv, out) - out));
 }
 
-UNUSED_FN void store_init_as(struct store *s, enum backend_encoding encoding)
+UNUSED_FN void store_init_as(struct store *s, struct backend_encoding encoding)
 {
     store_prepare(s, KIND_LMDB);
     s->encoding = encoding;

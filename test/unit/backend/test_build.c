@@ -19,7 +19,7 @@ static int build_model(struct store *s, const struct model *m)
     const struct disk *d = realdisk();
     struct disk_file *f = create(d, s->path);
     struct backend_build *b = NULL;
-    int rc = backend_build_new(&s->heap.alloc, d, f, BACKEND_ZSTD, &b);
+    int rc = backend_build_new(&s->heap.alloc, d, f, FORMAT_3, &b);
     for (size_t i = 0; i < m->count && rc == 0; i++) {
         const struct model_row *r = m->row[i];
         rc = backend_build_put(b, r->table, bytes_of(r->key, r->key_bytes),
@@ -117,7 +117,7 @@ static int build_run(const struct alloc *a, struct simdisk *disk, const struct r
     struct disk_file *f = create(d, "db");
     struct backend_build *b = NULL;
     static uint8_t key[600], value[5000];
-    int rc = backend_build_new(a, d, f, BACKEND_ZSTD, &b);
+    int rc = backend_build_new(a, d, f, FORMAT_3, &b);
     memset(key, 'k', sizeof key);
     for (size_t i = 0; i < run->count && rc == 0; i++) {
         endian_store_be64(key, i + 1);
@@ -166,7 +166,7 @@ static void rows_out_of_order_are_refused(void **state)
     const struct disk *d = simdisk_face(disk);
     test_heap_init(&heap);
     struct disk_file *f = create(d, "db");
-    assert_int_equal(backend_build_new(&heap.alloc, d, f, BACKEND_ZSTD, &b), 0);
+    assert_int_equal(backend_build_new(&heap.alloc, d, f, FORMAT_3, &b), 0);
     assert_int_equal(backend_build_put(b, TABLE_KEY, bytes_str("b"), BYTES_EMPTY, &em), 0);
     assert_int_equal(backend_build_put(b, TABLE_KEY, bytes_str("b"), BYTES_EMPTY, &em), E_CORRUPT);
     assert_int_equal(backend_build_put(b, TABLE_KEY, bytes_str("a"), BYTES_EMPTY, &em), E_CORRUPT);

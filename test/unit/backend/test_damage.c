@@ -1,4 +1,4 @@
-/* Format 2 with damage: each byte flipped, each page zeroed, each page replaced by an older
+/* Format 3 with damage: each byte flipped, each page zeroed, each page replaced by an older
  * version. Every reader must give the right rows or an error that names the file. */
 #include "backend/backend_int.h"
 #include "backend/defrag.h"
@@ -30,6 +30,7 @@ static void commit_step(struct sample *x, uint64_t i)
     uint8_t key[17];
     uint8_t name[600];
     struct backend_tx *tx = tx_begin(&x->s);
+    tx->rows.writer.effort = (enum backend_effort)(i / CONTENT_COUNT % 3); /* for each codec */
     both_put(&x->s, tx, &x->model, TABLE_KEY, revision(key, i + 2, 0),
              key_value(i + 2, lengths[i % 7], (enum content)(i % CONTENT_COUNT)));
     if (i % 4 == 3) {
@@ -50,7 +51,7 @@ static void commit_step(struct sample *x, uint64_t i)
 static struct sample *sample_new(void)
 {
     struct sample *x = calloc(1, sizeof *x);
-    store_init_as(&x->s, BACKEND_ZSTD);
+    store_init_as(&x->s, FORMAT_3);
     for (size_t i = 0; i < COMMITS; i++) {
         if (i == COMMITS - 1) model_copy(&x->previous, &x->model);
         commit_step(x, i);

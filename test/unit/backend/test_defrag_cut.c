@@ -5,7 +5,7 @@
  * old file or in the copy. */
 #include "backend/defrag.h"
 #include "cut.h"
-#include "fixture.h"
+#include "rows.h"
 
 enum { COMMITS = 14, ROWS = 40, CALLS_MAX = 600 };
 
@@ -20,7 +20,6 @@ struct run {
 
 static void commit(struct run *r)
 {
-    static uint8_t value[MODEL_VALUE_BYTES_MAX];
     uint8_t key[17];
     struct store *s = &r->store;
     assert_true(r->commits < COMMITS);
@@ -29,14 +28,15 @@ static void commit(struct run *r)
     struct backend_tx *tx = tx_begin(s);
     for (size_t n = 1 + prng_below(&r->p, 8); n > 0; n--) {
         struct bytes k = revision(key, prng_below(&r->p, ROWS), 0);
-        size_t len = prng_below(&r->p, prng_below(&r->p, 6) == 0 ? sizeof value : 400);
-        memset(value, (int)prng_below(&r->p, 256), len);
+        size_t len =
+            prng_below(&r->p, prng_below(&r->p, 6) == 0 ? MODEL_VALUE_BYTES_MAX - 100 : 400);
+        const struct bytes value = key_value(prng_below(&r->p, 256), len, TEXT);
         if (prng_below(&r->p, 4) == 0) {
             tx_del(s, tx, TABLE_KEY, k);
             model_del(m, TABLE_KEY, k);
         } else {
-            tx_put(s, tx, TABLE_KEY, k, bytes_of(value, len));
-            model_put(m, TABLE_KEY, k, bytes_of(value, len));
+            tx_put(s, tx, TABLE_KEY, k, value);
+            model_put(m, TABLE_KEY, k, value);
         }
     }
     tx_commit(s, tx);
@@ -52,8 +52,8 @@ static void base_load(struct run *r)
     (void)fclose(f);
 }
 
-/* Of the store at the start. Its copy has format 2. */
-static enum backend_encoding first_encoding = BACKEND_ZSTD;
+/* Of the store at the start, and of its copy. */
+static unsigned first_format = 3, copy_format = 3;
 
 static struct run *run_new(void)
 {
@@ -61,7 +61,7 @@ static struct run *run_new(void)
     assert_non_null(r);
     prng_init(&r->p, 11);
     store_prepare(&r->store, KIND_LMDB);
-    r->store.encoding = first_encoding;
+    r->store.encoding.format = first_format;
     assert_int_equal(store_open(&r->store), 0);
     for (int i = 0; i < 4; i++)
         commit(r);
@@ -87,7 +87,8 @@ static int defragment(struct run *r)
     struct backend_defrag *d = NULL;
     struct store *s = &r->store;
     bool must_end = false;
-    int rc = backend_defrag_begin(s->lmdb, &(struct backend_defrag_opts){.format = 2}, &d, &s->em);
+    int rc = backend_defrag_begin(s->lmdb, &(struct backend_defrag_opts){.format = copy_format}, &d,
+                                  &s->em);
     if (rc < 0) return rc;
     commit(r);
     for (int round = 1; round == 1;) {
@@ -179,9 +180,12 @@ static void every_prefix_restarts(void **state)
 
 static void every_prefix_of_a_conversion_restarts(void **state)
 {
-    first_encoding = BACKEND_FORMAT_1;
-    size_t bad = try_cuts();
-    first_encoding = BACKEND_ZSTD;
+    size_t bad = 0;
+    for (first_format = 1; first_format <= 3; first_format++) {
+        copy_format = first_format == 2 ? 3 : 2;
+        bad += try_cuts();
+    }
+    first_format = copy_format = 3;
     assert_int_equal(bad, 0);
 }
 

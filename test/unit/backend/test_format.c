@@ -1,12 +1,9 @@
-/* Format 2 while nothing is damaged: every shape of row, its size, and changes of the encoding. */
+/* The formats while nothing is damaged: every shape of row, its size, and changes of encoding. */
 #include "backend/defrag.h"
 #include "backend/file_int.h"
 #include "base/crc32c.h"
 #include "form.h"
 #include "rows.h"
-
-static const enum backend_encoding encodings[] = {BACKEND_ZSTD, BACKEND_UNCOMPRESSED,
-                                                  BACKEND_FORMAT_1};
 
 static void expect_model(struct store *s, const struct model *m)
 {
@@ -34,19 +31,19 @@ static void put_many(struct store *s, uint64_t count, size_t len, enum content c
 
 static void every_reader_gives_what_was_put(void **state)
 {
-    for (size_t e = 0; e < 3; e++) {
+    for (size_t e = 0; e < ENCODING_COUNT; e++) {
         struct store s;
         struct model m = {0};
         struct prng p;
         uint64_t next = 1;
         prng_init(&p, e);
-        store_init_as(&s, encodings[e]);
+        store_init_as(&s, ENCODINGS[e]);
         for (unsigned i = 0; i < (form_is_long() ? 3000U : 60U); i++) {
             churn(&s, &m, &p, &next);
             if (i % 20 == 19) expect_model(&s, &m);
         }
         store_reopen(&s);
-        assert_int_equal(backend_lmdb_format(s.lmdb), encodings[e] == BACKEND_FORMAT_1 ? 1 : 2);
+        assert_int_equal(backend_lmdb_format(s.lmdb), ENCODINGS[e].format);
         expect_model(&s, &m);
         bool must_end = false;
         assert_int_equal(backend_lmdb_compact(s.lmdb, &must_end, &s.em), 0);
@@ -88,7 +85,7 @@ static void lengths_around_each_limit_come_back(void **state)
     static const size_t limits[] = {500, 2000, 4060, 8120, 1500000};
     struct store s;
     uint8_t key[17];
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     for (uint64_t i = 0; i < (uint64_t)4 * 60 * CONTENT_COUNT + CONTENT_COUNT; i++) {
         const uint64_t step = i / CONTENT_COUNT;
         const struct bytes kv =
@@ -123,7 +120,7 @@ static void a_key_longer_than_a_page_is_in_the_brief_value(void **state)
     const struct bytes all = bytes_of(text, sizeof text);
     const struct pb_kv kv = {.key = all, .value = all, .lease = 5};
     const struct bytes row = bytes_of(raw, (size_t)(pb_kv_write(&kv, raw) - raw));
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_one(&s, TABLE_KEY, revision(key, 2, 0), row);
     store_reopen(&s);
     struct backend_read *r = read_begin(&s);
@@ -142,7 +139,7 @@ static void a_brief_cursor_steps_over_pieces(void **state)
     struct backend_cursor *c = NULL;
     uint8_t key[18];
     uint64_t rev = 3;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_many(&s, 9, 30000, TEXT);
     struct backend_read *r = read_begin(&s);
     assert_int_equal(s.face.cursor_open(r, TABLE_KEY, &c), 0);
@@ -164,7 +161,7 @@ static void the_keys_of_pieces_are_reserved(void **state)
     struct store s;
     uint8_t key[ROW_PIECE_KEY_BYTES];
     uint8_t rev[17];
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_many(&s, 1, 9000, NOISE);
     const struct bytes piece =
         row_piece_key(revision(rev, 1, 0).data, ROW_PAGE_ROOM - ROW_TRAILER_BYTES, key);
@@ -186,7 +183,7 @@ static void no_record_of_a_revision_exceeds_a_page(void **state)
     struct backend_file *f = NULL;
     struct file_tree tree;
     size_t count = 0;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_many(&s, 20, 20000, NOISE);
     put_many(&s, 10, 50000, TEXT);
     const struct backend_file_opts o = {.alloc = &s.heap.alloc, .disk = realdisk(), .path = s.path};
@@ -205,7 +202,7 @@ static void no_record_of_a_revision_exceeds_a_page(void **state)
     store_deinit(&s);
 }
 
-static uint64_t bytes_in_use(enum backend_encoding e, size_t len, enum content content)
+static uint64_t bytes_in_use(struct backend_encoding e, size_t len, enum content content)
 {
     struct store s;
     store_init_as(&s, e);
@@ -220,16 +217,16 @@ static uint64_t bytes_in_use(enum backend_encoding e, size_t len, enum content c
 static void compressed_rows_fill_their_pages(void **state)
 {
     for (size_t len = 2500; len < 13000; len += 2300)
-        assert_in_range(bytes_in_use(BACKEND_ZSTD, len, TEXT), 300 * len * 40 / 100,
+        assert_in_range(bytes_in_use(FORMAT_3, len, TEXT), 300 * len * 40 / 100,
                         300 * len * 58 / 100);
-    assert_true(bytes_in_use(BACKEND_UNCOMPRESSED, 3000, ONE_LETTER) > (uint64_t)300 * 3000);
+    assert_true(bytes_in_use(UNCOMPRESSED, 3000, ONE_LETTER) > (uint64_t)300 * 3000);
 }
 
 static void noise_takes_about_as_much_as_in_format_1(void **state)
 {
     for (size_t len = 256; len < 13000; len += 1450)
-        assert_in_range(bytes_in_use(BACKEND_ZSTD, len, NOISE), 300 * len,
-                        bytes_in_use(BACKEND_FORMAT_1, len, NOISE) * 105 / 100);
+        assert_in_range(bytes_in_use(FORMAT_3, len, NOISE), 300 * len,
+                        bytes_in_use(FORMAT_1, len, NOISE) * 105 / 100);
 }
 
 /* Defragments into `format`, with a commit between any two steps. */
@@ -255,13 +252,13 @@ static void convert_under_load(struct store *s, struct model *m, unsigned format
 
 static void a_defragmentation_changes_the_format_while_old_reads_go_on(void **state)
 {
-    static const unsigned formats[] = {0, 2, 0, 1, 2};
+    static const unsigned formats[] = {0, 2, 0, 3, 0, 2, 1, 3, 1};
     struct store s;
     struct model m = {0};
     uint64_t next = 1;
     unsigned format = 1;
-    store_init_as(&s, BACKEND_FORMAT_1);
-    s.encoding = BACKEND_ZSTD;
+    store_init_as(&s, FORMAT_1);
+    s.encoding = FORMAT_3;
     store_reopen(&s);
     for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
         struct model before;
@@ -279,7 +276,7 @@ static void a_defragmentation_changes_the_format_while_old_reads_go_on(void **st
     store_deinit(&s);
 }
 
-static struct backend_size size_after_defragmenting(struct store *s, enum backend_encoding e)
+static struct backend_size size_after_defragmenting(struct store *s, struct backend_encoding e)
 {
     bool must_end = false;
     s->encoding = e;
@@ -291,13 +288,13 @@ static struct backend_size size_after_defragmenting(struct store *s, enum backen
 static void a_defragmentation_applies_the_compression_to_old_rows(void **state)
 {
     struct store s;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_many(&s, 200, 4000, ONE_LETTER);
     const struct backend_size packed = size_of(&s);
     assert_true(packed.total_bytes < 60000);
     assert_in_range(packed.plain_bytes, 200 * 4000, 200 * 4100);
-    assert_true(size_after_defragmenting(&s, BACKEND_UNCOMPRESSED).total_bytes > 800000);
-    const struct backend_size again = size_after_defragmenting(&s, BACKEND_ZSTD);
+    assert_true(size_after_defragmenting(&s, UNCOMPRESSED).total_bytes > 800000);
+    const struct backend_size again = size_after_defragmenting(&s, FORMAT_3);
     assert_true(again.total_bytes <= packed.total_bytes);
     assert_int_equal(again.plain_bytes, packed.plain_bytes);
     store_deinit(&s);
@@ -327,7 +324,7 @@ static void each_allocation_may_fail(void **state)
     for (uint64_t rev = 1; rev <= CONTENT_COUNT; rev++)
         model_put(&m, TABLE_KEY, revision(key, rev, 0),
                   key_value(rev, 8800, (enum content)rev - 1));
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     for (size_t n = 1; rc == E_NOMEM; n++) {
         store_reopen(&s);
         s.heap.fail_at = s.heap.allocation_count + n;

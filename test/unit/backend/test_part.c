@@ -67,7 +67,7 @@ static void a_verifying_scan_gives_each_row_once(void **state)
     enum { ROWS = 200 }; /* for several leaves */
     struct store s;
     size_t count = 0;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     struct backend_tx *tx = tx_begin(&s);
     for (uint64_t rev = 1; rev <= ROWS; rev++) {
         uint8_t key[17];
@@ -85,16 +85,18 @@ static void a_verifying_scan_gives_each_row_once(void **state)
 static void the_parts_are_the_row_and_are_decompressed_once(void **state)
 {
     static const size_t LENGTHS[] = {0, 600, 5000, 65515, 65531, 65532, 65533, 131068, LONG_BYTES};
-    for (enum backend_encoding e = BACKEND_ZSTD; e <= BACKEND_FORMAT_1; e++) {
+    for (size_t e = 0; e < ENCODING_COUNT; e++) {
         struct store s;
-        store_init_as(&s, e);
+        store_init_as(&s, ENCODINGS[e]);
+        const bool is_dense = ENCODINGS[e].compression == BACKEND_COMPRESSION_ZSTD;
         for (size_t i = 0; i < CONTENT_COUNT * (sizeof LENGTHS / sizeof *LENGTHS); i++) {
             const struct bytes kv =
                 put_row(&s, LENGTHS[i / CONTENT_COUNT], (enum content)(i % CONTENT_COUNT));
             const uint64_t before = backend_lmdb_decompressed_bytes(s.lmdb);
             struct backend_part part = {.glance = true};
             assert_int_equal(get_part(&s, kv, 0, &part), 0);
-            assert_true(part.bytes.len >= BACKEND_GLANCE_BYTES || part.bytes.len == kv.len);
+            assert_true(is_dense || part.bytes.len >= BACKEND_GLANCE_BYTES ||
+                        part.bytes.len == kv.len);
             assert_int_equal(get_all(&s, kv), 0);
             assert_in_range(
                 backend_lmdb_decompressed_bytes(s.lmdb) - before, 0,
@@ -107,20 +109,18 @@ static void the_parts_are_the_row_and_are_decompressed_once(void **state)
 /* As after a defragmentation in the middle of a response. */
 static void a_row_may_be_stored_in_another_way_between_two_parts(void **state)
 {
-    struct store s[4];
+    struct store s[ENCODING_COUNT];
     struct bytes kv = BYTES_EMPTY;
     struct backend_part part = {0};
     struct prng p;
     prng_init(&p, 1);
-    for (unsigned i = 0; i < 4; i++) {
-        store_init_as(&s[i], (enum backend_encoding)(i % 3));
-        (void)put_row(&s[i], 1, TEXT);
-        s[i].lmdb->dense_bytes = i == 3;
+    for (unsigned i = 0; i < ENCODING_COUNT; i++) {
+        store_init_as(&s[i], ENCODINGS[i]);
         kv = put_row(&s[i], LONG_BYTES, TEXT);
     }
     for (size_t at = 0; at < kv.len; at += 4999)
-        assert_int_equal(get_part(&s[prng_below(&p, 4)], kv, at, &part), 0);
-    for (unsigned i = 0; i < 4; i++)
+        assert_int_equal(get_part(&s[prng_below(&p, ENCODING_COUNT)], kv, at, &part), 0);
+    for (unsigned i = 0; i < ENCODING_COUNT; i++)
         store_deinit(&s[i]);
 }
 
@@ -138,7 +138,7 @@ static void the_spare_bytes_can_end_within_a_transaction(void **state)
 {
     struct store s;
     uint8_t key[17];
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     s.lmdb->roomy_bytes = LONG_BYTES * 5 / 2;
     const struct bytes kv = key_value(1, LONG_BYTES, TEXT);
     struct backend_tx *tx = tx_begin(&s);
@@ -159,7 +159,7 @@ static void a_dense_row_with_distant_repeats_is_one_small_part(void **state)
     struct store s;
     struct backend_part part = {0};
     MDB_stat stat;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     (void)put_row(&s, 1, TEXT);
     s.lmdb->dense_bytes = 1;
     const struct bytes kv = key_value(1, LONG_BYTES, TEXT);
@@ -181,7 +181,7 @@ static void a_dense_row_written_during_a_defragmentation_does_not_grow(void **st
     struct store s;
     struct backend_defrag *d = NULL;
     bool must_end = false;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     (void)put_row(&s, 1, TEXT);
     s.lmdb->dense_bytes = 1;
     assert_int_equal(backend_defrag_begin(s.lmdb, NULL, &d, &s.em), 0);
@@ -205,7 +205,7 @@ static void damage_in_any_page_ends_the_parts(void **state)
         size_t len = 0;
         size_t found = 0;
         size_t rows = 0;
-        store_init_as(&s, BACKEND_ZSTD);
+        store_init_as(&s, FORMAT_3);
         const struct bytes kv = put_row(&s, LONG_BYTES, content);
         uint8_t *file = file_bytes(s.path, &len);
         for (size_t page = 0; page < len; page += 4096) {
@@ -232,7 +232,7 @@ static void a_missing_piece_ends_the_parts(void **state)
         struct store s;
         uint8_t key[17];
         uint8_t name[ROW_PIECE_KEY_BYTES];
-        store_init_as(&s, BACKEND_ZSTD);
+        store_init_as(&s, FORMAT_3);
         const struct bytes kv = put_row(&s, (size_t)19 * PIECE_BYTES, NOISE);
         struct backend_tx *tx = tx_begin(&s);
         MDB_val k =

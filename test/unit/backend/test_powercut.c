@@ -5,8 +5,8 @@
  * hold the state of the last commit that had returned or of the one that was under way. Then every call is made
  * to fail in turn. */
 #include "cut.h"
-#include "fixture.h"
 #include "iotap.h"
+#include "rows.h"
 
 enum { COMMITS = 12 };
 
@@ -19,11 +19,11 @@ struct run {
 static void change(struct store *s, struct backend_tx *tx, struct model *m, struct prng *p)
 {
     uint8_t key[17];
-    static uint8_t value[MODEL_VALUE_BYTES_MAX];
     for (size_t n = 1 + prng_below(p, 25); n > 0; n--) {
         struct bytes k = revision(key, prng_below(p, 80), 0);
-        memset(value, (int)prng_below(p, 256), sizeof value);
-        struct bytes v = bytes_of(value, prng_below(p, prng_below(p, 8) == 0 ? sizeof value : 200));
+        const uint64_t seed = prng_below(p, 256);
+        const size_t len = prng_below(p, prng_below(p, 8) == 0 ? MODEL_VALUE_BYTES_MAX - 100 : 200);
+        struct bytes v = key_value(seed, len, (enum content)(seed % CONTENT_COUNT));
         if (prng_below(p, 3) == 0) {
             if (tx != NULL) tx_del(s, tx, TABLE_KEY, k);
             model_del(m, TABLE_KEY, k);

@@ -134,7 +134,7 @@ static void the_map_is_random_and_a_cursor_reads_ahead(void **state)
     struct store s;
     uint8_t key[17];
     unsigned flags = 0;
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     assert_int_equal(mdb_env_get_flags(s.lmdb->env, &flags), 0);
     assert_true((flags & MDB_NORDAHEAD) != 0);
     struct backend_tx *tx = tx_begin(&s);
@@ -162,7 +162,7 @@ static void a_long_record_is_asked_for_at_once(void **state)
     static const uint8_t zeros[5 * READ_AHEAD_BLOCK_BYTES];
     struct store s;
     uint8_t key[17];
-    store_init_as(&s, BACKEND_FORMAT_1);
+    store_init_as(&s, FORMAT_1);
     put_one(&s, TABLE_KEY, revision(key, 1, 0), bytes_of(zeros, sizeof zeros));
     struct backend_read *r = read_begin(&s);
     asked_bytes = 0;
@@ -177,7 +177,7 @@ static void a_row_is_asked_for_by_its_page(void **state)
     (void)state;
     struct store s;
     uint8_t key[17];
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     put_one(&s, TABLE_KEY, revision(key, 1, 0), key_value(1, 3000, NOISE));
     struct backend_read *r = read_begin(&s);
     asked_bytes = 0;
@@ -225,7 +225,7 @@ static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state
     uint8_t key[17];
     disk.prefetch = prefetch;
     disk.read = read_counted;
-    store_init_as(&s, BACKEND_UNCOMPRESSED);
+    store_init_as(&s, UNCOMPRESSED);
     const struct bytes kv = key_value(1, 3000, NOISE);
     struct backend_tx *tx = tx_begin(&s);
     for (uint64_t i = 0; i < SCATTERED_ROWS; i++)
@@ -249,7 +249,7 @@ static void a_scan_of_cached_pages_asks_for_nothing(void **state)
     struct store s;
     uint8_t key[17];
     struct bytes found = BYTES_EMPTY;
-    store_init_as(&s, BACKEND_UNCOMPRESSED);
+    store_init_as(&s, UNCOMPRESSED);
     const struct bytes kv = key_value(1, 1900, NOISE);
     struct backend_tx *tx = tx_begin(&s);
     for (uint64_t rev = 1; rev <= SCATTERED_ROWS; rev++)

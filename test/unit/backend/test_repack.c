@@ -22,7 +22,7 @@ static void put_rows(struct store *s, struct backend_tx *tx, uint64_t from, uint
 
 static void init_filled(struct store *s, uint64_t rows)
 {
-    store_init_as(s, BACKEND_ZSTD);
+    store_init_as(s, FORMAT_3);
     struct backend_tx *tx = tx_begin(s);
     put_rows(s, tx, 1, rows);
     tx_commit(s, tx);
@@ -115,7 +115,7 @@ static void leaves_that_cannot_be_fuller_are_not_rewritten(void **state)
     enum { STEP = 120 };
     struct store s;
     uint8_t key[17];
-    store_init_as(&s, BACKEND_ZSTD);
+    store_init_as(&s, FORMAT_3);
     struct backend_tx *tx = tx_begin(&s);
     for (uint64_t rev = 1; rev <= ROWS; rev++)
         tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0),

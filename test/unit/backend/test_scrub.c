@@ -20,7 +20,7 @@ static void put_lease(struct store *s, struct backend_tx *tx, uint64_t id, uint6
 
 static void fill_store(struct store *s)
 {
-    store_init_as(s, BACKEND_ZSTD);
+    store_init_as(s, FORMAT_3);
     struct backend_tx *tx = tx_begin(s);
     for (uint64_t n = 1; n <= ROWS; n++) {
         put_revision(s, tx, n);

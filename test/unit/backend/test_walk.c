@@ -68,7 +68,7 @@ static uint8_t *varied_file(unsigned row_count, size_t *len)
 {
     struct store s;
     store_prepare(&s, KIND_LMDB);
-    s.encoding = BACKEND_FORMAT_1;
+    s.encoding = FORMAT_1;
     assert_int_equal(store_open(&s), 0);
     fill_varied(&s, row_count);
     store_close(&s);

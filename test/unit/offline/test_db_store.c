@@ -136,7 +136,8 @@ static void write_stores(struct world *w, int64_t scheduled)
         (void)unlink(w->path[i]);
     assert_int_equal(
         d->open(d->arg, w->path[0], DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE, 0600, &f), 0);
-    assert_int_equal(backend_build_new(&w->heap.alloc, d, f, BACKEND_ZSTD, &b), 0);
+    assert_int_equal(
+        backend_build_new(&w->heap.alloc, d, f, (struct backend_encoding){.format = 3}, &b), 0);
     put_u64(w, b, TABLE_AUTH, "authRevision", 1);
     for (size_t i = 0; i < w->count; i++)
         put_row(w, b, &w->rows[i]);

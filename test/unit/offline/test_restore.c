@@ -344,7 +344,7 @@ static int set_up(void **state)
     (void)snprintf(world.dir[0], sizeof world.dir[0], "%s/one", world.folder);
     (void)snprintf(world.dir[1], sizeof world.dir[1], "%s/deep/two", world.folder);
     if (d->open(d->arg, world.store, DISK_WRITE | DISK_CREATE, 0600, &f) < 0) return 1;
-    int rc = backend_build_new(&os_heap, d, f, BACKEND_ZSTD, &b);
+    int rc = backend_build_new(&os_heap, d, f, (struct backend_encoding){.format = 3}, &b);
     if (rc == 0)
         rc =
             backend_build_put(b, TABLE_MEMBERS, bytes_str("1"), bytes_str("{\"id\":1}"), &world.em);

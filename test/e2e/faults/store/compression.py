@@ -83,7 +83,7 @@ def a_store_of_one_value_is_backed_up_and_converted(folder):
 def a_compaction_has_the_same_hash(folder):
     """It takes the checksums of compressed values instead of their bytes."""
     hashes = []
-    for name in ("zstd", "none"):
+    for name in ("auto", "zstd", "none"):
         os.mkdir(f"{folder}/{name}")
         m = Member(f"{folder}/{name}", f"--store-compression={name}").start()
         for turn in range(2):
@@ -92,7 +92,7 @@ def a_compaction_has_the_same_hash(folder):
         m.ctl("compaction", "--physical", "3")
         expect(m.hash_kv(3)[0], before)
         hashes.append(before)
-    expect(hashes[0], hashes[1])
+    expect(hashes, hashes[:1] * 3)
 
 
 def more_than_the_quota_is_stored_and_reported(folder):
@@ -132,6 +132,9 @@ def an_offline_defragmentation_changes_the_encoding_when_asked(folder):
         ([], 1),
         (["--store-format=2"], 2),
         (["--store-compression=none"], 2),
+        (["--store-format=3"], 3),
+        ([], 3),
+        (["--store-format=2"], 2),
         (["--store-format=1"], 1),
     ):
         utl("defrag", f"--data-dir={m.data}", *flags)
@@ -145,8 +148,9 @@ def an_offline_defragmentation_changes_the_encoding_when_asked(folder):
 
 def wrong_values_of_the_flags_are_refused(folder):
     for flag, choices in (
-        ("--store-format=3", "1 or 2"),
-        ("--store-compression=lz4", "zstd or none"),
+        ("--store-format=4", "auto, 1, 2 or 3"),
+        ("--store-format=0", "auto, 1, 2 or 3"),
+        ("--store-compression=lz4", "auto, zstd or none"),
     ):
         expect_in(choices, Member(folder, flag).fails()[1])
         expect_in(choices, tool("etcd-utl", "defrag", f"--data-dir={folder}", flag).stderr)

@@ -37,7 +37,7 @@ def a_member_converts_both_ways(folder):
     pairs, hashed = fill(m), m.hash_kv()
     m.ctl("defrag")
     expect(metric(m, FORMAT), 1)
-    for number in (2, 1):
+    for number in (2, 3, 2, 1, 3, 1):
         m.stop()
         m.flags = (f"--store-format={number}",)
         wait_for_format(m.start(), number)
@@ -52,7 +52,7 @@ def a_member_converts_both_ways(folder):
 
 def the_way_back_does_not_exceed_the_quota(folder):
     quota = f"--quota-backend-bytes={1 << 20}"
-    m = Member(folder).start()
+    m = Member(folder, "--store-format=2").start()
     put_all(m, {f"/pod/{n}": text(8000, n) for n in range(200)})
     m.stop()
     m.flags = (quota, "--store-format=1")
@@ -104,13 +104,13 @@ def old_damage_gets_no_checksum(folder):
     expect(metric(damaged, FORMAT), 1)
 
 
-def a_kill_at_any_step_loses_nothing(folder):
+def a_kill_at_any_step_loses_nothing(folder, old, new):
     if subprocess.run(["strace", "-o", "/dev/null", "true"], check=False).returncode != 0:
         raise Skip("strace may not trace")
-    m = Member(folder, "--store-format=1").start()
+    m = Member(folder, f"--store-format={old}").start()
     pairs, hashed = fill(m, 40), m.hash_kv()
     m.stop()
-    m.flags, saved, kills = (), f"{folder}/saved", 0
+    m.flags, saved, kills = (f"--store-format={new}",), f"{folder}/saved", 0
     copy_without_ballast(m.data, saved)
     paths = [f"-P{db(m)}.tmp.defrag", f"-P{db(m)}.tmp.defrag-lock", f"-P{m.data}/member/snap"]
     for call in (
@@ -141,7 +141,7 @@ def a_kill_at_any_step_loses_nothing(folder):
             m.kill()
             m.wrap = []
             expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
-            wait_for_format(m, 2)
+            wait_for_format(m, new)
             expect((get_all(m), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
             m.stop()
             kills += killed
@@ -196,17 +196,18 @@ def their_directories_open_whole(folder):
         m.stop()
 
 
-def they_refuse_format_2_and_change_nothing(folder):
+def they_refuse_a_later_format_and_change_nothing(folder, number):
     m = Member(folder)
     ours = m.program
-    for release, how in itertools.product(releases(), (signal.SIGTERM, signal.SIGKILL)):
+    for release, how in itertools.product(releases(number - 1), (signal.SIGTERM, signal.SIGKILL)):
         shutil.rmtree(m.data, ignore_errors=True)
-        m.program = ours
+        m.program, m.flags = ours, (f"--store-format={number}",)
         fill(m.start())
         m.stop(how)
         before = tree(m.data)
-        m.program = f"{release}/etcd-server"
-        assert re.search("unknown table|names no table of ours", m.fails()[1]), m.log()
+        m.program, m.flags = f"{release}/etcd-server", ()
+        refusal = "unknown table|names no table of ours|store format 3 is not supported"
+        assert re.search(refusal, m.fails()[1]), m.log()
         expect(tree(m.data), before, release)
         for command in (
             ["defrag", f"--data-dir={m.data}"],
@@ -252,10 +253,14 @@ def register(tap):
     ):
         tap.case("conversion: " + case.__name__.replace("_", " "), case)
     tap.long_case("upstream: a mixed cluster agrees", a_mixed_cluster_agrees_on_compressed_values)
-    tap.long_case("conversion: a kill at any step loses nothing", a_kill_at_any_step_loses_nothing)
+    for old, new in ((1, 2), (2, 3), (3, 2)):
+        tap.long_case(f"conversion: a kill at any step from format {old} to {new} loses nothing",
+                      a_kill_at_any_step_loses_nothing, old, new)
+    for number in (2, 3):
+        tap.long_case(f"releases: they refuse format {number} and change nothing",
+                      they_refuse_a_later_format_and_change_nothing, number)
     for case in (
         their_directories_open_whole,
-        they_refuse_format_2_and_change_nothing,
         a_cluster_rolls_forward_and_back_under_load,
     ):
         tap.long_case("releases: " + case.__name__.replace("_", " "), case)

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import random
+import re
 import subprocess
 
 from harness import BIN, DEADLINE_S, Skip, until
@@ -110,8 +111,9 @@ def flip(path, part):
 
 
 def format_of(member):
-    """Returns the format of a stopped member's store: only format 2 has this key and number."""
-    return 2 if b"format\x02\x00\x00\x00" in read(db(member)) else 1
+    """Returns the format of a stopped member's store: format 1 lacks this key and number."""
+    found = re.search(rb"format([\2\3])\0\0\0", read(db(member)))
+    return found[1][0] if found else 1
 
 
 def tool(name, *arguments, programs=BIN):
@@ -137,7 +139,8 @@ def releases(store_format=1):
 
     def format_in(programs):
         done = tool("etcd-server", "--help", programs=programs)
-        return 2 if "--store-format" in done.stdout + done.stderr else 1
+        usage = " ".join((done.stdout + done.stderr).split())
+        return 3 if "format 3" in usage else 2 if "--store-format" in usage else 1
 
     found = [r for r in os.environ.get("RELEASES", "").split() if format_in(r) == store_format]
     if not found:
