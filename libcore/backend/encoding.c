@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/text.h"
 
-enum { FORMAT_OF_NEW_STORES = 2 };
+enum { FORMAT_OF_NEW_STORES = 3 };
 
 struct backend_encoding backend_encoding_after(unsigned previous, struct backend_encoding wanted)
 {

@@ -93,6 +93,7 @@ class Machine:
 
     def command(self):
         known = FLAGS if self.version == "upstream" else FLAGS | OUR_FLAGS
+        store_format = os.environ.get("ETCD_STORE_FORMAT", "auto")
         return [programs.server(self.version), *self.places(), *self.identity(),
                 f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}",
                 f"--listen-peer-urls={self.listen_peer_url}",
@@ -101,6 +102,7 @@ class Machine:
                 *(flag for option in self.options for flag in known.get(option, [])),
                 *(access.server_flags() if "tls" in self.options else []),
                 *(["--store-format=1"] if self.version == "format1" else []),
+                *([f"--store-format={store_format}"] if self.version == "current" else []),
                 *(["--force-new-cluster"] if self.forced else [])]
 
     def convert_for_upstream(self):

@@ -11,9 +11,9 @@ HOLE_MIN = 64 * PAGE
 LAST_PAGE_AT = 136  # in a meta page
 
 
-def filled(folder):
+def filled(folder, *flags):
     """Returns a member that has committed all its writes, and its pairs. A backup commits."""
-    member = Member(folder, "--scrub-interval=0").start()
+    member = Member(folder, "--scrub-interval=0", *flags).start()
     pairs = fill(member)
     member.ctl("snapshot", "save", f"{folder}/backup.db")
     return member, pairs
@@ -43,7 +43,7 @@ def a_stop_cuts_nothing_off_a_store_with_damaged_meta_pages(folder):
 
 
 def a_release_opens_what_a_kill_has_left(folder, programs):
-    member, pairs = filled(folder)
+    member, pairs = filled(folder, "--store-format=2")
     member.kill()
     crashed, ours = os.path.getsize(db(member)), member.program
     expect(tool("etcd-utl", "check", member.data, programs=programs).returncode, 0)
