@@ -14,6 +14,7 @@
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
 ## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
+## make bench-codec  an aged store of pods: its size, a restore, and lists; CODEC_PODS names the pods
 ## make bench-json   puts and gets through the JSON gateway
 ## make bench-h2load gRPC from a third-party client, h2load, on one and on three members
 ## make bench-v2     the v2 API beside Debian's etcd 3.4
@@ -32,7 +33,7 @@ LONG_ONLY += bench
 OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
-BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store \
+BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store codec \
     kubernetes kubernetes-large kubernetes-apiserver memory-soak pairs h2load shapes bystanders volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
