@@ -196,15 +196,16 @@ static void expect_over(int fd)
     assert_true(over);
 }
 
-/* Lets the loop run until all connections are closed. */
-static void expect_none_open(struct world *w)
+/* Lets the loop run until only `count` connections are open. */
+static void expect_open(struct world *w, size_t count)
 {
     uint64_t end_ns = os_clock.mono_ns(NULL) + DEADLINE_S * UINT64_C(1000000000);
-    while (conn_set_open(w->set) > 0) {
+    while (conn_set_open(w->set) > count) {
         assert_true(os_clock.mono_ns(NULL) < end_ns);
         loop_run_once(w->loop);
         (void)poll(NULL, 0, 1);
     }
+    assert_int_equal(conn_set_open(w->set), count);
 }
 
 static const char GET_METRICS[] = "GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n";
@@ -306,7 +307,7 @@ static void who_says_nothing_is_closed_in_time(void **state)
     w.step_ns = STEP_NS;
     int silent = add(&w, ALL);
     say(&w, silent, PREFACE, 2); /* "PR": of neither protocol yet */
-    expect_none_open(&w);
+    expect_open(&w, 0);
     expect_over(silent);
     close(silent);
     end(&w);
@@ -385,17 +386,39 @@ static void a_reader_that_leaves_midway_costs_nothing(void **state)
     end(&w);
 }
 
-static void last_words_that_nobody_takes_are_given_up(void **state)
+/* Gives a client that has left its last response unread for longer than a silent one may stay. */
+static int add_slow_reader(struct world *w)
 {
-    (void)state;
+    w->page_bytes = (size_t)8 * SMALL_BUFFER_BYTES;
+    int fd = add(w, ALL);
+    say_text(w, fd, "GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+    w->step_ns = STEP_NS;
+    int silent = add(w, ALL);
+    expect_open(w, 1);
+    expect_over(silent);
+    close(silent);
+    return fd;
+}
+
+static void an_unread_last_response_waits_until_the_stop(void **state)
+{
     struct world w;
     begin(&w);
-    w.page_bytes = PAGE_BYTES;
-    int fd = add(&w, ALL);
-    say_text(&w, fd, "GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    assert_int_equal(conn_set_open(w.set), 1);
-    w.step_ns = STEP_NS;
-    expect_none_open(&w);
+    int fd = add_slow_reader(&w);
+    conn_set_drain(w.set);
+    expect_open(&w, 0);
+    close(fd);
+    end(&w);
+}
+
+static void an_unread_last_response_waits_until_memory_is_short(void **state)
+{
+    struct world w;
+    begin(&w);
+    int fd = add_slow_reader(&w);
+    conn_set_shed_stalled(w.set);
+    conn_set_shed_stalled(w.set);
+    assert_int_equal(conn_set_open(w.set), 0);
     close(fd);
     end(&w);
 }
@@ -706,7 +729,8 @@ int main(void)
         cmocka_unit_test(a_half_closed_client_gets_its_answers),
         cmocka_unit_test(a_large_answer_waits_for_its_reader),
         cmocka_unit_test(a_reader_that_leaves_midway_costs_nothing),
-        cmocka_unit_test(last_words_that_nobody_takes_are_given_up),
+        cmocka_unit_test(an_unread_last_response_waits_until_the_stop),
+        cmocka_unit_test(an_unread_last_response_waits_until_memory_is_short),
         cmocka_unit_test(half_a_request_asks_for_nothing),
         cmocka_unit_test(a_large_range_waits_for_its_reader),
         cmocka_unit_test(only_a_backlog_gets_longer_turns),
