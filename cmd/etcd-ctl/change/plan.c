@@ -65,6 +65,20 @@ static int64_t exported_revision(const struct plan *p)
     return p->rules.revision > 0 ? p->rules.revision : p->source_revision;
 }
 
+enum { HISTORY_MATCHES, HISTORY_DIFFERS, HISTORY_UNKNOWN };
+
+/* Compares a line's mod_revision with that of its key at `revision`. Returns one of the above, or
+ * an error. */
+static int look_up(struct plan *p, const struct pb_kv *line, int64_t revision)
+{
+    struct pb_kv then;
+    const int rc = key_read(p->out.ctl, line->key, revision, &then, p->out.em);
+    if (rc == 0) return then.mod_revision == line->mod_revision ? HISTORY_MATCHES : HISTORY_DIFFERS;
+    if (rc != E_COMPACTED && rc != E_FUTURE_REV) return rc;
+    ctl_forget_error(p->out.ctl, p->out.em);
+    return HISTORY_UNKNOWN;
+}
+
 /* If a line in conflict was renamed, its value exists only under the old name. So nothing is
  * deleted unless the line was surely exported under its present name. If the history proves that
  * it was not, the old name is among the keys of the line's revision, and those are spared. */
@@ -72,24 +86,22 @@ static int note_conflict(struct plan *p, const struct pb_kv *stored, const struc
 {
     const int64_t revision = put->mod_revision;
     const int64_t exported = revision > exported_revision(p) ? revision : exported_revision(p);
-    struct pb_kv then;
     writer_conflict(&p->out, put->key);
     p->spares_all |= revision == 0;
     if (revision == 0 || map_u64_get(&p->spared, (uint64_t)revision) != NULL) return 0;
     if (stored->create_revision == put->create_revision && stored->mod_revision > exported)
         return 0;
-    const int rc = key_read(p->out.ctl, put->key, exported, &then, p->out.em);
-    if (rc == 0 && then.mod_revision == revision) return 0;
-    p->spares_all = true;
-    if (rc == E_COMPACTED || rc == E_FUTURE_REV) {
-        ctl_forget_error(p->out.ctl, p->out.em);
-        return 0;
-    }
+    int rc = look_up(p, put, exported);
+    p->spares_all |= rc != HISTORY_MATCHES;
+    if (rc == HISTORY_UNKNOWN) return 0;
+    /* A line that was read earlier than the others may be an old version of its own key. */
+    if (rc == HISTORY_DIFFERS && revision < exported) rc = look_up(p, put, revision);
+    if (rc == HISTORY_MATCHES) return 0;
     if (rc < 0) return rc;
     if (p->spared.count == 0)
         cli_warn(&p->out.ctl->err,
                  "the line of that key has another key's mod_revision, so no key of that revision "
-                 "is overwritten; remove mod_revision from renamed lines");
+                 "is overwritten; remove mod_revision from renamed or copied lines");
     if (p->spared.count == SPARED_REVISIONS_MAX) return E_TOOBIG;
     return map_u64_put(&p->spared, (uint64_t)revision, p);
 }
@@ -133,6 +145,8 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     p->skipped += lives == 0;
     if (lives <= 0) return lives;
     note_lease(p, &put, was.lease, wanted->lease);
+    if (r->compares && stored == NULL && put.lease != 0)
+        plan__doubt(&p->revived, put.key, "it is created with a lease, and may be a released lock");
     return plan__submit(p, stored, &put);
 }
 
@@ -326,6 +340,7 @@ static void warn(struct plan *p)
                  p->kept_revision);
     if (!p->spares_all) warn_of(err, &p->leased);
     warn_of(err, &p->unleased);
+    if (p->unknown.count == 0) warn_of(err, &p->revived);
     warn_of(err, &p->moved);
     warn_of(err, &p->unmoved);
     if (p->skipped > 0)

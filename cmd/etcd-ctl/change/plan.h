@@ -88,7 +88,7 @@ struct plan {
     bool shares_terminal;    /* the listing goes to the terminal of the progress bar */
     bool spares_all;         /* a value may exist only under a key that would be deleted */
     struct map_u64 spared; /* the revisions of renamed lines; keys that have one are not written */
-    struct plan_doubt leased, moved, unmoved, unknown;
+    struct plan_doubt leased, revived, moved, unmoved, unknown;
     struct key_sort source, held_puts, held_deletions;
     struct buf largest; /* the largest held put, as an operation, if it is worth a probe */
     int64_t last_lease; /* the lease that was looked up last */

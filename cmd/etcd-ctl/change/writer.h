@@ -53,6 +53,7 @@ struct writer {
     struct writer_batch *batches, *filling;
     struct map_bytes keys; /* of unfinished operations, to the end of the key's last one */
     size_t flight_count, flight_bytes, flight_bytes_max;
+    bool warned_of_repeat;
     uint64_t signal_ns; /* when a signal was noticed; 0: none */
 };
 

@@ -45,6 +45,9 @@ class Store:
         return response
 
     def read(self, revision=0):
+        """Returns None for a compacted revision."""
+        if 0 < revision < self.compacted:
+            return None
         response = self.call("range", key=encoded("d/"), range_end=encoded("d0"), revision=revision)
         return {base64.b64decode(kv["key"]).decode():
                 {"value": base64.b64decode(kv["value"]).decode(),
@@ -78,18 +81,21 @@ def predict_stream(lines, stored, deletes):
 
 def origin(key, line, compared, history):
     """Returns what the cluster shows about the name of a line in conflict."""
-    now, (revision, then) = compared.get(key, ABSENT), history
+    now, (revision, read) = compared.get(key, ABSENT), history
     if line["mod_revision"] == 0:
         return "unknown"
     if now["create_revision"] == line["create_revision"] and now["mod_revision"] > revision:
         return "own"
-    if then is None:
+    exported, written = read(revision), read(line["mod_revision"])
+    if exported is None:
         return "unknown"
-    return "renamed" if stale({key: line}, then) else "own"
+    if not stale({key: line}, exported):
+        return "own"
+    return "renamed" if written is None or stale({key: line}, written) else "unknown"
 
 
 def predict_sync(lines, compared, stored, history, atomic):
-    """As above. `history` is the export's revision and its keys, or None for compacted ones."""
+    """As above. `history` is the export's revision, and Store.read()."""
     puts = {key: line for key, line in lines.items()
             if line["value"] != compared.get(key, ABSENT)["value"]}
     origins = {key: origin(key, puts[key], compared, history) for key in stale(puts, compared)}
@@ -154,7 +160,7 @@ def play_round(member, store, seed):
     store.write(draw_changes(rng, rng.randrange(3)))
     if rng.random() < 0.3:
         store.compact()
-    history = revision, store.read(revision) if revision >= store.compacted else None
+    history = revision, store.read
     states, late = [store.read()], draw_changes(rng, 0 if atomic else rng.randrange(3))
 
     def on_request(data):
@@ -172,7 +178,7 @@ def play_round(member, store, seed):
     expect((after(store.read(), {}), listed), (after(stored, changes), sorted(conflicts)), story)
     if conflicts and not atomic:
         named = re.findall(r"revision (\d+) has the old values", done.stderr)
-        expect([store.read(number) for number in named], [stored], story)
+        expect([store.read(int(number)) for number in named], [stored], story)
 
 
 def edits_follow_the_model(folder, seeds, program=lambda: None):

@@ -121,6 +121,16 @@ def lease_has_ended(folder, column):
     return done
 
 
+def lock_was_released(folder, column):
+    """Its lease lives on. For the commands as above; only those that compare can notice."""
+    job = Job(folder, column, {}, {})
+    lease(job, "d/lock", "v")
+    job.input.write_text(job.member.ctl("export", "d/"))
+    flags = [f"--rev={job.revision()}"] * (column == "back")
+    job.member.ctl("del", "d/lock")
+    return ends_at({"lock": "v"}, job, *flags)
+
+
 def with_two_locks(folder, column):
     """The source has two keys with a lease that the destination does not know, and one without."""
     job = Job(folder, column, {"a": "v", "lock1": "v", "lock2": "v"}, {"a": "v"})
@@ -522,6 +532,26 @@ def edits_look_like_chain(folder, column):
     return done
 
 
+def lines_differ_in_age(folder, column):
+    """The input joins two reads, and a key changed between them. That is not a rename. For the
+    commands as above."""
+    job = Job(folder, column, {}, {"edited": "old", "theirs": "old"})
+    first = job.member.ctl("export", "d/").replace("old", "new")
+    job.member.ctl("import", input=lines_of({"theirs": "v", "later": "v"}))
+    job.input.write_text(first + job.member.ctl("export", "d/later"))
+    return ends_at({"edited": "old" if column == "atomic" else "new", "theirs": "v", "later": "v"},
+                   job, "--if-unchanged")
+
+
+def key_is_repeated(folder, column):
+    """For the commands as above. Those that stream apply its first line, and warn once."""
+    job = Job(folder, column, {}, {"key": "old"})
+    job.input.write_text(job.member.ctl("export", "d/").replace("old", "new") * 3)
+    done = ends_at({"key": "new"}, job, "--if-unchanged")
+    expect(done.stderr.count("repeats a key"), int("--sync" not in job.words), done.stderr)
+    return done
+
+
 def after_their_deletion(folder, column):
     """The input edits one key, lacks one, and has one that another client has deleted since."""
     job = Job(folder, column, {}, {"edited": "old", "removed": "old", "theirs": "old"})
@@ -781,7 +811,7 @@ def power_is_lost(folder, column):
 
 
 HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
-           keep_leased, input_moves_a_lease, lease_has_ended, lease_is_unknown,
+           keep_leased, input_moves_a_lease, lease_has_ended, lock_was_released, lease_is_unknown,
            locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
            renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
            source_lost_its_data, lost_source_is_written, lost_source_catches_up,
@@ -789,8 +819,9 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
            whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
            first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
-           last_name_is_written, edit_between_renames, edits_look_like_chain, key_was_deleted,
-           deletion_is_compacted, conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe,
-           skip_in_a_pipe, skip_over_a_failure, skip_past_the_end, extra_key_is_written,
-           new_name_is_written, response_is_lost, server_limits_txns, link_is_slow, reader_has_left,
-           signal_arrives, on_a_terminal, power_is_lost)
+           last_name_is_written, edit_between_renames, edits_look_like_chain, lines_differ_in_age,
+           key_is_repeated, key_was_deleted, deletion_is_compacted, conflict_is_unreadable,
+           failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure,
+           skip_past_the_end, extra_key_is_written, new_name_is_written, response_is_lost,
+           server_limits_txns, link_is_slow, reader_has_left, signal_arrives, on_a_terminal,
+           power_is_lost)
