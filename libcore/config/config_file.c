@@ -97,7 +97,8 @@ static const char *as_flag(enum config_kind kind, const char *value,
 static int set_text(struct reader *r, enum config_id id, const struct node *at, const char *value)
 {
     char text[FILE_NUMBER_BYTES_MAX];
-    value = as_flag(config_flags()[id].kind, value, text);
+    /* A store's format is a number or "auto". */
+    value = as_flag(id == CONFIG_store_format ? CONFIG_UINT : config_flags()[id].kind, value, text);
     int rc = config__set(r->c, id, value, CONFIG_FROM_FILE, r->em);
     if (rc == E_CONFIG) errmsg_prefix(r->em, "%s:%zu", r->path, at->line);
     return rc;
