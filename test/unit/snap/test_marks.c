@@ -85,12 +85,17 @@ static void a_failed_write_leaves_a_whole_marker(void **state)
     }
 }
 
+static bool is_hint(enum snap_marker m)
+{
+    return m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB || m == SNAP_MARKER_FORMAT_3;
+}
+
 static void only_hints_are_overwritten_on_a_full_disk(void **state)
 {
     const struct disk *d = simdisk_face(*state);
     write_all(d);
     for (enum snap_marker m = 0; m < SNAP_MARKERS; m++) {
-        const bool hint = m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB;
+        const bool hint = is_hint(m);
         char text[8] = "";
         simdisk_set_fault(*state, (struct simdisk_fault){1, E_NOSPACE, .half = false});
         assert_int_equal(snap_marker_write(d, "m", m, bytes_str("new"), NULL),
@@ -107,7 +112,7 @@ static void only_hints_are_lost_with_the_power(void **state)
         assert_int_equal(snap_marker_write(simdisk_face(*state), "m", m, bytes_str("1"), NULL), 0);
         struct simdisk *left = simdisk_crash(*state, simdisk_op_count(*state), SIMDISK_LOST, 0);
         assert_int_equal(snap_marker_read(simdisk_face(left), "m", m, text, sizeof text, NULL),
-                         m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB ? E_NOENT : 1);
+                         is_hint(m) ? E_NOENT : 1);
         simdisk_free(left);
     }
 }
