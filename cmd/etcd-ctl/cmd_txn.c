@@ -73,21 +73,16 @@ static int take_line(struct input *in, struct cli_txn *t, size_t *total_bytes, s
     return cli_txn_line(t, line, em);
 }
 
-/* Reports text that follows the end of the txn and has already arrived; it never waits for more.
- * That is an error only if the txn has no request, and so would do nothing. */
-static int check_rest(struct ctl *ctl, struct input *in, const struct cli_txn *t, struct errmsg *em)
+/* Refuses text that follows the end of the txn and has already arrived, except comments: upstream
+ * would commit the txn without those requests. It never waits for more. */
+static int check_rest(struct input *in, const struct cli_txn *t, struct errmsg *em)
 {
     struct bytes line = BYTES_EMPTY;
     in->wait = input_never_wait;
     for (size_t number = t->line + 1; number <= TXN_LINES_MAX; number++) {
         if (input_line(in, &line, NULL) <= 0) break;
-        if (text_trim(line).len == 0) continue;
-        if (t->request.n_success + t->request.n_failure > 0) {
-            cli_warn(&ctl->err,
-                     "line %zu is ignored, since the third empty line (%zu) ends the txn", number,
-                     t->line);
-            break;
-        }
+        line = text_trim(line);
+        if (line.len == 0 || line.data[0] == '#') continue;
         return cli_fail(em, CLI_BAD_INPUT,
                         "line %zu follows the third empty line (%zu), which ends the txn; remove "
                         "the empty line that is too many",
@@ -137,7 +132,7 @@ static int read_txn(struct ctl *ctl, const struct cli_call *call, struct cli_txn
         if (status == CLI_OK && t->part != part) prompt(ctl, call, t->part);
     }
     if (status != CLI_OK && t->usage_of != NULL) show_usage_of(ctl, call, t->usage_of);
-    if (status == CLI_OK) status = check_rest(ctl, &in, t, em);
+    if (status == CLI_OK) status = check_rest(&in, t, em);
     if (status == CLI_OK) status = check_reachable(ctl, t, em);
     if (status == CLI_OK) {
         warn_of_deletions(ctl, t->request.success, t->request.n_success);

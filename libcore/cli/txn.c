@@ -218,6 +218,32 @@ static const struct verb *verb_named(struct bytes word)
     return NULL;
 }
 
+/* Upstream drops a quote that is not closed, and arguments after the second. In a write, that would
+ * store a part of the value or delete other keys, so only a comment may be dropped there. */
+static int check_dropped(struct cli_txn *t, const struct verb *v, struct bytes line,
+                         const struct cli_words *args, struct errmsg *em)
+{
+    const struct bytes third = args->count > 2 ? args->items[2] : BYTES_EMPTY;
+    const bool has_hash = third.len > 0 && third.data[0] == '#';
+    const struct bytes rest = cli_skip_words(line, has_hash ? third : BYTES_EMPTY);
+    if (rest.len > 0 && rest.data[0] == '#') {
+        t->dropped = "the words from # on are ignored; put quotes around a value that has them";
+    } else if (v->rows == cli_get_rows) {
+        if (rest.len > 0) t->dropped = "a quote is not closed, and is ignored";
+        if (args->count > 2) t->dropped = "arguments after the second are ignored";
+    } else if (rest.len > 0) {
+        return cli_fail(
+            em, CLI_BAD_INPUT,
+            "line %zu: a quote is not closed; write a newline inside a value as \"\\n\"", t->line);
+    } else if (args->count > 2 && v->rows == cli_put_rows) {
+        return cli_fail(em, CLI_BAD_INPUT,
+                        "line %zu: put has %zu arguments but takes at most 2; put quotes around a "
+                        "key or value with spaces, as in put key '{\"a\": 1}'",
+                        t->line, args->count);
+    }
+    return CLI_OK;
+}
+
 static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
                    Etcdserverpb__RequestOp *op, struct errmsg *em)
 {
@@ -235,14 +261,8 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
         t->usage_of = v->name;
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
     }
-    if (args.count > 2) {
-        t->dropped = "arguments after the second are ignored; put quotes around a key or value "
-                     "with spaces, as in put key '{\"a\": 1}'";
-    } else if (cli_has_open_quote(line)) {
-        t->dropped = "a quote is not closed, and is ignored; write a newline inside a value as "
-                     "\"\\n\"";
-    }
-    return make_request(t, v, values, &args, op, em);
+    const int status = check_dropped(t, v, line, &args, em);
+    return status != CLI_OK ? status : make_request(t, v, values, &args, op, em);
 }
 
 static int request_line(struct cli_txn *t, struct bytes line, struct errmsg *em)

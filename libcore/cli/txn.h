@@ -41,8 +41,9 @@ int cli_txn_line(struct cli_txn *t, struct bytes line, struct errmsg *em);
  * escape; E_NOMEM. A quote without its partner is passed over. */
 int cli_split_words(struct bytes line, struct arena *arena, struct cli_words *out);
 
-/* Returns whether cli_split_words() would skip a quote of `line` for lack of a closing one. */
-bool cli_has_open_quote(struct bytes line);
+/* Returns the rest of `line` from the first quote that is not closed, or from the first word that
+ * is written exactly as `until`. It is empty if there is neither. */
+struct bytes cli_skip_words(struct bytes line, struct bytes until);
 
 /* Reads a Go string literal, "..." or `...`, from the start of `*text` and moves behind it. E_INVAL, E_NOMEM. */
 int cli_unquote(struct bytes *text, struct arena *arena, struct bytes *out);

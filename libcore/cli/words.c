@@ -180,13 +180,13 @@ int cli_split_words(struct bytes line, struct arena *arena, struct cli_words *ou
     return 0;
 }
 
-bool cli_has_open_quote(struct bytes line)
+struct bytes cli_skip_words(struct bytes line, struct bytes until)
 {
     while (line.len > 0) {
         bool quote = line.data[0] == '"' || line.data[0] == '\'';
         size_t n = is_blank(line.data[0]) ? 1 : quote ? quoted_length(line) : plain_length(line);
-        if (n == 0) return true;
+        if (n == 0 || bytes_eq(bytes_of(line.data, n), until)) break;
         line = bytes_of(line.data + n, line.len - n);
     }
-    return false;
+    return line;
 }

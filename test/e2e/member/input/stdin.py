@@ -155,8 +155,14 @@ def escaped_output_is_read_back(folder):
 def mistakes_in_a_txn_are_named(folder):
     m = Member(folder).start()
     for text, *parts in (
+        ('\nput j {"size": 1}\n\n\n', "line 2", "put quotes around"),
+        ('\nput j {"color": "#fff"} # white\n\n\n', "line 2", "put quotes around"),
+        ("\nput j # no value\n\n\n", "line 2", "put quotes around"),
+        ('\nput j "open\n\n\n', "line 2", "quote is not closed"),
+        ('\nput j "item # 1\n\n\n', "line 2", "quote is not closed"),
+        ('\ndel "a z\n\n\n', "line 2", "quote is not closed"),
         ("\n\nput k v\n\n", "line 3 is a failure request", "remove the empty line 2"),
-        ("\n\n\nput k w\n\n", "line 4 follows the third empty line"),
+        ('ver("k") = "0"\n\n\nput k v\n\n#\nput k w\n\n', "line 7 follows the third empty line"),
         ('\nver("k") = "0"\n\nput k v\n\n\n', "line 2 is a comparison, so remove"),
         ("put k v\n\n\n", "line 1 is a request, so an empty line"),
         ("\nput k v\n\n", "EOF after line 3", "add 1 more"),
@@ -171,10 +177,10 @@ def mistakes_in_a_txn_are_named(folder):
 def a_txn_warns_of_text_that_upstream_drops(folder):
     m = Member(folder).start()
     for text, value, warning in (
-        (b"\nput k 1 # a comment\nget k\n\n\n", b"1", "line 2: arguments after the second"),
-        (b"\nput k 2 # of the '90s\n\n\n", b"2", "line 2: arguments after the second"),
-        (b'\nput k "3\n\n\n', b"3", "line 2: a quote is not closed"),
-        (b"\nput k 4\n\n\nput k 5\nput k 6\n", b"4", "line 5 is ignored"),
+        (b"\nput k 1 # a comment\nget k\n\n\n# the end\n", b"1", "line 2: the words from # on"),
+        (b"\nput k #2 #of the '90s\n\n\n", b"#2", "line 2: the words from # on"),
+        (b'\nput k "3 # 4"\nget "k\n\n\n', b"3 # 4", "line 3: a quote is not closed"),
+        (b"\nput k 5\nget a b c\n\n\n", b"5", "line 3: arguments after the second"),
     ):
         done = ctl(m, "txn", data=text)
         expect_in(b"SUCCESS", succeeds(done))
