@@ -183,6 +183,30 @@ static void otlp_free(struct otlp *o)
     alloc_free(&os_heap, o, sizeof *o);
 }
 
+static int make_client(struct otlp *o, struct errmsg *em)
+{
+    struct tls_opts tls;
+    struct client_opts client = {.endpoints = &o->opts.address,
+                                 .endpoint_count = 1,
+                                 .user_agent = "etcd-server",
+                                 .metadata = o->headers.items,
+                                 .metadata_count = o->headers.count,
+                                 .tls = otlp__read_tls(&tls) ? &tls : NULL,
+                                 .send_bytes_max = REQUEST_BYTES_MAX,
+                                 .recv_bytes_max = RESPONSE_BYTES_MAX,
+                                 .alloc = &os_heap,
+                                 .log = o->opts.log};
+    const int rc = client_new(&client, &o->client, em);
+    if (rc != E_CONFIG || client.tls == NULL) return rc;
+    /* Upstream continues without TLS too. The headers may be credentials. */
+    LOG(o->opts.log, LOG_WARN, "tracing continues without its TLS files and headers",
+        LOGF_STR("error", em->text),
+        LOGF_STR("advice", "correct the file that an OTEL_ variable names, and restart"));
+    client.tls = NULL;
+    client.metadata_count = 0;
+    return client_new(&client, &o->client, em);
+}
+
 int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *em)
 {
     struct otlp *o = alloc_zero(&os_heap, sizeof *o);
@@ -201,18 +225,9 @@ int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *e
     struct otlp_pairs attributes = {.count = 0};
     arena_init(&o->variables, &os_heap, VARIABLES_BYTES_MAX);
     int rc = otlp__read_variables(opts, &o->variables, &attributes, &o->headers);
-    const struct client_opts client = {.endpoints = &o->opts.address,
-                                       .endpoint_count = 1,
-                                       .user_agent = "etcd-server",
-                                       .metadata = o->headers.items,
-                                       .metadata_count = o->headers.count,
-                                       .send_bytes_max = REQUEST_BYTES_MAX,
-                                       .recv_bytes_max = RESPONSE_BYTES_MAX,
-                                       .alloc = &os_heap,
-                                       .log = opts->log};
     if (rc == 0) rc = make_resource(o, &attributes, em);
     if (rc == 0) rc = tracer_new(&tracer, &o->tracer);
-    if (rc == 0) rc = client_new(&client, &o->client, em);
+    if (rc == 0) rc = make_client(o, em);
     if (rc == 0) rc = thread_start(&o->thread, "otlp", run, o, em);
     if (rc < 0) {
         otlp_free(o);

@@ -1,7 +1,8 @@
 /* Deployments label their spans with OTEL_RESOURCE_ATTRIBUTES, and name a tenant or log in at the
- * collector with OTEL_EXPORTER_OTLP_HEADERS. Upstream gets both from OpenTelemetry's library.
+ * collector with OTEL_EXPORTER_OTLP_HEADERS. Upstream gets both from OpenTelemetry's library, which
+ * also turns on TLS if other variables name a CA file, or a certificate and its key.
  *
- * Each variable is a list of NAME=VALUE, separated by commas, with %HH escapes in the values. The
+ * Each of the two is a list of NAME=VALUE, separated by commas, with %HH escapes in the values. The
  * last item of a name wins, and a flag wins over a variable. So the flags are added first, the list
  * is read from its end, and a name that is already there is skipped. An item that cannot be used is
  * left out with a warning, which never shows it, since it may be a credential. */
@@ -71,6 +72,11 @@ static const char *value_of(const char *variable)
     return value != NULL ? value : "";
 }
 
+static const char *first_set(const char *variable, const char *otherwise)
+{
+    return value_of(variable)[0] != '\0' ? variable : otherwise;
+}
+
 static int add_variable(struct otlp_pairs *pairs, const char *variable, bool headers,
                         struct arena *arena, const struct log *log)
 {
@@ -94,11 +100,26 @@ static int add_variable(struct otlp_pairs *pairs, const char *variable, bool hea
 int otlp__read_variables(const struct otlp_opts *opts, struct arena *arena,
                          struct otlp_pairs *attributes, struct otlp_pairs *headers)
 {
-    const char *of_headers = "OTEL_EXPORTER_OTLP_TRACES_HEADERS";
-    if (value_of(of_headers)[0] == '\0') of_headers = "OTEL_EXPORTER_OTLP_HEADERS";
+    const char *of_headers =
+        first_set("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS");
     int rc = add_if_new(attributes, bytes_str("service.name"), bytes_str(opts->service_name));
     if (rc == 0 && opts->instance_id[0] != '\0')
         rc = add_if_new(attributes, bytes_str("service.instance.id"), bytes_str(opts->instance_id));
     if (rc == 0) rc = add_variable(attributes, "OTEL_RESOURCE_ATTRIBUTES", false, arena, opts->log);
     return rc < 0 ? rc : add_variable(headers, of_headers, true, arena, opts->log);
+}
+
+bool otlp__read_tls(struct tls_opts *out)
+{
+    const char *ca = value_of(
+        first_set("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"));
+    const char *cert = value_of(first_set("OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
+                                          "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"));
+    const char *key = value_of(
+        first_set("OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"));
+    *out = (struct tls_opts){.ca_file = ca, .verify = true};
+    if (cert[0] == '\0' || key[0] == '\0') return ca[0] != '\0';
+    out->cert_file = cert;
+    out->key_file = key;
+    return true;
 }

@@ -4,6 +4,7 @@
 
 #include "client/client.h"
 #include "otlp/otlp.h"
+#include "tls/tls.h"
 
 struct otlp_pairs {
     struct client_field items[CLIENT_METADATA_MAX];
@@ -14,5 +15,8 @@ struct otlp_pairs {
  * headers of an export. Their texts live in `arena` or `opts`. Errors: E_NOMEM. */
 int otlp__read_variables(const struct otlp_opts *opts, struct arena *arena,
                          struct otlp_pairs *attributes, struct otlp_pairs *headers);
+
+/* Returns whether the variables ask for TLS. The texts of `out` live in the environment. */
+bool otlp__read_tls(struct tls_opts *out);
 
 #endif

@@ -1,4 +1,4 @@
-"""An OTLP receiver that needs no download. Usage: plain_collector.py PORT
+"""An OTLP receiver that needs no download. Usage: plain_collector.py PORT [CERT KEY CA]
 
 It prints the spans of each export as one line of JSON, and rejects those whose key is "rejected".
 """
@@ -6,6 +6,7 @@ import collections
 import contextlib
 import json
 import socket
+import ssl
 import sys
 
 import h2
@@ -67,8 +68,19 @@ def serve(connection):
                 connection.sendall(export(stream, decode(bytes(bodies.pop(stream)[5:]))))
 
 
-with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
+def listen(port, cert=None, key=None, ca=None):
+    plain = socket.create_server(("127.0.0.1", int(port)))
+    if cert is None:
+        return plain
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_cert_chain(cert, key)
+    context.set_alpn_protocols(["h2"])
+    return context.wrap_socket(plain, server_side=True, do_handshake_on_connect=False)
+
+
+with listen(*sys.argv[1:]) as listener:
     print("listening", flush=True)
     while True:
-        with listener.accept()[0] as accepted, contextlib.suppress(ConnectionError):
+        with listener.accept()[0] as accepted, contextlib.suppress(ConnectionError, ssl.SSLError):
             serve(accepted)
