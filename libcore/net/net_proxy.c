@@ -137,7 +137,7 @@ int net__proxy_parse(const char *url, enum net_proxy_rule rule, struct net_proxy
         /* Go's gRPC speaks plain HTTP whatever the scheme. We do not send a password that way. */
         url = strstr(url, "://") + strlen("://");
     } else if (strstr(url, "://") != NULL) {
-        errmsg_set(em, "only http:// proxies are supported");
+        errmsg_set(em, "only http:// proxies are supported; name one that allows CONNECT");
         return E_UNSUPPORTED;
     }
     const char *at = strrchr(url, '@');

@@ -246,7 +246,9 @@ static void serve_stream(struct peer_conn *c)
         log_mismatch(c, "ignored streaming request; ID mismatch", PEER_TO_HEADER);
         peer__respond(c, 412, PEER_MISDIRECTED_TEXT);
     } else if (c->req->minor == 0) {
-        peer__respond(c, 505, "a raft stream needs HTTP/1.1");
+        peer__respond(c, 505,
+                      "a raft stream needs HTTP/1.1; in nginx, set proxy_http_version 1.1 "
+                      "and proxy_buffering off");
     } else {
         begin_stream(c, m, msgapp ? PEER_STREAM_MSGAPP : PEER_STREAM_MESSAGE);
     }

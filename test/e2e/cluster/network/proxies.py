@@ -127,6 +127,16 @@ def failing_proxies(folder):
         expect(reason in done.stderr or "no response in time" in done.stderr, True, done.stderr)
 
 
+def a_refused_http_version(folder):
+    peer, m = Proxy(folder, b"HTTP/1.1 505 No\r\nContent-Length: 7\r\n\r\nuse 1.1"), Member(folder)
+    peer.lingers = False
+    m.flags = (f"--initial-cluster={m.name}=http://127.0.0.1:{m.peer_port},"
+               f"other=http://{peer.place}",)
+    m.spawn()
+    until(lambda: any("failed to open a stream" in line and "use 1.1" in line
+                      for line in m.log().splitlines()), "the warning")
+
+
 def both_routes_fail(folder):
     proxy = Proxy(folder, b"HTTP/1.1 502 Bad Gateway\r\n\r\n")
     command = [f"{BIN}/etcd-server", "grpc-proxy", "start", f"--endpoints={FAR}:1",
@@ -193,6 +203,7 @@ def add(tap):
     tap.case("TLS goes through a proxy that needs a login", tls_and_a_login)
     tap.case("a client dials directly if the proxy fails", failing_proxies)
     tap.case("an error names the failures of both routes", both_routes_fail)
+    tap.case("a peer's refusal of the HTTP version is logged", a_refused_http_version)
     tap.case("peers connect through a proxy", peers_through_a_proxy)
     tap.case("peers dial directly if the proxy fails", peers_around_a_proxy)
     tap.case("a client avoids a tunnel that leads nowhere", a_tunnel_that_leads_nowhere)
