@@ -338,6 +338,9 @@ static void warn(struct plan *p)
                  "client may have created them; if you removed all of them, add --rev %" PRId64
                  "; if only some, give the mod_revision of the newest of those",
                  p->kept_revision);
+    if (p->out.key_was_repeated && p->out.conflicts > 0)
+        cli_warn(err, "the input repeats a key, so one of its lines may have been applied although "
+                      "another is a conflict; give each key once");
     if (!p->spares_all) warn_of(err, &p->leased);
     warn_of(err, &p->unleased);
     if (p->unknown.count == 0) warn_of(err, &p->revived);

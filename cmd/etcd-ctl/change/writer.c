@@ -453,11 +453,7 @@ int writer_add(struct writer *w, const struct op *op)
     if (op->guard != OP_ALWAYS && map_bytes_get(&w->keys, op->key) != NULL) {
         if (w->skips_unmet) return w->rc;
         (void)writer_flush(w);
-        cli_bar_end(&w->bar);
-        if (!w->warned_of_repeat)
-            cli_warn(&w->ctl->err, "the input repeats a key, so one of its lines can be applied "
-                                   "although another is a conflict; give each key once");
-        w->warned_of_repeat = true;
+        w->key_was_repeated = true;
     }
     int rc = make_space(w, op_size_max(op));
     if (rc == 0) rc = append(w, op);

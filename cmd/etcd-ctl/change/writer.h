@@ -43,7 +43,8 @@ struct writer {
     /* Results: */
     uint64_t done; /* operations, also those that were unmet or replaced by a later one */
     uint64_t conflicts;
-    bool name_was_taken; /* a key that had to be absent was not */
+    bool name_was_taken;   /* a key that had to be absent was not */
+    bool key_was_repeated; /* a guarded operation had the key of an unfinished one */
     struct op_counts counts;
     int rc, status;
     uint64_t failed_at;    /* the record that `em` is about */
@@ -53,7 +54,6 @@ struct writer {
     struct writer_batch *batches, *filling;
     struct map_bytes keys; /* of unfinished operations, to the end of the key's last one */
     size_t flight_count, flight_bytes, flight_bytes_max;
-    bool warned_of_repeat;
     uint64_t signal_ns; /* when a signal was noticed; 0: none */
 };
 
