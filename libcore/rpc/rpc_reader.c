@@ -98,6 +98,20 @@ void rpc__reader_release(struct rpc_reader *r)
     r->amount = 0;
 }
 
+/* Releases the reader if its budget is overdrawn. That is one atomic step, since otherwise each
+ * thread might end a reader for the same excess. */
+static bool release_if_overdrawn(struct rpc_reader *r)
+{
+    struct rpc_budget *b = budget_of(r);
+    int64_t used = atomic_load(&b->used);
+    do {
+        if (used <= b->max) return false;
+    } while (!atomic_compare_exchange_weak(&b->used, &used, used - r->amount));
+    set_slow(r, false);
+    r->amount = 0;
+    return true;
+}
+
 /* --- reasons for ending a slow reader; each function returns NULL if there is none --- */
 
 /* No page is reused while a snapshot is open, so the file grows. It may grow until it is halfway
@@ -126,14 +140,14 @@ static const char *reason_of_snapshot(const struct rpc_reader *r, const struct r
     return growth_is_spent(&r->space, now) ? "its snapshot makes the store grow" : NULL;
 }
 
-static const char *reason_of(const struct rpc_reader *r)
+static const char *reason_of(struct rpc_reader *r)
 {
     const struct rpc_member *m = r->member;
     if (r->amount == 0) return "its response delays a compaction, and there is no space for a copy";
+    if (release_if_overdrawn(r)) return "another client needs its place";
     const struct rpc_budget *b = budget_of(r);
     const struct rpc_store_space now = m->readers->measure(m->arg);
     const int64_t used = atomic_load(&b->used);
-    if (used > b->max) return "another client needs its place";
     if (r->holding == RPC_HOLDS_FILE) /* the files of the others may not be written yet */
         return spare_disk_bytes(&now) < used - atomic_load(&b->slow) ? "disk space is short" : NULL;
     if (is_short_of_memory(m)) return "memory is short";

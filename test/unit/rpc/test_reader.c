@@ -76,7 +76,11 @@ static void a_new_reader_displaces_no_more_slow_ones_than_it_must(void **state)
         assert_false(rpc__reader_take(&fresh, h, 1, 0));
         assert_false(rpc__reader_take(&fresh, h, 2 * halves[h] + 1, RPC_TAKE_FROM_SLOW));
         assert_true(rpc__reader_take(&fresh, h, halves[h], RPC_TAKE_FROM_SLOW));
-        ends_only_if_slow(&first);
+        assert_false(rpc__reader_must_end(&first, false));
+        assert_true(rpc__reader_must_end(&first, true));
+        /* Another thread may check before the first reader is released. */
+        assert_false(rpc__reader_must_end(&second, true));
+        rpc__reader_release(&first);
         assert_false(rpc__reader_must_end(&second, true));
         assert_false(rpc__reader_must_end(&second, false));
         assert_false(rpc__reader_take(&first, h, 1, RPC_TAKE_FROM_SLOW));
