@@ -11,6 +11,7 @@ import socket
 import subprocess
 import time
 
+from cluster import Cluster
 from h2 import DATA, END_STREAM, HEADERS, WINDOW_UPDATE, ask, frame, frames
 from harness import BIN, Member, expect, expect_in, until
 from metrics import samples
@@ -209,21 +210,56 @@ def unread_json_list(m, limit):
     return link.getresponse()
 
 
+@contextlib.contextmanager
+def paused_backup(m):
+    """Its reader pauses during the block, and must get the whole file afterwards."""
+    save = [f"{BIN}/etcd-ctl", f"--endpoints={m.endpoint}", "snapshot", "save", "-"]
+    with subprocess.Popen(save, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as backup:
+        first = backup.stdout.read(MIB)
+        yield
+        file = first + backup.stdout.read()
+    expect((backup.returncode, hashlib.sha256(file[:-32]).digest()), (0, file[-32:]))
+
+
 def paused_readers_lose_nothing(folder):
     """Some of the lists end just beyond what the socket takes."""
     m = filled(folder, 3000, 10000)
     lists = {limit: unread_json_list(m, limit) for limit in (*range(100, 400, 10), 3000)}
-    save = [f"{BIN}/etcd-ctl", f"--endpoints={m.endpoint}", "snapshot", "save", "-"]
-    with subprocess.Popen(save, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as backup:
-        first = backup.stdout.read(MIB)
+    with paused_backup(m):
         with Raw(m.endpoint) as raw:
             raw.compact(raw.delete("k", "l").header[3])
         time.sleep(SLOW_S + 10)
         m.ctl("defrag")
-        file = first + backup.stdout.read()
-    expect((backup.returncode, hashlib.sha256(file[:-32]).digest()), (0, file[-32:]))
     for limit, response in lists.items():
         expect(len(json.load(response)["kvs"]), limit)
+
+
+def a_paused_backup_outlasts_its_store(folder):
+    """The leader's snapshot replaces the store, and two defragmentations follow."""
+    def saved(peer):
+        return peer.log().count('"saved snapshot"')
+
+    cluster = Cluster(folder, "--snapshot-count=5", "--snapshot-catchup-entries=1", proxied=True)
+    cluster.start()
+    m, other = cluster.followers()
+    for n in range(24):
+        m.insist("put", f"k{n}", input="v" * MIB)
+    with paused_backup(m):
+        other.insist("del", "--prefix", "k")
+        time.sleep(SLOW_S)
+        logged = len(m.log())
+        cluster.isolate(m)
+        before = {peer: saved(peer) for peer in cluster.others(m)}
+        until(lambda: other.insist("put", "a", "new") and
+              all(saved(peer) > count + 3 for peer, count in before.items()), "a short log")
+        cluster.network.reset(m)
+        cluster.heal()
+        expect(m.insist("get", "a"), "a\nnew\n")
+        expect_in("opened snapshot backend", m.log()[logged:])
+        m.ctl("defrag")
+        m.ctl("defrag")
+        expect("db (deleted)" in deleted_files(m), True)
+    until(lambda: "db (deleted)" not in deleted_files(m), "the old files are closed")
 
 
 def absent_readers_stop_nothing(folder):
@@ -257,6 +293,7 @@ def absent_readers_stop_nothing(folder):
 
 def add(tap):
     tap.long_case("stalled: paused readers lose nothing", paused_readers_lose_nothing)
+    tap.long_case("stalled: a paused backup outlasts its store", a_paused_backup_outlasts_its_store)
     tap.long_case("stalled: absent readers stop nothing", absent_readers_stop_nothing)
     tap.long_case("stalled: small rows are copied in short steps",
                   small_rows_are_copied_in_short_steps)
