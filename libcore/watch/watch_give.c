@@ -70,7 +70,7 @@ static void forget_through(struct watch_group *g, struct watch_watcher *w, struc
 }
 
 /* Some clients resume after the header's revision, so the watcher must have everything up to it.
- * For the end of a backlog that is the current revision, which upstream sends with every part. */
+ * In the last slice of history that is the current revision, which upstream always sends. */
 static int64_t header_revision(const struct watch_shard *s, const struct watch_group *g,
                                struct watch__spot last)
 {

@@ -342,6 +342,40 @@ static void test_a_lane_does_not_wait_for_another(void **state)
     expect_events_once_cached(KEYS + 1);
 }
 
+static void test_live_watchers_do_not_wait_when_all_lanes_are_taken(void **state)
+{
+    enum { SLOW = 2 * WATCH_LIVE_LANES };
+    for (unsigned i = 0; i < SLOW; i++)
+        watch(names[i], NULL, 0, true);
+    watch("other", NULL, 0, true);
+    (void)erase_uncached_keys();
+    (void)put_another();
+    finish();
+    assert_int_equal(r.shard->lanes.count, WATCH_LIVE_LANES);
+    assert_int_equal(r.events, 1);
+    expect_events_once_cached(SLOW + 1);
+}
+
+static void test_a_watcher_that_finds_no_lane_continues_in_its_sweep(void **state)
+{
+    enum { LANES = WATCH_LANES - WATCH_LIVE_LANES };
+    const int64_t first = erase_uncached_keys();
+    for (unsigned i = 0; i <= LANES; i++) {
+        watch("k", "l", first, true);
+        while (short_step() != 0 && !watch_shard_wants_prev(r.shard, WATCH_READER_SWEEPS)) {}
+    }
+    assert_int_equal(r.shard->lanes.count, LANES);
+    watch_shard_allow_prev(r.shard, WATCH_READER_SWEEPS, 0);
+    watch("other", NULL, 0, false);
+    (void)put_another();
+    finish();
+    assert_int_equal(r.events, 1);
+    watch("other", NULL, mvcc_revision(r.k.m), false);
+    finish();
+    watch_shard_allow_prev(r.shard, WATCH_READER_SWEEPS, WATCH_PREV_ANY);
+    expect_events_once_cached((LANES + 1) * KEYS + 2);
+}
+
 static void test_a_lane_keeps_its_response_for_a_full_stream(void **state)
 {
     watch("k", "l", erase_uncached_keys(), true);
@@ -375,6 +409,8 @@ int main(void)
         CASE(test_live_watchers_do_not_wait_for_a_deletion_in_pieces),
         CASE(test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces),
         CASE(test_a_lane_does_not_wait_for_another),
+        CASE(test_live_watchers_do_not_wait_when_all_lanes_are_taken),
+        CASE(test_a_watcher_that_finds_no_lane_continues_in_its_sweep),
         CASE(test_a_lane_keeps_its_response_for_a_full_stream),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
