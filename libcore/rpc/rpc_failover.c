@@ -6,7 +6,7 @@
  * Streams and lease queries are on a list, which a timer sweeps. At an isolated member, the sweep
  * ends those that get nothing from a leader. At a member that is removed, stopping or has stepped
  * aside, it ends every keepalive stream before a renewal has waited for an election timeout,
- * whatever that renewal waits for (doc/decisions/admission.md). The timer runs only in those
+ * unless the leader is merely far away (doc/decisions/admission.md). The timer runs only in those
  * states, or while a refusal is held. */
 #include "base/map.h"
 #include "os/meter.h"
@@ -170,8 +170,9 @@ bool rpc__failover_holds(struct rpc_call *c)
     const bool moves = w->waiter.moves;
     w->waiter.moves = false;
     c->failover.since_ns = 0;
-    if (t->failover.armed && w->rc == 0 && asks_leader(w)) {
-        t->failover.answered_until_ns = rpc__clock(t) + timeout_ns(t);
+    if (w->rc == 0 && asks_leader(w)) {
+        t->failover.reached_until_ns = rpc__clock(t) + timeout_ns(t);
+        if (t->failover.armed) t->failover.answered_until_ns = t->failover.reached_until_ns;
         t->failover.renewals_stall = false;
     }
     /* Raft has had its entry. */
@@ -253,10 +254,14 @@ static int verdict(struct rpc_call *c, bool starved, int64_t now_ns)
 
 /* Returns for how long a renewal may be seen waiting at a withdrawn member. The sweeps that notice
  * the beginning and the end of that time take up the rest of the election timeout. A balancer can
- * bring a dismissed client back several times, so it must not lose that much at each visit. */
-static int64_t renewal_patience_ns(const struct rpc_thread *t)
+ * bring a dismissed client back several times, so it must not lose that much at each visit.
+ *
+ * A leader that works and answers renewals gets longer. If it is far away, each answer may take
+ * more than an election timeout, and a client without another endpoint would never get one. */
+static int64_t renewal_patience_ns(const struct rpc_thread *t, int64_t now_ns)
 {
-    const int64_t ns = t->member->election_ns - 3 * hold_ns(t);
+    const bool answers = rpc__isolation(t).led_elsewhere && now_ns < t->failover.reached_until_ns;
+    const int64_t ns = (answers ? timeout_ns(t) / 2 : t->member->election_ns) - 3 * hold_ns(t);
     return t->failover.renewals_stall || ns < hold_ns(t) ? hold_ns(t) : ns;
 }
 
@@ -287,7 +292,7 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
 {
     const struct health_isolation i = rpc__isolation(t);
     const bool withdrawn = rpc__is_withdrawn(t);
-    const int64_t patience_ns = renewal_patience_ns(t);
+    const int64_t patience_ns = renewal_patience_ns(t, now_ns);
     struct list due;
     struct list *at = NULL;
     if (!(i.isolated || withdrawn) || now_ns - t->failover.swept_ns < hold_ns(t)) return;

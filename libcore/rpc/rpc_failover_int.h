@@ -38,6 +38,7 @@ struct rpc_failover_thread {
     int64_t swept_ns;
     int rows_left;             /* that the running check of the watchers may still read */
     int64_t answered_until_ns; /* the leader counts as answering renewals until then */
+    int64_t reached_until_ns;  /* the same, but answers from before any trouble count too */
     bool renewals_stall; /* a stream was dismissed, and the leader has answered nothing since */
     bool stopping;       /* rpc_thread_drain() was called */
 };

@@ -546,6 +546,31 @@ static void renewals_that_a_distant_leader_answers_stay(void **state)
     }
 }
 
+/* Returns a stream that was answered before the stop began, and now waits for its next answer. */
+static const struct call *renew_across_a_stop(bool led_elsewhere)
+{
+    const struct call *c = start(KEEP_ALIVE, GO, LEASE);
+    answer(0);
+    isolate((struct health_isolation){.led_elsewhere = led_elsewhere});
+    rpc_thread_drain(w.wire.thread);
+    say(c, LEASE);
+    return c;
+}
+
+static void a_leader_that_answers_gets_half_the_request_timeout(void **state)
+{
+    const struct call *c = renew_across_a_stop(true);
+    assert_true(ms_until_end(c) >= 3 * E_MS);
+    assert_in_range(ms_until_end(c), 1, E_MS / 2);
+    answer(E_STOPPED);
+}
+
+static void the_answers_of_a_lost_leader_keep_no_renewal(void **state)
+{
+    assert_in_range(ms_until_end(renew_across_a_stop(false)), E_MS * 3 / 4, E_MS);
+    answer(E_STOPPED);
+}
+
 static void a_renewal_stays_while_its_client_could_log_in_nowhere(void **state)
 {
     const struct call *c = start(KEEP_ALIVE, GO | TOKEN, LEASE);
@@ -630,6 +655,8 @@ int main(void)
         CASE(renewals_that_a_distant_leader_answers_stay),
         CASE(a_renewal_stays_while_its_client_could_log_in_nowhere),
         CASE(renewals_that_require_a_missing_leader_lose_their_connection),
+        CASE(a_leader_that_answers_gets_half_the_request_timeout),
+        CASE(the_answers_of_a_lost_leader_keep_no_renewal),
         CASE(a_sole_voter_keeps_its_renewals),
         CASE(a_stopping_member_holds_no_renewal),
         CASE(a_removed_member_ends_its_streams_and_turns_calls_away),
