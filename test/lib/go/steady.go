@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"log"
@@ -50,8 +51,11 @@ func orExit[T any](value T, err error) T {
 
 func dial(endpoints string) *clientv3.Client {
 	user := os.Getenv("LOGIN")
-	return orExit(clientv3.New(clientv3.Config{
-		Endpoints: strings.Split(endpoints, ","), Username: user, Password: user}))
+	config := clientv3.Config{Endpoints: strings.Split(endpoints, ","), Username: user, Password: user}
+	if strings.HasPrefix(endpoints, "https:") {
+		config.TLS = &tls.Config{InsecureSkipVerify: true} // for --auto-tls
+	}
+	return orExit(clientv3.New(config))
 }
 
 func unixNow() float64 {

@@ -12,6 +12,8 @@ import json
 import os
 import socket
 import subprocess
+from unittest import mock
+from urllib.error import URLError
 
 import h2
 import harness
@@ -76,11 +78,17 @@ class Cell:
         self.cluster.start().make_leader(self.member if leads else self.other)
         until(self.other.has_cluster_version, "the cluster's version")
         self.member_id = self.member.hex_id
-        balancer = gateway(self.cluster.folder, f"--endpoints={self.cluster.endpoints}")
-        self.applications = [Applications("all endpoints", self.cluster.endpoints),
-                             Applications("the gateway", balancer.endpoint)]
+        self.applications = self.connect()
         for each in self.applications:
             expect(each.child.stdout.readline(), "ready\n")
+
+    def connect(self):
+        return self.connect_to(self.cluster.endpoints, "")
+
+    def connect_to(self, endpoints, scheme):
+        balancer = gateway(self.cluster.folder, f"--endpoints={endpoints}")
+        return [Applications("all endpoints", endpoints),
+                Applications("the gateway", scheme + balancer.endpoint)]
 
     def has_logged(self, *texts):
         """A member that has exited will log nothing more."""
@@ -108,6 +116,25 @@ class Cell:
         faults = [found for each in self.applications for found in each.faults()]
         expect(faults, [], self.cluster.log_tails(8) if faults else "")
         expect([m for m in self.cluster.others(self.member) if not m.running], [], "have ended")
+
+
+class SecureCell(Cell):
+    """Its applications use TLS, and log in with a password."""
+
+    def __init__(self, folder, stack):
+        super().__init__(folder, stack)
+        self.urls = {m: f"https://127.0.0.1:{free_port()}" for m in self.cluster.members}
+        for member, url in self.urls.items():
+            member.flags += ("--auto-tls", "--bcrypt-cost=4",
+                             f"--listen-client-urls=http://{member.endpoint},{url}")
+
+    def connect(self):
+        expect(all(member.id for member in self.urls), True)  # later, a login may fail
+        self.other.insist("user", "add", "root:root")
+        self.other.insist("auth", "enable")
+        logins = {"LOGIN": "root", "ETCDCTL_USER": "root:root"}
+        self.stack.enter_context(mock.patch.dict(os.environ, logins))
+        return self.connect_to(",".join(self.urls.values()), "https://")
 
 
 # --- the states ---
@@ -222,7 +249,7 @@ def start_again(cell):
     """The member must answer probes, or exit."""
     cell.member.spawn()
     until(lambda: cell.has_logged(READY, "serving client traffic"), "it opens its port or exits")
-    with contextlib.suppress(OSError):
+    with contextlib.suppress(ConnectionError, URLError):  # but not a response that times out
         expect(cell.member.http("/livez")[0], 200)
 
 
@@ -278,6 +305,7 @@ OF_THE_DISK = (disk_low, disk_full, started_on_a_full_disk, wal_hung, store_hung
 STATES = (following, leading, leading_with_dead_urls, stopping, removed, diverged, *OF_THE_DISK)
 ACTIONS = (restart_it, remove_it, add_another, move_the_leadership, free_the_disk)
 IN_THE_GATE = ((leading, remove_it), (disk_full, add_another), (disk_full, restart_it))
+ALSO_SECURE = (*IN_THE_GATE, (leading, restart_it), (wal_hung, move_the_leadership))
 
 
 def applies(state, action):
@@ -286,9 +314,9 @@ def applies(state, action):
     return (state, action) != (removed, remove_it)
 
 
-def play(folder, state, action):
+def play(folder, state, action, kind=Cell):
     with contextlib.ExitStack() as stack:
-        cell = Cell(folder, stack)
+        cell = kind(folder, stack)
         state(cell)
         action(cell)
         cell.judge()
@@ -300,5 +328,8 @@ def register(tap):
     for state in STATES:
         for action in (each for each in ACTIONS if applies(state, each)):
             add = tap.case if (state, action) in IN_THE_GATE else tap.long_case
-            add(f"states: {state.__name__}; {action.__name__}".replace("_", " "), play, state,
-                action)
+            name = f"{state.__name__}; {action.__name__}".replace("_", " ")
+            add(f"states: {name}", play, state, action)
+            if (state, action) in ALSO_SECURE:
+                tap.long_case(f"states: with TLS and a password, {name}", play, state, action,
+                              SecureCell)
