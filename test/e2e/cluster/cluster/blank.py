@@ -90,8 +90,8 @@ def the_peer_cannot_be_dialed_at_first(folder):
     expect_emptied(c)
 
 
-def stopped_beside_b(folder):
-    a, b, c = one_copy_is_left(folder)
+def stopped_beside_b(folder, *flags):
+    a, b, c = one_copy_is_left(folder, *flags)
     start_alone(c)
     b.spawn()
     expect_emptied(c)
@@ -128,7 +128,7 @@ def it_rejoins_by_itself(folder):
 
 def the_record_outlasts_a_rollback(folder):
     earlier = release("0.3.0")
-    a, b, c = stopped_beside_b(folder)
+    a, b, c = stopped_beside_b(folder, "--store-format=2")
     ours = c.program
     b.kill()
     c.kill()
