@@ -9,7 +9,7 @@ from lib.server import cpu_seconds
 
 SIZES = (1, 3)
 PARTS = {part: names for part, names in cluster_profile.PARTS.items() if "kernel" not in part} | {
-    "compression": "libzstd",
+    "compression": "libzstd liblz4",
     "kernel: WAL thread": "kernel:wal",
     "kernel: store and workers": "kernel:store kernel:worker",
     "kernel: I/O threads": "kernel:io",
