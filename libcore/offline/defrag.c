@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "convert/convert.h"
 #include "offline/dir/dir.h"
+#include "snap/marker.h"
 #include "wal/wal_fs.h"
 
 static const struct convert_scan all = {.row = NULL};
@@ -78,6 +79,9 @@ static int defrag(struct offline_dir *d, struct offline_defrag_how how,
     struct offline_defrag_result r = {.before_bytes = offline_db_info(t->db)->file_bytes};
     r.after_bytes = r.before_bytes;
     if (!how.dry_run) rc = offline__target_replace(t, &c, "defrag", &r.after_bytes, em);
+    /* An earlier release may run next, and would leave the marker for a later upgrade to find. */
+    if (rc == 0 && converts && !how.dry_run && how.encoding.format < 3)
+        rc = snap_marker_remove(d->o->disk, d->paths.member, SNAP_MARKER_FORMAT_3, em);
     if (rc == 0) *out = r;
     return rc;
 }
