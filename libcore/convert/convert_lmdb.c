@@ -147,7 +147,8 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert__faults *why)
 {
     const struct backend_encoding encoding = backend_encoding_after(c->from->format, c->encoding);
-    const unsigned kept = row_kept_codecs(c->from->format, encoding, c->densely);
+    const unsigned kept = c->keeps_codecs ? row_kept_codecs(c->from->format, encoding, c->densely)
+                                          : 0;
     struct pusher p = {.c = c,
                        .expected = expected,
                        .result = result,

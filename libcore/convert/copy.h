@@ -20,6 +20,7 @@ struct convert_copy {
     bool to_bbolt;                        /* otherwise to LMDB */
     struct backend_encoding encoding;     /* LMDB only; "auto" follows the source's format */
     bool densely;                         /* LMDB only; as for row_kept_codecs() */
+    bool keeps_codecs;                    /* LMDB only; otherwise every row is compressed anew */
     uint64_t quota_bytes;                 /* LMDB only; unless 0, growing beyond it is E_TOOBIG */
     const struct convert_digest *trailer; /* bbolt only; NULL: none */
     const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */

@@ -60,6 +60,7 @@ struct convert_copy offline__target_copy(const struct offline__target *t)
     return (struct convert_copy){.from = offline_db_source(t->db),
                                  .to_bbolt = info->kind == OFFLINE_BBOLT,
                                  .encoding = {.format = info->format},
+                                 .keeps_codecs = true,
                                  .trailer = info->has_trailer ? &offline_snap_trailer : NULL};
 }
 

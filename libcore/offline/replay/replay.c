@@ -337,6 +337,7 @@ static int replay_copy(struct offline_db *store, struct replay p, const char *pa
         .from = offline_db_source(store),
         .overlay = p.r->overlay,
         .overlay_count = p.r->overlay_count,
+        .keeps_codecs = true,
         .encoding = {.format = p.r->keeps_kind ? format : BACKEND_FORMAT_AUTO}};
     int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
                                         : convert_copy(&copy, path, NULL, p.em);

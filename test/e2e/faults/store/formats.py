@@ -28,6 +28,7 @@ from sample import (
     text,
     tool,
     utl,
+    wait_for_format,
 )
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -39,6 +40,12 @@ SIZE = "etcd_mvcc_db_total_size_in_bytes"
 def fixture_pairs(ways=("none", "fast", "dense")):
     shapes = {"short": b"value", "pod": POD, "long": b"a long value " * 12000}
     return {f"/{way}/{name}": value for way in ways for name, value in shapes.items()}
+
+
+def records(size, seed):
+    numbers = random.Random(seed).choices(range(10**6), k=size // 50)
+    return json.dumps([{"id": n, "name": f"user{n % 999}", "ready": n % 2 == 0}
+                       for n in numbers]).encode()
 
 
 def utl_with(variable, *arguments, programs=BIN):
@@ -106,9 +113,14 @@ def a_store_of_0_5_0_keeps_its_format_until_asked(folder):
 
 def a_rebuild_from_the_wal_keeps_the_format(folder):
     m = backed_up(folder, {"/pod": POD})
-    for number in (3, 2):
-        utl("defrag", m.data, f"--store-format={number}")
-        m.start().stop()
+    for number, offline in ((2, False), (3, False), (2, True)):
+        if offline:
+            utl("defrag", m.data, f"--store-format={number}")
+        else:
+            m.flags = (f"--store-format={number}",)
+            wait_for_format(m.start(), number)
+            m.stop()
+        m.flags = ()
         os.unlink(db(m))
         expect((get_all(m.start()), metric(m, FORMAT)), ({"/pod": POD}, number))
         m.stop()
@@ -139,11 +151,6 @@ def a_snapshot_and_a_repair_keep_the_format(folder, number, others):
 
 
 def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
-    def records(size, seed):
-        numbers = random.Random(seed).choices(range(10**6), k=size // 50)
-        return json.dumps([{"id": n, "name": f"user{n % 999}", "ready": n % 2 == 0}
-                           for n in numbers]).encode()
-
     for name, most, make in (
         ("base64", 1.05, lambda size, n: base64.b64encode(noise(size, n))),
         ("json", 1.05, records),
@@ -158,6 +165,22 @@ def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
         before = os.path.getsize(db(m))
         restore(m)
         assert os.path.getsize(db(m)) <= most * before, (name, os.path.getsize(db(m)), before)
+
+
+def a_restore_from_a_wal_or_a_directory_is_as_small(folder):
+    """Both sources hold rows with LZ4, which a backup does not."""
+    m, pairs = backed_up(folder, {"/0": b"old"}), {f"/{n}": records(4500, n) for n in range(100)}
+    early = shutil.move(f"{folder}/backup.db", f"{folder}/early.db")
+    put_all(m.start(), pairs)
+    m.ctl("snapshot", "save", f"{folder}/backup.db")
+    m.stop()
+    sizes, old = [], m.data
+    for source in ([f"{folder}/backup.db"], [old], [early, f"--replay={old}"]):
+        m.data = f"{folder}/restored{len(sizes)}"
+        utl("snapshot", "restore", *source, f"--data-dir={m.data}")
+        sizes.append(os.path.getsize(db(m)))
+    assert max(sizes) <= 1.05 * sizes[0], sizes
+    expect(get_all(m.start()) == pairs, True, "the values")
 
 
 def a_defragmentation_recompresses_above_half_the_quota(folder):
@@ -224,6 +247,7 @@ def register(tap):
         a_store_of_0_5_0_keeps_its_format_until_asked,
         a_rebuild_from_the_wal_keeps_the_format,
         a_restore_is_no_larger_than_in_format_2,
+        a_restore_from_a_wal_or_a_directory_is_as_small,
         a_defragmentation_recompresses_above_half_the_quota,
         a_backup_of_a_nearly_full_store_restores_below_its_quota,
         a_conversion_beyond_the_quota_changes_nothing,
