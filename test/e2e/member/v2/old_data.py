@@ -229,6 +229,7 @@ def a_write_after_the_take_over_does_not_hide_the_saved_keys(folder):
     Client(old).put("/before", "1")
     new.insist("put", "v3", "kept")
     new.stop()
+    utl("migrate", new.data, "--to-storage=lmdb")  # the server does not convert beside 3.5
     as_ours(new).spawn()
     until(lambda: "saved snapshot" in new.log(), "a snapshot without v2 keys")
     Client(old).put("/after", "2")
