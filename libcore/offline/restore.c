@@ -466,20 +466,35 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
     return r->replay != NULL ? hash_end(h, rc, em) : rc;
 }
 
-/* Nothing in a file of etcd 3.5 or older shows whether its rows of members are right. Version 3.0
- * is no sign of such a file: every cluster has it until all its founders have started. */
-static int check_members(struct offline_db *db, struct errmsg *em)
+static bool all_are_named_voters(const struct membership *members)
 {
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (m->is_learner || m->name.len == 0) return false;
+    }
+    return true;
+}
+
+/* A restore leaves out learners and members without a name, but in a file of etcd 3.5 or older a
+ * voter can look like either. Other rows may be out of date, as in any backup. Version 3.0 is no
+ * sign of such a file: every cluster has it until all its founders have started. */
+static int check_members(const struct offline_opts *o, struct offline_db *db, struct errmsg *em)
+{
+    static const char DOUBT[] = "a store of etcd 3.5 or older may list the wrong members; give "
+                                "them with --initial-cluster NAME=PEER_URL,...";
     struct storage_state state = {0};
     struct errmsg ignored = {""};
     const bool is_old = offline_dir_read_state(db, &state, &ignored) == 0 &&
                         v2_members_are_old(state.members) &&
                         etcd_version_parse(membership_version(state.members)) != ETCD_VERSION_MIN;
+    const bool may_lose_voter = is_old && !all_are_named_voters(state.members);
     storage_state_deinit(&state);
-    if (!is_old) return 0;
-    errmsg_set(em, "a store of etcd 3.5 or older may list the wrong members; give them with "
-                   "--initial-cluster NAME=PEER_URL,...");
-    return E_CONFIG;
+    if (may_lose_voter) {
+        errmsg_set(em, "%s", DOUBT);
+        return E_CONFIG;
+    }
+    if (is_old && o->warn != NULL) o->warn(o->warn_arg, DOUBT);
+    return 0;
 }
 
 static int open_source(const struct offline_restore *r, struct offline_spool *copy,
@@ -491,7 +506,7 @@ static int open_source(const struct offline_restore *r, struct offline_spool *co
                                                    &knows_members, em)
                           : look_into(r, copy, h, db, latest, em);
     if (rc == 0 && r->is_member) rc = find_latest(r, *db, latest, em);
-    if (rc == 0 && r->wants_members && !knows_members) rc = check_members(*db, em);
+    if (rc == 0 && r->wants_members && !knows_members) rc = check_members(r->opts, *db, em);
     return rc == 0 && r->replay != NULL ? offline__restore_replay(r->replay, db, latest, em) : rc;
 }
 

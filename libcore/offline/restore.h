@@ -85,7 +85,7 @@ int offline_restore_check_targets(const struct offline_opts *o,
  * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan();
  *         E_SNAP_HASH the SHA-256 is missing or another; E_UNSUPPORTED the snapshot has tables that
  *         our store has no place for; E_CORRUPT a start would refuse the result; E_CONFIG
- *         `wants_members`, but they may be wrong; of the disk.
+ *         `wants_members`, but a voter may be missing from them; of the disk.
  *         With `replay`: E_INVAL the WAL does not continue
  *         the snapshot up to the target, and `em` names the revisions that are possible. No target
  *         has been touched then. */

@@ -19,7 +19,26 @@ enum { UNWRITTEN_ENTRIES_MAX = 10000 /* a longer WAL is not searched for a clien
 /* No cluster gets this far without a restore: it is the revision that the clock gave in 2001. */
 #define RAISED_REVISION (BACKUP_REVISIONS_PER_MS * INT64_C(1000000000000))
 
-static void read_store(const struct offline_opts *o, const char *path,
+/* Takes the members at the end of the WAL. Damaged files must stay replaceable, so the store's rows
+ * count if the WAL cannot be read. */
+static void correct_members(const struct offline_opts *o, const char *store, const char *wal,
+                            struct storage_state *state)
+{
+    struct datadir paths;
+    struct wal_path snap;
+    struct v2_correction c;
+    struct errmsg ignored = {""};
+    const struct v2_legacy_dir dir = {o->disk, o->alloc, &paths};
+    if (wal_fs_parent(store, &snap, NULL) < 0 || datadir_init(&paths, snap.text, wal) < 0) return;
+    memcpy(paths.snap, paths.root, sizeof paths.snap); /* set aside, it has another name */
+    v2_correction_init(&c, o->alloc, state->members, UINT64_MAX);
+    (void)v2_correct_by_wal(&c, &dir, &ignored);
+    membership_unref(state->members);
+    state->members = membership_ref(c.members);
+    v2_correction_deinit(&c);
+}
+
+static void read_store(const struct offline_opts *o, const char *path, const char *wal,
                        struct offline__identity *out, struct membership **members)
 {
     struct offline_db *db = NULL;
@@ -30,6 +49,8 @@ static void read_store(const struct offline_opts *o, const char *path,
                      offline_dir_read_state(db, &state, &ignored) == 0 &&
                      offline__marks_read(db, &marks, &ignored) == 0;
     if (out->has_store) {
+        if (members == NULL && offline_db_info(db)->kind == OFFLINE_BBOLT)
+            correct_members(o, path, wal, &state);
         const struct member *m = membership_find(state.members, out->ids.node_id);
         if (m != NULL && m->name.len > 0)
             (void)snprintf(out->name, sizeof out->name, "%.*s", (int)m->name.len, m->name.data);
@@ -71,7 +92,7 @@ struct offline__identity offline__identify(const struct offline_opts *o, const c
     struct offline__identity id = {.ids = backup_archive_owner(&dir)};
     (void)backup_archive_end(&dir, &id.wal_end, NULL);
     id.has_voted = id.wal_end <= RAFT_MEMBERS_MAX && has_voted(o, wal);
-    read_store(o, store, &id, members);
+    read_store(o, store, wal, &id, members);
     return id;
 }
 

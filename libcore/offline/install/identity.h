@@ -18,8 +18,9 @@ struct offline__identity {
     int64_t compacted, revision;
 };
 
-/* Reads a store and a WAL directory. Unless `members` is NULL, a store that can be read replaces
- * `*members`, which is NULL or a reference of the caller's. */
+/* Reads a store and a WAL directory. `members` is given for a restored member, whose rows must be
+ * right as they are: they replace `*members`, which is NULL or a reference of the caller's. Any
+ * other store's members are corrected (v2/correction.h). */
 struct offline__identity offline__identify(const struct offline_opts *o, const char *store,
                                            const char *wal, struct membership **members);
 

@@ -17,6 +17,7 @@ from ports import free_port
 from tool_runs import refused, run
 
 UNCHECKED = "members may be out of date"
+DOUBTED = "a store of etcd 3.5 or older may list the wrong members"
 
 
 def members_of(member):
@@ -44,6 +45,14 @@ def stop_as_35(member):
            "--target-version", "3.5")
 
 
+def replace_once(path, old, new):
+    with open(path, "r+b") as file:
+        content = file.read()
+        expect(content.count(old), 1)
+        file.seek(0)
+        file.write(content.replace(old, new))
+
+
 def members_that_cannot_be_checked_are_warned_of(folder):
     member = Cluster(folder, size=1).start()[0]
     stop_as_35(member)
@@ -59,11 +68,14 @@ def no_tool_records_them_without_the_wal(folder):
     member = Cluster(folder, size=1).start()[0]
     stop_as_35(member)
     restore = ("etcd-utl", "snapshot", "restore", "--bump-revision=auto", "--dry-run")
-    run(*restore, member.data)
+    expect(DOUBTED in run(*restore, member.data).stderr, False)
     os.rename(f"{member.data}/member/wal", f"{folder}/wal")
     expect_in(UNCHECKED, run("etcd-utl", "snapshot", "save", f"{folder}/s.db", member.data).stderr)
-    refused(1, "--initial-cluster", *restore, f"{folder}/s.db")
-    run(*restore, f"{folder}/s.db", "--initial-cluster=default=http://localhost:2380")
+    expect_in(DOUBTED, run(*restore, f"{folder}/s.db").stderr)
+    replace_once(f"{folder}/s.db", b'"name":', b'"none":')
+    nameless = (*restore, f"{folder}/s.db", "--skip-hash-check")
+    refused(1, f"Error: {DOUBTED}", *nameless)
+    run(*nameless, "--initial-cluster=default=http://localhost:2380")
     migrate = ("etcd-utl", "migrate", member.data, "--to-storage=lmdb")
     refused(1, "name its directory with --wal-dir", *migrate)
     refused(1, "check --wal-dir", *migrate, f"--wal-dir={folder}/absent")
@@ -75,16 +87,25 @@ def a_stale_row_is_replaced(folder, convert):
     member = Cluster(folder, size=1).start()[0]
     before, own = members_of(member), member.id
     stop_as_35(member)
-    with open(os.path.join(member.data, "member/snap/db"), "r+b") as db:
-        content = db.read()
-        row, stale = (b'%x{"id":%d,' % (id_, id_) for id_ in (own, own ^ 1))
-        expect(content.count(row), 1)
-        db.seek(0)
-        db.write(content.replace(row, stale))
+    row, stale = (b'%x{"id":%d,' % (id_, id_) for id_ in (own, own ^ 1))
+    replace_once(f"{member.data}/member/snap/db", row, stale)
     dump = json.loads(run("etcd-snap", "dump", member.data, "-w", "json").stdout)
     expect([int(m["id"], 16) for m in dump["members"]], [own])
     convert(member)
     expect(members_of(member.start()), before)
+
+
+def an_installation_knows_the_real_name(folder):
+    member = Cluster(folder, size=1).start()[0]
+    stop_as_35(member)
+    replace_once(f"{member.data}/member/snap/db", b'"name":', b'"none":')
+    replace_once(f"{member.data}/member/snap/db", b'"clientURLs":', b'"otherField":')
+    run("etcd-utl", "snapshot", "restore", member.data, "--all", f"--output-dir={folder}/out",
+        "--bump-revision=auto", "--to-storage=bbolt",
+        f"--initial-cluster={member.name}={member.peer_url},other=http://127.0.0.1:{free_port()}")
+    install = ("etcd-utl", "snapshot", "install", f"--data-dir={member.data}")
+    refused(1, f'belongs to member "{member.name}"', *install, f"{folder}/out/other")
+    run(*install, f"{folder}/out/{member.name}")
 
 
 def restore_by_34(cluster, source):
@@ -328,6 +349,8 @@ def register(tap):
              members_that_cannot_be_checked_are_warned_of)
     tap.case("old members: no tool records them without the WAL",
              no_tool_records_them_without_the_wal)
+    tap.case("old members: an installation knows the real name",
+             an_installation_knows_the_real_name)
     for name, size, has_run in (("one member", 1, True), ("three members", 3, True),
                                 ("three that never ran", 3, False)):
         tap.long_case(f"old members: after a restore by 3.4 of {name}", after_a_restore_by_34,

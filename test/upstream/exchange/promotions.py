@@ -10,8 +10,9 @@ import shutil
 from cluster import Cluster, release, upstream
 from handover import OURS, change, go_on, join, leave
 from harness import Skip, expect, expect_in, tree, until
+from helpers import output
 from logs import CHEAP_LOGINS
-from old_members import convert_by_the_tool, members_of, take_over
+from old_members import members_of, take_over
 from rows import rows_of
 from tool_runs import refused, run
 
@@ -60,7 +61,7 @@ def after_a_raft_snapshot(folder, program, index=0):
     cluster = grown(folder, "--snapshot-count=5")
     moved = cluster[index]
     moved.stop()
-    convert_by_the_tool(moved)
+    output(f"{os.path.dirname(program)}/etcd-utl", "migrate", moved.data, "--to-storage=lmdb")
     for member in cluster.others(moved) * 7:
         member.insist("put", "key", "missed")
     for member in cluster.others(moved):  # a start drops the entries before the last snapshot
@@ -118,7 +119,10 @@ def restore(cluster, source, *flags):
     for member in cluster.members:
         if member.running:
             member.stop()
-        run("etcd-utl", "snapshot", "install", f"{out}/{member.name}", "--data-dir", member.data)
+        install = ("etcd-utl", "snapshot", "install", "--data-dir", member.data)
+        if member is not cluster[0]:  # its store has no name for it
+            refused(1, "belongs to member", *install, f"{out}/{cluster[0].name}")
+        run(*install, f"{out}/{member.name}")
         member.program = OURS
     expect([voter_count(member) for member in cluster.start().members], [3] * 3)
 
