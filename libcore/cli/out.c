@@ -105,7 +105,7 @@ static void write_unclosed(struct cli_out *o)
         if (o->rc == 0) o->rc = file_write_fd(o->fd, bytes_of(rest.data, len));
         rest = bytes_of(rest.data + len, rest.len - len);
     }
-    memmove(o->buf.data, rest.data, rest.len);
+    if (rest.len > 0) memmove(o->buf.data, rest.data, rest.len);
     o->buf.len = rest.len;
 }
 
