@@ -93,11 +93,9 @@ static int note_conflict(struct plan *p, const struct pb_kv *stored, const struc
         return 0;
     int rc = look_up(p, put, exported);
     p->spares_all |= rc != HISTORY_MATCHES;
-    if (rc == HISTORY_UNKNOWN) return 0;
     /* A line that was read earlier than the others may be an old version of its own key. */
     if (rc == HISTORY_DIFFERS && revision < exported) rc = look_up(p, put, revision);
-    if (rc == HISTORY_MATCHES) return 0;
-    if (rc < 0) return rc;
+    if (rc != HISTORY_DIFFERS) return rc < 0 ? rc : 0;
     if (p->spared.count == 0)
         cli_warn(&p->out.ctl->err,
                  "the line of that key has another key's mod_revision, so no key of that revision "

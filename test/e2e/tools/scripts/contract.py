@@ -91,7 +91,7 @@ def origin(key, line, compared, history):
         return "unknown"
     if not stale({key: line}, exported):
         return "own"
-    return "renamed" if written is None or stale({key: line}, written) else "unknown"
+    return "renamed" if written is not None and stale({key: line}, written) else "unknown"
 
 
 def predict_sync(lines, compared, stored, history, atomic):

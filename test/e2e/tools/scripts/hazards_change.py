@@ -532,19 +532,27 @@ def edits_look_like_chain(folder, column):
     return done
 
 
-def lines_differ_in_age(folder, column):
+def lines_differ_in_age(folder, column, compacts=False):
     """The input joins two reads, and a key changed between them. That is not a rename. For the
     commands as above."""
     job = Job(folder, column, {}, {"edited": "old", "theirs": "old"})
     first = job.member.ctl("export", "d/").replace("old", "new")
     job.member.ctl("import", input=lines_of({"theirs": "v", "later": "v"}))
     job.input.write_text(first + job.member.ctl("export", "d/later"))
+    if compacts:
+        job.member.ctl("compaction", str(job.revision()))
     return ends_at({"edited": "old" if column == "atomic" else "new", "theirs": "v", "later": "v"},
                    job, "--if-unchanged")
 
 
+def old_line_is_compacted(folder, column):
+    """As above, but the older line's revision cannot be read, which proves nothing. For the
+    commands with --sync."""
+    return lines_differ_in_age(folder, column, compacts=True)
+
+
 def key_is_repeated(folder, column):
-    """For the commands as above. Those that stream apply its first line, and warn once."""
+    """For the commands with --if-unchanged. Those that stream apply its first line, and warn."""
     job = Job(folder, column, {}, {"key": "old"})
     job.input.write_text(job.member.ctl("export", "d/").replace("old", "new") * 3)
     done = ends_at({"key": "new"}, job, "--if-unchanged")
@@ -820,8 +828,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
            first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
            last_name_is_written, edit_between_renames, edits_look_like_chain, lines_differ_in_age,
-           key_is_repeated, key_was_deleted, deletion_is_compacted, conflict_is_unreadable,
-           failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe, skip_over_a_failure,
-           skip_past_the_end, extra_key_is_written, new_name_is_written, response_is_lost,
-           server_limits_txns, link_is_slow, reader_has_left, signal_arrives, on_a_terminal,
-           power_is_lost)
+           old_line_is_compacted, key_is_repeated, key_was_deleted, deletion_is_compacted,
+           conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
+           skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
+           response_is_lost, server_limits_txns, link_is_slow, reader_has_left, signal_arrives,
+           on_a_terminal, power_is_lost)
