@@ -68,12 +68,15 @@ void watch__prev_abandon(struct watch_group *g);
 struct watch__lanes {
     struct watch_group *at[WATCH_LANES]; /* NULL: the slot is free */
     size_t count;
-    size_t turn; /* the slot that ran last */
+    size_t turn;       /* the slot that ran last */
+    struct list queue; /* watchers that have left a sweep, and wait for a slot */
 };
 
 /* Moves the watcher of the group's pairing to a lane, which closes the pairing. Returns false, and
  * changes nothing, if that is not possible. */
 bool watch__lane_take(struct watch_shard *s, struct watch_group *g);
+/* The same, but a watcher of a sweep that finds all lanes taken moves to their queue. */
+bool watch__lane_take_or_queue(struct watch_shard *s, struct watch_group *g);
 /* Frees the slot of a lane that ends, or becomes a sweep. */
 void watch__lane_vacate(struct watch_shard *s, struct watch_group *g);
 /* Return the lane in `slot`, or the next one in turn, if it can make a step; else NULL. */

@@ -12,8 +12,9 @@
  * becomes a sleeping sweep of that stream.
  *
  * Each lane matches events and holds a response, so there are only a few of each kind. The last one
- * is common: it takes all watchers that want previous values at that moment. If a watcher finds no
- * lane, or memory is short, it stays in its group, which only costs the others time. */
+ * is common: it takes all watchers that want previous values at that moment. A watcher of a sweep
+ * that needs the disk while all lanes are taken waits in a queue, and is placed again when one ends.
+ * If memory is short, a watcher stays in its group, which only costs the others time. */
 #include "watch/watch_int.h"
 
 enum { NO_LANE = WATCH_LANES };
@@ -101,6 +102,20 @@ bool watch__lane_take(struct watch_shard *s, struct watch_group *g)
     return true;
 }
 
+bool watch__lane_take_or_queue(struct watch_shard *s, struct watch_group *g)
+{
+    if (g->reader != WATCH_READER_SWEEPS || find_slot(s, false, 0) != NO_LANE)
+        return watch__lane_take(s, g);
+    struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
+    ASSERT(w == g->pairing.watcher);
+    watch__group_drop(w);
+    w->next = first_unsent(g, w);
+    watch__set_place(w, WATCH_PENDING);
+    list_push_back(&s->lanes.queue, &w->link);
+    if (!s->prev.held[g->reader]) s->prev.allowed[g->reader] = WATCH_PREV_ANY;
+    return true;
+}
+
 void watch__lane_vacate(struct watch_shard *s, struct watch_group *g)
 {
     struct watch_group **slot = &s->lanes.at[g->reader - WATCH_READER_LANE];
@@ -108,6 +123,10 @@ void watch__lane_vacate(struct watch_shard *s, struct watch_group *g)
     *slot = NULL;
     s->lanes.count--;
     g->reader = WATCH_READER_SWEEPS;
+    if (g->live) return;
+    /* Those who have waited come before the lane's own watchers. */
+    list_splice_back(&s->lanes.queue, &s->pending);
+    list_splice_back(&s->pending, &s->lanes.queue);
 }
 
 /* --- turns --- */

@@ -190,7 +190,7 @@ static int encode_one(struct watch_shard *s, struct watch_group *g)
     if (!e->creation && !may_read(s, g)) return E_AGAIN;
     const int rc = append_paired(s, g, e);
     if (rc < 0) return rc;
-    if (s->prev.allowed[g->reader] == 0 && watch__lane_take(s, g)) return E_AGAIN;
+    if (s->prev.allowed[g->reader] == 0 && watch__lane_take_or_queue(s, g)) return E_AGAIN;
     job->at = spot_after(g, job->at);
     return job->at.hit == 0;
 }

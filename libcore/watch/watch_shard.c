@@ -24,6 +24,7 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     list_init(&s->arrivals);
     list_init(&s->pending);
     list_init(&s->waiting);
+    list_init(&s->lanes.queue);
     list_init(&s->asking);
     heap_init(&s->future, s->alloc, starts_before);
     for (size_t i = 0; i < WATCH_READERS; i++)

@@ -356,7 +356,7 @@ static void test_live_watchers_do_not_wait_when_all_lanes_are_taken(void **state
     expect_events_once_cached(SLOW + 1);
 }
 
-static void test_a_watcher_that_finds_no_lane_continues_in_its_sweep(void **state)
+static void test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken(void **state)
 {
     enum { LANES = WATCH_LANES - WATCH_LIVE_LANES };
     const int64_t first = erase_uncached_keys();
@@ -372,6 +372,7 @@ static void test_a_watcher_that_finds_no_lane_continues_in_its_sweep(void **stat
     assert_int_equal(r.events, 1);
     watch("other", NULL, mvcc_revision(r.k.m), false);
     finish();
+    assert_int_equal(r.events, 2);
     watch_shard_allow_prev(r.shard, WATCH_READER_SWEEPS, WATCH_PREV_ANY);
     expect_events_once_cached((LANES + 1) * KEYS + 2);
 }
@@ -410,7 +411,7 @@ int main(void)
         CASE(test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces),
         CASE(test_a_lane_does_not_wait_for_another),
         CASE(test_live_watchers_do_not_wait_when_all_lanes_are_taken),
-        CASE(test_a_watcher_that_finds_no_lane_continues_in_its_sweep),
+        CASE(test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken),
         CASE(test_a_lane_keeps_its_response_for_a_full_stream),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
