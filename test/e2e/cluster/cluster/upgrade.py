@@ -1,5 +1,5 @@
-"""The steps of doc/upgrading.md between two releases with one store format: swap the program of one
-member at a time, and wait until all are healthy. The suite `store` has the change of format."""
+"""The steps of doc/upgrading.md between two releases: swap the program of one member at a time,
+and wait until all are healthy. The suite `store` has the change from format 1."""
 import json
 import random
 
@@ -49,6 +49,25 @@ def under_load(folder, version):
     expect(cluster.leader().insist("alarm", "list"), "")
 
 
+def through_format_3(folder):
+    cluster, (new, old, _) = old_cluster(folder, "0.5.0")
+    value = json.dumps(list(range(1000)))  # every format compresses it
+    cluster.leader().insist("put", "compressed", input=value)
+    load = Workload(cluster, env={"LOAD_LEASES": "1"})
+    for program, asked, expected in ((new, "auto", 2), (new, "3", 3), (new, "2", 2), (old, "2", 2)):
+        for member in cluster.members:
+            member.env["ETCD_STORE_FORMAT"] = asked
+        roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
+        for member in cluster.members:
+            until(lambda m=member, number=expected: m.metric("etcd_mvcc_db_format") == number,
+                  f"{member} has format {expected}", pause_s=0.1)
+            expect(member.insist("get", "compressed", "--print-value-only"), value + "\n")
+        with load.paused():
+            cluster.expect_equal_hashes()
+    print(f"# {load.finish()}", flush=True)
+    expect_agreement(cluster)
+
+
 def with_long_values(folder, version):
     cluster, programs = old_cluster(folder, version, f"--quota-backend-bytes={QUOTA_BYTES}")
     values, draw = [], random.Random(1)
@@ -74,6 +93,10 @@ def register(tap):
     tap.long_case(f"{name} with long values", with_long_values, "0.2.0")
     tap.long_case("upgrade: a cluster of 0.3.0 rolls forward and back under load", under_load,
                   "0.3.0")
+    tap.long_case("upgrade: a cluster of 0.4.0 rolls forward and back under load", under_load,
+                  "0.4.0")
+    tap.long_case("upgrade: a cluster of 0.5.0 rolls to format 3 and back under load",
+                  through_format_3)
     name = "upgrade: a cluster of the last release rolls forward and back"
     tap.long_case(f"{name} under load", under_load, None)
     tap.long_case(f"{name} with long values", with_long_values, None)
