@@ -152,7 +152,7 @@ static int try_lz4(struct row_writer *w, struct bytes middle)
  * which takes several times as long as LZ4. */
 static bool dictionary_suits(const struct row_writer *w)
 {
-    return row_lz4_dictionary_gain(buf_bytes(&w->packed)) > w->packed.len;
+    return row_lz4_dictionary_saves(buf_bytes(&w->packed), w->packed.len);
 }
 
 /* --- the choice ------------------------------------------------------------------------------- */

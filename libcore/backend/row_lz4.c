@@ -1,7 +1,8 @@
 /* LZ4 frames with the dictionary (backend/row_lz4.h).
  *
  * Indexing the dictionary costs more than compressing a pod, so a compressor does it once, and
- * starts each block from a copy of that state.
+ * starts each block from a copy of that state. It also copies each part to the end of its own copy
+ * of the dictionary, because liblz4 is faster when the two are adjacent.
  *
  * liblz4 compresses and decompresses whole blocks. Two small jobs read a block's sequences here:
  * measuring what the dictionary has contributed, and decoding only a value's first bytes, which
@@ -19,6 +20,7 @@
 
 enum {
     PART_BYTES = 64 * 1024,
+    DICTIONARY_BYTES = 64 * 1024,
     LENGTH_BYTES = 4,
     DISTANCE_BYTES = 2,
     MATCH_BYTES_MIN = 4,
@@ -32,6 +34,7 @@ _Static_assert((int)PART_BYTES == (int)BACKEND_PART_BYTES, "the format fixes the
 struct row_lz4 {
     const struct alloc *alloc;
     LZ4_stream_t loaded, working;
+    char window[DICTIONARY_BYTES + PART_BYTES];
 };
 
 static size_t least(size_t a, size_t b)
@@ -56,8 +59,9 @@ struct row_lz4 *row_lz4_new(const struct alloc *alloc)
     if (z == NULL) return NULL;
     z->alloc = alloc;
     LZ4_stream_t *loaded = LZ4_initStream(&z->loaded, sizeof z->loaded);
-    ASSERT(loaded != NULL);
-    (void)LZ4_loadDict(loaded, (const char *)dictionary.data, (int)dictionary.len);
+    ASSERT(loaded != NULL && dictionary.len == DICTIONARY_BYTES);
+    memcpy(z->window, dictionary.data, DICTIONARY_BYTES);
+    (void)LZ4_loadDict(loaded, z->window, DICTIONARY_BYTES);
     return z;
 }
 
@@ -75,9 +79,9 @@ size_t row_lz4_compress(struct row_lz4 *z, struct bytes plain, uint8_t *to, size
         if (most - at <= LENGTH_BYTES) return 0;
         at += LENGTH_BYTES;
         z->working = z->loaded;
-        const int n = LZ4_compress_fast_continue(&z->working, (const char *)part.data,
-                                                 (char *)to + at, (int)part.len, (int)(most - at),
-                                                 1);
+        const char *from = memcpy(z->window + DICTIONARY_BYTES, part.data, part.len);
+        const int n = LZ4_compress_fast_continue(&z->working, from, (char *)to + at, (int)part.len,
+                                                 (int)(most - at), 1);
         if (n <= 0) return 0;
         endian_store_le32(to + at - LENGTH_BYTES, (uint32_t)n);
         at += (size_t)n;
@@ -133,7 +137,7 @@ static size_t take_length(struct bytes *block, size_t n)
     return n;
 }
 
-static struct sequence take_sequence(struct bytes *block)
+static inline struct sequence take_sequence(struct bytes *block)
 {
     ASSERT(block->len > 0);
     const uint8_t token = take(block, 1).data[0];
@@ -164,16 +168,16 @@ size_t row_lz4_decompress_start(struct bytes packed, uint8_t *to, size_t len)
     return at;
 }
 
-size_t row_lz4_dictionary_gain(struct bytes packed)
+bool row_lz4_dictionary_saves(struct bytes packed, size_t bytes)
 {
     size_t at = 0;
     size_t gain = 0;
-    for (struct bytes block = take_block(&packed); block.len > 0;) {
+    for (struct bytes block = take_block(&packed); block.len > 0 && gain <= bytes;) {
         const struct sequence s = take_sequence(&block);
+        const size_t saved = s.match_bytes - least(s.match_bytes, CHANCE_MATCH_BYTES);
         at += s.literals.len;
-        if (s.distance > at && s.match_bytes > CHANCE_MATCH_BYTES)
-            gain += s.match_bytes - CHANCE_MATCH_BYTES;
+        gain += saved * (s.distance > at); /* a branch would often be mispredicted */
         at += s.match_bytes;
     }
-    return gain;
+    return gain > bytes;
 }

@@ -29,7 +29,7 @@ int row_lz4_decompress(struct bytes packed, uint8_t *to, size_t len);
 /* Decompresses up to `len` bytes from the beginning of a frame, and returns their number. */
 size_t row_lz4_decompress_start(struct bytes packed, uint8_t *to, size_t len);
 
-/* Returns about how many bytes the dictionary has saved in the first frame of `packed`. */
-size_t row_lz4_dictionary_gain(struct bytes packed);
+/* Returns true if the dictionary has saved more than about `bytes` in the first frame. */
+bool row_lz4_dictionary_saves(struct bytes packed, size_t bytes);
 
 #endif

@@ -14,6 +14,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 
 struct level {
     uint8_t *page;
@@ -159,7 +160,8 @@ static int table_row(struct walk *w, const struct tree *t, uint64_t page, const 
     bool wanted = is_wanted(w, t->table);
     bool read = wanted || w->reader.format >= 2 || n->key.len == KEY_STORED_BYTES_MAX;
     struct record rec = {n->key, bytes_of(n->value, (size_t)n->value_bytes)};
-    struct errmsg why;
+    struct errmsg why UNZEROED;
+    why.text[0] = '\0';
     struct row row;
     int rc = 0;
     if (read && (n->flags & WALK_NODE_BIG) != 0)

@@ -124,7 +124,7 @@ static void read_as_lz4(struct bytes frame)
     static uint8_t ours[4096];
     static uint8_t theirs[sizeof ours];
     const size_t len = row_lz4_decompress_start(frame, ours, sizeof ours);
-    (void)row_lz4_dictionary_gain(frame);
+    (void)row_lz4_dictionary_saves(frame, SIZE_MAX);
     must(row_lz4_decompress(frame, theirs, len) < 0 || memcmp(ours, theirs, len) == 0);
 }
 
