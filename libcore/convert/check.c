@@ -8,6 +8,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 #include "bbolt/bbolt.h"
 #include "convert/convert_int.h"
 
@@ -15,11 +16,11 @@ enum { PIECE_BYTES = 1 << 18 };
 
 /* --- the rows that a copy must have ----------------------------------------------------------- */
 
-static struct row row_of(enum table t, struct bytes key, struct bytes value)
+/* Leaves out the tally's bytes, which are costly, and are not compared. */
+static void count_row(struct tally *all, enum table t, struct bytes key, struct bytes value)
 {
-    return (struct row){.key = key,
-                        .value = backend_brief_of(value),
-                        .sum = row_sum(t, key, crc32c_update(0, value.data, value.len))};
+    all->table[t].rows++;
+    all->table[t].digest += row_sum(t, key, crc32c_update(0, value.data, value.len));
 }
 
 static int by_place(const void *a, const void *b)
@@ -42,9 +43,7 @@ static bool remains(struct convert__expected *x, enum table t, struct bytes key)
 void convert__expect(struct convert__expected *x, enum table t, struct bytes key,
                      struct bytes value)
 {
-    if (x == NULL || !remains(x, t, key)) return;
-    const struct row row = row_of(t, key, value);
-    tally_add(&x->kept.table[t], &row);
+    if (x != NULL && remains(x, t, key)) count_row(&x->kept, t, key, value);
 }
 
 void convert__expect_packed(struct convert__expected *x, const struct row *row)
@@ -66,9 +65,7 @@ static struct tally tally_meant(const struct convert__expected *x)
     for (size_t i = 0; i < c->overlay_count; i++) {
         const struct bbolt_overlay *over = &c->overlay[i];
         ASSERT(i == 0 || by_place(over - 1, over) < 0);
-        if (over->value.data == NULL) continue;
-        const struct row row = row_of(over->table, over->key, over->value);
-        tally_add(&all.table[over->table], &row);
+        if (over->value.data != NULL) count_row(&all, over->table, over->key, over->value);
     }
     return all;
 }
@@ -92,9 +89,9 @@ static int note(struct convert__exam *e, enum convert__part part, int rc, const 
 int convert__exam_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct convert__exam *e = arg;
-    struct errmsg why;
-    const struct row row = row_of(t, key, value);
-    tally_add(&e->seen.table[t], &row);
+    struct errmsg why UNZEROED;
+    why.text[0] = '\0';
+    count_row(&e->seen, t, key, value);
     const int rc = storage_trial_row(&e->trial, t, key, value, &why);
     if (t == TABLE_KEY) return note(e, CONVERT__REVISIONS, rc, &why);
     return note(e, t == TABLE_LEASE ? CONVERT__LEASES : CONVERT__OTHER_TABLES, rc, &why);

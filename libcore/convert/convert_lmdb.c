@@ -86,7 +86,8 @@ static int push(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct pusher *p = arg;
     convert__expect(p->expected, t, key, value);
-    int rc = reach(p, t, key);
+    int rc = p->c->observe != NULL ? p->c->observe(p->c->observe_arg, t, key, value) : 0;
+    if (rc == 0) rc = reach(p, t, key);
     return rc <= 0 ? rc : put(p, key, value);
 }
 

@@ -20,12 +20,15 @@ struct convert_copy {
     bool to_bbolt;                        /* otherwise to LMDB */
     struct backend_encoding encoding;     /* LMDB only; "auto" follows the source's format */
     bool densely;                         /* LMDB only; as for row_kept_codecs() */
-    bool keeps_codecs;                    /* LMDB only; otherwise every row is compressed anew */
+    bool keeps_codecs;                    /* LMDB only; otherwise every row is compressed again */
     uint64_t quota_bytes;                 /* LMDB only; unless 0, growing beyond it is E_TOOBIG */
     const struct convert_digest *trailer; /* bbolt only; NULL: none */
     const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */
     size_t overlay_count;
     bool (*is_revision)(struct bytes key); /* LMDB only; unless NULL, it validates those of `key` */
+    /* LMDB only, and not with `keeps_codecs`: borrows each row of the source. May be NULL. */
+    walk_row_fn observe;
+    void *observe_arg;
     /* Rows of `key` that are left out: a bit for each of the first `drop_rows`. */
     const uint8_t *drop;
     uint64_t drop_rows;

@@ -34,11 +34,21 @@ struct offline_check {
  * Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
 int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em);
 
-/* Checks the pages and rows of a store for a backup, a restore or an installation. Flaws are only
- * summed up for the `warn` of its options. Errors: E_CORRUPT, with the first fault; as above. */
-int offline_check_usable(struct offline_db *db, struct errmsg *em);
-
-/* The same for a file, and its SHA-256 if it has one. */
+/* Checks a store's pages and rows, and its SHA-256 if it has one, for a backup, a restore or an
+ * installation. Flaws are only summed up for the `warn` of the options.
+ * Errors: E_CORRUPT, with the first fault; as above. */
 int offline_check_usable_file(const struct offline_opts *o, const char *path, struct errmsg *em);
+
+/* The same for an open store, without the SHA-256, and in steps: a caller that scans the store
+ * anyway saves a second scan. Borrows `db`. Free `*out` in any case; NULL is allowed there. */
+struct offline_usable;
+int offline_usable_new(struct offline_db *db, struct offline_usable **out, struct errmsg *em);
+void offline_usable_free(struct offline_usable *u);
+
+/* Borrows a row of the caller's scan, which must give all rows or none. Errors: the sort's. */
+int offline_usable_row(void *usable, enum table t, struct bytes key, struct bytes value);
+
+/* Scans the store if no row was given, and returns the verdict. Call it at most once. */
+int offline_usable_end(struct offline_usable *u, struct errmsg *em);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/unzeroed.h"
 #include "offline/check_int.h"
 #include "offline/db_gaps.h"
 #include "offline/db_rows.h"
@@ -20,6 +21,7 @@ struct db_check {
     struct offline_sort *rows;
     uint64_t row_count[TABLE_COUNT];
     int64_t last;
+    bool has_rows; /* from the caller's own scan */
     struct storage_trial trial;
     unsigned found[OFFLINE_FAULT + 1];
     struct errmsg *em;
@@ -60,7 +62,8 @@ static int check_key_row(struct db_check *d, struct bytes key, struct bytes valu
 {
     struct offline__rev rev;
     struct pb_kv kv;
-    struct errmsg why;
+    struct errmsg why UNZEROED;
+    why.text[0] = '\0';
     if (offline__row(key, value, &rev, &kv, &why) < 0) {
         bad(d, OFFLINE_FLAW, why.text);
         return 0;
@@ -90,7 +93,8 @@ static void check_lease_row(struct db_check *d, struct bytes key, struct bytes v
 static int check_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct db_check *d = arg;
-    struct errmsg why;
+    struct errmsg why UNZEROED;
+    why.text[0] = '\0';
     int rc = storage_trial_row(&d->trial, t, key, value, &why);
     if (rc == E_CORRUPT) {
         bad(d, OFFLINE_FAULT, why.text);
@@ -202,20 +206,31 @@ static void sum_up(struct db_check *d)
                        d->row_count[TABLE_MEMBERS], d->trial.state.consistent_index);
 }
 
-static int check_open(struct db_check *d)
+/* Call check_deinit() in any case. */
+static int check_init(struct db_check *d)
 {
     const struct backend *b = offline_db_face(d->db);
+    int rc = storage_trial_init(&d->trial, offline_db_opts(d->db)->alloc);
+    if (rc == 0) rc = b->read_begin(b->arg, &d->read, d->em);
+    return rc < 0 ? rc : offline_sort_new(offline_db_opts(d->db), 0, &d->rows, d->em);
+}
+
+static void check_deinit(struct db_check *d)
+{
+    offline_sort_free(d->rows);
+    storage_trial_deinit(&d->trial);
+    if (d->read != NULL) offline_db_face(d->db)->read_end(d->read);
+}
+
+int offline__check_rows_end(struct db_check *d)
+{
     const struct convert_scan scan = {.row = check_row,
                                       .fault = page_fault,
                                       .arg = d,
                                       .tables = CONVERT_ALL_TABLES,
                                       .for_copy = d->c->for_start};
     unsigned before = d->c->faults;
-    int rc = b->read_begin(b->arg, &d->read, d->em);
-    if (rc < 0) return rc;
-    rc = storage_trial_init(&d->trial, offline_db_opts(d->db)->alloc);
-    if (rc == 0) rc = offline_sort_new(offline_db_opts(d->db), 0, &d->rows, d->em);
-    if (rc == 0) rc = offline_db_scan(d->db, &scan, d->em);
+    int rc = d->has_rows ? 0 : offline_db_scan(d->db, &scan, d->em);
     if (rc == E_UNSUPPORTED) {
         bad(d, OFFLINE_FAULT, d->em->text);
         d->em->text[0] = '\0';
@@ -228,16 +243,29 @@ static int check_open(struct db_check *d)
         rc = check_histories(d);
     if (rc == 0) rc = check_meta(d);
     if (rc == 0) sum_up(d);
-    offline_sort_free(d->rows);
-    storage_trial_deinit(&d->trial);
-    b->read_end(d->read);
     return rc;
 }
 
-int offline__check_open_db(struct offline__check *c, struct offline_db *db, struct errmsg *em)
+int offline__check_rows_put(struct db_check *d, enum table t, struct bytes key, struct bytes value)
 {
-    struct db_check d = {.c = c, .path = offline_db_info(db)->path, .db = db, .em = em};
-    return check_open(&d);
+    d->has_rows = true;
+    return check_row(d, t, key, value);
+}
+
+int offline__check_rows_new(struct offline__check *c, struct offline_db *db, struct db_check **out,
+                            struct errmsg *em)
+{
+    struct db_check *d = *out = alloc_new(c->c->opts->alloc, sizeof *d);
+    if (d == NULL) return E_NOMEM;
+    *d = (struct db_check){.c = c, .path = offline_db_info(db)->path, .db = db, .em = em};
+    return check_init(d);
+}
+
+void offline__check_rows_free(struct db_check *d)
+{
+    if (d == NULL) return;
+    check_deinit(d);
+    alloc_free(d->c->c->opts->alloc, d, sizeof *d);
 }
 
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em)
@@ -258,7 +286,9 @@ int offline__check_db(struct offline__check *c, const char *path, struct errmsg 
     rc = offline_db_check_digest(d.db, &why);
     if (rc == E_CORRUPT) offline__check_say(c, OFFLINE_FAULT, "db", "%s", why.text);
     if (rc == 0 || rc == E_CORRUPT) {
-        rc = check_open(&d);
+        rc = check_init(&d);
+        if (rc == 0) rc = offline__check_rows_end(&d);
+        check_deinit(&d);
     } else {
         errmsg_set(em, "%s", why.text);
     }

@@ -25,7 +25,13 @@ void offline__check_say(struct offline__check *c, enum offline_finding kind, con
 
 /* The store (check_db.c). Errors: those that are no fault of the file. */
 int offline__check_db(struct offline__check *c, const char *path, struct errmsg *em);
-int offline__check_open_db(struct offline__check *c, struct offline_db *db, struct errmsg *em);
+/* The same for an open store, in the steps of offline_usable_new(). It keeps `em`. */
+struct db_check;
+int offline__check_rows_new(struct offline__check *c, struct offline_db *db, struct db_check **out,
+                            struct errmsg *em);
+int offline__check_rows_put(struct db_check *d, enum table t, struct bytes key, struct bytes value);
+int offline__check_rows_end(struct db_check *d);
+void offline__check_rows_free(struct db_check *d);
 /* Log and .snap files (check_log.c). */
 int offline__check_log(struct offline__check *c, const struct offline_dir *d, struct errmsg *em);
 

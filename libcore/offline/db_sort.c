@@ -16,6 +16,7 @@ enum {
     LENGTH_BYTES = 4,
     WINDOW_BYTES_MIN = 2048,
     INSERT_MAX = 4,
+    BUCKET_BITS = 12,
     AHEAD = 16,
     PATH_BYTES_MAX = 4096
 };
@@ -159,7 +160,42 @@ static void merge_two(const struct offline_sort *s, const struct place *from, si
     memcpy(to, from + (a < mid ? a : b), (mid - a + n - b) * sizeof *to);
 }
 
-/* Sorts the places by merging, bottom up, between the block and a scratch of the same size. */
+/* Sorts the places by merging, bottom up, between `p` and a scratch of the same size. */
+static void merge_sort(const struct offline_sort *s, struct place *p, size_t n,
+                       struct place *scratch)
+{
+    for (size_t i = 0; i < n; i += INSERT_MAX)
+        insert_sort(s, p + i, n - i < INSERT_MAX ? n - i : INSERT_MAX);
+    struct place *from = p, *to = scratch;
+    for (size_t width = INSERT_MAX; width < n; width *= 2) {
+        for (size_t i = 0; i < n; i += 2 * width) {
+            size_t len = n - i < 2 * width ? n - i : 2 * width;
+            merge_two(s, from + i, len < width ? len : width, len, to + i);
+        }
+        struct place *swap = from;
+        from = to;
+        to = swap;
+    }
+    if (from != p) memcpy(p, from, n * sizeof *p);
+}
+
+/* Divides the places by their first bits, which saves most of the merging of hashes. */
+static void bucket_sort(const struct offline_sort *s, struct place *p, size_t n,
+                        struct place *scratch)
+{
+    enum { BUCKETS = 1 << BUCKET_BITS, SHIFT = 64 - BUCKET_BITS };
+    uint32_t next[BUCKETS + 1] = {0};
+    memcpy(scratch, p, n * sizeof *p);
+    for (size_t i = 0; i < n; i++)
+        next[(scratch[i].head >> SHIFT) + 1]++;
+    for (size_t b = 1; b < BUCKETS; b++)
+        next[b] += next[b - 1];
+    for (size_t i = 0; i < n; i++)
+        p[next[scratch[i].head >> SHIFT]++] = scratch[i];
+    for (size_t b = 0, from = 0; from < n; from = next[b++])
+        merge_sort(s, p + from, next[b] - from, scratch);
+}
+
 static int sort_places(struct offline_sort *s, struct errmsg *em)
 {
     size_t n = s->place_count;
@@ -175,19 +211,7 @@ static int sort_places(struct offline_sort *s, struct errmsg *em)
     size_t common = common_front(s, p);
     for (size_t i = 0; i < n; i++)
         p[i].head = head_of(record_at(s, p[i].at), common);
-    for (size_t i = 0; i < n; i += INSERT_MAX)
-        insert_sort(s, p + i, n - i < INSERT_MAX ? n - i : INSERT_MAX);
-    struct place *from = p, *to = scratch;
-    for (size_t width = INSERT_MAX; width < n; width *= 2) {
-        for (size_t i = 0; i < n; i += 2 * width) {
-            size_t len = n - i < 2 * width ? n - i : 2 * width;
-            merge_two(s, from + i, len < width ? len : width, len, to + i);
-        }
-        struct place *swap = from;
-        from = to;
-        to = swap;
-    }
-    if (from != p) memcpy(p, from, n * sizeof *p);
+    bucket_sort(s, p, n, scratch);
     alloc_free(s->o->alloc, scratch, n * sizeof *scratch);
     return 0;
 }

@@ -410,13 +410,14 @@ static void warn_of_result(const struct offline_restore *r, struct offline_db *d
         (void)convert_count_unportable_users(offline_db_source(db), warn_of_password, &o, &ignored);
 }
 
-static int make_all(const struct offline_restore *r, const struct convert_copy *copy,
+static int make_all(const struct offline_restore *r, struct convert_copy *copy,
                     const struct offline_restore_target *t, struct offline__restore_dir *dirs,
                     size_t count, struct errmsg *em)
 {
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
         rc = convert_stage(copy, dirs[i].db, NULL, em);
+        copy->observe = NULL; /* the check has seen all rows */
         if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
     }
     return rc;
@@ -424,7 +425,8 @@ static int make_all(const struct offline_restore *r, const struct convert_copy *
 
 static int restore_from(const struct offline_restore *r, struct offline_db *db, int64_t latest,
                         const struct offline_restore_target *t, struct offline__restore_dir *dirs,
-                        size_t count, struct arena *arena, struct errmsg *em)
+                        size_t count, struct offline_usable *check, struct arena *arena,
+                        struct errmsg *em)
 {
     ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline__restore_rows rows;
@@ -433,13 +435,15 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     if (rc == E_CORRUPT) (void)scan(db, &latest, em); /* a cursor does not name the page */
     if (rc < 0 || r->dry_run) return rc;
     const struct config_cluster *c = r->cluster;
-    const struct convert_copy copy = {.from = offline_db_source(db),
-                                      .to_bbolt = r->to_bbolt,
-                                      .encoding = r->encoding,
-                                      .is_revision = is_revision,
-                                      .overlay = rows.rows,
-                                      .overlay_count = rows.count,
-                                      .intent = {c->count, c->members, c->count}};
+    struct convert_copy copy = {.from = offline_db_source(db),
+                                .to_bbolt = r->to_bbolt,
+                                .encoding = r->encoding,
+                                .is_revision = is_revision,
+                                .observe = offline_usable_row,
+                                .observe_arg = check,
+                                .overlay = rows.rows,
+                                .overlay_count = rows.count,
+                                .intent = {c->count, c->members, c->count}};
     return make_all(r, &copy, t, dirs, count, em);
 }
 
@@ -510,13 +514,13 @@ static int open_source(const struct offline_restore *r, struct offline_spool *co
     return rc == 0 && r->replay != NULL ? offline__restore_replay(r->replay, db, latest, em) : rc;
 }
 
-/* The source is cheaper to read than the result. But its faults may all be in rows that the restore
+/* The copy has shown the source to the check. But its faults may all be in rows that the restore
  * has replaced, such as those of members, so the result has the last word. */
-static int check_result(const struct offline_restore *r, struct offline_db *source,
+static int check_result(const struct offline_restore *r, struct offline_usable *source,
                         const struct offline__restore_dir *dir, struct errmsg *em)
 {
     struct errmsg why = {""};
-    int rc = offline_check_usable(source, &why);
+    int rc = offline_usable_end(source, &why);
     if (rc == E_CORRUPT && !r->dry_run) rc = offline_check_usable_file(r->opts, dir->db, &why);
     if (rc < 0) *em = why;
     if (rc == E_CORRUPT)
@@ -577,6 +581,7 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
 {
     struct offline_db *db = NULL;
     struct offline_spool copy = {.fd = 0};
+    struct offline_usable *check = NULL;
     struct hashing hash = {.o = r->opts};
     struct arena arena;
     int64_t latest = 0;
@@ -586,9 +591,11 @@ int offline_restore(const struct offline_restore *r, const struct offline_restor
     if (rc == 0) rc = open_source(r, &copy, &hash, &db, &latest, em);
     if (rc == 0) rc = complete(r, db, latest, &count, em);
     if (rc == 0 && dirs == NULL) rc = mark_all(r, t, count, &arena, &dirs, em);
-    if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, &arena, em);
+    if (rc == 0) rc = offline_usable_new(db, &check, em);
+    if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, check, &arena, em);
     rc = hash_end(&hash, rc, em);
-    if (rc == 0) rc = check_result(r, db, dirs, em);
+    if (rc == 0) rc = check_result(r, check, dirs, em);
+    offline_usable_free(check);
     if (db != NULL) rc = offline_db_outcome(db, rc, em);
     if (rc == 0) rc = place_all(r, dirs, count, em);
     if (rc == 0) warn_of_result(r, db);
