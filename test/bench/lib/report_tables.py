@@ -99,7 +99,7 @@ def files(f):
 
 VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three members",
                  "gp3 1": "3,000 IOPS, one member", "gp3 3": "3,000 IOPS, three members"}
-VOLUMES_SHOWN = r"^(?!growth)\w+ (P10|gp3) \d$|^compaction.*uncached"
+VOLUMES_SHOWN = r"^(?!growth|megabytes)\w+ (P10|gp3) \d$|^compaction.*uncached"
 VOLUME_ROWS = [
     ("Median write, ms", "quiet", "p50_ms"),
     ("The same during a compaction", "compaction", "p50_ms"),

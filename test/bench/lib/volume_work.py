@@ -182,6 +182,23 @@ def beside_writes(stack, program, row, flags):
                    "kb_per_write": used.written_bytes / 1e3 / seconds / row.rate}
 
 
+def megabytes(stack, program, row, flags):
+    """Each compaction frees the scattered pages again, and waits until the store has caught up."""
+    site = Site(stack, program, row.size, aged=aged(program, row.size), flags=flags).start()
+    leader, count, puts, failed = site.leader(), max(int(40 * SCALE), 2), 0, 0
+    site.cache_stores(1)
+    compaction(site, leader)
+    site.limit(row.profile)
+    began, before = time.monotonic(), site.volumes[0].counts()
+    while time.monotonic() - began < SECONDS:
+        failed += site.job("load", op="put", port=leader.port, conns=8, count=count, keys=8,
+                           value_bytes=10**6).result()["failed"]
+        puts += count
+        compaction(site, leader)
+    seconds, used = time.monotonic() - began, site.volumes[0].counts() - before
+    return {"rate": puts / seconds, "requests_per_put": used.requests / puts, "failed": failed}
+
+
 # --- work on a new store --------------------------------------------------------------------------
 
 
@@ -223,6 +240,7 @@ def growth(stack, program, row, flags):
 
 
 WORK = {**dict.fromkeys(JOBS, beside_writes), "burst": burst, "growth": growth,
+        "megabytes": megabytes,
         "writers": lambda *arguments: small_puts(64, *arguments),
         "writer": lambda *arguments: small_puts(1, *arguments)}
 
