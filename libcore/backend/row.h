@@ -132,7 +132,8 @@ struct row_writer {
     struct ZSTD_CCtx_s *zstd;         /* these three are NULL until needed */
     struct ZSTD_CDict_s *zstd_dictionary;
     struct row_lz4 *lz4;
-    /* May be set. Values use it up; until then, short and long ones stay uncompressed. */
+    /* May be set. Values use it up. Until then, short and long ones stay uncompressed, and LZ4
+     * is not compared with zstd. */
     uint64_t spare_bytes;
     enum row_codec codec; /* of `packed` */
     struct buf packed, record;

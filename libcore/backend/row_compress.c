@@ -3,8 +3,8 @@
  * Short values and noise stay as they are. For the others, the format and the effort decide:
  *
  *                format 2        format 3
- *     fast       zstd, level -1  LZ4 with the dictionary
- *     tight      zstd, level 1   that, or zstd at level 1 if it is smaller
+ *     fast       zstd, level -1  LZ4 with the dictionary, or as in format 2 if that is smaller
+ *     tight      zstd, level 1   the same
  *     dense      zstd, level 1   zstd, level 1, with the dictionary
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
@@ -149,10 +149,12 @@ static int try_lz4(struct row_writer *w, struct bytes middle)
 }
 
 /* Returns true if the dictionary has saved LZ4 so much that zstd without it is not worth a try,
- * which takes several times as long as LZ4. */
+ * which takes several times as long as LZ4. Without that help, LZ4 can take a third more than the
+ * fast level, and 70 % more than level 1. */
 static bool dictionary_suits(const struct row_writer *w)
 {
-    return row_lz4_dictionary_saves(buf_bytes(&w->packed), w->packed.len);
+    const size_t lead = w->effort == BACKEND_FAST ? w->packed.len / 3 : w->packed.len;
+    return row_lz4_dictionary_saves(buf_bytes(&w->packed), lead);
 }
 
 /* --- the choice ------------------------------------------------------------------------------- */
@@ -195,7 +197,7 @@ int row_compress(struct row_writer *w, struct bytes middle)
     if (wants_zstd_dictionary(w->encoding, w->effort == BACKEND_DENSE))
         return try_zstd(w, ROW_CODEC_ZSTD_DICTIONARY, middle);
     const int rc = try_lz4(w, middle);
-    if (rc < 0 || w->effort == BACKEND_FAST || dictionary_suits(w)) return rc;
+    if (rc < 0 || w->spare_bytes > 0 || dictionary_suits(w)) return rc;
     return try_zstd(w, ROW_CODEC_ZSTD, middle);
 }
 

@@ -25,6 +25,7 @@ from sample import (
     put_all,
     read,
     releases,
+    start_compressing,
     text,
     tool,
     utl,
@@ -167,6 +168,19 @@ def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
         assert os.path.getsize(db(m)) <= most * before, (name, os.path.getsize(db(m)), before)
 
 
+def json_fills_a_quota_no_sooner_than_in_format_2(folder):
+    """Below half the quota, where LZ4 is the first choice. A stop commits the store."""
+    pairs, sizes = {f"/{n}": records(4500, n) for n in range(1000)}, []
+    for number in (2, 3):
+        os.mkdir(here := f"{folder}/{number}")
+        m = start_compressing(Member(here, f"--store-format={number}"))
+        m.stop()
+        put_all(m.start(), pairs)
+        m.stop()
+        sizes.append(metric(m.start(), "etcd_mvcc_db_total_size_in_use_in_bytes"))
+    assert sizes[1] <= 1.05 * sizes[0], sizes
+
+
 def a_restore_from_a_wal_or_a_directory_is_as_small(folder):
     """Both sources hold rows with LZ4, which a backup does not."""
     m, pairs = backed_up(folder, {"/0": b"old"}), {f"/{n}": records(4500, n) for n in range(100)}
@@ -247,6 +261,7 @@ def register(tap):
         a_store_of_0_5_0_keeps_its_format_until_asked,
         a_rebuild_from_the_wal_keeps_the_format,
         a_restore_is_no_larger_than_in_format_2,
+        json_fills_a_quota_no_sooner_than_in_format_2,
         a_restore_from_a_wal_or_a_directory_is_as_small,
         a_defragmentation_recompresses_above_half_the_quota,
         a_backup_of_a_nearly_full_store_restores_below_its_quota,
