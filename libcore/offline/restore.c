@@ -470,34 +470,45 @@ static int look_into(const struct offline_restore *r, struct offline_spool *copy
     return r->replay != NULL ? hash_end(h, rc, em) : rc;
 }
 
-static bool all_are_named_voters(const struct membership *members)
+/* Version 3.0 is no sign of etcd 3.5 or older: every cluster has it until all its founders have
+ * started. */
+static bool is_of_old_etcd(const struct membership *members)
+{
+    return v2_members_are_old(members) &&
+           etcd_version_parse(membership_version(members)) != ETCD_VERSION_MIN;
+}
+
+static bool has_learner_or_nameless(const struct membership *members)
 {
     for (size_t i = 0; i < membership_count(members); i++) {
         const struct member *m = membership_at(members, i);
-        if (m->is_learner || m->name.len == 0) return false;
+        if (m->is_learner || m->name.len == 0) return true;
     }
-    return true;
+    return false;
+}
+
+/* Returns false if the members cannot be read, which the restore reports later. */
+static bool members_match(struct offline_db *db, bool (*matches)(const struct membership *))
+{
+    struct storage_state state = {0};
+    struct errmsg ignored = {""};
+    const bool found = offline_dir_read_state(db, &state, &ignored) == 0 && matches(state.members);
+    storage_state_deinit(&state);
+    return found;
 }
 
 /* A restore leaves out learners and members without a name, but in a file of etcd 3.5 or older a
- * voter can look like either. Other rows may be out of date, as in any backup. Version 3.0 is no
- * sign of such a file: every cluster has it until all its founders have started. */
-static int check_members(const struct offline_opts *o, struct offline_db *db, struct errmsg *em)
+ * voter can look like either, also one that a replay has added. Other rows may be out of date, as
+ * in any backup. */
+static int check_old_members(const struct offline_opts *o, struct offline_db *db, struct errmsg *em)
 {
     static const char DOUBT[] = "a store of etcd 3.5 or older may list the wrong members; give "
                                 "them with --initial-cluster NAME=PEER_URL,...";
-    struct storage_state state = {0};
-    struct errmsg ignored = {""};
-    const bool is_old = offline_dir_read_state(db, &state, &ignored) == 0 &&
-                        v2_members_are_old(state.members) &&
-                        etcd_version_parse(membership_version(state.members)) != ETCD_VERSION_MIN;
-    const bool may_lose_voter = is_old && !all_are_named_voters(state.members);
-    storage_state_deinit(&state);
-    if (may_lose_voter) {
+    if (members_match(db, has_learner_or_nameless)) {
         errmsg_set(em, "%s", DOUBT);
         return E_CONFIG;
     }
-    if (is_old && o->warn != NULL) o->warn(o->warn_arg, DOUBT);
+    if (o->warn != NULL) o->warn(o->warn_arg, DOUBT);
     return 0;
 }
 
@@ -510,8 +521,11 @@ static int open_source(const struct offline_restore *r, struct offline_spool *co
                                                    &knows_members, em)
                           : look_into(r, copy, h, db, latest, em);
     if (rc == 0 && r->is_member) rc = find_latest(r, *db, latest, em);
-    if (rc == 0 && r->wants_members && !knows_members) rc = check_members(r->opts, *db, em);
-    return rc == 0 && r->replay != NULL ? offline__restore_replay(r->replay, db, latest, em) : rc;
+    /* A replay may raise the version, but corrects no row. */
+    const bool is_old = rc == 0 && r->wants_members && !knows_members &&
+                        members_match(*db, is_of_old_etcd);
+    if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, db, latest, em);
+    return rc == 0 && is_old ? check_old_members(r->opts, *db, em) : rc;
 }
 
 /* The copy has shown the source to the check. But its faults may all be in rows that the restore
@@ -524,8 +538,9 @@ static int check_result(const struct offline_restore *r, struct offline_usable *
     if (rc == E_CORRUPT && !r->dry_run) rc = offline_check_usable_file(r->opts, dir->db, &why);
     if (rc < 0) *em = why;
     if (rc == E_CORRUPT)
-        errmsg_set(em, "no member can start on %s: %s; restore another backup", name_of(r),
-                   why.text);
+        errmsg_set(em, "no member can start on %s: %s; restore another backup%s", name_of(r),
+                   why.text,
+                   r->dry_run ? ", unless that row is of a member, which a restore replaces" : "");
     return rc;
 }
 

@@ -17,11 +17,12 @@ from rows import rows_of
 from tool_runs import refused, run
 
 
-def grown(folder, *flags):
+def grown(folder, *flags, first=lambda founder: None):
     theirs = upstream("ETCD_35")
     cluster = Cluster(folder, CHEAP_LOGINS, "--strict-reconfig-check=false", "--unsafe-no-fsync",
                       *flags, programs=[theirs]).start()
     until(cluster[0].has_cluster_version, "the cluster's version")
+    first(cluster[0])
     for _ in range(2):
         join(cluster, theirs)
     cluster[0].insist("put", "key", "of 3.5")
@@ -146,6 +147,18 @@ def a_backup_needs_its_members_named(folder):
     expect(cluster[2].insist("get", "key"), "key\nof 3.5\n")
 
 
+def a_replay_needs_the_added_members_named(folder):
+    """The backup itself lists only the founder."""
+    saved = f"{folder}/backup.db"
+    cluster = grown(folder, first=lambda founder: founder.insist("snapshot", "save", saved))
+    cluster[0].kill()
+    replay = ("etcd-utl", "snapshot", "restore", saved, f"--replay={cluster[0].data}", "--all",
+              f"--output-dir={folder}/out", "--bump-revision=auto")
+    refused(1, "--initial-cluster", *replay)
+    run(*replay, f"--initial-cluster={cluster.initial_cluster()}")
+    expect(sorted(os.listdir(f"{folder}/out")), [member.name for member in cluster.members])
+
+
 def dumped_members(path):
     dump = json.loads(run("etcd-snap", "dump", path, "-w", "json").stdout)
     return sorted((m["name"], m["learner"]) for m in dump["members"])
@@ -191,6 +204,7 @@ def register(tap):
             (a_miscounting_member_is_found_and_replaced, 0),
             (a_miscounting_member_is_found_and_replaced, 1),
             (a_member_that_wrote_alone_is_restored,), (a_backup_needs_its_members_named,),
+            (a_replay_needs_the_added_members_named,),
             (the_tools_see_the_promotions, 3), (the_tools_see_the_promotions, 1000),
             (a_promoted_survivor_is_compacted,),
             (a_store_that_35_had_yet_to_install_is_corrected,)):

@@ -52,6 +52,7 @@ def what_prevents_a_start_stops_the_first_step(folder):
 def a_fault_in_the_old_members_stops_no_restore(folder):
     _, saved = saved_with(folder, b'{"id":', b'["id":')
     run("etcd-utl", "check", saved, status=3)
+    refused(1, "unless that row is of a member", *RESTORE, saved, "--dry-run")
     expect(restored(folder, saved)[0], {"key": "v"})
 
 
