@@ -227,7 +227,7 @@ static int check_dropped(struct cli_txn *t, const struct verb *v, struct bytes l
     const bool has_hash = third.len > 0 && third.data[0] == '#';
     const struct bytes rest = cli_skip_words(line, has_hash ? third : BYTES_EMPTY);
     if (rest.len > 0 && rest.data[0] == '#') {
-        t->dropped = "the words from # on are ignored; put quotes around a value that has them";
+        t->dropped = "the words from # on are ignored, except flags; quote a value that has them";
     } else if (v->rows == cli_get_rows) {
         if (rest.len > 0) t->dropped = "a quote is not closed, and is ignored";
         if (args->count > 2) t->dropped = "arguments after the second are ignored";
