@@ -171,6 +171,7 @@ bool rpc__failover_holds(struct rpc_call *c)
     w->waiter.moves = false;
     c->failover.since_ns = 0;
     if (w->rc == 0 && asks_leader(w)) {
+        c->failover.reached = true;
         t->failover.reached_until_ns = rpc__clock(t) + timeout_ns(t);
         if (t->failover.armed) t->failover.answered_until_ns = t->failover.reached_until_ns;
         t->failover.renewals_stall = false;
@@ -257,12 +258,15 @@ static int verdict(struct rpc_call *c, bool starved, int64_t now_ns)
  * bring a dismissed client back several times, so it must not lose that much at each visit.
  *
  * A leader that works and answers renewals gets longer. If it is far away, each answer may take
- * more than an election timeout, and a client without another endpoint would never get one. */
-static int64_t renewal_patience_ns(const struct rpc_thread *t, int64_t now_ns)
+ * more than an election timeout, and a client without another endpoint would never get one. The
+ * stream's own last answer counts at any age, since a long lease is renewed rarely. */
+static int64_t renewal_patience_ns(const struct rpc_call *c, bool stalled, int64_t now_ns)
 {
-    const bool answers = rpc__isolation(t).led_elsewhere && now_ns < t->failover.reached_until_ns;
+    const struct rpc_thread *t = c->t;
+    const bool answers = rpc__isolation(t).led_elsewhere &&
+                         (c->failover.reached || now_ns < t->failover.reached_until_ns);
     const int64_t ns = (answers ? timeout_ns(t) / 2 : t->member->election_ns) - 3 * hold_ns(t);
-    return t->failover.renewals_stall || ns < hold_ns(t) ? hold_ns(t) : ns;
+    return stalled || ns < hold_ns(t) ? hold_ns(t) : ns;
 }
 
 /* Returns true for a keepalive stream that a withdrawn member must give up. */
@@ -273,8 +277,11 @@ static bool is_overdue(struct rpc_call *c, int64_t patience_ns, int64_t now_ns)
     if (rpc_is_removed(t->member)) return true;
     if (c->resume == NULL) return false;
     /* Without a leader, the client could log in nowhere; see waits_in_vain(). */
-    if (c->failover.logs_in && !t->failover.stopping && !rpc__isolation(t).led_elsewhere)
+    const struct health_isolation i = rpc__isolation(t);
+    if (c->failover.logs_in && !t->failover.stopping && !i.led_elsewhere) {
+        if (!i.others_led) c->failover.since_ns = 0; /* the next leader gets the whole time */
         return false;
+    }
     if (c->failover.since_ns == 0) c->failover.since_ns = now_ns;
     return now_ns - c->failover.since_ns >= patience_ns;
 }
@@ -292,7 +299,7 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
 {
     const struct health_isolation i = rpc__isolation(t);
     const bool withdrawn = rpc__is_withdrawn(t);
-    const int64_t patience_ns = renewal_patience_ns(t, now_ns);
+    const bool stalled = t->failover.renewals_stall; /* as of before this check's dismissals */
     struct list due;
     struct list *at = NULL;
     if (!(i.isolated || withdrawn) || now_ns - t->failover.swept_ns < hold_ns(t)) return;
@@ -304,7 +311,9 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
         struct rpc_call *c = LIST_OBJECT(at, struct rpc_call, failover.link);
         list_push_back(&t->failover.watched, at);
         const int rc = i.isolated ? verdict(c, i.starved, now_ns) : 0;
-        if (withdrawn && is_overdue(c, rc == E_STEPPED_ASIDE ? 0 : patience_ns, now_ns)) {
+        const int64_t patience_ns = rc == E_STEPPED_ASIDE ? 0
+                                                          : renewal_patience_ns(c, stalled, now_ns);
+        if (withdrawn && is_overdue(c, patience_ns, now_ns)) {
             dismiss(c);
         } else if (rc < 0) {
             rpc__fail(c, rc);

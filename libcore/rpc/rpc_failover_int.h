@@ -14,6 +14,7 @@ struct rpc_failover {
     enum grpc_failover client; /* NONE once the call must not be repeated elsewhere */
     int64_t since_ns;          /* of its hold, or of its wait for the leader; 0: neither */
     bool logs_in;              /* its client logs in before it opens a stream */
+    bool reached;              /* the leader has answered one of its renewals */
     bool unheld;               /* a refusal is sent at once */
     bool refused;              /* it has ended so that it can be repeated */
     enum grpc_library library;

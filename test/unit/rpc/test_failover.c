@@ -581,6 +581,22 @@ static void a_renewal_stays_while_its_client_could_log_in_nowhere(void **state)
     answer(0);
 }
 
+/* The peers report a dead leader for a while, and a new one must have time to answer. */
+static void a_rare_renewal_outlasts_the_death_of_the_leader(void **state)
+{
+    const struct call *c = start(KEEP_ALIVE, GO | TOKEN, LEASE);
+    answer(0);
+    w.now_ns += 20000 * MS;
+    step_aside(true);
+    say(c, LEASE);
+    assert_true(ms_until_end(c) >= 3 * E_MS);
+    step_aside(false);
+    pass_ms(E_MS);
+    step_aside(true);
+    assert_true(ms_until_end(c) >= 2 * E_MS);
+    answer(0);
+}
+
 static void renewals_that_require_a_missing_leader_lose_their_connection(void **state)
 {
     w.leaderless = true;
@@ -654,6 +670,7 @@ int main(void)
         CASE(renewals_leave_sooner_until_the_leader_answers_one),
         CASE(renewals_that_a_distant_leader_answers_stay),
         CASE(a_renewal_stays_while_its_client_could_log_in_nowhere),
+        CASE(a_rare_renewal_outlasts_the_death_of_the_leader),
         CASE(renewals_that_require_a_missing_leader_lose_their_connection),
         CASE(a_leader_that_answers_gets_half_the_request_timeout),
         CASE(the_answers_of_a_lost_leader_keep_no_renewal),
