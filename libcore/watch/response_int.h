@@ -75,7 +75,8 @@ struct watch__lanes {
 /* Moves the watcher of the group's pairing to a lane, which closes the pairing. Returns false, and
  * changes nothing, if that is not possible. */
 bool watch__lane_take(struct watch_shard *s, struct watch_group *g);
-/* The same, but a watcher of a sweep that finds all lanes taken moves to their queue. */
+/* The same, but if a sweep finds all lanes taken, its watchers that want previous values now move
+ * to the queue. */
 bool watch__lane_take_or_queue(struct watch_shard *s, struct watch_group *g);
 /* Frees the slot of a lane that ends, or becomes a sweep. */
 void watch__lane_vacate(struct watch_shard *s, struct watch_group *g);

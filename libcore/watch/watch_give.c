@@ -160,7 +160,7 @@ static bool give_touched(struct watch_shard *s, struct watch_group *g)
         if (w->hit_first != 0) list_push_back(&g->touched, &w->touched);
         if (w->leaving) watch__leave(w);
     }
-    g->hit_count = g->prev_rows = 0;
+    g->hit_count = g->prev_rows = g->lanes_opened = 0;
     return true;
 }
 

@@ -25,7 +25,7 @@ void watch__group_drop_slice(struct watch_group *g)
     watch_builder_close(&g->builder);
     while (!list_empty(&g->touched))
         list_remove(g->touched.next);
-    g->hit_count = g->prev_rows = 0;
+    g->hit_count = g->prev_rows = g->lanes_opened = 0;
     watch_batch_unref(g->batch);
     g->batch = NULL;
 }

@@ -123,6 +123,7 @@ struct watch_group {
     struct watch__hit *hits;
     size_t hit_count, hit_cap;
     size_t prev_rows;              /* previous values that have been read for them */
+    size_t lanes_opened;           /* for some of them */
     bool response_full;            /* a watcher has gathered WATCH_RESPONSE_REVISIONS */
     bool deferred;                 /* another group is making that response */
     struct watch_paired with_prev; /* one response of `with_prev_of`, for the next watcher */

@@ -12,8 +12,9 @@
  * becomes a sleeping sweep of that stream.
  *
  * Each lane matches events and holds a response, so there are only a few of each kind. The last one
- * is common: it takes all watchers that want previous values at that moment. A watcher of a sweep
- * that needs the disk while all lanes are taken waits in a queue, and is placed again when one ends.
+ * is common: it takes all watchers that want previous values at that moment. If a sweep needs the
+ * disk while all lanes are taken, all such watchers move to a queue, and are placed again when a
+ * lane ends. One by one, each of them would cost the sweep another wait for the disk.
  * If memory is short, a watcher stays in its group, which only costs the others time. */
 #include "watch/watch_int.h"
 
@@ -31,11 +32,15 @@ static int64_t first_unsent(const struct watch_group *g, const struct watch_watc
     return g->batch->events[g->hits[w->hit_first - 1].first].main;
 }
 
-/* Returns a free slot, or that of the live group's common lane if it can still give `rev`. */
-static size_t find_slot(const struct watch_shard *s, bool live, int64_t rev)
+/* Returns a free slot, or that of the live group's common lane if it can still give `rev`.
+ * Each lane that a sweep opens for one portion leaves it one slot less, until only the common one
+ * remains. Otherwise lanes that end quickly would let it wait for the disk once for each watcher. */
+static size_t find_slot(const struct watch_shard *s, const struct watch_group *g, int64_t rev)
 {
+    const bool live = g->live;
     const size_t end = live ? WATCH_LIVE_LANES : WATCH_LANES;
-    for (size_t slot = live ? 0 : WATCH_LIVE_LANES; slot < end; slot++) {
+    const size_t skipped = g->lanes_opened < WATCH_LANES - WATCH_LIVE_LANES ? g->lanes_opened : 0;
+    for (size_t slot = live ? 0 : WATCH_LIVE_LANES + skipped; slot < end; slot++) {
         if (s->lanes.at[slot] == NULL) return slot;
     }
     return live && watch__group_from(s->lanes.at[end - 1]) <= rev ? end - 1 : NO_LANE;
@@ -78,6 +83,7 @@ static void open_lane(struct watch_shard *s, struct watch_group *g, size_t slot)
     lane->end = g->live ? INT64_MAX : g->batch->to;
     s->lanes.at[slot] = lane;
     s->lanes.count++;
+    g->lanes_opened++;
     /* After a wait for the disk, only the rows that have just been read are known to be cached. */
     if (s->prev.allowed[g->reader] == 0 && !s->prev.held[lane->reader])
         s->prev.allowed[lane->reader] = g->with_prev.count;
@@ -90,7 +96,7 @@ bool watch__lane_take(struct watch_shard *s, struct watch_group *g)
 {
     ASSERT(g->pairing.watcher != NULL);
     if (watch__is_lane(g)) return false;
-    const size_t slot = find_slot(s, g->live, first_unsent(g, g->pairing.watcher));
+    const size_t slot = find_slot(s, g, first_unsent(g, g->pairing.watcher));
     if (slot == NO_LANE) return false;
     if (s->lanes.at[slot] == NULL) {
         open_lane(s, g, slot);
@@ -104,14 +110,20 @@ bool watch__lane_take(struct watch_shard *s, struct watch_group *g)
 
 bool watch__lane_take_or_queue(struct watch_shard *s, struct watch_group *g)
 {
-    if (g->reader != WATCH_READER_SWEEPS || find_slot(s, false, 0) != NO_LANE)
+    if (g->reader != WATCH_READER_SWEEPS || find_slot(s, g, 0) != NO_LANE)
         return watch__lane_take(s, g);
-    struct watch_watcher *w = LIST_OBJECT(g->touched.next, struct watch_watcher, touched);
-    ASSERT(w == g->pairing.watcher);
-    watch__group_drop(w);
-    w->next = first_unsent(g, w);
-    watch__set_place(w, WATCH_PENDING);
-    list_push_back(&s->lanes.queue, &w->link);
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    LIST_EACH_SAFE(&g->touched, at, spare)
+    {
+        struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, touched);
+        if (!w->prev_kv || w->hit_first == 0) continue;
+        watch__group_drop(w);
+        w->next = first_unsent(g, w);
+        watch__set_place(w, WATCH_PENDING);
+        list_push_back(&s->lanes.queue, &w->link);
+    }
+    ASSERT(g->pairing.watcher == NULL);
     if (!s->prev.held[g->reader]) s->prev.allowed[g->reader] = WATCH_PREV_ANY;
     return true;
 }

@@ -1,15 +1,15 @@
-/* The model over random runs: 100,000 events, or as many as WATCH_EVENTS says (the long form has 1,000,000). */
+/* The model over random runs: 110,000 events, or as many as WATCH_EVENTS says (the long form has 1,000,000). */
 #include "model.h"
 
 static size_t events_wanted(void)
 {
     const char *text = getenv("WATCH_EVENTS");
-    return text == NULL ? 100000 : (size_t)strtoull(text, NULL, 10);
+    return text == NULL ? 110000 : (size_t)strtoull(text, NULL, 10);
 }
 
 static void test_random_runs(void **state)
 {
-    enum { SEEDS = 10 };
+    enum { SEEDS = 11 };
     static struct model m;
     (void)state;
     size_t sent = 0;

@@ -358,12 +358,14 @@ static void test_live_watchers_do_not_wait_when_all_lanes_are_taken(void **state
 
 static void test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken(void **state)
 {
-    enum { LANES = WATCH_LANES - WATCH_LIVE_LANES };
+    enum { LANES = WATCH_LANES - WATCH_LIVE_LANES, QUEUED = 5 };
     const int64_t first = erase_uncached_keys();
     for (unsigned i = 0; i <= LANES; i++) {
-        watch("k", "l", first, true);
+        for (unsigned n = 0; n < (i < LANES ? 1 : QUEUED); n++)
+            watch("k", "l", first, true);
         while (short_step() != 0 && !watch_shard_wants_prev(r.shard, WATCH_READER_SWEEPS)) {}
     }
+    assert_int_equal(reads, LANES + 1);
     assert_int_equal(r.shard->lanes.count, LANES);
     watch_shard_allow_prev(r.shard, WATCH_READER_SWEEPS, 0);
     watch("other", NULL, 0, false);
@@ -374,7 +376,26 @@ static void test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken(voi
     finish();
     assert_int_equal(r.events, 2);
     watch_shard_allow_prev(r.shard, WATCH_READER_SWEEPS, WATCH_PREV_ANY);
-    expect_events_once_cached((LANES + 1) * KEYS + 2);
+    expect_events_once_cached((LANES + QUEUED) * KEYS + 2);
+}
+
+static void test_short_lanes_do_not_make_a_sweep_wait_for_each_watcher(void **state)
+{
+    enum { LANES = WATCH_LANES - WATCH_LIVE_LANES, SLOW = 4 * LANES };
+    const int64_t first = erase_uncached_keys();
+    for (unsigned i = 0; i < SLOW; i++)
+        watch(names[i], NULL, first, true);
+    unsigned waits = 0;
+    do {
+        watch_shard_hold(r.shard, true);
+        for (; r.shard->lanes.count > 0; (void)short_step())
+            allow_lanes(WATCH_PREV_ANY);
+        watch_shard_hold(r.shard, false);
+        while (r.shard->lanes.count == 0 && short_step() != 0) {}
+        waits += r.shard->lanes.count;
+    } while (r.shard->lanes.count > 0);
+    assert_int_equal(waits, LANES);
+    expect_events_once_cached(SLOW);
 }
 
 static void test_a_lane_keeps_its_response_for_a_full_stream(void **state)
@@ -412,6 +433,7 @@ int main(void)
         CASE(test_a_lane_does_not_wait_for_another),
         CASE(test_live_watchers_do_not_wait_when_all_lanes_are_taken),
         CASE(test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken),
+        CASE(test_short_lanes_do_not_make_a_sweep_wait_for_each_watcher),
         CASE(test_a_lane_keeps_its_response_for_a_full_stream),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
