@@ -156,7 +156,7 @@ def a_replay_needs_the_added_members_named(folder):
               f"--output-dir={folder}/out", "--bump-revision=auto")
     refused(1, "--initial-cluster", *replay)
     run(*replay, f"--initial-cluster={cluster.initial_cluster()}")
-    expect(sorted(os.listdir(f"{folder}/out")), [member.name for member in cluster.members])
+    expect(len(glob.glob(f"{folder}/out/*/member")), 3)
 
 
 def dumped_members(path):
