@@ -24,7 +24,7 @@ struct backend_encoding {
 };
 
 enum backend_effort {
-    BACKEND_FAST,  /* the quickest to read that takes no more space than it does in format 2 */
+    BACKEND_FAST,  /* the quickest to read that takes little more space than in format 2 */
     BACKEND_TIGHT, /* the quickest that takes no more space than BACKEND_DENSE does in format 2 */
     BACKEND_DENSE  /* the least space */
 };

@@ -3,8 +3,8 @@
  * Short values and noise stay as they are. For the others, the format and the effort decide:
  *
  *                format 2        format 3
- *     fast       zstd, level -1  LZ4 with the dictionary, or as in format 2 if that is smaller
- *     tight      zstd, level 1   the same
+ *     fast       zstd, level -1  LZ4 with the dictionary, or level -1 if that saves a tenth
+ *     tight      zstd, level 1   LZ4 with the dictionary, or level 1 if that is smaller
  *     dense      zstd, level 1   zstd, level 1, with the dictionary
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
@@ -127,7 +127,8 @@ static size_t seven_eighths(size_t len)
  * value repeats from far back, so a single frame replaces them if it saves an eighth. */
 static int try_zstd(struct row_writer *w, enum row_codec codec, struct bytes middle)
 {
-    const size_t most = w->packed.len > 0 ? w->packed.len - 1 : seven_eighths(middle.len);
+    const size_t gain = is_fast(w, codec) ? w->packed.len / 10 : 1; /* LZ4 is faster to read */
+    const size_t most = w->packed.len > 0 ? w->packed.len - gain : seven_eighths(middle.len);
     const int rc = try_frames(w, middle, (struct attempt){codec, BACKEND_PART_BYTES, most});
     if (rc < 0 || is_fast(w, codec) || middle.len <= BACKEND_PART_BYTES) return rc;
     const size_t stored = w->packed.len > 0 ? w->packed.len : middle.len;
