@@ -285,7 +285,7 @@ def all_founders_return_empty(folder, *flags):
     added.spawn()
     for member in [m.spawn() for m in founders]:
         until(lambda m=member: DIVERGED in lineage(m).get("errors", ()), f"{member} stops")
-    expect_logged(founders[0], "keep the peer's data directory")
+    expect_logged(founders[0], "check --data-dir and its volume")
     founders[0].await_ticks(40)
     expect([m.name for m in cluster.members if "became leader" in m.log()], [])
     the_volumes_appear(added, founders)
