@@ -34,7 +34,7 @@ static int64_t first_unsent(const struct watch_group *g, const struct watch_watc
 
 /* Returns a free slot, or that of the live group's common lane if it can still give `rev`.
  * Each lane that a sweep opens for one portion leaves it one slot less, until only the common one
- * remains. Otherwise lanes that end quickly would let it wait for the disk once for each watcher. */
+ * remains. Otherwise lanes that end quickly would let it wait for the disk for each watcher. */
 static size_t find_slot(const struct watch_shard *s, const struct watch_group *g, int64_t rev)
 {
     const bool live = g->live;

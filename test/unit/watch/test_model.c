@@ -1,4 +1,4 @@
-/* The model over random runs: 110,000 events, or as many as WATCH_EVENTS says (the long form has 1,000,000). */
+/* The model over random runs: 110,000 events, or as many as WATCH_EVENTS says. */
 #include "model.h"
 
 static size_t events_wanted(void)
