@@ -12,7 +12,7 @@
 ## make check        the test gate, which CI runs; it first installs what it needs, as `make deps` does
 ## make check-release  the long form of every suite, with a fixed seed; PARTS="sim fault" picks parts
 ## make search       the random cases with fresh seeds, for MINUTES=N; `make check-long` runs both
-## make quick        lint and unit tests for what you changed: before every commit
+## make quick        lint, and the tests of what you changed and of its users: before every commit
 ## make unit M=wal   the unit tests, of all modules or of one
 ## make SUITE        the short form of a suite: cli, utl, scenario, raft, sim, fault, interop, ...
 ## make lint         every lint check; `make format` lays out all C

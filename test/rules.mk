@@ -223,21 +223,31 @@ $(RUFF): test/lint/requirements.txt
 .PHONY: lint lint-changed tidy format
 lint: $(LINT_NEEDS)
 	@$(RUN) $(tidy-added_JOBS) $(LINT_JOBS)
+LINT_CHANGED_JOBS = lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
+    lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
+    lint="$(LINT_C) layers banned reserved headers size format text --only $(F)"
 lint-changed: $(GEN_H) $(RUFF)
-	@$(RUN) lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
-	    lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
-	    lint="$(LINT_C) layers banned reserved headers size format text --only $(F)"
+	@$(RUN) $(LINT_CHANGED_JOBS)
 tidy: $(GEN_H) $(RUFF)
 	@clang-tidy --quiet $(filter libcore/$(if $(M),$(M)/)%,$(LIB_C)) -- $(TIDY_FLAGS)
 format: $(RUFF)
 	clang-format -i $$(git ls-files -co --exclude-standard '*.c' '*.h')
 
-QUICK_MODULES = $(sort $(foreach f,$(filter libcore/% test/unit/%,$(F)),\
-    $(word 2,$(subst /, ,$(f:test/unit/%=libcore/%)))))
-.PHONY: quick
+# ---- the daily loop -----------------------------------------------------------------------------
+# test/nearest.py chooses the tests. They use the ordinary programs, unless a suite needs others.
+quick_suite = $(firstword $(subst /, ,$(1)))
+quick_job = $(call quick_suite,$(1))="CASE=$(word 2,$(subst /, ,$(1))) KINDS=plain \
+    CASE_JOBS=$$((4 * $(JOBS))) $(SUITE_ENV) $(call command,$(call quick_suite,$(1)))"
+QUICK_UNITS = $(filter $(patsubst %,$(B)/test/%/%,$(filter unit/%,$(NEAREST))),$(UNITS))
+QUICK_CASES = $(filter-out unit/% $(LONG_ONLY),$(NEAREST))
+.PHONY: quick quick-now
 quick:
-	@$(SUBMAKE) -j$(JOBS) all lint-changed
-	@$(if $(filter $(QUICK_MODULES),$(MODULES)),$(SUBMAKE) -j$(JOBS) unit M="$(QUICK_MODULES)")
+	+@$(SUBMAKE) -j$(JOBS) quick-now NEAREST='$(shell test/nearest.py $(F))'
+quick-now: all $(RUFF) $(QUICK_UNITS) $(if $(QUICK_CASES),test-programs) \
+    $(foreach c,$(QUICK_CASES),$($(call quick_suite,$(c))_NEEDS))
+	@echo "tests for the change: $(or $(NEAREST),none)"
+	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate $(foreach c,$(QUICK_CASES),$(call quick_job,$(c))) \
+	    $(LINT_CHANGED_JOBS) $(QUICK_UNITS:%=unit=%)
 
 # ---- golden data --------------------------------------------------------------------------------
 export SHARED ?= $(abspath $(firstword $(wildcard build/golden) $(dir $(wildcard ../shared/golden)) build/golden))

@@ -108,6 +108,20 @@ def probes_after_installing(folder):
         os.remove(installed)
 
 
+def nearest_tests(_):
+    def nearest(*paths):
+        return call("test/nearest.py", *paths).split()
+
+    expect({"sim", "unit/health", "unit/node"} - set(nearest("libcore/health/health.c")), set())
+    expect(nearest("cmd/etcd-ctl/top/top.c"), ["scripts/top:"])
+    expect(nearest("cmd/etcd-ctl/top/top.c", "test/e2e/tools/scripts/top.py"), ["scripts"])
+    expect(nearest("README.md"), [])
+    suites = variable("SHORT_SUITES").split()
+    for path, *tests in map(str.split, re.findall(r"^\w.*", read(f"{ROOT}/test/nearest"), re.M)):
+        expect(bool(glob.glob(f"{ROOT}/{path}*")), True, path)
+        expect([test for test in tests if test.split("/")[0] not in suites], [], path)
+
+
 def debug_build(folder):
     make(f"B={folder}", "CFLAGS=-O0", "WERROR=-Werror", "-j2", "all")
     member = Member(folder, program=f"{folder}/bin/etcd-server").start()
@@ -285,6 +299,7 @@ def add(tap):
     tap.case("make names libraries that are too old, as the manual does", old_libraries)
     tap.case("make uses protoc where protobuf-c has no protoc-c", without_protoc_c)
     tap.case("the tests use the libraries that make has just installed", probes_after_installing)
+    tap.case("make quick finds the tests of a source and of its users", nearest_tests)
     tap.long_case("a debug build has no warnings, and serves", debug_build)
     tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
     tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",
