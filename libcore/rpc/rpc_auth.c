@@ -249,6 +249,7 @@ struct password_job {
     char hash[LOGIN_HASH_BYTES_MAX];
     char token_prefix[TOKEN_LETTERS + 1];
     bool one_endpoint; /* see pb/login.h */
+    unsigned reads;    /* that a login has asked for */
 };
 
 void rpc__auth_drop(struct rpc_call *c)
@@ -478,8 +479,10 @@ static void verify(struct rpc_call *c)
     if (rc == E_STEPPED_ASIDE && logs_in_locally(c)) rc = 0;
     /* For the log of denials; the entry of a login names no caller. */
     c->id.who.user = bytes_str(((Etcdserverpb__AuthenticateRequest *)j->request)->name);
-    (void)auth_live_refresh(c->t->member->auth->live, &j->version);
-    j->user = auth_user_find(j->version, c->id.who.user);
+    if (rc == 0) {
+        (void)auth_live_refresh(c->t->member->auth->live, &j->version);
+        j->user = auth_user_find(j->version, c->id.who.user);
+    }
     if (rc == 0 && !auth_enabled(j->version)) rc = E_AUTH_NOT_ENABLED;
     if (rc == 0 && j->user == NULL) rc = E_AUTH_FAILED;
     if (rc == 0 && j->user->no_password) rc = E_NO_PASSWORD_USER;
@@ -490,9 +493,23 @@ static void verify(struct rpc_call *c)
     }
 }
 
+/* Go's client logs in whenever it resumes a watch, and ends the watch for good if that fails with
+ * "leader changed". A removed leader sends its watchers away at just such a moment. */
+static void read_for_login(struct rpc_call *c)
+{
+    enum { READS_MAX = 3 };
+    const struct rpc_member *m = c->t->member;
+    struct password_job *j = c->state;
+    if (j->reads > 0 && (c->job.wait.rc != E_LEADER_CHANGED || j->reads == READS_MAX)) {
+        verify(c);
+        return;
+    }
+    j->reads++;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), read_for_login);
+}
+
 void rpc__auth_authenticate(struct rpc_call *c, struct bytes msg)
 {
-    const struct rpc_member *m = c->t->member;
     if (job_begin(c, &etcdserverpb__authenticate_request__descriptor, msg) == NULL) return;
     struct password_job *j = c->state;
     struct pb_reader r = pb_reader_of(msg);
@@ -501,5 +518,5 @@ void rpc__auth_authenticate(struct rpc_call *c, struct bytes msg)
         if (f.number == PB_LOGIN_ONE_ENDPOINT && f.wire == PB_WIRE_VARINT)
             j->one_endpoint = f.value != 0;
     }
-    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), verify);
+    read_for_login(c);
 }

@@ -98,7 +98,9 @@ func (a *applications) follow(c *clientv3.Client, key string) {
 	progress := a.track("the writer or watcher of " + key)
 	go func() {
 		var version, sent int64
+		var cause error
 		for response := range responses {
+			cause = response.Err()
 			for _, event := range response.Events {
 				if event.Kv.Version != version+1 {
 					a.fault("version %d of %s follows %d", event.Kv.Version, key, version)
@@ -108,7 +110,7 @@ func (a *applications) follow(c *clientv3.Client, key string) {
 				progress.Store(sent)
 			}
 		}
-		a.fault("the watch of %s has ended", key)
+		a.fault("the watch of %s has ended: %v", key, cause)
 	}()
 }
 

@@ -302,6 +302,16 @@ static void log_in(void)
     assert_string_not_equal(start("/etcdserverpb.Auth/Authenticate", GO, "\n")->text, "");
 }
 
+static void a_login_outlasts_two_changes_of_the_leader(void **state)
+{
+    const struct call *c = start("/etcdserverpb.Auth/Authenticate", GO, "\n\1u");
+    for (int changes = 0; changes < 3; changes++) {
+        assert_string_equal(c->text, "");
+        answer(E_LEADER_CHANGED);
+    }
+    assert_string_equal(c->text, err_text(E_LEADER_CHANGED));
+}
+
 static void renewals_after_a_login_move_only_to_a_known_leader(void **state)
 {
     log_in();
@@ -686,6 +696,7 @@ int main(void)
         CASE(every_stream_that_requires_a_leader_ends_without_one),
         CASE(renewals_move_unless_the_leader_answers_them),
         CASE(renewals_with_a_token_stay_while_a_leader_is_known),
+        CASE(a_login_outlasts_two_changes_of_the_leader),
         CASE(renewals_after_a_login_move_only_to_a_known_leader),
         CASE(other_renewals_move_without_any_leader),
         CASE(a_watch_stays_after_a_login_that_gave_no_token),
