@@ -231,8 +231,11 @@ def store_damaged(cell):
     restart_with_a_flipped_bit(cell.cluster)
     cell.cause.enter_context(fault("full", with_shim(cell.member)))
     start_again(cell)
-    cell.member.ctl("get", "a", check=False)  # or only the scrubber might find the damage
-    cell.await_reason("store_damaged")
+
+    def has_found_it():
+        cell.member.ctl("get", "a", check=False)  # or only the scrubber might find the damage
+        return cell.has_logged("store_damaged")
+    until(has_found_it, "it steps aside for store_damaged")
 
 
 def diverged(cell):
