@@ -7,7 +7,7 @@ from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, last_release, releas
 from divergence import expect_agreement, lineage_id
 from faults import stop
 from harness import BIN, expect, until
-from workload import Workload
+from workload import CONTENDED, Workload
 
 VALUE_BYTES = 200_000  # this release compresses it in several frames, and 0.2.0 in one
 QUOTA_BYTES = 16 << 20  # below an eighth of it, long values are not compressed
@@ -51,8 +51,8 @@ def under_load(folder, version):
 
 def through_format_3(folder):
     cluster, (new, old, _) = old_cluster(folder, "0.5.0")
-    value = json.dumps(list(range(1000)))  # every format compresses it
-    cluster.leader().insist("put", "compressed", input=value)
+    key, value = f"{CONTENDED}compressed", "text" * 500  # every format compresses it
+    cluster.leader().insist("put", key, input=value)
     load = Workload(cluster, env={"LOAD_LEASES": "1"})
     for program, asked, expected in ((new, "auto", 2), (new, "3", 3), (new, "2", 2), (old, "2", 2)):
         for member in cluster.members:
@@ -61,7 +61,7 @@ def through_format_3(folder):
         for member in cluster.members:
             until(lambda m=member, number=expected: m.metric("etcd_mvcc_db_format") == number,
                   f"{member} has format {expected}", pause_s=0.1)
-            expect(member.insist("get", "compressed", "--print-value-only"), value + "\n")
+            expect(member.insist("get", key, "--print-value-only"), value + "\n")
         with load.paused():
             cluster.expect_equal_hashes()
     print(f"# {load.finish()}", flush=True)
