@@ -97,6 +97,8 @@ def renewals_take_the_url_that_works(folder):
                     f"--peer-urls=http://127.0.0.1:{port},{leader.peer_url}")
     follower.stop()
     follower.start()
+    # It can be ready before it has dialled the second URL, since the leader also posts messages.
+    until(lambda: '"stream-reader-type"' in follower.log(), "a stream from the leader")
     cluster.make_leader(leader)
     with socket.create_server(("127.0.0.1", port)) as silent:
         expect_in("TTL(600)", follower.insist("lease", "keep-alive", "--once", lease))
