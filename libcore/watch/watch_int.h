@@ -46,6 +46,10 @@ enum {
     WATCH_RESPONSE_REVISIONS = 1000,
     /* A watcher that is this far ahead of a sweep rather waits for one of its own. */
     WATCH_SWEEP_AHEAD_MAX = 10000,
+    /* The same with `prev_kv`, as long as it can have one. */
+    WATCH_PREV_AHEAD_MAX = 256,
+    /* Steps for which a sweep may read previous values before others have a turn. */
+    WATCH_TURN_PREV_STEPS = 16,
     /* A stream may keep a batch alive that is so many times as large as its own part. */
     WATCH_SHARE_PART = 8,
     /* Of an array that is kept for the next step. */
@@ -134,11 +138,13 @@ struct watch_group {
 
     /* Of a sweep. */
     struct watch_stream *stream; /* of all its watchers; NULL: they have several */
+    bool prev_kv;                /* likewise */
     bool own;   /* it is among that stream's sweeps, and not among the shared ones */
     bool begun; /* it has opened a slice since it was placed */
     bool asleep;
     int64_t awaited; /* it begins when the live group has passed this revision */
     size_t sleeping_bytes;
+    size_t prev_steps; /* in this turn */
 };
 
 struct watch_shard {
@@ -148,7 +154,7 @@ struct watch_shard {
     struct watch_group live;
     struct watch__lanes lanes;
     struct list sweeps; /* all that are awake */
-    struct watch_sweeps shared;
+    struct watch_sweeps shared[WATCH_KINDS];
     struct list sleepers; /* the longest first */
     size_t sleeping_bytes;
     struct list arrivals; /* watchers that wait for watch_shard_admit() */

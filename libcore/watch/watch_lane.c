@@ -78,7 +78,7 @@ static void open_lane(struct watch_shard *s, struct watch_group *g, size_t slot)
     if (lane == NULL) return;
     watch__group_init(lane, s, g->live);
     lane->reader = (enum watch_reader)(WATCH_READER_LANE + slot);
-    lane->begun = true;
+    lane->prev_kv = lane->begun = true;
     lane->pos = g->batch->to;
     lane->end = g->live ? INT64_MAX : g->batch->to;
     s->lanes.at[slot] = lane;

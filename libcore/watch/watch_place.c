@@ -2,17 +2,26 @@
  *
  * A shared sweep waits for no stream: a watcher that cannot take its response leaves it. If a
  * stream has many such watchers, each round would serve a few of them and read the slice again for
- * the rest. They therefore continue in sweeps of that stream alone, which can wait for it. */
+ * the rest. They therefore continue in sweeps of that stream alone, which can wait for it.
+ *
+ * Previous values can take much longer to read than the events. So watchers with `prev_kv` never
+ * share a sweep with the others, and only share one with each other if they start close together or
+ * all sweeps are taken. */
 #include "watch/watch_int.h"
 
 /* --- sets of sweeps --- */
 
+static struct watch_sweeps *set_of(struct watch_shard *s, const struct watch_group *g)
+{
+    return g->own ? &g->stream->own[g->prev_kv] : &s->shared[g->prev_kv];
+}
+
 static void enlist(struct watch_shard *s, struct watch_group *g, bool own)
 {
-    struct watch_sweeps *set = own ? &g->stream->own : &s->shared;
+    g->own = own;
+    struct watch_sweeps *set = set_of(s, g);
     ASSERT(set->count < WATCH_SWEEPS_MAX);
     set->at[set->count++] = g;
-    g->own = own;
 }
 
 static void delist(struct watch_shard *s, struct watch_group *g)
@@ -21,7 +30,7 @@ static void delist(struct watch_shard *s, struct watch_group *g)
         watch__lane_vacate(s, g);
         return;
     }
-    struct watch_sweeps *set = g->own ? &g->stream->own : &s->shared;
+    struct watch_sweeps *set = set_of(s, g);
     size_t kept = 0;
     for (size_t i = 0; i < set->count; i++) {
         if (set->at[i] != g) set->at[kept++] = set->at[i];
@@ -46,6 +55,7 @@ static struct watch_group *sweep_new(struct watch_shard *s, const struct watch_w
     watch__group_init(g, s, false);
     g->pos = w->next;
     g->stream = w->stream;
+    g->prev_kv = w->prev_kv;
     /* So that a short history is one response with the current revision, as upstream's is. */
     if (s->published - s->live.pos < WATCH_FAR_REVISIONS) g->awaited = s->published;
     list_push_back(&s->sweeps, &g->link);
@@ -72,7 +82,8 @@ static void give_up_slice(struct watch_shard *s, struct watch_group *g)
 
 bool watch__may_sleep(const struct watch_group *g)
 {
-    return !g->live && g->stream != NULL && (g->own || g->stream->own.count < WATCH_SWEEPS_MAX);
+    if (g->live || g->stream == NULL) return false;
+    return g->own || g->stream->own[g->prev_kv].count < WATCH_SWEEPS_MAX;
 }
 
 void watch__sleep(struct watch_shard *s, struct watch_group *g)
@@ -97,20 +108,26 @@ void watch__sleep(struct watch_shard *s, struct watch_group *g)
     list_push_back(&s->sleepers, &g->link);
 }
 
-void watch__wake_sweeps(struct watch_stream *st)
+static void wake_set(struct watch_shard *s, const struct watch_sweeps *set)
 {
-    struct watch_shard *s = st->shard;
-    if (st->own.count == 0) return;
-    struct watch_group *first = st->own.at[0];
+    if (set->count == 0) return;
+    struct watch_group *first = set->at[0];
     delist(s, first); /* the first may fill the stream again, so they take turns */
     enlist(s, first, true);
-    for (size_t i = 0; i < st->own.count; i++) {
-        struct watch_group *g = st->own.at[i];
+    for (size_t i = 0; i < set->count; i++) {
+        struct watch_group *g = set->at[i];
         if (!g->asleep) continue;
         unlink_sweep(s, g);
         g->asleep = false;
         list_push_back(&s->sweeps, &g->link);
     }
+}
+
+void watch__wake_sweeps(struct watch_stream *st)
+{
+    st->prev_kv_first = !st->prev_kv_first;
+    wake_set(st->shard, &st->own[st->prev_kv_first]);
+    wake_set(st->shard, &st->own[!st->prev_kv_first]);
 }
 
 /* --- placing --- */
@@ -133,11 +150,13 @@ static int64_t distance(const struct watch_group *g, int64_t rev)
  * shared ones then only one that has not begun, because another will end sooner. */
 static struct watch_group *nearest(const struct watch_sweeps *set, int64_t rev)
 {
+    const bool full = set->count == WATCH_SWEEPS_MAX;
     struct watch_group *best = NULL;
     for (size_t i = 0; i < set->count; i++) {
         struct watch_group *g = set->at[i];
-        bool resort = set->count == WATCH_SWEEPS_MAX && (g->own || !g->begun);
-        if (!can_serve(g, rev) || (distance(g, rev) > WATCH_SWEEP_AHEAD_MAX && !resort)) continue;
+        const bool resort = full && (g->own || !g->begun);
+        const int64_t near = g->prev_kv && !full ? WATCH_PREV_AHEAD_MAX : WATCH_SWEEP_AHEAD_MAX;
+        if (!can_serve(g, rev) || (distance(g, rev) > near && !resort)) continue;
         if (best == NULL || distance(g, rev) < distance(best, rev)) best = g;
     }
     return best;
@@ -164,8 +183,9 @@ static struct watch_group *restart_last(struct watch_shard *s, const struct watc
 
 static void place_in_sweep(struct watch_shard *s, struct watch_watcher *w)
 {
-    bool own = w->stream->crowded || w->stream->own.count > 0;
-    const struct watch_sweeps *set = own ? &w->stream->own : &s->shared;
+    const struct watch_sweeps *set = &w->stream->own[w->prev_kv];
+    const bool own = w->stream->crowded || set->count > 0;
+    if (!own) set = &s->shared[w->prev_kv];
     bool full = set->count == WATCH_SWEEPS_MAX;
     struct watch_group *g = nearest(set, w->next);
     if (g == NULL && full && !own) {

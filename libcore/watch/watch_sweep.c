@@ -279,6 +279,26 @@ static bool ends_turn(const struct watch_shard *s, const struct watch_group *g, 
     return watch__pairs_large(g) && watch_shard_wants_prev(s, WATCH_READER_SWEEPS);
 }
 
+/* Any slice can need many previous values, so others get a turn in between. The streams' own sweeps
+ * with `prev_kv` do not pass it to each other, because any number of them would then hold a slice. */
+static void share_turn(struct watch_shard *s, struct watch_group *g)
+{
+    if (++g->prev_steps < WATCH_TURN_PREV_STEPS || !watch_shard_wants_prev(s, WATCH_READER_SWEEPS))
+        return;
+    g->prev_steps = 0;
+    if (!g->own) {
+        list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
+        return;
+    }
+    for (struct list *at = g->link.next; at != &s->sweeps; at = at->next) {
+        const struct watch_group *other = LIST_OBJECT(at, const struct watch_group, link);
+        if (other->own && other->prev_kv) continue;
+        list_remove(at);
+        list_push_front(&s->sweeps, at);
+        return;
+    }
+}
+
 /* A new sweep waits only while the live group needs no previous values and no other shard. */
 static bool awaits_live(const struct watch_shard *s, const struct watch_group *g)
 {
@@ -286,7 +306,7 @@ static bool awaits_live(const struct watch_shard *s, const struct watch_group *g
            !watch__waits(&s->live);
 }
 
-/* A sweep keeps the turn from opening a slice to giving it, so that only one is read at a time. */
+/* A sweep keeps the turn from opening a slice to giving it, so that few slices exist at once. */
 void watch__sweep_step(struct watch_shard *s)
 {
     if (list_empty(&s->sweeps) || s->held) return;
@@ -303,5 +323,7 @@ void watch__sweep_step(struct watch_shard *s)
         watch__sweep_free(s, g);
     } else if (ends_turn(s, g, gives)) {
         list_push_back(&s->sweeps, list_pop_front(&s->sweeps));
+    } else if (g->pairing.watcher != NULL) {
+        share_turn(s, g);
     }
 }

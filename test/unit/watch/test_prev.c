@@ -413,6 +413,55 @@ static void test_a_lane_keeps_its_response_for_a_full_stream(void **state)
     assert_int_equal(reads, 1 + KEYS);
 }
 
+/* Cached previous values for many turns, of watchers that start together but share no response.
+ * Returns their first revision. */
+static int64_t watch_many_ranges(void)
+{
+    enum { RANGES = 20 };
+    const int64_t first = erase_uncached_keys();
+    r.shard->opts.has_waited = NULL;
+    (void)put_another();
+    for (unsigned i = 0; i < RANGES; i++)
+        watch(names[i], "l", first, true);
+    return first;
+}
+
+static void expect_the_last_one_live_within_a_few_turns(void)
+{
+    const size_t before = reads;
+    while (!watch_is_current(&watchers[watcher_count - 1].w))
+        assert_int_equal(short_step(), 1);
+    assert_in_range(reads - before, 0, 3 * WATCH_TURN_PREV_STEPS * WATCH_STEP_PREV_ROWS);
+    assert_false(watch_is_current(&watchers[0].w));
+    finish();
+    assert_int_equal(watch_shard_behind(r.shard), 0);
+}
+
+static void test_a_watcher_without_prev_kv_does_not_wait_for_cached_values(void **state)
+{
+    watch("other", NULL, watch_many_ranges(), false);
+    expect_the_last_one_live_within_a_few_turns();
+}
+
+static void test_a_later_watcher_with_prev_kv_does_not_wait_for_cached_values(void **state)
+{
+    (void)watch_many_ranges();
+    watch("other", NULL, mvcc_revision(r.k.m), true);
+    expect_the_last_one_live_within_a_few_turns();
+}
+
+static void test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too(void **state)
+{
+    const int64_t first = watch_many_ranges();
+    r.room = 1;
+    finish();
+    assert_int_equal(r.st.own[true].count, 1);
+    r.room = KEYS;
+    watch_stream_wake(&r.st);
+    watch("other", NULL, first, false);
+    expect_the_last_one_live_within_a_few_turns();
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
 
 int main(void)
@@ -435,6 +484,9 @@ int main(void)
         CASE(test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken),
         CASE(test_short_lanes_do_not_make_a_sweep_wait_for_each_watcher),
         CASE(test_a_lane_keeps_its_response_for_a_full_stream),
+        CASE(test_a_watcher_without_prev_kv_does_not_wait_for_cached_values),
+        CASE(test_a_later_watcher_with_prev_kv_does_not_wait_for_cached_values),
+        CASE(test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
 }

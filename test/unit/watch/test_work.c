@@ -448,7 +448,7 @@ static void test_a_full_stream_takes_watchers_from_ever_further_back(void **stat
         add(&r, (size_t)i, "k", "", ROWS + 2 - 100 * (i + 1));
         rig_rest(&r);
     }
-    assert_int_equal(r.st.own.count, WATCH_SWEEPS_MAX);
+    assert_int_equal(r.st.own[false].count, WATCH_SWEEPS_MAX);
     read_slowly(&r, &r.st);
     end(&r, 10, 5500);
 }
