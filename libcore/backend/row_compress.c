@@ -154,7 +154,7 @@ static int try_lz4(struct row_writer *w, struct bytes middle)
  * fast level, and 70 % more than level 1. */
 static bool dictionary_suits(const struct row_writer *w)
 {
-    const size_t lead = w->effort == BACKEND_FAST ? w->packed.len / 3 : w->packed.len;
+    const size_t lead = w->effort == BACKEND_FAST ? w->packed.len / 3 : w->packed.len / 10 * 7;
     return row_lz4_dictionary_saves(buf_bytes(&w->packed), lead);
 }
 
