@@ -143,16 +143,19 @@ def memory(f):
 
 
 def bystanders(f):
-    columns = {"renew_ms": "renewal, ms", "get_ms": "get, ms", "put_ms": "put, ms",
-               "event_ms": "event, ms", "prev_kv_event_ms": "with `prev_kv`, ms",
-               "lock_ms": "lock, ms", "lost_leases": "lost leases"}
-    yield "beside", *columns.values(), "failed calls and probes"
+    columns = {"renewal or get, ms": (max, "renew_ms", "get_ms"),
+               "put, ms": (max, "put_ms"),
+               "event or lock, ms": (max, "event_ms", "prev_kv_event_ms", "lock_ms"),
+               "lost leases": (sum, "lost_leases"),
+               "failed calls and probes": (sum, "failed_calls", "failed_probes")}
+
+    def cell(row, combine, *figures):
+        return " / ".join(rounded(combine(f.middle(row, figure, side) for figure in figures))
+                          for side in ("ours", "peer"))
+    yield "beside", *columns
     for row in f.values:
-        failures = (sum(f.middle(row, figure, side) for figure in ("failed_calls", "failed_probes"))
-                    for side in ("ours", "peer"))
         label = re.sub(r" (\w*cached)$", r", \1", row).replace("prev_kv", "`prev_kv`")
-        cells = (pair(f, row, figure) for figure in columns)
-        yield label[0].upper() + label[1:], *cells, " / ".join(map(rounded, failures))
+        yield label[0].upper() + label[1:], *(cell(row, *how) for how in columns.values())
 
 
 TABLES = {
