@@ -103,7 +103,9 @@ HARDEN += $(or $(call if_supported,-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3),-U_FOR
     $(or $(call if_supported,-fcf-protection=full),$(call if_supported,-mbranch-protection=standard)) \
     $(or $(call if_supported,-ftrivial-auto-var-init=zero),$(call if_supported,-ftrivial-auto-var-init=zero $(CLANG_ZERO)))
 # The programs are linked without the functions that only tests call.
-OPT := -O2 -g -ffunction-sections
+# The gate builds the same code a sixth faster with -g1. For gdb after that, add CFLAGS=-g.
+DEBUG_INFO := -g
+OPT := -O2 $(DEBUG_INFO) -ffunction-sections
 else
 # This compiles twice as fast as -O1 -g, and reports still have line numbers. For gdb, add CFLAGS=-g.
 OPT := -Og -g1 -fno-omit-frame-pointer

@@ -302,7 +302,7 @@ check: deps
 check $(LONG_RUNS):
 	+@$(SUBMAKE) $@-now
 check-now:
-	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror PROGRESS=1 check-build
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 check-build
 	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
