@@ -58,6 +58,9 @@ void watch__pieces_release(struct watch_shard *s);
  * `deferred`, its `pairing` is open, or the watcher has moved to a lane;
  * E_NOMEM, E_INTR, and those of the store. */
 int watch__prev_make(struct watch_shard *s, const struct watch_watcher *w);
+/* Marks those watchers of a shared sweep as heavy, and places them again, that need more previous
+ * values for the portion just gathered than one step reads. */
+void watch__shed_heavy(struct watch_shard *s, struct watch_group *g);
 /* Ends a step: gives up the read transaction, and the pin unless a pairing is open. */
 void watch__prev_rest(struct watch_group *g);
 /* Forgets `with_prev`, finished or not. */
@@ -72,6 +75,8 @@ struct watch__lanes {
     struct list queue; /* watchers that have left a sweep, and wait for a slot */
 };
 
+/* Returns the revision of the first event that the watcher has gathered. */
+int64_t watch__first_unsent(const struct watch_group *g, const struct watch_watcher *w);
 /* Moves the watcher of the group's pairing to a lane, which closes the pairing. Returns false, and
  * changes nothing, if that is not possible. */
 bool watch__lane_take(struct watch_shard *s, struct watch_group *g);

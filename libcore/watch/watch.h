@@ -14,7 +14,7 @@
  *
  * A watcher whose previous values are slow to read continues in a lane, a group of its own, so that
  * the others need not wait for it (watch_lane.c). It counts as behind until it is live again.
- * Watchers with `prev_kv` also have separate sweeps, which let the others run in between.
+ * Sweeps are also kept apart by how many previous values their watchers need (watch_place.c).
  *
  * The shard pins p and the lanes of live watchers, so a compaction removes nothing that they
  * have still to get, however late this thread runs. Only the others can be overtaken.
@@ -39,8 +39,6 @@ struct watch_watcher;
 /* The shared sweeps, or a stream's own. There are several, so that watchers that are far behind do
  * not hold up those that are near. */
 enum { WATCH_SWEEPS_MAX = 4 };
-/* Watchers without and with `prev_kv`, which is the index, have separate sweeps. */
-enum { WATCH_KINDS = 2 };
 struct watch_sweeps {
     struct watch_group *at[WATCH_SWEEPS_MAX];
     size_t count;
@@ -49,9 +47,9 @@ struct watch_sweeps {
 /* In the caller's storage. All fields are the shard's. */
 struct watch_stream {
     struct watch_shard *shard;
-    struct list parked; /* watchers that wait for room */
-    struct list asking; /* in the shard's list while a progress request is open */
-    struct watch_sweeps own[WATCH_KINDS];
+    struct list parked;         /* watchers that wait for room */
+    struct list asking;         /* in the shard's list while a progress request is open */
+    struct watch_sweeps own[2]; /* by `prev_kv` */
     bool crowded; /* several of its watchers were parked at once, and not all are live again */
     bool prev_kv_first; /* the kind of sweeps that woke first last time */
     size_t watcher_count;
@@ -80,6 +78,7 @@ struct watch_watcher {
 
     /* the shard's */
     bool leaving;
+    bool heavy;    /* it has needed many previous values since it was last live */
     uint8_t place; /* enum watch_place */
     int8_t told;   /* OVERTAKEN: the sink has been told */
     int leave_rc;  /* why it leaves its group: E_AGAIN, E_NOMEM, or what broke */

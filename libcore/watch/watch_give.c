@@ -113,8 +113,7 @@ static int make_pieces(struct watch_shard *s, struct watch_group *g, const struc
 static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_watcher *w)
 {
     if (w->hit_first == 0 || w->leaving) return true;
-    const struct watch_batch *b = g->batch;
-    int64_t first = b->events[g->hits[w->hit_first - 1].first].main;
+    const int64_t first = watch__first_unsent(g, w);
     int rc = make_pieces(s, g, w);
     if (w->group != g) return true; /* it has moved to a lane */
     if (g->pairing.watcher != NULL) return false;
@@ -141,8 +140,7 @@ static void meet(struct watch_shard *s, struct watch_group *g, struct watch_watc
     if (!g->live) count_revision(g, w, e->main);
     if (e->deletion ? w->no_delete : w->no_put) return;
     if (push_hit(s, g, w, i) == 0) return;
-    int64_t first = w->hit_first == 0 ? e->main
-                                      : g->batch->events[g->hits[w->hit_first - 1].first].main;
+    int64_t first = w->hit_first == 0 ? e->main : watch__first_unsent(g, w);
     mark_leaving(w, E_NOMEM, first);
     list_remove(&w->touched); /* it leaves first, before the group can fall asleep */
     list_push_front(&g->touched, &w->touched);
@@ -209,7 +207,10 @@ int watch__give(struct watch_shard *s, struct watch_group *g, int64_t until)
     const struct watch_batch *b = g->batch;
     ASSERT(b != NULL);
     s->prev.rows = s->prev.bytes = 0;
-    if (list_empty(&g->touched)) gather(s, g, until);
+    if (list_empty(&g->touched)) {
+        gather(s, g, until);
+        watch__shed_heavy(s, g);
+    }
     bool given = !g->deferred && give_touched(s, g);
     watch__pieces_release(s);
     watch__prev_rest(g);

@@ -104,6 +104,15 @@ void watch__group_drop(struct watch_watcher *w)
     if (w->next < g->pos && !w->leaving) w->next = g->pos;
 }
 
+void watch__requeue(struct watch_watcher *w, struct list *queue)
+{
+    const int64_t next = watch__first_unsent(w->group, w);
+    watch__group_drop(w);
+    w->next = next;
+    watch__set_place(w, WATCH_PENDING);
+    list_push_back(queue, &w->link);
+}
+
 /* --- places -------------------------------------------------------------------------------------- */
 
 static bool is_behind(enum watch_place place)
@@ -125,6 +134,7 @@ void watch__set_place(struct watch_watcher *w, enum watch_place place)
         st->behind_count++;
         st->shard->behind_count++;
     }
+    if (!now) w->heavy = false;
     w->place = (uint8_t)place;
 }
 

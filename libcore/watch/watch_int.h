@@ -46,8 +46,6 @@ enum {
     WATCH_RESPONSE_REVISIONS = 1000,
     /* A watcher that is this far ahead of a sweep rather waits for one of its own. */
     WATCH_SWEEP_AHEAD_MAX = 10000,
-    /* The same with `prev_kv`, as long as it can have one. */
-    WATCH_PREV_AHEAD_MAX = 256,
     /* Steps for which a sweep may read previous values before others have a turn. */
     WATCH_TURN_PREV_STEPS = 16,
     /* A stream may keep a batch alive that is so many times as large as its own part. */
@@ -138,7 +136,7 @@ struct watch_group {
 
     /* Of a sweep. */
     struct watch_stream *stream; /* of all its watchers; NULL: they have several */
-    bool prev_kv;                /* likewise */
+    bool prev_kv, heavy;         /* likewise */
     bool own;   /* it is among that stream's sweeps, and not among the shared ones */
     bool begun; /* it has opened a slice since it was placed */
     bool asleep;
@@ -153,9 +151,9 @@ struct watch_shard {
     struct mvcc *mvcc;
     struct watch_group live;
     struct watch__lanes lanes;
-    struct list sweeps; /* all that are awake */
-    struct watch_sweeps shared[WATCH_KINDS];
-    struct list sleepers; /* the longest first */
+    struct list sweeps;            /* all that are awake */
+    struct watch_sweeps shared[3]; /* without `prev_kv`, with it, and for heavy watchers */
+    struct list sleepers;          /* the longest first */
     size_t sleeping_bytes;
     struct list arrivals; /* watchers that wait for watch_shard_admit() */
     size_t far_count;     /* watchers that did not, since the last call */
@@ -222,6 +220,8 @@ void watch__take_batch(struct watch_group *g, struct watch_batch *b);
 int watch__group_add(struct watch_group *g, struct watch_watcher *w);
 /* Takes a watcher out of its group; it is then in no list. */
 void watch__group_drop(struct watch_watcher *w);
+/* The same for one that has gathered events, which it gets once `queue` has been placed. */
+void watch__requeue(struct watch_watcher *w, struct list *queue);
 /* Counts a watcher as behind, or no more. */
 void watch__set_place(struct watch_watcher *w, enum watch_place place);
 /* Takes it out of its group and lets it wait for room or for a sweep, or ends it, as leave_rc says. */

@@ -27,7 +27,7 @@ static bool is_common(size_t slot)
     return slot == WATCH_LIVE_LANES - 1 || slot == WATCH_LANES - 1;
 }
 
-static int64_t first_unsent(const struct watch_group *g, const struct watch_watcher *w)
+int64_t watch__first_unsent(const struct watch_group *g, const struct watch_watcher *w)
 {
     return g->batch->events[g->hits[w->hit_first - 1].first].main;
 }
@@ -65,7 +65,7 @@ static void move_watchers(struct watch_group *g, struct watch_group *lane, bool 
         if (!w->prev_kv || w->hit_first == 0 || (!common && !wants_the_same(w, first))) continue;
         if (watch__index_reserve(&lane->index, 1) < 0) return;
         watch__group_drop(w);
-        w->next = first_unsent(g, w);
+        w->next = watch__first_unsent(g, w);
         if (w->next < lane->pos) lane->pos = w->next;
         const int rc = watch__group_add(lane, w);
         ASSERT(rc == 0);
@@ -96,7 +96,7 @@ bool watch__lane_take(struct watch_shard *s, struct watch_group *g)
 {
     ASSERT(g->pairing.watcher != NULL);
     if (watch__is_lane(g)) return false;
-    const size_t slot = find_slot(s, g, first_unsent(g, g->pairing.watcher));
+    const size_t slot = find_slot(s, g, watch__first_unsent(g, g->pairing.watcher));
     if (slot == NO_LANE) return false;
     if (s->lanes.at[slot] == NULL) {
         open_lane(s, g, slot);
@@ -117,11 +117,7 @@ bool watch__lane_take_or_queue(struct watch_shard *s, struct watch_group *g)
     LIST_EACH_SAFE(&g->touched, at, spare)
     {
         struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, touched);
-        if (!w->prev_kv || w->hit_first == 0) continue;
-        watch__group_drop(w);
-        w->next = first_unsent(g, w);
-        watch__set_place(w, WATCH_PENDING);
-        list_push_back(&s->lanes.queue, &w->link);
+        if (w->prev_kv && w->hit_first != 0) watch__requeue(w, &s->lanes.queue);
     }
     ASSERT(g->pairing.watcher == NULL);
     if (!s->prev.held[g->reader]) s->prev.allowed[g->reader] = WATCH_PREV_ANY;

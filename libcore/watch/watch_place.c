@@ -5,15 +5,15 @@
  * the rest. They therefore continue in sweeps of that stream alone, which can wait for it.
  *
  * Previous values can take much longer to read than the events. So watchers with `prev_kv` never
- * share a sweep with the others, and only share one with each other if they start close together or
- * all sweeps are taken. */
+ * share a sweep with the others. One that turns out to need many such values is "heavy": it leaves
+ * its shared sweep, and shares one only with other heavy watchers until it has caught up. */
 #include "watch/watch_int.h"
 
 /* --- sets of sweeps --- */
 
 static struct watch_sweeps *set_of(struct watch_shard *s, const struct watch_group *g)
 {
-    return g->own ? &g->stream->own[g->prev_kv] : &s->shared[g->prev_kv];
+    return g->own ? &g->stream->own[g->prev_kv] : &s->shared[g->prev_kv + g->heavy];
 }
 
 static void enlist(struct watch_shard *s, struct watch_group *g, bool own)
@@ -56,6 +56,7 @@ static struct watch_group *sweep_new(struct watch_shard *s, const struct watch_w
     g->pos = w->next;
     g->stream = w->stream;
     g->prev_kv = w->prev_kv;
+    g->heavy = w->heavy;
     /* So that a short history is one response with the current revision, as upstream's is. */
     if (s->published - s->live.pos < WATCH_FAR_REVISIONS) g->awaited = s->published;
     list_push_back(&s->sweeps, &g->link);
@@ -150,13 +151,11 @@ static int64_t distance(const struct watch_group *g, int64_t rev)
  * shared ones then only one that has not begun, because another will end sooner. */
 static struct watch_group *nearest(const struct watch_sweeps *set, int64_t rev)
 {
-    const bool full = set->count == WATCH_SWEEPS_MAX;
     struct watch_group *best = NULL;
     for (size_t i = 0; i < set->count; i++) {
         struct watch_group *g = set->at[i];
-        const bool resort = full && (g->own || !g->begun);
-        const int64_t near = g->prev_kv && !full ? WATCH_PREV_AHEAD_MAX : WATCH_SWEEP_AHEAD_MAX;
-        if (!can_serve(g, rev) || (distance(g, rev) > near && !resort)) continue;
+        bool resort = set->count == WATCH_SWEEPS_MAX && (g->own || !g->begun);
+        if (!can_serve(g, rev) || (distance(g, rev) > WATCH_SWEEP_AHEAD_MAX && !resort)) continue;
         if (best == NULL || distance(g, rev) < distance(best, rev)) best = g;
     }
     return best;
@@ -185,7 +184,7 @@ static void place_in_sweep(struct watch_shard *s, struct watch_watcher *w)
 {
     const struct watch_sweeps *set = &w->stream->own[w->prev_kv];
     const bool own = w->stream->crowded || set->count > 0;
-    if (!own) set = &s->shared[w->prev_kv];
+    if (!own) set = &s->shared[w->prev_kv + w->heavy];
     bool full = set->count == WATCH_SWEEPS_MAX;
     struct watch_group *g = nearest(set, w->next);
     if (g == NULL && full && !own) {

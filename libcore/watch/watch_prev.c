@@ -243,16 +243,28 @@ static struct watch__hit run_of(const struct watch_group *g, const struct watch_
                                .last = g->hits[w->hit_last - 1].last};
 }
 
-/* Returns whether the watcher's previous values exceed what is left for this revision. */
-static bool needs_too_many(const struct watch_shard *s, const struct watch_watcher *w)
+/* Returns whether `rows` and the previous values that the watcher needs are more than `most`. */
+static bool needs_more(const struct watch_watcher *w, size_t rows, size_t most)
 {
     const struct watch_group *g = w->group;
-    size_t rows = g->prev_rows;
     for (struct watch__spot at = first_spot(g, w); at.hit != 0; at = spot_after(g, at)) {
-        if (!g->batch->events[at.event].creation && ++rows > s->opts.live_prev_rows_max)
-            return true;
+        if (!g->batch->events[at.event].creation && ++rows > most) return true;
     }
     return false;
+}
+
+void watch__shed_heavy(struct watch_shard *s, struct watch_group *g)
+{
+    if (g->reader != WATCH_READER_SWEEPS || g->own || !g->prev_kv || g->heavy) return;
+    struct list *at = NULL;
+    struct list *spare = NULL;
+    LIST_EACH_SAFE(&g->touched, at, spare)
+    {
+        struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, touched);
+        if (w->hit_first == 0 || !needs_more(w, 0, s->opts.prev_rows_max)) continue;
+        w->heavy = true;
+        watch__requeue(w, &s->pending);
+    }
 }
 
 /* Watchers of the same keys follow each other, so their previous values are read only once. */
@@ -273,7 +285,9 @@ int watch__prev_make(struct watch_shard *s, const struct watch_watcher *w)
     g->with_prev_choice = choice;
     g->pairing = (struct watch__pairing){
         .watcher = w, .at = first_spot(g, w), .all_bytes = gathered_bytes(g, w)};
-    if (g == &s->live && needs_too_many(s, w) && watch__lane_take(s, g)) return E_AGAIN;
+    if (g == &s->live && needs_more(w, g->prev_rows, s->opts.live_prev_rows_max) &&
+        watch__lane_take(s, g))
+        return E_AGAIN;
     return encode(s, g);
 }
 

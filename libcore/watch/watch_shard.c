@@ -259,6 +259,7 @@ static void reset(struct watch_watcher *w, struct watch_stream *st)
     w->same_next = w->same_prev = NULL;
     w->left = w->right = w->parent = w->furthest = NULL;
     w->revs = 0;
+    w->heavy = false;
     w->hit_first = w->hit_last = 0;
     list_init(&w->link);
 }

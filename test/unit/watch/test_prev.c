@@ -443,10 +443,9 @@ static void test_a_watcher_without_prev_kv_does_not_wait_for_cached_values(void 
     expect_the_last_one_live_within_a_few_turns();
 }
 
-static void test_a_later_watcher_with_prev_kv_does_not_wait_for_cached_values(void **state)
+static void test_a_light_watcher_with_prev_kv_does_not_wait_for_cached_values(void **state)
 {
-    (void)watch_many_ranges();
-    watch("other", NULL, mvcc_revision(r.k.m), true);
+    watch("other", NULL, watch_many_ranges(), true);
     expect_the_last_one_live_within_a_few_turns();
 }
 
@@ -485,7 +484,7 @@ int main(void)
         CASE(test_short_lanes_do_not_make_a_sweep_wait_for_each_watcher),
         CASE(test_a_lane_keeps_its_response_for_a_full_stream),
         CASE(test_a_watcher_without_prev_kv_does_not_wait_for_cached_values),
-        CASE(test_a_later_watcher_with_prev_kv_does_not_wait_for_cached_values),
+        CASE(test_a_light_watcher_with_prev_kv_does_not_wait_for_cached_values),
         CASE(test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
