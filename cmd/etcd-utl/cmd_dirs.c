@@ -142,6 +142,9 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     struct errmsg why = {{0}};
     int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), how, &r, &why);
     if (rc == 0 && !v->dry_run) log_defragmented(u, cli_text(v->data_dir), &r);
+    if (rc == 0 && v->dry_run && v->quota_bytes > 0)
+        cli_printf(&u->err,
+                   "warning: a dry run does not check whether the result fits the quota\n");
     if (rc == 0 && v->quota_bytes == 0) warn_of_growth(u, &r);
     if (utl_job_end(u, rc, &why) == CLI_OK) return CLI_OK;
     return cli_fail(em, CLI_ERROR, "Failed to defragment etcd data[%s] (%s)", cli_text(v->data_dir),

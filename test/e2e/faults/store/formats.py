@@ -228,6 +228,8 @@ def a_conversion_beyond_the_quota_changes_nothing(folder):
     m = backed_up(folder, PODS)
     quota = defragmented_size(m) * 6 // 5
     m.flags, before = (f"--quota-backend-bytes={quota}", "--store-format=2"), tree(m.data)
+    expect_in("does not check whether the result fits",
+              tool("etcd-utl", "defrag", m.data, *m.flags, "--dry-run").stderr)
     done = tool("etcd-utl", "defrag", m.data, *m.flags)
     expect_in("more than its quota", done.stderr)
     expect((done.returncode, tree(m.data)), (1, before))
