@@ -20,6 +20,8 @@
 
 enum { FIELDS_MAX = 8, IO_BYTES = 256 * 1024, CALL_LIMIT_MS = 30 * 1000 };
 
+static const char DIGITS[] = "0123456789abcdef";
+
 struct raw {
     int fd;
     struct grpc_client_conn *conn;
@@ -45,8 +47,10 @@ static void on_message(void *arg, struct grpc_client_call *call, struct bytes ms
     struct raw *r = arg;
     (void)call;
     if (r->messages++ > 0) fputc(',', kept);
-    for (size_t i = 0; i < msg.len; i++)
-        fprintf(kept, "%02x", msg.data[i]);
+    for (size_t i = 0; i < msg.len; i++) {
+        putc_unlocked(DIGITS[msg.data[i] >> 4], kept);
+        putc_unlocked(DIGITS[msg.data[i] & 0xf], kept);
+    }
 }
 
 static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_status *st)
@@ -100,14 +104,18 @@ static void turn(struct raw *r)
     }
 }
 
+static unsigned digit_value(char digit)
+{
+    return (unsigned)(digit <= '9' ? digit - '0' : (digit | ' ') - 'a' + 10);
+}
+
 static bool unhex(const char *text, uint8_t **out, size_t *len)
 {
     size_t digits = strcmp(text, "-") == 0 ? 0 : strlen(text);
     *len = digits / 2;
     *out = calloc(1, *len + 1);
     for (size_t i = 0; *out != NULL && i < *len; i++) {
-        const char pair[3] = {text[2 * i], text[2 * i + 1], '\0'};
-        (*out)[i] = (uint8_t)strtoul(pair, NULL, 16);
+        (*out)[i] = (uint8_t)(digit_value(text[2 * i]) << 4 | digit_value(text[2 * i + 1]));
     }
     return *out != NULL;
 }
