@@ -1,4 +1,5 @@
 """Client programs of others that print TAP themselves, run against a member: built here, and looked up case by case."""
+import functools
 import os
 import re
 import subprocess
@@ -71,8 +72,13 @@ class Restarted(Outside):
             child.stdin.flush()
 
 
+@functools.cache
+def go_client():
+    return go_build(os.path.join(HERE, "go"), os.path.join(BUILD, "go-client"))
+
+
 def go_program():
-    return [go_build(os.path.join(HERE, "go"), os.path.join(BUILD, "go-client"))]
+    return [go_client()]
 
 
 def watch_model(folder, events, mode, planted=None):

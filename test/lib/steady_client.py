@@ -5,14 +5,12 @@ import os
 import subprocess
 
 import harness
-from builds import BUILD
+import outside
 
 
-@functools.cache
 def program():
     """Builds it, which may download modules: call it before entering a network namespace."""
-    return harness.go_build(os.path.join(os.path.dirname(__file__), "go"),
-                            os.path.join(BUILD, "steady-client"))
+    return outside.go_client()
 
 
 class SteadyClient:
