@@ -13,8 +13,9 @@ import time
 import zlib
 
 DAY_S = 24 * 60 * 60
+# The usual kind of key, "ecdsa", is made together with its request, which saves a process.
+NEW_ECDSA_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-keyout"]
 KEY_COMMANDS = {
-    "ecdsa": ["genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"],
     "ecdsa-sec1": ["ecparam", "-genkey", "-name", "secp384r1"],
     "ed25519": ["genpkey", "-algorithm", "ED25519"],
     "rsa": ["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"],
@@ -93,8 +94,10 @@ class Authority:
         dates = [time.strftime("%Y%m%d%H%M%SZ", time.gmtime(when)) for when in (start, end)]
         signer = (["-cert", self.own.cert, "-keyfile", self.own.key] if self.own else
                   ["-selfsign", "-keyfile", key])
-        openssl(*KEY_COMMANDS[key_kind], "-out", key)
-        openssl("req", "-new", "-key", key, "-subj", subject, "-out", request)
+        if key_kind != "ecdsa":
+            openssl(*KEY_COMMANDS[key_kind], "-out", key)
+        openssl("req", "-new", *(NEW_ECDSA_KEY if key_kind == "ecdsa" else ["-key"]), key,
+                "-subj", subject, "-out", request)
         openssl("ca", "-batch", "-notext", "-config", self.config, *signer, "-in", request,
                 "-extfile", write(self.path("extensions"), extensions.encode()),
                 "-startdate", dates[0], "-enddate", dates[1], "-out", cert)
