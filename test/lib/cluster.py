@@ -15,7 +15,7 @@ import signal
 import subprocess
 
 import harness
-from harness import BIN, DEADLINE_S, expect, until
+from harness import BIN, DEADLINE_S, HELPERS, expect, until
 from peer_proxy import Network
 from ports import free_port
 
@@ -151,14 +151,14 @@ class ClusterMember(harness.Member):
         """Returns the StatusResponse as etcd-ctl prints it in JSON, or None without one."""
         if not self.running or self.paused:
             return None
-        done = self.ctl("endpoint", "status", "-w", "json", check=False)
+        done = self.ctl("endpoint", "status", "-w", "json", check=False, programs=HELPERS)
         return json.loads(done.stdout)[0]["Status"] if done.returncode == 0 else None
 
     def insist(self, *arguments, **options):
         """Repeats an etcd-ctl command until it succeeds, as across an election; returns stdout."""
         def attempt():
             done = self.ctl("--command-timeout=30s", "--dial-timeout=30s", *arguments, check=False,
-                            **options)
+                            programs=HELPERS, **options)
             return done.returncode == 0 and done
         return until(attempt, f"etcd-ctl {' '.join(arguments)} at {self}").stdout
 

@@ -30,6 +30,11 @@ BIN = os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))
 LONG = bool(os.environ.get("LONG"))  # set by the long runs
 SANITIZED = os.environ.get("SANITIZED") == "1"  # see sanitizers.py
 SERVER = os.path.join(BIN, "etcd-server")  # of a Member that names no other
+# The programs that only serve a case, such as an etcd-ctl that polls or a member behind a proxy.
+# A sanitized one is slow to start, so the short form takes the ordinary ones.
+HELPERS = BIN
+if SANITIZED and not LONG and os.environ.get("BUILD"):
+    HELPERS = os.path.join(os.environ["BUILD"], "bin")
 DEADLINE_S = 60
 # For an etcd-ctl that is to fail for another reason than a timeout; a login has 2 s by default.
 PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
@@ -338,11 +343,11 @@ class Member:
         self.child.wait()
         RUNNING.remove(self)
 
-    def ctl(self, *arguments, check=True, input=None):
+    def ctl(self, *arguments, check=True, input=None, programs=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
         patience = PATIENCE if check else ()
-        done = subprocess.run([os.path.join(BIN, "etcd-ctl"), "--endpoints", self.endpoint,
-                               *patience, *arguments],
+        done = subprocess.run([os.path.join(programs or BIN, "etcd-ctl"), "--endpoints",
+                               self.endpoint, *patience, *arguments],
                               capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)
         if not check:
             return done
@@ -353,7 +358,7 @@ class Member:
     def hash_kv(self, revision=0, *flags):
         """(hash, compact revision, hash revision), or the error's text."""
         done = self.ctl(*flags, "endpoint", "hashkv", "--rev", str(revision), "-w", "json",
-                        check=False)
+                        check=False, programs=HELPERS)
         try:
             answer = json.loads(done.stdout)[0]["HashKV"]
         except (ValueError, TypeError, IndexError):

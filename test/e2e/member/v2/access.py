@@ -5,7 +5,7 @@ import json
 import ssl
 import subprocess
 
-from harness import DEADLINE_S, expect
+from harness import DEADLINE_S, HELPERS, expect
 from pki import Authority
 from ports import free_port
 from v2_api import Client, add_cases, start
@@ -18,14 +18,18 @@ ROUTES = ("keys", "keys/a?wait=true", "members", "members/leader", "machines", "
 def with_users(folder, *flags, **permissions):
     """Starts a member with authentication. Each user has the password "pw" and one permission."""
     member = start(folder, "--bcrypt-cost=4", *flags)
-    member.ctl("user", "add", "root:secret")
-    member.ctl("user", "grant-role", "root", "root")
+
+    def ctl(*arguments):
+        member.ctl(*arguments, programs=HELPERS)
+
+    ctl("user", "add", "root:secret")
+    ctl("user", "grant-role", "root", "root")
     for name, permission in permissions.items():
-        member.ctl("user", "add", f"{name}:pw")
-        member.ctl("role", "add", name)
-        member.ctl("role", "grant-permission", name, *permission.split())
-        member.ctl("user", "grant-role", name, name)
-    member.ctl("auth", "enable")
+        ctl("user", "add", f"{name}:pw")
+        ctl("role", "add", name)
+        ctl("role", "grant-permission", name, *permission.split())
+        ctl("user", "grant-role", name, name)
+    ctl("auth", "enable")
     return member, Client(member, "root:secret")
 
 

@@ -5,12 +5,13 @@ import json
 import os
 import subprocess
 
-from harness import BIN, Member, expect, expect_in, until
+from harness import BIN, HELPERS, Member, expect, expect_in, until
 from v2_api import FORM, Client, add_cases, start
 
 
 def rows(member, prefix):
-    listed = json.loads(member.ctl("get", prefix, "--prefix", "--keys-only", "-w", "json"))
+    listed = json.loads(member.ctl("get", prefix, "--prefix", "--keys-only", "-w", "json",
+                                   programs=HELPERS))
     return listed.get("count", 0)
 
 

@@ -7,7 +7,7 @@ import os
 import re
 import socket
 
-from harness import DEADLINE_S, Member, expect, until
+from harness import DEADLINE_S, HELPERS, Member, expect, until
 from v2_api import Client, add_cases, decode
 
 MIB = 1 << 20
@@ -17,10 +17,11 @@ WEBSOCKET = ("Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version
 
 def filled(folder, count, value_bytes, *flags):
     """Returns a member with files below /d, restarted so that none of them is in memory."""
-    member = Member(folder, "--enable-v2").start()
+    member = Member(folder, "--enable-v2", program=f"{HELPERS}/etcd-server").start()
     rows = "".join(f"/_v2/keys/d//k{i:04}\0{'v' * value_bytes}\0" for i in range(count))
     Client(member).ok("PUT", "/d", dir=True)
-    member.ctl("import", "--stdin0", f"--batch={min(100, MIB // value_bytes)}", input=rows)
+    member.ctl("import", "--stdin0", f"--batch={min(100, MIB // value_bytes)}", input=rows,
+               programs=HELPERS)
     member.stop()
     return Member(folder, "--enable-v2", "--io-threads=1", *flags).start()
 
@@ -96,7 +97,8 @@ def at_the_limit_unread_responses_end(folder):
     member.ctl("del", "--prefix", "/_v2/keys/d/")
     until(lambda: "has reached the limit" in member.log(), "memory at its limit")
     until(lambda: descriptors(member) < before + len(links), "the end of stalled connections")
-    until(lambda: member.ctl("put", "a", "1", check=False).returncode == 0, "a put")
+    until(lambda: member.ctl("put", "a", "1", check=False, programs=HELPERS).returncode == 0,
+          "a put")
     for link in links:
         link.close()
 

@@ -11,7 +11,7 @@ from unittest import mock
 import auth_api as api
 import cluster
 import harness
-from harness import BIN, DEADLINE_S, Member, expect, until
+from harness import BIN, DEADLINE_S, HELPERS, Member, expect, until
 from pki import Authority
 from ports import free_port
 from raw import all_of, kvs, message, one
@@ -125,14 +125,18 @@ class Proxy(Member):
             return next(int(s.split()[1]) for s in status if s.startswith("VmHWM")) / 1024
 
 
+def member_program():
+    return SETTINGS["member"] or os.path.join(HELPERS, "etcd-server")
+
+
 def member(folder, *flags, name="default"):
     os.makedirs(os.path.join(folder, name))
     return certify(Member(os.path.join(folder, name), api.CHEAP, *flags, name=name,
-                          program=SETTINGS["member"])).start()
+                          program=member_program())).start()
 
 
 def three(folder, *flags, env=None):
-    group = cluster.Cluster(folder, *flags, programs=[SETTINGS["member"]] * 3, env=env)
+    group = cluster.Cluster(folder, *flags, programs=[member_program()] * 3, env=env)
     for m in group.members:
         certify(m)
     return group.start()

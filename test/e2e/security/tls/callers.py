@@ -4,7 +4,7 @@ import os
 
 import patroni_node
 from cluster import upstream
-from harness import expect, expect_in
+from harness import HELPERS, expect, expect_in
 from patroni_node import await_true
 from pki import read
 from tls_cluster import SecureCluster
@@ -23,8 +23,8 @@ def member_with_auth(folder, *flags, program=None):
     who = nameless()
     m = TlsMember(folder, *file_flags(who), "--bcrypt-cost=4", *flags, program=program).start()
     m.credentials = ctl_flags(who)
-    m.ctl("user", "add", "root:pw")
-    m.ctl("auth", "enable")
+    m.ctl("user", "add", "root:pw", programs=HELPERS)
+    m.ctl("auth", "enable", programs=HELPERS)
     return m, who
 
 
@@ -41,7 +41,7 @@ def no_common_name_is_a_caller_without_rights(folder, with_upstream=False):
     m, who = member_with_auth(folder, program=upstream() if with_upstream else None)
     for command in ("member list", "alarm list", "endpoint status", "endpoint health",
                     "lease grant 600", "lease list"):
-        m.ctl(*command.split())
+        m.ctl(*command.split(), programs=HELPERS)
     lease = m.ctl("lease", "grant", "600").split()[1]
     m.ctl("--user=root:pw", "put", "a", "b", f"--lease={lease}")
     for command, error in (("get a", DENIED), ("put a c", DENIED), ("del a", DENIED),
@@ -52,7 +52,7 @@ def no_common_name_is_a_caller_without_rights(folder, with_upstream=False):
                            ("user list", EMPTY), ("auth disable", EMPTY), ("compaction 1", EMPTY),
                            ("defrag", EMPTY), ("member remove 1", EMPTY),
                            (f"snapshot save {folder}/db", EMPTY)):
-        done = m.ctl("--command-timeout=60s", *command.split(), check=False)
+        done = m.ctl("--command-timeout=60s", *command.split(), check=False, programs=HELPERS)
         expect_in(error, done.stderr, command)
     for path in ("cluster/member/list", "maintenance/alarm", "maintenance/status"):
         expect(post(m, who, path)[0], 200, path)

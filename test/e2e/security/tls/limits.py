@@ -3,7 +3,7 @@ import concurrent.futures
 import socket
 import time
 
-from harness import DEADLINE_S, expect
+from harness import DEADLINE_S, HELPERS, expect
 from tls_cluster import SecureCluster
 from tls_members import (DATA, LOOPBACK, Http2, TlsMember, client_context, field, get, identity,
                          served)
@@ -14,7 +14,7 @@ MIB = 1 << 20
 def a_watch_overtakes_bulk_reads(folder):
     m = TlsMember(folder).start()
     for i in range(8):
-        m.ctl("put", f"bulk{i}", input="v" * MIB)
+        m.ctl("put", f"bulk{i}", input="v" * MIB, programs=HELPERS)
     client = Http2(m.port)
     client.call(1, "/etcdserverpb.Watch/Watch", field(1, field(1, b"watched")), end=False)
     while client.frame()[:2] != (DATA, 1):
