@@ -12,6 +12,11 @@ from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect
 FAILED = "cannot reload files"
 
 
+def until_reloaded(condition, about):
+    """Each attempt costs handshakes, and a member reads its files only once a second."""
+    until(condition, about, pause_s=0.25)
+
+
 def bad_files_are_named(folder):
     good, other = identity(), identity("nameless", names=())
     truncated = write(f"{folder}/truncated", read(good.cert)[:300])
@@ -62,7 +67,7 @@ def a_half_replaced_pair_leaves_the_old_one(folder):
         expect(presented(m), "good")
         with open(own.key, "wb") as in_place:
             in_place.write(read(new.key))
-        until(lambda: presented(m) == "renewed", "the new certificate is in force")
+        until_reloaded(lambda: presented(m) == "renewed", "the new certificate is in force")
         expect_in("200 OK", get(established))
 
 
@@ -86,14 +91,14 @@ def a_bad_file_holds_back_no_other(folder, *bad):
         until(lambda name=name: f"open {folder}/{name}" in m.log(), f"{name} is reported")
     for name in sorted(versions.keys() - bad):
         write(f"{folder}/{name}", versions[name][1])
-    until(lambda: all(done != (name in bad) for name, done in updated().items()),
-          "only the other files are updated")
+    until_reloaded(lambda: all(done != (name in bad) for name, done in updated().items()),
+                   "only the other files are updated")
     expect([served(m.port, client_context(who)) for who in (old, revoked()[0], None)],
            [True, False, False])
     for name in bad:
         write(f"{folder}/{name}", versions[name][1])
     m.child.send_signal(signal.SIGHUP)
-    until(lambda: all(updated().values()), "all files are updated")
+    until_reloaded(lambda: all(updated().values()), "all files are updated")
 
 
 def damage_is_skipped_unless_it_is_new(folder):
@@ -104,7 +109,7 @@ def damage_is_skipped_unless_it_is_new(folder):
     expect({line["file"] for line in m.logged("ignoring a part of a TLS file")}, {ca, chain})
     expect([served(m.port, who) for who in (client_context(identity()), stranger)], [True, False])
     write(ca, cut + ours + other)
-    until(lambda: served(m.port, stranger), "the added CA is in force")
+    until_reloaded(lambda: served(m.port, stranger), "the added CA is in force")
     for content, error in ((cut + ours + cut, "number 3 is damaged"), (b"", "it is empty")):
         write(ca, content)
         until(lambda error=error: error in str(m.logged(FAILED)), error)
@@ -118,7 +123,7 @@ def an_empty_ca_file_trusts_nobody(folder):
     expect(m.start().logged("a CA file trusts nobody")[0]["file"], ca)
     expect([served(m.port, client_context(who)) for who in (identity(), None)], [False, False])
     write(ca, read(authority().cert))
-    until(lambda: served(m.port, client_context(identity())), "the CA is in force")
+    until_reloaded(lambda: served(m.port, client_context(identity())), "the CA is in force")
 
 
 def a_client_may_present_a_bundle(folder):
@@ -153,7 +158,7 @@ def a_swapped_link_replaces_the_ca(folder):
     expect([served(m.port, old), served(m.port, new)], [True, False])
     os.symlink("v2", f"{folder}/..next")
     os.replace(f"{folder}/..next", f"{folder}/..data")
-    until(lambda: served(m.port, new), "the new CA is in force")
+    until_reloaded(lambda: served(m.port, new), "the new CA is in force")
     expect(served(m.port, old), False)
 
 
@@ -172,7 +177,7 @@ def resumption_does_not_bypass_a_new_crl(folder):
                 sessions[context] = connection.session
     ca.revoke(who)
     write(crl, read(ca.crl("PEM")))
-    until(lambda: not served(m.port, client_context(who)), "the new CRL is in force")
+    until_reloaded(lambda: not served(m.port, client_context(who)), "the new CRL is in force")
     for context, session in sessions.items():
         try:
             with connect(m.port, context, session=session) as connection:
