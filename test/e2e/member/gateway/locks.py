@@ -3,6 +3,7 @@
 import resource
 
 from harness import Member, expect, until
+from sizes import size
 from web import (
     Stream,
     add_cases,
@@ -125,23 +126,24 @@ def a_member_with_waiters_stops(folder):
     expect(receive(conn), (500, {"code": 2, "message": "etcdserver: server stopped"}))
 
 
-def a_release_wakes_one_of_a_thousand_waiters(folder):
+def a_release_wakes_one_of_many_waiters(folder):
+    count = size(gate=100, release=1000, search=1000)
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     m = Member(folder, "--unsafe-no-fsync").start()
     acquire(m)
     waiters = {}
-    for _ in range(1000):
+    for _ in range(count):
         lease = grant(m)
         waiters[key_of(lease)] = send(m, "lock/lock", {"name": NAME, "lease": lease})
-    await_watchers(m, 2000)
+    await_watchers(m, 2 * count)
     queue = keys(m, "l")
     counters = ('grpc_server_started_total{grpc_method="Txn"', "etcd_debugging_mvcc_events_total")
     before = [metric(m, name) for name in counters]
     for owner, successor in zip(queue[:10], queue[1:]):
         call(m, "lock/unlock", {"key": b64(owner)})
         expect(text(receive(waiters[successor])[1]["key"]), successor)
-    expect([metric(m, name) for name in counters], [count + 10 for count in before])
+    expect([metric(m, name) for name in counters], [value + 10 for value in before])
 
 
 def an_election_is_won_proclaimed_observed_and_resigned(folder):
@@ -188,7 +190,7 @@ def add(tap):
         a_waiter_that_disconnects_leaves_no_key,
         a_repeat_outlasts_the_first_call_and_is_withdrawn_in_its_turn,
         a_member_with_waiters_stops,
-        a_release_wakes_one_of_a_thousand_waiters,
+        a_release_wakes_one_of_many_waiters,
         an_election_is_won_proclaimed_observed_and_resigned,
         a_slow_observer_sees_every_value,
     )

@@ -4,7 +4,7 @@ import json
 import os
 import socket
 
-from harness import SANITIZED, Member, expect, expect_in
+from harness import LONG, SANITIZED, Member, expect, expect_in
 from web import add_cases, b64, call, connect, grant, post, put, raw, read_all, receive, send
 
 
@@ -143,7 +143,8 @@ def anonymous_kib(member):
 
 def large_ranges_are_streamed_in_bounded_memory(folder):
     m = Member(folder).start()
-    values = [bytes([i]) * (500_000 + i) for i in range(40)]
+    count = 16 if SANITIZED and not LONG else 40  # only the bound below needs so many
+    values = [bytes([i]) * (500_000 + i) for i in range(count)]
     for i, value in enumerate(values):
         put(m, f"k{i:02}", value)
     m.stop()
@@ -151,7 +152,7 @@ def large_ranges_are_streamed_in_bounded_memory(folder):
     request = {"key": b64("k"), "range_end": b64("l")}
     stalled = [send(m, "kv/range", request).getresponse() for _ in range(8)]
     status, response = receive(send(m, "kv/range", request))
-    expect((status, response["count"]), (200, "40"))
+    expect((status, response["count"]), (200, str(count)))
     expect([kv["value"] for kv in response["kvs"]] == list(map(b64, values)), True, "the values")
     grown_kib = anonymous_kib(m) - before_kib
     if not SANITIZED:
