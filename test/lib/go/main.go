@@ -1,5 +1,5 @@
-// The real Go client against a member: puts, gets, transactions, and a million keys paged at one revision while
-// others write and compact. Output is TAP.
+// The real Go client against a member: puts, gets, transactions, and $KEYS keys paged at one
+// revision while others write and compact. Output is TAP.
 package main
 
 import (
@@ -204,7 +204,9 @@ func load(ctx context.Context, c *clientv3.Client, keys int) error {
 }
 
 // disturb overwrites and deletes paged keys, and compacts up to the pinned revision, until it is told to stop.
-func disturb(ctx context.Context, c *clientv3.Client, keys int, pinned int64, stop <-chan struct{}) error {
+// It calls `compacted` after each compaction.
+func disturb(ctx context.Context, c *clientv3.Client, keys int, pinned int64, stop <-chan struct{},
+	compacted func()) error {
 	for i := 0; ; i++ {
 		select {
 		case <-stop:
@@ -221,6 +223,7 @@ func disturb(ctx context.Context, c *clientv3.Client, keys int, pinned int64, st
 			if _, err := c.Compact(ctx, pinned); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 				return err
 			}
+			compacted()
 		}
 	}
 }
@@ -239,13 +242,19 @@ func pages(ctx context.Context, c *clientv3.Client) error {
 	}
 	pinned := first.Header.Revision
 	stop, disturbed := make(chan struct{}), make(chan error, 1)
-	go func() { disturbed <- disturb(ctx, c, keys, pinned, stop) }()
-	err = page(ctx, c, keys, pinned)
+	compaction, compacted := context.WithCancel(ctx)
+	go func() {
+		defer compacted()
+		disturbed <- disturb(ctx, c, keys, pinned, stop, compacted)
+	}()
+	err = page(ctx, c, keys, pinned, compaction.Done())
 	close(stop)
 	return firstError(err, <-disturbed)
 }
 
-func page(ctx context.Context, c *clientv3.Client, keys int, pinned int64) error {
+// page waits for `compacted` after the first page, so that a compaction meets even a few pages.
+func page(ctx context.Context, c *clientv3.Client, keys int, pinned int64,
+	compacted <-chan struct{}) error {
 	next, seen := "page/", 0
 	for {
 		get, err := c.Get(ctx, next, clientv3.WithRange("page0"), clientv3.WithLimit(pageKeys), clientv3.WithRev(pinned))
@@ -261,6 +270,7 @@ func page(ctx context.Context, c *clientv3.Client, keys int, pinned int64) error
 		if !get.More {
 			break
 		}
+		<-compacted
 		next = string(get.Kvs[len(get.Kvs)-1].Key) + "\x00"
 	}
 	if seen != keys {
