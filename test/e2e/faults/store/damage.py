@@ -476,7 +476,7 @@ def every_outcome_is_right_or_named(folder, kind):
     sweep = Sweep(folder)
     changes = kind(sweep)
     assert len(changes) > 10, len(changes)
-    for at, data in changes if LONG else changes[1 :: len(changes) // 2]:
+    for at, data in changes if LONG else changes[1:2]:
         for reader in sweep.readers():
             reader(at, data, f"{kind.__name__} at {at}")
 

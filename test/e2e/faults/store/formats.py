@@ -12,6 +12,7 @@ import random
 import shutil
 import subprocess
 
+import lag
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster
 from harness import BIN, Member, expect, expect_in, tree, until
 from sample import (
@@ -138,8 +139,7 @@ def a_snapshot_and_a_repair_keep_the_format(folder, number, others):
     m = cluster.start()[0]
     m.stop()
     leader = cluster.leader(among=cluster.others(m))
-    for n in range(SNAPSHOT_LAG):
-        leader.insist("put", "key", str(n))
+    lag.write(leader, SNAPSHOT_LAG)
     cluster.start()
     until(lambda: "applied snapshot" in m.log(), "a snapshot")
     m.await_ticks(3)  # any of which would start a conversion
