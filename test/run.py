@@ -590,6 +590,7 @@ def environment_for(options):
     found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC", PYTHONPATH=os.path.join(HERE, "lib"))
     # The suites start Python thousands of times, and a version manager's shim doubles that cost.
     found["PATH"] = os.pathsep.join((python_folder(), found.get("PATH", os.defpath)))
+    found.pop("PYTHONDONTWRITEBYTECODE", None)  # so does compiling the modules each time
     if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:
         del found["TMPDIR"]
     # No program under test may use this machine's proxy. They prefer NO_PROXY, while pip, curl and
