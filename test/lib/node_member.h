@@ -120,6 +120,7 @@ struct member_world {
 
     /* What was seen. */
     uint64_t violations;
+    uint64_t activity; /* outputs of both halves, and runs that left work */
     bool ready;
     bool stopped;
     char fatal[ERRMSG_BYTES_MAX];
@@ -352,11 +353,10 @@ static inline struct member_client *member_read(struct member_world *w, unsigned
 
 static inline bool synced_has(const struct member_world *w, uint64_t value)
 {
-    for (size_t i = 0; i < w->rec_synced; i++) {
+    for (size_t i = w->rec_synced; i-- > 0;) { /* it is usually in one of the last */
         if (w->recs[i].kind != REC_ENTRY || w->recs[i].e.data == NULL) continue;
         struct bytes d = rcbuf_bytes(w->recs[i].e.data);
-        for (size_t k = 0; k + sizeof value <= d.len; k++)
-            if (memcmp(d.data + k, &value, sizeof value) == 0) return true;
+        if (memmem(d.data, d.len, &value, sizeof value) != NULL) return true;
     }
     return false;
 }
@@ -386,12 +386,35 @@ static inline void member_reply(struct member_world *w, const struct node_reply 
 
 /* --- the driver ---------------------------------------------------------------------------------- */
 
+/* The driver's loops end once several rounds in a row have done nothing. One is not enough: a half
+ * may react only in the next round to a write or a commit that the driver has completed. */
+enum { MEMBER_IDLE_ROUNDS = 3 };
+
+struct member_idle {
+    uint64_t progress;
+    int rounds;
+};
+
+/* Grows with every sign of work. A failed allocation counts, since it is tried again. */
+static inline uint64_t member_progress(const struct member_world *w)
+{
+    return w->activity + w->heap.allocation_count;
+}
+
+/* To be called before each round. Returns true if no further round is needed. */
+static inline bool member_is_idle(struct member_idle *idle, uint64_t progress)
+{
+    if (progress != idle->progress) *idle = (struct member_idle){.progress = progress};
+    return idle->rounds++ == MEMBER_IDLE_ROUNDS;
+}
+
 static inline void member_apply_outputs(struct member_world *w);
 
 static inline void member_raft_outputs(struct member_world *w)
 {
     struct node_raft_output o;
     while (node_raft_take(w->raft, &o) > 0) {
+        w->activity++;
         if (w->raft_hook != NULL && w->raft_hook(w, &o)) continue;
         switch (o.kind) {
         case NODE_RAFT_PERSIST:
@@ -454,15 +477,16 @@ static inline void member_apply_output(struct member_world *w, struct node_apply
 static inline void member_apply_outputs(struct member_world *w)
 {
     struct node_apply_output o;
-    (void)node_apply_run(w->apply, w->now_ns, w->budget == 0 ? 64 : w->budget);
-    while (node_apply_take(w->apply, &o) > 0)
+    w->activity += node_apply_run(w->apply, w->now_ns, w->budget == 0 ? 64 : w->budget);
+    for (; node_apply_take(w->apply, &o) > 0; w->activity++)
         member_apply_output(w, &o);
 }
 
 /* Both halves, until neither has anything more to say. */
 static inline void member_work(struct member_world *w)
 {
-    for (int i = 0; i < 64; i++) {
+    struct member_idle idle = {0};
+    for (int i = 0; i < 64 && !member_is_idle(&idle, member_progress(w)); i++) {
         member_raft_outputs(w);
         member_apply_outputs(w);
     }
@@ -674,11 +698,22 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
     return node_apply_new(&ao, start, &w->apply, em);
 }
 
+/* Returns the highest index that a record names. */
+static inline raft_index member_highest_index(const struct member_world *w)
+{
+    raft_index highest = 0;
+    for (const struct member_rec *r = w->recs; r < w->recs + w->rec_count; r++) {
+        const raft_index index = r->kind == REC_ENTRY ? r->e.index : r->index;
+        if (index > highest) highest = index;
+    }
+    return highest;
+}
+
 /* Starts from what is on disk. On an error everything made is still to be taken down by member_down(). */
 static inline int member_up(struct member_world *w, struct errmsg *em)
 {
     struct node_disk_state d = {0};
-    struct raft_entry *es = calloc(MEMBER_RECS_MAX + 1, sizeof *es);
+    struct raft_entry *es = calloc(member_highest_index(w) + 1, sizeof *es);
     MEMBER_MUST(es != NULL);
     struct backend_read *r;
     MEMBER_MUST(w->store.face.read_begin(w->store.face.arg, &r, em) == 0);
@@ -737,7 +772,8 @@ static inline bool member_clients_wait(const struct member_world *w)
 /* Everything handed out is done until nothing is left: no tick, so only what needs no time. */
 static inline void member_settle(struct member_world *w)
 {
-    for (int i = 0; i < 40; i++) {
+    struct member_idle idle = {0};
+    for (int i = 0; i < 40 && !member_is_idle(&idle, member_progress(w)); i++) {
         member_work(w);
         member_wal_write(w);
         member_wal_sync(w);

@@ -185,10 +185,19 @@ static inline void peer_step(struct peer *p)
     member_snapshot(&p->w);
 }
 
+static inline uint64_t cluster_progress(void)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < CLUSTER_SIZE; i++)
+        sum += member_progress(&peers[i].w);
+    return sum;
+}
+
 /* Does everything that needs no time. */
 static inline void settle(void)
 {
-    for (int round = 0; round < 40; round++) {
+    struct member_idle idle = {0};
+    for (int round = 0; round < 40 && !member_is_idle(&idle, cluster_progress()); round++) {
         for (size_t i = 0; i < CLUSTER_SIZE; i++) {
             if (!peers[i].frozen) peer_step(&peers[i]);
         }
