@@ -11,12 +11,14 @@ struct fake_row {
     struct fake_row *next;
     struct bytes key;
     struct bytes value;
+    bool deleted; /* it only holds the place of a row until the commit */
     uint8_t data[];
 };
 
 struct fake_table {
     const struct fake_row **rows;
     size_t count, cap;
+    bool has_deleted;
 };
 
 struct fake_version {
@@ -61,10 +63,11 @@ static struct fake_version *version_copy(const struct fake_version *old)
     for (int t = 0; t < TABLE_COUNT; t++) {
         const struct fake_table *o = &old->tables[t];
         struct fake_table *n = &v->tables[t];
+        if (o->count == 0) continue;
         n->count = o->count;
         n->cap = o->count + 16;
         n->rows = must(malloc(n->cap * sizeof *n->rows));
-        if (o->count > 0) memcpy(n->rows, o->rows, o->count * sizeof *n->rows);
+        memcpy(n->rows, o->rows, o->count * sizeof *n->rows);
     }
     return v;
 }
@@ -98,13 +101,14 @@ static int fake_begin(void *arg, struct backend_tx **out, struct errmsg *em)
     return 0;
 }
 
-static const struct fake_row *row_new(struct fake_backend *b, struct bytes key, struct bytes value)
+static struct fake_row *row_new(struct fake_backend *b, struct bytes key, struct bytes value)
 {
     struct fake_row *row = must(malloc(sizeof *row + key.len + value.len));
     if (key.len > 0) memcpy(row->data, key.data, key.len);
     if (value.len > 0) memcpy(row->data + key.len, value.data, value.len);
     row->key = bytes_of(row->data, key.len);
     row->value = bytes_of(row->data + key.len, value.len);
+    row->deleted = false;
     row->next = b->all;
     b->all = row;
     return row;
@@ -121,7 +125,7 @@ static int fake_put(struct backend_tx *tx, enum table which, struct bytes key, s
         return 0;
     }
     if (t->count == t->cap) {
-        t->cap *= 2;
+        t->cap = 2 * t->cap + 16;
         t->rows = must(realloc(t->rows, t->cap * sizeof *t->rows));
     }
     memmove(t->rows + i + 1, t->rows + i, (t->count - i) * sizeof *t->rows);
@@ -135,14 +139,30 @@ static int fake_del(struct backend_tx *tx, enum table which, struct bytes key, s
     struct fake_table *t = &tx->v->tables[which];
     size_t i = lower(t, key);
     if (!is_at(t, i, key)) return 0;
-    memmove(t->rows + i, t->rows + i + 1, (t->count - i - 1) * sizeof *t->rows);
-    t->count--;
+    struct fake_row *row = row_new(tx->b, key, BYTES_EMPTY);
+    row->deleted = true;
+    t->rows[i] = row;
+    t->has_deleted = true;
     return 0;
+}
+
+/* One pass for all deletions keeps the cost of a large compaction linear. */
+static void drop_deleted(struct fake_table *t)
+{
+    size_t kept = 0;
+    if (!t->has_deleted) return;
+    for (size_t i = 0; i < t->count; i++) {
+        if (!t->rows[i]->deleted) t->rows[kept++] = t->rows[i];
+    }
+    t->count = kept;
+    t->has_deleted = false;
 }
 
 static int fake_commit(struct backend_tx *tx, struct errmsg *em)
 {
     struct fake_backend *b = tx->b;
+    for (int t = 0; t < TABLE_COUNT; t++)
+        drop_deleted(&tx->v->tables[t]);
     pthread_mutex_lock(&b->mutex);
     version_drop(b->now);
     b->now = tx->v;
