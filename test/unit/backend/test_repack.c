@@ -6,11 +6,18 @@
 
 enum { ROWS = 1200, PAGE = 4096 };
 
-/* Lengths as of pods and leases, and some that need overflow pages. */
+/* Lengths as of pods and leases, and some that need overflow pages. Each is made once,
+ * since that takes longer than storing it. */
 static struct bytes row_of(uint64_t rev)
 {
+    static struct bytes made[3 * ROWS + 1];
+    if (made[rev].data != NULL) return made[rev];
     const size_t len = rev % 7 == 0 ? 300 : rev % 41 == 0 ? 20000 : 2000 + rev * 131 % 5000;
-    return key_value(rev, len, rev % 53 == 0 ? NOISE : TEXT);
+    const struct bytes row = key_value(rev, len, rev % 53 == 0 ? NOISE : TEXT);
+    uint8_t *copy = malloc(row.len);
+    assert_non_null(copy);
+    made[rev] = bytes_of(memcpy(copy, row.data, row.len), row.len);
+    return made[rev];
 }
 
 static void put_rows(struct store *s, struct backend_tx *tx, uint64_t from, uint64_t to)

@@ -108,9 +108,9 @@ static void expect_nothing(void)
     assert_int_equal(d->list(d->arg, world.folder, nothing_there, NULL), 0);
 }
 
-static int restore_both(const struct alloc *alloc, bool dry_run)
+static int restore_both_on(const struct disk *disk, const struct alloc *alloc, bool dry_run)
 {
-    const struct offline_opts o = {.disk = os_disk(), .alloc = alloc, .temp_dir = world.folder};
+    const struct offline_opts o = {.disk = disk, .alloc = alloc, .temp_dir = world.folder};
     const struct offline_restore r = {.opts = &o,
                                       .snapshot = world.store,
                                       .cluster = &world.cluster,
@@ -124,6 +124,11 @@ static int restore_both(const struct alloc *alloc, bool dry_run)
         {.member = &world.cluster.members[0], .data_dir = world.dir[0]},
         {.member = &world.cluster.members[1], .data_dir = world.dir[1], .wal_dir = wal}};
     return offline_restore(&r, targets, 2, &world.em);
+}
+
+static int restore_both(const struct alloc *alloc, bool dry_run)
+{
+    return restore_both_on(os_disk(), alloc, dry_run);
 }
 
 static int remove_one(const char *path, const struct stat *st, int kind, struct FTW *at)
@@ -232,10 +237,20 @@ static void running_out_of_memory_ends_the_hash(void **state)
     assert_true(test_heap_every_failure(hash_in, digest) > 5);
 }
 
+/* Leaves a hole. On tmpfs, a real allocation clears the 64 MB of each WAL segment. */
+static int allocate_sparsely(void *arg, struct disk_file *f, uint64_t size_bytes)
+{
+    struct disk_stat st = {0};
+    const int rc = os_disk()->file_stat(arg, f, &st);
+    return rc < 0 || st.size_bytes >= size_bytes ? rc : os_disk()->truncate(arg, f, size_bytes);
+}
+
 static void restore_in(struct test_heap *heap, void *arg)
 {
     (void)arg;
-    int rc = restore_both(&heap->alloc, false);
+    struct disk disk = *os_disk();
+    disk.allocate = allocate_sparsely;
+    int rc = restore_both_on(&disk, &heap->alloc, false);
     if (rc == 0)
         remove_both();
     else if (rc != E_NOMEM)

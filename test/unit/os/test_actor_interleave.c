@@ -227,7 +227,7 @@ struct frame {
 /* Explores all; NULL, or the first breach found. `*states` says how many there were. */
 static const char *explore(const struct scenario *s, size_t *states)
 {
-    struct seen seen = {.slots = (size_t)1 << 22};
+    struct seen seen = {.slots = (size_t)1 << 19};
     seen.hashes = calloc(seen.slots, 2 * sizeof *seen.hashes);
     struct frame *stack = calloc(DEPTH_MAX, sizeof *stack);
     assert_non_null(seen.hashes);

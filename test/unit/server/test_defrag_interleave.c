@@ -5,6 +5,7 @@
 #include "../mvcc/interleave.h"
 #include "backend/defrag.h"
 #include "realdisk.h"
+#include "test_heap.h"
 
 enum {
     STEP_HOLD = STEP_OTHER_1,     /* begins */
@@ -20,6 +21,7 @@ static struct {
     char path[REALDISK_PATH_BYTES_MAX + 8];
     uint8_t empty[IMAGE_BYTES_MAX]; /* the file of a new store */
     size_t empty_bytes;
+    struct test_heap heap; /* reuses the large blocks that each defragmentation takes */
     struct backend_lmdb *lmdb;
     struct backend_defrag *defrag;
     size_t exchanges;
@@ -29,7 +31,7 @@ static struct {
 
 static void lmdb_open(struct kit *k)
 {
-    const struct backend_lmdb_opts o = {.alloc = &k->alloc,
+    const struct backend_lmdb_opts o = {.alloc = &store.heap.alloc,
                                         .disk = realdisk(),
                                         .path = store.path,
                                         .create = true,
@@ -195,6 +197,7 @@ static int make(void **state)
     (void)state;
     struct kit k;
     kit_prepare(&k);
+    test_heap_init(&store.heap);
     realdisk_folder("defrag", store.folder);
     (void)snprintf(store.path, sizeof store.path, "%s/db", store.folder);
     lmdb_open(&k);

@@ -20,6 +20,8 @@
 
 #define DIR "data/member/wal"
 
+enum { PIECE_BYTES = 1 << 16 };
+
 struct world {
     struct test_heap heap;
     struct simdisk *golden;
@@ -45,6 +47,33 @@ static void world_deinit(struct world *w)
     simdisk_free(w->ours);
 }
 
+static size_t read_piece(const struct disk *d, const char *path, uint64_t offset, uint8_t *to)
+{
+    struct disk_file *f = NULL;
+    size_t got = 0;
+    assert_int_equal(d->open(d->arg, path, DISK_READ, 0, &f), 0);
+    assert_int_equal(d->read(d->arg, f, offset, to, PIECE_BYTES, &got), 0);
+    d->close(d->arg, f);
+    return got;
+}
+
+/* A segment has 64 MB, and cmocka compares byte by byte, so it only gets pieces that differ. */
+static void compare_segment(struct world *w, const char *path, bool is_last)
+{
+    static uint8_t want[PIECE_BYTES];
+    static uint8_t seen[PIECE_BYTES];
+    size_t len = PIECE_BYTES;
+    for (uint64_t at = 0; len == PIECE_BYTES; at += len) {
+        const size_t n = read_piece(w->from.disk, path, at, want);
+        const size_t m = read_piece(w->to.disk, path, at, seen);
+        if (!is_last) assert_int_equal(n, m);
+        len = n < m ? n : m;
+        if (memcmp(want, seen, len) == 0) continue;
+        print_error("%s differs in the piece at %llu\n", path, (unsigned long long)at);
+        assert_memory_equal(want, seen, len);
+    }
+}
+
 /* The files of both logs, equal up to the end of the records (the rest is zero in ours). */
 static void compare(struct world *w)
 {
@@ -56,16 +85,9 @@ static void compare(struct world *w)
     assert_int_equal(a.count, b.count);
     for (size_t i = 0; i < a.count; i++) {
         char path[128];
-        size_t n = 0;
-        size_t m = 0;
         assert_string_equal(a.v[i].name, b.v[i].name);
         snprintf(path, sizeof path, "%s/%s", DIR, a.v[i].name);
-        uint8_t *want = simdisk_get_file(w->golden, path, &n);
-        uint8_t *seen = simdisk_get_file(w->ours, path, &m);
-        if (i + 1 < a.count) assert_int_equal(n, m);
-        assert_memory_equal(want, seen, n < m ? n : m);
-        free(want);
-        free(seen);
+        compare_segment(w, path, i + 1 == a.count);
     }
     wal__segments_deinit(&a);
     wal__segments_deinit(&b);
