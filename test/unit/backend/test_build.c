@@ -3,6 +3,7 @@
 
 #include "backend/build.h"
 #include "backend/file.h"
+#include "form.h"
 #include "simdisk.h"
 
 /* --- rows into a file ------------------------------------------------------------------------------- */
@@ -77,7 +78,7 @@ static void expect_store(struct store *s, const struct model *m)
 static void what_is_built_lmdb_opens_and_writes(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 40; seed++) {
+    for (uint64_t seed = 1; seed <= 40; seed += form_pick(3, 1)) {
         struct store s;
         struct model m = {0};
         store_prepare(&s, KIND_LMDB);
@@ -130,6 +131,14 @@ static int build_run(const struct alloc *a, struct simdisk *disk, const struct r
     return rc;
 }
 
+/* Beyond the small trees, the short form takes every eighth number of the long one. */
+static size_t next_count(size_t count)
+{
+    for (size_t n = count < 100 ? 1 : form_pick(8, 1); n > 0; n--)
+        count += 1 + count / 40;
+    return count;
+}
+
 /* From one leaf over the first branch to three levels, so that the last branch of a level ends with any number of
  * children, one among them. */
 static void any_number_of_rows_is_a_sound_tree(void **state)
@@ -140,7 +149,7 @@ static void any_number_of_rows_is_a_sound_tree(void **state)
     static const struct run shapes[] = {{0, 8, 3000}, {0, 510, 600}, {0, 17, 250}, {0, 8, 0}};
     test_heap_init(&heap);
     for (size_t shape = 0; shape < 4; shape++) {
-        for (size_t count = 0; count < 3000; count += 1 + count / 40) {
+        for (size_t count = 0; count < 3000; count = next_count(count)) {
             struct run run = shapes[shape];
             struct walk_stats stats;
             struct simdisk *disk = simdisk_new();

@@ -1,5 +1,6 @@
 /* The contract of env/backend.h, run against both implementations. */
 #include "fixture.h"
+#include "form.h"
 
 static void row_is_there_after_commit(void **state)
 {
@@ -381,7 +382,7 @@ static void one_history(struct store *s, uint64_t seed)
 
 static void histories_equal_the_model(void **state)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++)
+    for (uint64_t seed = 1; seed <= form_pick(5, 20); seed++)
         one_history(*state, seed);
 }
 

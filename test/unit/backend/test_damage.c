@@ -6,7 +6,7 @@
 #include "memfile.h"
 #include "rows.h"
 
-enum { PAGE = 4096, COMMITS = 14, SHORT_STRIDE = 53 };
+enum { PAGE = 4096, COMMITS = 14, SHORT_STRIDE = 159 };
 
 /* The sample's live values: 10,630 bytes of noise, and 13,330 of text with 3.58 bits a byte. */
 enum { LIVE_BYTES_MIN = 16500 };
@@ -87,9 +87,9 @@ static void try_file(struct sample *x, uint8_t *data, const struct model *m, boo
     struct memfile file;
     struct errmsg em = {""};
     memfile_init(&file, data, len);
-    /* The test heap would fill the reader's cache with a pattern, at every try. */
-    int read_rc = read_file(&file.disk, "the-file", &plain_heap, m, &em);
-    int rc = backend_walk(&file.disk, "the-file", &plain_heap, NULL, NULL, &x->s.em);
+    /* The test heap reuses the reader's large cache, which ASan would map afresh at every try. */
+    int read_rc = read_file(&file.disk, "the-file", &x->s.heap.alloc, m, &em);
+    int rc = backend_walk(&file.disk, "the-file", &x->s.heap.alloc, NULL, NULL, &x->s.em);
     expect_named(rc, &x->s.em, "the-file");
     /* A wrong key in a branch hides a row from a look-up; a tool walks the file first. */
     if (rc == 0 || read_rc != E_NOTFOUND) expect_named(read_rc, &em, "the-file");

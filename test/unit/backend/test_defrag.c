@@ -7,8 +7,9 @@
 
 #include "backend/defrag.h"
 #include "backend/diff.h"
+#include "form.h"
 
-enum { KEYS = 150, SEEDS = 60 };
+enum { KEYS = 150 };
 
 /* --- random commits -------------------------------------------------------------------------------------- */
 
@@ -158,7 +159,7 @@ static void one_defragmentation(struct store *s, struct witness *w, struct model
 static void any_mixture_keeps_every_row(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= form_pick(10, 60); seed++) {
         struct store s;
         struct prng p;
         struct model m = {0};

@@ -38,7 +38,7 @@ static void every_reader_gives_what_was_put(void **state)
         uint64_t next = 1;
         prng_init(&p, e);
         store_init_as(&s, ENCODINGS[e]);
-        for (unsigned i = 0; i < (form_is_long() ? 3000U : 60U); i++) {
+        for (unsigned i = 0; i < (form_is_long() ? 3000U : 20U); i++) {
             churn(&s, &m, &p, &next);
             if (i % 20 == 19) expect_model(&s, &m);
         }
@@ -224,7 +224,7 @@ static void compressed_rows_fill_their_pages(void **state)
 
 static void noise_takes_about_as_much_as_in_format_1(void **state)
 {
-    for (size_t len = 256; len < 13000; len += 1450)
+    for (size_t len = 256; len < 13000; len += 1450 * form_pick(4, 1))
         assert_in_range(bytes_in_use(FORMAT_3, len, NOISE), 300 * len,
                         bytes_in_use(FORMAT_1, len, NOISE) * 105 / 100);
 }

@@ -5,6 +5,7 @@
  * hold the state of the last commit that had returned or of the one that was under way. Then every call is made
  * to fail in turn. */
 #include "cut.h"
+#include "form.h"
 #include "iotap.h"
 #include "rows.h"
 
@@ -13,6 +14,7 @@ enum { COMMITS = 12 };
 struct run {
     struct store store;
     struct model after[COMMITS + 1]; /* after[n]: what n commits leave */
+    struct prng dice[COMMITS + 1];   /* dice[n]: what the changes of commit n are drawn from */
     size_t ops_at[COMMITS + 1];      /* operations done when commit n had returned */
 };
 
@@ -42,6 +44,7 @@ static void run_init(struct run *r)
     prng_init(&p, 5);
     for (int n = 1; n <= COMMITS; n++) {
         model_copy(&r->after[n], &r->after[n - 1]);
+        r->dice[n] = p;
         change(NULL, NULL, &r->after[n], &p);
     }
     tap_start(r->store.folder);
@@ -189,11 +192,8 @@ static int commit_once(struct run *run, const struct failure *f, int n)
 {
     struct store *s = &run->store;
     for (int attempt = 0; attempt < 2; attempt++) {
-        struct prng p;
-        prng_init(&p, 5);
+        struct prng p = run->dice[n];
         struct model same = {0};
-        for (int skipped = 1; skipped < n; skipped++)
-            change(NULL, NULL, &same, &p); /* the sequence up to here */
         struct backend_tx *tx = tx_begin(s);
         change(s, tx, &same, &p);
         model_clear(&same);
@@ -245,9 +245,11 @@ static void every_call_may_fail(void **state)
     static const struct failure failures[] = {
         {"ENOSPC", ENOSPC, true}, {"EIO", EIO, false}, {"half, full", 0, true}, {"half", 0, false}};
     for (size_t i = 0; i < sizeof failures / sizeof *failures; i++) {
-        size_t at = 1;
+        /* In the short form, the first two strike the odd calls, and the others the even ones. */
+        const size_t stride = form_pick(2, 1);
+        size_t at = 1 + i / 2 % stride;
         while (run_failing(&failures[i], at))
-            at++;
+            at += stride;
         assert_true(at > 2 * COMMITS);
     }
 }

@@ -197,7 +197,7 @@ static void accept_history(uint64_t seed, unsigned commit_count, unsigned ops_ma
 static void histories_are_accepted(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 12; seed++)
+    for (uint64_t seed = 1; seed <= form_pick(3, 12); seed++)
         accept_history(seed, 40, 400);
 }
 
@@ -682,8 +682,8 @@ static void flip_all(uint8_t xor, size_t step, unsigned use_every)
 static void every_byte_flipped_is_safe(void **state)
 {
     (void)state;
-    flip_all(0xff, form_pick(13, 1), 211);
-    flip_all(0x01, form_pick(35, 5), 61);
+    flip_all(0xff, form_pick(39, 1), 211);
+    flip_all(0x01, form_pick(105, 5), 61);
 }
 
 static void every_length_is_safe(void **state)

@@ -3,6 +3,7 @@
 #include "fixture.h"
 
 #include "bbolt/bbolt_write.h"
+#include "form.h"
 
 static void all_golden(const char *under, void (*each)(struct world *w, const char *path))
 {
@@ -160,7 +161,7 @@ static void with_overlay(struct world *w, const struct bbolt_overlay *rows, size
 static void random_stores_go_there_and_back(void **state)
 {
     (void)state;
-    for (uint64_t seed = 1; seed <= 60; seed++) {
+    for (uint64_t seed = 1; seed <= 60; seed += form_pick(7, 1)) {
         struct world w;
         struct made m;
         struct digest want;

@@ -1,5 +1,6 @@
 /* The leader's part: promotion, expiry, renewal, checkpoints; and what a million leases weigh. */
 #include "fixture.h"
+#include "form.h"
 
 enum { SCAN = LEASE_EXPIRED_PER_SCAN_MAX };
 
@@ -368,13 +369,14 @@ static void test_a_million_leases_fit(void **state)
 {
     struct world w;
     world_open(&w, 300 * S);
-    enum { N = 1000000 };
-    for (lease_id id = 1; id <= N; id++) {
+    /* An eighth fills tables that grow by doubling to the same degree. */
+    const size_t count = form_pick(125000, 1000000);
+    for (lease_id id = 1; id <= (lease_id)count; id++) {
         grant(&w, id * 0x9e3779b1, 600);
     }
     promote(&w, S);
-    size_t each = w.heap.live_bytes / N;
-    print_message("a million leases: %zu MiB, %zu bytes each\n", w.heap.live_bytes >> 20, each);
+    size_t each = w.heap.live_bytes / count;
+    print_message("%zu leases: %zu MiB, %zu bytes each\n", count, w.heap.live_bytes >> 20, each);
     assert_true(each <= 120);
     world_close(&w);
 }

@@ -2,7 +2,9 @@
  * rows and HashKV compared. The order of operations is drawn from the seed that a failure prints. */
 #include "model.h"
 
-enum { SEEDS = 200, STEPS = 120 };
+#include "form.h"
+
+enum { STEPS = 120 };
 
 struct world {
     struct kit k;
@@ -300,7 +302,7 @@ static int teardown(void **state)
 static void histories_agree_with_the_reference(void **state)
 {
     struct world *w = *state;
-    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+    for (uint64_t seed = 1; seed <= form_pick(30, 200); seed++) {
         memset(w, 0, sizeof *w);
         kit_init(&w->k);
         model_init(&w->now);

@@ -3,9 +3,12 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "form.h"
 #include "mvcc_kit.h"
 
-enum { READERS = 3, ENTRIES = 400, KEYS = 20 };
+#define ENTRIES ((int)form_pick(100, 400))
+
+enum { READERS = 3, KEYS = 20 };
 
 struct shared {
     struct kit k;

@@ -2,9 +2,12 @@
  * between the two walks; and it holds memory for the window only. */
 #include "mvcc_kit.h"
 
+#include "form.h"
 #include "test_heap.h"
 
-enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 56 * WINDOW, CASES = 24 };
+#define CASES ((int)form_pick(12, 24))
+
+enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 56 * WINDOW };
 
 static uint64_t draw(uint64_t *rand, uint64_t below)
 {

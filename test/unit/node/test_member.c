@@ -2,6 +2,7 @@
 #include "node_member.h"
 
 #include "base/limits.h"
+#include "form.h"
 
 static struct member_world w; /* large */
 
@@ -571,10 +572,10 @@ static void crash_at(unsigned step, size_t keep)
 static void nothing_is_lost_wherever_the_power_goes(void **state)
 {
     (void)state;
+    static const size_t kept[] = {0, 1, SIZE_MAX}; /* the short form takes them in turn */
     for (unsigned step = 0; step < 300; step++) {
-        crash_at(step, 0);
-        crash_at(step, 1);
-        crash_at(step, SIZE_MAX);
+        for (size_t i = 0; i < form_pick(1, 3); i++)
+            crash_at(step, kept[(step + i) % 3]);
     }
 }
 

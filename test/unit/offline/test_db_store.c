@@ -385,7 +385,7 @@ static void compaction_keeps_later_views(void **state)
 {
     struct world *w = *state;
     random_history(w, 30);
-    for (int64_t rev = 3; rev <= w->last; rev += 8) {
+    for (int64_t rev = 3; rev <= w->last; rev += (int64_t)form_pick(24, 8)) {
         write_stores(w, 0);
         for (unsigned kind = 0; kind < 2; kind++) {
             struct offline_compact_result r;

@@ -209,10 +209,17 @@ static void members_of_another_conf_state_are_told(void **state)
     buf_deinit(&file);
 }
 
+/* The short form takes every seventh byte between the file's two ends, which have its framing. */
+static size_t next_place(size_t at, size_t len)
+{
+    enum { END_BYTES = 64 };
+    return at + (at < END_BYTES || at + END_BYTES >= len ? 1 : form_pick(7, 1));
+}
+
 /* `fix`: with a crc that fits, so that what is behind the crc is looked at, too. */
 static void damage(struct buf *file, bool fix)
 {
-    for (size_t i = 0; i < file->len; i++) {
+    for (size_t i = 0; i < file->len; i = next_place(i, file->len)) {
         struct offline_snap s;
         struct errmsg em = {""};
         uint8_t was = file->data[i];
@@ -253,7 +260,7 @@ static void each_length_is_told(void **state)
     struct offline_snap s;
     buf_init(&file, &heap.alloc, 1 << 20);
     put_snap(&file, 0xabcdef);
-    for (size_t n = 0; n < file.len; n++) {
+    for (size_t n = 0; n < file.len; n = next_place(n, file.len)) {
         struct errmsg em = {""};
         int rc = read_snap(bytes_of(file.data, n), &s, &em);
         if (rc == 0) fail_msg("%zu of %zu bytes are enough", n, file.len);

@@ -2,7 +2,11 @@
  * parts that are near to what the member has or far beyond anything. */
 #include "net.h"
 
-enum { RUNS = 3000, STEPS = 200, PENDING_MAX = 8 };
+#include "form.h"
+
+#define RUNS form_pick(500, 3000)
+
+enum { STEPS = 200, PENDING_MAX = 8 };
 
 struct target {
     struct test_heap heap;

@@ -5,6 +5,7 @@
 
 #include "apply/txn.h"
 #include "base/crc32c.h"
+#include "form.h"
 #include "mvcc/digest.h"
 #include "node/node_repair.h"
 #include "plain_heap.h"
@@ -677,23 +678,33 @@ static const char *difference(const struct event *event, const struct outcome *e
     return same ? NULL : "other tables after a restart";
 }
 
-/* Returns the number of pauses. */
+/* The short form takes the first pause, and then every sixth. Each event begins these at another
+ * one, so every pause still meets some events. */
+static unsigned next_pause(const struct event *event, unsigned steps)
+{
+    const unsigned stride = (unsigned)form_pick(6, 1);
+    return steps == 1 ? 2 + (unsigned)(event - EVENTS) % stride : steps + stride;
+}
+
+/* Returns the number of pauses at which the event happened. */
 static unsigned play_at_each_pause(const struct kind *kind, const struct event *event)
 {
     enum { PAUSES_MAX = 100 }; /* a job that has as many is waiting for the event */
     struct outcome expected = outcome_new();
-    unsigned steps = 0;
+    unsigned count = 0;
+    bool paused = true;
     (void)play(kind, event, UNSLICED, PAUSES_MAX, &expected);
     MUST(expected.error);
-    for (bool paused = true; paused && steps < PAUSES_MAX;) {
+    for (unsigned steps = 1; paused && steps <= PAUSES_MAX; steps = next_pause(event, steps)) {
         struct outcome seen = outcome_new();
-        paused = play(kind, event, 1, ++steps, &seen);
+        paused = play(kind, event, 1, steps, &seen);
+        count += paused;
         const char *what = difference(event, &expected, &seen);
         if (what != NULL) fail_msg("%s at step %u: %s", event->name, steps, what);
         outcome_free(&seen);
     }
     outcome_free(&expected);
-    return steps - 1;
+    return count;
 }
 
 static void every_event_at_every_pause(void **state)

@@ -14,6 +14,7 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "form.h"
 #include "pb/raftpb.h"
 #include "pb_put.h"
 #include "simdisk.h"
@@ -439,7 +440,8 @@ static void run_again(struct run *r, const struct run *before, struct simdisk *f
     assert_int_equal(r->rc, 0);
 }
 
-/* A second power cut while the first one is being recovered from, and in the writes that follow. */
+/* A second power cut while the first one is being recovered from, and in the writes that follow.
+ * The short form takes every third first cut, and for each second cut one of the seeds. */
 static void test_power_cut_after_power_cut(void **state)
 {
     struct test_heap heap;
@@ -448,14 +450,16 @@ static void test_power_cut_after_power_cut(void **state)
     run_init(&r, &heap, false);
     run_all(&r);
     size_t ops = simdisk_op_count(r.disk);
-    for (size_t op = r.m.created_op; op <= ops; op++) {
+    for (size_t op = r.m.created_op; op <= ops; op += form_pick(3, 1)) {
         struct run second;
         run_again(&second, &r, simdisk_crash(r.disk, op, SIMDISK_TORN, op));
         size_t steps = simdisk_op_count(second.disk);
         for (size_t i = 0; i <= steps; i++) {
             check_found(&second.m, &heap, simdisk_crash(second.disk, i, SIMDISK_LOST, 1), i);
-            for (uint64_t seed = 1; seed <= 2 * SEEDS; seed++)
+            for (size_t n = 0; n < form_pick(1, 2 * SEEDS); n++) {
+                const uint64_t seed = 1 + (op / 3 + i + n) % (2 * SEEDS);
                 check_found(&second.m, &heap, simdisk_crash(second.disk, i, SIMDISK_TORN, seed), i);
+            }
         }
         run_deinit(&second);
     }

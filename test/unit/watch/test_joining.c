@@ -5,7 +5,11 @@
  * revision from its start on, once and in order. The ring holds one batch only, or all. */
 #include "rig.h"
 
-enum { LENGTH = 6, THINGS = 4, BEFORE = 3, REVISIONS_MAX = 32 };
+#include "form.h"
+
+#define LENGTH form_pick(5, 6)
+
+enum { THINGS = 4, BEFORE = 3, REVISIONS_MAX = 32 };
 
 struct joining {
     struct kit k;
@@ -145,7 +149,7 @@ static void run(unsigned order, size_t second, size_t ring_bytes_max)
 static void every_order(size_t ring_bytes_max)
 {
     unsigned orders = 1;
-    for (int i = 0; i < LENGTH; i++)
+    for (size_t i = 0; i < LENGTH; i++)
         orders *= THINGS;
     for (size_t second = 0; second < LENGTH; second++) {
         for (unsigned order = 0; order < orders; order++)

@@ -1,10 +1,12 @@
-/* The model over random runs: 110,000 events, or as many as WATCH_EVENTS says. */
+/* The model over random runs, with as many events as WATCH_EVENTS or else the form says. */
 #include "model.h"
+
+#include "form.h"
 
 static size_t events_wanted(void)
 {
     const char *text = getenv("WATCH_EVENTS");
-    return text == NULL ? 110000 : (size_t)strtoull(text, NULL, 10);
+    return text == NULL ? form_pick(22000, 110000) : (size_t)strtoull(text, NULL, 10);
 }
 
 static void test_random_runs(void **state)
@@ -31,10 +33,12 @@ static void test_random_runs(void **state)
         waits += m.waits;
         model_deinit(&m);
     }
-    print_message("sent %zu, overtaken %zu, progress %zu, woken %zu, previous values %zu\n", sent,
-                  overtaken, progress, blocked, prevs);
-    assert_true(sent > events_wanted() && overtaken > 100 && progress > 100 && blocked > 100 &&
-                prevs > 1000 && waits > 100);
+    print_message(
+        "sent %zu, overtaken %zu, progress %zu, woken %zu, previous values %zu, waits %zu\n", sent,
+        overtaken, progress, blocked, prevs, waits);
+    const size_t often = form_pick(20, 100); /* in proportion to the events */
+    assert_true(sent > events_wanted() && overtaken > often && progress > often &&
+                blocked > often && prevs > 1000 && waits > often);
 }
 
 int main(void)
