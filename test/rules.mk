@@ -318,7 +318,8 @@ tsan_NEEDS = tsan-units
 tsan_JOBS = $(TSAN_UNITS:%=tsan=%)
 asan_NEEDS = asan-units asan-simulators
 asan_JOBS = $(ASAN_UNITS:%=asan=%) \
-    $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= $($(s)_DIR)/run")
+    $(foreach s,sim raft,asan="BUILD=$(CURDIR)/$(ASAN_B) LONG= $(ASAN_SEEDS) $($(s)_DIR)/run")
+ASAN_SEEDS := SEEDS=60 CLUSTER_SEEDS=60 MEMBER_SEEDS=1000 EVERY=17 STORY_SEEDS=100
 .PHONY: asan-simulators
 asan-simulators: $(GEN_H)
 	+@$(call flavour,$(ASAN_B)) SANITIZE=$(ASAN) $(sim_NEEDS:$(B)/%=$(ASAN_B)/%) \
