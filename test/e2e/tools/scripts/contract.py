@@ -14,7 +14,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import upstream
-from harness import DEADLINE_S, PATIENCE, Member, expect
+from harness import DEADLINE_S, LONG, PATIENCE, Member, expect
 from relay import Relay
 
 NAMES = [f"d/{letter}" for letter in "abcdefgh"]
@@ -213,7 +213,8 @@ def counters_are_exact(folder):
 
 def add(tap):
     tap.case("contract: counters are exact", counters_are_exact)
-    tap.case("contract: edits follow the model", edits_follow_the_model, range(28))
+    rounds = len(COMMANDS) * (4 if LONG else 2)
+    tap.case("contract: edits follow the model", edits_follow_the_model, range(rounds))
     tap.long_case("contract: many edits follow the model", edits_follow_the_model, range(28, 700))
     tap.long_case("contract: edits at upstream's server follow the model", edits_follow_the_model,
                   range(140), upstream)

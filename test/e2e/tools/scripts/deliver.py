@@ -13,11 +13,11 @@ import foreign
 from background import Background
 from cluster import QUICK_ELECTIONS, Cluster, release, upstream
 from disks import needs_root, revision, utl, volume
-from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, until
+from harness import DEADLINE_S, Member, Skip, expect, expect_in, until
 from ports import free_port
 from relay import Relay
+from tested import CTL, tested
 
-CTL = os.path.join(BIN, "etcd-ctl")
 ACL = "system.posix_acl_access"
 NOBODY = 65534
 
@@ -124,7 +124,7 @@ def exit_0_means_durable(folder):
     status, calls = traced(folder, export_command(m, "p/", "--dir=new/out"))
     expect(status, 0)
     expect_durable(calls, 70)
-    m.ctl("export", "p/", f"--dir={folder}/new/out", "--sync")
+    tested(m, "export", "p/", f"--dir={folder}/new/out", "--sync")
     m.ctl("del", "p/1/deep/1")
     m.ctl("put", "p/2/deep/2", "changed")
     status, calls = traced(folder, export_command(m, "p/", "--dir=new/out", "--sync"))
@@ -150,10 +150,10 @@ def room_for_one_more_file_is_enough(folder):
         for letter in "ab":
             keys = {str(n): letter * 65536 for n in range(15)}
             fill(m, {f"p/{name}": value for name, value in keys.items()})
-            m.ctl("export", "p/", f"--dir={path}")
+            tested(m, "export", "p/", f"--dir={path}")
             expect(files(path) == keys, True, "the files are new")
         fill(m, {f"p/more{n}": "c" * 65536 for n in range(3)})
-        expect_in("no space", m.ctl("export", "p/", f"--dir={path}", check=False).stderr)
+        expect_in("no space", tested(m, "export", "p/", f"--dir={path}", check=False).stderr)
         expect(glob.glob(f"{path}/.*"), [], "temporary files")
 
 
@@ -175,7 +175,7 @@ def files_survive_a_power_loss(folder):
     keys = {f"{n % 3}/{n}": f"value {n}" for n in range(2500)}
     fill(m, {f"p/{name}": value for name, value in keys.items()})
     with volume(folder, "ext4", 32) as path:
-        m.ctl("export", "p/", f"--dir={path}/out")
+        tested(m, "export", "p/", f"--dir={path}/out")
         shutil.copy(f"{path}.image", f"{folder}/after.image")
     subprocess.run(["mount", "-o", "loop", f"{folder}/after.image", path], check=True)
     try:
@@ -202,7 +202,7 @@ def access_to(path):
 def a_replaced_file_keeps_its_access(folder):
     m, out = Member(folder).start(), f"{folder}/out"
     fill(m, {"p/acl": "old", "p/plain": "old"})
-    m.ctl("export", "p/", f"--dir={out}")
+    tested(m, "export", "p/", f"--dir={out}")
     try:
         os.setxattr(f"{out}/acl", "user.note", b"kept")
         os.setxattr(f"{out}/acl", ACL, acl_for(1234))
@@ -213,7 +213,7 @@ def a_replaced_file_keeps_its_access(folder):
         os.chown(f"{out}/acl", NOBODY, NOBODY)
     before = [access_to(f"{out}/{name}") for name in ("acl", "plain")]
     fill(m, {"p/acl": "new", "p/plain": "new"})
-    m.ctl("export", "p/", f"--dir={out}")
+    tested(m, "export", "p/", f"--dir={out}")
     expect(files(out), {"acl": "new", "plain": "new"})
     expect([access_to(f"{out}/{name}") for name in ("acl", "plain")], before)
 
@@ -222,7 +222,7 @@ def a_lost_owner_is_reported(folder):
     needs_root()
     m, out = Member(folder).start(), f"{folder}/out"
     m.ctl("put", "p/a", "old")
-    m.ctl("export", "p/", f"--dir={out}")
+    tested(m, "export", "p/", f"--dir={out}")
     m.ctl("put", "p/a", "new")
     for path, mode in ((folder, 0o755), (out, 0o777), (f"{out}/a", 0o660)):
         os.chmod(path, mode)

@@ -17,6 +17,7 @@ from pki import Authority
 from ports import free_port
 from raw import message, varint
 from relay import Relay
+from tested import tested
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
           "alarms", "condition", "quota", "memory", "reclaimable", "sync-latency", "peer-urls",
@@ -28,9 +29,8 @@ LAX = "--strict-reconfig-check=false"
 
 
 def shim_of(name):
-    """Only the ordinary build has the shims, and BIN holds links."""
-    programs = os.path.dirname(os.path.realpath(f"{BIN}/etcd-server"))
-    return f"{os.environ.get('BUILD', os.path.dirname(programs))}/test/lib/programs/{name}.so"
+    """Only the ordinary build has the shims."""
+    return f"{os.environ.get('BUILD', os.path.dirname(BIN))}/test/lib/programs/{name}.so"
 
 
 def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
@@ -64,7 +64,7 @@ def expect_problems(endpoints, expected, *flags, waits=False, saying=""):
         names = [f"{f['severity']} {f['check']} {f.get('member', '')}".strip() for f in seen]
         return sorted(names) == sorted(expected) and saying in str(seen)
     try:
-        until(as_expected, f"doctor finds {expected}")
+        until(as_expected, f"doctor finds {expected}", pause_s=0.3)
     except AssertionError as error:
         raise AssertionError(f"{error}\nlast seen: {seen}") from None
     return "\n".join(f["message"] for f in seen)
@@ -100,7 +100,7 @@ def members_and_their_data(folder, variable):
     first, second, third = cluster.members
     first.insist("put", "a", "right-value")
     expect_problems(first.endpoint, [])
-    until(lambda: "3 members agree" in str(doctor(cluster.endpoints)), "equal hashes")
+    until(lambda: "3 members agree" in str(doctor(cluster.endpoints)), "equal hashes", pause_s=0.3)
     expect({f["check"] for f in doctor(first.endpoint)}, set(CHECKS))
 
     learner = cluster.add(learner=True)
@@ -462,20 +462,20 @@ def a_slow_link(folder, variable):
 
 def the_report_as_text(folder):
     m = Member(folder).start()
-    text = m.ctl("doctor", ANY_DISK)
+    text = tested(m, "doctor", ANY_DISK)
     expect_in("ok       leader        default leads\n", text)
     expect_in("\n         next step: ", text)
     expect("see: " in text, False, "a link without a problem")
     expect(text.splitlines()[-2:],
            ["not checked, or only in part: sync-latency", "status: healthy"])
-    strict = m.ctl("doctor", ANY_DISK, "--strict", check=False)
+    strict = tested(m, "doctor", ANY_DISK, "--strict", check=False)
     expect((strict.returncode, strict.stdout.splitlines()[-1]), (1, "status: warnings"))
     expect_in("\nwarning  sync-latency  ", strict.stdout)
-    lines = m.ctl("doctor", ANY_DISK, "-w", "jsonl").splitlines()
+    lines = tested(m, "doctor", ANY_DISK, "-w", "jsonl").splitlines()
     expect([json.loads(line)["check"] for line in lines], CHECKS)
-    expect(m.ctl("doctor", "--max-lag=-1", check=False).returncode, 128)
+    expect(tested(m, "doctor", "--max-lag=-1", check=False).returncode, 128)
     m.stop()
-    text = m.ctl("doctor", "--command-timeout=100ms", check=False).stdout
+    text = tested(m, "doctor", "--command-timeout=100ms", check=False).stdout
     expect_in("\n         see: troubleshooting.md#a-member-is-down\n", text)
     expect(text.splitlines()[-1], "status: broken")
     expect_in("not checked, or only in part: leader, versions, ", text)

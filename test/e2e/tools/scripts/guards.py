@@ -7,6 +7,7 @@ import threading
 
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
 from relay import Relay
+from tested import tested
 
 CREATED_BEFORE = b"\x08\x02\x10\x01\x1a"  # the start of the comparison of del --expect
 
@@ -95,8 +96,8 @@ def sync_refuses_an_export_that_ended_early(folder):
     m = Member(folder).start()
 
     def expect_refusal(output, *flags):
-        done = m.ctl("import", "--sync", "--prefix=p/", f"--command-timeout={DEADLINE_S}s", *flags,
-                     input=output.decode(), check=False)
+        done = tested(m, "import", "--sync", "--prefix=p/", f"--command-timeout={DEADLINE_S}s",
+                      *flags, input=output.decode(), check=False)
         expect((done.returncode, m.ctl("get", "p/", "--prefix", "--count-only")), (3, "900\n"))
     # With -0 a pair has 256 bytes, so that a full pipe would end with one.
     m.ctl("import", "--stdin0", input="".join(f"p/{i:03}\0{'v' * 249}\0" for i in range(900)))
@@ -139,7 +140,7 @@ def a_get_that_ends_early_cuts_no_key_or_value(folder):
     failed = subprocess.run([*get, "--escape", "--max-recv-bytes=10000"], capture_output=True,
                             text=True, check=False)
     for output in (killed("--escape"), failed.stdout):
-        expect(m.ctl("put", "--escape", input=output, check=False).returncode, 3)
+        expect(tested(m, "put", "--escape", input=output, check=False).returncode, 3)
 
 
 def an_interrupted_datascale_has_no_result(folder):
@@ -198,7 +199,7 @@ def strict_exit_is_7_when_denied(folder):
                   ["put", "a", "1", "--user=guest:secret"], ["watch", "a", "--user=guest:secret"],
                   ["wait", "a"], ["ls"], ["update", "a", "--", "echo"], ["export", "--env"],
                   ["register", "a", "1", "--user=guest:secret", "--", "true"]):
-        done = m.ctl("--strict-exit", *patience, *words, check=False)
+        done = tested(m, "--strict-exit", *patience, *words, check=False)
         expect(done.returncode, 7, f"{words}: {done.stderr}")
 
 

@@ -16,6 +16,7 @@ from change_job import Job, lines_of
 from deliver import expect_durable, traced
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
 from relay import Relay
+from tested import tested
 
 WANTED = {"added": "new", "changed": "new", "same": "old"}
 STORED = {"changed": "old", "extra": "old", "same": "old"}
@@ -450,7 +451,8 @@ def first_key_has_a_bom(folder, column):
     """Its byte order mark is not that of the input. For the commands that need no prefix."""
     job = Job(folder, column, {}, STORED)
     job.member.ctl("put", "\ufeffd/same", "marked")
-    text = job.member.ctl("get", "\ufeff", "--prefix", "--escape", f"--keys-only={column == 'del'}")
+    text = tested(job.member, "get", "\ufeff", "--prefix", "--escape",
+                  f"--keys-only={column == 'del'}")
     done = ends_at(STORED, escaped(job, text))
     expect(done.stdout, "1\n")
     return done

@@ -12,7 +12,7 @@ from pathlib import Path
 from background import Background
 from cluster import QUICK_ELECTIONS
 from deliver import files, fill
-from disks import revision
+from disks import copy_tree, revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from raw import Raw
 from relay import Relay
@@ -254,13 +254,12 @@ def history_is_compacted(folder, column):
 def source_is_restored(folder, column):
     source = started(folder, "source")
     source.stop()
-    shutil.copytree(source.data, f"{folder}/backup")
+    copy_tree(source.data, f"{folder}/backup")
     source.start().ctl("put", "lost", "1")
     f = Following(folder, column, source)
     with f.away():
         source.kill()
-        shutil.rmtree(source.data)
-        shutil.copytree(f"{folder}/backup", source.data)
+        copy_tree(f"{folder}/backup", source.data)
         source.start().ctl("put", "p/goal", "new")
     return f.outcome("restore")
 

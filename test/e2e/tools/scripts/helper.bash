@@ -46,15 +46,17 @@ metric() {
 }
 
 watchers() { [ "$(metric etcd_debugging_mvcc_watcher_total)" = "$1" ]; }
-field() { etcd-ctl get "$1" --format "%$2"; }
 increment() { etcd-ctl update "$1" --trim -- sh -c "read -r n; echo \$((n + 1))"; }
-revision() { etcd-ctl get none -w json | jq .header.revision; }
-grant() { etcd-ctl lease grant 600 -w jsonl | jq -r .lease; }
 holds() { [ "$(cat "$1" 2>/dev/null)" = "$2" ]; }
-pairs() { etcd-ctl get "$1" --prefix --format '%k=%v' | paste -sd ' '; }
+
+# These prepare or inspect the member, so they need not run the etcd-ctl under test.
+field() { "$BIN/etcd-ctl" get "$1" --format "%$2"; }
+revision() { "$BIN/etcd-ctl" get none -w fields | sed -n 's/^"Revision" : //p'; }
+grant() { "$BIN/etcd-ctl" lease grant 600 -w jsonl | sed 's/.*"lease":"\([0-9a-f]*\)".*/\1/'; }
+pairs() { "$BIN/etcd-ctl" get "$1" --prefix --format '%k=%v' | paste -sd ' '; }
 
 # Puts the pairs KEY=VALUE in one revision.
-fill() { printf '%s\n' "$@" | tr '=' '\t' | etcd-ctl put --escape >/dev/null; }
+fill() { printf '%s\n' "$@" | tr '=' '\t' | "$BIN/etcd-ctl" put --escape >/dev/null; }
 
 # Runs etcd-ctl against a port on which nothing listens.
 unreachable() {

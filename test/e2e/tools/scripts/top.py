@@ -1,6 +1,5 @@
 """`etcd-ctl top` in tmux and in a pipe."""
 import json
-import os
 import re
 import subprocess
 
@@ -8,6 +7,7 @@ import harness
 from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from ports import free_port
+from tested import tested
 
 PATIENT = f"--command-timeout={DEADLINE_S}s"
 
@@ -122,7 +122,7 @@ def prints_samples_in_a_pipe(folder, variable):
                 until(lambda figure=figure: sample()[figure], figure, pause_s=0)
         finally:
             top.terminate()
-    text = m.ctl("top", "--count=2", "--interval=10ms")
+    text = tested(m, "top", "--count=2", "--interval=10ms")
     expect((text.count("1 of 1 up"), "\033" in text), (2, False), text)
 
 
@@ -131,8 +131,7 @@ def fails_without_a_member(_folder):
                            "--command-timeout=50ms"], capture_output=True, text=True, check=False)
     expect(done.returncode, 2)
     expect_in("no member responds", done.stderr)
-    plain = os.path.dirname(os.path.realpath(f"{harness.BIN}/etcd-server"))
-    needed = subprocess.check_output(["readelf", "-d", f"{plain}/etcd-ctl"], text=True)
+    needed = subprocess.check_output(["readelf", "-d", f"{harness.BIN}/etcd-ctl"], text=True)
     expect(re.findall("curses|tinfo", needed), [], "every command would have to load these")
 
 

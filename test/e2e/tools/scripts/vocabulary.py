@@ -6,7 +6,7 @@ takes effect, so nothing is run.
 import re
 import subprocess
 
-from harness import expect
+from harness import BIN, expect
 
 TOOLS = ("etcd-ctl", "etcd-utl", "etcd-snap", "etcd-wal")
 DURATIONS = ("30", "500ms", "1h30m", "7d", "1d12h")
@@ -16,11 +16,12 @@ FLAG = re.compile(r"^\*(?:(-\w)\*, \*)?(--[\w-]+)\*(?: _(\w+)_)?$", re.M)
 
 def commands(tool):
     """Yields the words of each command, and its flags as (letter, name, kind)."""
-    manual = subprocess.run([tool, "__manual"], capture_output=True, text=True, check=True).stdout
+    program = f"{BIN}/{tool}"
+    manual = subprocess.check_output([program, "__manual"], text=True)
     own, _, shared = manual.partition("# GLOBAL FLAGS")
     for section in own.split("\n## ")[1:]:
         words = re.match(r"[a-z][a-z0-9-]*(?: [a-z][a-z0-9-]*)?", section)[0].split()
-        yield [tool, *words], FLAG.findall(section), FLAG.findall(shared)
+        yield [program, *words], FLAG.findall(section), FLAG.findall(shared)
 
 
 def accepts(words, flags):
