@@ -2,11 +2,38 @@
 bats_require_minimum_version 1.7.0
 # Each system has its own place for the libraries of bats.
 BATS_LIB_PATH=${BATS_LIB_PATH:+$BATS_LIB_PATH:}/usr/lib/bats:/usr/lib:/usr/share:/usr/local/lib:/usr/local/lib/node_modules
-bats_load_library bats-support
-bats_load_library bats-assert
+
+# Bats reads this file for each test, and the load.bash of a library starts a process for each of
+# its files.
+load_sources() {
+    local folders folder file
+    IFS=: read -ra folders <<<"$BATS_LIB_PATH"
+    for folder in "${folders[@]}"; do
+        [ -d "$folder/$1/src" ] || continue
+        # shellcheck source=/dev/null
+        for file in "$folder/$1/src"/*.bash; do source "$file"; done
+        return
+    done
+    bats_load_library "$1"
+}
+load_sources bats-support
+load_sources bats-assert
+
+# Bats records the stack before each command of a function, which costs an assertion more than the
+# program under test. These functions keep their callers' lines in a failure, but hide their own.
+hide_from_trace() {
+    local name definitions
+    definitions=$'\n'$(declare -f "$@")
+    for name; do
+        definitions=${definitions/$'\n'"$name ("/$'\n'"untraced_$name ("}
+        definitions+=$'\n'"$name() { local -; set +T; untraced_$name \"\$@\"; }"
+    done
+    eval "$definitions"
+}
+hide_from_trace assert_output assert_line assert_failure refute_output refute_line
 
 free_port() {
-    "${BASH_SOURCE[0]%/*}/ports.py"
+    python3 -S "${BASH_SOURCE[0]%/*}/ports.py"
 }
 
 # Repeats a command until it succeeds, for a minute at most.
@@ -14,7 +41,7 @@ eventually() {
     local end=$((SECONDS + 60))
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || { echo "not within 60 s: $*" >&2; return 1; }
-        sleep 0.01
+        sleep 0.05
     done
 }
 
@@ -44,7 +71,7 @@ ctl() {
 
 # Opens a way to the member that does harm (way.py); sets WAY, its address. no_way ends it.
 through() {
-    "${BASH_SOURCE[0]%/*}/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
+    python3 -S "${BASH_SOURCE[0]%/*}/way.py" "$ENDPOINT" "$@" >"$BATS_TEST_TMPDIR/port" 3>&- &
     WAY_PID=$!
     eventually test -s "$BATS_TEST_TMPDIR/port"
     WAY=127.0.0.1:$(cat "$BATS_TEST_TMPDIR/port")
