@@ -51,7 +51,8 @@ put0() { printf "$@" | ctl put --stdin0; }
 
 @test "put: of a key given twice the later one counts, in every batch" {
     for batch in 1 7 100; do
-        for i in $(seq 250); do printf 'k%d\0%d\0' $((i % 5)) "$i"; done | ctl put --stdin0 --batch=$batch
+        seq 250 | awk '{ print "k" $1 % 5; print }' | tr '\n' '\0' |
+            ctl put --stdin0 --batch="$batch"
         run ctl get k --prefix --print-value-only
         assert_output $'250\n246\n247\n248\n249'
     done
@@ -82,7 +83,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 }
 
 @test "a batch above the server's limit is sent in smaller ones" {
-    for i in $(seq 1000); do printf 'b/%d\0%d\0' "$i" "$i"; done | ctl put --stdin0 --batch=1000
+    seq 1000 | awk '{ print "b/" $1; print }' | tr '\n' '\0' | ctl put --stdin0 --batch=1000
     run ctl get b/ --prefix --count-only -w fields
     assert_line '"Count" : 1000'
 }

@@ -14,7 +14,7 @@ teardown_file() { stop_member; }
 }
 
 @test "get: an answer larger than any window comes whole, in every format" {
-    for i in $(seq 40); do head -c 200000 /dev/zero | ctl put "many/$i" >/dev/null; done
+    printf 'many/%d\t%200000s\n' {1..40}{,} | ctl put --escape
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get many/ --prefix --print-value-only | wc -c"
     assert_output 8000040
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get many/ --prefix --stream -w json | python3 -c '
@@ -34,7 +34,9 @@ print(answer[\"count\"], len(answer[\"kvs\"]))'"
 }
 
 @test "get: a reader that goes away ends it by SIGPIPE" {
-    run bash -c "set -o pipefail; for i in \$(seq 20); do head -c 100000 /dev/zero | '$BIN/etcd-ctl' --endpoints=$ENDPOINT put p/\$i; done >/dev/null; '$BIN/etcd-ctl' --endpoints=$ENDPOINT get p/ --prefix | head -c 1 >/dev/null"
+    printf 'p/%d\t%100000s\n' {1..20}{,} | ctl put --escape
+    run bash -o pipefail -c \
+        "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get p/ --prefix | head -c 1 >/dev/null"
     assert_equal "$status" 141
 }
 

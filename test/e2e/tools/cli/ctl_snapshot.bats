@@ -3,7 +3,7 @@ load ../../../lib/helper
 
 setup_file() {
     start_member "$BATS_FILE_TMPDIR"
-    for i in $(seq 300); do printf 'k%d\0%s\0' "$i" "the-needle-$i-$(printf '%0200d' "$i")"; done | ctl put --stdin0
+    seq 300 | awk '{ printf "k%d\tthe-needle-%d-%0200d\n", $1, $1, $1 }' | ctl put --escape
 }
 teardown_file() { stop_member; }
 teardown() { no_way; }

@@ -7,7 +7,9 @@ It replays the cases whose name matches any pattern, or all. With --upstream it 
 programs in $UPSTREAM. transcripts/README.md describes the format.
 """
 import concurrent.futures
+import contextlib
 import glob
+import hashlib
 import json
 import os
 import re
@@ -22,7 +24,7 @@ import threading
 import time
 import urllib.request
 
-from harness import ROOT
+from harness import LONG, ROOT
 from raw import fields
 from ports import free_port
 from sanitizers import inherited
@@ -36,7 +38,8 @@ if ON_UPSTREAM:
     TOOLS = {"ctl": "etcdctl", "server": "etcd", "utl": "etcdutl"}
 # What a program is called when it stands in for upstream's.
 CALLED = {"dump-logs": "etcd-dump-logs"}
-# Cases of a folder that are replayed once more, with another name for a program.
+# Cases of a folder that are replayed once more, with another name for a program. The gate takes
+# every fifth, and those that print the name.
 AGAIN = {"etcdutl": {"utl": "etcdutl"}}
 WORKERS = 8 if ON_UPSTREAM else 2  # upstream's servers take seconds to set their versions
 # Only then do commands need as_user(), which costs a full fork of this process.
@@ -135,9 +138,9 @@ def read_cases():
         with open(path, encoding="utf-8") as file:
             texts = re.split(r"^(?=case )", file.read(), flags=re.M)[1:]
         called = None if ON_UPSTREAM else AGAIN.get(group.split(os.sep)[0])
-        for text in texts:
+        for number, text in enumerate(texts):
             yield Case(group, text)
-            if called:
+            if called and (LONG or number % 5 == 0 or "{UTL}" in text):
                 again = Case(group, text)
                 again.called = called
                 yield again
@@ -150,6 +153,12 @@ def upstream_can_play(case):
 
 # --- servers ------------------------------------------------------------------------------------------------------------
 
+def gives_long_ids(peer):
+    """Foretells learn_ids() for a sole member: both IDs begin a SHA-1, as in upstream."""
+    member = hashlib.sha1(f"http://{peer}etcd-cluster".encode()).digest()[:8]
+    return min(member[0], hashlib.sha1(member).digest()[0]) >= 0x10
+
+
 class World:
     """What one case runs in: a scratch directory, its servers, the values of placeholders."""
 
@@ -157,6 +166,7 @@ class World:
         self.dir = tempfile.mkdtemp(prefix="golden")
         self.values = {"DIR": self.dir, "DEAD": self.address(), "DEAD2": self.address(), "PROXY": self.address()}
         self.servers, self.children = {}, []
+        self.statuses = {}  # of each server, before the first command
 
     @staticmethod
     def address():
@@ -177,7 +187,7 @@ class World:
         return child
 
     def define_server(self, key, name, extra):
-        client, peer = self.address(), self.address()
+        client, peer = self.address(), next(filter(gives_long_ids, iter(self.address, None)))
         suffix = "" if key == "1" else key
         self.values.update({"EP" + suffix: client, "PEER" + key: peer, "DATA" + key: os.path.join(self.dir, "data" + key)})
         scheme = "https" if "--auto-tls" in extra else "http"
@@ -259,7 +269,8 @@ class World:
 
     def learn_ids(self, key):
         """Notes the ids; False when they are too short for messages that pad them."""
-        header = self.status(key)["header"]
+        self.statuses[key] = self.status(key)
+        header = self.statuses[key]["header"]
         cluster = "CID" if key != "B" else "CIDB"
         for name, value in (("MID" + key, header["member_id"]), (cluster, header["cluster_id"])):
             self.values[name], self.values[name + "D"] = f"{value:x}", str(value)
@@ -529,21 +540,50 @@ def run_block(world, case, block):
         check(world, case, block)
 
 
-def replay(case):
-    """None, or how the case differs."""
+def new_world(case):
     for _ in range(40):
-        world = World()
+        with contextlib.ExitStack() as failure:
+            world = World()
+            failure.callback(world.close)
+            if world.build(case):
+                failure.pop_all()
+                return world
+    raise Mismatch("no ports give ids of 16 digits")
+
+
+def may_change_nothing(case):
+    """Steps prepare a state, and other tools reach the member's files or processes."""
+    return case.topology == "one" and all(
+        (block.kind, block.tool) == ("run", "ctl") for block in case.blocks)
+
+
+def is_untouched(world):
+    """Any write, even a refused one, advances the raft index in the status."""
+    return (sorted(os.listdir(world.dir)) == ["data1", "log1"]
+            and world.status("1") == world.statuses["1"])
+
+
+def replay(case, spares):
+    """None, or how the case differs. In the gate, a member that a case has left untouched serves
+    another with the same flags; `spares` has a queue of such worlds for each set of flags."""
+    queue = spares[case.topology, *case.server]
+    with contextlib.ExitStack() as end:
         try:
-            if not world.build(case):
-                continue
+            try:
+                world = queue.pop()
+            except IndexError:
+                world = new_world(case)
+            end.callback(world.close)
+            values = dict(world.values)
             for block in case.blocks:
                 run_block(world, case, block)
-            return None
         except Mismatch as mismatch:
             return str(mismatch)
-        finally:
-            world.close()
-    return "no ports give ids of 16 digits"
+        if not (LONG or ON_UPSTREAM) and may_change_nothing(case) and is_untouched(world):
+            end.pop_all()
+            world.values = values
+            queue.append(world)
+    return None
 
 
 # --- the suite --------------------------------------------------------------------------------------------------------------
@@ -556,9 +596,9 @@ def main():
     cases = [case for case in read_cases() if re.search(wanted, f"{case.group}/{case.name}")
              and (upstream_can_play(case) or not ON_UPSTREAM)]
     print(f"1..{len(cases)}", flush=True)
-    failed = 0
+    failed, spares = 0, {(case.topology, *case.server): [] for case in cases}
     with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
-        results = [pool.submit(replay, case) for case in cases]
+        results = [pool.submit(replay, case, spares) for case in cases]
         for number, (case, result) in enumerate(zip(cases, results), 1):
             title = f"{number} - {'upstream: ' * ON_UPSTREAM}{case.group}/{case.name}"
             title += "".join(f" as {name}" for name in case.called.values())
@@ -570,6 +610,9 @@ def main():
                 print(f"# {line}")
             print(f"{'not ok' if wrong else 'ok'} {title}", flush=True)
             failed += wrong is not None
+    for queue in spares.values():
+        for world in queue:
+            world.close()
     return 1 if failed else 0
 
 

@@ -7,6 +7,10 @@ setup_file() {
     start_member "$LIVE"
     for key in a b c d e; do ctl put $key "value of $key" >/dev/null; done
     ctl snapshot save - >/dev/null 2>&1 # the store has all of it, and nothing more is written while it is copied
+    # Its preallocated zeros become holes, which the tests' own copies skip.
+    cp -r --sparse=always "$LIVE/data" "$BATS_FILE_TMPDIR/copy"
+    END=$(wal stat -w json "$BATS_FILE_TMPDIR/copy" | jq -s '.[-1].used_bytes')
+    export END
 }
 
 teardown_file() {
@@ -16,9 +20,8 @@ teardown_file() {
 setup() {
     # A copy is that of a member that was cut off without warning.
     COPY=$BATS_TEST_TMPDIR/data
-    cp -r --sparse=always "$LIVE/data" "$COPY"
+    cp -r --sparse=always "$BATS_FILE_TMPDIR/copy" "$COPY"
     SEGMENT=$COPY/member/wal/0000000000000000-0000000000000000.wal
-    END=$(wal stat -w json "$COPY" | jq -s '.[-1].used_bytes')
 }
 
 wal() {
@@ -144,7 +147,7 @@ END
     run wal verify "$COPY"
     assert_failure 1
     assert_output --regexp '^torn: 0{16}-0{16}\.wal: offset [0-9]+: torn: '
-    cp -r --sparse=always "$LIVE/data/member/wal/." "$COPY/member/wal"
+    cp -r --sparse=always "$BATS_FILE_TMPDIR/copy/member/wal/." "$COPY/member/wal"
     # Behind the first record's crc, whose length varies.
     printf '\377\377\377\377' | dd of="$SEGMENT" bs=1 seek=36 conv=notrunc status=none
     run bash -c "'$BIN/etcd-wal' verify -w json '$COPY'; echo \$?"
