@@ -7,7 +7,7 @@ import re
 import shutil
 import tempfile
 
-from builds import BUILD, MAKE, Background, call, make, product, read, variable, write
+from builds import BUILD, MAKE, Background, call, make, make_once, product, read, variable, write
 from harness import BIN, ROOT, Member, expect, expect_in, shared
 from machine import Machine
 from ports import free_ports
@@ -32,7 +32,7 @@ def versions(_folder):
 
 
 def new_commit(_folder):
-    make("all")
+    make_once("all")
     for change in ("COMMIT=0123abc", "VERSION=9.9.9"):
         commands = make("-n", change, "all")
         expect(re.findall(r"-c -o \S+ (\S+\.c)\b", commands), ["cmd/version.c"], change)
