@@ -29,7 +29,7 @@ def move(member, program, *options):
 def await_storage_version(members, version):
     for member in members:
         until(lambda m=member: (m.status() or {}).get("storageVersion") == version,
-              f"{member} at {version}")
+              f"{member} at {version}", pause_s=0.2)
 
 
 def downgrade(cluster):

@@ -6,6 +6,7 @@ import struct
 import subprocess
 
 from cluster import release, upstream
+from disks import copy_tree
 from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in
 from helpers import STORES, UTL, digest, go_program, output
@@ -110,13 +111,12 @@ def each_command_rewrites_a_lone_branch(folder):
             (f"{folder}/saved", "snapshot save {0}/saved --data-dir {0}/copy"),
             (f"{folder}/new/member/snap/db", "snapshot restore {0}/copy/member/snap/db "
              "--skip-hash-check --to-storage bbolt --data-dir {0}/new")):
-        shutil.copytree(member.data, f"{folder}/copy", ignore=shutil.ignore_patterns("*.tmp"))
+        copy_tree(member.data, f"{folder}/copy")
         if result == received:
             shutil.copy(old, received)
         output(UTL, *command.format(folder).split())
         expect(has_lone_branch(result), False, command)
         expect(output(UTL, "hashkv", result), output(UTL, "hashkv", old), command)
-        shutil.rmtree(f"{folder}/copy")
     expect(WARNING in warnings(f"{folder}/saved"), False)
 
 
