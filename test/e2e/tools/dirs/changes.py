@@ -6,6 +6,7 @@ import os
 import shutil
 
 from cluster import Cluster, upstream
+from disks import copy_tree
 from handover import go_on
 from harness import expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
@@ -132,7 +133,7 @@ def lowering_the_version_applies_the_wal(folder, program=None):
     member.ctl("put", "last", "1")
     member.kill()
     whole, copy = exported(member.data), f"{folder}/copy"
-    shutil.copytree(member.data, copy)
+    copy_tree(member.data, copy)
     utl("migrate", "--data-dir", copy, "--target-version=3.6")
     utl("migrate", "--data-dir", member.data, "--target-version=3.6", "--to-storage=bbolt")
     for data in (copy, member.data):
@@ -146,8 +147,10 @@ def lowering_the_version_applies_the_wal(folder, program=None):
 def a_downgrade_without_its_snapshot_gets_one(folder):
     member = single(folder)
     shutil.copy(db(member), f"{folder}/before")
-    until(lambda: member.ctl("downgrade", "enable", "3.6", check=False).returncode == 0, "enabled")
-    until(lambda: '"etcdcluster":"3.6.0"' in member.http("/version")[2], "the lower version")
+    until(lambda: member.ctl("downgrade", "enable", "3.6", check=False).returncode == 0, "enabled",
+          pause_s=0.2)
+    until(lambda: '"etcdcluster":"3.6.0"' in member.http("/version")[2], "the lower version",
+          pause_s=0.05)
     member.kill()
     frames = records(segments(member.data)[0])
     last = max(at for at, frame in enumerate(frames) if b"3.6.0" in frame)

@@ -344,7 +344,7 @@ class Story:
         writers = (
             [self.compact] * 3 + [self.migrate] * 3 + [self.defrag, self.repair, self.import_v2]
         )
-        for _ in range(3):
+        for _ in range(sizes.size(gate=1, release=3, search=3)):
             self.rng.choice(readers)()
             self.rng.choice(writers)()
         self.query()

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from disks import copy_tree
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, db, exported, keys, single, utl
 from ports import free_ports
@@ -71,7 +72,7 @@ def a_restored_wal_competes_with_the_old_one(folder):
         expect_in(both, utl("check", member.data, "--wal-dir", wal, status=3).stdout)
         shutil.rmtree(wal)
         expect_in(own, member.fails()[1])
-        shutil.copytree(own, wal, dirs_exist_ok=True)
+        copy_tree(own, wal)
         expect(member.start().ctl("get", "mistake"), "")
         member.ctl("put", "mistake", "2")
         member.kill()
