@@ -4,6 +4,7 @@ import os
 import shutil
 
 from cluster import upstream
+from disks import copy_tree
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from keys import fill
 from ports import free_port
@@ -166,7 +167,7 @@ def a_restored_source_is_noticed(folder):
     p = Pair(folder)
     put(p.source, "old")
     p.source.stop()
-    shutil.copytree(p.source.data, f"{folder}/backup")
+    copy_tree(p.source.data, f"{folder}/backup")
     p.source.start()
 
     def restore_under(*flags):
@@ -177,8 +178,7 @@ def a_restored_source_is_noticed(folder):
         put(p.source, "lost", "last")
         p.wait_for({"old": "v", "lost": "last"})
         p.source.kill()
-        shutil.rmtree(p.source.data)
-        shutil.copytree(f"{folder}/backup", p.source.data)
+        copy_tree(f"{folder}/backup", p.source.data)
         p.source.start()
         return mirror
 

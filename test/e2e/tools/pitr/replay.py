@@ -108,7 +108,7 @@ def any_revision_is_restored(folder, programs=(None, None, None)):
     archivers = [Background("etcd-wal", "archive", "-f", m.data, f"{m.folder}/archive")
                  for m in cluster.members]
     load = Load(cluster, seed)
-    for _ in range(20):
+    for _ in range(size(gate=10, release=20, search=20)):
         load.request(cluster[0])
     revision_of(cluster[0])
     cluster[0].insist("snapshot", "save", f"{folder}/backup.db")
@@ -117,7 +117,7 @@ def any_revision_is_restored(folder, programs=(None, None, None)):
     for number in range(size(release=3, search=9)):
         load.change_leader(number % 3)
         cluster.leader()
-        for _ in range(35):
+        for _ in range(size(gate=12, release=35, search=35)):
             load.request(load.random.choice(cluster.members))
         cluster.leader().insist("put", "round", str(number))
         cluster.leader().ctl("compaction", str(load.record()), check=False)
