@@ -225,7 +225,7 @@ class Disaster:
         self.start(len(cluster.members) // 2 if "start" in failures else None)
         try:
             until(self.follows_confirm, f"the advice leads to a cluster after {self.plan}",
-                  2 * DEADLINE_S)
+                  2 * DEADLINE_S, pause_s=0.1)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.verdict}") from error
         survives_each_stop(cluster)

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster, upstream
-from disks import needs_root, revision, volume
+from disks import copy_tree, needs_root, revision, volume
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from kit import add_cases, backup, flip, manifests, newest_file
 from ports import free_port
@@ -314,7 +314,7 @@ def expect_unreached(cluster, out, finding):
             done = cluster.ctl(*command, "--command-timeout=1s", "--dial-timeout=1s")
             return (done.returncode == 1 and re.search(finding, done.stdout) and
                     "member update NAME" in done.stdout + done.stderr)
-        until(finds_it, f"{command} reports that {finding}")
+        until(finds_it, f"{command} reports that {finding}", pause_s=0.3)
 
 
 def restored_but_for_one(folder, program=None):
@@ -451,7 +451,7 @@ def a_wal_dir_inside_the_member_stays(folder):
 def a_forgotten_wal_dir_is_made_up_for(folder):
     """A leftover member/wal hides that the member has another WAL."""
     server, source = saved_and_stopped(folder)
-    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal")
+    copy_tree(f"{server.data}/member/wal", f"{folder}/wal")
     server.flags += (f"--wal-dir={folder}/wal",)
     expect(keys(server), ["later", "saved"])
     run(*INSTALL, source, "--data-dir", server.data)

@@ -7,6 +7,7 @@ import urllib.request
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
+from disks import copy_tree
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 from installing import INSTALL, confirm, keys, move, prepare, receipt, saved_and_stopped, undo
 from kit import add_cases, backup
@@ -66,7 +67,8 @@ def a_forced_member_is_noticed_beside_a_newer_majority(folder):
 def a_vote_is_not_forgotten(folder):
     cluster, out = installed(folder, "--pre-vote=false")
     server = cluster[0].spawn()
-    until(lambda: re.search(r"term=[2-9]", run("etcd-wal", "dump", server.data).stdout), "it votes")
+    until(lambda: re.search(r"term=[2-9]", run("etcd-wal", "dump", server.data).stdout), "it votes",
+          pause_s=0.1)
     server.stop()
     refused(1, "has already run", *INSTALL, f"{out}/m1", "--data-dir", server.data)
 
@@ -101,7 +103,7 @@ def an_undo_needs_the_store_and_the_wal(folder):
     snap, flags = Path(server.data, "member/snap"), ("--data-dir", server.data)
     snap.rename(f"{folder}/volume")
     snap.symlink_to(f"{folder}/volume")
-    shutil.copytree(f"{server.data}/member/wal", f"{folder}/wal")
+    copy_tree(f"{server.data}/member/wal", f"{folder}/wal")
     wal = f"--wal-dir={folder}/wal"
     server.flags += (wal,)
     keys(server)
