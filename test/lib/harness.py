@@ -5,6 +5,7 @@ a condition until a deadline.
 """
 import collections
 import contextlib
+import errno
 import fcntl
 import json
 import os
@@ -386,14 +387,32 @@ def unpack_golden(folder, *parts):
         return json.load(text)
 
 
+def content_hash(path):
+    """Equal for equal bytes. It does not read holes, which are most of a WAL's 64 MB."""
+    block_bytes, blocks, at = 1 << 16, [], 0
+    with open(path, "rb", buffering=0) as file:
+        size = os.fstat(file.fileno()).st_size
+        while at < size:
+            try:
+                at = file.seek(at, os.SEEK_DATA) // block_bytes * block_bytes
+            except OSError as error:
+                if error.errno != errno.ENXIO:
+                    raise
+                break
+            block = os.pread(file.fileno(), block_bytes, at)
+            if block != bytes(len(block)):
+                blocks.append((at, hash(block)))
+            at += block_bytes
+    return hash((size, *blocks))
+
+
 def tree(folder):
     """What a folder holds: path -> content, for telling that nothing was changed (but LMDB's table of readers)."""
     found = {}
     for base, _, names in os.walk(folder):
         for name in set(names) - {"db-lock"}:
             path = os.path.join(base, name)
-            with open(path, "rb") as content:
-                found[os.path.relpath(path, folder)] = hash(content.read())
+            found[os.path.relpath(path, folder)] = content_hash(path)
     return found
 
 
