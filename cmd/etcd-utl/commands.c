@@ -22,7 +22,7 @@ const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
 static const char RESTORE_DETAILS[] =
     "Restore a snapshot for a member of a new cluster, or with --all for all members. The file may "
     "be zstd-compressed, - for standard input, a directory of `etcd-ctl backup`, or a stopped "
-    "member's data directory. It is verified, and a failed restore removes its output.\n\n"
+    "member's data directory. It is verified, and a failed restore removes its output. "
     "The result needs release 0.6.0, or 0.2.0 with ETCD_STORE_FORMAT=2.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backups --all --output-dir out --bump-revision auto\n"

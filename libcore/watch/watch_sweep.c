@@ -280,7 +280,7 @@ static bool ends_turn(const struct watch_shard *s, const struct watch_group *g, 
 }
 
 /* Any slice can need many previous values, so others get a turn in between. The streams' own sweeps
- * with `prev_kv` do not pass it to each other, because any number of them would then hold a slice. */
+ * with `prev_kv` do not pass it to each other, because all of them could then hold a slice. */
 static void share_turn(struct watch_shard *s, struct watch_group *g)
 {
     if (++g->prev_steps < WATCH_TURN_PREV_STEPS || !watch_shard_wants_prev(s, WATCH_READER_SWEEPS))
