@@ -1,4 +1,12 @@
-/* The result of an installation, its undo, and its warnings; see install_report.h. */
+/* Prints the result of `snapshot install`; see install_report.h.
+ *
+ * Each installation sets the member's old files aside as a numbered generation. The report lists
+ * the generations, and prints the undo command for the newest one that has served clients, since a
+ * later one may be only a failed attempt at a restore. The command has the data's name
+ * (offline/install/data_name.h) if that selects this generation, and otherwise its number.
+ *
+ * Warnings follow if an earlier restore that has served is replaced, if the revision falls, or if
+ * the server's settings have other peer URLs or --force-new-cluster. */
 #include "install_report.h"
 
 #include <inttypes.h>

@@ -1,4 +1,12 @@
-/* Compares a store that was just written with what was meant. Inside of the module. */
+/* Verifies a newly written store before it replaces a user's data. Internal to the module.
+ *
+ * While the source is copied, `struct convert__expected` sums up the row count and the digest that
+ * each table of the copy must have. convert__check() then reads the new file back, and compares
+ * those sums, the consistent index, the members and any SHA-256 trailer.
+ *
+ * It also passes each row to the loaders of a server's start (storage/trial.h), and counts the
+ * faults in a `struct convert__exam`. The copy may have as many faults as its source, so that a
+ * damaged store can still be rescued, but no more. */
 #ifndef CONVERT_CHECK_H
 #define CONVERT_CHECK_H
 

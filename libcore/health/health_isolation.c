@@ -1,6 +1,15 @@
 /* Decides whether the member is isolated (doc/decisions/isolation.md).
  *
- * A probe is separate from the clients' rounds of reads, so that a lost one delays no client. */
+ * A member is isolated if it has heard no leader for two election timeouts. But heartbeats can
+ * still arrive over a link that is too slow for entries, or that works in one direction only. So
+ * the member also sends probes. A probe is a ReadIndex request, and ends when the member's commit
+ * index has reached the index in the response. If a probe lasts two election timeouts, the member
+ * is isolated too, until a probe ends within one timeout or a new leader is elected. Probes are
+ * separate from the clients' reads, so that a lost probe delays no client.
+ *
+ * An isolated member reads its peers' reports to learn whether they have a working leader, and thus
+ * whether its clients would gain by moving. Each tick publishes the result in one atomic word,
+ * which the I/O threads read. */
 #include "base/endian.h"
 #include "health/health_int.h"
 

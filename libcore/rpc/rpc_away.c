@@ -13,8 +13,8 @@
  * report its error, and grpc-go repeats a stream only once. */
 enum { WRITE_TRIES = 6, READ_TRIES = 4, GO_STREAM_TRIES = 2 };
 
-/* Within which the next try arrives. Without a deadline, only the pace tells a call's tries from
- * equal calls of a client with other endpoints. */
+/* The time within which an equal call counts as the next try. It is shorter without a deadline,
+ * since only the pace then distinguishes tries from new calls of a client with other endpoints. */
 #define RETURN_NS       (4 * RPC_AWAY_DELAY_NS)
 #define PACED_RETURN_NS (RPC_AWAY_DELAY_NS + UINT64_C(80000000))
 

@@ -1,4 +1,13 @@
-/* A member that cannot serve sends its clients away (doc/decisions/leaving-a-member.md). */
+/* A member that cannot serve sends its clients away (doc/decisions/leaving-a-member.md).
+ *
+ * Most gRPC libraries keep using a connection that returns errors. So the member refuses a call
+ * before it has had any effect, and ends the connection with a GOAWAY, in the form that makes the
+ * client's library repeat the call elsewhere. It also delays its SETTINGS on new connections, so
+ * that the library reaches another endpoint first.
+ *
+ * A client without another endpoint may return until its deadline, and never see the reason. So the
+ * member counts the tries of each call, and after a few returns the error and keeps the
+ * connection. */
 #ifndef RPC_RPC_AWAY_H
 #define RPC_RPC_AWAY_H
 
@@ -24,9 +33,9 @@ struct rpc_tries {
     } slots[RPC_TRIES_MAX];
 };
 
-/* Returns true if the member is removed, or does not serve while the others have a leader. A
- * request that it then refuses before that has had any effect costs its connection. The I/O thread
- * of `t`. */
+/* Returns true if the member is removed, or does not serve while the others have a leader. It then
+ * ends the connection of a request that it refuses before the request has had any effect.
+ * Thread: the I/O thread of `t`. */
 bool rpc_sends_away(const struct rpc_thread *t);
 
 /* rpc_thread_drain() leaves the keepalive streams open. These count them, and end each of them once

@@ -1,4 +1,9 @@
-/* Inside of watch: how the events that a watcher has gathered become a response. */
+/* Turns the events that match a watcher into responses. Internal to the module.
+ *
+ * The matches are a list of hits, each a span of consecutive events. watch_pieces.c assembles the
+ * next response from them. For a watcher with prev_kv, watch_prev.c pairs each event with its
+ * previous value from the store, which can take several steps. If those reads would delay other
+ * watchers, watch_lane.c moves the watcher to a separate group, called a lane. */
 #ifndef WATCH_RESPONSE_INT_H
 #define WATCH_RESPONSE_INT_H
 

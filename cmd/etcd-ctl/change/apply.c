@@ -1,5 +1,10 @@
-/* What becomes of a planned change: it is listed, sent, or held until the plan has been checked.
- * Held puts are sent first, and only after they have all succeeded, the deletions. */
+/* Carries out the changes that plan.c has accepted; see plan.h.
+ *
+ * A dry run only lists each change. Otherwise the change goes to the writer (writer.h) at once,
+ * unless the command's rules hold all changes until the whole plan has been checked. Held puts are
+ * sent first, and the deletions only after the puts have finished without an error, so that a
+ * failed run does not delete a key whose replacement is missing. With --atomic, the puts and the
+ * deletions form one transaction. */
 #include <inttypes.h>
 
 #include "../keys/call.h"

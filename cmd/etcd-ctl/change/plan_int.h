@@ -1,4 +1,4 @@
-/* What the files of the engine share. Results are as in plan.h. */
+/* The functions that the files of the engine (plan.h) share. Results are as in plan.h. */
 #ifndef ETCD_CTL_CHANGE_PLAN_INT_H
 #define ETCD_CTL_CHANGE_PLAN_INT_H
 

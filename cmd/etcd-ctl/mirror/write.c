@@ -1,4 +1,12 @@
-/* What make-mirror writes to the destination: revisions, and the first copy. */
+/* Writes to the destination of make-mirror. Each key gets the destination's prefix, and no lease.
+ *
+ * A mirror usually begins with a copy: the source's keys are read at one revision and passed to the
+ * engine (change/plan.h), which can compare them with the destination's and write only the
+ * differences. The same comparison, with the changes only counted, checks --max-deletes before a
+ * copy and verifies the destination.
+ *
+ * After the copy, follow.c passes each event of its watch to mirror_add(), which queues it in a
+ * writer that keeps the order of the revisions. */
 #include <inttypes.h>
 
 #include "../change/plan.h"

@@ -1,4 +1,14 @@
-/* What an installation reads of the members that it moves. Thread: one at a time. */
+/* Identifies the data that `snapshot install` moves: the restored member, the member in place, and
+ * the generations that earlier installations have set aside (swap.h).
+ *
+ * The IDs and the last index come from the WAL, and the name, the members and the revisions from
+ * the store. A file that cannot be read is not an error, since damaged data must stay replaceable.
+ *
+ * An undo should bring back data that has served clients. A generation had a leader if it has more
+ * entries than its founding or restore wrote. It then counts as having served, unless it is a
+ * restore without a client's write and an older generation had a leader too.
+ *
+ * Thread: one at a time. */
 #ifndef OFFLINE_INSTALL_IDENTITY_H
 #define OFFLINE_INSTALL_IDENTITY_H
 
@@ -7,7 +17,7 @@
 
 enum { OFFLINE__NAME_BYTES = 256 };
 
-/* What can be read of a member. The rest is zero. */
+/* The facts about one member. A field that cannot be read is zero. */
 struct offline__identity {
     struct pb_metadata ids;
     int64_t wal_end;
@@ -31,7 +41,8 @@ struct offline__identity offline__identify_aside(const struct offline_opts *o,
 /* Returns whether an undo with the directories of `s` can bring `generation` back. */
 bool offline__can_undo(const struct offline_swap *s, unsigned generation);
 
-/* Fills `out->generations` with those that it can. Errors: those of offline_swap_last(). */
+/* Fills `out->generations` with the generations that an undo can bring back.
+ * Errors: those of offline_swap_last(). */
 int offline__list_generations(const struct offline_opts *o, struct offline_installed *out,
                               struct errmsg *em);
 
