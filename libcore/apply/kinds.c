@@ -353,9 +353,9 @@ static int cluster_member_attr_set_start(struct apply *a, const void *msg)
     if (rc == E_NOTFOUND) {
         return apply__fatal(a, E_CORRUPT,
                             "it sets the attributes of member %llx, which is neither a current nor "
-                            "a removed member; check that the WAL and the store are from the same "
-                            "copy, and that --max-learners is equal on all members; keep the data "
-                            "directory, and replace this member if a majority serves without it",
+                            "a removed member; keep the data directory, and check that "
+                            "--max-learners is equal on all members; see \"A failed start\" in "
+                            "reference/messages.md",
                             (unsigned long long)r->member_id);
     }
     if (rc == 0) rc = apply__install_members(a, &c);

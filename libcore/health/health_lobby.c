@@ -8,9 +8,8 @@
 
 #define NO_ACTION "none; it continues by itself", "wait"
 #define MAJORITY                                                                                   \
-    "start the members that have their data; if no majority has it, start only one of them, "      \
-    "once, with --force-new-cluster and then add the others, or move their data away and "         \
-    "restore a backup",                                                                            \
+    "start the members that have their data; if no majority has it, see \"Losing the majority\" "  \
+    "in recovery.md",                                                                              \
         "keep,start-peers,force,restore"
 
 static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {

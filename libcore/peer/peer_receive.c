@@ -247,9 +247,9 @@ static void log_foreign(const struct peer_member *m, const struct peer_response 
         LOGF_HEX("local-member-id", o->id), LOGF_HEX("local-member-cluster-id", o->cluster_id),
         LOGF_STR("error", "cluster ID mismatch"),
         LOGF_STR("advice",
-                 "keep both data directories, and find out which has your keys, since a majority "
-                 "may have started empty; then move the other one away, and replace its member; in "
-                 "a new cluster, compare --initial-cluster and --initial-cluster-token"),
+                 "keep both data directories, since either may have your keys; in a new cluster, "
+                 "compare --initial-cluster and --initial-cluster-token; see \"A member has other "
+                 "data\" in recovery.md"),
         LOGF_STR("advice-code", "keep,replace,replace-peer"));
 }
 

@@ -36,8 +36,7 @@ static void test_attributes(void **state)
                 "\"clientURLs\":[\"http://c:2379\"]}");
     assert_int_equal(set_attributes(&w, 0xbad), APPLY_FATAL);
     assert_non_null(strstr(w.out.fatal, "bad"));
-    assert_non_null(strstr(w.out.fatal, "keep the data directory, and replace this member if a "
-                                        "majority serves without it"));
+    assert_non_null(strstr(w.out.fatal, "keep the data directory, and check that --max-learners"));
     world_close(&w);
 }
 
