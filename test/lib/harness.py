@@ -392,6 +392,8 @@ def content_hash(path):
     block_bytes, blocks, at = 1 << 16, [], 0
     with open(path, "rb", buffering=0) as file:
         size = os.fstat(file.fileno()).st_size
+        # Read-ahead would make preallocated space count as data.
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
         while at < size:
             try:
                 at = file.seek(at, os.SEEK_DATA) // block_bytes * block_bytes

@@ -10,12 +10,11 @@ import signal
 
 from clients import History
 from disks import member_on, tool
-from emulated import Volume, copy_sparse, extents, formatted
-from harness import Member, expect
+from emulated import Volume, copy_sparse, formatted
+from harness import Member, content_hash, expect
 from images import KINDS, check_images
 from v2_api import Client, start_34
 
-BLOCK = 4096
 # LMDB's table of readers, and the times of an archive (doc/formats/backup.md).
 UNSYNCED = ("db-lock", ".times")
 
@@ -33,18 +32,8 @@ def copy(source, target):
         copy_file(source, target)
 
 
-def digest(path):
-    """Reads no holes, which are most of a WAL, and treats zeros as holes."""
-    with open(path, "rb") as file:
-        fd = file.fileno()
-        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
-        blocks = ((at, os.pread(fd, BLOCK, at))
-                  for start, end in extents(fd) for at in range(start, end, BLOCK))
-        return os.fstat(fd).st_size, hash(tuple(b for b in blocks if b[1].count(0) < len(b[1])))
-
-
 def tree(folder):
-    return {os.path.relpath(f"{base}/{name}", folder): digest(f"{base}/{name}")
+    return {os.path.relpath(f"{base}/{name}", folder): content_hash(f"{base}/{name}")
             for base, _, names in os.walk(folder) for name in names if not name.endswith(UNSYNCED)}
 
 
