@@ -27,6 +27,15 @@ def only_own_old_backups_are_deleted(folder):
     expect((sequences(backups), leftovers(backups)), ([1, 6], foreign))
 
 
+def a_changed_backup_is_kept_with_a_warning(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    backup(server, backups)
+    changed = Path(backups, manifests(backups)[0]["file"])
+    changed.write_text("changed")
+    expect_in("is never deleted", backup(server, backups, "--keep=1").stderr)
+    expect((sequences(backups), changed.read_text()), ([1, 2], "changed"))
+
+
 def an_age_may_be_given_in_days(folder):
     server, backups = member(folder), f"{folder}/backups"
     for hours, age, kept in ((0, "7d", [1]), (167, "7d", [1, 2]), (169, "7d2h", [1, 2, 3]),
@@ -177,5 +186,6 @@ def add(tap):
               [only_own_old_backups_are_deleted, a_shrunk_cluster_fails_until_that_is_accepted,
                a_wiped_cluster_with_another_id_fails_too, an_age_may_be_given_in_days,
                keys_that_expire_are_no_shrink_and_hide_none,
+               a_changed_backup_is_kept_with_a_warning,
                the_archive_keeps_what_the_kept_backups_need],
               [a_live_archive_is_pruned_and_still_restores])
