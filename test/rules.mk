@@ -236,7 +236,8 @@ format: $(RUFF)
 # ---- the daily loop -----------------------------------------------------------------------------
 # test/nearest.py chooses the tests. They use the ordinary programs, unless a suite needs others.
 quick_suite = $(firstword $(subst /, ,$(1)))
-quick_job = $(call quick_suite,$(1))="CASE=$(word 2,$(subst /, ,$(1))) KINDS=plain \
+quick_job = $(call quick_suite,$(1))="CASE=$(word 2,$(subst /, ,$(1))) \
+    KINDS='plain$(if $(HAS_GOLDEN), golden)' \
     CASE_JOBS=$$((4 * $(JOBS))) $(SUITE_ENV) $(call command,$(call quick_suite,$(1)))"
 QUICK_UNITS = $(filter $(patsubst %,$(B)/test/%/%,$(filter unit/%,$(NEAREST))),$(UNITS))
 QUICK_CASES = $(filter-out unit/% $(LONG_ONLY),$(NEAREST))

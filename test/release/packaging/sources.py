@@ -116,10 +116,19 @@ def nearest_tests(_):
     expect(nearest("cmd/etcd-ctl/top/top.c"), ["scripts/top:"])
     expect(nearest("cmd/etcd-ctl/top/top.c", "test/e2e/tools/scripts/top.py"), ["scripts"])
     expect(nearest("README.md"), [])
-    suites = variable("SHORT_SUITES").split()
+    suites = ["unit", *variable("SHORT_SUITES").split()]
     for path, *tests in map(str.split, re.findall(r"^\w.*", read(f"{ROOT}/test/nearest"), re.M)):
         expect(bool(glob.glob(f"{ROOT}/{path}*")), True, path)
         expect([test for test in tests if test.split("/")[0] not in suites], [], path)
+
+
+def nearest_cases(_):
+    rows = re.findall(r"^\w\S*(.*)", read(f"{ROOT}/test/nearest"), re.M)
+    for suite, part in sorted(set(re.findall(r"(\w+)/(\S+)", "".join(rows)))):
+        if suite != "unit":
+            names = call("env", "-uLONG", "-uSANITIZED", "KINDS=plain", "LIST_CASES=1",
+                         f"{variable(f'{suite}_DIR')}/run")
+            expect(part in names, True, f"{suite} has a case with {part!r}")
 
 
 def debug_build(folder):
@@ -300,6 +309,7 @@ def add(tap):
     tap.case("make uses protoc where protobuf-c has no protoc-c", without_protoc_c)
     tap.case("the tests use the libraries that make has just installed", probes_after_installing)
     tap.case("make quick finds the tests of a source and of its users", nearest_tests)
+    tap.long_case("make quick selects only cases that exist", nearest_cases)
     tap.long_case("a debug build has no warnings, and serves", debug_build)
     tap.long_case("a clone builds, runs and installs on bare Debian 12", clone_on_debian_12)
     tap.long_case("the source archive builds, runs and installs on bare Debian 13 without git",

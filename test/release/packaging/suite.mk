@@ -5,7 +5,7 @@ $(B)/test/release/packaging/crasher: $(B)/libcore/os/assert.o
 # use the time that the long cases with real timers leave idle.
 FILLERS += packaging
 # Only the long runs that have this suite or `docs` install these packages.
-packaging_LONG_NEEDS = deps-packaging
+packaging_LONG_NEEDS = deps-packaging asan-ctl
 .PHONY: deps-packaging
 deps-packaging:
 	@.ci/packages debootstrap debian-archive-keyring lintian skopeo umoci systemd-container \
