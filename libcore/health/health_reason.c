@@ -28,15 +28,15 @@ static const struct health_reason_row REASONS[HEALTH_REASONS] = {
                               .check = "data_integrity"},
     [HEALTH_DIVERGED] = {.name = "diverged",
                          .text = "its data differs from that of the other members",
-                         .advice =
-                             "keep its data directory, which may be the only copy; its log and "
-                             "`etcd-ctl doctor` compare both sides and name the next step",
+                         .advice = "keep the data directories of both sides, and run `etcd-ctl "
+                                   "doctor`; see \"Members have diverged\" in troubleshooting.md",
                          .check = "data_integrity"},
     [HEALTH_FILES_GONE] = {
         .name = "files_gone",
         .text = "its files were deleted, moved or replaced",
         .advice = "the process may hold the last copy of the data, so run `etcd-ctl snapshot save` "
-                  "against it before you stop it; it resumes if the files return",
+                  "against it before you stop it; see \"Files are gone under a running member\" "
+                  "in recovery.md",
         .check = "data_files"}};
 
 const struct health_reason_row *health_reason_row(enum health_reason reason)
