@@ -204,7 +204,7 @@ STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd \
 STATIC_LIBS = $(patsubst -luv,$(if $(wildcard /usr/lib/*/libuv_a.a),-luv_a,-luv),\
     $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto))))
 # glibc warns of each function that could load a module, which cmd/static.c prevents.
-HIDE_STATIC_WARNINGS := sed '/: in function /N; /in statically linked applications/d'
+HIDE_STATIC_WARNINGS := sed '/: in function /N; /in statically linked applications/d; /note: the message above/d'
 
 define program_rule
 $(B)/bin/$(1): $(call program_objs,$(1)) $(B)/libcore.a
@@ -261,6 +261,8 @@ HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9]|forky|duke)
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
     libnghttp2-dev libssl-dev libuv1-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
     libzstd-dev liblz4-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
+# Since Debian 13, liblz4 uses this library, so the static archives need it and its licence too.
+BUILD_PACKAGES += $(if $(filter -lxxhash,$(PKG_LIBS)),libxxhash-dev)
 
 # This make has looked for the compiler and the libraries before it installs them. So a target that
 # depends on one of these must leave all building and testing to a second make.

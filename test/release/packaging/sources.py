@@ -44,6 +44,8 @@ def only_linked_libraries(_folder):
     linked = set(re.findall(r"\[lib([\w-]+?)(?:-\d+)?\.so", needed))
     named = {word[2:] for word in variable("PKG_LIBS").split() if word.startswith("-l")}
     named -= {"pthread", "dl", "rt"}  # part of libc
+    if "lz4" in linked:  # Debian 13's brings xxhash
+        linked.update(re.findall(r"-l(\w+)", call("pkg-config", "--libs-only-l", "liblz4")))
     expect(sorted(named - linked), [], "libraries that no program needs")
     files = [call("gcc", f"-print-file-name=lib{name}.so").strip() for name in named]
     files = [f"*/{'/'.join(os.path.normpath(path).split('/')[-2:])}" for path in files]
