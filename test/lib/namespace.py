@@ -43,7 +43,7 @@ def enter():
 
 
 def system_call(name, *arguments):
-    import ctypes  # slow to import, and the gate does not need it
+    import ctypes  # slow to import, and few cases need it
     if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments) != 0:
         raise OSError(ctypes.get_errno(), f"{name}() for the namespaces of a case")
 
@@ -56,8 +56,10 @@ def renew():
 @contextlib.contextmanager
 def own():
     """Puts this thread into new namespaces, and ends the case's processes before it returns."""
-    outer, directory = current(), os.getcwd()
-    with open("/proc/self/ns/net") as net, open("/proc/self/ns/mnt") as mounts:
+    outer, directory, root = current(), os.getcwd(), os.open("/", os.O_PATH)
+    with (open("/proc/self/ns/net") as net, open("/proc/self/ns/mnt") as mounts,
+          contextlib.ExitStack() as cleanup):
+        cleanup.callback(os.close, root)
         try:
             renew()
         except PermissionError:
@@ -71,6 +73,9 @@ def own():
             system_call("unshare", CLONE_FS)  # which other threads may still share
             system_call("setns", net.fileno(), CLONE_NEWNET)
             system_call("setns", mounts.fileno(), CLONE_NEWNS)
+            # Entering a mount namespace also leaves a chroot.
+            os.fchdir(root)
+            os.chroot(".")
             os.chdir(directory)
 
 
