@@ -16,6 +16,14 @@ from sample import db, flip, metric, noise, put_all, utl
 GONE = 'etcd_server_condition{reason="files_gone"}'
 
 
+def delete_files(member):
+    """A running member may create a file meanwhile, such as a marker."""
+    def is_deleted():
+        shutil.rmtree(member.data, ignore_errors=True)
+        return not os.path.exists(member.data)
+    until(is_deleted, "the directory is deleted")
+
+
 def expect_gone(member):
     until(lambda: metric(member, GONE) == 1, "the member steps aside")
     pages = ("/livez", "/health?serializable=true", "/readyz", "/health")
@@ -40,7 +48,7 @@ def expect_saved(member, key, *flags):
 def a_deleted_member_takes_no_write_and_still_gives_a_backup(folder):
     m = Member(folder, "--backend-batch-interval=1h").start()
     m.ctl("put", "only-in-memory", "1")
-    shutil.rmtree(m.data)
+    delete_files(m)
     expect_gone(m)
     expect(m.ctl("--command-timeout=1s", "put", "b", "2", check=False).stdout, "")
     expect(m.ctl("--command-timeout=1s", "get", "only-in-memory", check=False).stdout, "")
@@ -78,7 +86,7 @@ def a_password_still_gives_a_backup(folder, size=1, flags=(), spared=0):
     for command in ("put a 1", "user add root:pw", "user grant-role root root", "auth enable"):
         m.insist(*command.split())
     for member in [m, *cluster.others(m)[spared:]]:
-        shutil.rmtree(member.data)
+        delete_files(member)
     until(lambda: metric(m, GONE) == 1, "the member steps aside")
     for member in cluster.others(m)[:spared]:
         member.insist("--user=root:pw", "put", "b", "under another leader")
