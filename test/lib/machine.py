@@ -76,7 +76,9 @@ class Machine:
         self.downloads = bootstrap(suite) + ".debs"
         call("cp", "-a", bootstrap(suite), self.root)
         shutil.copy("/etc/resolv.conf", f"{self.root}/etc/resolv.conf")
-        self.write("/etc/apt/apt.conf.d/90test", 'Acquire::Retries "5";\n')
+        # Whether the mirror may be a snapshot of an earlier day is this machine's setting.
+        dates = call("apt-config", "dump", "Acquire::Check-Valid-Until", "Acquire::Check-Date")
+        self.write("/etc/apt/apt.conf.d/90test", f'Acquire::Retries "5";\n{dates}')
         self.write("/etc/dpkg/dpkg.cfg.d/test", "force-unsafe-io\n")
         os.chmod(self.write("/usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n"), 0o755)
         self.run("apt-get update")
