@@ -61,7 +61,7 @@ static int check_lineage(struct restore_source *s, const struct backup_origin *o
 
 static void mention_archive(struct restore_source *s, const struct backup_manifest *m)
 {
-    struct wal_path path;
+    struct wal_path path = {""};
     struct errmsg text;
     const struct backup_dir archive = dir_of(s->u, path.text);
     int64_t end = 0;
@@ -98,7 +98,7 @@ static int from_directory(struct restore_source *s, const struct backup_wish *wi
 static bool find_manifest(const struct restore_source *s, struct backup_manifest *m)
 {
     const char *slash = strrchr(s->given.path, '/');
-    struct wal_path parent;
+    struct wal_path parent = {""};
     const struct backup_dir dir = dir_of(s->u, parent.text);
     return wal_fs_parent(s->given.path, &parent, NULL) == 0 &&
            backup_manifest_of(&dir, slash != NULL ? slash + 1 : s->given.path, m) == 0;

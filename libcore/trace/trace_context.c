@@ -3,14 +3,14 @@
 
 enum { TRACE_ID_AT = 3, SPAN_ID_AT = 36, FLAGS_AT = 53, VERSION_INVALID = 0xff, FLAG_SAMPLED = 1 };
 
-static const char DIGITS[16] = "0123456789abcdef";
+static const char DIGITS[] = "0123456789abcdef";
 
 /* Only lower case is valid. */
 static bool read_hex(const uint8_t *text, uint8_t *out, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        const char *high = memchr(DIGITS, text[2 * i], sizeof DIGITS);
-        const char *low = memchr(DIGITS, text[2 * i + 1], sizeof DIGITS);
+        const char *high = memchr(DIGITS, text[2 * i], sizeof DIGITS - 1);
+        const char *low = memchr(DIGITS, text[2 * i + 1], sizeof DIGITS - 1);
         if (high == NULL || low == NULL) return false;
         out[i] = (uint8_t)((high - DIGITS) * 16 + (low - DIGITS));
     }

@@ -19,7 +19,8 @@ def on_debian_unstable(folder):
     machine.install("make libcmocka-dev libjson-c-dev python3 openssl procps xz-utils")
     machine.write("/etc/hosts", "127.0.0.1 localhost\n")
     machine.run("tar -xf etcd-c-*.tar.gz; mv etcd-c-*/ etcd-c; make -C etcd-c deps-build")
-    make = f"make -sC etcd-c -j{os.cpu_count()} CFLAGS='-Og -g0'"
+    flags = "-Og -g0 -DCMOCKA_DISABLE_DEPRECATION_WARNINGS"  # Debian 12 lacks the newer names
+    make = f"make -sC etcd-c -j{os.cpu_count()} CFLAGS='{flags}'"
     for command in (f"{make} all unit",
                     "cd etcd-c; BUILD=$PWD/build/gcc BIN=$PWD/build/gcc/bin PYTHONPATH=test/lib "
                     "CASE='cluster: three members' test/run.py tls=test/e2e/security/tls/run"):

@@ -438,7 +438,7 @@ static inline void start(const struct fake_backend *rows)
 }
 
 /* Stops cleanly, and gives the rows of the store. */
-static inline void stop(struct fake_backend *rows)
+static inline void stop_member(struct fake_backend *rows)
 {
     note((struct node_to_apply){.kind = NODE_STOPPING});
     settle();

@@ -606,12 +606,12 @@ static void observe(struct outcome *o)
     for (size_t i = 0; i < SHARDS; i++)
         MUST(buf_put_bytes(&o->events, buf_bytes(&m.watching[i].events)));
     if (!m.stopped) put_tables(&o->tables);
-    stop(&rows);
+    stop_member(&rows);
     start(&rows);
     fake_backend_deinit(&rows);
     settle();
     put_tables(&o->restarted);
-    stop(&rows);
+    stop_member(&rows);
     fake_backend_deinit(&rows);
 }
 
@@ -644,7 +644,7 @@ static void make_donor(const struct kind *kind)
     outcome_free(&unused);
     append(RAFT_ENTRY_NORMAL, BYTES_EMPTY);
     commit_all();
-    stop(&donor);
+    stop_member(&donor);
 }
 
 /* Lets the event happen after so many steps. Returns false if the job has ended by then. */

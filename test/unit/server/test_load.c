@@ -101,7 +101,7 @@ static void check_index(struct world *w, int count)
     assert_int_equal(mvcc_live_count(w->mvcc), count);
     assert_int_equal(mvcc_view_open(w->mvcc, 0, &v), 0);
     for (int i = 0; i < count; i++) {
-        char key[9];
+        char key[12];
         struct mvcc_row found;
         snprintf(key, sizeof key, "%08d", i);
         assert_int_equal(mvcc_view_get(&v, bytes_of(key, 8), &found), 0);
