@@ -147,20 +147,23 @@ class Tap:
             queued.serve([*(self.for_queue(*case) for case in chosen), *self.programs],
                          self.parallel, set().union(*self.added_by.values()))
             return 0
-        passed = all([program.run() for program in self.programs])
         print(f"1..{len(chosen)}", flush=True)
         jobs = int(os.environ.get("CASE_JOBS") or 1) if self.parallel else 1
+        names = [case[0] for case in (*self.programs, *chosen)]
 
         def run_one(index):
+            if index < len(self.programs):
+                return self.programs[index].run()
             if jobs > 1:
                 self.isolate()
+            index -= len(self.programs)
             return run_case(index + 1, *chosen[index])
 
         if jobs > 1:
             import workers  # slow to import, and the gate does not need it
-            passed &= workers.run_all(run_one, [case[0] for case in chosen], jobs)
+            passed = workers.run_all(run_one, names, jobs)
         else:
-            passed &= all([*map(run_one, range(len(chosen)))])
+            passed = all([*map(run_one, range(len(names)))])
         return 0 if passed else 1
 
 
