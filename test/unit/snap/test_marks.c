@@ -32,7 +32,7 @@ static void both_are_written_and_removed(void **state)
     assert_int_equal(snap_lineage_read(d, "m").branch, 2);
     assert_int_equal(snap_lineage_write(d, "m", (struct snap_lineage){0, 0}, NULL), 0);
     assert_false(simdisk_exists(*state, "m/history"));
-    for (int mark = SNAP_DIVERGED_LINEAGE; mark >= 0; mark--) {
+    for (int mark = SNAP_DIVERGED_REFOUNDED; mark >= 0; mark--) {
         assert_int_equal(snap_divergence_write(d, "m", (enum snap_divergence)mark, NULL), 0);
         assert_int_equal(snap_divergence_read(d, "m"), mark);
     }

@@ -72,11 +72,18 @@ def export_into_a_closed_pipe_ends_by_sigpipe(folder):
     expect(done.returncode, -signal.SIGPIPE)
 
 
+def a_tool_takes_upstreams_name_from_its_link(folder):
+    for ours, name in (("etcd-ctl", "etcdctl"), ("etcd-utl", "etcdutl")):
+        os.symlink(f"{BIN}/{ours}", f"{folder}/{name}")
+        expect(subprocess.check_output([f"{folder}/{name}", "version"], text=True).split()[0], name)
+
+
 def register(tap):
     for case in (
         an_unknown_subcommand_fails,
         etcdctl_checks_and_restores_snapshots,
         a_missing_etcd_utl_is_named,
+        a_tool_takes_upstreams_name_from_its_link,
         export_into_a_closed_pipe_ends_by_sigpipe,
     ):
         tap.case("commands: " + case.__name__.replace("_", " "), case)

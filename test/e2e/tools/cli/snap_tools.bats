@@ -22,6 +22,12 @@ snap() {
     "$BIN/etcd-snap" "$@"
 }
 
+@test "standard input is copied into TMPDIR" {
+    run env TMPDIR="$BATS_TEST_TMPDIR/missing" "$BIN/etcd-snap" verify - < <(cat "$SAVED")
+    assert_failure
+    assert_output --partial "cannot create a temporary file in $BATS_TEST_TMPDIR/missing"
+}
+
 @test "help: every command has one" {
     for words in "" list dump verify extract status hashkv get export diff version completion options; do
         run --separate-stderr snap $words --help

@@ -18,11 +18,11 @@ load helper
 @test "export --dir: replaces a changed file by a new one with its mode, and no other" {
     mkdir out
     printf old | tee out/changed out/same out/extra
-    chmod 640 out/changed
+    chmod 750 out/changed
     ln out/changed out/same .
     fill /files/changed=new /files/same=old
     etcd-ctl export /files/ --dir out
-    assert_equal "$(cat changed out/changed) $(stat -c %a out/changed)" "oldnew 640"
+    assert_equal "$(cat changed out/changed) $(stat -c %a out/changed)" "oldnew 750"
     [ same -ef out/same ]
     assert_equal "$(ls -A out)" $'changed\nextra\nsame'
 }
