@@ -22,6 +22,7 @@ def on_debian_unstable(folder):
     flags = "-Og -g0 -DCMOCKA_DISABLE_DEPRECATION_WARNINGS"  # Debian 12 lacks the newer names
     make = f"make -sC etcd-c -j{os.cpu_count()} CFLAGS='{flags}'"
     for command in (f"{make} all unit",
+                    "unset ${!ETCDCTL_*}; "  # the suite passes these timeouts as flags
                     "cd etcd-c; BUILD=$PWD/build/gcc BIN=$PWD/build/gcc/bin PYTHONPATH=test/lib "
                     "CASE='cluster: three members' test/run.py tls=test/e2e/security/tls/run"):
         print("#", machine.run(command).splitlines()[-1], flush=True)
