@@ -112,8 +112,9 @@ int wal_repair_command(void *arg, struct cli_call *call, struct errmsg *em)
     if (done == OFFLINE_WAL_SHARED) {
         errmsg_set(em,
                    "this member's cluster has other voters, which rely on the entries that "
-                   "truncation would drop; run `etcd-ctl member remove` and `member add` for it; "
-                   "see \"A damaged WAL or store\" in recovery.md");
+                   "truncation would drop; run `etcd-ctl member remove` and `member add` for it, "
+                   "and start it with an empty data directory; see \"A damaged WAL or store\" in "
+                   "recovery.md");
         return WAL_EXIT_CORRUPT;
     }
     return v->dry_run ? wal_report_exit(&r) : CLI_OK;

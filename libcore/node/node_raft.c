@@ -414,8 +414,8 @@ static void check_heartbeat(struct node_raft *n, const struct raft_message *m)
     if (m->commit <= st.last || m->term != st.hard_state.term || st.lead != m->from) return;
     errmsg_set(&why,
                "the leader knows it to have index %" PRIu64 ", but its WAL ends at %" PRIu64
-               "; run `etcd-ctl member remove` and `member add` for it; see \"One member has lost "
-               "its data\" in recovery.md",
+               "; run `etcd-ctl member remove` and `member add` for it, then start it with an "
+               "empty data directory; see \"One member has lost its data\" in recovery.md",
                m->commit, st.last);
     atomic_store(&n->opts.status->lost_log, true);
     be_fatal(n, "this member has lost data", &why);
