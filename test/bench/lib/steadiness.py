@@ -95,7 +95,7 @@ class Lists(Scenario):
         lists = m.begin("load", "--op range --conns 100 --prefix l --key-bytes 7", count=100, keys=self.values,
                         range_keys=self.values)
         try:
-            lists.child.wait(max(20 * self.scale, 1))
+            lists.child.wait(20)
         except subprocess.TimeoutExpired:
             pass
         sent = m.numbers()[name] - before
