@@ -56,6 +56,16 @@ CORRECTIONS = [
     # Nothing reads this queue, so after 16 dials to a member that does not listen yet, the proxy
     # blocks for good. A member that was founded late and is then replaced gets more of them.
     ("pkg/proxy/server.go", "chan error, 16", "chan error, 65536"),
+    # The report copies the directories of running members. Ours and upstream's both remove old
+    # .snap files every 30 s, so a file can vanish between the listing and its copy.
+    ("tests/robustness/report/report.go", "os.CopyFS(serverReportPath, os.DirFS(dataPath))",
+     """func() error {
+         for left := 100; ; left-- {
+             copied := os.CopyFS(serverReportPath, os.DirFS(dataPath))
+             if !os.IsNotExist(copied) || left == 0 { return copied }
+             os.RemoveAll(serverReportPath)
+         }
+     }()"""),
     # Each founder writes the entries of term 1 itself. 3.6 begins them with an ID of 0, which 3.7
     # omits. If a replaced member lacks them, the suite finds no majority for either form.
     ("tests/robustness/report/wal.go", "bytes.Equal(e1.GetData(), e2.GetData())",
