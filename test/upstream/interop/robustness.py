@@ -60,10 +60,11 @@ CORRECTIONS = [
     # .snap files every 30 s, so a file can vanish between the listing and its copy.
     ("tests/robustness/report/report.go", "os.CopyFS(serverReportPath, os.DirFS(dataPath))",
      """func() error {
-         for left := 100; ; left-- {
+         const copiesMax = 100
+         for copies := 1; ; copies++ {
              copied := os.CopyFS(serverReportPath, os.DirFS(dataPath))
-             if !os.IsNotExist(copied) || left == 0 { return copied }
-             os.RemoveAll(serverReportPath)
+             if !os.IsNotExist(copied) || copies == copiesMax { return copied }
+             if err := os.RemoveAll(serverReportPath); err != nil { return err }
          }
      }()"""),
     # Each founder writes the entries of term 1 itself. 3.6 begins them with an ID of 0, which 3.7
