@@ -17,7 +17,8 @@ static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
                               "start it; a new cluster needs all of its members", "start-peers"},
     [HEALTH_REJOIN_PLAIN] = {"no_flag", "the leader is upstream's, or lacks --auto-rejoin",
                              "give the flag to all members, or run `etcd-ctl member remove` and "
-                             "`member add` for this one",
+                             "`member add` for this one; see \"One member has lost its data\" "
+                             "in recovery.md",
                              "replace"},
     [HEALTH_REJOIN_OTHER_FLAGS] =
         {"other_flags", "a member waits to found another cluster",

@@ -31,7 +31,7 @@ struct health_damage {
 
 #define HEALTH_RESCUE_ADVICE                                                                       \
     "keep the data directory, and restore a backup, or what `etcd-utl snapshot save "              \
-    "--skip-damaged` can rescue"
+    "--skip-damaged` can rescue; see \"A damaged WAL or store\" in recovery.md"
 /* For a member that has halted inside an entry. The read may succeed after a restart. */
 #define HEALTH_RESTART_ADVICE                                                                      \
     "restart the member; if it stops at that entry again, run `etcd-utl check` on its data "       \

@@ -40,7 +40,8 @@ static int check_unfinished(const struct offline_dir *d, const struct offline_mi
     if (d->diverged && m->to_upstream && !m->force) {
         errmsg_set(em,
                    "%s: " OFFLINE__DIVERGED ", and upstream would serve it; replace the member "
-                   "with `etcd-ctl member remove` and `member add`, or use --force",
+                   "with `etcd-ctl member remove` and `member add`, or use --force; "
+                   "see \"Members have diverged\" in troubleshooting.md",
                    d->paths.root);
         return E_UNSUPPORTED;
     }

@@ -10,7 +10,8 @@
 
 enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
 
-#define REPLACE "replace this member with `etcd-ctl member remove` and `member add`"
+#define REPLACE                                                                                    \
+    "replace this member with `etcd-ctl member remove`, `member add` and an empty data directory"
 
 #define RESTORE "restore that file for all members, as under \"Restoring a cluster\" in backup.md"
 
@@ -63,7 +64,8 @@ static struct errmsg after_damage(struct server *s, const struct start *st)
     errmsg_set(&next, "%skeep the data directory, and ", count == 1 ? "" : next.text);
     server__advise(s, count == 0 ? "keep,replace,restore" : "keep,replace,restore-store");
     if (count == 0) {
-        errmsg_set(&next, "%srestore a backup", next.text);
+        errmsg_set(&next, "%srestore a backup; see \"A damaged WAL or store\" in recovery.md",
+                   next.text);
     } else {
         errmsg_set(&next,
                    "%stry its store, which may lack the last writes: run `etcd-utl snapshot save "

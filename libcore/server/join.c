@@ -198,8 +198,8 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
     errmsg_set(em,
                "cannot fetch cluster info from peer urls: could not retrieve cluster information "
                "from the given URLs (%s); check that the other members run and are in "
-               "--initial-cluster, or use "
-               "--initial-cluster-state=new for a new cluster",
+               "--initial-cluster, or use --initial-cluster-state=new for a new cluster; "
+               "see \"Adding a member\" in running.md",
                why.text);
     return E_CONFIG;
 }

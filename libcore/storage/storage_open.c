@@ -56,12 +56,14 @@ static int refuse_lost(struct storage_start *st, const char *why, struct errmsg 
                "otherwise keep the data directory, and restore a backup",
                s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
     struct disk_stat ignored;
-    if (s->opts->disk->stat(s->opts->disk->arg, s->dir->db, &ignored) < 0) return E_CORRUPT;
-    st->advice_code = "keep,replace,rescue";
-    errmsg_set(em,
-               "%s, or the intact rows, which `etcd-utl snapshot save FILE --skip-damaged "
-               "--data-dir %s --wal-dir %s` saves",
-               em->text, s->dir->root, s->dir->wal);
+    if (s->opts->disk->stat(s->opts->disk->arg, s->dir->db, &ignored) >= 0) {
+        st->advice_code = "keep,replace,rescue";
+        errmsg_set(em,
+                   "%s, or the intact rows, which `etcd-utl snapshot save FILE --skip-damaged "
+                   "--data-dir %s --wal-dir %s` saves",
+                   em->text, s->dir->root, s->dir->wal);
+    }
+    errmsg_set(em, "%s; see \"A damaged WAL or store\" in recovery.md", em->text);
     return E_CORRUPT;
 }
 

@@ -99,7 +99,8 @@ static void describe_shrink(const struct backup_manifest *before, const struct b
     errmsg_set(out,
                "the cluster may have been wiped: it has %" PRId64 " keys%s at revision %" PRId64
                ", but %s has %" PRId64 " at revision %" PRId64 "; the backup is saved and "
-               "nothing was deleted; if this is intended, run once with --accept-shrink",
+               "nothing was deleted; if this is intended, run once with --accept-shrink; "
+               "see \"Which backups are deleted\" in backup.md",
                unleased ? now->unleased_keys : now->keys, unleased ? " without a lease" : "",
                now->revision, before->file, unleased ? then->unleased_keys : then->keys,
                then->revision);

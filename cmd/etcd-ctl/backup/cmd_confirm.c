@@ -143,7 +143,8 @@ static int conclude(const struct survey *s, const struct backup_receipt *r, cons
     return cli_fail(em, CLI_ERROR,
                     "only %" PRIu64 " of the %" PRIu64 " restored members serve; start the others, "
                     "or read their logs; if machines have new addresses or are gone, restore again "
-                    "with the present members in --initial-cluster",
+                    "with the present members in --initial-cluster; "
+                    "see \"Restoring a cluster\" in backup.md",
                     t->endpoints[SERVES], t->voters);
 }
 

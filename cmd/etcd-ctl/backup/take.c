@@ -148,7 +148,8 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
             return cli_fail(em, CLI_ERROR,
                             "the members have different data at revision %" PRId64 ": the hash is "
                             "%" PRId64 " at %s and %" PRIu32 " at %s; no backup was saved, so run "
-                            "`snapshot save` for each member, and then `doctor`",
+                            "`snapshot save` for each member, and then `doctor`; "
+                            "see \"The members' data differs\" in troubleshooting.md",
                             m->content.revision, m->content.hash, label(source), h->hash, label(p));
         m->confirmed = true;
         m->confirmed_by = p->id;

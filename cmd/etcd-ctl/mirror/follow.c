@@ -133,7 +133,8 @@ int mirror_check_loss(struct mirror *m, int64_t current)
                        "the mirror is at revision %" PRId64
                        ", but the source is new and empty, as if it "
                        "had lost its data; the destination is left as it is; restore the source "
-                       "first, or allow the deletions with --delete-extra and --max-deletes",
+                       "first, or allow the deletions with --delete-extra and --max-deletes; "
+                       "see \"Commands that keep running\" in reference/commands.md",
                        m->revision);
 }
 

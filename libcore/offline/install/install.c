@@ -91,7 +91,8 @@ static int check_pair(const struct installation *in, struct errmsg *em)
     errmsg_set(em,
                "the member in %s has already run on this restore, or under its cluster ID %" PRIx64
                ", and would lose writes that it has acknowledged; start it as it is, or restore "
-               "all members again with --bump-revision auto",
+               "all members again with --bump-revision auto; "
+               "see \"Restoring a cluster\" in backup.md",
                root, in->new.ids.cluster_id);
     return E_CONFIG;
 }

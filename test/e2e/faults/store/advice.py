@@ -35,8 +35,11 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
     advice = advice_of(member)
     expect([word in advice for word in ("replace", "--auto-rejoin", "a backup")],
            [True, True, False])
+    expect_in("an empty data directory", advice)
     os.unlink(db(member))
-    expect_in("otherwise keep the data directory, and restore a backup", advice_of(member))
+    advice = advice_of(member)
+    expect_in("otherwise keep the data directory, and restore a backup", advice)
+    expect_in('see "A damaged WAL or store" in recovery.md', advice)
 
     alone = Member(folder).start()
     damage_wal(alone)
