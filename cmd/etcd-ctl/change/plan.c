@@ -335,7 +335,7 @@ static void warn(struct plan *p)
                  "keys that the input lacks are newer than all its lines, so another "
                  "client may have created them; if you removed all of them, add --rev %" PRId64
                  "; if only some, give the mod_revision of the newest of those; "
-                 "see \"Export, edit, import\" in scripting.md",
+                 "see \"import --if-unchanged\" in reference/import-and-export.md",
                  p->kept_revision);
     if (p->out.key_was_repeated && p->out.conflicts > 0)
         cli_warn(err, "the input repeats a key, so one of its lines may have been applied although "

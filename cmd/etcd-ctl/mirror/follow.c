@@ -134,7 +134,7 @@ int mirror_check_loss(struct mirror *m, int64_t current)
                        ", but the source is new and empty, as if it "
                        "had lost its data; the destination is left as it is; restore the source "
                        "first, or allow the deletions with --delete-extra and --max-deletes; "
-                       "see \"Commands that keep running\" in reference/commands.md",
+                       "see \"Measuring, comparing and mirroring keys\" in reference/commands.md",
                        m->revision);
 }
 
