@@ -93,11 +93,11 @@ int server__boot(struct server *s, struct errmsg *em)
     struct start st = {.files = {.storage = server__storage(s)}};
     arena_init(&st.arena, s->alloc, 16 * 1024 * 1024);
     int rc = boot(s, &st, em);
-    if (rc < 0) server__boot_advise(s, &st, rc, em);
     if (rc == 0) server__boot_warn_of_force(s, &st);
     if (rc == 0) server__rejoin_after_boot(s);
     if (st.wal_exists && storage_is_beyond_repair(&st.files, rc))
         server__rejoin_after_damage(s, em);
+    if (rc < 0) server__boot_advise(s, &st, rc, em);
     storage_start_deinit(&st.files);
     server__store_start_deinit(&st.store);
     arena_deinit(&st.arena);

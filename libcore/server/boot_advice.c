@@ -10,9 +10,6 @@
 
 enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
 
-#define REPLACE                                                                                    \
-    "replace this member with `etcd-ctl member remove`, `member add` and an empty data directory"
-
 #define RESTORE "restore that file for all members, as under \"Restoring a cluster\" in backup.md"
 
 static bool is_damage(int rc)
@@ -49,8 +46,8 @@ static bool store_is_a_backup(const struct server *s)
            st.size_bytes % BACKUP_BLOCK_BYTES == BACKUP_CHECKSUM_BYTES;
 }
 
-/* One member that is restored alone has the IDs of its cluster, but not its data. A store that can
- * be read is newer than any backup, as in a copy of a running member, whose WAL does not fit. */
+/* In a cluster, the peers may have writes that this store lacks, so only a single member is told to
+ * restore its store. That store is newer than any backup, even if its WAL does not fit. */
 static struct errmsg after_damage(struct server *s, const struct start *st)
 {
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
@@ -59,18 +56,16 @@ static struct errmsg after_damage(struct server *s, const struct start *st)
     size_t voters = members != NULL ? membership_voter_count(members) : 0;
     size_t count = members != NULL ? membership_count(members) : 0;
     if (members == NULL) (void)convert_count_members(&o, s->dir.db, &count, &voters, &next);
-    errmsg_set(&next, "if other members serve, " REPLACE ", or %s; otherwise ",
-               server__rejoin_advice(s));
-    errmsg_set(&next, "%skeep the data directory, and ", count == 1 ? "" : next.text);
     server__advise(s, count == 0 ? "keep,replace,restore" : "keep,replace,restore-store");
-    if (count == 0) {
-        errmsg_set(&next, "%srestore a backup; see \"A damaged WAL or store\" in recovery.md",
-                   next.text);
-    } else {
+    if (count == 1) {
         errmsg_set(&next,
-                   "%stry its store, which may lack the last writes: run `etcd-utl snapshot save "
-                   "backup.db --data-dir %s --store-only`, and " RESTORE,
-                   next.text, s->dir.root);
+                   "keep the data directory; run `etcd-utl snapshot save backup.db --data-dir %s "
+                   "--store-only`, and restore that file, which may lack the last writes; "
+                   "see \"Restoring a single member\" in backup.md",
+                   s->dir.root);
+    } else {
+        errmsg_set(&next, "keep the data directory; start any other members, and replace this one "
+                          "once they serve; see \"A damaged WAL or store\" in recovery.md");
     }
     return next;
 }

@@ -185,19 +185,20 @@ void server__on_signal(void *arg, int signum)
 static const char *const removed = "the member has been permanently removed from the cluster";
 static const char *const advice = "data-dir used by this member must be removed";
 /* A member that --force-new-cluster has removed may have writes that the others lack. */
-static const char *const keep = "move the directory away instead of deleting it, since it may hold "
-                                "writes that the cluster lacks";
+static const char *const keep = "move it away, and keep it";
+static const char *const page =
+    "see \"The member does not belong to the cluster\" in reference/messages.md";
 
 int server__removed_error(struct server *s, struct errmsg *em)
 {
     /* In the lobby no lineage is known, so there too the data may have just been restored. */
     const char *unless = health_lineage(&s->status.health).branch == 0
-                             ? "if it is to begin a restored or new cluster, stop the members of "
-                               "the old one; otherwise "
+                             ? "; for a restored or new cluster, stop the members of the old one "
+                               "instead"
                              : "";
     server__advise(s, "keep,replace");
-    errmsg_set(em, "%s; %sthe %s (%s) before `etcd-ctl member add` can bring it back; %s", removed,
-               unless, advice, s->config->data_dir, keep);
+    errmsg_set(em, "%s; the %s (%s): %s%s; %s", removed, advice, s->config->data_dir, keep, unless,
+               page);
     return E_IO;
 }
 
@@ -220,9 +221,11 @@ void server__removal_tick(struct server *s)
         server__fatal(s, &em);
     } else if (node_removal_ends(since_ns, atomic_load(&s->peers.refused),
                                  (int64_t)s->config->election_timeout * 1000000)) {
+        struct errmsg next;
+        errmsg_set(&next, "%s; %s", keep, page);
         LOG(s->log, LOG_WARN, "server error", LOGF_STR("error", removed));
         LOG(s->log, LOG_WARN, advice, LOGF_STR("data-dir", s->config->data_dir),
-            LOGF_STR("advice", keep), LOGF_STR("advice-code", "keep,replace"));
+            LOGF_STR("advice", next.text), LOGF_STR("advice-code", "keep,replace"));
         begin_drain(s);
     } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
         s->control.removal_logged = true;

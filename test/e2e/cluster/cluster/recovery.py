@@ -156,8 +156,11 @@ def a_removed_member_stops_and_stays_out(folder):
     removed.insist("member", "remove", removed.hex_id)
     expect(removed.child.wait(DEADLINE_S), 0)
     expect_in("the member has been permanently removed from the cluster", removed.log())
+    expect_in("in reference/messages.md", removed.log())
     removed.kill()
-    expect_in("data-dir used by this member must be removed", refusal(removed))
+    refused = refusal(removed)
+    expect_in("data-dir used by this member must be removed", refused)
+    expect_in("in reference/messages.md", refused)
     cluster.leader().insist("put", "a", "1")
 
 

@@ -164,6 +164,7 @@ def damaged_wal(folder, apart):
     segments = {name: content for name, content in tree(wal_dir).items() if name.endswith(".wal")}
     expect_back(cluster, member.spawn(), old)
     expect_in("crc mismatch", member.log())
+    expect("replace this one" in member.log(), False, "advice for an operator")
     kept = tree(f"{member.data}/member.replaced.1")
     for name in [name for name in before if name.endswith((".wal", "snap/db"))]:
         expect(kept[name], before[name], name)

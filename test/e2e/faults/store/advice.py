@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import Member, expect, expect_in, until
@@ -32,17 +33,16 @@ def a_damaged_wal_is_restored_only_without_other_voters(folder):
     member.insist("put", "a", "x" * 1000)
     member.stop()
     flip(glob.glob(f"{member.data}/member/wal/*.wal")[0], b"in-the-middle")
-    advice = advice_of(member)
-    expect([word in advice for word in ("replace", "--auto-rejoin", "a backup")],
-           [True, True, False])
-    expect_in("an empty data directory", advice)
-    os.unlink(db(member))
-    advice = advice_of(member)
-    expect_in("otherwise keep the data directory, and restore a backup", advice)
-    expect_in('see "A damaged WAL or store" in recovery.md', advice)
+    for _ in ("with a store", "without one"):
+        advice = advice_of(member)
+        expect_in("start any other members, and replace this one", advice)
+        expect_in('see "A damaged WAL or store" in recovery.md', advice)
+        expect("restore" in advice, False, advice)
+        Path(db(member)).unlink(missing_ok=True)
 
     alone = Member(folder).start()
     damage_wal(alone)
+    expect_in('see "Restoring a single member" in backup.md', advice_of(alone))
     expect(follow_advice(alone).ctl("get", "b", "--keys-only"), "b\n\n")
 
 

@@ -214,7 +214,7 @@ def an_outdated_member_is_no_donor(folder):
     until(lambda: "asking a member for its store" in damaged.log(), "the request")
     value = damaged.insist("get", "--consistency=s", "--print-value-only", "/small/0")
     expect(value.encode(), pairs["/small/0"] + b"\n")
-    expect_in("if all are damaged, empty or outdated", damaged.log())
+    expect_in("start a healthy member", damaged.log())
     gone.start()
     expect_repaired(cluster, damaged, pairs)
 
@@ -351,7 +351,7 @@ def without_a_donor_it_stays_aside_and_still_votes(folder, other):
     flip(db(victim), ROW)
     expect(victim.ctl("--command-timeout=1s", "get", "/noise/1", check=False).stdout, "")
     expect_aside(victim)
-    until(lambda: "etcd-ctl member remove" in victim.log(), "its advice")
+    until(lambda: "replace this member" in victim.log(), "its advice")
     cluster[1].kill()
     cluster[2].insist("put", "a majority", "with the damaged member")
 
