@@ -1,5 +1,5 @@
 # Runs the test gate on Debian 12, the system that the project is developed on, and on two others.
-# The gate has not been seen to pass as root on those, so their failures do not fail the workflow.
+# Their hosted runners have not been tried, so their failures do not fail the workflow.
 name: check
 on:
   push:
