@@ -69,6 +69,8 @@ def python_suite(folder):
 def output(folder, *options, code=0, **env):
     """Runs the parts a and b."""
     write(f"{folder}/build/ran", "")
+    # Python keeps the bytecode of a module that is rewritten in the same second with the same size.
+    shutil.rmtree(f"{folder}/test/upstream/a/__pycache__", ignore_errors=True)
     a_is_python = os.path.exists(f"{folder}/test/upstream/a/step.py")
     commands = [f"{name}=BIN={folder}/build exec {shell} test/upstream/{name}/run"
                 for name, shell in (("a", "python3" if a_is_python else "bash"), ("b", "bash"))]
