@@ -59,6 +59,21 @@ def files_gone(cluster):
     os.rename(f"{cluster.folder}/away", own)
 
 
+def outrun_its_wal(cluster):
+    """The first member catches up by a snapshot, so its WAL can no longer rebuild its store."""
+    for member in cluster.members:
+        member.flags += ("--snapshot-count=2", "--snapshot-catchup-entries=1")
+    behind = cluster.start()[0]
+
+    def has_received_one():
+        behind.stop()
+        for _ in range(5):
+            cluster[1].insist("put", "ahead", "1")
+        behind.start().insist("get", "ahead")
+        return "receiving database snapshot" in behind.log()
+    until(has_received_one, f"{behind} receives a snapshot")
+
+
 def restart_with_a_flipped_bit(cluster, *flags):
     odd, part = cluster[0], os.urandom(8).hex()
     for member in cluster.members:
@@ -83,7 +98,8 @@ def diverged(cluster):
 @contextlib.contextmanager
 def store_damaged(cluster):
     """Its disk has no space for the repair."""
-    restart_with_a_flipped_bit(cluster, "--snapshot-count=2", "--snapshot-catchup-entries=1")
+    outrun_its_wal(cluster)
+    restart_with_a_flipped_bit(cluster)
     with fault("full", with_shim(cluster[0])):
         cluster[0].spawn()
         until(lambda: "store_damaged" in reasons(cluster[0]), "it steps aside")

@@ -23,7 +23,7 @@ from cluster import READY, Cluster
 from condition import MEGABYTE
 from disks import fill, volume
 from harness import DEADLINE_S, LONG, Skip, expect, until
-from leaving import restart_with_a_flipped_bit
+from leaving import outrun_its_wal, restart_with_a_flipped_bit
 from ports import free_port
 from process import gateway
 from raw import message
@@ -227,15 +227,12 @@ def files_gone(cell):
 
 def store_damaged(cell):
     """Its disk has no space for the repair."""
-    cell.start("--snapshot-count=2", "--snapshot-catchup-entries=1")
+    outrun_its_wal(cell.cluster)
+    cell.start()
     restart_with_a_flipped_bit(cell.cluster)
     cell.cause.enter_context(fault("full", with_shim(cell.member)))
     start_again(cell)
-
-    def has_found_it():
-        cell.member.ctl("get", "a", check=False)  # or only the scrubber might find the damage
-        return cell.has_logged("store_damaged")
-    until(has_found_it, "it steps aside for store_damaged")
+    cell.await_reason("store_damaged")
 
 
 def diverged(cell):
