@@ -232,6 +232,7 @@ def a_write_after_the_take_over_does_not_hide_the_saved_keys(folder):
     utl("migrate", new.data, "--to-storage=lmdb")  # the server does not convert beside 3.5
     as_ours(new).spawn()
     until(lambda: "saved snapshot" in new.log(), "a snapshot without v2 keys")
+    cluster[1].kill()  # or the new member may end at the write before its WAL has the entry
     Client(old).put("/after", "2")
     until(lambda: new.child.poll() is not None, "the end of the new member")
     old.kill()
