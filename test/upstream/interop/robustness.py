@@ -17,14 +17,12 @@ import collections
 import dataclasses
 import functools
 import itertools
-import json
 import os
 import re
 import shutil
 import signal
 import subprocess
 import tempfile
-from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 import queued
@@ -123,19 +121,6 @@ SETUPS = [Setup("one", ONE, OF_ANY_MEMBER, impossible=WAL_STALLS),
           Setup("3.7", THREE, [], "GOFAIL_37", "etcd-last-release", tuple(DOWNGRADES))]
 
 
-def corrections(source, scratch):
-    """Returns the flag with which Go compiles the suite with CORRECTIONS."""
-    copies = {}
-    for path, wrong, right in CORRECTIONS:
-        original = os.path.realpath(f"{source}/{path}")
-        text = Path(original).read_text()
-        assert text.count(wrong) == 1, f"{original} is not that of v3.7.1"
-        copies[original] = os.path.join(scratch, os.path.basename(path))
-        Path(copies[original]).write_text(text.replace(wrong, right))
-    Path(scratch, "overlay.json").write_text(json.dumps({"Replace": copies}))
-    return f"-overlay={scratch}/overlay.json"
-
-
 def link_programs(setup, links):
     """Fills the suite's directory of programs; returns the variables that they need."""
     programs = {"etcd": flavour("failpoints"), "etcdctl": os.path.join(BIN, "etcd-ctl"),
@@ -217,8 +202,7 @@ class Suite:
     @functools.cached_property
     def program(self):
         return os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
-            self.source, "robustness", directory=self.scratch,
-            flags=[corrections(self.source, self.scratch)])
+            self.source, "robustness", directory=self.scratch, corrections=CORRECTIONS)
 
     def case(self, name, play, setup, scenarios):
         """Returns a case of the queue, whose runs have a plan of their own."""
