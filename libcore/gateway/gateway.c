@@ -4,7 +4,7 @@
 #include "base/text.h"
 #include "gateway/gateway_int.h"
 #include "http1/cut_short.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 
 enum {
     /* Upstream's limit for a response; one in pieces needs far less at a time. */

@@ -7,7 +7,7 @@
 #include "gateway/transcode.h"
 #include "gateway/websocket.h"
 #include "rpc/rpc_http.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 
 struct gateway_route {
     struct bytes path; /* below /v3/ */

@@ -116,7 +116,7 @@ static void yield_to_requests(struct node_apply *n)
     }
 }
 
-/* Responses that hold the compaction back then release their pins (rpc/rpc_spool.h). */
+/* Responses that hold the compaction back then release their pins (rpc/send/spool.h). */
 static void publish_waiting(struct node_apply *n)
 {
     _Atomic bool *shown = &n->opts.status->compaction_awaited;

@@ -144,11 +144,11 @@ struct rpc_member {
     int64_t warn_unary_ns;       /* --warning-unary-request-duration, resolved */
     bool times_methods;          /* --metrics=extensive */
     struct rpc_job_times *times; /* of work on workers; written by all of them */
-    struct rpc_auth *auth;       /* rpc/rpc_auth.h; NULL in tests that need no users */
+    struct rpc_auth *auth;       /* rpc/auth/auth.h; NULL in tests that need no users */
     struct tracer *tracer;       /* trace/trace.h; NULL: tracing is off */
     struct audit *audit;         /* audit/audit.h; NULL: there is no audit log */
-    struct rpc_clients *clients; /* rpc/rpc_clients.h; NULL: they are never counted */
-    struct rpc_tries *tries;     /* rpc/rpc_away.h; NULL: they are never counted */
+    struct rpc_clients *clients; /* rpc/observe/clients.h; NULL: they are never counted */
+    struct rpc_tries *tries;     /* rpc/admit/away.h; NULL: they are never counted */
     struct rpc_hub *hub;         /* tells threads what is published (rpc/rpc_hub.h) */
     int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;         /* E */
@@ -157,7 +157,7 @@ struct rpc_member {
     struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;       /* counts what is refused; where `shed` is */
-    struct rpc_readers *readers;   /* rpc/rpc_reader.h; NULL: no response is copied */
+    struct rpc_readers *readers;   /* rpc/send/reader.h; NULL: no response is copied */
     uint64_t thread_memory_bytes;  /* --memory-limit divided by the I/O threads; 0: no limit */
     const _Atomic bool *learner;   /* NULL: never */
     const _Atomic bool *published; /* see rpc_is_catching_up(); NULL: always */

@@ -7,7 +7,7 @@
 #include "node/node_version.h"
 #include "pb/raftpb.h"
 #include "pb/unpack.h"
-#include "rpc/rpc_learner.h"
+#include "rpc/admit/learner.h"
 
 enum { RAFT_DOWNGRADE_INFO_SET = 1302 }; /* the field of InternalRaftRequest */
 

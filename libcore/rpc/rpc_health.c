@@ -2,7 +2,7 @@
 #include "rpc/rpc_int.h"
 
 #include "grpc_health_v1.pb-c.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 
 enum {
     NOT_SERVING = GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING,

@@ -13,7 +13,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "rpc/rpc_http.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 
 enum { BODY_BYTES_MAX = 16 * 1024 * 1024, TARGET_BYTES_MAX = 4096, NS_PER_S = 1000000000 };
 

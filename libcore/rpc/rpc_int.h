@@ -10,14 +10,14 @@
 #include "base/list.h"
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
+#include "rpc/admit/failover_int.h"
+#include "rpc/auth/auth_int.h"
+#include "rpc/observe/clients.h"
+#include "rpc/observe/observe_int.h"
 #include "rpc/rpc.h"
-#include "rpc/rpc_audit_int.h"
-#include "rpc/rpc_auth_int.h"
-#include "rpc/rpc_clients.h"
 #include "rpc/rpc_count_int.h"
-#include "rpc/rpc_failover_int.h"
-#include "rpc/rpc_spool.h"
-#include "rpc/rpc_transport.h"
+#include "rpc/send/spool.h"
+#include "rpc/transport/transport.h"
 
 struct rpc_method {
     const char *service;
@@ -55,13 +55,13 @@ struct rpc_call {
         struct rcbuf *entry;           /* what was proposed */
         const struct rpc_range *range; /* what is read; of the method's state */
     } timed;
-    struct rpc_trace *trace; /* rpc_trace.c; NULL unless the call is sampled */
+    struct rpc_trace *trace; /* observe/trace.c; NULL unless the call is sampled */
     struct rpc_identity id;
     struct rpc_account account;
     struct rpc_failover failover;
     struct rcbuf *parked;                    /* a request message that is handled later */
-    struct node_lease_question *kept_leases; /* rpc_kept_lease.c */
-    struct rpc_write_probe *probe;           /* rpc_write_probe.c */
+    struct node_lease_question *kept_leases; /* admit/kept_lease.c */
+    struct rpc_write_probe *probe;           /* admit/write_probe.c */
     atomic_bool deserted;                    /* its client has left, or may have */
     bool unparking; /* keeps the struct alive while the parked message is handled */
     struct {
@@ -96,19 +96,19 @@ struct rpc_thread {
     void *http_output_arg;
     struct arena scratch; /* of one message being handled; reset after each */
     size_t copied_bytes;  /* the capacity of all rpc_emit.copy */
-    bool reads_ahead;     /* it has a job of rpc_ahead.h */
+    bool reads_ahead;     /* it has a job of send/ahead.h */
     struct {
-        struct list places; /* of rpc_rows.h; the first has not been pulled for longest */
+        struct list places; /* of send/rows.h; the first has not been pulled for longest */
         size_t count, bytes;
         struct loop_timer *timer; /* NULL: none waits, and the next two are void */
         struct list waiting;
         unsigned idle_ticks;
-    } unsent; /* rpc_unsent.c */
+    } unsent; /* send/unsent.c */
     struct rpc_spools spools;
     struct {
         uint64_t count, counted_ns;
         unsigned cold_gets; /* that have yet to find their rows cached */
-    } page_waits;           /* rpc_fetch.c */
+    } page_waits;           /* send/fetch.c */
     struct buf out;         /* of one answer being made */
     atomic_size_t pending;  /* waits that are out; counted by this thread only */
     struct rpc_wait *chain; /* asked for, not yet submitted */

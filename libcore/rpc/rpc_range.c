@@ -11,7 +11,7 @@
 #include "apply/check.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
-#include "rpc/rpc_ahead.h"
+#include "rpc/send/ahead.h"
 
 enum {
     COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */

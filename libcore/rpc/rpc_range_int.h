@@ -3,7 +3,7 @@
 #define RPC_RPC_RANGE_INT_H
 
 #include "rpc/rpc_int.h"
-#include "rpc/rpc_rows.h"
+#include "rpc/send/rows.h"
 
 /* Opens the view of `r`, after a read-index round if the read needs one, checks the caller's right
  * and calls `go`. On error the call is ended. */

@@ -12,7 +12,7 @@
 
 #include "base/assert.h"
 #include "pb/kv.h"
-#include "rpc/rpc_rows.h"
+#include "rpc/send/rows.h"
 
 /* Fields: a list of KeyValues and what stands beside it. */
 enum {

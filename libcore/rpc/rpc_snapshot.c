@@ -7,12 +7,12 @@
  *
  * An open read transaction keeps the pages it sees from being used again. A client is slow once it
  * has taken less than WINDOW_BYTES in a window of time in which there was something to read, and
- * rpc_reader.h decides how long it keeps the transaction then. */
+ * send/reader.h decides how long it keeps the transaction then. */
 #include "rpc/rpc_int.h"
 
 #include "base/assert.h"
 #include "os/sha256.h"
-#include "rpc/rpc_reader.h"
+#include "rpc/send/reader.h"
 #include "rpc/store_image.h"
 
 enum {

@@ -15,10 +15,10 @@
 #include "os/meter.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
-#include "rpc/rpc_away.h"
-#include "rpc/rpc_learner.h"
-#include "rpc/rpc_trace.h"
-#include "rpc/rpc_write_probe.h"
+#include "rpc/admit/away.h"
+#include "rpc/admit/learner.h"
+#include "rpc/admit/write_probe.h"
+#include "rpc/observe/trace.h"
 
 enum {
     SCRATCH_BYTES_MAX = 64 * 1024 * 1024, /* a decoded request; the wire size is bounded before */

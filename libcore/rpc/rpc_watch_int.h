@@ -7,9 +7,9 @@
 #include "base/heap.h"
 #include "base/map.h"
 #include "os/mpsc.h"
-#include "rpc/rpc_fetch.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
+#include "rpc/send/fetch.h"
 #include "watch/interest.h"
 #include "watch/watch.h"
 

@@ -17,8 +17,8 @@
 #include "node/node_version.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
-#include "rpc/rpc_fetch.h"
-#include "rpc/rpc_write_probe.h"
+#include "rpc/admit/write_probe.h"
+#include "rpc/send/fetch.h"
 
 /* Fields of InternalRaftRequest. */
 enum {

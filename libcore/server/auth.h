@@ -5,7 +5,7 @@
 #include <limits.h>
 
 #include "os/rwlock.h"
-#include "rpc/rpc_auth.h"
+#include "rpc/auth/auth.h"
 
 struct server;
 

@@ -16,7 +16,7 @@
 #include "http1/sniff.h"
 #include "net/half_close.h"
 #include "node/node_admit.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 #include "server/bridge.h"
 #include "v2/v2.h"
 

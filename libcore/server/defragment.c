@@ -165,7 +165,7 @@ static void begin(struct server *s, struct store_item *item)
 }
 
 /* Returns true if the copy could not begin, but may once the slow readers of the previous file have
- * been ended (rpc/rpc_reader.h). */
+ * been ended (rpc/send/reader.h). */
 static bool awaits_readers(struct server *s, const struct store_item *item)
 {
     struct rpc_readers *readers = &s->space.readers;

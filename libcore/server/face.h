@@ -7,9 +7,9 @@
 
 #include "audit/audit.h"
 #include "os/thread.h"
+#include "rpc/admit/away.h"
+#include "rpc/observe/clients.h"
 #include "rpc/rpc.h"
-#include "rpc/rpc_away.h"
-#include "rpc/rpc_clients.h"
 
 struct server;
 

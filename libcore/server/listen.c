@@ -7,7 +7,7 @@
 #include "base/err.h"
 #include "os/meter.h"
 #include "peer/peer.h"
-#include "rpc/rpc_admit.h"
+#include "rpc/admit/admit.h"
 #include "server/role.h"
 #include "server/start_advice.h"
 

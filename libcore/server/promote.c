@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "os/seed.h"
 #include "pb/wire.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 #include "server/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"

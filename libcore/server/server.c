@@ -70,7 +70,7 @@ static void say_ready(struct server *s)
 }
 
 /* A member that has stepped aside may never publish itself, but must answer probes and send clients
- * away. So every reason opens the port; what the member answers there is up to rpc/rpc_admit.h.
+ * away. So every reason opens the port; what the member answers there is up to rpc/admit/admit.h.
  * Its start ends once it is ready, or refuses its clients. */
 static void serve_if_ready(struct server *s)
 {

@@ -23,7 +23,7 @@
 #include "node/node_space.h"
 #include "os/thread.h"
 #include "rpc/rpc.h"
-#include "rpc/rpc_reader.h"
+#include "rpc/send/reader.h"
 #include "server/count.h"
 #include "snap/datadir.h"
 

@@ -10,7 +10,7 @@
 #include "base/endian.h"
 #include "base/text.h"
 #include "pb/wire.h"
-#include "rpc/rpc_auth.h"
+#include "rpc/auth/auth.h"
 #include "v2/v2_int.h"
 
 enum { CREDENTIALS_BYTES_MAX = 4096, LOGIN_NAME = 1, LOGIN_PASSWORD = 2 };

@@ -1,6 +1,6 @@
 /* In-process calls: starting one, and decoding its response or its failure. */
 #include "pb/unpack.h"
-#include "rpc/rpc_admit.h"
+#include "rpc/admit/admit.h"
 #include "v2/v2_int.h"
 
 enum { KEPT_BYTES_MAX = 256 * 1024 };

@@ -11,7 +11,7 @@
 #include "base/map.h"
 #include "etcdserverpb.pb-c.h"
 #include "rpc/rpc_http.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 #include "v2/request.h"
 #include "v2/txn.h"
 #include "v2/v2.h"

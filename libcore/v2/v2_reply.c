@@ -1,6 +1,6 @@
 /* Responses: their headers, and the two forms of errors. */
 #include "base/assert.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 #include "v2/v2_int.h"
 
 enum { NUMBER_BYTES_MAX = 24 };

@@ -18,9 +18,9 @@
 #include "lease/lease.h"
 #include "membership/membership.h"
 #include "os/heap.h"
-#include "rpc/rpc_auth.h"
+#include "rpc/auth/auth.h"
 #include "rpc/rpc_hub.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 #include "test_heap.h"
 #include "v2/v2.h"
 

@@ -1,5 +1,5 @@
 /* Go's etcd client at the member behind a bad link: its tries, and the holds of their refusals.
- * This part of the rule `isolation` stands in for libcore/rpc/rpc_failover.c. */
+ * This part of the rule `isolation` stands in for libcore/rpc/admit/failover.c. */
 #include <inttypes.h>
 
 #include "sim.h"

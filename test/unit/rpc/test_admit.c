@@ -2,7 +2,7 @@
 #include "health/health_condition_int.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
-#include "rpc/rpc_local.h"
+#include "rpc/transport/local.h"
 #include "wire.h"
 
 #define TELLS     " Maintenance/Status Health/Check Health/List Health/Watch "

@@ -1,6 +1,6 @@
 /* What the clients of an isolated member are told, and when. The test is the member. */
 #include "health/health_int.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
 #include "wire.h"

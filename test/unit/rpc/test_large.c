@@ -6,8 +6,8 @@
 #include "node/node_space.h"
 #include "os/clock.h"
 #include "pb/wire.h"
-#include "rpc/rpc_local.h"
-#include "rpc/rpc_reader.h"
+#include "rpc/send/reader.h"
+#include "rpc/transport/local.h"
 #include "wire.h"
 
 enum {

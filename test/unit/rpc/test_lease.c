@@ -3,7 +3,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "os/clock.h"
 #include "pb/wire.h"
-#include "rpc/rpc_away.h"
+#include "rpc/admit/away.h"
 #include "wire.h"
 
 enum { ASKED_MAX = 16, ANSWERS_MAX = 16384, MANY = 10000 };

@@ -1,7 +1,7 @@
 /* The rule for slow readers: what they may hold, and each reason for ending one. */
 #include "base/limits.h"
 #include "node/node_admit.h"
-#include "rpc/rpc_reader.h"
+#include "rpc/send/reader.h"
 #include "wire.h"
 
 #define MIB INT64_C(1048576)

@@ -3,8 +3,8 @@
 #include "base/endian.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
-#include "rpc/rpc_local.h"
-#include "rpc/rpc_rows.h"
+#include "rpc/send/rows.h"
+#include "rpc/transport/local.h"
 #include "wire.h"
 
 enum { ROWS = 1500, VALUE_BYTES_MAX = 12000, LONG_KEY_BYTES = 40000, JOBS_MAX = 4, IO = 0, WORKER };

@@ -5,8 +5,8 @@
 #include "etcdserverpb.pb-c.h"
 #include "os/clock.h"
 #include "os/sha256.h"
-#include "rpc/rpc_local.h"
-#include "rpc/rpc_reader.h"
+#include "rpc/send/reader.h"
+#include "rpc/transport/local.h"
 #include "simdisk.h"
 #include "wire.h"
 

@@ -1,6 +1,6 @@
 /* Responses whose parts are whole long values, beyond the budget of their thread. */
 #include "rpc/rpc_int.h"
-#include "rpc/rpc_unsent.h"
+#include "rpc/send/unsent.h"
 #include "wire.h"
 
 enum { PLACES = 4 }; /* of which two fit */

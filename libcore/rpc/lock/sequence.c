@@ -1,0 +1,248 @@
+/* Sequences: the life of the in-process calls that a handler makes; see sequence.h. */
+#include "rpc/lock/sequence.h"
+
+#include "base/assert.h"
+#include "pb/unpack.h"
+#include "rpc/observe/trace.h"
+
+enum {
+    /* A few copies of one request or response, whose size was limited when it arrived. */
+    MEMORY_BYTES_MAX = INT32_MAX,
+    /* Each try waits for a leader up to the request timeout, so three outlast an election. */
+    TRIES_MAX = 3
+};
+
+static void sequence_free(struct rpc_sequence *seq)
+{
+    rpc_local_close(seq->call);
+    buf_deinit(&seq->request);
+    buf_deinit(&seq->response);
+    buf_deinit(&seq->leader_key);
+    arena_deinit(&seq->decoded);
+    arena_deinit(&seq->arena);
+    alloc_free(seq->t->alloc, seq, sizeof *seq);
+}
+
+/* Replaces `*s` by a copy, unless it is absent. Returns false without memory. */
+static bool keep(struct rpc_sequence *seq, struct bytes *s)
+{
+    if (s->data == NULL) return true;
+    *s = arena_copy(&seq->arena, *s);
+    return s->data != NULL;
+}
+
+struct rpc_sequence *rpc__sequence_new(struct rpc_call *c, ProtobufCBinaryData name, int64_t lease,
+                                       ProtobufCBinaryData value)
+{
+    const struct alloc *alloc = c->t->alloc;
+    struct rpc_sequence *seq = alloc_zero(alloc, sizeof *seq);
+    if (seq == NULL) {
+        rpc__fail(c, E_NOMEM);
+        return NULL;
+    }
+    seq->t = c->t;
+    seq->c = c;
+    seq->metadata = (struct rpc_metadata){
+        .token = c->token, .traceparent = rpc__trace_parent(c), .wants_leader = c->wants_leader};
+    seq->metadata.failover = c->failover.client;
+    seq->common_name = rpc__common_name(c);
+    rpc__address(c, seq->address);
+    seq->name = bytes_of(name.data, name.len);
+    seq->value = bytes_of(value.data, value.len);
+    arena_init(&seq->arena, alloc, MEMORY_BYTES_MAX);
+    arena_init(&seq->decoded, alloc, MEMORY_BYTES_MAX);
+    buf_init(&seq->request, alloc, MEMORY_BYTES_MAX);
+    buf_init(&seq->response, alloc, MEMORY_BYTES_MAX);
+    buf_init(&seq->leader_key, alloc, MEMORY_BYTES_MAX);
+    if (keep(seq, &seq->metadata.token) && keep(seq, &seq->metadata.traceparent) &&
+        keep(seq, &seq->common_name) && keep(seq, &seq->name) && keep(seq, &seq->value) &&
+        lock_claim_init(&seq->claim, seq->name, lease, &seq->arena) == 0) {
+        c->state = seq;
+        return seq;
+    }
+    sequence_free(seq);
+    rpc__fail(c, E_NOMEM);
+    return NULL;
+}
+
+bool rpc__sequence_wanted(const struct rpc_sequence *seq)
+{
+    return seq->c != NULL && seq->c->call != NULL;
+}
+
+void rpc__sequence_drop(struct rpc_call *c)
+{
+    struct rpc_sequence *seq = c->state;
+    if (seq == NULL) return;
+    seq->c = NULL;
+    rpc_local_wake(seq->call);
+}
+
+/* --- ending ----------------------------------------------------------------------------------- */
+
+void rpc__sequence_set_error(struct rpc_sequence *seq, enum grpc_code code, struct bytes text)
+{
+    if (seq->code != GRPC_OK) return;
+    seq->code = code;
+    errmsg_set(&seq->error, "%.*s", (int)text.len, text.len == 0 ? "" : (const char *)text.data);
+}
+
+/* Separates the sequence from the client's call; returns that call if it still has to be ended. */
+static struct rpc_call *detach(struct rpc_sequence *seq)
+{
+    struct rpc_call *c = rpc__sequence_wanted(seq) ? seq->c : NULL;
+    if (seq->c != NULL) seq->c->state = NULL;
+    seq->c = NULL;
+    return c;
+}
+
+void rpc__sequence_reply(struct rpc_sequence *seq, const ProtobufCMessage *response)
+{
+    struct rpc_call *c = detach(seq);
+    if (c != NULL) rpc__reply_pb(c, response);
+    sequence_free(seq);
+}
+
+void rpc__sequence_report(struct rpc_sequence *seq)
+{
+    struct rpc_call *c = detach(seq);
+    /* Upstream's unary methods report every inner error with the code Unknown. */
+    if (c != NULL) {
+        rpc__fail_text(c, c->method->kind == GRPC_UNARY ? GRPC_UNKNOWN : seq->code,
+                       seq->error.text);
+    }
+}
+
+void rpc__sequence_fail(struct rpc_sequence *seq)
+{
+    rpc__sequence_report(seq);
+    sequence_free(seq);
+}
+
+/* --- steps ------------------------------------------------------------------------------------ */
+
+static bool is_passing(enum grpc_code code)
+{
+    return code == GRPC_UNAVAILABLE || code == GRPC_DEADLINE_EXCEEDED;
+}
+
+static bool is_denial(enum grpc_code code, struct bytes text)
+{
+    return code == GRPC_UNAUTHENTICATED || code == GRPC_PERMISSION_DENIED ||
+           bytes_eq(text, bytes_str(err_text(E_USER_EMPTY))) ||
+           bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION)));
+}
+
+static void step_failed(struct rpc_sequence *seq, enum grpc_code code, struct bytes text)
+{
+    rpc__sequence_set_error(seq, code, text);
+    seq->passing = is_passing(code);
+    seq->denied = is_denial(code, text);
+    (seq->step->on_failure != NULL ? seq->step->on_failure : rpc__sequence_fail)(seq);
+}
+
+static void step_failed_rc(struct rpc_sequence *seq, int rc)
+{
+    step_failed(seq, err_grpc_code(rc), bytes_str(err_text(rc)));
+}
+
+static void on_ready(void *arg);
+
+static void send_request(struct rpc_sequence *seq)
+{
+    const struct rpc_local_opts opts = {
+        .method = rpc_method_find(seq->step->service, seq->step->method),
+        .metadata = seq->metadata,
+        .common_name = seq->common_name,
+        .address = bytes_str(seq->address),
+        .unshed = seq->unshed,
+        .on_ready = on_ready,
+        .arg = seq};
+    rpc_local_close(seq->call);
+    seq->call = NULL;
+    seq->tries++;
+    seq->metadata.failover = GRPC_FAILOVER_NONE; /* this call may take effect */
+    int rc = rpc_local_open(seq->t, &opts, &seq->call);
+    if (rc < 0) {
+        step_failed_rc(seq, rc);
+    } else {
+        rpc_local_send(seq->call, buf_bytes(&seq->request));
+    }
+}
+
+/* The first call was refused, so the client may begin again at another member. */
+static void send_away(struct rpc_sequence *seq)
+{
+    struct rpc_call *c = detach(seq);
+    if (c != NULL) rpc__fail(c, E_STEPPED_ASIDE);
+    sequence_free(seq);
+}
+
+/* The response of a unary call replaces that call, and a watch ends only with an error. */
+static void call_ended(struct rpc_sequence *seq)
+{
+    const struct rpc_local_status status = rpc_local_status(seq->call);
+    ASSERT(status.code != GRPC_OK);
+    if (status.refused) {
+        send_away(seq);
+    } else if (is_passing(status.code) && seq->step->repeatable && seq->tries < TRIES_MAX) {
+        send_request(seq);
+    } else {
+        step_failed(seq, status.code, status.text);
+    }
+}
+
+/* Handles one response and asks to be called again: the step may free the sequence. */
+static void on_ready(void *arg)
+{
+    static const struct pb_unpack_opts UNPACK = {.bounds = &pb_bounds_own, .alias = true};
+    struct rpc_sequence *seq = arg;
+    if (!rpc__sequence_wanted(seq) && !seq->step->completes) {
+        step_failed_rc(seq, E_CANCELED);
+        return;
+    }
+    int rc = seq->paused ? E_AGAIN : rpc_local_read_message(seq->call, &seq->response);
+    if (rc == E_AGAIN) return;
+    if (rc == 0) {
+        call_ended(seq);
+        return;
+    }
+    ProtobufCMessage *response = NULL;
+    arena_reset(&seq->decoded);
+    if (rc > 0) {
+        rc = pb_unpack_opts(seq->step->response, buf_bytes(&seq->response), &UNPACK, &seq->decoded,
+                            &response, NULL);
+    }
+    if (rc < 0) {
+        step_failed_rc(seq, rc);
+        return;
+    }
+    rpc_local_wake(seq->call);
+    seq->current = response;
+    seq->step->on_response(seq, response);
+}
+
+struct buf *rpc__sequence_request(struct rpc_sequence *seq)
+{
+    buf_reset(&seq->request);
+    return &seq->request;
+}
+
+void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, int rc)
+{
+    seq->step = step;
+    seq->tries = 0;
+    seq->paused = false;
+    if (rc < 0) {
+        step_failed_rc(seq, rc);
+    } else {
+        send_request(seq);
+    }
+}
+
+void rpc__sequence_resume(struct rpc_sequence *seq)
+{
+    seq->paused = false;
+    rpc_local_wake(seq->call);
+    seq->step->on_response(seq, seq->current);
+}

@@ -1,0 +1,112 @@
+/* Inside rpc: a sequence of in-process calls that a Lock or Election handler makes for its client,
+ * one call at a time.
+ *
+ * The calls carry the client's token and CommonName, and so have the client's permissions. A
+ * sequence can outlive the client's connection and permissions, in order to delete a key that the
+ * sequence created.
+ *
+ * A function that starts a step or ends the sequence may free the sequence, so such a call must be
+ * the last action of a handler or a step.
+ *
+ * Thread: the I/O thread of the client's call. */
+#ifndef RPC_LOCK_SEQUENCE_H
+#define RPC_LOCK_SEQUENCE_H
+
+#include "base/errmsg.h"
+#include "lock/lock.h"
+#include "rpc/rpc_int.h"
+#include "rpc/transport/local.h"
+
+struct rpc_sequence;
+
+/* One step of a sequence: the method to call, and the callbacks for the outcome. */
+struct rpc_step {
+    const char *service;
+    const char *method;
+    const ProtobufCMessageDescriptor *response;
+    /* Receives each response, which stays valid until the next response. Must start a step or end
+     * the sequence; for a stream, may also just return to wait for more. */
+    void (*on_response)(struct rpc_sequence *seq, const void *response);
+    /* Called if the call has failed (see `code` and `error`) or the client has gone. If NULL, the
+     * sequence ends with that error. */
+    void (*on_failure)(struct rpc_sequence *seq);
+    bool completes;  /* the step continues after the client has gone */
+    bool repeatable; /* the step is retried after a timeout or the code Unavailable */
+};
+
+struct rpc_sequence {
+    struct rpc_thread *t;
+    struct rpc_call *c; /* NULL once the client's call is freed */
+    struct rpc_metadata metadata;
+    struct bytes common_name;
+    char address[RPC_REMOTE_BYTES_MAX]; /* of the client */
+    struct arena arena;                 /* lives as long as the sequence */
+
+    const struct rpc_step *step;
+    struct rpc_local *call;
+    unsigned tries;
+    bool paused;         /* set by a step that cannot handle the response yet */
+    const void *current; /* the response that was read last */
+    struct buf request;  /* filled by the caller before a step starts */
+    struct buf response;
+    struct arena decoded;
+    enum grpc_code code; /* of the first failure */
+    struct errmsg error;
+    bool passing; /* the latest failure was a timeout or Unavailable */
+    bool denied;  /* the latest failure concerned the client's token or permissions */
+    bool unshed;  /* it has a place in a queue or a watcher, which the memory limit must not take */
+
+    /* The state of the Lock and Election services. */
+    struct lock_claim claim;
+    struct bytes name;
+    struct bytes value;
+    bool campaign;
+    Etcdserverpb__ResponseHeader header; /* of the enqueue */
+    int64_t checked_revision;            /* of the latest read of the queue */
+    bool watches_own_key;
+    unsigned withdrawals;    /* the number of failed withdrawals */
+    struct buf leader_key;   /* of an observer; empty without a leader */
+    int64_t leader_revision; /* the mod revision that was reported last */
+    size_t event_at;         /* the next event of the current response */
+};
+
+/* Gives a sequence that belongs to `c`, with copies of `name` and `value` and a claim for `lease`.
+ * Without memory, fails `c` and returns NULL. The method's row in rpc.def must name
+ * rpc__sequence_drop(). */
+struct rpc_sequence *rpc__sequence_new(struct rpc_call *c, ProtobufCBinaryData name, int64_t lease,
+                                       ProtobufCBinaryData value);
+
+/* Returns whether the client is still there. */
+bool rpc__sequence_wanted(const struct rpc_sequence *seq);
+
+/* Empties and returns the buffer for the next request. */
+struct buf *rpc__sequence_request(struct rpc_sequence *seq);
+
+/* Cancels the current call, and sends the request in a new call for `step`. `rc` is the result of
+ * building the request; if negative, the step fails with that error. */
+void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, int rc);
+
+/* Ends a pause: the step gets the same response again. */
+void rpc__sequence_resume(struct rpc_sequence *seq);
+
+/* Records a failure. Only the first failure is kept. */
+void rpc__sequence_set_error(struct rpc_sequence *seq, enum grpc_code code, struct bytes text);
+
+/* Ends the client's call with the recorded failure; the sequence continues without a client. */
+void rpc__sequence_report(struct rpc_sequence *seq);
+
+/* End the sequence and the client's call: with a response, or with the recorded failure. */
+void rpc__sequence_reply(struct rpc_sequence *seq, const ProtobufCMessage *response);
+void rpc__sequence_fail(struct rpc_sequence *seq);
+
+/* Waits until `seq->claim` owns the lock, and replies as Lock or as Campaign (lock.c). */
+void rpc__contend(struct rpc_sequence *seq);
+
+#define RPC_NO_BYTES ((ProtobufCBinaryData){0, NULL})
+
+static inline ProtobufCBinaryData rpc__binary(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
+#endif
