@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "server/boot.h"
-#include "server/changes.h"
+#include "server/cluster/changes.h"
 #include "storage/marks.h"
 
 static int check_same_member(const struct server *s, struct start *st, struct errmsg *em)

@@ -26,7 +26,7 @@ enum server_phase {
     SERVER_STOPPED
 };
 
-/* Scheduled work; see maintenance.c. */
+/* Scheduled work; see upkeep/maintenance.c. */
 struct upkeep {
     struct maintenance_compaction compaction;
     /* The revision and start time of the compaction in flight; 0 without a compaction. */
@@ -35,7 +35,7 @@ struct upkeep {
     struct rpc_wait compact, defragment, disarm;
 };
 
-/* Tracks which WAL segments are kept because an archiver has not copied them yet (purge.c). A
+/* Tracks which WAL segments are kept because an archiver has not copied them yet (upkeep/purge.c). A
  * position is a segment's number plus 1. */
 struct archiver {
     bool follows;      /* an archiver was present at the last tick */
@@ -56,7 +56,7 @@ struct control {
     struct compact_item *compact_paused; /* waits for `pause_timer` */
     struct loop_timer *compact_timer;    /* NULL: history is compacted on request only */
     struct upkeep upkeep;
-    struct pulse pulse; /* for an archiver; see pulse.c */
+    struct pulse pulse; /* for an archiver; see upkeep/pulse.c */
     struct archiver archiver;
     struct rpc_wait pulse_read;
     int64_t pulse_read_ms; /* when `pulse_read` began; 0: no read is in flight */

@@ -51,7 +51,7 @@ struct server_counts {
 
     counter proposals_pending, proposals_failed, leader_changes;
     counter resets_slowed;
-    counter yielded_ns; /* of all jobs; see server/pace.h */
+    counter yielded_ns; /* of all jobs; see server/upkeep/pace.h */
     counter heartbeats_late, promotions;
     counter promotions_failed[COUNT_PROMOTION_REASONS]; /* by server__promotion_reason() */
     counter reads_failed, reads_late;                   /* rounds: broken off; timed out */

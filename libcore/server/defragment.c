@@ -18,7 +18,7 @@
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
-#include "server/store_format.h"
+#include "server/upkeep/store_format.h"
 
 enum {
     MEGABYTE = 1024 * 1024,

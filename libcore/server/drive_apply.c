@@ -1,6 +1,6 @@
 /* The apply actor: committed entries and the store's word into node_apply; answers, commits and jobs out. */
+#include "server/cluster/peer_call.h"
 #include "server/defragment.h"
-#include "server/peer_call.h"
 #include "server/server_int.h"
 
 #include "alarm/alarm.h"

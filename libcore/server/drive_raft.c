@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "server/changes.h"
-#include "server/peer_call.h"
+#include "server/cluster/changes.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 
 static int64_t now_ns(const struct server *s)

@@ -26,7 +26,7 @@ struct raft_driver {
     struct node_raft *node;
     struct actor actor;
     struct actor_seat seats[IO_THREADS_MAX];
-    struct wal_places places; /* known WAL positions of entries; see read_back.c */
+    struct wal_places places; /* known WAL positions of entries; see cluster/read_back.c */
     struct lone_input tick, hand_over, stop;
     uint32_t isolation_told;
     struct health_condition condition_told; /* as last reported to the I/O threads */
@@ -40,7 +40,7 @@ void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool ma
 /* Makes the raft actor call `run`, in the calling thread if the actor is idle. Any thread. */
 void server__raft_call(struct server *s, struct call_item *call,
                        void (*run)(struct server *s, struct call_item *call));
-/* Starts a worker that reads the entries of raft's LOAD action from the WAL (read_back.c). Raft
+/* Starts a worker that reads the entries of raft's LOAD action from the WAL (cluster/read_back.c). Raft
  * actor. */
 void server__read_back(struct server *s, const struct raft_load *load);
 

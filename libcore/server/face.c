@@ -10,7 +10,7 @@
 #include "os/log.h"
 #include "otlp/otlp.h"
 #include "rpc/rpc_hub.h"
-#include "server/changes.h"
+#include "server/cluster/changes.h"
 #include "server/role.h"
 
 #define WARN_UNARY_NS_DEFAULT (300 * INT64_C(1000000))

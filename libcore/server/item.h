@@ -66,7 +66,7 @@ struct store_item {
     struct server_compaction compaction; /* of the portion */
     uint64_t store_bytes;
     etcd_version storage_version; /* not 0: write the storage version and nothing else */
-    bool installs; /* put a received store in place and nothing else; see install.h */
+    bool installs; /* put a received store in place and nothing else; see cluster/install.h */
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;
     bool converts;               /* the copy has the other format */

@@ -4,7 +4,7 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "membership/membership.h"
-#include "server/changes.h"
+#include "server/cluster/changes.h"
 #include "server/metrics_int.h"
 
 static int put_named(struct buf *out, const char *name, const char *label, const char *value)

@@ -13,22 +13,22 @@
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "server/auth.h"
+#include "server/cluster/install.h"
+#include "server/cluster/peers.h"
 #include "server/control.h"
-#include "server/corrupt.h"
 #include "server/count.h"
 #include "server/descriptors.h"
 #include "server/drive_apply.h"
 #include "server/drive_raft.h"
 #include "server/face.h"
-#include "server/install.h"
+#include "server/health/corrupt.h"
 #include "server/job_threads.h"
 #include "server/listen.h"
-#include "server/pace.h"
-#include "server/peers.h"
 #include "server/pressure.h"
 #include "server/server.h"
-#include "server/space.h"
 #include "server/store_thread.h"
+#include "server/upkeep/pace.h"
+#include "server/upkeep/space.h"
 #include "server/wal_thread.h"
 #include "snap/datadir.h"
 
@@ -117,7 +117,7 @@ struct first_cluster {
 int server__first_cluster(const struct server *s, struct arena *arena, struct first_cluster *out,
                           struct errmsg *em);
 
-/* --- join.c --- */
+/* --- cluster/join.c --- */
 
 /* Returns true for --initial-cluster-state=existing. */
 bool server__joins(const struct config *c);
@@ -129,7 +129,7 @@ int server__ask_cluster(struct server *s, struct errmsg *em);
  * Errors: E_UNSUPPORTED. */
 int server__check_versions(struct server *s, const struct membership *members, struct errmsg *em);
 
-/* --- rejoin.c, lobby.c: --auto-rejoin. Control thread, unless noted. --- */
+/* --- health/rejoin.c, health/lobby.c: --auto-rejoin. Control thread, unless noted. --- */
 
 void server__rejoin_init(struct server *s, const struct server_end *last);
 /* Returns true if there is a WAL, or if that cannot be told. */
@@ -181,7 +181,7 @@ void server__undo_note(const struct server *s, struct boot_undo *u);
 /* Closes the store and removes what was made since the note; for a start that made no log. */
 void server__undo(struct server *s, const struct boot_undo *u);
 
-/* --- maintenance.c, defragment.c --- */
+/* --- upkeep/maintenance.c, defragment.c --- */
 
 /* Begins the scheduled work that the flags ask for. Errors: E_CONFIG, E_NOMEM. */
 int server__maintenance_start(struct server *s, struct errmsg *em);
@@ -190,7 +190,7 @@ void server__maintenance_tick(struct server *s);
 /* Before anything runs. Errors: as backend_lmdb_compact(). */
 int server__boot_defragment(struct server *s, struct errmsg *em);
 
-/* --- condition.c --- */
+/* --- health/condition.c --- */
 
 /* Takes the open store and WAL for the member's own from now on. Errors: those of the disk. */
 int server__watch_files(struct server *s, struct errmsg *em);

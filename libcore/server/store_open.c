@@ -8,7 +8,7 @@
 #include "os/meter.h"
 #include "server/load.h"
 #include "server/role.h"
-#include "server/store_format.h"
+#include "server/upkeep/store_format.h"
 
 /* How often what is left of long leases is replicated, as upstream. */
 #define CHECKPOINT_NS INT64_C(300000000000)

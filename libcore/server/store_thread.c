@@ -1,7 +1,7 @@
 /* The store thread: the one write transaction of the backend.
  *
  * A commit that finds no space is tried again in a new transaction from the same run, with space
- * from the reserves (space.h); any other failure ends the process (design, rule 8). */
+ * from the reserves (upkeep/space.h); any other failure ends the process (design, rule 8). */
 #include "server/defragment.h"
 #include "server/server_int.h"
 

@@ -14,7 +14,7 @@
 struct server;
 struct store_tables;
 
-/* The change of the store's format; see store_format.c. */
+/* The change of the store's format; see upkeep/store_format.c. */
 struct store_conversion {
     atomic_bool running;       /* its job thread, which has the next three meanwhile */
     uint64_t due_ns, pause_ns; /* of the next try, and before the one after it */
@@ -65,9 +65,9 @@ void server__compact_begin(struct server *s, struct mvcc_compact *job, bool firs
 /* Of pause_timer, and of a stop: the pause is over. Control loop. */
 void server__compact_unpause(void *arg);
 
-/* --- store_format.c --- */
+/* --- upkeep/store_format.c --- */
 
-/* Brings the marker of the store's format up to date (store_format.h). Store thread. */
+/* Brings the marker of the store's format up to date (upkeep/store_format.h). Store thread. */
 void server__store_format_note(struct server *s);
 /* Starts a conversion if one is needed and due. Control loop, at each tick. */
 void server__store_format_tick(struct server *s);

@@ -2,7 +2,7 @@
  *
  * Only after that do the items go back to the raft actor, so no answer can leave before the sync that covers it. A failed
  * write or sync ends the process; nothing is tried again. Space is reserved before each write
- * (space.h), and an item that finds none waits, with all that follow it. */
+ * (upkeep/space.h), and an item that finds none waits, with all that follow it. */
 #include "server/server_int.h"
 
 #include "base/assert.h"
@@ -251,7 +251,7 @@ static void work_purge(struct work *w)
     struct snapshot_item *item = snapshot_of(w);
     struct server *s = item->s;
     const struct storage storage = server__storage(s);
-    /* While there is space, the .snap files are left to purge.c. */
+    /* While there is space, the .snap files are left to upkeep/purge.c. */
     if (atomic_load(&s->space.frugal)) storage_purge_snaps(&storage, s->config->max_snapshots);
     server__purge_wal(s);
     storage_drop_received(&storage, item->index);

@@ -20,10 +20,10 @@ enum snap_marker {
     SNAP_MARKER_LOG_FLOOR,          /* storage/sendable.h */
     SNAP_MARKER_REBUILDING,         /* storage/start.h */
     SNAP_MARKER_REJOIN,             /* storage/rejoin.h */
-    SNAP_MARKER_DISK_ALARM,         /* server/space.h */
-    SNAP_MARKER_OTHERS_DISK_ALARMS, /* server/space.h */
+    SNAP_MARKER_DISK_ALARM,         /* server/upkeep/space.h */
+    SNAP_MARKER_OTHERS_DISK_ALARMS, /* server/upkeep/space.h */
     SNAP_MARKER_SCRUB,              /* scrub/scrub.h */
-    SNAP_MARKER_FORMAT_3,           /* server/store_format.h */
+    SNAP_MARKER_FORMAT_3,           /* server/upkeep/store_format.h */
     SNAP_MARKERS
 };
 

@@ -10,7 +10,7 @@
 #include "membership/membership.h"
 #include "os/heap.h"
 #include "peer/peer_int.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
 
 struct pair {
     struct arena arena;

@@ -202,7 +202,7 @@ RESERVED = [
             "convert/copy.h convert/convert.h convert/convert_int.h convert/convert.c",
             "convert/publish.c",
             # A scratch copy, and the running server, which loads a store before it uses it.
-            "offline/replay/replay.c server/snapshot_receive.c",
+            "offline/replay/replay.c server/cluster/snapshot_receive.c",
         ),
         "writes a store that is not read back; use convert/publish.h",
     ),

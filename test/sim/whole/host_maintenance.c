@@ -1,4 +1,4 @@
-/* Runs the policies of the maintenance module on a host, as server/maintenance.c does. */
+/* Runs the policies of the maintenance module on a host, as server/upkeep/maintenance.c does. */
 #include "alarm/alarm.h"
 #include "node/node_health.h"
 #include "node/node_space.h"

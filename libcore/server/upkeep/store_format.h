@@ -3,8 +3,8 @@
  * With --store-format=auto, a store that replaces the member's own keeps its format: format 2 so
  * that a rollback stays possible, and format 3 so that the data still fits the quota. A lost or
  * damaged store cannot show its format, so an empty marker exists while that is 3. */
-#ifndef SERVER_STORE_FORMAT_H
-#define SERVER_STORE_FORMAT_H
+#ifndef SERVER_UPKEEP_STORE_FORMAT_H
+#define SERVER_UPKEEP_STORE_FORMAT_H
 
 #include <stdint.h>
 

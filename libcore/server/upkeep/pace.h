@@ -1,7 +1,7 @@
 /* Puts the member's jobs under its budget for background I/O (base/pace.h), and reports the
  * progress of long writes, so that a disk that is merely slow does not count as hung. */
-#ifndef SERVER_PACE_H
-#define SERVER_PACE_H
+#ifndef SERVER_UPKEEP_PACE_H
+#define SERVER_UPKEEP_PACE_H
 
 #include "base/pace.h"
 #include "server/count.h"

@@ -1,5 +1,5 @@
-/* Steps 5 to 7 of installing a snapshot (server/install.h). */
-#include "server/install.h"
+/* Steps 5 to 7 of installing a snapshot (server/cluster/install.h). */
+#include "server/cluster/install.h"
 
 #include "base/assert.h"
 #include "base/err.h"

@@ -8,7 +8,7 @@
 #include "os/seed.h"
 #include "pb/wire.h"
 #include "rpc/transport/local.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
 

@@ -9,8 +9,8 @@
  *   7. worker        frees the old tables when their last reader has finished
  *
  * storage/transfer.h describes the files, and the state after a crash. */
-#ifndef SERVER_INSTALL_H
-#define SERVER_INSTALL_H
+#ifndef SERVER_CLUSTER_INSTALL_H
+#define SERVER_CLUSTER_INSTALL_H
 
 #include "server/defragment.h"
 #include "server/store_open.h"

@@ -1,5 +1,5 @@
-/* The corruption checks (server/corrupt.h). */
-#include "server/corrupt.h"
+/* The corruption checks (server/health/corrupt.h). */
+#include "server/health/corrupt.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "node/node_corrupt.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
 

@@ -1,5 +1,5 @@
 /* Between the peer transport and the actors: messages in both directions, and the set of peers. */
-#include "server/peers.h"
+#include "server/cluster/peers.h"
 
 #include <inttypes.h>
 #include <stdio.h>

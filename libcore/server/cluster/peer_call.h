@@ -1,6 +1,6 @@
 /* Blocking requests to other members, for job threads and for the start. */
-#ifndef SERVER_PEER_CALL_H
-#define SERVER_PEER_CALL_H
+#ifndef SERVER_CLUSTER_PEER_CALL_H
+#define SERVER_CLUSTER_PEER_CALL_H
 
 #include "base/json.h"
 #include "membership/membership.h"
@@ -47,7 +47,7 @@ etcd_version server__peer_version(struct server *s, const struct member *m, cons
 int server__check_peer_release(struct server *s, const struct member *m, uint64_t cluster_id,
                                struct errmsg *em);
 
-/* Sends the questions of a blank member, without blocking (blank_query.c). Raft actor. */
+/* Sends the questions of a blank member, without blocking (health/blank_query.c). Raft actor. */
 void server__ask_peers(struct server *s);
 
 /* Carries out an ASK_LEARNER (join.c). Apply actor. */

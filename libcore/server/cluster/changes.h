@@ -1,7 +1,7 @@
 /* The log lines that report a change in the cluster. Every member writes them. A change that is
  * replayed at a start is reported again, unless the store had it. */
-#ifndef SERVER_CHANGES_H
-#define SERVER_CHANGES_H
+#ifndef SERVER_CLUSTER_CHANGES_H
+#define SERVER_CLUSTER_CHANGES_H
 
 #include "alarm/alarm.h"
 #include "base/log.h"

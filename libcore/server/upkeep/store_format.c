@@ -10,7 +10,7 @@
 #include "node/node_repair.h"
 #include "server/role.h"
 #include "server/server_int.h"
-#include "server/store_format.h"
+#include "server/upkeep/store_format.h"
 #include "snap/marker.h"
 
 #define SECOND_NS    UINT64_C(1000000000)

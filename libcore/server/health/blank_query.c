@@ -2,7 +2,7 @@
  * them, so upstream's members and earlier releases can answer too. */
 #include "health/verdict.h"
 #include "node/node_health.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
 

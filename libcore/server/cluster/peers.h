@@ -1,6 +1,6 @@
 /* The member's side of the peer transport. It only carries out what node decides. */
-#ifndef SERVER_PEERS_H
-#define SERVER_PEERS_H
+#ifndef SERVER_CLUSTER_PEERS_H
+#define SERVER_CLUSTER_PEERS_H
 
 #include "membership/membership.h"
 #include "node/node_peers.h"

@@ -7,7 +7,7 @@
 #include "base/url.h"
 #include "config/cluster.h"
 #include "health/verdict.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
 

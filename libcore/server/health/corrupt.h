@@ -1,7 +1,7 @@
 /* The corruption checks: gathers hashes from the members and raises the alarms that
  * node/node_corrupt.h decides on. Checks run on a job thread, one at a time. */
-#ifndef SERVER_CORRUPT_H
-#define SERVER_CORRUPT_H
+#ifndef SERVER_HEALTH_CORRUPT_H
+#define SERVER_HEALTH_CORRUPT_H
 
 #include <stdatomic.h>
 

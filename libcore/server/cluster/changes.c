@@ -1,8 +1,8 @@
-/* Log lines for changes in the cluster (server/changes.h).
+/* Log lines for changes in the cluster (server/cluster/changes.h).
  *
  * They come from comparing two versions of a table, not from the entries, so that a snapshot from
  * the leader is reported like the entries that it replaces. */
-#include "server/changes.h"
+#include "server/cluster/changes.h"
 
 #include <stdio.h>
 

@@ -2,8 +2,8 @@
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/text.h"
-#include "server/corrupt.h"
-#include "server/peer_call.h"
+#include "server/cluster/peer_call.h"
+#include "server/health/corrupt.h"
 #include "server/role.h"
 #include "server/server_int.h"
 

@@ -1,4 +1,4 @@
-/* Receiving a snapshot: steps 1 and 2 of server/install.h, on a job thread. All that can fail
+/* Receiving a snapshot: steps 1 and 2 of server/cluster/install.h, on a job thread. All that can fail
  * is done before raft sees the message. The raft actor owns the transfer, and lends it to the
  * job thread.
  *
@@ -9,7 +9,7 @@
 #include "os/disk.h"
 #include "server/role.h"
 #include "server/server_int.h"
-#include "server/store_format.h"
+#include "server/upkeep/store_format.h"
 #include "v2/correction.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include "os/seed.h"
 #include "server/role.h"
 #include "server/server_int.h"
-#include "server/store_format.h"
+#include "server/upkeep/store_format.h"
 
 static int64_t now_ns(const struct server *s)
 {

@@ -1,5 +1,5 @@
-/* Jobs under the budget for background I/O (server/pace.h). */
-#include "server/pace.h"
+/* Jobs under the budget for background I/O (server/upkeep/pace.h). */
+#include "server/upkeep/pace.h"
 
 #include "backend/extents.h"
 #include "base/limits.h"

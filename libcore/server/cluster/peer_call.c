@@ -1,5 +1,5 @@
-/* Blocking requests to other members (server/peer_call.h). */
-#include "server/peer_call.h"
+/* Blocking requests to other members (server/cluster/peer_call.h). */
+#include "server/cluster/peer_call.h"
 
 #include <inttypes.h>
 

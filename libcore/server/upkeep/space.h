@@ -14,8 +14,8 @@
  * and deletes the older ones. That frees space for deletes, compaction and defragmentation.
  * node/node_space.h says what fits, and health/condition.h whether a low disk raises NOSPACE or
  * makes the member step aside. See doc/decisions/full-disk.md. */
-#ifndef SERVER_SPACE_H
-#define SERVER_SPACE_H
+#ifndef SERVER_UPKEEP_SPACE_H
+#define SERVER_UPKEEP_SPACE_H
 
 #include <stdatomic.h>
 
