@@ -7,13 +7,12 @@
 
 #include <stdatomic.h>
 
-#include "maintenance/compaction.h"
-#include "maintenance/reclaim.h"
 #include "os/loop.h"
 #include "os/pulse.h"
 #include "os/signal.h"
 #include "server/conn.h"
 #include "server/item.h"
+#include "server/upkeep/upkeep.h"
 #include "server/worker.h"
 
 struct server;
@@ -24,26 +23,6 @@ enum server_phase {
     SERVER_DRAINING,
     SERVER_STOPPING,
     SERVER_STOPPED
-};
-
-/* Scheduled work; see upkeep/maintenance.c. */
-struct upkeep {
-    struct maintenance_compaction compaction;
-    /* The revision and start time of the compaction in flight; 0 without a compaction. */
-    int64_t compact_rev, compact_start_ns;
-    struct maintenance_reclaim reclaim;
-    struct rpc_wait compact, defragment, disarm;
-};
-
-/* Tracks which WAL segments are kept because an archiver has not copied them yet (upkeep/purge.c). A
- * position is a segment's number plus 1. */
-struct archiver {
-    bool follows;      /* an archiver was present at the last tick */
-    uint64_t position; /* the archiver's last reported position; 0: none yet */
-    uint64_t seen_ns;
-    uint64_t harmless_ns;      /* when space last sufficed, or no segment was kept */
-    _Atomic uint64_t granted;  /* segments are kept from this position on; 0: none are */
-    _Atomic uint64_t kept_for; /* `granted` at the last purge; 0 if that kept no segment */
 };
 
 struct control {
@@ -91,14 +70,6 @@ int server__stop_init(struct server *s);
 void server__on_signal(void *arg, int signum);
 /* Stops a member that was removed from the cluster or must rejoin. Called at each tick. */
 void server__removal_tick(struct server *s);
-/* Starts a linearizable read if an archiver is present, and then publishes the applied index to the
- * archiver (os/pulse.h). Called at each tick. */
-void server__pulse_tick(struct server *s);
-/* Starts a worker that removes old files, if a purge is due. Called at each tick. */
-void server__purge_tick(struct server *s);
-/* Removes the WAL segments that are not kept for --max-wals, an absent member or an archiver.
- * Blocks. A worker or the WAL thread. */
-void server__purge_wal(struct server *s);
 /* Joins all threads and frees everything that the start has created, also after a failed start.
  * Returns false if some task has not finished; the memory is then not freed, because the task may
  * still refer to it. */

@@ -40,8 +40,8 @@ void server__raft_post(struct server *s, struct rpc_input *in, int kind, bool ma
 /* Makes the raft actor call `run`, in the calling thread if the actor is idle. Any thread. */
 void server__raft_call(struct server *s, struct call_item *call,
                        void (*run)(struct server *s, struct call_item *call));
-/* Starts a worker that reads the entries of raft's LOAD action from the WAL (cluster/read_back.c). Raft
- * actor. */
+/* Starts a worker that reads the entries of raft's LOAD action from the WAL (cluster/read_back.c).
+ * Raft actor. */
 void server__read_back(struct server *s, const struct raft_load *load);
 
 #endif

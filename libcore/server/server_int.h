@@ -22,6 +22,7 @@
 #include "server/drive_raft.h"
 #include "server/face.h"
 #include "server/health/corrupt.h"
+#include "server/health/health.h"
 #include "server/job_threads.h"
 #include "server/listen.h"
 #include "server/pressure.h"
@@ -129,39 +130,6 @@ int server__ask_cluster(struct server *s, struct errmsg *em);
  * Errors: E_UNSUPPORTED. */
 int server__check_versions(struct server *s, const struct membership *members, struct errmsg *em);
 
-/* --- health/rejoin.c, health/lobby.c: --auto-rejoin. Control thread, unless noted. --- */
-
-void server__rejoin_init(struct server *s, const struct server_end *last);
-/* Returns true if there is a WAL, or if that cannot be told. */
-bool server__has_wal(const struct server *s);
-/* Takes the place of server__ask_cluster(). Errors: as server__lobby(); E_AGAIN with `again`. */
-int server__rejoin_start(struct server *s, bool has_wal, struct errmsg *em);
-/* Blocks until the member may found its cluster, or has learned its IDs and peers to join. Returns
- * 1 if a WAL or an unfinished restore has appeared meanwhile, or the old data has gone.
- * Errors: E_CONFIG it stays out; E_UNSUPPORTED; those of listening and of the disk. */
-int server__lobby(struct server *s, struct errmsg *em);
-/* The start has failed with `em`, because the files are beyond repair. May set `again`. */
-void server__rejoin_after_damage(struct server *s, const struct errmsg *em);
-/* The member has opened its files. Deletes a ticket that this start has not honoured. */
-void server__rejoin_after_boot(struct server *s);
-/* After a run with the outcome `rc`: sets `end->rejoins`, and returns the outcome for the caller.
- * If the member has lost entries, the next start of the program is a rejoin. */
-int server__rejoin_end(struct server *s, int rc, struct server_end *end, struct errmsg *em);
-/* Returns true, and sets `again`, if the member must stop now in order to rejoin. May end the
- * process for a volume that has appeared. At each tick. */
-bool server__rejoin_is_due(struct server *s);
-/* Returns the error of a start with the data of a removed member, E_IO. */
-int server__removed_error(struct server *s, struct errmsg *em);
-/* Returns true while the member is a learner in place of a voter. Clients wait until that ends. */
-bool server__awaits_promotion(struct server *s);
-/* After each tick of the raft half. Raft actor. */
-void server__rejoin_tick(struct server *s);
-/* Serve POST PEERS_REJOIN_PATH. Any thread. */
-void server__serve_rejoin(struct server *s, struct peer_exchange *x,
-                          const struct http1_request *req);
-void server__respond_rejoin(struct server *s, struct peer_exchange *x,
-                            const struct health_rejoin_answer *a);
-
 /* --- tracing.c: --enable-distributed-tracing. Control thread. --- */
 
 /* Starts the exporter if tracing is enabled. Call it before server__face_init(), which gives its
@@ -180,37 +148,6 @@ struct boot_undo {
 void server__undo_note(const struct server *s, struct boot_undo *u);
 /* Closes the store and removes what was made since the note; for a start that made no log. */
 void server__undo(struct server *s, const struct boot_undo *u);
-
-/* --- upkeep/maintenance.c, defragment.c --- */
-
-/* Begins the scheduled work that the flags ask for. Errors: E_CONFIG, E_NOMEM. */
-int server__maintenance_start(struct server *s, struct errmsg *em);
-/* Defragments or clears the member's alarm, if that is due. Control loop, at each tick. */
-void server__maintenance_tick(struct server *s);
-/* Before anything runs. Errors: as backend_lmdb_compact(). */
-int server__boot_defragment(struct server *s, struct errmsg *em);
-
-/* --- health/condition.c --- */
-
-/* Takes the open store and WAL for the member's own from now on. Errors: those of the disk. */
-int server__watch_files(struct server *s, struct errmsg *em);
-/* The thread that owns `calls` begins to use its disk, has synced, and stops using it. */
-void server__disk_enter(struct server *s, struct disk_calls *calls);
-void server__disk_synced(struct disk_calls *calls, uint64_t took_ns);
-void server__disk_leave(struct disk_calls *calls);
-/* Returns for how long it has been using the disk, or 0. Any thread. */
-int64_t server__disk_running_ns(const struct server *s, const struct disk_calls *calls);
-/* Tells the raft half about the disks without waiting for a tick. Any thread. */
-void server__space_changed(struct server *s);
-/* Looks for threads that wait for a read of the store. Control thread, at each tick. */
-void server__stall_tick(struct server *s);
-/* Ticks the raft half, with the state of the disks, and sends its reports. Raft actor. */
-void server__raft_tick(struct server *s);
-/* Begins to write the lineage and the mark of divergence, if they have changed. Raft actor. */
-void server__save_marks(struct server *s);
-/* Serves POST PEERS_CONDITION_PATH. Peer thread. */
-void server__serve_report(struct server *s, struct peer_exchange *x,
-                          const struct http1_request *req);
 
 /* --- shared --- */
 

@@ -1,5 +1,5 @@
-/* Receiving a snapshot: steps 1 and 2 of server/cluster/install.h, on a job thread. All that can fail
- * is done before raft sees the message. The raft actor owns the transfer, and lends it to the
+/* Receiving a snapshot: steps 1 and 2 of server/cluster/install.h, on a job thread. All that can
+ * fail is done before raft sees the message. The raft actor owns the transfer, and lends it to the
  * job thread.
  *
  * A body that lists its contents, as ours do, becomes the store while it arrives. Any other is

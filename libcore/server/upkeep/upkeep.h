@@ -1,0 +1,55 @@
+/* The work that keeps a member's files in shape.
+ *
+ * Thread: the control thread, unless a comment says otherwise. */
+#ifndef SERVER_UPKEEP_UPKEEP_H
+#define SERVER_UPKEEP_UPKEEP_H
+
+#include <stdatomic.h>
+
+#include "maintenance/compaction.h"
+#include "maintenance/reclaim.h"
+#include "rpc/rpc.h"
+
+struct server;
+
+/* Scheduled work; see maintenance.c. */
+struct upkeep {
+    struct maintenance_compaction compaction;
+    /* The revision and start time of the compaction in flight; 0 without a compaction. */
+    int64_t compact_rev, compact_start_ns;
+    struct maintenance_reclaim reclaim;
+    struct rpc_wait compact, defragment, disarm;
+};
+
+/* Tracks which WAL segments are kept because an archiver has not copied them yet (purge.c). A
+ * position is a segment's number plus 1. */
+struct archiver {
+    bool follows;      /* an archiver was present at the last tick */
+    uint64_t position; /* the archiver's last reported position; 0: none yet */
+    uint64_t seen_ns;
+    uint64_t harmless_ns;      /* when space last sufficed, or no segment was kept */
+    _Atomic uint64_t granted;  /* segments are kept from this position on; 0: none are */
+    _Atomic uint64_t kept_for; /* `granted` at the last purge; 0 if that kept no segment */
+};
+
+/* --- maintenance.c, server/defragment.c --- */
+
+/* Begins the scheduled work that the flags ask for. Errors: E_CONFIG, E_NOMEM. */
+int server__maintenance_start(struct server *s, struct errmsg *em);
+/* Defragments or clears the member's alarm, if that is due. Control loop, at each tick. */
+void server__maintenance_tick(struct server *s);
+/* Before anything runs. Errors: as backend_lmdb_compact(). */
+int server__boot_defragment(struct server *s, struct errmsg *em);
+
+/* --- pulse.c, purge.c --- */
+
+/* Starts a linearizable read if an archiver is present, and then publishes the applied index to the
+ * archiver (os/pulse.h). Called at each tick. */
+void server__pulse_tick(struct server *s);
+/* Starts a worker that removes old files, if a purge is due. Called at each tick. */
+void server__purge_tick(struct server *s);
+/* Removes the WAL segments that are not kept for --max-wals, an absent member or an archiver.
+ * Blocks. A worker or the WAL thread. */
+void server__purge_wal(struct server *s);
+
+#endif
