@@ -3,10 +3,12 @@ own under the names that Kubernetes or Compose would give it. There is no contai
 import json
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import yaml
-from harness import ROOT, expect, until
+from cluster import QUICK_ELECTIONS, Cluster
+from harness import BIN, ROOT, expect, expect_in, until
 from sites import STANDINS, A, B, C, Site
 from manual import Page
 
@@ -171,6 +173,29 @@ def the_stateful_set_recovers(folder):
         expect_everywhere("saved")
 
 
+def a_cluster_with_a_leader_is_not_forced(folder):
+    """The stand-in for kubectl runs etcd-ctl, and exits with 42 at any other request."""
+    block = Page("kubernetes").block(RECOVERIES[0])
+
+    def goes_on(member):
+        kubectl = ('kubectl() { [ "$1" = exec ] || exit 42; shift 12; '
+                   f'{BIN}/etcd-ctl --endpoints {member.endpoint} "$@"; }}\n')
+        script = kubectl + block.replace("timeout 10s", "timeout 1s")
+        return subprocess.run(["sh", "-c", script], capture_output=True,
+                              check=False).returncode == 42
+
+    cluster = Cluster(folder, *QUICK_ELECTIONS, "--strict-reconfig-check=false",
+                      "--quota-backend-bytes=65536", size=1).start()
+    voter, learner = cluster[0], cluster.add(learner=True).start()
+    expect((goes_on(voter), goes_on(learner)), (False, False), "with a leader")
+    voter.ctl("put", "k", "v" * 70000, check=False)
+    expect_in("NOSPACE", until(lambda: voter.ctl("alarm", "list"), "the alarm"))
+    expect(goes_on(voter), False, "with an alarm")
+    cluster.add()
+    until(lambda: voter.metric("etcd_server_has_leader") == 0, "the loss of the quorum")
+    expect(goes_on(voter), True, "without a leader")
+
+
 def the_compose_file(folder):
     services = documents("compose.yaml")[0]["services"]
     kind, *check = services["etcd-0"]["healthcheck"]["test"]
@@ -182,6 +207,8 @@ def the_compose_file(folder):
 
 def add(tap):
     tap.case("manifests: the objects allow a founding", the_objects_allow_a_founding)
+    tap.case("manifests: a cluster with a leader is not forced",
+             a_cluster_with_a_leader_is_not_forced)
     tap.long_case("manifests: the StatefulSet founds, rejoins and refuses", the_stateful_set)
     tap.long_case("manifests: the StatefulSet recovers by the manual", the_stateful_set_recovers)
     tap.long_case("manifests: the Compose file founds, rejoins and refuses", the_compose_file)
