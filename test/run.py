@@ -64,8 +64,7 @@ LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|WEEK_.*|ROUNDS|MUTANTS|R
                            r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
 # A command that begins so may run no case, because another command of its suite has them all.
 SELECTIONS = ("KINDS=", "SANITIZED=")
-# A run fills the directory of UPSTREAM_TESTS itself.
-UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "UPSTREAM_TESTS")
+UNRECORDED = ("SEED", "CASE_JOBS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS")
 TMPDIR_LENGTH_MAX = 32  # the path of a unix socket below it must fit in 108 bytes
 
 LOCK = threading.RLock()  # guards the totals and the output

@@ -3,7 +3,8 @@ import os
 
 LAYOUT = {"ETCD_PEER": "etcd", "ETCDCTL_PEER": "etcdctl", "UPSTREAM_SOURCE": "src",
           "GOFAIL_37": "gofail/etcd", "ETCD_36": "3.6/etcd", "GOFAIL_36": "3.6/gofail/etcd",
-          "ETCD_35": "3.5/etcd", "ETCD_34": "3.4/etcd"}
+          "ETCD_35": "3.5/etcd", "ETCD_34": "3.4/etcd", "UPSTREAM_TESTS": "tests",
+          "ROBUSTNESS_TESTS": "robustness.test"}
 
 
 def derived(environment):

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import robustness
 import upstream
 from harness import DEADLINE_S, GO_ENV, ROOT, Skip, expect, needs_go
 from upstream_table import WRONG, judge
@@ -62,3 +63,22 @@ def failures_are_noticed(folder):
                         ("subtest hangs", f"{TEST} (timeout)")):
         expect(case in wrong_cases(program, plant), True, plant)
     expect(wrong_cases(program, "nothing", killed=True), [f"{TEST} (timeout)"])
+
+
+def only_the_suites_own_faults_are_excused(_):
+    cleanup = "    testing.go:1: TempDir RemoveAll cleanup: unlinkat /d: directory not empty\n"
+    for outcome, output, is_wrong in (("PASS", "", False), ("FAIL", cleanup, False),
+                                      ("FAIL", f"\tError Trace:\tx.go:1\n{cleanup}", True)):
+        result = {"configuration": "upstream", "cases": {"TestEtcdUnixPeers": outcome},
+                  "output": f"=== RUN   TestEtcdUnixPeers\n{output}"}
+        expect([group == WRONG for _, group, _ in judge(result)], [is_wrong], output)
+
+    valid = "Serializable validation success\n"
+    copy = "    main_test.go:1: open member/snap/1-2.snap: no such file or directory\n"
+    entries = "    main_test.go:1: mismatching entries on raft index {}, diff:\n"
+    replaced = f'{robustness.MIXED}\nTriggering failpoint\t{{"failpoint": "MemberReplace"\n'
+    for output, outcome in ((copy + valid, "void"), (copy, "failed"),
+                            (f"{copy}{valid}    main_test.go:2: broke ordering\n", "failed"),
+                            (replaced + entries.format(1), "void"), (entries.format(1), "failed"),
+                            (replaced + entries.format(17), "failed")):
+        expect(robustness.Run(1, output).outcome, outcome, output)

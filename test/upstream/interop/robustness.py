@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Runs upstream's tests/robustness on the FAILPOINTS=1 build, and prints TAP.
 
-  UPSTREAM_SOURCE       a checkout of upstream
-  ROBUSTNESS_TESTS      its test program, if it is already built; see CORRECTIONS
+  ROBUSTNESS_TESTS      the compiled test program
+  UPSTREAM_SOURCE       a checkout of upstream, in which that program runs
   GOFAIL_36, GOFAIL_37  upstream's servers, built with gofail: adds mixed clusters and downgrades
   LAZYFS                the LazyFS program: adds power loss, and crashes in a compaction
   ROUNDS                how often each exploratory scenario runs in each setup; default 4
@@ -15,7 +15,6 @@ Each regression scenario and each setup is a case of the long run's queue.
 """
 import collections
 import dataclasses
-import functools
 import itertools
 import os
 import re
@@ -32,7 +31,7 @@ from harness import BIN, ROOT
 
 REPORTS = os.path.join(ROOT, "build/robustness")
 TIMEOUT_S = 600  # the suite gives its linearizability check 300
-SLOW_RUNS_MAX = 3  # of one scenario in a row
+VOID_RUNS_MAX = 3  # of one scenario in a row
 DRAWS_MAX = 1500  # the rarest failpoint is drawn once in about a hundred times
 # Go marks errors and log lines alike; these files only log, and so does the wait for a leader.
 ERROR = re.compile(r"^\s+(?!logger|network|testing|downgrade)\w+\.go:\d+: "
@@ -49,29 +48,16 @@ OURS_WITHOUT_SNAPSHOTS = rf'(?s)\A(?!.*({MIXED}|--snapshot-catchup-entries=100")
 # member sends through new connections and stays current. Upstream's timeout has no effect, and the
 # suite can need longer than the default 5 s to make the member need a snapshot.
 PATIENT_STREAMS = {"ETCD_RAFT_READ_TIMEOUT": "2m"}
-# Faults of the suite itself: the file, a text in it, and its replacement.
-CORRECTIONS = [
-    # Nothing reads this queue, so after 16 dials to a member that does not listen yet, the proxy
-    # blocks for good. A member that was founded late and is then replaced gets more of them.
-    ("pkg/proxy/server.go", "chan error, 16", "chan error, 65536"),
-    # The report copies the directories of running members. Ours and upstream's both remove old
-    # .snap files every 30 s, so a file can vanish between the listing and its copy.
-    ("tests/robustness/report/report.go", "os.CopyFS(serverReportPath, os.DirFS(dataPath))",
-     """func() error {
-         const copiesMax = 100
-         for copies := 1; ; copies++ {
-             copied := os.CopyFS(serverReportPath, os.DirFS(dataPath))
-             if !os.IsNotExist(copied) || copies == copiesMax { return copied }
-             if err := os.RemoveAll(serverReportPath); err != nil { return err }
-         }
-     }()"""),
-    # Each founder writes the entries of term 1 itself. 3.6 begins them with an ID of 0, which 3.7
-    # omits. If a replaced member lacks them, the suite finds no majority for either form.
-    ("tests/robustness/report/wal.go", "bytes.Equal(e1.GetData(), e2.GetData())",
-     """(bytes.Equal(e1.GetData(), e2.GetData()) ||
-         e1.GetTerm() == 1 && e1.GetType() == raftpb.EntryConfChange &&
-         bytes.Equal(bytes.TrimPrefix(e1.GetData(), []byte{8, 0}),
-                     bytes.TrimPrefix(e2.GetData(), []byte{8, 0})))""")]
+# Errors that are no fault of a member, in a run whose history was found valid. Such a run is void:
+# it does not count, and is repeated.
+VOID_ERRORS = {
+    "below the suite's minimal QPS": r"Requiring minimal",
+    # Ours and upstream's both remove old .snap files every 30 s.
+    "the suite copied the directory of a running member":
+        r"(open|lstat|stat) \S*member/snap/\S+: no such file or directory"}
+# Each initial member writes the entries of term 1 itself. 3.6 begins them with an ID of 0, which
+# 3.7 omits. If a replaced member lacks them, the suite finds no majority, and validates nothing.
+FIRST_ENTRIES_DIFFER = r"mismatching entries on raft index [123],"
 
 TRAFFIC = ("EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic",
            "KubernetesLowTraffic")
@@ -168,15 +154,24 @@ class Run:
         return re.search(MIXED, self.output.split("Start traffic")[0]) is not None
 
     @property
+    def void_because(self):
+        """Returns the reason if the run has failed by the suite's own fault, and otherwise None."""
+        errors = ERROR.findall(self.output)
+        if (errors and re.match(FIRST_ENTRIES_DIFFER, errors[0]) and self.mixed
+                and self.failpoint == "MemberReplace"):
+            return "the suite compared the first entries of 3.6 and 3.7"
+        reasons = [next((why for why, text in VOID_ERRORS.items() if re.match(text, error)), None)
+                   for error in errors]
+        is_valid = "Serializable validation success" in self.output
+        return reasons[0] if is_valid and reasons and all(reasons) else None
+
+    @property
     def outcome(self):
-        """Returns "passed", "not drawn", "slow", or the reason for a failure."""
+        """Returns "passed", "not drawn", "void", or the reason for a failure."""
         if "--- SKIP" in self.output:
             return "skipped by the suite: a server lacks gofail"
         if self.status != 0:
-            errors = ERROR.findall(self.output)
-            slow = [error for error in errors if error.startswith("Requiring minimal")]
-            validated = "Serializable validation success" in self.output
-            return "slow" if slow and slow == errors and validated else "failed"
+            return "void" if self.void_because else "failed"
         if self.failpoint is None:
             return "not drawn"
         if "Watch validation success" not in self.output:
@@ -190,19 +185,14 @@ class Run:
 
 
 class Suite:
-    def __init__(self, source, scratch):
-        self.source, self.scratch = source, scratch
+    def __init__(self, program, source, scratch):
+        self.program, self.scratch = program, scratch
         self.folder = os.path.join(source, "tests/robustness")
         alone = upstream.alone()
         self.wrap = alone and ["unshare", "--mount", *alone]  # LazyFS's mounts end with the run
         self.links, self.env = None, {}
         self.count, self.tally = 0, collections.Counter()
         self.passed = collections.Counter()  # by failpoint, in clusters that began as ours alone
-
-    @functools.cached_property
-    def program(self):
-        return os.environ.get("ROBUSTNESS_TESTS") or upstream.build(
-            self.source, "robustness", directory=self.scratch, corrections=CORRECTIONS)
 
     def case(self, name, play, setup, scenarios):
         """Returns a case of the queue, whose runs have a plan of their own."""
@@ -238,7 +228,7 @@ class Suite:
                     return Run(0, "")
                 output = start + child.stdout.read()
             run = Run(child.returncode, output)
-            if run.outcome not in ("passed", "not drawn", "slow"):
+            if run.outcome not in ("passed", "not drawn", "void"):
                 self.keep(run, reports)
             return run
 
@@ -258,16 +248,16 @@ class Suite:
     def run(self, setup, scenario, flags, needs=None):
         """Runs a scenario and reports it. Returns None if the flags exclude the failpoint that the
         suite has drawn, or if its three members' command lines do not match `needs`."""
-        for _ in range(SLOW_RUNS_MAX):
+        for _ in range(VOID_RUNS_MAX):
             run = self.execute(flags, needs)
             if run.outcome == "not drawn":
                 return None
             group = f"{setup.name}, mixed" if run.mixed else setup.name
             self.tally[group, run.outcome] += 1
             name = f"{group}: {scenario}: {run.failpoint}"
-            if run.outcome != "slow":
+            if run.outcome != "void":
                 break
-            print(f"# {name}: valid, but below the suite's minimal QPS; not counted", flush=True)
+            print(f"# {name}: {run.void_because}; not counted", flush=True)
         ok = run.outcome == "passed"
         self.tap(ok, name if ok else f"{name}: {run.outcome}")
         self.passed[run.failpoint] += ok and not run.mixed and setup.name != "regression"
@@ -333,12 +323,13 @@ def cases(suite):
 
 
 def main():
-    if not os.environ.get("UPSTREAM_SOURCE"):
-        skip = "1..1\nok 1 - upstream's tests # SKIP needs a checkout, named by UPSTREAM_SOURCE"
+    variables = ("ROBUSTNESS_TESTS", "UPSTREAM_SOURCE")
+    if unset := [name for name in variables if not os.environ.get(name)]:
+        skip = f"1..1\nok 1 - upstream's tests # SKIP needs what {unset[0]} names"
         queued.serve([queued.Case("upstream's tests", lambda: print(skip))])
         return
     with tempfile.TemporaryDirectory(prefix="robustness-") as scratch:
-        suite = Suite(os.path.abspath(os.environ["UPSTREAM_SOURCE"]), scratch)
+        suite = Suite(*(os.path.abspath(os.environ[name]) for name in variables), scratch)
         queued.serve(cases(suite), parallel=False)
     for failpoint, count in sorted((+suite.passed).items()):
         print(f"# {failpoint}: {count} passed")

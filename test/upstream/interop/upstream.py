@@ -1,15 +1,13 @@
-"""Builds upstream's end-to-end tests from a checkout of etcd v3.7.1, and runs one at a time.
+"""Runs the compiled end-to-end tests of etcd v3.7.1, one at a time.
 
 Their ports are fixed, so each test gets a process and a network namespace of its own.
 """
-import json
 import os
 import re
 import signal
 import subprocess
 import tempfile
 import time
-from pathlib import Path
 
 TIMEOUT_S = 600
 SUITES = ("common", "e2e")
@@ -34,39 +32,6 @@ SETUP = {
     "TestNoMetricsMissing": "export ETCD_HEARTBEAT_INTERVAL=10",
     "TestRecoverSnapshotBackend": "export ETCD_RAFT_READ_TIMEOUT=1m",
 }
-# Faults of the tests themselves: the file, a text in it, and its replacement.
-CORRECTIONS = [
-    # TestEtcdUnixPeers deletes the data directory without waiting for the server's end, and fails
-    # if the server creates a marker file meanwhile.
-    ("tests/e2e/etcd_config_test.go", 'defer os.Remove("etcd.unix:1")',
-     'defer os.Remove("etcd.unix:1"); defer proc.Close(); defer proc.Stop()')]
-
-
-def overlay(source, corrections, scratch):
-    """Returns the flag with which Go compiles the checkout with the corrections."""
-    copies = {}
-    for path, wrong, right in corrections:
-        original = os.path.realpath(f"{source}/{path}")
-        text = Path(original).read_text()
-        assert text.count(wrong) == 1, f"{original} is not that of v3.7.1"
-        copies[original] = os.path.join(scratch, os.path.basename(path))
-        Path(copies[original]).write_text(text.replace(wrong, right))
-    Path(scratch, "overlay.json").write_text(json.dumps({"Replace": copies}))
-    return f"-overlay={scratch}/overlay.json"
-
-
-def build(source, suite, proxy=False, directory=None, corrections=CORRECTIONS):
-    """Returns the test program of a suite, which is built into `directory` or the checkout. A
-    program that `directory` already has is used as it is."""
-    program = os.path.join(directory or source, suite + ("-proxy.test" if proxy else ".test"))
-    if directory is None or not os.path.exists(program):
-        tags = "-tags=e2e,cluster_proxy" if proxy else "-tags=e2e"
-        with tempfile.TemporaryDirectory() as scratch:
-            corrected = overlay(source, corrections, scratch)
-            subprocess.run(["go", "test", "-c", tags, corrected, "-o", program, f"./{suite}"],
-                           cwd=os.path.join(source, "tests"), check=True,
-                           env={**os.environ, "NO_PROXY": os.environ.get("no_proxy", "")})
-    return program
 
 
 def names(program):

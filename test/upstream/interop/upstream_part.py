@@ -3,8 +3,8 @@
 
 Usage: upstream_part.py upstream | upstream-failpoints | upstream-proxy
 
-UPSTREAM_SOURCE names a checkout of upstream, and ETCD_36 the previous release. CASE is a regular
-expression that selects tests. UPSTREAM_TESTS is the directory that keeps the built test programs.
+UPSTREAM_TESTS names the directory of the compiled tests, UPSTREAM_SOURCE a checkout with their
+fixtures, and ETCD_36 the previous release. CASE is a regular expression that selects tests.
 Each test is a case of the long run's queue. The failures and skips that upstream_table.py lists are
 printed as comments, and count as nothing. The results are added to build/CONFIGURATION.jsonl.
 """
@@ -18,7 +18,7 @@ import tempfile
 HERE = os.path.dirname(os.path.abspath(__file__))
 import queued
 import upstream
-from harness import BIN, ROOT, making
+from harness import BIN, ROOT
 from upstream_table import CAVEATS, NEED_FAILPOINTS, PASSED, WRONG, judge
 
 CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
@@ -70,10 +70,11 @@ def report(configuration, *test):
 
 def cases(configuration, links):
     source = os.path.abspath(os.environ["UPSTREAM_SOURCE"])
-    built = os.path.abspath(os.environ.get("UPSTREAM_TESTS") or f"{ROOT}/build/upstream-3.7.1")
+    ending = "-proxy.test" if configuration == "upstream-proxy" else ".test"
     for suite in upstream.SUITES:
-        with making(f"{built}/{suite}"):
-            program = upstream.build(source, suite, configuration == "upstream-proxy", built)
+        program = os.path.abspath(os.path.join(os.environ["UPSTREAM_TESTS"], suite + ending))
+        if not os.path.exists(program):
+            sys.exit(f"{program} does not exist; doc/dev/testing.md lists upstream's programs")
         for name in upstream.names(program):
             if re.search(os.environ.get("CASE", "."), name) and belongs_to(configuration, name):
                 run = functools.partial(report, configuration, source, program, links, suite, name)
@@ -83,6 +84,8 @@ def cases(configuration, links):
 
 def missing(configuration):
     """Returns what the configuration needs and does not have, or None."""
+    if not os.environ.get("UPSTREAM_TESTS"):
+        return "the compiled tests, named by UPSTREAM_TESTS"
     if not os.environ.get("UPSTREAM_SOURCE"):
         return "a checkout, named by UPSTREAM_SOURCE"
     if configuration != "upstream-proxy" and not os.environ.get("ETCD_36"):

@@ -4,8 +4,9 @@
 Usage: upstream_table.py RESULTS [explain]
 
 A case that does not pass must be listed below, and its own output must show the listed cause. A
-listed failure that passes is an error too. `explain` prints the end of each wrong case's output.
-If RESULTS has a test more than once, the last run counts.
+listed failure that passes is an error too, unless the test loses a race of its own.
+`explain` prints the end of each wrong case's output. If RESULTS has a test more than once, the last
+run counts.
 """
 import collections
 import json
@@ -36,6 +37,11 @@ FAILURES = (
          r"actual  : 200"),
     Rule("fails through upstream's proxy too", r"TestV3Metrics(Secure|Insecure)",
          r'expected "grpc_server_handled_total\{grpc_code=\\"Canceled', "upstream-proxy"),
+)
+# These tests fail now and then by their own fault.
+RACES = (
+    Rule("deletes the directory of a server that is still stopping", r"TestEtcdUnixPeers",
+         r"\A=== RUN.*\n(?:(?!.*Error Trace:).*\n)*?.*TempDir RemoveAll cleanup: .* not empty"),
 )
 # Passes that show less than they seem to. Each is said where the pass is counted.
 CAVEATS = {"TestAuthority":
@@ -68,8 +74,8 @@ SKIPS = (
 def group_of(result, case, output):
     """Returns PASSED, WRONG or the reason of the rule that allows the case's outcome."""
     outcome = result["cases"][case]
-    rules = [rule for rule in (SKIPS if outcome == "SKIP" else FAILURES)
-             if re.fullmatch(rule.cases, case)
+    listed = {"SKIP": SKIPS, "PASS": FAILURES, "FAIL": FAILURES + RACES}[outcome]
+    rules = [rule for rule in listed if re.fullmatch(rule.cases, case)
              and re.fullmatch(rule.configurations, result["configuration"])]
     if outcome == "PASS":
         return WRONG if rules else PASSED
