@@ -251,6 +251,7 @@ quick-now: all $(RUFF) $(QUICK_UNITS) $(if $(QUICK_CASES),test-programs) \
 	    $(LINT_CHANGED_JOBS) $(QUICK_UNITS:%=unit=%)
 
 # ---- golden data --------------------------------------------------------------------------------
+# Only this line looks for the data. The tests read $SHARED.
 export SHARED ?= $(abspath $(firstword $(wildcard build/golden) $(dir $(wildcard ../shared/golden)) build/golden))
 HAS_GOLDEN = $(wildcard $(SHARED)/golden)
 # The suites that have a case of the kind $(1); test/lib/kinds.py explains the kinds.

@@ -1,6 +1,6 @@
 """What suites in Python share: TAP, scratch folders, a member that is started, asked and ended.
 
-Programs are found in $BIN, golden data in $SHARED or beside the project. Nothing here waits for a time: it waits for
+Programs are found in $BIN, golden data in $SHARED. Nothing here waits for a time: it waits for
 a condition until a deadline.
 """
 import collections
@@ -44,11 +44,9 @@ TOLD_BYTES = 8000  # of a value that a failure shows
 
 def shared(*parts):
     """A path in the golden data, or None where there is none. "spec" is in doc/."""
-    top = os.environ.get("SHARED", os.path.join(ROOT, "../shared"))
-    if parts[:1] == ("spec",):
-        top = os.path.join(ROOT, "doc")
-    path = os.path.join(top, *parts)
-    return path if os.path.exists(path) else None
+    top = os.path.join(ROOT, "doc") if parts[:1] == ("spec",) else os.environ.get("SHARED")
+    path = top and os.path.join(top, *parts)
+    return path if path and os.path.exists(path) else None
 
 
 class Skip(Exception):

@@ -91,5 +91,3 @@ flip() {
     printf '%b' "\\x$(printf %02x $((byte ^ 255)))" |
         dd of="$1" bs=1 seek="$at" conv=notrunc status=none
 }
-
-: "${SHARED:=${BASH_SOURCE[0]%/*}/../../../shared}"

@@ -12,8 +12,8 @@
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX])
 {
     const char *root = strncmp(relative, "spec/", 5) == 0 ? "doc" : getenv("SHARED");
-    int n =
-        snprintf(out, SHARED_PATH_BYTES_MAX, "%s/%s", root == NULL ? "../shared" : root, relative);
+    if (root == NULL || *root == 0) return false;
+    int n = snprintf(out, SHARED_PATH_BYTES_MAX, "%s/%s", root, relative);
     if (n < 0 || n >= SHARED_PATH_BYTES_MAX) return false;
     FILE *f = fopen(out, "r");
     if (f == NULL) return false;

@@ -1,12 +1,12 @@
-/* Golden files and tables beside the repository: read at run time, never copied, and not there in every clone. */
+/* The golden data in $SHARED: read at run time, never copied, and not there in every clone. */
 #ifndef TEST_LIB_SHARED_H
 #define TEST_LIB_SHARED_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Whether `relative` ("spec/enums.tsv") is there; then `out` is its path. The folder is $SHARED, or ../shared beside
- * the working directory, which is the root of the repository. Files under "spec/" are in doc/. */
+/* Whether `relative` ("spec/enums.tsv") is there; then `out` is its path. It is below $SHARED,
+ * which test/rules.mk sets. Files under "spec/" are in doc/ of the working directory. */
 enum { SHARED_PATH_BYTES_MAX = 4096 };
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX]);
 
@@ -28,7 +28,7 @@ char *shared_read(const char *path, size_t *len);
 /* The same when `relative` is not there. */
 #define SHARED_OR_SKIP(relative, out)                                                              \
     do {                                                                                           \
-        if (!shared_find((relative), (out))) SKIP_FOR("no ../shared/%s here", (relative));         \
+        if (!shared_find((relative), (out))) SKIP_FOR("no %s in $SHARED", (relative));             \
     } while (0)
 
 #endif

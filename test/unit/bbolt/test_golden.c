@@ -85,7 +85,7 @@ static void snapshots_have_the_status_that_upstream_names(void **state)
     struct golden_dirs g;
     golden_find(&g, "snapshot");
     if (g.count == 0) {
-        print_message("SKIP: no ../shared here\n");
+        print_message("SKIP: no golden data in $SHARED\n");
         skip();
     }
     for (size_t i = 0; i < g.count; i++) {
@@ -109,7 +109,7 @@ static void data_dirs_have_the_status_that_upstream_names(void **state)
     struct golden_dirs g;
     golden_find(&g, "datadir");
     if (g.count == 0) {
-        print_message("SKIP: no ../shared here\n");
+        print_message("SKIP: no golden data in $SHARED\n");
         skip();
     }
     for (size_t i = 0; i < g.count; i++) {

@@ -12,7 +12,7 @@ static void unpack_or_skip(struct world *w, const char *dir)
     snprintf(name, sizeof name, "%s/data.tar.xz", dir);
     if (!shared_find(name, path)) {
         world_deinit(w);
-        print_message("SKIP: no ../shared here\n");
+        print_message("SKIP: no golden data in $SHARED\n");
         skip();
     }
     golden_unpack(w->disk, dir, "/member/");

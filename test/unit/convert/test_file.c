@@ -10,7 +10,7 @@ static void all_golden(const char *under, void (*each)(struct world *w, const ch
     struct golden_dirs g;
     golden_find(&g, under);
     if (g.count == 0) {
-        print_message("SKIP: no ../shared here\n");
+        print_message("SKIP: no golden data in $SHARED\n");
         skip();
     }
     for (size_t i = 0; i < g.count; i++) {

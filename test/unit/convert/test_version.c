@@ -32,7 +32,7 @@ static void read_stored(struct convert_opts *o, const char *path, char out[32])
     convert_source_close(&s);
 }
 
-/* One line of ../shared/golden/migrate/expected.json. */
+/* One line of $SHARED/golden/migrate/expected.json. */
 static void check_line(struct json_object *line, bool lmdb)
 {
     struct world w;

@@ -178,8 +178,7 @@ static void test_golden_rows_come_out_as_they_went_in(void **state)
     const char *const patterns[] = {"golden/datadir/v3*/db.tsv", "golden/datadir/v3*/*/db.tsv"};
     for (size_t p = 0; p < 2; p++) {
         glob_t found;
-        const char *root = getenv("SHARED");
-        snprintf(path, sizeof path, "%s/%s", root == NULL ? "../shared" : root, patterns[p]);
+        snprintf(path, sizeof path, "%s/%s", getenv("SHARED"), patterns[p]);
         if (glob(path, 0, NULL, &found) != 0) continue;
         for (size_t i = 0; i < found.gl_pathc; i++) {
             check_golden_file(f, found.gl_pathv[i]);

@@ -124,7 +124,7 @@ static char *read_xz(const char *path)
     return text;
 }
 
-/* `folder` is relative to ../shared; returns how many answers were compared. */
+/* `folder` is relative to $SHARED; returns how many answers were compared. */
 static size_t check_folder(const char *folder)
 {
     char rows[SHARED_PATH_BYTES_MAX], answers[SHARED_PATH_BYTES_MAX], name[NAME_BYTES];

@@ -83,8 +83,7 @@ static size_t each_file(const char *const patterns[2], line_fn fn)
     listing_init(&l);
     for (size_t p = 0; p < 2; p++) {
         char pattern[SHARED_PATH_BYTES_MAX];
-        const char *root = getenv("SHARED");
-        snprintf(pattern, sizeof pattern, "%s/%s", root == NULL ? "../shared" : root, patterns[p]);
+        snprintf(pattern, sizeof pattern, "%s/%s", getenv("SHARED"), patterns[p]);
         glob_t found;
         if (glob(pattern, 0, NULL, &found) != 0) continue;
         for (size_t i = 0; i < found.gl_pathc; i++) {

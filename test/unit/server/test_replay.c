@@ -280,7 +280,7 @@ static void test_golden_logs_make_upstreams_stores(void **state)
     struct golden_dirs g;
     golden_find(&g, "datadir");
     if (g.count == 0) {
-        print_message("SKIP: no ../shared/golden here\n");
+        print_message("SKIP: no golden data in $SHARED\n");
         skip();
     }
     struct tally t = {0, 0, 0, 0};

@@ -1,7 +1,8 @@
 /* raft_data [--shared | --print] [FILE...]: runs scenario files through raft and compares what comes out byte for byte.
  *
- * Each FILE is an interaction file; --shared runs all files of ../shared/raft-testdata before them. One TAP case a
- * file. With --print nothing is compared, and each directive is printed with what it gave. */
+ * Each FILE is an interaction file; --shared runs all files of $SHARED/raft-testdata before them.
+ * One TAP case a file. With --print nothing is compared, and each directive is printed with what it
+ * gave. */
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -194,7 +195,7 @@ static void run_folder(const struct machine *machine, const char *folder, struct
     struct dirent **list;
     (void)snprintf(relative, sizeof relative, "raft-testdata/%s", folder);
     if (!shared_find(relative, dir)) {
-        printf("ok %u - %s # SKIP no ../shared/%s here\n", ++n->done, folder, relative);
+        printf("ok %u - %s # SKIP no %s in $SHARED\n", ++n->done, folder, relative);
         return;
     }
     int files = scandir(dir, &list, is_scenario, alphasort);

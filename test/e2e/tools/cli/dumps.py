@@ -3,8 +3,8 @@
 
 Usage: BIN=FOLDER dumps.py [PATTERN...]     the directories whose path matches any pattern; none: all
 
-The directories lie in $SHARED/golden (../shared beside the tree unless SHARED says otherwise). One case each: every recorded
-dump, byte for byte; the JSON lines, which must parse and hold the same entries; the check, which must find nothing.
+The directories lie in $SHARED/golden. One case each: every recorded dump, byte for byte; the JSON
+lines, which must parse and hold the same entries; the check, which must find nothing.
 """
 import json
 import lzma
@@ -15,10 +15,10 @@ import sys
 import tempfile
 
 from archives import unpack
-from harness import ROOT
+from harness import ROOT, shared
 
 TOOL = os.path.join(os.path.abspath(os.environ.get("BIN", os.path.join(ROOT, "build/gcc/bin"))), "etcd-wal")
-GOLDEN = os.path.join(os.environ.get("SHARED", os.path.join(ROOT, "../shared")), "golden")
+GOLDEN = shared("golden")
 
 
 def recorded(path):
@@ -79,13 +79,14 @@ def compare(folder):
 
 
 def main():
-    folders = sorted(folder for kind in ("datadir", "restore") for folder, _, names in os.walk(os.path.join(GOLDEN, kind))
+    kinds = ("datadir", "restore") if GOLDEN else ()
+    folders = sorted(folder for kind in kinds for folder, _, names in os.walk(f"{GOLDEN}/{kind}")
                      if "data.tar.xz" in names and any(name.startswith("dump-logs") for name in names))
     folders = [f for f in folders if len(sys.argv) == 1 or any(re.search(p, f) for p in sys.argv[1:])]
     if len(sys.argv) == 1 and not os.environ.get("LONG"):
         folders = folders[::5]
     if not folders:
-        print(f"1..1\nok 1 - recorded dumps # SKIP no {GOLDEN}/datadir")
+        print("1..1\nok 1 - recorded dumps # SKIP no golden/datadir in $SHARED")
         return 0
     print(f"1..{len(folders)}", flush=True)
     failed = 0

@@ -164,7 +164,7 @@ snap() {
 @test ".snap files: listed, shown, checked, taken apart" {
     # Upstream's own files; those of this server are made every 10000 entries only.
     local golden=$SHARED/golden/datadir/v37-cluster3/n1
-    [ -d "$golden" ] || skip "no $golden"
+    [ -d "$golden" ] || skip "no golden data in \$SHARED"
     mkdir "$BATS_TEST_TMPDIR/snaps"
     cp "$golden"/*.snap "$BATS_TEST_TMPDIR/snaps"
     local file=$BATS_TEST_TMPDIR/snaps/0000000000000002-000000000000002c.snap
@@ -193,7 +193,7 @@ snap() {
 # bats test_tags=golden
 @test "snapshots of upstream: status and hashes as upstream tells them" {
     local golden=$SHARED/golden/snapshot
-    [ -d "$golden" ] || skip "no $golden"
+    [ -d "$golden" ] || skip "no golden data in \$SHARED"
     local dir count=0
     for dir in "$golden"/*/; do
         [ -e "$dir/snapshot.db" ] && jq -e '.db.snapshot_status.hash' "$dir/expected.json" >/dev/null || continue
