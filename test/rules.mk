@@ -195,7 +195,7 @@ LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py
 LINT_JOBS = lint="$(LINT_C) --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
-    lint="$(LINT_ENV) test/lint/test_new.py" \
+    lint=test/lint/sentences.py lint="$(LINT_ENV) test/lint/test_new.py" \
     lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt go-vet" \
     lint="$(LINT_ENV) test/lint/new.py"
 # clang-tidy on the lines that were added to exempt files takes too long for the gate.

@@ -48,6 +48,14 @@ ADDED = [
 CASES, CASE = "test/e2e/tools/a/cases.py", "def works(folder):\n    pass\n"
 SUITES = {"test/lib/kit.py": "add = print\n", "test/e2e/tools/b/other.py": "x = 1\n",
           CASES: f"from kit import add\n{CASE}add(works)\n"}
+ABSENCES = (
+    ("a.py", 'expect("disk is full" in log, False)'),
+    ("a.py", 'FULL = "disk is full"\nexpect((code, log.count(FULL)), (1, 0))'),
+    ("a.py", 'for text in ("disk is full", "x"): assert text not in log'),
+    ("a.py", 'expect(re.findall(r"\\d+: disk is full|x", log), [])'),
+    ("a.bats", 'refute_output --partial "disk is full"'),
+    ("a.c", 'assert_null(strstr(em.text, "disk is full"));'),
+)
 SUITE_FAULTS = [
     ({CASES: CASE}, "works is never used"),
     ({CASES: "def add(tap):\n    pass\n",
@@ -164,7 +172,19 @@ def suites_catch(folder, files, finding):
     expect_in(finding, done.stdout)
 
 
+def a_reworded_sentence_is_caught(folder, name, check):
+    for wording, code in (('"the disk "\n    "is full"', 0), ('"no space" /* disk is full */', 1)):
+        write(folder, {"libcore/x/x.c": f"puts({wording});\n", f"test/e2e/g/s/{name}": check})
+        done = subprocess.run([sys.executable, f"{HERE}/sentences.py", folder],
+                              capture_output=True, text=True)
+        expect(done.returncode, code, done.stdout + done.stderr)
+    expect_in('nothing has the text "disk is full"', done.stdout)
+
+
 tap = Tap()
+for name, check in ABSENCES:
+    tap.case(f"sentences.py notices a rewording for: {check.splitlines()[-1]}",
+             a_reworded_sentence_is_caught, name, check)
 for files, finding in SUITE_FAULTS:
     tap.case(f"suites.py reports: {finding}", suites_catch, files, finding)
 for planted in PLANTED:

@@ -174,7 +174,7 @@ class Run:
             return "void" if self.void_because else "failed"
         if self.failpoint is None:
             return "not drawn"
-        if "Watch validation success" not in self.output:
+        if "Watch validation success" not in self.output:  # foreign text
             return "the history was not validated"
         # The suite accepts any exit of the member for the panic that it has asked for.
         name, _, action = self.failpoint.partition("=")

@@ -10,7 +10,6 @@ teardown() { no_way; }
 
 setup() {
     run ctl snapshot save "$BATS_TEST_TMPDIR/s"
-    [[ $output != *"unknown method Snapshot"* ]] || skip "the server has no Maintenance.Snapshot"
     assert_success
 }
 

@@ -148,7 +148,7 @@ def versions_differ_from_upstream(folder):
 def expect_data_is_kept(findings):
     steps = [f["next_step"] for f in findings if f["check"] == "reachability"]
     expect_in("only copy", steps[0])
-    expect(re.findall("member remove|empty its", str(steps)), [])
+    expect(re.findall("member remove|replace", str(steps)), [])
 
 
 def two_members_found_another_cluster(folder):
