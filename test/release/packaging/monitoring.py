@@ -109,7 +109,19 @@ def metrics_exist(_folder):
     expect(sorted(names - known), [], "metrics that the server does not have")
 
 
+def empty_tiles_claim_nothing(_folder):
+    """Without data, Grafana shows noValue or else "No data", in the colour of the first step."""
+    tiles = [panel for panel in DASHBOARD["panels"] if panel["type"] == "stat"]
+    expect(len(tiles) >= 8, True, "tiles")
+    for tile in tiles:
+        field = tile["fieldConfig"]["defaults"]
+        expect(field.get("noValue"), None, tile["title"])
+        if tile.get("options", {}).get("colorMode") != "none":
+            expect(field["thresholds"]["steps"][0]["color"], "text", tile["title"])
+
+
 def add(tap):
+    tap.case("a tile of the dashboard without data claims nothing", empty_tiles_claim_nothing)
     tap.case("the dashboard and the alerts use metrics that exist", metrics_exist)
     tap.long_case("monitoring: promtool accepts the rules, and each fires when it should", rules)
     tap.long_case("monitoring: every panel has data, and losing two members fires the alert", live)
