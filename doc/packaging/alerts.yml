@@ -118,6 +118,15 @@ groups:
           description: Both may accept writes. Run etcd-ctl doctor.
           runbook: troubleshooting.md#members-have-diverged
 
+      - alert: EtcdTwoClusters
+        expr: max by (job, To) (etcd_network_peer_cluster_id_mismatch) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Another cluster has responded in place of member {{ $labels.To }} of {{ $labels.job }}."
+          description: Both may accept writes, and one may be empty. Run etcd-ctl doctor.
+          runbook: troubleshooting.md#members-belong-to-two-clusters
+
       - alert: EtcdStoreDamaged
         expr: etcd_mvcc_db_damaged == 1
         for: 5m

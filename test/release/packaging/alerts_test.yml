@@ -53,6 +53,9 @@ tests:
       - {series: 'etcd_server_other_history_peers{job="good"}', values: 0x20}
       - {series: 'etcd_server_other_history_peers{job="judged"}', values: 1x20}
       - {series: 'etcd_server_other_history_peers{job="bad"}', values: 1x20}
+      - {series: 'etcd_network_peer_cluster_id_mismatch{job="good", To="a"}', values: 0x18 1 0}
+      - {series: 'etcd_network_peer_cluster_id_mismatch{job="bad", instance="b", To="a"}', values: 1x20}
+      - {series: 'etcd_network_peer_cluster_id_mismatch{job="bad", instance="c", To="a"}', values: 1x20}
       - {series: 'etcd_mvcc_db_damaged{job="good"}', values: 0x17 1x2}
       - {series: 'etcd_mvcc_db_damaged{job="bad"}', values: 1x20}
       - {series: 'etcd_server_scrub_wal_damaged{job="good"}', values: 0x20}
@@ -107,6 +110,7 @@ tests:
           - {labels: '{alertname="EtcdMemberDiverged", job="judged"}', value: 1}
           - {labels: '{alertname="EtcdDataDiffers", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdTwoHistories", job="bad"}', value: 1}
+          - {labels: '{alertname="EtcdTwoClusters", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdStoreDamaged", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdWalDamaged", job="bad"}', value: 1}
           - {labels: '{alertname="EtcdScrubOverdue", job="bad"}', value: 1}
