@@ -12,6 +12,7 @@
 #include "base/url.h"
 #include "config/compaction.h"
 #include "config/size.h"
+#include "maintenance/quota.h"
 #include "maintenance/reclaim.h"
 #include "sandbox/sandbox.h"
 
@@ -294,6 +295,10 @@ static int check_store(const struct config *c, struct errmsg *em)
     } else if (c->quota_reserve > QUOTA_RESERVE_PERCENT_MAX) {
         errmsg_set(em, "--quota-reserve=%" PRIu64 " is too large; give a percentage from 0 to %d",
                    c->quota_reserve, QUOTA_RESERVE_PERCENT_MAX);
+    } else if (c->quota_compaction > MAINTENANCE_QUOTA_PERCENT_MAX) {
+        errmsg_set(em,
+                   "--quota-compaction=%" PRIu64 " is too large; give a percentage from 0 to %d",
+                   c->quota_compaction, MAINTENANCE_QUOTA_PERCENT_MAX);
     } else if (c->auto_defrag_delay < MAINTENANCE_DELAY_NS_MIN ||
                c->auto_defrag_delay > MAINTENANCE_DELAY_NS_MAX) {
         errmsg_set(em, "--auto-defrag-delay must be between 1s and 8760h; to turn the "
@@ -410,6 +415,16 @@ static int default_data_dir(struct config *c)
     return 0;
 }
 
+/* A compaction under NOSPACE would be of no use if the alarm stayed. */
+static int resolve_quota_compaction(struct config *c)
+{
+    if (c->quota_compaction == 0) return 0;
+    if (c->quota_backend_bytes < 0)
+        return config__warn(c, "--quota-compaction has no effect, because there is no quota");
+    if (!is_set(c, CONFIG_auto_disarm)) c->auto_disarm = true;
+    return 0;
+}
+
 /* Who listens for clients at places of its own choice must say where they find it. */
 static int check_advertised(const struct config *c, struct errmsg *em)
 {
@@ -441,6 +456,7 @@ int config__check(struct config *c, struct errmsg *em)
     config__sort_urls(c);
     if (rc == 0) rc = limit_sizes(c);
     if (rc == 0) rc = resolve_memory_limit(c);
+    if (rc == 0) rc = resolve_quota_compaction(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
     if (rc == 0) rc = default_cluster(c);

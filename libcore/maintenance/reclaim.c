@@ -10,6 +10,8 @@
     (INT64_C(8) << 20) /* ordinary commits would soon take a smaller amount again */
 
 enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
+enum { CYCLE_SHARE = 3 };         /* a halving leaves more than this part of the threshold in use */
+enum { OVERSHOOT_SHARE = 20 };    /* of the quota: written before a halving has freed pages */
 enum { MEMORY_GAIN_SHARE = 20 };  /* nor is a smaller part of the memory limit */
 
 /* The times, in seconds for a delay of 15 minutes. */
@@ -81,6 +83,21 @@ static bool relieves_reserve(const struct maintenance_facts *f)
     return f->copy < f->quota - f->reserve || f->counted >= f->quota - f->reserve / 2;
 }
 
+/* Under --quota-compaction, the bytes in use move between the threshold and about half of it. The
+ * pages between are used again, so a copy would be repeated in each cycle. */
+static bool is_refilled(const struct maintenance_facts *f)
+{
+    return f->threshold > 0 && f->store_in_use >= f->threshold / CYCLE_SHARE;
+}
+
+/* A burst or a restart may leave the file near the quota, where that cycle would keep it for good.
+ * If the cycle itself leads there, a copy would not help for long. */
+static bool outgrew_cycle(const struct maintenance_facts *f)
+{
+    return f->threshold > 0 && f->copy <= f->threshold &&
+           !near_quota(f, f->threshold + f->quota / OVERSHOOT_SHARE);
+}
+
 static bool frees_memory(const struct maintenance_facts *f)
 {
     return f->short_of_memory && f->memory_kept >= KEPT_BYTES_MIN &&
@@ -91,8 +108,8 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
 {
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
-    const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN;
-    const bool cures = f->alarm && !near_quota(f, f->copy);
+    const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN && !is_refilled(f);
+    const bool cures = (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
     const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f);
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;

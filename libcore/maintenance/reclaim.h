@@ -7,7 +7,9 @@
  *   - or, for one minute, the store has been near its quota and half of it free,
  *   - or, for 5 s, memory has been short while LMDB keeps 5 % of the limit, and at least 8 MiB,
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
- *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it.
+ *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it,
+ *   - or, for one minute, it has been near its quota, and below the threshold of --quota-compaction.
+ * With that flag, the first two need a store that uses less than a third of the threshold.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
  * for 15 s, the store has not been near its quota and the disk has had ample space.
  *
@@ -44,6 +46,7 @@ struct maintenance_facts {
     int64_t store, store_in_use; /* the file, and its pages that are not free */
     int64_t quota;               /* negative: none */
     int64_t reserve;             /* the last part of the quota */
+    int64_t threshold;           /* of --quota-compaction; 0: none */
     int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t room;                /* node_space_store_room() */

@@ -18,7 +18,7 @@ struct mvcc_portion; /* rows to delete, owned by one thread at a time */
 int mvcc_compact_begin(struct mvcc *m, struct mvcc_compact **out);
 /* True while a mark has not been worked off (a job may be open). Apply actor. */
 bool mvcc_compact_pending(const struct mvcc *m);
-/* Returns the revision of the last compaction that is done, or -1. Apply actor. */
+/* Returns the revision of the last compaction that is done, or -1. Any thread. */
 int64_t mvcc_compact_finished(const struct mvcc *m);
 /* The revision of the job. */
 int64_t mvcc_compact_rev(const struct mvcc_compact *c);

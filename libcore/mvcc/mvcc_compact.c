@@ -77,7 +77,7 @@ bool mvcc_compact_pending(const struct mvcc *m)
 
 int64_t mvcc_compact_finished(const struct mvcc *m)
 {
-    return m->finished;
+    return mvcc__newest(m)->finished;
 }
 
 int64_t mvcc_compact_rev(const struct mvcc_compact *c)

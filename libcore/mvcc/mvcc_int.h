@@ -117,8 +117,8 @@ struct mvcc {
     uint64_t durable_seq; /* of the last retired run */
     struct mvcc_sums sums;
 
-    int64_t begun;    /* the last compaction that may have removed rows; under the index lock */
-    int64_t finished; /* the last compaction that is done; -1 */
+    int64_t begun; /* the last compaction that may have removed rows; under the index lock */
+    _Atomic int64_t finished; /* the last compaction that is done; -1 */
     struct mvcc_mark marks[MARKS_MAX];
     uint32_t mark_count;
     struct mvcc_compact *job;

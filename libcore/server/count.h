@@ -36,6 +36,8 @@ struct server_counts {
     /* control loop */
     counter auto_defrags, auto_defrags_failed, auto_disarms;
     atomic_bool auto_defrag_blocked;
+    counter quota_compactions;
+    atomic_bool history_exhausted; /* and the store is above the threshold of --quota-compaction */
 
     /* workers */
     struct histogram snap_save, snap_encode, snap_fsync; /* HISTOGRAM_1MS_14 */

@@ -1,9 +1,10 @@
-/* Carries out the policies of the maintenance module, on the control loop: automatic compaction,
- * defragmentation and disarming. Each has at most one request in flight. */
+/* Carries out the policies of the maintenance module, on the control loop: compaction by age and
+ * at the quota, defragmentation and disarming. Each has at most one request in flight. */
 #include "alarm/alarm.h"
 #include "apply/result.h"
 #include "base/err.h"
 #include "config/compaction.h"
+#include "mvcc/compact.h"
 #include "os/seed.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -109,6 +110,92 @@ static int start_compaction(struct server *s, struct errmsg *em)
     return 0;
 }
 
+/* --- compaction at the quota: any member does it ---------------------------------------------- */
+
+static int64_t quota_bytes(const struct server *s)
+{
+    const int64_t quota = s->config->quota_backend_bytes;
+    return quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
+}
+
+static void compacted_for_quota(struct task *t)
+{
+    struct server *s = LIST_OBJECT(t, struct server, control.upkeep.quota_compact.task);
+    struct upkeep *u = &s->control.upkeep;
+    const int rc = u->quota_compact.rc;
+    maintenance_quota_done(&u->quota, rc, now_ns(s));
+    apply_result_free(u->quota_compact.result);
+    if (rc == 0) {
+        counter_add(&s->counts.quota_compactions, 1);
+        LOG(s->log, LOG_INFO, "completed quota compaction", LOGF_INT("revision", u->quota_rev),
+            LOGF_INT("revisions-left", mvcc_revision(s->mvcc) - u->quota_rev));
+    } else if (rc == E_COMPACTED) {
+        LOG(s->log, LOG_INFO, "skipped quota compaction; another compaction came first",
+            LOGF_INT("revision", u->quota_rev));
+    } else if (rc != E_STOPPED) {
+        LOG(s->log, LOG_WARN, "failed quota compaction; will try again",
+            LOGF_INT("revision", u->quota_rev), LOGF_STR("error", err_text(rc)));
+    }
+}
+
+static void compact_for_quota(struct server *s, int64_t rev, int64_t in_use_bytes)
+{
+    struct upkeep *u = &s->control.upkeep;
+    const uint64_t id = node_ids_next(&s->ids);
+    struct rcbuf *entry = node_compaction_entry(s->alloc, rev, id);
+    if (entry == NULL) {
+        maintenance_quota_done(&u->quota, E_NOMEM, now_ns(s));
+        return;
+    }
+    LOG(s->log, LOG_INFO, "starting quota compaction", LOGF_INT("revision", rev),
+        LOGF_INT("current-db-size-in-use-bytes", in_use_bytes),
+        LOGF_INT("threshold-bytes", u->quota.opts.threshold));
+    u->quota_rev = rev;
+    submit(s, &u->quota_compact, entry, id, compacted_for_quota);
+}
+
+/* The order of the reads matters, and that of an initializer is not defined. */
+static struct maintenance_quota_facts observe_history(struct server *s)
+{
+    struct maintenance_quota_facts f;
+    f.finished = mvcc_compact_finished(s->mvcc);
+    f.store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes);
+    f.busy = atomic_load(&s->install.switching);
+    f.compacted = mvcc_compacted(s->mvcc);
+    f.revision = mvcc_revision(s->mvcc);
+    f.now_ns = now_ns(s);
+    f.serves = atomic_load(&s->status.lead) != 0 && !health_condition(&s->status.health).refuses;
+    return f;
+}
+
+static void check_quota(struct server *s)
+{
+    struct maintenance_quota *q = &s->control.upkeep.quota;
+    if (q->opts.threshold == 0) return;
+    const struct maintenance_quota_facts f = observe_history(s);
+    const struct maintenance_quota_action action = maintenance_quota_step(q, &f);
+    atomic_store(&s->counts.history_exhausted, q->exhausted && f.store_in_use > q->opts.threshold);
+    if (action.compact_at != 0) compact_for_quota(s, action.compact_at, f.store_in_use);
+    if (!action.report) return;
+    LOG(s->log, LOG_WARN,
+        "only the last minute of history is left, and the store is still above the threshold of "
+        "--quota-compaction; compacting at most once a minute",
+        LOGF_INT("current-db-size-in-use-bytes", f.store_in_use),
+        LOGF_INT("threshold-bytes", q->opts.threshold),
+        LOGF_STR("advice", "find the largest keys with `etcd-ctl du`, or raise the quota"));
+}
+
+static void start_quota(struct server *s)
+{
+    const int64_t reserve = (int64_t)s->pressure.admit.opts.reserve_bytes;
+    const struct maintenance_quota_opts o = {
+        .threshold =
+            maintenance_quota_threshold(quota_bytes(s), reserve, s->config->quota_compaction),
+        .kept_ns = MAINTENANCE_KEPT_NS,
+        .seed = os_seed()};
+    if (o.threshold > 0) maintenance_quota_init(&s->control.upkeep.quota, &o);
+}
+
 /* --- defragmentation and the alarm ------------------------------------------------------------ */
 
 static struct pb_alarm own_alarm(const struct server *s)
@@ -119,12 +206,12 @@ static struct pb_alarm own_alarm(const struct server *s)
 /* Makes no system call, so a hung disk does not stop the ticks. */
 static struct maintenance_facts observe(struct server *s)
 {
-    const int64_t quota = s->config->quota_backend_bytes;
     struct maintenance_facts f = {.now_ns = now_ns(s),
                                   .revision = mvcc_revision(s->mvcc),
                                   .store = (int64_t)atomic_load(&s->store.db_bytes),
                                   .store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes),
-                                  .quota = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota,
+                                  .quota = quota_bytes(s),
+                                  .threshold = s->control.upkeep.quota.opts.threshold,
                                   .reserve = (int64_t)s->pressure.admit.opts.reserve_bytes,
                                   .room = atomic_load(&s->space.store_room),
                                   .ample = atomic_load(&s->space.ample),
@@ -191,6 +278,7 @@ void server__maintenance_tick(struct server *s)
     ASSERT(server__has_role(ROLE_CONTROL));
     struct upkeep *u = &s->control.upkeep;
     if (atomic_load(&s->phase) != SERVER_SERVING) return;
+    check_quota(s);
     const struct maintenance_facts f = observe(s);
     const enum maintenance_action action = maintenance_reclaim_step(&u->reclaim, &f);
     atomic_store(&s->counts.auto_defrag_blocked, u->reclaim.lacks_space);
@@ -220,5 +308,6 @@ int server__maintenance_start(struct server *s, struct errmsg *em)
                                                .delay_ns = s->config->auto_defrag_delay,
                                                .seed = os_seed()};
     maintenance_reclaim_init(&s->control.upkeep.reclaim, &o);
+    start_quota(s);
     return start_compaction(s, em);
 }

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "maintenance/compaction.h"
+#include "maintenance/quota.h"
 #include "maintenance/reclaim.h"
 #include "rpc/rpc.h"
 
@@ -18,7 +19,9 @@ struct upkeep {
     /* The revision and start time of the compaction in flight; 0 without a compaction. */
     int64_t compact_rev, compact_start_ns;
     struct maintenance_reclaim reclaim;
-    struct rpc_wait compact, defragment, disarm;
+    struct maintenance_quota quota; /* zeroed without --quota-compaction */
+    int64_t quota_rev;              /* of its last proposal */
+    struct rpc_wait compact, quota_compact, defragment, disarm;
 };
 
 /* Tracks which WAL segments are kept because an archiver has not copied them yet (purge.c). A

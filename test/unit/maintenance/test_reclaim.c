@@ -301,6 +301,30 @@ static void an_alarm_for_the_disk_needs_no_flag(void **state)
     assert_int_equal(until(&m, MAINTENANCE_DISARM, DAY_S), 1);
 }
 
+static void pages_that_quota_compaction_uses_again_are_left_alone(void **state)
+{
+    struct member m = busy_member(1450, 700);
+    m.f.threshold = 1400 * MIB;
+    expect_nothing(&m, DAY_S);
+    m.writes = false;
+    expect_nothing(&m, DAY_S);
+    resize(&m, 1450, 400);
+    expect_defragment(&m, MINUTE_S);
+}
+
+static void a_file_that_has_outgrown_that_cycle_shrinks(void **state)
+{
+    struct member m = busy_member(1700, 1000);
+    expect_nothing(&m, DAY_S);
+    m.f.threshold = 1600 * MIB; /* each cycle ends near the quota */
+    expect_nothing(&m, DAY_S);
+    m.f.threshold = 1400 * MIB;
+    resize(&m, 1700, 1500);
+    expect_nothing(&m, DAY_S);
+    resize(&m, 1700, 1000);
+    expect_defragment(&m, MINUTE_S);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -314,6 +338,8 @@ int main(void)
         cmocka_unit_test(without_a_quota_no_store_is_near_it),
         cmocka_unit_test(under_an_alarm_less_than_half_suffices_if_it_helps),
         cmocka_unit_test(a_steady_cycle_of_writes_and_compaction_is_left_alone),
+        cmocka_unit_test(pages_that_quota_compaction_uses_again_are_left_alone),
+        cmocka_unit_test(a_file_that_has_outgrown_that_cycle_shrinks),
         cmocka_unit_test(members_wait_for_different_times),
         cmocka_unit_test(it_waits_for_disk_space_and_reports_that_once),
         cmocka_unit_test(it_waits_while_the_store_is_copied_or_the_member_is_aside),

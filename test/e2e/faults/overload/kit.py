@@ -7,6 +7,9 @@ from harness import until
 
 KIB, MIB = 1 << 10, 1 << 20
 STAGE = "etcd_server_quota_reserve_stage"
+SIZE, IN_USE = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"
+QUOTA_COMPACTIONS = "etcd_server_quota_compactions_total"
+EXHAUSTED = "etcd_server_quota_compaction_exhausted"
 QUICK = ("--auto-defrag-delay=1s", "--backend-batch-interval=5ms")
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
 

@@ -52,6 +52,7 @@ CASES = (
     ("sandbox", "a crash leaves a core file only with --enable-core-dumps", "enable-core-dumps"),
     ("scenario", "memory: what needs more is refused, what frees it goes on", "memory-limit"),
     ("overload", "reserve: each stage refuses more and it ends by itself", "quota-reserve"),
+    ("overload", "history: a burst raises an alarm that ends by itself", "quota-compaction"),
     ("scenario", "quota: of the file, or of what is in use", "quota-backend-in-use"),
     ("store", "automatic: a cluster that filled its quota with history recovers",
      "auto-disarm auto-defrag-delay"),

@@ -337,6 +337,8 @@ OUR_METRICS = {"etcd_server_memory_limit_bytes": "gauge", "etcd_server_memory_re
                "etcd_server_memory_resident_bytes": "gauge",
                "etcd_server_disk_room_bytes": "gauge",
                "etcd_disk_background_yield_seconds_total": "counter",
+               "etcd_server_quota_compaction_exhausted": "gauge",
+               "etcd_server_quota_compactions_total": "counter",
                "etcd_server_quota_reserve_stage": "gauge",
                "etcd_server_quota_reserve_refused_total": "counter",
                "etcd_server_auto_defrag_blocked": "gauge",
