@@ -10,6 +10,7 @@
 #include "backend_memory.h"
 #include "base/map.h"
 #include "health/report.h"
+#include "history.h"
 #include "maintenance/compaction.h"
 #include "maintenance/reclaim.h"
 #include "net.h"
@@ -129,6 +130,7 @@ struct process {
     struct maintenance_reclaim reclaim;
     struct maintenance_compaction compaction;
     bool compacting; /* an automatic compaction is in flight */
+    struct history history;
 
     struct node_ids ids;
     struct node_status status;
@@ -187,7 +189,8 @@ struct host {
     const struct backend_memory *damaged_store; /* NULL once it is replaced for good */
     bool lacks_reports;                         /* as upstream's members do */
     bool wal_full, store_full, over_quota, was_over_quota;
-    bool bloated; /* free pages fill its quota, until a defragmentation */
+    bool bloated;       /* free pages fill its quota, until a defragmentation */
+    int64_t file_bytes; /* of its store, under --quota-compaction; else 0 */
 };
 
 /* The simulator has one thread, so this lock does nothing. */

@@ -25,6 +25,7 @@ void host_maintenance_start(struct host *h)
     maintenance_reclaim_init(&p->reclaim, &o);
     maintenance_compaction_init(&p->compaction, &h->region.alloc, MAINTENANCE_PERIODIC,
                                 plan->tick_us * 1000 * 10, host_now_ns(h));
+    history_start(h);
 }
 
 static struct chore *chore_new(struct host *h,
@@ -52,6 +53,15 @@ static void step_propose(struct host *h, struct job *job)
 
 /* --- compaction: its interval is one tick ----------------------------------------------------- */
 
+static void compact(struct host *h, int64_t revision,
+                    void (*replied)(struct host *h, const struct node_reply *reply))
+{
+    struct chore *c = chore_new(h, replied);
+    c->revision = revision;
+    c->request.data = node_compaction_entry(&h->region.alloc, revision, c->wait.waiter.request_id);
+    host_post(h, LANE_RAFT, step_propose)->u.object = c;
+}
+
 static void compacted(struct host *h, const struct node_reply *reply)
 {
     const struct chore *c = (const struct chore *)reply->waiter;
@@ -72,11 +82,20 @@ static void check_compaction(struct host *h)
                            : 0;
     (void)maintenance_compaction_note(&p->compaction, revision);
     if (at == 0) return;
-    struct chore *c = chore_new(h, compacted);
-    c->revision = at;
-    c->request.data = node_compaction_entry(&h->region.alloc, at, c->wait.waiter.request_id);
     p->compacting = true;
-    host_post(h, LANE_RAFT, step_propose)->u.object = c;
+    compact(h, at, compacted);
+}
+
+static void compacted_for_quota(struct host *h, const struct node_reply *reply)
+{
+    history_done(h, reply->error);
+    chore_free(h, reply);
+}
+
+static void check_quota(struct host *h)
+{
+    const int64_t at = history_step(h);
+    if (at != 0) compact(h, at, compacted_for_quota);
 }
 
 /* --- defragmentation and the alarm ------------------------------------------------------------ */
@@ -103,6 +122,7 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
     const int64_t reserve = h->sim->plan.reserve_bytes;
     int64_t in_use = h->over_quota ? bytes : IN_USE_BYTES;
     if (h->bloated && reserve > 0) in_use = (int64_t)overload_in_use_bytes(h->sim);
+    if (h->file_bytes > 0) in_use = h->p->history.in_use_bytes;
     return (struct maintenance_facts){
         .now_ns = host_now_ns(h),
         .revision = mvcc_revision(h->p->mvcc),
@@ -110,6 +130,7 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
         .store_in_use = in_use,
         .quota = APPLY_QUOTA_BYTES_DEFAULT,
         .reserve = reserve,
+        .threshold = h->p->history.policy.opts.threshold,
         .counted = bytes,
         .copy = in_use,
         .room = node_space_store_room(&space),
@@ -128,6 +149,7 @@ void host_maintenance_tick(struct host *h)
     const struct maintenance_facts f = observe(h, own);
     struct chore *c = NULL;
     check_compaction(h);
+    check_quota(h);
     switch (maintenance_reclaim_step(&h->p->reclaim, &f)) {
     case MAINTENANCE_NOTHING:
     case MAINTENANCE_REPORT_SPACE: break;

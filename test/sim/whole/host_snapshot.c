@@ -366,6 +366,7 @@ static void step_installed(struct host *h, struct job *job)
     node_peers_reload(&peers, t->state.members);
     t->older = p->tables;
     p->tables = t;
+    p->history.switching = false;
     storage_incoming_end(&p->incoming);
     world_note(&h->sim->world, "installed", h->id, t->state.consistent_index, 0);
     h->sim->counts[COUNT_INSTALLS]++;
@@ -385,6 +386,7 @@ static void place(struct host *h, struct job *job)
         host_fail(h, "install a snapshot", rc, NULL);
         return;
     }
+    history_measure(h, p->received->store, true);
     storage_incoming_placed(&p->incoming, p->received->state.consistent_index);
     (void)host_post(h, LANE_APPLY, step_installed);
 }
@@ -392,6 +394,7 @@ static void place(struct host *h, struct job *job)
 void host_install(struct host *h)
 {
     writer_read_at(h); /* which may outlast the old store */
+    h->p->history.switching = true;
     (void)host_post(h, LANE_STORE, place);
 }
 

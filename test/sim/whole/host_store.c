@@ -131,6 +131,7 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
 
 uint64_t store_bytes(const struct host *h)
 {
+    if (h->file_bytes > 0) return (uint64_t)h->file_bytes;
     if (h->bloated && h->sim->plan.reserve_bytes > 0) return overload_store_bytes(h->sim);
     return h->over_quota || h->bloated ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
 }
@@ -199,6 +200,7 @@ static void commit(struct host *h, struct job *job)
     if (rc == 0) rc = b->commit(tx, &em);
     if (rc < 0) host_fail(h, "commit the store", rc, &em);
     if (job->u.output.kind != NODE_APPLY_COMMIT) return;
+    history_measure(h, h->p->tables->store, false);
     host_post(h, LANE_APPLY, step_committed)->u = job->u;
     if (h->p->defragmenting && job->u.output.u.commit.portion != NULL)
         world_fail(&h->sim->world, "defragmentation: a compaction removes rows during the copy");
@@ -274,6 +276,7 @@ static void swap_store(struct host *h, struct job *job)
     if (rc < 0) host_fail(h, "defragment", rc, NULL);
     t->backend = backend_memory_face(t->store);
     done->ok = true;
+    history_measure(h, t->store, true);
     h->bloated = h->bloated && h->over_quota;
     h->sim->counts[COUNT_DEFRAGMENTATIONS]++;
 }

@@ -21,6 +21,7 @@ static void keep_state(struct ref *r)
                                      cap * sizeof r->now);
         r->state_cap = cap;
     }
+    r->now.at_us = r->w->now_us;
     r->states[r->index] = r->now;
 }
 

@@ -67,6 +67,7 @@ struct ref_state {
     struct ref_auth auth;
     struct model_conf conf;
     uint32_t nospace; /* the members that have raised the alarm */
+    int64_t at_us;    /* when the entry was first known to be committed */
 };
 
 struct ref_lease {

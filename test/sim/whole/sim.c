@@ -102,6 +102,7 @@ static const char *host_lacks(const struct sim *s, const struct host *h)
     if (health_isolation(&h->p->status.health).isolated) return "a member stays isolated";
     if (atomic_load(&h->p->status.applied) < s->ref.index) return "a member lags";
     if (host_lacks_lineage(h)) return "a member has no lineage";
+    if (history_is_due(h)) return "a store stays above the threshold of its quota";
     if (h->p->open_waits > 0) return "a request gets no response";
     return mvcc_compact_pending(h->p->tables->mvcc) ? "a compaction does not end" : NULL;
 }

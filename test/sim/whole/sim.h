@@ -60,6 +60,9 @@ struct plan {
     size_t expired_per_scan;
     int64_t reserve_bytes;  /* of the quota */
     int64_t maintenance_us; /* --auto-defrag-delay, with --auto-disarm; 0: both are off */
+    uint32_t quota_percent; /* --quota-compaction; 0: off */
+    int64_t quota_rows;     /* that fill the quota */
+    int64_t kept_us;        /* its "last minute" */
 
     /* Their speed. */
     int64_t delay_us[LANE_COUNT];

@@ -1,0 +1,38 @@
+/* Runs with --quota-compaction: the size of a store follows its rows, and the rule `quota` judges
+ * each proposal by the reference model. */
+#ifndef TEST_SIM_HISTORY_H
+#define TEST_SIM_HISTORY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "maintenance/quota.h"
+
+struct backend_memory;
+struct host;
+struct plan;
+struct world;
+
+/* Of one process. It is zeroed on a member without the setting. */
+struct history {
+    struct maintenance_quota policy;
+    int64_t in_use_bytes; /* as of the last commit */
+    int64_t started_us;
+    int64_t trimmed_us; /* not 0: it has then proposed less than half, and no tick found relief */
+    bool reported;      /* likewise, that the history is exhausted */
+    bool switching;     /* to a received store */
+};
+
+/* Adds the setting to a plan. */
+void history_plan(struct plan *p, struct world *w);
+
+void history_start(struct host *h);
+/* Measures the member's store after a change. A `copy` has no free pages. */
+void history_measure(struct host *h, struct backend_memory *store, bool copy);
+/* Runs the policy for one tick, and checks its action. Returns the revision to compact at, or 0. */
+int64_t history_step(struct host *h);
+void history_done(struct host *h, int error);
+/* Returns true if the member is above its threshold, and has history to discard. */
+bool history_is_due(const struct host *h);
+
+#endif
