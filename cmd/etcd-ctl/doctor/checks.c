@@ -74,9 +74,9 @@ static double percent(int64_t part, int64_t whole)
 }
 
 #define WITHOUT_QUORUM                                                                             \
-    "start or reconnect a majority of the members; if they are lost for good, start the survivor " \
-    "with the highest raft index once with --force-new-cluster; restore a backup only if none is " \
-    "left"
+    "start or reconnect a majority of the members; if they are lost for good, follow \"Losing "    \
+    "the majority\" in recovery.md to choose a survivor, and start it once with "                  \
+    "--force-new-cluster; restore a backup only if none is left"
 #define TWO_CLUSTERS                                                                               \
     "keep all data directories, since either side may have the only copy of the data; find out "   \
     "which side has your keys, and follow \"A member has other data\" in recovery.md"
@@ -287,6 +287,10 @@ static void check_lag(struct exam *x)
 
 /* --- alarms ----------------------------------------------------------------------------------- */
 
+#define FREE_QUOTA                                                                                 \
+    "see with `du` how much the current keys take; delete keys, run `compaction` and `defrag`, "   \
+    "or raise --quota-backend-bytes"
+
 static int64_t quota_of(const struct probe *p)
 {
     if (p->status->dbsizequota != 0) return p->status->dbsizequota;
@@ -317,19 +321,13 @@ static void report_nospace(struct exam *x, uint64_t id)
         exam_find(x, DOCTOR_BROKEN, NULL,
                   "free space on its disk, or enlarge it; if the alarm stays, run `alarm disarm`",
                   "NOSPACE on %s: puts are refused, because its disk is full", name);
-    } else if (used >= QUOTA_WARNING_PERCENT) {
+    } else { /* an alarm does not record its cause */
         exam_find(x, DOCTOR_BROKEN, NULL,
-                  "free space with `compaction` and `defrag`, or raise --quota-backend-bytes; then "
-                  "run `alarm disarm`",
-                  "NOSPACE on %s: puts are refused, because its store has filled the quota of %s",
-                  name, size_of(quota_of(p)).text);
-    } else {
-        exam_find(
-            x, DOCTOR_BROKEN, NULL,
-            "free space on its disk if that is short; then run `alarm disarm`",
-            "NOSPACE on %s: puts are refused, although its store is at only %.0f%% of its quota; "
-            "its disk has been full, or the store has shrunk since",
-            name, used);
+                  used >= QUOTA_WARNING_PERCENT
+                      ? FREE_QUOTA "; then run `alarm disarm`"
+                      : "look for the cause in that member's log; then run `alarm disarm`",
+                  "NOSPACE on %s: puts are refused; its store is at %.0f%% of the quota of %s",
+                  name, used, size_of(quota_of(p)).text);
     }
 }
 
@@ -415,8 +413,42 @@ static bool check_reserve(struct exam *x, const struct probe *p, double used)
     return true;
 }
 
+struct history_text {
+    char text[sizeof "; revisions left: " + 20];
+};
+
+/* Returns a clause with the number of uncompacted revisions, or "" if no member has metrics. */
+static struct history_text history_left(const struct exam *x)
+{
+    struct history_text t = {""};
+    const struct probe *p = NULL;
+    for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
+        const struct metrics *m = &p->metrics;
+        const double revision = metrics_sum(m, "etcd_debugging_mvcc_current_revision", "");
+        const double compacted = metrics_sum(m, "etcd_debugging_mvcc_compact_revision", "");
+        if (revision < 1 || revision < compacted || probe_is_closed(p)) continue;
+        (void)snprintf(t.text, sizeof t.text, "; revisions left: %.0f",
+                       compacted > 0 ? revision - compacted : revision);
+        if (p->serves) break; /* it has applied all earlier writes */
+    }
+    return t;
+}
+
+/* Returns true if --quota-compaction has nothing more to discard at the member. */
+static bool check_exhaustion(struct exam *x, const struct probe *p, const char *left)
+{
+    if (metrics_sum(&p->metrics, "etcd_server_quota_compaction_exhausted", "") < 1) return false;
+    exam_find(x, DOCTOR_WARNING, p,
+              "find the largest keys with `du` and delete them, or raise --quota-backend-bytes",
+              "it uses %.0f%% of the quota of %s, and --quota-compaction has left only the last "
+              "minute of history%s",
+              percent(p->status->dbsizeinuse, quota_of(p)), size_of(quota_of(p)).text, left);
+    return true;
+}
+
 static void check_quota(struct exam *x)
 {
+    const struct history_text left = history_left(x);
     const struct probe *p = NULL;
     double fullest = 0;
     for (size_t i = 0; (p = exam_next_up(x, &i)) != NULL;) {
@@ -430,13 +462,13 @@ static void check_quota(struct exam *x)
                 "its store takes %s uncompressed, more than the quota of %s",
                 size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
         }
-        if (check_reserve(x, p, used) || used < QUOTA_WARNING_PERCENT) continue;
-        exam_find(x, DOCTOR_WARNING, p,
-                  "run `compaction` and `defrag`, delete keys, or raise --quota-backend-bytes",
-                  "its store of %s is %.0f%% of the quota of %s", size_of(p->status->dbsize).text,
-                  used, size_of(quota).text);
+        const bool exhausted = check_exhaustion(x, p, left.text);
+        if (check_reserve(x, p, used) || exhausted || used < QUOTA_WARNING_PERCENT) continue;
+        exam_find(x, DOCTOR_WARNING, p, FREE_QUOTA,
+                  "its store of %s is %.0f%% of the quota of %s%s", size_of(p->status->dbsize).text,
+                  used, size_of(quota).text, left.text);
     }
-    EXAM_PASS(x, "the fullest store is at %.0f%% of its quota", fullest);
+    EXAM_PASS(x, "the fullest store is at %.0f%% of its quota%s", fullest, left.text);
 }
 
 static void check_memory(struct exam *x)

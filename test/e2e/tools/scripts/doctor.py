@@ -209,7 +209,7 @@ def space_runs_out_and_is_freed(folder, variable):
         until(step, "the store fills")
     fill_until(lambda: "NOSPACE" in m.ctl("alarm", "list"))
     said = expect_problems(m.endpoint, ["broken alarms", "warning quota default"])
-    expect_in("NOSPACE on default: puts are refused, because its store has filled the quota", said)
+    assert re.search(r"NOSPACE on default: puts are refused; its store is at \d+% of the q", said)
     revision = json.loads(m.ctl("del", "big", "-w", "json"))["header"]["revision"]
     m.ctl("compaction", "--physical", str(revision))
     until(lambda: m.ctl("alarm", "disarm") == "", "no alarm is left")
@@ -418,7 +418,30 @@ def a_full_disk_is_not_a_full_quota(folder):
         until(lambda: m.ctl("put", "a", "1", check=False).returncode != 0, "a refused put")
     expect_problems(m.endpoint, ["broken alarms"], saying="because its disk is full")
     os.unlink(os.path.join(folder, "full"))
-    expect_problems(m.endpoint, ["broken alarms"], saying="its disk has been full")
+    expect_problems(m.endpoint, ["broken alarms"], saying="look for the cause in that member's log")
+
+
+def a_large_put_is_not_blamed_on_the_disk(folder):
+    m = Member(folder, "--quota-backend-bytes=1000000").start()
+    until(lambda: m.ctl("put", "big", check=False, input=os.urandom(300000).hex()).returncode,
+          "a refused put")
+    until(lambda: "NOSPACE" in m.ctl("alarm", "list"), "the alarm")
+    (finding,) = [f for f in doctor(m.endpoint) if f["check"] == "alarms"]
+    expect_in("% of the quota of 1.0 MB", finding["message"])
+    assert "disk" not in finding["message"] + finding["next_step"], finding
+
+
+def the_revisions_left_are_shown(folder):
+    def expect_left(count):
+        (finding,) = [f for f in doctor(m.endpoint) if f["check"] == "quota"]
+        assert finding["message"].endswith(f"; revisions left: {count}"), finding
+
+    m = Member(folder).start()
+    m.ctl("put", "a", "1")
+    m.ctl("put", "a", "2")
+    expect_left(3)
+    m.ctl("compaction", "2")
+    expect_left(1)
 
 
 def a_login_without_a_quorum(folder, variable):
@@ -622,6 +645,8 @@ def add(tap):
     tap.case("doctor: a peer URL that upstream cannot parse", a_peer_url_that_upstream_cannot_parse)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
+    tap.case("doctor: a large put is not blamed on the disk", a_large_put_is_not_blamed_on_the_disk)
+    tap.case("doctor: the revisions left are shown", the_revisions_left_are_shown)
     tap.case("doctor: a slow link is read from the metrics", a_slow_link_is_read_from_the_metrics)
     tap.case("doctor: versions differ", versions_differ)
     tap.long_case("doctor, upstream: versions differ", versions_differ_from_upstream)
