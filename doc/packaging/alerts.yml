@@ -214,7 +214,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses at least {{ $value }} % of its quota."
-          description: Compact and defragment, or raise --quota-backend-bytes.
+          description: Run etcd-ctl du. Delete keys, compact and defragment, or raise --quota-backend-bytes.
           runbook: troubleshooting.md#the-quota-is-full
 
       - alert: EtcdAlarm

@@ -10,7 +10,7 @@ x-member: &member
     ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
     ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     ETCD_AUTO_REJOIN: "true"
-    ETCD_AUTO_DISARM: "true"
+    ETCD_QUOTA_COMPACTION: "70"
     ETCD_QUOTA_RESERVE: "10"
     ETCD_AUTO_COMPACTION_RETENTION: 1h
   healthcheck:

@@ -240,12 +240,13 @@ def restores_onto_new_machines(folder):
 def troubleshooting(site, page):
     """`baddays` runs the blocks about space with a quota and disks that are really full."""
     start(site)
-    for heading in ("The quota is full", "The disk is full"):
-        paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading))
+    expect_in("\t", paste(site, page.block("The quota is full")))
+    for heading, number in (("The quota is full", 1), ("The disk is full", 0)):
+        paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading, number))
         stale = site.attempt("cd cluster; . ./env; etcd-ctl get a --rev 2")
         expect_in("has been compacted", stale.stderr)
         # Under NOSPACE the revision stands still, so it may have been compacted already.
-        paste(site, page.block(heading).rstrip() + " || exit 1")
+        paste(site, page.block(heading, number).rstrip() + " || exit 1")
     page.block("A program has crashed")  # `packaging` runs it on planted crashes
 
 

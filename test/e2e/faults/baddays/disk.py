@@ -3,7 +3,6 @@
 import contextlib
 import glob
 import os
-import re
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from bad_disk import fault, with_shim
 from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, member_on, revision,
                    status, tool, utl, volume)
-from harness import BIN, ROOT, Member, expect, expect_in, until
+from harness import BIN, Member, expect, expect_in, until
+from manual import Page
 from raw import KV, Raw, message
 
 REFUSED = (8, NO_SPACE)
@@ -52,9 +52,8 @@ def expect_holds(source, keys, size):
 
 
 def run_documented_steps(member, heading):
-    """Runs the first shell block under a heading of doc/troubleshooting.md as it is written."""
-    with open(os.path.join(ROOT, "doc/troubleshooting.md")) as page:
-        steps = re.search(rf"## {heading}\n.*?```sh\n(.*?)```", page.read(), re.S).group(1)
+    """Runs the shell blocks under a heading of doc/troubleshooting.md as they are written."""
+    steps = Page("troubleshooting").steps(heading)
     env = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"}
     env.update(ETCDCTL_ENDPOINTS=member.endpoint)
     done = subprocess.run(["sh", "-ec", steps], env=env, capture_output=True, text=True)

@@ -131,7 +131,7 @@ def rotated_certificates(cluster, _leader):
 
 def a_defragmentation(cluster, _leader):
     """The recipe first compacts at the current revision."""
-    done = cluster.paste(block("doc/troubleshooting.md", "The quota is full"))
+    done = cluster.paste(block("doc/troubleshooting.md", "The quota is full", 1))
     expect(done.count("Finished defragmenting"), 3, done)
     yield
 
@@ -163,7 +163,7 @@ def the_memory_limit(cluster, _leader):
         for member in MEMBERS:
             fill_memory(cluster, member)
         time.sleep(1)
-    recipe = block("doc/troubleshooting.md", "The quota is full")
+    recipe = block("doc/troubleshooting.md", "The quota is full", 1)
     cluster.paste("for piece in {0..9} {a..f}; do etcd-ctl del /service/hog/$piece --prefix; done\n"
                   f"{recipe}etcd-ctl put /after v\n{recipe}")
     yield
