@@ -67,7 +67,7 @@ static void serve_http2(struct world *w, const struct http1_handler *handler, st
                                       .handler = handler,
                                       .owners = &owners,
                                       .owner = w,
-                                      .wake = no_lock};
+                                      .wake = rpc_fixture_nothing};
     struct bridge *bridge = bridge_new(c, &plain, 1);
     (void)grpc_conn_feed(c, (const uint8_t *)PREFACE, sizeof PREFACE - 1, 1);
     (void)grpc_conn_feed(c, input.data, input.len, 1);
@@ -86,7 +86,7 @@ static void serve_rpc(struct world *w, struct bytes input)
     if (input.len < 2 || input.len - 2 < input.data[1]) return;
     const size_t head = 2 + (size_t)input.data[1];
     struct rpc_local_opts opts = {.method = input.data[0] % rpc_method_count(),
-                                  .on_ready = no_lock};
+                                  .on_ready = rpc_fixture_nothing};
     if (head > 2) opts.metadata.token = bytes_of(input.data + 2, head - 2);
     struct rpc_local *call = NULL;
     struct rpc_piece piece;
@@ -107,10 +107,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size == 0) return 0;
     const struct bytes input = bytes_of(data + 1, size - 1);
     world_init(&w);
-    w.member.health = &health;
-    w.member.vars = w.member.metrics = put_nothing;
-    w.member.work = skip_job;
-    w.member.timeout_ms = 60000;
+    w.f.member.health = &health;
+    w.f.member.vars = w.f.member.metrics = put_nothing;
+    w.f.member.work = skip_job;
+    w.f.member.timeout_ms = 60000;
     const struct gateway_opts opts = {w.rpc, w.loop, &w.heap.alloc, NULL, 1 << 20};
     assert_int_equal(gateway_new(&opts, &gateway), 0);
     if ((data[0] & 1) != 0) {

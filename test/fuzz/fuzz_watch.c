@@ -16,6 +16,7 @@
 #include "pb/wire.h"
 #include "rpc/rpc.h"
 #include "rpc/rpc_hub.h"
+#include "rpc_fixture.h"
 #include "test_heap.h"
 
 enum {
@@ -74,28 +75,10 @@ static void planted(struct bytes key)
 
 /* --- the member ------------------------------------------------------------------------------------ */
 
-static uint64_t next_request_id(void *arg)
-{
-    (void)arg;
-    return 7;
-}
-
 static void submit(void *arg, struct rpc_wait *chain)
 {
     (void)arg;
     ASSERT(chain == NULL); /* a watch asks the member nothing */
-}
-
-static void status(void *arg, struct rpc_status *out)
-{
-    (void)arg;
-    *out = (struct rpc_status){.term = 2, .leader = 9};
-}
-
-static uint64_t term(void *arg)
-{
-    (void)arg;
-    return 2;
 }
 
 static void on_output(void *arg, struct grpc_conn *conn)
@@ -203,16 +186,8 @@ static void begin(struct world *w)
     kit_init(&w->k);
     int rc = loop_new(&w->heap.alloc, &w->loop, &em);
     ASSERT(rc == 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = 9,
-                                    .mvcc = w->k.m,
-                                    .clock = &os_clock,
-                                    .next_request_id = next_request_id,
-                                    .submit = submit,
-                                    .status = status,
-                                    .term = term,
-                                    .request_bytes_max = 4096};
+    w->member = rpc_fixture_member(w, w->k.m);
+    w->member.submit = submit;
     rc = rpc_hub_new(w->k.m, &w->heap.alloc, &w->member.hub);
     ASSERT(rc == 0);
     rc = rpc_thread_new(&w->member, w->loop, &w->heap.alloc, on_output, NULL, &w->thread);

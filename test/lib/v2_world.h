@@ -11,20 +11,15 @@
 
 #include <cmocka.h>
 
-#include "alarm/alarm.h"
 #include "base/text.h"
-#include "fake_backend.h"
 #include "http1/client.h"
-#include "lease/lease.h"
-#include "membership/membership.h"
 #include "os/heap.h"
-#include "rpc/auth/auth.h"
-#include "rpc/rpc_hub.h"
 #include "rpc/transport/local.h"
+#include "rpc_fixture.h"
 #include "test_heap.h"
 #include "v2/v2.h"
 
-enum { SELF = 9, TEXT_BYTES_MAX = 64 << 20, LINE_BYTES = 256, QUIET_ROUNDS = 3 };
+enum { TEXT_BYTES_MAX = 64 << 20, LINE_BYTES = 256, QUIET_ROUNDS = 3 };
 
 #define SECOND_NS INT64_C(1000000000)
 
@@ -34,15 +29,7 @@ struct world {
     struct clock clock;
     struct log log;
     struct buf denials; /* "METHOD USER REMOTE ERROR" of each such log line */
-    struct fake_backend store;
-    struct lease_table *leases;
-    uint64_t index;
-    struct node_status status;
-    struct rpc_auth auth;
-    struct rpc_member member;
-    struct rpc_job_times times;
-    _Atomic int shed;
-    _Atomic uint64_t sheds;
+    struct rpc_fixture f;
     struct loop *loop;
     struct rpc_thread *rpc;
     struct v2_shared *shared;
@@ -61,13 +48,7 @@ struct client {
 
 /* --- the member ------------------------------------------------------------------------------- */
 
-static inline void no_lock(void *arg)
-{
-}
-
-static const struct rwlock NO_LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
-
-static inline uint64_t world_number(void *arg)
+static inline uint64_t world_mono_ns(void *arg)
 {
     return 2;
 }
@@ -75,45 +56,6 @@ static inline uint64_t world_number(void *arg)
 static inline int64_t world_wall_ns(void *arg)
 {
     return ((const struct world *)arg)->wall_ns;
-}
-
-static inline void world_status(void *arg, struct rpc_status *out)
-{
-    *out = (struct rpc_status){.term = 2, .leader = SELF};
-}
-
-static inline struct apply_result *world_apply(struct world *w, struct bytes data)
-{
-    struct apply_output out;
-    uint32_t budget = UINT32_MAX;
-    apply_begin(w->member.apply,
-                &(struct apply_entry){.index = ++w->index, .term = 2, .data = data});
-    assert_int_equal(apply_step(w->member.apply, 1, &budget, &out), APPLY_DONE);
-    rpc_hub_publish(w->member.hub, &(struct loop_batch){0});
-    return out.result;
-}
-
-static inline void world_submit(void *arg, struct rpc_wait *chain)
-{
-    for (struct rpc_wait *next = NULL; chain != NULL; chain = next) {
-        next = chain->next;
-        const bool applies = chain->ask == RPC_ASK_PROPOSE || chain->ask == RPC_ASK_PROPOSE_REVOKE;
-        if (applies) chain->result = world_apply(arg, rcbuf_bytes(chain->entry));
-        if (applies || chain->ask == RPC_ASK_CONF_CHANGE || chain->ask == RPC_ASK_PROMOTE)
-            rcbuf_unref(chain->entry);
-        chain->rc = applies || chain->ask == RPC_ASK_READ ? 0 : E_TIMEOUT;
-        loop_post(chain->loop, &chain->task);
-    }
-}
-
-static inline struct membership *world_members(void *arg)
-{
-    return membership_ref(apply_members(((const struct world *)arg)->member.apply));
-}
-
-static inline struct alarms *world_alarms(void *arg)
-{
-    return alarm_ref(apply_alarms(((const struct world *)arg)->member.apply));
 }
 
 static inline void world_log(void *arg, const struct log_event *e)
@@ -133,78 +75,24 @@ static inline void world_http_output(void *arg, struct http1_conn *conn)
 {
 }
 
-static inline void world_open_tables(struct world *w)
-{
-    struct errmsg em = {""};
-    struct bytes peer = bytes_str("http://self:2380");
-    struct bytes clients[] = {bytes_str("http://b:2379"), bytes_str("http://a:2379")};
-    struct member self = {.id = SELF,
-                          .name = bytes_str("self"),
-                          .peer_urls = &peer,
-                          .peer_url_count = 1,
-                          .client_urls = clients,
-                          .client_url_count = 2};
-    const struct membership_content content = {.members = &self, .member_count = 1};
-    const struct mvcc_opts mvcc = {
-        .alloc = &os_heap, .index_lock = &NO_LOCK, .backend = &w->store.face};
-    const struct auth_live_opts live = {&os_heap, &NO_LOCK, SECOND_NS, memcmp,
-                                        .wipe = explicit_bzero};
-    struct apply_start start = {0};
-    assert_int_equal(mvcc_open(&mvcc, &w->member.mvcc, &em), 0);
-    assert_int_equal(
-        lease_new(&(struct lease_config){.ttl_s_min = 1, .retry_ns = 1}, &os_heap, &w->leases), 0);
-    assert_int_equal(membership_new(&os_heap, &content, &start.members), 0);
-    assert_int_equal(alarm_new(&os_heap, &start.alarms), 0);
-    assert_int_equal(auth_new(&os_heap, &start.auth), 0);
-    assert_int_equal(auth_live_new(&live, &w->auth.live), 0);
-    const struct apply_config apply = {.member_id = SELF,
-                                       .mvcc = w->member.mvcc,
-                                       .leases = w->leases,
-                                       .auth_live = w->auth.live,
-                                       .alloc = &os_heap};
-    assert_int_equal(apply_new(&apply, &start, &w->member.apply, &em), 0);
-    assert_int_equal(rpc_hub_new(w->member.mvcc, &os_heap, &w->member.hub), 0);
-    membership_unref(start.members);
-    alarm_unref(start.alarms);
-    auth_unref(start.auth);
-}
-
 static inline void world_init(struct world *w)
 {
     struct errmsg em = {""};
     *w = (struct world){.wall_ns = 1000 * SECOND_NS,
-                        .clock = {.mono_ns = world_number, .wall_ns = world_wall_ns, .arg = w},
-                        .log = {.emit = world_log, .arg = w},
-                        .auth = {.hash.bcrypt_cost = 4, .token_kind = LOGIN_TOKEN_SIMPLE}};
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = SELF,
-                                    .clock = &w->clock,
-                                    .log = &w->log,
-                                    .times = &w->times,
-                                    .auth = &w->auth,
-                                    .shed = &w->shed,
-                                    .sheds = &w->sheds,
-                                    .request_bytes_max = 1 << 20,
-                                    .txn_ops_max = 128,
-                                    .next_request_id = world_number,
-                                    .submit = world_submit,
-                                    .node = &w->status,
-                                    .status = world_status,
-                                    .term = world_number,
-                                    .members = world_members,
-                                    .alarms = world_alarms};
+                        .clock = {.mono_ns = world_mono_ns, .wall_ns = world_wall_ns, .arg = w},
+                        .log = {.emit = world_log, .arg = w}};
+    rpc_fixture_init(&w->f, &os_heap);
+    w->f.member.clock = &w->clock;
+    w->f.member.log = &w->log;
     test_heap_init(&w->heap);
     buf_init(&w->denials, &os_heap, TEXT_BYTES_MAX);
-    fake_backend_init(&w->store);
-    world_open_tables(w);
-    assert_int_equal(login_pool_new(&os_heap, 1, &w->auth.pool), 0);
+    assert_int_equal(login_pool_new(&os_heap, 1, &w->f.auth.pool), 0);
     assert_int_equal(loop_new(&os_heap, &w->loop, &em), 0);
     assert_int_equal(
-        rpc_thread_new(&w->member, w->loop, &w->heap.alloc, world_grpc_output, NULL, &w->rpc), 0);
+        rpc_thread_new(&w->f.member, w->loop, &w->heap.alloc, world_grpc_output, NULL, &w->rpc), 0);
     rpc_thread_on_http_output(w->rpc, world_http_output, NULL);
     assert_int_equal(v2_shared_new(&w->heap.alloc, &w->clock, "self", &w->shared), 0);
-    const struct v2_opts v2 = {w->shared, &w->member, w->rpc, w->loop,
+    const struct v2_opts v2 = {w->shared, &w->f.member, w->rpc, w->loop,
                                rpc_thread_http(w->rpc, RPC_HTTP_CLIENT)};
     assert_int_equal(v2_new(&v2, &w->v2), 0);
 }
@@ -226,15 +114,10 @@ static inline void world_deinit(struct world *w)
     world_settle(w);
     v2_free(w->v2);
     v2_shared_free(w->shared);
-    login_pool_free(w->auth.pool);
+    login_pool_free(w->f.auth.pool);
     rpc_thread_free(w->rpc);
     loop_free(w->loop);
-    rpc_hub_free(w->member.hub);
-    apply_free(w->member.apply);
-    auth_live_free(w->auth.live);
-    lease_free(w->leases);
-    mvcc_free(w->member.mvcc);
-    fake_backend_deinit(&w->store);
+    rpc_fixture_deinit(&w->f);
     buf_deinit(&w->denials);
     test_heap_check_empty(&w->heap);
 }
@@ -245,7 +128,7 @@ static inline void world_call(struct world *w, const char *service, const char *
 {
     const struct rpc_local_opts opts = {.method = rpc_method_find(service, method),
                                         .common_name = bytes_str("root"),
-                                        .on_ready = no_lock};
+                                        .on_ready = rpc_fixture_nothing};
     struct rpc_local *call = NULL;
     struct rpc_piece piece;
     assert_int_equal(rpc_local_open(w->rpc, &opts, &call), 0);

@@ -1,6 +1,5 @@
 /* Each state of a member, and each way out of it, against each row of rpc.def. */
 #include "health/health_condition_int.h"
-#include "rpc/rpc_hub.h"
 #include "rpc/rpc_int.h"
 #include "rpc/transport/local.h"
 #include "wire.h"
@@ -195,16 +194,12 @@ static int begin(void **state)
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     fake_backend_init(&w.store);
-    w.member = (struct rpc_member){.clock = &CLOCK,
-                                   .node = &w.node,
-                                   .published = &w.published,
-                                   .removed = &w.removed,
-                                   .status = wire_status,
-                                   .members = two_members};
-    const struct mvcc_opts mo = {
-        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
-    assert_int_equal(mvcc_open(&mo, &w.member.mvcc, NULL), 0);
-    assert_int_equal(rpc_hub_new(w.member.mvcc, &w.heap.alloc, &w.member.hub), 0);
+    rpc_fixture_open(&w.member, NULL, &w.heap.alloc, &w.store.face);
+    w.member.clock = &CLOCK;
+    w.member.node = &w.node;
+    w.member.published = &w.published;
+    w.member.removed = &w.removed;
+    w.member.members = two_members;
     wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
     return 0;
 }
@@ -213,8 +208,7 @@ static int end(void **state)
 {
     wire_cut(&w.wire);
     wire_end(&w.wire);
-    rpc_hub_free(w.member.hub);
-    mvcc_free(w.member.mvcc);
+    rpc_fixture_close(&w.member);
     fake_backend_deinit(&w.store);
     test_heap_check_empty(&w.heap);
     return 0;

@@ -18,7 +18,6 @@ struct world {
     struct test_heap heap;
     struct fake_backend store;
     struct backend counted; /* the store, with get() below */
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct wire wire;
     enum worker worker;
@@ -102,7 +101,6 @@ static void begin(struct world *w, enum worker worker)
 {
     static const struct grpc_client_events EVENTS = {.on_message = on_message, .on_end = on_end};
     static const char ALL_SERIALIZABLE[] = "\x0a\x01\0\x12\x01\0\x38\x01";
-    struct errmsg em = {""};
     memset(w, 0, sizeof *w);
     w->worker = worker;
     test_heap_init(&w->heap);
@@ -110,16 +108,8 @@ static void begin(struct world *w, enum worker worker)
     fill_store(w);
     w->counted = w->store.face;
     w->counted.get = get;
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->counted};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .mvcc = w->mvcc,
-                                    .clock = &os_clock,
-                                    .request_bytes_max = 1 << 20,
-                                    .status = wire_status,
-                                    .term = wire_term,
-                                    .work = work};
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->counted);
+    w->member.work = work;
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
     const struct grpc_client_call_opts o = {.path = "/etcdserverpb.KV/RangeStream",
                                             .deadline_ns = GRPC_NEVER,
@@ -148,7 +138,7 @@ static void end(struct world *w)
     wire_cut(&w->wire);
     run_job(w);
     wire_end(&w->wire);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     assert_int_equal(w->store.open_reads, 0);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);

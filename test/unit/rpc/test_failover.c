@@ -141,21 +141,14 @@ static int begin(void **state)
     w.now_ns = E_MS * MS;
     test_heap_init(&w.heap);
     fake_backend_init(&w.store);
-    w.member = (struct rpc_member){.clock = &CLOCK,
-                                   .node = &w.node,
-                                   .tries = &w.tries,
-                                   .status = status,
-                                   .submit = submit,
-                                   .term = wire_term,
-                                   .next_request_id = now,
-                                   .election_ns = E_MS * MS,
-                                   .timeout_ms = UINT64_C(100) * HOLD_MS,
-                                   .txn_ops_max = 128,
-                                   .request_bytes_max = 1 << 20};
-    const struct mvcc_opts mo = {
-        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
-    assert_int_equal(mvcc_open(&mo, &w.member.mvcc, NULL), 0);
-    assert_int_equal(rpc_hub_new(w.member.mvcc, &w.heap.alloc, &w.member.hub), 0);
+    rpc_fixture_open(&w.member, NULL, &w.heap.alloc, &w.store.face);
+    w.member.clock = &CLOCK;
+    w.member.node = &w.node;
+    w.member.tries = &w.tries;
+    w.member.status = status;
+    w.member.submit = submit;
+    w.member.election_ns = E_MS * MS;
+    w.member.timeout_ms = UINT64_C(100) * HOLD_MS;
     wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
     return 0;
 }
@@ -164,8 +157,7 @@ static int end(void **state)
 {
     wire_cut(&w.wire);
     wire_end(&w.wire);
-    rpc_hub_free(w.member.hub);
-    mvcc_free(w.member.mvcc);
+    rpc_fixture_close(&w.member);
     fake_backend_deinit(&w.store);
     test_heap_check_empty(&w.heap);
     return 0;

@@ -23,7 +23,6 @@ enum {
 struct world {
     struct test_heap heap;
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct wire wire;
     struct grpc_client_call *call;
@@ -63,7 +62,7 @@ static void fill_store(struct world *w)
 static bool compaction_begins(struct world *w)
 {
     struct mvcc_compact *job = NULL;
-    assert_int_equal(mvcc_compact_begin(w->mvcc, &job), 0);
+    assert_int_equal(mvcc_compact_begin(w->member.mvcc, &job), 0);
     mvcc_compact_abandon(job);
     return job != NULL;
 }
@@ -72,14 +71,15 @@ static bool compaction_begins(struct world *w)
 static void compact_above_readers(struct world *w)
 {
     struct mvcc_run *run = NULL;
-    mvcc_entry_begin(w->mvcc);
-    assert_int_equal(mvcc_write_put(w->mvcc, bytes_str("000000"), bytes_str("new"), 0, NULL), 0);
-    mvcc_entry_seal(w->mvcc, 1, 2);
-    mvcc_entry_begin(w->mvcc);
-    assert_int_equal(mvcc_write_compact(w->mvcc, REVISION + 1), 0);
-    mvcc_entry_seal(w->mvcc, 2, 2);
-    assert_int_equal(mvcc_run_swap(w->mvcc, &run), 0);
-    mvcc_run_retire(w->mvcc, run);
+    mvcc_entry_begin(w->member.mvcc);
+    assert_int_equal(mvcc_write_put(w->member.mvcc, bytes_str("000000"), bytes_str("new"), 0, NULL),
+                     0);
+    mvcc_entry_seal(w->member.mvcc, 1, 2);
+    mvcc_entry_begin(w->member.mvcc);
+    assert_int_equal(mvcc_write_compact(w->member.mvcc, REVISION + 1), 0);
+    mvcc_entry_seal(w->member.mvcc, 2, 2);
+    assert_int_equal(mvcc_run_swap(w->member.mvcc, &run), 0);
+    mvcc_run_retire(w->member.mvcc, run);
     assert_false(compaction_begins(w));
 }
 
@@ -87,7 +87,7 @@ static void compact_above_readers(struct world *w)
 static void overtake_readers(struct world *w)
 {
     compact_above_readers(w);
-    mvcc_tick(w->mvcc, READ_PIN_MAX_MS + 1);
+    mvcc_tick(w->member.mvcc, READ_PIN_MAX_MS + 1);
     assert_true(compaction_begins(w));
 }
 
@@ -152,25 +152,13 @@ static void ask(struct world *w, const char *path, const ProtobufCMessage *reque
 
 static void begin_with(struct world *w, uint64_t rows, size_t value_bytes)
 {
-    struct errmsg em = {""};
     memset(w, 0, sizeof *w);
     w->rows = rows;
     w->value_bytes = value_bytes;
     test_heap_init(&w->heap);
     fake_backend_init(&w->store);
     fill_store(w);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = 9,
-                                    .mvcc = w->mvcc,
-                                    .clock = &os_clock,
-                                    .txn_ops_max = 128,
-                                    .status = wire_status,
-                                    .term = wire_term,
-                                    .request_bytes_max = 1 << 20};
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
 }
 
@@ -183,7 +171,7 @@ static void end(struct world *w)
 {
     wire_cut(&w->wire);
     wire_end(&w->wire);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     assert_int_equal(w->store.open_reads, 0);
     fake_backend_deinit(&w->store);
     free(w->answer);
@@ -603,11 +591,10 @@ static void half_of_the_limit_is_kept_for_clients_that_read(void **state)
 static struct rpc_budget *const files = &readers.budgets[RPC_HOLDS_FILE];
 static unsigned file_jobs;
 
-static void work_at_once(void *arg, struct rpc_job *job)
+static void count_job(void *arg, struct rpc_job *job)
 {
     file_jobs++;
-    job->work(job);
-    loop_post(job->wait.loop, &job->wait.task);
+    rpc_fixture_work(arg, job);
 }
 
 /* The response does not fit into memory, and is read a little just before half its time is over. */
@@ -615,7 +602,7 @@ static void begin_slow_with_files(struct world *w, const char *dir, int64_t spar
 {
     begin_stalled(w, ask_range, VALUE_BYTES);
     readers.dir = dir;
-    w->member.work = work_at_once;
+    w->member.work = count_job;
     spare_bytes = spare;
     file_jobs = 0;
     client_speaks(w);

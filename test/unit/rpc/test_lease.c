@@ -22,7 +22,6 @@ struct ended {
 struct world {
     struct test_heap heap;
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct wire wire;
     struct rpc_wait *asked[ASKED_MAX];
@@ -30,12 +29,6 @@ struct world {
 };
 
 /* --- the member -------------------------------------------------------------------------------------- */
-
-static uint64_t next_request_id(void *arg)
-{
-    (void)arg;
-    return 7;
-}
 
 static void submit(void *arg, struct rpc_wait *chain)
 {
@@ -126,23 +119,11 @@ static void send_id(struct ended *e, int64_t id)
 
 static void begin(struct world *w)
 {
-    struct errmsg em = {""};
     memset(w, 0, sizeof *w);
     test_heap_init(&w->heap);
     fake_backend_init(&w->store);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = 9,
-                                    .mvcc = w->mvcc,
-                                    .clock = &os_clock,
-                                    .next_request_id = next_request_id,
-                                    .submit = submit,
-                                    .status = wire_status,
-                                    .term = wire_term,
-                                    .request_bytes_max = 1 << 20};
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
+    w->member.submit = submit;
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
 }
 
@@ -152,7 +133,7 @@ static void end(struct world *w)
     while (w->asked_count > 0)
         give_back(w, 0, E_STOPPED);
     wire_end(&w->wire);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
 }

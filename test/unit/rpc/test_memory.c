@@ -1,13 +1,8 @@
 /* The n-th allocation fails, for every n of every kind of request: its client gets the whole answer or an error, never another
  * answer, and nothing is left behind. The member behind the requests has memory of its own. */
-#include "alarm/alarm.h"
-#include "apply/apply.h"
-#include "lease/lease.h"
-#include "membership/membership.h"
-#include "rpc/rpc_hub.h"
 #include "wire.h"
 
-enum { SELF = 9, ANSWER_BYTES_MAX = 16384 };
+enum { ANSWER_BYTES_MAX = 16384 };
 
 struct request {
     const char *path;
@@ -57,17 +52,7 @@ struct world {
     struct test_heap heap; /* of the request side */
     struct test_heap rest;
     struct clock clock;
-    struct fake_backend store;
-    struct mvcc *mvcc;
-    struct lease_table *leases;
-    struct apply *apply;
-    uint64_t index;
-    struct node_status status;
-    struct rpc_member member;
-    struct rpc_job_times times;
-    struct rpc_health_counts health;
-    _Atomic int shed;
-    _Atomic uint64_t sheds;
+    struct rpc_fixture f;
     unsigned readings_to_limit; /* of the clock, until the memory limit is reached; 0: never */
     struct wire wire;
     struct told told;
@@ -78,7 +63,7 @@ struct world {
 static uint64_t mono_ns(void *arg)
 {
     struct world *w = arg;
-    if (w->readings_to_limit > 0 && --w->readings_to_limit == 0) w->shed = RPC_SHED_LARGE;
+    if (w->readings_to_limit > 0 && --w->readings_to_limit == 0) w->f.shed = RPC_SHED_LARGE;
     return 1;
 }
 
@@ -86,79 +71,6 @@ static int64_t wall_ns(void *arg)
 {
     (void)arg;
     return 1;
-}
-
-static uint64_t next_request_id(void *arg)
-{
-    (void)arg;
-    return 7;
-}
-
-static struct apply_result *applied(struct world *w, struct bytes data)
-{
-    struct apply_output out;
-    const struct apply_entry e = {.index = ++w->index, .term = 2, .data = data};
-    apply_begin(w->apply, &e);
-    uint32_t budget = UINT32_MAX;
-    assert_int_equal(apply_step(w->apply, 1, &budget, &out), APPLY_DONE);
-    return out.result;
-}
-
-static void submit(void *arg, struct rpc_wait *chain)
-{
-    struct world *w = arg;
-    while (chain != NULL) {
-        struct rpc_wait *next = chain->next;
-        if (chain->ask == RPC_ASK_PROPOSE || chain->ask == RPC_ASK_PROPOSE_REVOKE) {
-            chain->result = applied(w, rcbuf_bytes(chain->entry));
-            rcbuf_unref(chain->entry);
-        }
-        chain->rc = 0;
-        loop_post(chain->loop, &chain->task);
-        chain = next;
-    }
-}
-
-static struct membership *members(void *arg)
-{
-    const struct world *w = arg;
-    return membership_ref(apply_members(w->apply));
-}
-
-static struct alarms *alarms(void *arg)
-{
-    const struct world *w = arg;
-    return alarm_ref(apply_alarms(w->apply));
-}
-
-static void work(void *arg, struct rpc_job *job)
-{
-    (void)arg;
-    job->work(job);
-    loop_post(job->wait.loop, &job->wait.task);
-}
-
-static void make_apply(struct world *w)
-{
-    struct errmsg em = {""};
-    const struct alloc *a = &w->rest.alloc;
-    const struct mvcc_opts mo = {
-        .alloc = a, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
-    const struct lease_config lc = {.ttl_s_min = 1, .retry_ns = 1};
-    struct bytes url = bytes_str("http://self:2380");
-    struct member self = {
-        .id = SELF, .name = bytes_str("self"), .peer_urls = &url, .peer_url_count = 1};
-    const struct membership_content content = {.members = &self, .member_count = 1};
-    struct apply_start start = {.consistent_index = 0};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    assert_int_equal(lease_new(&lc, a, &w->leases), 0);
-    assert_int_equal(membership_new(a, &content, &start.members), 0);
-    assert_int_equal(alarm_new(a, &start.alarms), 0);
-    const struct apply_config ac = {
-        .member_id = SELF, .mvcc = w->mvcc, .leases = w->leases, .alloc = a};
-    assert_int_equal(apply_new(&ac, &start, &w->apply, &em), 0);
-    membership_unref(start.members);
-    alarm_unref(start.alarms);
 }
 
 /* By entries as the log would hold them: three keys, a lease and, for who asks about its upkeep, an alarm. */
@@ -174,7 +86,7 @@ static void fill(struct world *w, const struct request *r)
                    {"\x08\x01\x52\x06\x08\x01\x10\x09\x18\x01", 10}};
     size_t count = sizeof entries / sizeof *entries - (strstr(r->path, "Maintenance") == NULL);
     for (size_t i = 0; i < count; i++)
-        apply_result_free(applied(w, bytes_of(entries[i].bytes, entries[i].len)));
+        apply_result_free(rpc_fixture_apply(&w->f, bytes_of(entries[i].bytes, entries[i].len)));
 }
 
 /* --- the wire ------------------------------------------------------------------------------------------ */
@@ -214,54 +126,23 @@ static void ask(struct world *w, const struct request *r)
 
 /* --- the world ------------------------------------------------------------------------------------------- */
 
-static void make_member(struct world *w)
-{
-    w->clock = (struct clock){.arg = w, .mono_ns = mono_ns, .wall_ns = wall_ns};
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = SELF,
-                                    .mvcc = w->mvcc,
-                                    .apply = w->apply,
-                                    .clock = &w->clock,
-                                    .times = &w->times,
-                                    .health = &w->health,
-                                    .shed = &w->shed,
-                                    .sheds = &w->sheds,
-                                    .request_bytes_max = 1 << 20,
-                                    .txn_ops_max = 128,
-                                    .next_request_id = next_request_id,
-                                    .submit = submit,
-                                    .node = &w->status,
-                                    .status = wire_status,
-                                    .term = wire_term,
-                                    .members = members,
-                                    .alarms = alarms,
-                                    .work = work};
-    assert_int_equal(rpc_hub_new(w->mvcc, &w->rest.alloc, &w->member.hub), 0);
-}
-
 static void begin(struct world *w, const struct request *r)
 {
     memset(w, 0, sizeof *w);
     test_heap_init(&w->heap);
     test_heap_init(&w->rest);
-    fake_backend_init(&w->store);
-    make_apply(w);
+    rpc_fixture_init(&w->f, &w->rest.alloc);
+    w->clock = (struct clock){.arg = w, .mono_ns = mono_ns, .wall_ns = wall_ns};
+    w->f.member.clock = &w->clock;
     fill(w, r);
-    make_member(w);
-    wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->rest.alloc);
+    wire_begin(&w->wire, &w->f.member, &w->heap.alloc, &w->rest.alloc);
 }
 
 static void end(struct world *w)
 {
     wire_cut(&w->wire);
     wire_end(&w->wire);
-    rpc_hub_free(w->member.hub);
-    apply_free(w->apply);
-    lease_free(w->leases);
-    mvcc_free(w->mvcc);
-    assert_int_equal(w->store.open_reads, 0);
-    fake_backend_deinit(&w->store);
+    rpc_fixture_deinit(&w->f);
     test_heap_check_empty(&w->heap);
     test_heap_check_empty(&w->rest);
 }
@@ -314,13 +195,13 @@ static void the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock(void
         bool reached = true;
         for (unsigned n = 1; reached; n++) {
             begin(&w, r);
-            apply_result_free(applied(&w, bytes_str(HOLDER)));
+            apply_result_free(rpc_fixture_apply(&w.f, bytes_str(HOLDER)));
             w.readings_to_limit = n;
             ask(&w, r);
             reached = w.readings_to_limit == 0;
             const bool is_lock = r == WAITS;
             if (is_lock || n == 1) assert_int_equal(w.told.over, !is_lock);
-            assert_int_equal(w.told.over, w.sheds > 0);
+            assert_int_equal(w.told.over, w.f.sheds > 0);
             assert_int_equal(w.told.over, w.told.code != GRPC_OK);
             end(&w);
         }

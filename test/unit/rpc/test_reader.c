@@ -24,13 +24,12 @@ static struct rpc_store_space measure(void *arg)
 static int setup(void **state)
 {
     static struct world w;
-    struct errmsg em = {""};
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     fake_backend_init(&w.store);
-    const struct mvcc_opts o = {
-        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.store.face};
-    w.member = (struct rpc_member){.arg = &w, .readers = &w.all, .shed = &w.shed};
+    rpc_fixture_open(&w.member, &w, &w.heap.alloc, &w.store.face);
+    w.member.readers = &w.all;
+    w.member.shed = &w.shed;
     w.all.measure = measure;
     w.all.dir = "unused";
     w.space = (struct rpc_store_space){.file_bytes = 100 * MIB,
@@ -39,13 +38,13 @@ static int setup(void **state)
                                        .disk_room_bytes = 100000 * MIB};
     rpc_readers_set_budgets(&w.all, 400 * MIB);
     *state = &w;
-    return mvcc_open(&o, &w.member.mvcc, &em);
+    return 0;
 }
 
 static int teardown(void **state)
 {
     struct world *w = *state;
-    mvcc_free(w->member.mvcc);
+    rpc_fixture_close(&w->member);
     fake_backend_deinit(&w->store);
     return 0;
 }

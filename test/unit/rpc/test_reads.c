@@ -123,17 +123,11 @@ static void begin(size_t value_bytes)
     w.counted = w.store.face;
     w.counted.get = get;
     w.counted.next = next;
-    w.member = (struct rpc_member){.clock = &CLOCK,
-                                   .times = &w.times,
-                                   .request_bytes_max = 1 << 20,
-                                   .txn_ops_max = 128,
-                                   .status = wire_status,
-                                   .term = wire_term,
-                                   .work = work,
-                                   .page_waits = page_waits};
-    const struct mvcc_opts o = {
-        .alloc = &w.heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w.counted};
-    assert_int_equal(mvcc_open(&o, &w.member.mvcc, NULL), 0);
+    rpc_fixture_open(&w.member, NULL, &w.heap.alloc, &w.counted);
+    w.member.clock = &CLOCK;
+    w.member.times = &w.times;
+    w.member.work = work;
+    w.member.page_waits = page_waits;
     wire_begin(&w.wire, &w.member, &w.heap.alloc, &w.heap.alloc);
 }
 
@@ -142,7 +136,7 @@ static void end(void)
     wire_cut(&w.wire);
     run_jobs();
     wire_end(&w.wire);
-    mvcc_free(w.member.mvcc);
+    rpc_fixture_close(&w.member);
     assert_int_equal(w.store.open_reads, 0);
     fake_backend_deinit(&w.store);
     test_heap_check_empty(&w.heap);
@@ -229,7 +223,7 @@ static void keys_only_reads_the_rows_of_keys_that_were_moved(void **state)
                                            {"KV/Txn", TXN("\x0c", "\x0a") ALL KEYS_ONLY}};
     begin(100);
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
-        w.member.mvcc->lock = WIRE_NO_LOCK;
+        w.member.mvcc->lock = RPC_FIXTURE_NO_LOCK;
         const struct seen usual = ask(CASES[i][0], CASES[i][1]);
         w.member.mvcc->lock.read_done = count_move;
         const struct seen moved = ask(CASES[i][0], CASES[i][1]);

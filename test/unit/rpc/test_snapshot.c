@@ -27,7 +27,6 @@ struct told {
 struct world {
     struct test_heap heap;
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct rpc_job_times times;
     struct rpc_readers readers;
@@ -158,15 +157,12 @@ static void fill_store(struct world *w)
 
 static void begin(struct world *w)
 {
-    struct errmsg em = {""};
     memset(w, 0, sizeof *w);
     test_heap_init(&w->heap);
     w->told.file = malloc(FILE_BYTES_MAX);
     assert_non_null(w->told.file);
     fake_backend_init(&w->store);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
     fill_store(w);
     w->clock = os_clock;
     w->clock.mono_ns = stepped_ns;
@@ -174,18 +170,11 @@ static void begin(struct world *w)
     w->now_ns = 1;
     w->readers.measure = measure;
     rpc_readers_set_budgets(&w->readers, 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = 9,
-                                    .mvcc = w->mvcc,
-                                    .clock = &w->clock,
-                                    .readers = &w->readers,
-                                    .times = &w->times,
-                                    .submit = submit,
-                                    .work = work,
-                                    .status = wire_status,
-                                    .term = wire_term,
-                                    .request_bytes_max = 1 << 20};
+    w->member.clock = &w->clock;
+    w->member.readers = &w->readers;
+    w->member.times = &w->times;
+    w->member.submit = submit;
+    w->member.work = work;
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
 }
 
@@ -193,7 +182,7 @@ static void end(struct world *w)
 {
     wire_cut(&w->wire);
     wire_end(&w->wire);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     assert_int_equal(w->store.open_reads, 0);
     fake_backend_deinit(&w->store);
     free(w->told.file);

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "rpc/rpc_int.h"
+#include "rpc_fixture.h"
 #include "test_heap.h"
 
 #define MS INT64_C(1000000)
@@ -65,8 +66,11 @@ static int setup(void **state)
     w.now_ns = 1000 * MS;
     w.clock = (struct clock){mono_ns, wall_ns, &w};
     w.log = (struct log){.emit = keep_line, .arg = &w, .enabled = is_enabled};
-    w.member = (struct rpc_member){
-        .clock = &w.clock, .log = &w.log, .warn_read_ns = 100 * MS, .warn_unary_ns = 300 * MS};
+    w.member = rpc_fixture_member(NULL, NULL);
+    w.member.clock = &w.clock;
+    w.member.log = &w.log;
+    w.member.warn_read_ns = 100 * MS;
+    w.member.warn_unary_ns = 300 * MS;
     w.thread.member = &w.member;
     w.thread.alloc = &w.heap.alloc;
     assert_int_equal(rpc__times_new(&w.thread), 0);

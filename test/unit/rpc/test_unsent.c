@@ -25,6 +25,7 @@ static int begin(void **state)
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
     w.t.alloc = &w.heap.alloc;
+    w.member = rpc_fixture_member(NULL, NULL);
     w.t.member = &w.member;
     list_init(&w.t.unsent.places);
     assert_int_equal(loop_new(w.t.alloc, &w.t.loop, NULL), 0);

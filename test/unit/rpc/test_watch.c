@@ -8,7 +8,6 @@
 struct world {
     struct test_heap heap;
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct wire wire;
     const char *leads; /* whether there is a leader, a digit for each look; the last one lasts */
@@ -26,7 +25,7 @@ struct told {
 static void status(void *arg, struct rpc_status *out)
 {
     struct world *w = arg;
-    wire_status(NULL, out);
+    rpc_fixture_status(NULL, out);
     if (*w->leads == '0') out->leader = 0;
     if (w->leads[1] != '\0') w->leads++;
 }
@@ -69,23 +68,12 @@ static void watch(struct world *w, struct told *t, bool wants_leader)
 
 static void begin(struct world *w, const char *leads)
 {
-    struct errmsg em = {""};
     memset(w, 0, sizeof *w);
     w->leads = leads;
     test_heap_init(&w->heap);
     fake_backend_init(&w->store);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &WIRE_NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .cluster_id = 5,
-                                    .member_id = 9,
-                                    .mvcc = w->mvcc,
-                                    .clock = &os_clock,
-                                    .status = status,
-                                    .term = wire_term,
-                                    .request_bytes_max = 1 << 20};
-    assert_int_equal(rpc_hub_new(w->mvcc, &w->heap.alloc, &w->member.hub), 0);
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
+    w->member.status = status;
     wire_begin(&w->wire, &w->member, &w->heap.alloc, &w->heap.alloc);
 }
 
@@ -93,8 +81,7 @@ static void end(struct world *w)
 {
     wire_cut(&w->wire);
     wire_end(&w->wire);
-    rpc_hub_free(w->member.hub);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
 }
@@ -122,10 +109,10 @@ static uint64_t no_time_passes(void *arg)
 
 static void put(struct world *w, const char *key)
 {
-    const uint64_t index = (uint64_t)mvcc_revision(w->mvcc);
-    mvcc_entry_begin(w->mvcc);
-    assert_int_equal(mvcc_write_put(w->mvcc, bytes_str(key), bytes_str("v"), 0, NULL), 0);
-    mvcc_entry_seal(w->mvcc, index, 2);
+    const uint64_t index = (uint64_t)mvcc_revision(w->member.mvcc);
+    mvcc_entry_begin(w->member.mvcc);
+    assert_int_equal(mvcc_write_put(w->member.mvcc, bytes_str(key), bytes_str("v"), 0, NULL), 0);
+    mvcc_entry_seal(w->member.mvcc, index, 2);
 }
 
 static void one_round_catches_up_with_many_revisions(void **state)

@@ -11,9 +11,8 @@
 
 #include <cmocka.h>
 
-#include "fake_backend.h"
 #include "grpc/grpc_client.h"
-#include "rpc/rpc.h"
+#include "rpc_fixture.h"
 #include "test_heap.h"
 
 enum { WIRE_BUFFER_BYTES = 64 * 1024, WIRE_ROUNDS_MAX = 100000 };
@@ -25,27 +24,6 @@ struct wire {
     struct grpc_pool *pool; /* the client's */
     struct grpc_client_conn *client;
 };
-
-static inline void wire_no_lock(void *arg)
-{
-    (void)arg;
-}
-
-static const struct rwlock WIRE_NO_LOCK = {wire_no_lock, wire_no_lock, wire_no_lock, wire_no_lock,
-                                           NULL};
-
-/* What a member says of itself: term 2, led by member 9. */
-static inline void wire_status(void *arg, struct rpc_status *out)
-{
-    (void)arg;
-    *out = (struct rpc_status){.term = 2, .leader = 9, .storage_version = "3.7.0"};
-}
-
-static inline uint64_t wire_term(void *arg)
-{
-    (void)arg;
-    return 2;
-}
 
 static inline void wire_on_output(void *arg, struct grpc_conn *conn)
 {

@@ -18,6 +18,7 @@
 #include "os/clock.h"
 #include "os/sock.h"
 #include "pb/wire.h"
+#include "rpc_fixture.h"
 #include "server/conn.h"
 #include "server/server_int.h"
 #include "test_heap.h"
@@ -42,20 +43,12 @@ struct world {
     struct clock clock;
     uint64_t now_ns, step_ns; /* the clock moves on by `step_ns` at each look */
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct loop *loop;
     struct conn_set *set;
     size_t page_bytes;
     int socket_bytes;
 };
-
-static void no_lock(void *arg)
-{
-    (void)arg;
-}
-
-static const struct rwlock NO_LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
 
 /* --- the member ---------------------------------------------------------------------------------------- */
 
@@ -80,12 +73,6 @@ static int metrics(void *arg, struct buf *out)
     for (size_t i = 0; rc == 0 && i < w->page_bytes; i++)
         rc = buf_put(out, "m", 1);
     return rc;
-}
-
-static uint64_t term(void *arg)
-{
-    (void)arg;
-    return 2;
 }
 
 static void status(void *arg, struct rpc_status *out)
@@ -123,11 +110,9 @@ static void begin(struct world *w)
     w->clock = (struct clock){.mono_ns = mono_ns, .wall_ns = wall_ns, .arg = w};
     fake_backend_init(&w->store);
     fill(w);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){
-        .arg = w, .mvcc = w->mvcc, .clock = &w->clock, .term = term, .metrics = metrics};
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
+    w->member.clock = &w->clock;
+    w->member.metrics = metrics;
     w->member.status = status;
     assert_int_equal(loop_new(&w->heap.alloc, &w->loop, &em), 0);
     assert_int_equal(start(w), 0);
@@ -139,7 +124,7 @@ static void end(struct world *w)
     assert_int_equal(conn_set_open(w->set), 0);
     conn_set_free(w->set);
     loop_free(w->loop);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
 }

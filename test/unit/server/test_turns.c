@@ -17,6 +17,7 @@
 #include "mvcc/mvcc.h"
 #include "os/clock.h"
 #include "pb/wire.h"
+#include "rpc_fixture.h"
 #include "server/conn.h"
 #include "test_heap.h"
 
@@ -33,7 +34,6 @@ enum {
 struct world {
     struct test_heap heap;
     struct fake_backend store;
-    struct mvcc *mvcc;
     struct rpc_member member;
     struct loop *loop;
     struct conn_set *set;
@@ -43,25 +43,6 @@ struct world {
     size_t ended, ended_well, answer_bytes;
     size_t submits, submitted;
 };
-
-static void no_lock(void *arg)
-{
-    (void)arg;
-}
-
-static const struct rwlock NO_LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
-
-static uint64_t term(void *arg)
-{
-    (void)arg;
-    return 2;
-}
-
-static void status(void *arg, struct rpc_status *out)
-{
-    (void)arg;
-    *out = (struct rpc_status){.term = 2, .leader = 9};
-}
 
 static void fill_store(struct world *w)
 {
@@ -111,15 +92,7 @@ static void begin(struct world *w)
     test_heap_init(&w->heap);
     fake_backend_init(&w->store);
     fill_store(w);
-    const struct mvcc_opts mo = {
-        .alloc = &w->heap.alloc, .index_lock = &NO_LOCK, .backend = &w->store.face};
-    assert_int_equal(mvcc_open(&mo, &w->mvcc, &em), 0);
-    w->member = (struct rpc_member){.arg = w,
-                                    .mvcc = w->mvcc,
-                                    .clock = &os_clock,
-                                    .term = term,
-                                    .status = status,
-                                    .request_bytes_max = 1 << 20};
+    rpc_fixture_open(&w->member, w, &w->heap.alloc, &w->store.face);
     assert_int_equal(loop_new(&w->heap.alloc, &w->loop, &em), 0);
     assert_int_equal(conn_set_new(w->loop, &w->heap.alloc, &os_clock, &w->member, &limits, &w->set),
                      0);
@@ -136,7 +109,7 @@ static void end(struct world *w)
     conn_set_close(w->set);
     conn_set_free(w->set);
     loop_free(w->loop);
-    mvcc_free(w->mvcc);
+    rpc_fixture_close(&w->member);
     fake_backend_deinit(&w->store);
     test_heap_check_empty(&w->heap);
 }
@@ -284,7 +257,6 @@ static void connections_share_batches(void **state)
     static struct node_status follower; /* its reads need a round */
     w.member.node = &follower;
     w.member.submit = submit;
-    w.member.next_request_id = term;
     assert_int_equal(grpc_client_start(w.client, &o, 1, &call), 0);
     assert_int_equal(grpc_client_send(call, bytes_str("\x0a\x01k")), 0);
     grpc_client_half_close(call);

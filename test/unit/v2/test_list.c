@@ -93,7 +93,7 @@ static void test_short_memory_refuses_a_listing_but_not_a_file(void **state)
 {
     struct world *w = *state;
     STEPS(w, {"PUT /v2/keys/d/f", "value=1", 201, ""});
-    w->shed = RPC_SHED_LARGE;
+    w->f.shed = RPC_SHED_LARGE;
     STEPS(w, {"GET /v2/keys/d", "", 500, "'cause':'etcdserver: memory limit exceeded'"},
           {"GET /v2/keys/d/f", "", 200, "'value':'1'"});
 }

@@ -70,9 +70,9 @@ static void test_a_remembered_password_ends_with_its_change(void **state)
 {
     struct world *w = secured(state);
     STEPS_AS(w, "joe:pw", {"PUT /v2/keys/d/f", "", 201, ""});
-    const uint64_t index = w->index;
+    const uint64_t index = w->f.index;
     STEPS_AS(w, "joe:pw", {"GET /v2/keys/d/f", "", 200, ""});
-    assert_int_equal(w->index, index); /* there was no second login */
+    assert_int_equal(w->f.index, index); /* there was no second login */
     AUTH(w, "UserChangePassword", "\n\3joe\22\3new");
     STEPS_AS(w, "joe:pw", {"GET /v2/keys/d/f", "", DENIED});
     STEPS_AS(w, "joe:new", {"GET /v2/keys/d/f", "", 200, ""});
