@@ -63,12 +63,7 @@ struct rpc_call {
     struct node_lease_question *kept_leases; /* admit/kept_lease.c */
     struct rpc_write_probe *probe;           /* admit/write_probe.c */
     atomic_bool deserted;                    /* its client has left, or may have */
-    bool unparking; /* keeps the struct alive while the parked message is handled */
-    struct {
-        uint64_t cost; /* not 0: the entry is only proposed if NOSPACE turns out to be disarmed */
-        uint64_t request_id;
-        void (*resume)(struct rpc_call *c);
-    } alarmed;
+    bool unparking;    /* keeps the struct alive while the parked message is handled */
     uint64_t admitted; /* the cost that node_admit_write() has counted */
     bool unshed;       /* as in struct rpc_local_opts */
     bool heard_out;    /* a stream of many messages has had its last */
@@ -187,12 +182,15 @@ void rpc__work(struct rpc_call *c, void (*work)(struct rpc_job *job),
                void (*resume)(struct rpc_call *c));
 /* Keeps a copy of the request message, and holds a stream's further ones. Errors: E_NOMEM. */
 int rpc__call_park(struct rpc_call *c, struct bytes msg);
-/* Runs the handler on the parked message. The call may have ended on return. */
+/* Fails the call with the error of its wait, or else runs the handler on the parked message. The
+ * call may have ended on return. */
 void rpc__call_unpark(struct rpc_call *c);
-/* Checks the leases of `keys` (protobuf fields), which the request `msg` puts with ignore_lease. On
- * false the call has ended, or its handler will run again and then get true. */
-bool rpc__kept_leases_exist(struct rpc_call *c, struct bytes keys, struct bytes msg);
-void rpc__kept_leases_free(struct rpc_call *c);
+/* The result of a check that has begun a wait (admit/checks.h). */
+enum { RPC_WAITS = 1 };
+/* Encodes `request` as this field of an entry in the caller's name, into `c->timed.entry`.
+ * Errors: those of rpc__identify(), E_PERMISSION_DENIED, E_REQUEST_TOO_LARGE, E_NOMEM. */
+int rpc__make_entry(struct rpc_call *c, uint64_t id, uint32_t field,
+                    const ProtobufCMessage *request);
 /* Proposes `request` in the caller's name and continues with `resume` once it was applied. */
 void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                   const ProtobufCMessage *request, void (*resume)(struct rpc_call *c));
@@ -204,13 +202,7 @@ void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request);
 /* Whether the member refuses what this is, for lack of memory; counts it then. The caller answers E_MEMORY_LIMIT. */
 bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what);
-/* Likewise for a request that puts. One is admitted after a compaction at the current revision,
- * because only a compaction at a later one frees the tombstones of that revision. */
-bool rpc__sheds_put(const struct rpc_thread *t);
 
-/* The quota's word on what a request may add. When it is no the call is on its way: it raises the alarm, each time
- * (walkthroughs.md 5), and is refused once that is applied. */
-bool rpc__has_room(struct rpc_call *c, uint64_t cost);
 /* The client of a keepalive stream will send no more. */
 void rpc__keepalive_half_close(struct rpc_call *c);
 /* Asks for what keepalive streams have collected. */

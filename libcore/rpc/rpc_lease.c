@@ -11,9 +11,7 @@
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_lease.h"
-
-/* Fields of InternalRaftRequest. */
-enum { RAFT_LEASE_GRANT = 8, RAFT_LEASE_REVOKE = 9 };
+#include "rpc/admit/checks.h"
 
 enum {
     RENEWALS_MAX = 4096,  /* of a stream, not yet asked for: above it the stream is not read */
@@ -32,10 +30,10 @@ void rpc__lease_grant(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__LeaseGrantRequest *q =
         rpc__unpack(c, &etcdserverpb__lease_grant_request__descriptor, msg);
     if (q == NULL) return;
-    if (!rpc__has_room(c, APPLY_COST_LEASE_GRANT)) return;
     while (q->id == LEASE_NONE)
         q->id = (int64_t)(m->next_request_id(m->arg) & INT64_MAX);
-    rpc__propose_pb(c, RPC_ASK_PROPOSE, RAFT_LEASE_GRANT, &q->base);
+    struct rpc_write w = {c, msg, &q->base, RAFT_LEASE_GRANT, .cost = APPLY_COST_LEASE_GRANT};
+    rpc__propose_checked(&w, rpc__check_grant(&w));
 }
 
 void rpc__lease_revoke(struct rpc_call *c, struct bytes msg)
@@ -327,7 +325,7 @@ void rpc__lease_time_to_live(struct rpc_call *c, struct bytes msg)
     const Etcdserverpb__LeaseTimeToLiveRequest *q =
         rpc__unpack(c, &etcdserverpb__lease_time_to_live_request__descriptor, msg);
     if (q == NULL) return;
-    if (rpc__request_belongs_elsewhere(c, &q->base)) {
+    if (q->keys && rpc__lease_keys_belong_elsewhere(c)) {
         rpc__fail(c, E_STEPPED_ASIDE);
         return;
     }

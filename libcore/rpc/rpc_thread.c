@@ -8,16 +8,13 @@
 #include "base/assert.h"
 #include "base/prefetch.h"
 #include "base/unzeroed.h"
-#include "env/failpoint.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_admit.h"
 #include "node/node_repair.h"
 #include "os/meter.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
-#include "rpc/admit/away.h"
-#include "rpc/admit/learner.h"
-#include "rpc/admit/write_probe.h"
+#include "rpc/admit/checks.h"
 #include "rpc/observe/trace.h"
 
 enum {
@@ -366,60 +363,11 @@ void rpc__header_fill(const struct rpc_thread *t, int64_t revision, Etcdserverpb
 
 /* --- calls from a transport ------------------------------------------------------------------- */
 
-static bool is_short(const struct rpc_member *m, enum rpc_shed what)
-{
-    return m->shed != NULL && atomic_load_explicit(m->shed, memory_order_relaxed) >= (int)what;
-}
-
-bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what)
-{
-    if (!is_short(t->member, what)) return false;
-    atomic_fetch_add_explicit(t->member->sheds, 1, memory_order_relaxed);
-    return true;
-}
-
-bool rpc__sheds_put(const struct rpc_thread *t)
-{
-    const struct rpc_member *m = t->member;
-    return is_short(m, RPC_SHED_GROWTH) && mvcc_compacted(m->mvcc) < mvcc_revision(m->mvcc) &&
-           rpc__sheds(t, RPC_SHED_GROWTH);
-}
-
-/* What needs memory, by its method alone. Ranges and txns are looked at when they are decoded. */
-static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
-{
-    bool lasts = m->handle == rpc__watch || m->handle == rpc__kv_range_stream ||
-                 m->handle == rpc__snapshot;
-    if (m->handle == rpc__kv_put) return rpc__sheds_put(t);
-    if (m->handle == rpc__lease_grant) return rpc__sheds(t, RPC_SHED_GROWTH);
-    return lasts && rpc__sheds(t, RPC_SHED_LARGE);
-}
-
-static int admit_in_state(enum rpc_state state, bool away, const struct rpc_method *method)
-{
-    if (away && rpc__belongs_elsewhere(method)) return E_STEPPED_ASIDE;
-    return rpc_admit(state, (size_t)(method - rpc__methods));
-}
-
-/* Returns the error that refuses a call on its metadata alone, or 0. */
-static int admit(const struct rpc_thread *t, const struct rpc_method *method,
-                 const struct rpc_metadata *metadata, bool unshed)
-{
-    FAILPOINT("afterIsMemberExist"); /* upstream looks here whether the member is a learner */
-    if (rpc__is_learner(t) && !rpc__learner_serves(method)) return E_NOT_SUPPORTED_FOR_LEARNER;
-    if (!unshed && sheds_method(t, method)) return E_MEMORY_LIMIT;
-    if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
-    if (metadata->wants_leader && !rpc__has_leader(t)) return E_NO_LEADER;
-    return 0;
-}
-
 int rpc__call_begin(struct rpc_thread *t, const struct rpc_method *method,
                     const struct rpc_metadata *metadata, bool unshed, struct rpc_call **out)
 {
-    const enum rpc_state state = rpc_state(t);
-    const bool away = state != RPC_SERVING && rpc_sends_away(t);
-    int rc = admit_in_state(state, away, method);
-    if (rc == 0) rc = admit(t, method, metadata, unshed);
+    bool away;
+    const int rc = rpc__check_headers(t, method, metadata, unshed, &away);
     /* Its request tells which call this is a try of. The gate then refuses it. */
     const bool counted = rc == E_STEPPED_ASIDE && away &&
                          rpc__away_counts(metadata->library, method);
@@ -457,20 +405,10 @@ static void refuse_waits(struct rpc_fresh *fresh)
     }
 }
 
-/* The first request may come long after the headers. A change of the member's state has not ended
- * the call meanwhile, because its handler knew nothing of it. */
-static void admit_first_request(struct rpc_call *c)
-{
-    const enum rpc_state state = rpc_state(c->t);
-    c->id.admitted_in = state;
-    c->failover.away = state != RPC_SERVING && rpc_sends_away(c->t);
-    c->id.refusal = admit_in_state(state, c->failover.away, c->method);
-}
-
 void rpc__call_message(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_thread *t = c->t;
-    if (!c->id.gated && c->id.refusal == 0) admit_first_request(c);
+    if (!c->id.gated && c->id.refusal == 0) rpc__check_state_again(c);
     const struct rpc_fresh outer = t->failover.fresh; /* a handler may make a call of its own */
     t->failover.fresh = (struct rpc_fresh){.call = c->failover.away && !c->id.gated ? c : NULL};
     rpc__count_received(c, msg.len);
@@ -479,7 +417,9 @@ void rpc__call_message(struct rpc_call *c, struct bytes msg)
     meter_step();
     t->handling = c;
     t->message = msg;
-    if (c->id.gated || rpc__gate(c, msg)) c->method->handle(c, msg);
+    const int rc = c->id.gated ? 0 : rpc__gate(c, msg);
+    if (rc < 0) rpc__fail(c, rc);
+    if (rc == 0) c->method->handle(c, msg);
     t->handling = NULL;
     refuse_waits(&t->failover.fresh);
     t->failover.fresh = outer;
@@ -499,6 +439,10 @@ void rpc__call_unpark(struct rpc_call *c)
 {
     struct rpc_thread *t = c->t;
     struct rcbuf *msg = c->parked;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
     c->parked = NULL;
     c->unparking = true;
     t->handling = c;

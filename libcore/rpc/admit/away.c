@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "apply/check.h"
 #include "base/map.h"
 #include "grpc/grpc_away.h"
 #include "rpc/rpc_int.h"
@@ -38,15 +37,10 @@ static bool has_other_members(const struct rpc_member *m)
     return others;
 }
 
-bool rpc__request_belongs_elsewhere(const struct rpc_call *c, const ProtobufCMessage *request)
+/* The keys would be the leader's present ones, and the permissions this member's old ones. */
+bool rpc__lease_keys_belong_elsewhere(const struct rpc_call *c)
 {
-    if (c->method->handle == rpc__kv_txn)
-        return c->failover.away &&
-               !apply_txn_is_readonly((const Etcdserverpb__TxnRequest *)request);
-    ASSERT(c->method->handle == rpc__lease_time_to_live);
-    /* The keys would be the leader's present ones, and the permissions this member's old ones. */
-    return ((const Etcdserverpb__LeaseTimeToLiveRequest *)request)->keys &&
-           c->id.admitted_in >= RPC_FROZEN && has_other_members(c->t->member);
+    return c->id.admitted_in >= RPC_FROZEN && has_other_members(c->t->member);
 }
 
 /* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not

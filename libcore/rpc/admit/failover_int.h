@@ -84,8 +84,8 @@ bool rpc__failover_holds(struct rpc_call *c);
  * decide its answer. Others are sent away if their request turns out to need the log. */
 bool rpc__belongs_elsewhere(const struct rpc_method *m);
 
-/* The same for Txn and LeaseTimeToLive, where the decoded request (borrowed) decides. */
-bool rpc__request_belongs_elsewhere(const struct rpc_call *c, const ProtobufCMessage *request);
+/* The same for a LeaseTimeToLive request that asks for the keys. */
+bool rpc__lease_keys_belong_elsewhere(const struct rpc_call *c);
 
 /* Returns true for a read that an in-process call must not make now, though gRPC may. */
 bool rpc__must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m);

@@ -3,7 +3,7 @@
  * A damaged store can have a key whose lease does not exist. Upstream's process ends when it
  * applies such a put to that key, so the keys are checked before the request is proposed. Only the
  * apply actor may read the lease table: the request is parked meanwhile and then handled again. */
-#include "rpc/rpc_int.h"
+#include "rpc/admit/checks.h"
 
 enum { KEYS_PER_STEP = 16 }; /* each may need a row that is not cached */
 
@@ -35,35 +35,22 @@ static int inspect(struct node_lease_question *q, const struct node_lease_tables
     return rc < 0 ? rc : keys.at < keys.end;
 }
 
-static void inspected(struct rpc_call *c)
+int rpc__check_kept_leases(const struct rpc_write *w, struct bytes keys)
 {
-    if (c->job.wait.rc < 0) {
-        rpc__fail(c, c->job.wait.rc);
-    } else {
-        rpc__call_unpark(c);
-    }
-}
-
-bool rpc__kept_leases_exist(struct rpc_call *c, struct bytes keys, struct bytes msg)
-{
-    if (keys.len == 0 || c->kept_leases != NULL) return true;
+    struct rpc_call *c = w->c;
+    if (c->kept_leases != NULL) return 0;
     struct node_lease_question *q = alloc_new(c->t->alloc, sizeof *q);
-    int rc = q == NULL ? E_NOMEM : 0;
-    if (rc == 0) {
-        *q = (struct node_lease_question){
-            .ask = NODE_LEASE_INSPECT, .inspect = inspect, .arg = &c->job.wait};
-        buf_init(&q->list, c->t->alloc, keys.len);
-        c->kept_leases = q;
-        rc = buf_put_bytes(&q->list, keys);
-    }
-    if (rc == 0) rc = rpc__call_park(c, msg);
-    if (rc < 0) {
-        rpc__fail(c, rc);
-        return false;
-    }
-    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, inspected);
+    if (q == NULL) return E_NOMEM;
+    *q = (struct node_lease_question){
+        .ask = NODE_LEASE_INSPECT, .inspect = inspect, .arg = &c->job.wait};
+    buf_init(&q->list, c->t->alloc, keys.len);
+    c->kept_leases = q;
+    int rc = buf_put_bytes(&q->list, keys);
+    if (rc == 0) rc = rpc__call_park(c, w->msg);
+    if (rc < 0) return rc;
+    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, rpc__call_unpark);
     c->job.wait.lease = q;
-    return false;
+    return RPC_WAITS;
 }
 
 void rpc__kept_leases_free(struct rpc_call *c)

@@ -2,21 +2,20 @@
  *
  * The I/O thread reads a few cached rows itself. For more, or for uncached ones, the request is
  * parked while a worker reads them, and is then handled again. */
-#include "rpc/admit/write_probe.h"
+#include "rpc/admit/checks.h"
 
 #include "apply/probe.h"
 #include "node/node_repair.h"
-#include "rpc/rpc_int.h"
+#include "pb/unpack.h"
 #include "rpc/send/fetch.h"
 
 enum { INLINE_ROWS_MAX = 256, INLINE_BYTES_MAX = 1024 * 1024 };
 
 struct rpc_write_probe {
     struct arena arena;
-    const ProtobufCMessage *request;
+    ProtobufCMessage *request;
     struct apply_probe probe;
     bool waited; /* the worker, for a page */
-    int rc;
 };
 
 static bool may_read_here(void *arg)
@@ -38,7 +37,7 @@ static void work(struct rpc_job *job)
     const uint64_t before = page_waits != NULL ? page_waits() : 0;
     p->probe.gate = (struct apply_row_gate){is_wanted, job};
     p->probe.rows_left = p->probe.bytes_left = INT64_MAX;
-    p->rc = apply_probe(&p->probe, p->request);
+    job->wait.rc = apply_probe(&p->probe, p->request);
     p->waited = page_waits != NULL && page_waits() != before;
 }
 
@@ -46,31 +45,29 @@ static void worked(struct rpc_call *c)
 {
     rpc__fetch_note(c->t, c->probe->waited);
     arena_reset(&c->probe->arena);
-    if (c->probe->rc < 0) {
-        rpc__fail(c, c->probe->rc);
-    } else {
-        rpc__call_unpark(c);
-    }
+    rpc__call_unpark(c);
 }
 
-static int move_to_worker(struct rpc_call *c, const struct apply_probe *probe,
-                          const ProtobufCMessageDescriptor *d, struct bytes msg)
+static int move_to_worker(const struct rpc_write *w, const struct apply_probe *probe)
 {
+    static const struct pb_unpack_opts ANY_WRITE = {.bounds = &pb_bounds_txn};
+    struct rpc_call *c = w->c;
     struct rpc_write_probe *p = alloc_new(c->t->alloc, sizeof *p);
     if (p == NULL) return E_NOMEM;
     *p = (struct rpc_write_probe){.probe = *probe};
     arena_init(&p->arena, c->t->alloc, SIZE_MAX / 2);
     c->probe = p;
-    p->request = rpc__unpack_in(c, d, msg, &p->arena);
-    if (p->request == NULL) return RPC_WRITE_PROBE_LEFT;
-    const int rc = rpc__call_park(c, msg);
+    int rc =
+        pb_unpack_opts(w->request->descriptor, w->msg, &ANY_WRITE, &p->arena, &p->request, NULL);
+    if (rc == 0) rc = rpc__call_park(c, w->msg);
     if (rc < 0) return rc;
     rpc__work(c, work, worked);
-    return RPC_WRITE_PROBE_LEFT;
+    return RPC_WAITS;
 }
 
-int rpc__write_probe(struct rpc_call *c, const ProtobufCMessage *request, struct bytes msg)
+int rpc__check_rows(const struct rpc_write *w)
 {
+    struct rpc_call *c = w->c;
     const struct rpc_member *m = c->t->member;
     if (m->node == NULL || c->probe != NULL) return 0;
     const bool damaged = atomic_load(&m->node->damaged);
@@ -82,8 +79,8 @@ int rpc__write_probe(struct rpc_call *c, const ProtobufCMessage *request, struct
                                 .gate = {may_read_here, &fetch},
                                 .rows_left = INLINE_ROWS_MAX,
                                 .bytes_left = INLINE_BYTES_MAX};
-    const int rc = apply_probe(&probe, request);
-    return rc == E_AGAIN ? move_to_worker(c, &probe, request->descriptor, msg) : rc;
+    const int rc = apply_probe(&probe, w->request);
+    return rc == E_AGAIN ? move_to_worker(w, &probe) : rc;
 }
 
 void rpc__write_probe_free(struct rpc_call *c)

@@ -60,13 +60,13 @@ int64_t rpc__wall_ns(const struct rpc_thread *t);
 
 /* ---- gate.c ---- */
 
-/* Enforces the method's rule on the first message of a call. On false the call has ended, or it
- * waits and rpc__call_unpark() will handle the message. */
-bool rpc__gate(struct rpc_call *c, struct bytes msg);
+/* Enforces the method's rule on the first message of a call. Returns as a check of
+ * rpc/admit/checks.h. */
+int rpc__gate(struct rpc_call *c, struct bytes msg);
 
-/* For a caller whom this member's permissions deny. Returns true if they are as new as the call.
- * On false the call has ended, or its handler will run again once the member has caught up. */
-bool rpc__denial_is_current(struct rpc_call *c, struct bytes msg);
+/* Returns 0 if the member has caught up since the call began. Otherwise parks `msg`, begins a
+ * linearizable read and returns RPC_WAITS. Errors: E_NOMEM. */
+int rpc__catch_up(struct rpc_call *c, struct bytes msg);
 
 /* These identify the caller and check one thing. Errors: those of rpc__identify() and auth.h. */
 int rpc__permit_root(struct rpc_call *c);

@@ -108,7 +108,7 @@ int rpc__inspect_all_leases(struct node_lease_question *q, const struct node_lea
 /* ---- the gate ---- */
 
 /* An invalid token is reported later by the other rules, after the request's own checks. */
-static bool enforce(struct rpc_call *c)
+static int enforce(struct rpc_call *c)
 {
     int rc = 0;
     switch (c->method->rule) {
@@ -118,38 +118,24 @@ static bool enforce(struct rpc_call *c)
     case RPC_RULE_APPLY:
     case RPC_RULE_ANYONE: break;
     }
-    if (rc < 0) rpc__fail(c, rc);
-    return rc >= 0;
+    return rc < 0 ? rc : 0;
 }
 
 static void caught_up(struct rpc_call *c)
 {
     c->id.version = 0;
     c->id.caught_up = true;
-    if (c->job.wait.rc < 0) {
-        rpc__fail(c, c->job.wait.rc);
-    } else if (enforce(c)) {
-        rpc__call_unpark(c);
-    }
+    if (c->job.wait.rc == 0) c->job.wait.rc = enforce(c);
+    rpc__call_unpark(c);
 }
 
-/* A genuine token's entry is committed, so this member has applied it after a read-index round.
- * Upstream waits for the index itself, which for a made-up token never comes. */
-static void park(struct rpc_call *c, struct bytes msg)
+int rpc__catch_up(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
-    if (rpc__call_park(c, msg) < 0) {
-        rpc__fail(c, E_NOMEM);
-        return;
-    }
+    if (c->id.caught_up) return 0;
+    if (rpc__call_park(c, msg) < 0) return E_NOMEM;
     rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
-}
-
-bool rpc__denial_is_current(struct rpc_call *c, struct bytes msg)
-{
-    if (c->id.caught_up || rpc__identify(c) < 0) return true;
-    park(c, msg);
-    return false;
+    return RPC_WAITS;
 }
 
 static bool may_read_keys(const struct rpc_method *m)
@@ -157,24 +143,21 @@ static bool may_read_keys(const struct rpc_method *m)
     return m->rule == RPC_RULE_KEYS && m->handle != rpc__lease_keep_alive;
 }
 
-bool rpc__gate(struct rpc_call *c, struct bytes msg)
+int rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
     if (c->id.refusal != 0) {
         (void)rpc__identify(c);
-        rpc__fail(c, c->id.refusal);
-        return false;
+        return c->id.refusal;
     }
     /* A learner may be far behind without knowing it, so it catches up before it serves a watch. */
     bool may_lag = c->method->handle == rpc__watch && rpc__is_learner(c->t);
+    /* A genuine token's entry is committed, so this member has applied it after a read-index round.
+     * Upstream waits for the index itself, which for a made-up token never comes. */
     const bool pending = rpc__identify(c) < 0 ? c->id.token_pending
                                               : is_ahead(c) && may_read_keys(c->method);
-    if (pending || may_lag) {
-        park(c, msg);
-        return false;
-    }
-    return enforce(c);
+    return pending || may_lag ? rpc__catch_up(c, msg) : enforce(c);
 }
 
 /* ---- the log ---- */
