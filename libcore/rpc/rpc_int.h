@@ -230,7 +230,16 @@ struct rpc_header {
     uint64_t term;
 };
 struct rpc_header rpc__header(const struct rpc_thread *t, int64_t revision);
-enum { RPC_HEADER_BYTES_MAX = 4 * 11 };
+/* Each field takes a tag of one byte and a varint. */
+enum {
+    RPC_HEADER_FIELDS = 4,
+    RPC_HEADER_BYTES_MAX = RPC_HEADER_FIELDS * (1 + PB_VARINT_BYTES_MAX)
+};
+_Static_assert(sizeof(struct rpc_header) == RPC_HEADER_FIELDS * sizeof(uint64_t),
+               "a new field must be counted, for RPC_HEADER_BYTES_MAX sizes buffers");
+_Static_assert(sizeof(Etcdserverpb__ResponseHeader) ==
+                   offsetof(Etcdserverpb__ResponseHeader, cluster_id) + sizeof(struct rpc_header),
+               "struct rpc_header must have the fields of ResponseHeader");
 size_t rpc__header_size(const struct rpc_header *h);
 uint8_t *rpc__header_write(const struct rpc_header *h, uint8_t *at);
 /* Appends the header as field 1 of an answer. */
