@@ -1,7 +1,23 @@
-/* What a member may answer in each of its states (doc/decisions/admission.md).
+/* Admission: whether this member takes a request (doc/decisions/admission.md).
  *
- * An open port admits nothing: every request over gRPC, JSON or v2 passes rpc_admit() first. All
- * functions belong to the I/O thread of `t`. */
+ * A member opens its port even when it cannot serve, so that an operator can ask it what is wrong.
+ * An open port therefore admits nothing. Every request, whether it arrives over gRPC, JSON or v2,
+ * passes the list of checks in checks.c, which is the place to start reading.
+ *
+ * The first check is the member's state, which this header defines. The state is not stored. It is
+ * computed for each call from the member's health, and a table in admit.c says which methods each
+ * state still serves. For example, a member whose disk is full still serves serializable reads, but
+ * one whose store is damaged only reports its status.
+ *
+ * Refusing is not enough, because most clients keep using a connection that returns errors. If
+ * another member can serve, away.h refuses a new call in the form that makes the client's library
+ * repeat it there. failover.c does the same for the calls and streams that are already waiting
+ * here.
+ *
+ * The other files are single checks: learner.h for what a learner serves, and write_probe.c and
+ * kept_lease.c for two kinds of write that would end a process when they are applied.
+ *
+ * Thread: the I/O thread of `t`, unless a comment says otherwise. */
 #ifndef RPC_ADMIT_ADMIT_H
 #define RPC_ADMIT_ADMIT_H
 

@@ -1,4 +1,20 @@
-/* What the server provides for authentication. One instance serves all io threads. */
+/* Authentication and permissions, as requests meet them.
+ *
+ * The tables of users and roles belong to the apply actor (auth/auth.h). It publishes immutable
+ * versions of them, and each I/O thread holds the newest that it has seen. identity.c uses that
+ * version to turn a call's token or certificate into a user, and does so again if the version
+ * changes during the call.
+ *
+ * Every method has a rule in rpc.def, which gate.c enforces before the handler runs. Rights on keys
+ * depend on the request, so they are checked later. A read checks them after it has pinned its
+ * view, so that the permissions are at least as new as the data. A write carries its user in the
+ * entry, and apply checks the rights on every member alike.
+ *
+ * A follower's tables can lag behind a login at another member. A token that is newer than the
+ * tables is therefore not refused at once: the call waits until the member has caught up.
+ *
+ * auth.c has the handlers of the Auth service. This header has what the server provides for all of
+ * this. One instance serves all I/O threads. */
 #ifndef RPC_AUTH_AUTH_H
 #define RPC_AUTH_AUTH_H
 

@@ -1,8 +1,5 @@
-/* Inside rpc: who is calling, and what the caller may do.
- *
- * Every method has a rule in rpc.def. rpc__gate() enforces it before the handler runs, as far as
- * the method alone decides. Rights on keys are checked by the handlers of reads, after they have
- * pinned their view, and by apply for writes. */
+/* Inside rpc: who is calling, and what the caller may do. auth.h explains how these fit
+ * together. */
 #ifndef RPC_AUTH_AUTH_INT_H
 #define RPC_AUTH_AUTH_INT_H
 

@@ -1,9 +1,18 @@
-/* Inside rpc: a sequence of in-process calls that a Lock or Election handler makes for its client,
- * one call at a time.
+/* The Lock and Election services, as sequences of in-process calls.
  *
- * The calls carry the client's token and CommonName, and so have the client's permissions. A
- * sequence can outlive the client's connection and permissions, in order to delete a key that the
- * sequence created.
+ * The store knows nothing of locks. A claim is a key below the lock's name, with the client's
+ * lease, and the oldest such key owns the lock (lock/lock.h). So the handler of Lock or Campaign
+ * acts as a client of its own member: it puts its key, watches until the older keys are gone, and
+ * responds. lock.c has these steps. election.c adds the owner's value, and the calls that change
+ * and observe it.
+ *
+ * A handler cannot block its I/O thread. A sequence therefore makes one call at a time, and names
+ * the step that continues with the response. The calls carry the client's token and CommonName, and
+ * so have the client's permissions.
+ *
+ * If the client leaves or a step fails, its key would block all later claims. A sequence can
+ * therefore outlive the client's connection and permissions, in order to delete a key that it
+ * created.
  *
  * A function that starts a step or ends the sequence may free the sequence, so such a call must be
  * the last action of a handler or a step.

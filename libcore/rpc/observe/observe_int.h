@@ -1,7 +1,19 @@
-/* Inside rpc: who made a call, for the audit log, slow requests and the busiest clients.
+/* Records who made a call and what became of it, without changing its response.
  *
- * A call's audit line is written when the call is freed. By then its client has been answered or
- * has gone, and its wait has come back, so a client cannot hide a write by hanging up. */
+ * Handlers have no code for this. The dispatcher in rpc_thread.c reports the moments in the life of
+ * a call: a message arrives, the call asks the member, its wait comes back, and it ends. The
+ * observers follow these moments. Each is off unless someone has asked for it, and then costs a
+ * call little more than a test of a pointer.
+ *
+ * audit.c writes the audit log. It writes a call's line when the call is freed. By then its client
+ * has been answered or has gone, and its wait has come back, so a client cannot hide a write by
+ * hanging up. trace.h makes the spans of sampled calls. clients.h counts the busiest clients while
+ * `etcd-ctl top` asks for them.
+ *
+ * This header has the hooks of the audit log, and the caller's name and address, which the log
+ * lines of denials and slow requests show too.
+ *
+ * Thread: the call's I/O thread. */
 #ifndef RPC_OBSERVE_OBSERVE_INT_H
 #define RPC_OBSERVE_OBSERVE_INT_H
 

@@ -1,12 +1,22 @@
-/* Measures and encodes the KeyValues of a response, for ranges and for the results of transactions.
+/* Sends responses of any size with bounded memory, for ranges and for the results of transactions.
  *
- * A row is decompressed only when it is sent, and in parts, so a large response is never in memory
- * as a whole. The bytes of a part that do not fit into a frame are copied for the next frame
- * (unsent.h).
+ * A gRPC message begins with its length, so a large response takes two passes over its rows. The
+ * first adds up their lengths, mostly from the key index. The second encodes them as the client's
+ * flow control makes room, and decompresses a row only when it is sent, in parts. The response is
+ * therefore never in memory as a whole. This header has both passes. If a part does not fit into a
+ * frame, unsent.h keeps the rest for the next one.
  *
- * Thread: the response's I/O thread.
- * Errors: those of mvcc_view_kv(); E_AGAIN the response is waiting for its rows (fetch.h) or
- * for buffer space, and the caller must repeat the call after the wake-up. */
+ * Reading while sending has two costs. First, a row that is not in the page cache would block the
+ * I/O thread with all its connections, so fetch.h lets a worker read such rows beforehand. ahead.h
+ * likewise lets a worker share the reading of a RangeStream.
+ *
+ * Second, the response pins its revision until the client has read it, which holds compaction back.
+ * spool.h ends the pin by copying the unsent rest into memory, or into a file (spool_file.h).
+ * reader.h has the budgets for these copies, and decides when a slow client loses its response.
+ *
+ * Thread: the response's I/O thread. Errors: those of mvcc_view_kv(); E_AGAIN the response is
+ * waiting for its rows or for buffer space, and the caller must repeat the call after the
+ * wake-up. */
 #ifndef RPC_SEND_ROWS_H
 #define RPC_SEND_ROWS_H
 

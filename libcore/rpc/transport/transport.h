@@ -1,8 +1,19 @@
 /* The call interface: how a handler reaches its client, whichever way the call arrived.
  *
- * There are two transports: gRPC (grpc.c) and in-process (local.c). Handlers use the
- * rpc__send... functions below, and only while `c->call` is not NULL. A transport reports what its
- * client does through the rpc__call_... functions. Everything belongs to the call's io thread. */
+ * Each method has one handler, but two kinds of client. A gRPC client has an HTTP/2 stream
+ * (grpc.c). The JSON gateway, the v2 API and the Lock and Election services call from within the
+ * process (local.h). A transport hides that difference, so both kinds pass the same checks, get the
+ * same errors and count in the same metrics.
+ *
+ * The interface has two directions. A transport reports what its client does through the
+ * rpc__call_... functions: the call begins, a message arrives, there is room to send, or the client
+ * has gone. A handler responds through the rpc__send... functions, which go to the transport's
+ * table of functions.
+ *
+ * A client can leave while its call waits for the member. The call then lives on until the wait
+ * comes back, but `c->call` is NULL, and the handler must not send.
+ *
+ * Thread: the call's I/O thread. */
 #ifndef RPC_TRANSPORT_TRANSPORT_H
 #define RPC_TRANSPORT_TRANSPORT_H
 

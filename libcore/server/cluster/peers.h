@@ -1,4 +1,20 @@
-/* The member's side of the peer transport. It only carries out what node decides. */
+/* The member's dealings with the other members.
+ *
+ * The module `node` decides what to send to whom, and the module `peer` speaks the protocol. The
+ * files here connect the two, and decide nothing about replication.
+ *
+ * Most traffic is raft messages. The raft actor gathers them in an outbox and hands them to the
+ * transport together; those that arrive become its inputs (peers.c). The apply actor adds and
+ * removes peers as it applies changes of the membership, and changes.c logs those.
+ *
+ * A follower that lags needs entries that are no longer in memory. read_back.c reads them from the
+ * WAL. If they are gone there too, the leader sends its whole store (snapshot_send.c), and the
+ * follower receives it (snapshot_receive.c) and switches to it while it serves (install.h).
+ *
+ * The rest are HTTP requests outside raft, which peer_routes.c routes. A follower passes on what
+ * only the leader can answer: renewals of leases (lease_forward.c) and promotions (promote.c). A
+ * new member asks the others for its cluster before it starts (join.c). peer_call.h makes such
+ * requests for threads that may block. */
 #ifndef SERVER_CLUSTER_PEERS_H
 #define SERVER_CLUSTER_PEERS_H
 

@@ -1,4 +1,18 @@
-/* Carries out what the module `health` decides about this member. */
+/* How a running member keeps out of the way when it is unwell, and how it comes back.
+ *
+ * The rules are in the module `health`, which is deterministic and does no I/O
+ * (doc/decisions/health.md). The files here supply its facts and carry out its decisions.
+ *
+ * The threads that use a disk record when they enter and leave it. At each tick, condition.c passes
+ * these times and the free space to the raft half, and exchanges reports with the other members.
+ * The result is the member's condition, which tells raft whether to lead or vote, and tells the I/O
+ * threads which requests to refuse (rpc/admit/admit.h). corrupt.h finds a store that differs from
+ * the others', by comparing hashes.
+ *
+ * A member that starts without its files may already have voted, and must not vote twice.
+ * blank_query.c asks the others whether it has run before. With --auto-rejoin, a member that has
+ * lost its data replaces itself: rejoin.c ends the present run, and lobby.c negotiates a new member
+ * ID with the others before the member is opened again. */
 #ifndef SERVER_HEALTH_HEALTH_H
 #define SERVER_HEALTH_HEALTH_H
 

@@ -1,4 +1,17 @@
-/* The work that keeps a member's files in shape.
+/* The work that keeps a member's files within their disk, without a client asking for it.
+ *
+ * The store and the WAL only grow unless something trims them. At each tick, the control loop
+ * checks what is due. maintenance.c asks the policies of the module `maintenance`, and then
+ * requests a compaction, a defragmentation or the end of an alarm, as a client would. purge.c has a
+ * worker remove old WAL segments and .snap files. It keeps those that an absent member or an
+ * archiver still needs, and pulse.c tells the archiver how far the cluster has come.
+ *
+ * If the disk fills all the same, space.h refuses writes early enough that the accepted ones can be
+ * stored, and keeps reserves with which the member can still free space. store_format.h rewrites
+ * the store when its format is to change.
+ *
+ * Long jobs share the disk with the WAL, whose syncs every write waits for. pace.h puts them under
+ * one budget for background I/O.
  *
  * Thread: the control thread, unless a comment says otherwise. */
 #ifndef SERVER_UPKEEP_UPKEEP_H
