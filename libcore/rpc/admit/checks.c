@@ -26,7 +26,7 @@ bool rpc__sheds(const struct rpc_thread *t, enum rpc_shed what)
 
 /* One put is admitted after a compaction at the current revision, because only a compaction at a
  * later one frees the tombstones of that revision. */
-static bool sheds_put(const struct rpc_thread *t)
+static inline bool sheds_put(const struct rpc_thread *t)
 {
     const struct rpc_member *m = t->member;
     return is_short(m, RPC_SHED_GROWTH) && mvcc_compacted(m->mvcc) < mvcc_revision(m->mvcc) &&
@@ -42,8 +42,8 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return lasts && rpc__sheds(t, RPC_SHED_LARGE);
 }
 
-static int check_state(const struct rpc_thread *t, enum rpc_state state,
-                       const struct rpc_method *method, bool *away)
+static inline int check_state(const struct rpc_thread *t, enum rpc_state state,
+                              const struct rpc_method *method, bool *away)
 {
     *away = state != RPC_SERVING && rpc_sends_away(t);
     if (*away && rpc__belongs_elsewhere(method)) return E_STEPPED_ASIDE;
