@@ -83,7 +83,7 @@ static inline void rpc_fixture_close(struct rpc_member *m)
     mvcc_free(m->mvcc);
 }
 
-/* --- a member that applies --------------------------------------------------------------------- */
+/* --- a member that applies -------------------------------------------------------------------- */
 
 /* The callbacks get this struct, so a test that adds its own makes it the first of its fields. */
 struct rpc_fixture {
