@@ -35,6 +35,13 @@ static bool is_compressed(const struct server *s)
     return memcmp(head, ZSTD_MAGIC, sizeof head) == 0;
 }
 
+static bool is_upstreams_without_wal(const struct server *s, const struct start *st, int rc)
+{
+    enum convert_kind kind = CONVERT_OTHER;
+    if (err_kind(rc) != E_UNSUPPORTED || st->wal_exists) return false;
+    return convert_kind(s->disk, s->dir.db, &kind, NULL) == 0 && kind == CONVERT_BBOLT;
+}
+
 /* A backup is a bbolt file that ends with a checksum, which a restore removes. */
 static bool store_is_a_backup(const struct server *s)
 {
@@ -91,6 +98,9 @@ void server__boot_advise(struct server *s, const struct start *st, int rc, struc
     } else if (is_damage(rc) || (kind == E_NOENT && st->wal_exists)) {
         const struct errmsg next = after_damage(s, st);
         errmsg_advise(em, rc, next.text);
+    } else if (is_upstreams_without_wal(s, st, rc)) {
+        const struct storage storage = server__storage(s);
+        (void)storage_refuse_without_wal(&storage, em); /* with a WAL it would be converted */
     } else if (kind == E_EXIST && !st->wal_exists &&
                (st->store.state.consistent_index > 0 || st->store.state.has_keys)) {
         const struct errmsg next = after_damage(s, st);
