@@ -38,14 +38,25 @@ static void allow_output(const struct config *c, struct sandbox *s, enum sandbox
         sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : use, path);
 }
 
+static void begin(const struct config *c, struct sandbox *s)
+{
+    enum sandbox_mode mode = SANDBOX_AUTO;
+    (void)sandbox_mode_parse(c->sandbox, &mode, NULL); /* the settings were checked */
+    sandbox_init(s, mode, c->enable_core_dumps);
+}
+
+int confine_check(const struct config *c, struct sandbox *s, struct errmsg *em)
+{
+    begin(c, s);
+    return sandbox_enter(s, em);
+}
+
 int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
 {
     const struct config_list *const listeners[] = {&c->listen_peer_urls, &c->listen_client_urls,
                                                    &c->listen_client_http_urls,
                                                    &c->listen_metrics_urls};
-    enum sandbox_mode mode = SANDBOX_AUTO;
-    (void)sandbox_mode_parse(c->sandbox, &mode, NULL); /* the settings were checked */
-    sandbox_init(s, mode, c->enable_core_dumps);
+    begin(c, s);
     confine_allow_data(s, c->data_dir);
     sandbox_allow(s, SANDBOX_DIRECTORY, c->wal_dir);
     for (size_t i = 0; i < c->log_outputs.count; i++) {

@@ -9,6 +9,9 @@
  * sandbox_deinit() whatever the result. Errors: as sandbox_enter(). */
 int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em);
 
+/* Likewise for --check-config, which may write none of the member's files. */
+int confine_check(const struct config *c, struct sandbox *s, struct errmsg *em);
+
 /* Allows listening on `url`, if it names the file of a unix socket. */
 void confine_allow_listener(struct sandbox *s, const char *url);
 

@@ -73,8 +73,21 @@ static int set_login(struct config *c, struct client_opts *o)
     return keep(c, bytes_of(c->discovery_user, (size_t)(colon - c->discovery_user)), &o->user);
 }
 
-static int ask_registry(struct config *c, const struct log *log, struct buf *cluster,
+typedef int (*registry_fn)(const struct discovery_registry_opts *opts, struct buf *cluster,
+                           struct errmsg *em);
+
+/* Loads the client's files. A client connects only for its first request. */
+static int check_client(const struct discovery_registry_opts *opts, struct buf *cluster,
                         struct errmsg *em)
+{
+    struct client *client = NULL;
+    const int rc = client_new(&opts->client, &client, em);
+    client_free(client);
+    return rc;
+}
+
+static int use_registry(struct config *c, registry_fn use, const struct log *log,
+                        struct buf *cluster, struct errmsg *em)
 {
     const struct tls_opts tls = {.cert_file = c->discovery_cert,
                                  .key_file = c->discovery_key,
@@ -109,7 +122,7 @@ static int ask_registry(struct config *c, const struct log *log, struct buf *clu
     c->initial_cluster_token = c->discovery_token;
     int rc = describe_self(c, cluster, &opts, em);
     if (rc == 0) rc = set_login(c, &opts.client);
-    return rc < 0 ? rc : discovery_registry_join(&opts, cluster, em);
+    return rc < 0 ? rc : use(&opts, cluster, em);
 }
 
 struct held_ports {
@@ -146,7 +159,7 @@ static int ask_with_ports_held(struct config *c, const struct log *log, struct b
         for (size_t i = 0; i < lists[k].count && held.count < HELD_PORTS_MAX && rc == 0; i++)
             rc = hold_port(&held, c, lists[k].items[i], em);
     }
-    if (rc == 0) rc = ask_registry(c, log, cluster, em);
+    if (rc == 0) rc = use_registry(c, discovery_registry_join, log, cluster, em);
     while (held.count > 0)
         net_listener_close(held.listeners[--held.count]);
     return rc;
@@ -163,10 +176,21 @@ bool is_new_member(const struct config *c)
     return wal_exists(&opts, dir.wal, &has_wal, NULL) == 0 && !has_wal;
 }
 
+int discover_check(struct config *c, const struct log *log, struct errmsg *em)
+{
+    if (c->discovery_endpoints.count == 0) return 0;
+    struct buf scratch;
+    buf_init(&scratch, &os_heap, CLUSTER_BYTES_MAX);
+    int rc = os_rand_init();
+    if (rc == 0) rc = use_registry(c, check_client, log, &scratch, em);
+    buf_deinit(&scratch);
+    return rc;
+}
+
 int discover_cluster(struct config *c, bool rejoins, const struct log *log, struct errmsg *em)
 {
     bool by_dns = c->discovery_srv[0] != '\0';
-    if (!by_dns && c->discovery_endpoints.count == 0) return 0;
+    if (!config_discovers(c)) return 0;
     if (!rejoins && !is_new_member(c)) {
         LOG(log, LOG_INFO, "skipping discovery, since the member is already initialized");
         return 0;

@@ -14,4 +14,8 @@ bool is_new_member(const struct config *c);
  * Errors: those of discovery_peers_find() and discovery_registry_join(). */
 int discover_cluster(struct config *c, bool rejoins, const struct log *log, struct errmsg *em);
 
+/* Checks the settings and files of a new member's discovery, and contacts nobody.
+ * Errors: those that discover_cluster() returns before its first request. */
+int discover_check(struct config *c, const struct log *log, struct errmsg *em);
+
 #endif

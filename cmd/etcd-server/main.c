@@ -7,10 +7,9 @@
 
 #include "../start.h"
 #include "about.h"
-#include "base/buf.h"
 #include "base/err.h"
 #include "base/secret.h"
-#include "base/text.h"
+#include "check_config.h"
 #include "config/size.h"
 #include "confine.h"
 #include "early_signals.h"
@@ -22,23 +21,13 @@
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
+#include "print_line.h"
 #include "server/failpoint_http.h"
 #include "subcommands.h"
 
-enum { USAGE_BYTES_MAX = 1024 * 1024, EXIT_SYNTAX = 2 };
+enum { EXIT_SYNTAX = 2 };
 
 extern char **environ;
-
-/* Prints an error on standard error. It may quote a value, so control characters are escaped. */
-static void print_error(const char *prefix, const struct errmsg *em, int rc)
-{
-    struct buf text;
-    buf_init(&text, &os_heap, USAGE_BYTES_MAX);
-    (void)text_put_visible(&text, bytes_str(em->text[0] != '\0' ? em->text : err_text(rc)));
-    secret_hide_in_urls((char *)text.data, text.len);
-    fprintf(stderr, "%s%.*s\n", prefix, (int)text.len, text.len > 0 ? (const char *)text.data : "");
-    buf_deinit(&text);
-}
 
 /* Ends as the signal would have ended it; process 1 cannot, and exits with 0. */
 static int end_by_signal(int signum)
@@ -120,7 +109,7 @@ static int run_arguments(int argc, char **argv, char **shown)
     if (rc == E_INVAL || rc == E_NOTFOUND) {
         print_error("", &em, rc);
         fputs(config_usage_brief(), stderr);
-        status = EXIT_SYNTAX;
+        status = result == CONFIG_CHECK ? 1 : EXIT_SYNTAX;
     } else if (rc < 0) {
         print_error("etcd-server: failed to verify flags: ", &em, rc);
         status = 1;
@@ -128,6 +117,8 @@ static int run_arguments(int argc, char **argv, char **shown)
         status = show_help();
     } else if (result == CONFIG_SHOW_VERSION) {
         status = show_version();
+    } else if (result == CONFIG_CHECK) {
+        status = check_config(&c, environ);
     } else {
         status = run(&c);
     }

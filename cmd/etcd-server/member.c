@@ -6,6 +6,15 @@
 #include "discover.h"
 #include "own_values.h"
 
+int check_member(struct config *c, const struct log *log, struct errmsg *em)
+{
+    const bool is_new = is_new_member(c);
+    int rc = check_own_values(c, is_new, log, em);
+    if (rc == 0 && is_new) rc = discover_check(c, log, em);
+    if (rc == 0 && is_new) rc = check_founders(c, em);
+    return rc < 0 ? rc : server_check(c, log, em);
+}
+
 int run_member(struct config *c, const struct log *log, struct server_end *end, struct errmsg *em)
 {
     const bool is_new = is_new_member(c);

@@ -8,4 +8,7 @@
  * at first. Errors: those of own_values.h, discover_cluster() and server_run(). */
 int run_member(struct config *c, const struct log *log, struct server_end *end, struct errmsg *em);
 
+/* Takes the steps of run_member() that server_check() allows. Errors: theirs. */
+int check_member(struct config *c, const struct log *log, struct errmsg *em);
+
 #endif

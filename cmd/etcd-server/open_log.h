@@ -9,4 +9,7 @@
  * os_log_open(). */
 int open_log(const struct config *c, struct os_log **out, struct errmsg *em);
 
+/* Checks that open_log() could open the outputs, as log_output_check() does. Errors: the same. */
+int check_log(const struct config *c, struct errmsg *em);
+
 #endif

@@ -104,7 +104,7 @@ static void man_flag(const struct config_flag *f)
     fputs("++\nDefault: ", stdout);
     if (f->default_text[0] == '\0') fputs("empty", stdout);
     put_marked(f->default_text, "_*\\#`", "\\");
-    if (f->kind != CONFIG_BOOL || strcmp(f->name, "version") != 0) {
+    if (!config_is_command((enum config_id)(f - config_flags()))) {
         fputs(". Variable: ", stdout);
         put_variable(f->name);
     }

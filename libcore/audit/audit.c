@@ -127,10 +127,23 @@ bool audit_wants_writes(const struct audit *a)
     return a->writes;
 }
 
+static struct log_output_opts output_of(const struct audit_opts *opts)
+{
+    return (struct log_output_opts){
+        .rotation = opts->rotation, .clock = opts->clock, .owner_only = true};
+}
+
+int audit_check(const struct audit_opts *opts, struct errmsg *em)
+{
+    const struct log_output_opts output = output_of(opts);
+    const int rc = log_output_check(opts->path, &output, em);
+    if (rc < 0) errmsg_prefix(em, "--audit-log");
+    return rc;
+}
+
 int audit_open(const struct audit_opts *opts, struct audit **out, struct errmsg *em)
 {
-    const struct log_output_opts output = {
-        .rotation = opts->rotation, .clock = opts->clock, .owner_only = true};
+    const struct log_output_opts output = output_of(opts);
     struct audit *a = alloc_zero(&os_heap, sizeof *a);
     if (a == NULL) return E_NOMEM;
     a->clock = opts->clock;

@@ -46,6 +46,8 @@ struct audit_record {
 /* Opens the file, with mode 0600 if it is new, and gives the log. Errors: as log_output_open() and
  * log_queue_open(). */
 int audit_open(const struct audit_opts *opts, struct audit **out, struct errmsg *em);
+/* Checks that audit_open() could open its output, as log_output_check() does. */
+int audit_check(const struct audit_opts *opts, struct errmsg *em);
 
 /* Write the queued lines, unless the file is blocked. audit_close() also frees `a`. NULL is
  * allowed. */

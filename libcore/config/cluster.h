@@ -34,6 +34,10 @@ const struct member *config_cluster_named(const struct config_cluster *c, struct
 int config_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
                               struct errmsg *em);
 
+/* Returns whether config_cluster_check_urls() may have to look up a name. */
+bool config_cluster_urls_need_lookup(const struct member *m, const struct bytes *urls,
+                                     size_t count);
+
 /* The wait for a name that is about to appear, as a pod's does. Starts zeroed but for `log`. */
 struct config_name_wait {
     const struct log *log; /* may be NULL */

@@ -35,13 +35,47 @@ static void resolve(struct bytes text, char out[RESOLVED_BYTES_MAX], struct errm
                    (const char *)u.scheme.data, shown);
 }
 
+static bool is_listed(struct bytes url, const struct bytes *list, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (url_same(url, list[i])) return true;
+    }
+    return false;
+}
+
+static bool all_listed(const struct bytes *urls, size_t count, const struct bytes *list,
+                       size_t list_count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!is_listed(urls[i], list, list_count)) return false;
+    }
+    return true;
+}
+
+static bool has_name(const struct bytes *urls, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct url u;
+        char host[RESOLVED_BYTES_MAX];
+        if (url_parse(&u, urls[i], NULL) < 0 || u.unix_socket) continue;
+        (void)snprintf(host, sizeof host, "%.*s", (int)u.authority.len, u.authority.data);
+        if (sock_needs_lookup(host)) return true;
+    }
+    return false;
+}
+
+bool config_cluster_urls_need_lookup(const struct member *m, const struct bytes *urls, size_t count)
+{
+    const bool same = all_listed(urls, count, m->peer_urls, m->peer_url_count) &&
+                      all_listed(m->peer_urls, m->peer_url_count, urls, count);
+    return !same && (has_name(urls, count) || has_name(m->peer_urls, m->peer_url_count));
+}
+
 /* Whether `url` is among `list`, as it stands or by its address. `failure` as for resolve(). */
 static bool among(struct bytes url, const struct bytes *list, size_t count, struct errmsg *failure)
 {
     char mine[RESOLVED_BYTES_MAX], other[RESOLVED_BYTES_MAX];
-    for (size_t i = 0; i < count; i++) {
-        if (url_same(url, list[i])) return true;
-    }
+    if (is_listed(url, list, count)) return true;
     resolve(url, mine, failure);
     for (size_t i = 0; i < count; i++) {
         resolve(list[i], other, failure);

@@ -51,6 +51,11 @@ const struct config_flag *config_flags(void)
     return FLAGS;
 }
 
+bool config_is_command(enum config_id id)
+{
+    return id == CONFIG_version || id == CONFIG_check_config;
+}
+
 static bool name_is(const char *name, const char *text, size_t len)
 {
     return strlen(name) == len && memcmp(name, text, len) == 0;
@@ -293,10 +298,27 @@ static int set_defaults(struct config *c)
     return 0;
 }
 
-/* The next word, which is then used; NULL: there is none. */
+/* Returns whether `word` is --check-config in any spelling. */
+static bool is_check_flag(const char *word)
+{
+    if (word[0] != '-') return false;
+    const char *name = word + (word[1] == '-' ? 2 : 1);
+    return name_is(FLAGS[CONFIG_check_config].name, name, strcspn(name, "="));
+}
+
+static bool has_check_flag(int argc, char *const *argv)
+{
+    for (int i = 1; i < argc; i++) {
+        if (is_check_flag(argv[i])) return true;
+    }
+    return false;
+}
+
+/* The next word, which is then used; NULL: there is none. --check-config is never a value, as it
+ * would be in `--name $UNSET --check-config`. */
 static const char *argv_next(int argc, char *const *argv, int *at)
 {
-    return *at < argc ? argv[(*at)++] : NULL;
+    return *at < argc && !is_check_flag(argv[*at]) ? argv[(*at)++] : NULL;
 }
 
 /* Sets a flag that exists, or (`id` is CONFIG_COUNT) passes over an old one. */
@@ -344,6 +366,10 @@ static int parse_flag(struct config *c, int argc, char *const *argv, int *at, bo
         errmsg_set(em, "flag provided but not defined: -%.*s", (int)len, name);
         return E_NOTFOUND;
     }
+    if (id == CONFIG_check_config && value != NULL && strcmp(value, "true") != 0) {
+        errmsg_set(em, "--check-config takes no value; to start the member, leave the flag out");
+        return E_INVAL;
+    }
     if (value == NULL && !takes_word(id, former)) value = "true";
     return take_flag(c, id, bytes_of(name, len), value != NULL ? value : argv_next(argc, argv, at),
                      em);
@@ -370,7 +396,8 @@ static enum config_id variable_find(const char *entry, size_t len)
     char name[CONFIG_VARIABLE_BYTES_MAX];
     for (int i = 0; i < CONFIG_COUNT; i++) {
         variable_name(FLAGS[i].name, name);
-        if (i != CONFIG_version && name_is(name, entry, len)) return (enum config_id)i;
+        const enum config_id id = (enum config_id)i;
+        if (!config_is_command(id) && name_is(name, entry, len)) return id;
     }
     return CONFIG_COUNT;
 }
@@ -446,7 +473,7 @@ static int warn_replaced(struct config *c, const char *path, char *const *envp)
     buf_init(&names, c->arena.alloc, CONFIG_ARENA_BYTES_MAX);
     int rc = 0;
     for (int i = 0; i < CONFIG_COUNT && rc == 0; i++) {
-        if (c->origin[i] == CONFIG_FROM_FLAG && i != CONFIG_config_file)
+        if (c->origin[i] == CONFIG_FROM_FLAG && i != CONFIG_config_file && i != CONFIG_check_config)
             rc = buf_printf(&names, " --%s", FLAGS[i].name);
     }
     for (; *envp != NULL && rc == 0; envp++) {
@@ -480,11 +507,14 @@ int config_parse(struct config *c, const struct alloc *alloc, int argc, char *co
     memset(c, 0, sizeof *c);
     arena_init(&c->arena, alloc, CONFIG_ARENA_BYTES_MAX);
     bool help = false;
+    *result = has_check_flag(argc, argv) ? CONFIG_CHECK : CONFIG_RUN;
     int rc = set_defaults(c);
     if (rc == 0) rc = parse_line(c, argc, argv, &help, em);
     if (rc < 0) return rc;
-    *result = help ? CONFIG_SHOW_HELP : c->version ? CONFIG_SHOW_VERSION : CONFIG_RUN;
-    if (*result != CONFIG_RUN) return 0;
+    if (help || c->version) {
+        *result = help ? CONFIG_SHOW_HELP : CONFIG_SHOW_VERSION;
+        return 0;
+    }
     const char *file = c->config_file[0] != '\0' ? c->config_file : file_variable(envp);
     rc = file != NULL ? load_file_only(c, file, envp, em) : parse_variables(c, envp, em);
     if (rc == 0) rc = config__former_apply(c, em);

@@ -80,10 +80,14 @@ struct config_flag {
 
 const struct config_flag *config_flags(void); /* CONFIG_COUNT of them, static */
 
-enum config_result { CONFIG_RUN, CONFIG_SHOW_HELP, CONFIG_SHOW_VERSION };
+/* Returns whether the flag exists only on the command line, without a variable or a key. */
+bool config_is_command(enum config_id id);
+
+enum config_result { CONFIG_RUN, CONFIG_CHECK, CONFIG_SHOW_HELP, CONFIG_SHOW_VERSION };
 
 /* Parses the command line, then the configuration file or the environment, and validates the
- * result. The caller must call config_deinit() afterwards, even after an error.
+ * result. The caller must call config_deinit() afterwards, even after an error. `*result` is set
+ * after an error too, and is never CONFIG_RUN if any argument is --check-config.
  *
  * Owner: borrows `argv` and `envp` for the call. Thread: any.
  * Errors: E_INVAL a flag has bad syntax, or E_NOTFOUND a flag is unknown (the program then prints
@@ -115,6 +119,9 @@ const struct config_gate_row *config_gate_at(size_t i);
 /* Returns whether the feature gate `name` is on. An entry for the gate in --feature-gates overrides
  * an entry for its whole stage, which overrides the default. `c` must have been parsed. */
 bool config_gate(const struct config *c, const char *name);
+
+/* Returns whether a new member finds the others through DNS or a discovery cluster. */
+bool config_discovers(const struct config *c);
 
 /* Parses --log-rotation-config-json. Errors: E_CONFIG, with the message of Go's JSON decoder. */
 int config_log_rotation(const struct config *c, struct log_rotation *out, struct errmsg *em);

@@ -234,6 +234,11 @@ static bool has_blank_item(const struct config_list *list)
     return false;
 }
 
+bool config_discovers(const struct config *c)
+{
+    return c->discovery_srv[0] != '\0' || c->discovery_endpoints.count > 0;
+}
+
 static int check_discovery(const struct config *c, struct errmsg *em)
 {
     bool has_endpoints = c->discovery_endpoints.count > 0;

@@ -249,7 +249,7 @@ static int take_entry(struct reader *r, const char *path, const struct node_entr
     }
     /* Upstream's own sample file has `discovery-fallback: proxy`, which it refuses as a flag. */
     bool proxy = id == CONFIG_discovery_fallback && strcmp(e->value->text, "exit") != 0;
-    if (proxy || id == CONFIG_version || id == CONFIG_config_file)
+    if (proxy || config_is_command(id) || id == CONFIG_config_file)
         return warn(r, e->key, path, "has no effect in a settings file");
     return set_setting(r, id, by_key, path, e);
 }

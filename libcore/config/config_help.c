@@ -28,7 +28,7 @@ const char *config_usage_brief(void)
 {
     return "Usage:\n\n"
            "  etcd-server [flags]\n"
-           "    Start a member.\n\n"
+           "    Start a member. With --check-config, only check its settings.\n\n"
            "  etcd-server -h | --help | --version\n"
            "    List the flags, or show the version.\n\n"
            "  etcd-server --config-file FILE\n"

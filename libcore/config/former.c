@@ -140,6 +140,14 @@ static int apply_one(struct config *c, const struct config_former *f, struct con
     return config__warn(c, "--%s is deprecated; use --%s instead", f->name, successor);
 }
 
+bool config__former_is_given(const struct config *c, enum config_id id)
+{
+    for (size_t i = 0; c->former != NULL && i < FORMER_COUNT; i++) {
+        if (FORMER[i].id == id && c->former[i].text != NULL) return true;
+    }
+    return false;
+}
+
 int config__former_apply(struct config *c, struct errmsg *em)
 {
     int rc = 0;

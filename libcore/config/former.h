@@ -28,4 +28,7 @@ int config__former_note(struct config *c, const struct config_former *f, const c
 /* Sets the successors, with a warning for each. Errors: as config__set(). */
 int config__former_apply(struct config *c, struct errmsg *em);
 
+/* Returns whether the setting `id` was given under another name. */
+bool config__former_is_given(const struct config *c, enum config_id id);
+
 #endif

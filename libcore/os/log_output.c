@@ -19,10 +19,17 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "os/writable.h"
 
 enum { JOURNAL_HEAD_BYTES_MAX = 256, LINKS_MAX = 40 /* as the kernel */ };
 
 static const char JOURNAL_SOCKET[] = "/run/systemd/journal/socket";
+
+static int journal_failed(const char *path, int rc, struct errmsg *em)
+{
+    errmsg_set(em, "can't find journal (dial unixgram %s: connect: %s)", path, err_text(rc));
+    return rc;
+}
 
 static int journal_open(const char *path, struct log_output *out, struct errmsg *em)
 {
@@ -35,8 +42,7 @@ static int journal_open(const char *path, struct log_output *out, struct errmsg 
         return 0;
     int rc = err_from_errno(errno);
     log_output_close(out);
-    errmsg_set(em, "can't find journal (dial unixgram %s: connect: %s)", path, err_text(rc));
-    return rc;
+    return journal_failed(path, rc, em);
 }
 
 /* The number that syslog has for a level. */
@@ -109,6 +115,13 @@ static int standard_descriptor(const char *path)
     return -1;
 }
 
+static int file_failed(const char *path, int rc, const char *why, struct errmsg *em)
+{
+    errmsg_set(em, "open sink \"%s\": open %s: %s", path, path,
+               why[0] != '\0' ? why : err_text(rc));
+    return rc;
+}
+
 static int file_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
                      struct errmsg *em)
 {
@@ -123,10 +136,15 @@ static int file_open(const char *name, const struct log_output_opts *opts, struc
             open(name, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, opts->owner_only ? 0600 : 0666);
         if (out->fd < 0) rc = err_from_errno(errno);
     }
-    if (rc < 0)
-        errmsg_set(em, "open sink \"%s\": open %s: %s", name, name,
-                   why.text[0] != '\0' ? why.text : err_text(rc));
-    return rc;
+    return rc < 0 ? file_failed(name, rc, why.text, em) : 0;
+}
+
+static int file_check(const char *path, const struct log_output_opts *opts, struct errmsg *em)
+{
+    if (standard_descriptor(path) >= 0) return 0;
+    const bool rotates = opts->rotation != NULL && log_output_rotates(path);
+    const int rc = writable_check(path, rotates ? WRITABLE_FILE_AND_PARENTS : WRITABLE_FILE);
+    return rc < 0 ? file_failed(path, rc, "", em) : 0;
 }
 
 /* Parses file:///PATH or file://localhost/PATH, whose path may have %XX escapes. */
@@ -159,35 +177,53 @@ bool log_output_path(const char *name, char path[PATH_MAX])
            strcmp(name, "systemd/journal") != 0 && snprintf(path, PATH_MAX, "%s", name) < PATH_MAX;
 }
 
-static int file_url_open(const char *url, const struct log_output_opts *opts,
-                         struct log_output *out, struct errmsg *em)
+enum target { TARGET_STDOUT, TARGET_STDERR, TARGET_JOURNAL, TARGET_FILE };
+
+/* Returns the target that `name` means, and sets `*path`, which may point into `buffer`.
+ * Errors: E_INVAL. */
+static int find_target(const char *name, const struct log_output_opts *opts, char buffer[PATH_MAX],
+                       const char **path, struct errmsg *em)
 {
-    char path[PATH_MAX];
-    if (file_url_parse(url, path)) return file_open(path, opts, out, em);
+    *path = name;
+    if (strcmp(name, "stdout") == 0) return TARGET_STDOUT;
+    if (strcmp(name, "stderr") == 0) return TARGET_STDERR;
+    if (strcmp(name, "systemd/journal") == 0) {
+        *path = opts->journal_socket != NULL ? opts->journal_socket : JOURNAL_SOCKET;
+        return TARGET_JOURNAL;
+    }
+    if (strncasecmp(name, "file:/", strlen("file:/")) != 0) return TARGET_FILE;
+    *path = buffer;
+    if (file_url_parse(name, buffer)) return TARGET_FILE;
     errmsg_set(em,
                "open sink \"%s\": a file URL needs an absolute path, and no host, query or "
                "fragment; write file:///PATH",
-               url);
+               name);
     return E_INVAL;
 }
 
 int log_output_open(const char *name, const struct log_output_opts *opts, struct log_output *out,
                     struct errmsg *em)
 {
+    char buffer[PATH_MAX];
+    const char *path = NULL;
     *out = (struct log_output){.fd = -1};
-    if (strcmp(name, "stdout") == 0) {
-        out->fd = STDOUT_FILENO;
-        return 0;
-    }
-    if (strcmp(name, "stderr") == 0) {
-        out->fd = STDERR_FILENO;
-        return 0;
-    }
-    if (strncasecmp(name, "file:/", strlen("file:/")) == 0)
-        return file_url_open(name, opts, out, em);
-    if (strcmp(name, "systemd/journal") != 0) return file_open(name, opts, out, em);
-    return journal_open(opts->journal_socket != NULL ? opts->journal_socket : JOURNAL_SOCKET, out,
-                        em);
+    const int target = find_target(name, opts, buffer, &path, em);
+    if (target < 0) return target;
+    if (target == TARGET_FILE) return file_open(path, opts, out, em);
+    if (target == TARGET_JOURNAL) return journal_open(path, out, em);
+    out->fd = target == TARGET_STDOUT ? STDOUT_FILENO : STDERR_FILENO;
+    return 0;
+}
+
+int log_output_check(const char *name, const struct log_output_opts *opts, struct errmsg *em)
+{
+    char buffer[PATH_MAX];
+    const char *path = NULL;
+    const int target = find_target(name, opts, buffer, &path, em);
+    if (target == TARGET_FILE) return file_check(path, opts, em);
+    if (target == TARGET_JOURNAL && access(path, W_OK) != 0)
+        return journal_failed(path, err_from_errno(errno), em);
+    return target < 0 ? target : 0;
 }
 
 void log_output_close(struct log_output *o)

@@ -13,6 +13,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "os/writable.h"
 
 enum {
     ACCEPT_TRIES_MAX = 16
@@ -165,6 +166,15 @@ int sock_listen_unix(const char *path, int *out, struct errmsg *em)
         errno_value = listen_at(&a, NULL, out, &step);
     }
     return errno_value == 0 ? 0 : fail("listen unix", path, step, errno_value, em);
+}
+
+int sock_check_listen_unix(const char *path, struct errmsg *em)
+{
+    struct sock_addr a;
+    if (sock_unix_addr(path, &a) < 0) return bad_unix_path("listen", path, em);
+    const int rc = path[0] == '@' ? 0 : writable_check(path, WRITABLE_FILE);
+    if (rc < 0) errmsg_set(em, "listen unix %s: bind: %s", path, err_text(rc));
+    return rc;
 }
 
 /* Errors of accept(2) that belong to the connection, not to the listener. */

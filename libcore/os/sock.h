@@ -35,6 +35,9 @@ int sock_split_host_port(struct bytes text, struct bytes *host, struct bytes *po
 int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], size_t *count,
                  struct errmsg *em);
 
+/* Returns the error that sock_resolve() would for the form of "host:port", but looks up nothing. */
+int sock_check_host_port(const char *host_port, struct errmsg *em);
+
 /* Returns whether the host of "host:port" is a name, so that sock_resolve() may block. */
 bool sock_needs_lookup(const char *host_port);
 
@@ -54,6 +57,10 @@ int sock_listen_tcp(const char *host_port, const struct sock_listen_opts *opts, 
 /* Listens on a path ("@x": abstract). A socket file left by a dead process is replaced, a live one
  * is E_BUSY. */
 int sock_listen_unix(const char *path, int *out, struct errmsg *em);
+
+/* Returns the error that sock_listen_unix() would for the length or the directory of `path`, but
+ * makes no socket. */
+int sock_check_listen_unix(const char *path, struct errmsg *em);
 
 /* Accepts one: 0 and a descriptor with TCP_NODELAY; E_AGAIN none waits; E_FILES out of descriptors
  * (try later); a connection that was reset meanwhile is passed over. `peer` may be NULL. */

@@ -129,28 +129,43 @@ static int look_up(const char *host, const char *port, struct addrinfo **list)
     return getaddrinfo("127.0.0.1", port, &hints, list);
 }
 
-int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], size_t *count,
-                 struct errmsg *em)
+static int parse_host_port(const char *host_port, char host[NI_MAXHOST], char port[NI_MAXSERV],
+                           struct errmsg *em)
 {
-    char host[NI_MAXHOST];
-    char port[NI_MAXSERV];
     struct bytes h;
     struct bytes p;
     int rc = sock_split_host_port(bytes_str(host_port), &h, &p, em);
     if (rc < 0) return rc;
-    if (h.len >= sizeof host || p.len >= sizeof port)
+    if (h.len >= NI_MAXHOST || p.len >= NI_MAXSERV)
         return bad_address(bytes_str(host_port), "too long", em);
-    (void)snprintf(host, sizeof host, "%.*s", (int)h.len, (const char *)h.data);
-    (void)snprintf(port, sizeof port, "%.*s", (int)p.len, (const char *)p.data);
+    (void)snprintf(host, NI_MAXHOST, "%.*s", (int)h.len, (const char *)h.data);
+    (void)snprintf(port, NI_MAXSERV, "%.*s", (int)p.len, (const char *)p.data);
     if (!port_fits(port)) {
         errmsg_set(em, "address %s: invalid port", port);
         return E_INVAL;
     }
+    return 0;
+}
+
+int sock_check_host_port(const char *host_port, struct errmsg *em)
+{
+    char host[NI_MAXHOST];
+    char port[NI_MAXSERV];
+    return parse_host_port(host_port, host, port, em);
+}
+
+int sock_resolve(const char *host_port, struct sock_addr out[SOCK_ADDRS_MAX], size_t *count,
+                 struct errmsg *em)
+{
+    char host[NI_MAXHOST] = "";
+    char port[NI_MAXSERV] = "";
+    int rc = parse_host_port(host_port, host, port, em);
+    if (rc < 0) return rc;
     struct addrinfo *list = NULL;
-    int gai_rc = look_up(h.len == 0 ? NULL : host, p.len == 0 ? "0" : port, &list);
+    int gai_rc = look_up(host[0] == '\0' ? NULL : host, port[0] == '\0' ? "0" : port, &list);
     if (gai_rc != 0) return lookup_failed(gai_rc, host, port, em);
     /* As Go: an empty host is the dual-stack wildcard, a name prefers IPv4. */
-    int first = h.len == 0 ? AF_INET6 : AF_INET;
+    int first = host[0] == '\0' ? AF_INET6 : AF_INET;
     size_t n = addrs_of_family(list, first, out, 0);
     struct sock_addr other[SOCK_ADDRS_MAX];
     /* A long list of one family leaves a place for the other. */

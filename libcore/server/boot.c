@@ -5,9 +5,14 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "os/heap.h"
+#include "os/writable.h"
 #include "server/boot.h"
+#include "server/convert_check.h"
 #include "server/role.h"
 #include "storage/rejoin.h"
+#include "wal/wal_fs.h"
+
+enum { ARENA_BYTES_MAX = 16 * 1024 * 1024 };
 
 static int look(struct server *s, struct start *st, struct errmsg *em)
 {
@@ -15,7 +20,8 @@ static int look(struct server *s, struct start *st, struct errmsg *em)
     int rc = datadir_look(&s->dir, &so, em);
     if (rc == 0) rc = wal_exists(&s->wal.opts, s->dir.wal, &st->wal_exists, em);
     if (rc < 0) return rc;
-    if (st->wal_exists) return 0;
+    /* Discovery would have replaced --initial-cluster by now. */
+    if (st->wal_exists || (s->checking && config_discovers(s->config))) return 0;
     if (s->peers.joined != NULL) {
         st->first = (struct first_cluster){.own_id = s->member_id, .cluster_id = s->cluster_id};
         return 0;
@@ -91,7 +97,7 @@ int server__boot(struct server *s, struct errmsg *em)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
     struct start st = {.files = {.storage = server__storage(s)}};
-    arena_init(&st.arena, s->alloc, 16 * 1024 * 1024);
+    arena_init(&st.arena, s->alloc, ARENA_BYTES_MAX);
     int rc = boot(s, &st, em);
     if (rc == 0) server__boot_warn_of_force(s, &st);
     if (rc == 0) server__rejoin_after_boot(s);
@@ -100,6 +106,42 @@ int server__boot(struct server *s, struct errmsg *em)
     if (rc < 0) server__boot_advise(s, &st, rc, em);
     storage_start_deinit(&st.files);
     server__store_start_deinit(&st.store);
+    arena_deinit(&st.arena);
+    return rc;
+}
+
+static int check_writable(const struct server *s, struct errmsg *em)
+{
+    const char *const paths[] = {s->dir.root, s->dir.member, s->dir.snap, s->dir.wal, s->dir.db};
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        const int rc = writable_check(paths[i], paths[i] == s->dir.db ? WRITABLE_FILE_AND_PARENTS
+                                                                      : WRITABLE_DIRECTORY);
+        if (rc < 0) return wal_fs_fail(em, rc, "write to", paths[i]);
+    }
+    return 0;
+}
+
+/* A wrong --wal-dir makes a member look new. With --auto-rejoin, the lobby decides about that. */
+static int check_without_wal(struct server *s, struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    struct disk_stat st;
+    raft_index applied = 0;
+    if (s->rejoin.may_ask) return 0;
+    const int rc = server__convert_applied(s, &applied, em);
+    if (rc < 0) return rc;
+    if (applied > 0) return storage_refuse_without_wal(&storage, em);
+    if (s->disk->stat(s->disk->arg, s->dir.wal, &st) == E_NOENT) return 0;
+    return wal_check_reusable(&s->wal.opts, s->dir.wal, em);
+}
+
+int server__boot_check(struct server *s, struct errmsg *em)
+{
+    struct start st = {.wal_exists = false};
+    arena_init(&st.arena, s->alloc, ARENA_BYTES_MAX);
+    int rc = check_writable(s, em);
+    if (rc == 0) rc = look(s, &st, em);
+    if (rc == 0 && !st.wal_exists) rc = check_without_wal(s, em);
     arena_deinit(&st.arena);
     return rc;
 }

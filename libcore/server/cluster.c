@@ -20,6 +20,12 @@ static int check_own(const struct server *s, const struct member *own, struct ar
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < mine->count; i++)
         urls[i] = bytes_str(mine->items[i]);
+    if (s->checking && config_cluster_urls_need_lookup(own, urls, mine->count)) {
+        LOG(s->log, LOG_WARN,
+            "--initial-cluster and --initial-advertise-peer-urls give this member different URLs; "
+            "the start fails unless they resolve to the same addresses, which was not checked");
+        return 0;
+    }
     struct errmsg why = {""};
     int rc = config_cluster_await_urls(own, urls, mine->count, s->log, &why);
     if (rc == 0) return 0;

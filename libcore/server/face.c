@@ -149,7 +149,8 @@ int server__audit_open(struct server *s, struct errmsg *em)
                                     .writes = c->audit_writes};
     if (c->audit_log[0] == '\0') return 0;
     int rc = c->enable_log_rotation ? config_log_rotation(c, &rotation, em) : 0;
-    return rc < 0 ? rc : audit_open(&opts, &s->face.audit, em);
+    if (rc < 0) return rc;
+    return s->checking ? audit_check(&opts, em) : audit_open(&opts, &s->face.audit, em);
 }
 
 /* The transport exists before a leader is known. */

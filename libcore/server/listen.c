@@ -39,6 +39,31 @@ static struct listener *find_twin(struct server *s, const struct net_address *ad
     return NULL;
 }
 
+/* Returns whether one of the member's earlier URLs has taken `address`. */
+static bool is_taken(const struct server *s, const struct net_address *address)
+{
+    const char *port = strrchr(address->place, ':');
+    if (!address->unix_socket && (s->config->socket_reuse_port || strcmp(port, ":0") == 0))
+        return false;
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        struct net_address other;
+        if (net_address_parse(&other, s->net.listeners[i].url, NULL) == 0 &&
+            strcmp(other.place, address->place) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Finds what a bind would refuse whatever else runs on the machine. */
+static int check_listener(const struct server *s, const struct net_address *a, struct errmsg *em)
+{
+    const int rc = a->unix_socket ? sock_check_listen_unix(a->place, em)
+                                  : sock_check_host_port(a->place, em);
+    if (rc < 0 || !is_taken(s, a)) return rc;
+    errmsg_set(em, "two URLs listen on %s; give each an address of its own", a->place);
+    return E_CONFIG;
+}
+
 /* `face` has the TLS context for URLs that ask for one. */
 static int add_listener(struct server *s, const char *url, struct conn_face face, struct errmsg *em)
 {
@@ -46,7 +71,7 @@ static int add_listener(struct server *s, const char *url, struct conn_face face
     struct net_address address;
     int rc = net_address_parse(&address, url, em);
     if (rc < 0) return rc;
-    ASSERT(!address.tls || face.accept.tls != NULL);
+    ASSERT(!address.tls || face.accept.tls != NULL || s->checking);
     struct listener *l = find_twin(s, &address, face);
     if (l != NULL) { /* http and https share the address */
         l->face.accept = (struct net_accept_opts){.tls = face.accept.tls, .plain_too = true};
@@ -59,7 +84,8 @@ static int add_listener(struct server *s, const char *url, struct conn_face face
     if (!address.tls) face.accept.tls = NULL;
     l = &s->net.listeners[s->net.listener_count];
     *l = (struct listener){.s = s, .url = url, .face = face};
-    rc = net_listen(s->alloc, &address, &opts, &l->socket, em);
+    rc = s->checking ? check_listener(s, &address, em)
+                     : net_listen(s->alloc, &address, &opts, &l->socket, em);
     if (rc == 0) s->net.listener_count++;
     return server__start_advice(address.unix_socket ? START_UNIX_SOCKET : START_TCP, rc, em);
 }
@@ -104,7 +130,7 @@ int server__listen(struct server *s, struct errmsg *em)
     s->net.limits.client_cert_auth = c->client_cert_auth;
     server__choose_source(s);
     /* Before binding, or members that start together would wait for each other's response. */
-    int rc = server__ask_cluster(s, em);
+    int rc = s->checking ? 0 : server__ask_cluster(s, em);
     if (rc == 0) rc = server__listen_peers(s, em);
     return rc < 0 ? rc : server__listen_clients(s, em);
 }

@@ -224,13 +224,19 @@ static int load_credentials(struct server *s, struct errmsg *em)
     return rc < 0 ? rc : server__tls_watch(s, em);
 }
 
-static int start(struct server *s, struct errmsg *em)
+/* The steps that server_check() takes too. */
+static int prepare(struct server *s, struct errmsg *em)
 {
     int rc = server__start_advice(START_DATA, datadir_check_restored(&s->dir, s->disk, em), em);
     if (rc == 0) rc = server__tracing_start(s, em);
     (void)proc_raise_fd_limit();
     if (rc == 0) rc = server__start_advice(START_FILE, load_credentials(s, em), em);
-    if (rc == 0) rc = server__listen(s, em);
+    return rc < 0 ? rc : server__listen(s, em);
+}
+
+static int start(struct server *s, struct errmsg *em)
+{
+    int rc = prepare(s, em);
     if (rc == 0) rc = make_loops(s, em);
     if (rc == 0) rc = server__start_advice(START_DATA, server__boot(s, em), em);
     if (rc < 0) return rc;
@@ -345,17 +351,37 @@ static void log_start(const struct server *s)
         LOGF_STR("initial-cluster", c->initial_cluster), LOGF_STR("v2-deprecation", "write-only"));
 }
 
+static struct server *server_new(void)
+{
+    struct server *s = alloc_zero(&os_heap, sizeof *s);
+    if (s != NULL && pool_new(&os_heap, &s->pool) == 0) return s;
+    alloc_free(&os_heap, s, sizeof *s);
+    return NULL;
+}
+
+int server_check(const struct config *config, const struct log *log, struct errmsg *em)
+{
+    (void)server__set_role(ROLE_CONTROL);
+    struct server *s = server_new();
+    if (s == NULL) return E_NOMEM;
+    s->checking = true;
+    int rc = init(s, config, log, em);
+    if (rc == 0) server__rejoin_init(s, &(struct server_end){.rejoins = false});
+    if (rc == 0) rc = prepare(s, em);
+    if (rc == 0) rc = server__start_advice(START_DATA, server__boot_check(s, em), em);
+    deinit(s);
+    alloc_free(&os_heap, s, sizeof *s);
+    return server__start_advice(START_ANY, rc, em);
+}
+
 int server_run(const struct config *config, struct server_build build, const struct log *log,
                struct server_end *end, struct errmsg *em)
 {
     (void)server__set_role(ROLE_CONTROL);
     const struct server_end last = *end;
     *end = (struct server_end){.rejoins = false};
-    struct server *s = alloc_zero(&os_heap, sizeof *s);
-    if (s == NULL || pool_new(&os_heap, &s->pool) < 0) {
-        alloc_free(&os_heap, s, sizeof *s);
-        return E_NOMEM;
-    }
+    struct server *s = server_new();
+    if (s == NULL) return E_NOMEM;
     int rc = init(s, config, log, em);
     s->build = build;
     if (rc == 0) log_start(s);

@@ -34,4 +34,10 @@ struct server_build {
 int server_run(const struct config *config, struct server_build build, const struct log *log,
                struct server_end *end, struct errmsg *em);
 
+/* Takes the steps of server_run() up to opening the store, but binds no port, contacts nobody and
+ * writes nothing. A member may be running on the same directory. Main thread.
+ *
+ * Borrows `config` and `log`. Errors: those with which these steps would end a start. */
+int server_check(const struct config *config, const struct log *log, struct errmsg *em);
+
 #endif

@@ -35,6 +35,7 @@
 
 struct server {
     const struct config *config;
+    bool checking; /* server_check(): no step may bind, send, look up a name or write */
     struct server_build build;
     struct pool *pool;
     const struct alloc *alloc;
@@ -100,6 +101,8 @@ static inline struct storage server__storage(const struct server *s)
 
 /* Opens or makes the data directory and everything that lives on it, up to node halves that have run nothing yet. */
 int server__boot(struct server *s, struct errmsg *em);
+/* Takes the steps of server__boot() that change nothing, and checks that the others could write. */
+int server__boot_check(struct server *s, struct errmsg *em);
 void server__unboot(struct server *s);
 
 /* convert.c: a store of upstream etcd becomes one of ours, if it is one; also ends what a crash cut short, and puts INDEX.snap.db in the

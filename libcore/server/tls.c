@@ -23,6 +23,7 @@ struct side {
     struct tls_opts opts;
     bool automatic;
     bool self_signed;                   /* the certificate in `opts` was generated */
+    bool ungenerated;                   /* a start would generate it, but this is a check */
     const struct config_list *lists[2]; /* URLs that it listens on; the second may be NULL */
     const struct config_list *advertised;
 };
@@ -126,7 +127,9 @@ static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em
     o->verify = false;
     side->self_signed = true;
     if (dir == NULL || o->cert_file == NULL || o->key_file == NULL) return E_NOMEM;
-    return tls_self_signed_exists(o->cert_file, o->key_file) ? 0 : generate(s, side, dir, em);
+    if (tls_self_signed_exists(o->cert_file, o->key_file)) return 0;
+    side->ungenerated = s->checking;
+    return s->checking ? 0 : generate(s, side, dir, em);
 }
 
 /* --- expiry ----------------------------------------------------------------------------------- */
@@ -311,6 +314,7 @@ static int start_clients(struct server *s, struct errmsg *em)
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
     warn_of_gaps(s, &side);
+    if (side.ungenerated) return 0;
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "client TLS", o, &s->net.tls.client, em);
     if (rc < 0 || find_url(&c->listen_metrics_urls, true) == NULL) return rc;
@@ -339,6 +343,7 @@ static int start_peers(struct server *s, struct errmsg *em)
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
     warn_of_gaps(s, &side);
+    if (side.ungenerated) return 0;
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "peer TLS", o, &s->net.tls.peer, em);
     o->server = false;
@@ -361,7 +366,9 @@ int server__tls_start(struct server *s, struct errmsg *em)
 
 int server__tls_watch(struct server *s, struct errmsg *em)
 {
-    return reloader_start(s->net.tls.reloader, em);
+    if (!s->checking) return reloader_start(s->net.tls.reloader, em);
+    check_expiry(s);
+    return 0;
 }
 
 void server__tls_stop(struct server *s)

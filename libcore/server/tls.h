@@ -24,7 +24,8 @@ struct server_tls {
  * after an error. Errors: E_CONFIG, and those of reading and writing files. */
 int server__tls_start(struct server *s, struct errmsg *em);
 
-/* Starts reloading the files when they change. Errors: E_BUSY, E_NOMEM. */
+/* Starts reloading the files when they change; a check only warns of their expiry dates.
+ * Errors: E_BUSY, E_NOMEM. */
 int server__tls_watch(struct server *s, struct errmsg *em);
 
 /* Frees the contexts, after every connection has been closed. */

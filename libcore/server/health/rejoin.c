@@ -24,7 +24,7 @@ static bool has_others_to_ask(const struct server *s)
     struct config_cluster named;
     struct arena arena;
     struct errmsg em;
-    if (c->discovery_srv[0] != '\0' || c->discovery_endpoints.count > 0) return true;
+    if (config_discovers(c)) return true;
     arena_init(&arena, s->alloc, ARENA_BYTES_MAX);
     int rc = config_cluster_parse(c->initial_cluster, "", &arena, &named, &em);
     arena_deinit(&arena);

@@ -51,6 +51,7 @@ CASES = (
     ("sandbox", "--sandbox=off binds nothing", "sandbox"),
     ("sandbox", "a crash leaves a core file only with --enable-core-dumps", "enable-core-dumps"),
     ("scenario", "memory: what needs more is refused, what frees it goes on", "memory-limit"),
+    ("flags", "--check-config never starts a member", "check-config"),
     ("overload", "reserve: each stage refuses more and it ends by itself", "quota-reserve"),
     ("overload", "history: a burst raises an alarm that ends by itself", "quota-compaction"),
     ("scenario", "quota: of the file, or of what is in use", "quota-backend-in-use"),

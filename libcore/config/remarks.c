@@ -1,0 +1,99 @@
+/* Finds the remarks on settings. Those on ignored settings and on our own come from the help in
+ * config.def, so that a new row needs nothing here. */
+#include "config/remarks.h"
+
+#include <string.h>
+
+#include "config/former.h"
+
+/* Upstream's settings that have another effect here. */
+static const char *const DIFFERENCES[CONFIG_COUNT] = {
+    [CONFIG_snapshot_count] = "a snapshot is also taken after 64 MiB of entries",
+    [CONFIG_memory_mlock] = "locks all of the process's memory, unless ulimit -l sets a limit",
+    [CONFIG_quota_backend_bytes] = "counts the compressed store, which usually holds more data",
+    [CONFIG_backend_batch_interval] = "0 means up to 1s instead of 100ms",
+    [CONFIG_backend_batch_limit] = "0 means no limit instead of 10000 changes",
+    [CONFIG_compaction_batch_limit] = "at most 4096 is used, and 0 does not mean 1000",
+    [CONFIG_compaction_sleep_interval] = "0 means no pause instead of 10ms"};
+
+static const char *const GO_VARIABLES[] = {"GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK"};
+
+struct listener {
+    config_remark_fn fn;
+    void *arg;
+};
+
+static void remark(const struct listener *l, enum config_remark_kind kind, const char *prefix,
+                   const char *name, struct bytes why)
+{
+    struct errmsg line;
+    errmsg_set(&line, "%s%s: %.*s", prefix, name, (int)why.len, (const char *)why.data);
+    l->fn(l->arg, kind, line.text);
+}
+
+/* Returns the text up to its first full stop. */
+static struct bytes first_sentence(const char *text)
+{
+    return bytes_of(text, strcspn(text, "."));
+}
+
+/* Upstream has a variable for each of its flags, but a key only for some. */
+static bool upstream_reads(const struct config *c, enum config_id id)
+{
+    const struct config_flag *f = &config_flags()[id];
+    if (strstr(f->help, "Not in upstream.") != NULL) return false;
+    if (c->origin[id] != CONFIG_FROM_FILE)
+        return strstr(f->help, "Not in upstream, except") == NULL;
+    return f->yaml[0] != '\0' || config__former_is_given(c, id);
+}
+
+static void remark_on_flag(const struct config *c, enum config_id id, const struct listener *l)
+{
+    static const char IGNORED[] = "Ignored: ";
+    const struct config_flag *f = &config_flags()[id];
+    if (c->origin[id] == CONFIG_FROM_DEFAULT || config_is_command(id)) return;
+    if (strncmp(f->help, IGNORED, strlen(IGNORED)) == 0) {
+        remark(l, CONFIG_IGNORED, "--", f->name, first_sentence(f->help + strlen(IGNORED)));
+    } else if (!upstream_reads(c, id)) {
+        remark(l, CONFIG_DIFFERS, "--", f->name,
+               bytes_str("takes effect here, but not in upstream"));
+    } else if (DIFFERENCES[id] != NULL) {
+        remark(l, CONFIG_DIFFERS, "--", f->name, bytes_str(DIFFERENCES[id]));
+    }
+}
+
+/* The help has sentences of the form "Ignored, since REASON: GATE, GATE." */
+static void remark_on_gate(const char *name, const struct listener *l)
+{
+    static const char IGNORED[] = "Ignored, since ";
+    const char *at = config_flags()[CONFIG_feature_gates].help;
+    while ((at = strstr(at, IGNORED)) != NULL) {
+        at += strlen(IGNORED);
+        const char *found = strstr(at, name);
+        if (found == NULL || found > strchr(at, '.') || strchr(",.", found[strlen(name)]) == NULL)
+            continue;
+        remark(l, CONFIG_IGNORED, "feature gate ", name, bytes_of(at, strcspn(at, ":")));
+    }
+}
+
+static void remark_on_variable(const char *entry, const struct listener *l)
+{
+    for (size_t i = 0; i < sizeof GO_VARIABLES / sizeof *GO_VARIABLES; i++) {
+        const size_t len = strlen(GO_VARIABLES[i]);
+        if (strncmp(entry, GO_VARIABLES[i], len) == 0 && entry[len] == '=')
+            remark(l, CONFIG_IGNORED, "", GO_VARIABLES[i], bytes_str("there is no Go runtime"));
+    }
+}
+
+void config_remarks(const struct config *c, char *const *envp, config_remark_fn fn, void *arg)
+{
+    const struct listener l = {fn, arg};
+    const struct config_gate_row *gate = NULL;
+    for (int i = 0; i < CONFIG_COUNT; i++)
+        remark_on_flag(c, (enum config_id)i, &l);
+    for (size_t i = 0; (gate = config_gate_at(i)) != NULL; i++) {
+        if (config__gate_is_named(c, gate->name)) remark_on_gate(gate->name, &l);
+    }
+    for (; *envp != NULL; envp++)
+        remark_on_variable(*envp, &l);
+}

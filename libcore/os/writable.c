@@ -1,0 +1,39 @@
+/* Asks the kernel for the permissions of a path, or of the directory in which it would be made. */
+#include "os/writable.h"
+
+#include <errno.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/err.h"
+
+static bool is_top(const char *path)
+{
+    return strcmp(path, ".") == 0 || strspn(path, "/") == strlen(path);
+}
+
+static int check_existing(const char *path, bool directory)
+{
+    struct stat st;
+    if (stat(path, &st) != 0) return err_from_errno(errno);
+    if (S_ISDIR(st.st_mode) != directory) return directory ? E_NOT_DIR : E_IS_DIR;
+    return access(path, directory ? W_OK | X_OK : W_OK) == 0 ? 0 : err_from_errno(errno);
+}
+
+int writable_check(const char *path, enum writable_use use)
+{
+    char copy[PATH_MAX];
+    int rc = check_existing(path, use == WRITABLE_DIRECTORY);
+    if (rc != E_NOENT || snprintf(copy, sizeof copy, "%s", path) >= PATH_MAX) return rc;
+    char *above = copy;
+    do {
+        above = dirname(above);
+        rc = check_existing(above, true);
+    } while (rc == E_NOENT && use != WRITABLE_FILE && !is_top(above));
+    return rc;
+}
