@@ -7,7 +7,7 @@ from harness import ROOT, expect
 BLOCK = re.compile(r"(<!-- server -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
 EXAMPLE = "Three members with TLS"  # the heading of the example cluster
 PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
-         "upgrading", "concepts", "sizing",
+         "upgrading", "concepts", "sizing", "trial",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
                                             "messages", "older-releases", "resources", "settings")))
 
