@@ -1,10 +1,12 @@
 /* The output of --version. BUILD_VERSION and BUILD_COMMIT come from the Makefile. */
 #include "version.h"
 
-#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "base/err.h"
 #include "base/upstream.h"
+#include "os/file_util.h"
 
 bool version_requested(int argc, char *const *argv)
 {
@@ -28,9 +30,8 @@ const char *version_commit(void)
 
 int version_print(const char *name, const char *label)
 {
-    printf("%s %s: %s\netcd in C: %s\nGit SHA: %s\n", name, label, UPSTREAM_VERSION, BUILD_VERSION,
-           BUILD_COMMIT);
-    if (fflush(stdout) == 0) return 0;
-    perror("cannot write the output");
-    return 1;
+    const int rc = file_printf(STDOUT_FILENO, "%s %s: %s\netcd in C: %s\nGit SHA: %s\n", name,
+                               label, UPSTREAM_VERSION, BUILD_VERSION, BUILD_COMMIT);
+    if (rc < 0) (void)file_printf(STDERR_FILENO, "cannot write the output: %s\n", err_text(rc));
+    return rc < 0 ? 1 : 0;
 }

@@ -1,13 +1,13 @@
 /* Reads standard input record by record; see input.h. */
 #include "input.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <unistd.h>
 
 #include "base/err.h"
 #include "base/file_type.h"
 #include "cli/cli.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 
 enum { READ_BYTES = 256 * 1024, WIDE_UNITS_MIN = 4 };
@@ -91,13 +91,9 @@ static int read_more(struct input *in)
     if (in->have.len > in->record_bytes_max) return E_TOOBIG;
     int rc = buf_reserve(&in->have, READ_BYTES);
     if (rc < 0) return rc;
-    ssize_t n = -1;
-    while (n < 0) {
-        if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
-        n = read(in->fd, in->have.data + in->have.len, READ_BYTES);
-        if (n < 0 && errno != EINTR && errno != EAGAIN) return err_from_errno(errno);
-        if (n < 0 && errno == EAGAIN) (void)input_ready(in->fd, -1);
-    }
+    if (in->wait != NULL && !in->wait(in->wait_arg)) return E_INTR;
+    const ssize_t n = file_read_some(in->fd, in->have.data + in->have.len, READ_BYTES);
+    if (n < 0) return (int)n;
     in->ended = n == 0;
     in->have.len += (size_t)n;
     return 0;

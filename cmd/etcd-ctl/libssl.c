@@ -6,10 +6,10 @@
 #include <dlfcn.h>
 #include <openssl/ssl.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "os/file_util.h"
 
 #define TEXT(number)    #number
 #define LIBRARY(number) "libssl.so." TEXT(number)
@@ -23,7 +23,7 @@ static void *find(_Atomic(void *) *slot, const char *name)
     address = library == NULL ? NULL : dlsym(library, name);
     if (address == NULL) {
         /* NOLINTNEXTLINE(concurrency-mt-unsafe): glibc keeps dlerror() per thread */
-        (void)fprintf(stderr, "Error: %s; TLS needs OpenSSL's libssl\n", dlerror());
+        (void)file_printf(STDERR_FILENO, "Error: %s; TLS needs OpenSSL's libssl\n", dlerror());
         _exit(CLI_BAD_CONNECTION);
     }
     atomic_store(slot, address);

@@ -2,7 +2,10 @@
  * after a word for its kind, and an error goes to standard error. */
 #include "check_config.h"
 
+#include <unistd.h>
+
 #include "base/buf.h"
+#include "base/err.h"
 #include "config/remarks.h"
 #include "confine.h"
 #include "convert/convert.h"
@@ -10,6 +13,7 @@
 #include "member.h"
 #include "open_log.h"
 #include "os/disk.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 #include "print_line.h"
 #include "snap/datadir.h"
@@ -18,7 +22,7 @@ enum { EVENT_BYTES_MAX = 64 * 1024 };
 
 static void print_remark(void *arg, enum config_remark_kind kind, const char *text)
 {
-    print_line(stdout, kind == CONFIG_IGNORED ? "ignored: " : "differs: ", bytes_str(text));
+    print_line(STDOUT_FILENO, kind == CONFIG_IGNORED ? "ignored: " : "differs: ", bytes_str(text));
 }
 
 /* Prints the warnings that a start would log, with those fields that are text. */
@@ -32,7 +36,7 @@ static void print_event(void *arg, const struct log_event *e)
         const struct log_field *f = &e->fields[i];
         if (f->kind == LOG_STR) rc = buf_printf(&line, " (%s: %s)", f->name, f->v.str);
     }
-    print_line(stdout, "warning: ", buf_bytes(&line));
+    print_line(STDOUT_FILENO, "warning: ", buf_bytes(&line));
     buf_deinit(&line);
 }
 
@@ -47,18 +51,19 @@ static const char *describe_data(const struct config *c)
                                  : "a member";
 }
 
-static void print_summary(const struct config *c)
+static int print_summary(const struct config *c)
 {
     struct errmsg data;
     errmsg_set(&data, "%s holds %s", c->data_dir, describe_data(c));
-    print_line(stdout, "data: ", bytes_str(data.text));
-    (void)fputs("not checked: whether the ports can be bound, and whether names resolve\n"
-                "not checked: discovery, and whether the peers accept this member and its "
-                "certificates\n"
-                "not checked: the contents of the store and the WAL, and the free disk space\n"
-                "not checked: the limits and the sandbox of the service that runs the member\n"
-                "the settings are valid\n",
-                stdout);
+    print_line(STDOUT_FILENO, "data: ", bytes_str(data.text));
+    return file_printf(
+        STDOUT_FILENO,
+        "not checked: whether the ports can be bound, and whether names resolve\n"
+        "not checked: discovery, and whether the peers accept this member and its "
+        "certificates\n"
+        "not checked: the contents of the store and the WAL, and the free disk space\n"
+        "not checked: the limits and the sandbox of the service that runs the member\n"
+        "the settings are valid\n");
 }
 
 int check_config(struct config *c, char *const *envp)
@@ -72,10 +77,10 @@ int check_config(struct config *c, char *const *envp)
     int rc = confine_check(c, &sandbox, &em);
     if (rc == 0) rc = check_log(c, &em);
     if (rc == 0) rc = check_member(c, &log, &em);
-    if (rc == 0) print_summary(c);
-    const bool printed = fflush(stdout) == 0;
+    const int printed = rc == 0 ? print_summary(c) : 0;
     if (rc < 0) print_error("etcd-server: the member would not start: ", &em, rc);
-    if (!printed) perror("etcd-server: cannot print the findings");
+    if (printed < 0)
+        print_error("etcd-server: cannot print the findings: ", &(struct errmsg){""}, printed);
     sandbox_deinit(&sandbox);
-    return rc == 0 && printed ? 0 : 1;
+    return rc == 0 && printed == 0 ? 0 : 1;
 }

@@ -17,6 +17,7 @@
 #include "member.h"
 #include "open_log.h"
 #include "os/failpoint.h"
+#include "os/file_util.h"
 #include "os/hangup.h"
 #include "os/heap.h"
 #include "os/log.h"
@@ -108,7 +109,7 @@ static int run_arguments(int argc, char **argv, char **shown)
     int rc = config_parse(&c, &os_heap, argc, argv, environ, &result, &em);
     if (rc == E_INVAL || rc == E_NOTFOUND) {
         print_error("", &em, rc);
-        fputs(config_usage_brief(), stderr);
+        (void)file_write_fd(STDERR_FILENO, bytes_str(config_usage_brief()));
         status = result == CONFIG_CHECK ? 1 : EXIT_SYNTAX;
     } else if (rc < 0) {
         print_error("etcd-server: failed to verify flags: ", &em, rc);

@@ -165,9 +165,8 @@ static int copy_all(const struct alloc *a, int from, int to)
     uint8_t *piece = alloc_new(a, PIECE_BYTES);
     int rc = piece == NULL ? E_NOMEM : 0;
     while (rc == 0) {
-        ssize_t got = read(from, piece, PIECE_BYTES);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0) rc = err_from_errno(errno);
+        ssize_t got = file_read_some(from, piece, PIECE_BYTES);
+        if (got < 0) rc = (int)got;
         if (got <= 0) break;
         rc = file_write_fd(to, bytes_of(piece, (size_t)got));
     }

@@ -16,6 +16,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 #include "os/stall.h"
 
@@ -329,9 +330,11 @@ static const char *perform(const struct fp_term *t, const char *name)
     switch (t->action) {
     case FP_OFF: return NULL;
     case FP_SLEEP: nap(t->sleep_ns); return NULL;
-    case FP_PRINT: (void)fprintf(stderr, "failpoint print: %s %s\n", name, t->text); return NULL;
+    case FP_PRINT:
+        (void)file_printf(STDERR_FILENO, "failpoint print: %s %s\n", name, t->text);
+        return NULL;
     case FP_PANIC:
-        (void)fprintf(stderr, "panic: failpoint panic: %s %s\n", name, t->text);
+        (void)file_printf(STDERR_FILENO, "panic: failpoint panic: %s %s\n", name, t->text);
         _exit(2); /* as a Go panic ends */
     case FP_RETURN: memcpy(returned, t->text, sizeof returned); return returned;
     }

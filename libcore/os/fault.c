@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "os/backtrace.h"
+#include "os/file_util.h"
 #include "os/terminate.h"
 #include "os/thread.h"
 
@@ -125,11 +126,7 @@ static void put_advice(void)
 
 static void write_report(void)
 {
-    for (size_t at = 0; at < crash.len;) {
-        ssize_t n = TEMP_FAILURE_RETRY(write(STDERR_FILENO, crash.report + at, crash.len - at));
-        if (n <= 0) return;
-        at += (size_t)n;
-    }
+    (void)file_write_fd(STDERR_FILENO, bytes_of(crash.report, crash.len));
 }
 
 /* --- the handler ------------------------------------------------------------------------------ */
@@ -211,7 +208,7 @@ void fault_abort(const char *line)
     if (sigaction(SIGABRT, NULL, &action) == 0 && action.sa_sigaction == on_fatal) {
         last_words = line;
     } else {
-        (void)fputs(line, stderr);
+        (void)file_write_fd(STDERR_FILENO, bytes_str(line));
     }
     abort();
 }

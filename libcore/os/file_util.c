@@ -3,6 +3,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,12 +12,20 @@
 
 #include "base/err.h"
 
-enum { READ_STEP_BYTES = 64 * 1024, PATH_BYTES_MAX = 4096 };
+enum { READ_STEP_BYTES = 64 * 1024, PATH_BYTES_MAX = 4096, PRINTED_BYTES_MAX = 8192 };
 
 static int fail(const char *what, const char *path, int rc, struct errmsg *em)
 {
     errmsg_set(em, "%s \"%s\": %s", what, path, err_text(rc));
     return rc;
+}
+
+/* Returns whether the read or write that has just failed is to be repeated, and waits until it can
+ * succeed. Clearing O_NONBLOCK instead would also clear it for the process that has set it. */
+static bool may_repeat(int fd, short event)
+{
+    if (errno != EAGAIN) return errno == EINTR;
+    return poll(&(struct pollfd){.fd = fd, .events = event}, 1, -1) >= 0 || errno == EINTR;
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
@@ -61,6 +71,14 @@ int file_read_all(const struct disk *d, const char *path, struct buf *out, struc
     return fail("cannot read", path, rc, em);
 }
 
+ssize_t file_read_some(int fd, void *data, size_t len)
+{
+    ssize_t n = read(fd, data, len);
+    while (n < 0 && may_repeat(fd, POLLIN))
+        n = read(fd, data, len);
+    return n < 0 ? err_from_errno(errno) : n;
+}
+
 int file_read_fd(int fd, struct buf *out, struct errmsg *em)
 {
     size_t before = out->len;
@@ -70,9 +88,9 @@ int file_read_fd(int fd, struct buf *out, struct errmsg *em)
         size_t room = 0;
         rc = reserve_step(out, &room);
         if (rc < 0) break;
-        ssize_t n = read(fd, room > 0 ? out->data + out->len : &extra, room > 0 ? room : 1);
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) rc = err_from_errno(errno);
+        ssize_t n =
+            file_read_some(fd, room > 0 ? out->data + out->len : &extra, room > 0 ? room : 1);
+        if (n < 0) rc = (int)n;
         if (n > 0 && room == 0) rc = E_TOOBIG;
         if (n <= 0 || room == 0) break;
         out->len += (size_t)n;
@@ -179,13 +197,30 @@ int file_open_nameless(const char *dir, int *fd, struct errmsg *em)
     return rc;
 }
 
+ssize_t file_write_some(int fd, struct bytes data)
+{
+    ssize_t n = write(fd, data.data, data.len);
+    while (n < 0 && may_repeat(fd, POLLOUT))
+        n = write(fd, data.data, data.len);
+    return n < 0 ? err_from_errno(errno) : n;
+}
+
 int file_write_fd(int fd, struct bytes data)
 {
     for (size_t done = 0; done < data.len;) {
-        ssize_t n = write(fd, data.data + done, data.len - done);
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
+        ssize_t n = file_write_some(fd, bytes_of(data.data + done, data.len - done));
+        if (n < 0) return (int)n;
         done += (size_t)n;
     }
     return 0;
+}
+
+int file_printf(int fd, const char *format, ...)
+{
+    char text[PRINTED_BYTES_MAX] = "";
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    return file_write_fd(fd, bytes_str(text));
 }

@@ -1,6 +1,11 @@
-/* Small jobs on whole files over any `struct disk`. */
+/* Small jobs on whole files over any `struct disk`, and on descriptors. Any thread.
+ *
+ * The functions on descriptors wait even if O_NONBLOCK is set, as it is when Node.js shares a pipe.
+ * stdio fails then, so the programs do not use it for standard input, output or error. */
 #ifndef OS_FILE_UTIL_H
 #define OS_FILE_UTIL_H
+
+#include <sys/types.h>
 
 #include "base/buf.h"
 #include "base/errmsg.h"
@@ -25,7 +30,15 @@ int file_write_atomic(const struct disk *d, const char *path, struct bytes conte
 /* Gives `*fd`, a new file in `dir` that has no name and mode 0600, open for reading and writing. */
 int file_open_nameless(const char *dir, int *fd, struct errmsg *em);
 
-/* Writes all of `data` to a descriptor (stdout, a pipe). E_CLOSED, E_NOSPACE, E_IO. */
+/* As read() and write(), but a signal does not interrupt them, and a failure is an E_ code. */
+ssize_t file_read_some(int fd, void *data, size_t len);
+ssize_t file_write_some(int fd, struct bytes data);
+
+/* Writes all of `data` to a descriptor (stdout, a pipe), also in a signal handler.
+ * Errors: E_CLOSED, E_NOSPACE, E_IO. */
 int file_write_fd(int fd, struct bytes data);
+
+/* The same for a formatted message, which is truncated at 8 KiB. Not for a signal handler. */
+int file_printf(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 #endif

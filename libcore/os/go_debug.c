@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 
 enum { LINE_BYTES_MAX = 64 * 1024 }; /* quoted, of a header list as long as they may be */
@@ -19,7 +20,7 @@ void go_debug_authority(struct bytes authority)
     int rc = buf_put_str(&line, "http2: decoded hpack field header field \":authority\" = ");
     if (rc == 0) rc = text_put_quoted(&line, authority);
     if (rc == 0) rc = buf_put_u8(&line, '\n');
-    if (rc == 0) (void)!write(STDERR_FILENO, line.data, line.len);
+    if (rc == 0) (void)file_write_fd(STDERR_FILENO, buf_bytes(&line));
     buf_deinit(&line);
 }
 #endif

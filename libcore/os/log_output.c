@@ -19,6 +19,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "os/file_util.h"
 #include "os/writable.h"
 
 enum { JOURNAL_HEAD_BYTES_MAX = 256, LINKS_MAX = 40 /* as the kernel */ };
@@ -245,8 +246,7 @@ size_t log_output_write(const struct log_output *o, enum log_level level, struct
     if (o->rotated != NULL) return log_rotate_write(o->rotated, line);
     if (o->journal) return journal_write(o->fd, level, line);
     while (line.len > 0) {
-        ssize_t n = write(o->fd, line.data, line.len);
-        if (n < 0 && errno == EINTR) continue;
+        ssize_t n = file_write_some(o->fd, line);
         if (n <= 0) break;
         line = bytes_of(line.data + n, line.len - (size_t)n);
     }

@@ -152,7 +152,8 @@ static bool on_signal(struct screen *s)
 static bool on_key(void)
 {
     char key = 0;
-    return read(STDIN_FILENO, &key, 1) == 1 && key != 'q' && key != 'Q';
+    const ssize_t n = read(STDIN_FILENO, &key, 1);
+    return n < 0 ? errno == EAGAIN : n == 1 && key != 'q' && key != 'Q';
 }
 
 static bool on_frame(struct screen *s)

@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "os/disk.h"
 #include "os/disk_reserve.h"
+#include "os/file_util.h"
 
 enum { CHUNK_BYTES = 64 * 1024 };
 
@@ -29,8 +30,8 @@ enum {
 static int read_fully(int fd, uint8_t *data, size_t len, struct errmsg *em)
 {
     while (len > 0) {
-        const ssize_t got = read(fd, data, len);
-        if (got < 0) return wal_fs_fail(em, err_from_errno(errno), "read", "the restored member");
+        const ssize_t got = file_read_some(fd, data, len);
+        if (got < 0) return wal_fs_fail(em, (int)got, "read", "the restored member");
         if (got == 0) {
             errmsg_set(em, "the restored member's data ends early; copy it again");
             return E_CORRUPT;
