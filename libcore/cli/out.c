@@ -54,15 +54,15 @@ static int write_as_json(int fd, struct bytes line, struct buf *scratch)
     return w.rc < 0 ? w.rc : file_write_fd(fd, buf_bytes(scratch));
 }
 
-static int write_json_messages(const struct cli_out *o)
+static int write_json_messages(const struct cli_out *o, struct bytes text)
 {
     struct buf scratch;
     int rc = 0;
     buf_init(&scratch, o->buf.alloc, o->buf.bytes_max);
-    for (size_t at = 0; at < o->buf.len && rc == 0;) {
-        const uint8_t *start = o->buf.data + at;
-        const uint8_t *end = memchr(start, '\n', o->buf.len - at);
-        size_t len = end == NULL ? o->buf.len - at : (size_t)(end - start);
+    for (size_t at = 0; at < text.len && rc == 0;) {
+        const uint8_t *start = text.data + at;
+        const uint8_t *end = memchr(start, '\n', text.len - at);
+        size_t len = end == NULL ? text.len - at : (size_t)(end - start);
         struct bytes line = text_trim(bytes_of(start, len));
         if (line.len > 0) rc = write_as_json(o->fd, line, &scratch);
         at += len + 1;
@@ -93,20 +93,41 @@ static size_t unclosed_length(const struct cli_out *o, struct bytes rest, size_t
     return most - most % CLI_CUT_BYTES;
 }
 
-/* Writes most of what was gathered, and never its last byte. A signal can cut a write to a pipe at
- * any place, unless it has at most PIPE_BUF bytes. */
-static void write_unclosed(struct cli_out *o)
+/* Returns the length of the whole lines in the first `most` bytes of `rest`, or else that of its
+ * first line. Lines that end with NUL may contain newlines, so a NUL is preferred. */
+static size_t lines_length(struct bytes rest, size_t most)
 {
-    const size_t most = o->buf.len <= PIPE_BUF || cli_out_is_pipe(o) ? PIPE_BUF : o->buf.len - 1;
+    const uint8_t *end = memrchr(rest.data, '\0', most);
+    if (end == NULL) end = memrchr(rest.data, '\n', most);
+    if (end != NULL) return (size_t)(end - rest.data) + 1;
+    end = memchr(rest.data, '\n', rest.len);
+    const size_t len = end != NULL ? (size_t)(end - rest.data) : rest.len - 1;
+    return strnlen((const char *)rest.data, len) + 1;
+}
+
+static void write_bytes(struct cli_out *o, struct bytes s)
+{
+    const int rc = o->json_messages ? write_json_messages(o, s) : file_write_fd(o->fd, s);
+    if (o->rc == 0) o->rc = rc;
+}
+
+/* Writes most of what was gathered, in parts that do not mislead a reader if the program is killed:
+ * whole lines, or unclosed records. A signal can cut a write to a pipe at any place, unless it has
+ * at most PIPE_BUF bytes. */
+static void write_most(struct cli_out *o)
+{
+    if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
+    if (o->buf.len <= PIPE_BUF) return;
+    const size_t most = cli_out_is_pipe(o) ? PIPE_BUF : o->buf.len - 1;
     struct bytes rest = buf_bytes(&o->buf);
     while (rest.len > most) {
-        const size_t len = unclosed_length(o, rest, most);
+        const size_t len = o->closer != NULL ? unclosed_length(o, rest, most)
+                                             : lines_length(rest, most);
         o->is_unclosed = true;
-        if (o->rc == 0) o->rc = file_write_fd(o->fd, bytes_of(rest.data, len));
+        if (o->rc == 0) write_bytes(o, bytes_of(rest.data, len));
         rest = bytes_of(rest.data + len, rest.len - len);
     }
-    if (rest.len > 0) memmove(o->buf.data, rest.data, rest.len);
-    o->buf.len = rest.len;
+    buf_consume(&o->buf, o->buf.len - rest.len);
 }
 
 bool cli_out_is_pipe(const struct cli_out *o)
@@ -130,21 +151,11 @@ void cli_out_hold(struct cli_out *o)
     o->holds = o->spools = true;
 }
 
-static void write_piece(struct cli_out *o)
-{
-    if (o->closer != NULL && o->fd >= 0 && o->buf.len > 0) {
-        write_unclosed(o);
-    } else {
-        (void)cli_out_flush(o);
-    }
-}
-
 static int deliver_piece(void *arg, struct bytes piece, bool behind)
 {
     struct cli_out *sink = arg;
-    if (sink->closer == NULL) return file_write_fd(sink->fd, piece);
     sink->rc = buf_put_bytes(&sink->buf, piece);
-    write_unclosed(sink);
+    write_most(sink);
     return sink->rc;
 }
 
@@ -209,15 +220,10 @@ int cli_out_flush(struct cli_out *o)
 {
     if (o->fd < 0) return o->rc;
     release(o);
-    if (o->hides_secrets) secret_hide_in_urls((char *)o->buf.data, o->buf.len);
-    if (o->closer != NULL && o->buf.len > PIPE_BUF) write_unclosed(o);
-    if (o->buf.len > 0) {
-        int rc = o->json_messages ? write_json_messages(o)
-                                  : file_write_fd(o->fd, buf_bytes(&o->buf));
-        if (o->rc == 0) o->rc = rc;
-        o->is_unclosed = false;
-        buf_reset(&o->buf);
-    }
+    write_most(o);
+    if (o->buf.len > 0) write_bytes(o, buf_bytes(&o->buf));
+    o->is_unclosed = false;
+    buf_reset(&o->buf);
     return o->rc;
 }
 
@@ -237,7 +243,7 @@ static void note(struct cli_out *o, int rc)
         spool_piece(o);
     } else {
         o->holds = false;
-        write_piece(o);
+        if (o->fd >= 0) write_most(o);
     }
 }
 

@@ -1,5 +1,8 @@
 /* An output stream of a program: gathers text and writes it in large pieces.
  *
+ * Each write ends with a newline or NUL, so a program that is killed leaves whole lines, as long as
+ * they have at most PIPE_BUF bytes. See also `closer`.
+ *
  * Printing never fails at once: the first error is kept and told by cli_out_flush(), so that printers read like what they
  * print. With descriptor -1 everything stays in `buf`. */
 #ifndef CLI_OUT_H

@@ -402,6 +402,9 @@ static int put_keys(struct offline_tool *t, enum cli_format format,
 {
     struct pb_kv kv;
     int rc = 0;
+    /* `import --sync` must not take a part of the pairs for all of them. */
+    if (format == CLI_SIMPLE && v->null && !v->keys_only && !v->value_only) t->out->closer = "";
+    if (format == CLI_JSON || format == CLI_JSONL) t->out->closer = "}";
     for (int64_t n = 0; v->limit <= 0 || n < v->limit; n++) {
         rc = offline_keys_next(k, &kv, em);
         if (rc < 0) break;
@@ -536,7 +539,6 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
         json_put_uint(&w, "count", offline_keys_count(k));
         cli_json_end(t->out, &w);
     }
-    if (v->null) t->out->closer = ""; /* there is no count that would show a missing part */
     if (rc == 0) rc = put_keys(t, v->null ? CLI_SIMPLE : CLI_JSONL, &lines, k, em);
     rc = offline_db_outcome(db, rc, em);
     if (rc < 0) cli_out_break_off(t->out);
