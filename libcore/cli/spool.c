@@ -4,6 +4,7 @@
  * while the file has any. In the file, each record follows its length. */
 #include "cli/spool.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -18,15 +19,20 @@
 /* A consumer that empties half of the memory in this time is fast enough to be waited for. */
 #define GRACE_NS (10 * UINT64_C(1000000))
 
+enum {
+    BLOCK_BYTES = 64 * 1024,   /* the unit in which the file's space is freed */
+    MARGIN_BYTES = 1024 * 1024 /* of the file system, which the file never takes */
+};
+
 struct record {
     struct list link;
     struct buf body;
 };
 
 struct ring {
-    int fd; /* -1: it is empty */
-    uint64_t capacity;
-    uint64_t head, tail; /* the bytes read and written since the file was opened */
+    int fd;                     /* -1: it is empty */
+    uint64_t capacity;          /* a multiple of BLOCK_BYTES */
+    uint64_t freed, head, tail; /* the bytes freed, read and written since the file was opened */
 };
 
 struct cli_spool {
@@ -59,17 +65,33 @@ static uint64_t least(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/* Passing RLIMIT_FSIZE is fatal. `shares`: half of the free space is left to the consumer. */
-static bool ring_open(struct ring *r, bool shares)
+/* Passing RLIMIT_FSIZE is fatal. */
+static bool ring_open(struct ring *r)
 {
     struct rlimit limit;
-    struct statvfs disk;
     if (getrlimit(RLIMIT_FSIZE, &limit) < 0) return false;
-    if (file_open_nameless(cli_temp_dir(), &r->fd, NULL) < 0) return false;
-    r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, limit.rlim_cur);
-    if (shares && fstatvfs(r->fd, &disk) == 0 && disk.f_blocks > 0)
-        r->capacity = least(r->capacity, (uint64_t)disk.f_bavail * disk.f_frsize / 2);
-    return true;
+    r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, limit.rlim_cur) / BLOCK_BYTES * BLOCK_BYTES;
+    return file_open_nameless(cli_temp_dir(), &r->fd, NULL) == 0;
+}
+
+/* The consumer may write to the same file system, so its free space is read each time. `shares`:
+ * as much stays free as the file takes. */
+static bool ring_fits(const struct ring *r, uint64_t bytes, bool shares)
+{
+    struct statvfs disk;
+    const uint64_t taken = r->tail + bytes - r->freed;
+    if (taken > r->capacity) return false;
+    if (fstatvfs(r->fd, &disk) < 0 || disk.f_blocks == 0) return true;
+    return (uint64_t)disk.f_bavail * disk.f_frsize >= bytes + MARGIN_BYTES + (shares ? taken : 0);
+}
+
+/* If the file system cannot do this, the blocks count as taken until the file is empty. */
+static void ring_free_blocks(struct ring *r)
+{
+    while (r->head - r->freed >= BLOCK_BYTES &&
+           fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                     (off_t)(r->freed % r->capacity), BLOCK_BYTES) == 0)
+        r->freed += BLOCK_BYTES;
 }
 
 static void ring_close(struct ring *r)
@@ -107,11 +129,11 @@ static int ring_read(struct ring *r, void *out, size_t bytes)
 static bool ring_put(struct ring *r, struct bytes record, bool shares)
 {
     const struct bytes length = bytes_of(&record.len, sizeof record.len);
-    if (r->fd < 0 && !ring_open(r, shares)) return false;
-    const uint64_t tail = r->tail + length.len + record.len;
-    const bool written = tail - r->head <= r->capacity && ring_write(r, r->tail, length) &&
+    if (r->fd < 0 && !ring_open(r)) return false;
+    const uint64_t bytes = length.len + record.len;
+    const bool written = ring_fits(r, bytes, shares) && ring_write(r, r->tail, length) &&
                          ring_write(r, r->tail + length.len, record);
-    if (written) r->tail = tail;
+    if (written) r->tail += bytes;
     if (r->head == r->tail) ring_close(r);
     return written;
 }
@@ -123,6 +145,7 @@ static int ring_take(struct ring *r, struct buf *out)
     if (rc == 0) rc = len <= r->tail - r->head ? buf_reserve(out, len) : E_IO;
     if (rc == 0) rc = ring_read(r, out->data, len);
     if (rc == 0) out->len = len;
+    ring_free_blocks(r);
     if (r->head == r->tail) ring_close(r);
     return rc;
 }
