@@ -487,7 +487,7 @@ int writer_wait(struct writer *w, int fd)
             pump(w, POLL_NS);
         } else if (w->filling == NULL && input_ready(fd, SIGNAL_POLL_MS)) {
             /* Notices that the connection has ended before it is written to. */
-            (void)client_run(w->client, POLL_NS);
+            client_poll(w->client);
         }
     }
     return w->rc;

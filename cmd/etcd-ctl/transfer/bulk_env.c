@@ -10,7 +10,8 @@ struct parser {
     struct bytes rest; /* of the current line */
     struct buf *out;   /* the key, and then the value */
     struct errmsg *em;
-    const char *doubt; /* the first place that other readers take differently; NULL: none */
+    size_t continued_bytes; /* of the lines after the first */
+    const char *doubt;      /* the first place that other readers take differently; NULL: none */
 };
 
 enum { END = -1 };
@@ -134,7 +135,12 @@ static int continue_line(struct parser *p)
     int rc = input_line(&p->in->input, &p->rest, p->em);
     p->in->continued++;
     if (rc == 0) return CLI_INVALID(p->em, "the quote is never closed");
-    return rc < 0 ? rc : check_line(p);
+    if (rc < 0) return rc;
+    p->continued_bytes += p->rest.len + 1;
+    if (p->continued_bytes > INPUT_REQUEST_BYTES_MAX)
+        return CLI_INVALID(p->em, "the quote is not closed within %d MiB, the limit",
+                           INPUT_REQUEST_BYTES_MAX / INPUT_MIB);
+    return check_line(p);
 }
 
 /* Takes a character or an escape inside double quotes. An unknown escape keeps its backslash. */
@@ -149,13 +155,26 @@ static int take_escaped(struct parser *p)
     return buf_put_u8(p->out, (uint8_t)TO[strchr(FROM, next) - FROM]);
 }
 
+/* Returns the number of characters from here that mean nothing special inside `quote`. */
+static size_t plain_length(const struct parser *p, int quote)
+{
+    size_t len = 0;
+    for (int c = peek(p, 0); c != END && c != quote; c = peek(p, ++len)) {
+        if (quote == '"' && (c == '\\' || c == '$' || c == '`')) break;
+    }
+    return len;
+}
+
 static int take_string(struct parser *p)
 {
     const int quote = take(p, 1).data[0];
     int rc = 0;
     while (rc == 0 && peek(p, 0) != quote) {
-        if (peek(p, 0) != END) {
-            rc = quote == '"' ? take_escaped(p) : buf_put_bytes(p->out, take(p, 1));
+        const size_t plain = plain_length(p, quote);
+        if (plain > 0) {
+            rc = buf_put_bytes(p->out, take(p, plain));
+        } else if (peek(p, 0) != END) {
+            rc = take_escaped(p);
         } else {
             rc = buf_put_u8(p->out, '\n');
             if (rc == 0) rc = continue_line(p);

@@ -5,6 +5,7 @@ import os
 import bats
 import contract
 import deliver
+import descriptors
 import doctor
 import following
 import guards
@@ -24,6 +25,6 @@ if not os.environ.get("ETCD_PEER"):
 elif harness.LONG:
     for name in EVERYDAY_JOBS:
         bats.add_file(tap, f"{HERE}/{name}.bats", prefix="upstream: ", SERVER_PROGRAM=upstream())
-for module in (guards, contract, hazards, following, deliver, doctor, top, vocabulary):
+for module in (guards, contract, hazards, following, descriptors, deliver, doctor, top, vocabulary):
     module.add(tap)
 harness.main(tap)
