@@ -2,14 +2,15 @@
  * `struct watch_delivery`, followed by the encoded response. */
 #include "watch_output.h"
 
+#include <poll.h>
+
 #include "cli/spool.h"
 #include "os/heap.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
 
-/* Recording a position takes several syncs. A backlog is recorded once in this many responses, as
- * if the server had sent it as history; otherwise it might never shrink. */
-enum { UNSAVED_RESPONSES_MAX = 1000 };
+/* The resume file lags by no more than one response of history would make it. */
+enum { UNSAVED_REVISIONS_MAX = 1000, UNSAVED_BYTES_MAX = 256 * 1024 };
 
 static int64_t revision_of(const Mvccpb__Event *e)
 {
@@ -43,6 +44,16 @@ static int print_response(struct ctl *ctl, const Etcdserverpb__WatchResponse *r,
     return cli_out_flush(&ctl->out) < 0 ? CLI_ERROR : status;
 }
 
+/* Recording a position takes several syncs, so a backlog might never shrink if each one were
+ * recorded. That costs nothing, however, while the output is full and waits for its reader. */
+static bool may_skip_position(const struct watch_output *o, int64_t position)
+{
+    struct pollfd output = {.fd = o->ctl->out.fd, .events = POLLOUT};
+    return position - o->resume.revision < UNSAVED_REVISIONS_MAX &&
+           o->unsaved_bytes < UNSAVED_BYTES_MAX && poll(&output, 1, 0) > 0 &&
+           output.revents == POLLOUT;
+}
+
 static int deliver(struct watch_output *o, const struct watch_delivery *d,
                    const Etcdserverpb__WatchResponse *r, bool behind, struct errmsg *em)
 {
@@ -53,8 +64,8 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
     if (status != CLI_OK) return status;
-    if (behind && !r->created && ++o->unsaved < UNSAVED_RESPONSES_MAX) return CLI_OK;
-    o->unsaved = 0;
+    if (behind && !r->created && may_skip_position(o, d->position)) return CLI_OK;
+    o->unsaved_bytes = 0;
     return resume_save(&o->resume, d->cluster_id, d->position, em);
 }
 
@@ -67,6 +78,7 @@ static int deliver_record(void *arg, struct bytes record, bool behind)
     ProtobufCMessage *r = NULL;
     memcpy(&d, record.data, sizeof d);
     record = bytes_of(record.data + sizeof d, record.len - sizeof d);
+    o->unsaved_bytes += record.len;
     arena_init(&arena, &os_heap, SIZE_MAX / 2);
     const int rc =
         pb_unpack_opts(&etcdserverpb__watch_response__descriptor, record, &opts, &arena, &r, NULL);
