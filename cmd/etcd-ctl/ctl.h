@@ -61,6 +61,7 @@ struct ctl {
     struct ctl_login login;     /* set by ctl_settings() */
     int password_fd;            /* from which that password was read; 0 also stands for none */
     struct bytes piped_line;    /* that a prompt has read from a pipe or file, untrimmed */
+    bool doubts_piped_line;     /* it may have been a line of a .env file instead */
     bool prompts_aside;         /* on standard error; set by ctl_settings() */
     struct client *client;      /* of ctl_connect(); NULL before */
     bool quiet_connects;        /* the command reports failures to connect itself */
@@ -180,8 +181,9 @@ int ctl_login_of(struct ctl *ctl, struct bytes user, struct bytes password, cons
  * standard output would become a part of that. */
 bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call);
 
-/* Fails if the prompt has taken the first record of the command's input for the password. Call it
- * unless a login has shown the password to be right. Returns an exit code. */
+/* Fails if the prompt has taken the first record of the command's input for the password. If
+ * that is only possible, warns and sets `doubts_piped_line`. Call it unless a login has shown the
+ * password to be right. Returns an exit code. */
 int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,

@@ -82,15 +82,13 @@ static int look_up(struct plan *p, const struct pb_kv *line, int64_t revision)
 /* If a line in conflict was renamed, its value exists only under the old name. So nothing is
  * deleted unless the line was surely exported under its present name. If the history proves that
  * it was not, the old name is among the keys of the line's revision, and those are spared. */
-static int note_conflict(struct plan *p, const struct pb_kv *stored, const struct pb_kv *put)
+static int note_conflict(struct plan *p, const struct pb_kv *put)
 {
     const int64_t revision = put->mod_revision;
     const int64_t exported = revision > exported_revision(p) ? revision : exported_revision(p);
     writer_conflict(&p->out, put->key);
     p->spares_all |= revision == 0;
     if (revision == 0 || map_u64_get(&p->spared, (uint64_t)revision) != NULL) return 0;
-    if (stored->create_revision == put->create_revision && stored->mod_revision > exported)
-        return 0;
     int rc = look_up(p, put, exported);
     p->spares_all |= rc != HISTORY_MATCHES;
     /* A line that was read earlier than the others may be an old version of its own key. */
@@ -136,9 +134,10 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     struct pb_kv put = *wanted;
     if (r->compares && put.mod_revision == UNMATCHED) put.mod_revision = 0;
     put.lease = choose_lease(p, was.lease, wanted);
-    if (stored != NULL && was.lease == put.lease && bytes_eq(was.value, put.value)) return 0;
+    /* An equal value is a conflict too: another client may have made the same edit. */
     if (r->compares && r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision)
-        return note_conflict(p, &was, &put);
+        return note_conflict(p, &put);
+    if (stored != NULL && was.lease == put.lease && bytes_eq(was.value, put.value)) return 0;
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
     p->skipped += lives == 0;
     if (lives <= 0) return lives;
@@ -274,6 +273,10 @@ static int check_deletions(struct plan *p)
 {
     const struct bytes text = p->rules.max_deletes;
     uint64_t limit = 0;
+    if (p->may_lack_start && p->deletions > 0)
+        return refuse(p, cli_fail(p->out.em, CLI_BAD_ARGS,
+                                  "nothing was changed, since the key of the first line might be "
+                                  "deleted; give the password with --password-file"));
     if (p->may_be_cut && p->deletions > 0)
         return refuse(p, cli_fail(p->out.em, CLI_BAD_INPUT,
                                   "the input ends inside a long value, as if its producer was "

@@ -71,7 +71,8 @@ struct plan {
     struct writer out;      /* only the fields that writer.h leaves to its caller */
     offline_diff_fn divert; /* gets each stored and wanted key in place of `out`; may be NULL */
     void *arg;
-    bool may_be_cut; /* the source may lack its end, so a deletion refuses the held plan */
+    bool may_be_cut;     /* the source may lack its end, so a deletion refuses the held plan */
+    bool may_lack_start; /* the same if a password prompt may have taken its first line */
     /* Results: */
     uint64_t source_count;      /* set by a caller of plan_add() */
     uint64_t puts, deletions;   /* the numbers of planned changes */

@@ -88,7 +88,8 @@ static bool is_record(struct ctl *ctl, struct bytes line, struct cli_call *call)
     if (key_has_prefix(line, bytes_str("\xef\xbb\xbf")))
         line = bytes_of(line.data + 3, line.len - 3);
     if (ctl_flag_given(call, "env")) return is_assignment(line);
-    return key_has_prefix(line, bytes_str("{")) && line.data[line.len - 1] == '}';
+    return key_has_prefix(line, bytes_str("{")) && line.data[line.len - 1] == '}' &&
+           memchr(line.data, '"', line.len) != NULL && memchr(line.data, ':', line.len) != NULL;
 }
 
 static bool reads_files(struct cli_call *call)
@@ -105,7 +106,12 @@ int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errms
     if (ctl->piped_line.len == 0 || !reads || reads_files(call) ||
         !is_record(ctl, ctl->piped_line, call))
         return CLI_OK;
-    return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
+    if (!ctl_flag_given(call, "env")) return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
+    /* Ordinary passwords have this form too, as base64 does. */
+    ctl->doubts_piped_line = true;
+    cli_warn(&ctl->err, "--user takes the first line of standard input for its password, although "
+                        "it looks like NAME=VALUE; if it is a variable, use --password-file");
+    return CLI_OK;
 }
 
 /* ---- reading ---- */

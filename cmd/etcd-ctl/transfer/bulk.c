@@ -122,8 +122,11 @@ static void tell_failure(const struct bulk *b)
         if (w->total > 0 && w->mode != WRITER_ATOMIC)
             cli_printf(&w->ctl->err,
                        "at least %" PRIu64 " of %" PRIu64
-                       " change(s) were made; run the import again to finish it\n",
-                       w->done - w->counts.unmet, w->total);
+                       " change(s) were made; run the import again to finish it%s\n",
+                       w->done - w->counts.unmet, w->total,
+                       b->o->plan.guard == PLAN_IF_UNCHANGED
+                           ? ", and expect these changes among its conflicts"
+                           : "");
         return;
     }
     if (w->doubt_until > 0)
@@ -200,6 +203,7 @@ static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     struct plan *p = &b->plan;
     p->rules = o->plan;
     p->rules.catches_signals = true;
+    p->may_lack_start = ctl->doubts_piped_line;
     p->out = (struct writer){.ctl = ctl,
                              .client = ctl->client,
                              .em = em,

@@ -74,8 +74,7 @@ def a_prompt_stays_out_of_our_outputs(folder):
 def a_record_is_not_taken_for_the_password(folder):
     pairs = lines({"key": "a", "value": "1"}, {"key": "b", "value": "2"})
     inputs = ((["import"], pairs), (["import", "--atomic"], pairs), (["put", "--jsonl"], pairs),
-              (["import", "--escape"], "a\t\nb\t2\n"),
-              (["import", "--env", "--prefix=p/"], "A=1\nB=2\n"))
+              (["import", "--escape"], "a\t\nb\t2\n"))
     member = Member(folder, CHEAP).start()
     for words, text in inputs:
         done = member.ctl(*PATIENCE, "--user=root", *words, input=text, check=False)
@@ -84,10 +83,13 @@ def a_record_is_not_taken_for_the_password(folder):
     expect(member.ctl("get", "--prefix", ""), "")
     for words, text in inputs:
         member.ctl("--user=root", *words, input="password\n" + text)
-    member.ctl("--user=root", "import", "--env", "/dev/null", input="A=1\n")  # a file is the input
+    done = member.ctl(*PATIENCE, "--user=root", "import", "/dev/null", input=pairs, check=False)
+    expect(done.returncode, 0, "a file is the input")
     with Api(member) as api:
         api.enable().must("UserChangePassword", (1, "root"), (2, "A=1"))
-    member.ctl("--user=root", "import", "--env", "--prefix=q/", input="A=1\nB=2\n")
+    done = member.ctl(*PATIENCE, "--user=root", "import", "--env", "--prefix=q/",
+                      input="A=1\nB=2\n", check=False)
+    expect((done.returncode, done.stderr), (0, "Password: \n"))
     expect(member.ctl("--user=root:A=1", "get", "--prefix", "q/"), "q/B\n2\n")
     done = member.ctl(*PATIENCE, "--user=root", "import", input=pairs, check=False)
     expect_in("that line is a record", done.stderr)

@@ -66,50 +66,59 @@ class Store:
 
 
 # --- the model ------------------------------------------------------------------------------------
+# Each rule quotes the manual: "What a pipe promises" in doc/scripting.md, or "import --sync" and
+# "import --if-unchanged" in doc/reference/import-and-export.md. Change the manual before a rule.
 
-def stale(lines, stored):
+def failing(lines, state):
+    # "Each line's mod_revision is its condition, and 0 means that the key must be absent."
     return {key for key, line in lines.items()
-            if line["mod_revision"] != stored.get(key, ABSENT)["mod_revision"]}
+            if line["mod_revision"] != state.get(key, ABSENT)["mod_revision"]}
 
 
 def predict_stream(lines, stored, deletes):
-    """Returns the changes and the conflicts. Each line depends only on its own key."""
-    conflicts = stale(lines, stored)
+    """Returns the changes and the conflicts."""
+    # "Each line's fate depends only on its own key."
+    conflicts = failing(lines, stored)
     return {key: None if deletes else lines[key]["value"]
             for key in lines.keys() - conflicts}, conflicts
 
 
-def origin(key, line, compared, history):
-    """Returns what the cluster shows about the name of a line in conflict."""
-    now, (revision, read) = compared.get(key, ABSENT), history
-    if line["mod_revision"] == 0:
-        return "unknown"
-    if now["create_revision"] == line["create_revision"] and now["mod_revision"] > revision:
-        return "own"
-    exported, written = read(revision), read(line["mod_revision"])
-    if exported is None:
-        return "unknown"
-    if not stale({key: line}, exported):
-        return "own"
-    return "renamed" if written is not None and stale({key: line}, written) else "unknown"
+def had_its_revision(key, line, state):
+    """Returns None if the line has no revision, or a compaction hides the state."""
+    if line["mod_revision"] == 0 or state is None:
+        return None
+    return not failing({key: line}, state)
 
 
 def predict_sync(lines, compared, stored, history, atomic):
     """As above. `history` is the export's revision, and Store.read()."""
-    puts = {key: line for key, line in lines.items()
-            if line["value"] != compared.get(key, ABSENT)["value"]}
-    origins = {key: origin(key, puts[key], compared, history) for key in stale(puts, compared)}
+    revision, read = history
+    # "If a line's condition fails, it is not written, and is listed", "even if its value is equal".
+    failed = failing(lines, compared)
+    # "A key that the input lacks is deleted only if it is not newer than the export."
     extra = compared.keys() - lines.keys()
-    conflicts = {*origins, *(key for key in extra if compared[key]["mod_revision"] > history[0])}
-    if atomic and conflicts:
-        return {}, conflicts
-    spared = {puts[key]["mod_revision"] for key in origins if origins[key] == "renamed"}
-    conflicts |= {key for key in puts if puts[key]["mod_revision"] in spared} | stale(puts, stored)
-    if set(origins.values()) - {"own"} or any(puts[key]["mod_revision"] == 0
-                                              for key in conflicts & puts.keys()):
-        extra = set()
-    conflicts |= {key for key in extra & stored.keys() if stored[key] != compared[key]}
-    return {key: puts.get(key, ABSENT)["value"] for key in {*puts, *extra} - conflicts}, conflicts
+    newer = {key for key in extra if compared[key]["mod_revision"] > revision}
+    # --atomic "makes all changes or none".
+    if atomic and failed | newer:
+        return {}, failed | newer
+    # --sync "skips keys with the same value and lease, writes the others".
+    edits = {key: line for key, line in lines.items()
+             if key not in failed and line["value"] != compared.get(key, ABSENT)["value"]}
+    overtaken = failing(edits, stored)
+    # "If the history back to the line's own revision proves a rename, it also spares the keys of
+    # that line's revision."
+    renamed = {line["mod_revision"] for key, line in lines.items() if key in failed
+               and had_its_revision(key, line, read(line["mod_revision"])) is False}
+    spared = {key for key, line in edits.items() if line["mod_revision"] in renamed}
+    changes = {key: edits[key]["value"] for key in edits.keys() - overtaken - spared}
+    conflicts = failed | newer | overtaken | spared
+    # "It deletes nothing if a line in conflict may have been renamed."
+    if (not all(had_its_revision(key, lines[key], read(revision)) for key in failed)
+            or any(lines[key]["mod_revision"] == 0 for key in overtaken)):
+        return changes, conflicts
+    # "A key that another client writes after the start is not deleted, but listed."
+    written = {key for key in extra & stored.keys() if stored[key] != compared[key]}
+    return {**changes, **dict.fromkeys(extra - newer - written)}, conflicts | written
 
 
 # --- the generator --------------------------------------------------------------------------------
@@ -128,12 +137,16 @@ def draw_lines(rng, exported):
     return lines
 
 
-def pipe(endpoint, words, lines):
-    """Returns the command's result, and the keys that it lists as conflicts."""
-    done = subprocess.run(
+def run_guarded(endpoint, words, lines):
+    return subprocess.run(
         ["etcd-ctl", f"--endpoints={endpoint}", *PATIENCE, *words, "--if-unchanged"],
         input="".join(json.dumps({"key": key, **line}) + "\n" for key, line in lines.items()),
         capture_output=True, text=True, timeout=2 * DEADLINE_S, check=False)
+
+
+def pipe(endpoint, words, lines):
+    """Returns the command's result, and the keys that it lists as conflicts."""
+    done = run_guarded(endpoint, words, lines)
     conflicts = sorted(re.findall(r"^conflict: (.*)", done.stderr, re.M))
     expect(done.returncode, 9 if conflicts else 0, done.stderr)
     return done, conflicts
@@ -211,7 +224,31 @@ def counters_are_exact(folder):
            {key: (str(value + 3), 4 + (key == "d/00")) for key, value in counters.items()})
 
 
+def transfers_are_exact(folder):
+    """Clients follow "Export, edit, import" to move 10 from a to b: first one, and then three at
+    once. All begin with the same export, and start over after a conflict."""
+    member = Member(folder).start()
+    store = Store(member)
+    store.write({"d/a": "100", "d/b": "0"})
+    first = store.read(), store.revision
+
+    def transfer(left):
+        own, (stored, revision) = Store(member), first
+        while left > 0:
+            lines = {key: {**stored[key], "value": str(int(stored[key]["value"]) + amount)}
+                     for key, amount in (("d/a", -10), ("d/b", 10))}
+            done = run_guarded(member.endpoint, (*SYNC, "--atomic", f"--rev={revision}"), lines)
+            expect(done.returncode in (0, 9), True, done.stderr)
+            left -= done.returncode == 0
+            stored, revision = own.read(), own.revision
+    transfer(1)
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(transfer, (2, 2, 2)))
+    expect(after(store.read(), {}), {"d/a": ("30", 8), "d/b": ("70", 8)})
+
+
 def add(tap):
+    tap.case("contract: transfers are exact", transfers_are_exact)
     tap.case("contract: counters are exact", counters_are_exact)
     rounds = len(COMMANDS) * (4 if LONG else 2)
     tap.case("contract: edits follow the model", edits_follow_the_model, range(rounds))

@@ -534,6 +534,27 @@ def edits_look_like_chain(folder, column):
     return done
 
 
+def edit_was_made_before(folder, column):
+    """Another job has made the same edit from the same export. For the commands as above."""
+    job = Job(folder, column, {}, {"a": "old", "b": "old"})
+    job.input.write_text(job.member.ctl("export", "d/").replace("old", "new"))
+    edited = {"a": "new", "b": "new"}
+    expect(ends_at(edited, job, "--if-unchanged").returncode, 0)
+    done = ends_at(edited, job, "--if-unchanged")
+    expect(re.findall("conflict: (.*)", done.stderr), ["d/a", "d/b"])
+    return done
+
+
+def new_name_is_updated(folder, column):
+    """A line gets the name of a key that was created with it, and that another client then writes.
+    For the commands as above."""
+    job = Job(folder, column, {}, {"new": "other", "old": "first"})
+    job.member.ctl("put", "d/old", "value")
+    job.input.write_text(job.member.ctl("export", "d/old").replace("d/old", "d/new"))
+    job.member.ctl("put", "d/new", "theirs")
+    return ends_at({"new": "theirs", "old": "value"}, job, "--if-unchanged")
+
+
 def lines_differ_in_age(folder, column, compacts=False):
     """The input joins two reads, and a key changed between them. That is not a rename. For the
     commands as above."""
@@ -829,7 +850,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra
            producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
            whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
            first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
-           last_name_is_written, edit_between_renames, edits_look_like_chain, lines_differ_in_age,
+           last_name_is_written, edit_between_renames, edits_look_like_chain,
+           edit_was_made_before, new_name_is_updated, lines_differ_in_age,
            old_line_is_compacted, key_is_repeated, key_was_deleted, deletion_is_compacted,
            conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
            skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,

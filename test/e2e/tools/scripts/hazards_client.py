@@ -46,6 +46,26 @@ def prompt_meets_input(folder, column):
     return done
 
 
+def password_is_base64(folder, column):
+    """It ends with =, and authentication is off. For the commands with --env."""
+    job = Job(folder, column, WANTED, STORED)
+    text = "c2VjcmV0cw==\n" + "".join(f"{name}={value}\n" for name, value in WANTED.items())
+    flags = (PROMPTS, "--env", "--prefix=d/")
+    if "--sync" in job.words:
+        refused = ends_at(STORED, job, *flags, input=text)
+        expect((refused.returncode, "might be deleted" in refused.stderr), (128, True))
+        job.member.ctl("del", "d/extra")
+    done = succeeds(job, *flags, input=text)
+    expect("c2VjcmV0" in done.stderr, False)
+    return done
+
+
+def password_has_braces(folder, column):
+    """That does not make it a record. For the commands that read JSON."""
+    job = Job(folder, column, WANTED, STORED)
+    return succeeds(job, PROMPTS, input="{secret}\n" + job.input.read_text())
+
+
 def password_is_rotated(folder, column):
     """For those that follow, and so log in again."""
     os.mkdir(f"{folder}/source")
@@ -105,5 +125,5 @@ def context_is_blank(folder, column):
     return done
 
 
-HAZARDS = (prompt_meets_output, prompt_meets_input, password_is_rotated, member_lags,
-           context_is_blank)
+HAZARDS = (prompt_meets_output, prompt_meets_input, password_is_base64, password_has_braces,
+           password_is_rotated, member_lags, context_is_blank)

@@ -12,7 +12,7 @@ from pathlib import Path
 from background import Background
 from cluster import QUICK_ELECTIONS
 from deliver import files, fill
-from disks import copy_tree, revision
+from disks import copy_tree, free_bytes, revision, volume
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from raw import Raw
 from relay import Relay
@@ -481,10 +481,14 @@ def unread(folder, column, *more, under=(), pairs=LARGE):
             child.kill()
 
 
-def compact_when_sent(m):
+def await_all_sent(m):
     size = sum(map(len, LARGE.values()))
     sent = re.compile(r"^etcd_network_client_grpc_sent_bytes_total (\S+)", re.M)
     until(lambda: float(sent.search(m.http("/metrics")[2])[1]) > size, "all values")
+
+
+def compact_when_sent(m):
+    await_all_sent(m)
     m.ctl("del", "p/", "--prefix")
     m.ctl("compaction", "--physical", str(revision(m)))
 
@@ -531,10 +535,36 @@ def command_is_slow(folder, column):
         expect((child.wait(DEADLINE_S), saved_in(position)), (1, 40))
 
 
+def backlog_is_cut_short(folder, column):
+    """For watch, which is stopped while its reader works off history. Only the events of the
+    present response may come again."""
+    position = Path(folder, "position")
+    with unread(folder, column, f"--resume-file={position}") as (m, child):
+        await_all_sent(m)
+        head = "".join(FORMS[column].format(*pair) for pair in list(LARGE.items())[:200])
+        expect(child.stdout.read(len(head)), head)
+        child.terminate()
+        child.wait(DEADLINE_S)
+    expect(150 < saved_in(position) <= 202, True, f"position {saved_in(position)}")
+
+
+def reader_shares_tmpdir(folder, column):
+    """For those that spool. The reader copies 27 MB to the same 32 MiB, once the spool is full."""
+    with volume(folder, "tmpfs", 32) as path:
+        under = ["env", f"TMPDIR={path}"]
+        with unread(folder, column, under=under) as (_, child):
+            until(lambda: free_bytes(path) < 18 << 20, "a full spool")
+            with open(f"{path}/copy", "w") as copy:
+                shutil.copyfileobj(child.stdout, copy)
+            expect(child.wait(DEADLINE_S), 0)
+        expect(Path(path, "copy").read_text()
+               == "".join(FORMS[column].format(*pair) for pair in LARGE.items()), True)
+
+
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
            source_is_restored, source_has_lost_all, cluster_is_replaced, other_cluster_is_empty,
            source_is_the_copy, plain_copy_is_source, resumes_elsewhere, destination_is_lost,
            copy_is_lost_meanwhile, first_copy_is_lost, events_come_late, reader_is_a_pipe,
            identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key, reader_is_slow,
-           slow_reader_leaves, command_is_slow)
+           slow_reader_leaves, command_is_slow, backlog_is_cut_short, reader_shares_tmpdir)
