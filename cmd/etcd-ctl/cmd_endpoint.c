@@ -174,6 +174,7 @@ struct check {
     struct bytes endpoint;
     struct thread thread;
     bool started;
+    bool alone; /* it is the command's only endpoint */
     int64_t took_ns;
     struct ctl_rpc rpc;
     struct errmsg why; /* "" when healthy */
@@ -190,7 +191,8 @@ static void name_alarms(struct check *k, const Etcdserverpb__AlarmResponse *r)
     }
 }
 
-/* A learner serves no linearizable read. It is healthy if it follows a leader and serves. */
+/* A learner serves no linearizable read. Beside other endpoints, to which clients move, it is
+ * healthy if it follows a leader and serves. */
 static void check_learner(struct check *k)
 {
     const Grpc__Health__V1__HealthCheckRequest request =
@@ -212,10 +214,11 @@ static void check_with(struct check *k)
     (void)ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
     k->took_ns = (int64_t)(ctl_now_ns() - start);
     const int rc = k->rpc.rc;
-    if (rc < 0 && rc != E_PERMISSION_DENIED && rc != E_NOT_SUPPORTED_FOR_LEARNER) return;
+    const bool as_learner = rc == E_NOT_SUPPORTED_FOR_LEARNER && !k->alone;
+    if (rc < 0 && rc != E_PERMISSION_DENIED && !as_learner) return;
     k->rpc = aside;
     k->why.text[0] = '\0';
-    if (rc == E_NOT_SUPPORTED_FOR_LEARNER) {
+    if (as_learner) {
         check_learner(k);
         return;
     }
@@ -262,8 +265,9 @@ static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *
     struct check *checks = arena_zero(&ctl->arena, (endpoints.count + 1) * sizeof *checks);
     struct cli_health *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
     if (checks == NULL || rows == NULL) return cli_fail_rc(em, E_NOMEM);
+    const bool alone = endpoints.count == 1 && !v->cluster;
     for (size_t i = 0; i < endpoints.count; i++)
-        checks[i] = (struct check){.ctl = ctl, .endpoint = endpoints.items[i]};
+        checks[i] = (struct check){.ctl = ctl, .endpoint = endpoints.items[i], .alone = alone};
     check_all(checks, endpoints.count);
     for (size_t i = 0; i < endpoints.count; i++) {
         const struct check *k = &checks[i];
@@ -300,7 +304,9 @@ static const struct cli_command ENDPOINT_SUBS[] = {
      .run = ctl_endpoint_hashkv},
     {.name = "health",
      .brief = "Check the health of each endpoint",
-     .details = "Check that each endpoint can serve a linearizable read and has no alarm.\n\n"
+     .details = "Check that each endpoint can serve a linearizable read and has no alarm. A "
+                "learner serves no such read, so it fails as the only endpoint. Among several, "
+                "it passes if it follows a leader.\n\n"
                 "Examples:\n"
                 "  etcd-ctl endpoint health --cluster",
      .run = ctl_endpoint_health},

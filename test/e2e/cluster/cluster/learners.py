@@ -45,9 +45,10 @@ def a_learner_serves_reads_and_maintenance(folder):
         done = cluster.ctl(ROOT, *command.split(), "--cluster")
         expect((done.returncode, "Skipped" in done.stderr), (0, False), done.stderr)
         expect_in(learner.endpoint, done.stdout + done.stderr)
-    for command in ("put k v", "get k", "del k", "lease grant 5", "compaction 1", "user list"):
+    for command in ("put k v", "get k", "del k", "lease grant 5", "compaction 1", "user list",
+                    "endpoint health"):
         done = learner.ctl(ROOT, f"--dial-timeout={DEADLINE_S}s", *command.split(), check=False)
-        expect_in(REFUSED, done.stderr, command)
+        expect((done.returncode != 0, REFUSED in done.stderr), (True, True), done.stderr)
     denied = learner.ctl("watch", "k", check=False)
     expect_in("user name is empty", denied.stderr)
     expect(learner.http("/readyz")[0], 503)
@@ -75,7 +76,7 @@ def a_learner_that_is_cut_off_feeds_no_watch(folder):
     watch.wait_for("PUT")
     cluster.isolate(learner)
     watch.wait_for("etcdserver: no leader")
-    expect_in("no leader", learner.ctl("endpoint", "health", check=False).stderr)
+    expect_in("no leader", cluster.ctl("endpoint", "health").stderr)
     for _ in range(50):
         newest = json.loads(voter.ctl("put", "k", "2", "-w", "json"))["header"]["revision"]
     cluster.heal()
