@@ -49,6 +49,9 @@ struct control {
     /* The member has published its attributes through raft. Serving clients also waits for the
      * initial corruption check. */
     atomic_bool published;
+    uint64_t published_ns;
+    struct task version_task; /* posted once, when the cluster has a version */
+    bool version_posted;      /* the apply actor's */
     bool said_ready;     /* the ready message has been logged */
     uint64_t removed_ns; /* when the member learnt of its removal; 0: not removed */
     bool removal_logged; /* the reason for running after removal has been logged */

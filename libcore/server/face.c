@@ -102,6 +102,10 @@ void server__publish_members(struct server *s, struct membership *m)
     s->face.members = m;
     mutex_unlock(&s->face.versions_mutex);
     server__log_members(s->log, old, m);
+    if (!s->control.version_posted && membership_version(m).len > 0) {
+        s->control.version_posted = true;
+        loop_post(s->control.loop, &s->control.version_task);
+    }
     membership_unref(old);
 }
 

@@ -69,6 +69,17 @@ static void say_ready(struct server *s)
     LOG(s->log, LOG_INFO, "ready to serve client requests");
 }
 
+/* Clients such as Patroni read /version as soon as a new cluster serves, and fail on "not_decided".
+ * The wait is bounded, since the leader first asks every member, and one may be silent. */
+static bool awaits_version(struct server *s)
+{
+    struct membership *members = s->face.member.members(s);
+    const bool decided = membership_version(members).len > 0;
+    membership_unref(members);
+    const uint64_t waited_ns = s->clock.mono_ns(s->clock.arg) - s->control.published_ns;
+    return !decided && waited_ns < (uint64_t)s->face.member.election_ns;
+}
+
 /* A member that has stepped aside may never publish itself, but must answer probes and send clients
  * away. So every reason opens the port; what the member answers there is up to rpc/admit/admit.h.
  * Its start ends once it is ready, or refuses its clients. */
@@ -79,7 +90,7 @@ static void serve_if_ready(struct server *s)
     if (atomic_load(&s->corrupt.initial_pending) || atomic_load(&s->phase) > SERVER_SERVING) return;
     const struct health_condition condition = health_condition(&s->status.health);
     if (!s->control.said_ready && atomic_load(&s->control.published) && !condition.refuses &&
-        !server__awaits_promotion(s))
+        !server__awaits_promotion(s) && !awaits_version(s))
         say_ready(s);
     const bool started = s->control.said_ready || condition.refuses;
     if (!started && condition.reasons == 0) return;
@@ -130,10 +141,16 @@ static void on_arm(struct task *t)
 static void on_ready(struct task *t)
 {
     struct server *s = LIST_OBJECT(t, struct server, control.ready_task);
+    s->control.published_ns = s->clock.mono_ns(s->clock.arg);
     atomic_store(&s->control.published, true);
     if (atomic_load(&s->phase) <= SERVER_SERVING) server__call_io(s, conn_set_health_changed);
     serve_if_ready(s);
     server__log_service(s);
+}
+
+static void on_version(struct task *t)
+{
+    serve_if_ready(LIST_OBJECT(t, struct server, control.version_task));
 }
 
 /* --- threads ------------------------------------------------------------------------------------------- */
@@ -190,6 +207,7 @@ static void set_limits(struct server *s)
 static int start_control(struct server *s, struct errmsg *em)
 {
     s->control.ready_task.run = on_ready;
+    s->control.version_task.run = on_version;
     s->control.fatal_task.run = on_fatal;
     s->control.arm_deadline.run = on_arm;
     atomic_store(&s->control.deadline_ns, INT64_MAX);

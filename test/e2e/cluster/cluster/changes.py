@@ -4,7 +4,7 @@ import re
 import subprocess
 import urllib.request
 
-from cluster import Cluster
+from cluster import READY, Cluster
 from cluster import release as released
 from harness import BIN, expect, expect_in, until
 
@@ -97,7 +97,16 @@ def another_release_is_unknown(folder):
             [(release, commit), (None, None)]))
 
 
+def a_new_cluster_serves_with_its_version(folder):
+    """The wait for the version ends after an election timeout, so that is a long one."""
+    (member,) = Cluster(folder, "--election-timeout=50000", size=1).start()
+    expect_in("updated cluster version", member.log().partition(READY)[0])
+    expect(json.loads(member.http("/version")[2])["etcdcluster"], "3.7.0")
+
+
 def register(tap):
+    tap.case("changes: a new cluster serves with its version",
+             a_new_cluster_serves_with_its_version)
     tap.case("changes: each is logged by every member", each_change_is_logged_everywhere)
     tap.case("changes: the release is logged and reported", the_release_is_reported)
     tap.long_case("changes: an earlier release is shown as unknown", another_release_is_unknown)
