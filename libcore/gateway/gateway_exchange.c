@@ -104,13 +104,13 @@ static size_t leading_space(struct bytes text)
     return n;
 }
 
-/* A misspelt name changes a request silently. Each io thread logs one line per interval. */
-static void log_ignored(struct gateway_exchange *x, const char *what)
+/* Logs input that is ignored without a word to the client, once per interval and io thread. */
+static void log_ignored(struct gateway_exchange *x, const char *message, const char *what)
 {
     struct gateway *g = x->g;
     uint64_t now_ns = loop_now_ns(g->opts.loop);
     if (!log_limit_admit(&g->ignored, now_ns, IGNORED_LOG_INTERVAL_NS, 1)) return;
-    LOG(g->opts.log, LOG_WARN, "ignored an unknown name in a JSON request",
+    LOG(g->opts.log, LOG_WARN, message,
         LOGF_STR("request", x->route->request->short_name), LOGF_STR("error", what),
         LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
 }
@@ -122,9 +122,15 @@ static void send_request(struct gateway_exchange *x, struct bytes json)
     em.text[0] = '\0';
     buf_reset(&g->message);
     int rc = transcode_request(x->route->request, json, &g->message, &g->scratch, &em);
-    if (rc == 0 && em.text[0] != '\0') log_ignored(x, em.text);
+    if (rc == 0 && em.text[0] != '\0')
+        log_ignored(x, "ignored an unknown name in a JSON request", em.text);
     if (x->route->kind != GRPC_BIDI) x->requests_ended = true;
-    if (rc == E_INVAL) {
+    if (rc == E_INVAL && x->has_request) {
+        /* As upstream: the watchers that exist go on, whatever text follows their requests. */
+        log_ignored(x, "ignored the rest of a JSON stream after a malformed request", em.text);
+        x->requests_ended = true;
+        rpc_local_close_send(x->call);
+    } else if (rc == E_INVAL) {
         gateway__fail(x, GRPC_INVALID_ARGUMENT, bytes_str(em.text));
     } else if (rc < 0) {
         gateway__fail_rc(x, rc);
@@ -133,6 +139,7 @@ static void send_request(struct gateway_exchange *x, struct bytes json)
                    (unsigned)g->opts.message_bytes_max);
         gateway__fail(x, GRPC_RESOURCE_EXHAUSTED, bytes_str(em.text));
     } else {
+        x->has_request = true;
         rpc_local_send(x->call, buf_bytes(&g->message));
     }
     shrink(&g->message);
@@ -264,8 +271,9 @@ static bool reply_next(struct gateway_exchange *x)
     int rc = read_piece(x, &piece);
     if (rc == E_AGAIN) return false;
     if (rc > 0) {
+        const size_t steps = x->chunk.len / STEP_BYTES_MAX;
         gateway__reply_piece(x, &piece);
-        return x->chunk.len == 0 || !defer_next_step(x);
+        return x->chunk.len / STEP_BYTES_MAX <= steps || !defer_next_step(x);
     }
     struct rpc_local_status status = rpc_local_status(x->call);
     if (status.code == GRPC_OK) {

@@ -24,7 +24,7 @@ struct gateway {
     struct http1_handler handler;
     const struct http1_handler *plain; /* serves all other paths */
     struct buf routes;                 /* of struct gateway_route */
-    struct log_limit ignored;          /* of log lines about unknown names */
+    struct log_limit ignored;          /* of log lines about ignored input */
     struct log_limit cookies;          /* of log lines about tokens in cookies */
     /* Working memory of whichever exchange runs. */
     struct buf message;
@@ -47,10 +47,11 @@ struct gateway_exchange {
     size_t input_at;
     struct transcode_splitter splitter;
     bool input_ended;
+    bool has_request;    /* the call has been given one */
     bool requests_ended; /* the call takes no more of them */
 
     struct rpc_piece rest;        /* of the piece that the call has lent last */
-    struct buf chunk;             /* the JSON so far, if that piece is to become one HTTP chunk */
+    struct buf chunk;             /* the JSON so far of what is to become one chunk or frame */
     struct loop_timer *next_step; /* NULL until there has been such a chunk */
     struct transcode_response response;
     struct json_writer writer;

@@ -1,9 +1,11 @@
 /* What an exchange writes: a JSON body, lines of JSON, or WebSocket messages.
  *
- * Each message of a stream is one HTTP chunk where its size allows, because some clients parse
- * chunks instead of lines. */
+ * Each message of a stream is one HTTP chunk, and each message of a WebSocket one frame, because
+ * some clients parse every chunk or frame by itself. */
 #include "base/assert.h"
 #include "gateway/gateway_int.h"
+
+enum { GATHERED_BYTES_MAX = 32 * 1024 * 1024 }; /* a connection's budget of unread responses */
 
 static int http_status(enum grpc_code code)
 {
@@ -82,12 +84,27 @@ static int end_message(struct gateway_exchange *x)
     return x->writer.rc;
 }
 
-/* Gathers the steps of a divided piece, and writes them as one chunk after the last. */
-static int write_as_one_chunk(struct gateway_exchange *x, bool last)
+/* Returns whether the JSON of this step waits for that of the next. The steps of a divided piece
+ * always do, since the call holds that piece anyway. A range comes in many pieces so that it need
+ * not be in memory; a WebSocket joins those within the budgets, and else sends fragments. */
+static bool awaits_next_step(struct gateway_exchange *x, bool last)
 {
-    const int rc = buf_put_bytes(&x->chunk, buf_bytes(&x->g->json));
-    if (rc < 0 || x->rest.bytes.len > 0) return rc;
-    write_json(x, buf_bytes(&x->chunk), last);
+    if (x->rest.bytes.len > 0) return true;
+    if (last || x->websocket == NULL || x->in_message) return false;
+    const size_t bytes = x->g->json.len;
+    return x->chunk.len + bytes <= GATHERED_BYTES_MAX && rpc_local_hold_copy(x->call, bytes);
+}
+
+static int write_step(struct gateway_exchange *x, bool last)
+{
+    struct bytes json = buf_bytes(&x->g->json);
+    const bool waits = awaits_next_step(x, last);
+    if (waits || x->chunk.len > 0) {
+        const int rc = buf_put_bytes(&x->chunk, json);
+        if (rc < 0 || waits) return rc;
+        json = buf_bytes(&x->chunk);
+    }
+    write_json(x, json, last);
     buf_reset(&x->chunk);
     return 0;
 }
@@ -103,12 +120,7 @@ void gateway__reply_piece(struct gateway_exchange *x, const struct rpc_piece *pi
     if (rc == 0) rc = transcode_response_feed(&x->response, piece->bytes, &x->writer);
     if (rc == 0 && piece->last) rc = transcode_response_end(&x->response, &x->writer);
     if (rc == 0 && piece->last) rc = end_message(x);
-    const bool is_divided = x->rest.bytes.len > 0 || x->chunk.len > 0;
-    if (rc == 0 && is_divided && x->websocket == NULL) {
-        rc = write_as_one_chunk(x, piece->last);
-    } else if (rc == 0) {
-        write_json(x, buf_bytes(&x->g->json), piece->last);
-    }
+    if (rc == 0) rc = write_step(x, piece->last);
     if (rc < 0) gateway__fail_rc(x, rc);
 }
 

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "rpc/admit/away.h"
 #include "rpc/rpc_int.h"
+#include "rpc/send/reader.h"
 
 enum {
     QUEUE_BYTES = 256 * 1024,       /* a call with more unread bytes is not writable */
@@ -38,6 +39,7 @@ struct rpc_local {
     size_t queued_bytes;
     size_t queue_bytes_max;
     size_t source_count;
+    int64_t copy_bytes; /* see rpc_local_hold_copy() */
     bool unwritable; /* the handler waits for buffer space */
     bool held;
     enum grpc_code code;
@@ -322,6 +324,8 @@ void rpc_local_close(struct rpc_local *l)
     if (l == NULL) return;
     if (l->c != NULL) rpc__call_cancel(l->c, GRPC_CANCELED);
     drop_responses(l);
+    rpc__reader_release(&(struct rpc_reader){
+        .member = l->t->member, .holding = RPC_HOLDS_MEMORY, .amount = l->copy_bytes});
     list_remove(&l->ready_link);
     buf_deinit(&l->text);
     grpc_pool_put(l->t->pool, l, sizeof *l + l->common_name_len + l->address_len);
@@ -415,6 +419,15 @@ int rpc_local_read(struct rpc_local *l, struct rpc_piece *out)
         rpc__call_writable(l->c);
     }
     return 1;
+}
+
+bool rpc_local_hold_copy(struct rpc_local *l, size_t bytes)
+{
+    struct rpc_reader more = {.member = l->t->member};
+    if (bytes == 0) return true;
+    if (!rpc__reader_take(&more, RPC_HOLDS_MEMORY, (int64_t)bytes, RPC_TAKE_HALF)) return false;
+    l->copy_bytes += more.amount;
+    return true;
 }
 
 int rpc_local_read_message(struct rpc_local *l, struct buf *msg)

@@ -5,7 +5,8 @@ import hashlib
 import json
 import threading
 
-from harness import Member, expect, expect_in
+from cluster import upstream
+from harness import Member, expect, expect_in, until
 from web import Stream, WebSocket, add_cases, await_watchers, b64, grant, post, put, text
 
 WATCH_K = {"create_request": {"key": b64("k")}}
@@ -64,17 +65,36 @@ def a_snapshot_arrives_whole(folder):
     expect(hashlib.sha256(data[:-32]).digest(), data[-32:])
 
 
-def a_bad_request_ends_a_stream_with_an_error(folder):
+def a_bad_first_request_ends_a_stream_with_an_error(folder):
     m = Member(folder).start()
     status, line = post(m, "watch", '{"create_request":')
     expect((status, line["error"]["code"]), (400, 3))
     watch = Stream(m, "watch")
-    watch.send(WATCH_K)
-    watch.result()
     watch.send('{"create_request":{"key":7}}')
     expect_in("(line 1:26)", watch.next()["error"]["message"])
     expect(watch.next(), None)
     await_watchers(m, 0)
+
+
+def a_watch_outlasts_text_after_its_request(folder, program=None):
+    m = Member(folder, program=program).start()
+    socket = WebSocket(m, "watch")
+    socket.send(WATCH_K)
+    socket.send_frame(socket.TEXT, b"ping")
+    streams = (socket, Stream(m, "watch", json.dumps(WATCH_K) + "}"))
+    for stream in streams:
+        expect(stream.next()["result"]["created"], True)
+    until(lambda: program or "after a malformed request" in m.log(), "the warning")
+    put(m, "k", "v")
+    for stream in streams:
+        expect(text(stream.next()["result"]["events"][0]["kv"]["value"]), "v")
+        stream.close()
+    if program is None:
+        await_watchers(m, 0)
+
+
+def so_does_upstreams_watch(folder):
+    a_watch_outlasts_text_after_its_request(folder, upstream())
 
 
 def an_endless_request_in_a_stream_is_refused(folder):
@@ -124,7 +144,7 @@ def a_websocket_carries_a_watch(folder):
     expect(socket.message(), (socket.PONG, b"between"))
     socket.send_frame(0, request[9:])
     expect(socket.next()["result"]["created"], True)
-    for size in (1, 200, 70_000):
+    for size in (1, 200, 70_000, 1_200_000):
         put(m, "k", "v" * size)
         expect(text(socket.next()["result"]["events"][0]["kv"]["value"]), "v" * size)
     socket.send_frame(socket.CLOSE, b"\x03\xe8")
@@ -142,8 +162,32 @@ def a_websocket_carries_a_large_unary_response(folder):
     socket.expect_close(1000)
 
 
-def a_huge_deletion_is_transcoded_in_steps(folder):
-    """Each step makes a fragment of the WebSocket's message."""
+def a_range_beyond_the_budgets_comes_in_fragments(folder, *flags, count=27):
+    m = Member(folder, *flags).start()
+    value = bytes(1_000_000)
+    for i in range(count):
+        put(m, f"k{i}", value)
+    socket = WebSocket(m, "kv/range")
+    socket.send({"key": b64("k"), "range_end": b64("l")})
+    frames = [socket.frame()]
+    while not frames[-1][0] & 0x80:
+        frames.append(socket.frame())
+    expect([first for first, _ in frames], [socket.TEXT, *[0] * (len(frames) - 2), 0x80])
+    found = json.loads(b"".join(payload for _, payload in frames))["kvs"]
+    expect([kv["value"] for kv in found] == [b64(value)] * count, True, "the values")
+    socket.expect_close(1000)
+    return m
+
+
+def a_websocket_gives_its_budget_back(folder):
+    """An eighth of the limit is for such copies."""
+    m = a_range_beyond_the_budgets_comes_in_fragments(folder, "--memory-limit=128MiB", count=14)
+    socket = WebSocket(m, "kv/range")
+    socket.send({"key": b64("k1"), "range_end": b64("k2")})
+    expect(len(socket.next()["kvs"]), 5)
+
+
+def a_huge_deletion_is_one_frame(folder):
     m = Member(folder).start()
     for i in range(5):
         put(m, f"k{i}", bytes([i]) * 1_000_000)
@@ -152,7 +196,6 @@ def a_huge_deletion_is_transcoded_in_steps(folder):
     socket.send({"create_request": {**keys, "prev_kv": True}})
     socket.next()
     post(m, "kv/deleterange", keys)
-    expect(socket.stream.peek(1)[0], socket.TEXT, "a frame that is not the last")
     values = [event["prev_kv"]["value"] for event in socket.next()["result"]["events"]]
     expect(values == [b64(bytes([i]) * 1_000_000) for i in range(5)], True, "the previous values")
     put(m, "k", "next")
@@ -200,13 +243,16 @@ def add(tap):
         keep_alive_answers_every_request_and_ends,
         a_slow_watcher_misses_nothing,
         a_snapshot_arrives_whole,
-        a_bad_request_ends_a_stream_with_an_error,
+        a_bad_first_request_ends_a_stream_with_an_error,
+        a_watch_outlasts_text_after_its_request,
         an_endless_request_in_a_stream_is_refused,
         streams_report_that_the_member_stops,
         a_client_that_goes_away_frees_its_watchers,
         a_websocket_carries_a_watch,
         a_websocket_carries_a_large_unary_response,
-        a_huge_deletion_is_transcoded_in_steps,
+        a_huge_deletion_is_one_frame,
         a_huge_deletion_is_one_chunk,
         a_broken_websocket_is_refused,
     )
+    add_cases(tap.long_case, a_range_beyond_the_budgets_comes_in_fragments,
+              a_websocket_gives_its_budget_back, so_does_upstreams_watch)

@@ -153,16 +153,19 @@ class WebSocket:
     def send(self, request):
         self.send_frame(self.TEXT, json.dumps(request).encode())
 
+    def frame(self):
+        """Returns the first byte and the payload of the next frame."""
+        first, length = self.stream.read(2)
+        if length >= 126:
+            length = int.from_bytes(self.stream.read(2 if length == 126 else 8), "big")
+        return first, self.stream.read(length)
+
     def message(self):
-        """Returns the opcode and the payload of the next message, with its fragments joined."""
-        opcode, payload, first = 0, b"", 0
-        while not first & 0x80:
-            first, length = self.stream.read(2)
-            if length >= 126:
-                length = int.from_bytes(self.stream.read(2 if length == 126 else 8), "big")
-            expect(first & 0x0F == 0, opcode != 0, "only later fragments are continuations")
-            opcode, payload = opcode or first & 0x0F, payload + self.stream.read(length)
-        return opcode, payload
+        """Returns the opcode and the payload of the next message, which must be one frame: some
+        clients take each frame for a message."""
+        first, payload = self.frame()
+        expect(first & 0x80, 0x80, "the message's last frame")
+        return first & 0x0F, payload
 
     def next(self):
         opcode, payload = self.message()
