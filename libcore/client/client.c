@@ -306,6 +306,7 @@ static void on_end(void *arg, struct grpc_client_call *call, const struct grpc_s
         client_link_note_silence(s->link);
     s->link = NULL;
     if (s->status.code == GRPC_OK) set_status(&s->status, status->code, status->text);
+    if (s->c->opts.on_status != NULL) s->c->opts.on_status(s->c->opts.status_arg, status);
     client__wake(s->c);
 }
 

@@ -24,6 +24,7 @@
 #include "base/upstream.h"
 
 struct client;
+struct grpc_status;
 struct log;
 struct net_dial_opts;
 struct tls_certificate;
@@ -59,6 +60,9 @@ struct client_opts {
     /* Reports why an endpoint cannot be reached, once per reason: at once for TLS, otherwise when a
      * call has waited in vain for any endpoint. Optional. */
     void (*on_failure)(const char *endpoint, const char *why);
+    /* Gets the end of each attempt of a call, with its trailers. Optional. */
+    void (*on_status)(void *arg, const struct grpc_status *status);
+    void *status_arg;
     const struct log *log; /* for the failure of a proxy, which on_failure gets too; may be NULL */
 };
 

@@ -14,6 +14,7 @@
 #include "os/rand.h"
 #include "os/seed.h"
 #include "os/thread.h"
+#include "otlp/retry_int.h"
 #include "otlp/variables_int.h"
 #include "pb/wire.h"
 #include "pb/writer.h"
@@ -48,6 +49,7 @@ struct otlp {
     atomic_bool abandoned; /* the stop no longer waits */
     /* The thread's own: */
     struct backoff pauses;
+    struct otlp_retry retry; /* of the last attempt */
     struct buf spans;
     struct buf request;
     struct buf response;
@@ -95,17 +97,6 @@ static int make_request(struct otlp *o)
     return pb_writer_give(&w, &o->request);
 }
 
-/* Returns field 1 of `message`, or an empty field. */
-static struct pb_field first_field(struct bytes message)
-{
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == 1) return f;
-    }
-    return (struct pb_field){0};
-}
-
 /* --- the thread ------------------------------------------------------------------------------- */
 
 /* Logs only changes, so that a dead collector does not fill the log. */
@@ -122,10 +113,10 @@ static void log_change(struct otlp *o, int rc, const struct client_status *st)
         LOGF_STR("address", o->opts.address), LOGF_STR("error", why));
 }
 
-/* Returns whether the collector asks for a later attempt (OTLP, "Failures"). */
-static bool is_transient(enum grpc_code code)
+static void on_status(void *arg, const struct grpc_status *status)
 {
-    return code == GRPC_UNAVAILABLE || code == GRPC_RESOURCE_EXHAUSTED || code == GRPC_ABORTED;
+    struct otlp *o = arg;
+    o->retry = otlp__retry_of(status);
 }
 
 /* Sends the request. The client paces its attempts to connect; those of a collector that is
@@ -137,11 +128,14 @@ static int send_request(struct otlp *o)
     for (int attempt = 1;; attempt++) {
         struct client_status st = {GRPC_OK, ""};
         buf_reset(&o->response);
+        o->retry = (struct otlp_retry){.allowed = false};
         int rc = client_unary(o->client, &req, &o->response, &st);
         if (rc != E_INTR) log_change(o, rc, &st);
         if (rc == 0) backoff_reset(&o->pauses);
-        if (rc == 0 || !is_transient(st.code)) return rc;
-        if (latch_wait_for(&o->stopping, backoff_next_ms(&o->pauses) * MS)) return rc;
+        if (rc == 0 || !o->retry.allowed || o->retry.delay_ms > PAUSE_MS_MAX) return rc;
+        uint64_t pause_ms = backoff_next_ms(&o->pauses);
+        if (pause_ms < o->retry.delay_ms) pause_ms = o->retry.delay_ms;
+        if (latch_wait_for(&o->stopping, pause_ms * MS)) return rc;
         if (attempt == ATTEMPTS_MAX) return rc;
     }
 }
@@ -151,7 +145,8 @@ static void export_batch(struct otlp *o, size_t count)
     int rc = make_request(o);
     if (rc == 0) rc = send_request(o);
     /* The response's partial_success.rejected_spans. */
-    uint64_t lost = rc < 0 ? count : first_field(first_field(buf_bytes(&o->response)).data).value;
+    const struct bytes partial = otlp__field(buf_bytes(&o->response), 1).data;
+    uint64_t lost = rc < 0 ? count : otlp__field(partial, 1).value;
     if (lost > count) lost = count;
     tracer_count(o->tracer, (struct tracer_counts){.exported = count - lost, .dropped = lost});
 }
@@ -183,28 +178,56 @@ static void otlp_free(struct otlp *o)
     alloc_free(&os_heap, o, sizeof *o);
 }
 
+enum { OWN_FILES = 1, CA_FILE = 2 };
+
+static unsigned files_of(const struct tls_opts *tls)
+{
+    return (tls->ca_file != NULL ? CA_FILE : 0U) | (tls->cert_file != NULL ? OWN_FILES : 0U);
+}
+
+/* Creates the client with the CA file of `tls`, with its certificate and key, with both or with
+ * neither. Only the last means plain text. */
+static int try_client(struct otlp *o, struct tls_opts tls, unsigned files, struct errmsg *em)
+{
+    const bool tls_lost = files == 0 && files_of(&tls) != 0;
+    if ((files & CA_FILE) == 0) tls.ca_file = NULL;
+    if ((files & OWN_FILES) == 0) tls.cert_file = tls.key_file = NULL;
+    const struct client_opts client = {
+        .endpoints = &o->opts.address,
+        .endpoint_count = 1,
+        .user_agent = "etcd-server",
+        .metadata = o->headers.items,
+        .metadata_count = tls_lost ? 0 : o->headers.count, /* they may be credentials */
+        .tls = files != 0 ? &tls : NULL,
+        .send_bytes_max = REQUEST_BYTES_MAX,
+        .recv_bytes_max = RESPONSE_BYTES_MAX,
+        .alloc = &os_heap,
+        .on_status = on_status,
+        .status_arg = o,
+        .log = o->opts.log};
+    return client_new(&client, &o->client, em);
+}
+
+/* As upstream, leaves out only the files that cannot be used. */
 static int make_client(struct otlp *o, struct errmsg *em)
 {
-    struct tls_opts tls;
-    struct client_opts client = {.endpoints = &o->opts.address,
-                                 .endpoint_count = 1,
-                                 .user_agent = "etcd-server",
-                                 .metadata = o->headers.items,
-                                 .metadata_count = o->headers.count,
-                                 .tls = otlp__read_tls(&tls) ? &tls : NULL,
-                                 .send_bytes_max = REQUEST_BYTES_MAX,
-                                 .recv_bytes_max = RESPONSE_BYTES_MAX,
-                                 .alloc = &os_heap,
-                                 .log = o->opts.log};
-    const int rc = client_new(&client, &o->client, em);
-    if (rc != E_CONFIG || client.tls == NULL) return rc;
-    /* Upstream continues without TLS too. The headers may be credentials. */
-    LOG(o->opts.log, LOG_WARN, "tracing continues without its TLS files and headers",
-        LOGF_STR("error", em->text),
+    static const char *const WARNINGS[] = {
+        [0] = "tracing continues without its TLS files and headers",
+        [OWN_FILES] = "tracing continues with the system's CAs",
+        [CA_FILE] = "tracing continues without its client certificate"};
+    const struct tls_opts tls = otlp__read_tls();
+    const unsigned named = files_of(&tls);
+    int rc = try_client(o, tls, named, em);
+    if (rc != E_CONFIG || named == 0) return rc;
+    const struct errmsg why = *em;
+    unsigned files = named;
+    do {
+        files = (files - 1) & named; /* the next smaller subset */
+        rc = try_client(o, tls, files, em);
+    } while (rc == E_CONFIG && files != 0);
+    LOG(o->opts.log, LOG_WARN, WARNINGS[files], LOGF_STR("error", why.text),
         LOGF_STR("advice", "correct the file that an OTEL_ variable names, and restart"));
-    client.tls = NULL;
-    client.metadata_count = 0;
-    return client_new(&client, &o->client, em);
+    return rc;
 }
 
 int otlp_start(const struct otlp_opts *opts, struct otlp **out, struct errmsg *em)

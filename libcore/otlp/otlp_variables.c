@@ -109,7 +109,7 @@ int otlp__read_variables(const struct otlp_opts *opts, struct arena *arena,
     return rc < 0 ? rc : add_variable(headers, of_headers, true, arena, opts->log);
 }
 
-bool otlp__read_tls(struct tls_opts *out)
+struct tls_opts otlp__read_tls(void)
 {
     const char *ca = value_of(
         first_set("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"));
@@ -117,9 +117,9 @@ bool otlp__read_tls(struct tls_opts *out)
                                           "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"));
     const char *key = value_of(
         first_set("OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"));
-    *out = (struct tls_opts){.ca_file = ca, .verify = true};
-    if (cert[0] == '\0' || key[0] == '\0') return ca[0] != '\0';
-    out->cert_file = cert;
-    out->key_file = key;
-    return true;
+    const bool has_own = cert[0] != '\0' && key[0] != '\0';
+    return (struct tls_opts){.ca_file = ca[0] != '\0' ? ca : NULL,
+                             .cert_file = has_own ? cert : NULL,
+                             .key_file = has_own ? key : NULL,
+                             .verify = true};
 }

@@ -16,7 +16,8 @@ struct otlp_pairs {
 int otlp__read_variables(const struct otlp_opts *opts, struct arena *arena,
                          struct otlp_pairs *attributes, struct otlp_pairs *headers);
 
-/* Returns whether the variables ask for TLS. The texts of `out` live in the environment. */
-bool otlp__read_tls(struct tls_opts *out);
+/* Returns the TLS files that the variables name; the others are NULL. The texts live in the
+ * environment. */
+struct tls_opts otlp__read_tls(void);
 
 #endif

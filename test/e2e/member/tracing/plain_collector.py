@@ -1,7 +1,10 @@
-"""An OTLP receiver that needs no download. Usage: plain_collector.py PORT [CERT KEY CA]
+"""An OTLP receiver that needs no download. Usage: plain_collector.py PORT [CERT KEY [CA]]
 
 It prints the spans of each export as one line of JSON, and rejects those whose key is "rejected".
+A key "fail CODE [SECONDS]" fails the export with that gRPC code, and with a RetryInfo of that delay.
+The option CA requires a client certificate.
 """
+import base64
 import collections
 import contextlib
 import json
@@ -39,14 +42,27 @@ def describe(span, resource):
             "status": [sum(status[3]), b"".join(status[2]).decode()]}
 
 
+def failure(stream, code, delay_s=None):
+    def field(number, data):
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    trailers = {":status": "200", "content-type": "application/grpc", "grpc-status": code}
+    if delay_s is not None:
+        info = (field(1, b"type.googleapis.com/google.rpc.RetryInfo")
+                + field(2, field(1, bytes([8, int(delay_s)]))))
+        details = bytes([8, int(code)]) + field(3, info)
+        trailers["grpc-status-details-bin"] = base64.b64encode(details).decode().rstrip("=")
+    return h2.headers(stream, trailers, h2.END_STREAM)
+
+
 def export(stream, request):
     """Returns the frames of the response."""
     spans = [describe(decode(span), decode(group[1][0])) for group in map(decode, request[1])
              for scope in map(decode, group[2]) for span in scope[2]]
     print(json.dumps(spans), flush=True)
-    if any(s["attributes"].get("key") == "overload" for s in spans):
-        return h2.headers(stream, {":status": "200", "content-type": "application/grpc",
-                                   "grpc-status": "14"}, h2.END_STREAM)
+    for key in (s["attributes"].get("key", "") for s in spans):
+        if key.startswith("fail "):
+            return failure(stream, *key.split()[1:])
     rejected = sum(s["attributes"].get("key") == "rejected" for s in spans)
     return (h2.headers(stream, {":status": "200", "content-type": "application/grpc"})
             + h2.frame(h2.DATA, 0, stream, bytes([0, 0, 0, 0, 4, 10, 2, 8, rejected]))
@@ -73,7 +89,7 @@ def listen(port, cert=None, key=None, ca=None):
     if cert is None:
         return plain
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
-    context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_mode = ssl.CERT_REQUIRED if ca else ssl.CERT_NONE
     context.load_cert_chain(cert, key)
     context.set_alpn_protocols(["h2"])
     return context.wrap_socket(plain, server_side=True, do_handshake_on_connect=False)
