@@ -205,23 +205,32 @@ static int await_change(struct joiner *j)
 
 /* --- the protocol ----------------------------------------------------------------------------- */
 
+/* As upstream, only a refused login ends the start. A refused request is repeated, since its
+ * permission may be granted later. */
+static int log_in(struct joiner *j, struct errmsg *em)
+{
+    const int rc = client_login(j->client, &j->status);
+    const enum grpc_code code = j->status.code;
+    if (code != GRPC_INVALID_ARGUMENT && code != GRPC_PERMISSION_DENIED &&
+        code != GRPC_UNAUTHENTICATED && code != GRPC_UNIMPLEMENTED)
+        return rc;
+    errmsg_set(em,
+               "discovery: the discovery cluster refused the login: %s; check "
+               "--discovery-endpoints, --discovery-user and its password",
+               j->status.text);
+    return E_CONFIG;
+}
+
 /* Returns 1 when the cluster is complete, 0 after progress, or an error. */
 static int step(struct joiner *j, struct errmsg *em)
 {
     j->status = (struct client_status){GRPC_OK, ""};
-    int rc = client_login_count(j->client) == 0 ? client_login(j->client, &j->status) : 0;
+    int rc = client_login_count(j->client) == 0 ? log_in(j, em) : 0;
     if (rc == 0) rc = read_size(j, em);
     if (rc == 0) rc = read_roster(j, em);
     if (rc < 0) return rc;
     if (!j->registered || !j->roster.has_self) return register_self(j);
     return j->roster.count == j->size ? 1 : await_change(j);
-}
-
-/* Returns whether the same request would be refused again. */
-static bool is_refusal(enum grpc_code code)
-{
-    return code == GRPC_INVALID_ARGUMENT || code == GRPC_PERMISSION_DENIED ||
-           code == GRPC_UNAUTHENTICATED || code == GRPC_UNIMPLEMENTED;
 }
 
 static void back_off(const struct joiner *j, int rc, uint64_t pause_ms)
@@ -243,13 +252,6 @@ static int join(struct joiner *j, struct errmsg *em)
         int rc = step(j, em);
         if (rc == 1) return 0;
         if (rc == E_CONFIG || rc == E_NOMEM || rc == E_TOOBIG) return rc;
-        if (is_refusal(j->status.code)) {
-            errmsg_set(em,
-                       "discovery: the discovery cluster refused a request: %s; check "
-                       "--discovery-endpoints, --discovery-user and its permissions",
-                       j->status.text);
-            return E_CONFIG;
-        }
         /* A registration that does not show in the roster must not be repeated without a pause. */
         if (rc == 0 && (j->roster.has_self || !was_registered)) {
             backoff_reset(&pauses);

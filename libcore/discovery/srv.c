@@ -6,10 +6,10 @@
 #include <ares.h>
 #include <arpa/nameser.h>
 #include <poll.h>
+#include <resolv.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "base/err.h"
 
@@ -127,6 +127,38 @@ static void process_once(ares_channel channel)
     ares_process_fd(channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 }
 
+static void await_result(ares_channel channel, const struct lookup *l)
+{
+    while (!l->done)
+        process_once(channel);
+}
+
+/* c-ares ends a search at the first domain whose name server fails. Go's resolver goes on, so this
+ * tries each candidate by itself: `name` in every search domain, and as it is. `l` keeps its
+ * failure unless a candidate has records. */
+static void search_past_failures(ares_channel channel, const char *name, struct lookup *l)
+{
+    struct __res_state conf = {0};
+    char candidate[2 * (NAME_BYTES_MAX + 1)];
+    size_t count = 0;
+    size_t dots = 0;
+    if (name[strlen(name) - 1] == '.' || res_ninit(&conf) < 0) return;
+    while (conf.dnsrch[count] != NULL)
+        count++;
+    for (const char *at = name; *at != '\0'; at++)
+        dots += *at == '.';
+    /* With enough dots the name as it is came first, so it is what has failed or does not exist. */
+    const size_t end = dots >= conf.ndots ? count : count + 1;
+    for (size_t i = 0; i < end && l->rc == E_AGAIN; i++) {
+        struct lookup next = {.arena = l->arena, .out = l->out};
+        (void)snprintf(candidate, sizeof candidate, "%s.%s", name, i < count ? conf.dnsrch[i] : "");
+        ares_query(channel, candidate, ns_c_in, ns_t_srv, on_response, &next);
+        await_result(channel, &next);
+        if (next.rc != E_AGAIN && next.rc != E_NOTFOUND && next.rc != E_INVAL) *l = next;
+    }
+    res_nclose(&conf);
+}
+
 static void search(const char *name, struct lookup *l)
 {
     struct ares_options options = {.timeout = FIRST_TRY_MS, .tries = TRIES};
@@ -135,18 +167,9 @@ static void search(const char *name, struct lookup *l)
     l->rc = error_of(l->status);
     if (l->rc < 0) return;
     ares_search(channel, name, ns_c_in, ns_t_srv, on_response, l);
-    while (!l->done)
-        process_once(channel);
+    await_result(channel, l);
+    if (l->rc == E_AGAIN) search_past_failures(channel, name, l);
     ares_destroy(channel);
-}
-
-/* RFC 6761, section 6.4: names under "invalid" do not exist, and are not sent to a name server. */
-static bool is_reserved_invalid(const char *name, size_t len)
-{
-    static const char ENDING[] = ".invalid";
-    size_t ending_len = sizeof ENDING - 1;
-    if (name[len - 1] == '.') len--;
-    return len >= ending_len && strncasecmp(name + len - ending_len, ENDING, ending_len) == 0;
 }
 
 static const char *cause_of(const struct lookup *l)
@@ -167,8 +190,6 @@ static int lookup_one(const struct discovery_query *q, const char *variant, stru
                        q->suffix[0] != '\0' ? "-" : "", q->suffix, q->domain);
     if (len < 0 || (size_t)len >= sizeof name || !is_host_name(name)) {
         l.rc = E_INVAL;
-    } else if (is_reserved_invalid(name, (size_t)len)) {
-        l.rc = E_NOTFOUND;
     } else {
         search(name, &l);
     }

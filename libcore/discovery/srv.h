@@ -31,7 +31,8 @@ struct discovery_query {
 };
 
 /* Looks up _SERVICE-ssl[-SUFFIX]._tcp.DOMAIN and _SERVICE[-SUFFIX]._tcp.DOMAIN. Each may block for
- * about ten seconds per name server. Gives the records of both, at least one in all, in `arena`.
+ * about ten seconds per name server and search domain. Gives the records of both, at least one in
+ * all, in `arena`.
  * Errors, if both lookups fail: E_NOTFOUND there is no such record; E_AGAIN no name server gave a
  * result; E_INVAL the name is not valid; and those of discovery_srv_parse(). */
 int discovery_srv_lookup(const struct discovery_query *q, struct arena *arena,

@@ -121,9 +121,13 @@ def with_auth(folder):
                     "user grant-role u r",
                     f"role grant-permission r readwrite {PREFIX}/ --prefix", "auth enable"):
         at.ctl(*command.split())
-    seeker(folder, "m", at).expect_refusal("user name is empty")
+    seeker(folder, "anonymous", at).spawn().await_log("user name is empty").kill()
     seeker(folder, "m", at, "--discovery-user=u:wrong").expect_refusal("authentication failed")
-    seeker(folder, "m", at, "--discovery-user=nobody:p").expect_refusal("permission denied")
+    early = seeker(folder, "early", at, "--discovery-user=nobody:p").spawn()
+    early.await_log("permission denied")
+    at.ctl("--user=root:secret", "user", "grant-role", "nobody", "r")
+    early.await_log("ready to serve").kill()
+    at.ctl("--user=root:secret", "del", "--prefix", f"{PREFIX}/members")
     hasty = seeker(folder, "m", at, "--discovery-user=u:p:q", "--discovery-dial-timeout=1ns")
     hasty.spawn().await_log(RETRY).kill()
     for name, flags in (("a", ["--discovery-user=u:p:q"]),

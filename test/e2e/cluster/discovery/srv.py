@@ -6,7 +6,7 @@ from unittest import mock
 
 from backend import Backend, reached
 from cluster import QUICK_ELECTIONS, READY, upstream
-from resolver import DOMAIN, name_server
+from resolver import DOMAIN, configure, name_server
 from harness import DEADLINE_S, SERVER, Member, expect, expect_in, until
 from members import Seeker, expect_one_cluster
 from pki import Authority
@@ -50,6 +50,18 @@ def three_members(folder, programs=(None, None, None)):
     name_server(folder)
     members[0].kill()
     expect_one_cluster([members[0].spawn(), *members[1:]])
+
+
+def a_search_domain_fails(folder, program=None):
+    """The name server refuses every domain but its own."""
+    for name, domain in (("m0", DOMAIN), ("m1", "short")):
+        m = Seeker(folder, name, f"--discovery-srv={domain}", program=program)
+        m.flags += (f"--initial-advertise-peer-urls=http://m0.{DOMAIN}:{m.peer_port}",)
+        full = DOMAIN if domain == DOMAIN else f"{domain}.{DOMAIN}"
+        dns = name_server(folder, record("etcd-server", "m0", m.peer_port, domain=full))
+        configure(f"nameserver 127.0.0.1\nsearch refused.test {DOMAIN}\noptions ndots:5\n")
+        m.start().kill()
+        dns.kill()
 
 
 def rejoining_seekers(folder):
@@ -137,9 +149,10 @@ def ctl_finds_endpoints(folder):
     m = Member(folder).start()
     name_server(folder, record("etcd-client", "m0", m.port),
                 record("etcd-client-blue", "m1", m.port),
-                record("etcd-client", "m2", m.port, domain=f"short.{DOMAIN}"))
+                record("etcd-client", "m2", m.port, domain=f"short.{DOMAIN}"),
+                record("etcd-client", "m1", m.port, domain="lab.invalid"))
     for flags, host in (([BY_DNS], "m0"), ([BY_DNS, "--discovery-srv-name=blue"], "m1"),
-                        (["-d", "short"], "m2")):
+                        (["-d", "short"], "m2"), (["-d", "lab.invalid"], "m1")):
         done = run("etcd-ctl", *flags, *PATIENT, "endpoint", "health")
         expect_in(f"http://{host}.{DOMAIN}.:{m.port} is healthy", done.stdout + done.stderr)
     done = run("etcd-ctl", BY_DNS, "--discovery-srv-name=red", "get", "a")
@@ -252,6 +265,9 @@ def add(tap):
     tap.case("SRV: --auto-rejoin lets a slow member take part in the founding", slow_founder)
     tap.case("SRV: --auto-rejoin takes in a founder that starts late", late_founder)
     tap.case("SRV: --auto-rejoin does not wait if no other member resolves", nobody_to_ask)
+    tap.case("SRV: the search goes on after a domain that fails", a_search_domain_fails)
+    tap.long_case("SRV: upstream's search goes on too",
+                  lambda f: a_search_domain_fails(f, upstream()))
     tap.case("SRV: members use TLS and a service name", with_tls_and_a_name)
     tap.case("SRV: without a CA file, peers must prove the domain", system_ca_needs_the_domain)
     tap.case("SRV: missing and wrong records are refused", member_refusals)
