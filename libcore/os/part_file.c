@@ -125,6 +125,8 @@ int part_file_commit(struct part_file *p, struct errmsg *em)
     part_file_close(p); /* readers take a locked file for a running member's */
     memcpy(parent, p->name, sizeof parent);
     rc = d->sync_dir(d->arg, dirname(parent));
+    /* A drop box cannot be opened, and some network file systems sync no directory. */
+    if (rc == E_ACCES || rc == E_INVAL) return 0;
     return rc < 0 ? fail(em, rc, "fsync the directory of", p->path) : 0;
 }
 

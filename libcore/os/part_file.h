@@ -31,7 +31,8 @@ int part_file_open(struct part_file *p, const struct disk *disk, const char *pat
 /* Errors: those of the disk. */
 int part_file_append(struct part_file *p, struct bytes data);
 
-/* Reads the file back, and gives it its name durably if it holds what was appended.
+/* Reads the file back, and gives it its name durably if it holds what was appended. In a directory
+ * that cannot be read or synced, the name is as durable as the file system makes it.
  * Errors: E_CORRUPT it was changed, replaced or deleted; those of the disk. */
 int part_file_commit(struct part_file *p, struct errmsg *em);
 

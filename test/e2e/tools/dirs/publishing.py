@@ -5,9 +5,9 @@ import os
 import shutil
 
 from builds import BUILD
-from harness import expect, expect_in, tree
+from harness import PATIENCE, Member, expect, expect_in, tree
 from kit import add_cases, db, exported, is_bbolt, single, utl
-from tool_runs import refused
+from tool_runs import refused, without_privilege
 from v2_api import Client, start_34
 
 NOT_AS_MEANT = "does not read back as it was meant"
@@ -103,6 +103,16 @@ def an_import_is_checked(folder):
     expect_in("Imported 1 of 1", utl("import-v2", member.data).stdout)
 
 
+def a_snapshot_is_saved_into_a_drop_box(folder):
+    """Such a directory cannot be opened, and so cannot be synced."""
+    member = Member(folder).start()
+    os.mkdir(f"{folder}/box", 0o300)
+    done = without_privilege("etcd-ctl", f"--endpoints={member.endpoint}", *PATIENCE, "snapshot",
+                             "save", f"{folder}/box/backup.db")
+    os.chmod(f"{folder}/box", 0o700)
+    expect((done.returncode, os.listdir(f"{folder}/box")), (0, ["backup.db"]), done.stderr)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -112,4 +122,5 @@ def add(tap):
         both_steps_of_a_change_are_checked,
         a_snapshot_and_its_restores_are_checked,
         an_import_is_checked,
+        a_snapshot_is_saved_into_a_drop_box,
     )
