@@ -40,7 +40,7 @@ var rules = []rule{
 	{"words of the protobuf parser", "they are the parser's own, and change from build to build", applyParserWords},
 	{"deletion from a key on", "a txn that also puts inside is refused (doc/reference/differences.md)", applyFromKey},
 	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (doc/spec/deviations.md)", applyHashOfZero},
-	{"zero byte in a string", "refused as malformed (doc/spec/deviations.md)", applyZeroByte},
+	{"zero byte in a string", "refused as malformed (doc/reference/differences.md)", applyZeroByte},
 }
 
 func one[T proto.Message](a *answer) (m T, ok bool) {
