@@ -110,9 +110,8 @@ static void log_ignored(struct gateway_exchange *x, const char *message, const c
     struct gateway *g = x->g;
     uint64_t now_ns = loop_now_ns(g->opts.loop);
     if (!log_limit_admit(&g->ignored, now_ns, IGNORED_LOG_INTERVAL_NS, 1)) return;
-    LOG(g->opts.log, LOG_WARN, message,
-        LOGF_STR("request", x->route->request->short_name), LOGF_STR("error", what),
-        LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
+    LOG(g->opts.log, LOG_WARN, message, LOGF_STR("request", x->route->request->short_name),
+        LOGF_STR("error", what), LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
 }
 
 static void send_request(struct gateway_exchange *x, struct bytes json)

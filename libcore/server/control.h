@@ -52,9 +52,9 @@ struct control {
     uint64_t published_ns;
     struct task version_task; /* posted once, when the cluster has a version */
     bool version_posted;      /* the apply actor's */
-    bool said_ready;     /* the ready message has been logged */
-    uint64_t removed_ns; /* when the member learnt of its removal; 0: not removed */
-    bool removal_logged; /* the reason for running after removal has been logged */
+    bool said_ready;          /* the ready message has been logged */
+    uint64_t removed_ns;      /* when the member learnt of its removal; 0: not removed */
+    bool removal_logged;      /* the reason for running after removal has been logged */
     int stop_signal;
     bool debugging;         /* SIGUSR1 has switched the log to level debug */
     uint64_t stop_start_ns; /* when the phase DRAINING or STOPPING began */

@@ -40,7 +40,7 @@ struct rpc_local {
     size_t queue_bytes_max;
     size_t source_count;
     int64_t copy_bytes; /* see rpc_local_hold_copy() */
-    bool unwritable; /* the handler waits for buffer space */
+    bool unwritable;    /* the handler waits for buffer space */
     bool held;
     enum grpc_code code;
     struct buf text;

@@ -1,8 +1,8 @@
 """An OTLP receiver that needs no download. Usage: plain_collector.py PORT [CERT KEY [CA]]
 
 It prints the spans of each export as one line of JSON, and rejects those whose key is "rejected".
-A key "fail CODE [SECONDS]" fails the export with that gRPC code, and with a RetryInfo of that delay.
-The option CA requires a client certificate.
+A key "fail CODE [SECONDS]" fails the export with that gRPC code, and a RetryInfo of that delay.
+With CA, it requires a client certificate.
 """
 import base64
 import collections
