@@ -118,8 +118,11 @@ groups:
           description: Both may accept writes. Run etcd-ctl doctor.
           runbook: troubleshooting.md#members-have-diverged
 
+      # The metric of a removed member keeps its last value.
       - alert: EtcdTwoClusters
-        expr: max by (job, To) (etcd_network_peer_cluster_id_mismatch) == 1
+        expr: >-
+          max by (job, To) (etcd_network_peer_cluster_id_mismatch == 1 and on (job, instance, To)
+          label_replace(etcd_network_known_peers == 1, "To", "$1", "Remote", "(.+)"))
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -56,6 +56,12 @@ tests:
       - {series: 'etcd_network_peer_cluster_id_mismatch{job="good", To="a"}', values: 0x18 1 0}
       - {series: 'etcd_network_peer_cluster_id_mismatch{job="bad", instance="b", To="a"}', values: 1x20}
       - {series: 'etcd_network_peer_cluster_id_mismatch{job="bad", instance="c", To="a"}', values: 1x20}
+      - {series: 'etcd_network_peer_cluster_id_mismatch{job="good", To="removed"}', values: 1x20}
+      - {series: 'etcd_network_known_peers{job="good", Remote="a"}', values: 1x20}
+      - {series: 'etcd_network_active_peers{job="good", Remote="a"}', values: 1x20}
+      - {series: 'etcd_network_known_peers{job="bad", instance="b", Remote="a"}', values: 1x20}
+      - {series: 'etcd_network_known_peers{job="bad", instance="c", Remote="a"}', values: 1x20}
+      - {series: 'etcd_network_active_peers{job="bad", instance="c", Remote="a"}', values: 1x20}
       - {series: 'etcd_mvcc_db_damaged{job="good"}', values: 0x17 1x2}
       - {series: 'etcd_mvcc_db_damaged{job="bad"}', values: 1x20}
       - {series: 'etcd_server_scrub_wal_damaged{job="good"}', values: 0x20}
