@@ -49,9 +49,13 @@ def valid(folder):
     expect(manifest["annotations"],
            {"org.opencontainers.image.ref.name": NAME, "io.containerd.image.name": NAME})
     call("skopeo", "copy", f"oci-archive:{archive()}", f"docker-archive:{folder}/docker.tar")
-    first = call("sha256sum", archive())
+    tag = f"-c.{variable('VERSION')}"
+    tagged = product("image", f"etcd-3.7.1{tag}.oci.tar")
+    expect(json.loads(call("tar", "-xOf", tagged, "./index.json"))["manifests"],
+           [{**manifest, "annotations": dict.fromkeys(manifest["annotations"], NAME + tag)}])
+    first = call("sha256sum", archive(), tagged)
     make("image")
-    expect(call("sha256sum", archive()), first, "a second build")
+    expect(call("sha256sum", archive(), tagged), first, "a second build")
 
 
 def small(folder):
@@ -93,7 +97,7 @@ def runs_for_kubeadm(folder, user):
     image, command = static_pod(network, root, tag)
     expect(image, NAME)
     expect([flag for flag in command if flag.startswith("--experimental")], [], "flags of 3.5")
-    expect(static_pod(network, root, f"{tag}-2")[1], command, "the tag of a later build")
+    expect(static_pod(network, root, f"{tag}-c.0.7.0")[1], command, "a release's tag")
 
     call("chown", "-R", str(user), f"{root}/etc/kubernetes", f"{root}/var/lib/etcd")
     write(f"{root}/etc/resolv.conf", "nameserver 127.0.0.1\n")
