@@ -5,8 +5,8 @@
 ## make run-cluster  the same with three members in ./cluster.etcd
 ## make              build the programs into build/gcc/bin; `make docs` the man pages and completion
 ## make install      programs, man pages, completion and systemd units; `make uninstall` removes them
-## make deb          Debian packages, in build/; likewise `make image`, `tarball`, `symbols`, `dist`
-## make release      all five from a clean commit, and their checksums, in build/release
+## make deb          Debian packages, in build/; likewise `make image`, `chart`, `tarball`, `symbols`, `dist`
+## make release      all six from a clean commit, and their checksums, in build/release
 ## make clean        remove build/
 ##
 ## make check        the test gate, which CI runs; it first installs what it needs, as `make deps` does

@@ -9,7 +9,7 @@ IMAGE_REPOSITORY ?= localhost/etcd-c
 DEB := build/deb/etcd-c
 native_only = $(if $(CROSS),$(error make $@ runs the programs, so it needs a native compiler))
 
-.PHONY: deb image dist release
+.PHONY: deb image chart dist release
 # The packaged unit names the member after the host, as that of Debian's etcd-server does.
 deb: deps-build
 	$(native_only)
@@ -34,6 +34,9 @@ image: deps-build
 	+@$(SUBMAKE) -j$(JOBS) all
 	@doc/packaging/image build/etcd-c-$(VERSION).oci.tar $(IMAGE_REPOSITORY) $(VERSION) $(COMMIT) \
 	    $(BINS)
+
+chart:
+	@mkdir -p build && doc/packaging/package-chart build/etcd-$(VERSION).tgz
 
 # An architecture other than this machine's is built with Debian's cross compiler. Its own C library
 # gets no security updates, so that is downloaded with the other libraries.

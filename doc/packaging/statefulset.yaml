@@ -52,7 +52,7 @@ spec:
                 matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: registry.example.org/etcd-c/etcd:3.7.1
+          image: registry.example.org/etcd-c/etcd:3.7.1-c.0.6.0
           envFrom:
             - configMapRef: {name: etcd, optional: true}
           env:
@@ -62,9 +62,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DOMAIN
               value: etcd.$(NAMESPACE).svc.cluster.local
-            # Not a flag, so that an earlier release starts too.
-            - name: ETCD_QUOTA_RESERVE
-              value: "10"
+            # Not flags, so that an earlier release starts too.
+            - {name: ETCD_FEATURE_GATES, value: "InitialCorruptCheck=true,CompactHashCheck=true"}
+            - {name: ETCD_MEMORY_LIMIT, value: auto}
+            - {name: ETCD_QUOTA_COMPACTION, value: "70"}
+            - {name: ETCD_QUOTA_RESERVE, value: "10"}
           command:
             - etcd
             - --name=$(POD)

@@ -260,7 +260,8 @@ def release(folder):
     expect(sums[1], sums[0])
     names = [re.sub(r"\+git.*", "", name) for name in sums[0].split()[1::2]]
     version = variable("VERSION")
-    expect(names, [f"etcd-c-{version}.oci.tar", f"etcd-c-{version}.tar.gz",
+    expect(names, [f"etcd-{version}.tgz", f"etcd-3.7.1-c.{version}.oci.tar",
+                   f"etcd-c-{version}.oci.tar", f"etcd-c-{version}.tar.gz",
                    f"etcd-c-server_{version}", f"etcd-c-symbols-{version}.tar.gz",
                    f"etcd-c-tools_{version}", "etcd-v3.7.1-linux-amd64.tar.gz",
                    "etcd-v3.7.1-linux-arm64.tar.gz"])
