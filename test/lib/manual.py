@@ -6,8 +6,8 @@ from harness import ROOT, expect
 
 BLOCK = re.compile(r"(<!-- server -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
 EXAMPLE = "Three members with TLS"  # the heading of the example cluster
-PAGES = ("running", "kubernetes", "security", "backup", "recovery", "monitoring", "troubleshooting",
-         "upgrading", "concepts", "sizing", "trial",
+PAGES = ("running", "kubernetes", "kubeadm", "security", "backup", "recovery", "monitoring",
+         "troubleshooting", "upgrading", "concepts", "sizing", "trial",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
                                             "messages", "older-releases", "resources", "settings")))
 
@@ -67,4 +67,4 @@ class Page:
         left = [f"{heading} ({number + 1})" for heading, blocks in self.blocks.items()
                 for number in range(len(blocks)) if (heading, number) not in self.taken]
         if kind is None:
-            expect(left, [], f"blocks of doc/{self.name}.md that no case in test/release/docs runs")
+            expect(left, [], f"blocks of doc/{self.name}.md that no case in test/release runs")

@@ -33,6 +33,7 @@ class Site:
     """Runs commands on the operator's machine, which is the hub, or on a host."""
 
     NAMESPACES = ("--net", "--mount", "--pid")
+    DEADLINE_S = 5 * DEADLINE_S  # of a script
 
     def __init__(self, folder, hosts=(A, B, C), **variables):
         self.folder, self.hosts = folder, hosts
@@ -52,9 +53,11 @@ class Site:
         trial = f"{BRIDGE}; ip netns add a; ip link add type veth"
         if subprocess.run([*unshare, "sh", "-ec", trial], capture_output=True).returncode != 0:
             raise Skip("needs root that may mount and make a network namespace")
-        self.hub = subprocess.Popen([*unshare, "sleep", "infinity"])
+        # The hub's first process reaps orphans, and ends with the test even if that is killed.
+        self.hub = subprocess.Popen([*unshare, "env", "--ignore-signal=CHLD", "cat"],
+                                    stdin=subprocess.PIPE)
         harness.RUNNING.append(self)
-        pid = until(lambda: subprocess.run(["pgrep", "-xP", str(self.hub.pid), "sleep"],
+        pid = until(lambda: subprocess.run(["pgrep", "-xP", str(self.hub.pid), "cat"],
                                            capture_output=True).stdout, "the hub")
         # Without --root, entering a mount namespace would leave a chroot.
         self.enter = ["nsenter", f"--target={int(pid)}", *self.NAMESPACES, "--root", "--wd",
@@ -81,7 +84,7 @@ class Site:
             script = f"ssh root@{host} {shlex.quote(script)}"
         return subprocess.run(
             [*self.enter, "bash", "-c", f"cd {self.folder}\n{script}"], env=self.env, text=True,
-            stdin=subprocess.DEVNULL, capture_output=True, timeout=5 * DEADLINE_S)
+            stdin=subprocess.DEVNULL, capture_output=True, timeout=self.DEADLINE_S)
 
     def run(self, script, host=None):
         """Returns the output of a script that must succeed."""
@@ -97,7 +100,7 @@ class Site:
 
     def kill(self):
         self.hub.kill()
-        self.hub.wait()
+        self.hub.communicate()
         harness.RUNNING.remove(self)
 
 

@@ -12,8 +12,8 @@ from references import anchors
 
 # A quotation that begins with one of these words is a command, and no text of our programs.
 COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|kubectl|ulimit|kill|"
-                      r"df|du|member|endpoint|snapshot|auth|user|alarm|compaction|defrag|get|del|"
-                      r"watch|txn|import|rollback|lease|lock|-\S+|\.) ")
+                      r"helm|prepare|configure|df|du|member|endpoint|snapshot|auth|user|alarm|"
+                      r"compaction|defrag|get|del|watch|txn|import|rollback|lease|lock|-\S+|\.) ")
 OTHERS_FLAGS = {"--etcd-servers-overrides", "--now", "--config"}
 OTHERS_TEXTS = {"Bearer, TOKEN",
                 "address already in use",  # from strerror()

@@ -1,7 +1,6 @@
-"""Runs the command lines of the StatefulSet and of the Compose file, each member on a host of its
-own under the names that Kubernetes or Compose would give it. There is no container engine."""
+"""Runs the command lines of the Compose file, each member on a host of its own under the name that
+Compose would give it. There is no container engine."""
 import json
-import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -9,13 +8,10 @@ from pathlib import Path
 import yaml
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, ROOT, expect, expect_in, until
-from sites import STANDINS, A, B, C, Site
 from manual import Page
+from sites import A, B, C, Site
 
 HOSTS = {"etcd-0": A, "etcd-1": B, "etcd-2": C}
-DOMAIN = "etcd.default.svc.cluster.local"
-RECOVERIES = ("Two volumes are lost", "Restoring the StatefulSet")
-TLS = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/etcd.crt --key /etc/etcd/etcd.key"
 
 
 def documents(name):
@@ -32,15 +28,14 @@ def command_line(env, command):
 class Deployment:
     """`commands` and `probes` have a command line for each member; `ctl` reaches the first."""
 
-    def __init__(self, site, commands, probes, ctl, suffix=""):
+    def __init__(self, site, commands, probes, ctl):
         self.site, self.commands, self.probes, self.ctl = site, commands, probes, ctl
-        self.suffix = suffix
 
     def publish(self, *names):
         """Only members that were started have a name."""
         for host in HOSTS.values():
             Path(self.site.folder, host, "etc/hosts").write_text(
-                "".join(f"{HOSTS[name]} {name}{self.suffix}\n" for name in names))
+                "".join(f"{HOSTS[name]} {name}\n" for name in names))
 
     def start(self, name):
         script = shlex.quote(f"echo $$ >pid; exec {self.commands[name]}")
@@ -98,18 +93,6 @@ class Deployment:
             self.expect_waiting(name, "no_leader")
 
 
-def pod_command(container, pod):
-    env, fields = {}, {"metadata.name": pod, "metadata.namespace": "default"}
-
-    def expand(text):
-        return re.sub(r"\$\((\w+)\)", lambda name: env[name[1]], text)
-
-    for each in container["env"]:
-        env[each["name"]] = (expand(each["value"]) if "value" in each
-                             else fields[each["valueFrom"]["fieldRef"]["fieldPath"]])
-    return command_line(env, [expand(word) for word in container["command"]])
-
-
 def the_objects_allow_a_founding(_folder):
     service, budget, members = (each["spec"] for each in documents("statefulset.yaml"))
     expect((members["podManagementPolicy"], service["publishNotReadyAddresses"]),
@@ -121,67 +104,15 @@ def the_objects_allow_a_founding(_folder):
     expect([each["restart"] for each in compose["services"].values()], ["unless-stopped"] * 3)
 
 
-def stateful_set(folder):
-    site = Site(folder)
-    (container,) = documents("statefulset.yaml")[-1]["spec"]["template"]["spec"]["containers"]
-    issue = re.search(r"^issue\(\).*?^\)\n", Page("running").block("Three members with TLS"),
-                      re.M | re.S)[0]
-    site.run(f"{issue}issue ca && issue etcd ca 'DNS:*.{DOMAIN}'")
-    for host in HOSTS.values():
-        site.run(f"install -Dt {host}/etc/etcd ca.crt etcd.crt etcd.key")
-    gets = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
-    return Deployment(site, {pod: pod_command(container, pod) for pod in HOSTS},
-                      [f"curl -f http://127.0.0.1:{get['port']}{get['path']}" for get in gets],
-                      f"etcd-ctl {TLS} --endpoints https://etcd-0.{DOMAIN}:2379", f".{DOMAIN}")
-
-
-def the_stateful_set(folder):
-    stateful_set(folder).live()
-
-
-def the_stateful_set_recovers(folder):
-    pods = stateful_set(folder)
-    site = pods.site
-    page = Page("kubernetes")
-    lost_majority, restore = page.block(RECOVERIES[0]), page.steps(RECOVERIES[1])
-    site.env["PATH"] = f"{STANDINS}/pods:{site.env['PATH']}"
-    pods.publish(*HOSTS)
-    for name, command in pods.commands.items():
-        Path(folder, f"{name}.command").write_text(command)
-
-    def expect_everywhere(value):
-        for name in HOSTS:
-            expect(site.run(f"{pods.ctl.replace('etcd-0', name)} get key", A), f"key\n{value}\n")
-        expect(sorted(pods.voters()), sorted(HOSTS))
-
-    site.run("kubectl scale statefulset etcd --replicas 3")
-    pods.wait_until_ready(*HOSTS)
-    site.run(f"{pods.ctl} put key saved; {pods.ctl} snapshot save {folder}/backup.db\n"
-             f"{pods.ctl} put key later", A)
-    site.run("kubectl scale statefulset etcd --replicas 1\n"
-             "kubectl delete pvc data-etcd-1 data-etcd-2 --ignore-not-found\n"
-             "kubectl scale statefulset etcd --replicas 3")
-    pods.expect_waiting("etcd-1", "no_leader")
-    site.run(lost_majority)
-    expect(site.attempt(lost_majority).returncode, 1, "a second run")
-    site.run("for n in 0 1 2; do kubectl delete pod etcd-$n; done")
-    pods.wait_until_ready(*HOSTS)
-    expect_everywhere("later")
-    for _ in range(2):
-        site.run(f"{pods.ctl} put key later", A)
-        site.run(restore)
-        expect_everywhere("saved")
-
-
 def a_cluster_with_a_leader_is_not_forced(folder):
     """The stand-in for kubectl runs etcd-ctl, and exits with 42 at any other request."""
-    block = Page("kubernetes").block(RECOVERIES[0])
+    block = Page("kubernetes").block("Two volumes are lost")
 
     def goes_on(member):
-        kubectl = ('kubectl() { [ "$1" = exec ] || exit 42; shift 12; '
+        kubectl = ('kubectl() { [ "$1" = exec ] || exit 42; shift 6; '
                    f'{BIN}/etcd-ctl --endpoints {member.endpoint} "$@"; }}\n')
         script = kubectl + block.replace("timeout 10s", "timeout 1s")
-        return subprocess.run(["sh", "-c", script], capture_output=True,
+        return subprocess.run(["bash", "-c", script], capture_output=True,
                               check=False).returncode == 42
 
     cluster = Cluster(folder, *QUICK_ELECTIONS, "--strict-reconfig-check=false",
@@ -209,6 +140,4 @@ def add(tap):
     tap.case("manifests: the objects allow a founding", the_objects_allow_a_founding)
     tap.case("manifests: a cluster with a leader is not forced",
              a_cluster_with_a_leader_is_not_forced)
-    tap.long_case("manifests: the StatefulSet founds, rejoins and refuses", the_stateful_set)
-    tap.long_case("manifests: the StatefulSet recovers by the manual", the_stateful_set_recovers)
     tap.long_case("manifests: the Compose file founds, rejoins and refuses", the_compose_file)

@@ -271,7 +271,7 @@ def upgrading(site, page):
 
 WALKS = {"running": running, "security": security, "backup": backup, "recovery": recovery,
          "troubleshooting": troubleshooting, "reference/commands": commands}
-OTHERWISE_RUN = ("upgrading", "kubernetes", "trial", "reference/older-releases")
+OTHERWISE_RUN = ("upgrading", "kubernetes", "kubeadm", "trial", "reference/older-releases")
 
 
 def follow(site, name, walk):

@@ -1,0 +1,219 @@
+"""Follows doc/kubernetes.md: the same recipes with statefulset.yaml and with the Helm chart."""
+import re
+
+from builds import call
+from harness import ROOT, expect, expect_in
+from manual import Page
+from members import ISSUE, Members, one_node
+from rig import OURS, PLAIN_TAG, follow, release_tag
+from sites import A
+
+PLAIN, CHART, RENEW = "A StatefulSet", "The Helm chart", "Renewing the certificates"
+TWO, NOW, FETCH = "Two volumes are lost", "Taking a backup now", "Fetching a backup"
+RESTORE, RESIZE = "Restoring the StatefulSet", "Changing the number of members"
+HELM_UPGRADE = "helm upgrade etcd doc/packaging/chart --reuse-values"
+SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
+
+
+def expect_rolled(members, script, tag):
+    """Each member restarts with the image and keeps its ID, while the writer runs."""
+    processes, voters = members.processes(), members.voters()
+    members.rig.run(script, A)
+    members.check()
+    expect(set(members.processes().values()) & set(processes.values()), set(), "not restarted")
+    expect(members.voters(), voters)
+    for pod in members.pods:
+        expect(members.rig.get("pod", pod)["spec"]["containers"][0]["image"], f"{OURS}:{tag}")
+    members.await_a_write()
+
+
+def expect_refusal(members, script, text):
+    done = members.rig.attempt(script, A)
+    expect(done.returncode, 1, script)
+    expect_in(text, done.stderr)
+
+
+def served_certificates(members):
+    return {members.eventually(f"openssl s_client -connect {members.url(pod)[8:]} -cert own.crt "
+                               "-key own.key </dev/null | openssl x509") for pod in members.pods}
+
+
+def apply_the_files_of_0_6_0(members):
+    for name in ("statefulset.yaml", "cronjob.yaml"):
+        members.rig.write(A, name, call("git", "show", f"962d8632:doc/packaging/{name}"))
+    members.rig.paste(A, ISSUE, members.page.block(PLAIN))
+    expect(members.rig.paste(A, ISSUE, members.page.block(PLAIN, 1)), "OK\n")
+    members.run("cp ~/ca.crt .; cp ~/app.crt own.crt; cp ~/app.key own.key")
+    members.write()
+
+
+def apply_this_release(members):
+    expect_rolled(members, f"cd {ROOT}/doc/packaging; kubectl apply -f statefulset.yaml "
+                  "-f cronjob.yaml", release_tag())
+
+
+def guard_the_ports(members):
+    for port, code in ((2379, 0), (2380, 56)):
+        curl = f"curl --cacert ca.crt --cert own.crt --key own.key {members.url('etcd-0', port)}"
+        seen = members.rig.attempt(members.at_home(f"{curl}/version"), A).returncode
+        expect(seen in (35, 52, 55, 56) if code else seen == 0, True, f"exit {seen} at {port}")
+    metrics = members.run(f"curl {members.url('etcd-0', 2381).replace('https', 'http')}/metrics")
+    limit = metrics.split("\netcd_server_memory_limit_bytes ")[1].split()[0]
+    expect(float(limit), 0.75 * 2**31, "--memory-limit auto")
+
+
+def lose_a_volume(members):
+    before = members.voters()
+    members.lose_volumes("etcd-0")
+    members.eventually(f"{members.ctl('etcd-0')} endpoint health")
+    members.check()
+    after = members.voters()
+    expect([pod for pod in before if after[pod] != before[pod]], ["etcd-0"], "new IDs")
+
+
+def lose_two_volumes(members):
+    members.pause()
+    members.lose_volumes("etcd-1", "etcd-2")
+    members.eventually("kubectl logs etcd-1 | grep no_leader")
+    members.follow(members.page.block(TWO))
+    members.write()
+    processes = members.processes()
+    expect(members.rig.try_blocks(A, *members.blocks(members.page.block(TWO))).returncode, 1,
+           "a second run")
+    expect(members.processes(), processes)
+    members.run("kubectl delete pod etcd-0")  # it must not force a new cluster again
+    members.check()
+
+
+def renew(members, *first):
+    processes = members.processes()
+    members.follow(*first, members.page.block(RENEW, 1), "cp etcd.crt ~/renewed.crt")
+    members.take_certificate("etcd-client", "client")
+    for pod in members.pods:
+        members.eventually(f"openssl s_client -connect {members.url(pod)[8:]} -cert own.crt "
+                           "-key own.key </dev/null | openssl x509 | cmp - ~/renewed.crt")
+    members.await_a_write()
+    expect(members.processes(), processes)
+
+
+def run_the_schedule(members, name):
+    """Starts a job as the CronJob would; returns whether it has succeeded, and its output."""
+    members.run(f"kubectl create job {name} --from cronjob/etcd-backup")
+    ended = members.eventually(f"kubectl get job {name} -o json | jq -er "
+                               "'.status.conditions[].type | select(IN(\"Complete\", \"Failed\"))'")
+    return ended == "Complete\n", members.run(f"kubectl logs job/{name}")
+
+
+def back_up_and_restore(members):
+    """The cluster grows after the backup, so the restored one looks wiped."""
+    members.saved, acknowledged = members.pause(), members.acknowledged()
+    file = re.search(r"Backup saved at /backups/etcd/(\S+)",
+                     members.follow(members.page.block(NOW)))[1]
+    members.write()
+    members.run("seq 9999 | jq -c '{key: \"more/\\(.)\", value: \"v\"}' | "
+                f"{members.ctl()} import --command-timeout 1m")
+    expect(run_the_schedule(members, "grown")[0], True)
+    expect_in(file, members.follow(members.page.block(FETCH)))
+    members.follow(f"file={file}", members.page.block(FETCH, 1))
+    members.pause()
+    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
+    members.run("cat >acknowledged <<END\n" + "\n".join(acknowledged) + "\nEND")
+    expect(members.check(), members.saved, "the restored keys")
+    members.write()
+
+    succeeded, output = run_the_schedule(members, "shrunk")
+    expect((succeeded, "the cluster may have been wiped" in output), (False, True), output)
+    members.follow(members.page.block(NOW))
+    expect(run_the_schedule(members, "accepted")[0], True)
+
+
+def install_the_chart(members):
+    """Begins with the last release's image."""
+    block = members.page.block(CHART).replace(" &&", f" --set image.tag={PLAIN_TAG} &&", 1)
+    notes = members.rig.paste(A, block)
+    (by_hand,) = (line for line in notes.split("helm uninstall")[0].splitlines()
+                  if line.startswith("  kubectl"))
+    expect(members.run(by_hand).count(", started, "), 3)
+    members.take_certificate("etcd-client", "client")
+    members.write()
+
+
+def upgrade_the_chart(members):
+    expect_rolled(members, f"{HELM_UPGRADE} --set image.tag=", release_tag())
+    for value in ("members=5", "members=1", "fullnameOverride=other", "clusterDomain=other"):
+        expect_refusal(members, f"{HELM_UPGRADE} --set {value}", RESIZE)
+
+
+def roll_back_across_a_renewal(members):
+    renew(members, members.page.block(RENEW))
+    renewed = served_certificates(members)
+    expect_rolled(members, "helm rollback etcd 1", PLAIN_TAG)
+    expect(served_certificates(members), renewed)
+
+
+def share_the_namespace(members):
+    """The second release has one member, and a Secret in cert-manager's layout."""
+    other = Members(members.rig, members.page, "other-etcd", 1)
+    other.run(f"""{ISSUE}issue ca; issue own ca
+        issue tls ca 'DNS:*.other-etcd.default.svc.cluster.local'
+        kubectl create secret generic mine --from-file={{ca.crt,tls.crt,tls.key}}
+        helm install other ~/doc/packaging/chart --set image.repository={OURS},members=1 {SMALL} \\
+            --set tls.existingSecret=mine,tls.layout=cert-manager,tls.commonName=tls \\
+            --set monitoring.dashboard=true""")
+    other.write()
+    expect(other.pause() & members.check(), set(), "keys in both clusters")
+    other.run("helm test other; helm uninstall other --wait")
+    members.await_a_write()
+
+
+def reinstall(members):
+    voters, install = members.voters(), members.page.block(CHART)
+    members.rig.run("helm uninstall etcd --wait\n"
+                    "kubectl wait pod -l app.kubernetes.io/component=member --for delete "
+                    "--timeout 5m", A)
+    expect_refusal(members, install.split(" &&")[0] + " --set members=5", RESIZE)
+    members.run("kubectl get secret etcd-tls -o json >kept.json; kubectl delete secret etcd-tls")
+    expect_refusal(members, install.split(" &&")[0], "a new CA would lock all clients out")
+    members.run("jq 'del(.metadata.resourceVersion)' kept.json | kubectl create -f -")
+    members.rig.paste(A, install)
+    members.await_a_write()
+    members.check()
+    expect(members.voters(), voters)
+    expect_in("000001.db.zst", members.follow(members.page.block(FETCH),
+                                              "kubectl delete job etcd-fetch"))
+
+
+def change_the_size(members):
+    """Keeps Helm's history, so that a rollback can try to bring the three members back."""
+    members.pause()
+    block = members.page.block(RESIZE).replace("--wait", "--wait --keep-history")
+    members.follow(block.replace("$count", f"$count --replace {SMALL}"))
+    members.count = 5
+    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
+    members.write()
+    members.check()
+    voters = members.voters()
+    expect_refusal(members, "helm rollback etcd 1", "Forbidden")
+    members.rig.run("helm rollback etcd 2; helm test etcd", A)
+    members.pause()
+    expect(members.voters(), voters)
+
+
+def plain(folder):
+    follow(Members(one_node(folder), Page("kubernetes")), apply_the_files_of_0_6_0,
+           apply_this_release, guard_the_ports, lose_a_volume, lose_two_volumes, renew,
+           back_up_and_restore)
+
+
+def chart(folder):
+    with Page("kubernetes") as page:
+        page.steps(PLAIN)  # the other case runs these
+        follow(Members(one_node(folder), page), install_the_chart, upgrade_the_chart,
+               guard_the_ports, roll_back_across_a_renewal, share_the_namespace, lose_a_volume,
+               lose_two_volumes, back_up_and_restore, reinstall, change_the_size)
+
+
+def add(tap):
+    tap.long_case("statefulset.yaml: it applies over 0.6.0's, and the recipes work", plain)
+    tap.long_case("chart: every block of kubernetes.md works, and no command of Helm loses a write",
+                  chart)

@@ -1,0 +1,118 @@
+"""The members of a StatefulSet on the rig's first node, and a writer whose writes are checked."""
+import json
+import re
+import shlex
+
+from harness import ROOT, expect, until
+from manual import EXAMPLE, Page
+from rig import PATIENCE_S, Rig
+from sites import A
+
+ISSUE = re.search(r"^issue\(\).*?^\)\n", Page("running").block(EXAMPLE), re.M | re.S)[0]
+WRITER = """while [ -e writing ]; do
+    key=written/$(date +%s%N)
+    if {ctl} put $key $key --command-timeout 3s; then echo $key >>acknowledged; fi
+    sleep 0.5
+done"""
+FETCH_FILES = """for file in ca.crt {stem}.crt {stem}.key; do
+    kubectl get secret {secret} -o json | jq -r ".data[\\"$file\\"]" |
+        base64 -d >${{file/{stem}/own}}
+done"""
+
+
+def one_node(folder):
+    """Returns a rig whose own store is upstream's. The source's doc/ is in the home directory."""
+    rig = Rig(folder, (A,))
+    rig.run("""cat >kubeadm.yaml <<EOF
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: $(kubeadm version -o short)
+EOF""", A)
+    rig.found()
+    rig.serve_applications(volume_count=40)
+    rig.run(f"ln -s {ROOT}/doc .", A)
+    return rig
+
+
+class Members:
+    """The writer has a directory of the StatefulSet's name, with its certificate and record."""
+
+    def __init__(self, rig, page, name="etcd", count=3):
+        self.rig, self.page, self.name, self.count = rig, page, name, count
+        self.saved = None  # the writes that backup.db has
+
+    @property
+    def pods(self):
+        return [f"{self.name}-{n}" for n in range(self.count)]
+
+    def url(self, pod, port=2379):
+        return f"https://{pod}.{self.name}.default.svc.cluster.local:{port}"
+
+    def ctl(self, *pods):
+        return ("etcd-ctl --cacert ca.crt --cert own.crt --key own.key --endpoints "
+                + ",".join(map(self.url, pods or self.pods)))
+
+    def at_home(self, script):
+        return f"mkdir -p ~/{self.name}.writer; cd ~/{self.name}.writer\n{script}"
+
+    def run(self, script):
+        return self.rig.run(self.at_home(script), A)
+
+    def eventually(self, script):
+        return self.rig.eventually(self.at_home(script))
+
+    def blocks(self, *blocks):
+        first = self.page.block("Operating the cluster").replace("name=etcd", f"name={self.name}")
+        return ISSUE, first, *blocks
+
+    def follow(self, *blocks):
+        return self.rig.paste(A, *self.blocks(*blocks))
+
+    def take_certificate(self, secret, stem):
+        self.run(FETCH_FILES.format(secret=secret, stem=stem))
+
+    def acknowledged(self):
+        return set(self.run("touch acknowledged; cat acknowledged").split())
+
+    def write(self):
+        """Starts the writer, and returns once it has succeeded."""
+        script = shlex.quote(WRITER.format(ctl=self.ctl()))
+        self.run(f"touch writing; setsid flock lock bash -c {script} </dev/null >>log 2>&1 &")
+        self.await_a_write()
+
+    def await_a_write(self):
+        before = self.acknowledged()
+        until(lambda: self.acknowledged() - before, "a write", PATIENCE_S, pause_s=1)
+
+    def pause(self):
+        self.run("rm writing; flock lock true")
+        return self.check()
+
+    def check(self):
+        """Every member must have every acknowledged write. Returns all that they have."""
+        self.eventually(f"kubectl rollout status statefulset {self.name} --timeout 1m")
+        acknowledged, seen = self.acknowledged(), set()
+        for pod in self.pods:
+            lines = self.eventually(f"{self.ctl(pod)} get written/ --prefix").split()
+            expect(lines[::2], lines[1::2], "keys and values")
+            expect(acknowledged - set(lines), set(), f"acknowledged writes that {pod} lacks")
+            seen |= set(lines)
+        until(lambda: sorted(self.voters()) == self.pods, "all vote", PATIENCE_S, pause_s=2)
+        return seen
+
+    def voters(self):
+        listed = json.loads(self.eventually(f"{self.ctl()} member list -w json"))
+        return {m.get("name", ""): m["ID"] for m in listed["members"] if not m.get("isLearner")}
+
+    def processes(self):
+        """Returns what changes for a pod when its member restarts."""
+        return {pod: self.rig.get("pod", pod)["status"]["containerStatuses"][0]["containerID"]
+                for pod in self.pods}
+
+    def lose_volumes(self, *pods):
+        """Each pod is killed, and comes back with a new claim."""
+        claims = " ".join(f"data-{pod}" for pod in pods)
+        names = "|".join(pods)
+        self.run(f"""kubectl delete pvc {claims} --wait=false
+                 for pid in $(pgrep -f '^etcd --name=({names}) '); do kill -STOP $pid; done
+                 kubectl delete pod {" ".join(pods)} --grace-period 1""")
