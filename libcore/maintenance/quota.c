@@ -34,7 +34,7 @@ int64_t maintenance_quota_threshold(int64_t quota, int64_t reserve, uint64_t per
 void maintenance_quota_init(struct maintenance_quota *q, const struct maintenance_quota_opts *opts)
 {
     ASSERT(opts->threshold > 0);
-    *q = (struct maintenance_quota){.opts = *opts, .compacted_ns = -opts->kept_ns};
+    *q = (struct maintenance_quota){.opts = *opts};
     backoff_init(&q->retries, (uint64_t)scaled_ns(q, RETRY_S) / NS_PER_MS,
                  (uint64_t)opts->kept_ns / NS_PER_MS, opts->seed);
 }
@@ -79,10 +79,10 @@ static void note_compaction(struct maintenance_quota *q, const struct maintenanc
     const int64_t older = revision_at(q, f->now_ns - scaled_ns(q, KEPT_S + SLACK_S));
     const int64_t old = revision_at(q, f->now_ns - q->opts.kept_ns);
     const bool own = q->compacted < q->trim_revision && q->trim_revision <= f->compacted;
+    const bool trims = old > 0 && f->compacted >= (older > 0 ? older : old);
+    q->trimmed = (q->trimmed && is_recent(q, f)) || own || trims;
+    q->halved = q->halved || (q->exhausted && !is_recent(q, f));
     q->compacted = f->compacted;
-    if (old == 0) return; /* the member has just started */
-    q->trimmed = (q->trimmed && is_recent(q, f)) || own ||
-                 f->compacted >= (older > 0 ? older : old);
     q->compacted_ns = f->now_ns;
 }
 
@@ -108,11 +108,12 @@ static struct maintenance_quota_action decide(struct maintenance_quota *q,
     const int64_t first = f->compacted > 0 ? f->compacted : 0;
     const int64_t half = first + (f->revision - first + 1) / 2;
     const int64_t old = revision_at(q, f->now_ns - q->opts.kept_ns);
-    const bool recent = is_recent(q, f);
     const bool has_old = old > first && old > 1; /* revision 1 is the empty store */
-    if (q->trimmed && recent) return exhaust(q);
+    if ((q->trimmed || q->exhausted) && is_recent(q, f)) return exhaust(q);
+    /* With one halving a minute, it could take many minutes to reach a deletion of keys. */
+    if (has_old && q->halved) return propose(q, old);
     if (has_old && half <= old) return propose(q, half);
-    if (f->now_ns < q->wait_ns || (q->exhausted && recent)) return nothing;
+    if (f->now_ns < q->wait_ns) return nothing;
     if (has_old) {
         q->trim_revision = old;
         return propose(q, old);
@@ -132,7 +133,9 @@ struct maintenance_quota_action maintenance_quota_step(struct maintenance_quota 
     if (f->busy || f->finished != f->compacted) return nothing;
     if (f->store_in_use <= q->opts.threshold) {
         q->exhausted = q->exhausted && f->now_ns - q->above_ns < q->opts.kept_ns;
-        q->trimmed = q->trimmed && q->exhausted;
+        /* A store that holds barely more than a minute would be trimmed every second. */
+        q->trimmed = q->trimmed && f->now_ns - q->compacted_ns < scaled_ns(q, SLACK_S);
+        q->halved = false;
         return nothing;
     }
     q->above_ns = f->now_ns;

@@ -9,7 +9,8 @@
  * nothing more if it arrives late or twice.
  *
  * If the store stays above the threshold with only the last minute left, the history is exhausted,
- * and a minute passes between a compaction and the next.
+ * and a minute passes between a compaction and the next. If the first of these does not help, the
+ * later ones leave only the last minute.
  *
  * Thread: one at a time. The struct owns nothing. */
 #ifndef MAINTENANCE_QUOTA_H
@@ -66,6 +67,7 @@ struct maintenance_quota {
     struct backoff retries;
     bool proposing;
     bool exhausted; /* until the store has been below the threshold for a minute */
+    bool halved;    /* a compaction in that state has not helped so far */
 };
 
 /* Returns the bytes in use above which a member compacts, or 0 if it never does: `percent` is 0, or

@@ -117,15 +117,19 @@ static void check_proposal(struct host *h, const struct maintenance_quota_facts 
     struct history *y = &h->p->history;
     const int64_t before_us = s->world.now_us - s->plan.kept_us;
     const char *fault = NULL;
-    if (y->trimmed_us != 0 && y->trimmed_us > before_us) fault = "with only the last minute left";
-    if (!one_would(s, at)) fault = "which is more than one member would discard";
+    const bool in_vain = y->compactions > 0; /* then any member would keep only the last minute */
+    if ((y->trimmed_us != 0 && y->trimmed_us > before_us) ||
+        (y->reported && y->compacted_us > before_us))
+        fault = "with only the last minute left";
+    if (!one_would(s, in_vain ? half_of(f->compacted, f->revision) : at))
+        fault = "which is more than one member would discard";
     if (committed_us(&s->ref, at) > before_us) fault = "which is within the last minute";
     if (y->started_us > before_us) fault = "within a minute of its start";
     if (fault != NULL) {
         world_fail(&s->world, "quota: member %" PRIu64 " compacts at %" PRId64 ", %s", h->id, at,
                    fault);
     }
-    const bool whole = at == half_of(f->compacted, f->revision);
+    const bool whole = at >= half_of(f->compacted, f->revision);
     y->trimmed_us = whole ? 0 : s->world.now_us;
     world_note(&s->world, "compacts for its quota", h->id, (uint64_t)at, whole);
 }
@@ -137,6 +141,20 @@ static void check_report(struct host *h)
         world_fail(&s->world, "quota: member %" PRIu64 " repeats its warning", h->id);
     h->p->history.reported = true;
     s->counts[COUNT_EXHAUSTED_HISTORIES]++;
+}
+
+static void follow_store(struct host *h, const struct maintenance_quota_facts *f)
+{
+    struct history *y = &h->p->history;
+    if (f->compacted > y->compacted) {
+        y->compacted = f->compacted;
+        y->compacted_us = h->sim->world.now_us;
+        y->compactions += y->policy.exhausted;
+    }
+    if (f->store_in_use > y->policy.opts.threshold || f->busy || f->finished < f->compacted) return;
+    y->trimmed_us = 0;
+    y->reported = false;
+    y->compactions = 0;
 }
 
 int64_t history_step(struct host *h)
@@ -153,11 +171,8 @@ int64_t history_step(struct host *h)
                                               .revision = mvcc_revision(p->mvcc),
                                               .now_ns = host_now_ns(h),
                                               .serves = serves};
+    follow_store(h, &f);
     const struct maintenance_quota_action action = maintenance_quota_step(&y->policy, &f);
-    if (f.store_in_use <= y->policy.opts.threshold) {
-        y->trimmed_us = 0;
-        y->reported = false;
-    }
     if (action.report) check_report(h);
     if (action.compact_at != 0) check_proposal(h, &f, action.compact_at);
     return action.compact_at;

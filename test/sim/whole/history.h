@@ -18,8 +18,11 @@ struct history {
     struct maintenance_quota policy;
     int64_t in_use_bytes; /* as of the last commit */
     int64_t started_us;
-    int64_t trimmed_us; /* not 0: it has then proposed less than half, and no tick found relief */
-    bool reported;      /* likewise, that the history is exhausted */
+    int64_t compacted, compacted_us; /* as of the last tick, and since when */
+    /* These end when the store, with its compactions finished, is below the threshold. */
+    int64_t trimmed_us; /* not 0: it has then proposed less than half */
+    bool reported;      /* that the history is exhausted */
+    int compactions;    /* that it has seen while exhausted */
     bool switching;     /* to a received store */
 };
 

@@ -133,6 +133,17 @@ static void ninety_seconds_of_history_are_trimmed_whenever_they_fill_the_store(v
     assert_int_equal(m.reports, 0);
 }
 
+static void a_relief_of_two_seconds_does_not_count(void **state)
+{
+    struct member m = filled_member(0, 10, 61);
+    expect_compaction(&m, 0, 20);
+    m.f.store_in_use--;
+    expect_nothing(&m, 2);
+    m.f.store_in_use++;
+    assert_int_equal(until_proposal(&m, HOUR_S), MINUTE_S - 2);
+    assert_int_equal(m.reports, 1);
+}
+
 static void a_burst_is_halved_when_that_half_is_a_minute_old(void **state)
 {
     struct member m = filled_member(1, 0, HOUR_S);
@@ -174,17 +185,25 @@ static void a_short_relief_ends_neither_the_pause_nor_the_report(void **state)
     assert_false(m.q.exhausted);
 }
 
-static void deleted_keys_are_freed_a_minute_later(void **state)
+static void it_then_halves_once_and_afterwards_leaves_only_the_last_minute(void **state)
 {
     struct member m = filled_member(0, 10, 89);
     expect_compaction(&m, 0, 300);
-    expect_nothing(&m, 1);
     m.writes = 0;
-    int seconds = 0;
-    for (; m.f.compacted < m.f.revision; seconds++) {
-        if (until_proposal(&m, 1) == 0) succeed(&m);
-    }
-    assert_in_range(seconds, MINUTE_S, MINUTE_S + 15);
+    expect_compaction(&m, MINUTE_S, 600);
+    expect_compaction(&m, MINUTE_S, 900);
+}
+
+static void a_halving_that_helps_is_followed_by_another(void **state)
+{
+    struct member m = filled_member(0, 10, 89);
+    expect_compaction(&m, 0, 300);
+    m.writes = 0;
+    expect_compaction(&m, MINUTE_S, 600);
+    m.f.store_in_use--;
+    expect_nothing(&m, 1);
+    m.f.store_in_use++;
+    expect_compaction(&m, MINUTE_S - 1, 750);
 }
 
 static void a_slow_proposal_begins_the_pause_too(void **state)
@@ -261,10 +280,12 @@ int main(void)
         cmocka_unit_test(the_first_minute_counts_from_the_start),
         cmocka_unit_test(a_half_ends_before_the_last_minute),
         cmocka_unit_test(ninety_seconds_of_history_are_trimmed_whenever_they_fill_the_store),
+        cmocka_unit_test(a_relief_of_two_seconds_does_not_count),
         cmocka_unit_test(a_burst_is_halved_when_that_half_is_a_minute_old),
         cmocka_unit_test(with_only_the_last_minute_left_it_reports_once_and_pauses),
         cmocka_unit_test(a_short_relief_ends_neither_the_pause_nor_the_report),
-        cmocka_unit_test(deleted_keys_are_freed_a_minute_later),
+        cmocka_unit_test(it_then_halves_once_and_afterwards_leaves_only_the_last_minute),
+        cmocka_unit_test(a_halving_that_helps_is_followed_by_another),
         cmocka_unit_test(a_slow_proposal_begins_the_pause_too),
         cmocka_unit_test(another_members_compaction_begins_the_pause),
         cmocka_unit_test(it_waits_for_the_end_of_any_compaction),

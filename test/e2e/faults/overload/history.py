@@ -23,7 +23,7 @@ def put_noise(member, keys, count=None):
     """Makes `count` puts, or as many as are accepted."""
     with Raw(member.endpoint) as raw:
         for key in itertools.islice(keys, count):
-            status = raw.put(key, os.urandom(50 * KIB)).status
+            status = raw.put(key, os.urandom(500 * KIB)).status
             if status == (8, NO_SPACE) and count is None:
                 return
             assert status == OK or status[0] == 14, status  # unavailable, in an election
@@ -121,14 +121,14 @@ def a_follower_compacts_under_an_upstream_leader(folder):
     cluster = Cluster(folder, "--bcrypt-cost=4", programs=[upstream()] * 2, env=SETTING)
     ours = cluster.new_member(QUOTA)
     cluster.start().make_leader(cluster[0])
-    put_noise(cluster[0], itertools.cycle("abcdefgh"), 490)
+    put_noise(cluster[0], itertools.cycle("abcdefgh"), 49)
     enable_auth(cluster[0])
     until(lambda: ours.metric(QUOTA_COMPACTIONS) > 0, "a compaction", 3 * MINUTE_S, pause_s=1)
     expect(ours.metric("etcd_server_is_leader"), 0)
     for member in cluster.members:
         expect_in("has been compacted",
-                  member.ctl(*PATIENCE, ROOT, "get", "a", "--rev=2", check=False).stderr)
-        member.ctl(ROOT, "get", "a", "--rev=246", "--keys-only")
+                  member.ctl(*PATIENCE, ROOT, "get", "a", "--rev=1", check=False).stderr)
+        member.ctl(ROOT, "get", "a", "--rev=40", "--keys-only")
 
 
 def live_keys_fill_the_store(folder):
@@ -138,17 +138,17 @@ def live_keys_fill_the_store(folder):
         return m.metric(QUOTA_COMPACTIONS) >= times
 
     m = Cluster(folder, QUOTA, *QUICK, size=1, env=SETTING).start()[0]
-    put_noise(m, (f"/live/{n}" for n in itertools.count()), 490)
+    put_noise(m, (f"/live/{n}" for n in itertools.count()), 49)
     until(lambda: compacts(1) and m.metric(EXHAUSTED), "the warning", 4 * MINUTE_S, pause_s=0.5)
     expect_in("find the largest keys with `du`", doctors_line(m))
     began, count = time.monotonic(), m.metric(QUOTA_COMPACTIONS)
     until(lambda: compacts(count + 2), "two more compactions", 3 * MINUTE_S, pause_s=0.5)
-    assert time.monotonic() - began > MINUTE_S
+    assert time.monotonic() - began >= MINUTE_S
     after = m.log().partition(WARNING)[2]
     assert after and WARNING not in after, "it is logged once"
 
     m.ctl("del", "/live/", "--prefix")
-    until(lambda: not m.metric(EXHAUSTED), "relief", 3 * MINUTE_S, pause_s=0.5)
+    until(lambda: not m.metric(EXHAUSTED), "relief", 4 * MINUTE_S, pause_s=0.5)
     assert "`du`" not in doctors_line(m)
 
 
