@@ -325,7 +325,8 @@ static void report_nospace(struct exam *x, uint64_t id)
         exam_find(x, DOCTOR_BROKEN, NULL,
                   used >= QUOTA_WARNING_PERCENT
                       ? FREE_QUOTA "; then run `alarm disarm`"
-                      : "look for the cause in that member's log; then run `alarm disarm`",
+                      : "run `alarm disarm`; if the alarm returns, check whether the largest "
+                        "writes fit into the rest of the quota",
                   "NOSPACE on %s: puts are refused; its store is at %.0f%% of the quota of %s",
                   name, used, size_of(quota_of(p)).text);
     }

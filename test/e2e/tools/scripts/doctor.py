@@ -418,7 +418,7 @@ def a_full_disk_is_not_a_full_quota(folder):
         until(lambda: m.ctl("put", "a", "1", check=False).returncode != 0, "a refused put")
     expect_problems(m.endpoint, ["broken alarms"], saying="because its disk is full")
     os.unlink(os.path.join(folder, "full"))
-    expect_problems(m.endpoint, ["broken alarms"], saying="look for the cause in that member's log")
+    expect_problems(m.endpoint, ["broken alarms"], saying="its store is at 0% of the quota")
 
 
 def a_large_put_is_not_blamed_on_the_disk(folder):
