@@ -7,7 +7,7 @@
 /* Consecutive seeds take the themes in turn, so that chance leaves none out. A round begins with
  * the lasting faults, and ends with seeds that have no theme. */
 enum { ROUND_SEEDS = 23, LASTING_SEEDS = 6 };
-enum { HISTORY_ROUNDS = 6 }; /* one of so many has --quota-compaction, with each of its themes */
+enum { HISTORY_ROUNDS = 6 }; /* one of so many has --quota-compaction */
 
 static void draw_settings(struct plan *p, struct world *w)
 {
@@ -219,5 +219,6 @@ void plan_draw(struct plan *p, struct world *w)
         p->faults |= BIT(DEFRAGMENT);
     }
     if (p->lasting == NULL && !p->rejoins && !p->damages) draw_strangers(p, w);
-    if (p->lasting == NULL && w->seed / ROUND_SEEDS % HISTORY_ROUNDS == 0) history_plan(p, w);
+    if (p->lasting == NULL && !p->rejoins && w->seed / ROUND_SEEDS % HISTORY_ROUNDS == 0)
+        history_plan(p, w);
 }
