@@ -98,6 +98,11 @@ static bool outgrew_cycle(const struct maintenance_facts *f)
            !near_quota(f, f->threshold + f->quota / OVERSHOOT_SHARE);
 }
 
+static bool cures(const struct maintenance_facts *f)
+{
+    return (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
+}
+
 static bool frees_memory(const struct maintenance_facts *f)
 {
     return f->short_of_memory && f->memory_kept >= KEPT_BYTES_MIN &&
@@ -109,8 +114,7 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN && !is_refilled(f);
-    const bool cures = (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
-    const bool pressed = (near_quota(f, f->counted) && (half || cures)) || relieves_reserve(f);
+    const bool pressed = (near_quota(f, f->counted) && (half || cures(f))) || relieves_reserve(f);
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
     if (!sparse && !pressed && !frees_memory(f)) {

@@ -8,8 +8,8 @@
  *   - or, for 5 s, memory has been short while LMDB keeps 5 % of the limit, and at least 8 MiB,
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
  *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it,
- *   - or, for one minute, it has been near its quota, and below the threshold of --quota-compaction.
- * With that flag, the first two need a store that uses less than a third of the threshold.
+ *   - or, for one minute, the file has been near the quota, and its data below the threshold.
+ * That threshold is --quota-compaction's. With it, the first two need data below a third of it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
  * for 15 s, the store has not been near its quota and the disk has had ample space.
  *
