@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 #include "backend/encoding.h"
+#include "backend/quota.h"
 #include "backend/walk.h"
 #include "base/alloc.h"
 #include "base/errmsg.h"
@@ -37,6 +38,8 @@ struct backend_lmdb_opts {
     const char *path;          /* of the db file; its folder must exist */
     bool create;               /* make a new store when there is no file */
     uint64_t map_bytes;        /* to start with; 0: as the file needs */
+    /* Limits only the growth by a defragmentation. */
+    struct backend_quota quota;
     /* While the revisions take more, new ones are compressed densely (row.h). 0: never. */
     uint64_t dense_bytes;
     /* Until they take so much, short and long values are not compressed. */
@@ -114,8 +117,9 @@ uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
  *
  * Thread:  the writer's, between two write transactions. Reads go on; the space of the old file comes back when those
  *          have ended that began before.
- * Errors:  E_BUSY such reads of an earlier call are still open; E_NOSPACE, E_IO, E_CORRUPT, E_NOMEM: the store is as
- *          before, unless `*must_end`: then the exchange may not survive a power cut and the process must end. */
+ * Errors:  E_BUSY such reads of an earlier call are still open; E_TOOBIG (backend/quota.h); E_NOSPACE, E_IO,
+ *          E_CORRUPT, E_NOMEM: the store is as before, unless `*must_end`: then the
+ *          exchange may not survive a power cut and the process must end. */
 int backend_lmdb_compact(struct backend_lmdb *b, bool *must_end, struct errmsg *em);
 
 /* Sets the size of the ballast: disk space that is kept for the day the disk is full. `path` should

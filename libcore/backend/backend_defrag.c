@@ -36,7 +36,7 @@ struct backend_defrag {
     enum phase phase;
     struct backend_encoding encoding; /* of the copy */
     enum backend_effort effort;
-    unsigned kept_codecs;
+    unsigned retried_codecs;
     uint64_t expected_bytes;
     struct disk_file *file; /* the copy; holds its lock */
     uint64_t unsynced_bytes;
@@ -115,17 +115,16 @@ static struct backend_encoding encoding_for(const struct backend_lmdb *b, unsign
     return (struct backend_encoding){format != 0 ? format : backend_lmdb_format(b), b->compression};
 }
 
-/* Full pages need no more than the rows take now, unless the copy lacks their codecs. */
 uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format)
 {
     struct backend_size size = {0};
     (void)backend__size(b, &size);
-    const bool keeps = row_kept_codecs(backend_lmdb_format(b), encoding_for(b, format), false) != 0;
-    return keeps ? size.in_use_bytes : size.plain_bytes;
+    const bool expands = backend_encoding_expands(backend_lmdb_format(b), encoding_for(b, format));
+    return expands ? size.plain_bytes : size.in_use_bytes;
 }
 
-/* Rows are compressed as new ones would be. But a conversion also compresses again those that were
- * dense, so it is tight unless even the uncompressed rows are far from the quota. */
+/* Rows are compressed as new ones would be. But a conversion may have to replace those that were
+ * dense, so it is tight unless even the largest possible copy is far from the quota. */
 static void choose_compression(struct backend_defrag *d)
 {
     struct backend_lmdb *b = d->b;
@@ -134,7 +133,7 @@ static void choose_compression(struct backend_defrag *d)
     const bool densely = b->dense_bytes != 0 && size.in_use_bytes > b->dense_bytes;
     d->effort = d->expected_bytes > b->dense_bytes ? BACKEND_TIGHT : BACKEND_FAST;
     if (densely) d->effort = BACKEND_DENSE;
-    d->kept_codecs = row_kept_codecs(backend_lmdb_format(b), d->encoding, densely);
+    d->retried_codecs = row_retried_codecs(backend_lmdb_format(b), d->encoding, densely);
 }
 
 /* The space is reserved at once, so that a disk that is too small says so before anything was written, and a sync has no
@@ -162,9 +161,8 @@ static int begin_build(struct backend_defrag *d, struct errmsg *em)
     rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, d->encoding, &d->build);
     if (rc < 0) return failed(em, d->path, rc);
     backend_build_set_effort(d->build, d->effort);
-    /* Rows that are decompressed only to get a denser codec must not stay uncompressed. */
-    const bool recompresses = d->kept_codecs == 1U << ROW_CODEC_ZSTD_DICTIONARY;
-    if (d->expected_bytes < d->b->roomy_bytes && !recompresses)
+    backend_build_set_retried(d->build, d->retried_codecs);
+    if (d->expected_bytes < d->b->roomy_bytes && d->retried_codecs == 0)
         backend_build_set_spare(d->build, d->b->roomy_bytes);
     return 0;
 }
@@ -195,7 +193,7 @@ static int next_row(struct backend_defrag *d, struct bytes *key, struct bytes *v
     if (rc < 0) return rc;
     struct row_reader *reader = &file__cursor_rows(d->cursor)->reader;
     reader->want = ROW_WANT_PACKED;
-    reader->kept_codecs = d->kept_codecs;
+    reader->kept_codecs = row_kept_codecs(d->encoding);
     return d->face.seek(d->cursor, BYTES_EMPTY, key, value);
 }
 
@@ -479,6 +477,14 @@ static int catch_up(struct backend_defrag *d, struct errmsg *em)
     return rc;
 }
 
+static int check_quota(const struct backend_defrag *d, struct errmsg *em)
+{
+    struct backend_size size = {0};
+    const int rc = backend__size(d->b, &size);
+    if (rc < 0) return failed(em, d->b->path, rc);
+    return backend_quota_check(&d->b->quota, size, backend_defrag_copy_bytes(d), em);
+}
+
 /* Gives back what `d` holds but the copy's file. */
 static void drop_states(struct backend_defrag *d)
 {
@@ -504,6 +510,7 @@ int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg 
     struct backend_lmdb *b = d->b;
     *must_end = false;
     int rc = catch_up(d, em);
+    if (rc == 0) rc = check_quota(d, em);
     if (rc == 0) FAILPOINT("defragBeforeRename");
     if (rc == 0) rc = backend__take_place(b, d->path, d->lock, must_end, em);
     if (rc < 0 && !*must_end) {

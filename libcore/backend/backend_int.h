@@ -108,6 +108,7 @@ struct backend_lmdb {
     /* For messages on other threads: the name at the opening, or `path` after the one rename. */
     const char *_Atomic shown_path;
     char opened_as[BACKEND_PATH_BYTES_MAX];
+    struct backend_quota quota;
     uint64_t dense_bytes, roomy_bytes;
     bool map_fixed;
     bool lengthens;

@@ -269,6 +269,7 @@ int backend_lmdb_open(const struct backend_lmdb_opts *o, struct backend_lmdb **o
     b->disk = o->disk;
     b->pid = getpid();
     b->tx.store = b;
+    b->quota = o->quota;
     b->dense_bytes = o->dense_bytes;
     b->roomy_bytes = o->roomy_bytes;
     b->map_fixed = o->map_fixed;

@@ -73,6 +73,9 @@ struct backend_build {
     struct walk_record record[TABLE_COUNT];
     struct walk_record now; /* of the tree under way */
     struct row_writer writer;
+    unsigned retried_codecs;
+    struct row_reader reader; /* decompresses a row of those, */
+    struct buf body;          /* which is compressed again into this */
     struct tally tally;
 
     /* The open leaf. */
@@ -455,6 +458,8 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
     row_writer_init(&b->writer, alloc, backend_encoding_after(0, encoding));
+    row_reader_init(&b->reader, alloc);
+    buf_init(&b->body, alloc, INT32_MAX);
     b->tally.format = b->writer.encoding.format;
     b->writer.effort = BACKEND_DENSE;
     b->block = alloc_new(alloc, BLOCK_BYTES);
@@ -479,12 +484,19 @@ void backend_build_free(struct backend_build *b)
     buf_deinit(&b->last_key);
     buf_deinit(&b->group);
     row_writer_deinit(&b->writer);
+    row_reader_deinit(&b->reader);
+    buf_deinit(&b->body);
     alloc_free(b->alloc, b, sizeof *b);
 }
 
 void backend_build_set_effort(struct backend_build *b, enum backend_effort effort)
 {
     b->writer.effort = effort;
+}
+
+void backend_build_set_retried(struct backend_build *b, unsigned codecs)
+{
+    b->retried_codecs = codecs;
 }
 
 void backend_build_set_spare(struct backend_build *b, uint64_t bytes)
@@ -558,6 +570,21 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
 }
 
+/* Replaces a row's head and body if the writer makes them smaller. */
+static int compress_again(struct backend_build *b, struct row_head *head, struct bytes *body)
+{
+    struct row_head made = *head;
+    struct bytes value;
+    b->reader.head = *head;
+    buf_reset(&b->body);
+    int rc = row_expand_body(&b->reader, *body, &value);
+    if (rc == 0) rc = row_pack(&b->writer, value, &made, &b->body);
+    if (rc < 0 || made.body_bytes >= head->body_bytes) return rc;
+    *head = made;
+    *body = buf_bytes(&b->body);
+    return 0;
+}
+
 int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em)
 {
@@ -568,7 +595,11 @@ int backend_build_put_packed(struct backend_build *b, const struct row *row,
     int rc = check_order(b, TABLE_KEY, row->key, em);
     if (rc < 0) return rc;
     rc = advance_to(b, TABLE_KEY, row->key);
-    if (rc == 0) rc = row_write_body(&b->writer, row->key, head, row->value.bytes, &sink);
+    struct row_head best = *head;
+    struct bytes body = row->value.bytes;
+    if (rc == 0 && (b->retried_codecs & 1U << head->codec) != 0)
+        rc = compress_again(b, &best, &body);
+    if (rc == 0) rc = row_write_body(&b->writer, row->key, &best, body, &sink);
     if (rc == 0) tally_add(&b->tally.table[TABLE_KEY], row);
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
 }

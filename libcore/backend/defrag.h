@@ -72,7 +72,8 @@ int backend_defrag_next(struct backend_defrag *d, struct errmsg *em);
 /* Puts the rest into the copy, makes it durable and lets it be the store. Reads go on in the state that they began in; the
  * space of the old file comes back when those have ended. Takes `d` in any case.
  *
- * Thread:  as backend_defrag_begin(). Errors: as there: the store is as before and nothing stays behind, unless `*must_end`:
+ * Thread:  as backend_defrag_begin(). Errors: as there, and E_TOOBIG (backend/quota.h):
+ *          the store is as before and nothing stays behind, unless `*must_end`:
  *          then the exchange may not survive a power cut and the process must end. */
 int backend_defrag_swap(struct backend_defrag *d, bool *must_end, struct errmsg *em);
 

@@ -26,6 +26,12 @@ bool backend_encoding_compresses(struct backend_encoding e)
     return e.format != 1 && e.compression != BACKEND_COMPRESSION_NONE;
 }
 
+bool backend_encoding_expands(unsigned from, struct backend_encoding to)
+{
+    ASSERT(to.format != BACKEND_FORMAT_AUTO);
+    return from >= 2 && (to.format < from || !backend_encoding_compresses(to));
+}
+
 const char *backend_format_release(unsigned format)
 {
     static const char *const RELEASES[BACKEND_FORMAT_MAX] = {"0.1.0", "0.2.0", "0.6.0"};

@@ -36,6 +36,10 @@ struct backend_encoding backend_encoding_after(unsigned previous, struct backend
 /* Returns true if values that shrink are compressed. */
 bool backend_encoding_compresses(struct backend_encoding e);
 
+/* Returns true if a copy in `to` lacks codecs that a store of format `from` may have used. It can
+ * then take up to the uncompressed size; otherwise none of its rows is larger than in the store. */
+bool backend_encoding_expands(unsigned from, struct backend_encoding to);
+
 /* Returns the first release that opens `format`, in static storage. */
 const char *backend_format_release(unsigned format);
 

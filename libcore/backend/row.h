@@ -171,9 +171,12 @@ int row_compress(struct row_writer *w, struct bytes middle);
 /* Frees the compressors that row_compress() has made. */
 void row_compress_deinit(struct row_writer *w);
 
-/* Returns the codecs, as bits, whose rows a copy in `to` takes as they are from a store of
- * `from_format`. With `densely`, it compresses again what BACKEND_DENSE would make smaller. */
-unsigned row_kept_codecs(unsigned from_format, struct backend_encoding to, bool densely);
+/* Returns the codecs, as bits, whose rows a copy in `to` can take as they are. */
+unsigned row_kept_codecs(struct backend_encoding to);
+
+/* Returns those of them that the copy should try to compress better: all if the format changes,
+ * and with `densely` those that BACKEND_DENSE may make smaller. */
+unsigned row_retried_codecs(unsigned from_format, struct backend_encoding to, bool densely);
 
 /* --- row_read.c ------------------------------------------------------------------------------- */
 
@@ -244,6 +247,10 @@ int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_
 /* Writes the value of the last row with a head to `to`, from the two halves of its verified body.
  * Slack and errors are as above. */
 int row_expand(struct row_reader *r, const uint8_t *brief, struct bytes stored, uint8_t *to);
+
+/* The same from the complete body, and into `r`, where `*out` lies until the next call, unless it
+ * is the body itself. */
+int row_expand_body(struct row_reader *r, struct bytes body, struct bytes *out);
 
 /* Decompresses what is cheap to get from a frame's beginning, until `len` bytes are out. Returns
  * their number, which is 0 after any error. */

@@ -5,7 +5,7 @@
  *                format 2        format 3
  *     fast       zstd, level -1  LZ4 with the dictionary, or level -1 if that saves a tenth
  *     tight      zstd, level 1   LZ4 with the dictionary, or level 1 if that is smaller
- *     dense      zstd, level 1   zstd, level 1, with the dictionary
+ *     dense      zstd, level 1   zstd, level 1, with the dictionary, or without if that is smaller
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
  * format. doc/decisions/store-format.md has the measurements behind them. */
@@ -30,6 +30,8 @@ enum {
     /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */
     SAMPLED_BYTES_MAX = 16 * 1024,
     SAMPLES = 256,
+    PASSAGES = 8, /* of a value, in the sample that shows whether the dictionary suits it */
+    PASSAGE_BYTES = 64,
     NOISE_DISTINCT_MIN = 140 /* 256 random bytes have 162 +- 5 distinct values */
 };
 
@@ -138,12 +140,17 @@ static int try_zstd(struct row_writer *w, enum row_codec codec, struct bytes mid
 
 /* --- LZ4 -------------------------------------------------------------------------------------- */
 
+static int prepare_lz4(struct row_writer *w)
+{
+    if (w->lz4 == NULL) w->lz4 = row_lz4_new(w->packed.alloc);
+    return w->lz4 == NULL ? E_NOMEM : 0;
+}
+
 static int try_lz4(struct row_writer *w, struct bytes middle)
 {
     ASSERT(w->packed.len == 0);
     const size_t most = seven_eighths(middle.len);
-    if (w->lz4 == NULL) w->lz4 = row_lz4_new(w->packed.alloc);
-    if (w->lz4 == NULL || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
+    if (prepare_lz4(w) < 0 || buf_reserve(&w->packed, most) < 0) return E_NOMEM;
     w->packed.len = row_lz4_compress(w->lz4, middle, w->packed.data, most);
     if (w->packed.len > 0) w->codec = ROW_CODEC_LZ4;
     return 0;
@@ -156,6 +163,22 @@ static bool dictionary_suits(const struct row_writer *w)
 {
     const size_t lead = w->effort == BACKEND_FAST ? w->packed.len / 3 : w->packed.len / 10 * 7;
     return row_lz4_dictionary_saves(buf_bytes(&w->packed), lead);
+}
+
+/* Returns true if the dictionary saves a quarter of a sample from all over the value. zstd does not
+ * tell what it has saved, and LZ4 of the whole value would add a third to the cost of a pod. A
+ * longer value may repeat such passages so often that they save little of the whole. */
+static bool dictionary_suits_sample(struct row_writer *w, struct bytes middle)
+{
+    uint8_t sample[PASSAGES * PASSAGE_BYTES];
+    uint8_t packed[sizeof sample];
+    _Static_assert(sizeof sample <= ROW_COMPRESS_BYTES_MIN, "the passages do not overlap");
+    if (middle.len > MEDIUM_BYTES_MAX) return false;
+    for (size_t i = 0; i < PASSAGES; i++)
+        memcpy(sample + i * PASSAGE_BYTES, middle.data + i * middle.len / PASSAGES, PASSAGE_BYTES);
+    const size_t n =
+        row_lz4_compress(w->lz4, bytes_of(sample, sizeof sample), packed, sizeof packed);
+    return row_lz4_dictionary_saves(bytes_of(packed, n), sizeof sample / 4);
 }
 
 /* --- the choice ------------------------------------------------------------------------------- */
@@ -187,6 +210,14 @@ static bool wants_zstd_dictionary(struct backend_encoding e, bool densely)
     return e.format >= 3 && (densely || e.compression == BACKEND_COMPRESSION_ZSTD);
 }
 
+/* With a dictionary, zstd looks for longer matches, and arrays of numbers take up to half more. */
+static int compress_densely(struct row_writer *w, struct bytes middle)
+{
+    int rc = prepare_lz4(w);
+    if (rc == 0 && !dictionary_suits_sample(w, middle)) rc = try_zstd(w, ROW_CODEC_ZSTD, middle);
+    return rc < 0 ? rc : try_zstd(w, ROW_CODEC_ZSTD_DICTIONARY, middle);
+}
+
 int row_compress(struct row_writer *w, struct bytes middle)
 {
     ASSERT(w->encoding.format != BACKEND_FORMAT_AUTO);
@@ -196,16 +227,22 @@ int row_compress(struct row_writer *w, struct bytes middle)
     if (take_spare(w, middle.len) || is_noise(middle)) return 0;
     if (w->encoding.format == 2) return try_zstd(w, ROW_CODEC_ZSTD, middle);
     if (wants_zstd_dictionary(w->encoding, w->effort == BACKEND_DENSE))
-        return try_zstd(w, ROW_CODEC_ZSTD_DICTIONARY, middle);
+        return compress_densely(w, middle);
     const int rc = try_lz4(w, middle);
     if (rc < 0 || w->spare_bytes > 0 || dictionary_suits(w)) return rc;
     return try_zstd(w, ROW_CODEC_ZSTD, middle);
 }
 
-unsigned row_kept_codecs(unsigned from_format, struct backend_encoding to, bool densely)
+unsigned row_kept_codecs(struct backend_encoding to)
 {
     ASSERT(to.format != BACKEND_FORMAT_AUTO);
-    if (from_format != to.format || !backend_encoding_compresses(to)) return 0;
-    return wants_zstd_dictionary(to, densely) ? 1U << ROW_CODEC_ZSTD_DICTIONARY
-                                              : ~(1U << ROW_CODEC_NONE);
+    if (!backend_encoding_compresses(to)) return 0;
+    return to.format == 2 ? 1U << ROW_CODEC_ZSTD : ~(1U << ROW_CODEC_NONE);
+}
+
+unsigned row_retried_codecs(unsigned from_format, struct backend_encoding to, bool densely)
+{
+    const unsigned kept = row_kept_codecs(to);
+    if (from_format != to.format) return kept;
+    return wants_zstd_dictionary(to, densely) ? kept & ~(1U << ROW_CODEC_ZSTD_DICTIONARY) : 0;
 }

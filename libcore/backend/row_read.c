@@ -225,8 +225,7 @@ int row_expand(struct row_reader *r, const uint8_t *brief, struct bytes stored, 
     return packed && crc32c(bytes_of(to, h->value_bytes)) != h->value_crc ? E_CORRUPT : 0;
 }
 
-/* Makes the value from the complete body. */
-static int expand(struct row_reader *r, struct bytes body, struct bytes *out)
+int row_expand_body(struct row_reader *r, struct bytes body, struct bytes *out)
 {
     const struct row_head *h = &r->head;
     const size_t brief = (size_t)h->front_bytes + h->back_bytes;
@@ -254,7 +253,7 @@ static int finish(struct row_reader *r, struct bytes body, struct row *out, stru
     r->open = false;
     const bool expands = r->want == ROW_WANT_VALUE || (r->want == ROW_WANT_PACKED &&
                                                        (r->kept_codecs & 1U << r->head.codec) == 0);
-    int rc = expands ? expand(r, body, &value) : 0;
+    int rc = expands ? row_expand_body(r, body, &value) : 0;
     if (rc == E_CORRUPT) return open_damaged(r, body, "the value does not decompress", em);
     if (rc < 0) return rc;
     out->key = bytes_of(r->key, sizeof r->key);

@@ -1,8 +1,7 @@
 /* Fills a new LMDB file in the pass that validates the source. */
-#include <inttypes.h>
-
 #include "apply/apply.h"
 #include "backend/build.h"
+#include "backend/quota.h"
 #include "backend/row.h"
 #include "base/err.h"
 #include "convert/check.h"
@@ -130,17 +129,17 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
     if (rc < 0) return rc;
     backend_build_set_effort(p->build, effort);
+    if (keeps_rows)
+        backend_build_set_retried(p->build,
+                                  row_retried_codecs(from->format, encoding, p->c->densely));
     return packs ? convert__packer_new(o->parallel, p->build, encoding, effort, &p->packer) : 0;
 }
 
 static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errmsg *em)
 {
-    if (c->quota_bytes == 0 || bytes <= c->quota_bytes || bytes <= c->from->total_bytes) return 0;
-    errmsg_set(em,
-               "the store would take %" PRIu64 " bytes, more than its quota, and is left as it "
-               "is; raise --quota-backend-bytes",
-               bytes);
-    return E_TOOBIG;
+    const struct backend_quota quota = {.bytes = c->quota_bytes};
+    const struct backend_size now = {.total_bytes = c->from->total_bytes};
+    return backend_quota_check(&quota, now, bytes, em);
 }
 
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
@@ -148,8 +147,7 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert__faults *why)
 {
     const struct backend_encoding encoding = backend_encoding_after(c->from->format, c->encoding);
-    const unsigned kept = c->keeps_codecs ? row_kept_codecs(c->from->format, encoding, c->densely)
-                                          : 0;
+    const unsigned kept = c->keeps_codecs && c->from->format >= 2 ? row_kept_codecs(encoding) : 0;
     struct pusher p = {.c = c,
                        .expected = expected,
                        .result = result,

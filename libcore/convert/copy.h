@@ -19,9 +19,9 @@ struct convert_copy {
     struct convert_source *from;
     bool to_bbolt;                        /* otherwise to LMDB */
     struct backend_encoding encoding;     /* LMDB only; "auto" follows the source's format */
-    bool densely;                         /* LMDB only; as for row_kept_codecs() */
+    bool densely;                         /* LMDB only; as for row_retried_codecs() */
     bool keeps_codecs;                    /* LMDB only; otherwise every row is compressed again */
-    uint64_t quota_bytes;                 /* LMDB only; unless 0, growing beyond it is E_TOOBIG */
+    uint64_t quota_bytes;                 /* LMDB only; unless 0, backend/quota.h applies */
     const struct convert_digest *trailer; /* bbolt only; NULL: none */
     const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */
     size_t overlay_count;

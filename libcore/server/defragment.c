@@ -198,23 +198,6 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
         LOGF_DURATION("commits-waited", (int64_t)swap_ns), LOGF_DURATION("took", (int64_t)took_ns));
 }
 
-/* A copy that is not compressed, or has another format, can be the larger one. Beyond the quota
- * it would stop the writes of the whole cluster. */
-static int check_quota(struct server *s, struct store_item *item)
-{
-    int64_t quota = s->config->quota_backend_bytes;
-    uint64_t bytes = backend_defrag_copy_bytes(item->copy);
-    if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
-    bool expands = server__store_expands(s) && bytes > atomic_load(&s->store.db_bytes);
-    if (!item->converts && !expands) return 0;
-    if (quota < 0 || bytes <= (uint64_t)quota || bytes <= item->before_bytes) return 0;
-    errmsg_set(&item->em,
-               "%s the store takes %llu bytes, more than its quota; raise --quota-backend-bytes",
-               item->converts ? "in the other format" : "without compression",
-               (unsigned long long)bytes);
-    return E_TOOBIG;
-}
-
 /* The copy becomes the store, or is given up. False: the process must end. */
 static bool end(struct server *s, struct store_item *item, struct old_store *old)
 {
@@ -223,14 +206,16 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
     uint64_t start_ns = now_ns(s);
     if (item->copy != NULL) rounds = backend_defrag_rounds(item->copy);
     if (item->rc == E_CORRUPT) server__store_damaged(s->store.tables, item->em.text);
-    if (item->rc == 0) item->rc = check_quota(s, item);
     if (item->rc == 0) {
+        const uint64_t bytes = backend_defrag_copy_bytes(item->copy);
         server__old_store_drop(s, old);
         (void)s->disk->open(s->disk->arg, s->dir.db, DISK_WRITE, 0, &old->file);
         struct server_job job;
         server__job_begin(s, &job, &s->store.calls);
         item->rc = backend_defrag_swap(item->copy, &must_end, &item->em);
         server__job_end(&job);
+        if (item->rc == 0 || item->rc == E_TOOBIG)
+            server__store_note_copy(s, item->converts, item->rc == 0 ? 0 : bytes);
         if (item->rc == 0) atomic_fetch_add(&s->space.readers.defragmentations, 1);
         if (item->rc < 0) server__old_store_drop(s, old); /* a power cut may bring it back */
     } else {
@@ -294,8 +279,10 @@ int server__boot_defragment(struct server *s, struct errmsg *em)
         return 0;
     }
     rc = backend_lmdb_compact(s->store.lmdb, &must_end, em);
-    if (err_kind(rc) == E_NOSPACE && !must_end) {
-        LOG(s->log, LOG_WARN, "not enough disk space to defragment; starting without",
+    if ((err_kind(rc) == E_NOSPACE || rc == E_TOOBIG) && !must_end) {
+        LOG(s->log, LOG_WARN,
+            rc == E_TOOBIG ? "not enough quota to defragment; starting without"
+                           : "not enough disk space to defragment; starting without",
             LOGF_STR("error", em->text));
         em->text[0] = '\0';
         return 0;

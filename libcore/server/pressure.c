@@ -9,6 +9,7 @@
 #include "os/proc.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/upkeep/store_format.h"
 
 enum {
     LARGE_PERCENT = 90,
@@ -82,13 +83,12 @@ static uint64_t admitted_bytes(const struct config *c, uint64_t limit)
 struct node_admit *server__admit_init(struct server *s)
 {
     const struct config *c = s->config;
-    const uint64_t quota = c->quota_backend_bytes > 0 ? (uint64_t)c->quota_backend_bytes
-                                                      : APPLY_QUOTA_BYTES_DEFAULT;
-    const uint64_t reserve = c->quota_backend_bytes < 0 ? 0 : quota / 100 * c->quota_reserve;
+    const struct backend_quota quota = server__store_quota(s);
+    const uint64_t reserve = quota.reserve_bytes;
     const uint64_t memory_bytes = admitted_bytes(c, c->memory_limit);
     s->pressure.limit = c->memory_limit;
     s->pressure.cgroup_limit = c->memory_limit;
-    s->pressure.admit.opts = (struct node_admit_opts){.quota_bytes = quota,
+    s->pressure.admit.opts = (struct node_admit_opts){.quota_bytes = quota.bytes,
                                                       .reserve_bytes = reserve,
                                                       .memory_bytes = memory_bytes,
                                                       .apply = node_apply_core(s->apply.node),

@@ -94,6 +94,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                   .path = path,
                                   .create = create,
                                   .map_bytes = backend_map_bytes(quota_bytes),
+                                  .quota = server__store_quota(s),
                                   .dense_bytes = server__dense_bytes(s),
                                   .roomy_bytes = quota_bytes / ROOMY_PART,
                                   .lengthens = true,

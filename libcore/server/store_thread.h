@@ -37,6 +37,8 @@ struct store_thread {
     atomic_uint format;
     unsigned noted_format; /* that the marker is known to agree with, or 0 */
     struct store_conversion conversion;
+    /* Of a defragmentation, and of a conversion; see server__store_note_copy(). */
+    _Atomic double refused_share[2];
     struct scrub scrub;
     struct {               /* of a damaged store, after a compaction or the scrubber's verdict */
         uint64_t due_ns;   /* of the next slice; 0: none is wanted */

@@ -220,6 +220,7 @@ static struct maintenance_facts observe(struct server *s)
                                           atomic_load(&s->install.switching),
                                   .aside = health_condition(&s->status.health).reasons != 0};
     const bool expands = server__store_expands(s);
+    f.busy |= server__store_outgrows_quota(s, false);
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
     f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
     f.memory_kept = (int64_t)atomic_load(&s->pressure.lmdb_bytes);

@@ -2,7 +2,8 @@
  *
  * Format 2 gives every row a checksum, so damage from before must not be in the store by then: a
  * job thread first compares the member's hash with those of its peers. The conversion itself is a
- * defragmentation. A try that cannot go ahead is repeated, with growing pauses. */
+ * defragmentation. A try that cannot go ahead is repeated, with growing pauses. One that the
+ * quota has refused waits until the store has shrunk enough. */
 #include <inttypes.h>
 
 #include "base/err.h"
@@ -69,6 +70,43 @@ bool server__store_expands(const struct server *s)
 {
     return atomic_load(&s->store.format) >= 2 &&
            wanted_encoding(s).compression == BACKEND_COMPRESSION_NONE;
+}
+
+/* Returns what a copy may take at most, as backend_defrag_bytes() does on the store thread. */
+static uint64_t copy_bytes_max(const struct server *s, bool converts)
+{
+    const bool expands = converts ? backend_encoding_expands(atomic_load(&s->store.format),
+                                                             server__store_encoding(s))
+                                  : server__store_expands(s);
+    return atomic_load(expands ? &s->store.plain_bytes : &s->store.db_in_use_bytes);
+}
+
+struct backend_quota server__store_quota(const struct server *s)
+{
+    const struct config *c = s->config;
+    if (c->quota_backend_bytes < 0) return (struct backend_quota){.bytes = 0};
+    const uint64_t bytes = c->quota_backend_bytes > 0 ? (uint64_t)c->quota_backend_bytes
+                                                      : APPLY_QUOTA_BYTES_DEFAULT;
+    return (struct backend_quota){bytes, bytes / 100 * c->quota_reserve, c->quota_backend_in_use};
+}
+
+/* It is kept as a share of the most that it might have taken, so that it follows the store. */
+void server__store_note_copy(struct server *s, bool converts, uint64_t refused_bytes)
+{
+    ASSERT(server__has_role(ROLE_STORE));
+    atomic_store(&s->store.refused_share[converts],
+                 (double)refused_bytes / (double)copy_bytes_max(s, converts));
+}
+
+bool server__store_outgrows_quota(const struct server *s, bool converts)
+{
+    const double share = atomic_load(&s->store.refused_share[converts]);
+    const struct backend_quota quota = server__store_quota(s);
+    const struct backend_size now = {.total_bytes = atomic_load(&s->store.db_bytes),
+                                     .in_use_bytes = atomic_load(&s->store.db_in_use_bytes)};
+    if (share == 0) return false;
+    const uint64_t rounded_up = (uint64_t)(share * (double)copy_bytes_max(s, converts)) + 1;
+    return backend_quota_check(&quota, now, rounded_up, NULL) < 0;
 }
 
 bool server__store_needs_recompression(const struct server *s)
@@ -184,7 +222,7 @@ static void convert(void *arg)
 static bool has_space(struct server *s)
 {
     struct store_conversion *c = &s->store.conversion;
-    const uint64_t needed = atomic_load(&s->store.plain_bytes);
+    const uint64_t needed = copy_bytes_max(s, true);
     const bool fits = atomic_load(&s->space.room) > (int64_t)needed;
     if (!fits && !c->lacks_space) {
         struct errmsg em;
@@ -201,7 +239,7 @@ void server__store_format_tick(struct server *s)
     struct store_conversion *c = &s->store.conversion;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
     if (atomic_load(&s->store.format) == server__store_encoding(s).format) return;
-    if (server__store_is_damaged(s)) return;
+    if (server__store_is_damaged(s) || server__store_outgrows_quota(s, true)) return;
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (now_ns < c->due_ns) return;
     c->due_ns = now_ns + SPACE_NS;

@@ -115,14 +115,6 @@ def more_than_the_quota_is_stored_and_reported(folder):
     expect_in("--quota-backend-bytes", utl(*back, f"--quota-backend-bytes={QUOTA}").stderr)
 
 
-def a_defragmentation_does_not_expand_beyond_the_quota(folder):
-    m = Member(folder).start()
-    put_all(m, {f"/pod/{n}": text(8000, n) for n in range(200)})
-    restarted(m, f"--quota-backend-bytes={QUOTA}", "--store-compression=none")
-    expect_in("without compression the store takes", m.ctl("defrag", check=False).stderr)
-    m.ctl("put", "/still", "writable")
-
-
 def an_offline_defragmentation_changes_the_encoding_when_asked(folder):
     m = Member(folder, "--store-format=1").start()
     pairs = fill(m, 5)
@@ -162,7 +154,6 @@ def register(tap):
         a_store_of_one_value_is_backed_up_and_converted,
         a_compaction_has_the_same_hash,
         more_than_the_quota_is_stored_and_reported,
-        a_defragmentation_does_not_expand_beyond_the_quota,
         wrong_values_of_the_flags_are_refused,
         an_offline_defragmentation_changes_the_encoding_when_asked,
     ):

@@ -1,0 +1,76 @@
+/* How large a copy of the store may be, and when a larger one is refused. */
+#include "backend/backend_int.h"
+#include "backend/defrag.h"
+#include "backend/quota.h"
+#include "base/err.h"
+#include "rows.h"
+
+static int check(struct backend_quota q, uint64_t now, uint64_t copy)
+{
+    const struct backend_size size = {.total_bytes = now, .in_use_bytes = now / 2};
+    return backend_quota_check(&q, size, copy, NULL);
+}
+
+static void a_copy_may_grow_until_it_would_stop_writes(void **state)
+{
+    const struct backend_quota plain = {.bytes = 1600};
+    const struct backend_quota reserved = {.bytes = 1600, .reserve_bytes = 160};
+    assert_int_equal(check((struct backend_quota){0}, 1, UINT64_MAX), 0);
+    assert_int_equal(check(plain, 100, 1599), 0);
+    assert_int_equal(check(plain, 1599, 1600), E_TOOBIG);
+    assert_int_equal(check(reserved, 100, 1439), 0);
+    assert_int_equal(check(reserved, 1439, 1440), E_TOOBIG);
+    assert_int_equal(check(reserved, 1440, 1441), 0);
+    assert_int_equal(check(reserved, 1519, 1520), E_TOOBIG);
+    assert_int_equal(check(reserved, 1599, 1600), E_TOOBIG);
+}
+
+static void a_full_store_may_shrink_but_hardly_grow(void **state)
+{
+    const struct backend_quota q = {.bytes = 1600};
+    assert_int_equal(check(q, 3000, 2000), 0);
+    assert_int_equal(check(q, 1600, 1601), 0);
+    assert_int_equal(check(q, 1600, 1700), E_TOOBIG);
+}
+
+static void free_pages_count_as_they_do_for_the_quota(void **state)
+{
+    assert_int_equal(check((struct backend_quota){.bytes = 1600, .in_use = true}, 3000, 2000),
+                     E_TOOBIG);
+}
+
+/* Far below the quota, format 3 would store these dense rows with LZ4, which takes more. */
+static void a_conversion_keeps_the_rows_that_are_smaller_already(void **state)
+{
+    struct store s;
+    struct backend_defrag *d = NULL;
+    struct backend_size before;
+    uint8_t key[17];
+    store_init_as(&s, FORMAT_2);
+    s.lmdb->dense_bytes = 1;
+    for (uint64_t rev = 1; rev <= 50; rev++)
+        put_one(&s, TABLE_KEY, revision(key, rev, 0), key_value(rev, 12000, TEXT));
+    s.lmdb->dense_bytes = UINT64_MAX;
+    assert_int_equal(s.face.size(s.face.arg, &before), 0);
+    assert_int_equal(backend_defrag_bytes(s.lmdb, 3), before.in_use_bytes);
+    assert_int_equal(backend_defrag_bytes(s.lmdb, 1), before.plain_bytes);
+    const struct backend_defrag_opts o = {.format = 3};
+    assert_int_equal(backend_defrag_begin(s.lmdb, &o, &d, &s.em), 0);
+    int rc = 1;
+    while (rc == 1)
+        rc = backend_defrag_step(d, SIZE_MAX, &s.em);
+    assert_int_equal(rc, 0);
+    assert_in_range(backend_defrag_copy_bytes(d), 1, before.in_use_bytes);
+    backend_defrag_drop(d);
+    store_deinit(&s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_copy_may_grow_until_it_would_stop_writes),
+        cmocka_unit_test(a_full_store_may_shrink_but_hardly_grow),
+        cmocka_unit_test(free_pages_count_as_they_do_for_the_quota),
+        cmocka_unit_test(a_conversion_keeps_the_rows_that_are_smaller_already)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
