@@ -98,7 +98,7 @@ static void print_values(struct wal_tool *tool, const struct offline_wal_report 
     put_u64(&w, "FirstIndex", "first_index", r->all.first_index);
     put_u64(&w, "LastIndex", "last_index", r->last_index);
     put_u64(&w, "FirstTerm", "first_term", r->all.first_term);
-    put_u64(&w, "LastTerm", "last_term", r->all.last_term);
+    put_u64(&w, "LastTerm", "last_term", r->last_term);
     put_u64(&w, "CommitIndex", "commit", r->state.commit);
     put_id(&w, "Vote", "vote", r->state.vote);
     put_id(&w, "NodeID", "node_id", r->node_id);

@@ -217,10 +217,19 @@ static int look_behind(struct pass *p, struct errmsg *em)
     return rc;
 }
 
+/* A WAL whose only segment has no entry yet does not show the term of the entry before it. */
+static raft_term last_term(const struct wal_log *log, raft_term current)
+{
+    if (log->received.index != 0) return log->received.term;
+    const raft_term term = wal_log_term(log, log->last);
+    return term == 0 && log->last > 0 ? current : term;
+}
+
 static int finish(struct pass *p, struct errmsg *em)
 {
     struct offline_wal_report *out = p->report;
     out->last_index = wal_log_reach(&p->rules.log);
+    out->last_term = last_term(&p->rules.log, out->state.term);
     uint64_t known = out->committed_index;
     if (out->fault == OFFLINE_WAL_SOUND && offline__rules_end(&p->rules) == E_CORRUPT)
         place(out, p, wal_reader_segment_count(p->r) - 1, p->sum.used_bytes);

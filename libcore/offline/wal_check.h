@@ -66,6 +66,7 @@ struct offline_wal_report {
     uint64_t node_id, cluster_id;
     struct raft_hard_state state;
     uint64_t last_index; /* that the good part reaches: of the last entry, or of a later snapshot */
+    uint64_t last_term;  /* at that index; `state.term` is later if no entry has followed a vote */
     /* Behind the end of the good part of the last segment: */
     uint64_t behind_records;  /* that can still be read */
     uint64_t behind_bytes;    /* up to the last one that is not zero */

@@ -52,6 +52,15 @@ static void a_sound_log_is_summed_up(void **state)
     assert_int_equal(r.behind_bytes, 0);
 }
 
+static void the_last_term_is_that_of_the_last_entry(void **state)
+{
+    (void)state;
+    begin();
+    kit_state(&kit, 5, NODE, 2);
+    kit_segment(&kit, 0, 0);
+    assert_int_equal(kit_check(&kit).last_term, 2);
+}
+
 struct seen {
     struct offline_wal_segment v[4];
     size_t count;
@@ -418,6 +427,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_received_snapshot_may_replace_what_was_not_committed),
         TEST(a_sound_log_is_summed_up),
+        TEST(the_last_term_is_that_of_the_last_entry),
         TEST(segments_have_their_own_ranges),
         TEST(a_change_of_leader_replaces_entries),
         TEST(an_empty_last_segment_is_sound),
