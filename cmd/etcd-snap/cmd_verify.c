@@ -213,7 +213,8 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     struct disk_stat st;
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
-    int rc = verify_backups(v, given, NULL, em);
+    int rc = backup_dir_check_unmixed(&(struct backup_dir){d, &os_heap, given}, em);
+    if (rc == 0) rc = verify_backups(v, given, NULL, em);
     bool has_backups = rc > 0;
     bool any = has_backups;
     if (rc >= 0) rc = offline_dir_paths(d, given, NULL, &dir, em);

@@ -258,9 +258,11 @@ int restore_source_find(struct restore_source *s, const char *target, struct off
     s->given = dir_of(s->u, r->snapshot);
     r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
     const bool is_stdin = strcmp(r->snapshot, "-") == 0;
+    int rc = is_stdin ? 0 : backup_dir_check_unmixed(&s->given, em);
+    if (rc < 0) return rc;
     if (!is_stdin) classify(s);
     r->is_member = s->is_member;
-    int rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
+    rc = r->replay != NULL ? wish_replay(s, r->replay, &wish, em) : 0;
     if (r->replay != NULL && !s->by_time && wish.revision == 0 && wish.index == 0)
         restore_time_report_end(s);
     if (rc == 0) rc = s->is_dir ? from_directory(s, &wish, r, em) : check_named(s, &wish, em);
