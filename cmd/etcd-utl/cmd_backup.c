@@ -35,7 +35,7 @@ int utl_inspect(void *arg, struct cli_call *call, struct errmsg *em)
     struct backup_content content;
     utl_begin(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
-    int rc = offline_check_usable_file(&u->tool.opts, INPUT, em);
+    int rc = offline_check_usable_file(&u->tool.opts, INPUT, OFFLINE_TO_KEEP, em);
     if (rc == 0) rc = offline_db_open_as(&u->tool.opts, INPUT, "snapshot", &db, em);
     if (rc == 0) rc = describe(db, &content, em);
     if (rc == 0) rc = backup_content_put(&content, &u->out.buf);

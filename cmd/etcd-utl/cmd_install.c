@@ -1,4 +1,4 @@
-/* snapshot install: finds the member's directories, and installs. */
+/* snapshot install and set-aside: find the member's directories, and exchange its files. */
 #include <limits.h>
 #include <unistd.h>
 
@@ -13,16 +13,17 @@
 const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
     {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "the member's data directory", NULL},
     {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL, "its WAL directory, if it has one", NULL},
-    {"name", CLI_STRING, 0, AT(name), NULL, "its name (default: the name in its old store)", NULL},
     {"config-file", CLI_STRING, 0, AT(config_file), NULL,
-     "read those three from the server's configuration file", NULL},
+     "read the member's settings from its configuration file", NULL},
     {"env-file", CLI_STRING, 0, AT(env_file), NULL, "read them from its unit's environment file",
      NULL},
     {"empty", CLI_BOOL, 0, AT(empty), NULL, "accept directories without a member or a WAL", NULL},
+    {"name", CLI_STRING, 0, AT(name), NULL, "its name (default: from that file, or its store)",
+     NULL},
     {"undo", CLI_STRING, 0, AT(undo), NULL,
      "bring back set-aside data, by its printed name or number", NULL},
-    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL,
-     "only set the files aside, so that the member starts empty", NULL}};
+    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL, "install nothing, as `etcd-utl set-aside`",
+     NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
@@ -45,11 +46,6 @@ static int parse_undo(const struct utl_install_values *v, struct cli_call *call,
 static int check_flags(const struct utl_install_values *v, const struct cli_call *call,
                        struct errmsg *em)
 {
-    const bool undoes = utl_given(call, "undo");
-    if (call->args.count + undoes + v->set_aside != 1)
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "snapshot install needs either a restored member's directory, --undo or "
-                        "--set-aside");
     if (v->config_file.len > 0 && v->env_file.len > 0)
         return cli_fail(em, CLI_BAD_ARGS, "give only one of --config-file and --env-file");
     if (v->data_dir.len + v->config_file.len + v->env_file.len == 0)
@@ -100,13 +96,11 @@ static int read_settings(struct utl *u, const struct utl_install_values *v, stru
     return rc;
 }
 
-int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
+/* `undo_number` is 0 for a name, and negative if this is not an undo. */
+static int run(struct utl *u, struct cli_call *call, const struct utl_install_values *v,
+               int64_t undo_number, struct errmsg *em)
 {
-    struct utl *u = arg;
-    const struct utl_install_values *v = call->values;
-    int64_t undo_number = 0;
-    int status = parse_undo(v, call, &undo_number, em);
-    if (status == CLI_OK) status = check_flags(v, call, em);
+    const int status = check_flags(v, call, em);
     if (status != CLI_OK) return status;
     /* Unlike other jobs it is not taken back at a signal, since a repeat finishes it. */
     utl_begin(u, call);
@@ -114,8 +108,8 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_install job = {.opts = &u->tool.opts,
                                   .source = call->args.count > 0 ? cli_text(call->args.items[0])
                                                                  : NULL,
-                                  .undoes = utl_given(call, "undo"),
-                                  .undo_number = (unsigned)undo_number,
+                                  .undoes = undo_number >= 0,
+                                  .undo_number = undo_number > 0 ? (unsigned)undo_number : 0,
                                   .undo_name = cli_text(v->undo),
                                   .data_dir = cli_text(v->data_dir),
                                   .wal_dir = cli_text(v->wal_dir),
@@ -136,4 +130,27 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     }
     if (has_file) config_deinit(&settings);
     return utl_job_end(u, rc, em);
+}
+
+int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    const struct utl_install_values *v = call->values;
+    const bool undoes = utl_given(call, "undo");
+    int64_t undo_number = undoes ? 0 : -1;
+    const int status = parse_undo(v, call, &undo_number, em);
+    if (status != CLI_OK) return status;
+    if (call->args.count + undoes + v->set_aside != 1)
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "snapshot install needs either a restored member's directory, --undo or "
+                        "--set-aside");
+    return run(arg, call, v, undo_number, em);
+}
+
+int utl_set_aside(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct utl_install_values v = *(const struct utl_install_values *)call->values;
+    (void)utl_take_data_dir(call, 0, &v.data_dir);
+    if (call->args.count > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "set-aside takes one data directory");
+    return run(arg, call, &v, -1, em);
 }

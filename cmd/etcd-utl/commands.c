@@ -201,6 +201,21 @@ static const struct cli_command COMMANDS[] = {
      .row_count = UTL_IMPORT_ROWS,
      .values_bytes = sizeof(struct utl_import_values),
      .run = utl_import_v2},
+    {.name = "set-aside",
+     .usage = "--data-dir <dir> [options]",
+     .brief = "Move a stopped member's files aside, so that it starts empty",
+     .details = "Move the store and the WAL of a stopped member aside, so that it can be added to "
+                "its cluster again. Nothing is deleted, and the command that brings the files back "
+                "is printed. It also works on mount points.\n\n"
+                "Examples:\n"
+                "  etcd-utl set-aside --data-dir /var/lib/etcd\n"
+                "  etcd-utl set-aside --env-file /etc/default/etcd",
+     .group = DIRECTORIES,
+     .exact = true,
+     .rows = utl_install_rows,
+     .row_count = UTL_SET_ASIDE_ROWS,
+     .values_bytes = sizeof(struct utl_install_values),
+     .run = utl_set_aside},
     {.name = "check",
      .usage = "[options] <file or dir>",
      .brief = "Verify a data directory, a store or a snapshot",

@@ -49,7 +49,9 @@ static void print_generation(const struct install_report *r, const struct offlin
 static void print_undo(const struct install_report *r, const struct offline_generation *g)
 {
     struct cli_out *out = &r->u->out;
-    const bool by_name = offline_generation_named(r->done, g->name.text) == g->number;
+    unsigned named = 0;
+    const bool by_name = offline_generation_named(r->done, g->name.text, &named) == 0 &&
+                         named == g->number;
     cli_printf(out, "To go back to the last data that has served, stop the member and run%s:\n",
                by_name ? "" : ", on this machine only");
     cli_printf(out, "  %s snapshot install --undo ", r->program);

@@ -89,6 +89,7 @@ int utl_diff(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_du(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_install(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_set_aside(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_save(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_compact(void *arg, struct cli_call *call, struct errmsg *em);
@@ -113,7 +114,7 @@ struct utl_install_values {
     bool empty, set_aside;
 };
 
-enum { UTL_INSTALL_ROWS = 8 };
+enum { UTL_INSTALL_ROWS = 8, UTL_SET_ASIDE_ROWS = 5 /* the first of those */ };
 extern const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS];
 
 struct utl_import_values {

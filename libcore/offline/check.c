@@ -122,6 +122,7 @@ static int check_file(struct offline__check *c, struct errmsg *em)
     o.wal_dir = c->c->wal_dir;
     o.warn = say_of_wal;
     o.warn_arg = c;
+    c->checks_version = true;
     const int rc = offline__check_db(c, c->c->path, em);
     if (rc == 0) offline_warn_of_wal(&o, c->c->path, false);
     return rc;

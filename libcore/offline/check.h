@@ -34,13 +34,19 @@ struct offline_check {
  * Errors: what kept it from looking at all: E_NOENT, E_LOCKED, E_NOMEM, E_IO, ... */
 int offline_check(const struct offline_check *given, unsigned *faults, struct errmsg *em);
 
+enum offline_use {
+    OFFLINE_TO_START,
+    OFFLINE_TO_KEEP /* a backup may be of a later etcd, on whose data our server does not start */
+};
+
 /* Checks a store's pages and rows, and its SHA-256 if it has one, for a backup, a restore or an
  * installation. Flaws are only summed up for the `warn` of the options.
  * Errors: E_CORRUPT, with the first fault; as above. */
-int offline_check_usable_file(const struct offline_opts *o, const char *path, struct errmsg *em);
+int offline_check_usable_file(const struct offline_opts *o, const char *path, enum offline_use use,
+                              struct errmsg *em);
 
-/* The same for an open store, without the SHA-256, and in steps: a caller that scans the store
- * anyway saves a second scan. Borrows `db`. Free `*out` in any case; NULL is allowed there. */
+/* The same for an open store that is to start, without the SHA-256, and in steps: a caller that
+ * scans it anyway saves a second scan. Borrows `db`. Free `*out` in any case; NULL is allowed. */
 struct offline_usable;
 int offline_usable_new(struct offline_db *db, struct offline_usable **out, struct errmsg *em);
 void offline_usable_free(struct offline_usable *u);

@@ -180,6 +180,8 @@ static int check_meta(struct db_check *d)
     if (rc == 0) rc = offline__meta_u64(d->db, "term", &number, &why);
     if (rc == E_CORRUPT) bad(d, kind, why.text);
     if (rc < 0) return rc == E_CORRUPT ? 0 : rc;
+    if (d->c->checks_version && storage_state_check(&d->trial.state, &why) < 0)
+        bad(d, OFFLINE_FAULT, why.text);
     if (marks.scheduled > marks.finished) {
         offline__check_say(d->c, OFFLINE_WARNING, "db",
                            "a compaction at %" PRId64 " is not finished; the next start resumes it",
@@ -199,11 +201,12 @@ static void sum_up(struct db_check *d)
         if (d->found[kind] > ROW_FAULTS_MAX)
             offline__check_say(d->c, kind, "db", "and %u more", d->found[kind] - ROW_FAULTS_MAX);
     }
-    offline__check_say(d->c, OFFLINE_SOUND, "db",
-                       "checked: revision %" PRId64 ", %" PRIu64 " key revisions, %" PRIu64
-                       " leases, %" PRIu64 " members, consistent index %" PRIu64,
-                       d->last, d->row_count[TABLE_KEY], d->row_count[TABLE_LEASE],
-                       d->row_count[TABLE_MEMBERS], d->trial.state.consistent_index);
+    offline__check_say(
+        d->c, OFFLINE_SOUND, "db",
+        "checked: revision %" PRId64 ", %" PRIu64 " key revisions, %" PRIu64 " leases, %" PRIu64
+        " members, consistent index %" PRIu64 " in term %" PRIu64,
+        d->last, d->row_count[TABLE_KEY], d->row_count[TABLE_LEASE], d->row_count[TABLE_MEMBERS],
+        d->trial.state.consistent_index, d->trial.state.consistent_term);
 }
 
 /* Call check_deinit() in any case. */

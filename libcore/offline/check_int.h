@@ -11,6 +11,7 @@ struct offline__check {
     unsigned faults, flaws;
     struct offline_db *watched; /* findings are dropped once a server has opened it; may be NULL */
     bool for_start;             /* the store is that of a data directory */
+    bool checks_version;        /* of a file; a directory's is checked together with its WAL */
     bool has_log;               /* the WAL can be read to its end */
 };
 

@@ -20,7 +20,7 @@ static void keep_first(void *arg, enum offline_finding kind, const char *part, c
 static void init(struct offline_usable *u, const struct offline_opts *o)
 {
     *u = (struct offline_usable){.job = {.opts = o, .finding = keep_first, .arg = u},
-                                 .check = {.c = &u->job}};
+                                 .check = {.c = &u->job, .checks_version = true}};
 }
 
 static int verdict(const struct offline_usable *u, struct errmsg *em)
@@ -40,10 +40,12 @@ static int verdict(const struct offline_usable *u, struct errmsg *em)
     return 0;
 }
 
-int offline_check_usable_file(const struct offline_opts *o, const char *path, struct errmsg *em)
+int offline_check_usable_file(const struct offline_opts *o, const char *path, enum offline_use use,
+                              struct errmsg *em)
 {
     struct offline_usable u;
     init(&u, o);
+    u.check.checks_version = use == OFFLINE_TO_START;
     const int rc = offline__check_db(&u.check, path, em);
     return rc < 0 ? rc : verdict(&u, em);
 }

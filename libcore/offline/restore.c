@@ -535,7 +535,8 @@ static int check_result(const struct offline_restore *r, struct offline_usable *
 {
     struct errmsg why = {""};
     int rc = offline_usable_end(source, &why);
-    if (rc == E_CORRUPT && !r->dry_run) rc = offline_check_usable_file(r->opts, dir->db, &why);
+    if (rc == E_CORRUPT && !r->dry_run)
+        rc = offline_check_usable_file(r->opts, dir->db, OFFLINE_TO_START, &why);
     if (rc < 0) *em = why;
     if (rc == E_CORRUPT)
         errmsg_set(em, "no member can start on %s: %s; restore another backup%s", name_of(r),

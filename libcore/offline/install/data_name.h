@@ -1,7 +1,7 @@
 /* The name by which an undo finds data that was set aside.
  *
  * The number of a generation counts the installations on one machine, so it means other data on a
- * machine that was replaced. A name is the same on all members of a cluster. It has the cluster ID
+ * machine that was replaced. A name is valid on all members of a cluster. It has the cluster ID
  * from the WAL, and the lineage, which tells restores with the same token apart. Upstream's members
  * record no lineage. The text is cluster-ID-LINEAGE or cluster-ID, in hexadecimal.
  *
@@ -16,8 +16,13 @@
 struct offline_data_name offline_data_name(const struct disk *disk, uint64_t cluster_id,
                                            const char *member_dir);
 
-/* Returns the number of the one generation in `list` that `name` means, or 0. The data in place is
- * never exchanged for data of the same name. */
-unsigned offline_generation_named(const struct offline_installed *list, const char *name);
+/* Returns true if the names are equal, or if one only lacks the lineage of the other, as in a
+ * cluster with members of both programs. */
+bool offline_data_may_be(const struct offline_data_name *data, const char *name);
+
+/* Sets `*out` to the number of the generation in `list` that `name` means: the one of that name, or
+ * else the only data that may be it. The data in place is never exchanged for data of its name.
+ * Errors: E_NOTFOUND none is set aside; E_EXIST the name may mean different data. */
+int offline_generation_named(const struct offline_installed *list, const char *name, unsigned *out);
 
 #endif

@@ -55,6 +55,7 @@ static void read_store(const struct offline_opts *o, const char *path, const cha
         if (m != NULL && m->name.len > 0)
             (void)snprintf(out->name, sizeof out->name, "%.*s", (int)m->name.len, m->name.data);
         out->applied = state.consistent_index;
+        out->applied_term = state.consistent_term;
         out->member_count = membership_count(state.members);
         out->compacted = marks.compacted;
         (void)offline__seek_latest(offline_db_face(db), &out->revision);
@@ -166,6 +167,7 @@ int offline__list_generations(const struct offline_opts *o, struct offline_insta
         struct offline_generation *g = &out->generations[out->generation_count++];
         *g = (struct offline_generation){.number = n,
                                          .cluster_id = id.ids.cluster_id,
+                                         .term = id.applied_term,
                                          .last_index = id.wal_end,
                                          .revision = id.revision,
                                          .had_leader = had_leader(&id),

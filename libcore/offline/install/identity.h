@@ -24,7 +24,7 @@ struct offline__identity {
     bool has_voted; /* since a founding or restore; only read if the WAL is as short as theirs */
     bool has_store;
     char name[OFFLINE__NAME_BYTES];
-    uint64_t applied, member_count;
+    uint64_t applied, applied_term, member_count;
     int64_t compacted, revision;
 };
 

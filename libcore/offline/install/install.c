@@ -238,7 +238,7 @@ static int verify(const struct installation *in, const char *store, const char *
     ASSERT(in->new.applied == in->new.member_count);
     const struct wal_opts o = wal_opts_of(in->swap);
     struct offline_wal_report report = {.fault = OFFLINE_WAL_SOUND};
-    int rc = offline_check_usable_file(in->job->opts, store, em);
+    int rc = offline_check_usable_file(in->job->opts, store, OFFLINE_TO_START, em);
     if (rc == 0) rc = offline_wal_check(&o, wal, in->new.applied, NULL, NULL, &report, em);
     if (rc == 0 && check_snap_file(in, em) < 0) rc = E_CORRUPT;
     if (rc != E_CORRUPT && report.fault == OFFLINE_WAL_SOUND) return rc;
@@ -341,23 +341,30 @@ static int undo(const struct installation *in, unsigned resumed, struct errmsg *
     const struct offline_install *job = in->job;
     if (job->undo_number != 0)
         return job->undo_number == resumed ? 0 : bring_back(in, job->undo_number, em);
-    const int rc = offline__list_generations(job->opts, in->result, em);
+    unsigned from = 0;
+    int rc = offline__list_generations(job->opts, in->result, em);
     if (rc < 0) return rc;
     offline__name_in_place(in->result, &in->old);
-    const unsigned from = offline_generation_named(in->result, job->undo_name);
-    if (from != 0) return bring_back(in, from, em);
-    if (strcmp(in->result->in_place.text, job->undo_name) != 0) {
+    rc = offline_generation_named(in->result, job->undo_name, &from);
+    if (rc == 0) return bring_back(in, from, em);
+    const bool in_place = offline_data_may_be(&in->result->in_place, job->undo_name);
+    if (in_place && resumed != OFFLINE_STAGED) return 0;
+    if (rc == E_EXIST) {
         errmsg_set(em,
-                   "nothing is set aside as %s in %s, or more than one generation; check the "
-                   "volumes and flags, or replace this member once the others serve that data",
+                   "%s may mean more than one generation in %s; give --undo the number that the "
+                   "installation on this machine has printed",
                    job->undo_name, job->data_dir);
-        return E_CONFIG;
+    } else if (in_place) {
+        errmsg_set(em,
+                   "%s is back in place already in %s; start the member, or give --undo the number "
+                   "of other files",
+                   job->undo_name, job->data_dir);
+    } else {
+        errmsg_set(em,
+                   "nothing is set aside as %s in %s; check the volumes and flags, or replace this "
+                   "member once the others serve that data",
+                   job->undo_name, job->data_dir);
     }
-    if (resumed != OFFLINE_STAGED) return 0;
-    errmsg_set(em,
-               "%s is back in place already in %s; start the member, or give --undo the number of "
-               "other files",
-               job->undo_name, job->data_dir);
     return E_CONFIG;
 }
 

@@ -38,6 +38,7 @@ struct offline_generation {
     unsigned number;
     uint64_t cluster_id;
     struct offline_data_name name;
+    uint64_t term;      /* of the last entry in its store */
     int64_t last_index; /* of its WAL */
     int64_t revision;   /* of the store, which after a crash lacks the last writes of the WAL */
     int64_t written_ms; /* when the store or the WAL was last modified */

@@ -17,6 +17,7 @@ from tool_runs import member, put, refused, run, segments, values
 from world import HOUR_MS, machine, real_ms
 
 INSTALL = ("etcd-utl", "snapshot", "install")
+SET_ASIDE = ("etcd-utl", "set-aside")
 AT_ONCE = "--timeout=1ms"
 
 
@@ -371,22 +372,53 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     refused(2, "give --wal-dir", "etcd-wal", "verify", server.data)
     run("etcd-utl", "defrag", server.data, wal)
     expect(run("etcd-wal", "verify", server.data, wal).stderr, "")
-    flags = ("--set-aside", "--data-dir", server.data, wal)
-    refused(1, "is running", *INSTALL, AT_ONCE, *flags[:2], server.start().data, wal)
+    refused(1, "is running", *SET_ASIDE, AT_ONCE, server.start().data, wal)
     server.stop()
-    refused(1, "has no WAL", *INSTALL, *flags[:3])
-    refused(1, "has no member", *INSTALL, *flags[:2], f"{folder}/mistyped")
-    printed = [run(*INSTALL, *flags).stdout for _ in range(2)]
+    refused(1, "has no WAL", *SET_ASIDE, "--data-dir", server.data)
+    refused(1, "has no member", *SET_ASIDE, f"{folder}/mistyped")
+    refused(128, "one data directory", *SET_ASIDE, folder, "--data-dir", server.data, wal)
+    printed = [run(*command, "--data-dir", server.data, wal).stdout
+               for command in (SET_ASIDE, (*INSTALL, "--set-aside"))]
     expect((printed[1], keys(server)), (printed[0], []))
     undo(printed[0])
     expect(keys(server), ["later", "saved"])
+
+
+def the_undo_of_a_mixed_cluster_works_on_each_member(folder):
+    """Upstream's members record no lineage, so each kind prints another name."""
+    server, source = saved_and_stopped(folder)
+    other = f"{folder}/other"
+    copy_tree(server.data, other)
+    os.remove(f"{other}/member/history")
+    directories = (server.data, other)
+    names = [run(*INSTALL, source, "--data-dir", data).stdout.split()[-3] for data in directories]
+    expect([name.count("-") for name in names], [2, 1])
+    for server.data, name in zip(directories, reversed(names)):
+        run(*INSTALL, "--undo", name, "--data-dir", server.data)
+        refused(1, "back in place already", *INSTALL, "--undo", name, "--data-dir", server.data)
+        expect(keys(server), ["later", "saved"])
+
+
+def an_undo_does_not_guess_between_the_programs(folder):
+    """A member without a lineage is replaced by one that has it, and a longer log."""
+    server, _ = saved_and_stopped(folder)
+    copy_tree(f"{server.data}/member", f"{folder}/member")
+    os.remove(f"{server.data}/member/history")
+    name = run(*SET_ASIDE, server.data).stdout.split()[-3]
+    shutil.copytree(f"{folder}/member", f"{server.data}/member", dirs_exist_ok=True)
+    put(server.start(), "latest")
+    server.stop()
+    printed = run(*SET_ASIDE, server.data).stdout
+    refused(1, "more than one generation", *INSTALL, "--undo", name, "--data-dir", server.data)
+    undo(printed)
+    expect(keys(server), ["later", "latest", "saved"])
 
 
 def a_missing_member_is_not_reported_as_set_aside(folder):
     settings, data = Path(f"{folder}/settings"), f"{folder}/data"
     for flag, text in (("--env-file", "ETCD_DATA_DIR="), ("--config-file", "data-dir: ")):
         settings.write_text(f"{text}{data}\n")
-        command = (*INSTALL, "--set-aside", flag, settings)
+        command = (*SET_ASIDE, flag, settings)
         refused(1, "has no member", *command)
         expect(os.path.exists(data), False)
         os.mkdir(data)  # a mount point without its volume
@@ -540,6 +572,8 @@ def add(tap):
                moved_members_are_found_by_their_peers,
                a_member_with_a_wal_dir_is_checked_and_set_aside,
                a_missing_member_is_not_reported_as_set_aside,
+               the_undo_of_a_mixed_cluster_works_on_each_member,
+               an_undo_does_not_guess_between_the_programs,
                a_repeated_replay_offers_both_archives],
               [a_silent_endpoint_is_listed, volumes_and_owners_are_kept,
                a_kill_at_each_step_is_finished_by_a_repeat, upstream_is_restored_too,

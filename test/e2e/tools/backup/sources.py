@@ -56,6 +56,32 @@ def a_fault_in_the_old_members_stops_no_restore(folder):
     expect(restored(folder, saved)[0], {"key": "v"})
 
 
+def a_later_storage_version_is_saved_but_not_restored(folder):
+    _, saved = saved_with(folder, b"storageVersion3.7.0", b"storageVersion3.8.0")
+    text = 'version "3.8.0" is not supported'
+    expect_in(text, run("etcd-utl", "check", saved, status=3).stdout)
+    for flag in ("--dry-run", "--to-storage=bbolt", "--to-storage=lmdb"):
+        refused(1, text, *RESTORE, saved, f"--data-dir={folder}/new", flag)
+        expect(os.path.exists(f"{folder}/new"), False)
+    with saved.open() as file:  # as `etcd-ctl backup` checks what it has received
+        run("etcd-utl", "__inspect", stdin=file)
+
+
+def a_member_among_the_backups_is_not_taken_for_them(folder):
+    server, backups = member(folder), f"{folder}/backups"
+    put(server, "key", "good")
+    backup(server, backups)
+    put(server, "key", "spoiled")
+    server.stop()
+    shutil.move(f"{server.data}/member", backups)
+    text = "has both backups and a member's data"
+    refused(1, text, *RESTORE, backups, f"--data-dir={folder}/new")
+    for command in ("list", "verify"):
+        refused(2, text, "etcd-snap", command, backups)
+    expect(restored(folder, newest_file(backups))[0], {"key": "good"})
+    expect(restored(folder, f"{backups}/member")[0], {"key": "spoiled"})
+
+
 def behind_its_wal(folder):
     """Returns a stopped member whose store lacks its key, as after a crash, and that store."""
     server = member(folder)
@@ -111,4 +137,6 @@ def add(tap):
     add_cases(tap, "sources",
               [a_lost_first_version_stops_nothing, what_prevents_a_start_stops_the_first_step,
                a_fault_in_the_old_members_stops_no_restore, a_members_store_lacks_its_wal,
-               a_data_directory_is_restored_with_its_wal])
+               a_data_directory_is_restored_with_its_wal,
+               a_later_storage_version_is_saved_but_not_restored,
+               a_member_among_the_backups_is_not_taken_for_them])
