@@ -117,9 +117,9 @@ uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
  *
  * Thread:  the writer's, between two write transactions. Reads go on; the space of the old file comes back when those
  *          have ended that began before.
- * Errors:  E_BUSY such reads of an earlier call are still open; E_TOOBIG (backend/quota.h); E_NOSPACE, E_IO,
- *          E_CORRUPT, E_NOMEM: the store is as before, unless `*must_end`: then the
- *          exchange may not survive a power cut and the process must end. */
+ * Errors:  E_BUSY such reads of an earlier call are still open; E_TOOBIG (backend/quota.h);
+ *          E_NOSPACE, E_IO, E_CORRUPT, E_NOMEM: the store is as before, unless `*must_end`:
+ *          then the exchange may not survive a power cut and the process must end. */
 int backend_lmdb_compact(struct backend_lmdb *b, bool *must_end, struct errmsg *em);
 
 /* Sets the size of the ballast: disk space that is kept for the day the disk is full. `path` should

@@ -10,7 +10,7 @@ from automatic import DEFRAGS, IN_USE, QUICK, compact
 from disks import volume
 from formats import POD, PODS, backed_up, restore
 from harness import Member, expect, expect_in, until
-from raw import Raw, message
+from raw import Raw, message, op_put
 from sample import db, get_all, metric, noise, put_all, text, wait_for_format
 
 TICKS = "etcd_server_tick_late_seconds_count"
@@ -128,8 +128,9 @@ def a_conversion_to_format_3_needs_no_space_for_the_plain_rows(folder):
         m = Member(folder, f"--wal-dir={folder}/wal", "--store-format=2")
         m.data = f"{path}/data"
         with Raw(m.start().endpoint) as raw:
-            for n in range(8000):
-                raw.put(f"/{n}", b"repeated " * 3000)
+            for batch in range(130):  # 175 MB
+                puts = [op_put(f"/{batch}/{n}", b"repeated " * 3000) for n in range(50)]
+                expect(raw.txn(success=puts).status, (0, ""))
         m.stop()
         m.flags = (m.flags[0], "--store-format=3")
         wait_for_format(m.start(), 3)
