@@ -52,6 +52,8 @@ struct peer_reader {
     struct peer_inlet *former;
     struct backoff pauses; /* between dials */
     size_t url_index;
+    size_t proven_index;  /* of the URL of its last stream */
+    bool may_return;      /* it has not gone back to that URL since */
     unsigned reset_dials; /* dials left in which a refusal means that the peer has died */
     int logged_status;    /* of the last refusal, so that it is logged once */
 };
@@ -223,7 +225,7 @@ void peer__inbox_flush(struct peer_transport *t);
 int peer__reader_start(struct peer_member *m, enum peer_stream kind);
 /* Returns whether the stream is established, and has not fallen silent. */
 bool peer__reader_is_up(const struct peer_reader *r);
-/* Ends the pause before the next dial, because the peer has shown that it is up. */
+/* Dials at once, at the URL of the last stream, because the peer has shown that it is up. */
 void peer__reader_hurry(struct peer_reader *r);
 void peer__reader_stop(struct peer_reader *r);
 const char *peer__stream_name(enum peer_stream kind);

@@ -42,11 +42,13 @@ void peer__member_url(const struct peer_member *m, size_t index, char out[PEER_U
     (void)snprintf(out, PEER_URL_BYTES_MAX, "%.*s", (int)strcspn(url, ","), url);
 }
 
+/* Two threads may report the same failure, and must not skip a URL between them. */
 void peer__url_failed(struct peer_member *m, const char *url)
 {
     char current[PEER_URL_BYTES_MAX];
-    peer__member_url(m, m->url_index, current);
-    if (strcmp(url, current) == 0) m->url_index++;
+    size_t index = m->url_index;
+    peer__member_url(m, index, current);
+    if (strcmp(url, current) == 0) atomic_compare_exchange_strong(&m->url_index, &index, index + 1);
 }
 
 bool peer_url_of(struct peer_transport *t, raft_id id, char *out, size_t cap)

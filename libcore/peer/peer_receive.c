@@ -304,7 +304,8 @@ static void on_streaming(void *arg)
     r->reset_dials = 0;
     r->logged_status = 0;
     m->refuses = false;
-    m->url_index = r->url_index;
+    m->url_index = r->proven_index = r->url_index;
+    r->may_return = true;
     backoff_reset(&r->pauses);
     note_foreign(m, false);
     atomic_store(&m->counts.foreign, 0);
@@ -409,9 +410,25 @@ int peer__reader_start(struct peer_member *m, enum peer_stream kind)
     return rc;
 }
 
+/* While a peer restarts, its URL refuses connections, so streams and posts move on to the next one.
+ * If that drops packets, each visit costs a dial timeout, and forwarded renewals wait there. The
+ * reader returns only once, so that a peer that keeps dialling cannot hold it at a dead URL. */
+static void return_to_proven_url(struct peer_reader *r)
+{
+    char proven[PEER_URL_BYTES_MAX];
+    char tried[PEER_URL_BYTES_MAX];
+    if (!r->may_return || peer__reader_is_up(r)) return;
+    peer__member_url(r->member, r->proven_index, proven);
+    peer__member_url(r->member, r->url_index, tried);
+    if (strcmp(proven, tried) != 0) hang_up(r->current);
+    r->member->url_index = r->url_index = r->proven_index;
+    r->may_return = false;
+}
+
 void peer__reader_hurry(struct peer_reader *r)
 {
     backoff_reset(&r->pauses);
+    if (r->timer != NULL) return_to_proven_url(r);
     if (r->timer != NULL && r->current->link == NULL) loop_timer_start(r->timer, 0, 0);
 }
 

@@ -293,6 +293,34 @@ static void a_silent_stream_is_read_until_its_successor_is_up(void **state)
     sock_close(listener);
 }
 
+/* The second URL never responds, and a dial there would outlast the test. */
+static void a_restarted_peer_is_sought_at_the_url_that_has_worked(void **state)
+{
+    struct pair *p = *state;
+    char silent[sizeof p->b.url] = "http://";
+    char url[sizeof p->b.url];
+    const char *urls[] = {p->b.url, silent};
+    int listener = -1;
+    assert_int_equal(sock_listen_tcp("127.0.0.1:0", &(struct sock_listen_opts){0}, &listener, NULL),
+                     0);
+    sock_local_text(listener, silent + strlen(silent));
+    assert_int_equal(peer_set(p->a.t, 2, urls, 2), 0);
+    member_knows(&p->b, &p->a);
+    EVENTUALLY(p->b.streams_written == 2 && peer_active_since_ns(p->a.t, 2) != 0);
+    send_one(&p->b, 1, RAFT_MSG_HEARTBEAT, 1, NULL);
+    EVENTUALLY(p->a.messages == 1);
+    peer_transport_free(p->b.t);
+    const int dial = accept_stream(listener);
+    peer_url_failed(p->a.t, 2, p->b.url);
+    member_start(&p->b, 2, 0);
+    assert_int_equal(peer_set(p->a.t, 2, urls, 2), 0);
+    member_knows(&p->b, &p->a);
+    EVENTUALLY(p->b.streams_written == 2);
+    EVENTUALLY(peer_url_of(p->a.t, 2, url, sizeof url) && strcmp(url, p->b.url) == 0);
+    sock_close(dial);
+    sock_close(listener);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -303,6 +331,7 @@ int main(void)
         PAIR_CASE(local_message_types_are_dropped),
         PAIR_CASE(a_stop_delivers_what_was_queued_and_is_seen_as_a_refusal),
         PAIR_CASE(a_dead_url_is_skipped_and_is_not_a_death),
+        PAIR_CASE(a_restarted_peer_is_sought_at_the_url_that_has_worked),
         PAIR_CASE(posts_that_fail_together_skip_one_url),
         PAIR_CASE(a_removed_member_gets_its_last_messages_and_learns_of_its_removal),
         PAIR_CASE(a_removed_member_learns_it_from_the_pipeline_too),
