@@ -65,6 +65,13 @@ static inline bool health_is_closed(struct health_condition c)
     return health_is_impaired_by(c, HEALTH_STORE_DAMAGED) || health_has_reason(c, HEALTH_DIVERGED);
 }
 
+/* Returns true if the member has no reason but a slow or hung disk, which upstream sits out. */
+static inline bool health_only_waits(struct health_condition c)
+{
+    const uint32_t waits = 1U << HEALTH_DISK_SLOW | 1U << HEALTH_WAL_HUNG | 1U << HEALTH_STORE_HUNG;
+    return (c.reasons & ~waits) == 0;
+}
+
 /* Returns true unless one of the reasons fails a readiness probe. */
 bool health_is_ready(struct health_condition c);
 

@@ -20,6 +20,7 @@ enum {
     PROBE_REPEAT_EVERY = 2,
     PROBE_OVERLAPS_AFTER = 2,
     QUICK_WITHIN = 4,
+    FOLLOWS_FOR = 4, /* upstream's followers forget a leader no sooner */
     ISOLATED_AFTER = 8,
     ELECTED_WITHIN = 10,
     DOUBTFUL_AFTER = 3,   /* of silence, a member no longer reports a working leader */
@@ -91,6 +92,7 @@ static void observe(struct health *h)
         i->yielded = false;
         if (i->late) probe_begin(h);
     }
+    if (st.lead != 0) i->led_by_other = st.lead != h->opts.id;
     if (st.lead != i->lead) {
         i->lead = st.lead;
         probe_send(h, &i->probe);
@@ -239,6 +241,7 @@ static void judge(struct health *h)
     set_isolated(h, cause(h));
     i->now.slow = i->now.isolated && i->lead != 0 && !leader_is_silent(h, ISOLATED_AFTER);
     i->now.led_elsewhere = is_led_elsewhere(h);
+    i->now.follows = i->led_by_other && !leader_is_silent(h, FOLLOWS_FOR);
     const uint64_t patience = ticks_of(h, STARVED_AFTER);
     const bool lasts = i->leaderless_ticks >= patience || i->ticks >= patience;
     i->now.others_led = i->led_ticks >= ticks_of(h, OTHERS_LED_AFTER);
@@ -284,15 +287,15 @@ bool health_is_isolated(const struct health *h)
 
 /* --- in health_status: one word, so that a reader sees a whole state -------------------------- */
 
-enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4, SLOW = 8, LED_ELSEWHERE = 16 };
+enum { ISOLATED = 1, OTHERS_LED = 2, STARVED = 4, SLOW = 8, LED_ELSEWHERE = 16, FOLLOWS = 32 };
 
 void health__isolation_publish(struct health_status *status, struct health_isolation i)
 {
     ASSERT(i.isolated || (!i.others_led && !i.starved && !i.slow));
-    atomic_store(&status->isolation, (i.isolated ? ISOLATED : 0U) |
-                                         (i.others_led ? OTHERS_LED : 0U) |
-                                         (i.starved ? STARVED : 0U) | (i.slow ? SLOW : 0U) |
-                                         (i.led_elsewhere ? LED_ELSEWHERE : 0U));
+    atomic_store(&status->isolation,
+                 (i.isolated ? ISOLATED : 0U) | (i.others_led ? OTHERS_LED : 0U) |
+                     (i.starved ? STARVED : 0U) | (i.slow ? SLOW : 0U) |
+                     (i.led_elsewhere ? LED_ELSEWHERE : 0U) | (i.follows ? FOLLOWS : 0U));
 }
 
 struct health_isolation health_isolation(const struct health_status *status)
@@ -302,7 +305,8 @@ struct health_isolation health_isolation(const struct health_status *status)
                                      .others_led = (word & OTHERS_LED) != 0,
                                      .starved = (word & STARVED) != 0,
                                      .slow = (word & SLOW) != 0,
-                                     .led_elsewhere = (word & LED_ELSEWHERE) != 0};
+                                     .led_elsewhere = (word & LED_ELSEWHERE) != 0,
+                                     .follows = (word & FOLLOWS) != 0};
 }
 
 bool health_watcher_may_move(const struct health_status *status, int64_t revision)

@@ -17,6 +17,7 @@ struct health_isolation {
     bool starved;       /* no entries have come for long, so streams that require a leader end */
     bool slow;          /* the member hears a leader or leads, so a waiting call may yet succeed */
     bool led_elsewhere; /* other members, of any lineage, have a leader that works */
+    bool follows;       /* the last leader is another member, and was heard within a timeout */
 };
 
 /* Returns the state that was last published. */

@@ -102,8 +102,7 @@ void rpc_thread_health_changed(struct rpc_thread *t)
     uint8_t status = status_of(t);
     struct rpc_status s;
     t->member->status(t->member->arg, &s);
-    rpc__failover_wake(t);
-    if (s.condition.refuses || rpc_is_removed(t->member)) rpc__watch_drain(t, E_STEPPED_ASIDE);
+    rpc__failover_state_changed(t);
     if (health_is_closed(s.condition)) rpc__keepalives_drain(t);
     for (struct list *at = t->health_watches.next; at != &t->health_watches; at = next) {
         next = at->next;
@@ -131,8 +130,8 @@ void rpc_thread_drain(struct rpc_thread *t)
         rpc__finish(c, rc);
     }
     t->failover.stopping = true;
-    rpc__failover_wake(t);
-    rpc__watch_drain(t, E_STOPPED);
+    rpc__watch_drain(t, E_STOPPED, false);
+    rpc__failover_state_changed(t);
     rpc_thread_submit(t);
 }
 

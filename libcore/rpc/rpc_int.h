@@ -258,8 +258,8 @@ void rpc__http_init(struct rpc_thread *t);
 /* The thread's part of the Watch service. Errors: E_NOMEM, E_TOOBIG. */
 int rpc__watch_init(struct rpc_thread *t);
 void rpc__watch_deinit(struct rpc_thread *t);
-/* Ends all watch streams: the member stops. */
-void rpc__watch_drain(struct rpc_thread *t, int error);
+/* Ends all watch streams, or only those whose clients resume them at another member. */
+void rpc__watch_drain(struct rpc_thread *t, int error, bool only_moving);
 
 /* --- the handlers ------------------------------------------------------------------------------ */
 

@@ -360,13 +360,14 @@ void rpc__watch_deinit(struct rpc_thread *t)
 }
 
 /* Clients are told to go on elsewhere, as they would be when the connection closes. */
-void rpc__watch_drain(struct rpc_thread *t, int error)
+void rpc__watch_drain(struct rpc_thread *t, int error, bool only_moving)
 {
     struct list *at = NULL;
     struct list *spare = NULL;
     LIST_EACH_SAFE(&t->watch->calls, at, spare)
     {
         struct watch_call *s = LIST_OBJECT(at, struct watch_call, link);
-        if (s->c->call != NULL) rpc__fail(s->c, error);
+        const bool stays = only_moving && s->c->failover.client == GRPC_FAILOVER_NONE;
+        if (s->c->call != NULL && !stays) rpc__fail(s->c, error);
     }
 }

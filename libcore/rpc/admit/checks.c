@@ -65,9 +65,11 @@ int rpc__check_headers(const struct rpc_thread *t, const struct rpc_method *meth
      * received. Ranges and txns are judged once they are decoded. */
     if (!unshed && sheds_method(t, method)) return E_MEMORY_LIMIT;
 
-    /* 4. The metadata, as upstream checks it. */
+    /* 4. The metadata, as upstream checks it. An early election must not refuse the clients that a
+     * dead leader has just sent here, since upstream's member would still name that leader. */
     if (!pb_utf8_valid(metadata->api_version)) return E_INVALID_CLIENT_API_VERSION;
-    return metadata->wants_leader && !rpc__has_leader(t) ? E_NO_LEADER : 0;
+    if (!metadata->wants_leader) return 0;
+    return rpc__isolation(t).follows || rpc__has_leader(t) ? 0 : E_NO_LEADER;
 }
 
 /* 5. The first request may come long after the headers, and a change of the member's state has not

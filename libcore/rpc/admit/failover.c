@@ -7,9 +7,13 @@
  * ends those that get nothing from a leader. At a member that is removed, stopping or has stepped
  * aside, it ends every keepalive stream before a renewal has waited for an election timeout,
  * unless the leader is merely far away (doc/decisions/admission.md). The timer runs only in those
- * states, or while a refusal is held. */
+ * states, or while a refusal is held or a sequence is parked.
+ *
+ * A disk that stalls ends no call on upstream, and many clients take the end of a watch or a Lock
+ * for final. So their watches stay for a request timeout, and their Lock calls are parked. */
 #include "base/map.h"
 #include "os/meter.h"
+#include "rpc/admit/admit.h"
 #include "rpc/admit/learner.h"
 
 enum {
@@ -58,7 +62,15 @@ static void arm(struct rpc_thread *t)
     loop_timer_start(t->failover.timer, (uint64_t)hold_ns(t) / CHECKS_PER_HOLD / NS_PER_MS + 1, 0);
 }
 
-void rpc__failover_wake(struct rpc_thread *t)
+enum rpc_outlook rpc__outlook(const struct rpc_thread *t)
+{
+    if (t->failover.stopping || rpc_is_removed(t->member)) return RPC_OUTLOOK_LEAVES;
+    if (rpc_state(t) == RPC_SERVING) return RPC_OUTLOOK_SERVES;
+    return health_only_waits(health_condition(&t->member->node->health)) ? RPC_OUTLOOK_STALLED
+                                                                         : RPC_OUTLOOK_ASIDE;
+}
+
+static void wake(struct rpc_thread *t)
 {
     if (rpc__isolation(t).isolated || rpc__is_withdrawn(t)) arm(t);
 }
@@ -112,7 +124,7 @@ void rpc__failover_begin(struct rpc_call *c, const struct rpc_metadata *md)
     list_init(&c->failover.link);
     if (!is_watched(c)) return;
     list_push_back(&c->t->failover.watched, &c->failover.link);
-    rpc__failover_wake(c->t);
+    wake(c->t);
 }
 
 /* Returns a hash of the call's connection, or 0 if its deadline leaves ample time for refusals. A
@@ -329,6 +341,49 @@ static void check_watched(struct rpc_thread *t, int64_t now_ns)
     loop_timer_start(t->failover.timer, CONTINUE_MS, 0);
 }
 
+/* --- a member that has stepped aside ---------------------------------------------------------- */
+
+static void check_watches(struct rpc_thread *t, bool changed)
+{
+    struct rpc_failover_thread *f = &t->failover;
+    const struct node_status *node = t->member->node;
+    if (!rpc_is_removed(t->member) && (node == NULL || !health_condition(&node->health).refuses)) {
+        f->refuses_since_ns = 0;
+        return;
+    }
+    if (f->refuses_since_ns == 0) f->refuses_since_ns = rpc__clock(t);
+    const bool brief = rpc__outlook(t) <= RPC_OUTLOOK_STALLED &&
+                       rpc__clock(t) - f->refuses_since_ns < timeout_ns(t);
+    if (changed || !brief) rpc__watch_drain(t, E_STEPPED_ASIDE, brief);
+}
+
+void rpc__failover_park(struct rpc_thread *t, struct list *link, enum rpc_outlook outlook)
+{
+    ASSERT(outlook == RPC_OUTLOOK_STALLED || outlook == RPC_OUTLOOK_ASIDE);
+    list_push_back(&t->failover.parked[outlook], link);
+    arm(t);
+}
+
+static void check_parked(struct rpc_thread *t)
+{
+    const enum rpc_outlook now = rpc__outlook(t);
+    struct list due;
+    list_init(&due);
+    for (enum rpc_outlook o = 0; o < RPC_OUTLOOKS; o++) {
+        if (o != now) list_splice_back(&due, &t->failover.parked[o]);
+    }
+    while (!list_empty(&due))
+        rpc__sequence_unpark(list_pop_front(&due));
+    if (!list_empty(&t->failover.parked[now])) arm(t);
+}
+
+void rpc__failover_state_changed(struct rpc_thread *t)
+{
+    wake(t);
+    check_watches(t, true);
+    check_parked(t);
+}
+
 /* --- the thread ------------------------------------------------------------------------------- */
 
 static void forget(struct rpc_thread *t)
@@ -347,6 +402,8 @@ void rpc__failover_check(void *thread)
     t->failover.armed = false;
     check_held(t, now_ns);
     check_watched(t, now_ns);
+    check_watches(t, false);
+    check_parked(t);
     rpc_thread_submit(t);
     if (t->failover.held != NULL || refuses(t) || rpc__is_withdrawn(t)) {
         arm(t);
@@ -358,6 +415,8 @@ void rpc__failover_check(void *thread)
 int rpc__failover_init(struct rpc_thread *t)
 {
     list_init(&t->failover.watched);
+    for (enum rpc_outlook o = 0; o < RPC_OUTLOOKS; o++)
+        list_init(&t->failover.parked[o]);
     return loop_timer_open(t->loop, rpc__failover_check, t, &t->failover.timer);
 }
 

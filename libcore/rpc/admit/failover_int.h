@@ -29,7 +29,19 @@ struct rpc_fresh {
     bool refused;          /* its wait needs the log, and was not passed on */
 };
 
+/* What a member's state means for the calls that are waiting there. */
+enum rpc_outlook {
+    RPC_OUTLOOK_SERVES,
+    RPC_OUTLOOK_STALLED, /* it refuses calls until its disk responds again */
+    RPC_OUTLOOK_ASIDE,   /* it refuses calls for a reason that may last */
+    RPC_OUTLOOK_LEAVES,  /* it is stopping or removed */
+    RPC_OUTLOOKS
+};
+
 struct rpc_failover_thread {
+    /* Sequences (lock/sequence.h) that wait for the end of each outlook. */
+    struct list parked[RPC_OUTLOOKS];
+    int64_t refuses_since_ns;       /* 0: the member keeps its watches */
     struct list watched;            /* streams and lease queries that a check may end */
     struct rpc_wait *held;          /* refusals, by `next` */
     struct health_retries *retries; /* NULL while the member serves */
@@ -54,8 +66,16 @@ struct health_isolation rpc__isolation(const struct rpc_thread *t);
 /* Returns true if the member is removed, stopping or has stepped aside, and has other voters. */
 bool rpc__is_withdrawn(const struct rpc_thread *t);
 
-/* Begins to check the thread's calls if the member's state may end any of them. */
-void rpc__failover_wake(struct rpc_thread *t);
+/* Returns the member's present outlook. */
+enum rpc_outlook rpc__outlook(const struct rpc_thread *t);
+
+/* Keeps a sequence, by its link, until the outlook is no longer `outlook`, and then passes it to
+ * rpc__sequence_unpark(). */
+void rpc__failover_park(struct rpc_thread *t, struct list *link, enum rpc_outlook outlook);
+void rpc__sequence_unpark(struct list *link);
+
+/* Ends the watches and unparks the sequences that the member's state no longer keeps. */
+void rpc__failover_state_changed(struct rpc_thread *t);
 
 /* The timer's callback: ends or repeats the calls that are due. */
 void rpc__failover_check(void *thread);

@@ -79,9 +79,6 @@ static void withdraw(struct rpc_sequence *seq)
         rpc__sequence_fail(seq);
         return;
     }
-    /* A client that requires a leader is told at once; its key is deleted when there is one. */
-    if (seq->metadata.wants_leader) rpc__sequence_report(seq);
-    seq->metadata.wants_leader = false;
     rpc__sequence_start(seq, &STEP, lock_put_withdraw(&seq->claim, rpc__sequence_request(seq)));
 }
 
@@ -150,13 +147,24 @@ static void on_watched(struct rpc_sequence *seq, const void *response)
     }
 }
 
+/* A member whose disk stalls ends its watches. The call stays, and its check is parked. */
+static void on_not_watched(struct rpc_sequence *seq)
+{
+    if (!seq->passing || rpc__outlook(seq->t) > RPC_OUTLOOK_STALLED) {
+        withdraw(seq);
+        return;
+    }
+    seq->code = GRPC_OK;
+    check(seq);
+}
+
 static void on_checked(struct rpc_sequence *seq, const void *response)
 {
     static const struct rpc_step WATCH = {.service = "etcdserverpb.Watch",
                                           .method = "Watch",
                                           .response = &etcdserverpb__watch_response__descriptor,
                                           .on_response = on_watched,
-                                          .on_failure = withdraw};
+                                          .on_failure = on_not_watched};
     const Etcdserverpb__TxnResponse *r = response;
     struct bytes predecessor = BYTES_EMPTY;
     int state = lock_read_check(&seq->claim, r, &predecessor);
@@ -274,6 +282,7 @@ void rpc__contend(struct rpc_sequence *seq)
         .method = "LeaseGrant",
         .response = &etcdserverpb__lease_grant_response__descriptor,
         .on_response = on_granted};
+    seq->contends = true;
     if (seq->claim.lease != 0) {
         enqueue(seq);
         return;

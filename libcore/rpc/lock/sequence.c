@@ -43,8 +43,7 @@ struct rpc_sequence *rpc__sequence_new(struct rpc_call *c, ProtobufCBinaryData n
     seq->t = c->t;
     seq->c = c;
     seq->metadata = (struct rpc_metadata){
-        .token = c->token, .traceparent = rpc__trace_parent(c), .wants_leader = c->wants_leader};
-    seq->metadata.failover = c->failover.client;
+        .token = c->token, .traceparent = rpc__trace_parent(c), .failover = c->failover.client};
     seq->common_name = rpc__common_name(c);
     rpc__address(c, seq->address);
     seq->name = bytes_of(name.data, name.len);
@@ -75,7 +74,7 @@ void rpc__sequence_drop(struct rpc_call *c)
     struct rpc_sequence *seq = c->state;
     if (seq == NULL) return;
     seq->c = NULL;
-    rpc_local_wake(seq->call);
+    if (seq->call != NULL) rpc_local_wake(seq->call);
 }
 
 /* --- ending ----------------------------------------------------------------------------------- */
@@ -106,11 +105,13 @@ void rpc__sequence_reply(struct rpc_sequence *seq, const ProtobufCMessage *respo
 void rpc__sequence_report(struct rpc_sequence *seq)
 {
     struct rpc_call *c = detach(seq);
-    /* Upstream's unary methods report every inner error with the code Unknown. */
-    if (c != NULL) {
-        rpc__fail_text(c, c->method->kind == GRPC_UNARY ? GRPC_UNKNOWN : seq->code,
-                       seq->error.text);
-    }
+    if (c == NULL) return;
+    /* Upstream's unary methods report every inner error with the code Unknown. But where this
+     * member no longer serves, upstream's has closed the connection, which is Unavailable. */
+    const bool moves = seq->contends && seq->code == GRPC_UNAVAILABLE &&
+                       rpc__outlook(seq->t) != RPC_OUTLOOK_SERVES;
+    rpc__fail_text(c, c->method->kind == GRPC_UNARY && !moves ? GRPC_UNKNOWN : seq->code,
+                   seq->error.text);
 }
 
 void rpc__sequence_fail(struct rpc_sequence *seq)
@@ -133,8 +134,24 @@ static bool is_denial(enum grpc_code code, struct bytes text)
            bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION)));
 }
 
+/* Returns true if the failed step waits for the member, where each further try would be refused. */
+static bool park(struct rpc_sequence *seq, enum grpc_code code)
+{
+    const enum rpc_outlook outlook = rpc__outlook(seq->t);
+    const bool waits = outlook == RPC_OUTLOOK_STALLED ||
+                       (outlook == RPC_OUTLOOK_ASIDE && seq->step->completes);
+    /* Only sequences that began at a serving member are `unshed`, which bounds the parked ones. */
+    if (!waits || !is_passing(code) || !seq->step->repeatable || !seq->unshed) return false;
+    rpc_local_close(seq->call);
+    seq->call = NULL;
+    if (seq->code != GRPC_OK) rpc__sequence_report(seq);
+    rpc__failover_park(seq->t, &seq->parked, outlook);
+    return true;
+}
+
 static void step_failed(struct rpc_sequence *seq, enum grpc_code code, struct bytes text)
 {
+    if (park(seq, code)) return;
     rpc__sequence_set_error(seq, code, text);
     seq->passing = is_passing(code);
     seq->denied = is_denial(code, text);
@@ -238,6 +255,12 @@ void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, 
     } else {
         send_request(seq);
     }
+}
+
+void rpc__sequence_unpark(struct list *link)
+{
+    struct rpc_sequence *seq = LIST_OBJECT(link, struct rpc_sequence, parked);
+    rpc__sequence_start(seq, seq->step, 0);
 }
 
 void rpc__sequence_resume(struct rpc_sequence *seq)

@@ -14,6 +14,10 @@
  * therefore outlive the client's connection and permissions, in order to delete a key that it
  * created.
  *
+ * A wait lasts as long as on upstream. Its calls require no leader, even if the client's does.
+ * A repeatable step that the member refuses is parked until the member serves again: always if the
+ * step `completes`, and otherwise while the member only waits for its disk.
+ *
  * A function that starts a step or ends the sequence may free the sequence, so such a call must be
  * the last action of a handler or a step.
  *
@@ -52,7 +56,8 @@ struct rpc_sequence {
     struct arena arena;                 /* lives as long as the sequence */
 
     const struct rpc_step *step;
-    struct rpc_local *call;
+    struct rpc_local *call; /* NULL while the step is parked */
+    struct list parked;
     unsigned tries;
     bool paused;         /* set by a step that cannot handle the response yet */
     const void *current; /* the response that was read last */
@@ -69,6 +74,7 @@ struct rpc_sequence {
     struct lock_claim claim;
     struct bytes name;
     struct bytes value;
+    bool contends; /* it is a Lock or Campaign, which a client may repeat */
     bool campaign;
     Etcdserverpb__ResponseHeader header; /* of the enqueue */
     int64_t checked_revision;            /* of the latest read of the queue */

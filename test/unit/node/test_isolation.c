@@ -39,6 +39,20 @@ static void silence_isolates_until_the_leader_is_back(void **state)
     cluster_end();
 }
 
+static void a_dead_leader_is_followed_for_an_election_timeout(void **state)
+{
+    struct peer *p = follower();
+    ticks(1);
+    assert_false(isolation(leader()).follows);
+    p->cut = true;
+    node_raft_peer_gone(p->w.raft, leader()->w.id);
+    ticks(E - 2);
+    assert_true(isolation(p).follows);
+    ticks(2);
+    assert_false(isolation(p).follows);
+    cluster_end();
+}
+
 static void only_what_has_not_left_is_refused(void **state)
 {
     struct peer *p = follower();
@@ -136,6 +150,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(silence_isolates_until_the_leader_is_back),
+        cmocka_unit_test(a_dead_leader_is_followed_for_an_election_timeout),
         cmocka_unit_test(only_what_has_not_left_is_refused),
         cmocka_unit_test(a_pause_of_its_own_does_not_isolate),
         cmocka_unit_test(a_lag_that_grows_is_seen_in_time),

@@ -611,6 +611,42 @@ static void renewals_that_require_a_missing_leader_lose_their_connection(void **
     }
 }
 
+static void an_early_election_refuses_no_call_that_requires_a_leader(void **state)
+{
+    w.leaderless = true;
+    isolate((struct health_isolation){.follows = true});
+    assert_string_equal(start(WATCH, GO | WANTS_LEADER, WATCH_KEY)->text, "");
+    isolate((struct health_isolation){0});
+    assert_string_equal(start(WATCH, GO | WANTS_LEADER, WATCH_KEY)->text, err_text(E_NO_LEADER));
+}
+
+static void stall(bool hangs)
+{
+    health__condition_publish(
+        &w.node.health, (struct health_condition){hangs << HEALTH_WAL_HUNG, .refuses = hangs});
+    isolate((struct health_isolation){.led_elsewhere = true});
+}
+
+static void a_watch_that_would_not_resume_outlasts_a_stall_but_no_full_disk(void **state)
+{
+    const struct call *moving = start(WATCH, GO, WATCH_KEY);
+    const struct call *c = start(WATCH, 0, WATCH_KEY);
+    for (int stalls = 0; stalls < 2; stalls++) {
+        stall(false);
+        stall(true);
+        pass_ms(100 * HOLD_MS - 1);
+        assert_string_equal(moving->text, err_text(E_STEPPED_ASIDE));
+        assert_string_equal(c->text, "");
+    }
+    pass_ms(1);
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+    stall(false);
+    c = start(WATCH, 0, WATCH_KEY);
+    step_aside(true);
+    settle();
+    assert_string_equal(c->text, err_text(E_STEPPED_ASIDE));
+}
+
 static void a_sole_voter_keeps_its_renewals(void **state)
 {
     const struct call *c = start(KEEP_ALIVE, GO, LEASE);
@@ -676,6 +712,8 @@ int main(void)
         CASE(renewals_that_require_a_missing_leader_lose_their_connection),
         CASE(a_leader_that_answers_gets_half_the_request_timeout),
         CASE(the_answers_of_a_lost_leader_keep_no_renewal),
+        CASE(an_early_election_refuses_no_call_that_requires_a_leader),
+        CASE(a_watch_that_would_not_resume_outlasts_a_stall_but_no_full_disk),
         CASE(a_sole_voter_keeps_its_renewals),
         CASE(a_stopping_member_holds_no_renewal),
         CASE(a_removed_member_ends_its_streams_and_turns_calls_away),

@@ -1,20 +1,25 @@
-"""An abandoned Lock or Campaign never deletes a key that another call was told it holds.
-
-The writes of one member wait behind a blocked link, and arrive after the repeat at another."""
+"""An abandoned Lock or Campaign never deletes a key that another call was told it holds: the writes
+of one member wait behind a blocked link, and arrive after the repeat at another. And a call waits
+for as long as its member may serve again; waiting.py compares that with upstream."""
 import contextlib
 import http.client
 import json
+import os
 import subprocess
 
+from bad_disk import fault, with_shim
 from cluster import QUICK_ELECTIONS, Cluster
 from contenders import b64, post
 from harness import BIN, DEADLINE_S, expect, expect_in, until
+from leaving import await_sending_away
 from lost_leader import PENDING, begin_http, block_sender
 from raw import Raw, kvs
 
 ROUTES = ("lock/lock", "election/campaign")
 CANCELED = 'grpc_server_handled_total{grpc_code="Canceled",grpc_method="%s"'
 WATCHERS = "etcd_debugging_mvcc_watcher_total"
+WITH_LEADER = {"Grpc-Metadata-hasleader": "true"}
+UNAVAILABLE = 14
 
 
 class Queue:
@@ -218,10 +223,10 @@ def cut_off(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True).start()
     cluster.make_leader(cluster[0])
     repeated, given_up = (Queue(cluster, ROUTES[0], name) for name in ("repeated", "given-up"))
-    calls = [q.wait_at(q.far, **{"Grpc-Metadata-hasleader": "true"}) for q in (repeated, given_up)]
+    calls = [q.wait_at(q.far) for q in (repeated, given_up)]
     cluster.isolate(cluster[1])
     for call in calls:
-        expect_in("no leader", call.getresponse().read().decode())
+        call.close()
     repeated.release()
     repeated.call(ROUTES[0], name=b64(repeated.name), lease=repeated.lease)
     failed = "etcd_server_proposals_failed_total"
@@ -233,6 +238,81 @@ def cut_off(folder):
     expect(len(repeated.keys()), 1)
 
 
+def queues(cluster, name):
+    return [Queue(cluster, route, name) for route in ROUTES]
+
+
+def expect_all_told(waiters):
+    for q, _ in waiters:
+        q.release()
+    for q, call in waiters:
+        with contextlib.closing(call):
+            response = call.getresponse()
+            expect(response.status, 200, f"{q.route}: {response.read()}")
+
+
+def code_of(call):
+    with contextlib.closing(call):
+        return json.load(call.getresponse())["code"]
+
+
+def calls_outlast_the_leader_but_not_their_member(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    near, far = cluster.members
+    waiters = [(q, q.wait_at(far, **WITH_LEADER)) for q in queues(cluster, "leaderless")]
+    watch = http.client.HTTPConnection(far.endpoint, timeout=DEADLINE_S)
+    watch.request("POST", "/v3/watch", json.dumps({"create_request": {"key": b64("a")}}),
+                  WITH_LEADER)
+    events = watch.getresponse()
+    near.pause()
+    expect_in(b"no leader", events.read())
+    near.resume()
+    expect_all_told(waiters)
+    calls = [q.wait_at(far) for q in queues(cluster, "stopped")]
+    far.stop()
+    expect([code_of(call) for call in calls], [UNAVAILABLE] * 2)
+
+
+def calls_outlast_a_stall(folder, outlasts_watches):
+    cluster = Cluster(folder)
+    far = with_shim(cluster[1])
+    cluster.start()
+    waiters = [(q, q.wait_at(far)) for q in queues(cluster, "kept")]
+    given_up = Queue(cluster, ROUTES[0], "given-up")
+    call = given_up.wait_at(far)
+    cluster.make_leader(far)  # a follower would keep up without its syncs
+    with fault("hung-wal", far):
+        until(lambda: given_up.call("kv/put", key=b64("a")) and "cannot keep up" in far.log(),
+              "a refusal", pause_s=0.2)
+        call.close()
+        until(lambda: far.metric(WATCHERS) <= (0 if outlasts_watches else 4), "the end of watches",
+              pause_s=0.1)
+    until(lambda: not given_up.keys(), "the withdrawal")
+    expect_all_told(waiters)
+
+
+def calls_leave_a_member_that_stays_aside(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    far = cluster[1]
+    repeated, given_up = queues(cluster, "aside")
+    calls = [q.wait_at(far) for q in (repeated, given_up)]
+    os.rename(f"{far.data}/member", f"{folder}/away")
+    expect([code_of(call) for call in calls], [UNAVAILABLE] * 2)
+    await_sending_away(far)
+    repeated.release()
+    repeated.call(repeated.route, name=b64(repeated.name), lease=repeated.lease)
+    os.rename(f"{folder}/away", f"{far.data}/member")
+    until(lambda: not given_up.keys(), "the withdrawal", pause_s=0.1)
+    repeated.far.insist("del", "nothing")
+    expect(len(repeated.keys()), 1)
+
+
 def register(tap):
+    tap.case("locks: a call outlasts the leader, and can be repeated when its member stops",
+             calls_outlast_the_leader_but_not_their_member)
+    tap.case("locks: calls and withdrawals outlast a stalled disk", calls_outlast_a_stall, False)
+    tap.long_case("locks: they also outlast one that ends all watches", calls_outlast_a_stall, True)
+    tap.long_case("locks: a call leaves a member that stays aside, and is withdrawn at its return",
+                  calls_leave_a_member_that_stays_aside)
     tap.case("locks: late writes of abandoned calls leave the holder its key", late_writes)
     tap.long_case("locks: a waiter that was cut off is withdrawn unless it has repeated", cut_off)

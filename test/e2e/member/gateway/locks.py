@@ -123,7 +123,7 @@ def a_member_with_waiters_stops(folder):
     _, conn = contend(m)
     await_watchers(m, 2)
     expect(m.stop(), -15)
-    expect(receive(conn), (500, {"code": 2, "message": "etcdserver: server stopped"}))
+    expect(receive(conn), (503, {"code": 14, "message": "etcdserver: server stopped"}))
 
 
 def a_release_wakes_one_of_many_waiters(folder):
