@@ -315,6 +315,10 @@ func main() {
 		runSessions(os.Args[1])
 		return
 	}
+	if len(os.Args) > 2 && os.Args[2] == "waits" {
+		runWaits(os.Args[1])
+		return
+	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{os.Args[1]}, DialTimeout: time.Minute})
 	if err != nil {
 		fmt.Printf("Bail out! %v\n", err)
