@@ -28,8 +28,6 @@ SETUP = {
                       "ss -K state established sport = :20001 & }",
     "TestLeaseRevoke_ClientSwitchToOtherMember": KEEP_WRITING,
     "TestLeaseRevoke_IgnoreOldLeader": KEEP_WRITING,
-    # It reads etcd_cluster_version at once, which may be set a tick after a new cluster serves.
-    "TestNoMetricsMissing": "export ETCD_HEARTBEAT_INTERVAL=10",
     "TestRecoverSnapshotBackend": "export ETCD_RAFT_READ_TIMEOUT=1m",
 }
 

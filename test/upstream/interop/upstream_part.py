@@ -26,7 +26,7 @@ CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # member to see the address that the client dialled, which no proxy allows.
 TEST_BUILD_ONLY = {"TestAuthority"}
 # These race a clock, and lose if another test takes the processors. See doc/dev/upstream-tests.md.
-ALONE = re.compile(r"TestWatchDelay|TestNoMetricsMissing|TestCtlV3AuthFromKeyPerm"
+ALONE = re.compile(r"TestWatchDelay|TestCtlV3AuthFromKeyPerm"
                    r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
 
 
