@@ -148,6 +148,59 @@ static int set_node(struct reader *r, enum config_id id, const char *key, const 
                                     : set_text(r, id, value, value->text);
 }
 
+/* --- URLs as objects -------------------------------------------------------------------------- */
+
+/* Upstream also decodes the fields of its Go struct, as a program writes them that saves an
+ * embed.Config. Returns the setting that such a list of url.URL stands for, or CONFIG_COUNT. */
+static enum config_id find_url_field(const char *path)
+{
+    static const struct {
+        const char *name;
+        enum config_id id;
+    } FIELDS[] = {{"ListenPeerUrls", CONFIG_listen_peer_urls},
+                  {"ListenClientUrls", CONFIG_listen_client_urls},
+                  {"ListenClientHttpUrls", CONFIG_listen_client_http_urls},
+                  {"ListenMetricsUrls", CONFIG_listen_metrics_urls},
+                  {"AdvertisePeerUrls", CONFIG_initial_advertise_peer_urls},
+                  {"AdvertiseClientUrls", CONFIG_advertise_client_urls}};
+    for (size_t i = 0; i < sizeof FIELDS / sizeof *FIELDS; i++) {
+        if (strcasecmp(path, FIELDS[i].name) == 0) return FIELDS[i].id;
+    }
+    return CONFIG_COUNT;
+}
+
+static const char *url_part(const struct node *url, const char *name)
+{
+    for (size_t i = 0; i < url->entry_count; i++) {
+        const struct node_entry *e = &url->entries[i];
+        if (strcasecmp(e->key->text, name) == 0 && !config__yaml_null(e->value))
+            return e->value->text;
+    }
+    return "";
+}
+
+/* The usual key, such as `listen-peer-urls`, takes precedence wherever it stands. */
+static int set_url_objects(struct reader *r, enum config_id id, const char *key,
+                           const struct node *list)
+{
+    static const char FORM[] = "takes a list of objects with the keys Scheme and Host";
+    if (list->kind != NODE_LIST) return refuse(r, list, key, FORM);
+    if (r->c->origin[id] == CONFIG_FROM_FILE) return 0;
+    struct buf text;
+    buf_init(&text, r->c->arena.alloc, (size_t)2 * YAML_FILE_BYTES_MAX);
+    int rc = 0;
+    for (const struct node *url = list->first; url != NULL && rc == 0; url = url->next) {
+        rc = url->kind != NODE_MAP
+                 ? refuse(r, url, key, FORM)
+                 : buf_printf(&text, "%s://%s%s%s", url_part(url, "Scheme"), url_part(url, "Host"),
+                              url_part(url, "Path"), url->next != NULL ? "," : "");
+    }
+    if (rc == 0) rc = buf_put_u8(&text, 0);
+    if (rc == 0) rc = set_text(r, id, list, (const char *)text.data);
+    buf_deinit(&text);
+    return rc;
+}
+
 /* --- keys ------------------------------------------------------------------------------------- */
 
 /* Returns whether `path` is the beginning of `key`, and sets `*rest` to what follows in the key.
@@ -242,7 +295,9 @@ static int take_entry(struct reader *r, const char *path, const struct node_entr
     }
     const struct config_former *former = find_former(path, '\0');
     if (former != NULL) return take_former(r, former, e->value);
-    enum config_id id = find_key(path, &by_key);
+    enum config_id id = find_url_field(path);
+    if (id != CONFIG_COUNT) return set_url_objects(r, id, path, e->value);
+    id = find_key(path, &by_key);
     if (id == CONFIG_COUNT) {
         return config__warn(r->c, "%s:%zu: unknown key \"%s\" is ignored", r->path, e->key->line,
                             path);

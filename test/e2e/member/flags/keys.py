@@ -98,6 +98,26 @@ def client_address_check(folder, program=None):
         m.kill()
 
 
+def urls_as_objects(folder, program=None):
+    def objects(port):
+        return [{"Scheme": "http", "Host": f"{HERE}:{port}", "User": None, "Path": ""}]
+
+    metrics, overridden = free_port(), free_port()
+    m = from_file(folder, {"ListenMetricsUrls": objects(metrics), "listen-metrics-urls": "",
+                           "advertise-client-urls": None, "AdvertiseClientUrls": objects(7),
+                           "listenclienturls": objects(overridden), "ListenClientHttpUrls": None},
+                  program).start()
+    expect(json.loads(m.ctl("member", "list", "-w", "json"))["members"][0]["clientURLs"],
+           [f"http://{HERE}:7"])
+    until(lambda: listens(metrics), "the metrics listener")
+    expect(listens(overridden), False)
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex((HERE, port)) == 0
+
+
 def dialled_peer(folder, program=None):
     ca = Authority(folder, "ca")
     own, named = ca.issue("own", [HERE]), ca.issue("named", ["named.test"])
@@ -207,6 +227,7 @@ def add(tap):
                        ("allowed-cn excludes allowed-hostname", names_and_hosts_exclude_each_other),
                        ("cipher suites by their numbers", numeric_cipher_suites),
                        ("the check of a client's address", client_address_check),
+                       ("lists of URL objects", urls_as_objects),
                        ("the check of a dialled peer", dialled_peer)):
         tap.case(f"keys: {name}", case)
         tap.long_case(f"keys, in upstream: {name}", lambda folder, c=case: c(folder, upstream()))
