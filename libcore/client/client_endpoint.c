@@ -33,13 +33,21 @@ static void cut_scheme(const char **text, struct net_address *a)
     if (a->unix_socket) (void)cut_prefix(text, "//");
 }
 
-/* Takes the scheme of one of gRPC's resolvers off `*text`, with its authority. Returns the port of
- * an endpoint without one. */
-static const char *cut_resolver(const char **text)
+/* Takes the scheme of one of gRPC's resolvers off `*text`, with its authority, which for dns is a
+ * name server. Returns the port of an endpoint without one. */
+static const char *cut_resolver(const char **text, struct net_address *a)
 {
+    struct bytes host;
+    struct bytes port;
     bool dns = cut_prefix(text, "dns://");
     if (!dns && !cut_prefix(text, "passthrough://")) return "";
-    *text += strcspn(*text, "/");
+    const size_t len = strcspn(*text, "/");
+    if (dns && len > 0) {
+        const bool has_port = sock_split_host_port(bytes_of(*text, len), &host, &port, NULL) == 0;
+        (void)snprintf(a->name_server, sizeof a->name_server, "%.*s%s", (int)len, *text,
+                       has_port ? "" : ":53");
+    }
+    *text += len;
     (void)cut_prefix(text, "/");
     return dns ? ":443" : "";
 }
@@ -50,7 +58,7 @@ int client_endpoint_parse(struct net_address *out, const char *text, bool tls, s
     struct net_address a = {.tls = tls, .proxy = NET_PROXY_GRPC};
     struct bytes host;
     struct bytes port;
-    const char *default_port = cut_resolver(&rest);
+    const char *default_port = cut_resolver(&rest, &a);
     cut_scheme(&rest, &a);
     /* Of a URL only the host counts. */
     size_t len = a.unix_socket ? strlen(rest) : strcspn(rest, "/?#");

@@ -4,7 +4,7 @@
 
 #include "net/net.h"
 
-/* Parses host:port, http(s)://host:port, unix(s):path, or gRPC's dns:///host:port,
+/* Parses host:port, http(s)://host:port, unix(s):path, or gRPC's dns://[server]/host:port,
  * passthrough:///host:port and unix-abstract:name. `tls` applies unless the scheme is http, https
  * or unixs. Errors: E_INVAL the endpoint is too long. */
 int client_endpoint_parse(struct net_address *out, const char *text, bool tls, struct errmsg *em);

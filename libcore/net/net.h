@@ -21,10 +21,11 @@
 #include "os/sock.h"
 
 enum {
-    NET_PLACE_BYTES_MAX = 1024,    /* "host:port" or a path */
-    NET_READ_BYTES = 256 * 1024,   /* read at once, so that large messages arrive in few calls */
-    NET_QUEUE_BYTES_MAX = 1 << 30, /* per connection; protocols stop far below this */
-    NET_KEEPALIVE_S = 30,          /* idle time before a TCP keepalive probe, and between probes */
+    NET_NAME_SERVER_BYTES_MAX = 264, /* a host name and a port */
+    NET_PLACE_BYTES_MAX = 1024,      /* "host:port" or a path */
+    NET_READ_BYTES = 256 * 1024,     /* read at once, so that large messages arrive in few calls */
+    NET_QUEUE_BYTES_MAX = 1 << 30,   /* per connection; protocols stop far below this */
+    NET_KEEPALIVE_S = 30, /* idle time before a TCP keepalive probe, and between probes */
     NET_DIAL_TIMEOUT_MS = 20 * 1000,
     NET_HANDSHAKE_TIMEOUT_MS = 10 * 1000,
     NET_HANDSHAKES_MAX = 1024 /* in progress per loop; then the oldest is dropped */
@@ -57,7 +58,8 @@ enum net_proxy_rule {
 };
 
 struct net_address {
-    char place[NET_PLACE_BYTES_MAX]; /* "host:port", or the path of a unix socket */
+    char place[NET_PLACE_BYTES_MAX];             /* "host:port", or the path of a unix socket */
+    char name_server[NET_NAME_SERVER_BYTES_MAX]; /* "host:port" to resolve `place` at, or "" */
     bool unix_socket;
     bool tls; /* the scheme is https or unixs */
     enum net_proxy_rule proxy;

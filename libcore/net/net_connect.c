@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "net/route_int.h"
 #include "os/clock.h"
+#include "os/name_server.h"
 #include "os/sock_lookup.h"
 
 enum {
@@ -147,7 +148,8 @@ static void alternate_families(struct sock_addr *addrs, size_t count)
 static bool resolve(void *job)
 {
     struct net_resolution *r = job;
-    r->rc = sock_resolve(r->place, r->addrs, &r->count, &r->em);
+    r->rc = r->name_server[0] != '\0' ? name_server_use(r->name_server, &r->em) : 0;
+    if (r->rc == 0) r->rc = sock_resolve(r->place, r->addrs, &r->count, &r->em);
     if (r->rc == E_AGAIN) r->rc = E_NOTFOUND;
     if (r->rc < 0) errmsg_prefix(&r->em, "dial tcp");
     alternate_families(r->addrs, r->count);
@@ -168,7 +170,8 @@ static void on_resolved(void *arg, const void *job)
 static int start_lookup(struct net_connector *k)
 {
     struct net_resolution *r = &k->found;
-    const struct sock_lookup_opts opts = {r, sizeof *r, sizeof r->place, resolve, on_resolved, k};
+    const size_t query_bytes = sizeof r->place + sizeof r->name_server;
+    const struct sock_lookup_opts opts = {r, sizeof *r, query_bytes, resolve, on_resolved, k};
     k->lookup_began_ms = now_ms();
     loop_timer_start(k->deadline, LOOKUP_MS_MAX, 0);
     int rc = sock_lookup_start(k->net->loop, &opts, &k->lookup);
@@ -186,6 +189,7 @@ int net__connector_start(struct net_connector *k, const struct net_address *addr
 {
     struct net_resolution *r = &k->found;
     (void)snprintf(r->place, sizeof r->place, "%s", address->place);
+    (void)snprintf(r->name_server, sizeof r->name_server, "%s", address->name_server);
     int rc = loop_timer_open(k->net->loop, on_deadline, k, &k->deadline);
     if (rc == 0) rc = loop_timer_open(k->net->loop, proceed, k, &k->stagger);
     if (rc < 0) {

@@ -23,6 +23,7 @@ bool net__is_dead_end(const struct net_conn *c);
 /* A name and its addresses; self-contained, because another thread works on a copy. */
 struct net_resolution {
     char place[NET_PLACE_BYTES_MAX];
+    char name_server[NET_NAME_SERVER_BYTES_MAX];
     struct sock_addr addrs[SOCK_ADDRS_MAX];
     size_t count;
     int rc;

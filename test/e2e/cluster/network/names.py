@@ -198,13 +198,23 @@ def wrong_address_is_refused_at_once(folder):
     expect(("but missing from" in log, WAITS in log), (True, False), log)
 
 
+def named_name_server(folder):
+    two_families()
+    resolver.name_server(folder, "--listen-address=::1")
+    resolver.configure("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")  # nothing listens there
+    m = Member(folder).start()
+    for server in ("127.0.0.1:53", "127.0.0.1", "[::1]", "localhost"):
+        endpoint = f"dns://{server}/m0.{DOMAIN}:{m.port}"
+        expect(ctl(endpoint, *PATIENT, "put", "a", "1").stdout, "OK\n", endpoint)
+
+
 def resolver_schemes(folder):
     resolver.name_server(folder)
     m = Member(folder)
     m.flags = (f"--listen-client-urls=http://{m.endpoint},http://127.0.0.1:443",)
     m.start()
     for endpoint in (f"dns:///m0.{DOMAIN}:{m.port}", f"passthrough:///{m.endpoint}",
-                     f"dns://127.0.0.1:53/m0.{DOMAIN}:{m.port}", f"dns:///m0.{DOMAIN}"):
+                     f"dns:///m0.{DOMAIN}"):
         expect(ctl(endpoint, *PATIENT, "put", "a", "1").stdout, "OK\n", endpoint)
     with socket.socket(socket.AF_UNIX) as abstract:
         abstract.bind("\0etcd")
@@ -244,3 +254,4 @@ def add(tap):
     tap.long_case("the wait for a name ends", name_never_appears)
     tap.case("a name with another address is refused at once", wrong_address_is_refused_at_once)
     tap.case("endpoints may have gRPC's schemes", resolver_schemes)
+    tap.case("an endpoint may name its name server", named_name_server)
