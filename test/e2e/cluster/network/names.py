@@ -81,12 +81,13 @@ def is_dialled(table, port):
         return any(f":{port:04X} 02 " in line for line in lines)
 
 
-def two_families(folder):
-    resolver.name_server(folder, f"--host-record=both.{DOMAIN},127.0.0.1,::1")
+def two_families(folder, *options):
+    resolver.configure()
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError as error:
         raise Skip("needs IPv6") from error
+    resolver.name_server(folder, f"--host-record=both.{DOMAIN},127.0.0.1,::1", *options)
 
 
 def client_tries_both_families(folder):
@@ -199,8 +200,7 @@ def wrong_address_is_refused_at_once(folder):
 
 
 def named_name_server(folder):
-    two_families()
-    resolver.name_server(folder, "--listen-address=::1")
+    two_families(folder, "--listen-address=::1")
     resolver.configure("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")  # nothing listens there
     m = Member(folder).start()
     for server in ("127.0.0.1:53", "127.0.0.1", "[::1]", "localhost"):
