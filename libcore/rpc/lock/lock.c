@@ -242,8 +242,15 @@ static void on_enqueued(struct rpc_sequence *seq, const void *response)
     proceed(seq, response, lock_read_enqueue(&seq->claim, response));
 }
 
+/* A member whose disk stalls fails the writes in flight, which may be committed all the same. The
+ * enqueue is then repeated, and adopts its own key as a repeated call would. */
 static void on_not_enqueued(struct rpc_sequence *seq)
 {
+    if (seq->admitted && seq->passing && rpc__outlook(seq->t) == RPC_OUTLOOK_STALLED) {
+        seq->code = GRPC_OK;
+        rpc__sequence_park(seq, RPC_OUTLOOK_STALLED);
+        return;
+    }
     if (seq->claim.revision == 0 || seq->code != GRPC_NOT_FOUND) {
         rpc__sequence_fail(seq);
         return;
@@ -283,6 +290,7 @@ void rpc__contend(struct rpc_sequence *seq)
         .response = &etcdserverpb__lease_grant_response__descriptor,
         .on_response = on_granted};
     seq->contends = true;
+    seq->admitted = rpc__outlook(seq->t) == RPC_OUTLOOK_SERVES;
     if (seq->claim.lease != 0) {
         enqueue(seq);
         return;

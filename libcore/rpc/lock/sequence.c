@@ -134,6 +134,13 @@ static bool is_denial(enum grpc_code code, struct bytes text)
            bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION)));
 }
 
+void rpc__sequence_park(struct rpc_sequence *seq, enum rpc_outlook outlook)
+{
+    rpc_local_close(seq->call);
+    seq->call = NULL;
+    rpc__failover_park(seq->t, &seq->parked, outlook);
+}
+
 /* Returns true if the failed step waits for the member, where each further try would be refused. */
 static bool park(struct rpc_sequence *seq, enum grpc_code code)
 {
@@ -142,10 +149,8 @@ static bool park(struct rpc_sequence *seq, enum grpc_code code)
                        (outlook == RPC_OUTLOOK_ASIDE && seq->step->completes);
     /* Only sequences that began at a serving member are `unshed`, which bounds the parked ones. */
     if (!waits || !is_passing(code) || !seq->step->repeatable || !seq->unshed) return false;
-    rpc_local_close(seq->call);
-    seq->call = NULL;
     if (seq->code != GRPC_OK) rpc__sequence_report(seq);
-    rpc__failover_park(seq->t, &seq->parked, outlook);
+    rpc__sequence_park(seq, outlook);
     return true;
 }
 

@@ -75,6 +75,7 @@ struct rpc_sequence {
     struct bytes name;
     struct bytes value;
     bool contends; /* it is a Lock or Campaign, which a client may repeat */
+    bool admitted; /* the member served when that call began */
     bool campaign;
     Etcdserverpb__ResponseHeader header; /* of the enqueue */
     int64_t checked_revision;            /* of the latest read of the queue */
@@ -100,6 +101,9 @@ struct buf *rpc__sequence_request(struct rpc_sequence *seq);
 /* Cancels the current call, and sends the request in a new call for `step`. `rc` is the result of
  * building the request; if negative, the step fails with that error. */
 void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, int rc);
+
+/* Starts the failed step again once the member's outlook is no longer `outlook`. */
+void rpc__sequence_park(struct rpc_sequence *seq, enum rpc_outlook outlook);
 
 /* Ends a pause: the step gets the same response again. */
 void rpc__sequence_resume(struct rpc_sequence *seq);

@@ -291,6 +291,29 @@ def calls_outlast_a_stall(folder, outlasts_watches):
     expect_all_told(waiters)
 
 
+def calls_begin_in_a_stall(folder):
+    """Calls begin one after the other until the member refuses, so some have a write in flight."""
+    cluster = Cluster(folder)
+    far = with_shim(cluster[1])
+    cluster.start()
+    lease = Queue(cluster, ROUTES[0], "unused").lease
+    cluster.make_leader(far)
+    calls = []
+
+    def begin_one():
+        calls.append(http.client.HTTPConnection(far.endpoint, timeout=DEADLINE_S))
+        calls[-1].request("POST", "/v3/lock/lock",
+                          json.dumps({"name": b64(f"late/{len(calls):04}"), "lease": lease}))
+        return "cannot keep up" in far.log()
+
+    with fault("hung-wal", far):
+        until(begin_one, "a refusal", pause_s=0.1)
+        expect(far.ctl("put", "a", "b", check=False).returncode != 0, True, "a refused write")
+    told = [f"late/{n:04}" for n, call in enumerate(calls, 1) if call.getresponse().status == 200]
+    keys = cluster[0].insist("get", "late/", "--prefix", "--keys-only").split()
+    expect([key.rpartition("/")[0] for key in keys], told)
+
+
 def calls_leave_a_member_that_stays_aside(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     far = cluster[1]
@@ -312,6 +335,7 @@ def register(tap):
              calls_outlast_the_leader_but_not_their_member)
     tap.case("locks: calls and withdrawals outlast a stalled disk", calls_outlast_a_stall, False)
     tap.long_case("locks: they also outlast one that ends all watches", calls_outlast_a_stall, True)
+    tap.long_case("locks: a call that begins in a stall leaves no key", calls_begin_in_a_stall)
     tap.long_case("locks: a call leaves a member that stays aside, and is withdrawn at its return",
                   calls_leave_a_member_that_stays_aside)
     tap.case("locks: late writes of abandoned calls leave the holder its key", late_writes)
