@@ -266,6 +266,7 @@ static bool reply_next(struct gateway_exchange *x)
         gateway__reply_pong(x);
         return true;
     }
+    if (x->chunk.len == 0) rpc_local_release_copy(x->call); /* the connection has sent it */
     struct rpc_piece piece;
     int rc = read_piece(x, &piece);
     if (rc == E_AGAIN) return false;

@@ -84,13 +84,13 @@ static int end_message(struct gateway_exchange *x)
     return x->writer.rc;
 }
 
-/* Returns whether the JSON of this step waits for that of the next. The steps of a divided piece
- * always do, since the call holds that piece anyway. A range comes in many pieces so that it need
- * not be in memory; a WebSocket joins those within the budgets, and else sends fragments. */
+/* Returns whether the JSON of this step waits for that of the next. An HTTP chunk joins the steps
+ * of a divided piece. A WebSocket joins a whole message within the budgets, and else sends
+ * fragments. */
 static bool awaits_next_step(struct gateway_exchange *x, bool last)
 {
-    if (x->rest.bytes.len > 0) return true;
-    if (last || x->websocket == NULL || x->in_message) return false;
+    if (x->websocket == NULL) return x->rest.bytes.len > 0;
+    if (last || x->in_message) return false;
     const size_t bytes = x->g->json.len;
     return x->chunk.len + bytes <= GATHERED_BYTES_MAX && rpc_local_hold_copy(x->call, bytes);
 }

@@ -324,8 +324,7 @@ void rpc_local_close(struct rpc_local *l)
     if (l == NULL) return;
     if (l->c != NULL) rpc__call_cancel(l->c, GRPC_CANCELED);
     drop_responses(l);
-    rpc__reader_release(&(struct rpc_reader){
-        .member = l->t->member, .holding = RPC_HOLDS_MEMORY, .amount = l->copy_bytes});
+    rpc_local_release_copy(l);
     list_remove(&l->ready_link);
     buf_deinit(&l->text);
     grpc_pool_put(l->t->pool, l, sizeof *l + l->common_name_len + l->address_len);
@@ -419,6 +418,14 @@ int rpc_local_read(struct rpc_local *l, struct rpc_piece *out)
         rpc__call_writable(l->c);
     }
     return 1;
+}
+
+void rpc_local_release_copy(struct rpc_local *l)
+{
+    if (l->copy_bytes == 0) return;
+    rpc__reader_release(&(struct rpc_reader){
+        .member = l->t->member, .holding = RPC_HOLDS_MEMORY, .amount = l->copy_bytes});
+    l->copy_bytes = 0;
 }
 
 bool rpc_local_hold_copy(struct rpc_local *l, size_t bytes)

@@ -100,9 +100,11 @@ void rpc_local_close_send(struct rpc_local *l);
  * incomplete), or E_AGAIN when `on_ready` will report more. */
 int rpc_local_read(struct rpc_local *l, struct rpc_piece *out);
 
-/* Accounts for `bytes` more that the client holds of a response, until the close, in the member's
- * budget for copies (rpc/send/reader.h). Returns false if that much is not available. */
+/* Accounts for `bytes` more that the client holds of a response, in the member's budget for copies
+ * (rpc/send/reader.h). Returns false if that much is not available. The release, or the close,
+ * returns all that the client has held. */
 bool rpc_local_hold_copy(struct rpc_local *l, size_t bytes);
+void rpc_local_release_copy(struct rpc_local *l);
 
 /* Reads as rpc_local_read(), but joins the pieces: returns 1 when `msg` holds a whole message. Pass
  * the same buffer again after E_AGAIN. Also fails as buf_put(). */

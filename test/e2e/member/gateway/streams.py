@@ -187,6 +187,21 @@ def a_websocket_gives_its_budget_back(folder):
     expect(len(socket.next()["kvs"]), 5)
 
 
+def a_watchers_frames_keep_to_the_budget(folder):
+    """The budget holds one deletion of 4 MB at a time, and none of 10 MB."""
+    m = Member(folder, "--memory-limit=128MiB").start()
+    keys = {"key": b64("k"), "range_end": b64("l")}
+    socket = WebSocket(m, "watch")
+    socket.send({"create_request": {**keys, "prev_kv": True, "filters": ["NOPUT"]}})
+    socket.next()
+    for count, is_whole in ((4, True), (4, True), (4, True), (10, False)):
+        for i in range(count):
+            put(m, f"k{i}", bytes(1_000_000))
+        post(m, "kv/deleterange", keys)
+        expect(socket.stream.peek(1)[0] & 0x80 != 0, is_whole, f"one frame for {count} MB")
+        expect(len(socket.next()["result"]["events"]), count)
+
+
 def a_huge_deletion_is_one_frame(folder):
     m = Member(folder).start()
     for i in range(5):
@@ -255,4 +270,5 @@ def add(tap):
         a_broken_websocket_is_refused,
     )
     add_cases(tap.long_case, a_range_beyond_the_budgets_comes_in_fragments,
-              a_websocket_gives_its_budget_back, so_does_upstreams_watch)
+              a_websocket_gives_its_budget_back, a_watchers_frames_keep_to_the_budget,
+              so_does_upstreams_watch)
