@@ -1,5 +1,6 @@
 """Keys of upstream's settings file that have no flag there: the effect of each, and that none is
 missing. A key that has a flag sets the same field, as test/unit/config/test_flag_table.c shows."""
+import http.client
 import json
 import os
 import re
@@ -111,6 +112,13 @@ def urls_as_objects(folder, program=None):
            [f"http://{HERE}:7"])
     until(lambda: listens(metrics), "the metrics listener")
     expect(listens(overridden), False)
+
+
+def origins_as_a_map(folder, program=None):
+    m = from_file(folder, {"CORS": {"http://a.test": {}}}, program).start()
+    connection = http.client.HTTPConnection(m.endpoint, timeout=DEADLINE_S)
+    connection.request("GET", "/version", headers={"Origin": "http://b.test"})
+    expect(connection.getresponse().getheader("Access-Control-Allow-Origin"), "*")
 
 
 def listens(port):
@@ -228,6 +236,7 @@ def add(tap):
                        ("cipher suites by their numbers", numeric_cipher_suites),
                        ("the check of a client's address", client_address_check),
                        ("lists of URL objects", urls_as_objects),
+                       ("origins as a map have no effect", origins_as_a_map),
                        ("the check of a dialled peer", dialled_peer)):
         tap.case(f"keys: {name}", case)
         tap.long_case(f"keys, in upstream: {name}", lambda folder, c=case: c(folder, upstream()))
