@@ -306,10 +306,14 @@ def calls_begin_in_a_stall(folder):
                           json.dumps({"name": b64(f"late/{len(calls):04}"), "lease": lease}))
         return "cannot keep up" in far.log()
 
+    def is_told(call):
+        with contextlib.suppress(ConnectionError):  # a member that refuses also disconnects
+            return call.getresponse().status == 200
+
     with fault("hung-wal", far):
         until(begin_one, "a refusal", pause_s=0.1)
         expect(far.ctl("put", "a", "b", check=False).returncode != 0, True, "a refused write")
-    told = [f"late/{n:04}" for n, call in enumerate(calls, 1) if call.getresponse().status == 200]
+    told = [f"late/{n:04}" for n, call in enumerate(calls, 1) if is_told(call)]
     keys = cluster[0].insist("get", "late/", "--prefix", "--keys-only").split()
     expect([key.rpartition("/")[0] for key in keys], told)
 

@@ -188,13 +188,13 @@ def a_websocket_gives_its_budget_back(folder):
 
 
 def a_watchers_frames_keep_to_the_budget(folder):
-    """The budget holds one deletion of 4 MB at a time, and none of 10 MB."""
+    """The budget holds one deletion of 8 MB at a time, and none of 14 MB."""
     m = Member(folder, "--memory-limit=128MiB").start()
     keys = {"key": b64("k"), "range_end": b64("l")}
     socket = WebSocket(m, "watch")
     socket.send({"create_request": {**keys, "prev_kv": True, "filters": ["NOPUT"]}})
     socket.next()
-    for count, is_whole in ((4, True), (4, True), (4, True), (10, False)):
+    for count, is_whole in ((8, True), (8, True), (14, False)):
         for i in range(count):
             put(m, f"k{i}", bytes(1_000_000))
         post(m, "kv/deleterange", keys)
