@@ -12,6 +12,7 @@
 enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
 enum { CYCLE_SHARE = 3 };         /* a halving leaves more than this part of the threshold in use */
 enum { OVERSHOOT_SHARE = 20 };    /* of the quota: written before a halving has freed pages */
+enum { LOOSE_SHARE = 8 };         /* pages that have lost less of their rows count as full */
 enum { MEMORY_GAIN_SHARE = 20 };  /* nor is a smaller part of the memory limit */
 
 /* The times, in seconds for a delay of 15 minutes. */
@@ -103,6 +104,17 @@ static bool cures(const struct maintenance_facts *f)
     return (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
 }
 
+/* A page counts as in use while it has one row, so a compaction among small rows may free none.
+ * Only a copy shows how many pages the rows need. After one, the next is worth making only when
+ * the same rows would take clearly more pages. */
+static bool may_be_loose(struct maintenance_reclaim *r, const struct maintenance_facts *f)
+{
+    const double ratio = f->rows > 0 ? (double)f->store_in_use / (double)f->rows : 1;
+    if (f->copies != r->copies || ratio < r->packed_ratio) r->packed_ratio = ratio;
+    r->copies = f->copies;
+    return ratio > r->packed_ratio + r->packed_ratio / LOOSE_SHARE;
+}
+
 static bool frees_memory(const struct maintenance_facts *f)
 {
     return f->short_of_memory && f->memory_kept >= KEPT_BYTES_MIN &&
@@ -114,7 +126,9 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN && !is_refilled(f);
-    const bool pressed = (near_quota(f, f->counted) && (half || cures(f))) || relieves_reserve(f);
+    const bool loose = may_be_loose(r, f) && f->exhausted;
+    const bool pressed = (near_quota(f, f->counted) && (half || cures(f))) || relieves_reserve(f) ||
+                         loose;
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
     if (!sparse && !pressed && !frees_memory(f)) {

@@ -8,7 +8,8 @@
  *   - or, for 5 s, memory has been short while LMDB keeps 5 % of the limit, and at least 8 MiB,
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
  *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it,
- *   - or, for one minute, the file has been near the quota, and its data below the threshold.
+ *   - or, for one minute, the file has been near the quota, and its data below the threshold,
+ *   - or, for one minute, no history has been left to compact, and the pages may be partly empty.
  * That threshold is --quota-compaction's. With it, the first two need data below a third of it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
  * for 15 s, the store has not been near its quota and the disk has had ample space.
@@ -49,6 +50,8 @@ struct maintenance_facts {
     int64_t threshold;           /* of --quota-compaction; 0: none */
     int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
+    int64_t rows;                /* uncompressed, and without their pages; 0: not known */
+    unsigned copies;             /* defragmentations that have succeeded since the start */
     int64_t room;                /* node_space_store_room() */
     int64_t memory_limit;
     int64_t memory_kept;  /* by LMDB since its largest commit; replacing the store frees it */
@@ -57,6 +60,7 @@ struct maintenance_facts {
     bool alarm;           /* NOSPACE, of any member */
     bool own_alarm;       /* and of this one */
     bool disk_relieved;   /* it was raised for this member's disk, which no longer needs it */
+    bool exhausted;       /* the store is above the threshold, with one minute of history */
     bool busy;            /* the store is being copied or replaced */
     bool aside;           /* the member's condition has a reason */
 };
@@ -73,6 +77,8 @@ struct maintenance_reclaim {
     /* Since when each has held without a break; negative: it does not hold. */
     int64_t sparse_ns, pressed_ns, kept_ns, idle_ns, due_ns, relieved_ns, disk_relieved_ns;
     int64_t revision;
+    unsigned copies;
+    double packed_ratio; /* the fewest bytes in use per byte of rows since the last copy */
     struct prng prng;
     int64_t wait_ns;  /* the random wait after `due_ns` */
     int64_t retry_ns; /* no defragmentation begins before this time */

@@ -224,6 +224,9 @@ static struct maintenance_facts observe(struct server *s)
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
     f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
     f.memory_kept = (int64_t)atomic_load(&s->pressure.lmdb_bytes);
+    f.exhausted = atomic_load(&s->counts.history_exhausted);
+    f.copies = atomic_load(&s->space.readers.defragmentations);
+    f.rows = (int64_t)atomic_load(&s->store.rows_bytes);
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
     if (f.alarm) {

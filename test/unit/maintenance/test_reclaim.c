@@ -325,6 +325,29 @@ static void a_file_that_has_outgrown_that_cycle_shrinks(void **state)
     expect_defragment(&m, MINUTE_S);
 }
 
+static void copy_to(struct member *m, int64_t mib)
+{
+    resize(m, mib, mib);
+    m->f.copies++;
+    maintenance_reclaim_defragmented(&m->r, m->f.now_ns);
+}
+
+static void pages_that_a_compaction_leaves_in_use_are_packed_once(void **state)
+{
+    struct member m = busy_member(1500, 1500);
+    m.f.threshold = 1400 * MIB;
+    m.f.rows = 1400 * MIB;
+    expect_nothing(&m, DAY_S);
+    m.f.exhausted = true;
+    expect_defragment(&m, MINUTE_S);
+    copy_to(&m, 1490); /* live keys fill the store */
+    m.f.rows = 1300 * MIB;
+    resize(&m, 1490, 1400);
+    expect_nothing(&m, DAY_S);
+    m.f.rows = 900 * MIB; /* some keys of each page are deleted */
+    expect_defragment(&m, MINUTE_S);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -348,6 +371,7 @@ int main(void)
         cmocka_unit_test(the_alarm_stays_without_space_or_if_it_is_anothers),
         cmocka_unit_test(free_pages_that_do_not_count_need_no_defragmentation),
         cmocka_unit_test(a_full_quota_recovers_within_two_minutes),
+        cmocka_unit_test(pages_that_a_compaction_leaves_in_use_are_packed_once),
         cmocka_unit_test(each_needs_its_flag),
         cmocka_unit_test(an_alarm_for_the_disk_needs_no_flag),
     };

@@ -116,6 +116,24 @@ def a_stuck_cluster_accepts_writes_within_four_minutes(folder, size, before):
     expect(cluster[0].metric(COMPACTED), (revision + 1) // 2)
 
 
+def small_values_leave_every_page_in_use(folder):
+    """Every third write creates a key, so a compaction frees no page. The times are the default."""
+    m = Cluster(folder, f"--quota-backend-bytes={4 * MIB}", "--unsafe-no-fsync", size=1).start()[0]
+    with Raw(m.endpoint) as raw:
+        for n in itertools.count():
+            if raw.put(f"/hot/{n % 60}" if n % 3 else f"/live/{n}", os.urandom(500)).status != OK:
+                break
+    until(lambda: "NOSPACE" in m.insist("alarm", "list"), "the alarm")
+    m.stop()
+    m.env.update(SETTING)
+    began = time.monotonic()
+    m.start()
+    until(lambda: m.ctl("put", "after", "1", check=False).returncode == 0, "accepted writes",
+          4 * MINUTE_S, pause_s=1)
+    print(f"# writes were accepted {time.monotonic() - began:.0f} s after the restart")
+    expect(m.metric("etcd_server_auto_defrags_total"), 1)
+
+
 def a_follower_compacts_under_an_upstream_leader(folder):
     """Only our member has the small quota, which decides for all."""
     cluster = Cluster(folder, "--bcrypt-cost=4", programs=[upstream()] * 2, env=SETTING)
@@ -155,7 +173,7 @@ def live_keys_fill_the_store(folder):
 def register(tap):
     for case in (wrong_settings_are_named, it_implies_auto_disarm_unless_that_is_given):
         tap.case(f"history: {case.__name__.replace('_', ' ')}", case)
-    for case in (a_burst_raises_an_alarm_that_ends_by_itself,
+    for case in (a_burst_raises_an_alarm_that_ends_by_itself, small_values_leave_every_page_in_use,
                  a_follower_compacts_under_an_upstream_leader, live_keys_fill_the_store):
         tap.long_case(f"history: {case.__name__.replace('_', ' ')}", case)
     for size, before in ((1, "ours"), (3, "ours"), (3, "upstream")):
