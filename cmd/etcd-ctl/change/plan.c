@@ -134,10 +134,15 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     struct pb_kv put = *wanted;
     if (r->compares && put.mod_revision == UNMATCHED) put.mod_revision = 0;
     put.lease = choose_lease(p, was.lease, wanted);
-    /* An equal value is a conflict too: another client may have made the same edit. */
-    if (r->compares && r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision)
-        return note_conflict(p, &put);
-    if (stored != NULL && was.lease == put.lease && bytes_eq(was.value, put.value)) return 0;
+    const bool is_equal = stored != NULL && was.lease == put.lease &&
+                          bytes_eq(was.value, put.value);
+    const bool is_outdated = r->compares && r->guard == PLAN_IF_UNCHANGED &&
+                             put.mod_revision != was.mod_revision;
+    if (is_outdated && !is_equal) return note_conflict(p, &put);
+    /* An equal value is a conflict too: another client may have made the same edit. But it is
+     * stored under the line's name, so no other key must be spared for it. */
+    if (is_outdated) writer_conflict(&p->out, put.key);
+    if (is_equal) return 0;
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
     p->skipped += lives == 0;
     if (lives <= 0) return lives;

@@ -105,15 +105,17 @@ def predict_sync(lines, compared, stored, history, atomic):
     edits = {key: line for key, line in lines.items()
              if key not in failed and line["value"] != compared.get(key, ABSENT)["value"]}
     overtaken = failing(edits, stored)
+    # "A line whose value is stored under its name spares nothing."
+    unwritten = {key for key in failed if lines[key]["value"] != compared.get(key, ABSENT)["value"]}
     # "If the history back to the line's own revision proves a rename, it also spares the keys of
     # that line's revision."
-    renamed = {line["mod_revision"] for key, line in lines.items() if key in failed
+    renamed = {line["mod_revision"] for key, line in lines.items() if key in unwritten
                and had_its_revision(key, line, read(line["mod_revision"])) is False}
     spared = {key for key, line in edits.items() if line["mod_revision"] in renamed}
     changes = {key: edits[key]["value"] for key in edits.keys() - overtaken - spared}
     conflicts = failed | newer | overtaken | spared
     # "It deletes nothing if a line in conflict may have been renamed."
-    if (not all(had_its_revision(key, lines[key], read(revision)) for key in failed)
+    if (not all(had_its_revision(key, lines[key], read(revision)) for key in unwritten)
             or any(lines[key]["mod_revision"] == 0 for key in overtaken)):
         return changes, conflicts
     # "A key that another client writes after the start is not deleted, but listed."
@@ -201,6 +203,17 @@ def edits_follow_the_model(folder, seeds, program=lambda: None):
         play_round(member, store, seed)
 
 
+def a_rerun_finishes_an_edit_that_adds_a_key(folder):
+    member = Member(folder).start()
+    store = Store(member)
+    store.write({"d/edited": "0", "d/gone": "0"})
+    lines = {"d/added": {**ABSENT, "value": "1"},
+             "d/edited": {**store.read()["d/edited"], "value": "1"}}
+    store.write({"d/added": "1", "d/edited": "1"})  # as far as the first run has come
+    expect(pipe(member.endpoint, SYNC, lines)[1], sorted(lines))
+    expect(sorted(store.read()), sorted(lines))
+
+
 def counters_are_exact(folder):
     """Three clients raise 100 counters at once, and each repeats its conflicts. They begin with the
     same export, of which one key is out of date."""
@@ -249,6 +262,8 @@ def transfers_are_exact(folder):
 
 def add(tap):
     tap.case("contract: transfers are exact", transfers_are_exact)
+    tap.case("contract: a rerun finishes an edit that adds a key",
+             a_rerun_finishes_an_edit_that_adds_a_key)
     tap.case("contract: counters are exact", counters_are_exact)
     rounds = len(COMMANDS) * (4 if LONG else 2)
     tap.case("contract: edits follow the model", edits_follow_the_model, range(rounds))
