@@ -20,7 +20,11 @@ static bool is_top(const char *path)
 static int check_existing(const char *path, bool directory)
 {
     struct stat st;
-    if (stat(path, &st) != 0) return err_from_errno(errno);
+    if (stat(path, &st) != 0) {
+        const int rc = err_from_errno(errno);
+        /* No directory can be created in place of a dangling link, as to an unmounted volume. */
+        return rc == E_NOENT && directory && lstat(path, &st) == 0 ? E_NOT_DIR : rc;
+    }
     if (S_ISDIR(st.st_mode) != directory) return directory ? E_NOT_DIR : E_IS_DIR;
     return access(path, directory ? W_OK | X_OK : W_OK) == 0 ? 0 : err_from_errno(errno);
 }

@@ -31,6 +31,7 @@ def table(folder):
     pair = f"--cert-file={own.cert} --key-file={own.key}"
     registry = f"--initial-cluster= --discovery-token=t --discovery-endpoints={HERE}:{port}"
     os.makedirs(f"{folder}/old/proxy")
+    os.symlink(f"{folder}/unmounted/data", f"{folder}/dangling")
     os.makedirs(f"{folder}/restoring/member.restore")
     return (
         (f"{https} {pair} --trusted-ca-file={ca.cert} --client-crl-file={ca.crl()}", None),
@@ -56,6 +57,7 @@ def table(folder):
         ("--log-outputs=file://host/log", "a file URL needs an absolute path"),
         ("--audit-log={d}/none/audit", "--audit-log: open sink"),
         (f"--data-dir={junk}", "not a directory"),
+        (f"--data-dir={folder}/dangling", f"{folder}/dangling"),
         (f"--data-dir={folder}/old", "proxy"),
         (f"--data-dir={folder}/restoring", "has not finished"),
         (f"--wal-dir={folder}/ca", "give --wal-dir a directory of its own"),
