@@ -84,7 +84,7 @@ class Compactor:
 
 def before_restore(command):
     """Returns a function for the shell that runs `command` when upstream's hash has been taken."""
-    return (f'etcd-utl() {{ if [ $1 = snapshot ]; then {command}; fi >/dev/null; '
+    return (f'etcd-utl() {{ if [ $2 = restore ]; then {command}; fi >/dev/null; '
             'command etcd-utl "$@"; }\n')
 
 
@@ -114,6 +114,18 @@ def the_page_works(folder, program=None):
         verdict = until(lambda: reader.run(COMPARE).stdout.replace("repeat\n", ""), "a verdict")
         page.expect_output(COMPARE, verdict)
         page.expect_output(SIZES, reader.passes(SIZES))
+
+
+def nothing_compared_is_never_the_same(folder):
+    """Bash ignores `set -e` in a block to which the reader has chained a command."""
+    _, reader = started(folder, None)
+    reader.passes(SAVE)
+    expect(reader.verdict(), "repeat")
+    reader.env["DATA_DIR"] = f"{folder}/none"
+    chained = f"{reader.page.block(COMPARE).rstrip()} && echo OK"
+    done = subprocess.run(["bash", "-c", chained], cwd=reader.folder, env=reader.env,
+                          capture_output=True, text=True, check=False)
+    expect((done.returncode, done.stdout), (3, ""), done.stderr)
 
 
 def a_compaction_means_repeat(folder):
@@ -177,6 +189,7 @@ def the_files_stay_unchanged(folder):
 
 def add(tap):
     tap.case("trial: every block works", the_page_works)
+    tap.case("trial: nothing compared is never the same", nothing_compared_is_never_the_same)
     tap.long_case("trial: every block works beside upstream",
                   lambda folder: the_page_works(folder, upstream()))
     tap.long_case("trial: a compaction means repeat", a_compaction_means_repeat)
