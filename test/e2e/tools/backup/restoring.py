@@ -56,7 +56,7 @@ def a_directory_stands_for_its_newest_intact_backup(folder):
     restore = ("etcd-utl", "snapshot", "restore", "--data-dir", f"{folder}/none")
     refused(1, "no intact backup", *restore, backups, "--replay", server.data, "--to-revision", 1)
     os.makedirs(f"{backups}/member")
-    refused(1, "member/snap/db: no such file", *restore, backups)
+    refused(1, "has both backups and a member's data", *restore, backups)
 
 
 def what_is_skipped_is_named(folder):
