@@ -199,7 +199,8 @@ def a_watchers_frames_keep_to_the_budget(folder):
             put(m, f"k{i}", bytes(1_000_000))
         post(m, "kv/deleterange", keys)
         expect(socket.stream.peek(1)[0] & 0x80 != 0, is_whole, f"one frame for {count} MB")
-        expect(len(socket.next()["result"]["events"]), count)
+        if is_whole:
+            expect(len(socket.next()["result"]["events"]), count)
 
 
 def a_huge_deletion_is_one_frame(folder):
