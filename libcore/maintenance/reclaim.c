@@ -104,6 +104,11 @@ static bool cures(const struct maintenance_facts *f)
     return (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
 }
 
+static bool is_pressed(const struct maintenance_facts *f, bool half_free)
+{
+    return (near_quota(f, f->counted) && (half_free || cures(f))) || relieves_reserve(f);
+}
+
 /* A page counts as in use while it has one row, so a compaction among small rows may free none.
  * Only a copy shows how many pages the rows need. After one, the next is worth making only when
  * the same rows would take clearly more pages. */
@@ -112,7 +117,7 @@ static bool may_be_loose(struct maintenance_reclaim *r, const struct maintenance
     const double ratio = f->rows > 0 ? (double)f->store_in_use / (double)f->rows : 1;
     if (f->copies != r->copies || ratio < r->packed_ratio) r->packed_ratio = ratio;
     r->copies = f->copies;
-    return ratio > r->packed_ratio + r->packed_ratio / LOOSE_SHARE;
+    return f->exhausted && ratio > r->packed_ratio + r->packed_ratio / LOOSE_SHARE;
 }
 
 static bool frees_memory(const struct maintenance_facts *f)
@@ -126,9 +131,7 @@ static bool is_due(struct maintenance_reclaim *r, const struct maintenance_facts
     const int64_t free_bytes = f->store - f->store_in_use;
     const bool half = free_bytes > 0 && free_bytes >= f->store_in_use;
     const bool sparse = half && free_bytes >= MAINTENANCE_FREE_BYTES_MIN && !is_refilled(f);
-    const bool loose = may_be_loose(r, f) && f->exhausted;
-    const bool pressed = (near_quota(f, f->counted) && (half || cures(f))) || relieves_reserve(f) ||
-                         loose;
+    const bool pressed = may_be_loose(r, f) || is_pressed(f, half);
     if (f->revision != r->revision) r->idle_ns = NOT_HELD;
     r->revision = f->revision;
     if (!sparse && !pressed && !frees_memory(f)) {

@@ -81,12 +81,16 @@ static int look_up(struct plan *p, const struct pb_kv *line, int64_t revision)
 
 /* If a line in conflict was renamed, its value exists only under the old name. So nothing is
  * deleted unless the line was surely exported under its present name. If the history proves that
- * it was not, the old name is among the keys of the line's revision, and those are spared. */
-static int note_conflict(struct plan *p, const struct pb_kv *put)
+ * it was not, the old name is among the keys of the line's revision, and those are spared.
+ *
+ * An equal value is a conflict too, since another client may have made the same edit. But it is
+ * stored under the line's name, so no other key must be spared for it. */
+static int note_conflict(struct plan *p, const struct pb_kv *put, bool is_equal)
 {
     const int64_t revision = put->mod_revision;
     const int64_t exported = revision > exported_revision(p) ? revision : exported_revision(p);
     writer_conflict(&p->out, put->key);
+    if (is_equal) return 0;
     p->spares_all |= revision == 0;
     if (revision == 0 || map_u64_get(&p->spared, (uint64_t)revision) != NULL) return 0;
     int rc = look_up(p, put, exported);
@@ -136,12 +140,8 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
     put.lease = choose_lease(p, was.lease, wanted);
     const bool is_equal = stored != NULL && was.lease == put.lease &&
                           bytes_eq(was.value, put.value);
-    const bool is_outdated = r->compares && r->guard == PLAN_IF_UNCHANGED &&
-                             put.mod_revision != was.mod_revision;
-    if (is_outdated && !is_equal) return note_conflict(p, &put);
-    /* An equal value is a conflict too: another client may have made the same edit. But it is
-     * stored under the line's name, so no other key must be spared for it. */
-    if (is_outdated) writer_conflict(&p->out, put.key);
+    if (r->compares && r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision)
+        return note_conflict(p, &put, is_equal);
     if (is_equal) return 0;
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
     p->skipped += lives == 0;
