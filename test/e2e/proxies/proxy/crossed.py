@@ -11,8 +11,8 @@ from harness import BIN, PATIENCE, expect, expect_in, until
 from keep_alives import KeepAlive, grant
 from own_user import LEASING, own
 from process import gateway
-from proxied import (BUILD, CLIENTS, SETTINGS, Proxy, Watch, cached, certified, client,
-                     member, no_user, pairs, paused, plain, three)
+from proxied import (BUILD, CLIENTS, NO_LEADER, SERIALIZABLE, SETTINGS, Proxy, Watch, cached,
+                     certified, client, member, no_user, pairs, paused, plain, three)
 from raw import kvs, message, one
 
 SLOW_SYNCS = {"LD_PRELOAD": os.path.join(BUILD, "test/lib/programs/slowsync.so"),
@@ -158,6 +158,14 @@ def clients_log_in_once_authentication_is_enabled(folder):
         watch.wait_for("after")
 
 
+def wait_for_refusals(m):
+    """A follower that names no leader still admits calls that require one, for an election timeout
+    after it last heard the leader."""
+    direct = client(m)
+    until(lambda: direct.range("k", b"", SERIALIZABLE, hasleader="true").status == NO_LEADER,
+          "a member that refuses calls for lack of a leader")
+
+
 def streams_outlast_an_election(folder):
     """The streams lose their member, and the other one has no leader until it has refused them. A
     proxy in between decides when that one is reachable, and counts its refusals."""
@@ -172,7 +180,7 @@ def streams_outlast_an_election(folder):
     with paused(proxy):
         first.kill()
         third.pause()
-        until(lambda: not second.status().get("leader"), "a member without a leader")
+        wait_for_refusals(second)
         between.start()
     keeper.ask(lease)
     for method in ("Txn", "LeaseKeepAlive"):
@@ -193,7 +201,7 @@ def the_watch_of_etcd_ctl_outlasts_an_election(folder):
     proxy.kill()
     for other in group.others(group[0]):
         other.pause()
-    until(lambda: not group[0].status().get("leader"), "a member without a leader")
+    wait_for_refusals(group[0])
     proxy.start()
     until(lambda: proxy.metric(REFUSED % "Watch") > 0, "a refusal")
     with paused(watch):
