@@ -225,7 +225,7 @@ static int dial(struct ctl *ctl, struct errmsg *em)
     const int status = ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, &rc);
     if (rc == E_DEADLINE_EXCEEDED || rc == E_TIMEOUT || rc == E_NO_LEADER)
         cli_warn(&ctl->err,
-                 "a login needs a majority; without one, use root's client certificate instead of "
+                 "a login needs a quorum; without one, use root's client certificate instead of "
                  "--user, or stop the member and run `etcd-utl snapshot save FILE --data-dir DIR`");
     return status;
 }

@@ -1,6 +1,7 @@
-/* The end of a run: the code of its error, --strict-exit and --error-format. */
+/* The end of a run: the code of its error, a hint, --strict-exit and --error-format. */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/err.h"
 #include "ctl.h"
@@ -76,6 +77,19 @@ static enum grpc_code own_code(int status)
     return usage ? GRPC_INVALID_ARGUMENT : GRPC_UNKNOWN;
 }
 
+/* Upstream's text for a timeout names no cause, and scripts compare it, so only a terminal gets the
+ * hint. A command that reports failures to connect itself, such as doctor, needs none. */
+static void hint_at_timeout(struct ctl *ctl)
+{
+    if (ctl->quiet_connects || ctl->err.json_messages || isatty(STDERR_FILENO) != 1) return;
+    cli_put(
+        &ctl->err,
+        "Hint: the request timed out. The endpoints may be unreachable or slow, or the cluster "
+        "may\n"
+        "have lost its quorum (a majority of the voters). To find out, run `etcd-ctl doctor` with\n"
+        "the same endpoints. A write that has timed out may still take effect.\n");
+}
+
 int ctl_finish(struct ctl *ctl, int status, const char *text)
 {
     const char *cause = ctl->cause.text;
@@ -89,6 +103,7 @@ int ctl_finish(struct ctl *ctl, int status, const char *text)
         code = e.code;
         if (ctl->globals.strict_exit) status = strict_status(status, e.rc, code);
     }
+    if (e.rc == E_DEADLINE_EXCEEDED) hint_at_timeout(ctl);
     if (!ctl->err.json_messages) return status;
     struct json_writer w = cli_json_begin(&ctl->err);
     json_put_str(&w, "error", *text != '\0' ? text : cause);

@@ -48,12 +48,12 @@ static int check_lineage(struct restore_source *s, const struct backup_origin *o
     if (match == BACKUP_MATCH_YES) return 0;
     if (match == BACKUP_MATCH_NO) {
         restore_offer(s, (struct backup_option){NULL, BACKUP_ALONE});
-        errmsg_set(em, "%s and %s are of different histories", s->given.path, s->archive.path);
+        errmsg_set(em, "%s and %s are of different lineages", s->given.path, s->archive.path);
         return E_INVAL;
     }
     errmsg_set(&text,
-               "the history of %s is unknown; the result is wrong if the cluster was restored or "
-               "founded again between the backup and this WAL",
+               "the lineage of %s is unknown; the result is wrong if the cluster was restored or "
+               "bootstrapped again between the backup and this WAL",
                origin->count == 0 ? s->archive.path : "the backup");
     print(s, false, text.text);
     return 0;

@@ -181,7 +181,7 @@ static int check_lineage(const struct backup_dir *archive, const struct backup_c
     const struct backup_origin origin = backup_origin_read(archive);
     size_t tried = 0;
     if (backup_origin_match(&origin, &newest->manifest) == BACKUP_MATCH_NO) {
-        errmsg_set(em, "it is of another history; run `etcd-wal archive` with --set-aside");
+        errmsg_set(em, "it is of another lineage; run `etcd-wal archive` with --set-aside");
         return E_NOTFOUND;
     }
     for (size_t i = c->count; i-- > 0 && tried < PROOFS_TRIED_MAX;) {

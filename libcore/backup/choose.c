@@ -167,7 +167,7 @@ static void report_other(const struct choice *c, const struct backup_entry *e)
     const struct backup_manifest *m = &e->manifest;
     struct errmsg reason;
     errmsg_set(&reason,
-               "it is of another history (cluster %" PRIx64 ", %" PRId64
+               "it is of another lineage (cluster %" PRIx64 ", %" PRId64
                " keys at revision %" PRId64 "); to restore it, name the file",
                m->cluster_id, m->content.keys, m->content.revision);
     report(c, e, false, reason.text);
@@ -180,7 +180,7 @@ static void report_newer(const struct choice *c, const struct backup_entry *chos
         report(c, e, false, e->problem);
     } else if (e->manifest.suspect && chosen != NULL && e->lineage != chosen->lineage) {
         report(c, e, false,
-               "it is of another history, whose revision fell or whose keys halved; if that "
+               "it is of another lineage, whose revision fell or whose keys halved; if that "
                "cluster was restored on purpose, this restore undoes it, so name the file");
     } else if (e->manifest.suspect) {
         report(c, e, false, "its revision fell or its keys halved; to restore it, name the file");
@@ -287,7 +287,7 @@ static int refuse_for_none(const struct choice *c, struct errmsg *em)
         errmsg_set(em, "%s has no intact backup; `etcd-snap list` shows what it has", c->dir->path);
     } else {
         errmsg_set(em,
-                   "%s has no intact backup of the history of %s from before the target and that "
+                   "%s has no intact backup of the lineage of %s from before the target and that "
                    "WAL's end at index %" PRId64 "; `etcd-snap list` shows what it has",
                    c->dir->path, c->wish->archive->path, c->archive_end);
     }
@@ -300,10 +300,10 @@ static int refuse_for_rival(const struct choice *c, const struct backup_entry *c
     const struct backup_dir *archive = c->wish->archive;
     offer(c, chosen, archive != NULL ? BACKUP_AS_WISHED : BACKUP_ALONE);
     if (archive == NULL) {
-        errmsg_set(em, "%s and %s are of different histories, and either may be the current one",
+        errmsg_set(em, "%s and %s are of different lineages, and either may be the current one",
                    name_of(chosen), name_of(rival));
     } else if (rival->lineage != chosen->lineage) {
-        errmsg_set(em, "%s and the backup %s, which may be newer, are of different histories",
+        errmsg_set(em, "%s and the backup %s, which may be newer, are of different lineages",
                    archive->path, name_of(rival));
     } else {
         errmsg_set(em, "%s has index %" PRId64 ", but a replay of %s gets only to index %" PRId64,
@@ -324,7 +324,7 @@ static int choose(const struct choice *c, struct backup_manifest *out, struct er
     if (equal != NULL) {
         offer(c, equal, BACKUP_AS_WISHED);
         offer(c, chosen, BACKUP_AS_WISHED);
-        errmsg_set(em, "%s and %s are of different histories, and %s may continue either",
+        errmsg_set(em, "%s and %s are of different lineages, and %s may continue either",
                    name_of(equal), name_of(chosen), w->archive->path);
         return E_INVAL;
     }

@@ -110,10 +110,10 @@ static void report(const struct health *h, const struct health__reporter *r, boo
     const size_t allies = votes_for(h, &h->comparison.digest) + raft_is_voter(h->raft, h->opts.id);
     if (outvoted) {
         log_difference(h, r, "this member's data differs from that of a majority",
-                       "it steps aside once that is confirmed; then replace it", "replace");
+                       "it steps aside if further comparisons agree; then replace it", "replace");
     } else if (is_majority(h, allies)) {
         log_difference(h, r, "a peer's data differs from that of a majority",
-                       "the peer steps aside once that is confirmed; then replace it",
+                       "the peer steps aside if further comparisons agree; then replace it",
                        "replace-peer");
     } else {
         log_difference(h, r, "a peer's data differs, and no majority says which is right",

@@ -189,7 +189,7 @@ void health_marks_saved(struct health *h, bool ok)
     l->saved = l->saving;
     if (!is_whole(l->saved.lineage) || is_whole(l->own)) return;
     set_own(h, l->saved.lineage);
-    LOG(h->opts.log, LOG_INFO, "recorded the cluster's history",
+    LOG(h->opts.log, LOG_INFO, "recorded the cluster's lineage",
         LOGF_HEX("history-id", health_lineage_id(l->own)));
 }
 

@@ -8,8 +8,8 @@
 
 #define NO_ACTION "none; it continues by itself", "wait"
 #define MAJORITY                                                                                   \
-    "start the members that have their data; if no majority has it, see \"Losing the majority\" "  \
-    "in recovery.md",                                                                              \
+    "start the members that have their data; if they are too few for a quorum, see \"Losing the "  \
+    "majority\" in recovery.md",                                                                   \
         "keep,start-peers,force,restore"
 
 static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
@@ -21,7 +21,7 @@ static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
                              "in recovery.md",
                              "replace"},
     [HEALTH_REJOIN_OTHER_FLAGS] =
-        {"other_flags", "a member waits to found another cluster",
+        {"other_flags", "a member waits to bootstrap another cluster",
          "give all the same --initial-cluster and --initial-cluster-token", "found"},
     [HEALTH_REJOIN_EMPTY] = {"no_cluster", "no member of --initial-cluster has data", MAJORITY},
     [HEALTH_REJOIN_LOST] = {"no_majority", "another member has lost its data too", MAJORITY},
@@ -32,7 +32,7 @@ static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
     [HEALTH_REJOIN_ALIVE] = {"alive", "the old ID has not been silent for long enough",
                              "if this lasts, stop the other process with this name and peer URL",
                              "wait"},
-    [HEALTH_REJOIN_UNHEALTHY] = {"unhealthy", "the healthy voters are not a majority",
+    [HEALTH_REJOIN_UNHEALTHY] = {"unhealthy", "the healthy voters are not a quorum",
                                  "run `etcd-ctl doctor` for the other members", "wait"},
     [HEALTH_REJOIN_BUSY] = {"busy", "another member is being replaced",
                             "if this lasts, start or remove the learner in `etcd-ctl member list`",
@@ -48,7 +48,7 @@ static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
                                 "removed, or never added",
                                 "run `etcd-ctl member add` for it, and start it again", "replace"},
     [HEALTH_REJOIN_FOREIGN] = {
-        "other_history", "its data is of another cluster or history, and may be the only copy",
+        "other_history", "its data is of another cluster or lineage, and may be the only copy",
         "keep or discard the data directory, and start with an empty one", "keep,empty"}};
 
 const struct health_lobby_reason *health_lobby_reason(enum health_rejoin_verdict reason)

@@ -26,11 +26,12 @@ static const struct health_reason_row REASONS[HEALTH_REASONS] = {
                                   "it repairs itself from a healthy member, and logs the next step "
                                   "if there is none; check its disk",
                               .check = "data_integrity"},
-    [HEALTH_DIVERGED] = {.name = "diverged",
-                         .text = "its data differs from that of the other members",
-                         .advice = "keep the data directories of both sides, and run `etcd-ctl "
-                                   "doctor`; see \"Members have diverged\" in troubleshooting.md",
-                         .check = "data_integrity"},
+    [HEALTH_DIVERGED] =
+        {.name = "diverged",
+         .text = "its data differs from that of the other members",
+         .advice = "keep the data directories of both sides, since each may have writes that the "
+                   "other lacks; see \"Members have diverged\" in troubleshooting.md",
+         .check = "data_integrity"},
     [HEALTH_FILES_GONE] = {
         .name = "files_gone",
         .text = "its files were deleted, moved or replaced",

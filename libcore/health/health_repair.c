@@ -6,8 +6,8 @@ enum { DONOR_AWAITED_FOR = 3 /* election timeouts; every member reports within t
 enum { PAUSE_TIMEOUTS_MAX = 16 /* between two requests, in request timeouts */ };
 
 static const char NO_DONOR_ADVICE[] =
-    "start a healthy member of this release, or replace this member if a majority serves without "
-    "it; see \"A damaged WAL or store\" in recovery.md";
+    "start a healthy member of this release, or replace this member if a quorum serves without it; "
+    "see \"A damaged WAL or store\" in recovery.md";
 static const char HALTED_ADVICE[] =
     "it has halted inside an entry; start any member that is down, or else " HEALTH_RESTART_ADVICE;
 

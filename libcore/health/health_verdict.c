@@ -10,7 +10,8 @@ bool health_may(const struct health *h, enum health_permission permission)
  * hears a leader or another founder much sooner. */
 enum { TENTATIVE_FOR = 10 };
 
-static const char TENTATIVE[] = "this member is empty, and awaits a leader or a founder with data";
+static const char TENTATIVE[] =
+    "this member is empty, and awaits a leader or an initial member with data";
 
 bool health__verdict_is_tentative(const struct health *h)
 {

@@ -3,10 +3,10 @@
  *
  * While the bytes in use exceed the threshold, the member proposes to compact the older half of the
  * revisions, but none that it has first seen within the last minute. It decides only while its own
- * store has finished every compaction that it has applied, whoever proposed that. Its size then
- * belongs to its compacted revision, so a member never halves again for bytes that another
- * member's compaction is about to free. A proposal names a revision, not an amount, and discards
- * nothing more if it arrives late or twice.
+ * store has finished every compaction that it has applied, including those that clients and other
+ * members have proposed. Its size then belongs to its compacted revision, so a member never halves
+ * again for bytes that another member's compaction is about to free. A proposal names a revision,
+ * not an amount, and discards nothing more if it arrives late or twice.
  *
  * If the store stays above the threshold with only the last minute left, the history is exhausted,
  * and a minute passes between a compaction and the next. If the first of these does not help, the

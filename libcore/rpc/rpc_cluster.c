@@ -22,8 +22,8 @@ static const char *remedy_of(int rc)
     } remedies[] = {
         {E_MEMBER_NOT_ENOUGH_STARTED, "start or remove the members that `etcd-ctl member list` "
                                       "shows as unstarted; a cluster keeps at least one voter"},
-        {E_UNHEALTHY, "wait until a majority has been connected for 5 s, or remove the members "
-                      "that are down first"},
+        {E_UNHEALTHY, "wait until a quorum has been connected for 5 s, or remove the members that "
+                      "are down first"},
         {E_LEARNER_NOT_READY, "start the learner, and use `etcd-ctl member promote --wait`"},
         {E_TOO_MANY_LEARNERS, "promote or remove a learner, or raise --max-learners everywhere"},
         {E_PEER_URL_EXIST, "remove the member that has the URL first, or choose another URL"},

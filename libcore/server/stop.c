@@ -230,7 +230,8 @@ void server__removal_tick(struct server *s)
     } else if (since_ns >= NODE_REMOVAL_GRACE_NS && !s->control.removal_logged) {
         s->control.removal_logged = true;
         LOG(s->log, LOG_WARN,
-            "this member was removed; it runs until a voter confirms that, or time is up",
+            "this member was removed; it runs until a voter reports the removal too, or until a "
+            "timeout",
             LOGF_INT("max-election-timeouts", NODE_REMOVAL_ELECTIONS_MAX),
             LOGF_STR("advice-code", "wait"));
     }

@@ -120,8 +120,8 @@ static int place(struct backup_run *b, struct errmsg *shrunk, struct errmsg *em)
     m->suspect = before != NULL && !m->accepted;
     if (other != NULL)
         cli_warn(&b->ctl->err,
-                 "the cluster has the IDs of %s, but another history: it was restored, "
-                 "rolled back or founded again",
+                 "the cluster has the IDs of %s, but another lineage: it was restored, rolled back "
+                 "or bootstrapped again",
                  other->file);
     if (m->suspect) describe_shrink(before, &m->content, shrunk);
     backup_catalog_deinit(&c);
@@ -142,8 +142,8 @@ static void report(const struct backup_run *b)
     cli_printf(out, "Revision %" PRId64 ", %" PRId64 " key%s, %s, from member %" PRIx64 ", ",
                m->content.revision, m->content.keys, m->content.keys == 1 ? "" : "s", size,
                m->member_id);
-    if (m->confirmed) cli_printf(out, "confirmed by member %" PRIx64 "\n", m->confirmed_by);
-    if (!m->confirmed) cli_put(out, "unconfirmed\n");
+    if (m->confirmed) cli_printf(out, "cross-checked with member %" PRIx64 "\n", m->confirmed_by);
+    if (!m->confirmed) cli_put(out, "not cross-checked\n");
 }
 
 static void warn_of_plain_archive(const struct backup_run *b)

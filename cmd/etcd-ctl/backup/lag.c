@@ -83,7 +83,7 @@ static const char *measure(const struct backup_dir *archive, const struct backup
     const struct backup_times_reader reader = {on_sighting, on_check, &l, (uint64_t)end};
     if (rc < 0 || backup_times_read(archive, &reader, NULL) < 0 || l.seen_ms + l.current_ms == 0)
         return "it is missing, empty or unreadable";
-    if (backup_origin_match(&origin, m) == BACKUP_MATCH_NO) return "it is of another history";
+    if (backup_origin_match(&origin, m) == BACKUP_MATCH_NO) return "it is of another lineage";
     const int64_t age_ms = backup_time_now_ms() - (l.kind != 0 ? l.current_ms : l.seen_ms);
     if (age_ms < ALIVE_MS && l.kind != BACKUP_CHECK_ONCE)
         end = await_end(archive, end, m->content.index);

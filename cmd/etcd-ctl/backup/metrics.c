@@ -60,7 +60,7 @@ static void put_backups(struct page *p, const struct backup_catalog *c)
 
 static void put_lag(struct page *p, const struct backup_lag *lag)
 {
-    put_gauge(p, "etcd_backup_archive_usable", "1 if the WAL archive is of the backup's history.",
+    put_gauge(p, "etcd_backup_archive_usable", "1 if the WAL archive is of the backup's lineage.",
               lag->usable);
     if (!lag->usable) return;
     put_gauge(p, "etcd_backup_archive_lag_entries",

@@ -46,8 +46,8 @@ static int delete_expired(struct backup_run *b, const struct backup_catalog *c,
     }
     if (others > 0)
         cli_warn(&b->ctl->err,
-                 "backups of other clusters or histories are never deleted; %s has %zu",
-                 b->dir.path, others);
+                 "backups of other clusters or lineages are never deleted; %s has %zu", b->dir.path,
+                 others);
     return CLI_OK;
 }
 
@@ -62,7 +62,7 @@ static int prune_archive(struct backup_run *b, const struct backup_catalog *c,
     if (rc == E_NOTFOUND) cli_warn(&b->ctl->err, "%s", why.text);
     if (rc < 0) return rc == E_NOTFOUND ? CLI_OK : cli_fail(em, CLI_ERROR, "%s", why.text);
     if (done.held_by->lineage != newest->lineage)
-        cli_warn(&b->ctl->err, "%s is kept from %s on, which is of another history", archive.path,
+        cli_warn(&b->ctl->err, "%s is kept from %s on, which is of another lineage", archive.path,
                  done.held_by->manifest.file);
     if (done.segments > 0 && prints_text(b))
         cli_printf_visible(&b->ctl->out, "Deleted %zu WAL segment%s from %s\n", done.segments,

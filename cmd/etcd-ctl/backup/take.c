@@ -155,7 +155,8 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
         m->confirmed_by = p->id;
         return CLI_OK;
     }
-    if (t->survey.count > 1) cli_warn(&t->b->ctl->err, "the backup is unconfirmed: %s", why.text);
+    if (t->survey.count > 1)
+        cli_warn(&t->b->ctl->err, "the backup is not cross-checked: %s", why.text);
     return CLI_OK;
 }
 

@@ -100,8 +100,11 @@ static int note_conflict(struct plan *p, const struct pb_kv *put, bool is_equal)
     if (rc != HISTORY_DIFFERS) return rc < 0 ? rc : 0;
     if (p->spared.count == 0)
         cli_warn(&p->out.ctl->err,
-                 "the line of that key has another key's mod_revision, so no key of that revision "
-                 "is overwritten; remove mod_revision from renamed or copied lines");
+                 "the input gives %s mod_revision %" PRId64
+                 ", but that key was not written at that revision, so its line may be renamed or "
+                 "copied; the keys that were written then are skipped too; to create a key, remove "
+                 "mod_revision from its line",
+                 ctl_quoted(put->key).text, revision);
     if (p->spared.count == SPARED_REVISIONS_MAX) return E_TOOBIG;
     return map_u64_put(&p->spared, (uint64_t)revision, p);
 }

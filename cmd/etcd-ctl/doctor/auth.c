@@ -96,7 +96,7 @@ void exam_auth_revisions(struct exam *x)
         if (r.of[i] >= 0 && differ) judge(x, &r, i);
         if (r.of[i] < 0 && x->s->probes[i]->status != NULL && x->s->count > 1) {
             exam_find(x, DOCTOR_SKIPPED, x->s->probes[i],
-                      "run doctor again when it is current and serves /metrics at this endpoint",
+                      "let the member catch up; this check also needs /metrics at this endpoint",
                       "its auth revision was not compared");
         }
     }

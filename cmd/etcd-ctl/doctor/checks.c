@@ -74,13 +74,13 @@ static double percent(int64_t part, int64_t whole)
 }
 
 #define WITHOUT_QUORUM                                                                             \
-    "start or reconnect a majority of the members; if they are lost for good, follow \"Losing "    \
-    "the majority\" in recovery.md to choose a survivor, and start it once with "                  \
-    "--force-new-cluster; restore a backup only if none is left"
+    "start or reconnect members until a quorum (a majority of the voters) is back; if they are "   \
+    "lost for good, follow \"Losing the majority\" in recovery.md to choose a survivor, and "      \
+    "start it once with --force-new-cluster; restore a backup only if none is left"
 #define TWO_CLUSTERS                                                                               \
     "keep all data directories, since either side may have the only copy of the data; find out "   \
     "which side has your keys, and follow \"A member has other data\" in recovery.md"
-#define WITH_CREDENTIALS "run doctor with --user and the password of a user with the root role"
+#define WITH_CREDENTIALS "give --user and the password of a user with the root role"
 
 /* --- reachability, leader, versions, lag ------------------------------------------------------ */
 
@@ -165,7 +165,8 @@ void exam_report_agreement(struct exam *x, size_t known, const char *what)
     } else if (x->s->count == 1 && x->s->has_members) {
         exam_find(x, DOCTOR_OK, NULL, NULL, "a single member has nothing to compare with");
     } else {
-        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when two members respond",
+        exam_find(x, DOCTOR_SKIPPED, NULL,
+                  "start or reconnect the other members; this check needs two that respond",
                   "there are not two %s to compare", what);
     }
 }
@@ -276,11 +277,10 @@ static void check_lag(struct exam *x)
         if (probe_is_closed(p)) continue;
         if (lag > worst) worst = lag;
         if (lag <= (uint64_t)x->d->limits->lag_entries) continue;
-        exam_find(
-            x, DOCTOR_WARNING, p,
-            "run doctor again; if the lag does not shrink, check its disk and the network to the "
-            "leader",
-            "is %" PRIu64 " entries behind", lag);
+        exam_find(x, DOCTOR_WARNING, p,
+                  "if the lag does not shrink within a minute, check the member's disk and the "
+                  "network to the leader",
+                  "is %" PRIu64 " entries behind", lag);
     }
     EXAM_PASS(x, "at most %" PRIu64 " entries behind", worst);
 }
@@ -536,7 +536,8 @@ static void check_sync_latency(struct exam *x)
     }
     if (!exam_found_nothing(x)) return;
     if (slowest_s < 0) {
-        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again after more writes",
+        exam_find(x, DOCTOR_SKIPPED, NULL,
+                  "none; this check runs once the cluster has had more writes",
                   "no member has synced its WAL %d times yet", SYNCS_MIN);
     } else {
         exam_find(x, DOCTOR_OK, NULL, NULL, "the 99th percentile is at most %.1f ms",

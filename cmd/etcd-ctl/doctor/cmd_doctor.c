@@ -51,10 +51,16 @@ static void print_entry(struct cli_out *out, const char *check)
     }
 }
 
+/* Scripts know the check of lineages as "history", so the JSON formats keep that name. */
+static const char *shown_name(const char *check)
+{
+    return strcmp(check, "history") == 0 ? "lineage" : check;
+}
+
 static void print_text(struct cli_out *out, const struct doctor_finding *f)
 {
     const struct probe *p = f->probe;
-    cli_printf(out, "%-8s %-13s ", SEVERITIES[f->severity].name, f->check);
+    cli_printf(out, "%-8s %-13s ", SEVERITIES[f->severity].name, shown_name(f->check));
     if (p != NULL) {
         bool both = p->name[0] != '\0' && p->endpoint[0] != '\0';
         cli_printf_visible(out, "%s%s%s: ", p->name, both ? " at " : "", p->endpoint);
@@ -83,7 +89,8 @@ static void put_json(struct json_writer *w, const struct doctor_finding *f)
 static void print_skipped(struct cli_out *out, const struct doctor *d)
 {
     for (size_t i = 0; i < d->skipped_count; i++)
-        cli_printf(out, "%s%s", i == 0 ? "\nnot checked, or only in part: " : ", ", d->skipped[i]);
+        cli_printf(out, "%s%s", i == 0 ? "\nnot checked, or only in part: " : ", ",
+                   shown_name(d->skipped[i]));
 }
 
 static void put_skipped(struct json_writer *w, const struct doctor *d)

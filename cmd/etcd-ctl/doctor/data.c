@@ -166,11 +166,11 @@ static void judge_hash(struct exam *x, const struct round *r, size_t index)
     }
     if (comparable == 0) {
         exam_find(x, DOCTOR_SKIPPED, p,
-                  "run doctor again, as a user with the root role; a large store needs a longer "
-                  "--command-timeout",
+                  "log in as a user with the root role; for a large store, raise --command-timeout",
                   "gave no hash: %s", p->why.text);
     } else if (comparable == 1) {
-        exam_find(x, DOCTOR_SKIPPED, p, "run doctor again when no compaction is running",
+        exam_find(x, DOCTOR_SKIPPED, p,
+                  "none; this check runs once the members have finished their compaction",
                   "no other member's hash covers the same revisions");
     } else if (2 * equal <= comparable) {
         report_difference(x, r, index, comparable - equal, comparable - 1);
@@ -184,7 +184,8 @@ static void compare_hashes(struct exam *x)
     for (size_t i = 0; i < x->s->count; i++)
         count += x->s->probes[i]->serves;
     if (count < 2) {
-        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when two voting members serve reads",
+        exam_find(x, DOCTOR_SKIPPED, NULL,
+                  "resolve the other findings first; this check needs two voters that serve reads",
                   "there are not two hashes to compare");
         return;
     }
@@ -196,7 +197,8 @@ static void compare_hashes(struct exam *x)
     for (size_t i = 0; i < x->s->count; i++) {
         const struct probe *p = x->s->probes[i];
         if (p->serves || p->id == 0) continue;
-        exam_find(x, DOCTOR_SKIPPED, p, "run doctor again when it is a voter that serves reads",
+        exam_find(x, DOCTOR_SKIPPED, p,
+                  "none; this check covers a member once it is a voter that serves reads",
                   "its hash was not compared");
     }
 }

@@ -47,7 +47,7 @@ static void report_case(struct exam *x, enum doctor_severity severity, const str
         exam_find(x, severity, p, text->advice, "has %s: %s", own.text, text->cause);
         return;
     }
-    exam_find(x, severity, p, text->advice, "has %s, and a peer of another history has %s: %s",
+    exam_find(x, severity, p, text->advice, "has %s, and a peer of another lineage has %s: %s",
               own.text, other.text, text->cause);
 }
 
@@ -68,7 +68,7 @@ static void compare_ids(struct exam *x, const struct probe *p)
     const struct errmsg own = holding_of(p);
     const struct errmsg others = holding_of(other);
     exam_find(x, DOCTOR_BROKEN, p, health_cause_text(HEALTH_TWO_LINEAGES)->advice,
-              "belongs to history %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
+              "belongs to lineage %016" PRIx64 " with %s, but %s to %016" PRIx64 " with %s", id,
               own.text, other->name, other->status->historyid, others.text);
 }
 
@@ -122,9 +122,9 @@ static void compare_lineages(struct exam *x)
     }
     if (!exam_found_nothing(x)) return;
     if (id == 0) {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports one");
+        exam_find(x, DOCTOR_OK, NULL, NULL, "no member reports a lineage");
     } else {
-        exam_find(x, DOCTOR_OK, NULL, NULL, "the members report history %016" PRIx64, id);
+        exam_find(x, DOCTOR_OK, NULL, NULL, "the members report lineage %016" PRIx64, id);
     }
 }
 

@@ -121,7 +121,7 @@ static void explain_difference(struct exam *x)
         if (l.steady[i]) judge(x, &l, i);
     }
     if (!exam_found_nothing(x)) return;
-    exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when all members have caught up",
+    exam_find(x, DOCTOR_SKIPPED, NULL, "none; this check runs once all members have caught up",
               "the lists differ, but a change of members may still be in flight");
 }
 

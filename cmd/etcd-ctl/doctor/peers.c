@@ -95,7 +95,8 @@ static void judge_url(struct exam *x, const struct probe *p, const char *url, bo
                   "update ID --peer-urls URL`",
                   "nothing listens at its peer URL %s, so other members cannot connect to it", url);
     } else {
-        exam_find(x, DOCTOR_SKIPPED, p, "run doctor on the machine of a member",
+        exam_find(x, DOCTOR_SKIPPED, p,
+                  "to check that URL, use this command on the machine of a member",
                   "its peer URL %s cannot be tried from here", url);
     }
 }
@@ -141,7 +142,8 @@ void exam_peer_urls(struct exam *x)
     const Etcdserverpb__MemberListResponse *list = survey_members(x->s);
     size_t count = 0;
     if (list == NULL) {
-        exam_find(x, DOCTOR_SKIPPED, NULL, "run doctor again when the member list can be read",
+        exam_find(x, DOCTOR_SKIPPED, NULL,
+                  "resolve the other findings first; this check needs the member list",
                   "the peer URLs are not known");
         return;
     }
@@ -196,8 +198,8 @@ void exam_peer_latency(struct exam *x)
         exam_find(x, DOCTOR_OK, NULL, NULL, "a single member has no links");
     } else if (slowest_s < 0) {
         exam_find(x, DOCTOR_SKIPPED, NULL,
-                  "run doctor again when two members have run for a few minutes, with /metrics at "
-                  "their endpoints",
+                  "none; this check runs once two members have been up for a few minutes, and "
+                  "serve /metrics at their endpoints",
                   "no member reports a round-trip time yet");
     } else {
         exam_find(x, DOCTOR_OK, NULL, NULL, "a round trip takes at most %.1f ms", slowest_s * 1000);

@@ -131,7 +131,7 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
     if (c->wait_timeout_ns <= 0) {
         (void)ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
         errmsg_prefix(em,
-                      "cannot tell whether \"%s\" is held (--try); the cluster may lack a majority",
+                      "cannot tell whether \"%s\" is held (--try); the cluster may lack a quorum",
                       cli_text(c->name));
         return CLI_ERROR;
     }

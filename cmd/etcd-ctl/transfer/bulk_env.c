@@ -108,10 +108,12 @@ static void check_bare(struct parser *p, bool after_blank)
 static int take_unexpanded(struct parser *p)
 {
     if (peek(p, 0) == '$' && (is_one_of(peek(p, 1), "{(") || isupper(peek(p, 1))))
-        bulk_warn_once(p->in, "$ is stored as it is, not expanded; single quotes confirm that");
+        bulk_warn_once(
+            p->in,
+            "$ is stored as it is, not expanded; if you want that, put the value in single quotes");
     if (peek(p, 0) == '`')
-        note_doubt(p, "backticks are stored as they are, and neither quote nor run anything; "
-                      "single quotes around the value confirm that");
+        note_doubt(p, "backticks are stored as they are, and neither quote nor run anything; if "
+                      "you want that, put the value in single quotes");
     return buf_put_bytes(p->out, take(p, 1));
 }
 

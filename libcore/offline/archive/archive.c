@@ -69,7 +69,7 @@ struct archive {
 static int differs(const struct archive *a, struct errmsg *em)
 {
     errmsg_set(em,
-               "%s holds a different history: %s does not have its record at offset %" PRIu64
+               "%s holds a different lineage: %s does not have its record at offset %" PRIu64
                " of %s; archive into a new directory, and take a new snapshot",
                a->job->destination, a->job->source, a->at.offset, a->at.name);
     return E_WAL_METADATA;
@@ -443,7 +443,7 @@ static int check_owner(const struct archive *a, struct errmsg *em)
     if (held.node_id == 0 || source.node_id == 0) return 0; /* the CRC chain decides */
     if (held.node_id == source.node_id && held.cluster_id == source.cluster_id) return 0;
     errmsg_set(em,
-               "%s holds a different history: that of member %" PRIx64 " of cluster %" PRIx64
+               "%s holds the WAL of member %" PRIx64 " of cluster %" PRIx64
                ", not of member %" PRIx64 " of cluster %" PRIx64 "; archive into a new directory",
                a->job->destination, held.node_id, held.cluster_id, source.node_id,
                source.cluster_id);

@@ -104,7 +104,7 @@ static int check_log(const struct offline__replay_log *rl, const struct backup_c
     } else if (!same_term && rl->commit < (raft_index)saved->index) {
         return 1;
     } else if (!same_term && saved->term != 0) {
-        errmsg_set(em, "the histories differ at index %" PRId64, saved->index);
+        errmsg_set(em, "the lineages differ at index %" PRId64, saved->index);
     } else if (offline__replay_log_changes(rl, rl->last).imported > saved->revision) {
         errmsg_set(em, "it lacks the keys that `etcd-utl import-v2` wrote");
     } else {
@@ -142,7 +142,7 @@ int offline_archive_continues(const struct offline_opts *o, const char *archive,
     if (c->lineage_count == 0) return 0;
     const struct backup_entry *base = base_of(&(struct backup_dir){o->disk, o->alloc, archive}, c);
     if (base == NULL) {
-        errmsg_set(em, "all backups are of another history; take a backup, and run `etcd-wal "
+        errmsg_set(em, "all backups are of another lineage; take a backup, and run `etcd-wal "
                        "archive` with --set-aside");
         return E_CORRUPT;
     }
@@ -159,6 +159,6 @@ int offline_archive_continues(const struct offline_opts *o, const char *archive,
     if (rc < 0 && rc != E_WAL_FILE_NOT_FOUND) return rc;
     if (rc != 0) errmsg_set(em, "it does not reach %s yet", m->file);
     if (base != &c->v[c->count - 1])
-        errmsg_set(em, "it is of an earlier history than the newest backup");
+        errmsg_set(em, "it is of an earlier lineage than the newest backup");
     return 0;
 }

@@ -56,11 +56,22 @@ static int check_source(const struct installation *in, struct errmsg *em)
                        "copy it again");
         return E_CORRUPT;
     }
-    errmsg_set(em,
-               "%s is not a member as a restore has left it; %s after `snapshot restore --all "
-               "--output-dir OUT`",
-               is_stream ? "standard input" : source,
-               is_stream ? "send `tar --format ustar -cC OUT/NAME .`" : "give OUT/NAME");
+    const struct disk *disk = in->swap->disk;
+    struct disk_stat st;
+    const int rc = is_stream ? 0 : disk->stat(disk->arg, source, &st);
+    if (is_stream) {
+        errmsg_set(em, "standard input does not contain a newly restored member");
+    } else if (rc < 0) {
+        errmsg_set(em, "cannot open the directory \"%s\": %s", source, err_text(rc));
+    } else if (n->has_store) {
+        errmsg_set(em, "the member in \"%s\" is not newly restored: a server may have run on it",
+                   source);
+    } else {
+        errmsg_set(em, "\"%s\" does not contain a newly restored member", source);
+    }
+    errmsg_set(em, "%s; run `etcd-utl snapshot restore --all --output-dir OUT`, and %s", em->text,
+               is_stream ? "send `tar --format ustar -cC OUT/NAME .`"
+                         : "give this member's directory, OUT/NAME");
     return E_CONFIG;
 }
 

@@ -83,7 +83,7 @@ static int check_member(struct recovery *c, struct errmsg *em)
         rc = refuse(c, em);
     } else if (rc == 0 && membership_find(members, removed) != NULL) {
         errmsg_set(em,
-                   "the histories differ: entry %" PRIu64 " removes a member that the snapshot "
+                   "the lineages differ: entry %" PRIu64 " removes a member that the snapshot "
                    "has, as after --force-new-cluster, which only an earlier snapshot can cross",
                    c->replay->from_index);
         rc = refuse(c, em);
@@ -107,7 +107,7 @@ static int check_start(struct recovery *c, struct errmsg *em)
         errmsg_set(em, "the WAL ends at index %" PRIu64 ", before the snapshot", rl->last);
     } else {
         errmsg_set(em,
-                   "the histories differ: entry %" PRIu64 " has term %" PRIu64
+                   "the lineages differ: entry %" PRIu64 " has term %" PRIu64
                    " in the WAL and term %" PRIu64 " in the snapshot",
                    index, rl->start_term, c->term);
     }
@@ -127,13 +127,13 @@ static int check_content(struct recovery *c, struct errmsg *em)
     if (fit == OFFLINE_WAL_MAY_FIT) return 0;
     if (fit == OFFLINE_WAL_DIFFERS) {
         errmsg_set(em,
-                   "the histories differ: the WAL's last write up to index %" PRIu64
+                   "the lineages differ: the WAL's last write up to index %" PRIu64
                    " is not the snapshot's",
                    r->from_index);
         return refuse(c, em);
     }
     errmsg_set(&text,
-               "the histories probably differ, as after a restore or a volume's rollback: up to "
+               "the lineages probably differ, as after a restore or a volume's rollback: up to "
                "index %" PRIu64 ", %s has other writes than the snapshot's last",
                r->from_index, r->wal_dir);
     if (r->refuses_doubt) {

@@ -217,7 +217,7 @@ static void save_marks(void *arg)
     struct errmsg em = {""};
     item->saved = storage_save_marks(&storage, item->marks, &em) == 0;
     if (!item->saved) {
-        LOG(item->s->log, LOG_WARN, "cannot record the member's history; will try again",
+        LOG(item->s->log, LOG_WARN, "cannot record the member's lineage; will try again",
             LOGF_STR("error", em.text));
     }
     server__raft_call(item->s, &item->call, on_marks_saved);

@@ -319,7 +319,7 @@ static int take_step(struct lobby *l, const struct health_lobby_step *step, stru
     case HEALTH_LOBBY_TICKET: return take_ticket(l, step, em);
     case HEALTH_LOBBY_JOIN: return join(l, step, em);
     case HEALTH_LOBBY_FOUND:
-        LOG(l->s->log, LOG_INFO, "auto-rejoin: no member has run; founding the cluster");
+        LOG(l->s->log, LOG_INFO, "auto-rejoin: no member has run; bootstrapping the cluster");
         return 0;
     case HEALTH_LOBBY_STOP: break;
     }

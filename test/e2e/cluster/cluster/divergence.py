@@ -13,7 +13,7 @@ from recovery import LAX, damage_a_value, put_many
 
 BUMP = ("--bump-revision=1000000", "--mark-compacted")
 DIVERGED = "condition:diverged"
-FINDINGS = ("belongs to another history", "data differs", '"reason":"diverged"')
+FINDINGS = ("belongs to another lineage", "data differs", '"reason":"diverged"')
 
 
 def lineage(member):
@@ -117,7 +117,7 @@ def restore_without_the_third(cluster, path, *flags, program=None):
     expect(lineage_id(old), before[0])
     for member in cluster[:2]:
         until(lambda m=member: m.metric("etcd_server_other_history_peers") == 1, "the metric")
-        expect_in("a peer belongs to another history; dropping its raft messages", member.log())
+        expect_in("a peer belongs to another lineage; dropping its raft messages", member.log())
         expect((member.insist("get", "a"), mark(member)), (value, None))
     return value
 
@@ -129,7 +129,7 @@ def an_old_member_is_converted(folder):
     old.stop()
     utl("migrate", "--to-storage=bbolt", "--force", f"--data-dir={old.data}")
     expect_aside(old.spawn(), "history")
-    until(lambda: "it had another history than its peers" in old.log(), "the cause")
+    until(lambda: "it had another lineage than its peers" in old.log(), "the cause")
 
 
 def an_old_member_returns(folder, *flags):
@@ -202,7 +202,7 @@ def a_member_added_after_the_backup_returns(folder):
         restore(member, path)
     cluster.start()
     expect_aside(added.spawn(), "history")
-    until(lambda: "a peer belongs to another history" in cluster[0].log(), "the line")
+    until(lambda: "a peer belongs to another lineage" in cluster[0].log(), "the line")
     expect((cluster[0].insist("get", "a"), mark(cluster[0])), ("a\nold\n", None))
 
 
@@ -469,7 +469,7 @@ def register(tap):
     tap.long_case("divergence: stores of every kind agree", stores_of_every_kind_agree)
     tap.long_case("divergence: a forced cluster keeps its history",
                   a_forced_cluster_keeps_its_lineage)
-    tap.long_case("divergence: a damaged restore is repaired, and is not another history",
+    tap.long_case("divergence: a damaged restore is repaired, and is not another lineage",
                   a_damaged_restore_is_not_another_lineage)
     tap.long_case("divergence: an upgraded cluster gets a history",
                   an_upgraded_cluster_gets_a_lineage)

@@ -197,7 +197,7 @@ def the_others_return_later(folder, established):
 
     first.stop()
     first.peer_port = free_port()  # so that it does not learn of the others
-    expect_finding(first.start(), "belongs to history")
+    expect_finding(first.start(), "belongs to lineage")
 
     for _ in range(60):  # once neither side lists the other, the one with more entries counts
         cluster[1].insist("put", "a", "real")
@@ -228,7 +228,7 @@ def two_return_empty(folder, way_out):
     expect_finding(empty[0], "keep the peer's data directory")
     advice = "keep this member's data directory; first stop the empty members"
     expect_finding(survivor, advice,
-                   f"has {data}, and a peer of another history has revision 1 and 0 keys")
+                   f"has {data}, and a peer of another lineage has revision 1 and 0 keys")
     expect_logged(survivor, advice)
     way_out(survivor, empty)
 

@@ -437,7 +437,7 @@ def founding_needs_everybody(folder):
         stays(member, "silent")
     cluster.start()
     for member in cluster.members:
-        expect_in("founding the cluster", member.wait_ready().log())
+        expect_in("bootstrapping the cluster", member.wait_ready().log())
 
 
 def founding_with_others(folder, program):
@@ -550,7 +550,7 @@ def another_cluster(folder):
     os.rename(f"{folder}/earlier", member.data)
     status, log = member.fails()
     expect((status, os.listdir(member.data)), (1, ["member"]), log)
-    expect_in("its data is of another cluster or history", log)
+    expect_in("its data is of another cluster or lineage", log)
 
 
 def another_lineage(folder, known):
@@ -577,7 +577,7 @@ def another_lineage(folder, known):
     damage(f"{member.data}/member/wal")
     status, log = member.fails()
     expect((status, os.listdir(member.data), listed(cluster[0])), (1, ["member"], before), log)
-    expect_in("its data is of another cluster or history", log)
+    expect_in("its data is of another cluster or lineage", log)
 
 
 def a_replaced_member_is_restored(folder, alone):
@@ -599,7 +599,7 @@ def a_replaced_member_is_restored(folder, alone):
     if alone:
         status, log = member.fails()
         expect((status, os.listdir(member.data), listed(cluster[0])), (1, ["member"], before), log)
-        expect_in("its data is of another cluster or history", log)
+        expect_in("its data is of another cluster or lineage", log)
     else:
         expect_back(cluster, member.spawn(), old)
 
@@ -744,7 +744,7 @@ def register(tap):
             ("refuses a removed member with damaged data", a_removed_member, True),
             ("refuses the data of another cluster", another_cluster),
             ("refuses a member that knows of its other history", another_lineage, True),
-            ("refuses a damaged member of another history", another_lineage, False),
+            ("refuses a damaged member of another lineage", another_lineage, False),
             ("refuses under a leader without the flag", the_leader_lacks_the_flag, lambda: None),
             ("refuses under upstream's leader", the_leader_lacks_the_flag, upstream),
             ("an operator can do the promotion", promoted_by_hand),

@@ -69,7 +69,7 @@ def the_member_runs_until_a_refusal(folder):
     follower = with_shim(cluster.add()).start()
     follower.insist("put", "a", "1")
     remove_leader_unnoticed(cluster)
-    until(lambda: "it runs until a voter confirms" in leader.log(), "the end of its grace time")
+    until(lambda: "it runs until a voter reports" in leader.log(), "the end of its grace time")
     for method, request in (("KV/Range", (1, "a")), ("Lease/LeaseKeepAlive", (1, 7))):
         with h2.ask(leader, method, message(request)) as link:
             ends = (data for kind, *_, data in h2.frames(link.makefile("rb")) if kind == h2.GOAWAY)
@@ -101,7 +101,7 @@ def a_forced_member_at_a_learners_url_stops_the_others(folder):
     forced.start()
     for member in others:
         expect_stop(member)
-        expect_in("it runs until a voter confirms", member.log())
+        expect_in("it runs until a voter reports", member.log())
     expect(REMOVED in forced.log(), False, "the others have stopped the forced member")
     forced.insist("put", "a", "1")
 

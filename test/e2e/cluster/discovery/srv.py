@@ -84,7 +84,7 @@ def slow_founder(folder):
         for m in [m.spawn() for m in others]:
             m.await_log(READY)
     expect_one_cluster(members)
-    expect_in("founding the cluster", slow.log())
+    expect_in("bootstrapping the cluster", slow.log())
 
 
 def late_founder(folder):

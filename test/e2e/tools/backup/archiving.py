@@ -53,7 +53,7 @@ def a_backup_reports_the_lag(folder):
     server.start()
     for _ in range(2):
         put(server, "key")
-    expect(report("it is of another history"), (0, None, False))
+    expect(report("it is of another lineage"), (0, None, False))
 
 
 def copying_a_stuck_member_does_not_hide_the_lag(folder):
@@ -98,7 +98,7 @@ def the_last_put_tells_histories_without_ids_apart(folder):
     server.start()
     for _ in range(6):
         put(server, "key", "new")
-    not_restored(folder, "the histories differ", f"{folder}/old.db", "--replay", server.data)
+    not_restored(folder, "the lineages differ", f"{folder}/old.db", "--replay", server.data)
 
 
 def the_archiver_follows_its_archive_to_another_disk(folder):
@@ -233,9 +233,9 @@ def verify_fails_for_an_archive_without_a_backup(folder):
     shutil.rmtree(server.data)
     backup(server.start(), f"{folder}/later")
     shutil.copytree(f"{backups}/wal", f"{folder}/later/wal")
-    expect_verdict(f"{folder}/later", 3, "of another history")
+    expect_verdict(f"{folder}/later", 3, "of another lineage")
     backup(server, backups, "--accept-shrink")
-    expect_verdict(backups, 0, "ok: it is of an earlier history")
+    expect_verdict(backups, 0, "ok: it is of an earlier lineage")
 
 
 def verify_passes_if_the_wal_has_only_failed_transactions(folder):
@@ -289,12 +289,12 @@ def a_volume_that_was_rolled_back_is_another_history(folder):
     expect("warning" in restored(folder, backups, *replay)[1], False)
     roll_back_and_write("new", 8)
     server.stop()
-    log = not_restored(folder, "the histories probably differ", backups, *replay)
+    log = not_restored(folder, "the lineages probably differ", backups, *replay)
     expect(log.count(f"snapshot restore {newest_file(backups)}"), 2, log)
-    expect_in("warning: the histories probably", restored(folder, newest_file(backups), *replay)[1])
+    expect_in("warning: the lineages probably", restored(folder, newest_file(backups), *replay)[1])
     roll_back_and_write("new", 8, conditional=False)
     server.stop()
-    not_restored(folder, "the histories differ", newest_file(backups), *replay)
+    not_restored(folder, "the lineages differ", newest_file(backups), *replay)
 
 
 def manifests_without_the_newer_members_work(folder):

@@ -190,8 +190,10 @@ def damaged_files_are_set_aside_and_a_repeat_changes_nothing(folder):
 def only_an_intact_and_unused_restore_is_installed(folder):
     server, source = saved_and_stopped(folder)
     before, flags = tree(server.data), ("--data-dir", server.data)
-    for wrong in (f"{folder}/out", server.data):
-        refused(1, "not a member as a restore has left it", *INSTALL, wrong, *flags)
+    for wrong, text in ((f"{folder}/out", '"{}" does not contain a newly restored member'),
+                        (server.data, 'the member in "{}" is not newly restored'),
+                        (f"{folder}/nothing", 'cannot open the directory "{}": no such file')):
+        refused(1, text.format(wrong), *INSTALL, wrong, *flags)
 
     def stream(command):
         script = f"set -o pipefail; {command} | {BIN}/etcd-utl snapshot install - {' '.join(flags)}"

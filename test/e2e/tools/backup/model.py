@@ -160,7 +160,7 @@ class Request:
         reasons = {
             "no intact backup|without backups": no_base or other or
             (self.by_time and "clock" in mishaps),
-            "different histories|histories differ": len(histories) > 1 and
+            "different lineages|lineages differ": len(histories) > 1 and
             (mishaps or self.directory == world.offsite),
             "not known to be current": mishaps & {"outage", "clock"},
             "clock ran backwards|in the future": "clock" in mishaps,

@@ -123,7 +123,7 @@ def upstream_is_saved_and_restores_it(folder, variable, mixed):
         expect(manifests(backups)[-1]["confirmed"], True)
         cluster.leader().ctl("del", "c")
         cluster.leader().ctl("compaction", "--physical", str(revision + 1))
-        expect_in("confirmed by", backup(source, backups, "--keep=2").stdout)
+        expect_in("cross-checked with", backup(source, backups, "--keep=2").stdout)
     subprocess.run(["zstd", "-q", "-d", newest_file(backups), "-o", f"{folder}/db"], check=True)
     os.makedirs(f"{folder}/single")
     single = Member(f"{folder}/single", program=program)

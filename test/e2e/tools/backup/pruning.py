@@ -95,8 +95,8 @@ def a_shrunk_cluster_fails_until_that_is_accepted(folder):
     expect((old["sequence"], new["sequence"], old["cluster_id"]), (5, 7, new["cluster_id"]))
     expect(len({old["history_id"], new["history_id"], "0"}), 3)
     keys, log = restored(folder, backups, "--replay", server.data)
-    expect((len(keys), f"skipping {old['file']}: it is of another history" in log), (4, True), log)
-    refused(1, "different histories", "etcd-utl", "snapshot", "restore", f"{backups}/{old['file']}",
+    expect((len(keys), f"skipping {old['file']}: it is of another lineage" in log), (4, True), log)
+    refused(1, "different lineages", "etcd-utl", "snapshot", "restore", f"{backups}/{old['file']}",
             "--replay", server.data, "--data-dir", f"{folder}/none")
 
 

@@ -71,7 +71,7 @@ def what_is_skipped_is_named(folder):
     expect_in("-000003.db.zst: it has no manifest", log)
     expect_in("skipping 1 later entries", restored(folder, backups)[1])
     backup(member(folder, "other"), backups, status=9)
-    expect_in("-000004.db.zst: it is of another history, whose", restored(folder, backups)[1])
+    expect_in("-000004.db.zst: it is of another lineage, whose", restored(folder, backups)[1])
 
 
 def two_clusters_in_one_directory_need_a_choice(folder):

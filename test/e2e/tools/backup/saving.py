@@ -54,7 +54,7 @@ def a_follower_is_saved_and_another_member_confirms_it(folder):
     once = f'mkdir {folder}/failed 2>/dev/null && {{ echo broken >&2; exit 1; }}; exec $UTL "$@"'
     done = backup(cluster, backups, ctl=ctl_with_utl(folder, once))
     expect_in("cannot verify the snapshot: broken", done.stderr)
-    expect_in("confirmed by member", done.stdout)
+    expect_in("cross-checked with member", done.stdout)
 
     other_hash = ctl_with_utl(folder, """$UTL "$@" | sed 's/"hash":[0-9]*/"hash":7/'""")
     done = backup(cluster, backups, "--keep=1", ctl=other_hash, status=1)

@@ -221,7 +221,8 @@ def refuses_a_different_history(folder):
               Wal(f"{folder}/shorter", 1).snapshot(0, 0).put(1, 1, "a"),
               written(folder, "longer", value="w").rotate(3).put(3, 1, "c"))
     for other in others:
-        refused(3, "holds a different history", "etcd-wal", "archive", other.folder, archive)
+        text = "holds the WAL of member" if other is others[0] else "holds a different lineage"
+        refused(3, text, "etcd-wal", "archive", other.folder, archive)
     expect(tree(archive), before)
 
 
@@ -233,7 +234,7 @@ def a_follower_notices_a_replaced_directory(folder):
     os.replace(written(folder, "other", value="w").path, wal.path)
     status, err = follower.wait()
     expect(status, 3)
-    expect_in("holds a different history", err)
+    expect_in("holds a different lineage", err)
 
 
 def sets_aside_the_archive_of_a_replaced_member(folder):

@@ -47,6 +47,7 @@ def doctor(endpoints, *flags, timeout=f"{DEADLINE_S}s"):
     expect((report["status"], done.returncode), (worst, EXIT_CODES[worst]))
     for finding in report["findings"]:
         expect("next_step" in finding, finding["severity"] != "ok", finding)
+        expect(re.search(r"\bdoctor\b", finding.get("next_step", "")), None, finding)
     expect({f["check"] for f in report["findings"] if f["severity"] == "skipped"} -
            set(report["skipped"]), set(), "skipped checks that the summary lacks")
     return report["findings"]
@@ -326,7 +327,7 @@ def a_member_has_missed_a_restore(folder):
     cluster[0].wait_ready().insist("put", "a", "new")
     cluster[2].spawn()
     expect_problems(cluster.endpoints, ["broken history m3", "broken condition m3"], waits=True,
-                    saying="and 1 key, and a peer of another history has revision")
+                    saying="and 1 key, and a peer of another lineage has revision")
 
 
 def revisions_differ_at_one_index(folder):
@@ -454,7 +455,7 @@ def a_login_without_a_quorum(folder, variable):
                     saying="is running, but cannot complete a login")
     saving = first.ctl("snapshot", "save", f"{folder}/s.db", "--user=root:secret",
                        "--dial-timeout=200ms", check=False)
-    expect_in("a login needs a majority", saving.stderr)
+    expect_in("a login needs a quorum", saving.stderr)
 
 
 def a_slow_link_is_read_from_the_metrics(folder):
@@ -487,6 +488,7 @@ def the_report_as_text(folder):
     m = Member(folder).start()
     text = tested(m, "doctor", ANY_DISK)
     expect_in("ok       leader        default leads\n", text)
+    expect_in("\nok       lineage  ", text)
     expect_in("\n         next step: ", text)
     expect("see: " in text, False, "a link without a problem")
     expect(text.splitlines()[-2:],
@@ -501,7 +503,30 @@ def the_report_as_text(folder):
     text = tested(m, "doctor", "--command-timeout=100ms", check=False).stdout
     expect_in("\n         see: troubleshooting.md#a-member-is-down\n", text)
     expect(text.splitlines()[-1], "status: broken")
-    expect_in("not checked, or only in part: leader, versions, ", text)
+    expect_in("not checked, or only in part: leader, versions, raft-lag, lineage, ", text)
+
+
+def errors_on_a_terminal(*arguments):
+    ours, theirs = os.openpty()
+    text = b""
+    with subprocess.Popen(["etcd-ctl", *arguments], stdout=subprocess.DEVNULL, stderr=theirs):
+        os.close(theirs)
+        with contextlib.suppress(OSError):  # EIO: the program has closed the terminal
+            while chunk := os.read(ours, 65536):
+                text += chunk
+    os.close(ours)
+    return text.decode().replace("\r\n", "\n")
+
+
+def only_a_terminal_gets_a_hint_after_a_timeout(folder):
+    """The member's peer never starts, so there is no quorum."""
+    m = Cluster(folder, programs=[None] * 2)[0].spawn()
+    flags = (f"--endpoints={m.endpoint}", "--command-timeout=100ms")
+    error = "Error: context deadline exceeded\n"
+    expect_in(f"{error}Hint: the request timed out.", errors_on_a_terminal("get", "a", *flags))
+    expect(m.ctl("get", "a", flags[1], check=False).stderr[-len(error):], error)
+    for others in (("get", "a", "--error-format=json"), ("doctor",), ("get",)):
+        expect("Hint: " in errors_on_a_terminal(*others, *flags), False, others)
 
 
 def a_failed_read_is_no_difference(folder):
@@ -654,3 +679,5 @@ def add(tap):
     tap.case("doctor: two members found another cluster", two_members_found_another_cluster)
     tap.case("doctor: a slow disk", a_slow_disk)
     tap.case("doctor: the report as text", the_report_as_text)
+    tap.case("doctor: only a terminal gets a hint after a timeout",
+             only_a_terminal_gets_a_hint_after_a_timeout)

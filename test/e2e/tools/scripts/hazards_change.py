@@ -463,7 +463,9 @@ def keys_are_renamed(folder, column):
     job = Job(folder, column, {}, STORED)
     job.input.write_text(job.member.ctl("export", "d/").replace('"d/', '"d/new-'))
     if column == "sync":
-        expect_in("nothing is deleted", job.run("--if-unchanged", "--dry-run").stderr)
+        warnings = job.run("--if-unchanged", "--dry-run").stderr
+        expect_in("nothing is deleted", warnings)
+        expect_in(f'the input gives "d/new-{min(STORED)}" mod_revision', warnings)
     return ends_at(STORED, job, "--if-unchanged")
 
 
