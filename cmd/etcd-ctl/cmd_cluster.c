@@ -60,15 +60,18 @@ static int ctl_alarm(void *arg, struct cli_call *call, struct errmsg *em)
 static const struct cli_command ALARM_SUBS[] = {
     {.name = "disarm",
      .brief = "Clear all alarms",
-     .details = "Clear all alarms. Remove the cause first, or the alarm is raised again.\n\n"
+     .details = "Clear all alarms. Remove the cause first, or the alarm is raised again; `doctor` "
+                "shows the cause.\n\n"
                 "Examples:\n"
                 "  etcd-ctl alarm disarm",
      .run = ctl_alarm},
     {.name = "list",
      .brief = "List all alarms",
-     .details = "List all alarms.\n\n"
-                "Examples:\n"
-                "  etcd-ctl alarm list",
+     .details =
+         "List all alarms. NOSPACE means that a member's quota or disk is full, and CORRUPT that "
+         "the members' data differs. While an alarm is active, the cluster refuses puts.\n\n"
+         "Examples:\n"
+         "  etcd-ctl alarm list",
      .run = ctl_alarm},
 };
 

@@ -84,7 +84,7 @@ static const struct cli_flag DEFRAG_ROWS[] = {
     {"cluster", CLI_BOOL, 0, AT(cluster), NULL, "use all endpoints in the cluster's member list",
      NULL},
     {"min-free-percent", CLI_INT, 0, AT(min_free_percent), NULL,
-     "skip a member if less than this part of its store is free", NULL}};
+     "skip a member if less than this percentage of its store is free", NULL}};
 
 const struct cli_command ctl_defrag_command = {
     .name = "defrag",

@@ -304,9 +304,10 @@ static const struct cli_command ENDPOINT_SUBS[] = {
      .run = ctl_endpoint_hashkv},
     {.name = "health",
      .brief = "Check the health of each endpoint",
-     .details = "Check that each endpoint can serve a linearizable read and has no alarm. A "
-                "learner serves no such read, so it fails as the only endpoint. Among several, "
-                "it passes if it follows a leader.\n\n"
+     .details = "Check that each endpoint can serve a linearizable read and has no alarm.\n\n"
+                "A learner cannot serve such a read, so the check fails if a learner is the only "
+                "endpoint. If there are several endpoints, a learner passes as long as it follows "
+                "a leader.\n\n"
                 "Examples:\n"
                 "  etcd-ctl endpoint health --cluster",
      .run = ctl_endpoint_health},

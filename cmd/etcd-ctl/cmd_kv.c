@@ -224,10 +224,12 @@ const struct cli_command ctl_put_command = {
     .usage = "[options] <key> <value> (<value> can also be given from stdin)",
     .brief = "Set a key to a value",
     .details = "Set a key to a value.\n\n"
-               "Without <value>, the value is all of standard input, including a final newline.\n"
-               "Write -- before a key or value that begins with a dash. The bulk flags read many\n"
-               "keys from standard input, as import does.\n\n"
-               "If a condition does not hold, the key is left as it is, and the exit code is 9.\n\n"
+               "Without <value>, the value is all of standard input, including a final newline. "
+               "Write -- before a key or value that begins with a dash.\n\n"
+               "The flags that begin with --if make the write conditional. If the condition is "
+               "false, the key is left as it is, and the exit code is 9.\n\n"
+               "The flags that are marked \"bulk\" read many keys from standard input, as `import` "
+               "does.\n\n"
                "Examples:\n"
                "  etcd-ctl put greeting 'hello, world'\n"
                "  etcd-ctl get /app/ --prefix --escape | sed s/old/new/ | etcd-ctl put --escape",
@@ -245,10 +247,13 @@ const struct cli_command ctl_del_command = {
     .brief = "Delete a key or a range of keys",
     .details =
         "Delete a key or the range [key, range_end), and print the number of keys deleted.\n\n"
-        "With --expect, the keys are counted and then deleted in a transaction that fails if a key "
-        "was created in between.\n\n"
-        "The bulk flags read the keys from standard input and delete them in batches.\n\n"
-        "If a condition does not hold, the key is left as it is, and the exit code is 9.\n\n"
+        "With --expect, the keys are counted first, and nothing is deleted unless the number "
+        "matches. The deletion also fails if a key is created between the count and the "
+        "deletion.\n\n"
+        "The flags that begin with --if make the deletion conditional. If the condition is false, "
+        "the key is kept, and the exit code is 9.\n\n"
+        "The flags that are marked \"bulk\" read many keys from standard input, and delete them in "
+        "batches.\n\n"
         "Examples:\n"
         "  etcd-ctl del /app/ --prefix --expect 3\n"
         "  etcd-ctl del --lines < keys.txt",
@@ -264,7 +269,9 @@ const struct cli_command ctl_compaction_command = {
     .name = "compaction",
     .usage = "[options] <revision>",
     .brief = "Discard the history before a revision",
-    .details = "Discard the history before a revision. Current values are kept.\n\n"
+    .details = "Discard the history before a revision. Current values are kept, but reads and "
+               "watches at earlier revisions then fail. The store reuses the space; to shrink its "
+               "file, run `defrag`.\n\n"
                "Examples:\n"
                "  etcd-ctl compaction 1000",
     .group = CTL_GROUP_KV,

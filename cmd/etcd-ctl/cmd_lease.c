@@ -138,8 +138,9 @@ static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",
      .usage = "<ttl>",
      .brief = "Create a lease with a TTL in seconds",
-     .details = "Create a lease with a TTL in seconds, or such as 1h, and print its ID. Keys "
-                "attached to the lease are deleted when it expires.\n\n"
+     .details = "Create a lease and print its ID. The time to live (TTL) is a number of seconds, "
+                "or a duration such as 1h. Attach keys with `put --lease ID`; they are deleted "
+                "when the lease expires.\n\n"
                 "Examples:\n"
                 "  etcd-ctl lease grant 60",
      .run = ctl_lease_grant},

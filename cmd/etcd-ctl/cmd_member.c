@@ -39,21 +39,27 @@ static const struct cli_flag MEMBER_URL_ROWS[] = {
     {"learner", CLI_BOOL, 0, offsetof(struct ctl_member_values, learner), NULL,
      "add a learner, which does not vote until it is promoted", NULL},
     {"wait", CLI_BOOL, 0, offsetof(struct ctl_member_values, wait), NULL,
-     "wait while the cluster is unhealthy; bounded only by an explicit --command-timeout", NULL}};
+     "keep trying while the cluster is too unhealthy for the change; there is no time limit unless "
+     "you give --command-timeout",
+     NULL}};
 
 static const struct cli_flag MEMBER_PROMOTE_ROWS[] = {
     {"wait", CLI_BOOL, 0, offsetof(struct ctl_member_values, wait), NULL,
-     "wait until the learner has caught up; bounded only by an explicit --command-timeout", NULL}};
+     "keep trying until the learner has caught up; there is no time limit unless you give "
+     "--command-timeout",
+     NULL}};
 
 static const struct cli_command MEMBER_SUBS[] = {
     {.name = "add",
      .usage = "<name> --peer-urls=<urls> [--learner] [--wait]",
      .brief = "Add a member to the cluster",
-     .details = "Add a member to the cluster, and print the variables to start it with.\n\n"
-                "A voter counts for the quorum at once, before it has started. It is safer to add "
-                "a learner and to promote it when it runs.\n\n"
-                "Examples:\n"
-                "  etcd-ctl member add m4 --learner --peer-urls=http://10.0.0.4:2380",
+     .details =
+         "Add a member to the cluster, and print the variables with which to start its server.\n\n"
+         "A new voter counts towards the quorum (a majority of the voters) at once, even before it "
+         "has started. It is safer to add it with --learner, start it, and then run `member "
+         "promote`.\n\n"
+         "Examples:\n"
+         "  etcd-ctl member add m4 --learner --peer-urls=http://10.0.0.4:2380",
      .rows = MEMBER_URL_ROWS,
      .row_count = 3,
      .values_bytes = sizeof(struct ctl_member_values),
@@ -62,8 +68,9 @@ static const struct cli_command MEMBER_SUBS[] = {
      .usage = "<member> [--wait]",
      .brief = "Remove a member from the cluster",
      .details = "Remove a member, given by its ID or its name.\n\n"
-                "The member stops, and its data directory cannot be used again. A change is "
-                "refused for 5 seconds after a member has reconnected; --wait waits for that.\n\n"
+                "The member stops, and its data directory cannot be used again. The cluster may "
+                "refuse the removal for 5 seconds after a member has reconnected; with --wait, the "
+                "command keeps trying.\n\n"
                 "Examples:\n"
                 "  etcd-ctl member remove --wait m4\n"
                 "  etcd-ctl member remove 8e9e05c52164694d",
@@ -96,8 +103,8 @@ static const struct cli_command MEMBER_SUBS[] = {
      .usage = "<member> [--wait]",
      .brief = "Promote a learner to a voter",
      .details = "Promote a learner, given by its ID or its name, to a voter.\n\n"
-                "The leader refuses while the learner is behind. A member has no name until it "
-                "has started.\n\n"
+                "The leader refuses while the learner is behind. A member has no name until it has "
+                "started, so give the ID of a member that has not.\n\n"
                 "Examples:\n"
                 "  etcd-ctl member promote --wait 8e9e05c52164694d",
      .rows = MEMBER_PROMOTE_ROWS,

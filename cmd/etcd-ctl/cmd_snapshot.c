@@ -281,15 +281,20 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .usage = "<directory>",
      .brief = "Check that a restored cluster has replaced the old one",
      .details =
-         "Check that a majority of the restored members serves a linearizable read, that the "
-         "running "
-         "members reach each other, and that no endpoint answers for another cluster. Give all "
-         "endpoints of the old cluster, and those of new machines. It lists the silent ones, every "
-         "voter, and how many more may fail.\n\n"
-         "The argument is the --output-dir of `snapshot restore --all --bump-revision auto`, "
-         "its restore.json, or - for that file on standard input.\n\n"
-         "Examples:\n  etcd-ctl snapshot confirm out --endpoints a:2379,b:2379,c:2379 "
-         "--command-timeout 1m",
+         "Check that a restore has worked. This is the last step, after `etcd-utl snapshot "
+         "install` and the start of the members. The check passes if:\n"
+         "  - a quorum (a majority of the voters) of the restored cluster serves a linearizable "
+         "read,\n"
+         "  - the running members reach each other, and\n"
+         "  - no endpoint responds for another cluster, such as the old one.\n\n"
+         "In --endpoints, give all members of the old cluster, and any new machines. The report "
+         "lists the endpoints that do not respond, every voter, and how many more voters may "
+         "fail.\n\n"
+         "<directory> is the --output-dir of `snapshot restore --all --bump-revision auto`. You "
+         "can also give the file restore.json from that directory, or - to read that file from "
+         "standard input.\n\n"
+         "Examples:\n"
+         "  etcd-ctl snapshot confirm out --endpoints a:2379,b:2379,c:2379 --command-timeout 1m",
      .exact = true,
      .run = ctl_snapshot_confirm},
     {.name = "status",

@@ -37,7 +37,7 @@ static const struct cli_flag FLAGS[] = {
     {"endpoints", CLI_LIST, 0, AT(endpoints), "127.0.0.1:2379",
      "members to forward to, as host:port or URLs", NULL},
     {"insecure-discovery", CLI_BOOL, 0, AT(insecure_discovery), NULL,
-     "accept http endpoints from SRV records, and check none", NULL},
+     "accept http endpoints from SRV records, and do not verify the discovered endpoints", NULL},
     {"listen-addr", CLI_STRING, 0, AT(listen_addr), "127.0.0.1:23790", "address to listen on",
      NULL},
     {"retry-delay", CLI_DURATION, 0, AT(retry_delay_ns), "1m0s",

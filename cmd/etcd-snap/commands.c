@@ -11,8 +11,8 @@ const char *const snap_groups[SNAP_GROUPS] = {
 const struct cli_flag snap_global_rows[SNAP_GLOBAL_ROWS] = {
     {"quiet", CLI_BOOL, 'q', GLOBAL(quiet), NULL, "do not show a progress bar", NULL},
     {"timeout", CLI_DURATION, 0, GLOBAL(timeout_ns), "10s",
-     "wait this long for a store that a server has open (0s: forever); without the flag, fail at "
-     "once",
+     "wait this long for a store that a server has open (0s: forever); unless this flag is given, "
+     "the command fails at once",
      NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
      "output format: fields, json, simple or table", "fields json simple table"}};
@@ -39,16 +39,18 @@ static const char LIST_DETAILS[] =
     "STATE is ok or describes the problem; for stores, only the header is checked (see verify). "
     "RECORD shows whether the WAL has a committed record of the snapshot, without which the server "
     "does not use it.\n\n"
-    "For a directory of `etcd-ctl backup`, list what the manifests record, the oldest first. "
-    "CLUSTER has the IDs of the cluster and its lineage.\n\n"
+    "For a directory of `etcd-ctl backup`, list the backups as their manifests describe them, the "
+    "oldest first. CLUSTER has the IDs of the cluster and its lineage. STATE is `confirmed` if the "
+    "backup was cross-checked with a second member's hash, and `unconfirmed` otherwise.\n\n"
     "Examples:\n"
     "  etcd-snap list -w table /var/lib/etcd";
 
 static const char DUMP_DETAILS[] =
     "Show the term, index, conf state and members of snapshots. For stores, also show the "
     "revisions, the hash and the number of rows in each table.\n\n"
-    "A data directory means its store. The json format prints one object per file. The simple "
-    "format prints each member's ID, name, peer URLs, client URLs and whether it is a learner.\n\n"
+    "For a data directory, the store is shown. The json format prints one object per file. The "
+    "simple format prints each member's ID, name, peer URLs, client URLs and whether it is a "
+    "learner.\n\n"
     "Examples:\n"
     "  etcd-snap dump backup.db";
 
@@ -56,11 +58,10 @@ static const char VERIFY_DETAILS[] =
     "Verify snapshots. For a .snap file, check the CRC, the content, the members and the file "
     "name. For a store or a file from `snapshot save`, check the SHA-256, every page and every "
     "row.\n\n"
-    "A directory means all snapshots in it. Backups of `etcd-ctl backup` are also compared with "
-    "the checksum in their manifest, which is the only check of a filtered one. The WAL archive "
-    "in their subdirectory wal is verified too.\n\n"
-    "The exit status is 0 if all are valid, 3 if one is "
-    "corrupt and 2 if one cannot be read.\n\n"
+    "For a directory, all snapshots in it are verified. Backups of `etcd-ctl backup` are also "
+    "compared with the checksum in their manifest, which is the only check of a backup that went "
+    "through --filter. A WAL archive in the subdirectory wal is verified too.\n\n"
+    "The exit status is 0 if all are valid, 3 if one is corrupt and 2 if one cannot be read.\n\n"
     "Examples:\n"
     "  etcd-snap verify backup.db\n"
     "  etcd-ctl snapshot save - | tee backup.db | etcd-snap verify -";

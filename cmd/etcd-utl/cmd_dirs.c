@@ -32,11 +32,13 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "the member's WAL directory; accepted and ignored, since no WAL is needed", NULL},
     {"store-format", CLI_STRING, 0, DIRS(format), "auto",
-     "convert our store to format 1, 2 or 3; auto keeps its own", "auto 1 2 3"},
+     "convert an LMDB store to format 1, 2 or 3; auto keeps the present format", "auto 1 2 3"},
     {"store-compression", CLI_STRING, 0, DIRS(compression), "auto",
      "compression of values: auto, zstd or none", "auto zstd none"},
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
-     "the member's quota: compress harder above half of it, and do not grow beyond it", NULL},
+     "the member's quota; a store above half of it is compressed harder, and the result may not "
+     "grow beyond it",
+     NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL, "run all checks but write nothing", NULL}};
 
 const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
@@ -51,7 +53,9 @@ const struct cli_flag utl_migrate_rows[UTL_MIGRATE_ROWS] = {
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
      "with --to-storage bbolt: warn if the result exceeds this quota; 0 means 2 GiB", NULL},
     {"force", CLI_BOOL, 0, DIRS(force), NULL,
-     "continue despite WAL entries, divergence, or passwords that upstream cannot check", NULL},
+     "continue even if the WAL has entries that prevent the migration, the member has diverged, or "
+     "upstream cannot check a password",
+     NULL},
     {"dry-run", CLI_BOOL, 0, DIRS(dry_run), NULL,
      "with --to-storage: run all checks but write nothing", NULL}};
 
@@ -72,7 +76,8 @@ const struct cli_flag utl_save_rows[UTL_SAVE_ROWS] = {
     {"data-dir", CLI_STRING, 0, DIRS(data_dir), NULL,
      "data directory of a stopped member, unless it is the second argument", NULL},
     {"skip-damaged", CLI_BOOL, 0, DIRS(skip_damaged), NULL,
-     "leave out revisions that fail their checksum, and list them", NULL},
+     "rescue a damaged store: leave out the revisions that fail their checksum, and list them",
+     NULL},
     OFFLINE_SOURCE_ROWS(DIRS(source))};
 
 /* --data-dir: not empty, not too long, and no file. Returns an exit code. */

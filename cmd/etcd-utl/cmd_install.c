@@ -12,18 +12,20 @@
 
 const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
     {"data-dir", CLI_STRING, 0, AT(data_dir), NULL, "the member's data directory", NULL},
-    {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL, "its WAL directory, if it has one", NULL},
+    {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL,
+     "the member's WAL directory, if its server runs with --wal-dir", NULL},
     {"config-file", CLI_STRING, 0, AT(config_file), NULL,
-     "read the member's settings from its configuration file", NULL},
-    {"env-file", CLI_STRING, 0, AT(env_file), NULL, "read them from its unit's environment file",
-     NULL},
-    {"empty", CLI_BOOL, 0, AT(empty), NULL, "accept directories without a member or a WAL", NULL},
-    {"name", CLI_STRING, 0, AT(name), NULL, "its name (default: from that file, or its store)",
-     NULL},
+     "read the member's name and directories from this configuration file of the server", NULL},
+    {"env-file", CLI_STRING, 0, AT(env_file), NULL,
+     "read the member's name and directories from this environment file of its systemd unit", NULL},
+    {"empty", CLI_BOOL, 0, AT(empty), NULL,
+     "continue although the member's data or WAL is missing, as on a new machine or volume", NULL},
+    {"name", CLI_STRING, 0, AT(name), NULL,
+     "the member's name (default: from --config-file or --env-file, or else from its store)", NULL},
     {"undo", CLI_STRING, 0, AT(undo), NULL,
-     "bring back set-aside data, by its printed name or number", NULL},
-    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL, "install nothing, as `etcd-utl set-aside`",
-     NULL}};
+     "bring back data that was set aside; give the name or number that was printed for it", NULL},
+    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL,
+     "only set the member's data aside, as `etcd-utl set-aside` does", NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";

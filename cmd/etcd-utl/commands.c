@@ -20,21 +20,37 @@ const struct cli_flag utl_global_rows[UTL_GLOBAL_ROWS] = {
 /* --- subcommands ------------------------------------------------------------------------------------ */
 
 static const char RESTORE_DETAILS[] =
-    "Restore a snapshot for a member of a new cluster, or with --all for all members. The file may "
-    "be zstd-compressed, - for standard input, a directory of `etcd-ctl backup`, or a stopped "
-    "member's data directory. It is verified, and a failed restore removes its output. "
-    "The result needs release 0.6.0, or 0.2.0 with ETCD_STORE_FORMAT=2.\n\n"
+    "Create the data directory of a new cluster's member from a snapshot, or with --all those of "
+    "all members. This contacts no server. Every member must be restored from the same "
+    "snapshot.\n\n"
+    "<filename> can be a snapshot, which may be zstd-compressed; - for standard input; a directory "
+    "of `etcd-ctl backup`; or the data directory of a stopped member. The source is verified, and "
+    "a failed restore removes its output.\n\n"
+    "A restore takes the revision back to that of the snapshot, so clients that have seen later "
+    "revisions can miss changes or keep stale caches. --bump-revision auto prevents that: it "
+    "raises the revision above all earlier ones and marks those as compacted, so that clients read "
+    "the keys again. It also chooses a new cluster token, so that members with the old data cannot "
+    "join.\n\n"
+    "To restore a whole cluster, run this command once with --all, then `etcd-utl snapshot "
+    "install` on each machine, start the members, and run `etcd-ctl snapshot confirm`.\n\n"
+    "The restored store needs etcd-server 0.6.0 or later. For 0.2.0 to 0.5.0, set "
+    "ETCD_STORE_FORMAT=2. For upstream's server, give --to-storage bbolt.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backups --all --output-dir out --bump-revision auto\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";
 
 static const char INSTALL_DETAILS[] =
-    "Put a restored member in the place of a stopped one, whose store and WAL are set aside. Stop "
-    "all members first. The argument is OUT/NAME of `snapshot restore --all --output-dir OUT`, or "
-    "- for a tar archive of that directory on standard input.\n\n"
-    "It refuses a member that is running, has another name or has already run on this restore. If "
-    "it is interrupted, run it again. It lists the data that is set aside, and prints the command "
-    "that brings back the last data that has served.\n\n"
+    "Replace the data of a stopped member with the result of a restore. Stop all members first, "
+    "and then run this command on each member's machine.\n\n"
+    "<restored member> is the directory OUT/NAME that `snapshot restore --all --output-dir OUT` "
+    "has written for this member, or - for a tar archive of that directory on standard input. Name "
+    "the member's own directories with --data-dir and --wal-dir, or let --env-file or "
+    "--config-file supply them.\n\n"
+    "Nothing is deleted: the old store and WAL are set aside, in directories whose names end in "
+    ".replaced.N. The command lists all data that is set aside, and prints the --undo command that "
+    "brings back the data that served last.\n\n"
+    "The command refuses if the member is running, has another name, or has already run on this "
+    "restore. If the command is interrupted, run it again.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot install out/a --data-dir /var/lib/etcd\n"
     "  tar -cC out/a . | ssh root@a etcd-utl snapshot install - --env-file /etc/default/etcd";
@@ -83,8 +99,9 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .brief = "Verify a snapshot or store and print a summary",
      .details = "Verify a snapshot or store and print a summary.\n\n"
                 "The simple format prints these fields, separated by commas: hash, revision, "
-                "number of keys, size, storage version. A wrong SHA-256 is only a warning here, "
-                "and a fault for `etcd-utl check`.\n\n"
+                "number of keys, size, storage version.\n\n"
+                "A wrong SHA-256 gives only a warning. To verify a backup in a script, use "
+                "`etcd-utl check`, which fails in that case.\n\n"
                 "Examples:\n"
                 "  etcd-utl snapshot status backup.db -w table",
      .rows = offline_status_rows,
@@ -128,7 +145,8 @@ static const char DU_DETAILS[] =
 static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
     "pages, rows, key history, leases, every WAL record, the .snap files, and that the server "
-    "would start. A member that is marked as diverged has a fault.\n\n"
+    "would start. It also reports a fault if the member has recorded that its data differs from "
+    "the cluster's.\n\n"
     "Each finding is an info, a warning or a fault. The exit status is 3 if there is a fault, and "
     "0 otherwise.\n\n"
     "Examples:\n"
@@ -146,9 +164,9 @@ static const char COMPACT_DETAILS[] =
 static const char MIGRATE_DETAILS[] =
     "Change the storage version (--target-version) or the storage engine (--to-storage) of a "
     "stopped member. Upstream etcd needs bbolt; etcd-server uses lmdb. To change between the store "
-    "formats, use defrag --store-format. ETCD_STORE_FORMAT sets that of a new lmdb store.\n\n"
-    "For upstream 3.6, give both flags. This also lowers the cluster version, and requires a "
-    "single-member cluster.\n\n"
+    "formats, use defrag --store-format. ETCD_STORE_FORMAT sets the format of a new lmdb store.\n\n"
+    "To hand the member to upstream etcd 3.6, give both flags. This also lowers the cluster "
+    "version, and requires a single-member cluster.\n\n"
     "Examples:\n"
     "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt\n"
     "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt --target-version 3.6";
@@ -159,9 +177,11 @@ static const struct cli_command COMMANDS[] = {
     {.name = "defrag",
      .usage = "--data-dir <dir>",
      .brief = "Defragment the store of a stopped member",
-     .details = "Defragment the store of a stopped member.\n\n"
-                "Examples:\n"
-                "  etcd-utl defrag --data-dir /var/lib/etcd",
+     .details =
+         "Defragment the store of a stopped member, returning its free space to the file system. "
+         "The command can also convert the store to another format or compression.\n\n"
+         "Examples:\n"
+         "  etcd-utl defrag --data-dir /var/lib/etcd",
      .group = DIRECTORIES,
      .rows = utl_defrag_rows,
      .row_count = UTL_DEFRAG_ROWS,
@@ -187,9 +207,10 @@ static const struct cli_command COMMANDS[] = {
      .run = utl_compact},
     {.name = "import-v2",
      .usage = "--data-dir <dir> [--output <file>]",
-     .brief = "Carry the v2 keys of etcd 3.5 or older into the store",
-     .details = "Carry the v2 keys of a stopped member of etcd 3.5 or older into the prefix that "
-                "--enable-v2 serves. Values and expiry times are kept; indexes change.\n\n"
+     .brief = "Import the v2 keys of etcd 3.5 or older into the store",
+     .details = "Import the v2 keys of a stopped member of etcd 3.5 or older into its store, where "
+                "`etcd-server --enable-v2` serves them. Values and expiry times are kept, but the "
+                "v2 indexes change.\n\n"
                 "Only a single-member cluster is changed in place. For a larger one, give --output "
                 "and restore every member from that snapshot.\n\n"
                 "Examples:\n"
@@ -206,7 +227,7 @@ static const struct cli_command COMMANDS[] = {
      .brief = "Move a stopped member's files aside, so that it starts empty",
      .details = "Move the store and the WAL of a stopped member aside, so that it can be added to "
                 "its cluster again. Nothing is deleted, and the command that brings the files back "
-                "is printed. It also works on mount points.\n\n"
+                "is printed. The directories may be mount points.\n\n"
                 "Examples:\n"
                 "  etcd-utl set-aside --data-dir /var/lib/etcd\n"
                 "  etcd-utl set-aside --env-file /etc/default/etcd",

@@ -16,7 +16,9 @@ const char *const wal_groups[WAL_GROUPS] = {"Commands"};
 const struct cli_flag wal_global_rows[WAL_GLOBAL_ROWS] = {
     {"null", CLI_BOOL, '0', GLOBAL(null), NULL, "end lines with NUL instead of a newline", NULL},
     {"store", CLI_STRING, 0, GLOBAL(store), NULL,
-     "data directory or store that shows what is committed, if it is not next to the WAL", NULL},
+     "the member's data directory or store, if it is not next to the WAL; it shows which entries "
+     "are committed",
+     NULL},
     {"wal-dir", CLI_STRING, 0, GLOBAL(wal_dir), NULL,
      "WAL directory, if it is not member/wal in the data directory", NULL},
     {"write-out", CLI_STRING, 'w', GLOBAL(write_out), "simple",
@@ -95,10 +97,18 @@ static const char VERIFY_DETAILS[] =
     "nothing.\n\n"
     "The exit status is 0 if the WAL is clean, 1 if it only ends in a torn write (as after a power "
     "loss), 3 if it is corrupt and 2 if it cannot be read.\n\n"
-    "The kinds of fault are torn, lost (damage hides committed entries), crc, parse, size, short "
-    "(an earlier segment ends inside a record), zeros (an earlier segment ends in zeros), sequence "
-    "(a segment is missing), start (the first segments are missing), hole (entries are missing), "
-    "head, metadata (segments of different members), term, vote, commit and snapshot.\n\n"
+    "These are the kinds of fault:\n"
+    "  torn       the last write is incomplete\n"
+    "  lost       damage hides committed entries\n"
+    "  crc        a record fails its checksum\n"
+    "  short      an earlier segment ends inside a record\n"
+    "  zeros      an earlier segment ends in zeros\n"
+    "  sequence   a segment is missing\n"
+    "  start      the first segments are missing\n"
+    "  hole       entries are missing\n"
+    "  metadata   the segments belong to different members\n"
+    "The kinds parse, size, head, term, vote, commit and snapshot mean that a record is malformed, "
+    "or contradicts the records before it.\n\n"
     "Examples:\n"
     "  etcd-wal verify /var/lib/etcd";
 
@@ -111,9 +121,9 @@ static const char STAT_DETAILS[] =
 static const char REPAIR_DETAILS[] =
     "Truncate a torn write at the end of a WAL. The server must be stopped.\n\n"
     "The original segment is kept as NAME.broken (an older copy becomes NAME.broken.1, and so on). "
-    "Other damage, and truncation that would drop committed entries, need --force, which is "
-    "refused in a cluster of several voters. Only the last "
-    "segment can be repaired.\n\n"
+    "If the damage is not a torn write, or the truncation would drop committed entries, you must "
+    "give --force. In a cluster of several voters, --force is refused; replace the member instead. "
+    "Only the last segment can be repaired.\n\n"
     "With --dry-run, nothing is locked or written, and the exit status is that of verify.\n\n"
     "Examples:\n"
     "  etcd-wal repair --dry-run /var/lib/etcd";

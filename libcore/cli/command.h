@@ -48,7 +48,7 @@ struct cli_program {
     void *values; /* the zeroed struct for them */
     bool
         says_twice; /* what is wrong with a command line is said before its usage and behind it, as etcdutl does */
-    bool groups_in_margin;  /* a short index: headings on the left, only names under the last */
+    bool groups_in_margin;  /* the index has its headings on the left of the commands */
     bool quiet;             /* errors are not printed: the caller reports `failure` */
     struct errmsg *failure; /* receives the text of the error that ends the run; may be NULL */
     void *arg;              /* handed to the commands */

@@ -154,30 +154,11 @@ static void put_name(const struct cli_program *p, const struct cli_command *grou
     if (command != p->root) cli_printf(to, " %s", command->name);
 }
 
-/* Lists the commands of a group on one line. */
-static void put_names(const struct cli_program *p, unsigned group, struct cli_out *to)
-{
-    const struct cli_command *subs[COMMANDS_MAX];
-    const size_t n = sorted_subs(p->root, subs);
-    const char *separator = "  ";
-    cli_printf(to, "%-*s", MARGIN_COLUMNS, p->groups[group]);
-    for (size_t i = 0; i < n; i++) {
-        if (subs[i]->group != group) continue;
-        cli_printf(to, "%s%s", separator, subs[i]->name);
-        separator = ", ";
-    }
-    cli_put(to, "\n");
-}
-
 static void put_index(const struct cli_program *p, struct cli_out *to)
 {
     if (p->groups_in_margin) cli_put(to, "\n");
     for (unsigned g = 0; g < p->group_count; g++) {
         if (!group_has_any(p->root, g)) continue;
-        if (p->groups_in_margin && g + 1 == p->group_count) {
-            put_names(p, g, to);
-            break;
-        }
         if (!p->groups_in_margin) cli_printf(to, "\n%s\n", p->groups[g]);
         put_subs(p->root, (int)g, p->groups_in_margin ? p->groups[g] : "", to);
     }

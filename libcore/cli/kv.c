@@ -54,7 +54,9 @@ const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS] = {
      "only if the key has this modification revision; 0 means absent", NULL},
     {"if-value", CLI_STRING, 0, PUT(only_if.value), NULL, "only if the key has this value", NULL},
     {"if-unchanged", CLI_BOOL, 0, PUT(bulk.if_unchanged), NULL,
-     "with --jsonl: only the keys that still have their line's mod_revision", NULL},
+     "with --jsonl: skip each key whose mod_revision differs from the one in its line, and exit "
+     "with 9",
+     NULL},
     {"base64", CLI_BOOL, 0, PUT(bulk.base64), NULL, "bulk: as --jsonl, with base64 keys and values",
      NULL},
     {"batch", CLI_INT, 0, PUT(bulk.batch), "100", "bulk: keys per transaction", NULL},
@@ -64,7 +66,8 @@ const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS] = {
      NULL},
     {"null", CLI_BOOL, '0', PUT(bulk.stdin0), NULL, "bulk: read NUL-terminated keys and values",
      NULL},
-    {"skip", CLI_INT, 0, PUT(bulk.skip), NULL, "bulk: skip this many lines or pairs", NULL},
+    {"skip", CLI_INT, 0, PUT(bulk.skip), NULL,
+     "bulk: skip this many lines or pairs, to continue an interrupted run", NULL},
     {"stdin0", CLI_BOOL, 0, PUT(bulk.stdin0), NULL, "bulk: the same as --null", NULL}};
 
 const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
@@ -72,7 +75,8 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
      NULL},
     {"prefix", CLI_BOOL, 0, DEL(prefix), NULL, "select all keys with the given prefix", NULL},
     {"prev-kv", CLI_BOOL, 0, DEL(prev_kv), NULL, "print the deleted keys and values", NULL},
-    {"range", CLI_BOOL, 0, DEL(range), NULL, "delete a range without the two-second delay", NULL},
+    {"range", CLI_BOOL, 0, DEL(range), NULL,
+     "delete [key, range_end) at once, without the warning and the two-second delay", NULL},
     {"dry-run", CLI_BOOL, 0, DEL(dry_run), NULL, "list the keys that would be deleted", NULL},
     {"expect", CLI_INT, 0, DEL(expect), NULL,
      "delete only if exactly this many keys match; otherwise exit with 9", NULL},
@@ -80,14 +84,17 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
      "only if the key has this modification revision; 0 means absent", NULL},
     {"if-value", CLI_STRING, 0, DEL(only_if.value), NULL, "only if the key has this value", NULL},
     {"if-unchanged", CLI_BOOL, 0, DEL(bulk.if_unchanged), NULL,
-     "with --jsonl: only the keys that still have their line's mod_revision", NULL},
+     "with --jsonl: skip each key whose mod_revision differs from the one in its line, and exit "
+     "with 9",
+     NULL},
     {"base64", CLI_BOOL, 0, DEL(bulk.base64), NULL, "bulk: as --jsonl, with base64 keys", NULL},
     {"batch", CLI_INT, 0, DEL(bulk.batch), "100", "bulk: keys per transaction", NULL},
     {"escape", CLI_BOOL, 0, DEL(bulk.escape), NULL, "bulk: read the output of get --escape", NULL},
     {"jsonl", CLI_BOOL, 0, DEL(bulk.jsonl), NULL, "bulk: read one JSON object per line", NULL},
     {"lines", CLI_BOOL, 0, DEL(bulk.lines), NULL, "bulk: read one key per line", NULL},
     {"null", CLI_BOOL, '0', DEL(bulk.stdin0), NULL, "bulk: read NUL-terminated keys", NULL},
-    {"skip", CLI_INT, 0, DEL(bulk.skip), NULL, "bulk: skip this many lines or keys", NULL},
+    {"skip", CLI_INT, 0, DEL(bulk.skip), NULL,
+     "bulk: skip this many lines or keys, to continue an interrupted run", NULL},
     {"stdin0", CLI_BOOL, 0, DEL(bulk.stdin0), NULL, "bulk: the same as --null", NULL}};
 
 /* --- ranges ------------------------------------------------------------------------------------------ */

@@ -22,8 +22,11 @@ enum {
 };
 
 static const struct config_flag FLAGS[CONFIG_COUNT] = {
-#define FLAG(field, name, kind, def, yaml, section, help)                                          \
-    {name, CONFIG_##kind, def, yaml, section, help, offsetof(struct config, field)},
+#define FLAG(field, name, kind, def, yaml, section, support, help)                                 \
+    {name,    CONFIG_##kind,                                                                       \
+     def,     yaml,                                                                                \
+     section, CONFIG_SUPPORT_##support,                                                            \
+     help,    offsetof(struct config, field)},
 #include "base/buf.h"
 #include "config/config.def"
 #undef FLAG

@@ -31,6 +31,14 @@ enum config_kind {
     CONFIG_URLS
 };
 
+/* How a flag relates to upstream's server. */
+enum config_support {
+    CONFIG_SUPPORT_SHARED,         /* both servers act on it */
+    CONFIG_SUPPORT_SHARED_IN_FILE, /* upstream has it only as a key of its configuration file */
+    CONFIG_SUPPORT_OURS,           /* upstream lacks it */
+    CONFIG_SUPPORT_IGNORED         /* upstream's, and without effect here */
+};
+
 enum config_origin {
     CONFIG_FROM_DEFAULT,
     CONFIG_FROM_FLAG,
@@ -49,14 +57,14 @@ typedef struct config_list config_type_LIST;
 typedef struct config_list config_type_URLS;
 
 enum config_id {
-#define FLAG(field, name, kind, def, yaml, section, help) CONFIG_##field,
+#define FLAG(field, name, kind, def, yaml, section, support, help) CONFIG_##field,
 #include "config/config.def"
 #undef FLAG
     CONFIG_COUNT
 };
 
 struct config {
-#define FLAG(field, name, kind, def, yaml, section, help) config_type_##kind field;
+#define FLAG(field, name, kind, def, yaml, section, support, help) config_type_##kind field;
 #include "config/config.def"
 #undef FLAG
     enum config_origin origin[CONFIG_COUNT];
@@ -74,6 +82,7 @@ struct config_flag {
     const char *default_text;
     const char *yaml; /* path with ": " between levels; "" for none */
     const char *section;
+    enum config_support support;
     const char *help;
     size_t offset; /* of the field in struct config */
 };
@@ -110,8 +119,9 @@ int config_split(struct arena *arena, const char *text, struct config_list *out)
 /* A feature gate. */
 struct config_gate_row {
     const char *name;
-    const char *stage; /* "ALPHA" or "BETA" */
-    bool on;           /* by default */
+    const char *stage;   /* "ALPHA" or "BETA" */
+    bool on;             /* by default */
+    const char *ignored; /* why the gate has no effect here, or NULL */
 };
 /* Returns gate number `i` in order of name, in static storage, or NULL after the last gate. */
 const struct config_gate_row *config_gate_at(size_t i);

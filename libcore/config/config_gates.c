@@ -8,18 +8,21 @@
 
 enum { GATE_NAME_BYTES_MAX = 64 };
 
-/* The help of --feature-gates names those that are ignored. */
-static const struct config_gate_row GATES[] = {{"AllAlpha", "ALPHA", false},
-                                               {"AllBeta", "BETA", false},
-                                               {"CompactHashCheck", "ALPHA", false},
-                                               {"FastLeaseKeepAlive", "BETA", true},
-                                               {"InitialCorruptCheck", "ALPHA", false},
-                                               {"LeaseCheckpoint", "ALPHA", false},
-                                               {"LeaseCheckpointPersist", "ALPHA", false},
-                                               {"PriorityRequest", "ALPHA", false},
-                                               {"SetMemberLocalAddr", "ALPHA", false},
-                                               {"StopGRPCServiceOnDefrag", "ALPHA", false},
-                                               {"TxnModeWriteWithSharedBuffer", "BETA", true}};
+#define ALWAYS_ON "the server always behaves as if it were on"
+
+/* The help of --feature-gates also names those that are ignored. */
+static const struct config_gate_row GATES[] = {
+    {"AllAlpha", "ALPHA", false, NULL},
+    {"AllBeta", "BETA", false, NULL},
+    {"CompactHashCheck", "ALPHA", false, NULL},
+    {"FastLeaseKeepAlive", "BETA", true, ALWAYS_ON},
+    {"InitialCorruptCheck", "ALPHA", false, NULL},
+    {"LeaseCheckpoint", "ALPHA", false, NULL},
+    {"LeaseCheckpointPersist", "ALPHA", false, ALWAYS_ON},
+    {"PriorityRequest", "ALPHA", false, ALWAYS_ON},
+    {"SetMemberLocalAddr", "ALPHA", false, NULL},
+    {"StopGRPCServiceOnDefrag", "ALPHA", false, NULL},
+    {"TxnModeWriteWithSharedBuffer", "BETA", true, "LMDB has no read buffer"}};
 
 const struct config_gate_row *config_gate_at(size_t i)
 {

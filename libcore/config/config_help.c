@@ -15,13 +15,23 @@ static int put_section(struct buf *out, const char *section)
     return rc == 0 ? buf_put_str(out, ":\n") : rc;
 }
 
+/* What surrounds the help of a flag. The manual has scripts that search for these texts. */
+static const struct {
+    const char *before, *after;
+} NOTES[] = {
+    [CONFIG_SUPPORT_SHARED] = {"", ""},
+    [CONFIG_SUPPORT_SHARED_IN_FILE] = {"", " Not in upstream, except in its configuration file."},
+    [CONFIG_SUPPORT_OURS] = {"", " Not in upstream."},
+    [CONFIG_SUPPORT_IGNORED] = {"Ignored: ", ""}};
+
 static int put_flag(struct buf *out, const struct config_flag *f)
 {
     bool quoted = f->kind == CONFIG_STRING || f->kind == CONFIG_LIST || f->kind == CONFIG_URLS;
     int rc = quoted ? buf_printf(out, "  --%s '%s'\n", f->name, f->default_text)
                     : buf_printf(out, "  --%s %s\n", f->name, f->default_text);
     if (rc < 0) return rc;
-    return buf_printf(out, "    %s\n", f->help);
+    return buf_printf(out, "    %s%s%s\n", NOTES[f->support].before, f->help,
+                      NOTES[f->support].after);
 }
 
 const char *config_usage_brief(void)

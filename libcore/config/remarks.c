@@ -1,4 +1,4 @@
-/* Finds the remarks on settings. Those on ignored settings and on our own come from the help in
+/* Finds the remarks on settings. Those on ignored settings and on our own come from the rows of
  * config.def, so that a new row needs nothing here. */
 #include "config/remarks.h"
 
@@ -31,48 +31,26 @@ static void remark(const struct listener *l, enum config_remark_kind kind, const
     l->fn(l->arg, kind, line.text);
 }
 
-/* Returns the text up to its first full stop. */
-static struct bytes first_sentence(const char *text)
-{
-    return bytes_of(text, strcspn(text, "."));
-}
-
 /* Upstream has a variable for each of its flags, but a key only for some. */
 static bool upstream_reads(const struct config *c, enum config_id id)
 {
     const struct config_flag *f = &config_flags()[id];
-    if (strstr(f->help, "Not in upstream.") != NULL) return false;
-    if (c->origin[id] != CONFIG_FROM_FILE)
-        return strstr(f->help, "Not in upstream, except") == NULL;
+    if (f->support == CONFIG_SUPPORT_OURS) return false;
+    if (c->origin[id] != CONFIG_FROM_FILE) return f->support != CONFIG_SUPPORT_SHARED_IN_FILE;
     return f->yaml[0] != '\0' || config__former_is_given(c, id);
 }
 
 static void remark_on_flag(const struct config *c, enum config_id id, const struct listener *l)
 {
-    static const char IGNORED[] = "Ignored: ";
     const struct config_flag *f = &config_flags()[id];
     if (c->origin[id] == CONFIG_FROM_DEFAULT || config_is_command(id)) return;
-    if (strncmp(f->help, IGNORED, strlen(IGNORED)) == 0) {
-        remark(l, CONFIG_IGNORED, "--", f->name, first_sentence(f->help + strlen(IGNORED)));
+    if (f->support == CONFIG_SUPPORT_IGNORED) {
+        remark(l, CONFIG_IGNORED, "--", f->name, bytes_of(f->help, strlen(f->help) - strlen(".")));
     } else if (!upstream_reads(c, id)) {
         remark(l, CONFIG_DIFFERS, "--", f->name,
                bytes_str("takes effect here, but not in upstream"));
     } else if (DIFFERENCES[id] != NULL) {
         remark(l, CONFIG_DIFFERS, "--", f->name, bytes_str(DIFFERENCES[id]));
-    }
-}
-
-/* The help has sentences of the form "Ignored, since REASON: GATE, GATE." */
-static void remark_on_gate(const char *name, const struct listener *l)
-{
-    static const char IGNORED[] = "Ignored, since ";
-    const char *at = config_flags()[CONFIG_feature_gates].help;
-    while ((at = strstr(at, IGNORED)) != NULL) {
-        at += strlen(IGNORED);
-        const char *found = strstr(at, name);
-        if (found == NULL || found > strchr(at, '.') || strchr(",.", found[strlen(name)]) == NULL)
-            continue;
-        remark(l, CONFIG_IGNORED, "feature gate ", name, bytes_of(at, strcspn(at, ":")));
     }
 }
 
@@ -92,7 +70,8 @@ void config_remarks(const struct config *c, char *const *envp, config_remark_fn 
     for (int i = 0; i < CONFIG_COUNT; i++)
         remark_on_flag(c, (enum config_id)i, &l);
     for (size_t i = 0; (gate = config_gate_at(i)) != NULL; i++) {
-        if (config__gate_is_named(c, gate->name)) remark_on_gate(gate->name, &l);
+        if (gate->ignored != NULL && config__gate_is_named(c, gate->name))
+            remark(&l, CONFIG_IGNORED, "feature gate ", gate->name, bytes_str(gate->ignored));
     }
     for (; *envp != NULL; envp++)
         remark_on_variable(*envp, &l);

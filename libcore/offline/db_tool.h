@@ -44,7 +44,7 @@ struct offline_source {
      NULL},                                                                                        \
     {                                                                                              \
         "store-only", CLI_BOOL, 0, (at) + offsetof(struct offline_source, store_only), NULL,       \
-            "read a data directory's store without the writes that only its WAL holds", NULL       \
+            "in a data directory, read only the store, and ignore later writes in the WAL", NULL   \
     }
 
 /* One more row, for a command whose first argument may be given as a flag. */

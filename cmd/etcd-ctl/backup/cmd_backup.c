@@ -287,17 +287,20 @@ static const struct cli_flag ROWS[] = {
     {"accept-shrink", CLI_BOOL, 0, AT(accept_shrink), NULL,
      "accept that the revision has fallen or the keys have halved", NULL},
     {"archive", CLI_STRING, 0, AT(archive), NULL,
-     "report this WAL archive's lag, and prune it to the kept backups", NULL},
-    {"compression", CLI_STRING, 0, AT(compression), "zstd", "zstd or none", "zstd none"},
-    {"exec-timeout", CLI_DURATION, 0, AT(exec_timeout_ns), "1h",
-     "limit for --filter and for --then; 0 means none", NULL},
-    {"filter", CLI_STRING, 0, AT(filter), NULL, "shell command to pipe the verified file through",
+     "directory of `etcd-wal archive`: report how far it is behind, and delete the segments that "
+     "no kept backup needs",
      NULL},
+    {"compression", CLI_STRING, 0, AT(compression), "zstd", "compression of the file: zstd or none",
+     "zstd none"},
+    {"exec-timeout", CLI_DURATION, 0, AT(exec_timeout_ns), "1h",
+     "time limit for each of --filter and --then; 0 means none", NULL},
+    {"filter", CLI_STRING, 0, AT(filter), NULL,
+     "shell command to pipe the verified file through, for example to encrypt it", NULL},
     {"keep", CLI_INT, 0, AT(keep), NULL, "keep this many backups, and delete older ones", NULL},
     {"keep-for", CLI_STRING, 0, AT(keep_for), NULL,
      "delete backups older than this (7d, 36h), unless --keep keeps them", NULL},
     {"metrics-file", CLI_STRING, 0, AT(metrics_file), NULL,
-     "write the outcome to this file, for Prometheus", NULL},
+     "write the outcome to this file as Prometheus metrics", NULL},
     {"stall-timeout", CLI_DURATION, 0, AT(stall_timeout_ns), "2m",
      "give up on a member that sends nothing for this long", NULL},
     {"then", CLI_STRING, 0, AT(then), NULL,
@@ -308,12 +311,15 @@ const struct cli_command ctl_backup_command = {
     .usage = "[options] <directory>",
     .brief = "Save a verified backup, and delete old ones",
     .details =
-        "Save a snapshot of a healthy member, a follower if possible. Verify it, compare its hash "
-        "with another member's, and store it compressed beside a JSON manifest.\n\n"
-        "Old backups of the same cluster and lineage are deleted only after all else has "
-        "succeeded. If the revision has fallen or the keys have halved, the backup is saved, "
-        "nothing is deleted, and the exit status is 9. The earlier backups then stay until a run "
-        "with --accept-shrink.\n\n"
+        "Save a backup of the cluster into a directory. The snapshot comes from a healthy member, "
+        "a follower if possible. It is verified, cross-checked with another member's hash, and "
+        "stored compressed beside a JSON manifest.\n\n"
+        "--keep and --keep-for delete old backups, but only after everything else has succeeded. "
+        "They delete only backups of the same lineage, which is the life of a cluster since it was "
+        "bootstrapped or restored.\n\n"
+        "If the revision has fallen or the number of keys has halved, the cluster may have lost "
+        "data. The backup is then saved, nothing is deleted, and the exit status is 9. If the "
+        "change was intended, run the command once with --accept-shrink.\n\n"
         "Examples:\n"
         "  etcd-ctl backup /var/backups/etcd --keep 28\n"
         "  etcd-ctl backup backups --filter 'age -R keys.txt' --then 'scp \"$1\" \"$2\" vault:'",

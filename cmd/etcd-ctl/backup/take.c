@@ -253,7 +253,8 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
         p->serves = false;
         if (outcome == HOPELESS)
             return cli_fail(em, CLI_ERROR,
-                            "%s; it needs room for the whole snapshot, or set TMPDIR", why.text);
+                            "%s; free enough space there for the whole snapshot, or set TMPDIR",
+                            why.text);
         cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), why.text);
         errmsg_set(em, "no endpoint gave a valid snapshot; the last was %s: %s", label(p),
                    why.text);

@@ -343,10 +343,11 @@ static void warn(struct plan *p)
     struct cli_out *err = &p->out.ctl->err;
     if (p->kept_revision > 0 && p->rules.revision == 0)
         cli_warn(err,
-                 "keys that the input lacks are newer than all its lines, so another "
-                 "client may have created them; if you removed all of them, add --rev %" PRId64
-                 "; if only some, give the mod_revision of the newest of those; "
-                 "see \"import --if-unchanged\" in reference/import-and-export.md",
+                 "some keys that the input lacks are not deleted: they are newer than all of its "
+                 "lines, so another client may have created them; if you removed all of them, add "
+                 "--rev %" PRId64
+                 "; if you removed only some, set --rev to the highest mod_revision of the removed "
+                 "lines; see \"import --if-unchanged\" in reference/import-and-export.md",
                  p->kept_revision);
     if (p->out.key_was_repeated && p->out.conflicts > 0)
         cli_warn(err, "the input repeats a key, so one of its lines may have been applied although "

@@ -176,27 +176,27 @@ static int ctl_doctor(void *arg, struct cli_call *call, struct errmsg *em)
 
 #define AT(field) offsetof(struct doctor_limits, field)
 static const struct cli_flag DOCTOR_ROWS[] = {
-    {"max-lag", CLI_INT, 0, AT(lag_entries), "1000", "warn if a member is more raft entries behind",
-     NULL},
+    {"max-lag", CLI_INT, 0, AT(lag_entries), "1000",
+     "warn if a member is behind by more than this many raft entries", NULL},
     {"max-reclaimable-bytes", CLI_INT, 0, AT(reclaimable_bytes), "100000000",
-     "warn if more of a store, and at least half of it, is free", NULL},
+     "warn if a store has more free bytes than this, and is at least half free", NULL},
     {"max-sync-latency", CLI_DURATION, 0, AT(sync_ns), "10ms",
-     "warn if the 99th percentile of recent WAL syncs is longer", NULL},
+     "warn if the 99th percentile of recent WAL syncs exceeds this", NULL},
     {"max-peer-latency", CLI_DURATION, 0, AT(peer_ns), "100ms",
-     "warn if a round trip between two members is longer", NULL},
+     "warn if a round trip between two members takes longer than this", NULL},
     {"strict", CLI_BOOL, 0, AT(strict), "false", "warn if a check is skipped", NULL},
     {"min-cert-validity", CLI_DURATION, 0, AT(certificate_ns), "720h",
-     "warn if a certificate expires sooner", NULL}};
+     "warn if a certificate expires within this time", NULL}};
 
 const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
     .details = "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
-               "hashes, auth revisions, member lists, "
-               "alarms, each member's condition, quota, reclaimable space, WAL sync latency, peer "
-               "URLs and latency, and certificates. Each problem comes with its next step, and its "
-               "entry in the manual, which is installed in "
-               "share/doc/etcd-c. Nothing is written, but hashing reads each store once.\n\n"
+               "hashes, auth revisions, member lists, alarms, each member's condition, quota, "
+               "reclaimable space, WAL sync latency, peer URLs and latency, and certificates.\n\n"
+               "For each problem, the report gives the next step, and names an entry of the "
+               "manual, which is installed in share/doc/etcd-c. The checks change nothing, but "
+               "comparing the hashes reads each member's store once.\n\n"
                "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
                "broken or unreachable. The formats are simple, json and jsonl.\n\n"
                "Examples:\n"

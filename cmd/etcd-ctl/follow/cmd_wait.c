@@ -118,8 +118,8 @@ const struct cli_command ctl_wait_command = {
     .usage = "[options] <key>",
     .brief = "Wait until a key exists, has a value or is absent",
     .details = "Wait until a key exists, has a value or is absent. Prints nothing.\n\n"
-               "A state counts even if it lasts for only one revision. The wait continues while "
-               "the cluster is unreachable.\n\n"
+               "The wait also ends if the key was in that state only briefly. The wait continues "
+               "while the cluster is unreachable.\n\n"
                "Examples:\n"
                "  etcd-ctl wait /db/state --value ready --wait-timeout 5m\n"
                "  etcd-ctl wait /maintenance --absent",

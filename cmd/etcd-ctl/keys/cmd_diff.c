@@ -99,13 +99,11 @@ const struct cli_command ctl_diff_command = {
     .brief = "Compare the keys of two clusters, snapshots or exports",
     .details =
         "Compare the keys of two clusters, snapshots or exports.\n\n"
-        "Each side is a list of endpoints, @CONTEXT, a snapshot, a stopped member's data "
-        "directory, or the "
-        "lines of `export` in any order (- is standard input). Prints `+ key` for a key that is "
-        "only in the "
-        "second, `- key` for one that is only in the first, and `! key` for one that differs. With "
-        "-w json, prints both versions. A copy in another cluster has other revisions, so compare "
-        "it with --values-only.\n\n"
+        "<a> and <b> can each be a list of endpoints, @CONTEXT, a snapshot, the data directory of "
+        "a stopped member, or a file that `export` has written (- is standard input).\n\n"
+        "Prints `+ key` for a key that is only in <b>, `- key` for a key that is only in <a>, and "
+        "`! key` for a key that differs. With -w json, prints both versions. A copy in another "
+        "cluster has other revisions, so compare such a copy with --values-only.\n\n"
         "The exit status is 0 if they are equal, 1 if they differ and 2 on an error.\n\n"
         "Examples:\n"
         "  etcd-ctl diff backup.db 127.0.0.1:2379 --prefix /app/\n"

@@ -243,35 +243,45 @@ static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag ROWS[] = {
     {"prefix", CLI_STRING, 0, AT(prefix), NULL, "mirror only the keys with this prefix", NULL},
-    {"rev", CLI_INT, 0, AT(revision), NULL, "skip the copy, and follow from this revision", NULL},
-    {"max-txn-ops", CLI_INT, 0, AT(max_txn_ops), "128", "most operations in one transaction", NULL},
-    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL, "replace the prefix by this one", NULL},
-    {"no-dest-prefix", CLI_BOOL, 0, AT(no_dest_prefix), NULL, "remove the prefix", NULL},
+    {"rev", CLI_INT, 0, AT(revision), NULL,
+     "skip the initial copy, and apply the changes from this revision on", NULL},
+    {"max-txn-ops", CLI_INT, 0, AT(max_txn_ops), "128",
+     "maximum number of operations in one transaction at the destination", NULL},
+    {"dest-prefix", CLI_STRING, 0, AT(dest_prefix), NULL,
+     "at the destination, replace --prefix with this prefix", NULL},
+    {"no-dest-prefix", CLI_BOOL, 0, AT(no_dest_prefix), NULL,
+     "at the destination, remove --prefix from the keys", NULL},
     {"dest-cert", CLI_STRING, 0, AT(cert), NULL, "client certificate for the destination", NULL},
     {"dest-key", CLI_STRING, 0, AT(key), NULL, "private key of --dest-cert", NULL},
     {"dest-cacert", CLI_STRING, 0, AT(cacert), NULL, "CA bundle for verifying the destination",
      NULL},
     {"dest-insecure-transport", CLI_BOOL, 0, AT(insecure_transport), "true",
-     "no TLS unless a flag or the URL asks for it", NULL},
+     "connect to the destination without TLS unless a TLS flag or an https URL is given", NULL},
     {"dest-user", CLI_STRING, 0, AT(user), NULL,
-     "name[:password] at the destination; prompts without a password", NULL},
+     "name[:password] to log in with at the destination; prompts if there is no password", NULL},
     {"dest-password", CLI_STRING, 0, AT(password), NULL, "password for --dest-user", NULL},
     {"checkpoint-file", CLI_STRING, 0, AT(checkpoint_file), NULL,
-     "record the mirrored revision here, and resume from it", NULL},
-    {"once", CLI_BOOL, 0, AT(once), NULL, "catch up, verify the destination, and exit", NULL},
+     "record the mirrored revision in this file, and continue from it after a restart", NULL},
+    {"once", CLI_BOOL, 0, AT(once), NULL,
+     "copy up to the source's current revision, verify the destination, and exit", NULL},
     {"delete-extra", CLI_BOOL, 0, AT(delete_extra), NULL,
      "delete keys under the destination prefix that the source lacks", NULL},
     {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
-     "exit if --delete-extra finds more than N or N% extra keys", NULL}};
+     "change nothing, and exit with 9, if --delete-extra would delete more than N or N% of the "
+     "keys",
+     NULL}};
 
 const struct cli_command ctl_make_mirror_command = {
     .name = "make-mirror",
     .usage = "[options] <destination>",
     .brief = "Mirror keys to another cluster",
     .details = "Copy keys to another cluster, then apply their changes as they happen.\n\n"
-               "The destination is a list of endpoints, or @CONTEXT. Leases are not copied. Prints "
-               "the number of keys written every 30 seconds, or with "
-               "--once at the end.\n\n"
+               "The source is the cluster of --endpoints. <destination> is a list of endpoints, or "
+               "@CONTEXT. Leases are not copied, but the deletion of an expired key is. The "
+               "command runs until it is interrupted, and prints the number of keys written every "
+               "30 seconds. With --once, it prints that number at the end.\n\n"
+               "Without --checkpoint-file or --rev, every start copies all keys again. Without "
+               "--delete-extra, keys that exist only at the destination are kept.\n\n"
                "Examples:\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"

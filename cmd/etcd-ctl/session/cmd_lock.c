@@ -88,13 +88,16 @@ static int ctl_lock(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag ROWS[] = {
     {"on-lost", CLI_STRING, 0, offsetof(struct lock_values, on_lost), "kill",
-     "if the lease is lost: kill the command, or ignore it", "kill ignore"},
+     "what to do if the lease is lost: kill (end the command) or ignore (let it run)",
+     "kill ignore"},
     {"stdin", CLI_BOOL, 0, offsetof(struct lock_values, shares_input), NULL,
      "give the command standard input instead of /dev/null", NULL},
     {"try", CLI_BOOL, 0, offsetof(struct lock_values, only_tries), NULL,
      "exit with 9 instead of waiting if the lock is held", NULL},
     {"ttl", CLI_INT, 0, offsetof(struct lock_values, ttl_s), "10",
-     "how long the lock outlives a crashed holder: seconds, or as 1m", NULL},
+     "how long the lock stays held after its holder has crashed, in seconds or as a duration such "
+     "as 1m",
+     NULL},
     {"wait-timeout", CLI_DURATION, 0, offsetof(struct lock_values, wait_timeout_ns), NULL,
      "give up waiting after this time, with exit code 9", NULL}};
 

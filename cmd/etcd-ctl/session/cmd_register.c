@@ -159,18 +159,21 @@ static int ctl_register(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag ROWS[] = {
     {"ttl", CLI_INT, 0, offsetof(struct register_values, ttl_s), "10",
-     "how long the key outlives a crash of this machine: seconds, or as 1m", NULL}};
+     "how long the key stays after a crash of this machine, in seconds or as a duration such as 1m",
+     NULL}};
 
 const struct cli_command ctl_register_command = {
     .name = "register",
     .usage = "[options] <key> <value> -- <command> [arguments]",
     .brief = "Keep a key while a command runs",
-    .details = "Put a key, run a command, and remove the key when the command ends.\n\n"
-               "The key has a lease, and is put again if it is deleted or the lease is lost. The "
-               "command keeps running while the cluster is unreachable. It gets standard input "
-               "and signals, and its exit code is that of register.\n\n"
-               "Examples:\n"
-               "  etcd-ctl register /web/a 10.0.0.1:80 --ttl 10 -- ./server --port 80",
+    .details =
+        "Put a key, run a command, and remove the key when the command ends.\n\n"
+        "Use this to announce a service. The key has a lease, so it disappears if this machine "
+        "fails. If the key is deleted or the lease is lost, the key is put again.\n\n"
+        "The command keeps running while the cluster is unreachable. It gets standard input and "
+        "signals, and `register` exits with the command's exit code.\n\n"
+        "Examples:\n"
+        "  etcd-ctl register /web/a 10.0.0.1:80 --ttl 10 -- ./server --port 80",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -77,19 +77,18 @@ static const struct cli_flag TOP_ROWS[] = {
 const struct cli_command ctl_top_command = {
     .name = "top",
     .brief = "Show a live view of the members",
-    .details =
-        "Show the role, request rates, latency and store size of each member, with graphs of "
-        "the recent samples. Press q to quit. In a pipe, or with -w jsonl, the samples are "
-        "printed one after the other.\n\n"
-        "READS/S and WRITES/S count the key-value requests that clients send to the member; "
-        "every txn is a write. LATENCY is the time of one linearizable read by top, and SYNC "
-        "the mean time of the member's WAL syncs. A member is down if it does not respond "
-        "within 1s, or within --command-timeout if that is given.\n\n"
-        "From the second sample on, a table shows the ten busiest clients by user and host. With "
-        "authentication on, only the role root sees it.\n\n"
-        "Examples:\n"
-        "  etcd-ctl top\n"
-        "  etcd-ctl top --interval 10s -w jsonl >> samples.jsonl",
+    .details = "Show the role, request rates, latency and store size of each member, with graphs "
+               "of the recent samples. Press q to quit. In a pipe, or with -w jsonl, the samples "
+               "are printed one after the other.\n\n"
+               "READS/S and WRITES/S count the key-value requests that clients send to the member; "
+               "every txn is a write. LATENCY is the time of one linearizable read by top, and "
+               "SYNC the mean time of the member's WAL syncs. A member is down if it does not "
+               "respond within 1s, or within --command-timeout if that is given.\n\n"
+               "From the second sample on, a table shows the ten busiest clients by user and host. "
+               "With authentication on, that table needs a user with the root role.\n\n"
+               "Examples:\n"
+               "  etcd-ctl top\n"
+               "  etcd-ctl top --interval 10s -w jsonl >> samples.jsonl",
     .group = CTL_GROUP_CLUSTER,
     .rows = TOP_ROWS,
     .row_count = sizeof TOP_ROWS / sizeof *TOP_ROWS,

@@ -132,10 +132,11 @@ static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
 #define AT(field) offsetof(struct export_values, field)
 
 static const struct cli_flag ROWS[] = {
-    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL, "let --sync accept a prefix without keys",
-     NULL},
+    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL,
+     "let --sync remove all files if the prefix has no keys", NULL},
     {"allow-name", CLI_LIST, 0, AT(allowed), NULL,
-     "let --env set these variables that shells act on, such as PATH", NULL},
+     "let --env set these variables, although they affect a shell or the loader, as PATH does",
+     NULL},
     {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL, "let --sync accept the prefix /", NULL},
     {"consistency", CLI_STRING, 0, AT(get.consistency), "l", "linearizable (l) or serializable (s)",
      "l s"},
@@ -148,12 +149,13 @@ static const struct cli_flag ROWS[] = {
      NULL},
     {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
      "neither write nor delete names that match, such as .git or '*.bak'", NULL},
-    {"follow", CLI_BOOL, 0, AT(follow), NULL, "keep --dir up to date until a signal arrives", NULL},
+    {"follow", CLI_BOOL, 0, AT(follow), NULL,
+     "keep running, and update --dir whenever the keys change", NULL},
     {"keys-only", CLI_BOOL, 0, AT(get.keys_only), NULL, "omit the values", NULL},
     {"null", CLI_BOOL, '0', AT(get.null), NULL,
      "end each key and value with NUL instead of printing JSON", NULL},
     {"prefix", CLI_BOOL, 0, AT(get.prefix), NULL,
-     "accepted as by get; the argument is always a prefix", NULL},
+     "has no effect, since the argument is always a prefix", NULL},
     {"rev", CLI_INT, 0, AT(get.revision), NULL, "revision to read at; 0 means the latest", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(filter.skips_invalid), NULL,
      "skip the keys that cannot name a file or a variable", NULL},
@@ -164,15 +166,19 @@ const struct cli_command ctl_export_command = {
     .usage = "[options] [prefix] [-- command [arguments]]",
     .brief = "Print keys and values for import, or write them to a directory",
     .details =
-        "Print the keys with a prefix, or all keys, at one revision, as JSON lines (--jsonl). "
-        "import reads those, and also -w json, -0 (--null), --escape, --env and --dir. -w fields, "
-        "-w protobuf and -w table print as get does.\n\n"
-        "With --dir and --env, the rest of a key after the prefix names a file or a "
-        "variable. If a key cannot, no key is written.\n\n"
-        "Files are replaced atomically, and no link inside the directory is followed. The "
-        "command runs after files have changed; if it fails, it runs again later, or in the "
-        "next export. --sync removes only files that it has listed in .etcd-export.list.\n\n"
-        "With --env, the command replaces etcd-ctl, and does not get its credentials.\n\n"
+        "Print all keys, or those with a prefix, as they are at one revision. The output has one "
+        "JSON object per line, and `import` reads it back. `import` also reads the output of -w "
+        "json, --null, --escape, --env and --dir. The formats fields, protobuf and table are those "
+        "of `get`.\n\n"
+        "With --dir, each key becomes a file, which is named after the part of the key that "
+        "follows the prefix. Files are replaced atomically, and symbolic links inside the "
+        "directory are not followed. --sync also removes the files of deleted keys, but only files "
+        "that it has recorded in .etcd-export.list. A command after -- runs when files have "
+        "changed. If the command fails, it runs again later, or in the next export.\n\n"
+        "With --env, each key becomes a variable, which is named in the same way. A command after "
+        "-- runs in place of etcd-ctl with those variables, and without etcd-ctl's credentials.\n\n"
+        "If a key is not a valid name for a file or a variable, nothing is written, unless you "
+        "give --skip-invalid.\n\n"
         "Examples:\n"
         "  etcd-ctl export /nginx/ --dir /etc/nginx/conf.d --sync --follow -- nginx -s reload\n"
         "  etcd-ctl export /app/ --env -- ./server",

@@ -116,8 +116,8 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 #define AT(field) offsetof(struct import_values, field)
 
 static const struct cli_flag ROWS[] = {
-    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL, "let --sync accept input without keys",
-     NULL},
+    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL,
+     "let --sync delete all keys of the prefix if the input is empty", NULL},
     {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL, "let --sync accept the prefix /", NULL},
     {"atomic", CLI_BOOL, 0, AT(atomic), NULL, "make all changes in one transaction, or fail", NULL},
     {"base64", CLI_BOOL, 0, AT(bulk.base64), NULL,
@@ -133,47 +133,59 @@ static const struct cli_flag ROWS[] = {
     {"exclude", CLI_LIST, 0, AT(plan.filter.excluded), NULL,
      "neither write nor delete names that match, such as .git or '*.bak'", NULL},
     {"if-absent", CLI_BOOL, 0, AT(bulk.if_absent), NULL,
-     "keep the keys that exist; of a repeated key the first value counts", NULL},
+     "write only the keys that do not exist; if a key appears twice, its first value is used",
+     NULL},
     {"if-unchanged", CLI_BOOL, 0, AT(bulk.if_unchanged), NULL,
-     "keep the keys that have changed since the export, and exit with 9", NULL},
-    {"jsonl", CLI_BOOL, 0, AT(bulk.jsonl), NULL, "read one JSON object per line, as is the default",
+     "do not overwrite keys that have changed since the export; exit with 9 if there are any",
+     NULL},
+    {"jsonl", CLI_BOOL, 0, AT(bulk.jsonl), NULL, "read one JSON object per line (the default)",
      NULL},
     {"keep-leased", CLI_BOOL, 0, AT(plan.keep_leased), NULL,
-     "let --sync neither delete a leased key nor remove its lease", NULL},
+     "with --sync: do not delete keys that have a lease, and keep their leases", NULL},
     {"max-deletes", CLI_STRING, 0, AT(plan.max_deletes), NULL,
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL,
-     "make the leased keys of the input permanent", NULL},
+     "ignore the leases in the input, so that the keys do not expire", NULL},
     {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
     {"prefix", CLI_STRING, 0, AT(plan.prefix), NULL,
-     "goes before the names of --dir and --env; other input must have it", NULL},
+     "with --dir or --env: prepend this prefix to each name; otherwise: require that every key has "
+     "this prefix",
+     NULL},
     {"prefix-map", CLI_LIST, 0, AT(prefix_map), NULL,
-     "OLD=NEW: replace a prefix; the first match counts; \\= is a literal =", NULL},
+     "OLD=NEW: replace the prefix OLD of each key with NEW; the first matching rule is used; write "
+     "\\= for a literal =",
+     NULL},
     {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
      "fail at a key that no --prefix-map matches", NULL},
     {"rev", CLI_INT, 0, AT(plan.revision), NULL,
-     "revision of the export, for --sync --if-unchanged", NULL},
-    {"skip", CLI_INT, 0, AT(bulk.skip), NULL, "skip this many lines or pairs of a file", NULL},
+     "with --sync --if-unchanged: the revision of the export; newer keys are not deleted", NULL},
+    {"skip", CLI_INT, 0, AT(bulk.skip), NULL,
+     "skip this many lines or pairs, to continue an interrupted import of a file", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(plan.filter.skips_invalid), NULL,
-     "let --dir --sync keep the keys that cannot be files", NULL},
+     "with --dir --sync: keep the keys that are not valid file names", NULL},
     {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, "the same as --null", NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,
-     "skip equal keys, and delete those of --prefix that the input lacks", NULL}};
+     "also delete the keys below --prefix that the input lacks, and do not rewrite equal keys",
+     NULL}};
 
 const struct cli_command ctl_import_command = {
     .name = "import",
     .usage = "[options] [file]",
     .brief = "Write keys and values from a file, a pipe or a directory",
     .details =
-        "Put the keys that export or get -w json has printed, from a file or standard input, and "
-        "print the number changed. Of a repeated key the last value counts. --dir, --env, --sync "
-        "and --atomic read all input first. --sync does not delete a key that is written "
-        "meanwhile, and exits with 9.\n\n"
+        "Write keys from a file or standard input, and print how many were changed. The input is "
+        "the output of `export` or `get -w json`, unless a flag selects another format. If a key "
+        "appears twice, its last value is used.\n\n"
+        "Keys are written in batches while the input is read, so a failed import may have written "
+        "some of them. --dir, --env, --sync and --atomic read all input first, and --atomic writes "
+        "all keys or none.\n\n"
+        "--sync makes the keys below --prefix equal to the input: it also deletes the keys that "
+        "the input lacks. Try it with --dry-run first. A key that another client writes during the "
+        "import is not deleted, and the exit code is then 9.\n\n"
         "Examples:\n"
         "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
-        "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ "
-        "--refuse-unmapped",
+        "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ --refuse-unmapped",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

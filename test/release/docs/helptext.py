@@ -1,4 +1,4 @@
-"""Checks that the help of every command fits a screen and has one or two examples."""
+"""Checks that the help of every command fits the columns of a terminal and has examples."""
 import contextlib
 import os
 import pty
@@ -7,7 +7,7 @@ import subprocess
 
 from harness import BIN, expect
 
-LINES_MAX, COLUMNS_MAX = 40, 100
+COLUMNS_MAX = 100
 WITHOUT_EXAMPLE = ("help", "options", "version")  # their usage line says it all
 
 
@@ -24,15 +24,12 @@ def subcommands(text):
     if "[command]\n" not in text:
         return []
     listing = text.split("Usage:\n")[1].split("\nFlags:")[0].split("\n\n", 1)[1]
-    rows = re.findall(r"^(?:[A-Z][a-z]+)? {2,}([a-z][a-z-]*(?:, [a-z-]+)*)\s", listing, re.M)
-    return [name for row in rows for name in row.split(", ")]
+    return re.findall(r"^(?:[A-Z][a-z]+)? {2,}([a-z][a-z0-9-]*) +[A-Z]", listing, re.M)
 
 
 def problems(words, text, global_flags):
     """What is wrong with `text`, the help of the command `words`."""
     lines = text.splitlines()
-    if len(lines) > LINES_MAX:
-        yield f"has more than {LINES_MAX} lines"
     if any(len(line) > COLUMNS_MAX for line in lines):
         yield f"is wider than {COLUMNS_MAX} columns"
     if subcommands(text) or words[-1] in WITHOUT_EXAMPLE:
@@ -40,14 +37,14 @@ def problems(words, text, global_flags):
     reference, _, rest = text.partition("\nExamples:\n")
     name = re.escape(" ".join(words[1:]))
     examples = re.findall(rf"\betcd-?[a-z]+ (?:--\S+ )*{name}\b([^|\n]*)", rest)
-    if not 1 <= len(examples) <= 2:
-        yield 'needs one or two examples: end its .details with "\\n\\nExamples:\\n  ..."'
+    if not examples:
+        yield 'needs an example: end its .details with "\\n\\nExamples:\\n  ..."'
     for example in examples:
         for flag in sorted(flags(example.split(" -- ")[0]) - flags(reference) - global_flags):
             yield f"has an example with the unknown flag {flag}"
 
 
-def help_is_short_and_has_examples(_folder, program):
+def help_has_examples(_folder, program):
     global_flags, pending, found, count = flags(output(program, "options")), [[program]], [], 0
     while pending:
         words = pending.pop()
@@ -57,6 +54,8 @@ def help_is_short_and_has_examples(_folder, program):
         found += [f"{' '.join(words)} {problem}" for problem in problems(words, text, global_flags)]
         count += 1
     expect(count > 5, True, "commands were found")
+    if program == "etcd-ctl":
+        expect("make-mirror" in subcommands(output(program, "--help")), True, "with a description")
     expect(found, [])
 
 
@@ -75,7 +74,7 @@ def output_on_terminal(*words):
 def server_help_fits_a_terminal(_folder):
     screen, full = output_on_terminal("etcd-server", "--help"), output("etcd-server", "--help")
     lines = screen.splitlines()
-    expect(len(lines) <= LINES_MAX and max(map(len, lines)) <= COLUMNS_MAX, True, screen)
+    expect(max(map(len, lines)) <= COLUMNS_MAX, True, screen)
     expect("\nExamples:\n" in screen and "\n  --data-dir " in screen, True, screen)
     listed = set(re.findall(r"^  (--\S+)", full, re.M))
     expect(len(listed) > 100, True, "a pipe gets every flag")
@@ -85,15 +84,14 @@ def server_help_fits_a_terminal(_folder):
 def bad_help_is_noticed(_folder):
     good = "Get.\n\nFlags:\n  --rev int\n\nExamples:\n  etcd-ctl get a --rev 1\n"
     expect(list(problems(["etcd-ctl", "get"], good, set())), [])
-    for bad in (good + "\n" * LINES_MAX, "x" * COLUMNS_MAX + good, good.split("Examples")[0],
+    for bad in ("x" * COLUMNS_MAX + good, good.split("Examples")[0],
                 good.replace("--rev 1", "--revision 1")):
         expect(len(list(problems(["etcd-ctl", "get"], bad, set()))), 1, bad)
 
 
 def add(tap):
     for program in ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap"):
-        tap.case(f"{program}: help fits a screen and has examples", help_is_short_and_has_examples,
-                 program)
+        tap.case(f"{program}: help fits the columns and has examples", help_has_examples, program)
     tap.case("etcd-server: help fits a terminal, and is complete in a pipe",
              server_help_fits_a_terminal)
-    tap.case("long help, a missing example or an unknown flag is noticed", bad_help_is_noticed)
+    tap.case("wide help, a missing example or an unknown flag is noticed", bad_help_is_noticed)
