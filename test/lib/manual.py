@@ -6,6 +6,7 @@ from harness import ROOT, expect
 
 BLOCK = re.compile(r"(<!-- server -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
 EXAMPLE = "Three members with TLS"  # the heading of the example cluster
+RESTORE = "Restoring a cluster"
 PAGES = ("running", "kubernetes", "kubeadm", "security", "backup", "recovery", "monitoring",
          "troubleshooting", "upgrading", "concepts", "sizing", "trial",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
@@ -68,3 +69,12 @@ class Page:
                 for number in range(len(blocks)) if (heading, number) not in self.taken]
         if kind is None:
             expect(left, [], f"blocks of doc/{self.name}.md that no case in test/release runs")
+
+
+def restore_steps(backs_up=True):
+    """Returns a cluster's restore for one terminal: the reference's script does steps 2 to 4."""
+    page = Page("backup")
+    prepare, *_, confirm, back_up = (checked(page.block(RESTORE, number)) for number in range(6))
+    # A subshell ignores its `set -e` before ||.
+    install = Page("reference/backups").block("Restoring from one terminal")
+    return prepare + install + confirm + back_up * backs_up

@@ -9,8 +9,8 @@ from tool_runs import run, values
 
 def rank(member):
     """Returns the fields that the page compares, in the order in which it names them."""
-    step = re.search(r"## Losing the majority\n.*?\n1\. (.*?)\n2\. ", text_of("recovery"), re.S)[1]
-    command = re.search(r"`(etcd-wal .*?) DIR`", step)[1].split()
+    step = re.search(r"\*\*2\. Choose the survivor(.*?)\n\*\*3\. ", text_of("recovery"), re.S)[1]
+    command = re.search(r"^(etcd-wal .*) /var/lib/\S+$", step, re.M)[1].split()
     fields = dict(re.findall(r'"(\w+)" : (\d+)', run(*command, member.data).stdout))
     return [int(fields[name]) for name in re.findall(r"`(Last\w+)`", step)]
 

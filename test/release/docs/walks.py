@@ -8,7 +8,8 @@ import re
 
 from examples import run_blocks
 from harness import expect, expect_in, until
-from manual import EXAMPLE, PAGES, Page, checked, text_of, unattended_settings
+from manual import (EXAMPLE, PAGES, RESTORE, Page, checked, restore_steps, text_of,
+                    unattended_settings)
 from sites import A, B, C, D, Site, SystemdSite, paste
 
 
@@ -92,90 +93,148 @@ def security(site, page):
     expect_in("permission denied", site.attempt(f"{alice} get greeting").stderr)
 
 
+class Operator:
+    """Has only the variables that a page begins with, and nothing of the example's `env`."""
+
+    def __init__(self, site, page):
+        self.site, self.page, self.variables = site, page, page.block("Before you begin")
+        site.run(f"cd cluster; for host in {A} {B} {C}; do for end in crt key; do\n"
+                 "scp root.$end root@$host:/etc/etcd/admin.$end; done; done")
+
+    def run(self, script, host=None):
+        """The hub shares /etc with this machine, and so keeps its certificates in `cluster`."""
+        on_hub = "cd cluster\n" + self.variables.replace("admin.", "root.")
+        before = self.variables if host else on_hub.replace("/etc/etcd", "$PWD")
+        return self.site.run(before + script, host)
+
+    def take(self, heading, *numbers, host=None):
+        return self.run("".join(checked(self.page.block(heading, n)) for n in numbers), host)
+
+    def expect_failure(self, heading, number, host, error):
+        script = f"exec 2>&1\n{{\n{self.page.block(heading, number)}}} && exit 1\ntrue"
+        expect_in(error, self.run(script, host))
+
+
 def leave_one(site, page):
     """Makes `a` a cluster of one."""
-    for host in (B, C):
-        site.run("systemctl stop etcd", host)
-    paste(site, page.block("Losing the majority") + at(A) + "etcd-ctl put greeting alone")
-    expect(list(voters(site)), ["a"])
+    operator, heading = Operator(site, page), "Losing the majority"
+    for host in (B, C, A):
+        operator.take(heading, 0, host=host)
+    expect_in('"LastTerm"', operator.take(heading, 1, 2, 3, host=A))
+    expect(site.run("etcd-utl get survivor.db greeting", A), "greeting\nhello\n")
+    expect(re.findall(r"started, (\w)", operator.take(heading, 4)), ["a"])
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
+
+
+def replace_without_files(site, operator):
+    heading, before = "Replacing a member", voters(site)
+    operator.expect_failure(heading, 0, C, "has no member")
+    members = operator.take(heading, *range(1, 6), host=C)
+    expect(len(re.findall(r", started, .*, false\n", members)), 3, members)
+    after = voters(site)
+    expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
+    expect_greeting(site, C)
 
 
 def recovery(site, page):
     start(site)
+    operator = Operator(site, page)
     expect_greeting(site, B, C)
     site.run("mv /var/lib/etcd/default /var/lib/etcd/moved", C)
     until(lambda: "its files were deleted, moved or replaced" in site.log(C), "the member notices")
-    paste(site, page.block("Files are gone under a running member"))
-    expect(paste(site, "etcd-utl get c.db greeting"), "greeting\nhello\n")
+    operator.take("Files are gone under a running member", 0)
+    expect(operator.run("etcd-utl get c.db greeting"), "greeting\nhello\n")
+    replace_without_files(site, operator)
 
     leave_one(site, page)
     site.run(page.block("A single member that does not start"), B)
     site.run(page.block("Rescuing a damaged store"), B)
     expect(site.run("etcd-utl get rescued.db greeting", B), "greeting\nhello\n")
-    paste(site, checked(page.block("Rescuing a damaged store", 1)).replace("$a ", "$b "))
 
-    site.run("mv /var/lib/etcd/{moved,default}", C)
-    add_b = Page("running").block("Adding a member").replace("$c", "$b").replace(" c", " b")
-    paste(site, page.block("Losing the majority", 1) + add_b)
+    # The removal fails, since `c` is no longer a member, and must stop the rest of the block.
+    operator.expect_failure("Replacing a member", 0, C, "Error:")
+    site.run("ls /var/lib/etcd/default/member/snap/db", C)
+    operator.take("Losing the majority", 5, 6, host=B)
     expect(sorted(voters(site)), ["a", "b"])
+    expect_greeting(site, B)
+    operator.run(f"ETCDCTL_ENDPOINTS=https://{A}:2379,https://{B}:2379\n"
+                 + page.block("Losing the majority", 7))
 
 
 def revision(site):
     return json.loads(paste(site, "etcd-ctl get greeting -w json"))["header"]["revision"]
 
 
-def from_the_timer(site, page):
+def from_the_timer(site, operator, reference):
     """Uses another directory, since a Site's hosts share /var/backups with this machine."""
-    copy, resume = (checked(page.block("Restoring from the timer's directory", number))
+    copy, resume = (checked(reference.block("Restoring away from the timer's machine", number))
                     .replace("/var/backups/etcd", "/var/lib/backups") for number in range(2))
     settings = re.search(r"### Scheduled backups\n.*?```ini\n(.*?)```", text_of("backup"), re.S)[1]
     site.run(f"cat >/etc/default/etcd-backup <<END\n{settings}END", A)
-    paste(site, 'for end in crt key; do ssh root@$a "cat >/etc/etcd/admin.$end" <root.$end; done\n'
-          + resume + "etcd-ctl put greeting later\n" + copy * 2  # as for a second restore
-          + page.steps("Restoring a cluster", 3).replace("restore backups", "restore $copy")
-          + "etcd-ctl put restored yes\n" + resume)
+    # The first attempt loses its connection to the last machine.
+    script = reference.block("Restoring from one terminal")
+    broken = script.replace("| ssh", f"| ([ $m != c={C} ]; cat) | ssh").rstrip()
+    operator.run(resume + "etcd-ctl put greeting later\n" + copy * 2  # as for a second restore
+                 + restore_steps(backs_up=False).replace("restore backups", "restore $copy")
+                 .replace(script, f"{broken} &\nwait $! && exit 1\n{script}")
+                 + "etcd-ctl put restored yes\n" + resume)
     expect_greeting(site, A, B, C)
     site.run("etcd-utl snapshot restore /var/lib/backups --data-dir timer", A)
     expect(site.run("etcd-utl get timer restored", A), "restored\nyes\n")
 
 
-def to_small_revisions(site, page):
+def to_small_revisions(site):
     """Begins with a revision as release 0.4.0 has chosen it."""
     raised = ("$(date +%s)000000 --mark-compacted --initial-cluster $members "
               "--initial-cluster-token raised")
-    paste(site, page.steps("Restoring a cluster").replace("revision auto", f"revision {raised}")
+    paste(site, restore_steps().replace("revision auto", f"revision {raised}")
           + "etcd-ctl role add app\n"
           + "etcd-ctl put held yes --lease $(etcd-ctl lease grant 600 | cut -d' ' -f2)")
     expect(revision(site) > 10**15, True)
     with Page("reference/older-releases") as older:
         paste(site, older.steps("Going back to small revisions") + "etcd-ctl role get app")
     expect((revision(site) < 100, paste(site, "etcd-ctl get held")), (True, ""))
-    paste(site, page.steps("Restoring a cluster", 3).replace("backups", "backups-2"))
+    paste(site, restore_steps(backs_up=False).replace("backups", "backups-2"))
     expect(10**13 < revision(site) < 10**14, True)
     expect_greeting(site, A, B, C)
     paste(site, "rm -r backups; mv backups-2 backups")
 
 
+def restore_on_each_machine(site, operator):
+    page, before, seen = operator.page, voters(site), revision(site)
+    out = operator.run(page.steps(RESTORE, 2) + "echo out=$out").splitlines(keepends=True)[-1]
+    for host in (A, B, C):
+        operator.take(RESTORE, 2, host=host)
+    # A damaged copy must leave the member stopped, with its old data.
+    site.run("mv restored.tar whole.tar; head -c 10240 whole.tar >restored.tar", C)
+    operator.expect_failure(RESTORE, 3, C, "Error:")
+    expect(site.run("etcd-utl get /var/lib/etcd/default greeting; mv whole.tar restored.tar", C),
+           "greeting\nlater\n")
+    for host in (A, B, C):
+        operator.take(RESTORE, 3, host=host)
+    operator.run(out + checked(page.block(RESTORE, 4)) + page.block(RESTORE, 5))
+    expect_greeting(site, A, B, C)
+    expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
+    watch = site.attempt(f"cd cluster; . ./env; etcd-ctl watch greeting --rev {seen + 1}")
+    expect_in("has been compacted", watch.stderr)
+
+
 def backup(site, page):
     on_one_server(site, page.section("Undoing a `del --prefix`"))
     start(site)
-    paste(site, page.block("Taking a backup") + checked(page.block("Taking a backup", 1))
-          + checked(page.block("Saving one member")))
-    paste(site, page.block("Encrypting and uploading")
-          + page.block("Encrypting and uploading", 1) + "etcd-ctl put greeting later")
-    before = voters(site)
-    prepare_data, install, confirm, _ = (checked(page.block("Restoring a cluster", number))
-                                         for number in range(4))
-    # The first attempt loses its connection to the last machine.
-    broken = page.block("Restoring a cluster", 1).replace("| ssh", "| ([ $m != c=$c ]; cat) | ssh")
-    paste(site, f"{prepare_data}{broken.rstrip()} &\nwait $! && exit 1\n{install}{confirm}")
-    expect_greeting(site, A, B, C)
-    expect(set(voters(site).values()) & set(before.values()), set(), "IDs of the old cluster")
-    from_the_timer(site, page)
-    to_small_revisions(site, page)
+    operator = Operator(site, page)
+    operator.take("Taking a backup", 0, 1)
+    operator.take("Saving one member", 0)
+    operator.take("Encrypting and uploading", 0, 1)
+    operator.run("etcd-ctl put greeting later")
+    expect(paste(site, at(C) + "etcd-ctl get greeting"), "greeting\nlater\n")
+    restore_on_each_machine(site, operator)
+    with Page("reference/backups") as reference:
+        from_the_timer(site, operator, reference)
+        to_small_revisions(site)
+        leave_one(site, Page("recovery"))
+        operator.run(reference.steps("Every store is damaged").replace(A, C))
 
-    leave_one(site, Page("recovery"))
     paste(site, at(A) + f"""etcd-ctl put greeting hello; etcd-ctl snapshot save backup.db
           etcd-ctl put greeting later; tar -c backup.db ca.crt root.* env | ssh root@{A} tar -x""")
     site.run(f". ./env; {at(A)}" + page.steps("Restoring a single member", 3), A)
@@ -194,7 +253,7 @@ def restores_with(folder, data_dir, wal_dir):
     paste(site, running_page.block(EXAMPLE, 1).replace("=$members", f"=$members$'\\n''{settings}'")
           + "etcd-ctl put greeting hello; etcd-ctl backup backups")
     for _ in range(2):
-        paste(site, "etcd-ctl put greeting later\n" + page.steps("Restoring a cluster"))
+        paste(site, "etcd-ctl put greeting later\n" + restore_steps())
         expect_greeting(site, A, B, C)
     paste(site, checked(running_page.block("Replacing a member"))
           + running_page.block("Adding a member").replace('added)"', f"added)\"$'\\n''{settings}'"))
@@ -220,8 +279,11 @@ def restores_onto_new_machines(folder):
         site.run("systemctl stop etcd", host)
     site.run(f"sed -i 's/a={A} b={B}/a={D} b={fifth}/' cluster/env")
     paste(site, "for m in a=$a b=$b; do deploy ${m/=/ } ETCD_INITIAL_CLUSTER=$members; done")
-    warnings = paste(site, "exec 2>&1\n" + page.steps("Restoring a cluster", 2)
-                     .replace("install -", "install - --empty") + "echo out=$out >>env")
+    paste(site, page.steps(RESTORE, 2).replace(A, D).replace(B, fifth) + "echo out=$out >>env")
+    for host in (D, fifth, C):
+        site.run(page.block(RESTORE, 2), host)
+    install = checked(page.block(RESTORE, 3)).replace("install -", "install --empty -")
+    warnings = "".join(site.run("exec 2>&1\n" + install, host) for host in (D, fifth, C))
     cures = re.findall(r"^  (etcd-ctl member update .*)", warnings, re.M)
     expect(len(cures), 2, warnings)
     paste(site, at(C) + "etcd-ctl endpoint health --command-timeout 1m")
@@ -229,7 +291,7 @@ def restores_onto_new_machines(folder):
         script = f"cd cluster; . ./env; etcd-ctl {command} --command-timeout 3s 2>&1"
         until(lambda script=script: "member update NAME" in site.attempt(script).stdout, command)
     paste(site, at(C) + "\n".join(cures))
-    paste(site, page.block("Restoring a cluster", 2))
+    paste(site, page.block(RESTORE, 4))
     findings = json.loads(paste(site, "etcd-ctl doctor -w json || true"))["findings"]
     expect([f["severity"] for f in findings if f["check"] == "peer-urls"], ["ok"])
     site.run("systemctl stop etcd", C)
@@ -240,13 +302,15 @@ def restores_onto_new_machines(folder):
 def troubleshooting(site, page):
     """`baddays` runs the blocks about space with a quota and disks that are really full."""
     start(site)
-    expect_in("\t", paste(site, page.block("The quota is full")))
-    for heading, number in (("The quota is full", 1), ("The disk is full", 0)):
-        paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + page.block(heading, number))
-        stale = site.attempt("cd cluster; . ./env; etcd-ctl get a --rev 2")
+    quota, disk = page.steps("The quota is full"), page.steps("The disk is full")
+    for recipe, old in ((quota, 3), (disk, 5)):
+        paste(site, "etcd-ctl put a old; etcd-ctl put a new\n" + recipe)
+        stale = site.attempt(f"cd cluster; . ./env; etcd-ctl get a --rev {old}")
         expect_in("has been compacted", stale.stderr)
-        # Under NOSPACE the revision stands still, so it may have been compacted already.
-        paste(site, page.block(heading, number).rstrip() + " || exit 1")
+    # Under NOSPACE the revision stands still, so it may have been compacted already.
+    paste(site, disk)
+    again = site.attempt("cd cluster; . ./env\n" + page.block("The quota is full", 1))
+    expect_in("required revision has been compacted", again.stderr)
     page.block("A program has crashed")  # `packaging` runs it on planted crashes
 
 
@@ -271,7 +335,8 @@ def upgrading(site, page):
 
 WALKS = {"running": running, "security": security, "backup": backup, "recovery": recovery,
          "troubleshooting": troubleshooting, "reference/commands": commands}
-OTHERWISE_RUN = ("upgrading", "kubernetes", "kubeadm", "trial", "reference/older-releases")
+OTHERWISE_RUN = ("upgrading", "kubernetes", "kubeadm", "trial", "reference/backups",
+                 "reference/older-releases")
 
 
 def follow(site, name, walk):

@@ -17,6 +17,7 @@ from cluster import upstream
 from disks import fill
 from example import ADDRESSES, DATA_DIR, MEMBERS, PROGRAM, block, host, reset_connections
 from harness import DEADLINE_S, expect, expect_in, until
+from manual import restore_steps
 
 KILL = "kill -9 $(cat /var/lib/unit.pid); flock /var/lib/unit.lock true"
 SHORT_OF_MEMORY = "memory limit exceeded"
@@ -129,9 +130,14 @@ def rotated_certificates(cluster, _leader):
     yield
 
 
+def steps_for_a_full_quota():
+    """Returns the compaction, the defragmentation and the end of the alarm."""
+    return "".join(block("doc/troubleshooting.md", "The quota is full", n) for n in (1, 2, 3))
+
+
 def a_defragmentation(cluster, _leader):
     """The recipe first compacts at the current revision."""
-    done = cluster.paste(block("doc/troubleshooting.md", "The quota is full", 1))
+    done = cluster.paste(steps_for_a_full_quota())
     expect(done.count("Finished defragmenting"), 3, done)
     yield
 
@@ -163,7 +169,7 @@ def the_memory_limit(cluster, _leader):
         for member in MEMBERS:
             fill_memory(cluster, member)
         time.sleep(1)
-    recipe = block("doc/troubleshooting.md", "The quota is full", 1)
+    recipe = steps_for_a_full_quota()
     cluster.paste("for piece in {0..9} {a..f}; do etcd-ctl del /service/hog/$piece --prefix; done\n"
                   f"{recipe}etcd-ctl put /after v\n{recipe}")
     yield
@@ -181,7 +187,7 @@ def a_full_stop(cluster, _leader):
 
 def a_restore(cluster, leader):
     cluster.paste(block("doc/backup.md", "Taking a backup"))
-    steps = "".join(block("doc/backup.md", "Restoring a cluster", number) for number in range(4))
+    steps = restore_steps()
     if cluster.on(leader, f"readlink {PROGRAM}").endswith("/etcd\n"):  # upstream's
         steps = steps.replace("--all", "--all --to-storage bbolt")
     cluster.paste(f"etcd-ctl put /later v\n{steps}")
