@@ -66,8 +66,8 @@ class Store:
 
 
 # --- the model ------------------------------------------------------------------------------------
-# Each rule quotes the manual: "What a pipe promises" in doc/scripting.md, or "import --sync" and
-# "import --if-unchanged" in doc/reference/import-and-export.md. Change the manual before a rule.
+# Each rule quotes the manual: "What a pipe promises" in doc/scripting.md, or
+# doc/reference/import-and-export.md. Change the manual before a rule.
 
 def failing(lines, state):
     # "Each line's mod_revision is its condition, and 0 means that the key must be absent."
@@ -77,7 +77,7 @@ def failing(lines, state):
 
 def predict_stream(lines, stored, deletes):
     """Returns the changes and the conflicts."""
-    # "Each line's fate depends only on its own key."
+    # "Whether a line is written depends only on its own key."
     conflicts = failing(lines, stored)
     return {key: None if deletes else lines[key]["value"]
             for key in lines.keys() - conflicts}, conflicts
@@ -93,32 +93,32 @@ def had_its_revision(key, line, state):
 def predict_sync(lines, compared, stored, history, atomic):
     """As above. `history` is the export's revision, and Store.read()."""
     revision, read = history
-    # "If a line's condition fails, it is not written, and is listed", "even if its value is equal".
+    # "The line is not written. The command lists the key", "even if its value is equal".
     failed = failing(lines, compared)
-    # "A key that the input lacks is deleted only if it is not newer than the export."
+    # "A key that the input lacks is deleted only if it has not changed since the export."
     extra = compared.keys() - lines.keys()
     newer = {key for key in extra if compared[key]["mod_revision"] > revision}
     # --atomic "makes all changes or none".
     if atomic and failed | newer:
         return {}, failed | newer
-    # --sync "skips keys with the same value and lease, writes the others".
+    # --sync "skips keys whose value and lease are already right".
     edits = {key: line for key, line in lines.items()
              if key not in failed and line["value"] != compared.get(key, ABSENT)["value"]}
     overtaken = failing(edits, stored)
-    # "A line whose value is stored under its name spares nothing."
+    # "A conflicting line whose value is already stored under its name prevents nothing."
     unwritten = {key for key in failed if lines[key]["value"] != compared.get(key, ABSENT)["value"]}
-    # "If the history back to the line's own revision proves a rename, it also spares the keys of
-    # that line's revision."
+    # "It was renamed: it has the revision of another key." The other lines "are written, unless
+    # their key has that revision too".
     renamed = {line["mod_revision"] for key, line in lines.items() if key in unwritten
                and had_its_revision(key, line, read(line["mod_revision"])) is False}
     spared = {key for key, line in edits.items() if line["mod_revision"] in renamed}
     changes = {key: edits[key]["value"] for key in edits.keys() - overtaken - spared}
     conflicts = failed | newer | overtaken | spared
-    # "It deletes nothing if a line in conflict may have been renamed."
+    # "It may have been renamed": of the deletions, "none is made".
     if (not all(had_its_revision(key, lines[key], read(revision)) for key in unwritten)
             or any(lines[key]["mod_revision"] == 0 for key in overtaken)):
         return changes, conflicts
-    # "A key that another client writes after the start is not deleted, but listed."
+    # "A key that another client writes after the start is not deleted. It is listed."
     written = {key for key in extra & stored.keys() if stored[key] != compared[key]}
     return {**changes, **dict.fromkeys(extra - newer - written)}, conflicts | written
 
