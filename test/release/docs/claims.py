@@ -14,7 +14,7 @@ from references import anchors
 COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|kubectl|ulimit|kill|"
                       r"helm|prepare|configure|df|du|member|endpoint|snapshot|auth|user|alarm|"
                       r"compaction|defrag|get|del|watch|txn|import|rollback|lease|lock|-\S+|\.) ")
-OTHERS_FLAGS = {"--etcd-servers-overrides", "--now", "--config"}
+OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--now", "--config"}
 OTHERS_TEXTS = {"Bearer, TOKEN",
                 "address already in use",  # from strerror()
                 "parent must have at least 2 children"}  # a panic of upstream's

@@ -10,6 +10,8 @@ from examples import run_blocks
 from harness import expect, expect_in, until
 from manual import (EXAMPLE, PAGES, RESTORE, Page, checked, restore_steps, text_of,
                     unattended_settings)
+from membership import (ISSUING, add_member, expect_shown, on_workstation, prepare_machine,
+                        remove_c, replace_c)
 from sites import A, B, C, D, Site, SystemdSite, paste
 
 
@@ -48,7 +50,8 @@ def without_tls(site, page):
     for name, host in zip("abc", (A, B, C)):
         command = page.block("Three members").replace(f"=a address={A}", f"={name} address={host}")
         site.run(f"{command.rstrip()} &>plain.log & echo $! >plain.pid", host)
-    members = site.run(page.block("Three members", 1) + "etcd-ctl member list")
+    expect_shown(page, "Three members", 1, site.run(page.block("Three members", 1)))
+    members = site.run(f"etcd-ctl --endpoints {A}:2379 member list")
     expect(members.count(", started, "), 3, members)
     for host in (A, B, C):
         site.run("kill -9 $(cat plain.pid); flock ?.etcd/member/snap/db true", host)
@@ -63,20 +66,35 @@ def running(site, page):
     without_tls(site, page)
     start(site, page)
     before = voters(site)
-    paste(site, page.block("Replacing a member") + page.block("Adding a member"))
+    site.run("cd cluster\n" + page.block("Connecting etcd-ctl") + "etcd-ctl get greeting")
+    set_aside = replace_c(site, page)
+    expect_shown(page, "Replacing a member", 2, set_aside)
     after = voters(site)
     expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
     make_unattended(site, C)
     expect_greeting(site, C)
     expect(site.run(f"curl -s http://{C}:2381/livez"), "ok\n")
+    with Page("monitoring") as monitoring:
+        on_workstation(site, monitoring, "Probes", 0)
     for port, who in ((2379, ""), (2380, "--cert root.crt --key root.key")):
         stranger = f"cd cluster; curl -sSk {who} https://{A}:{port}/version"
         expect_in(site.attempt(stranger).returncode, (35, 52, 55, 56), f"a refusal at port {port}")
+    remove_c(site, page)
+    grow(site, page)
 
+
+def grow(site, page):
+    """Begins with a member that has the default peer URL, and two bare machines."""
+    heading = "Growing one member into three"
     prepare(site, page)
-    add_c = page.block("Adding a member")
-    paste(site, page.block("Growing one member into three") + add_c.replace("$c", "$b")
-          .replace(" c", " b") + add_c)
+    site.run("sed -i /_PEER_URLS=/d cluster/env")
+    paste(site, f"deploy a $a\n{at(A)}etcd-ctl put greeting hello --command-timeout 1m")
+    for number in range(2):
+        on_workstation(site, page, heading, number, at(A))
+    site.run(checked(page.block(heading, 2)), A)
+    for name in "bc":
+        prepare_machine(site, name, page)
+        add_member(site, name, page)
     expect(sorted(voters(site)), ["a", "b", "c"])
     expect_greeting(site, A, B, C)
 
@@ -85,9 +103,15 @@ def security(site, page):
     start(site)
     served = (f"openssl s_client -connect {A}:2379 -cert root.crt -key root.key | openssl x509"
               " || true")
-    paste(site, page.block("Rotating certificates"))
+    old = paste(site, served)
+    site.run("cd cluster\n" + page.steps(ISSUING))
+    site.run(page.block("Rotating certificates"), A)
     until(lambda: paste(site, served) == paste(site, "cat a/server.crt"), "the new certificate")
-    paste(site, page.block("Authentication"))
+    expect(paste(site, served) == old, False, "the certificate is the old one")
+    expect(paste(site, page.block("Rotating certificates", 1)),
+           paste(site, "openssl x509 -noout -enddate <a/server.crt"))
+    for number in range(5):
+        on_workstation(site, page, "Authentication", number)
     alice = "cd cluster; . ./env; etcd-ctl --user alice --password-file alice.txt"
     expect(site.run(f"{alice} get /app/greeting"), "/app/greeting\nhello\n")
     expect_in("permission denied", site.attempt(f"{alice} get greeting").stderr)
@@ -255,14 +279,13 @@ def restores_with(folder, data_dir, wal_dir):
     for _ in range(2):
         paste(site, "etcd-ctl put greeting later\n" + restore_steps())
         expect_greeting(site, A, B, C)
-    paste(site, checked(running_page.block("Replacing a member"))
-          + running_page.block("Adding a member").replace('added)"', f"added)\"$'\\n''{settings}'"))
+    replace_c(site, running_page)
     expect_greeting(site, C)
 
     site.run("systemctl stop etcd; rm -rf /var/lib/{etcd/*,other,wal,member*}", C)
     site.run(f"tar -cC cluster ca.crt root.crt root.key env | ssh root@{C} tar -x")
     on_c = f". ./env; {at(C)}NAME=c PEER_URL=https://{C}:2380\n"
-    moving = Page("migration").block("Through a snapshot").replace("old-host", f"https://{A}")
+    moving = Page("migration").steps("Through a snapshot").replace("old-host", f"https://{A}")
     for recipe in (moving, page.steps("Restoring a single member", 3)) * 2:
         site.run(on_c + checked(recipe), C)
         expect_greeting(site, C)
@@ -328,14 +351,17 @@ def upgrading(site, page):
 
     start(site)
     before = processes()
-    paste(site, page.block("Rolling forward"))
+    on_workstation(site, page, "Rolling forward", 0)
+    for host in site.hosts:
+        site.run(page.block("Rolling forward", 1), host)
+        paste(site, page.block("Rolling forward", 2))
     expect(processes() & before, set(), "members that were not restarted")
     expect_greeting(site, A, B, C)
 
 
 WALKS = {"running": running, "security": security, "backup": backup, "recovery": recovery,
          "troubleshooting": troubleshooting, "reference/commands": commands}
-OTHERWISE_RUN = ("upgrading", "kubernetes", "kubeadm", "trial", "reference/backups",
+OTHERWISE_RUN = ("upgrading", "kubernetes", "kubeadm", "trial", "monitoring", "reference/backups",
                  "reference/older-releases")
 
 

@@ -1,13 +1,15 @@
 """A cluster that has the settings which the manual recommends can go back to upstream."""
 import glob
+import os
 import re
+import subprocess
 
 import walks
 from cluster import upstream
 from examples import read
-from harness import ROOT, expect, expect_in
+from harness import BIN, ROOT, SERVER, Member, expect, expect_in
 from sites import A, B, C, Site
-from manual import Page, checked
+from manual import Page
 
 
 def integers_with_units(text):
@@ -33,7 +35,7 @@ def the_example_cluster_goes_back(folder):
     site = Site(folder, UPSTREAM_ETCD=upstream(), DATA_DIR="/var/lib/etcd/default")
     walks.start(site)
     # A Site's hosts share /usr/local with this machine.
-    recipe = checked(Page("migration").block("In place", 1))
+    recipe = Page("migration").steps("Back in place")
     expect_in(" /usr/local/bin/etcd ", recipe)
     recipe = recipe.replace("/usr/local/bin/etcd", "/var/lib/unit.program")
     for host in (A, B, C):
@@ -46,7 +48,35 @@ def the_example_cluster_goes_back(folder):
     walks.paste(site, "etcd-ctl put greeting upstream")
 
 
+def a_stopped_member_goes_there_and_back(folder):
+    page, member = Page("migration"), Member(folder, program=upstream())
+
+    def run(heading, number=0):
+        script = page.block(heading, number).replace("/var/lib/etcd", member.data)
+        return subprocess.check_output(["bash", "-ec", script], text=True,
+                                       env={"PATH": f"{BIN}:{os.environ['PATH']}"})
+
+    def serve_with(program):
+        member.program = program
+        expect(member.start().ctl("get", "greeting"), "greeting\nhello\n", program)
+        member.stop()
+        expect(run("Comparing the data"), before, program)
+
+    member.start().ctl("put", "greeting", "hello")
+    member.stop()
+    run("From upstream")
+    before = run("Comparing the data")
+    serve_with(SERVER)
+    expect_in("converted the store from bbolt to LMDB", member.log())
+    expect(run("Back to upstream"), "")
+    serve_with(upstream())
+    run("Back to upstream", 1)
+    serve_with(upstream("ETCD_36"))
+
+
 def add(tap):
     tap.case("the manual's settings give upstream's sizes in bytes", sizes_are_in_bytes)
     tap.long_case("the way back to upstream works with the manual's settings",
                   the_example_cluster_goes_back)
+    tap.long_case("a stopped member goes from upstream to us, and back to 3.7 and 3.6",
+                  a_stopped_member_goes_there_and_back)

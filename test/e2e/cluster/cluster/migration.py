@@ -24,10 +24,10 @@ CHECKED = (r'finished peer corruption check","number-of-peers-checked":[1-9]',
 OURS = os.path.join(BIN, "etcd-server")
 
 
-def blocks(title):
+def commands(title):
     with open(os.path.join(ROOT, "doc/migration.md")) as page:
         section = page.read().split(f"### {title}\n")[1].split("\n#")[0]
-    return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+    return "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
 
 
 class Host:
@@ -148,14 +148,13 @@ def there_and_back(folder, variable, title):
     enable_authentication(cluster.leader())
     load = start_load(cluster)
     load.wait_for_progress()
-    commands = blocks(title)
-    each_member(cluster, load, theirs, commands[0])
+    each_member(cluster, load, theirs, commands(title))
     wait_for_version(cluster, "3.7.0")
     if variable == "ETCD_36":
-        Host(cluster, cluster[0], theirs).run(blocks("Back to 3.6")[0])
+        Host(cluster, cluster[0], theirs).run(commands("Back to 3.6"))
         wait_for_version(cluster, "3.6.0")
-        commands = blocks("In place")
-    each_member(cluster, load, theirs, commands[-1].replace("make install", "install upstream"))
+    back = commands("Back in place" if title == "In place" or variable == "ETCD_36" else title)
+    each_member(cluster, load, theirs, back.replace("make install", "install upstream"))
     print(f"# {load.finish()}")
     cluster[0].insist("auth", "disable")
     go_on(cluster, theirs)

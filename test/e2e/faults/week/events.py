@@ -24,9 +24,9 @@ SHORT_OF_MEMORY = "memory limit exceeded"
 OUTAGE_S = 25  # how long the memory is short, or all members are down: longer than any lease lasts
 
 
-def in_place(cluster, number, step, own_step):
+def in_place(cluster, heading, step, own_step):
     """Moves each member. A host shares /usr/local with this machine, so one step is replaced."""
-    recipe = block("doc/migration.md", "In place", number)
+    recipe = "".join(block("doc/migration.md", heading, number) for number in range(2))
     expect_in(step, recipe)
     for member in MEMBERS:
         cluster.await_health()
@@ -34,7 +34,8 @@ def in_place(cluster, number, step, own_step):
 
 
 def the_move_from_upstream(cluster, _leader):
-    in_place(cluster, 0, "make install", f"ln -sf {cluster.programs}/etcd-server {PROGRAM}")
+    in_place(cluster, "In place", "make install",
+             f"ln -sf {cluster.programs}/etcd-server {PROGRAM}")
     expect(["converted" in cluster.log(member) for member in MEMBERS], [True] * 3)
     yield
 
@@ -117,10 +118,12 @@ def a_wiped_member(cluster, leader):
 
 def rotated_certificates(cluster, _leader):
     """Afterwards all connections are reset, so that clients and peers meet the new files."""
-    recipe = block("doc/security.md", "Rotating certificates")
+    recipe = "".join(block("doc/security.md", "Issuing a member's certificates", number)
+                     for number in range(2))
     for member in MEMBERS:
-        cluster.paste(recipe.replace(" a/", f" {member}/").replace("C a ", f"C {member} ")
-                      .replace("$a", f"${member}"))
+        cluster.paste(recipe.replace(f"name=a address={ADDRESSES['a']}",
+                                     f"name={member} address={host(member)}"))
+        cluster.on(member, block("doc/security.md", "Rotating certificates"))
         served = (f"openssl s_client -connect ${member}:2379 -cert root.crt -key root.key |"
                   f" openssl x509 | cmp - {member}/server.crt && echo new || true")
         until(lambda served=served: cluster.paste(served) == "new\n", "the new certificate")
@@ -196,7 +199,7 @@ def a_restore(cluster, leader):
 
 
 def the_way_back(cluster, _leader):
-    in_place(cluster, 1, 'install "$UPSTREAM_ETCD" /usr/local/bin/etcd',
+    in_place(cluster, "Back in place", 'install "$UPSTREAM_ETCD" /usr/local/bin/etcd',
              f"ln -sf {upstream()} {PROGRAM}")
     yield
 

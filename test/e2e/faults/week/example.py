@@ -97,7 +97,7 @@ class Example:
         settings = unattended_settings().replace(existing, "").replace("2GiB", MEMORY_LIMIT)
         self.site.run(env.replace("\n$3\n", f"\n{settings}$3\n"))
         self.paste(block("doc/running.md", EXAMPLE, 1)
-                   + block("doc/security.md", "Authentication") + USERS)
+                   + Page("security").steps("Authentication") + USERS)
         for member in MEMBERS:
             self.paste(f"tar -c ca.crt root.* env | ssh root@{host(member)} tar -x")
             self.on(member, f"cat >>/etc/default/etcd <<END\n{existing}END")
