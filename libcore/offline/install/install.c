@@ -158,11 +158,11 @@ static int check_target(const struct installation *in, struct errmsg *em)
     if (rc < 0 && rc != E_NOENT) return wal_fs_fail(em, rc, "open", s->paths.snap);
     if (in->job->empty || in->job->undoes) return 0;
     if (!offline_swap_exists(s, s->paths.member)) {
-        errmsg_set(
-            em,
-            "%s has no member; mount its volume, give the server's --data-dir, or --empty if "
-            "the machine or its volume is new",
-            s->paths.root);
+        errmsg_set(em,
+                   "the data directory \"%s\" has no member%s; mount its volume, correct "
+                   "--data-dir, or give --empty if the machine or its volume is new",
+                   s->paths.root,
+                   offline_swap_exists(s, s->paths.root) ? "" : ", since it does not exist");
         return E_CONFIG;
     }
     if (has_wal(s, s->paths.wal)) return 0;

@@ -377,7 +377,7 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     refused(1, "is running", *SET_ASIDE, AT_ONCE, server.start().data, wal)
     server.stop()
     refused(1, "has no WAL", *SET_ASIDE, "--data-dir", server.data)
-    refused(1, "has no member", *SET_ASIDE, f"{folder}/mistyped")
+    refused(1, "has no member, since it does not exist", *SET_ASIDE, f"{folder}/mistyped")
     refused(128, "one data directory", *SET_ASIDE, folder, "--data-dir", server.data, wal)
     printed = [run(*command, "--data-dir", server.data, wal).stdout
                for command in (SET_ASIDE, (*INSTALL, "--set-aside"))]
