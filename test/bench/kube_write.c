@@ -1,14 +1,24 @@
 /* The writes, watches, counts and compactions of three kube-apiservers. Prints one line of JSON.
  *
- * Usage: kube_write --ports P[,P...] --objects FIXTURE --state FILE --pods N [--encrypted 1]
- *                   [--rate R --count N] [--compact-ms T] [--poll-ms T] [--trace FILE]
+ * Usage: kube_write --ports P[,P...] --objects FIXTURE --state FILE --pods N [--nodes N]
+ *                   [--encrypted 1] [--count N [--rate R] [--mix usual|leases|pods]]
+ *                   [--compact-ms T] [--poll-ms T] [--tick-us T] [--trace FILE]
+ *                   [--p99-ms T --event-p99-ms T] [--doomed-port P]
  *
- * Without --rate it creates the pods and the node leases as fast as it can. With it, write i is due
- * at i / R, and its latency counts from then. SIGTERM ends the run after the writes that are due,
+ * Without --rate it only writes, as fast as it can: --count writes, or else all pods and node
+ * leases. With it, write i is due at i / R, and its latency counts from then; the delay of an
+ * event counts from the response to its write. SIGTERM ends the run after the writes that are due,
  * and a write that cannot be sent for LATE_NS ends it at once. Like an API server, a client has a
- * connection for each resource and talks to one member. --state keeps the revisions from one run to
- * the next. --trace gets a line for each write: when it was due by the monotonic clock, and its
- * latency, both in ns. */
+ * connection for each resource and talks to one member.
+ *
+ * --state        keeps the revisions from one run to the next.
+ * --tick-us      sends and receives only once in that time, which saves CPU time at high rates.
+ * --trace        gets a line for each write: when it was due by the monotonic clock, and its
+ *                latency, both in ns.
+ * --p99-ms       ends the run as soon as a call has failed, or the whole run can no longer stay
+ *                below this bound or that of the events.
+ * --doomed-port  names a member that will be killed, and must not be the first of --ports. Its
+ *                clients then move to the first, and their calls in flight count as `cut`. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -16,22 +26,27 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "lib/h2.h"
 #include "lib/hist.h"
 #include "lib/objects.h"
+#include "lib/process.h"
 #include "lib/tool.h"
 
-#define NS_PER_S UINT64_C(1000000000)
-#define LATE_NS  (10 * NS_PER_S)
-#define QUIET_NS (120 * NS_PER_S) /* without a response or an event that is owed */
+#define NS_PER_MS UINT64_C(1000000)
+#define NS_PER_S  UINT64_C(1000000000)
+#define LATE_NS   (10 * NS_PER_S)
+#define QUIET_NS  (120 * NS_PER_S) /* without a response or an event that is owed */
 
 enum {
     CONNS = OBJECT_CLIENTS * OBJECT_KINDS,
-    INFLIGHT = 256,
+    INFLIGHT = 1024,
     CALLS_MAX = CONNS * INFLIGHT,
-    CREATIONS_INFLIGHT = 256,
+    UNPACED_INFLIGHT = 256,
+    ACKS = 1 << 18,          /* revisions by which a watcher may lag before its delay is unknown */
+    LEASE_MIX_WRITES = 14,   /* one pod, and then node leases */
     EVENTS_PER_LEASE = 1000, /* as kube-apiserver */
     EVENT_TTL_S = 3660,
     REQUEST_BYTES_MAX = OBJECT_BYTES_MAX + 4 * OBJECT_KEY_BYTES_MAX
@@ -42,11 +57,20 @@ enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3, TXN_SUCCEEDED = 2, TXN
 enum { COMPARE_TARGET = 2, COMPARE_KEY = 3, COMPARE_MOD = 6, TARGET_MOD = 2 };
 enum { OP_RANGE = 1, OP_PUT = 2, PUT_KEY = 1, PUT_VALUE = 2, PUT_LEASE = 3 };
 enum { RANGE_KEY = 1, RANGE_END = 2, RANGE_COUNT_ONLY = 9, RANGE_KVS = 2, KV_MOD = 3 };
-enum { WATCH_CREATE = 1, WATCH_PROGRESS = 4, WATCH_PREV_KV = 6, WATCH_CREATED = 3 };
-enum { WATCH_CANCELED = 4, WATCH_EVENTS = 11, EVENT_PREV_KV = 3 };
+enum {
+    WATCH_CREATE = 1,
+    WATCH_START = 3,
+    WATCH_PROGRESS = 4,
+    WATCH_PREV_KV = 6,
+    WATCH_CREATED = 3
+};
+enum { WATCH_CANCELED = 4, WATCH_EVENTS = 11, EVENT_KV = 2, EVENT_PREV_KV = 3 };
 enum { HEADER = 1, HEADER_REVISION = 3, GRANT_TTL = 1, GRANT_ID = 2, COMPACT_REVISION = 1 };
 
 static const char TXN[] = "/etcdserverpb.KV/Txn";
+
+enum mix { MIX_USUAL, MIX_LEASES, MIX_PODS, MIX_CREATION };
+static const char *const MIX_NAMES[] = {"usual", "leases", "pods"};
 
 struct state {
     uint64_t writes, events, leases;
@@ -60,21 +84,29 @@ struct call {
     enum { CALL_WRITE, CALL_WATCH, CALL_GRANT, CALL_OTHER } kind;
     struct object object;
     uint64_t due_ns;
+    size_t conn;
     struct call *next_free;
 };
 
 struct run {
     const char *ports;
-    uint64_t pods, nodes, rate, count, compact_ms, poll_ms;
+    uint64_t pods, nodes, rate, count, compact_ms, poll_ms, tick_us;
+    uint64_t p99_ms, event_p99_ms, doomed_port;
+    enum mix mix;
     const struct objects *objects;
     struct state *state;
     struct h2 *conns[CONNS]; /* by client, then by kind */
+    uint16_t port_of[CONNS];
+    uint64_t watched[CONNS]; /* the revision up to which its watcher has all events */
     struct call calls[CALLS_MAX], *free_calls;
     uint64_t start_ns, now_ns, heard_ns, compactions, polls;
-    uint64_t started, open, failed, conflicts, written, value_bytes;
-    uint64_t watchers, events, prev_kvs;
+    uint64_t started, open, failed, cut, conflicts, written, value_bytes, slow_writes;
+    uint64_t watchers, events, prev_kvs, slow_events;
     bool granting, overloaded;
-    struct hist latency;
+    struct hist latency, event_delay;
+    struct ack {
+        uint64_t revision, at_ns;
+    } acks[ACKS]; /* by revision */
     FILE *trace;
 };
 
@@ -94,9 +126,10 @@ static uint64_t tag_of(struct run *r, struct call call)
 /* Returns false if the connection has no room for the request yet. */
 static bool start(struct run *r, size_t conn, const char *path, struct bytes body, struct call call)
 {
+    if (!h2_room(r->conns[conn], body.len)) (void)h2_flush(r->conns[conn]);
     if (!h2_room(r->conns[conn], body.len)) return false;
+    call.conn = conn;
     h2_start(r->conns[conn], path, body, tag_of(r, call));
-    (void)h2_flush(r->conns[conn]);
     return true;
 }
 
@@ -139,14 +172,25 @@ static struct bytes make_txn(const struct run *r, struct object o, uint8_t *out)
     return up_to(out, pb_write_bytes(pb_write_len(at, OP_RANGE, key_field), RANGE_KEY, key));
 }
 
-/* Any pod may change, and nodes renew their leases in turn. */
+/* Returns what write n of a mix changes, but for a pod's number. Nodes renew in turn. */
+static struct object object_of_mix(const struct run *r, uint64_t n)
+{
+    if (r->mix == MIX_LEASES && n % LEASE_MIX_WRITES != 0)
+        return (struct object){OBJECT_NODE_LEASE, (n - n / LEASE_MIX_WRITES - 1) % r->nodes};
+    struct object o = {r->mix == MIX_USUAL ? objects_kind_of_write(n) : OBJECT_POD,
+                       r->state->events};
+    if (o.kind == OBJECT_NODE_LEASE) o.number = (n / 5 * 2 + n % 5 / 2) % r->nodes;
+    return o;
+}
+
+/* Any pod may change. */
 static struct object next_object(const struct run *r)
 {
     const uint64_t n = r->state->writes;
-    if (r->rate == 0 && r->started < r->pods) return (struct object){OBJECT_POD, r->started};
-    if (r->rate == 0) return (struct object){OBJECT_NODE_LEASE, r->started - r->pods};
-    struct object o = {objects_kind_of_write(n), r->state->events};
-    if (o.kind == OBJECT_NODE_LEASE) o.number = (n / 5 * 2 + n % 5 / 2) % r->nodes;
+    if (r->mix == MIX_CREATION && r->started < r->pods)
+        return (struct object){OBJECT_POD, r->started};
+    if (r->mix == MIX_CREATION) return (struct object){OBJECT_NODE_LEASE, r->started - r->pods};
+    struct object o = object_of_mix(r, n);
     if (o.kind != OBJECT_POD) return o;
     o.number = tool_mix(n) % r->pods;
     for (uint64_t i = 0; i < r->pods && r->state->of[o.number].busy; i++)
@@ -162,7 +206,8 @@ static bool start_write(struct run *r, uint64_t due_ns)
     const size_t conn = r->started % OBJECT_CLIENTS * OBJECT_KINDS + o.kind;
     const bool event = o.kind == OBJECT_EVENT;
     if (event ? lease_of(o.number) > s->leases : s->of[slot_of(r, o)].busy) return false;
-    if (!start(r, conn, TXN, make_txn(r, o, body), (struct call){CALL_WRITE, o, due_ns, NULL}))
+    if (!start(r, conn, TXN, make_txn(r, o, body),
+               (struct call){.kind = CALL_WRITE, .object = o, .due_ns = due_ns}))
         return false;
     if (!event) s->of[slot_of(r, o)].busy = true;
     s->events += event;
@@ -177,14 +222,21 @@ static uint64_t due_ns(const struct run *r)
     return r->rate == 0 ? r->now_ns : r->start_ns + r->started * NS_PER_S / r->rate;
 }
 
+static bool is_hopeless(const struct run *r)
+{
+    return r->p99_ms > 0 && (r->failed > 0 || r->slow_writes * 100 > r->count ||
+                             r->slow_events * 100 > r->count * OBJECT_CLIENTS);
+}
+
 static void start_writes(struct run *r)
 {
+    if (r->started < r->count && is_hopeless(r)) r->overloaded = true;
     if (r->started < r->count && due_ns(r) + LATE_NS < r->now_ns) r->overloaded = true;
     const uint64_t due = (r->now_ns - r->start_ns) * r->rate / NS_PER_S + 1;
     if (stopped && due < r->count) r->count = due > r->started ? due : r->started;
     if (r->overloaded) r->count = r->started;
     while (r->started < r->count && due_ns(r) <= r->now_ns) {
-        if ((r->rate == 0 && r->open == CREATIONS_INFLIGHT) || !start_write(r, due_ns(r))) return;
+        if ((r->rate == 0 && r->open >= UNPACED_INFLIGHT) || !start_write(r, due_ns(r))) return;
     }
 }
 
@@ -209,7 +261,7 @@ static uint8_t *put_range_of(enum object_kind kind, uint8_t *at)
 static void poll_count(struct run *r)
 {
     uint8_t body[OBJECT_KEY_BYTES_MAX];
-    if ((r->now_ns - r->start_ns) / 1000000 * CONNS / r->poll_ms <= r->polls) return;
+    if ((r->now_ns - r->start_ns) / NS_PER_MS * CONNS / r->poll_ms <= r->polls) return;
     const uint8_t *end =
         pb_write_uint(put_range_of(r->polls % OBJECT_KINDS, body), RANGE_COUNT_ONLY, 1);
     r->polls += start(r, r->polls % CONNS, "/etcdserverpb.KV/Range", up_to(body, end),
@@ -221,7 +273,7 @@ static void compact(struct run *r)
 {
     uint8_t body[16];
     struct state *s = r->state;
-    const uint64_t ms = (r->now_ns - r->start_ns) / 1000000 + r->compact_ms / 2;
+    const uint64_t ms = (r->now_ns - r->start_ns) / NS_PER_MS + r->compact_ms / 2;
     if (ms / r->compact_ms <= r->compactions || s->revision == s->compact_next) return;
     if (!start(r, 0, "/etcdserverpb.KV/Compact",
                up_to(body, pb_write_uint(body, COMPACT_REVISION, s->compact_next)),
@@ -236,10 +288,11 @@ static void watch(struct run *r, size_t conn)
     uint8_t create[OBJECT_KEY_BYTES_MAX];
     uint8_t body[OBJECT_KEY_BYTES_MAX];
     uint8_t *end = put_range_of(conn % OBJECT_KINDS, create);
+    if (r->watched[conn] > 0) end = pb_write_uint(end, WATCH_START, r->watched[conn] + 1);
     end = pb_write_uint(pb_write_uint(end, WATCH_PROGRESS, 1), WATCH_PREV_KV, 1);
     end = pb_write_bytes(body, WATCH_CREATE, up_to(create, end));
     const uint32_t stream = h2_open(r->conns[conn], "/etcdserverpb.Watch/Watch",
-                                    tag_of(r, (struct call){.kind = CALL_WATCH}));
+                                    tag_of(r, (struct call){.kind = CALL_WATCH, .conn = conn}));
     if (!h2_send(r->conns[conn], stream, up_to(body, end))) tool_fail("cannot create a watcher");
 }
 
@@ -251,6 +304,7 @@ static void on_txn(struct run *r, struct object o, struct bytes response)
     if (mod > r->state->revision) r->state->revision = mod;
     if (tool_field(response, TXN_SUCCEEDED).value != 0) {
         r->written++;
+        r->acks[mod % ACKS] = (struct ack){mod, r->now_ns};
     } else {
         const struct bytes range =
             tool_field(tool_field(response, TXN_RESPONSES).data, OP_RANGE).data;
@@ -260,14 +314,29 @@ static void on_txn(struct run *r, struct object o, struct bytes response)
     if (o.kind != OBJECT_EVENT) r->state->of[slot_of(r, o)].mod = mod & INT64_MAX;
 }
 
-static void on_events(struct run *r, struct bytes response)
+/* An event that comes before the response to its write has no delay. */
+static void on_event(struct run *r, size_t conn, struct bytes event)
+{
+    const uint64_t revision = tool_field(tool_field(event, EVENT_KV).data, KV_MOD).value;
+    const struct ack ack = r->acks[revision % ACKS];
+    uint64_t delay_ns = ack.revision == revision ? r->now_ns - ack.at_ns : 0;
+    if (ack.revision > revision) delay_ns = LATE_NS;
+    hist_add(&r->event_delay, delay_ns);
+    r->slow_events += delay_ns >= r->event_p99_ms * NS_PER_MS;
+    r->events++;
+    r->prev_kvs += tool_field(event, EVENT_PREV_KV).data.len > 0;
+    r->watched[conn] = revision;
+}
+
+static void on_events(struct run *r, size_t conn, struct bytes response)
 {
     struct pb_reader in = pb_reader_of(response);
+    if (r->watched[conn] == 0)
+        r->watched[conn] = tool_field(tool_field(response, HEADER).data, HEADER_REVISION).value;
     for (struct pb_field f; pb_next(&in, &f) > 0;) {
         if (f.number == WATCH_CANCELED) tool_fail("the server has cancelled a watcher");
         r->watchers += f.number == WATCH_CREATED;
-        r->events += f.number == WATCH_EVENTS;
-        r->prev_kvs += f.number == WATCH_EVENTS && tool_field(f.data, EVENT_PREV_KV).data.len > 0;
+        if (f.number == WATCH_EVENTS) on_event(r, conn, f.data);
     }
 }
 
@@ -276,53 +345,40 @@ static void on_message(void *arg, uint64_t tag, struct bytes message)
     struct run *r = arg;
     r->heard_ns = r->now_ns;
     if (r->calls[tag].kind == CALL_WRITE) on_txn(r, r->calls[tag].object, message);
-    if (r->calls[tag].kind == CALL_WATCH) on_events(r, message);
+    if (r->calls[tag].kind == CALL_WATCH) on_events(r, r->calls[tag].conn, message);
+}
+
+static void on_write_done(struct run *r, const struct call *c)
+{
+    const uint64_t latency_ns = r->now_ns - c->due_ns;
+    hist_add(&r->latency, latency_ns);
+    r->slow_writes += latency_ns >= r->p99_ms * NS_PER_MS;
+    if (r->trace != NULL)
+        (void)fprintf(r->trace, "%" PRIu64 " %" PRIu64 "\n", c->due_ns, latency_ns);
+    if (c->object.kind != OBJECT_EVENT) r->state->of[slot_of(r, c->object)].busy = false;
 }
 
 static void on_done(void *arg, uint64_t tag, bool ok, uint64_t bytes)
 {
     struct run *r = arg;
     struct call *c = &r->calls[tag];
-    if (c->kind == CALL_WATCH) tool_fail("a watch stream has ended");
+    const bool cut = r->port_of[c->conn] == r->doomed_port && h2_is_over(r->conns[c->conn]);
+    if (c->kind == CALL_WATCH && !cut) tool_fail("a watch stream has ended");
     if (c->kind == CALL_GRANT) {
         r->granting = false;
         r->state->leases++;
     }
-    if (c->kind == CALL_WRITE) hist_add(&r->latency, r->now_ns - c->due_ns);
-    if (c->kind == CALL_WRITE && r->trace != NULL)
-        (void)fprintf(r->trace, "%" PRIu64 " %" PRIu64 "\n", c->due_ns, r->now_ns - c->due_ns);
-    if (c->kind == CALL_WRITE && c->object.kind != OBJECT_EVENT)
-        r->state->of[slot_of(r, c->object)].busy = false;
-    r->failed += !ok;
-    r->open--;
+    if (c->kind == CALL_WRITE) on_write_done(r, c);
+    r->failed += !ok && !cut;
+    r->cut += cut && c->kind != CALL_WATCH;
+    r->open -= c->kind != CALL_WATCH;
     c->next_free = r->free_calls;
     r->free_calls = c;
 }
 
 /* --- the run ---------------------------------------------------------------------------------- */
 
-/* Waits for input, or until the next write is due. */
-static void turn(struct run *r)
-{
-    struct pollfd fds[CONNS];
-    struct timespec timeout = {0, 100000000};
-    for (size_t i = 0; i < CONNS; i++)
-        fds[i] = (struct pollfd){h2_fd(r->conns[i]),
-                                 h2_flush(r->conns[i]) ? POLLIN : POLLIN | POLLOUT, 0};
-    if (r->started < r->count && due_ns(r) > r->now_ns) {
-        const uint64_t now = tool_now_ns();
-        const uint64_t left = due_ns(r) > now ? due_ns(r) - now : 0;
-        if (left < (uint64_t)timeout.tv_nsec) timeout.tv_nsec = (long)left;
-    }
-    const int ready = ppoll(fds, CONNS, &timeout, NULL);
-    r->now_ns = tool_now_ns();
-    for (size_t i = 0; i < CONNS && ready > 0; i++) {
-        if (fds[i].revents != 0 && !h2_read(r->conns[i])) tool_fail("a connection has ended");
-    }
-    if (r->now_ns - r->heard_ns > QUIET_NS) tool_fail("a response or an event is missing");
-}
-
-static void connect_all(struct run *r)
+static void connect_to(struct run *r, size_t conn, uint16_t port)
 {
     const struct h2_opts opts = {.authority = "etcd",
                                  .path = TXN,
@@ -331,21 +387,89 @@ static void connect_all(struct run *r)
                                  .done = on_done,
                                  .message = on_message,
                                  .arg = r};
+    r->conns[conn] = h2_connect("127.0.0.1", port, &opts);
+    r->port_of[conn] = port;
+    if (r->rate > 0) watch(r, conn);
+}
+
+/* Returns whether any connection was ready. */
+static bool exchange(struct run *r, uint64_t timeout_ns)
+{
+    struct pollfd fds[CONNS];
+    for (size_t i = 0; i < CONNS; i++)
+        fds[i] = (struct pollfd){h2_fd(r->conns[i]),
+                                 h2_flush(r->conns[i]) ? POLLIN : POLLIN | POLLOUT, 0};
+    const int ready = ppoll(fds, CONNS, &(struct timespec){0, (long)timeout_ns}, NULL);
+    r->now_ns = tool_now_ns();
+    for (size_t i = 0; i < CONNS && ready > 0; i++) {
+        if (fds[i].revents == 0 || h2_read(r->conns[i])) continue;
+        if (r->port_of[i] != r->doomed_port) tool_fail("a connection has ended");
+        h2_close(r->conns[i]);
+        connect_to(r, i, r->port_of[0]);
+    }
+    return ready > 0;
+}
+
+/* Takes all input that has come, and sleeps for the rest of the tick. */
+static void tick(struct run *r)
+{
+    const uint64_t end_ns = r->now_ns + r->tick_us * 1000;
+    while (exchange(r, 0) && r->now_ns < end_ns)
+        continue;
+    const struct timespec end = {(time_t)(end_ns / NS_PER_S), (long)(end_ns % NS_PER_S)};
+    if (r->now_ns < end_ns) (void)clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL);
+    r->now_ns = tool_now_ns();
+}
+
+/* Waits for input, or until the next write is due. */
+static void await_work(struct run *r)
+{
+    uint64_t timeout_ns = 100 * NS_PER_MS;
+    if (r->started < r->count && due_ns(r) > r->now_ns) {
+        const uint64_t now = tool_now_ns();
+        const uint64_t left = due_ns(r) > now ? due_ns(r) - now : 0;
+        if (left < timeout_ns) timeout_ns = left;
+    }
+    (void)exchange(r, timeout_ns);
+}
+
+static void turn(struct run *r)
+{
+    (r->tick_us > 0 ? tick : await_work)(r);
+    if (r->now_ns - r->heard_ns > QUIET_NS) tool_fail("a response or an event is missing");
+}
+
+static void connect_all(struct run *r)
+{
     const char *ports = r->ports;
     for (size_t i = 0; i < CONNS; i++) {
         char *end = NULL;
-        r->conns[i] = h2_connect("127.0.0.1", (uint16_t)strtoul(ports, &end, 10), &opts);
+        connect_to(r, i, (uint16_t)strtoul(ports, &end, 10));
         if (i % OBJECT_KINDS == OBJECT_KINDS - 1) ports = *end == ',' ? end + 1 : r->ports;
-        if (r->rate > 0) watch(r, i);
     }
+    if (r->port_of[0] == r->doomed_port) tool_fail("--doomed-port is the first of --ports");
     r->heard_ns = r->now_ns = tool_now_ns();
     while (r->rate > 0 && r->watchers < CONNS)
         turn(r);
 }
 
+static uint64_t missing_events(const struct run *r)
+{
+    const uint64_t owed = r->rate > 0 ? OBJECT_CLIENTS * r->written : 0;
+    return owed > r->events ? owed - r->events : 0;
+}
+
+/* A run with bounds waits for no event that would come too late. */
+static bool is_over(const struct run *r)
+{
+    if (r->started < r->count || r->open > 0) return false;
+    if (missing_events(r) == 0) return true;
+    return r->p99_ms > 0 &&
+           (r->overloaded || r->now_ns - r->heard_ns > r->event_p99_ms * NS_PER_MS);
+}
+
 static void run_all(struct run *r)
 {
-    const uint64_t watchers = r->rate > 0 ? OBJECT_CLIENTS : 0;
     r->start_ns = r->now_ns;
     for (;;) {
         grant(r);
@@ -354,7 +478,7 @@ static void run_all(struct run *r)
             poll_count(r);
             compact(r);
         }
-        if (r->started == r->count && r->open == 0 && r->events >= watchers * r->written) break;
+        if (is_over(r)) break;
         turn(r);
     }
     if (r->rate == 0) r->state->compact_next = r->state->revision;
@@ -362,24 +486,41 @@ static void run_all(struct run *r)
 
 static void print(const struct run *r)
 {
+    struct process_use own;
+    if (!process_use(0, &own)) tool_fail("cannot read its own CPU time");
     printf("{\"requests\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"conflicts\":%" PRIu64
            ",\"events\":%" PRIu64 ",\"prev_kvs\":%" PRIu64 ",\"value_bytes\":%" PRIu64
            ",\"compactions\":%" PRIu64 ",\"counts\":%" PRIu64 ",\"overloaded\":%d",
            r->started, r->failed, r->conflicts, r->events, r->prev_kvs, r->value_bytes,
            r->compactions, r->polls, r->overloaded);
+    printf(
+        ",\"cut\":%" PRIu64 ",\"missing_events\":%" PRIu64 ",\"event_p99_ms\":%.3f,\"cpu_s\":%.3f",
+        r->cut, missing_events(r), (double)hist_quantile(&r->event_delay, 0.99) / 1e6, own.cpu_s);
     printf(",\"seconds\":%.3f,\"p50_ms\":%.3f,\"p99_ms\":%.3f,\"max_ms\":%.3f}\n",
            (double)(r->now_ns - r->start_ns) / 1e9, (double)hist_quantile(&r->latency, 0.5) / 1e6,
            (double)hist_quantile(&r->latency, 0.99) / 1e6, (double)r->latency.max_ns / 1e6);
 }
 
+static enum mix mix_of(const char *name)
+{
+    for (enum mix mix = 0; mix < MIX_CREATION; mix++) {
+        if (strcmp(name, MIX_NAMES[mix]) == 0) return mix;
+    }
+    tool_fail("--mix must be usual, leases or pods");
+}
+
+/* A run that was killed has left objects busy. */
 static struct state *map_state(const char *path, uint64_t objects)
 {
     const size_t bytes = sizeof(struct state) + objects * sizeof(uint64_t);
     const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0 || ftruncate(fd, (off_t)bytes) != 0) tool_fail("cannot open --state");
-    void *state = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    struct state *state = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (state == MAP_FAILED) tool_fail("cannot map --state");
     (void)close(fd);
+    for (uint64_t i = 0; i < objects; i++) {
+        if (state->of[i].busy) state->of[i].busy = false;
+    }
     return state;
 }
 
@@ -390,17 +531,27 @@ static void on_signal(int number)
 
 int main(int argc, char **argv)
 {
-    static struct run r = {.ports = "", .compact_ms = 300000, .poll_ms = 60000};
+    static struct run r;
+    const char *mix = MIX_NAMES[MIX_USUAL];
     const char *fixture = "";
     const char *state = "";
     const char *trace = NULL;
     uint64_t encrypted = 0;
+    r.ports = "";
+    r.compact_ms = 300000;
+    r.poll_ms = 60000;
     tool_parse(argc, argv,
                (const struct tool_option[]){{"ports", NULL, &r.ports},
                                             {"objects", NULL, &fixture},
                                             {"state", NULL, &state},
                                             {"trace", NULL, &trace},
                                             {"pods", &r.pods, NULL},
+                                            {"nodes", &r.nodes, NULL},
+                                            {"mix", NULL, &mix},
+                                            {"tick-us", &r.tick_us, NULL},
+                                            {"p99-ms", &r.p99_ms, NULL},
+                                            {"event-p99-ms", &r.event_p99_ms, NULL},
+                                            {"doomed-port", &r.doomed_port, NULL},
                                             {"encrypted", &encrypted, NULL},
                                             {"rate", &r.rate, NULL},
                                             {"count", &r.count, NULL},
@@ -409,8 +560,9 @@ int main(int argc, char **argv)
                                             {0}});
     if (r.pods == 0 || r.pods > OBJECT_NUMBERS) tool_fail("--pods must be 1 to 14348907");
     if (r.compact_ms == 0 || r.poll_ms == 0) tool_fail("an interval must be at least 1");
-    r.nodes = (r.pods + OBJECT_PODS_PER_NODE - 1) / OBJECT_PODS_PER_NODE;
-    if (r.rate == 0) r.count = r.pods + r.nodes;
+    if (r.nodes == 0) r.nodes = (r.pods + OBJECT_PODS_PER_NODE - 1) / OBJECT_PODS_PER_NODE;
+    r.mix = r.rate == 0 && r.count == 0 ? MIX_CREATION : mix_of(mix);
+    if (r.mix == MIX_CREATION) r.count = r.pods + r.nodes;
     if (trace != NULL) r.trace = fopen(trace, "we");
     if (trace != NULL && r.trace == NULL) tool_fail("cannot open --trace");
     r.objects = objects_open(fixture, encrypted != 0);

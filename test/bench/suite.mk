@@ -5,8 +5,9 @@
 ## make bench-report measure and rewrite the tables of doc/reference/performance.md; needs ETCD_PEER
 ## make bench-pairs  small differences from the release of ours that ETCD_PEER names
 ## make bench-kubernetes            pods, node leases and events at 1,000 writes per second
-## make bench-kubernetes-large      the same with KUBE_GB=30 of pods, and with a tenth of that
-## make bench-kubernetes-apiserver  the same through the kube-apiserver in KUBERNETES=DIR
+## make bench-kubernetes-rate       the highest lasting rate of such writes, with p99 under 100 ms
+## make bench-kubernetes-large      an operator's jobs on three members with KUBE_GB=30 of pods
+## make bench-kubernetes-apiserver  the writes through the kube-apiserver in KUBERNETES=DIR
 ## make bench-volumes compactions and other background work on emulated cloud volumes; needs root
 ## make bench-secure only the rows of `make bench` with mutual TLS and authentication
 ## make bench-logins put latency while 200 clients send wrong passwords
@@ -34,7 +35,8 @@ OWN_TARGET += bench
 bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store codec \
-    kubernetes kubernetes-large kubernetes-apiserver memory-soak pairs h2load shapes bystanders volumes report
+    kubernetes kubernetes-rate kubernetes-large kubernetes-apiserver memory-soak \
+    pairs h2load shapes bystanders volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

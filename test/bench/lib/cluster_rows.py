@@ -33,7 +33,7 @@ CATCH_UP_S = 1800
 
 
 def peer_entry(member):
-    return f"{member.name}=http://127.0.0.1:{member.advertised_port}"
+    return f"{member.name}={member.scheme}://127.0.0.1:{member.advertised_port}"
 
 
 class Delay:
@@ -52,11 +52,14 @@ class Delay:
 
 
 class Group:
-    """The members of one side. With `round_trip_ms`, their peer traffic goes through a proxy."""
+    """The members of one side. With `round_trip_ms`, their peer traffic goes through a proxy.
+    Members whose directories exist need the `peer_ports` that they had."""
 
-    def __init__(self, side, program, folder, size, round_trip_ms=0, flags=()):
+    def __init__(self, side, program, folder, size, round_trip_ms=0, flags=(), secure=False,
+                 peer_ports=()):
         self.side, self.program, self.folder, self.members = side, program, folder, []
         self.round_trip_ms, self.flags = round_trip_ms, flags
+        self.secure, self.peer_ports = secure, iter(peer_ports)
         for _ in range(size):
             self.new_member()
         self.start(self.members, "new")
@@ -65,7 +68,10 @@ class Group:
         name = f"m{len(self.members)}"
         member = Server(self.side, self.program, os.path.join(self.folder, name), *self.flags)
         self.members.append(member)
+        member.peer_port = next(self.peer_ports, member.peer_port)
         member.name, member.advertised_port = name, member.peer_port
+        if self.secure:
+            member.secure()
         if self.round_trip_ms:
             member.advertised_port = Delay(member.peer_port, self.round_trip_ms).port
             member.flags += ("--initial-advertise-peer-urls", peer_entry(member).partition("=")[2])
@@ -77,13 +83,15 @@ class Group:
                              "--initial-cluster-state", state)
             member.spawn()
         for member in members:
-            until(lambda m=member: "ready to serve" in m.log(), "a member that serves",
-                  CATCH_UP_S if state == "existing" else START_S)
+            until(lambda m=member: "ready to serve" in m.log() or m.child.poll() is not None,
+                  "a member that serves", CATCH_UP_S if state == "existing" else START_S)
+            if member.child.poll() is not None:
+                raise Fault(f"{member.program} does not start:\n{member.log()[-2000:]}")
 
     def find(self, role):
         def found():
             for member in self.members:
-                status = json.loads(member.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+                status = member.status()
                 leader = status.get("leader")
                 if leader and (leader == status["header"]["member_id"]) == (role == "leader"):
                     return member
@@ -94,8 +102,7 @@ class Group:
         return sum(cpu_seconds(m.pid) for m in self.members)
 
     def term(self):
-        status = self.find("leader").ctl("endpoint", "status", "-w", "json")
-        return json.loads(status)[0]["Status"]["raftTerm"]
+        return self.find("leader").status()["raftTerm"]
 
     def settle(self):
         """Waits until every member has applied what is committed."""
@@ -108,8 +115,10 @@ class Group:
 
     def add_learner(self):
         """Returns a new member that the others know, and that has not been started."""
-        leader, new = self.find("leader"), self.new_member()
+        return self.announce(self.find("leader"), self.new_member())
 
+    @staticmethod
+    def announce(leader, new):
         def added():  # refused until the members have been connected for some seconds
             try:
                 return leader.ctl("member", "add", new.name, "--learner",
@@ -121,7 +130,7 @@ class Group:
 
     def remove_learner(self):
         learner = self.members.pop()
-        status = json.loads(learner.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
+        status = learner.status()
         learner.end()
         self.find("leader").ctl("member", "remove", f"{status['header']['member_id']:x}")
 

@@ -12,6 +12,12 @@ class Figures:
     def add(self, row, figure, side, value):
         self.values.setdefault(row, {}).setdefault(figure, {}).setdefault(side, []).append(value)
 
+    def merge(self, values):
+        """Takes the `values` of others, which may have another side of the same row."""
+        for row, figures in values.items():
+            for figure, sides in figures.items():
+                self.values.setdefault(row, {}).setdefault(figure, {}).update(sides)
+
     def get(self, row, figure, side):
         """If an older release of the peer was measured too, the peer is the better of the two."""
         sides = self.values.get(row, {}).get(figure, {})

@@ -630,3 +630,8 @@ size_t h2_inflight(const struct h2 *c)
 {
     return c->inflight;
 }
+
+bool h2_is_over(const struct h2 *c)
+{
+    return c->over;
+}

@@ -41,6 +41,8 @@ bool h2_room(const struct h2 *c, size_t bytes);
  * one of h2_opts; the first request's path is the one that costs least from then on. */
 void h2_start(struct h2 *c, const char *path, struct bytes body, uint64_t tag);
 size_t h2_inflight(const struct h2 *c);
+/* Whether the connection has ended. It tells done() why a request has failed. */
+bool h2_is_over(const struct h2 *c);
 
 /* Opens a stream whose messages h2_send() queues; it counts as a request until the server ends it. */
 uint32_t h2_open(struct h2 *c, const char *path, uint64_t tag);

@@ -91,12 +91,22 @@ class Meter:
         return seen
 
 
+def unpack_fixture(folder):
+    with lzma.open(FIXTURE) as packed, open(os.path.join(folder, "objects"), "wb") as out:
+        out.write(packed.read())
+
+
+def latencies(trace, began):
+    """Returns (seconds after `began` at which it was due, ms of latency) of each write."""
+    with open(trace) as lines:
+        return [(int(due) / 1e9 - began, int(ns) / 1e6) for due, ns in map(str.split, lines)]
+
+
 @contextlib.contextmanager
 def scratch():
     """A directory with the fixture. The members end with it."""
     with tempfile.TemporaryDirectory(prefix="etcd-bench-", dir=ENV("BENCH_DIR") or BUILD) as folder:
-        with lzma.open(FIXTURE) as packed, open(os.path.join(folder, "objects"), "wb") as out:
-            out.write(packed.read())
+        unpack_fixture(folder)
         try:
             yield folder
         finally:
@@ -116,15 +126,23 @@ def floor(size, seconds):
 
 
 class Cluster:
-    """A group with `pods` pods and their nodes' leases."""
+    """A group with `pods` pods, and the leases of their nodes or of `nodes`. It creates them unless
+    the folder has them already. `options` are those of Group."""
 
-    def __init__(self, side, folder, size, pods, encrypted=False, flags=()):
-        self.group, self.pods = Group(side, PROGRAMS[side], folder, size, flags=flags), pods
+    def __init__(self, side, folder, size, pods, encrypted=False, nodes=0, **options):
+        self.group, self.pods = Group(side, PROGRAMS[side], folder, size, **options), pods
         self.rate = RATES[size]
-        self.command = [tool("kube_write"), "--objects", f"{folder}/objects", "--pods", str(pods),
-                        "--state", f"{folder}/state", "--encrypted", str(int(encrypted)),
-                        "--ports", ",".join(str(m.port) for m in self.group.members)]
-        self.created = self.checked(Job(self.command).result())
+        self.options = {"objects": f"{folder}/objects", "state": f"{folder}/state", "pods": pods,
+                        "nodes": nodes, "encrypted": int(encrypted),
+                        "ports": ",".join(str(m.port) for m in self.group.members)}
+        if not os.path.exists(self.options["state"]):
+            self.checked(self.write().result())
+
+    def write(self, **options):
+        """Starts kube_write. The load ends with the members."""
+        words = (word for name, value in (self.options | options).items()
+                 for word in ("--" + name.replace("_", "-"), str(value)))
+        return Job([tool("kube_write"), *words], self.group.members[0].load_env)
 
     def checked(self, result):
         if result["failed"] or result["conflicts"] or result["overloaded"]:
@@ -134,17 +152,17 @@ class Cluster:
     def begin(self, rate, seconds, compact_s):
         """Starts the load. Each resource is counted three times between two compactions."""
         ms = max(int(compact_s * 1000), 1)
-        return Job([*self.command, "--rate", str(rate), "--count", str(int(rate * seconds)),
-                    "--compact-ms", str(ms), "--poll-ms", str(ms)])
+        return self.write(rate=rate, count=int(rate * seconds), compact_ms=ms, poll_ms=ms)
 
     def interval(self, seconds):
         """Runs the load with one compaction. The first after the pods' creation removes nothing."""
         return self.begin(self.rate, seconds, seconds).result()
 
-    def list(self, name):
+    def list(self, name, member=None):
         """Returns the milliseconds of a list, and those of the members' CPU time."""
-        before, port = self.group.cpu_seconds(), self.group.members[0].port
-        result = Job([tool("kube_list"), "--port", str(port), *LISTS[name].split()]).result()
+        before, member = self.group.cpu_seconds(), member or self.group.members[0]
+        result = Job([tool("kube_list"), "--port", str(member.port), *LISTS[name].split()],
+                     member.load_env).result()
         if result["keys"] != self.pods:
             raise Fault(f"{self.group.side} listed {result['keys']} of {self.pods} pods")
         return result["ms"], (self.group.cpu_seconds() - before) * 1e3

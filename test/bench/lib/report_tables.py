@@ -2,6 +2,7 @@
 import re
 import statistics
 
+from lib import kube_jobs
 from lib.server import ENV
 from lib.shape_report import ratios
 
@@ -54,6 +55,42 @@ def kubernetes(f):
         if figure == "p99_ms":
             yield ("The same, in single rounds", *extremes(f, "1 member", figure),
                    *extremes(f, "3 members", figure))
+
+
+def rate(f):
+    def cells(part, mix, figure, is_compared=True):
+        for size in (1, 3):
+            row = f"{part} {size} {mix}"
+            ratio, has_ours = f.ratio(row, figure), f.get(row, figure, "ours")
+            yield pair(f, row, figure) if has_ours else ""
+            yield rounded(ratio[0]) if ratio and is_compared else ""
+    yield "", "one member", "ratio", "three members", "ratio"
+    for mix, name in (("usual", "the usual mix"), ("leases", "the mix of node leases")):
+        yield f"Writes per second with {name}, in short runs", *cells("search", mix, "rate")
+        if any(held := list(cells("hold", mix, "rate"))):
+            yield "The same, held with Kubernetes' interval of compaction", *held
+        for label, figure in (("CPU per write, µs", "cpu_us"),
+                              ("Of that, the leader's store thread", "leader_store_us"),
+                              ("Its WAL thread", "leader_wal_us"),
+                              ("Its peer thread", "leader_peer_us")):
+            yield label, *cells("search", mix, figure)
+        yield ("The load generator's share of the cores, %",
+               *cells("search", mix, "generator_percent", False))
+
+
+def large(f):
+    def cell(job, figure):
+        values = (f.middle(kube_jobs.row_name(gb, job), figure, "ours") for gb in sizes)
+        return " → ".join("-" if value is None else rounded(value) for value in values)
+    whole = kube_jobs.GB
+    sizes = (whole / 10, whole)
+    columns = {"failed writes": "failed", "elections": "elections", "p99 of writes, ms": "p99_ms",
+               "duration, s": "seconds", "CPU, s": "cpu_s", "memory, MiB": "anon_mib",
+               "read from the device, MB": "read_mb"}
+    yield f"{whole / 10:g} GB → {whole:g} GB", *columns
+    for name, job in kube_jobs.JOBS.items():
+        if any(kube_jobs.row_name(gb, name) in f.values for gb in sizes):
+            yield job.label, *(cell(name, figure) for figure in columns.values())
 
 
 # A point counts for the first kind whose pattern matches the start of its name.
@@ -158,12 +195,15 @@ def bystanders(f):
         yield label[0].upper() + label[1:], *(cell(row, *how) for how in columns.values())
 
 
+KEEP_ROWS = ("kubernetes-rate", "kubernetes-large")
 TABLES = {
     "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
     "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",
                                    "KUBE_SECONDS": "45"}}, kubernetes),
+    "rate": ({"kubernetes-rate": {}}, rate),
+    "large": ({"kubernetes-large": {}}, large),
     "shapes": ({"shapes": {}}, shapes),
     "bystanders": ({"bystanders": {}}, bystanders),
     "memory": ({"memory-soak": {}}, memory),

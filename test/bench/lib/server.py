@@ -1,4 +1,5 @@
 """A server under measurement, ours or another etcd, and the loads that are put on it."""
+import contextlib
 import http.client
 import json
 import os
@@ -11,6 +12,7 @@ import time
 ENV = os.environ.get
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 BUILD = ENV("BUILD") or os.path.join(TOP, "build/gcc")
+import tls_members as tls  # noqa: E402
 from harness import RUNNING, Member, end_all, free_ports, until  # noqa: E402,F401
 
 OURS = os.path.join(ENV("BIN") or os.path.join(BUILD, "bin"), "etcd-server")
@@ -44,6 +46,20 @@ def cpu_seconds(pid):
     return time.clock_gettime(~pid << 3 | 2)
 
 
+@contextlib.contextmanager
+def processors(seen):
+    """Notes the shares of the machine's CPU time that were used, and that its host withheld."""
+    def ticks():
+        with open("/proc/stat") as stat:
+            return [int(word) for word in stat.readline().split()[1:9]]
+    before = ticks()
+    yield
+    spent = [now - then for now, then in zip(ticks(), before)]
+    total, idle, stolen = max(sum(spent), 1), spent[3] + spent[4], spent[7]
+    seen.update(busy_percent=100 * (total - idle - stolen) / total,
+                steal_percent=100 * stolen / total)
+
+
 class Fault(Exception):
     """A measurement that measured nothing."""
 
@@ -51,9 +67,10 @@ class Fault(Exception):
 class Job:
     """A load or watchers that run beside something else."""
 
-    def __init__(self, command):
+    def __init__(self, command, env=None):
         self.command = command
-        self.child = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.child = subprocess.Popen(command, stdout=subprocess.PIPE, text=True,
+                                      env=os.environ | (env or {}))
 
     def ready(self):
         """Waits until the watchers stand."""
@@ -83,9 +100,22 @@ class Server(Member):
 
     def __init__(self, side, program, folder, *flags, env=None):
         self.side = side
-        os.makedirs(os.path.join(folder, side))
+        os.makedirs(os.path.join(folder, side), exist_ok=True)
         super().__init__(os.path.join(folder, side), "--quota-backend-bytes", str(QUOTA), *flags, name="m", env=env,
                          program=program)
+        self.scheme, self.metrics_port, self.credentials, self.load_env = "http", None, (), {}
+
+    def secure(self):
+        """Makes it demand mutual TLS of clients and peers. A load then needs `load_env`."""
+        who, ca = tls.identity(), tls.authority().cert
+        self.scheme, self.metrics_port = "https", free_ports(1)[0]
+        self.credentials = tls.ctl_flags(who)
+        self.load_env = {"BENCH_TLS_CERT": who.cert, "BENCH_TLS_KEY": who.key}
+        client, peer = (f"https://127.0.0.1:{port}" for port in (self.port, self.peer_port))
+        self.flags += (f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
+                       f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
+                       f"--listen-metrics-urls=http://127.0.0.1:{self.metrics_port}",
+                       *tls.file_flags(who, ca), *tls.file_flags(who, ca, "peer-"))
 
     @property
     def pid(self):
@@ -132,20 +162,24 @@ class Server(Member):
         """Watchers that stand."""
         return self.begin("watch", options, **more).ready()
 
-    def ctl(self, *arguments, **_):
+    def ctl(self, *arguments, stdout=subprocess.PIPE, **_):
         """Our client against either server; whatever it asks for may take minutes."""
-        command = [CTL, "--endpoints", self.endpoint, "--command-timeout", "600s", *arguments]
-        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        command = [CTL, "--endpoints", self.endpoint, "--command-timeout", "1h", *self.credentials,
+                   *arguments]
+        done = subprocess.run(command, stdout=stdout, stderr=subprocess.PIPE, text=True)
         if done.returncode != 0:
             raise Fault(f"{self.side}: {' '.join(arguments)}: {done.stderr.strip()}")
         return done.stdout
+
+    def status(self):
+        return json.loads(self.ctl("endpoint", "status", "-w", "json"))[0]["Status"]
 
     def revision(self):
         return json.loads(self.ctl("get", "absent", "-w", "json"))["header"]["revision"]
 
     def numbers(self):
         """name{labels} -> number of every sample of /metrics."""
-        text = self.http("/metrics")[2]
+        text = self.http("/metrics", port=self.metrics_port)[2]
         return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1])
                 for line in text.split("\n") if line and not line.startswith("#")}
 

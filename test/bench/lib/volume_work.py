@@ -8,7 +8,8 @@ import time
 
 import emulated
 from harness import until
-from lib.server import ENV, Fault
+from lib.kube import latencies
+from lib.server import ENV, Fault, processors
 from lib.volume_site import PODS, SCALE, Site, aged
 
 SECONDS = float(ENV("VOLUME_SECONDS") or max(12 * min(SCALE, 1), 1.2))
@@ -119,26 +120,6 @@ def watching(site, members, seen):
         for thread in threads:
             thread.join()
     seen.update(failed_probes=len(failures), handovers=changes() - before)
-
-
-@contextlib.contextmanager
-def processors(seen):
-    """Notes the shares of the machine's CPU time that were used, and that its host withheld."""
-    def ticks():
-        with open("/proc/stat") as stat:
-            return [int(word) for word in stat.readline().split()[1:9]]
-    before = ticks()
-    yield
-    spent = [now - then for now, then in zip(ticks(), before)]
-    total, idle, stolen = max(sum(spent), 1), spent[3] + spent[4], spent[7]
-    seen.update(busy_percent=100 * (total - idle - stolen) / total,
-                steal_percent=100 * stolen / total)
-
-
-def latencies(trace, began):
-    """Returns (seconds after `began` at which it was due, ms of latency) of each write."""
-    with open(trace) as lines:
-        return [(int(due) / 1e9 - began, int(ns) / 1e6) for due, ns in map(str.split, lines)]
 
 
 def worst_by_step(writes):
