@@ -1,10 +1,15 @@
 """Chooses among survivors as "Losing the majority" in recovery.md does, and loses no write."""
+import contextlib
 import re
 
+import h2
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import expect, until
 from manual import text_of
+from raw import message
 from tool_runs import run, values
+
+UNCOMMITTED = 20
 
 
 def rank(member):
@@ -27,11 +32,11 @@ def an_old_leader_is_not_chosen(folder):
     for member in (survivor, lost):
         member.kill()
 
-    def has_long_log():
-        old.ctl("--command-timeout=50ms", "put", "uncommitted", "1", check=False)
-        return rank(old)[-1] >= end
-    end = rank(old)[-1] + 20
-    until(has_long_log, "uncommitted entries")
+    end = rank(old)[-1] + UNCOMMITTED
+    with contextlib.ExitStack() as puts:
+        for _ in range(UNCOMMITTED):
+            puts.enter_context(h2.ask(old, "KV/Put", message((1, "uncommitted"))))
+        until(lambda: rank(old)[-1] >= end, "uncommitted entries")
     old.stop()
     for member in [m.spawn() for m in (survivor, lost)]:
         member.wait_ready()
