@@ -1,11 +1,13 @@
 """The Helm chart, statefulset.yaml and the tags in the manual, without a cluster."""
+import functools
 import os
 import re
-import shutil
 import subprocess
+import tempfile
 
+import pinned
 import yaml
-from builds import call, read, variable
+from builds import BUILD, call, read, variable
 from harness import ROOT, Skip, expect, expect_in
 from manifests import documents
 
@@ -13,12 +15,43 @@ CHART = f"{ROOT}/doc/packaging/chart"
 NEEDED = "--set=image.repository=registry.example.org/etcd-c/etcd,tls.existingSecret=etcd-tls"
 EVERYTHING = ("--set=backup.enabled=true,monitoring.podMonitor=true,monitoring.rules=true,"
               "monitoring.dashboard=true,nodeSelector.disk=ssd,priorityClassName=high")
+HELM = "4.2.0"
+DOWNLOAD_S = 600
+# Debian packages neither Helm nor a client of conda-forge. PyPI has the conda project's own.
+INSTALL_HELM = f"""import asyncio, rattler
+async def install():
+    gateway = rattler.Gateway(cache_dir="index")
+    records = await rattler.solve(["conda-forge"], ["kubernetes-helm =={HELM}"], gateway=gateway)
+    await rattler.install(records, "root", cache_dir="packages", show_progress=False)
+asyncio.run(install())
+"""
+
+
+@functools.cache
+def find_helm():
+    """Returns the program and None, or None and the reason why it cannot be installed."""
+    for program in (f"{os.environ.get('KUBERNETES')}/helm", f"{BUILD}/helm-{HELM}"):
+        if os.path.exists(program):
+            return program, None
+    with tempfile.TemporaryDirectory(dir=BUILD) as folder:
+        try:
+            python = f"{pinned.from_pypi('rattler', f'{folder}/venv')}/python"
+            done = subprocess.run([python, "-c", INSTALL_HELM], cwd=folder, timeout=DOWNLOAD_S,
+                                  capture_output=True, text=True)
+        except subprocess.CalledProcessError:
+            return None, "pip cannot install py-rattler"
+        except subprocess.TimeoutExpired:
+            return None, f"the download took over {DOWNLOAD_S} s"
+        if done.returncode != 0:
+            return None, " ".join(done.stderr.split())[-200:]
+        os.rename(f"{folder}/root/bin/helm", program)
+    return program, None
 
 
 def helm(*words):
-    program = shutil.which("helm", path=f"{os.environ.get('KUBERNETES')}:{os.environ['PATH']}")
+    program, reason = find_helm()
     if not program:
-        raise Skip("needs helm on the PATH or in KUBERNETES")
+        raise Skip(f"needs helm in KUBERNETES, as conda-forge's cannot be installed: {reason}")
     return subprocess.run([program, *words], capture_output=True, text=True)
 
 
