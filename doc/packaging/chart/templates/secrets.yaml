@@ -13,6 +13,9 @@ lookup returns an empty map even for a list.
     (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name)) }}
 {{- fail (printf "the Secret %s-tls is missing, but the cluster's volumes or CA exist, and a new CA would lock all clients out; create that Secret, or set tls.existingSecret" $name) }}
 {{- end }}
+{{- if lookup "v1" "Secret" $namespace (printf "%s-client" $name) }}
+{{- fail (printf "the Secret %s-client exists, and the chart would replace it; delete that Secret, or choose another release name" $name) }}
+{{- end }}
 {{- $domain := include "etcd.domain" . }}
 {{- $hosts := list (printf "*.%s" $domain) $domain (printf "%s.%s.svc" $name $namespace) (printf "%s.%s" $name $namespace) $name }}
 {{- $ca := genCA (printf "%s-ca" $name) 3650 }}

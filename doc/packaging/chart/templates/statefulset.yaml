@@ -9,6 +9,9 @@ server refuses to change a claim template.
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
 {{- $recorded := dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
 {{- $owner := dig "annotations" "etcd-c/owner" "" .metadata }}
+{{- if and (not $owner) (regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name) }}
+{{- fail (printf "the claim %s was not made by this chart, and the members could start empty beside its data; see \"Coming from another chart\" in kubernetes.md, or if the claim is empty, annotate it with etcd-c/owner=user and set tls.existingSecret" .metadata.name) }}
+{{- end }}
 {{- if and (eq $owner (printf "%s/%s" $.Release.Name $.Chart.Name)) (ne $recorded $cluster) }}
 {{- fail (printf "the claim %s belongs to the members %s; keep the values members, nameOverride, fullnameOverride and clusterDomain, or see \"Changing the number of members\" in kubernetes.md" .metadata.name $recorded) }}
 {{- end }}
