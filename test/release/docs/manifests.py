@@ -93,7 +93,7 @@ class Deployment:
             self.expect_waiting(name, "no_leader")
 
 
-def the_objects_allow_a_founding(_folder):
+def the_objects_allow_a_bootstrap(_folder):
     service, budget, members = (each["spec"] for each in documents("statefulset.yaml"))
     expect((members["podManagementPolicy"], service["publishNotReadyAddresses"]),
            ("Parallel", True), "no member is ready before all have answered")
@@ -105,12 +105,16 @@ def the_objects_allow_a_founding(_folder):
 
 
 def a_cluster_with_a_leader_is_not_forced(folder):
-    """The stand-in for kubectl runs etcd-ctl, and exits with 42 at any other request."""
+    """The stand-in for kubectl runs etcd-ctl, reports the number of ready pods, and exits with 42
+    at any other request."""
     block = Page("kubernetes").block("Two volumes are lost")
 
-    def goes_on(member):
-        kubectl = ('kubectl() { [ "$1" = exec ] || exit 42; shift 6; '
-                   f'{BIN}/etcd-ctl --endpoints {member.endpoint} "$@"; }}\n')
+    def goes_on(member, ready=0):
+        kubectl = f"""kubectl() {{ case "$*" in
+            exec*) shift 6; {BIN}/etcd-ctl --endpoints {member.endpoint} "$@" ;;
+            "get statefulset"*) jq -n '.status.availableReplicas = {ready}' ;;
+            *) exit 42 ;;
+        esac; }}\n"""
         script = kubectl + block.replace("timeout 10s", "timeout 1s")
         return subprocess.run(["bash", "-c", script], capture_output=True,
                               check=False).returncode == 42
@@ -125,6 +129,9 @@ def a_cluster_with_a_leader_is_not_forced(folder):
     cluster.add()
     until(lambda: voter.metric("etcd_server_has_leader") == 0, "the loss of the quorum")
     expect(goes_on(voter), True, "without a leader")
+    expect(goes_on(voter, ready=2), False, "while other pods are ready")
+    voter.kill()
+    expect(goes_on(voter), False, "while the survivor is down")
 
 
 def the_compose_file(folder):
@@ -137,7 +144,7 @@ def the_compose_file(folder):
 
 
 def add(tap):
-    tap.case("manifests: the objects allow a founding", the_objects_allow_a_founding)
+    tap.case("manifests: the objects allow a bootstrap", the_objects_allow_a_bootstrap)
     tap.case("manifests: a cluster with a leader is not forced",
              a_cluster_with_a_leader_is_not_forced)
-    tap.long_case("manifests: the Compose file founds, rejoins and refuses", the_compose_file)
+    tap.long_case("manifests: the Compose file bootstraps, rejoins and refuses", the_compose_file)

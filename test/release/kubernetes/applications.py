@@ -2,15 +2,16 @@
 import re
 
 from builds import call
-from harness import ROOT, expect, expect_in
+from harness import ROOT, expect, expect_in, until
 from manual import Page
 from members import ISSUE, Members, one_node
-from rig import OURS, PLAIN_TAG, follow, release_tag
+from rig import OURS, PLAIN_TAG, expect_shown, follow, release_tag
 from sites import A
 
 PLAIN, CHART, RENEW = "A StatefulSet", "The Helm chart", "Renewing the certificates"
 TWO, NOW, FETCH = "Two volumes are lost", "Taking a backup now", "Fetching a backup"
 RESTORE, RESIZE = "Restoring the StatefulSet", "Changing the number of members"
+UPGRADE = "Upgrading and uninstalling"
 HELM_UPGRADE = "helm upgrade etcd doc/packaging/chart --reuse-values"
 SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
 
@@ -18,19 +19,24 @@ SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
 def expect_rolled(members, script, tag):
     """Each member restarts with the image and keeps its ID, while the writer runs."""
     processes, voters = members.processes(), members.voters()
-    members.rig.run(script, A)
+    seen = members.rig.paste(A, script)
     members.check()
     expect(set(members.processes().values()) & set(processes.values()), set(), "not restarted")
     expect(members.voters(), voters)
     for pod in members.pods:
         expect(members.rig.get("pod", pod)["spec"]["containers"][0]["image"], f"{OURS}:{tag}")
     members.await_a_write()
+    return seen
 
 
 def expect_refusal(members, script, text):
     done = members.rig.attempt(script, A)
     expect(done.returncode, 1, script)
     expect_in(text, done.stderr)
+
+
+def metrics(members):
+    return members.run(f"curl {members.url('etcd-0', 2381).replace('https', 'http')}/metrics")
 
 
 def served_certificates(members):
@@ -42,7 +48,7 @@ def apply_the_files_of_0_6_0(members):
     for name in ("statefulset.yaml", "cronjob.yaml"):
         members.rig.write(A, name, call("git", "show", f"962d8632:doc/packaging/{name}"))
     members.rig.paste(A, ISSUE, members.page.block(PLAIN))
-    expect(members.rig.paste(A, ISSUE, members.page.block(PLAIN, 1)), "OK\n")
+    members.rig.paste(A, ISSUE, members.page.block(PLAIN, 1))
     members.run("cp ~/ca.crt .; cp ~/app.crt own.crt; cp ~/app.key own.key")
     members.write()
 
@@ -57,8 +63,7 @@ def guard_the_ports(members):
         curl = f"curl --cacert ca.crt --cert own.crt --key own.key {members.url('etcd-0', port)}"
         seen = members.rig.attempt(members.at_home(f"{curl}/version"), A).returncode
         expect(seen in (35, 52, 55, 56) if code else seen == 0, True, f"exit {seen} at {port}")
-    metrics = members.run(f"curl {members.url('etcd-0', 2381).replace('https', 'http')}/metrics")
-    limit = metrics.split("\netcd_server_memory_limit_bytes ")[1].split()[0]
+    limit = metrics(members).split("\netcd_server_memory_limit_bytes ")[1].split()[0]
     expect(float(limit), 0.75 * 2**31, "--memory-limit auto")
 
 
@@ -75,6 +80,8 @@ def lose_two_volumes(members):
     members.pause()
     members.lose_volumes("etcd-1", "etcd-2")
     members.eventually("kubectl logs etcd-1 | grep no_leader")
+    members.eventually("kubectl wait statefulset etcd "
+                       "--for 'jsonpath={.status.availableReplicas}=0'")
     members.follow(members.page.block(TWO))
     members.write()
     processes = members.processes()
@@ -85,13 +92,19 @@ def lose_two_volumes(members):
     members.check()
 
 
+def expiry(members):
+    dates = re.findall(r"\netcd_server_tls_certificate_expiry.* (.*)", metrics(members))
+    return min(map(float, dates))
+
+
 def renew(members, *first):
-    processes = members.processes()
+    processes, old_expiry = members.processes(), expiry(members)
     members.follow(*first, members.page.block(RENEW, 1), "cp etcd.crt ~/renewed.crt")
     members.take_certificate("etcd-client", "client")
     for pod in members.pods:
         members.eventually(f"openssl s_client -connect {members.url(pod)[8:]} -cert own.crt "
                            "-key own.key </dev/null | openssl x509 | cmp - ~/renewed.crt")
+    until(lambda: expiry(members) > old_expiry, "a later date in the metrics", pause_s=1)
     members.await_a_write()
     expect(members.processes(), processes)
 
@@ -131,6 +144,7 @@ def install_the_chart(members):
     """Begins with the last release's image."""
     block = members.page.block(CHART).replace(" &&", f" --set image.tag={PLAIN_TAG} &&", 1)
     notes = members.rig.paste(A, block)
+    expect_shown(members.page.block(CHART), notes)
     (by_hand,) = (line for line in notes.split("helm uninstall")[0].splitlines()
                   if line.startswith("  kubectl"))
     expect(members.run(by_hand).count(", started, "), 3)
@@ -139,7 +153,9 @@ def install_the_chart(members):
 
 
 def upgrade_the_chart(members):
-    expect_rolled(members, f"{HELM_UPGRADE} --set image.tag=", release_tag())
+    block = members.page.block(UPGRADE)
+    script = block.replace("-values", "-values --set image.tag=")
+    expect_shown(block, expect_rolled(members, script, release_tag()))
     for value in ("members=5", "members=1", "fullnameOverride=other", "clusterDomain=other"):
         expect_refusal(members, f"{HELM_UPGRADE} --set {value}", RESIZE)
 
@@ -162,8 +178,38 @@ def share_the_namespace(members):
             --set monitoring.dashboard=true""")
     other.write()
     expect(other.pause() & members.check(), set(), "keys in both clusters")
+    saved = other.check()
+    other.run(f"{other.ctl()} snapshot save ~/backup.db; {other.ctl()} put written/x written/x")
+    blocks = other.blocks(other.page.block(RESTORE), other.page.block(RESTORE, 1))
+    done = other.rig.try_blocks(A, *blocks)  # the page shows the output for three members
+    expect(done.returncode, 0, done.stdout)
+    expect(other.check(), saved, "the keys of a restored single member")
     other.run("helm test other; helm uninstall other --wait")
     members.await_a_write()
+
+
+def renew_with_other_values(members):
+    """The objects of others are not taken over. The rig's DNS lacks this release's domain."""
+    third = Members(members.rig, members.page, "third-etcd", 1)
+    install = (f"helm install third doc/packaging/chart --set image.repository={OURS},members=1 "
+               f"{SMALL} --set clusterDomain=example.org,tls.commonName=member")
+    third.run("kubectl create secret generic third-etcd-client")
+    expect_refusal(third, install, "the chart would replace it")
+    third.run("""kubectl delete secret third-etcd-client
+        kubectl get pvc data-etcd-0 -o json | jq '.metadata = {name: "data-third-etcd-0"} |
+            del(.spec.volumeName)' | kubectl create -f -""")
+    expect_refusal(third, install, "was not made by this chart")
+    third.rig.run(f"""kubectl annotate pvc data-third-etcd-0 etcd-c/owner=user
+        {install} --set tls.existingSecret=mine --dry-run=server
+        kubectl delete pvc data-third-etcd-0; {install}""", A)
+    names = ("kubectl get secret third-etcd-tls -o jsonpath='{.data.etcd\\.crt}' | base64 -d | "
+             "openssl x509 -noout -serial -subject -ext subjectAltName")
+    before = third.run(names).splitlines()
+    done = third.rig.try_blocks(A, *third.blocks(*(third.page.block(RENEW, n) for n in (0, 1))))
+    expect(done.returncode, 0, done.stdout)
+    after = third.run(names).splitlines()
+    expect((after[0] == before[0], after[1:]), (False, before[1:]), "the renewed certificate")
+    third.run("helm uninstall third")
 
 
 def reinstall(members):
@@ -187,7 +233,12 @@ def change_the_size(members):
     """Keeps Helm's history, so that a rollback can try to bring the three members back."""
     members.pause()
     block = members.page.block(RESIZE).replace("--wait", "--wait --keep-history")
-    members.follow(block.replace("$count", f"$count --replace {SMALL}"))
+    for wrong, text in ((block.replace("count=5", "count=4"), "members"),
+                        (block, "backup.db: cannot overwrite existing file")):
+        done = members.rig.try_blocks(A, *members.blocks(wrong))
+        expect((done.returncode, text in done.stdout), (1, True), done.stdout)
+    seen = members.follow("rm backup.db", f"{block.rstrip()} --replace {SMALL}")
+    expect_shown(members.page.block(RESIZE), seen)
     members.count = 5
     members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
     members.write()
@@ -209,8 +260,9 @@ def chart(folder):
     with Page("kubernetes") as page:
         page.steps(PLAIN)  # the other case runs these
         follow(Members(one_node(folder), page), install_the_chart, upgrade_the_chart,
-               guard_the_ports, roll_back_across_a_renewal, share_the_namespace, lose_a_volume,
-               lose_two_volumes, back_up_and_restore, reinstall, change_the_size)
+               guard_the_ports, roll_back_across_a_renewal, share_the_namespace,
+               renew_with_other_values, lose_a_volume, lose_two_volumes, back_up_and_restore,
+               reinstall, change_the_size)
 
 
 def add(tap):

@@ -4,13 +4,13 @@ import re
 
 from harness import expect, expect_in, until
 from manual import Page
-from rig import OURS, PLAIN_TAG, Rig, follow, kubeadms_images, release_tag
+from rig import OURS, PLAIN_TAG, Rig, expect_shown, follow, kubeadms_images, release_tag
 from sites import A, B, C
 
 ENV = ". /etc/kubernetes/etcd.env\n"
 EXISTING = "initial-cluster-state=existing"
 MOVE, BACK, UPGRADE = "Moving a control plane", "Moving it back", "Upgrading"
-LOST, MAJORITY, RESTORE = "A member is lost", "The majority is lost", "Restoring a control plane"
+LOST, QUORUM, RESTORE = "A member is lost", "The quorum is lost", "Restoring a control plane"
 MEMBER = r"$(ss -Hltnp 'sport = 2380' | grep -oP 'pid=\K\d+' | head -n 1)"
 # Linux truncates the names of processes.
 CACHES = "pgrep --ns $$ --nslist net -x 'kubelet|kube-controller|kube-scheduler|kube-apiserver'"
@@ -43,7 +43,9 @@ class ControlPlane:
         return self.page.block(heading, number).replace(release_tag(), tag or release_tag())
 
     def follow(self, host, *block, **changes):
-        return self.rig.paste(host, self.block(*block, **changes))
+        seen = self.rig.paste(host, self.block(*block, **changes))
+        expect_shown(self.block(*block), seen)
+        return seen
 
     def follow_with_api(self, *block, **changes):
         self.rig.await_api()
@@ -92,7 +94,7 @@ class ControlPlane:
         before = self.run(state, host)
         done = self.rig.try_blocks(host, block)
         expect((done.returncode, self.run(state, host)), (1, before), block)
-        return done.stdout + done.stderr
+        return done.stdout
 
     def lose_volume(self, host):
         """As at a boot without the volume, the member starts in an empty directory, and exits."""
@@ -102,22 +104,28 @@ class ControlPlane:
                             "$(ls -t /var/log/pods/*_etcd-node*/etcd/* | head -n 1)", host)
         expect(self.rig.attempt("curl -f http://127.0.0.1:2381/readyz", host).returncode, 7)
 
+    def set_aside(self, host):
+        """As the page says, this is repeated until the kubelet has ended the member."""
+        block = self.block(LOST, 1)
+        expect_shown(block, self.rig.eventually(block, host))
+
     def replace(self, host):
         before = self.voters(C)
-        for number in range(2):
-            self.follow(host, LOST, number)
+        self.follow(host, LOST)
+        self.set_aside(host)
+        self.follow(host, LOST, 2)
         after = self.voters(C)
         expect([name for name in before if after[name] != before[name]], [f"node{host[-1]}"])
 
 
-def found(plane):
+def bootstrap(plane):
     heading = "A new cluster"
     plane.page.expect_output(heading, plane.follow(A, heading))
-    plane.rig.found()
+    plane.rig.init()
     plane.follow(A, heading, 1)
     for host in (B, C):
         plane.rig.join(host)
-    plane.store("founded")
+    plane.store("bootstrapped")
     plane.expect_running(f"{OURS}:{release_tag()}")
 
 
@@ -136,10 +144,11 @@ def lose_the_second_member(plane):
     expect(plane.run("flag initial-cluster", B), f"node2=https://{B}:2380\n", "after an upgrade")
     plane.lose_volume(B)
     plane.expect_no_change(A, plane.block(MOVE))
-    plane.expect_no_change(A, plane.block(MAJORITY, 2))
+    plane.expect_no_change(A, plane.block(QUORUM, 2))
     plane.replace(B)
     plane.store("replaced")
-    plane.expect_no_change(B, plane.block(LOST, 1))
+    expect_in("is running", plane.expect_no_change(B, plane.block(LOST, 1)))
+    plane.expect_no_change(B, plane.block(LOST, 2))
 
 
 def monitor(plane):
@@ -163,7 +172,7 @@ def restore(plane):
     nodes = " ".join(f"node{host[-1]}={host}" for host in plane.rig.hosts)
     first, *others = (plane.block(RESTORE, number) for number in range(4))
     first = first.replace(f"node1={A} node2={B} node3={C}", nodes)
-    expect_in("set it to the backup", plane.rig.try_blocks(A, first).stderr)
+    expect_in("set it to the backup", plane.rig.try_blocks(A, first).stdout)
     image, caches = plane.run("image").strip(), set(plane.run(CACHES).split())
     expect(len(caches), 4, "processes that cache")
     plane.rig.paste(A, "backup=/var/backups/etcd", first, *others)
@@ -191,8 +200,9 @@ def bootstrap_a_second_cluster(plane):
 
     expect(alert_holds(), False)
     plane.run(f"""prepare $(image) initial-cluster=node2=https://{B}:2380
-              sed -i /initial-cluster-state/d etcd-next.yaml; stop
-              etcd-utl snapshot install --set-aside $(directories) --timeout 2m; start""", B)
+              sed -i /initial-cluster-state/d etcd-next.yaml; stop""", B)
+    plane.set_aside(B)
+    plane.run("start", B)
     plane.rig.eventually(f"curl -f http://{B}:2381/readyz")
     until(alert_holds, "the alert", pause_s=1)
     plane.replace(B)
@@ -200,15 +210,16 @@ def bootstrap_a_second_cluster(plane):
     expect(alert_holds(), False)
 
 
-def lose_the_majority(plane):
+def lose_the_quorum(plane):
     for host in (B, C):
         plane.lose_volume(host)
     for host in plane.rig.hosts:
-        plane.follow(host, MAJORITY)
-    expect(len(plane.follow(A, MAJORITY, 1).splitlines()), 2, "the last term and index")
-    plane.follow(A, MAJORITY, 2)
+        plane.follow(host, QUORUM)
+    expect(len(plane.follow(A, QUORUM, 1).splitlines()), 2, "the last term and index")
+    plane.follow(A, QUORUM, 2)
     for host in (B, C):
-        plane.rig.paste(host, plane.block(LOST, 1).replace(C, A))
+        plane.set_aside(host)
+        plane.rig.paste(host, plane.block(LOST, 2).replace(C, A))
     plane.store("survived")
     plane.expect_running(plane.run("image").strip())
 
@@ -248,20 +259,28 @@ def leave_the_plain_tag(plane):
 
 def three_nodes(folder):
     with Page("kubeadm") as page:
-        follow(ControlPlane(Rig(folder, (A, B, C)), page), found, back_up, upgrade,
+        follow(ControlPlane(Rig(folder, (A, B, C)), page), bootstrap, back_up, upgrade,
                lose_the_second_member, monitor, restore, lose_the_first_member,
-               bootstrap_a_second_cluster, lose_the_majority, move_back, move)
+               bootstrap_a_second_cluster, lose_the_quorum, move_back, move)
 
 
-def found_with_upstream(plane):
+def bootstrap_with_upstream(plane):
     plane.rig.run(f"cat >kubeadm.yaml <<EOF\n{OTHER_DIRECTORIES}EOF", A)
-    plane.rig.found()
-    plane.store("founded")
+    plane.rig.init()
+    plane.store("bootstrapped")
+
+
+def keep_other_arguments(plane):
+    """An administrator may have added flags without `=` to the manifest."""
+    added = r"    - --debug\n    - --log-level\n    - warn"
+    expect_in(added.replace(r"\n", "\n"), plane.run(
+        f"manifest() {{ sed 's/^    - etcd$/&\\n{added}/' manifests/etcd.yaml; }}\n"
+        "prepare $(image); cat etcd-next.yaml"))
 
 
 def one_node(folder):
-    follow(ControlPlane(Rig(folder, (A,)), Page("kubeadm")), found_with_upstream,
-           leave_the_plain_tag, restore, move_back)
+    follow(ControlPlane(Rig(folder, (A,)), Page("kubeadm")), bootstrap_with_upstream,
+           keep_other_arguments, leave_the_plain_tag, restore, move_back)
 
 
 def add(tap):

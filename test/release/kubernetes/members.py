@@ -9,6 +9,7 @@ from rig import PATIENCE_S, Rig
 from sites import A
 
 ISSUE = re.search(r"^issue\(\).*?^\)\n", Page("running").block(EXAMPLE), re.M | re.S)[0]
+# The pause only limits the load; await_a_write() and check() wait for the results.
 WRITER = """while [ -e writing ]; do
     key=written/$(date +%s%N)
     if {ctl} put $key $key --command-timeout 3s; then echo $key >>acknowledged; fi
@@ -28,7 +29,7 @@ apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: $(kubeadm version -o short)
 EOF""", A)
-    rig.found()
+    rig.init()
     rig.serve_applications(volume_count=40)
     rig.run(f"ln -s {ROOT}/doc .", A)
     return rig

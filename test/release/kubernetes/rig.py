@@ -5,6 +5,7 @@ plane; the pods of that name on the other nodes idle. There is no systemd and no
 """
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import foreign
 import harness
 from builds import Background, call, read, variable
 from harness import BIN, Skip, until
+from manual import BLOCK, matches, text_of
 from registry import CONTROL_PLANE, Images
 from sites import STANDINS, A, Site
 
@@ -44,7 +46,7 @@ TIMEOUTS = f"""timeouts: {{controlPlaneComponentHealthCheck: {PATIENCE_S}s,
 nodeRegistration: {{taints: []}}
 """
 # This continues a ClusterConfiguration.
-FOUNDING = f"""controlPlaneEndpoint: {A}:6443
+INIT = f"""controlPlaneEndpoint: {A}:6443
 encryptionAlgorithm: ECDSA-P256
 featureGates: {{ControlPlaneKubeletLocalMode: false}}
 proxy: {{disabled: true}}
@@ -77,6 +79,8 @@ controlPlane: {{}}
 discovery: {{file: {{kubeConfigPath: discovery.conf}}}}
 skipPhases: [preflight, wait-control-plane]
 {TIMEOUTS}"""
+SHOWN = {block: output for page in ("kubeadm", "kubernetes")
+         for _, block, output in BLOCK.findall(text_of(page))}
 # As kubeadm configures CoreDNS.
 COREFILE = f""".:53 {{
     bind {A}
@@ -225,10 +229,10 @@ class Rig(Site):
         with open(f"{self.folder}/{host}/home/{name}", "a") as file:
             file.write(text)
 
-    def found(self):
+    def init(self):
         """Runs `kubeadm init` on node1, with the ClusterConfiguration in its kubeadm.yaml.
         `kubeadm upgrade` needs the objects of CoreDNS, whose pods could not reach the API."""
-        self.write(A, "kubeadm.yaml", FOUNDING)
+        self.write(A, "kubeadm.yaml", INIT)
         self.run("kubeadm init --config kubeadm.yaml\n"
                  "install -D /etc/kubernetes/admin.conf .kube/config\n"
                  "kubectl -n kube-system scale deployment coredns --replicas 0", A)
@@ -271,7 +275,11 @@ class Rig(Site):
         return self.attempt(terminal(blocks), host)
 
     def paste(self, host, *blocks):
-        return self.run(terminal(blocks), host)
+        """Returns the output, which must have the lines that the page shows for each block."""
+        seen = self.run(terminal(blocks), host)
+        for block in blocks:
+            expect_shown(block, seen)
+        return seen
 
     def eventually(self, script, host=A):
         """Returns the output of a script once it succeeds."""
@@ -287,7 +295,18 @@ class Rig(Site):
 
 def terminal(blocks):
     """A reader's shell has neither errexit nor pipefail."""
-    return "bash -c " + shlex.quote("".join(f"{block}\n[ $? = 0 ] || exit 1\n" for block in blocks))
+    script = "".join(f"{block}\n[ $? = 0 ] || exit 1\n" for block in blocks)
+    return f"bash -c {shlex.quote(script)} 2>&1"
+
+
+def expect_shown(block, seen):
+    """A word with a digit, such as an ID or a duration, matches any other such word."""
+    def general(text):
+        return re.sub(r"[ \t]+", " ", re.sub(r"\w*\d\w*(\.\w+)*", "0", text))
+
+    missing = [line for line in SHOWN.get(block, "").splitlines()
+               if not matches(general(f"...{line}..."), general(seen))]
+    harness.expect(missing, [], f"lines that the page shows, but that are not in:\n{seen}")
 
 
 def follow(subject, *steps):
