@@ -16,7 +16,7 @@ import foreign
 import harness
 from builds import Background, call, read, variable
 from harness import BIN, Skip, until
-from manual import BLOCK, matches, text_of
+from manual import BLOCK, text_of
 from registry import CONTROL_PLANE, Images
 from sites import STANDINS, A, Site
 
@@ -300,12 +300,13 @@ def terminal(blocks):
 
 
 def expect_shown(block, seen):
-    """A word with a digit, such as an ID or a duration, matches any other such word."""
+    """A word with a digit, such as an ID, matches any other such word, and ... any text."""
     def general(text):
         return re.sub(r"[ \t]+", " ", re.sub(r"\w*\d\w*(\.\w+)*", "0", text))
 
     missing = [line for line in SHOWN.get(block, "").splitlines()
-               if not matches(general(f"...{line}..."), general(seen))]
+               if not re.search(".*".join(map(re.escape, general(line).split("..."))),
+                                general(seen))]
     harness.expect(missing, [], f"lines that the page shows, but that are not in:\n{seen}")
 
 
