@@ -104,7 +104,7 @@ static const struct cli_command MEMBER_SUBS[] = {
      .brief = "Promote a learner to a voter",
      .details = "Promote a learner, given by its ID or its name, to a voter.\n\n"
                 "The leader refuses while the learner is behind. A member has no name until it has "
-                "started, so give the ID of a member that has not.\n\n"
+                "started, so give its ID, or use --wait, which also waits for the name.\n\n"
                 "Examples:\n"
                 "  etcd-ctl member promote --wait 8e9e05c52164694d",
      .rows = MEMBER_PROMOTE_ROWS,

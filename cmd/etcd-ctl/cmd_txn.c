@@ -239,6 +239,8 @@ const struct cli_command ctl_txn_command = {
         "    request      get|put|del ARGUMENTS       OP: = != < >\n\n"
         "Requests take the flags of those commands. Quote an argument that has spaces:\n"
         "double quotes allow Go's escapes, single quotes are literal.\n\n"
+        "The output begins with SUCCESS if all comparisons hold, and otherwise with FAILURE.\n"
+        "The exit code is 0 in both cases; with --strict-exit, FAILURE exits with 9.\n\n"
         "With --json, the input is what the gateway takes at /v3/kv/txn: the lists compare,\n"
         "success and failure, with keys and values in base64.\n\n"
         "Examples:\n"

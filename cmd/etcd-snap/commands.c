@@ -43,7 +43,7 @@ static const char LIST_DETAILS[] =
     "oldest first. CLUSTER has the IDs of the cluster and its lineage. STATE is `confirmed` if the "
     "backup was cross-checked with a second member's hash, and `unconfirmed` otherwise.\n\n"
     "Examples:\n"
-    "  etcd-snap list -w table /var/lib/etcd";
+    "  etcd-snap list -w table /var/lib/etcd/default";
 
 static const char DUMP_DETAILS[] =
     "Show the term, index, conf state and members of snapshots. For stores, also show the "

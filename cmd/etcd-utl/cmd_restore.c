@@ -23,7 +23,9 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"wal-dir", CLI_STRING, 0, AT(wal_dir), NULL,
      "WAL directory to create (default DATA-DIR/member/wal)", NULL},
     {"initial-cluster", CLI_STRING, 0, AT(initial_cluster), "default=http://localhost:2380",
-     "members of the new cluster: NAME=PEERURL,...", NULL},
+     "members of the new cluster: NAME=PEERURL,...; with --all, the default is the snapshot's "
+     "voters",
+     NULL},
     {"initial-cluster-token", CLI_STRING, 0, AT(token), "etcd-cluster",
      "token that makes the new cluster's IDs unique", NULL},
     {"initial-advertise-peer-urls", CLI_LIST, 0, AT(peer_urls), "http://localhost:2380",

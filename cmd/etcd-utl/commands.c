@@ -52,7 +52,7 @@ static const char INSTALL_DETAILS[] =
     "The command refuses if the member is running, has another name, or has already run on this "
     "restore. If the command is interrupted, run it again.\n\n"
     "Examples:\n"
-    "  etcd-utl snapshot install out/a --data-dir /var/lib/etcd\n"
+    "  etcd-utl snapshot install out/a --data-dir /var/lib/etcd/default\n"
     "  tar -cC out/a . | ssh root@a etcd-utl snapshot install - --env-file /etc/default/etcd";
 
 static const struct cli_command SNAPSHOT_SUBS[] = {
@@ -89,7 +89,7 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .details = "Save a snapshot of a stopped member, in the format that a running server sends. "
                 "If the name is -, write to standard output.\n\n"
                 "Examples:\n"
-                "  etcd-utl snapshot save backup.db --data-dir /var/lib/etcd",
+                "  etcd-utl snapshot save backup.db --data-dir /var/lib/etcd/default",
      .rows = utl_save_rows,
      .row_count = UTL_SAVE_ROWS,
      .values_bytes = sizeof(struct utl_dir_values),
@@ -150,7 +150,7 @@ static const char CHECK_DETAILS[] =
     "Each finding is an info, a warning or a fault. The exit status is 3 if there is a fault, and "
     "0 otherwise.\n\n"
     "Examples:\n"
-    "  etcd-utl check /var/lib/etcd";
+    "  etcd-utl check /var/lib/etcd/default";
 
 static const char COMPACT_DETAILS[] =
     "Discard the key history before a revision, in a snapshot or in the data directory of a "
@@ -168,8 +168,8 @@ static const char MIGRATE_DETAILS[] =
     "To hand the member to upstream etcd 3.6, give both flags. This also lowers the cluster "
     "version, and requires a single-member cluster.\n\n"
     "Examples:\n"
-    "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt\n"
-    "  etcd-utl migrate --data-dir /var/lib/etcd --to-storage bbolt --target-version 3.6";
+    "  etcd-utl migrate --data-dir /var/lib/etcd/default --to-storage bbolt\n"
+    "  etcd-utl migrate --data-dir /var/lib/etcd/default --to-storage bbolt --target-version 3.6";
 
 /* --- the commands, in the order of suggestions --------------------------------------------------------- */
 
@@ -181,7 +181,7 @@ static const struct cli_command COMMANDS[] = {
          "Defragment the store of a stopped member, returning its free space to the file system. "
          "The command can also convert the store to another format or compression.\n\n"
          "Examples:\n"
-         "  etcd-utl defrag --data-dir /var/lib/etcd",
+         "  etcd-utl defrag --data-dir /var/lib/etcd/default",
      .group = DIRECTORIES,
      .rows = utl_defrag_rows,
      .row_count = UTL_DEFRAG_ROWS,
@@ -214,8 +214,8 @@ static const struct cli_command COMMANDS[] = {
                 "Only a single-member cluster is changed in place. For a larger one, give --output "
                 "and restore every member from that snapshot.\n\n"
                 "Examples:\n"
-                "  etcd-utl import-v2 --data-dir /var/lib/etcd\n"
-                "  etcd-utl import-v2 --data-dir /var/lib/etcd --output with-v2.db",
+                "  etcd-utl import-v2 --data-dir /var/lib/etcd/default\n"
+                "  etcd-utl import-v2 --data-dir /var/lib/etcd/default --output with-v2.db",
      .group = DIRECTORIES,
      .exact = true,
      .rows = utl_import_rows,
@@ -229,7 +229,7 @@ static const struct cli_command COMMANDS[] = {
                 "its cluster again. Nothing is deleted, and the command that brings the files back "
                 "is printed. The directories may be mount points.\n\n"
                 "Examples:\n"
-                "  etcd-utl set-aside --data-dir /var/lib/etcd\n"
+                "  etcd-utl set-aside --data-dir /var/lib/etcd/default\n"
                 "  etcd-utl set-aside --env-file /etc/default/etcd",
      .group = DIRECTORIES,
      .exact = true,

@@ -79,15 +79,15 @@ static const char ARCHIVE_DETAILS[] =
     "The exit status is 3 if a segment was purged before it was copied, if the destination holds a "
     "different lineage, or if a WAL is damaged, and 2 on any other error.\n\n"
     "Examples:\n"
-    "  etcd-wal archive --follow /var/lib/etcd /backup/wal";
+    "  etcd-wal archive --follow /var/lib/etcd/default /backup/wal";
 
 static const char DUMP_DETAILS[] =
     "Show the WAL entries of a data directory.\n\n"
     "The output is that of etcd-dump-logs 3.6: the newest .snap file, the last hard state, and one "
     "line for each entry after the snapshot. The json format prints one object per entry.\n\n"
     "Examples:\n"
-    "  etcd-wal dump --entry-type IRRPut /var/lib/etcd\n"
-    "  etcd-wal dump -w json --start-index 0 /var/lib/etcd | jq 'select(.kind == \"put\")'";
+    "  etcd-wal dump --entry-type IRRPut /var/lib/etcd/default\n"
+    "  etcd-wal dump -w json --start-index 0 /var/lib/etcd/default | jq 'select(.kind == \"put\")'";
 
 static const char VERIFY_DETAILS[] =
     "Verify a WAL: the CRC chain, the sequence of segments, their headers, indexes, terms, commit "
@@ -110,13 +110,13 @@ static const char VERIFY_DETAILS[] =
     "The kinds parse, size, head, term, vote, commit and snapshot mean that a record is malformed, "
     "or contradicts the records before it.\n\n"
     "Examples:\n"
-    "  etcd-wal verify /var/lib/etcd";
+    "  etcd-wal verify /var/lib/etcd/default";
 
 static const char STAT_DETAILS[] =
     "Show statistics for each WAL segment: record counts by type, index and term ranges, and "
     "sizes. Also verifies the WAL, with the same exit status as verify.\n\n"
     "Examples:\n"
-    "  etcd-wal stat -w table /var/lib/etcd";
+    "  etcd-wal stat -w table /var/lib/etcd/default";
 
 static const char REPAIR_DETAILS[] =
     "Truncate a torn write at the end of a WAL. The server must be stopped.\n\n"
@@ -126,14 +126,14 @@ static const char REPAIR_DETAILS[] =
     "Only the last segment can be repaired.\n\n"
     "With --dry-run, nothing is locked or written, and the exit status is that of verify.\n\n"
     "Examples:\n"
-    "  etcd-wal repair --dry-run /var/lib/etcd";
+    "  etcd-wal repair --dry-run /var/lib/etcd/default";
 
 static const char TAIL_DETAILS[] =
     "Show the last records of a WAL as JSON lines. The server may be running.\n\n"
     "With --follow, wait for new records, across segments. A record that is shown may not be "
     "synced yet, so a power loss can still remove it.\n\n"
     "Examples:\n"
-    "  etcd-wal tail -f /var/lib/etcd | jq 'select(.kind == \"put\")'";
+    "  etcd-wal tail -f /var/lib/etcd/default | jq 'select(.kind == \"put\")'";
 
 static int version(void *arg, struct cli_call *call, struct errmsg *em)
 {

@@ -415,7 +415,7 @@ static bool check_reserve(struct exam *x, const struct probe *p, double used)
 }
 
 struct history_text {
-    char text[sizeof "; revisions left: " + 20];
+    char text[sizeof "; history:  revisions" + 20];
 };
 
 /* Returns a clause with the number of uncompacted revisions, or "" if no member has metrics. */
@@ -428,8 +428,9 @@ static struct history_text history_left(const struct exam *x)
         const double revision = metrics_sum(m, "etcd_debugging_mvcc_current_revision", "");
         const double compacted = metrics_sum(m, "etcd_debugging_mvcc_compact_revision", "");
         if (revision < 1 || revision < compacted || probe_is_closed(p)) continue;
-        (void)snprintf(t.text, sizeof t.text, "; revisions left: %.0f",
-                       compacted > 0 ? revision - compacted : revision);
+        const double count = compacted > 0 ? revision - compacted : revision;
+        (void)snprintf(t.text, sizeof t.text, "; history: %.0f revision%s", count,
+                       (int64_t)count == 1 ? "" : "s");
         if (p->serves) break; /* it has applied all earlier writes */
     }
     return t;

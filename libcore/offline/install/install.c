@@ -209,7 +209,9 @@ static int lock_member(struct installation *in, struct errmsg *em)
                             filelock_take_readable(last.text, &in->segment) != E_LOCKED;
         if (in->member_locked) return 0;
     }
-    errmsg_set(em, "the member in %s is running; stop all members first", s->paths.root);
+    /* Only a restore needs the whole cluster stopped; during a replacement the others serve. */
+    errmsg_set(em, "the member in %s is running; stop %s first", s->paths.root,
+               in->job->source != NULL ? "all members" : "this member");
     return E_LOCKED;
 }
 

@@ -89,7 +89,7 @@ def a_burst_raises_an_alarm_that_ends_by_itself(folder):
     assert counted >= 1
     until(lambda: sum(m.log().count("completed quota compaction") for m in cluster.members)
           == counted, "a line for each compaction")
-    expect_in(f"revisions left: {cluster[2].metric(REVISION) - compacted:.0f}",
+    expect_in(f"history: {cluster[2].metric(REVISION) - compacted:.0f} revision",
               doctors_line(cluster[2]))
     cluster.expect_equal_hashes()
 

@@ -374,7 +374,7 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     refused(2, "give --wal-dir", "etcd-wal", "verify", server.data)
     run("etcd-utl", "defrag", server.data, wal)
     expect(run("etcd-wal", "verify", server.data, wal).stderr, "")
-    refused(1, "is running", *SET_ASIDE, AT_ONCE, server.start().data, wal)
+    refused(1, "is running; stop this member first", *SET_ASIDE, AT_ONCE, server.start().data, wal)
     server.stop()
     refused(1, "has no WAL", *SET_ASIDE, "--data-dir", server.data)
     refused(1, "has no member, since it does not exist", *SET_ASIDE, f"{folder}/mistyped")

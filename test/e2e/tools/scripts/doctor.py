@@ -433,16 +433,16 @@ def a_large_put_is_not_blamed_on_the_disk(folder):
 
 
 def the_revisions_left_are_shown(folder):
-    def expect_left(count):
+    def expect_left(text):
         (finding,) = [f for f in doctor(m.endpoint) if f["check"] == "quota"]
-        assert finding["message"].endswith(f"; revisions left: {count}"), finding
+        assert finding["message"].endswith(f"; history: {text}"), finding
 
     m = Member(folder).start()
     m.ctl("put", "a", "1")
     m.ctl("put", "a", "2")
-    expect_left(3)
+    expect_left("3 revisions")
     m.ctl("compaction", "2")
-    expect_left(1)
+    expect_left("1 revision")
 
 
 def a_login_without_a_quorum(folder, variable):
