@@ -1,7 +1,7 @@
 """Changes the members of the example cluster by the steps of running.md, on each machine."""
 import re
 
-from harness import expect
+from harness import expect, expect_in
 from manual import Page, checked
 from sites import A, B, C, paste
 
@@ -58,13 +58,17 @@ def add_member(site, name, page):
         on_workstation(site, page, heading, 3)
 
 
-def replace_c(site, page):
+def replace_c(site, page, has_files=True):
     """Returns what `set-aside` has printed."""
     heading = "Replacing a member"
     on_workstation(site, page, heading, 0)
     at_others = page.block(heading).splitlines(keepends=True)[0]
     on_workstation(site, page, heading, 1, at_others)
-    set_aside = site.run(checked(page.block(heading, 2)), C)
+    empty = page.block(heading, 2)
+    if not has_files:
+        expect_in("has no member", site.attempt(empty, C).stderr)
+        empty = empty.rstrip() + " --empty\n"
+    set_aside = site.run(checked(empty), C)
     start_with(site, page.block(heading, 4), on_workstation(site, page, heading, 3, at_others), C)
     for number in (5, 6):
         on_workstation(site, page, heading, number, at_others)

@@ -65,6 +65,8 @@ def make_unattended(site, host):
 def running(site, page):
     without_tls(site, page)
     start(site, page)
+    paste(site, page.block(EXAMPLE, 2))
+    expect(site.run("stat -c %a /etc/etcd/root.key", C), "600\n", "the mode of the copied key")
     before = voters(site)
     site.run("cd cluster\n" + page.block("Connecting etcd-ctl") + "etcd-ctl get greeting")
     set_aside = replace_c(site, page)
@@ -122,13 +124,12 @@ class Operator:
 
     def __init__(self, site, page):
         self.site, self.page, self.variables = site, page, page.block("Before you begin")
-        site.run(f"cd cluster; for host in {A} {B} {C}; do for end in crt key; do\n"
-                 "scp root.$end root@$host:/etc/etcd/admin.$end; done; done")
+        paste(site, Page("running").block(EXAMPLE, 2))
 
     def run(self, script, host=None):
         """The hub shares /etc with this machine, and so keeps its certificates in `cluster`."""
-        on_hub = "cd cluster\n" + self.variables.replace("admin.", "root.")
-        before = self.variables if host else on_hub.replace("/etc/etcd", "$PWD")
+        on_hub = "cd cluster\n" + self.variables.replace("/etc/etcd", "$PWD")
+        before = self.variables if host else on_hub
         return self.site.run(before + script, host)
 
     def take(self, heading, *numbers, host=None):
@@ -144,17 +145,16 @@ def leave_one(site, page):
     operator, heading = Operator(site, page), "Losing the majority"
     for host in (B, C, A):
         operator.take(heading, 0, host=host)
-    expect_in('"LastTerm"', operator.take(heading, 1, 2, 3, host=A))
+    expect_in("greeting\n", operator.take(heading, 1, host=A))
+    expect_in('"LastTerm"', operator.take(heading, 2, 3, 4, host=A))
     expect(site.run("etcd-utl get survivor.db greeting", A), "greeting\nhello\n")
-    expect(re.findall(r"started, (\w)", operator.take(heading, 4)), ["a"])
+    expect(re.findall(r"started, (\w)", operator.take(heading, 5)), ["a"])
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
 
 
-def replace_without_files(site, operator):
-    heading, before = "Replacing a member", voters(site)
-    operator.expect_failure(heading, 0, C, "has no member")
-    members = operator.take(heading, *range(1, 6), host=C)
-    expect(len(re.findall(r", started, .*, false\n", members)), 3, members)
+def replace_without_files(site):
+    before = voters(site)
+    replace_c(site, Page("running"), has_files=False)
     after = voters(site)
     expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
     expect_greeting(site, C)
@@ -168,21 +168,21 @@ def recovery(site, page):
     until(lambda: "its files were deleted, moved or replaced" in site.log(C), "the member notices")
     operator.take("Files are gone under a running member", 0)
     expect(operator.run("etcd-utl get c.db greeting"), "greeting\nhello\n")
-    replace_without_files(site, operator)
+    replace_without_files(site)
 
+    for host in (B, C):
+        site.run("systemctl stop etcd", host)
+    expect_in("greeting\n", operator.take("A member has other data", 0))  # without a quorum
     leave_one(site, page)
     site.run(page.block("A single member that does not start"), B)
     site.run(page.block("Rescuing a damaged store"), B)
     expect(site.run("etcd-utl get rescued.db greeting", B), "greeting\nhello\n")
 
-    # The removal fails, since `c` is no longer a member, and must stop the rest of the block.
-    operator.expect_failure("Replacing a member", 0, C, "Error:")
-    site.run("ls /var/lib/etcd/default/member/snap/db", C)
-    operator.take("Losing the majority", 5, 6, host=B)
+    operator.take("Losing the majority", 6, 7, host=B)
     expect(sorted(voters(site)), ["a", "b"])
     expect_greeting(site, B)
     operator.run(f"ETCDCTL_ENDPOINTS=https://{A}:2379,https://{B}:2379\n"
-                 + page.block("Losing the majority", 7))
+                 + page.block("Losing the majority", 8))
 
 
 def revision(site):
