@@ -243,6 +243,8 @@ static void put_paragraphs(const char *text, struct cli_out *to)
         if (literal) {
             cli_put_bytes(to, bytes_of(text, n));
         } else {
+            /* At the start of a line, these begin a list, a table or a comment. */
+            if (strchr("-[|];", text[0]) != NULL) cli_put(to, "\\");
             put_plain_bytes(bytes_of(text, n), to);
         }
         cli_put(to, "\n");
