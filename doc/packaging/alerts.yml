@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader."
-          description: It cannot reach a majority of the members. Run etcd-ctl doctor.
+          description: It cannot reach a quorum of the members. Run etcd-ctl doctor.
           runbook: troubleshooting.md#there-is-no-leader
 
       - alert: EtcdFrequentElections
