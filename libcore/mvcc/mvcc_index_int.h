@@ -125,6 +125,7 @@ void mvcc__item_prune_store(struct mvcc_item *it, struct mvcc_item_change *ch);
 /* --- the tree (mvcc_tree.c): a B+tree of items by key; its users lock --- */
 
 enum { LEAF_MAX = 64, BRANCH_MAX = 64, NODE_MIN = 16, NODE_FILL = 56, TREE_DEPTH_MAX = 12 };
+enum { STEM_BYTES_MAX = 107 }; /* with it, a branch's heads begin after two cache lines */
 
 /* What every node begins with, so that a count of the present steps over whole subtrees. */
 struct mvcc_sum {
@@ -139,11 +140,17 @@ struct mvcc_leaf {
     struct mvcc_item *items[LEAF_MAX];
 };
 
+/* What the keys of a branch's `low` all begin with. They may share more than that. */
+struct mvcc_stem {
+    uint8_t len;
+    uint8_t data[STEM_BYTES_MAX];
+};
+
 struct mvcc_branch {
     struct mvcc_sum sum;
     uint32_t count;
-    uint64_t
-        head[BRANCH_MAX]; /* first bytes of the key of low[], to compare without a cache miss */
+    struct mvcc_stem stem;
+    uint64_t head[BRANCH_MAX]; /* the eight bytes after it, to compare without a cache miss */
     struct mvcc_item *low[BRANCH_MAX]; /* the first item below child[] */
     void *child[BRANCH_MAX];
 };

@@ -1,24 +1,37 @@
 /* The ordered index: a B+tree whose leaves hold pointers to items.
  *
- * Leaves are linked, so that a scan never climbs. A branch keeps for each child its first item and the first eight
- * bytes of that item's key: descending compares numbers and touches an item only on a tie. A full node
+ * Leaves are linked, so that a scan never climbs. A branch keeps for each child its first item, and the eight
+ * bytes of its key after those that all share: descending compares numbers and touches an item only on a tie. A full node
  * splits in halves, but a leaf that grows at the right end of the tree starts an empty neighbour, so keys put in order
  * fill their leaves. A node that falls below NODE_MIN is merged with a neighbour under the same parent or shares with
  * it. Nothing recurses: a path of the descent is kept and walked upwards. */
 #include "base/prefetch.h"
 #include "mvcc/mvcc_int.h"
 
-static uint64_t key_head(struct bytes key)
+/* The eight bytes of `key` after the stem of `b`, which it begins with. */
+static uint64_t key_head(const struct mvcc_branch *b, struct bytes key)
 {
-    uint8_t b[8] = {0};
-    if (key.len >= sizeof b) return endian_load_be64(key.data);
-    if (key.len > 0) memcpy(b, key.data, key.len);
-    return endian_load_be64(b);
+    uint8_t padded[8] = {0};
+    const size_t len = key.len - b->stem.len;
+    if (len >= sizeof padded) return endian_load_be64(key.data + b->stem.len);
+    if (len > 0) memcpy(padded, key.data + b->stem.len, len);
+    return endian_load_be64(padded);
+}
+
+/* Returns 0 if `key` begins with the stem, and otherwise on which side of all such keys it is. */
+static int stem_cmp(const struct mvcc_stem *stem, struct bytes key)
+{
+    if (key.len > stem->len) key.len = stem->len;
+    return bytes_cmp(key, bytes_of(stem->data, stem->len));
 }
 
 /* The child to follow: the last one whose first key is at most `key`, or the first child. */
-static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key, uint64_t head)
+static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key)
 {
+    prefetch_range(b, offsetof(struct mvcc_branch, low));
+    const int side = stem_cmp(&b->stem, key);
+    if (side != 0) return side < 0 ? 0 : b->count - 1;
+    const uint64_t head = key_head(b, key);
     uint32_t lo = 1, hi = b->count;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
@@ -33,6 +46,14 @@ static uint32_t branch_find(const struct mvcc_branch *b, struct bytes key, uint6
     return lo - 1;
 }
 
+/* Neighbours are of similar length, and differ near their ends. */
+__attribute__((always_inline)) static inline void prefetch_key(const struct mvcc_item *it,
+                                                               size_t len)
+{
+    __builtin_prefetch(&it->crc);
+    __builtin_prefetch((const void *)((uintptr_t)it->key + len));
+}
+
 static uint32_t leaf_find(const struct mvcc_leaf *leaf, struct bytes key)
 {
     prefetch_range(leaf, sizeof *leaf);
@@ -40,8 +61,9 @@ static uint32_t leaf_find(const struct mvcc_leaf *leaf, struct bytes key)
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
         if (hi - lo > 2) { /* items lie anywhere: ask for both that may come next */
-            __builtin_prefetch(leaf->items[lo + (mid - lo) / 2]->key);
-            __builtin_prefetch(leaf->items[mid + 1 + (hi - mid - 1) / 2]->key);
+            prefetch_key(leaf->items[mid], key.len);
+            prefetch_key(leaf->items[lo + (mid - lo) / 2], key.len);
+            prefetch_key(leaf->items[mid + 1 + (hi - mid - 1) / 2], key.len);
         }
         if (bytes_cmp(mvcc__item_key(leaf->items[mid]), key) < 0) {
             lo = mid + 1;
@@ -54,7 +76,6 @@ static uint32_t leaf_find(const struct mvcc_leaf *leaf, struct bytes key)
 
 void mvcc__tree_seek(const struct mvcc_tree *t, struct bytes key, struct mvcc_path *out)
 {
-    uint64_t head = key_head(key);
     void *node = t->root;
     out->leaf = NULL;
     out->slot = 0;
@@ -63,7 +84,7 @@ void mvcc__tree_seek(const struct mvcc_tree *t, struct bytes key, struct mvcc_pa
     for (uint32_t level = 0; level < t->depth; level++) {
         struct mvcc_branch *b = node;
         out->branch[level] = b;
-        out->at[level] = branch_find(b, key, head);
+        out->at[level] = branch_find(b, key);
         node = b->child[out->at[level]];
     }
     out->leaf = node;
@@ -196,9 +217,29 @@ static void leaf_recount(struct mvcc_leaf *leaf)
     }
 }
 
+/* Takes the longest stem, and the heads after it. This touches every item of `low`. */
+static void branch_restem(struct mvcc_branch *b)
+{
+    ASSERT(b->count > 0);
+    const struct bytes first = mvcc__item_key(b->low[0]);
+    size_t len = first.len < STEM_BYTES_MAX ? first.len : STEM_BYTES_MAX;
+    for (uint32_t i = 1; i < b->count; i++) {
+        const struct bytes key = mvcc__item_key(b->low[i]);
+        size_t same = 0;
+        while (same < len && same < key.len && key.data[same] == first.data[same])
+            same++;
+        len = same;
+    }
+    b->stem.len = (uint8_t)len;
+    memcpy(b->stem.data, first.data, len);
+    for (uint32_t i = 0; i < b->count; i++)
+        b->head[i] = key_head(b, mvcc__item_key(b->low[i]));
+}
+
 /* After children have moved from branch to branch. */
 static void branch_recount(struct mvcc_branch *b)
 {
+    if (b->count > 0) branch_restem(b);
     b->sum = (struct mvcc_sum){0};
     for (uint32_t i = 0; i < b->count; i++) {
         const struct mvcc_sum *below = b->child[i];
@@ -213,7 +254,11 @@ static void branch_set(struct mvcc_branch *b, uint32_t i, void *child, struct mv
 {
     b->child[i] = child;
     b->low[i] = low;
-    b->head[i] = key_head(mvcc__item_key(low));
+    if (stem_cmp(&b->stem, mvcc__item_key(low)) == 0) {
+        b->head[i] = key_head(b, mvcc__item_key(low));
+    } else {
+        branch_restem(b);
+    }
 }
 
 /* The first item below child `i` of the branch at `level`. */
@@ -298,8 +343,8 @@ static void branch_put(struct mvcc_branch *b, uint32_t i, void *child, struct mv
 {
     ASSERT(b->count < BRANCH_MAX);
     branch_copy(b, i + 1, b, i, b->count - i);
-    branch_set(b, i, child, low);
     b->count++;
+    branch_set(b, i, child, low);
 }
 
 /* Splits the full leaf of the path and puts the item into one of the halves; returns the right half. */
@@ -330,6 +375,7 @@ static struct mvcc_branch *branch_split(struct mvcc_branch *b, uint32_t at,
 {
     uint32_t keep = BRANCH_MAX / 2;
     right->count = BRANCH_MAX - keep;
+    right->stem = b->stem;
     branch_copy(right, 0, b, keep, right->count);
     b->count = keep;
     if (at + 1 > keep) {
@@ -349,6 +395,7 @@ static void root_grow(struct mvcc_tree *t, struct mvcc_branch *root, void *right
                                                : ((struct mvcc_branch *)t->root)->low[0];
     ASSERT(t->depth < TREE_DEPTH_MAX);
     root->count = 2;
+    root->stem.len = 0;
     branch_set(root, 0, t->root, left_low);
     branch_set(root, 1, right, right_low);
     branch_recount(root);
@@ -609,6 +656,7 @@ static int build_level(const struct mvcc_tree *t, struct level_ref *refs, size_t
             return E_NOMEM;
         }
         b->count = (uint32_t)count;
+        b->stem.len = 0;
         for (uint32_t k = 0; k < b->count; k++) {
             branch_set(b, k, refs[from + k].node, refs[from + k].low);
         }
