@@ -20,7 +20,7 @@ enum {
     PAGE_BYTES = 4096,
     /* A long or compressed row lies in several leaves, and the backend may refill those around it.
      * The file keeps the space for the copies of two portions, which would be a large part of a
-     * small store. So the limit for such rows is a share of the store, up to the one above. */
+     * small store. So the limit for such rows is a share of the store. */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
     LONG_COPIED_SHARE = 64,
@@ -57,7 +57,7 @@ struct mvcc_compact {
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
     size_t passed_bytes; /* of the rows since the last one that goes */
-    size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
+    uint64_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
     uint32_t whole_crc; /* of all rows, until a key is found to stay */
@@ -193,13 +193,12 @@ static void sum_up(struct mvcc_compact *c, const struct mvcc_batch_row *row, boo
 
 /* --- listing --- */
 
-static size_t long_copied_bytes_max(const struct backend *b)
+static uint64_t long_copied_bytes_max(const struct backend *b)
 {
     struct backend_size size = {0};
     (void)b->size(b->arg, &size); /* the read that follows reports an error */
     const uint64_t share = size.in_use_bytes / LONG_COPIED_SHARE;
-    if (share < LONG_COPIED_BYTES_MIN) return LONG_COPIED_BYTES_MIN;
-    return share < PORTION_COPIED_BYTES ? (size_t)share : PORTION_COPIED_BYTES;
+    return share > LONG_COPIED_BYTES_MIN ? share : LONG_COPIED_BYTES_MIN;
 }
 
 static int portion_need(struct mvcc_compact *c)
