@@ -19,6 +19,7 @@
 #include "base/slabs.h"
 #include "mvcc/compact.h"
 #include "mvcc/mvcc.h"
+#include "mvcc/mvcc_bookmark_int.h"
 #include "mvcc/mvcc_index_int.h"
 #include "mvcc/mvcc_run_int.h"
 #include "mvcc/mvcc_stretch_int.h"
@@ -128,6 +129,7 @@ struct mvcc {
     struct mvcc_stretches stretches;                  /* of the last job; the next one takes them */
     struct mvcc_hash_answer hashes[MVCC_HASHES_KEPT]; /* newest first */
     uint32_t hash_count;
+    struct mvcc_bookmarks bookmarks;
 };
 
 /* Returns the store that has replaced `m`, or `m` itself. */

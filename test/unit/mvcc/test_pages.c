@@ -1,0 +1,140 @@
+/* Lists by pages beside writes: every count is exact, and the rest is counted only once. */
+#include "mvcc/mvcc_int.h"
+#include "mvcc_kit.h"
+
+enum { KEYS = 20000, PAGE = 100, KEY_BYTES = 16 };
+
+struct world {
+    struct kit k;
+    int64_t old; /* has all keys; since then, every tenth has been deleted */
+    size_t looks;
+};
+
+static const char *key_of(int i, char out[KEY_BYTES])
+{
+    (void)snprintf(out, KEY_BYTES, "key%06d", i);
+    return out;
+}
+
+static int set_up(void **state)
+{
+    struct world *w = calloc(1, sizeof *w);
+    char key[KEY_BYTES];
+    kit_init(&w->k);
+    for (int i = 0; i < KEYS; i += PAGE * 2) { /* neighbouring pages begin in the same revision */
+        mvcc_entry_begin(w->k.m);
+        for (int j = i; j < i + PAGE * 2; j++)
+            kit_write(&w->k, key_of(j, key), "v");
+        kit_seal(&w->k);
+    }
+    w->old = mvcc_revision(w->k.m);
+    for (int i = 5; i < KEYS; i += 10)
+        kit_del(&w->k, key_of(i, key));
+    *state = w;
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    struct world *w = *state;
+    kit_deinit(&w->k);
+    free(w);
+    return 0;
+}
+
+static uint64_t count_in(struct world *w, struct mvcc_view *v, int from, struct mvcc_range_opts o)
+{
+    struct mvcc_range r;
+    char key[KEY_BYTES];
+    o.key = bytes_str(key_of(from, key));
+    if (o.end.len == 0) o.end = ALL_KEYS;
+    if (o.limit == 0) o.limit = PAGE;
+    mvcc_range_init(&r, v, &o);
+    for (w->looks = 1; mvcc_range_step(&r, 1, &w->k.em) == 1; w->looks++)
+        continue;
+    const uint64_t count = r.count;
+    assert_int_equal(r.state, MVCC_RANGE_DONE);
+    mvcc_range_deinit(&r);
+    return count;
+}
+
+static uint64_t page(struct world *w, int64_t rev, int from, struct mvcc_range_opts o)
+{
+    struct mvcc_view v;
+    assert_int_equal(mvcc_view_open(w->k.m, rev, &v), 0);
+    const uint64_t count = count_in(w, &v, from, o);
+    mvcc_view_close(&v);
+    return count;
+}
+
+static const struct mvcc_range_opts PLAIN = {.limit = PAGE};
+
+static void later_pages_look_only_at_their_rows(void **state)
+{
+    struct world *w = *state;
+    const struct mvcc_range_opts windowed = {.window = MVCC_SLICE_KEYS};
+    for (int from = 0; from < KEYS; from += PAGE) {
+        assert_int_equal(page(w, w->old, from, from % 3 ? PLAIN : windowed), KEYS - from);
+        if (from == 0) assert_true(w->looks >= KEYS);
+        if (from > 0 && KEYS - from >= BOOKMARK_KEYS_MIN) assert_true(w->looks <= PAGE + 2);
+    }
+}
+
+static void lists_do_not_take_each_others_counts(void **state)
+{
+    struct world *w = *state;
+    const struct mvcc_range_opts shorter = {.end = bytes_str("key010000")};
+    for (int from = 0; from < 5 * PAGE; from += PAGE) {
+        assert_int_equal(page(w, w->old, from, PLAIN), KEYS - from);
+        assert_int_equal(page(w, w->old, from, shorter), 10000 - from);
+        assert_int_equal(page(w, 0, from, PLAIN), (KEYS - from) / 10 * 9);
+        assert_int_equal(page(w, w->old, from + 1, PLAIN), KEYS - from - 1);
+    }
+}
+
+/* With a filter, the first row need not be the first key. */
+static void filtered_pages_count_by_themselves(void **state)
+{
+    struct world *w = *state;
+    const struct mvcc_range_opts filtered = {.mod_min = 3, .window = MVCC_SLICE_KEYS};
+    assert_int_equal(page(w, w->old, PAGE, PLAIN), KEYS - PAGE);
+    assert_int_equal(page(w, w->old, 0, filtered), KEYS);
+    assert_int_equal(page(w, w->old, 3 * PAGE, PLAIN), KEYS - 3 * PAGE);
+}
+
+static void a_transaction_sees_its_own_changes(void **state)
+{
+    struct world *w = *state;
+    struct mvcc_view v;
+    mvcc_entry_begin(w->k.m);
+    assert_int_equal(mvcc_view_open_entry(w->k.m, 0, &v), 0);
+    const uint64_t count = count_in(w, &v, 0, (struct mvcc_range_opts){.limit = 1});
+    kit_write(&w->k, "last", "v");
+    assert_int_equal(count_in(w, &v, 1, PLAIN), count);
+    mvcc_view_close(&v);
+    kit_seal(&w->k);
+}
+
+static void a_long_end_gets_no_bookmark(void **state)
+{
+    uint8_t end[BOOKMARK_END_BYTES_MAX + 1];
+    struct world *w = *state;
+    memset(end, 'z', sizeof end);
+    const struct mvcc_range_opts o = {.end = bytes_of(end, sizeof end)};
+    for (int from = 0; from <= PAGE; from += PAGE) {
+        assert_int_equal(page(w, w->old, from, o), KEYS - from);
+        assert_true(w->looks >= (size_t)(KEYS - from));
+    }
+}
+
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        T(later_pages_look_only_at_their_rows), T(lists_do_not_take_each_others_counts),
+        T(filtered_pages_count_by_themselves),  T(a_transaction_sees_its_own_changes),
+        T(a_long_end_gets_no_bookmark),
+    };
+    return cmocka_run_group_tests_name("mvcc pages", tests, NULL, NULL);
+}
