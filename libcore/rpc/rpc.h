@@ -15,6 +15,7 @@
 #include "apply/result.h"
 #include "base/histogram.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/upstream.h"
 #include "env/backend.h"
 #include "env/clock.h"
@@ -131,6 +132,11 @@ enum rpc_shed {
     RPC_SHED_GROWTH /* what grows the store, and reads of more than one key */
 };
 
+/* The rates of the lines about slow requests, for all threads of a member. All zero at first. */
+struct rpc_slow_lines {
+    struct log_limit too_long, trace, stats;
+};
+
 /* The member as requests see it. All functions may be called from any io thread and do not block. */
 struct rpc_member {
     void *arg;
@@ -153,6 +159,7 @@ struct rpc_member {
     int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;         /* E */
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
+    struct rpc_slow_lines *slow_lines;
     struct rpc_health_counts *health;
     struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */

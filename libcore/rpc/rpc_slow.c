@@ -4,6 +4,9 @@
  *   "request stats"                 any unary call above --warning-unary-request-duration; each one at level debug
  *   "trace"                         what took above 100 ms, step by step
  *
+ * In an overload every request is slow, and a line costs about as much as a write. So each kind has
+ * a limit, as in upstream's log, except at level debug.
+ *
  * The request is told as text, without values; it comes from wherever the call still has it. */
 #include <stdio.h>
 #include <time.h>
@@ -18,6 +21,7 @@ enum {
     TEXT_BYTES_MAX = 4 * 1024, /* of a request */
     BUFFER_BYTES_MAX = 64 * 1024,
     TRACE_NS = 100 * 1000 * 1000,
+    LINES_PER_SECOND = 100,
     STEPS_MAX = 2,
     TIME_BYTES = 40,
     RAFT_HEADER = 100, /* fields of InternalRaftRequest */
@@ -180,6 +184,18 @@ static int64_t wall_ns(const struct rpc_call *c)
     return clock->wall_ns(clock->arg);
 }
 
+static bool within_limit(struct rpc_call *c, struct log_limit *limit)
+{
+    return log_enabled(c->t->member->log, LOG_DEBUG) ||
+           log_limit_admit(limit, (uint64_t)rpc__now(c->t), NS_PER_S / LINES_PER_SECOND,
+                           LINES_PER_SECOND);
+}
+
+static struct log_field suppressed(struct log_limit *limit)
+{
+    return LOGF_UINT("suppressed", log_limit_take_suppressed(limit));
+}
+
 static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns)
 {
     const struct rpc_member *m = c->t->member;
@@ -194,7 +210,7 @@ static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns
         LOGF_INT("request count", a->count), LOGF_INT("request size", a->bytes),
         LOGF_INT("response count", a->answer_count), LOGF_INT("response size", a->answer_bytes),
         LOGF_STR("request content", a->count < 0 ? "" : text_of(a)),
-        LOGF_STR("user-name", a->caller.user));
+        LOGF_STR("user-name", a->caller.user), suppressed(&m->slow_lines->stats));
 }
 
 static void say_too_long(struct rpc_call *c, const struct about *a, enum grpc_code code,
@@ -212,7 +228,8 @@ static void say_too_long(struct rpc_call *c, const struct about *a, enum grpc_co
         LOGF_DURATION("expected-duration", m->warn_read_ns),
         LOGF_STR("prefix", range ? "read-only range " : "read-only txn "),
         LOGF_STR("request", text_of(a)), LOGF_STR("response", answer),
-        LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote));
+        LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote),
+        suppressed(&m->slow_lines->too_long));
 }
 
 /* One step of a trace, as an item of a JSON list. */
@@ -261,7 +278,8 @@ static void say_trace(struct rpc_call *c, const struct about *a, int64_t took_ns
             LOGF_STR("operation", a->operation), LOGF_STR("detail", text_of(a)),
             LOGF_DURATION("duration", took_ns), LOGF_STR("start", start), LOGF_STR("end", end),
             LOGF_JSON("steps", (const char *)steps.data), LOGF_INT("step_count", count),
-            LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote));
+            LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote),
+            suppressed(&m->slow_lines->trace));
     }
     buf_deinit(&steps);
 }
@@ -280,11 +298,17 @@ void rpc__slow(struct rpc_call *c, enum grpc_code code, int64_t took_ns)
     const bool slow_read = is_read(c) && took_ns > m->warn_read_ns;
     if (slow_read) counter_add_own(&c->t->times->slow, 1);
     if (!log_enabled(m->log, LOG_WARN)) return;
-    look(c, &a);
-    if (slow_read) say_too_long(c, &a, code, took_ns);
     /* The apply actor's line about a slow write cannot name the address, so this one does. */
     bool slow_write = !is_read(c) && took_ns > m->warn_read_ns;
-    if (a.operation != NULL && (took_ns > TRACE_NS || slow_write)) say_trace(c, &a, took_ns);
-    if (took_ns > m->warn_unary_ns || log_enabled(m->log, LOG_DEBUG)) say_stats(c, &a, took_ns);
+    const bool too_long = slow_read && within_limit(c, &m->slow_lines->too_long);
+    const bool trace = form_of(c->timed.request).operation != NULL &&
+                       (took_ns > TRACE_NS || slow_write) && within_limit(c, &m->slow_lines->trace);
+    const bool stats = (took_ns > m->warn_unary_ns || log_enabled(m->log, LOG_DEBUG)) &&
+                       within_limit(c, &m->slow_lines->stats);
+    if (!too_long && !trace && !stats) return;
+    look(c, &a);
+    if (too_long) say_too_long(c, &a, code, took_ns);
+    if (trace) say_trace(c, &a, took_ns);
+    if (stats) say_stats(c, &a, took_ns);
     buf_deinit(&a.text);
 }

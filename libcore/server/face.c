@@ -177,6 +177,7 @@ void server__face_init(struct server *s)
                                          .apply = node_apply_core(s->apply.node),
                                          .clock = &s->clock,
                                          .log = s->log,
+                                         .slow_lines = &s->face.slow_lines,
                                          .warn_read_ns = c->warning_apply_duration,
                                          .warn_unary_ns = c->warning_unary_request_duration != 0
                                                               ? c->warning_unary_request_duration

@@ -19,6 +19,7 @@ struct face {
     struct audit *audit;   /* NULL without --audit-log */
     struct rpc_clients clients;
     struct rpc_tries tries;
+    struct rpc_slow_lines slow_lines;
     struct rpc_health_counts health;
     struct rpc_job_times job_times;
     bool health_tells;         /* the feature gate StopGRPCServiceOnDefrag is on */

@@ -23,11 +23,13 @@ struct world {
     bool debug;
     bool errors_only;
     struct rpc_member member;
+    struct rpc_slow_lines slow_lines;
     struct rpc_thread thread;
     struct rpc_call call;
     char lines[LINES_MAX][LINE_BYTES];
     char request[FIELD_BYTES]; /* of the last line that had one */
     size_t line_count;
+    uint64_t suppressed; /* the sum of that field */
 };
 
 static uint64_t mono_ns(void *arg)
@@ -47,6 +49,7 @@ static void keep_line(void *arg, const struct log_event *e)
     strncpy(w->lines[w->line_count++], e->msg, LINE_BYTES - 1);
     for (size_t i = 0; i < e->field_count; i++) {
         const char *name = e->fields[i].name;
+        if (strcmp(name, "suppressed") == 0) w->suppressed += e->fields[i].v.u;
         if (strcmp(name, "request") == 0 || strcmp(name, "request content") == 0)
             strncpy(w->request, e->fields[i].v.str, FIELD_BYTES - 1);
     }
@@ -69,6 +72,7 @@ static int setup(void **state)
     w.member = rpc_fixture_member(NULL, NULL);
     w.member.clock = &w.clock;
     w.member.log = &w.log;
+    w.member.slow_lines = &w.slow_lines;
     w.member.warn_read_ns = 100 * MS;
     w.member.warn_unary_ns = 300 * MS;
     w.thread.member = &w.member;
@@ -174,6 +178,33 @@ static void what_is_slow_is_told(void **state)
     assert_string_equal(w->lines[4], "request stats");
 }
 
+/* Returns the lines about so many reads that have each taken a second. */
+static size_t lines_of_slow_reads(struct world *w, int count)
+{
+    size_t lines = 0;
+    for (int i = 0; i < count; i++) {
+        begin(w, "Range", RPC_REQUEST_RANGE);
+        w->call.timed.start_ns -= 1000 * MS;
+        w->line_count = 0;
+        rpc__timed_end(&w->call, GRPC_OK);
+        lines += w->line_count;
+    }
+    return lines;
+}
+
+static void an_overload_does_not_flood_the_log(void **state)
+{
+    struct world *w = *state;
+    w->now_ns = 5000 * MS;
+    assert_int_equal(lines_of_slow_reads(w, 1000), 3 * 100);
+    assert_int_equal(counter_get(&w->thread.times->slow), 1000);
+    w->now_ns += 500 * MS;
+    assert_int_equal(lines_of_slow_reads(w, 1000), 3 * 50);
+    assert_int_equal(w->suppressed, 3 * 900);
+    w->debug = true;
+    assert_int_equal(lines_of_slow_reads(w, 1000), 3 * 1000);
+}
+
 static void a_slow_read_is_counted_at_any_level(void **state)
 {
     struct world *w = *state;
@@ -222,6 +253,7 @@ int main(void)
         CASE(a_read_that_found_no_leader_is_no_range),
         CASE(a_write_fails_only_when_raft_does_not_take_it),
         CASE(what_is_slow_is_told),
+        CASE(an_overload_does_not_flood_the_log),
         CASE(a_slow_read_is_counted_at_any_level),
         CASE(at_level_debug_each_call_is_told),
         CASE(methods_are_timed_when_asked_for),
