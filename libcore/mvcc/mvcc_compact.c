@@ -20,9 +20,11 @@ enum {
     PAGE_BYTES = 4096,
     /* A long or compressed row lies in several leaves, and the backend may refill those around it.
      * The file keeps the space for the copies of two portions, which would be a large part of a
-     * small store. So the limit for such rows is a share of the store. */
+     * small store. So the limit for such rows is a share of the store. Two portions at
+     * the highest limit fit into what a full disk leaves (NODE_UNCOVERED_BYTES). */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
+    LONG_COPIED_BYTES_MAX = 4 * 1024 * 1024,
     LONG_COPIED_SHARE = 64,
     DAMAGED_ROWS_MAX = 256, /* in one compaction; each costs a scan of the index */
     MARK_KEYS = 256,        /* checked for stale stretches, in one hold of the lock */
@@ -57,7 +59,7 @@ struct mvcc_compact {
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
     size_t passed_bytes; /* of the rows since the last one that goes */
-    uint64_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
+    size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
     uint32_t whole_crc; /* of all rows, until a key is found to stay */
@@ -193,12 +195,13 @@ static void sum_up(struct mvcc_compact *c, const struct mvcc_batch_row *row, boo
 
 /* --- listing --- */
 
-static uint64_t long_copied_bytes_max(const struct backend *b)
+static size_t long_copied_bytes_max(const struct backend *b)
 {
     struct backend_size size = {0};
     (void)b->size(b->arg, &size); /* the read that follows reports an error */
     const uint64_t share = size.in_use_bytes / LONG_COPIED_SHARE;
-    return share > LONG_COPIED_BYTES_MIN ? share : LONG_COPIED_BYTES_MIN;
+    if (share < LONG_COPIED_BYTES_MIN) return LONG_COPIED_BYTES_MIN;
+    return share < LONG_COPIED_BYTES_MAX ? (size_t)share : LONG_COPIED_BYTES_MAX;
 }
 
 static int portion_need(struct mvcc_compact *c)

@@ -154,11 +154,6 @@ __attribute__((always_inline)) static inline void prefetch_item(const struct mvc
     __builtin_prefetch(leaf->items[slot]->key + 56);
 }
 
-static bool range_counts(const struct mvcc_range *r)
-{
-    return !r->o.no_count && !r->again && r->counted == 0;
-}
-
 /* One slice under the lock. Returns 1 while there is more. */
 static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t keys_max)
 {
@@ -169,7 +164,7 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
     for (;;) {
         struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
         if (it == NULL || mvcc__beyond(b, mvcc__item_key(it))) return 0;
-        if (!range_counts(r) && r->fetched == r->fetch_max) return 0;
+        if ((r->o.no_count || r->again) && r->fetched == r->fetch_max) return 0;
         if (keys_max-- == 0) {
             int rc = mvcc__key_copy(m->alloc, mvcc__item_key(it), &r->resume, &r->resume_len,
                                     &r->resume_cap);
@@ -182,21 +177,6 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
         prefetch_item(&p);
         p.slot++;
     }
-}
-
-/* True if the rows are the first keys of the range, and the rest is only counted. */
-static bool range_is_page(const struct mvcc_range *r)
-{
-    return r->fetched > 0 && r->fetch_max != SIZE_MAX && !range_filters(&r->o) && !r->o.no_count &&
-           !r->again;
-}
-
-static void page_end(struct mvcc_range *r)
-{
-    if (r->counted != 0) r->count = r->counted;
-    ASSERT(r->count >= r->fetched);
-    if (r->fetched == r->fetch_max && r->fetched > r->base)
-        mvcc__bookmark_put(r, &r->rows[r->fetched - 1 - r->base], r->count - (r->fetched - 1));
 }
 
 static int range_walk(struct mvcc_range *r, size_t keys_max)
@@ -214,8 +194,6 @@ static int range_walk(struct mvcc_range *r, size_t keys_max)
         r->fetched = fetched;
         r->count = count;
     }
-    if (rc > 0 && fetched == 0 && range_is_page(r)) r->counted = mvcc__bookmark_get(r, r->rows);
-    if (rc == 0 && range_is_page(r)) page_end(r);
     return rc;
 }
 

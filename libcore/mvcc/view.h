@@ -171,7 +171,6 @@ struct mvcc_range {
     bool thinning;    /* the present sort is one in the midst of the walk */
     bool windowed;    /* rows before `base` were let go */
     bool again;       /* the second walk */
-    uint64_t counted; /* `count` as the page before has left it; 0: it has not */
     size_t fetch_max; /* rows wanted from the walk; SIZE_MAX: all */
     size_t fetched;   /* rows so far */
     size_t base;      /* the first row that is kept */
@@ -192,7 +191,7 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
 
 /* Looks at no more than `keys_max` keys or subtrees (MVCC_SLICE_KEYS is about 100 us), holding the index lock. In all it
  * looks at the rows that the answer needs; what is only counted costs O(log n), and a look at each key near those that
- * have changed since the view's revision, but nothing on the later pages of a list. Returns 1 while there is
+ * have changed since the view's revision. Returns 1 while there is
  * more to do, 0 at the end. Beyond VALUE_SORTS_MAX sorts by value, a step of another does nothing
  * until one has ended. In the states VALUES and SORT a step does not take the lock.
  * Errors: E_NOMEM; E_INTR; those of mvcc_view_kv(). */

@@ -392,11 +392,10 @@ static int given_size(void *arg, struct backend_size *out)
     return 0;
 }
 
-/* Each long row counts as 12 KiB of that share, and as one page of a portion. A portion ends with
- * a batch, which has 32 rows that go. */
+/* Each long row counts as 12 KiB. A portion ends with a batch, which has 32 rows that go. */
 static void portions_of_long_rows_are_a_share_of_the_store(void **state)
 {
-    const size_t rows_by_mib[][2] = {{1, 43}, {64, 86}, {4096, 512}};
+    const size_t rows_by_mib[][2] = {{1, 43}, {64, 86}, {4096, 342}};
     for (size_t i = 0; i < 3; i++) {
         struct kit k;
         kit_prepare(&k);
