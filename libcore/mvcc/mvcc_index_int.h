@@ -150,7 +150,7 @@ struct mvcc_branch {
     struct mvcc_sum sum;
     uint32_t count;
     struct mvcc_stem stem;
-    uint64_t head[BRANCH_MAX]; /* the eight bytes after it, to compare without a cache miss */
+    uint64_t head[BRANCH_MAX]; /* eight bytes after the stem: compared without a cache miss */
     struct mvcc_item *low[BRANCH_MAX]; /* the first item below child[] */
     void *child[BRANCH_MAX];
 };

@@ -112,12 +112,22 @@ static bool row_passes(const struct mvcc_range_opts *o, const struct mvcc_row *r
            (o->create_min == 0 || row->create >= o->create_min);
 }
 
+static bool wants_rows(const struct mvcc_range *r)
+{
+    return r->marked == 0 && r->fetched < r->fetch_max;
+}
+
+static bool wants_count(const struct mvcc_range *r)
+{
+    return !r->o.no_count && !r->again && r->counted == 0;
+}
+
 static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
 {
     struct mvcc_row row;
     if (!mvcc__item_at(it, r->v->rev, &row)) return;
     r->count += !r->again;
-    if (r->fetched < r->fetch_max && row_passes(&r->o, &row)) {
+    if (wants_rows(r) && row_passes(&r->o, &row)) {
         ASSERT(r->fetched - r->base < r->row_cap);
         row.key = it->key;
         row.key_len = it->key_len;
@@ -133,7 +143,7 @@ static bool walk_subtree(struct mvcc_range *r, const struct mvcc_bounds *b, stru
     const struct mvcc_tree *t = &r->v->m->tree;
     struct bytes end = b->to_last ? BYTES_EMPTY : b->end;
     uint32_t level = 0;
-    if (r->fetched < r->fetch_max || b->one) return false;
+    if (wants_rows(r) || b->one) return false;
     if (!mvcc__path_subtree(t, p, end, r->v->rev, &level)) return false;
     r->count += mvcc__path_step_over(t, p, level);
     return true;
@@ -164,7 +174,7 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
     for (;;) {
         struct mvcc_item *it = mvcc__path_item(&m->tree, &p);
         if (it == NULL || mvcc__beyond(b, mvcc__item_key(it))) return 0;
-        if ((r->o.no_count || r->again) && r->fetched == r->fetch_max) return 0;
+        if (!wants_count(r) && !wants_rows(r)) return 0;
         if (keys_max-- == 0) {
             int rc = mvcc__key_copy(m->alloc, mvcc__item_key(it), &r->resume, &r->resume_len,
                                     &r->resume_cap);
@@ -179,22 +189,56 @@ static int walk_locked(struct mvcc_range *r, const struct mvcc_bounds *b, size_t
     }
 }
 
-static int range_walk(struct mvcc_range *r, size_t keys_max)
+static int walk_slice(struct mvcc_range *r, const struct mvcc_bounds *b, size_t keys_max)
 {
-    struct mvcc_bounds b = mvcc__bounds(r->o.key, r->o.end);
-    if (b.one && keys_max > 1) keys_max = 1;
-    int rc = rows_reserve(r, keys_max);
-    if (rc < 0) return rc;
     size_t fetched = r->fetched;
     uint64_t count = r->count;
     mvcc__read_lock(r->v->m);
-    rc = walk_locked(r, &b, keys_max);
+    int rc = walk_locked(r, b, keys_max);
     mvcc__read_unlock(r->v->m);
     if (rc < 0) { /* the slice was not done: it may be tried again */
         r->fetched = fetched;
         r->count = count;
     }
     return rc;
+}
+
+/* Starts at a bookmark, if there is one and memory for its key. */
+static void gap_begin(struct mvcc_range *r)
+{
+    struct mvcc_bookmark mark;
+    r->begun = true;
+    if (!mvcc__bookmark_get(r, &mark)) return;
+    r->resumed = mvcc__key_copy(r->v->m->alloc, bytes_of(mark.key, mark.key_len), &r->resume,
+                                &r->resume_len, &r->resume_cap) == 0;
+    if (r->resumed) r->marked = mark.count;
+}
+
+/* Counts the keys from the bookmark up to the start of the range. Returns 1, or an error. */
+static int gap_walk(struct mvcc_range *r, size_t keys_max)
+{
+    const int rc = walk_slice(r, &(struct mvcc_bounds){.end = r->o.key}, keys_max);
+    if (rc < 0) return rc;
+    if (rc > 0 && r->count <= BOOKMARK_GAP_KEYS_MAX) return 1;
+    /* A start after the end has all of the bookmark's keys before it, and perhaps more. */
+    if (rc == 0 && r->count < r->marked) r->counted = r->marked - r->count;
+    r->marked = r->count = 0;
+    r->resumed = false;
+    return 1;
+}
+
+static int range_walk(struct mvcc_range *r, size_t keys_max)
+{
+    if (!r->begun) gap_begin(r);
+    if (r->marked != 0) return gap_walk(r, keys_max);
+    struct mvcc_bounds b = mvcc__bounds(r->o.key, r->o.end);
+    if (b.one && keys_max > 1) keys_max = 1;
+    int rc = rows_reserve(r, keys_max);
+    if (rc == 0) rc = walk_slice(r, &b, keys_max);
+    if (rc != 0 || r->again) return rc;
+    if (r->counted != 0) r->count = r->counted;
+    mvcc__bookmark_put(r);
+    return 0;
 }
 
 /* --- pass two: sorting --- */

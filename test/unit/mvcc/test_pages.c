@@ -21,7 +21,7 @@ static int set_up(void **state)
     struct world *w = calloc(1, sizeof *w);
     char key[KEY_BYTES];
     kit_init(&w->k);
-    for (int i = 0; i < KEYS; i += PAGE * 2) { /* neighbouring pages begin in the same revision */
+    for (int i = 0; i < KEYS; i += PAGE * 2) {
         mvcc_entry_begin(w->k.m);
         for (int j = i; j < i + PAGE * 2; j++)
             kit_write(&w->k, key_of(j, key), "v");
@@ -69,14 +69,14 @@ static uint64_t page(struct world *w, int64_t rev, int from, struct mvcc_range_o
 
 static const struct mvcc_range_opts PLAIN = {.limit = PAGE};
 
-static void later_pages_look_only_at_their_rows(void **state)
+/* With three members, each gets every third page. */
+static void later_pages_read_only_their_rows_and_the_gap(void **state)
 {
     struct world *w = *state;
-    const struct mvcc_range_opts windowed = {.window = MVCC_SLICE_KEYS};
-    for (int from = 0; from < KEYS; from += PAGE) {
-        assert_int_equal(page(w, w->old, from, from % 3 ? PLAIN : windowed), KEYS - from);
+    for (int from = 0; from < KEYS; from += 3 * PAGE) {
+        assert_int_equal(page(w, w->old, from, PLAIN), KEYS - from);
         if (from == 0) assert_true(w->looks >= KEYS);
-        if (from > 0 && KEYS - from >= BOOKMARK_KEYS_MIN) assert_true(w->looks <= PAGE + 2);
+        if (from > 0 && KEYS - from >= BOOKMARK_KEYS_MIN) assert_true(w->looks <= 4 * PAGE + 4);
     }
 }
 
@@ -85,21 +85,61 @@ static void lists_do_not_take_each_others_counts(void **state)
     struct world *w = *state;
     const struct mvcc_range_opts shorter = {.end = bytes_str("key010000")};
     for (int from = 0; from < 5 * PAGE; from += PAGE) {
+        assert_int_equal(page(w, w->old, 10000 + from, PLAIN), 10000 - from);
         assert_int_equal(page(w, w->old, from, PLAIN), KEYS - from);
         assert_int_equal(page(w, w->old, from, shorter), 10000 - from);
+        assert_int_equal(page(w, w->old + 1, from + 10, PLAIN), KEYS - from - 10);
+        assert_int_equal(page(w, w->old + 2, from + 10, PLAIN), KEYS - from - 10 - (from == 0));
         assert_int_equal(page(w, 0, from, PLAIN), (KEYS - from) / 10 * 9);
-        assert_int_equal(page(w, w->old, from + 1, PLAIN), KEYS - from - 1);
+    }
+    assert_int_equal(page(w, w->old, 15000, shorter), 0);
+}
+
+static void a_list_keeps_its_bookmark_beside_a_faster_one(void **state)
+{
+    struct world *w = *state;
+    for (int turn = 0; turn < 3; turn++) {
+        assert_int_equal(page(w, w->old, turn * PAGE, PLAIN), KEYS - turn * PAGE);
+        if (turn > 0) assert_true(w->looks <= 2 * PAGE + 4);
+        for (int i = 0; i <= BOOKMARKS; i++)
+            (void)page(w, w->old + 1, (turn * (BOOKMARKS + 1) + i) * PAGE, PLAIN);
     }
 }
 
-/* With a filter, the first row need not be the first key. */
-static void filtered_pages_count_by_themselves(void **state)
+static void options_do_not_change_a_count(void **state)
 {
     struct world *w = *state;
-    const struct mvcc_range_opts filtered = {.mod_min = 3, .window = MVCC_SLICE_KEYS};
-    assert_int_equal(page(w, w->old, PAGE, PLAIN), KEYS - PAGE);
-    assert_int_equal(page(w, w->old, 0, filtered), KEYS);
-    assert_int_equal(page(w, w->old, 3 * PAGE, PLAIN), KEYS - 3 * PAGE);
+    const struct mvcc_range_opts kinds[] = {{.mod_min = 3, .window = MVCC_SLICE_KEYS},
+                                            {.limit = 5000, .window = MVCC_SLICE_KEYS},
+                                            {.count_only = true},
+                                            {.target = MVCC_SORT_MOD},
+                                            {.order = MVCC_SORT_DESCEND},
+                                            {.limit = KEYS}};
+    const struct mvcc_range_opts uncounted = {.limit = 5000, .no_count = true};
+    for (int i = 0; i < 12; i++) {
+        assert_int_equal(page(w, w->old, i * PAGE, uncounted), 5001);
+        assert_int_equal(page(w, w->old, i * PAGE, kinds[i % 6]), KEYS - i * PAGE);
+    }
+}
+
+static void a_second_walk_has_the_same_rows(void **state)
+{
+    struct world *w = *state;
+    struct mvcc_view v;
+    struct mvcc_range r;
+    const struct mvcc_range_opts o = {
+        .key = bytes_str("key000100"), .end = ALL_KEYS, .limit = 5000, .window = MVCC_SLICE_KEYS};
+    assert_int_equal(page(w, w->old, 0, PLAIN), KEYS);
+    assert_int_equal(mvcc_view_open(w->k.m, w->old, &v), 0);
+    mvcc_range_init(&r, &v, &o);
+    for (int walk = 0; walk < 2; walk++) {
+        if (walk > 0) mvcc_range_again(&r);
+        kit_range_run(&w->k, &r, 100);
+        assert_true(r.more && r.count == KEYS - 100 && r.row_count == 5000);
+        assert_int_equal(mvcc_range_row(&r, 4999)->sub, 5099 % (PAGE * 2));
+    }
+    mvcc_range_deinit(&r);
+    mvcc_view_close(&v);
 }
 
 static void a_transaction_sees_its_own_changes(void **state)
@@ -117,7 +157,7 @@ static void a_transaction_sees_its_own_changes(void **state)
 
 static void a_long_end_gets_no_bookmark(void **state)
 {
-    uint8_t end[BOOKMARK_END_BYTES_MAX + 1];
+    uint8_t end[BOOKMARK_KEY_BYTES_MAX + 1];
     struct world *w = *state;
     memset(end, 'z', sizeof end);
     const struct mvcc_range_opts o = {.end = bytes_of(end, sizeof end)};
@@ -132,8 +172,12 @@ static void a_long_end_gets_no_bookmark(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        T(later_pages_look_only_at_their_rows), T(lists_do_not_take_each_others_counts),
-        T(filtered_pages_count_by_themselves),  T(a_transaction_sees_its_own_changes),
+        T(later_pages_read_only_their_rows_and_the_gap),
+        T(lists_do_not_take_each_others_counts),
+        T(a_list_keeps_its_bookmark_beside_a_faster_one),
+        T(options_do_not_change_a_count),
+        T(a_second_walk_has_the_same_rows),
+        T(a_transaction_sees_its_own_changes),
         T(a_long_end_gets_no_bookmark),
     };
     return cmocka_run_group_tests_name("mvcc pages", tests, NULL, NULL);
