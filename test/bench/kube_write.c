@@ -15,8 +15,8 @@
  * --tick-us      sends and receives only once in that time, which saves CPU time at high rates.
  * --trace        gets a line for each write: when it was due by the monotonic clock, and its
  *                latency, both in ns.
- * --p99-ms       ends the run as soon as a call has failed, or the whole run can no longer stay
- *                below this bound or that of the events.
+ * --p99-ms       ends the run as soon as a call has failed, a compaction has overtaken a watcher,
+ *                or the whole run can no longer stay below this bound or that of the events.
  * --doomed-port  names a member that will be killed, and must not be the first of --ports. Its
  *                clients then move to the first, and their calls in flight count as `cut`. */
 #include <fcntl.h>
@@ -64,7 +64,8 @@ enum {
     WATCH_PREV_KV = 6,
     WATCH_CREATED = 3
 };
-enum { WATCH_CANCELED = 4, WATCH_EVENTS = 11, EVENT_KV = 2, EVENT_PREV_KV = 3 };
+enum { WATCH_CANCELED = 4, WATCH_COMPACTED = 5, WATCH_EVENTS = 11 };
+enum { EVENT_KV = 2, EVENT_PREV_KV = 3 };
 enum { HEADER = 1, HEADER_REVISION = 3, GRANT_TTL = 1, GRANT_ID = 2, COMPACT_REVISION = 1 };
 
 static const char TXN[] = "/etcdserverpb.KV/Txn";
@@ -328,13 +329,20 @@ static void on_event(struct run *r, size_t conn, struct bytes event)
     r->watched[conn] = revision;
 }
 
+static void on_canceled(struct run *r, struct bytes response)
+{
+    if (r->p99_ms == 0 || tool_field(response, WATCH_COMPACTED).value == 0)
+        tool_fail("the server has cancelled a watcher");
+    r->overloaded = true;
+}
+
 static void on_events(struct run *r, size_t conn, struct bytes response)
 {
     struct pb_reader in = pb_reader_of(response);
     if (r->watched[conn] == 0)
         r->watched[conn] = tool_field(tool_field(response, HEADER).data, HEADER_REVISION).value;
     for (struct pb_field f; pb_next(&in, &f) > 0;) {
-        if (f.number == WATCH_CANCELED) tool_fail("the server has cancelled a watcher");
+        if (f.number == WATCH_CANCELED) on_canceled(r, response);
         r->watchers += f.number == WATCH_CREATED;
         if (f.number == WATCH_EVENTS) on_event(r, conn, f.data);
     }

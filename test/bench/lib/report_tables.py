@@ -85,8 +85,8 @@ def large(f):
     whole = kube_jobs.GB
     sizes = (whole / 10, whole)
     columns = {"failed writes": "failed", "elections": "elections", "p99 of writes, ms": "p99_ms",
-               "duration, s": "seconds", "CPU, s": "cpu_s", "memory, MiB": "anon_mib",
-               "read from the device, MB": "read_mb"}
+               "p99 of events, ms": "event_p99_ms", "duration, s": "seconds", "CPU, s": "cpu_s",
+               "memory, MiB": "anon_mib", "read from the device, MB": "read_mb"}
     yield f"{whole / 10:g} GB → {whole:g} GB", *columns
     for name, job in kube_jobs.JOBS.items():
         if any(kube_jobs.row_name(gb, name) in f.values for gb in sizes):
