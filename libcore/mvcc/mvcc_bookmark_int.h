@@ -1,4 +1,4 @@
-/* What one page of a list leaves for later ones, so that the rest of the range is counted only once.
+/* What a page of a list leaves for later ones, so that the rest of the range is counted only once.
  *
  * Every page reports how many keys are left. At a past revision, counting them reads each key near
  * one that has changed since, which makes a long list beside writes quadratic. But the count of a

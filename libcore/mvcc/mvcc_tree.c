@@ -1,7 +1,8 @@
 /* The ordered index: a B+tree whose leaves hold pointers to items.
  *
- * Leaves are linked, so that a scan never climbs. A branch keeps for each child its first item, and the eight
- * bytes of its key after those that all share: descending compares numbers and touches an item only on a tie. A full node
+ * Leaves are linked, so that a scan never climbs.
+ * A branch keeps for each child its first item, and the eight bytes of that item's key after those
+ * that all share: descending compares numbers and touches an item only on a tie. A full node
  * splits in halves, but a leaf that grows at the right end of the tree starts an empty neighbour, so keys put in order
  * fill their leaves. A node that falls below NODE_MIN is merged with a neighbour under the same parent or shares with
  * it. Nothing recurses: a path of the descent is kept and walked upwards. */

@@ -194,7 +194,8 @@ void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvc
 
 /* Looks at no more than `keys_max` keys or subtrees (MVCC_SLICE_KEYS is about 100 us), holding the index lock. In all it
  * looks at the rows that the answer needs; what is only counted costs O(log n), and a look at each key near those that
- * have changed since the view's revision; a later page of a list counts only the keys that it skips. Returns 1 while there is
+ * have changed since the view's revision. A later page of a list counts only the keys that it
+ * skips. Returns 1 while there is
  * more to do, 0 at the end. Beyond VALUE_SORTS_MAX sorts by value, a step of another does nothing
  * until one has ended. In the states VALUES and SORT a step does not take the lock.
  * Errors: E_NOMEM; E_INTR; those of mvcc_view_kv(). */

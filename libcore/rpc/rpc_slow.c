@@ -291,6 +291,13 @@ bool rpc__slow_wanted(const struct rpc_call *c, int64_t took_ns)
            log_enabled(m->log, LOG_DEBUG);
 }
 
+/* The apply actor's line about a slow write cannot name the address, so the trace does. */
+static bool wants_trace(const struct rpc_call *c, int64_t took_ns)
+{
+    const bool slow_write = !is_read(c) && took_ns > c->t->member->warn_read_ns;
+    return form_of(c->timed.request).operation != NULL && (took_ns > TRACE_NS || slow_write);
+}
+
 void rpc__slow(struct rpc_call *c, enum grpc_code code, int64_t took_ns)
 {
     const struct rpc_member *m = c->t->member;
@@ -298,11 +305,8 @@ void rpc__slow(struct rpc_call *c, enum grpc_code code, int64_t took_ns)
     const bool slow_read = is_read(c) && took_ns > m->warn_read_ns;
     if (slow_read) counter_add_own(&c->t->times->slow, 1);
     if (!log_enabled(m->log, LOG_WARN)) return;
-    /* The apply actor's line about a slow write cannot name the address, so this one does. */
-    bool slow_write = !is_read(c) && took_ns > m->warn_read_ns;
     const bool too_long = slow_read && within_limit(c, &m->slow_lines->too_long);
-    const bool trace = form_of(c->timed.request).operation != NULL &&
-                       (took_ns > TRACE_NS || slow_write) && within_limit(c, &m->slow_lines->trace);
+    const bool trace = wants_trace(c, took_ns) && within_limit(c, &m->slow_lines->trace);
     const bool stats = (took_ns > m->warn_unary_ns || log_enabled(m->log, LOG_DEBUG)) &&
                        within_limit(c, &m->slow_lines->stats);
     if (!too_long && !trace && !stats) return;

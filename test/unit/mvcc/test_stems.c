@@ -10,7 +10,7 @@ static uint64_t mix(uint64_t x)
     return (x ^ x >> 27) * UINT64_C(0x94d049bb133111eb) >> 20;
 }
 
-/* Keys begin with one of six numbers of the same byte. Some end in zeros, as a short key's head does. */
+/* A key begins with a run of one of six lengths. Some end in zeros, as a short key's head does. */
 static struct bytes key_of(unsigned i, uint8_t out[KEY_BYTES_MAX])
 {
     static const size_t STEMS[] = {0, 7, 30, STEM_BYTES_MAX - 3, STEM_BYTES_MAX, 150};
