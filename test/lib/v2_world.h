@@ -28,6 +28,7 @@ struct world {
     int64_t wall_ns;
     struct clock clock;
     struct log log;
+    struct rpc_slow_lines slow_lines;
     struct buf denials; /* "METHOD USER REMOTE ERROR" of each such log line */
     struct rpc_fixture f;
     struct loop *loop;
@@ -84,6 +85,7 @@ static inline void world_init(struct world *w)
     rpc_fixture_init(&w->f, &os_heap);
     w->f.member.clock = &w->clock;
     w->f.member.log = &w->log;
+    w->f.member.slow_lines = &w->slow_lines;
     test_heap_init(&w->heap);
     buf_init(&w->denials, &os_heap, TEXT_BYTES_MAX);
     assert_int_equal(login_pool_new(&os_heap, 1, &w->f.auth.pool), 0);

@@ -127,7 +127,8 @@ def flood_the_log(member):
             expect(raw.put(f"{i}{'k' * 3000}", "v").status, (0, ""))
 
 
-SLOW = ("--warning-apply-duration", "1ns", "--warning-unary-request-duration", "1ns")
+# Only at level debug does every slow request get its lines.
+SLOW = ("--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns", "--log-level=debug")
 
 
 def a_log_pipe_that_nobody_reads_stops_nothing(folder):
