@@ -8,6 +8,7 @@ import re
 import shutil
 import signal
 import struct
+import tempfile
 
 from disks import copy_tree, copy_without_ballast, logged, revision
 from harness import LONG, Member, expect, expect_in, until
@@ -214,10 +215,9 @@ def a_watch_does_not_start_after_a_damaged_key(folder):
 
 
 def rescued(member, folder):
-    """Returns the warnings of a rescue, and a member that has restored it."""
-    backup, new = f"{folder}/rescued.db", Member(f"{folder}/rescued")
-    shutil.rmtree(new.folder, ignore_errors=True)
-    os.mkdir(new.folder)
+    """Returns the warnings of a rescue, and a member that has restored it. Each has a directory
+    of its own, since the member of an earlier rescue may still be creating files."""
+    backup, new = f"{folder}/rescued.db", Member(tempfile.mkdtemp(prefix="rescued-", dir=folder))
     done = utl("snapshot", "save", backup, f"--data-dir={member.data}", "--skip-damaged")
     utl("snapshot", "restore", backup, f"--data-dir={new.data}")
     return done.stderr, new.start()
