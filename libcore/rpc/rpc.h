@@ -159,7 +159,7 @@ struct rpc_member {
     int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;         /* E */
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
-    struct rpc_slow_lines *slow_lines;
+    struct rpc_slow_lines *slow_lines; /* required with `log` */
     struct rpc_health_counts *health;
     struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */

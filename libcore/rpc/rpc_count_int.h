@@ -4,6 +4,7 @@
 
 #include "rpc/rpc_count.h"
 
+struct log_limit;
 struct rpc_call;
 struct rpc_method;
 
@@ -25,6 +26,8 @@ void rpc__times_free(struct rpc_thread *t);
 int64_t rpc__now(struct rpc_thread *t);
 /* The time of this moment. */
 int64_t rpc__clock(struct rpc_thread *t);
+/* Returns true if `l` admits a line now: `per_second` at once, and then as many each second. */
+bool rpc__may_log(struct rpc_thread *t, struct log_limit *l, unsigned per_second);
 /* Of a read: its view is open (or could not be opened: it was looked for). */
 void rpc__timed_look(struct rpc_call *c);
 /* The range that rpc__timed_look() began is done, and the call goes on. */

@@ -29,6 +29,11 @@ int64_t rpc__now(struct rpc_thread *t)
     return t->now_ns != 0 ? t->now_ns : rpc__clock(t);
 }
 
+bool rpc__may_log(struct rpc_thread *t, struct log_limit *l, unsigned per_second)
+{
+    return log_limit_admit(l, (uint64_t)rpc__now(t), UINT64_C(1000000000) / per_second, per_second);
+}
+
 void rpc__timed_look(struct rpc_call *c)
 {
     c->timed.looked = true;

@@ -162,11 +162,6 @@ int rpc__gate(struct rpc_call *c, struct bytes msg)
 
 /* ---- the log ---- */
 
-static bool within_limit(struct rpc_thread *t, struct log_limit *l, unsigned per_second)
-{
-    return log_limit_admit(l, (uint64_t)rpc__now(t), UINT64_C(1000000000) / per_second, per_second);
-}
-
 static void log_call(struct rpc_call *c, enum log_level level, const char *message,
                      struct log_field detail, struct log_limit *limit)
 {
@@ -195,14 +190,14 @@ void rpc__log_denial(struct rpc_call *c, int rc)
     struct rpc_auth *a = c->t->member->auth;
     if (!rpc__is_denial(c, rc)) return;
     if (c->t->member->audit != NULL) rpc__audit_denial(c, rc);
-    if (!within_limit(c->t, &a->denials, DENIALS_PER_SECOND)) return;
+    if (!rpc__may_log(c->t, &a->denials, DENIALS_PER_SECOND)) return;
     log_call(c, LOG_WARN, "request denied", LOGF_STR("error", err_text(rc)), &a->denials);
 }
 
 void rpc__log_change(struct rpc_call *c, const char *request)
 {
     struct rpc_auth *a = c->t->member->auth;
-    if (!within_limit(c->t, &a->changes, CHANGES_PER_SECOND)) return;
+    if (!rpc__may_log(c->t, &a->changes, CHANGES_PER_SECOND)) return;
     log_call(c, LOG_INFO, "auth settings changed", LOGF_STR("request", request), &a->changes);
 }
 
