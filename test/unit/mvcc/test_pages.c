@@ -1,8 +1,10 @@
 /* Lists by pages beside writes: every count is exact, and the rest is counted only once. */
+#include <pthread.h>
+
 #include "mvcc/mvcc_int.h"
 #include "mvcc_kit.h"
 
-enum { KEYS = 20000, PAGE = 100, KEY_BYTES = 16 };
+enum { KEYS = 20000, PAGE = 100, KEY_BYTES = 16, THREADS = 4 };
 
 struct world {
     struct kit k;
@@ -16,20 +18,25 @@ static const char *key_of(int i, char out[KEY_BYTES])
     return out;
 }
 
-static int set_up(void **state)
+static void fill(struct world *w, int from, int until)
 {
-    struct world *w = calloc(1, sizeof *w);
     char key[KEY_BYTES];
-    kit_init(&w->k);
-    for (int i = 0; i < KEYS; i += PAGE * 2) {
+    for (int i = from; i < until; i += PAGE * 2) {
         mvcc_entry_begin(w->k.m);
         for (int j = i; j < i + PAGE * 2; j++)
             kit_write(&w->k, key_of(j, key), "v");
         kit_seal(&w->k);
     }
     w->old = mvcc_revision(w->k.m);
-    for (int i = 5; i < KEYS; i += 10)
+    for (int i = from + 5; i < until; i += 10)
         kit_del(&w->k, key_of(i, key));
+}
+
+static int set_up(void **state)
+{
+    struct world *w = calloc(1, sizeof *w);
+    kit_init(&w->k);
+    fill(w, 0, KEYS);
     *state = w;
     return 0;
 }
@@ -167,6 +174,56 @@ static void a_long_end_gets_no_bookmark(void **state)
     }
 }
 
+static void a_bookmark_too_far_back_is_given_up(void **state)
+{
+    enum { FAR = KEYS + BOOKMARK_GAP_KEYS_MAX + 5000, ALL = 100000 };
+    struct world *w = *state;
+    fill(w, KEYS, ALL);
+    assert_int_equal(page(w, w->old, KEYS, PLAIN), ALL - KEYS);
+    assert_int_equal(page(w, w->old, FAR, PLAIN), ALL - FAR);
+    assert_true(w->looks >= BOOKMARK_GAP_KEYS_MAX + ALL - FAR);
+    assert_int_equal(page(w, w->old, FAR + PAGE, PLAIN), ALL - FAR - PAGE);
+    assert_true(w->looks <= 2 * PAGE + 4);
+}
+
+/* Returns NULL if all counts are right. cmocka's assertions belong to the main thread. */
+static void *list_all(void *arg)
+{
+    struct mvcc_view *v = arg;
+    struct errmsg em;
+    char key[KEY_BYTES];
+    bool right = true;
+    for (int from = 0; from < KEYS; from += PAGE) {
+        struct mvcc_range r;
+        const struct mvcc_range_opts o = {
+            .key = bytes_str(key_of(from, key)), .end = ALL_KEYS, .limit = PAGE};
+        mvcc_range_init(&r, v, &o);
+        while (mvcc_range_step(&r, MVCC_SLICE_KEYS, &em) == 1)
+            continue;
+        right &= r.state == MVCC_RANGE_DONE && r.count == (uint64_t)(KEYS - from);
+        mvcc_range_deinit(&r);
+    }
+    return right ? NULL : arg;
+}
+
+static void threads_share_the_bookmarks(void **state)
+{
+    struct world *w = *state;
+    struct mvcc_view views[THREADS];
+    pthread_t threads[THREADS];
+    void *wrong[THREADS];
+    for (int i = 0; i < THREADS; i++)
+        assert_int_equal(mvcc_view_open(w->k.m, w->old, &views[i]), 0);
+    for (int i = 0; i < THREADS; i++)
+        assert_int_equal(pthread_create(&threads[i], NULL, list_all, &views[i]), 0);
+    for (int i = 0; i < THREADS; i++)
+        pthread_join(threads[i], &wrong[i]);
+    for (int i = 0; i < THREADS; i++) {
+        assert_null(wrong[i]);
+        mvcc_view_close(&views[i]);
+    }
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -179,6 +236,8 @@ int main(void)
         T(a_second_walk_has_the_same_rows),
         T(a_transaction_sees_its_own_changes),
         T(a_long_end_gets_no_bookmark),
+        T(a_bookmark_too_far_back_is_given_up),
+        T(threads_share_the_bookmarks),
     };
     return cmocka_run_group_tests_name("mvcc pages", tests, NULL, NULL);
 }
