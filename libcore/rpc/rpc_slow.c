@@ -5,7 +5,7 @@
  *   "trace"                         what took above 100 ms, step by step
  *
  * In an overload every request is slow, and a line costs about as much as a write. So each kind has
- * a limit, as in upstream's log, except at level debug.
+ * a limit, except at level debug. The apply actor needs none: it is slow for one write at a time.
  *
  * The request is told as text, without values; it comes from wherever the call still has it. */
 #include <stdio.h>
