@@ -167,18 +167,6 @@ def volumes(f):
             yield label, *cells
 
 
-def memory(f):
-    row = "aged cluster"
-    minutes = rounded(f.middle(row, "minutes", "ours"))
-    yield f"after {minutes} minutes, MiB", "ours / upstream", "ratio"
-    for label, figure in (("Between rounds, second quarter of the run", "second_quarter_mib"),
-                          ("The same, last quarter", "last_quarter_mib"),
-                          ("Highest, right after a job", "highest_mib"),
-                          ("At rest, after the run", "rested_mib"),
-                          ("After a restart", "restarted_mib")):
-        yield label, *with_ratio(f, row, figure)
-
-
 def bystanders(f):
     columns = {"renewal or get, ms": (max, "renew_ms", "get_ms"),
                "put, ms": (max, "put_ms"),
@@ -206,7 +194,6 @@ TABLES = {
     "large": ({"kubernetes-large": {}}, large),
     "shapes": ({"shapes": {}}, shapes),
     "bystanders": ({"bystanders": {}}, bystanders),
-    "memory": ({"memory-soak": {}}, memory),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
     "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
 }
