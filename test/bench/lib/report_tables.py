@@ -23,11 +23,6 @@ def with_ratio(f, row, figure):
     return (pair(f, row, figure), rounded(ratio[0])) if ratio else ("", "")
 
 
-def extremes(f, row, figure):
-    sides = (f.get(row, figure, side) for side in ("ours", "peer"))
-    return " / ".join(f"{rounded(min(its))} to {rounded(max(its))}" for its in sides if its), ""
-
-
 def small(f):
     keys = f"{int(ENV('BENCH_KEYS', '1000000')):,} keys"
     yield "", "ours / upstream", "ratio"
@@ -45,16 +40,12 @@ def small(f):
 
 def kubernetes(f):
     yield "", "one member", "ratio", "three members", "ratio"
-    for label, figure in (("CPU per write, µs", "cpu_us"), ("p99 latency, ms", "p99_ms"),
-                          ("Peak memory, MiB", "anon_peak_mib"),
+    for label, figure in (("CPU per write, µs", "cpu_us"), ("Peak memory, MiB", "anon_peak_mib"),
                           ("Written per write, kB", "device_kb"), ("Store, MB", "store_mb"),
                           ("List by pages, ms", "list_pages_ms"),
                           ("List by RangeStream, ms", "list_stream_ms"),
                           ("List with `keys_only`, ms", "list_keys_only_ms")):
         yield label, *with_ratio(f, "1 member", figure), *with_ratio(f, "3 members", figure)
-        if figure == "p99_ms":
-            yield ("The same, in single rounds", *extremes(f, "1 member", figure),
-                   *extremes(f, "3 members", figure))
 
 
 def rate(f):
