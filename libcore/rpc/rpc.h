@@ -132,7 +132,8 @@ enum rpc_shed {
     RPC_SHED_GROWTH /* what grows the store, and reads of more than one key */
 };
 
-/* The rates of the lines about slow requests, for all threads of a member. All zero at first. */
+/* The rates of the lines about slow requests, for all threads of a member. All zero at first.
+ * A member that has a `log` needs them. */
 struct rpc_slow_lines {
     struct log_limit too_long, trace, stats;
 };
@@ -159,7 +160,7 @@ struct rpc_member {
     int64_t watch_progress_ns;   /* --watch-progress-notify-interval; 0: 10 minutes */
     int64_t election_ns;         /* E */
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
-    struct rpc_slow_lines *slow_lines; /* required with `log` */
+    struct rpc_slow_lines *slow_lines;
     struct rpc_health_counts *health;
     struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
     const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */

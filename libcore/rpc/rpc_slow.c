@@ -186,8 +186,7 @@ static int64_t wall_ns(const struct rpc_call *c)
 
 static bool within_limit(struct rpc_call *c, struct log_limit *limit)
 {
-    return log_enabled(c->t->member->log, LOG_DEBUG) ||
-           rpc__may_log(c->t, limit, LINES_PER_SECOND);
+    return log_enabled(c->t->member->log, LOG_DEBUG) || rpc__may_log(c->t, limit, LINES_PER_SECOND);
 }
 
 static struct log_field suppressed(struct log_limit *limit)
