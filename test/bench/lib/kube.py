@@ -6,10 +6,14 @@ kube-apiserver 1.34.3 stored them. `test/bench/kubernetes-apiserver FILE` makes 
 import collections
 import contextlib
 import glob
+import itertools
 import lzma
+import mmap
 import os
 import re
+import sys
 import tempfile
+import threading
 import time
 
 from lib.cluster_rows import Group
@@ -24,6 +28,7 @@ LISTS = {"pages": "--limit 500", "stream": "--stream 1", "keys_only": "--keys-on
          "keys_only_stream": "--keys-only 1 --stream 1"}
 THREADS = ("io", "wal", "store", "peer")
 SECTOR_BYTES = 512
+MAP_LOCKED, LOCK_EVERY_S = 0x2000, 2
 
 
 def text_of(path):
@@ -89,6 +94,37 @@ class Meter:
         if self.device is not None:
             seen["device_kb"] = (device_bytes(self.group.folder) - self.device) / 1e3 / writes
         return seen
+
+
+@contextlib.contextmanager
+def locked_stores(members):
+    """Keeps their growing stores in the page cache, also on a machine that evicts idle pages."""
+    def lock_the_new_pages():
+        for member in members:
+            start = sum(map(len, pieces[member]))
+            if (length := member.db_bytes() // mmap.PAGESIZE * mmap.PAGESIZE - start) > 0:
+                with open(os.path.join(member.data, "member/snap/db"), "rb") as store:
+                    pieces[member].append(mmap.mmap(store.fileno(), length, prot=mmap.PROT_READ,
+                                                    flags=mmap.MAP_SHARED | MAP_LOCKED,
+                                                    offset=start))
+
+    def follow():
+        try:
+            lock_the_new_pages()
+            while not over.wait(LOCK_EVERY_S):
+                lock_the_new_pages()
+        except OSError as error:
+            print(f"  the stores are not locked in memory; see ulimit -l: {error}", file=sys.stderr)
+    pieces = collections.defaultdict(list)
+    over, thread = threading.Event(), threading.Thread(target=follow)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()
+        for piece in itertools.chain(*pieces.values()):
+            piece.close()
 
 
 def unpack_fixture(folder):
