@@ -21,8 +21,8 @@ enum {
     /* A long or compressed row lies in several leaves, and the backend may refill those around it.
      * The file keeps the space for the copies of two portions, which would be a large part of a
      * small store. So the limit for such rows is a share of the store. At the highest limit,
-     * a compaction grows the file by up to about 5.5 MiB. That is measured, not a bound, and must
-     * stay below what a full disk leaves (NODE_UNCOVERED_BYTES). */
+     * a compaction grows the file by up to about 5.5 MiB. That is measured with random values, not
+     * a bound, and must stay below what a full disk leaves (NODE_UNCOVERED_BYTES). */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
     LONG_COPIED_BYTES_MAX = 4 * 1024 * 1024,

@@ -5,7 +5,8 @@
  *   "trace"                         what took above 100 ms, step by step
  *
  * In an overload every request is slow, and a line costs about as much as a write. So each kind has
- * a limit, except at level debug. The apply actor needs none: it is slow for one write at a time.
+ * a limit, except at level debug. The apply actor has none: it takes one write at a time, so it
+ * makes at most one line per --warning-apply-duration.
  *
  * The request is told as text, without values; it comes from wherever the call still has it. */
 #include <stdio.h>
