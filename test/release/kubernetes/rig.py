@@ -275,9 +275,10 @@ class Rig(Site):
         return self.attempt(terminal(blocks), host)
 
     def paste(self, host, *blocks):
-        """Returns the output, which must have the lines that the page shows for each block."""
+        """Returns the output, which must have the lines that the page shows for each block.
+        For a block that it has edited, the caller compares with the original."""
         seen = self.run(terminal(blocks), host)
-        for block in blocks:
+        for block in SHOWN.keys() & blocks:
             expect_shown(block, seen)
         return seen
 
@@ -304,7 +305,7 @@ def expect_shown(block, seen):
     def general(text):
         return re.sub(r"[ \t]+", " ", re.sub(r"\w*\d\w*(\.\w+)*", "0", text))
 
-    missing = [line for line in SHOWN.get(block, "").splitlines()
+    missing = [line for line in SHOWN[block].splitlines()
                if not re.search(".*".join(map(re.escape, general(line).split("..."))),
                                 general(seen))]
     harness.expect(missing, [], f"lines that the page shows, but that are not in:\n{seen}")
