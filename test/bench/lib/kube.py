@@ -100,23 +100,24 @@ class Meter:
 def locked_stores(members):
     """Keeps their growing stores in the page cache, also on a machine that evicts idle pages."""
     def lock_the_new_pages():
-        for member in members:
-            start = sum(map(len, pieces[member]))
-            if (length := member.db_bytes() // mmap.PAGESIZE * mmap.PAGESIZE - start) > 0:
-                with open(os.path.join(member.data, "member/snap/db"), "rb") as store:
-                    pieces[member].append(mmap.mmap(store.fileno(), length, prot=mmap.PROT_READ,
-                                                    flags=mmap.MAP_SHARED | MAP_LOCKED,
-                                                    offset=start))
-
-    def follow():
         try:
-            lock_the_new_pages()
-            while not over.wait(LOCK_EVERY_S):
-                lock_the_new_pages()
+            for member in members:
+                with open(os.path.join(member.data, "member/snap/db"), "rb") as store:
+                    start, end = sum(map(len, pieces[member])), os.fstat(store.fileno()).st_size
+                    if (length := end - end % mmap.PAGESIZE - start) > 0:
+                        pieces[member].append(mmap.mmap(store.fileno(), length, offset=start,
+                                                        flags=mmap.MAP_SHARED | MAP_LOCKED,
+                                                        prot=mmap.PROT_READ))
         except OSError as error:
             print(f"  the stores are not locked in memory; see ulimit -l: {error}", file=sys.stderr)
+            over.set()
+
+    def follow():
+        while not over.wait(LOCK_EVERY_S):
+            lock_the_new_pages()
     pieces = collections.defaultdict(list)
     over, thread = threading.Event(), threading.Thread(target=follow)
+    lock_the_new_pages()
     thread.start()
     try:
         yield

@@ -97,15 +97,16 @@ JOBS = {
 
 
 def cache_stores(members):
-    """Reads their stores into the page cache, if they fit."""
+    """Reads their stores into the page cache, and returns True, if they fit."""
     available = int(kube.text_of("/proc/meminfo").split("MemAvailable:")[1].split()[0]) * 1024
     if sum(m.db_bytes() for m in members) > 0.8 * available:
-        return
+        return False
     block = bytearray(1 << 20)
     for member in members:
         with open(os.path.join(member.data, "member/snap/db"), "rb", buffering=0) as store:
             while store.readinto(block):
                 pass
+    return True
 
 
 @contextlib.contextmanager
@@ -171,17 +172,17 @@ def measure(cluster, job):
     victim, numbers = job.victim and getattr(s, job.victim), leader.numbers()
     seen = {"store_gb": numbers["etcd_mvcc_db_total_size_in_bytes"] / 1e9,
             "uncompressed_gb": numbers["etcd_mvcc_db_total_size_uncompressed_in_bytes"] / 1e9}
-    cache_stores(workers)
-    load = begin_writes(s, victim, trace)
-    try:
-        calm, began = calm_cpu(workers), time.monotonic()
-        with peak_memory(group.members, seen):
-            if victim:
-                job.strike(s, victim)
-            seen |= timed(lambda: job.work(s), workers, calm)
-            time.sleep(AFTER_S)
-    finally:
-        result = load.finish()
+    with kube.locked_stores(workers if cache_stores(workers) and not victim else ()):
+        load = begin_writes(s, victim, trace)
+        try:
+            calm, began = calm_cpu(workers), time.monotonic()
+            with peak_memory(group.members, seen):
+                if victim:
+                    job.strike(s, victim)
+                seen |= timed(lambda: job.work(s), workers, calm)
+                time.sleep(AFTER_S)
+        finally:
+            result = load.finish()
     if job.work is quiet:
         del seen["cpu_s"]
     during = sorted(ms for due, ms in kube.latencies(trace, began) if due >= 0)
