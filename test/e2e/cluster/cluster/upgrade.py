@@ -1,12 +1,14 @@
 """The steps of doc/upgrading.md between two releases: swap the program of one member at a time,
 and wait until all are healthy. The suite `store` has the change from format 1."""
 import json
+import os
 import random
 
 from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, last_release, release
 from divergence import expect_agreement, lineage_id
 from faults import stop
 from harness import BIN, expect, until
+from raw import Raw
 from workload import CONTENDED, Workload
 
 VALUE_BYTES = 200_000  # this release compresses it in several frames, and 0.2.0 in one
@@ -68,6 +70,29 @@ def through_format_3(folder):
     expect_agreement(cluster)
 
 
+def with_quota_compaction(folder):
+    """0.6.0 ignores the variable. One new member compacts for all, a minute after its start."""
+    old, new, quota = release("0.6.0"), f"{BIN}/etcd-server", 8 * QUOTA_BYTES
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, f"--quota-backend-bytes={quota}",
+                      programs=[old] * 3, env={"ETCD_QUOTA_COMPACTION": "50"}).start()
+    with Raw(cluster.leader().endpoint) as raw:
+        for _ in range(quota * 55 // 100 // VALUE_BYTES):
+            expect(raw.put(f"{CONTENDED}history", os.urandom(VALUE_BYTES)).status, (0, ""))
+    load = Workload(cluster, env={"LOAD_LEASES": "1"})
+    stop(cluster[0])
+    cluster[0].program = new
+    cluster.start()
+    until(lambda: all(m.metric("etcd_debugging_mvcc_compact_revision") > 0
+                      for m in cluster.members), "a compaction of all members", 180, pause_s=1)
+    for program in (new, old, new):
+        roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
+        with load.paused():
+            cluster.expect_equal_hashes()
+    print(f"# {load.finish()}", flush=True)
+    expect_agreement(cluster)
+    expect(cluster.leader().insist("alarm", "list"), "")
+
+
 def with_long_values(folder, version):
     cluster, programs = old_cluster(folder, version, f"--quota-backend-bytes={QUOTA_BYTES}")
     values, draw = [], random.Random(1)
@@ -97,6 +122,8 @@ def register(tap):
                   "0.4.0")
     tap.long_case("upgrade: a cluster of 0.5.0 rolls to format 3 and back under load",
                   through_format_3)
+    tap.long_case("upgrade: a cluster of 0.6.0 rolls forward and back with ETCD_QUOTA_COMPACTION",
+                  with_quota_compaction)
     name = "upgrade: a cluster of the last release rolls forward and back"
     tap.long_case(f"{name} under load", under_load, None)
     tap.long_case(f"{name} with long values", with_long_values, None)
