@@ -304,8 +304,9 @@ static void a_restarted_peer_is_sought_at_the_url_that_has_worked(void **state)
     assert_int_equal(sock_listen_tcp("127.0.0.1:0", &(struct sock_listen_opts){0}, &listener, NULL),
                      0);
     sock_local_text(listener, silent + strlen(silent));
+    member_knows(&p->b, &p->a); /* or it would refuse the first dial, before any URL has worked */
+    EVENTUALLY(peer_url_of(p->b.t, 1, url, sizeof url));
     assert_int_equal(peer_set(p->a.t, 2, urls, 2), 0);
-    member_knows(&p->b, &p->a);
     EVENTUALLY(p->b.streams_written == 2 && peer_active_since_ns(p->a.t, 2) != 0);
     send_one(&p->b, 1, RAFT_MSG_HEARTBEAT, 1, NULL);
     EVENTUALLY(p->a.messages == 1);
