@@ -71,24 +71,25 @@ def through_format_3(folder):
 
 
 def with_quota_compaction(folder):
-    """0.6.0 ignores the variable. One new member compacts for all, a minute after its start."""
+    """0.6.0 ignores the variable. The load compacts by itself, so only after its end can one new
+    member show that it compacts for all, a minute after its start."""
     old, new, quota = release("0.6.0"), f"{BIN}/etcd-server", 8 * QUOTA_BYTES
     cluster = Cluster(folder, *EARLY_SNAPSHOTS, f"--quota-backend-bytes={quota}",
                       programs=[old] * 3, env={"ETCD_QUOTA_COMPACTION": "50"}).start()
+    load = Workload(cluster, env={"LOAD_LEASES": "1"})
+    for program in (new, old):
+        roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
+    print(f"# {load.finish()}", flush=True)
+    loaded = cluster.leader().metric("etcd_debugging_mvcc_current_revision")
     with Raw(cluster.leader().endpoint) as raw:
         for _ in range(quota * 55 // 100 // VALUE_BYTES):
-            expect(raw.put(f"{CONTENDED}history", os.urandom(VALUE_BYTES)).status, (0, ""))
-    load = Workload(cluster, env={"LOAD_LEASES": "1"})
+            expect(raw.put("history", os.urandom(VALUE_BYTES)).status, (0, ""))
     stop(cluster[0])
     cluster[0].program = new
     cluster.start()
-    until(lambda: all(m.metric("etcd_debugging_mvcc_compact_revision") > 0
+    until(lambda: all(m.metric("etcd_debugging_mvcc_compact_revision") > loaded
                       for m in cluster.members), "a compaction of all members", 180, pause_s=1)
-    for program in (new, old, new):
-        roll(cluster, program, lambda: load.wait_for_progress(writes=SNAPSHOT_LAG))
-        with load.paused():
-            cluster.expect_equal_hashes()
-    print(f"# {load.finish()}", flush=True)
+    cluster.expect_equal_hashes()
     expect_agreement(cluster)
     expect(cluster.leader().insist("alarm", "list"), "")
 
