@@ -249,9 +249,18 @@ class Rig(Site):
                  f"ssh root@{A} cat .kube/config >discovery.conf\n"
                  "kubeadm join --config join.yaml", host)
 
+    def ignore_anti_affinity(self):
+        """Pods can share a node that lacks the label with its host name. A kubelet restores that
+        label when it starts, and kubeadm does not wait for the restart with which it ends."""
+        unlabel = "kubectl label node node1 kubernetes.io/hostname-"
+        self.eventually("kill -STOP $(cat /run/kubelet.pid)")
+        self.run(f"{unlabel}; kill -KILL $(cat /run/kubelet.pid)", A)
+        self.eventually("kubectl get node -l kubernetes.io/hostname -o name | grep node1")
+        self.run(unlabel, A)
+
     def serve_applications(self, volume_count):
-        """Gives the cluster DNS, and node1 volumes in /var/lib/volumes. Without the label that
-        names the node's host, pods with anti-affinity can share that node."""
+        """Gives the cluster DNS, and node1 volumes in /var/lib/volumes."""
+        self.ignore_anti_affinity()
         self.write(A, "Corefile", COREFILE)
         objects = [{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
                     "provisioner": "kubernetes.io/no-provisioner",
@@ -267,7 +276,6 @@ class Rig(Site):
         self.write(A, "volumes.json", "\n".join(map(json.dumps, objects)))
         self.run(f"""setsid coredns </dev/null >/var/log/coredns.log 2>&1 &
                  mkdir -p /var/lib/volumes/v{{0..{volume_count - 1}}}/lost+found
-                 kubectl label node node1 kubernetes.io/hostname-
                  kubectl create -f volumes.json""", A)
 
     def try_blocks(self, host, *blocks):
