@@ -463,6 +463,7 @@ static enum step inspect(struct node_apply *n, struct node_lease_question *q)
 static enum step step(struct node_apply *n, struct node_lease_question *q, size_t *budget)
 {
     ASSERT(q->error == 0);
+    if (q->place.start_ns == 0) q->place.start_ns = n->now_ns;
     if (n->stopping) return fail(q, E_STOPPED);
     if (q->ask != NODE_LEASE_RENEW) *budget -= *budget < QUESTION_STEPS ? *budget : QUESTION_STEPS;
     switch (q->ask) {
@@ -561,7 +562,8 @@ void node_apply_ask(struct node_apply *n, struct node_lease_question *q)
     q->done = 0;
     q->left_s = 0;
     q->granted_s = 0;
-    q->place = (struct node_lease_place){.start_ns = n->now_ns};
+    /* Its time begins with the next run, since `now_ns` may be from before a pause. */
+    q->place = (struct node_lease_place){0};
     list_push_back(&n->questions, &q->link);
 }
 

@@ -287,6 +287,24 @@ static void a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over(void
     cluster_end();
 }
 
+/* The renewal is the first thing that the member sees when it wakes. */
+static void a_renewal_after_a_pause_has_its_whole_time(void **state)
+{
+    struct peer *first = begin();
+    struct peer *follower = other(first, 0);
+    struct node_renewal renewal = {.id = LEASE};
+    struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = &renewal, .count = 1};
+    follower->frozen = true;
+    ticks(100);
+    node_apply_ask(follower->w.apply, &q);
+    follower->frozen = false;
+    ticks(1);
+    assert_ptr_equal(node_apply_answered(follower->w.apply), &q);
+    assert_int_equal(q.error, 0);
+    assert_int_equal(q.leader, first->w.id);
+    cluster_end();
+}
+
 /* Returns true if the member answers a renewal at once. Otherwise it keeps the question. */
 static bool renews(struct peer *p)
 {
@@ -487,6 +505,7 @@ int main(void)
         cmocka_unit_test(a_later_empty_entry_extends_no_lease),
         cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
         cmocka_unit_test(a_follower_sends_a_renewal_to_the_leader_until_its_time_is_over),
+        cmocka_unit_test(a_renewal_after_a_pause_has_its_whole_time),
     };
     return cmocka_run_group_tests_name("node leadership", tests, NULL, NULL);
 }
