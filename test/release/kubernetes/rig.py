@@ -33,9 +33,10 @@ exec nsenter --target="$(cat {root}/pid)" --mount --net --uts --ipc --cgroup \\
     {environment} bash -c "cd; $1"
 """
 # The pipe also closes if the test is killed. A cgroup can be removed once its processes have ended.
-REMOVE_CGROUPS = """cat
-for try in $(seq 600); do
-    for top; do [ ! -d "$top" ] || find "$top" -depth -type d -exec rmdir {} + 2>/dev/null; done
+CGROUP_PATIENCE_S = 60
+REMOVE_CGROUPS = f"""cat
+for try in $(seq {CGROUP_PATIENCE_S * 10}); do
+    for top; do [ ! -d "$top" ] || find "$top" -depth -type d -exec rmdir {{}} + 2>/dev/null; done
     ls -d "$@" 2>/dev/null | grep -q . || exit 0
     sleep 0.1
 done
