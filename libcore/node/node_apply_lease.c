@@ -375,14 +375,14 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q, 
 
 static enum step renew(struct node_apply *n, struct node_lease_question *q, size_t *budget)
 {
-    int64_t asked_ns = q->place.start_ns; /* one round serves the whole batch */
+    int64_t asked_ns = q->place.asked_ns; /* one round serves the whole batch */
     ASSERT(q->done < q->count);
     while (*budget > 0) {
         (*budget)--;
         enum step s = renew_one(n, q, asked_ns);
         if (s == STEP_WAIT && q->done > 0) return STEP_DONE;
         if (s == STEP_WAIT || q->error < 0 || q->leader != 0) return s;
-        q->place = (struct node_lease_place){.start_ns = n->now_ns};
+        q->place = (struct node_lease_place){.asked_ns = n->now_ns, .start_ns = n->now_ns};
         if (++q->done == q->count) return STEP_DONE;
     }
     return q->done > 0 ? STEP_DONE : STEP_MORE;
@@ -562,8 +562,8 @@ void node_apply_ask(struct node_apply *n, struct node_lease_question *q)
     q->done = 0;
     q->left_s = 0;
     q->granted_s = 0;
-    /* Its time begins with the next run, since `now_ns` may be from before a pause. */
-    q->place = (struct node_lease_place){0};
+    /* Its timeout begins with the next run, since `now_ns` may be from before a pause. */
+    q->place = (struct node_lease_place){.asked_ns = n->now_ns};
     list_push_back(&n->questions, &q->link);
 }
 

@@ -55,7 +55,8 @@ struct node_lease_tables {
 
 /* How far a question has come. */
 struct node_lease_place {
-    int64_t start_ns;   /* 0: not looked at yet */
+    int64_t asked_ns;   /* a round that began after this time began after the question */
+    int64_t start_ns;   /* of its timeout; 0: not looked at yet */
     raft_index commit;  /* what had been committed then; 0: not asked yet */
     size_t cursor;      /* LIST */
     int64_t forward_ns; /* it is not forwarded to `failed` again before this time */

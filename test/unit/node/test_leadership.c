@@ -390,6 +390,24 @@ static void only_a_confirmed_leader_reports_that_a_lease_is_gone(void **state)
     cluster_end();
 }
 
+static void one_round_confirms_that_a_lease_is_gone(void **state)
+{
+    struct peer *first = begin();
+    struct node_renewal unknown = {.id = LEASE};
+    struct node_lease_question q = {.ask = NODE_LEASE_RENEW, .renewals = &unknown, .count = 1};
+    first->apply_stuck = true; /* its requests for rounds wait */
+    node_apply_ask(first->w.apply, &q);
+    ticks(1);
+    assert_null(node_apply_answered(first->w.apply));
+    member_apply_outputs(&first->w);
+    settle();
+    member_apply_outputs(&first->w); /* a second round would only begin here */
+    assert_ptr_equal(node_apply_answered(first->w.apply), &q);
+    assert_int_equal(q.error, 0);
+    first->apply_stuck = false;
+    cluster_end();
+}
+
 /* The former leader may still answer a later renewal. */
 static void a_renewal_keeps_the_extension_of_a_new_leader(void **state)
 {
@@ -501,6 +519,7 @@ int main(void)
         cmocka_unit_test(rounds_that_outlast_an_election_timeout_confirm_an_earlier_renewal),
         cmocka_unit_test(a_follower_of_its_term_confirms_the_leader_for_a_renewal),
         cmocka_unit_test(only_a_confirmed_leader_reports_that_a_lease_is_gone),
+        cmocka_unit_test(one_round_confirms_that_a_lease_is_gone),
         cmocka_unit_test(a_renewal_keeps_the_extension_of_a_new_leader),
         cmocka_unit_test(a_later_empty_entry_extends_no_lease),
         cmocka_unit_test(a_paused_leader_revokes_nothing_when_it_wakes),
