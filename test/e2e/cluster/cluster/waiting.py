@@ -156,22 +156,31 @@ def upstream_would_end(call, outcome, starved):
     """Each cluster draws its own election timeouts, and after a split vote ours can be without a
     leader for so long that upstream would have ended the stream too."""
     stream = re.search(r"(?:keep-alive|watch|Observe) with leader (?:anywhere|at (\w+))$", call)
-    if not stream or not outcome.endswith((NO_LEADER, "the channel is closed")):
+    end = "the channel is closed" if "keep-alive" in call else NO_LEADER
+    if not stream or not outcome.endswith(end):
         return False
     return stream[1] in starved if stream[1] else bool(starved)
 
 
-def is_worse(mishap, call, ours, theirs, starved):
-    if upstream_would_end(call, ours, starved):
-        return False
+def is_worse(mishap, call, ours, theirs):
     must_end = mishap.leaderless and NO_LEADER in theirs and "anywhere" not in call
     if must_end or harm(ours) > harm(theirs):
         return not must_end or ours in ("kept", "stuck")
     return ours.endswith(KEY_LEFT) and not theirs.endswith(KEY_LEFT)
 
 
+def worse_calls(mishap, ours, theirs):
+    print(f"# {mishap.name}: {len(ours)} cells, in which both keep the call, except:")
+    for call in sorted(ours):
+        if (ours[call], theirs[call]) != ("kept", "kept"):
+            print(f"#   {call}: {ours[call]} | upstream: {theirs[call]}")
+    return [call for call in sorted(ours) if is_worse(mishap, call, ours[call], theirs[call])]
+
+
 @kinds.timing
 def no_call_fares_worse(folder, mishaps):
+    """If a long election explains all that is worse, our cluster draws once more. Elections that
+    are always slow still fail."""
     programs = (None, upstream())
     steady_client.program()
     with ThreadPoolExecutor(2 * len(mishaps)) as pool:
@@ -179,14 +188,12 @@ def no_call_fares_worse(folder, mishaps):
     worse = []
     for mishap, pair in zip(mishaps, columns, strict=True):
         (ours, starved), (theirs, _) = (future.result() for future in pair)
-        print(f"# {mishap.name}: long without a leader: {' '.join(starved) or 'none'}; "
-              f"{len(ours)} cells, in which both keep the call, except:")
-        for call in sorted(ours):
-            row = f"{call}: {ours[call]} | upstream: {theirs[call]}"
-            if (ours[call], theirs[call]) != ("kept", "kept"):
-                print(f"#   {row}")
-            if is_worse(mishap, call, ours[call], theirs[call], starved):
-                worse.append(f"{mishap.name}: {row}")
+        calls = worse_calls(mishap, ours, theirs)
+        if calls and all(upstream_would_end(call, ours[call], starved) for call in calls):
+            print(f"# long without a leader: {' '.join(starved)}")
+            ours, _ = column(f"{folder}/again", mishap, None)
+            calls = worse_calls(mishap, ours, theirs)
+        worse += [f"{mishap.name}: {call}" for call in calls]
     assert not worse, "\n".join(["worse than upstream:", *worse])
 
 
