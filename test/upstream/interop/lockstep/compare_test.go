@@ -1,7 +1,6 @@
 package main
 
 import (
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -185,13 +184,17 @@ func TestTwins(t *testing.T) {
 	}
 }
 
-// One answer that is changed on its way is found where it is.
+// One answer that is changed on its way is found where it is. It is sorted by key, since a limit may cut
+// other orders among equal values, and those rows are not compared.
 func TestPlantedDifference(t *testing.T) {
 	s := &settings{ours: ours(t), peer: ours(t)}
-	ops := generate(rand.Uint64(), 600)
+	ops := generate(1, 600)
 	at := -1
 	s.tamper = func(i int, a *answer) {
-		if m, is := one[*pb.RangeResponse](a); is && at < 0 && i > 200 && len(m.Kvs) != 0 {
+		c, _ := ops[i].act.(call)
+		r, _ := c.req.(*pb.RangeRequest)
+		byKey := r != nil && r.SortTarget == pb.RangeRequest_KEY
+		if m, is := one[*pb.RangeResponse](a); is && byKey && at < 0 && i > 200 && len(m.Kvs) != 0 {
 			at = i
 			m.Kvs[0].ModRevision++
 		}
