@@ -198,6 +198,20 @@ def btrfs_copies_only_backups_on_write(folder):
         expect(member.start().log().count("btrfs copies"), 1, "warnings")
 
 
+def a_part_of_the_ballast_frees_space_on_btrfs(folder):
+    with volume(folder, "btrfs", SMALL_VOLUME_MB["btrfs"]) as path:
+        member = member_on(folder, path).start()
+        member.stop()
+        fill(path)
+        ballast = f"{member.data}/member/ballast"
+        for _ in range(4):
+            subprocess.run(["sync", "--file-system", path], check=True)
+            before = free_bytes(path)
+            os.truncate(ballast, os.path.getsize(ballast) - MB // 2)
+            subprocess.run(["sync", "--file-system", path], check=True)
+            expect(free_bytes(path) - before, MB // 2, "the freed space")
+
+
 def tear(wal):
     """Appends the start of a record, as a power loss leaves it."""
     with open(max(glob.glob(wal + "/*.wal")), "r+b") as segment:
@@ -416,6 +430,7 @@ LONG = [
     *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,
+    a_part_of_the_ballast_frees_space_on_btrfs,
     *((a_tmpfs_that_barely_holds_a_segment, mb) for mb in (64, 80)),
     root_uses_the_reserve_of_ext4,
     *((root_fills_ext4_with_bigalloc, percent) for percent in (0, 1)),
