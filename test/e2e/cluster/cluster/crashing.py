@@ -98,7 +98,9 @@ def upstream_alone_never_recovers(folder):
         if not member.running:
             member.spawn()
         return member.whole_log().count("panic: unexpected error from lease Attach")
-    until(lambda: min(crashes(m) for m in cluster.members) >= 2, "two crashes of each", pause_s=0.5)
+    # Once two members crash at each start, the third may never learn that the entry is committed.
+    until(lambda: sum(crashes(m) >= 2 for m in cluster.members) >= 2, "two crashes of a majority",
+          pause_s=0.5)
 
 
 def a_follower_that_lags_still_checks(folder):
