@@ -3,11 +3,9 @@ here. The first member leads when the mishap begins."""
 import collections
 import json
 import os
-import re
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
 from functools import partial
 
 import harness
@@ -24,7 +22,6 @@ from locks import WATCHERS
 DOWN_S = 2
 STALL_S = 5
 PARTITION_S = 7  # upstream has ended the streams that require a leader after 5 s
-STARVED_S = 2.9  # three election timeouts, less the tick in which they are counted
 NO_LEADER = "etcdserver: no leader"
 KEY_LEFT = ", and its key is left"
 
@@ -126,17 +123,8 @@ def harm(outcome):
     return 1 if outcome.startswith("Unavailable") and NO_LEADER not in outcome else 2
 
 
-def longest_without_leader_s(member):
-    changes = [json.loads(line) for line in member.log().splitlines()
-               if re.search('"msg":"(lost|elected) leader"', line)]
-    times = [datetime.fromisoformat(change["ts"]).timestamp() for change in changes]
-    return max((times[i + 1] - times[i] for i, change in enumerate(changes[:-1])
-                if change["msg"] == "lost leader"), default=0)
-
-
 def column(folder, mishap, program):
-    """Returns the outcome of each call, and our members that were long without a leader. Equal
-    clients share a cell, which has their worst."""
+    """Returns the outcome of each call. Equal clients share a cell, which has their worst."""
     cluster = Cluster(f"{folder}/{mishap.name}/{'upstream' if program else 'ours'}",
                       programs=[program] * 3, proxied="cut off" in mishap.name).start()
     cluster.make_leader(cluster[0])
@@ -146,20 +134,8 @@ def column(folder, mishap, program):
     cluster.leader()
     outcomes = waiters.outcomes(m for m in cluster.members if m.running)
     cluster.kill()
-    starved = [m.name for m in cluster.members
-               if not program and longest_without_leader_s(m) >= STARVED_S]
     return {call.split(" #")[0]: outcomes[call]
-            for call in sorted(outcomes, key=lambda call: harm(outcomes[call]))}, starved
-
-
-def upstream_would_end(call, outcome, starved):
-    """Each cluster draws its own election timeouts, and after a split vote ours can be without a
-    leader for so long that upstream would have ended the stream too."""
-    stream = re.search(r"(?:keep-alive|watch|Observe) with leader (?:anywhere|at (\w+))$", call)
-    end = "the channel is closed" if "keep-alive" in call else NO_LEADER
-    if not stream or not outcome.endswith(end):
-        return False
-    return stream[1] in starved if stream[1] else bool(starved)
+            for call in sorted(outcomes, key=lambda call: harm(outcomes[call]))}
 
 
 def is_worse(mishap, call, ours, theirs):
@@ -169,31 +145,22 @@ def is_worse(mishap, call, ours, theirs):
     return ours.endswith(KEY_LEFT) and not theirs.endswith(KEY_LEFT)
 
 
-def worse_calls(mishap, ours, theirs):
-    print(f"# {mishap.name}: {len(ours)} cells, in which both keep the call, except:")
-    for call in sorted(ours):
-        if (ours[call], theirs[call]) != ("kept", "kept"):
-            print(f"#   {call}: {ours[call]} | upstream: {theirs[call]}")
-    return [call for call in sorted(ours) if is_worse(mishap, call, ours[call], theirs[call])]
-
-
 @kinds.timing
 def no_call_fares_worse(folder, mishaps):
-    """If a long election explains all that is worse, our cluster draws once more. Elections that
-    are always slow still fail."""
     programs = (None, upstream())
     steady_client.program()
     with ThreadPoolExecutor(2 * len(mishaps)) as pool:
         columns = [[pool.submit(column, folder, m, p) for p in programs] for m in mishaps]
     worse = []
     for mishap, pair in zip(mishaps, columns, strict=True):
-        (ours, starved), (theirs, _) = (future.result() for future in pair)
-        calls = worse_calls(mishap, ours, theirs)
-        if calls and all(upstream_would_end(call, ours[call], starved) for call in calls):
-            print(f"# long without a leader: {' '.join(starved)}")
-            ours, _ = column(f"{folder}/again", mishap, None)
-            calls = worse_calls(mishap, ours, theirs)
-        worse += [f"{mishap.name}: {call}" for call in calls]
+        ours, theirs = (future.result() for future in pair)
+        print(f"# {mishap.name}: {len(ours)} cells, in which both keep the call, except:")
+        for call in sorted(ours):
+            row = f"{call}: {ours[call]} | upstream: {theirs[call]}"
+            if (ours[call], theirs[call]) != ("kept", "kept"):
+                print(f"#   {row}")
+            if is_worse(mishap, call, ours[call], theirs[call]):
+                worse.append(f"{mishap.name}: {row}")
     assert not worse, "\n".join(["worse than upstream:", *worse])
 
 
