@@ -9,10 +9,10 @@
 
 #include "alarm/alarm.h"
 #include "base/assert.h"
+#include "env/clock.h"
 #include "fake_backend.h"
 #include "lease/lease.h"
 #include "membership/membership.h"
-#include "os/clock.h"
 #include "rpc/auth/auth.h"
 #include "rpc/rpc.h"
 #include "rpc/rpc_hub.h"
@@ -26,6 +26,19 @@ static inline void rpc_fixture_nothing(void *arg)
 
 static const struct rwlock RPC_FIXTURE_NO_LOCK = {rpc_fixture_nothing, rpc_fixture_nothing,
                                                   rpc_fixture_nothing, rpc_fixture_nothing, NULL};
+
+static inline uint64_t rpc_fixture_mono_ns(void *arg)
+{
+    return 1;
+}
+
+static inline int64_t rpc_fixture_wall_ns(void *arg)
+{
+    return 1;
+}
+
+/* Stands still. With a real clock, a busy machine would decide where a time slice ends. */
+static const struct clock RPC_FIXTURE_CLOCK = {rpc_fixture_mono_ns, rpc_fixture_wall_ns, NULL};
 
 static inline void rpc_fixture_status(void *arg, struct rpc_status *out)
 {
@@ -56,7 +69,7 @@ static inline struct rpc_member rpc_fixture_member(void *arg, struct mvcc *mvcc)
                                .cluster_id = RPC_FIXTURE_CLUSTER,
                                .member_id = RPC_FIXTURE_SELF,
                                .mvcc = mvcc,
-                               .clock = &os_clock,
+                               .clock = &RPC_FIXTURE_CLOCK,
                                .request_bytes_max = 1 << 20,
                                .txn_ops_max = 128,
                                .next_request_id = rpc_fixture_request_id,

@@ -1,5 +1,4 @@
 /* Watch streams on an io thread: on a member that loses its leader, and behind many small revisions. */
-#include "os/clock.h"
 #include "rpc/rpc_count.h"
 #include "rpc/rpc_hub.h"
 #include "rpc/rpc_watch_int.h"
@@ -101,12 +100,6 @@ static void without_a_leader_it_does_not_begin(void **state)
     end(&w);
 }
 
-static uint64_t no_time_passes(void *arg)
-{
-    (void)arg;
-    return 1;
-}
-
 static void put(struct world *w, const char *key)
 {
     const uint64_t index = (uint64_t)mvcc_revision(w->member.mvcc);
@@ -119,12 +112,10 @@ static void one_round_catches_up_with_many_revisions(void **state)
 {
     (void)state;
     enum { REVISIONS = 50 };
-    const struct clock clock = {.mono_ns = no_time_passes};
     struct world w;
     struct told told;
     struct rpc_watch_counts counts = {0};
     begin(&w, "1");
-    w.member.clock = &clock;
     watch(&w, &told, false);
     for (uint64_t index = 1; index <= REVISIONS; index++) {
         put(&w, "a/k");
