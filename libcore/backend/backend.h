@@ -122,6 +122,9 @@ uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
  *          then the exchange may not survive a power cut and the process must end. */
 int backend_lmdb_compact(struct backend_lmdb *b, bool *must_end, struct errmsg *em);
 
+/* The smallest piece in which the ballast is allocated. btrfs frees only whole pieces. */
+enum { BACKEND_BALLAST_PIECE_BYTES = 512 * 1024 };
+
 /* Sets the size of the ballast: disk space that is kept for the day the disk is full. `path` should
  * be `<data dir>/member/ballast`; upstream reads the directories in `member`, not `member` itself.
  *

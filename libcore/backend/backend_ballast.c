@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-enum { PIECES_MAX = 32, PIECE_BYTES_MIN = 512 * 1024 };
+enum { PIECES_MAX = 32 /* so that a size far above the disk's fails before the disk is full */ };
 
 static int fail(int rc, const char *path, struct errmsg *em)
 {
@@ -16,7 +16,7 @@ static int fail(int rc, const char *path, struct errmsg *em)
 static int grow(const struct disk *disk, struct disk_file *f, uint64_t from, uint64_t to)
 {
     ASSERT(from <= to);
-    uint64_t piece = PIECE_BYTES_MIN;
+    uint64_t piece = BACKEND_BALLAST_PIECE_BYTES;
     while ((to - from) / piece > PIECES_MAX)
         piece *= 2;
     uint64_t size = from;

@@ -24,6 +24,9 @@ enum {
     SNAPSHOT_AGAIN_MS = 1000
 };
 
+_Static_assert(NODE_LEFT_FREE_BYTES >= BACKEND_BALLAST_PIECE_BYTES,
+               "the smallest release frees a piece of the ballast");
+
 static uint64_t now_ns(const struct server *s)
 {
     return s->clock.mono_ns(s->clock.arg);
