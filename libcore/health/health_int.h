@@ -67,10 +67,12 @@ struct health__isolation {
     int64_t compacted;         /* the store's compacted revision */
     int64_t since_ns;          /* when the isolation last began or ended */
     uint64_t ticks;            /* since then */
+    int64_t ticked_ns;         /* of the last tick, in real time */
     uint64_t still_ticks;      /* without a commit, or a part of a snapshot */
     uint64_t leaderless_ticks; /* since raft has forgotten its leader */
     uint64_t led_ticks;        /* for which a peer has reported a working leader */
     bool led_by_other;         /* the last leader was not this member */
+    bool doubts;               /* the leader has not been seen to work since a silence or a pause */
     bool late;                 /* a probe took too long, and no probe has been quick since */
     bool yielded;              /* the member has stepped down for its links; no successor yet */
     bool in_use;               /* a client has made a request since the last probe began */

@@ -23,7 +23,7 @@ enum {
     FOLLOWS_FOR = 4, /* upstream's followers forget a leader no sooner */
     ISOLATED_AFTER = 8,
     ELECTED_WITHIN = 10,
-    DOUBTFUL_AFTER = 3,   /* of silence, a member no longer reports a working leader */
+    DOUBTFUL_AFTER = 3,   /* of silence or a pause, a member no longer reports a working leader */
     OTHERS_LED_AFTER = 2, /* the news of an election may come from a peer first */
     REPORT_COUNTS_FOR = 12,
     STARVED_AFTER = 12 /* upstream ends the streams that require a leader no later */
@@ -89,7 +89,7 @@ static void observe(struct health *h)
         i->term = st.hard_state.term;
         i->probe = i->next = (struct health__probe){0};
         i->late = i->yielded && has_use_for_probes(h);
-        i->yielded = false;
+        i->yielded = i->doubts = false;
         if (i->late) probe_begin(h);
     }
     if (st.lead != 0) i->led_by_other = st.lead != h->opts.id;
@@ -100,6 +100,7 @@ static void observe(struct health *h)
     if (st.hard_state.commit != i->commit) i->still_ticks = 0;
     i->commit = st.hard_state.commit;
     if (i->probe.id == 0 || i->probe.index == 0 || i->commit < i->probe.index) return;
+    i->doubts = false;
     probe_end(h);
 }
 
@@ -107,7 +108,9 @@ static void observe(struct health *h)
 static bool probe_is_due(const struct health *h)
 {
     const struct health__isolation *i = &h->isolation;
-    if (i->lead == 0 || !has_use_for_probes(h) || (h->seen.leading && !i->in_use)) return false;
+    if (i->lead == 0 || !has_use_for_probes(h)) return false;
+    if (i->doubts) return true;
+    if (h->seen.leading && !i->in_use) return false;
     return i->probe.ticks >= ticks_of(h, i->in_use ? PROBE_IN_USE_EVERY : PROBE_IDLE_EVERY);
 }
 
@@ -145,10 +148,20 @@ static bool leader_is_silent(const struct health *h, uint64_t quarters)
     return h->isolation.lead != h->opts.id && h->condition.silent_ticks >= ticks_of(h, quarters);
 }
 
+/* Heartbeats that follow a silence or a pause may have waited in a socket, while their sender has
+ * stepped down. Only a probe or a new term shows that the leader works. */
+static void doubt_tick(struct health *h)
+{
+    struct health__isolation *i = &h->isolation;
+    const int64_t pause_ns = (int64_t)ticks_of(h, DOUBTFUL_AFTER) * h->opts.tick_ns;
+    i->doubts |= h->seen.real_ns - i->ticked_ns >= pause_ns || leader_is_silent(h, DOUBTFUL_AFTER);
+    i->ticked_ns = h->seen.real_ns;
+}
+
 enum health_led health__led(const struct health *h)
 {
     if (h->isolation.now.isolated) return HEALTH_ISOLATED;
-    const bool led = h->isolation.lead != 0 && !leader_is_silent(h, DOUBTFUL_AFTER);
+    const bool led = h->isolation.lead != 0 && !h->isolation.doubts;
     return led && !h->condition.now.refuses ? HEALTH_LED : HEALTH_LED_UNKNOWN;
 }
 
@@ -257,6 +270,7 @@ void health_tick_isolation(struct health *h, bool receives_snapshot)
     if (h->seen.now_ns < h->yielding.no_campaign_until_ns) i->late = i->yielded = true;
     i->still_ticks = receives_snapshot ? 0 : i->still_ticks + 1;
     observe(h);
+    doubt_tick(h);
     i->leaderless_ticks = i->lead == 0 ? i->leaderless_ticks + 1 : 0;
     probe_tick(h, receives_snapshot);
     if (i->now.isolated) read_reports(h);

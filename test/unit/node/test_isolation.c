@@ -1,6 +1,7 @@
-/* When a member is isolated. The simulator has the bad links and the peers' reports. */
+/* When a member is isolated. The simulator has the bad links. */
 #include "cluster.h"
 #include "health/isolation.h"
+#include "node/node_health.h"
 
 enum { E = ELECTION_TICKS };
 
@@ -82,6 +83,74 @@ static void a_pause_of_its_own_does_not_isolate(void **state)
     cluster_end();
 }
 
+static enum health_led told[CLUSTER_SIZE]; /* by each member's last report */
+
+/* Each report counts as delivered, so that its sender tells the next news at once. */
+static void ticks_with_reports(int count)
+{
+    struct health_report r;
+    for (; count > 0; count--) {
+        ticks(1);
+        for (struct peer *p = peers; p < peers + CLUSTER_SIZE; p++) {
+            while (!p->frozen && node_raft_next_report(p->w.raft, &r)) {
+                told[p - peers] = r.led;
+                if (reaches(p, peer_of(r.to))) node_raft_report(peer_of(r.to)->w.raft, &r);
+                node_raft_report_sent(p->w.raft, r.to, HEALTH_REPORT_DELIVERED);
+            }
+        }
+    }
+}
+
+static void paused_followers_do_not_vouch_for_a_leader_that_has_stepped_down(void **state)
+{
+    (void)follower();
+    struct peer *old = leader();
+    other(old, 0)->frozen = other(old, 1)->frozen = true;
+    (void)member_read(&old->w, 0);
+    ticks_with_reports(2 * E + 3);
+    assert_null(leader());
+    other(old, 0)->frozen = other(old, 1)->frozen = false;
+    for (int i = 0; i < E - 4; i++) {
+        ticks_with_reports(1);
+        assert_true(isolation(old).isolated);
+        assert_false(isolation(old).others_led);
+        assert_false(isolation(old).starved);
+    }
+    cluster_end();
+}
+
+static void after_a_pause_a_working_leader_is_soon_reported_again(void **state)
+{
+    struct peer *p = follower();
+    p->frozen = true;
+    ticks_with_reports(E);
+    p->frozen = false;
+    ticks_with_reports(1);
+    assert_int_equal(told[p - peers], HEALTH_LED_UNKNOWN);
+    ticks_with_reports(1);
+    assert_int_equal(told[p - peers], HEALTH_LED);
+    cluster_end();
+}
+
+static void a_delayed_heartbeat_proves_no_working_leader(void **state)
+{
+    struct peer *p = follower();
+    struct raft_message heartbeat = {.type = RAFT_MSG_HEARTBEAT,
+                                     .from = leader()->w.id,
+                                     .to = p->w.id,
+                                     .term = atomic_load(&p->w.status.term)};
+    ticks_with_reports(1);
+    assert_int_equal(told[p - peers], HEALTH_LED);
+    p->cut = true;
+    ticks_with_reports(E - 1);
+    assert_int_equal(node_raft_message(p->w.raft, &heartbeat), 0);
+    for (int i = 0; i < E; i++) {
+        ticks_with_reports(1);
+        assert_int_equal(told[p - peers], HEALTH_LED_UNKNOWN);
+    }
+    cluster_end();
+}
+
 static bool drop_appends(struct member_world *w, struct node_raft_output *o)
 {
     const bool dropped = o->kind == NODE_RAFT_SEND && o->u.message.type == RAFT_MSG_APP &&
@@ -153,6 +222,9 @@ int main(void)
         cmocka_unit_test(a_dead_leader_is_followed_for_an_election_timeout),
         cmocka_unit_test(only_what_has_not_left_is_refused),
         cmocka_unit_test(a_pause_of_its_own_does_not_isolate),
+        cmocka_unit_test(paused_followers_do_not_vouch_for_a_leader_that_has_stepped_down),
+        cmocka_unit_test(after_a_pause_a_working_leader_is_soon_reported_again),
+        cmocka_unit_test(a_delayed_heartbeat_proves_no_working_leader),
         cmocka_unit_test(a_lag_that_grows_is_seen_in_time),
         cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
     };
