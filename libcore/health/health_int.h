@@ -55,6 +55,7 @@ struct health__probe {
     uint64_t id;      /* 0: no probe is running */
     raft_index index; /* 0 until the leader has answered */
     uint64_t ticks;   /* since the probe began */
+    bool stale;       /* it began before the end of a silence or a pause */
 };
 
 struct health__isolation {

@@ -100,7 +100,7 @@ static void observe(struct health *h)
     if (st.hard_state.commit != i->commit) i->still_ticks = 0;
     i->commit = st.hard_state.commit;
     if (i->probe.id == 0 || i->probe.index == 0 || i->commit < i->probe.index) return;
-    i->doubts = false;
+    if (!i->probe.stale) i->doubts = false;
     probe_end(h);
 }
 
@@ -148,13 +148,14 @@ static bool leader_is_silent(const struct health *h, uint64_t quarters)
     return h->isolation.lead != h->opts.id && h->condition.silent_ticks >= ticks_of(h, quarters);
 }
 
-/* Heartbeats that follow a silence or a pause may have waited in a socket, while their sender has
- * stepped down. Only a probe or a new term shows that the leader works. */
+/* Messages that follow a silence or a pause may have waited in a socket, while their sender has
+ * stepped down. Only a later probe or a new term shows that the leader works. */
 static void doubt_tick(struct health *h)
 {
     struct health__isolation *i = &h->isolation;
     const int64_t pause_ns = (int64_t)ticks_of(h, DOUBTFUL_AFTER) * h->opts.tick_ns;
-    i->doubts |= h->seen.real_ns - i->ticked_ns >= pause_ns || leader_is_silent(h, DOUBTFUL_AFTER);
+    if (h->seen.real_ns - i->ticked_ns >= pause_ns || leader_is_silent(h, DOUBTFUL_AFTER))
+        i->doubts = i->probe.stale = i->next.stale = true;
     i->ticked_ns = h->seen.real_ns;
 }
 

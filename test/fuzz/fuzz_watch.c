@@ -12,7 +12,6 @@
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "grpc/grpc_client.h"
-#include "os/clock.h"
 #include "pb/wire.h"
 #include "rpc/rpc.h"
 #include "rpc/rpc_hub.h"

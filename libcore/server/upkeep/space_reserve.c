@@ -25,7 +25,7 @@ enum {
 };
 
 _Static_assert(NODE_LEFT_FREE_BYTES >= BACKEND_BALLAST_PIECE_BYTES,
-               "the smallest release frees a piece of the ballast");
+               "a release of that size frees a piece of the ballast");
 
 static uint64_t now_ns(const struct server *s)
 {

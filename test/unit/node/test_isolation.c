@@ -105,6 +105,7 @@ static void paused_followers_do_not_vouch_for_a_leader_that_has_stepped_down(voi
 {
     (void)follower();
     struct peer *old = leader();
+    ticks_with_reports(1);
     other(old, 0)->frozen = other(old, 1)->frozen = true;
     (void)member_read(&old->w, 0);
     ticks_with_reports(2 * E + 3);
@@ -112,6 +113,7 @@ static void paused_followers_do_not_vouch_for_a_leader_that_has_stepped_down(voi
     other(old, 0)->frozen = other(old, 1)->frozen = false;
     for (int i = 0; i < E - 4; i++) {
         ticks_with_reports(1);
+        assert_int_equal(told[other(old, 0) - peers], HEALTH_LED_UNKNOWN);
         assert_true(isolation(old).isolated);
         assert_false(isolation(old).others_led);
         assert_false(isolation(old).starved);
@@ -148,6 +150,50 @@ static void a_delayed_heartbeat_proves_no_working_leader(void **state)
         ticks_with_reports(1);
         assert_int_equal(told[p - peers], HEALTH_LED_UNKNOWN);
     }
+    cluster_end();
+}
+
+static struct raft_message held; /* the first answer that hold_answers() has seen */
+
+static bool hold_answers(struct member_world *w, struct node_raft_output *o)
+{
+    const struct raft_message *m = &o->u.message;
+    if (o->kind != NODE_RAFT_SEND || m->type != RAFT_MSG_READ_INDEX_RESP)
+        return cluster_raft_hook(w, o);
+    if (held.to != 0 || peer_of(m->to) != other((struct peer *)w, 0)) return false;
+    held = *m;
+    MEMBER_MUST(raft_entries_copy(&w->heap.alloc, m->entries, m->entry_count, &held.entries) == 0);
+    return false;
+}
+
+static void a_probe_from_before_a_pause_proves_no_working_leader(void **state)
+{
+    struct peer *p = follower();
+    leader()->w.raft_hook = hold_answers;
+    for (int i = 0; i < 2 * E && held.to == 0; i++)
+        ticks_with_reports(1);
+    p->frozen = true;
+    ticks_with_reports(E);
+    p->frozen = false;
+    ticks_with_reports(1);
+    deliver(leader(), &held);
+    ticks_with_reports(2);
+    assert_int_equal(told[p - peers], HEALTH_LED_UNKNOWN);
+    raft_message_deinit(&held, &leader()->w.heap.alloc);
+    leader()->w.raft_hook = cluster_raft_hook;
+    ticks_with_reports(E / 2 + 1);
+    assert_int_equal(told[p - peers], HEALTH_LED);
+    cluster_end();
+}
+
+static void a_new_leader_is_reported_without_a_probe(void **state)
+{
+    (void)follower();
+    leader()->cut = true;
+    const struct peer *p = other(elect(), 0);
+    if (p->cut) p = other(leader(), 1);
+    ticks_with_reports(1);
+    assert_int_equal(told[p - peers], HEALTH_LED);
     cluster_end();
 }
 
@@ -225,6 +271,8 @@ int main(void)
         cmocka_unit_test(paused_followers_do_not_vouch_for_a_leader_that_has_stepped_down),
         cmocka_unit_test(after_a_pause_a_working_leader_is_soon_reported_again),
         cmocka_unit_test(a_delayed_heartbeat_proves_no_working_leader),
+        cmocka_unit_test(a_probe_from_before_a_pause_proves_no_working_leader),
+        cmocka_unit_test(a_new_leader_is_reported_without_a_probe),
         cmocka_unit_test(a_lag_that_grows_is_seen_in_time),
         cmocka_unit_test(a_snapshot_is_progress_while_it_flows),
     };

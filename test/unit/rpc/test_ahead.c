@@ -1,7 +1,6 @@
 /* A RangeStream of large rows gives the same messages whatever the worker does that reads ahead. */
 #include "base/crc32c.h"
 #include "base/endian.h"
-#include "os/clock.h"
 #include "pb/wire.h"
 #include "wire.h"
 

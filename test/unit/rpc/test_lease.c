@@ -1,7 +1,6 @@
 /* The lease service as a client sees it: requests of one connection against a member whose answers the test gives. */
 #include "base/err.h"
 #include "etcdserverpb.pb-c.h"
-#include "os/clock.h"
 #include "pb/wire.h"
 #include "rpc/admit/away.h"
 #include "wire.h"
