@@ -29,8 +29,7 @@ import (
 const (
 	waitsPatience = 20 * time.Second
 	// With a renewal every 6 s, a lease outlasts a mishap of 7 s, and none of 20 s.
-	waitsLeaseTTL = 18
-	// Enough that some of the clients with all endpoints use each member.
+	waitsLeaseTTL  = 18
 	roamingClients = 12
 	awaitedKey     = "waits/key"
 	awaitedValue   = "the awaited value"
@@ -158,7 +157,8 @@ func (w *waiters) keepAlive(ctx context.Context, c *clientv3.Client, cell string
 
 // A client has one stream for all its renewals, so each context gets clients of its own.
 func (w *waiters) begin(ctx context.Context, endpoints, trait string) {
-	for i, endpoint := range strings.Split(endpoints, ",") {
+	all := strings.Split(endpoints, ",")
+	for i, endpoint := range all {
 		where := fmt.Sprintf("%s at m%d", trait, i+1)
 		conn := orExit(grpc.Dial(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials())))
 		w.contend(ctx, conn, "Lock"+where, "/v3lockpb.Lock/Lock")
@@ -169,10 +169,13 @@ func (w *waiters) begin(ctx context.Context, endpoints, trait string) {
 		w.watch(ctx, c, "Go's watch"+where)
 		w.keepAlive(ctx, c, "Go's keep-alive"+where)
 	}
+	// These learn the other endpoints only once their streams are open. A client's own choice
+	// could leave a member without any of them.
 	for i := 0; i < roamingClients; i++ {
-		c, where := dial(endpoints), fmt.Sprintf("%s anywhere #%d", trait, i)
+		c, where := dial(all[i%len(all)]), fmt.Sprintf("%s anywhere #%d", trait, i)
 		w.watch(ctx, c, "Go's watch"+where)
 		w.keepAlive(ctx, c, "Go's keep-alive"+where)
+		c.SetEndpoints(all...)
 	}
 }
 
