@@ -30,6 +30,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /O=ap
     -keyout nameless.key -out nameless.crt
 etcd-ctl user add kube --no-password; etcd-ctl user grant-role kube root
 etcd-ctl user add app:app; etcd-ctl user grant-role app app
+etcd-ctl user add jetcd:jetcd; etcd-ctl user grant-role jetcd app
 etcd-ctl role grant-permission app readwrite /service/ --prefix
 """
 

@@ -241,6 +241,11 @@ class Jetcd(Follower):
     def commands(self):
         return [[*self.java, f"{PROGRAMS}/OnJetcd.java", *HOSTS]]
 
+    def prepare(self):
+        """Makes it log in again, so that no member has forgotten its token in an earlier event.
+        A login at a cut-off member would hold its renewals back, also on upstream."""
+        self.cluster.paste("etcd-ctl user passwd jetcd --interactive=false <<<jetcd")
+
 
 class Grpcio(Follower):
     name = "grpcio"

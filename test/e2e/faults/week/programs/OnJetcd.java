@@ -109,8 +109,8 @@ public class OnJetcd {
                 .authority("etcd.test")
                 .sslContext(tls -> tls.trustManager(new File("ca.crt"))
                         .keyManager(new File("nameless.crt"), new File("nameless.key")))
-                .user(bytes("app"))
-                .password(bytes("app"))
+                .user(bytes("jetcd"))
+                .password(bytes("jetcd"))
                 .build();
         forever(OnJetcd::write);
         forever(OnJetcd::follow);
