@@ -363,18 +363,20 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
     meet_damage(victim, "/noise/1")
     expect_aside(victim)
 
-    def repaired():
+    def repaired(megabytes):
         """It stops taking entries at some point, and so falls behind the leader's log."""
         # With so short a log the other follower may get a snapshot too, and drop its requests.
+        big = {f"big{n}": b"v" * 1000000 for n in range(megabytes)}
         try:
-            put_all(cluster[1], {f"big{n}": b"v" * 1000000 for n in range(4)}, "--batch=1")
-            put_all(cluster[1], {f"small{n}": b"v" for n in range(100)}, "--batch=1")
+            put_all(cluster[1], big | {f"small{n}": b"v" for n in range(100)}, "--batch=1")
         except AssertionError as error:
             if "may or may not have been written" not in str(error):
                 raise
         return victim.metric(REPAIRS) == 1
 
-    expect(any(repaired() for _ in range(100)), True, "a snapshot within 400 MB")
+    if not any(repaired(4) for _ in range(100)):
+        # Upstream's leader keeps its whole log for 30 seconds after it has sent a snapshot.
+        until(lambda: repaired(0), "a snapshot after 400 MB")
     expect_repaired(cluster, victim, pairs)
     if other is upstream:
         cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
