@@ -14,6 +14,7 @@ from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, tool
 
 SHORT_LOG = ("--snapshot-count=5", "--snapshot-catchup-entries=1")
 ROW = noise(9000, 1)[5000:5016]  # a part of the value of /noise/1
+ROUND_MB, MOST_MB = 4, 400  # what is written, at a time and in all, to leave a member behind
 REPAIRS = "etcd_server_store_repairs_total"
 DAMAGED = 'etcd_server_condition{reason="store_damaged"}'
 
@@ -374,9 +375,9 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
                 raise
         return victim.metric(REPAIRS) == 1
 
-    if not any(repaired(4) for _ in range(100)):
+    if not any(repaired(ROUND_MB) for _ in range(MOST_MB // ROUND_MB)):
         # Upstream's leader keeps its whole log for 30 seconds after it has sent a snapshot.
-        until(lambda: repaired(0), "a snapshot after 400 MB")
+        until(lambda: repaired(0), f"a snapshot after {MOST_MB} MB")
     expect_repaired(cluster, victim, pairs)
     if other is upstream:
         cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
