@@ -194,6 +194,8 @@ os.environ.setdefault("no_proxy", os.environ.get("NO_PROXY") or "127.0.0.1,local
 os.environ["NO_PROXY"] = "*"
 GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"],
           "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
+if not LONG:  # the short form spends far more time compiling its Go programs than running them
+    GO_ENV.update(GOFLAGS=f"{GO_ENV['GOFLAGS']} -gcflags=all=-l -ldflags=-w", GOGC="400")
 
 
 def go_version(text, before):
