@@ -24,6 +24,9 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em);
 /* Adds the operator's next step to `em` after a start has failed with `rc`, if the files are
  * damaged or the store is a copied backup. */
 void server__boot_advise(struct server *s, const struct start *st, int rc, struct errmsg *em);
+/* For a start that has found no WAL. Returns 0 if there is no store with data either. Errors:
+ * E_EXIST, with the operator's next step in `em`; those of the disk. */
+int server__boot_refuse_lone_store(struct server *s, struct errmsg *em);
 /* Logs a warning if the store is a copied backup. Must be called before the conversion, because a
  * backup is recognized by its original bytes. */
 void server__boot_warn_of_backup(const struct server *s);

@@ -7,6 +7,7 @@
 #include "base/url.h"
 #include "convert/convert.h"
 #include "server/boot.h"
+#include "server/convert_check.h"
 
 enum { BACKUP_BLOCK_BYTES = 512, BACKUP_CHECKSUM_BYTES = 32 };
 
@@ -55,10 +56,9 @@ static bool store_is_a_backup(const struct server *s)
 
 /* In a cluster, the peers may have writes that this store lacks, so only a single member is told to
  * restore its store. That store is newer than any backup, even if its WAL does not fit. */
-static struct errmsg after_damage(struct server *s, const struct start *st)
+static struct errmsg after_damage(struct server *s, const struct membership *members)
 {
     const struct convert_opts o = {.disk = s->disk, .alloc = s->alloc};
-    const struct membership *members = st->store.state.members;
     struct errmsg next = {""};
     size_t voters = members != NULL ? membership_voter_count(members) : 0;
     size_t count = members != NULL ? membership_count(members) : 0;
@@ -75,6 +75,24 @@ static struct errmsg after_damage(struct server *s, const struct start *st)
                           "once they serve; see \"A damaged WAL or store\" in recovery.md");
     }
     return next;
+}
+
+static void advise_on_lost_wal(struct server *s, const struct membership *members,
+                               struct errmsg *em)
+{
+    const struct errmsg next = after_damage(s, members);
+    errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
+}
+
+int server__boot_refuse_lone_store(struct server *s, struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    raft_index applied = 0;
+    int rc = server__convert_applied(s, &applied, em);
+    if (rc < 0 || applied == 0) return rc;
+    rc = storage_refuse_without_wal(&storage, em);
+    advise_on_lost_wal(s, NULL, em);
+    return rc;
 }
 
 /* The start may succeed, as upstream's does, by applying the WAL to the backup. */
@@ -96,15 +114,14 @@ void server__boot_advise(struct server *s, const struct start *st, int rc, struc
                    "the data directory, and " RESTORE,
                    s->dir.db);
     } else if (is_damage(rc) || (kind == E_NOENT && st->wal_exists)) {
-        const struct errmsg next = after_damage(s, st);
+        const struct errmsg next = after_damage(s, st->store.state.members);
         errmsg_advise(em, rc, next.text);
     } else if (is_upstreams_without_wal(s, st, rc)) {
         const struct storage storage = server__storage(s);
         (void)storage_refuse_without_wal(&storage, em); /* with a WAL it would be converted */
     } else if (kind == E_EXIST && !st->wal_exists &&
                (st->store.state.consistent_index > 0 || st->store.state.has_keys)) {
-        const struct errmsg next = after_damage(s, st);
-        errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
+        advise_on_lost_wal(s, st->store.state.members, em);
     }
     if (st->files.advice_code != NULL) server__advise(s, st->files.advice_code);
 }

@@ -7,6 +7,7 @@
 #include "base/url.h"
 #include "config/cluster.h"
 #include "health/verdict.h"
+#include "server/boot.h"
 #include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -194,6 +195,9 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
     }
     if (rc == 0) server__advise(j->s, NULL);
     if (rc != E_NOTFOUND) return rc;
+    /* The store may be the last copy, so its member must not be told to bootstrap a cluster. */
+    rc = server__boot_refuse_lone_store(j->s, em);
+    if (rc < 0) return rc;
     server__advise(j->s, "start-peers,list-peers,found");
     errmsg_set(em,
                "cannot fetch cluster info from peer urls: could not retrieve cluster information "

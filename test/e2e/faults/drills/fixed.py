@@ -41,6 +41,8 @@ ADVISED = {
     "found a; restore a; damage a": "compact",
     "found a; restore a; damage a +wide": "rescue",
     "found a; copy a +no-wal": "restore-store",
+    "found a +existing; copy a +no-wal": "restore-store",
+    "found a b c +existing; copy a b c +no-wal": "restore-store",
     "found a b c; restore a +apart": "replace-peer",
     # b applies the whole log of a on top of the backup, and so has its keys at other revisions.
     "found a b; stop b; copy a; restore b": "replace-peer",
