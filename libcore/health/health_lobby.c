@@ -255,6 +255,9 @@ static struct health_lobby_step decide(struct health_lobby *l)
     /* If an answer names a leader, the driver has asked that leader too. */
     bool asked = l->answers[informed].lead != 0;
     step = step_by(l, HEALTH_LOBBY_WAIT, asked ? l->opts.peer_count : obstacle(l));
+    /* To a member that has run, a peer that waits to found another cluster is just empty. */
+    if (step.reason == HEALTH_REJOIN_OTHER_FLAGS && l->question.lost)
+        step.reason = HEALTH_REJOIN_EMPTY;
     /* While a cluster is being founded or restored, the only obstacle is a silent peer. */
     if (runs(&l->answers[step.peer]) && (!l->question.lost || l->answers[step.peer].restored)) {
         for (size_t i = 0; i < l->opts.peer_count; i++) {

@@ -87,6 +87,7 @@ static void other_flags_explain_only_a_founding_that_waits(void **state)
     assert_int_equal(hear(other, founder()).reason, HEALTH_REJOIN_OTHER_FLAGS);
     enter(OWN_ID, true);
     assert_int_equal(hear(other, founder()).reason, HEALTH_REJOIN_FOLLOWS);
+    assert_int_equal(hear(other, other).reason, HEALTH_REJOIN_EMPTY);
 }
 
 static void a_survivor_is_not_forgotten(void **state)
