@@ -158,10 +158,10 @@ static void check_initial(void *arg)
         errmsg_set(&em,
                    "%" PRIx64 " found data inconsistency with peers: its hash at revision %" PRId64
                    " differs from that of %" PRIx64 "; compare `etcd-ctl endpoint hashkv "
-                   "--cluster`, and replace a member only if it differs from a majority; see "
-                   "\"The members' data differs\" in troubleshooting.md",
+                   "--cluster`, replace a member only if it differs from a majority, and keep its "
+                   "data; see \"The members' data differs\" in troubleshooting.md",
                    s->member_id, h.own.answer.hash_rev, other->member_id);
-        server__advise(s, "replace");
+        server__advise(s, "keep,replace");
         server__fatal(s, &em);
         return;
     }

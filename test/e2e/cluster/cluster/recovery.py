@@ -221,7 +221,9 @@ def with_a_damaged_follower(folder, *flags):
 
 def the_initial_check_stops_the_damaged_member(folder):
     cluster, damaged = with_a_damaged_follower(folder, "--feature-gates=InitialCorruptCheck=true")
-    expect_in(f"{damaged.hex_id} found data inconsistency with peers", refusal(damaged))
+    error = refusal(damaged)
+    expect_in(f"{damaged.hex_id} found data inconsistency with peers", error)
+    expect_in('"advice-code":"keep,replace"', error)
     intact = cluster.leader()
     intact.stop()
     expect_in("initial corruption checking passed", intact.start().log())
