@@ -156,6 +156,11 @@ class Machine:
             if self.child:
                 self.child.send_signal(signal.SIGCONT)
 
+    def took_snapshot(self):
+        with contextlib.suppress(FileNotFoundError), open(f"{self}.log", "rb") as log:
+            return b'"applied snapshot"' in log.read()
+        return False
+
     def log(self, runs=1):
         """Returns the output of the latest runs."""
         with self.lock, open(f"{self}.log", "rb") as log:
