@@ -43,19 +43,8 @@ def wrong(_fleet, survey):
     return None
 
 
-def caught_up_after_a_rollback(fleet):
-    """Returns the given-up writes of members that took a snapshot beside rolled-back peers.
-
-    Within one lineage, such a member cannot be told from one that has merely fallen behind.
-    """
-    if "rewind" not in fleet.done or {"restore", "force"}.intersection(fleet.done):
-        return set()
-    kept = [keys for machine, keys in fleet.ledger.stored.items() if not machine.took_snapshot()]
-    return fleet.ledger.forfeited.difference(*kept)
-
-
 def overwritten(fleet, _survey):
-    keys = fleet.ledger.overwritten() - caught_up_after_a_rollback(fleet)
+    keys = fleet.ledger.overwritten()
     return keys and f"the last copy of {some(keys)} is gone"
 
 

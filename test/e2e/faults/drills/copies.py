@@ -57,6 +57,7 @@ class Ledger:
         self.sent = collections.defaultdict(set)  # by machine: the writes of its client
         self.shadowed = set()  # on a late volume, in whose place an action has put older data
         self.unguarded = set()  # restored machines that no lineage separates from the others
+        self.ahead = {}  # by machine, at the others' rollback: its given-up writes and snapshots
         self.origin_exists = True
 
     def attempt(self, key, machine):
@@ -112,6 +113,13 @@ class Ledger:
             if gone >= max(left, 1):
                 self.forfeited.add(key)
 
+    def leave_ahead(self, victims):
+        """Follows their rollback. To them, a member with newer data may seem to be behind."""
+        for machine in set(self.machines) - set(victims):
+            if not any(map(machine.is_foreign_to, victims)):
+                keys = self.stored[machine] & self.forfeited
+                self.ahead[machine] = keys, machine.snapshots_applied()
+
     def forget_lineages(self, victims):
         """Precedes the deletion of their records, after which they match any lineage."""
         for machine, other in itertools.permutations(self.machines, 2):
@@ -145,9 +153,15 @@ class Ledger:
             stored.difference_update(replaced)
         self.outcasts, self.since_force, self.origin_exists = set(), set(), ORIGIN in keys
 
+    def must_keep(self, machine):
+        """Returns the writes of its store, less those that it may have lost by catching up."""
+        keys, snapshots = self.ahead.get(machine, (set(), 0))
+        return self.stored[machine] - (keys if machine.snapshots_applied() > snapshots else set())
+
     def overwritten(self):
         """Returns the acknowledged writes whose last copy is gone, and not through an action."""
-        owed, stored = self.owed(), set().union(*self.stored.values()) & self.acknowledged
+        owed = self.owed()
+        stored = set().union(*map(self.must_keep, self.machines)) & self.acknowledged
         for files in (files for machine in self.machines for files in trees(machine)):
             owed -= keys_in(files, ANY_FILE)
             stored -= keys_in(files, ANY_STORE)

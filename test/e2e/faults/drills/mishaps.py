@@ -73,6 +73,7 @@ def rewind(fleet, machines, _options):
     with changing_files(fleet, machines):
         for machine in machines:
             machine.volume.replace(machine.image)
+    fleet.ledger.leave_ahead(machines)
 
 
 def copy(fleet, machines, options):

@@ -156,10 +156,10 @@ class Machine:
             if self.child:
                 self.child.send_signal(signal.SIGCONT)
 
-    def took_snapshot(self):
+    def snapshots_applied(self):
         with contextlib.suppress(FileNotFoundError), open(f"{self}.log", "rb") as log:
-            return b'"applied snapshot"' in log.read()
-        return False
+            return log.read().count(b'"applied snapshot"')
+        return 0
 
     def log(self, runs=1):
         """Returns the output of the latest runs."""
