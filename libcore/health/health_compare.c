@@ -110,11 +110,14 @@ static void report(const struct health *h, const struct health__reporter *r, boo
     const size_t allies = votes_for(h, &h->comparison.digest) + raft_is_voter(h->raft, h->opts.id);
     if (outvoted) {
         log_difference(h, r, "this member's data differs from that of a majority",
-                       "it steps aside if further comparisons agree; then replace it", "replace");
+                       "it steps aside if further comparisons agree; then replace it, and keep "
+                       "its data",
+                       "keep,replace");
     } else if (is_majority(h, allies)) {
         log_difference(h, r, "a peer's data differs from that of a majority",
-                       "the peer steps aside if further comparisons agree; then replace it",
-                       "replace-peer");
+                       "the peer steps aside if further comparisons agree; then replace it, and "
+                       "keep its data",
+                       "keep,replace-peer");
     } else {
         log_difference(h, r, "a peer's data differs, and no majority says which is right",
                        "compare `etcd-ctl endpoint hashkv --cluster`, save a snapshot of each "
