@@ -84,17 +84,6 @@ static void advise_on_lost_wal(struct server *s, const struct membership *member
     errmsg_set(em, "%s. If the WAL is lost: %s", em->text, next.text);
 }
 
-int server__boot_refuse_lone_store(struct server *s, struct errmsg *em)
-{
-    const struct storage storage = server__storage(s);
-    raft_index applied = 0;
-    int rc = server__convert_applied(s, &applied, em);
-    if (rc < 0 || applied == 0) return rc;
-    rc = storage_refuse_without_wal(&storage, em);
-    advise_on_lost_wal(s, NULL, em);
-    return rc;
-}
-
 /* The start may succeed, as upstream's does, by applying the WAL to the backup. */
 void server__boot_warn_of_backup(const struct server *s)
 {
@@ -119,11 +108,24 @@ void server__boot_advise(struct server *s, const struct start *st, int rc, struc
     } else if (is_upstreams_without_wal(s, st, rc)) {
         const struct storage storage = server__storage(s);
         (void)storage_refuse_without_wal(&storage, em); /* with a WAL it would be converted */
+        advise_on_lost_wal(s, NULL, em);
     } else if (kind == E_EXIST && !st->wal_exists &&
                (st->store.state.consistent_index > 0 || st->store.state.has_keys)) {
         advise_on_lost_wal(s, st->store.state.members, em);
     }
     if (st->files.advice_code != NULL) server__advise(s, st->files.advice_code);
+}
+
+int server__boot_refuse_lone_store(struct server *s, struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    struct start st = {.wal_exists = false};
+    int rc = server__convert_applied(s, &st.store.state.consistent_index, em);
+    if (rc < 0 || st.store.state.consistent_index == 0) return rc;
+    rc = storage_refuse_without_wal(&storage, em);
+    server__advise(s, NULL);
+    server__boot_advise(s, &st, rc, em);
+    return rc;
 }
 
 /* --- --force-new-cluster ---------------------------------------------------------------------- */

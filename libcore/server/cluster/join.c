@@ -195,9 +195,6 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
     }
     if (rc == 0) server__advise(j->s, NULL);
     if (rc != E_NOTFOUND) return rc;
-    /* The store may be the last copy, so its member must not be told to bootstrap a cluster. */
-    rc = server__boot_refuse_lone_store(j->s, em);
-    if (rc < 0) return rc;
     server__advise(j->s, "start-peers,list-peers,found");
     errmsg_set(em,
                "cannot fetch cluster info from peer urls: could not retrieve cluster information "
@@ -298,6 +295,15 @@ bool server__joins(const struct config *c)
     return strcmp(c->initial_cluster_state, "existing") == 0;
 }
 
+/* The advice after a refusal is meant for an empty member. A store may be the last copy. */
+static int ask(struct joiner *j, struct errmsg *em)
+{
+    const int rc = server__joins(j->s->config) ? join_existing(j, em)
+                                               : check_not_bootstrapped(j, em);
+    const int refusal = rc < 0 ? server__boot_refuse_lone_store(j->s, em) : 0;
+    return refusal < 0 ? refusal : rc;
+}
+
 int server__ask_cluster(struct server *s, struct errmsg *em)
 {
     struct joiner j = {.s = s, .wait.log = s->log};
@@ -308,8 +314,7 @@ int server__ask_cluster(struct server *s, struct errmsg *em)
     if (has_wal) return 0;
     arena_init(&j.arena, s->alloc, ARENA_BYTES_MAX);
     int rc = server__first_cluster(s, &j.arena, &j.local, em);
-    if (rc == 0)
-        rc = server__joins(s->config) ? join_existing(&j, em) : check_not_bootstrapped(&j, em);
+    if (rc == 0) rc = ask(&j, em);
     arena_deinit(&j.arena);
     return rc;
 }
