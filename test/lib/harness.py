@@ -37,7 +37,6 @@ HELPERS = BIN
 if SANITIZED and not LONG and os.environ.get("BUILD"):
     HELPERS = os.path.join(os.environ["BUILD"], "bin")
 DEADLINE_S = 60
-POLL_MIN_S, POLL_MAX_S = 0.01, 0.05
 # For an etcd-ctl that is to fail for another reason than a timeout; a login has 2 s by default.
 PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
 TOLD_BYTES = 8000  # of a value that a failure shows
@@ -69,22 +68,14 @@ def expect_in(part, whole, about=""):
         raise AssertionError(f"{about}\nexpected in it: {told(part)}\nseen:           {told(whole)}")
 
 
-def poll_pause_s(waited_s):
-    """Most conditions start a program, so the short form asks less often as a wait goes on.
-
-    The long form measures how long some waits take, and keeps the shortest pause.
-    """
-    return POLL_MIN_S if LONG else min(max(waited_s / 10, POLL_MIN_S), POLL_MAX_S)
-
-
-def until(condition, about, deadline_s=DEADLINE_S, pause_s=None):
+def until(condition, about, deadline_s=DEADLINE_S, pause_s=0.01):
     """The first true answer of `condition`; an AssertionError when the deadline passes."""
-    start = time.monotonic()
-    while (waited_s := time.monotonic() - start) < deadline_s:
+    end = time.monotonic() + deadline_s
+    while time.monotonic() < end:
         answer = condition()
         if answer:
             return answer
-        time.sleep(poll_pause_s(waited_s) if pause_s is None else pause_s)
+        time.sleep(pause_s)
     raise AssertionError(f"not within {deadline_s} s: {about}")
 
 
