@@ -33,7 +33,7 @@ def call(*command, code=0, env=None, cwd=ROOT, input=None):
 
 
 # A make that inherits nothing from the make that runs the suite.
-MAKE = ["env", "-uMAKEFLAGS", "-uMFLAGS", "-uMAKELEVEL", "-uCC", "-uSANITIZE",
+MAKE = ["env", "-uMAKEFLAGS", "-uMFLAGS", "-uMAKELEVEL", "-uCC", "-uSANITIZE", "-uPREFIX",
         "make", "--no-print-directory"]
 
 
