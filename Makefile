@@ -173,8 +173,8 @@ $(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) $(B)/libraries-found
 # Generated headers count as the system's, which -MMD leaves out; all depends on them.
 # Through libraries-found, all also depends on this file and its flags.
 $(B)/%.o: %.c $(GEN_H) $(B)/libraries-found
-	@mkdir -p $(@D)
-	@$(CC) $(CFLAGS_ALL) $(if $(filter libcore/%,$<),-include libcore/base/banned.h) -MMD -MP -c -o $@ $<
+	@[ -d $(@D) ] || mkdir -p $(@D); \
+	    $(CC) -pipe $(CFLAGS_ALL) $(if $(filter libcore/%,$<),-include libcore/base/banned.h) -MMD -MP -c -o $@ $<
 
 # The stamp is rewritten only when the version or the commit has changed.
 $(B)/version-stamp: $(if $(filter $(VERSION)-$(COMMIT),$(file <$(B)/version-stamp)),,FORCE)

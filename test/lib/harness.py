@@ -192,10 +192,11 @@ def run_case(number, name, run, arguments):
 # Programs under test use no proxy, as in test/run.py; Go's downloads keep the machine's exceptions.
 os.environ.setdefault("no_proxy", os.environ.get("NO_PROXY") or "127.0.0.1,localhost")
 os.environ["NO_PROXY"] = "*"
+GO_FLAGS = "-mod=readonly -buildvcs=false"
 GO_ENV = {**os.environ, "NO_PROXY": os.environ["no_proxy"],
-          "GOFLAGS": "-mod=readonly -buildvcs=false", "GOTOOLCHAIN": "local"}
+          "GOFLAGS": GO_FLAGS, "GOTOOLCHAIN": "local"}
 if not LONG:  # the short form spends far more time compiling its Go programs than running them
-    GO_ENV.update(GOFLAGS=f"{GO_ENV['GOFLAGS']} -gcflags=all=-l -ldflags=-w", GOGC="400")
+    GO_ENV.update(GOFLAGS=f"{GO_FLAGS} '-gcflags=all=-l -dwarf=false -c=1' -ldflags=-w", GOGC="400")
 
 
 def go_version(text, before):
@@ -209,9 +210,13 @@ def builds_with_debians_go(folder):
                 or os.path.exists(os.path.join(folder, "go-1.19.mod")))
 
 
-def go_module_file(folder):
+def installed_go():
+    done = subprocess.run(["go", "version"], capture_output=True, text=True)
+    return go_version(done.stdout, r"\bgo")
+
+
+def go_module_file(folder, seen):
     """Returns go.mod or, if Go is too old for that, the module's file for Debian's Go."""
-    seen = go_version(subprocess.run(["go", "version"], capture_output=True, text=True).stdout, r"\bgo")
     for name in ("go.mod", "go-1.19.mod"):
         if os.path.exists(os.path.join(folder, name)):
             with open(os.path.join(folder, name)) as module:
@@ -225,8 +230,10 @@ def needs_go(folder):
     """Downloads what the module in `folder` needs. Returns the environment for its go commands."""
     if shutil.which("go") is None:
         raise Skip("needs Go")
-    module = os.path.abspath(os.path.join(folder, go_module_file(folder)))
-    env = {**GO_ENV, "GOFLAGS": f"{GO_ENV['GOFLAGS']} -modfile={module}"}
+    seen = installed_go()
+    module = os.path.abspath(os.path.join(folder, go_module_file(folder, seen)))
+    flags = GO_ENV["GOFLAGS"] if seen >= (1, 21) else GO_FLAGS  # Debian 12's Go reads no quotes
+    env = {**GO_ENV, "GOFLAGS": f"{flags} -modfile={module}"}
     for _ in range(3):
         done = subprocess.run(["go", "mod", "download"], cwd=folder, env=env, capture_output=True,
                               text=True)

@@ -9,6 +9,7 @@ unused   Each function and module is used. A case that is not registered would n
 """
 import ast
 import collections
+import gc
 import os
 import re
 import sys
@@ -107,6 +108,7 @@ def check_modules(files):
 
 
 def main():
+    gc.disable()  # it would spend half of the time on syntax trees that are all kept
     os.chdir(sys.argv[1] if sys.argv[1:] else ROOT)
     tests = [path for path in sources() if path.startswith("test/")]
     files = {path: list(ast.walk(ast.parse(read(path), path))) for path in tests
