@@ -99,6 +99,9 @@ $(B)/test/unit/$(1)/%: $(B)/test/unit/$(1)/%.o $(TESTLIB_O) $(foreach m,$(call c
 endef
 $(foreach m,$(MODULES),$(if $(wildcard test/unit/$(m)/test_*.c),$(eval $(call unit_rule,$(m)))))
 $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
+# A unit test takes longer to compile than to run. With these flags, it has the same checks and
+# compiles a quarter faster. The library that it tests is compiled as for the programs.
+$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 --param=asan-instrumentation-with-call-threshold=0
 
 unit_bins = $(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS))
 .PHONY: unit units

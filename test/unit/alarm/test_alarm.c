@@ -222,9 +222,10 @@ static void test_every_failing_allocation_is_an_answer(void **state)
 static void test_misuse_is_caught(void **state)
 {
     struct fixture *f = *state;
+    static const struct pb_alarm of_no_type = {1, ALARM_NONE};
     struct alarm_change c;
     EXPECT_ASSERT((void)alarm_at(f->now, 0));
-    EXPECT_ASSERT((void)alarm_raise(f->now, (struct pb_alarm){1, ALARM_NONE}, &c));
+    EXPECT_ASSERT((void)alarm_raise(f->now, of_no_type, &c));
 }
 
 #define CASE(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
