@@ -117,8 +117,15 @@ class Ledger:
         """Follows their rollback. To them, a member with newer data may seem to be behind."""
         for machine in set(self.machines) - set(victims):
             if not any(map(machine.is_foreign_to, victims)):
+                self.settle_rollback([machine])
                 keys = self.stored[machine] & self.forfeited
                 self.ahead[machine] = keys, machine.snapshots_applied()
+
+    def settle_rollback(self, machines):
+        """Excuses what their snapshots have replaced so far. A later snapshot excuses nothing."""
+        for machine in machines:
+            self.stored[machine] = self.must_keep(machine)
+            self.ahead.pop(machine, None)
 
     def forget_lineages(self, victims):
         """Precedes the deletion of their records, after which they match any lineage."""
@@ -135,6 +142,7 @@ class Ledger:
 
     def force(self, survivors):
         """Forcing a new cluster gives up every copy but what the survivors have applied."""
+        self.settle_rollback(self.machines)
         self.outcasts = set(self.machines) - set(survivors)
         self.forfeited |= self.attempted - set().union(*map(visible, survivors))
 
@@ -147,6 +155,7 @@ class Ledger:
 
     def continue_from(self, keys):
         """The operator begins a cluster from one copy, all of which is owed."""
+        self.settle_rollback(self.machines)
         self.forfeited = self.attempted - keys
         replaced, self.unguarded = self.unguarded_writes() - keys, set()
         for stored in self.stored.values():
