@@ -99,8 +99,8 @@ $(B)/test/unit/$(1)/%: $(B)/test/unit/$(1)/%.o $(TESTLIB_O) $(foreach m,$(call c
 endef
 $(foreach m,$(MODULES),$(if $(wildcard test/unit/$(m)/test_*.c),$(eval $(call unit_rule,$(m)))))
 $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
-# A unit test takes longer to compile than to run. With these flags, it has the same checks and
-# compiles a quarter faster. The library that it tests is compiled as for the programs.
+# A unit test takes longer to compile than to run. These flags save a quarter of that time. They cost
+# UBSan's object-size check, but only in the test's own code: the library keeps its flags.
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 --param=asan-instrumentation-with-call-threshold=0
 
 unit_bins = $(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS))
