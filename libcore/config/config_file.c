@@ -304,7 +304,7 @@ static int take_entry(struct reader *r, const char *path, const struct node_entr
     }
     /* Upstream's own sample file has `discovery-fallback: proxy`, which it refuses as a flag. */
     bool proxy = id == CONFIG_discovery_fallback && strcmp(e->value->text, "exit") != 0;
-    /* Upstream adds the keys of a map CORS to its default, which allows every origin. */
+    /* Upstream adds the keys of a map CORS to its default, which already allows every origin. */
     bool origins = id == CONFIG_cors && e->value->kind == NODE_MAP;
     if (proxy || origins || config_is_command(id) || id == CONFIG_config_file)
         return warn(r, e->key, path, "has no effect in a settings file");

@@ -4,6 +4,7 @@
 
 #include "base/text.h"
 #include "base/upstream.h"
+#include "http1/browser.h"
 #include "peer/server_int.h"
 
 #define STREAM_PREFIX "/raft/stream/"
@@ -151,6 +152,11 @@ static bool shares_lineage(struct peer_conn *c)
 /* Returns whether the request may proceed; if not, it has been refused. */
 static bool admit(struct peer_conn *c)
 {
+    /* The cluster ID is not a secret: with default flags, it is the same everywhere. */
+    if (http1_check_page(&(struct http1_pages){0}, c->req, false) != HTTP1_PAGE_ALLOWED) {
+        peer__respond(c, 403, "web pages cannot use the peer port");
+        return false;
+    }
     if (c->t->opts.id == 0 && c->route != &OTHER) {
         peer__respond(c, 503, PEER_NO_MEMBER_TEXT);
         return false;

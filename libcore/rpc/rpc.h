@@ -23,6 +23,7 @@
 #include "grpc/grpc_failover.h"
 #include "health/condition.h"
 #include "health/isolation.h"
+#include "http1/browser.h"
 #include "http1/http1.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
@@ -175,11 +176,8 @@ struct rpc_member {
     bool strict_reconfig;          /* --strict-reconfig-check */
     uint32_t request_bytes_max;    /* --max-request-bytes */
     uint32_t txn_ops_max;          /* --max-txn-ops */
-    const char *const *cors;       /* --cors; "*" allows all origins */
-    size_t cors_count;
-    const char *const *hosts; /* --host-whitelist; none or "*" allows all */
-    size_t host_count;
-    bool pprof; /* --enable-pprof */
+    struct http1_pages pages;      /* --cors and --host-whitelist, and our URLs */
+    bool pprof;                    /* --enable-pprof */
 
     uint64_t (*next_request_id)(void *arg);
     /* Takes a chain of waits; each comes back on its own. What comes together is written together. */

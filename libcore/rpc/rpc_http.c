@@ -143,23 +143,16 @@ static void send_text(struct answer *a, int status, const char *body)
     send(a, status, bytes_str(body));
 }
 
-static bool list_has(const char *const *list, size_t count, struct bytes item)
+/* Finds the origin that may read the response. Without --cors that is any, as in upstream, unless
+ * a browser asks for data: it would hand that response to another page from its cache. */
+static void find_origin(struct answer *a, const struct http1_request *req, bool is_public)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (bytes_eq(bytes_str(list[i]), item)) return true;
-    }
-    return false;
-}
-
-/* Finds the origin to allow: all, or the request's own when it is listed. */
-static void find_origin(struct answer *a, const struct http1_request *req)
-{
-    const struct rpc_member *m = a->face->t->member;
-    struct bytes origin = http1_request_get(req, "Origin");
-    bool all = m->cors_count == 0 || list_has(m->cors, m->cors_count, bytes_str("*"));
-    if (all) {
+    const struct http1_names origins = a->face->t->member->pages.origins;
+    const struct bytes origin = http1_request_get(req, "Origin");
+    if (origins.count == 0 ? is_public || !http1_is_from_browser(req)
+                           : strcmp(origins.items[0], "*") == 0) {
         memcpy(a->head->origin, "*", sizeof "*");
-    } else if (origin.data != NULL && list_has(m->cors, m->cors_count, origin)) {
+    } else if (origin.data != NULL && http1_lists_origin(origins, origin)) {
         snprintf(a->head->origin, sizeof a->head->origin, "%.*s", (int)origin.len,
                  (const char *)origin.data);
     }
@@ -173,23 +166,10 @@ static void add_cors(struct answer *a)
     add_field(a, "Access-Control-Allow-Headers", "accept, content-type, authorization");
 }
 
-static bool host_allowed(const struct rpc_member *m, const struct http1_request *req)
-{
-    if (m->host_count == 0 || list_has(m->hosts, m->host_count, bytes_str("*"))) return true;
-    struct bytes host = http1_request_get(req, "Host");
-    const uint8_t *bracket = host.len == 0 ? NULL : memrchr(host.data, ']', host.len);
-    size_t from = bracket == NULL ? 0 : (size_t)(bracket - host.data);
-    const uint8_t *colon = host.len == from ? NULL
-                                            : memrchr(host.data + from, ':', host.len - from);
-    if (colon != NULL) host.len = (size_t)(colon - host.data);
-    if (host.len >= 2 && host.data[0] == '[') host = bytes_of(host.data + 1, host.len - 2);
-    return list_has(m->hosts, m->host_count, host);
-}
-
 static void send_misdirected(struct answer *a, const struct http1_request *req)
 {
     char body[1024];
-    struct bytes host = http1_request_get(req, "Host");
+    struct bytes host = http1_request_host(req);
     int len = (int)(host.len < 256 ? host.len : 256);
     snprintf(body, sizeof body,
              "\netcd received your request, but the Host header was unrecognized.\n\n"
@@ -728,16 +708,34 @@ static void route(struct answer *a, const struct http1_request *req)
     }
 }
 
+/* Returns whether `path` is that of a health check or of the metrics, which reveal no keys. */
+static bool is_public(struct bytes path)
+{
+    return find_target(RPC_HTTP_METRICS, path) != TARGET_NONE;
+}
+
+/* A whitelist binds every client without TLS, as in upstream. */
+static enum http1_page_verdict check_page(const struct http1_pages *pages,
+                                          const struct http1_request *req, bool tls)
+{
+    if (!tls && pages->hosts.count > 0 && !http1_lists_host(pages->hosts, http1_request_host(req)))
+        return HTTP1_PAGE_REBOUND;
+    return is_public(req->path) ? HTTP1_PAGE_ALLOWED : http1_check_page(pages, req, tls);
+}
+
 bool rpc_http_admit(struct rpc_thread *t, struct http1_conn *conn, const struct http1_request *req,
                     struct rpc_http_head *head)
 {
     struct answer a = {.face = &t->http[RPC_HTTP_CLIENT], .conn = conn, .head = head};
-    /* With TLS the client has verified the host name, so DNS rebinding cannot occur. */
-    if (!http1_conn_identity(conn).tls && !host_allowed(t->member, req)) {
-        send_misdirected(&a, req);
+    switch (check_page(&t->member->pages, req, http1_conn_identity(conn).tls)) {
+    case HTTP1_PAGE_ALLOWED: break;
+    case HTTP1_PAGE_REBOUND: send_misdirected(&a, req); return false;
+    case HTTP1_PAGE_FOREIGN:
+        send_text(&a, 403,
+                  "the request's Origin is another site; to allow it, list it in --cors\n");
         return false;
     }
-    find_origin(&a, req);
+    find_origin(&a, req, is_public(req->path));
     add_cors(&a);
     if (!bytes_eq(req->method, bytes_str("OPTIONS"))) return true;
     send(&a, 200, BYTES_EMPTY);

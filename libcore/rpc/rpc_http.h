@@ -21,8 +21,8 @@ struct rpc_http_head {
     char date[RPC_HTTP_DATE_BYTES_MAX];
 };
 
-/* Checks a request's Host and adds its CORS headers to `head`. Returns false if it has answered the
- * request itself: with a refusal, or because the method is OPTIONS. */
+/* Checks a request's Host and Origin, and adds its CORS headers to `head`. Returns false if it has
+ * answered the request itself: with a refusal, or because the method is OPTIONS. */
 bool rpc_http_admit(struct rpc_thread *t, struct http1_conn *conn, const struct http1_request *req,
                     struct rpc_http_head *head);
 

@@ -164,6 +164,19 @@ static bool wall_ns_of_peer(void *arg, raft_id id, int64_t *out)
     return peer_wall_ns(s->peers.transport, id, out);
 }
 
+static struct http1_names names_of(struct config_list list)
+{
+    return (struct http1_names){list.items, list.count};
+}
+
+static struct http1_pages pages_of(const struct config *c)
+{
+    return (struct http1_pages){
+        .origins = names_of(c->cors),
+        .hosts = names_of(c->host_whitelist),
+        .urls = {names_of(c->advertise_client_urls), names_of(c->initial_advertise_peer_urls)}};
+}
+
 void server__face_init(struct server *s)
 {
     const struct config *c = s->config;
@@ -199,10 +212,7 @@ void server__face_init(struct server *s)
                                          .request_bytes_max = (uint32_t)c->max_request_bytes,
                                          .txn_ops_max = (uint32_t)c->max_txn_ops,
                                          .pprof = serves_pprof,
-                                         .cors = c->cors.items,
-                                         .cors_count = c->cors.count,
-                                         .hosts = c->host_whitelist.items,
-                                         .host_count = c->host_whitelist.count,
+                                         .pages = pages_of(c),
                                          .learner = &s->status.learner,
                                          .published = &s->control.published,
                                          .strict_reconfig = c->strict_reconfig_check,

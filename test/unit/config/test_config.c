@@ -292,7 +292,7 @@ static void of_urls_the_last_that_are_some_count(void **state)
     config_deinit(&o.c);
     parse_file(&o, "cors: ''\nlisten-peer-urls: ''\ncipher-suites: []\n");
     assert_int_equal(o.rc, 0);
-    assert_string_equal(o.c.cors.items[0], "*");
+    assert_int_equal(o.c.cors.count, 0);
     assert_string_equal(o.c.listen_peer_urls.items[0], "http://localhost:2380");
     config_deinit(&o.c);
 }

@@ -81,8 +81,11 @@ static bool starts_with(const char *text, const char *start)
 static void check_default(const struct row *r)
 {
     const struct config_flag *f = flag_of(r);
-    if (strcmp(f->default_text, r->column[2]) != 0)
-        fail_msg("--%s: default '%s', not '%s'", f->name, f->default_text, r->column[2]);
+    /* Upstream's "*" admits every web page. */
+    const bool is_closed = strcmp(f->name, "cors") == 0 || strcmp(f->name, "host-whitelist") == 0;
+    const char *expected = is_closed ? "" : r->column[2];
+    if (strcmp(f->default_text, expected) != 0)
+        fail_msg("--%s: default '%s', not '%s'", f->name, f->default_text, expected);
     if (strcmp(f->yaml, r->column[4]) != 0)
         fail_msg("--%s: key '%s', not '%s'", f->name, f->yaml, r->column[4]);
 }

@@ -117,7 +117,7 @@ def urls_as_objects(folder, program=None):
 def origins_as_a_map(folder, program=None):
     m = from_file(folder, {"CORS": {"http://a.test": {}}}, program).start()
     connection = http.client.HTTPConnection(m.endpoint, timeout=DEADLINE_S)
-    connection.request("GET", "/version", headers={"Origin": "http://b.test"})
+    connection.request("GET", "/health", headers={"Origin": "http://b.test"})
     expect(connection.getresponse().getheader("Access-Control-Allow-Origin"), "*")
 
 

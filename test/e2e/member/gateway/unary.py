@@ -120,7 +120,7 @@ def the_host_whitelist_and_cors_apply(folder):
     for origin, allowed in (("http://ok.example:80", True), ("http://other.example:80", False)):
         response = send(m, "kv/range", {"key": "YQ=="}, {"Origin": origin}).getresponse()
         expect(response.getheader("Access-Control-Allow-Origin"), origin if allowed else None)
-        expect(json.load(response).get("count"), None)
+        expect(response.status, 200 if allowed else 403)
 
 
 def the_gateway_is_on_unless_turned_off(folder):

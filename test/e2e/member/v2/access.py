@@ -159,7 +159,7 @@ def cors_and_the_host_whitelist_apply(folder):
     for origin, allowed in (("http://ok.example:80",) * 2, ("http://evil.example:80", None)):
         for method in ("OPTIONS", "PUT", "GET"):
             response = client.request(method, "/v2/keys/a", None, {"Origin": origin})
-            expect(response.status // 100, 2)
+            expect(response.status // 100, 2 if allowed else 4)
             expect(response.headers["Access-Control-Allow-Origin"], allowed)
 
 

@@ -1,0 +1,138 @@
+/* The checks of Origin and Host; see browser.h. */
+#include "http1/browser.h"
+
+#include <arpa/inet.h>
+#include <strings.h>
+
+/* The parts of "scheme://host:port" or "host:port". Absent ones are empty. */
+struct site {
+    struct bytes scheme, host, port;
+};
+
+static bool same_text(struct bytes a, struct bytes b)
+{
+    return a.len == b.len &&
+           (a.len == 0 || strncasecmp((const char *)a.data, (const char *)b.data, a.len) == 0);
+}
+
+static const uint8_t *find(struct bytes s, const char *part)
+{
+    return s.len == 0 ? NULL : memmem(s.data, s.len, part, strlen(part));
+}
+
+static struct bytes before(struct bytes s, const uint8_t *at)
+{
+    return bytes_of(s.data, (size_t)(at - s.data));
+}
+
+static struct bytes from(struct bytes s, const uint8_t *at)
+{
+    return bytes_of(at, s.len - (size_t)(at - s.data));
+}
+
+static struct site site_of(struct bytes text)
+{
+    struct site s = {.host = text};
+    const uint8_t *slashes = find(text, "://");
+    if (slashes != NULL) {
+        s.scheme = before(text, slashes);
+        s.host = from(text, slashes + strlen("://"));
+    }
+    const uint8_t *bracket = find(s.host, "]");
+    const uint8_t *colon = find(bracket != NULL ? from(s.host, bracket) : s.host, ":");
+    if (colon != NULL) {
+        s.port = from(s.host, colon + 1);
+        s.host = before(s.host, colon);
+    }
+    if (s.host.len >= 2 && s.host.data[0] == '[' && s.host.data[s.host.len - 1] == ']')
+        s.host = bytes_of(s.host.data + 1, s.host.len - 2);
+    return s;
+}
+
+/* A port that is left out is the default of `scheme`. */
+static bool same_place(struct site a, struct site b, struct bytes scheme)
+{
+    const struct bytes usual = bytes_str(same_text(scheme, bytes_str("https")) ? "443" : "80");
+    return same_text(a.host, b.host) &&
+           bytes_eq(a.port.len > 0 ? a.port : usual, b.port.len > 0 ? b.port : usual);
+}
+
+bool http1_lists_origin(struct http1_names origins, struct bytes origin)
+{
+    const struct site page = site_of(origin);
+    for (size_t i = 0; i < origins.count; i++) {
+        const struct site listed = site_of(bytes_str(origins.items[i]));
+        if (strcmp(origins.items[i], "*") == 0) return true;
+        if (same_text(listed.scheme, page.scheme) && same_place(listed, page, page.scheme))
+            return true;
+    }
+    return false;
+}
+
+bool http1_lists_host(struct http1_names hosts, struct bytes host)
+{
+    for (size_t i = 0; i < hosts.count; i++) {
+        if (strcmp(hosts.items[i], "*") == 0 || same_text(bytes_str(hosts.items[i]), host))
+            return true;
+    }
+    return false;
+}
+
+struct bytes http1_request_host(const struct http1_request *req)
+{
+    return site_of(http1_request_get(req, "Host")).host;
+}
+
+bool http1_is_from_browser(const struct http1_request *req)
+{
+    const struct bytes agent = http1_request_get(req, "User-Agent");
+    /* PowerShell's agent begins as a browser's does. */
+    if (find(agent, "Mozilla/") != NULL && find(agent, "PowerShell/") == NULL) return true;
+    /* A page may choose its own agent, but its browser adds these to every POST. */
+    return http1_request_get(req, "Origin").data != NULL &&
+           http1_request_get(req, "Accept-Language").data != NULL;
+}
+
+static bool is_address(struct bytes host)
+{
+    char text[INET6_ADDRSTRLEN] = "";
+    struct in6_addr address;
+    if (host.len == 0 || host.len >= sizeof text) return false;
+    memcpy(text, host.data, host.len);
+    return inet_pton(AF_INET, text, &address) == 1 || inet_pton(AF_INET6, text, &address) == 1;
+}
+
+static bool has_url_with(struct http1_names urls, struct bytes host)
+{
+    for (size_t i = 0; i < urls.count; i++) {
+        if (same_text(site_of(bytes_str(urls.items[i])).host, host)) return true;
+    }
+    return false;
+}
+
+static bool is_known_host(const struct http1_pages *pages, struct bytes host)
+{
+    return is_address(host) || same_text(host, bytes_str("localhost")) ||
+           http1_lists_host(pages->hosts, host) || has_url_with(pages->urls[0], host) ||
+           has_url_with(pages->urls[1], host);
+}
+
+/* WebSocket libraries send the server itself as the origin, some always with the scheme http. */
+static bool is_own_origin(const struct http1_request *req, struct bytes origin)
+{
+    const struct site page = site_of(origin);
+    return page.scheme.len > 0 &&
+           same_place(page, site_of(http1_request_get(req, "Host")), page.scheme);
+}
+
+enum http1_page_verdict http1_check_page(const struct http1_pages *pages,
+                                         const struct http1_request *req, bool tls)
+{
+    const struct bytes origin = http1_request_get(req, "Origin");
+    if (origin.data != NULL && !is_own_origin(req, origin) &&
+        !http1_lists_origin(pages->origins, origin))
+        return HTTP1_PAGE_FOREIGN;
+    if (tls || !http1_is_from_browser(req) || is_known_host(pages, http1_request_host(req)))
+        return HTTP1_PAGE_ALLOWED;
+    return HTTP1_PAGE_REBOUND;
+}

@@ -1,0 +1,1 @@
+LONG_PACKAGES += chromium

@@ -1,0 +1,106 @@
+/* Which requests count as those of a foreign page, or of DNS rebinding. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "http1/browser.h"
+
+#define BROWSER "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/128.0"
+#define ALLOWED HTTP1_PAGE_ALLOWED
+#define FOREIGN HTTP1_PAGE_FOREIGN
+#define REBOUND HTTP1_PAGE_REBOUND
+
+struct row {
+    enum http1_page_verdict verdict;
+    const char *host, *origin, *agent, *language;
+};
+
+static void expect_rows(const struct http1_pages *pages, bool tls, const struct row *rows)
+{
+    static const char *const NAMES[] = {"host", "origin", "user-agent", "accept-language"};
+    for (const struct row *r = rows; r->host != NULL; r++) {
+        const char *const values[] = {r->host, r->origin, r->agent, r->language};
+        struct http1_field fields[4];
+        struct http1_request req = {.fields = fields};
+        for (size_t i = 0; i < 4; i++) {
+            if (values[i] == NULL) continue;
+            fields[req.field_count].name = bytes_str(NAMES[i]);
+            fields[req.field_count++].value = bytes_str(values[i]);
+        }
+        const enum http1_page_verdict seen = http1_check_page(pages, &req, tls);
+        if (seen != r->verdict)
+            fail_msg("row %td: expected verdict %d, got %d", r - rows, r->verdict, seen);
+    }
+}
+
+static void a_foreign_origin_is_refused_with_and_without_tls(void **state)
+{
+    static const struct row ROWS[] = {
+        {FOREIGN, "127.0.0.1:2379", .origin = "http://evil.example"},
+        {FOREIGN, "127.0.0.1:2379", .origin = "http://127.0.0.1:8080"},
+        {FOREIGN, "127.0.0.1:2379", .origin = "http://127.0.0.1"},
+        {FOREIGN, "127.0.0.1:2379", .origin = "null"},
+        {FOREIGN, "null", .origin = "null"},
+        {FOREIGN, "127.0.0.1:2379", .origin = ""},
+        {FOREIGN, "[::1]:2379", .origin = "http://[::1]:2380"},
+        {ALLOWED, "[::1]:2379", .origin = "http://[::1]:2379"},
+        {ALLOWED, "Any.example:2379", .origin = "http://any.example:2379"},
+        {ALLOWED, "any.example", .origin = "https://any.example:443"},
+        {ALLOWED, "any.example", .origin = NULL},
+        {0}};
+    expect_rows(&(struct http1_pages){0}, false, ROWS);
+    expect_rows(&(struct http1_pages){0}, true, ROWS);
+}
+
+static void listed_origins_are_allowed(void **state)
+{
+    static const char *const LISTED[] = {"http://a.example:80", "https://b.example", "*"};
+    static const struct row ROWS[] = {{ALLOWED, "x:1", .origin = "http://a.example"},
+                                      {ALLOWED, "x:1", .origin = "https://b.example:443"},
+                                      {FOREIGN, "x:1", .origin = "https://a.example:80"},
+                                      {FOREIGN, "x:1", .origin = "http://a.example:81"},
+                                      {FOREIGN, "x:1", .origin = "http://a.example.evil"},
+                                      {0}};
+    static const struct row ANY[] = {{ALLOWED, "x:1", .origin = "null"}, {0}};
+    expect_rows(&(struct http1_pages){.origins = {LISTED, 2}}, false, ROWS);
+    expect_rows(&(struct http1_pages){.origins = {LISTED, 3}}, false, ANY);
+}
+
+static void only_browsers_need_a_known_name_and_only_without_tls(void **state)
+{
+    static const char *const TEXTS[] = {"listed.example", "http://client.example:2379",
+                                        "https://peer.example:2380"};
+    static const struct http1_pages PAGES = {.hosts = {TEXTS, 1},
+                                             .urls = {{TEXTS + 1, 1}, {TEXTS + 2, 1}}};
+    static const struct row ROWS[] = {
+        {REBOUND, "evil.example:2379", .agent = BROWSER},
+        {REBOUND, "127.0.0.1.evil.example", .agent = BROWSER},
+        {REBOUND, "localhost.evil.example", .agent = BROWSER},
+        {REBOUND, "", .agent = BROWSER},
+        {REBOUND, "evil.example:1", "http://evil.example:1", "curl/8", "en"},
+        {ALLOWED, "10.1.2.3:2379", .agent = BROWSER},
+        {ALLOWED, "[fe80::1]:2379", .agent = BROWSER},
+        {ALLOWED, "LOCALHOST:2379", .agent = BROWSER},
+        {ALLOWED, "listed.example:1", .agent = BROWSER},
+        {ALLOWED, "client.example:1", .agent = BROWSER},
+        {ALLOWED, "peer.example", .agent = BROWSER},
+        {ALLOWED, "any.example", .agent = "node", .language = "*"},
+        {ALLOWED, "any.example", .agent = "Mozilla/5.0 (Linux; en-US) PowerShell/7.4.0"},
+        {0}};
+    static const struct row VERIFIED[] = {{ALLOWED, "any.example", .agent = BROWSER}, {0}};
+    expect_rows(&PAGES, false, ROWS);
+    expect_rows(&PAGES, true, VERIFIED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_foreign_origin_is_refused_with_and_without_tls),
+        cmocka_unit_test(listed_origins_are_allowed),
+        cmocka_unit_test(only_browsers_need_a_known_name_and_only_without_tls),
+    };
+    return cmocka_run_group_tests_name("browser", tests, NULL, NULL);
+}
