@@ -376,7 +376,7 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
             "--insecure-skip-tls-verify is set, so any server can pose as the cluster");
     }
     if (f->client_crl_file.len > 0 && f->trusted_ca_file.len == 0)
-        LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without --trusted-ca-file");
+        LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without TLS towards clients");
     int rc = complete_opts(f, arena, &opts, em);
     if (rc == 0) rc = loop_new(&os_heap, &loop, em);
     if (rc == 0) rc = signals_open(loop, on_signal, &r, &signals, em);

@@ -123,6 +123,14 @@ static const char *tls_url(const struct config_list *list)
     return NULL;
 }
 
+/* Returns the first listener that uses the clients' TLS flags, or NULL. */
+static const char *client_tls_url(const struct config *c)
+{
+    const char *url = tls_url(&c->listen_client_urls);
+    if (url == NULL) url = tls_url(&c->listen_client_http_urls);
+    return url != NULL ? url : tls_url(&c->listen_metrics_urls);
+}
+
 /* A listener with a TLS scheme is refused without a certificate, never served in plain text. */
 static int check_schemes(const struct config *c, struct errmsg *em)
 {
@@ -183,6 +191,68 @@ static int check_certificates(const struct config *c, struct errmsg *em)
     return rc < 0 ? rc : check_pair(c->peer_client_cert_file, c->peer_client_key_file, em);
 }
 
+/* The flags of one side that decide who may connect. */
+struct admission {
+    const char *prefix; /* of its flags */
+    const char *url;    /* a listener with TLS, or NULL */
+    bool generated;     /* auto TLS is in force, which verifies nothing */
+    bool has_ca;
+    enum config_id demand; /* a flag that asks for a check, or CONFIG_COUNT */
+};
+
+/* Returns the first of `ids` that has a value, or CONFIG_COUNT. */
+static enum config_id first_set(const struct config *c, const enum config_id *ids, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct config_flag *f = &config_flags()[ids[i]];
+        const void *field = (const char *)c + f->offset;
+        if (f->kind == CONFIG_BOOL     ? *(const bool *)field
+            : f->kind == CONFIG_STRING ? **(const char *const *)field != '\0'
+                                       : ((const struct config_list *)field)->count > 0)
+            return ids[i];
+    }
+    return CONFIG_COUNT;
+}
+
+static int check_admission(const struct admission *a, struct errmsg *em)
+{
+    if (a->url == NULL || a->demand == CONFIG_COUNT || (a->has_ca && !a->generated)) return 0;
+    const char *flag = config_flags()[a->demand].name;
+    if (a->generated) {
+        errmsg_set(em,
+                   "--%s cannot take effect on %s, because --%sauto-tls verifies no certificate; "
+                   "set --%scert-file, --%skey-file and --%strusted-ca-file, or remove --%s",
+                   flag, a->url, a->prefix, a->prefix, a->prefix, a->prefix, flag);
+    } else {
+        errmsg_set(em,
+                   "--%s cannot keep strangers out of %s without a CA; set --%strusted-ca-file, "
+                   "or remove --%s",
+                   flag, a->url, a->prefix, flag);
+    }
+    return E_CONFIG;
+}
+
+/* Without a CA, upstream admits every client, or every certificate of the system's public CAs. */
+static int check_admissions(const struct config *c, struct errmsg *em)
+{
+    enum { DEMANDS = 5 };
+    static const enum config_id CLIENT[DEMANDS] = {
+        CONFIG_client_cert_auth, CONFIG_client_cert_allowed_cn, CONFIG_client_cert_allowed_hostname,
+        CONFIG_client_crl_file, CONFIG_trusted_ca_file};
+    static const enum config_id PEER[DEMANDS] = {
+        CONFIG_peer_client_cert_auth, CONFIG_peer_cert_allowed_cn,
+        CONFIG_peer_cert_allowed_hostname, CONFIG_peer_crl_file, CONFIG_peer_trusted_ca_file};
+    const struct admission client = {
+        "", client_tls_url(c), c->auto_tls && c->cert_file[0] == '\0' && c->key_file[0] == '\0',
+        c->trusted_ca_file[0] != '\0', first_set(c, CLIENT, DEMANDS)};
+    const struct admission peer = {"peer-", tls_url(&c->listen_peer_urls),
+                                   c->peer_auto_tls && c->peer_cert_file[0] == '\0' &&
+                                       c->peer_key_file[0] == '\0',
+                                   c->peer_trusted_ca_file[0] != '\0', first_set(c, PEER, DEMANDS)};
+    const int rc = check_admission(&client, em);
+    return rc < 0 ? rc : check_admission(&peer, em);
+}
+
 int config__check_tls(const struct config *c, struct errmsg *em)
 {
     int rc = check_versions(c, em);
@@ -190,5 +260,6 @@ int config__check_tls(const struct config *c, struct errmsg *em)
     if (rc == 0) rc = check_side_suites(c, "client", &c->client_cipher_suites, em);
     if (rc == 0) rc = check_side_suites(c, "peer", &c->peer_cipher_suites, em);
     if (rc == 0) rc = check_schemes(c, em);
-    return rc == 0 ? check_certificates(c, em) : rc;
+    if (rc == 0) rc = check_certificates(c, em);
+    return rc == 0 ? check_admissions(c, em) : rc;
 }

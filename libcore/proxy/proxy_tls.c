@@ -73,6 +73,11 @@ static int open_listening(struct proxy *p, struct errmsg *em)
 {
     struct tls_opts o = p->opts.listen_tls;
     if (!has_files(&o) && !p->opts.auto_tls) return 0;
+    if (is_set(o.crl_file) && !is_set(o.ca_file)) {
+        errmsg_set(em, "--client-crl-file cannot keep strangers out without a CA; set "
+                       "--trusted-ca-file, or remove --client-crl-file");
+        return E_CONFIG;
+    }
     int rc = has_files(&o) ? 0 : use_generated(p, &o, em);
     if (rc < 0) return rc;
     if (!is_set(o.cert_file) || !is_set(o.key_file)) {

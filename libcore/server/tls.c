@@ -105,7 +105,8 @@ static const char *fixture_path(struct server *s, const struct side *side, const
     return (const char *)arena_copy(&s->net.tls.names, bytes_str(path)).data;
 }
 
-/* As in upstream, a generated certificate replaces all of the side's files and checks. */
+/* A generated certificate replaces all of the side's files and checks. If a listener would need
+ * those, config_parse() has failed. */
 static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em)
 {
     struct tls_opts *o = &side->opts;
@@ -113,12 +114,6 @@ static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em
     if (has_certificate(side)) {
         LOG(s->log, LOG_WARN, "ignoring auto TLS since certs given", LOGF_STR("for", side->name));
         return 0;
-    }
-    if (o->verify) {
-        LOG(s->log, LOG_WARN,
-            "auto TLS does not verify certificates; ignoring the CA file and "
-            "client certificate authentication",
-            LOGF_STR("for", side->name));
     }
     const char *dir = fixture_path(s, side, "");
     o->cert_file = fixture_path(s, side, "/cert.pem");
@@ -258,28 +253,17 @@ static int open_context(struct server *s, const char *name, const struct tls_opt
     return rc;
 }
 
-static void warn_of_gaps(const struct server *s, const struct side *side)
+static void warn_of_plain_listener(const struct server *s, const struct side *side)
 {
     const struct tls_opts *o = &side->opts;
     const char *plain = find_listener(side, false);
-    if (plain != NULL && (has_certificate(side) || o->verify)) {
+    const bool checks = o->verify || o->allowed_names.count > 0 || o->allowed_hosts.count > 0 ||
+                        is_set(o->crl_file);
+    if (plain != NULL && (has_certificate(side) || checks)) {
         LOG(s->log, LOG_WARN,
             "scheme is http or unix; ignoring key and cert files and client "
             "cert auth for this URL",
             LOGF_STR("for", side->name), LOGF_STR("url", plain));
-    }
-    if (o->verify && !is_set(o->ca_file) && find_listener(side, true) != NULL) {
-        LOG(s->log, LOG_WARN,
-            "no trusted CA file is set, so a certificate from any CA of the "
-            "system is accepted; set the trusted CA file",
-            LOGF_STR("for", side->name));
-    }
-    if (!o->verify &&
-        (o->allowed_names.count > 0 || o->allowed_hosts.count > 0 || is_set(o->crl_file))) {
-        LOG(s->log, LOG_WARN,
-            "no client certificate is requested, so allowed names and the CRL "
-            "refuse no client; set the trusted CA file",
-            LOGF_STR("for", side->name));
     }
 }
 
@@ -313,7 +297,7 @@ static int start_clients(struct server *s, struct errmsg *em)
     o->http2 = true;
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
-    warn_of_gaps(s, &side);
+    warn_of_plain_listener(s, &side);
     if (side.ungenerated) return 0;
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "client TLS", o, &s->net.tls.client, em);
@@ -342,7 +326,7 @@ static int start_peers(struct server *s, struct errmsg *em)
     o->allowed_hosts = list_of(c->peer_cert_allowed_hostname);
     int rc = apply_auto_tls(s, &side, em);
     if (rc < 0) return rc;
-    warn_of_gaps(s, &side);
+    warn_of_plain_listener(s, &side);
     if (side.ungenerated) return 0;
     if (find_listener(&side, true) != NULL)
         rc = open_context(s, "peer TLS", o, &s->net.tls.peer, em);

@@ -22,6 +22,28 @@ def check_member(member, wrap=()):
     return check([*member.command()[1:], "--check-config"], member.env, wrap=wrap)
 
 
+def admission_rows(ca, own):
+    """A flag that asks for a check fails the start only if a listener with TLS would skip it."""
+    rows = []
+    for p, listen, demands in (
+            ("", "listen-client-urls", "client-cert-auth client-cert-allowed-cn=a "
+             f"client-cert-allowed-hostname=a client-crl-file={ca.crl()}"),
+            ("peer-", "listen-peer-urls", "peer-client-cert-auth peer-cert-allowed-cn=a "
+             f"peer-cert-allowed-hostname=a peer-crl-file={ca.crl()}")):
+        pair = f"--{p}cert-file={own.cert} --{p}key-file={own.key}"
+        trust = f"--{p}trusted-ca-file={ca.cert}"
+        https = f"--{listen}=https://{HERE}:{free_port()}"
+        first = f"--{demands.split()[0]}"
+        rows += [(f"{https} {pair} --{demand}", f"--{demand.split('=')[0]} cannot keep strangers")
+                 for demand in demands.split()]
+        rows += [(f"{https} --{p}auto-tls {flags}", f"--{p}auto-tls verifies no certificate")
+                 for flags in (first, trust)]
+        rows += [(f"{https},http://{HERE}:{free_port()} --{p}auto-tls {pair} {trust} {first}", None),
+                 (f"--{p}auto-tls {first}", None)]
+    return [*rows, (f"--listen-metrics-urls=https://{HERE}:{free_port()} --auto-tls "
+                    "--client-cert-auth", "--auto-tls verifies no certificate")]
+
+
 def table(folder):
     """Returns rows of (flags, a part of the error or None). {d} is a directory for the row."""
     ca = Authority(folder, "ca")
@@ -48,7 +70,8 @@ def table(folder):
         (f"{https} --cert-file={own.cert} --key-file={other.key}", "client TLS"),
         (f"{https} --cert-file={own.cert} --key-file={{d}}/none", "/none"),
         (f"{https} {pair} --trusted-ca-file={junk}", junk),
-        (f"{https} {pair} --client-crl-file={junk}", junk),
+        (f"{https} {pair} --trusted-ca-file={ca.cert} --client-crl-file={junk}", junk),
+        *admission_rows(ca, own),
         (f"--peer-cert-file={junk} --peer-key-file={own.key}", "peer client TLS"),
         (f"--auth-token=jwt,sign-method=RS256,priv-key={junk}", "--auth-token"),
         ("--auth-password-hash=md5", "unknown algorithm"),
@@ -227,7 +250,7 @@ def lists_what_differs(folder):
              ["warning: --initial-cluster and --initial-advertise-peer-urls"]),
             ([f"--config-file={file}"], {},
              [f'warning: {file}:2: unknown key "nmae"', "differs: --raft-read-timeout: takes",
-              "warning: no client certificate is requested"])):
+              "warning: scheme is http"])):
         lines = findings(folder, *words, **env)
         expect([line[:len(start)] for line, start in zip(lines, beginnings, strict=False)]
                + lines[len(beginnings):], beginnings)

@@ -278,6 +278,7 @@ def wrong_flags_are_refused(folder):
             (["--auto-tls", "--self-signed-cert-validity=0"], "selfSignedCertValidity is invalid"),
             (["--listen-cipher-suites=ROT13"], 'unexpected TLS cipher suite "ROT13"'),
             (["--trusted-ca-file=ca.crt"], "needs both --cert-file and --key-file"),
+            (["--auto-tls", "--client-crl-file=crl"], "set --trusted-ca-file"),
             ([f"--cacert={folder}/absent"], "absent"),
             ([f"--metrics-addr=https://{nowhere}"], "needs TLS"),
             (["--endpoints=" + ",".join([nowhere] * 200)], "give 1 to 128"),

@@ -205,11 +205,10 @@ def a_crl_does_not_revoke_the_root(folder):
     expect([served(m.port, client_context(who)) for who in (first, second)], [False, True])
 
 
-def trusting_the_system_store_is_a_warning(folder):
-    warning = "no trusted CA file is set"
+def client_certificates_need_a_ca(folder):
     m = TlsMember(folder, "--client-cert-auth", mutual=False)
-    m.add_flags(*m.peer_tls_flags()).start()
-    expect([event["for"] for event in m.logged(warning)], ["client"])
+    m.fails()
+    expect_in("set --trusted-ca-file", m.log())
 
 
 def sighup_reloads(folder):
@@ -292,6 +291,6 @@ def register(tap):
     tap.case("files: resumption does not bypass a new CRL", resumption_does_not_bypass_a_new_crl)
     tap.case("files: every CRL of a file applies", every_crl_of_a_file_applies)
     tap.case("files: a CRL does not revoke the root", a_crl_does_not_revoke_the_root)
-    tap.case("files: trusting system CAs is a warning", trusting_the_system_store_is_a_warning)
+    tap.case("files: trusting system CAs is a warning", client_certificates_need_a_ca)
     tap.case("files: SIGHUP reloads", sighup_reloads)
     tap.case("files: expiry is a metric and a warning", expiry_is_a_metric_and_a_warning)
