@@ -327,6 +327,15 @@ bool ctl_skips_url(const struct ctl *ctl, const Etcdserverpb__Member *m, const c
     return ctl_drops_tls(ctl, url) && !ctl_drops_tls(ctl, ctl_member_url(ctl, m));
 }
 
+int ctl_refuse_plain_url(const struct ctl *ctl, const char *url, struct errmsg *em)
+{
+    if (!ctl_drops_tls(ctl, url)) return CLI_OK;
+    return cli_fail(em, CLI_BAD_CONNECTION,
+                    "%s would get the credentials without TLS; have its member advertise an https "
+                    "URL, or name that URL in --endpoints",
+                    url);
+}
+
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
              struct errmsg *em, int *login_rc)
 {
@@ -335,9 +344,11 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
         os_heap.resize(os_heap.arg, NULL, 0, (endpoints->count + 1) * sizeof *texts);
     struct tls_opts tls;
     int status = texts == NULL ? cli_fail_rc(em, E_NOMEM) : ctl_need_endpoints(endpoints, em);
-    if (status != CLI_OK) goto out;
-    for (size_t i = 0; i < endpoints->count; i++)
+    for (size_t i = 0; i < endpoints->count && status == CLI_OK; i++) {
         texts[i] = cli_text(endpoints->items[i]);
+        status = ctl_refuse_plain_url(ctl, texts[i], em);
+    }
+    if (status != CLI_OK) goto out;
     struct client_opts o = {.endpoints = texts,
                             .endpoint_count = endpoints->count,
                             .user_agent = "etcd-ctl/" CTL_VERSION,

@@ -33,11 +33,8 @@ static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse 
                     &ctl->err, "Skipped %s, which would get the credentials without TLS\n", url);
                 continue;
             }
-            if (ctl_drops_tls(ctl, url))
-                cli_warn(&ctl->err,
-                         "%s gets the credentials without TLS; have its member "
-                         "advertise an https URL",
-                         url);
+            const int status = ctl_refuse_plain_url(ctl, url, em);
+            if (status != CLI_OK) return status;
             out->items[out->count++] = bytes_str(url);
         }
     }

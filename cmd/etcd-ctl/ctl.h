@@ -111,8 +111,12 @@ const char *ctl_member_url(const struct ctl *ctl, const Etcdserverpb__Member *m)
 /* Returns whether `url`, a client URL of `m`, drops TLS while another one keeps it. Any thread. */
 bool ctl_skips_url(const struct ctl *ctl, const Etcdserverpb__Member *m, const char *url);
 
+/* Fails if `url` drops TLS. Returns an exit code. Any thread. */
+int ctl_refuse_plain_url(const struct ctl *ctl, const char *url, struct errmsg *em);
+
 /* Gives a client of some endpoints, logged in where credentials were given. Returns an exit code. Any thread may, since
- * nothing of `ctl` is changed. `*login_rc` (may be NULL) is set if the login fails. */
+ * nothing of `ctl` is changed. `*login_rc` (may be NULL) is set if the login fails.
+ * An endpoint that drops TLS is an error. */
 int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct client **out,
              struct errmsg *em, int *login_rc);
 
@@ -187,7 +191,7 @@ bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call);
 int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errmsg *em);
 
 /* Prints `prompt`, reads a line of standard input without echo, and gives it in the run's arena,
- * trimmed if there was a prompt. Returns an exit code. */
+ * without its line end. Returns an exit code. */
 int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em);
 
 /* Gives the first line of the file or pipe `path`, the value of `flag`, in the run's arena. Returns

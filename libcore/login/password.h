@@ -32,4 +32,8 @@ int login_hash(const struct login_hash_opts *opts, struct bytes password,
  * malformed hash; E_NOMEM. */
 int login_verify(struct bytes hash, struct bytes password);
 
+/* Returns whether `hash` has a form that login_verify() can match. It computes no hash, so any
+ * thread may call it. */
+bool login_hash_is_valid(struct bytes hash);
+
 #endif

@@ -10,32 +10,29 @@ struct user_values {
 
 /* ---- passwords ---- */
 
+static const char EMPTY[] = "empty password";
+
+/* Refuses a line that a login prompt would not take as it is. */
+static int ask_once(struct ctl *ctl, struct bytes prompt, struct bytes *out, struct errmsg *em)
+{
+    const int status = ctl_ask_secret(ctl, prompt, out, em);
+    if (status != CLI_OK) return status;
+    if (ctl_trim(*out).len == 0) return cli_fail(em, CLI_BAD_ARGS, "%s", EMPTY);
+    if (ctl_trim(*out).len == out->len) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS,
+                    "the password begins or ends with white space; remove that, or give the "
+                    "password with --new-password-file");
+}
+
 static int ask_twice(struct ctl *ctl, const char *user, struct bytes *out, struct errmsg *em)
 {
     struct bytes again = BYTES_EMPTY;
-    int status = ctl_ask_secret(ctl, ctl_format(ctl, "Password of %s: ", user), out, em);
+    int status = ask_once(ctl, ctl_format(ctl, "Password of %s: ", user), out, em);
     if (status != CLI_OK) return status;
-    if (out->len == 0) return cli_fail(em, CLI_BAD_ARGS, "empty password");
     struct bytes prompt = ctl_format(ctl, "Type password of %s again for confirmation: ", user);
     status = ctl_ask_secret(ctl, prompt, &again, em);
     if (status != CLI_OK || bytes_eq(*out, again)) return status;
     return cli_fail(em, CLI_BAD_ARGS, "given passwords are different");
-}
-
-/* Returns the first word of `line`, which upstream takes for the password. */
-static struct bytes first_word(struct ctl *ctl, struct bytes line)
-{
-    struct bytes text = ctl_format(ctl, "%s", cli_text(line) + strspn(cli_text(line), " \t\r"));
-    int len = (int)strcspn(cli_text(text), " \t");
-    struct bytes word = ctl_trim(bytes_of(text.data, (size_t)len));
-    if (word.len == 0) {
-        cli_warn(&ctl->err,
-                 "the password is empty; check standard input, or use --new-password-file");
-    } else if (word.len < line.len) {
-        cli_warn(&ctl->err, "the password is only the first word of the line, without white space; "
-                            "--new-password-file reads the whole line");
-    }
-    return ctl_format(ctl, "%.*s", (int)word.len, cli_text(text));
 }
 
 static int read_password(struct ctl *ctl, struct cli_call *call, struct auth_request *q,
@@ -50,8 +47,7 @@ static int read_password(struct ctl *ctl, struct cli_call *call, struct auth_req
     } else if (v->interactive) {
         status = ask_twice(ctl, q->user, &password, em);
     } else {
-        status = ctl_ask_secret(ctl, BYTES_EMPTY, &password, em);
-        if (status == CLI_OK) password = first_word(ctl, password);
+        status = ask_once(ctl, BYTES_EMPTY, &password, em);
     }
     if (status != CLI_OK) return status;
     q->password = cli_text(password);
@@ -80,6 +76,7 @@ static int choose_password(struct ctl *ctl, struct cli_call *call, struct auth_r
     if (colon == NULL) return read_password(ctl, call, q, em);
     ctl_hide_argument(ctl, q->user);
     if (colon == q->user) return cli_fail(em, CLI_BAD_ARGS, "empty user name is not allowed");
+    if (colon[1] == '\0') return cli_fail(em, CLI_BAD_ARGS, "%s", EMPTY);
     q->password = colon + 1;
     q->user = cli_text(ctl_format(ctl, "%.*s", (int)(colon - q->user), q->user));
     return CLI_OK;
@@ -111,7 +108,7 @@ static int print_detail(struct ctl *ctl, const char *user,
 {
     bool jsonl = ctl->printer.format == CLI_JSONL;
     int status = jsonl ? cli_print_user(&ctl->printer, user, r, em) : CLI_OK;
-    if (!jsonl) cli_printf(&ctl->out, "User: %s\n", user);
+    if (!jsonl) cli_printf_visible(&ctl->out, "User: %s\n", user);
     for (size_t i = 0; i < r->n_roles && status == CLI_OK; i++) {
         const struct auth_request q = {.method = "RoleGet", .role = r->roles[i]};
         const Etcdserverpb__AuthRoleGetResponse *role = NULL;
@@ -159,7 +156,7 @@ static int ctl_user_role(void *arg, struct cli_call *call, struct errmsg *em)
 /* The first two rows are also those of `user passwd`. */
 static const struct cli_flag ADD_ROWS[] = {
     {"interactive", CLI_BOOL, 0, VALUE(interactive), "true",
-     "prompt for the password; if false, read one word from standard input", NULL},
+     "prompt for the password; if false, read one line from standard input", NULL},
     {"new-password-file", CLI_STRING, 0, VALUE(new_password_file), NULL,
      "read the password from the first line of this file, as --password-file does", NULL},
     {"new-user-password", CLI_STRING, 0, VALUE(new_password), NULL, "password of the new user",
@@ -174,7 +171,8 @@ static const struct cli_command SUBS[] = {
     {.name = "add",
      .usage = "<name>[:<password>] [options]",
      .brief = "Create a user",
-     .details = "Create a user. The password is prompted for unless it is given.\n\n"
+     .details = "Create a user. The password is prompted for unless it is given, and must not be "
+                "empty. For a user who has only a certificate, give --no-password.\n\n"
                 "Examples:\n"
                 "  etcd-ctl user add alice\n"
                 "  etcd-ctl user add alice --new-password-file password.txt",
@@ -207,7 +205,8 @@ static const struct cli_command SUBS[] = {
     {.name = "passwd",
      .usage = "<name> [options]",
      .brief = "Change the password of a user",
-     .details = "Change the password of a user.\n\nExamples:\n  etcd-ctl user passwd alice",
+     .details = "Change the password of a user. A user who was added with --no-password cannot "
+                "get one.\n\nExamples:\n  etcd-ctl user passwd alice",
      .rows = ADD_ROWS,
      .row_count = 2,
      .values_bytes = sizeof(struct user_values),

@@ -26,7 +26,9 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
         from = i + 1;
     }
     if (failed) return cli_fail_rc(em, E_NOMEM);
-    return ctl_dial(settings, &endpoints, out, em, NULL);
+    struct ctl named = *settings;
+    named.globals.endpoints = endpoints; /* the user has named these, with or without TLS */
+    return ctl_dial(&named, &endpoints, out, em, NULL);
 }
 
 static int request_page(struct key_pager *p, struct errmsg *em)

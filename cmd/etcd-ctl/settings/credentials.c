@@ -137,8 +137,6 @@ int ctl_ask_secret(struct ctl *ctl, struct bytes prompt, struct bytes *out, stru
     int rc = read_line(ctl, STDIN_FILENO, out);
     if (prompt.len > 0) put_prompt(ctl, bytes_str("\n"));
     if (rc == 0 && isatty(STDIN_FILENO) != 1) ctl->piped_line = *out;
-    if (rc == 0 && prompt.len > 0) *out = arena_copy(&ctl->arena, ctl_trim(*out));
-    if (rc == 0 && out->data == NULL) rc = E_NOMEM;
     if (rc == E_INVAL && bytes_eq(prompt, bytes_str(PROMPT))) /* the line has a NUL */
         return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
     if (rc == E_TOOBIG)
@@ -225,6 +223,8 @@ int ctl_login_of(struct ctl *ctl, struct bytes user, struct bytes password, cons
     } else if (password.len == 0) {
         const int status = ctl_ask_secret(ctl, bytes_str(prompt), &password, em);
         if (status != CLI_OK) return status;
+        password = arena_copy(&ctl->arena, ctl_trim(password));
+        if (password.data == NULL) return cli_fail_rc(em, E_NOMEM);
     }
     out->user = (const char *)arena_copy(&ctl->arena, user).data;
     out->password = cli_text(password); /* each of its sources ends with a NUL */

@@ -7,6 +7,7 @@
 #include <sodium.h>
 
 #include "base/assert.h"
+#include "base/text.h"
 #include "bbolt/bbolt.h"
 #include "pb/describe.h"
 #include "pb/login.h"
@@ -248,8 +249,9 @@ struct password_job {
     const struct auth_user *user; /* of a login: verify its hash; NULL: compute `hash` */
     char hash[LOGIN_HASH_BYTES_MAX];
     char token_prefix[TOKEN_LETTERS + 1];
-    bool one_endpoint; /* see pb/login.h */
-    unsigned reads;    /* that a login has asked for */
+    bool sets_password; /* a UserChangePassword has a password or a hash */
+    bool one_endpoint;  /* see pb/login.h */
+    unsigned reads;     /* that a login has asked for */
 };
 
 void rpc__auth_drop(struct rpc_call *c)
@@ -314,6 +316,29 @@ static void job_submit(struct rpc_call *c, void (*resume)(struct rpc_call *c))
 
 /* ---- setting a password ---- */
 
+static const char TAKES_NO_PASSWORD[] =
+    "etcdserver: the user was added with --no-password, and cannot get a password; delete the user "
+    "and add it again, or add another user with its roles";
+
+/* Returns whether applying the job's UserChangePassword to `version` would set nothing. */
+static bool drops_password(const struct password_job *j, const struct auth *version)
+{
+    const Etcdserverpb__AuthUserChangePasswordRequest *q = (const void *)j->request;
+    const struct auth_user *u = auth_user_find(version, bytes_str(q->name));
+    return j->sets_password && u != NULL && u->no_password;
+}
+
+/* This member may not have known the user when it proposed the change. */
+static void password_set(struct rpc_call *c)
+{
+    const struct apply_result *r = c->job.wait.result;
+    if (c->job.wait.rc == 0 && r->error == 0 && drops_password(c->state, r->auth)) {
+        rpc__fail_text(c, GRPC_FAILED_PRECONDITION, TAKES_NO_PASSWORD);
+    } else {
+        applied(c);
+    }
+}
+
 static void hashed(struct rpc_call *c)
 {
     struct password_job *j = c->state;
@@ -332,7 +357,29 @@ static void hashed(struct rpc_call *c)
         ((Etcdserverpb__AuthUserChangePasswordRequest *)j->request)->hashedpassword = text;
     }
     rpc__propose(c, RPC_ASK_PROPOSE, is_add ? RAFT_USER_ADD : RAFT_USER_CHANGE_PASSWORD, j->request,
-                 applied);
+                 is_add ? applied : password_set);
+}
+
+/* Checks a hash that the client has computed; "" is none. On false, the call has failed. */
+static bool accepts_hash(struct rpc_call *c, const char *hash_base64)
+{
+    const struct password_job *j = c->state;
+    if (hash_base64[0] == '\0') return true;
+    if (j->password_len > 0) {
+        rpc__fail_text(c, GRPC_INVALID_ARGUMENT,
+                       "etcdserver: give only one of password and hashedPassword");
+        return false;
+    }
+    buf_reset(&c->t->out);
+    const int rc = text_get_base64(&c->t->out, bytes_str(hash_base64));
+    if (rc == 0 && login_hash_is_valid(buf_bytes(&c->t->out))) return true;
+    if (rc < 0 && rc != E_INVAL) {
+        rpc__fail(c, rc);
+    } else {
+        rpc__fail_text(c, GRPC_INVALID_ARGUMENT,
+                       "etcdserver: hashedPassword is not a bcrypt or Argon2id hash in base64");
+    }
+    return false;
 }
 
 void rpc__auth_user_add(struct rpc_call *c, struct bytes msg)
@@ -340,25 +387,57 @@ void rpc__auth_user_add(struct rpc_call *c, struct bytes msg)
     Etcdserverpb__AuthUserAddRequest *q =
         job_begin(c, &etcdserverpb__auth_user_add_request__descriptor, msg);
     if (q == NULL || !accepts_new_name(c, q->name)) return;
-    if (q->options == NULL || !q->options->no_password) {
+    if (q->options != NULL && q->options->no_password) {
+        /* Upstream writes the unused password to the WAL. */
+        if (q->password[0] != '\0') q->password[0] = '\0';
+    } else if (!accepts_hash(c, q->hashedpassword)) {
+        return;
+    } else if (q->hashedpassword[0] == '\0') {
         job_submit(c, hashed);
         return;
     }
-    /* Upstream writes the unused password to the WAL. */
-    if (q->password[0] != '\0') q->password[0] = '\0';
     rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_ADD, &q->base, applied);
+}
+
+static void change_password(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    if (j->password_len > 0) {
+        job_submit(c, hashed);
+    } else {
+        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_CHANGE_PASSWORD, j->request, password_set);
+    }
+}
+
+/* Runs once this member has caught up. Only root may learn how the user was made. */
+static void check_again(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    const int rc = c->job.wait.rc < 0 ? c->job.wait.rc : rpc__permit_root(c);
+    (void)auth_live_refresh(c->t->member->auth->live, &j->version);
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else if (drops_password(j, j->version)) {
+        rpc__fail_text(c, GRPC_FAILED_PRECONDITION, TAKES_NO_PASSWORD);
+    } else {
+        change_password(c);
+    }
 }
 
 /* Without a password, the client's own hash is stored. */
 void rpc__auth_user_change_password(struct rpc_call *c, struct bytes msg)
 {
-    Etcdserverpb__AuthUserChangePasswordRequest *q =
+    const struct rpc_member *m = c->t->member;
+    const Etcdserverpb__AuthUserChangePasswordRequest *q =
         job_begin(c, &etcdserverpb__auth_user_change_password_request__descriptor, msg);
-    if (q == NULL) return;
-    if (q->password[0] != '\0') {
-        job_submit(c, hashed);
+    if (q == NULL || !accepts_hash(c, q->hashedpassword)) return;
+    struct password_job *j = c->state;
+    j->sets_password = j->password_len > 0 || q->hashedpassword[0] != '\0';
+    (void)auth_live_refresh(m->auth->live, &j->version);
+    if (drops_password(j, j->version)) {
+        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
     } else {
-        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_CHANGE_PASSWORD, &q->base, applied);
+        change_password(c);
     }
 }
 

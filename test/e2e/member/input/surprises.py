@@ -37,10 +37,6 @@ def an_odd_password_is_kept_with_a_warning(folder):
     rows = (
         (b"secret\n", "secret", None),
         (b"secret\r\n", "secret", None),
-        (b"\n", "", "is empty"),
-        (b"", "", "is empty"),
-        (b"a long pass phrase\n", "a", "first word"),
-        (b" padded \n", "padded", "first word"),
         (BOM + b"secret\n", "\ufeffsecret", "byte order mark"),
     )
     for n, (line, _, warning) in enumerate(rows):
@@ -48,7 +44,6 @@ def an_odd_password_is_kept_with_a_warning(folder):
         expect(succeeds(done), f"User u{n} created\n".encode())
         expect(done.stderr.count(b"Warning: "), int(bool(warning)), line)
         expect_in(warning or "", done.stderr.decode())
-    fails(ctl(m, "user", "passwd", "u4", "--interactive=false", data=b"a b"), 0, "first word")
     enable_auth(m)
     expect([logs_in(m, f"u{n}", row[1]) for n, row in enumerate(rows)], [True] * len(rows))
 

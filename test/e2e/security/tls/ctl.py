@@ -108,14 +108,19 @@ def a_password_prefers_an_advertised_https_url(folder):
         expect((done.returncode, [line.split(",")[0] for line in done.stdout.splitlines()]),
                (0, [m.url]), done.stderr)
         expect_in(f"Skipped {plain}", done.stderr)
+        m.stop()
+        m.add_flags(f"--advertise-client-urls={plain}").start()
+        for words in (("endpoint", "status"), ("endpoint", "health"), ("defrag",)):
+            done = m.ctl(*PATIENCE, user, *words, "--cluster", check=False)
+            expect((done.returncode, done.stdout), (2, ""), done.stderr)
+            expect_in(f"{plain} would get the credentials without TLS", done.stderr)
         expect(select.select([clear], [], [], 0)[0], [])
     m.stop()
     plain = f"http://127.0.0.1:{free_port()}"
     m.add_flags(f"--listen-client-urls={plain},{m.url}", f"--advertise-client-urls={plain}").start()
-    for flags, warns in (([], False), ([user], True), ([user, f"--endpoints={plain}"], False)):
+    for flags in ([], [user, f"--endpoints={plain}"]):
         done = m.ctl(*PATIENCE, *flags, "endpoint", "status", "--cluster", check=False)
         expect((done.returncode, plain in done.stdout), (0, True), done.stderr)
-        expect(f"Warning: {plain} gets the credentials without TLS" in done.stderr, warns)
 
 
 def libssl_is_loaded_on_demand(_):

@@ -1,0 +1,82 @@
+"""A password is stored whole, or the request that sets it fails."""
+import base64
+
+from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, secured
+from harness import Member, expect, expect_in
+from raw import message
+from tool import KNOWN_HASH
+
+INVALID_ARGUMENT, FAILED_PRECONDITION = 3, 9
+FULL = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+# bcrypt of FULL + "chars after 72 are ignored", from the test vectors of crypt_blowfish.
+TRUNCATED_HASH = "$2a$05$abcdefghijklmnopqrstuu5s2v8.iXieOjg/.AySBTTZIIVFJeBui"
+ARGON2_HASH = "$argon2id$v=19$m=8,t=1,p=1$c29tZXNhbHRzb21lc2FsdA$" + "A" * 43
+
+
+def encoded(text):
+    return base64.b64encode(text.encode())
+
+
+def a_given_hash_is_stored_or_refused(folder):
+    with secured(folder) as (_, api):
+        api.must("UserAdd", (1, "bob"), (4, encoded(KNOWN_HASH)))
+        api.must("UserAdd", (1, "dave"), (4, encoded(ARGON2_HASH)))
+        bad = (encoded("secret"), KNOWN_HASH, encoded(KNOWN_HASH[:-1]), encoded(ARGON2_HASH[:30]),
+               encoded(KNOWN_HASH.replace("05", "99")), encoded(KNOWN_HASH.replace(".", "!")))
+        for password, hashed in (*(("", text) for text in bad), ("both", encoded(KNOWN_HASH))):
+            for method, name, field in (("UserAdd", "carol", 4), ("UserChangePassword", "bob", 3)):
+                status = api.auth(method, (1, name), (2, password), (field, hashed)).status
+                expect(status[0], INVALID_ARGUMENT, hashed)
+        expect([api.try_login(*login).status for login in (("bob", "U*U"), ("bob", ""),
+                                                           ("dave", ""), ("carol", ""))],
+               [OK, *[WRONG_PASSWORD] * 3])
+
+
+def a_longer_password_is_wrong_unless_it_may_have_been_stored(folder):
+    with secured(folder) as (_, api):
+        api.must("UserAdd", (1, "new"), (2, FULL))
+        api.must("UserAdd", (1, "old"), (4, encoded(TRUNCATED_HASH)))
+        longer = FULL + "chars after 72 are ignored"
+        expect([api.try_login(*login).status for login in (("new", FULL), ("new", longer),
+                                                           ("old", longer))],
+               [OK, WRONG_PASSWORD, OK])
+
+
+def a_user_without_a_password_gets_none(folder):
+    with secured(folder) as (member, api):
+        api.must("UserAdd", (1, "cert"), (3, message((1, True))))
+        before = member.ctl(ROOT, "auth", "status")
+        done = member.ctl(ROOT, "user", "passwd", "cert", "--interactive=false", input="new\n",
+                          check=False)
+        expect((done.returncode, done.stdout), (1, ""))
+        expect_in("delete the user and add it again", done.stderr)
+        status = api.auth("UserChangePassword", (1, "cert"), (3, encoded(KNOWN_HASH))).status
+        expect((status[0], member.ctl(ROOT, "auth", "status")), (FAILED_PRECONDITION, before))
+        expect(api.auth("UserChangePassword", (1, "cert"), (2, "new"),
+                        token=api.login("alice")).status, DENIED)
+
+
+def the_tool_stores_a_whole_line_or_nothing(folder):
+    member = Member(folder, CHEAP).start()
+    member.ctl("user", "add", "bob", "--interactive=false", input="a long pass phrase\r\n")
+    rows = [(("add", "carol:"), "", "empty password")]
+    for words in (("add", "carol"), ("passwd", "bob")):
+        for flag in ("--interactive=false", "--interactive=true"):
+            rows += [((*words, flag), "\n\n", "empty password"),
+                     ((*words, flag), "", "empty password"),
+                     ((*words, flag), " padded\n padded\n", "--new-password-file")]
+    for words, lines, error in rows:
+        done = member.ctl("user", *words, input=lines, check=False)
+        expect(done.returncode, 128, words)
+        expect_in(error, done.stderr)
+    expect(member.ctl("user", "list"), "bob\n")
+    with Api(member) as api:
+        expect([api.enable().try_login("bob", "a long pass phrase").status,
+                api.try_login("bob", "a").status], [OK, WRONG_PASSWORD])
+
+
+def register(tap):
+    for case in (a_given_hash_is_stored_or_refused, a_user_without_a_password_gets_none,
+                 a_longer_password_is_wrong_unless_it_may_have_been_stored,
+                 the_tool_stores_a_whole_line_or_nothing):
+        tap.case("passwords: " + case.__name__.replace("_", " "), case)
