@@ -26,8 +26,11 @@ static void put_byte(struct json_writer *w, uint8_t byte)
 static void put_string(struct json_writer *w, struct bytes text)
 {
     if (w->rc < 0) return;
-    w->rc = w->escape == JSON_ESCAPE_HTML ? text_put_json(w->out, text)
-                                          : text_put_json_plain(w->out, text);
+    switch (w->escape) {
+    case JSON_ESCAPE_HTML: w->rc = text_put_json(w->out, text); break;
+    case JSON_ESCAPE_PLAIN: w->rc = text_put_json_plain(w->out, text); break;
+    case JSON_ESCAPE_VISIBLE: w->rc = text_put_json_visible(w->out, text); break;
+    }
 }
 
 void json_key(struct json_writer *w, struct bytes name)

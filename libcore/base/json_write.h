@@ -17,8 +17,9 @@
 #include "base/bytes.h"
 
 enum json_escape {
-    JSON_ESCAPE_HTML, /* as Go's encoding/json: see text_put_json() */
-    JSON_ESCAPE_PLAIN /* as zap: see text_put_json_plain() */
+    JSON_ESCAPE_HTML,   /* as Go's encoding/json: see text_put_json() */
+    JSON_ESCAPE_PLAIN,  /* as zap: see text_put_json_plain() */
+    JSON_ESCAPE_VISIBLE /* for a terminal: see text_put_json_visible() */
 };
 
 struct json_writer {

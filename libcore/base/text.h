@@ -38,6 +38,9 @@ int text_put_json(struct buf *b, struct bytes s);
 /* The same as zap and encoders without HTML escaping do: < > & U+2028 U+2029 stay. */
 int text_put_json_plain(struct buf *b, struct bytes s);
 
+/* The same, but every control character is escaped. */
+int text_put_json_visible(struct buf *b, struct bytes s);
+
 /* Appends `s` for a terminal: control characters and bytes that are not UTF-8 become \n \r \t or
  * \xHH. Backslashes stay, so the result is for reading, not for parsing. */
 int text_put_visible(struct buf *b, struct bytes s);
@@ -52,6 +55,10 @@ struct bytes text_trim(struct bytes s);
  * TEXT_RUNE_BAD with size 1, as Go does. */
 #define TEXT_RUNE_BAD 0xFFFDU
 uint32_t text_rune(struct bytes s, size_t *size);
+
+/* Returns whether a terminal may act on `rune` instead of showing it. That includes the characters
+ * that change the direction of text. */
+bool text_rune_is_control(uint32_t rune);
 
 /* unicode.IsPrint of Go. */
 bool text_rune_printable(uint32_t rune);

@@ -170,6 +170,17 @@ static int put_json_rune(struct buf *b, uint32_t rune, struct bytes raw)
     return put_plain_rune(b, rune, raw);
 }
 
+static int put_visible_rune(struct buf *b, uint32_t rune, struct bytes raw)
+{
+    if (rune >= ' ' && text_rune_is_control(rune)) return buf_printf(b, "\\u%04x", (unsigned)rune);
+    return put_plain_rune(b, rune, raw);
+}
+
+int text_put_json_visible(struct buf *b, struct bytes s)
+{
+    return put_string(b, s, put_visible_rune);
+}
+
 int text_put_json(struct buf *b, struct bytes s)
 {
     return put_string(b, s, put_json_rune);

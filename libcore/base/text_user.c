@@ -26,6 +26,14 @@ struct bytes text_trim(struct bytes s)
     return end == 0 ? bytes_of(s.data, 0) : bytes_of(s.data + first, end - first);
 }
 
+bool text_rune_is_control(uint32_t rune)
+{
+    if (rune <= 0x9F) return rune < ' ' || rune >= 0x7F;
+    /* Unicode's property Bidi_Control, and the separators of lines and paragraphs. */
+    return rune == 0x061C || rune == 0x200E || rune == 0x200F ||
+           (rune >= 0x2028 && rune <= 0x202E) || (rune >= 0x2066 && rune <= 0x2069);
+}
+
 /* Returns the length of the longest prefix of `s` that is UTF-8 without control characters. */
 static size_t visible_run(struct bytes s)
 {
@@ -33,8 +41,7 @@ static size_t visible_run(struct bytes s)
     size_t size = 0;
     for (; at < s.len; at += size) {
         uint32_t rune = text_rune(bytes_of(s.data + at, s.len - at), &size);
-        bool control = rune < ' ' || (rune >= 0x7F && rune <= 0x9F);
-        if (control || (rune == TEXT_RUNE_BAD && size == 1)) break;
+        if (text_rune_is_control(rune) || (rune == TEXT_RUNE_BAD && size == 1)) break;
     }
     return at;
 }

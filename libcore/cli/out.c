@@ -28,7 +28,8 @@ static void release(struct cli_out *o);
 
 void cli_out_init(struct cli_out *o, const struct alloc *alloc, int fd)
 {
-    *o = (struct cli_out){.fd = fd, .hides_secrets = fd == STDERR_FILENO};
+    *o = (struct cli_out){
+        .fd = fd, .is_terminal = fd >= 0 && isatty(fd) == 1, .hides_secrets = fd == STDERR_FILENO};
     buf_init(&o->buf, alloc, SIZE_MAX / 2);
 }
 
@@ -138,7 +139,7 @@ bool cli_out_is_pipe(const struct cli_out *o)
 
 bool cli_out_may_block(const struct cli_out *o)
 {
-    return cli_out_is_pipe(o) || isatty(o->fd);
+    return cli_out_is_pipe(o) || o->is_terminal;
 }
 
 void cli_out_spool(struct cli_out *o)
@@ -317,6 +318,11 @@ void cli_put_visible(struct cli_out *o, struct bytes s)
     note(o, text_put_visible(&o->buf, s));
 }
 
+void cli_put_shown(struct cli_out *o, struct bytes s)
+{
+    (o->is_terminal ? cli_put_visible : cli_put_bytes)(o, s);
+}
+
 void cli_put_quoted(struct cli_out *o, struct bytes s)
 {
     note(o, text_put_quoted(&o->buf, s));
@@ -324,7 +330,7 @@ void cli_put_quoted(struct cli_out *o, struct bytes s)
 
 void cli_put_json(struct cli_out *o, struct bytes s)
 {
-    note(o, text_put_json(&o->buf, s));
+    note(o, (o->is_terminal ? text_put_json_visible : text_put_json)(&o->buf, s));
 }
 
 static void put_hex_byte(struct cli_out *o, uint8_t byte)
@@ -357,7 +363,8 @@ static void put_special(struct cli_out *o, struct bytes s, size_t *used)
     const uint32_t rune = text_rune(s, used);
     if (at != NULL) {
         cli_put(o, TO[at - FROM]);
-    } else if (rune < 0xA0 || *used == 1 || rune == 0xFEFF) {
+    } else if (rune < 0xA0 || *used == 1 || rune == 0xFEFF ||
+               (o->is_terminal && text_rune_is_control(rune))) {
         /* C0, DEL, C1, not UTF-8, or a byte order mark, which readers drop from the first key. */
         cli_put_escaped(o, bytes_of(s.data, *used));
     } else {
@@ -380,7 +387,7 @@ void cli_put_plain(struct cli_out *o, struct bytes s)
 
 struct json_writer cli_json_writer(struct cli_out *o)
 {
-    return json_writer_of(&o->buf, JSON_ESCAPE_HTML);
+    return json_writer_of(&o->buf, o->is_terminal ? JSON_ESCAPE_VISIBLE : JSON_ESCAPE_HTML);
 }
 
 void cli_json_done(struct cli_out *o, const struct json_writer *w)

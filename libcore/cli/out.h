@@ -18,7 +18,8 @@
 struct cli_out {
     struct buf buf;
     int fd;
-    int rc;       /* the first error, E_... */
+    int rc; /* the first error, E_... */
+    bool is_terminal;
     bool hex_ids; /* format json prints cluster, member and lease IDs as hexadecimal strings */
     bool json_messages; /* each line that is not a JSON object is written as the "msg" of one */
     bool hides_secrets; /* passwords in URLs are overwritten; at first only on standard error */
@@ -58,10 +59,12 @@ void cli_put_bytes(struct cli_out *o, struct bytes s);
 void cli_printf(struct cli_out *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 void cli_put_visible(struct cli_out *o, struct bytes s); /* as text_put_visible() */
+void cli_put_shown(struct cli_out *o, struct bytes s);   /* the same, but only on a terminal */
 void cli_put_quoted(struct cli_out *o, struct bytes s);  /* as Go's %q */
 void cli_put_json(struct cli_out *o, struct bytes s);    /* a JSON string */
 void cli_put_escaped(struct cli_out *o, struct bytes s); /* \xHH for every byte */
-/* \n \r \t \\, and \xHH for other control bytes, U+FEFF and invalid UTF-8; all else as it is. */
+/* \n \r \t \\, and \xHH for other control bytes, U+FEFF and invalid UTF-8; all else as it is.
+ * On a terminal, the characters that change the direction of text are escaped too. */
 void cli_put_plain(struct cli_out *o, struct bytes s);
 
 /* Prints one line or part of one, with control characters escaped as by cli_put_visible(), except

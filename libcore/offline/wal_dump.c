@@ -343,7 +343,7 @@ static void head_text(struct offline__dump *d, const struct survey *s, uint64_t 
 static int head_json(struct offline__dump *d, const struct survey *s, uint64_t start)
 {
     uint64_t last = end_of(d, s, start);
-    struct json_writer w = json_writer_of(&d->line, JSON_ESCAPE_PLAIN);
+    struct json_writer w = json_writer_of(&d->line, JSON_ESCAPE_VISIBLE);
     json_begin_object(&w, NULL);
     json_put_str(&w, "type", "log");
     json_put_hex(&w, "node_id", s->metadata.node_id);

@@ -346,7 +346,7 @@ static void json_value(const struct walk *w, struct json_writer *j)
 int offline_message_json(const ProtobufCMessage *m, struct buf *out)
 {
     struct walk w = {.depth = 1};
-    struct json_writer j = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    struct json_writer j = json_writer_of(out, JSON_ESCAPE_VISIBLE);
     w.stack[0] = (struct frame){.m = m};
     json_begin_object(&j, NULL);
     while (j.rc == 0 && w.depth > 0) {

@@ -92,7 +92,7 @@ static void put_conf(struct json_writer *w, const char *name, const struct pb_co
 
 int offline_put_json_conf(struct buf *out, const struct pb_conf_state *cs)
 {
-    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_VISIBLE);
     put_conf(&w, NULL, cs);
     return w.rc;
 }
@@ -200,7 +200,7 @@ static const char *type_name(int64_t type)
 
 int offline_record_json(const struct wal_view *v, struct arena *arena, struct buf *out)
 {
-    struct json_writer w = json_writer_of(out, JSON_ESCAPE_PLAIN);
+    struct json_writer w = json_writer_of(out, JSON_ESCAPE_VISIBLE);
     json_begin_object(&w, NULL);
     json_put_str(&w, "type", type_name(v->type));
     body_json(v, arena, &w);

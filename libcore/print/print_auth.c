@@ -28,7 +28,7 @@ int cli_print_auth_done(struct cli_printer *p, const ProtobufCMessage *response,
     memcpy(&header, (const char *)response + response->descriptor->fields[0].offset, sizeof header);
     switch (p->format) {
     case CLI_SIMPLE:
-        cli_put_bytes(p->out, sentence);
+        cli_put_shown(p->out, sentence);
         cli_put(p->out, "\n");
         return CLI_OK;
     case CLI_JSON: return json_names(p, header, "", NULL, 0);
@@ -136,7 +136,9 @@ int cli_print_user(struct cli_printer *p, const char *name,
 {
     switch (p->format) {
     case CLI_SIMPLE:
-        cli_printf(p->out, "User: %s\nRoles:", name);
+        cli_put(p->out, "User: ");
+        cli_put_shown(p->out, bytes_str(name));
+        cli_put(p->out, "\nRoles:");
         for (size_t i = 0; i < r->n_roles; i++) {
             cli_put(p->out, " ");
             cli_put_visible(p->out, bytes_str(r->roles[i]));
@@ -180,17 +182,17 @@ static bool is_prefix_range(struct bytes key, struct bytes end)
 static void simple_permission(struct cli_out *out, struct bytes key, struct bytes end)
 {
     cli_put(out, end.len == 0 ? "\t" : "\t[");
-    cli_put_bytes(out, key);
+    cli_put_shown(out, key);
     if (is_open_end(end)) {
         cli_put(out, ", <open ended>");
     } else if (end.len > 0) {
         cli_put(out, ", ");
-        cli_put_bytes(out, end);
+        cli_put_shown(out, end);
         cli_put(out, ")");
     }
     if (is_prefix_range(key, end)) {
         cli_put(out, " (prefix ");
-        cli_put_bytes(out, key);
+        cli_put_shown(out, key);
         cli_put(out, ")");
     }
     cli_put(out, "\n");

@@ -98,7 +98,7 @@ int cells__show(struct cli_printer *p, struct cells *c, const char *const *headi
         rc = show_table(p, c, headings, columns);
     } else if (rc == 0) {
         for (size_t i = 0; i < count; i++) {
-            cli_put_bytes(p->out, cell_at(c, i));
+            cli_put_shown(p->out, cell_at(c, i));
             cli_put(p->out, (i + 1) % columns == 0 ? "\n" : ", ");
         }
     }

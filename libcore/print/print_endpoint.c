@@ -14,7 +14,7 @@ static void simple_health(struct cli_printer *p, const struct cli_health *h, str
     char took[TEXT_DURATION_BYTES_MAX];
     (void)text_duration(h->took_ns, took);
     struct cli_out *to = *h->error == '\0' ? p->out : err;
-    cli_put_bytes(to, h->endpoint);
+    cli_put_shown(to, h->endpoint);
     if (to == p->out) {
         cli_printf(to, " is healthy: successfully committed proposal: took = %s\n", took);
     } else {

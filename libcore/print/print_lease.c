@@ -144,7 +144,7 @@ static void simple_left(struct cli_printer *p, const Etcdserverpb__LeaseTimeToLi
     if (keys) cli_put(p->out, ", attached keys([");
     for (size_t i = 0; keys && i < r->n_keys; i++) {
         cli_put(p->out, i == 0 ? "" : " ");
-        cli_put_bytes(p->out, cli__bytes(r->keys[i]));
+        cli_put_shown(p->out, cli__bytes(r->keys[i]));
     }
     cli_put(p->out, keys ? "])\n" : "\n");
 }

@@ -30,7 +30,7 @@ static void put_simple(const struct cli_rows *r, const char *const *texts)
 {
     for (size_t i = 0; i < r->count; i++) {
         cli_put(r->out, i == 0 ? "" : ", ");
-        (r->null ? cli_put_bytes : cli_put_visible)(r->out, bytes_str(texts[i]));
+        (r->null ? cli_put_shown : cli_put_visible)(r->out, bytes_str(texts[i]));
     }
     end_line(r);
 }

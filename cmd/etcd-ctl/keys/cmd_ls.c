@@ -49,7 +49,7 @@ static int print_name(struct ctl *ctl, struct bytes name, bool null, struct errm
     }
     if (null && !ctl->printer.hex && cli_check_nulls(name, BYTES_EMPTY, true, false, em) != CLI_OK)
         return E_INVAL;
-    (ctl->printer.hex ? cli_put_escaped : null ? cli_put_bytes : cli_put_plain)(out, name);
+    (ctl->printer.hex ? cli_put_escaped : null ? cli_put_shown : cli_put_plain)(out, name);
     cli_put_bytes(out, bytes_of(null ? "" : "\n", 1));
     return 0;
 }

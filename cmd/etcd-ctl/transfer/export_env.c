@@ -114,11 +114,11 @@ static void put_variable(struct cli_out *out, const struct format *f, struct byt
     for (size_t i = 0; f->spelling != NULL && i < value.len; i++) {
         const char *spelling = f->spelling(value, i);
         if (spelling == NULL) continue;
-        cli_put_bytes(out, bytes_of(value.data + from, i - from));
-        cli_put(out, spelling);
+        cli_put_shown(out, bytes_of(value.data + from, i - from));
+        cli_put_shown(out, bytes_str(spelling));
         from = i + 1;
     }
-    if (from < value.len) cli_put_bytes(out, bytes_of(value.data + from, value.len - from));
+    if (from < value.len) cli_put_shown(out, bytes_of(value.data + from, value.len - from));
     cli_put_bytes(out, f->after != NULL ? bytes_str(f->after) : bytes_of("", 1));
 }
 

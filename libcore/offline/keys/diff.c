@@ -73,7 +73,7 @@ int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv 
     d->different = true;
     if (d->format == CLI_SIMPLE) {
         cli_printf(o, "%c ", sign);
-        (d->null ? cli_put_bytes : cli_put_plain)(o, a != NULL ? a->key : b->key);
+        (d->null ? cli_put_shown : cli_put_plain)(o, a != NULL ? a->key : b->key);
         cli_put_bytes(o, bytes_of(&end, 1));
         return o->rc;
     }

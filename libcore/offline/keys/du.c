@@ -126,7 +126,7 @@ static void put_simple(const struct offline_du *du, struct cli_out *out, const s
     cli_printf(out, "%" PRIu64 "\t%" PRIu64 "\t", r->sum.bytes, r->sum.keys);
     if (du->with_history)
         cli_printf(out, "%" PRIu64 "\t%" PRIu64 "\t", r->sum.history_bytes, r->sum.history_rows);
-    (du->values->null ? cli_put_bytes : put_name)(out, r->prefix);
+    (du->values->null ? cli_put_shown : put_name)(out, r->prefix);
 }
 
 static void put_json(const struct offline_du *du, struct cli_out *out, const struct row *r)
