@@ -36,7 +36,8 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"initial-memory-map-size", CLI_INT, 0, AT(map_bytes), "10737418240",
      "accepted for compatibility and ignored", NULL},
     {"bump-revision", CLI_STRING, 0, AT(bump_revision), NULL,
-     "raise the revision: auto, or a number to add to it", "auto"},
+     "raise the revision: auto, or a number to add to it; 0 keeps the revisions and their history",
+     "auto"},
     {"mark-compacted", CLI_BOOL, 0, AT(mark_compacted), NULL,
      "mark all earlier revisions as compacted; required if --bump-revision is a number", NULL},
     {"all", CLI_BOOL, 0, AT(all), NULL,
@@ -293,6 +294,14 @@ static int plan(struct job *j, struct errmsg *em)
     return 0;
 }
 
+/* Separate runs for each member could not agree on a revision, neither with each other nor with
+ * upstream's tool. --mark-compacted=false asks for the history, as --bump-revision 0 does. */
+static bool raises_by_default(const struct job *j)
+{
+    return !utl_given(j->source.call, "bump-revision") &&
+           !utl_given(j->source.call, "mark-compacted") && (j->v.all || j->cluster.count == 1);
+}
+
 static int complete(void *arg, const struct offline_restore_content *content, size_t *count,
                     struct errmsg *em)
 {
@@ -306,9 +315,12 @@ static int complete(void *arg, const struct offline_restore_content *content, si
         *count = j->count;
     }
     j->revision = j->saved_revision = content->revision;
-    if (is_auto(&j->v)) {
+    if (is_auto(&j->v) || raises_by_default(j)) {
         rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
+        if (rc < 0 && !is_auto(&j->v))
+            rc = restore_next_revision(&j->source, content->revision, &j->revision, em);
         if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->last_row);
+        r->mark_compacted = true;
     } else if (r->bump_revision > 0 &&
                r->bump_revision <= (uint64_t)(INT64_MAX - content->last_row)) {
         const int64_t bumped = content->last_row + (int64_t)r->bump_revision;
@@ -358,7 +370,7 @@ static bool needs_receipt(const struct job *j)
 {
     const bool is_ahead = j->restore.bump_revision / BACKUP_REVISIONS_PER_MS >=
                           (uint64_t)backup_time_now_ms();
-    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || is_ahead);
+    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || (is_ahead && !raises_by_default(j)));
 }
 
 static int conclude(struct job *j, const struct offline_restore_replay *replay, struct errmsg *em)
@@ -370,6 +382,11 @@ static int conclude(struct job *j, const struct offline_restore_replay *replay, 
         if (rc < 0) return rc;
     }
     if (j->source.by_time) restore_time_report(&j->source, replay->index);
+    if (raises_by_default(j) && !v->dry_run) {
+        LOG(utl_log(u), LOG_INFO,
+            "raised the revision and marked it compacted; --bump-revision 0 keeps the history",
+            LOGF_INT("snapshot-revision", j->saved_revision), LOGF_INT("revision", j->revision));
+    }
     log_restored(u, &j->restore, j->targets, j->count);
     if (!v->all && !is_auto(v)) return 0;
     say_members(u, v, j->targets, j->count);

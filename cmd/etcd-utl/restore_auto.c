@@ -138,6 +138,21 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
     return 0;
 }
 
+int restore_next_revision(const struct restore_source *s, int64_t latest, int64_t *out,
+                          struct errmsg *em)
+{
+    const int64_t saved = highest_saved(s);
+    const int64_t highest = saved > latest ? saved : latest;
+    const int64_t left = INT64_MAX - highest;
+    if (left < 2) {
+        errmsg_set(em, "revision %" PRId64 " cannot be raised; give --bump-revision 0", highest);
+        return E_INVAL;
+    }
+    *out = highest + (left / 2 < BACKUP_REVISION_MARGIN ? left / 2 : BACKUP_REVISION_MARGIN);
+    em->text[0] = '\0';
+    return 0;
+}
+
 void restore_warn_of_low_revision(const struct restore_source *s, int64_t revision)
 {
     const int64_t highest = highest_saved(s);

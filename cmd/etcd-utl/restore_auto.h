@@ -18,6 +18,11 @@ int restore_auto_members(struct utl *u, const struct membership *members, struct
 int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_t *out,
                           struct errmsg *em);
 
+/* Chooses a revision above `latest` and the other backups without the clock, where
+ * restore_auto_revision() has failed, and clears `em`. Errors: E_INVAL no higher one is left. */
+int restore_next_revision(const struct restore_source *s, int64_t latest, int64_t *out,
+                          struct errmsg *em);
+
 /* Warns if a backup beside the restored one has a higher revision than `revision`. */
 void restore_warn_of_low_revision(const struct restore_source *s, int64_t revision);
 

@@ -66,9 +66,9 @@ struct offline_restore {
      * `snapshot`, `is_member`, `name`, `spool_dir` and `*replay`; its error ends the restore.
      * May be NULL. */
     int (*find_source)(void *arg, struct errmsg *em);
-    /* Called before anything is copied. It may set `cluster`, `bump_revision` and the targets'
-     * members. If there are no targets yet, it fills the caller's array and sets `*count`. Its
-     * error ends the restore. May be NULL. */
+    /* Called before anything is copied. It may set `cluster`, `bump_revision`, `mark_compacted`
+     * and the targets' members. If there are no targets yet, it fills the caller's array and sets
+     * `*count`. Its error ends the restore. May be NULL. */
     int (*complete)(void *arg, const struct offline_restore_content *content, size_t *count,
                     struct errmsg *em);
     bool wants_members; /* otherwise `content->members` is NULL */

@@ -166,7 +166,8 @@ class Story:
         tool = UTL if program == OURS else os.path.join(os.path.dirname(program), "etcdutl")
         for member in self.cluster.members:
             shutil.rmtree(member.data)
-            output(tool, "snapshot", "restore", backup, f"--data-dir={member.data}",
+            output(tool, "snapshot", "restore", "--bump-revision=0", backup,
+                   f"--data-dir={member.data}",
                    f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer_url}",
                    f"--initial-cluster={self.cluster.initial_cluster()}")
             member.program, member.known_id = program, None

@@ -13,7 +13,8 @@ from rows import rows_of
 
 def restore(tool, member, backup, *options):
     shutil.rmtree(member.data)
-    output(tool, "snapshot", "restore", backup, f"--data-dir={member.data}", f"--name={member}",
+    output(tool, "snapshot", "restore", "--bump-revision=0", backup, f"--data-dir={member.data}",
+           f"--name={member}",
            f"--initial-advertise-peer-urls={member.peer_url}",
            f"--initial-cluster={member.cluster.initial_cluster()}", *options)
     member.known_id = None

@@ -76,7 +76,8 @@ def after_a_restore(folder):
     source.ctl("put", "restored", "yes")
     source.ctl("snapshot", "save", os.path.join(folder, "saved.db"))
     cluster = Cluster(folder, *QUICK_ELECTIONS, "--strict-reconfig-check=false")
-    subprocess.run([os.path.join(BIN, "etcd-utl"), "snapshot", "restore", "saved.db", "--all",
+    subprocess.run([os.path.join(BIN, "etcd-utl"), "snapshot", "restore", "--bump-revision=0",
+                    "saved.db", "--all",
                     "--output-dir=restored", "--initial-cluster", cluster.initial_cluster()],
                    cwd=folder, check=True, capture_output=True)
     for member in cluster.members:

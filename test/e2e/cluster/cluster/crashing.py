@@ -38,7 +38,8 @@ def restore_without_the_lease(cluster):
         file.write(content)
     for member in cluster.members:
         storage = "bbolt" if os.path.basename(member.program) == "etcd" else "lmdb"
-        utl("snapshot", "restore", backup, "--skip-hash-check", f"--data-dir={member.data}",
+        utl("snapshot", "restore", "--bump-revision=0", backup, "--skip-hash-check",
+            f"--data-dir={member.data}",
             f"--name={member}", f"--initial-cluster={cluster.initial_cluster()}",
             f"--initial-advertise-peer-urls={member.peer_url}", f"--to-storage={storage}")
 

@@ -81,7 +81,8 @@ def restore(member, path, *flags, program=None):
     if member.running:
         member.kill()
     shutil.rmtree(member.data)
-    utl("snapshot", "restore", path, "--name", member.name, "--data-dir", member.data,
+    utl("snapshot", "restore", "--bump-revision=0", path, "--name", member.name, "--data-dir",
+        member.data,
         "--initial-cluster", member.cluster.initial_cluster(),
         "--initial-advertise-peer-urls", member.peer_url, *flags, program=program)
 

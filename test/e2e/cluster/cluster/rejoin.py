@@ -286,7 +286,8 @@ def a_restore_into_a_waiting_member(folder):
     waits_for(member, "restore")
     for other in [m.spawn() for m in cluster[1:]]:
         stays(other, "silent", requests=10)
-    utl("snapshot", "restore", path, f"--name={member.name}", f"--data-dir={member.data}",
+    utl("snapshot", "restore", "--bump-revision=0", path, f"--name={member.name}",
+        f"--data-dir={member.data}",
         f"--initial-cluster={cluster.initial_cluster()}",
         f"--initial-advertise-peer-urls={member.peer_url}")
     for each in cluster.members:
@@ -303,7 +304,8 @@ def a_restore_replaces_the_data_of_a_waiting_member(folder):
     Path(member.data, "member/rejoin").write_text(ticket)
     waits_for(member.spawn(), "silent")
     os.rename(f"{member.data}/member", f"{folder}/old")
-    utl("snapshot", "restore", path, f"--name={member.name}", f"--data-dir={member.data}",
+    utl("snapshot", "restore", "--bump-revision=0", path, f"--name={member.name}",
+        f"--data-dir={member.data}",
         f"--initial-cluster={cluster.initial_cluster()}",
         f"--initial-advertise-peer-urls={member.peer_url}")
     other.spawn()

@@ -117,7 +117,8 @@ def requests_with_bad_values_are_refused(folder):
         expect(call(member, AUTH + method, (1, "n" * NAME_BYTES_MAX)).status, OK)
     rows = rows_of(member)
     expect([len(name) for name in (*rows["authUsers"], *rows["authRoles"])], [NAME_BYTES_MAX] * 2)
-    done = subprocess.run([os.path.join(BIN, "etcd-utl"), "snapshot", "restore", "rows.db",
+    done = subprocess.run([os.path.join(BIN, "etcd-utl"), "snapshot", "restore",
+                           "--bump-revision=0", "rows.db",
                            f"--initial-cluster=default={bracketed(member)}",
                            f"--initial-advertise-peer-urls={bracketed(member)}"],
                           cwd=member.folder, capture_output=True, text=True, check=False)

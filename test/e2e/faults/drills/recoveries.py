@@ -24,6 +24,7 @@ def save_backup(machine):
 def restore_command(machine, options, top=None, backup=BACKUP):
     theirs = "etcdutl" in options or machine.version == "upstream"
     return [programs.ETCDUTL if theirs else programs.ours("etcd-utl"), "snapshot", "restore",
+            "--bump-revision=0",
             backup, *machine.places(top), *machine.identity(),
             *([f"--bump-revision={BUMP}", "--mark-compacted"] if "bump" in options else [])]
 

@@ -62,7 +62,8 @@ def a_directory_is_unpacked_without_a_sync(folder, kind):
     source.ctl("put", "old", "1")
     source.ctl("snapshot", "save", f"{folder}/backup.db")
     source.stop()
-    utl("snapshot", "restore", f"{folder}/backup.db", "--data-dir", f"{folder}/restored")
+    utl("snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db", "--data-dir",
+        f"{folder}/restored")
     with Volume(folder, image=formatted(kind, 512), record=True) as volume:
         member = member_on(folder, volume.path, "--backend-batch-interval=1h")
         shutil.copytree(f"{folder}/restored", member.data)

@@ -116,7 +116,7 @@ def restores(folder, kind, source):
         if not os.path.exists(f"{scene.member.data}/member"):
             scene.run(command)
         scene.expect_all_keys()
-    scene, command = Scene(folder, kind), f"utl snapshot restore {source} --data-dir=DATA"
+    scene, command = Scene(folder, kind), f"utl snapshot restore {source} --bump-revision=0 --data-dir=DATA"
     with scene.crashing(command, check):
         pass
 
@@ -154,7 +154,7 @@ def archives(folder, kind, when):
     def check(ended):
         if not ended:
             scene.run(command)
-        scene.run("utl snapshot restore EARLY --replay=OUT --data-dir=DATA")
+        scene.run("utl snapshot restore EARLY --replay=OUT --bump-revision=0 --data-dir=DATA")
         scene.expect_all_keys()
     scene, command = Scene(folder, kind), "wal archive FOLDER/data OUT"
     with scene.crashing(command, check):
@@ -165,7 +165,7 @@ def archives(folder, kind, when):
 
 def backs_up_and_prunes(folder, kind):
     def check(ended):
-        scene.run("utl snapshot restore OUT --data-dir=DATA")
+        scene.run("utl snapshot restore OUT --bump-revision=0 --data-dir=DATA")
         revision = scene.history.check(scene.member.start(), -1)
         assert revision in ([scene.history.revision] if ended else [old, scene.history.revision])
         scene.run(command)

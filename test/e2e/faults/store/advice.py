@@ -52,7 +52,7 @@ def follow_advice(member):
     saved = f"{member.folder}/backup.db"
     utl("snapshot", "save", saved, *flags.split())
     member.data += ".new"
-    utl("snapshot", "restore", saved, "--data-dir", member.data)
+    utl("snapshot", "restore", "--bump-revision=0", saved, "--data-dir", member.data)
     return member.start()
 
 
@@ -78,7 +78,7 @@ def two_bad_bytes_in_an_overwritten_value_cost_no_key(folder):
     def restored(path, name):
         m.data = f"{folder}/{name}"
         m.flags = (f"--wal-dir={m.data}.wal",)
-        utl("snapshot", "restore", path, f"--data-dir={m.data}", *m.flags)
+        utl("snapshot", "restore", "--bump-revision=0", path, f"--data-dir={m.data}", *m.flags)
         return m.start()
 
     m, backup, rescue = Member(folder).start(), f"{folder}/backup.db", f"{folder}/rescue.db"

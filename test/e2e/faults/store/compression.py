@@ -76,7 +76,7 @@ def a_store_of_one_value_is_backed_up_and_converted(folder):
         expect(get_all(m.start()), pairs)
         m.stop()
         m.data = f"{here}/restored"
-        utl("snapshot", "restore", f"{here}/backup.db", f"--data-dir={m.data}")
+        utl("snapshot", "restore", "--bump-revision=0", f"{here}/backup.db", f"--data-dir={m.data}")
         expect(get_all(m.start()), pairs)
 
 

@@ -36,7 +36,8 @@ def offline(data, out):
         ("etcd-snap", "dump", store),
         ("etcd-snap", "verify", store),
         ("etcd-utl", "snapshot", "save", f"--data-dir={data}", f"{out}/backup.db"),
-        ("etcd-utl", "snapshot", "restore", store, "--skip-hash-check", f"--data-dir={out}/new"),
+        ("etcd-utl", "snapshot", "restore", "--bump-revision=0", store, "--skip-hash-check",
+         f"--data-dir={out}/new"),
         ("etcd-utl", "defrag", f"--data-dir={data}"),
         ("etcd-utl", "compact", data, "--rev=4"),
         ("etcd-utl", "migrate", f"--data-dir={data}", "--target-version=3.6", "--force"),
@@ -219,7 +220,7 @@ def rescued(member, folder):
     of its own, since the member of an earlier rescue may still be creating files."""
     backup, new = f"{folder}/rescued.db", Member(tempfile.mkdtemp(prefix="rescued-", dir=folder))
     done = utl("snapshot", "save", backup, f"--data-dir={member.data}", "--skip-damaged")
-    utl("snapshot", "restore", backup, f"--data-dir={new.data}")
+    utl("snapshot", "restore", "--bump-revision=0", backup, f"--data-dir={new.data}")
     return done.stderr, new.start()
 
 

@@ -133,7 +133,8 @@ def a_snapshot_and_a_repair_keep_the_format(folder, number, others):
     backed_up(folder, {"/pod": POD})
     cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
     for m, variable in zip(cluster.members, f"{number}{others}{others}", strict=True):
-        utl_with(variable, "snapshot", "restore", f"{folder}/backup.db", f"--data-dir={m.data}",
+        utl_with(variable, "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
+                 f"--data-dir={m.data}",
                  f"--initial-cluster={cluster.initial_cluster()}", f"--name={m.name}",
                  f"--initial-advertise-peer-urls={m.peer_url}").check_returncode()
     m = cluster.start()[0]
@@ -191,7 +192,7 @@ def a_restore_from_a_wal_or_a_directory_is_as_small(folder):
     sizes, old = [], m.data
     for source in ([f"{folder}/backup.db"], [old], [early, f"--replay={old}"]):
         m.data = f"{folder}/restored{len(sizes)}"
-        utl("snapshot", "restore", *source, f"--data-dir={m.data}")
+        utl("snapshot", "restore", "--bump-revision=0", *source, f"--data-dir={m.data}")
         sizes.append(os.path.getsize(db(m)))
     assert max(sizes) <= 1.05 * sizes[0], sizes
     expect(get_all(m.start()) == pairs, True, "the values")

@@ -36,7 +36,7 @@ def filled(folder, *flags):
     for m in cluster.members:
         peers = [f"--initial-cluster={cluster.initial_cluster()}"]
         peers += [f"--name={m.name}", f"--initial-advertise-peer-urls={m.peer_url}"]
-        utl("snapshot", "restore", backup, f"--data-dir={m.data}", *peers)
+        utl("snapshot", "restore", "--bump-revision=0", backup, f"--data-dir={m.data}", *peers)
     cluster.start().leader()
     assert all(m.id for m in cluster.members)
     return cluster, pairs

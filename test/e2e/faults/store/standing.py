@@ -114,7 +114,7 @@ def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
     old.await_ticks(15)
     old.ctl("snapshot", "save", f"{folder}/backup.db")
     new = Member(folder)
-    utl("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={new.data}")
+    utl("snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db", f"--data-dir={new.data}")
     expect_in(f"memberID:{old.id} alarm:NOSPACE", new.start().ctl("alarm", "list"))
     new.stop()
     new.flags += ("--auto-disarm",)

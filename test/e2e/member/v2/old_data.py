@@ -184,7 +184,7 @@ def a_replay_stops_at_an_import(folder):
     utl("snapshot", "save", f"{folder}/after.db", member.data)
     member.start().ctl("put", "v3", "later")
     member.stop()
-    replay = ("snapshot", "restore", "--replay", member.data, "--data-dir")
+    replay = ("snapshot", "restore", "--bump-revision=0", "--replay", member.data, "--data-dir")
     said = utl(*replay, f"{folder}/before", f"{folder}/before.db", status=1)
     expect_in("import-v2", said)
     expect_in("revisions 3 to 3", said)
@@ -217,7 +217,7 @@ def a_cluster_is_restored_from_the_output(folder):
         as_ours(m).data += ".new"
         names = f"--name={m.name}", f"--initial-cluster={cluster.initial_cluster()}"
         url = f"--initial-advertise-peer-urls={m.peer_url}"
-        utl("snapshot", "restore", output, "--data-dir", m.data, *names, url)
+        utl("snapshot", "restore", "--bump-revision=0", output, "--data-dir", m.data, *names, url)
     cluster.start()
     expect((content(Client(cluster[2])), cluster[1].ctl("get", "v3")), (wanted, "v3\nkept\n"))
 

@@ -161,7 +161,8 @@ def rolled_back(m, proxy):
     yield
     m.kill()
     shutil.rmtree(m.data)
-    api.run("etcd-utl", "snapshot", "restore", backup, f"--data-dir={m.data}", "--to-storage=bbolt",
+    api.run("etcd-utl", "snapshot", "restore", "--bump-revision=0", backup, f"--data-dir={m.data}",
+            "--to-storage=bbolt",
             f"--initial-cluster={m.name}={peer}", f"--initial-advertise-peer-urls={peer}")
     m.start()
     proxy.wait_for("connected to an endpoint", 2)

@@ -244,7 +244,8 @@ def verify_passes_if_the_wal_has_only_failed_transactions(folder):
     server.ctl("snapshot", "save", f"{folder}/saved.db")
     server.stop()
     shutil.rmtree(server.data)
-    run("etcd-utl", "snapshot", "restore", f"{folder}/saved.db", "--data-dir", server.data)
+    run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/saved.db", "--data-dir",
+        server.data)
     expect_in("FAILURE", server.start().ctl("txn", input='create("key") = "0"\n\nput key 2\n\n\n'))
     backup(server, backups)
     server.stop()

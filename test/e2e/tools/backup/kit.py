@@ -56,7 +56,8 @@ def restored(folder, source, *flags, **options):
     """Restores; returns the keys with their values, and standard error."""
     target = f"{folder}/restored"
     shutil.rmtree(target, ignore_errors=True)
-    done = run("etcd-utl", "snapshot", "restore", source, "--data-dir", target, *flags, **options)
+    done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", source, "--data-dir", target,
+               *flags, **options)
     exported = pairs(run("etcd-utl", "export", target).stdout)
     return {pair["key"]: pair["value"] for pair in exported}, done.stderr
 

@@ -99,7 +99,8 @@ class Request:
         return 0, done.stderr, next((s for s in self.world.states if s.keys == keys), None)
 
     def check(self):
-        status, self.log, state = self.restore(["etcd-utl", "snapshot", "restore", self.directory,
+        status, self.log, state = self.restore(["etcd-utl", "snapshot", "restore",
+                                                "--bump-revision=0", self.directory,
                                                 "--data-dir", self.target, *self.flags])
         if status:
             self.check_reason()
@@ -194,7 +195,8 @@ def check_verdict(world):
     verdicts = subprocess.run([f"{BIN}/etcd-snap", "verify", world.local], capture_output=True,
                               text=True, check=False).stdout
     request = Request(world, world.local, replays=True)
-    status, request.log, _ = request.restore(["etcd-utl", "snapshot", "restore", world.local,
+    status, request.log, _ = request.restore(["etcd-utl", "snapshot", "restore",
+                                              "--bump-revision=0", world.local,
                                               "--data-dir", request.target, *request.flags])
     if ("/wal: ok\n" if status else "/wal: corrupt") in verdicts:
         request.fault(f"verify and the replay disagree: {verdicts}")

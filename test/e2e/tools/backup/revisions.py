@@ -1,7 +1,8 @@
-"""The revisions of `--bump-revision auto`, for clients that hold numbers as doubles."""
+"""The revisions that a restore chooses, also for clients that hold numbers as doubles."""
 import json
 import re
 import shlex
+import shutil
 import subprocess
 import urllib.request
 from pathlib import Path
@@ -112,6 +113,43 @@ def a_revision_of_16_digits_does_not_fall(folder):
     expect([path.name for path in Path(folder, "small").iterdir()], ["default"])
 
 
+def a_resumed_watch_fails_after_a_default_restore(folder):
+    server, _ = saved_and_stopped(folder)
+    seen = [put(server.start(), "lost"), put(server, "lost")][-1]
+    member_id = post(server, "/v3/maintenance/status", "{}")["header"]["member_id"]
+    server.stop()
+    shutil.rmtree(server.data)
+    peer = f"http://127.0.0.1:{server.peer_port}"
+    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backups", f"--data-dir={server.data}",
+               f"--initial-cluster=default={peer}", f"--initial-advertise-peer-urls={peer}")
+    expect(done.stdout, "")
+    expect_in("--bump-revision 0 keeps the history", done.stderr)
+    watch = server.start().ctl("watch", "lost", f"--rev={seen + 1}", check=False)
+    expect_in("required revision has been compacted", watch.stderr)
+    expect(post(server, "/v3/maintenance/status", "{}")["header"]["member_id"], member_id)
+
+
+def only_a_run_for_the_whole_cluster_raises_the_revision(folder):
+    def revision(source, place, *flags):
+        run("etcd-utl", "snapshot", "restore", source, *flags)
+        return json.loads(run("etcd-utl", "hashkv", place, "-w=json").stdout)["hashRevision"]
+
+    saved_and_stopped(folder)
+    source, one = f"{folder}/backups", "--data-dir"
+    two = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
+    kept = revision(source, f"{folder}/0", one, f"{folder}/0", "--bump-revision=0")
+    expect(kept < 100, True, kept)
+    expect(revision(source, f"{folder}/1", one, f"{folder}/1", two), kept)
+    expect(revision(source, f"{folder}/2/b", "--all", f"--output-dir={folder}/2", two) > 10**13,
+           True)
+    expect(sorted(path.name for path in Path(folder, "2").iterdir()), ["b", "default"])
+    huge = revision(source, f"{folder}/3", one, f"{folder}/3", f"--bump-revision={2**60}",
+                    "--mark-compacted")
+    expect(revision(f"{folder}/3", f"{folder}/4", one, f"{folder}/4"), huge + 10**9)
+
+
 def add(tap):
-    add_cases(tap, "revisions", [comparisons_from_lua_hold, a_revision_of_16_digits_does_not_fall],
+    add_cases(tap, "revisions", [comparisons_from_lua_hold, a_revision_of_16_digits_does_not_fall,
+                                 a_resumed_watch_fails_after_a_default_restore,
+                                 only_a_run_for_the_whole_cluster_raises_the_revision],
               [only_upstreams_ids_are_rounded])

@@ -337,7 +337,8 @@ class World:
             server.known_id = None
             if backup:
                 storage = ["--to-storage=bbolt"] if self.is_upstream else []
-                run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{backup.file}",
+                run("etcd-utl", "snapshot", "restore", "--bump-revision=0",
+                    f"{self.offsite}/{backup.file}",
                     "--data-dir", server.data, "--name", server.name, "--initial-cluster",
                     self.cluster.initial_cluster(), "--initial-advertise-peer-urls",
                     server.peer_url, *storage)

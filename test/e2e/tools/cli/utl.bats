@@ -106,7 +106,7 @@ teardown() {
 }
 
 @test "utl: check says what it looked at, and exits with 3 on a fault" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     run "$utl" check "$dir/d"
     assert_success
     assert_line --partial "info: together: consistent index 1"
@@ -117,7 +117,7 @@ teardown() {
 }
 
 @test "utl: check and compact tell in tables and fields, too" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     run "$utl" check "$dir/d" -w table
     assert_line --regexp ' info .+ together .+ consistent index 1'
     run "$utl" check "$dir/d" -w fields
@@ -146,7 +146,7 @@ teardown() {
 }
 
 @test "utl: a snapshot saved from a restored directory holds the same keys" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     run "$utl" snapshot save "$dir/s.db" --data-dir "$dir/d"
     assert_output "Snapshot saved at $dir/s.db"
     run "$utl" diff "$snapshot" "$dir/s.db"
@@ -156,7 +156,7 @@ teardown() {
 }
 
 @test "utl: snapshot save - sends into a pipe what it saves in a file, and words elsewhere" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     cd "$dir"
     "$utl" snapshot save s.db --data-dir d
     "$utl" snapshot save - --data-dir d 2>words | cmp - s.db
@@ -175,14 +175,14 @@ teardown() {
 }
 
 @test "utl: a snapshot is not for a terminal" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     run script -qec "'$utl' snapshot save - --data-dir '$dir/d'" /dev/null
     assert_failure 128
     assert_output --partial "refusing to write a snapshot to a terminal"
 }
 
 @test "utl: migrate needs a target, and knows two kinds of store" {
-    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d"
+    "$utl" snapshot restore "$snapshot" --data-dir "$dir/d" --bump-revision 0
     run "$utl" migrate --data-dir "$dir/d" --to-storage sqlite
     assert_failure 128
     run "$utl" migrate --data-dir "$dir/d" --to-storage bbolt

@@ -92,12 +92,12 @@ def a_replay_repeats_a_compaction(folder):
     member.kill()
     for name in ("early", "before", "between", "after"):
         words = (f"{folder}/{name}.db", "--replay", member.data, "--data-dir", f"{folder}/{name}")
-        said = utl("snapshot", "restore", *words).stderr
+        said = utl("snapshot", "restore", "--bump-revision=0", *words).stderr
         expect(keys(f"{folder}/{name}"), ["a", "old", "taken"], name)
         expect(utl("hashkv", f"{folder}/{name}").stdout, utl("hashkv", member.data).stdout, name)
         expect("offline compaction at revision 8" in said, name != "after", said)
     words = (f"{folder}/early.db", "--replay", member.data, "--data-dir", f"{folder}/point")
-    utl("snapshot", "restore", *words, "--to-revision=12")
+    utl("snapshot", "restore", "--bump-revision=0", *words, "--to-revision=12")
     expect(utl("get", f"{folder}/point", "old", "--rev=2").stdout, "old\n0\n")
 
 

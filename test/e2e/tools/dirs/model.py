@@ -184,7 +184,7 @@ class Story:
     def restored(self, path, *flags):
         server = Member(self.folder, *QUICK_ELECTIONS)
         shutil.rmtree(server.data, ignore_errors=True)
-        utl("snapshot", "restore", path, "--data-dir", server.data, *flags)
+        utl("snapshot", "restore", "--bump-revision=0", path, "--data-dir", server.data, *flags)
         return server
 
     def model(self, compact_at=None):

@@ -87,7 +87,7 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
         refused(2, "wal.replaced.1", "etcd-wal", "verify", old, *flags)
     else:
         run("etcd-wal", "verify", old)
-        replay = ("snapshot", "restore", f"{folder}/s.db", "--replay", old)
+        replay = ("snapshot", "restore", "--bump-revision=0", f"{folder}/s.db", "--replay", old)
         utl(*replay, "--data-dir", f"{folder}/replayed")
         expect(keys(f"{folder}/replayed"), ["last", "old"])
 

@@ -88,7 +88,7 @@ def a_snapshot_and_its_restores_are_checked(folder):
     with open(snapshot, "rb") as now, open(f"{folder}/before", "rb") as before:
         expect(now.read() == before.read(), True, "the snapshot is as it was")
     for storage in ("lmdb", "bbolt"):
-        words = ("snapshot", "restore", snapshot, f"--data-dir={folder}/new")
+        words = ("snapshot", "restore", "--bump-revision=0", snapshot, f"--data-dir={folder}/new")
         expect_rejected("/snap/db", *words, "--to-storage", storage)
         expect(os.path.exists(f"{folder}/new"), False)
 

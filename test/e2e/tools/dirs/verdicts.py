@@ -37,7 +37,7 @@ def a_tool_waits_for_a_member_that_stops(folder):
 def restore(member, backup, data, *flags):
     names = (f"--name={member.name}", f"--initial-cluster={member.cluster.initial_cluster()}")
     url = f"--initial-advertise-peer-urls={member.peer_url}"
-    utl("snapshot", "restore", backup, "--data-dir", data, *names, url, *flags)
+    utl("snapshot", "restore", "--bump-revision=0", backup, "--data-dir", data, *names, url, *flags)
 
 
 def with_a_backup(folder, *flags):
@@ -383,7 +383,7 @@ def a_segment_with_half_a_header_is_opened(folder):
     run("etcd-wal", "verify", member.data)
     utl("check", member.data)
     replay = ("--replay", member.data, "--data-dir", f"{folder}/new")
-    utl("snapshot", "restore", f"{folder}/backup.db", *replay)
+    utl("snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db", *replay)
     expect(keys(f"{folder}/new"), ["key", "old"])
     for _ in range(2):  # the first start completes the header, so a purge does no harm
         header = json.loads(member.start().ctl("put", "key", "later", "-wjson"))["header"]

@@ -49,7 +49,8 @@ def follows_a_member(folder, program=None):
     server.stop()
     expect(follower.stop(), (0, ""))
     expect_copy(server.data, archive)
-    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", archive,
+    done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
+               "--replay", archive,
                "--dry-run", cwd=folder)
     expect_in(f'"revision":{revision},', done.stderr.replace(" ", ""))
 
@@ -199,7 +200,8 @@ def continues_when_space_is_short(folder, restarts):
     until(lambda: len(segments(server.data)) == 1, "the purge of what was copied")
     server.stop()
     expect(follower.stop(), (0, ""))
-    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", archive,
+    done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
+               "--replay", archive,
                "--dry-run", cwd=folder)
     expect_in(f'"revision":{revision},', done.stderr.replace(" ", ""))
 
@@ -298,7 +300,8 @@ def both_archives_restore_after_a_rejoin(folder):
             server.start()
     expect(follower.stop()[0], 0)
     for name, path in (("old", f"{archive}/member-{old_id:x}"), ("new", archive)):
-        done = run("etcd-utl", "snapshot", "restore", f"{folder}/{name}.db", "--replay", path,
+        done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/{name}.db",
+                   "--replay", path,
                    "--dry-run", cwd=folder)
         expect_in(f'"revision":{revisions[name]},', done.stderr.replace(" ", ""))
 

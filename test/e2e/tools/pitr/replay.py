@@ -21,7 +21,8 @@ def restored(folder, wal, *flags):
     """Returns the keys after a restore of FOLDER/backup.db, and the restore's standard error."""
     target = f"{folder}/restored"
     shutil.rmtree(target, ignore_errors=True)
-    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--data-dir", target,
+    done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
+               "--data-dir", target,
                "--replay", wal, *flags)
     return pairs(run("etcd-utl", "export", target).stdout), done.stderr
 
@@ -158,7 +159,8 @@ def the_result_serves(folder):
     os.makedirs(f"{folder}/new")
     new = Member(f"{folder}/new", *QUICK_ELECTIONS)
     peer = f"http://127.0.0.1:{new.peer_port}"
-    run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", server.data,
+    run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db", "--replay",
+        server.data,
         "--to-revision", revision, "--data-dir", new.data, "--initial-cluster", f"default={peer}",
         "--initial-advertise-peer-urls", peer)
     expect(os.path.getsize(f"{new.data}/member/snap/db") < 5_000_000, True, "a compacted store")
@@ -205,7 +207,8 @@ def a_truncated_archive_is_not_taken_for_the_end(folder, of_directory, torn_byte
     run("etcd-wal", "archive", server.data, f"{backups}/wal")
     segment = segments(f"{backups}/wal")[0]
     frames = records(segment)
-    restore = ("etcd-utl", "snapshot", "restore", source, "--replay", f"{backups}/wal",
+    restore = ("etcd-utl", "snapshot", "restore", "--bump-revision=0", source, "--replay",
+               f"{backups}/wal",
                "--data-dir", target)
 
     def keys_after_the_advice(key, cause):
@@ -254,7 +257,8 @@ def backup_of_three(folder):
     probe = Wal(f"{folder}/probe", member_id).put(1, 1000, "k")
     for index in range(2, 100):
         probe.put(index, 1000, "k")
-    done = run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", "--replay", probe.folder,
+    done = run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
+               "--replay", probe.folder,
                status=1, cwd=folder)
     found = re.search(r"term (\d+) in the snapshot; only revision (\d+) \(index (\d+)", done.stderr)
     return member_id, *map(int, found.groups())
@@ -392,7 +396,8 @@ class Histories:
         wal, out = self.begun(), f"{self.folder}/members"
         for index, entry in enumerate(entries, self.at + 2):
             wal.entry(index, self.term, *entry).commit(index, self.term)
-        run("etcd-utl", "snapshot", "restore", f"{self.folder}/backup.db", "--replay", wal.folder,
+        run("etcd-utl", "snapshot", "restore", "--bump-revision=0", f"{self.folder}/backup.db",
+            "--replay", wal.folder,
             "--all", "--output-dir", out, "--bump-revision=auto")
         expect(sorted(os.listdir(out)), ["m1", "m2", "m3", "n11", "n12", "n14", "restore.json"])
 

@@ -271,7 +271,7 @@ def follows_a_restored_cluster(folder, later_writes):
     m.kill()
     shutil.rmtree(m.data)
     peer = f"http://127.0.0.1:{m.peer_port}"
-    utl("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={m.data}",
+    utl("snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db", f"--data-dir={m.data}",
         f"--initial-cluster=default={peer}", f"--initial-advertise-peer-urls={peer}")
     m.start()
     for n in range(later_writes):

@@ -279,7 +279,8 @@ def restore(member, backup, *flags):
     """Restores with the tool of the member's own kind."""
     tool = "etcd-utl" if member.program.endswith("etcd-server") else f"{member.program}utl"
     shutil.rmtree(member.data, ignore_errors=True)
-    subprocess.run([tool, "snapshot", "restore", backup, f"--data-dir={member.data}",
+    subprocess.run([tool, "snapshot", "restore", "--bump-revision=0", backup,
+                    f"--data-dir={member.data}",
                     f"--name={member.name}", f"--initial-advertise-peer-urls={member.peer_url}",
                     f"--initial-cluster={member.cluster.initial_cluster()}", *flags],
                    check=True, capture_output=True)
