@@ -1,9 +1,9 @@
 /* Decides whether a web page may make a request.
  *
  * A browser sends requests for every page that its user opens, also to 127.0.0.1. Two rules keep
- * those pages out. A page of another site reveals itself in the header Origin. A page whose own name
- * has been pointed at this server (DNS rebinding) reveals itself in Host. Only browsers are held to
- * the second rule, since programs reach a server under names that it cannot know. */
+ * those pages out. A page of another site reveals itself in the header Origin. A page whose own
+ * name has been pointed at this server (DNS rebinding) reveals itself in Host. Only browsers are
+ * held to the second rule, since programs reach a server under names that it cannot know. */
 #ifndef HTTP1_BROWSER_H
 #define HTTP1_BROWSER_H
 

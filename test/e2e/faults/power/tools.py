@@ -116,7 +116,8 @@ def restores(folder, kind, source):
         if not os.path.exists(f"{scene.member.data}/member"):
             scene.run(command)
         scene.expect_all_keys()
-    scene, command = Scene(folder, kind), f"utl snapshot restore {source} --bump-revision=0 --data-dir=DATA"
+    scene = Scene(folder, kind)
+    command = f"utl snapshot restore {source} --bump-revision=0 --data-dir=DATA"
     with scene.crashing(command, check):
         pass
 

@@ -38,7 +38,8 @@ def admission_rows(ca, own):
                  for demand in demands.split()]
         rows += [(f"{https} --{p}auto-tls {flags}", f"--{p}auto-tls verifies no certificate")
                  for flags in (first, trust)]
-        rows += [(f"{https},http://{HERE}:{free_port()} --{p}auto-tls {pair} {trust} {first}", None),
+        rows += [(f"{https},http://{HERE}:{free_port()} --{p}auto-tls {pair} {trust} {first}",
+                  None),
                  (f"--{p}auto-tls {first}", None)]
     return [*rows, (f"--listen-metrics-urls=https://{HERE}:{free_port()} --auto-tls "
                     "--client-cert-auth", "--auto-tls verifies no certificate")]

@@ -31,7 +31,8 @@ def codes_are_escaped_on_a_terminal(folder):
     m = Member(folder).start()
     lease = m.ctl("lease", "grant", "3600").split()[1]
     for words in (("put", f"/k/{TEXT}", TEXT, f"--lease={lease}"), ("put", "/env/A", TEXT),
-                  ("role", "add", TEXT), ("role", "grant-permission", TEXT, "read", TEXT, "--prefix"),
+                  ("role", "add", TEXT),
+                  ("role", "grant-permission", TEXT, "read", TEXT, "--prefix"),
                   ("user", "add", TEXT, "--no-password"), ("user", "grant-role", TEXT, TEXT)):
         m.ctl(*words)
     ctl = ("etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE)
