@@ -266,14 +266,15 @@ def admits(port, ca, who, path="/version"):
 def certificates(folder):
     ca, clients = Authority(folder, "ca"), free_port()
     own, other = ca.issue("own", ["127.0.0.1", "own.test"]), ca.issue("other", ["127.0.0.1"])
-    # Either flag alone demands a certificate; without a CA file, one of the system's CAs.
-    for rule, system in ((f"trusted-ca-file={ca.cert}", os.devnull), ("client-cert-auth", ca.cert)):
-        m = Member(folder, env={"SSL_CERT_FILE": system})
+    # The CA file alone demands a certificate. checking.py shows that the other flag needs it.
+    for rule in ("client-cert-auth=false", "client-cert-auth"):
+        m = Member(folder)
         m.flags = (f"--listen-client-urls=https://127.0.0.1:{clients}",
                    f"--listen-peer-urls=https://127.0.0.1:{m.peer_port}",
                    "--peer-cert-allowed-hostname=own.test",
                    *(f"--{side}{flag}" for side in ("", "peer-")
-                     for flag in (f"cert-file={own.cert}", f"key-file={own.key}", rule)))
+                     for flag in (f"cert-file={own.cert}", f"key-file={own.key}",
+                                  f"trusted-ca-file={ca.cert}", rule)))
         m.start()
         expect([admits(port, ca, who) for port in (clients, m.peer_port)
                 for who in (own, other, None)], [True, True, False, True, False, False], rule)

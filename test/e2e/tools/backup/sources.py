@@ -35,7 +35,7 @@ def a_lost_first_version_stops_nothing(folder):
     expect_in("fault: db:", run("etcd-utl", "check", saved, status=3).stdout)
     expect_in(HARMLESS, run(*RESTORE, saved, "--dry-run").stderr)
     expect_in(HARMLESS, run(*RESTORE, saved, "--all", f"--output-dir={folder}/out",
-                            "--initial-cluster-token=new").stderr)
+                            "--initial-cluster-token=new", "--bump-revision=0").stderr)
     expect_in(HARMLESS, run(*INSTALL, f"{folder}/out/default", "--data-dir", server.data).stderr)
     expect_in(HARMLESS, backup(server.start(), f"{folder}/backups").stderr)
     run("etcd-snap", "verify", newest_file(f"{folder}/backups"), status=3)
