@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/text.h"
 #include "base/url.h"
+#include "rpc/admit/away.h"
 #include "rpc/rpc_http.h"
 #include "rpc/transport/local.h"
 
@@ -250,7 +251,7 @@ static const char *read_refusal(const struct rpc_thread *t, const struct questio
     if (row == NULL) return "";
     const enum rpc_state state = rpc_state(t);
     const bool refused = rpc_admit(state, rpc_method_find("etcdserverpb.KV", "Range")) < 0 ||
-                         (linearizable && state != RPC_SERVING);
+                         (linearizable && state != RPC_SERVING) || rpc_sends_away(t);
     return refused ? row->text : "";
 }
 

@@ -65,7 +65,7 @@ static bool tells_state(const struct rpc_method *m)
            m->handle == rpc__health_list || m->handle == rpc__health_watch;
 }
 
-static bool reads_keys(const struct rpc_method *m)
+bool rpc__reads_keys(const struct rpc_method *m)
 {
     return m->handle == rpc__kv_range || m->handle == rpc__kv_range_stream ||
            m->handle == rpc__kv_txn;
@@ -76,7 +76,7 @@ static bool compares(const struct rpc_method *m)
     return m->handle == rpc__hash || m->handle == rpc__hash_kv || m->handle == rpc__member_list;
 }
 
-static bool asks_leader(const struct rpc_method *m)
+bool rpc__asks_leader(const struct rpc_method *m)
 {
     return m->handle == rpc__lease_keep_alive || m->handle == rpc__lease_time_to_live;
 }
@@ -87,8 +87,8 @@ static bool admits(enum rpc_state state, const struct rpc_method *m)
     case RPC_SERVING: return true;
     case RPC_STOPPING:
     case RPC_FROZEN: return m->handle != rpc__watch;
-    case RPC_REMOVED: return m->handle != rpc__watch && !asks_leader(m);
-    case RPC_INTACT_KEYS: return tells_state(m) || reads_keys(m);
+    case RPC_REMOVED: return m->handle != rpc__watch && !rpc__asks_leader(m);
+    case RPC_INTACT_KEYS: return tells_state(m) || rpc__reads_keys(m);
     case RPC_DIVERGED: return tells_state(m) || compares(m);
     case RPC_CLOSED:
     case RPC_EMPTY:

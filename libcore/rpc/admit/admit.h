@@ -6,13 +6,13 @@
  *
  * The first check is the member's state, which this header defines. The state is not stored. It is
  * computed for each call from the member's health, and a table in admit.c says which methods each
- * state still serves. For example, a member whose disk is full still serves serializable reads, but
- * one whose store is damaged only reports its status.
+ * state still serves. For example, a member whose disk is full may hold the last copy of the data,
+ * and still serves serializable reads. One whose store is damaged only reports its status.
  *
  * Refusing is not enough, because most clients keep using a connection that returns errors. If
  * another member can serve, away.h refuses a new call in the form that makes the client's library
- * repeat it there. failover.c does the same for the calls and streams that are already waiting
- * here.
+ * repeat it there. Reads and backups then go there too, since the data here is old. failover.c does
+ * the same for the calls and streams that are already waiting here.
  *
  * The other files are single checks: learner.h for what a learner serves, and write_probe.c and
  * kept_lease.c for two kinds of write that would end a process when they are applied.

@@ -5,6 +5,7 @@
 
 #include "base/map.h"
 #include "grpc/grpc_away.h"
+#include "rpc/rpc_http.h"
 #include "rpc/rpc_int.h"
 
 /* After that many tries of one call, its client counts as having no other member. Each try takes
@@ -23,9 +24,23 @@ bool rpc_sends_away(const struct rpc_thread *t)
     return rpc__isolation(t).led_elsewhere && rpc_state(t) >= RPC_FROZEN;
 }
 
-bool rpc__belongs_elsewhere(const struct rpc_method *m)
+bool rpc__has_outdated_users(struct rpc_thread *t)
 {
-    return m->rule == RPC_RULE_APPLY || m->drop == rpc__sequence_drop ||
+    return rpc_sends_away(t) && rpc_http_auth_enabled(t);
+}
+
+/* A backup is the only way to save what a member has in files that are gone. */
+static bool needs_rescue(const struct rpc_thread *t)
+{
+    const struct node_status *node = t->member->node;
+    return node != NULL && health_has_reason(health_condition(&node->health), HEALTH_FILES_GONE);
+}
+
+bool rpc__belongs_elsewhere(struct rpc_thread *t, const struct rpc_method *m)
+{
+    if (rpc__asks_leader(m)) return rpc__has_outdated_users(t);
+    if (m->handle == rpc__snapshot) return !needs_rescue(t);
+    return m->rule == RPC_RULE_APPLY || rpc__reads_keys(m) || m->drop == rpc__sequence_drop ||
            m->handle == rpc__lease_grant || m->handle == rpc__lease_leases;
 }
 
@@ -41,13 +56,6 @@ static bool has_other_members(const struct rpc_member *m)
 bool rpc__lease_keys_belong_elsewhere(const struct rpc_call *c)
 {
     return c->id.admitted_in >= RPC_FROZEN && has_other_members(c->t->member);
-}
-
-/* HTTP clients choose a host for each request. Patroni moves only when a read or a write fails, not
- * a watch, so a serializable read would keep its replicas on the frozen data for good. */
-bool rpc__must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m)
-{
-    return (m->handle == rpc__kv_range || m->handle == rpc__kv_txn) && rpc_sends_away(t);
 }
 
 /* --- clients that have no other member -------------------------------------------------------- */

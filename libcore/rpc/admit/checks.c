@@ -42,15 +42,15 @@ static bool sheds_method(const struct rpc_thread *t, const struct rpc_method *m)
     return lasts && rpc__sheds(t, RPC_SHED_LARGE);
 }
 
-static inline int check_state(const struct rpc_thread *t, enum rpc_state state,
+static inline int check_state(struct rpc_thread *t, enum rpc_state state,
                               const struct rpc_method *method, bool *away)
 {
     *away = state != RPC_SERVING && rpc_sends_away(t);
-    if (*away && rpc__belongs_elsewhere(method)) return E_STEPPED_ASIDE;
+    if (*away && rpc__belongs_elsewhere(t, method)) return E_STEPPED_ASIDE;
     return rpc_admit(state, (size_t)(method - rpc__methods));
 }
 
-int rpc__check_headers(const struct rpc_thread *t, const struct rpc_method *method,
+int rpc__check_headers(struct rpc_thread *t, const struct rpc_method *method,
                        const struct rpc_metadata *metadata, bool unshed, bool *away)
 {
     /* 1. The member's state comes first, so that no other error keeps a client from moving on. */
@@ -199,27 +199,24 @@ static inline int check_alarm(const struct rpc_write *w)
 
 int rpc__check_write(struct rpc_write *w)
 {
-    /* 6. A txn that writes belongs at another member too. Step 1 could not tell it from a read. */
-    if (w->c->failover.away) return E_STEPPED_ASIDE;
-
-    /* 7. The permission refuses nothing yet: apply decides, on every member alike. But the response
+    /* 6. The permission refuses nothing yet: apply decides, on every member alike. But the response
      * to a denied caller must not depend on keys, so no later step reads one for that caller. */
     w->denial = rpc__permit_write_txn(w->c, w->txn);
     if (w->denial == E_NOMEM) return E_NOMEM;
 
-    /* 8. --memory-limit and --quota-reserve let an overload fall on the client that causes it. */
+    /* 7. --memory-limit and --quota-reserve let an overload fall on the client that causes it. */
     int rc = check_limits(w);
 
-    /* 9. A full quota or disk raises NOSPACE. As upstream, this comes before an invalid request. */
+    /* 8. A full quota or disk raises NOSPACE. As upstream, this comes before an invalid request. */
     if (rc == 0) rc = check_space(w);
 
-    /* 10. The request must be valid. */
+    /* 9. The request must be valid. */
     if (rc == 0) rc = w->invalid;
 
-    /* 11. At the memory limit, a txn that puts is refused as a put is in step 3. */
+    /* 10. At the memory limit, a txn that puts is refused as a put is in step 3. */
     if (rc == 0) rc = check_growth(w);
 
-    /* 12. Members of etcd 3.6 skip a txn's top-level ranges unless their own client waits for it.
+    /* 11. Members of etcd 3.6 skip a txn's top-level ranges unless their own client waits for it.
      * They would apply a txn that the others refuse for a future or compacted revision. */
     if (rc == 0) rc = check_ranges_for_36(w);
 
@@ -231,7 +228,7 @@ int rpc__check_write(struct rpc_write *w)
      * the apply actor, which owns the leases. */
     if (rc == 0) rc = check_leases(w);
 
-    /* 15. A denied write has skipped steps 12 and 14, which protect upstream's members. It could be
+    /* 15. A denied write has skipped steps 11 and 14, which protect upstream's members. It could be
      * applied all the same if this member's permissions lag, so this waits to catch up. Members of
      * 3.6 check no permission for the ranges that they skip, so a denied txn is refused here. */
     if (rc == 0) rc = check_denial(w);

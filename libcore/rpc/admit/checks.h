@@ -17,7 +17,7 @@
 
 /* Returns the error that refuses a call on its headers alone, or 0. `unshed` is as in struct
  * rpc_local_opts. Sets `*away` if the member is sending its clients away. */
-int rpc__check_headers(const struct rpc_thread *t, const struct rpc_method *method,
+int rpc__check_headers(struct rpc_thread *t, const struct rpc_method *method,
                        const struct rpc_metadata *metadata, bool unshed, bool *away);
 
 /* Checks the member's state again when the first request of a call arrives, and leaves the error

@@ -286,7 +286,7 @@ static bool is_overdue(struct rpc_call *c, int64_t patience_ns, int64_t now_ns)
 {
     const struct rpc_thread *t = c->t;
     if (c->method->handle != rpc__lease_keep_alive) return false;
-    if (rpc_is_removed(t->member)) return true;
+    if (rpc_is_removed(t->member) || rpc__has_outdated_users(c->t)) return true;
     if (c->resume == NULL) return false;
     /* Without a leader, the client could log in nowhere; see waits_in_vain(). */
     const struct health_isolation i = rpc__isolation(t);

@@ -98,17 +98,25 @@ uint64_t rpc__failover_key(const struct rpc_call *c, uint64_t origin, struct byt
 /* Sees each wait that comes back. Returns true if it keeps the wait, whose task runs again. */
 bool rpc__failover_holds(struct rpc_call *c);
 
+/* --- admit.c --- */
+
+/* Return true for the methods that can read keys, and for those that the leader answers from its
+ * table of leases. */
+bool rpc__reads_keys(const struct rpc_method *m);
+bool rpc__asks_leader(const struct rpc_method *m);
+
 /* --- away.c --- */
+
+/* Returns true if authentication is on, and the other members may have changed users or roles that
+ * this member has not applied. */
+bool rpc__has_outdated_users(struct rpc_thread *t);
 
 /* Returns true for a method that is sent away before the frozen data or the member's limits can
  * decide its answer. Others are sent away if their request turns out to need the log. */
-bool rpc__belongs_elsewhere(const struct rpc_method *m);
+bool rpc__belongs_elsewhere(struct rpc_thread *t, const struct rpc_method *m);
 
 /* The same for a LeaseTimeToLive request that asks for the keys. */
 bool rpc__lease_keys_belong_elsewhere(const struct rpc_call *c);
-
-/* Returns true for a read that an in-process call must not make now, though gRPC may. */
-bool rpc__must_read_elsewhere(const struct rpc_thread *t, const struct rpc_method *m);
 
 /* Counts a try of a gRPC call with `away`, by its request (borrowed), and sets `stays`. */
 void rpc__away_count(struct rpc_call *c, struct bytes msg);

@@ -278,7 +278,6 @@ size_t rpc_method_find(const char *service, const char *name)
 int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, struct rpc_local **out)
 {
     ASSERT(opts->method < rpc__method_count);
-    if (rpc__must_read_elsewhere(t, &rpc__methods[opts->method])) return E_STEPPED_ASIDE;
     const struct bytes name = opts->common_name;
     struct rpc_local *l = grpc_pool_get(t->pool, sizeof *l + name.len + opts->address.len);
     if (l == NULL) return E_NOMEM;

@@ -8,6 +8,7 @@
 #define MS         INT64_C(1000000)
 #define DELETE     "/etcdserverpb.KV/DeleteRange"
 #define RANGE      "/etcdserverpb.KV/Range"
+#define SNAPSHOT   "/etcdserverpb.Maintenance/Snapshot"
 #define WATCH      "/etcdserverpb.Watch/Watch"
 #define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
 
@@ -165,6 +166,7 @@ static int end(void **state)
 
 /* Requests, as protobuf. */
 static const char KEY[] = "\n\1k";
+static const char SERIALIZABLE[] = "\n\1k\70\1";
 static const char LEASE[] = "\10\2";
 static const char WATCH_KEY[] = "\n\3\n\1k";
 static const char WATCH_QUIET_KEY[] = "\n\3\n\1q";
@@ -421,13 +423,26 @@ static void reconnect_after_ms(int64_t ms)
     w.now_ns += ms * MS;
 }
 
-static void a_linearizable_read_is_turned_away_before_raft_sees_it(void **state)
+static void old_data_is_left_to_the_members_with_a_leader(void **state)
 {
+    static const char *const CALLS[][2] = {{RANGE, KEY},
+                                           {RANGE, SERIALIZABLE},
+                                           {"/etcdserverpb.KV/RangeStream", SERIALIZABLE},
+                                           {"/etcdserverpb.KV/Txn", "\22\7\n\5\n\1k\70\1"},
+                                           {SNAPSHOT, ""}};
     step_aside(true);
-    assert_string_equal(start(RANGE, 0, "\n\1k\70\1")->text, ""); /* serializable */
+    for (size_t i = 0; i < sizeof CALLS / sizeof *CALLS; i++) {
+        assert_true(start(CALLS[i][0], 0, CALLS[i][1])->unprocessed);
+        assert_null(w.asked);
+        reconnect_after_ms(0);
+    }
+}
+
+static void the_last_copy_stays_readable(void **state)
+{
+    step_aside(false);
+    assert_string_equal(start(RANGE, 0, SERIALIZABLE)->text, "");
     assert_false(grpc_client_conn_draining(w.wire.client));
-    assert_true(start(RANGE, 0, KEY)->unprocessed);
-    assert_null(w.asked);
 }
 
 static void nobody_is_turned_away_without_a_leader_elsewhere(void **state)
@@ -519,6 +534,40 @@ static void a_member_that_has_stepped_aside_holds_no_renewal(void **state)
         answer(E_TIMEOUT);
         reconnect_after_ms(0);
     }
+}
+
+/* Applies an entry whose `field` of InternalRaftRequest is the encoded `request`. */
+static void apply(struct rpc_fixture *f, uint32_t field, const char *request)
+{
+    uint8_t entry[64];
+    uint8_t *end = pb_write_bytes(entry, field, bytes_str(request));
+    end = pb_write_bytes(end, 100, bytes_str("\10\1"));
+    apply_result_free(rpc_fixture_apply(f, bytes_of(entry, (size_t)(end - entry))));
+}
+
+static void renewals_leave_at_once_if_the_users_may_be_outdated(void **state)
+{
+    enum { FIELD_AUTH_ENABLE = 1000, FIELD_USER_ADD = 1100, FIELD_USER_GRANT_ROLE = 1104 };
+    static struct rpc_fixture users;
+    rpc_fixture_init(&users, &w.heap.alloc);
+    w.member.auth = &users.auth;
+    const struct call *open = start(KEEP_ALIVE, GO, NULL);
+    step_aside(true);
+    pass_ms(E_MS);
+    assert_string_equal(open->text, "");
+    apply(&users, FIELD_USER_ADD, "\n\4root\32\2\10\1");
+    apply(&users, FIELD_USER_GRANT_ROLE, "\n\4root\22\4root");
+    apply(&users, FIELD_AUTH_ENABLE, "");
+    step_aside(false);
+    pass_ms(E_MS);
+    assert_string_equal(open->text, "");
+    step_aside(true);
+    pass_ms(HOLD_MS);
+    assert_string_equal(open->text, err_text(E_STEPPED_ASIDE));
+    reconnect_after_ms(0);
+    assert_true(start(KEEP_ALIVE, 0, LEASE)->unprocessed);
+    reconnect_after_ms(0);
+    rpc_fixture_deinit(&users);
 }
 
 static void renewals_leave_sooner_until_the_leader_answers_one(void **state)
@@ -705,6 +754,7 @@ int main(void)
         CASE(a_refusal_is_held),
         CASE(new_writes_leave_as_soon_as_the_wal_waits_for_space),
         CASE(a_member_that_has_stepped_aside_holds_no_renewal),
+        CASE(renewals_leave_at_once_if_the_users_may_be_outdated),
         CASE(renewals_leave_sooner_until_the_leader_answers_one),
         CASE(renewals_that_a_distant_leader_answers_stay),
         CASE(a_renewal_stays_while_its_client_could_log_in_nowhere),
@@ -733,7 +783,8 @@ int main(void)
         CASE(a_watch_stays_if_it_would_resume_with_an_event_from_before_its_start),
         CASE(the_revisions_of_many_watchers_are_read_in_several_checks),
         CASE(a_plain_watch_moves_only_if_it_can_resume),
-        CASE(a_linearizable_read_is_turned_away_before_raft_sees_it),
+        CASE(old_data_is_left_to_the_members_with_a_leader),
+        CASE(the_last_copy_stays_readable),
         CASE(nobody_is_turned_away_without_a_leader_elsewhere),
         CASE(a_write_from_before_the_member_stepped_aside_is_not_turned_away),
         CASE(go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice),

@@ -261,7 +261,7 @@ def a_frozen_store_under_load(folder):
             with Raw(hung.endpoint) as raw:
                 expect(raw.put("a", **GO).status, RETRY)
             with Raw(hung.endpoint) as raw:
-                expect(raw.range("a", b"", (7, True)).code, 0, "a serializable read")
+                expect(raw.range("a", b"", (7, True)).status, SENT_AWAY, "a serializable read")
             for _ in range(10):
                 expect(cluster.ctl("put", "a client", "moves on").stderr, "")
         expect_returns(cluster, hung)
@@ -298,7 +298,9 @@ def a_frozen_disk_stops_no_read_and_no_probe(folder):
             put(hung, "b")
             expect_reported(cluster, hung, "wal_hung")
             for _ in range(8):  # on every I/O thread
-                expect(hung.ctl("get", "a", "--consistency=s"), "a\n1\n")
+                with Raw(hung.endpoint) as raw:
+                    expect_in(raw.range("a", b"", (7, True)).status, ((0, ""), SENT_AWAY),
+                              "by whether it has fallen behind another leader yet")
             expect([hung.http(page)[0] for page in ("/readyz", "/health")], [503, 503])
         expect_returns(cluster, hung)
 

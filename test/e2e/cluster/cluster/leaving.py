@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import h2
 from auth_api import CHEAP
 from bad_disk import fault, with_shim
-from cluster import QUICK_ELECTIONS, Cluster
-from condition import ASIDE, MEGABYTE, reasons
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from condition import ASIDE, MEGABYTE, SENT_AWAY, reasons
 from disks import fill, fill_under, volume
 from divergence import cluster_with_a_backup, restore_without_the_third
 from empty import grown, wipe
@@ -19,7 +19,7 @@ from harness import Member, expect, expect_in, until
 from isolation import GO, RETRY, RST_STREAM
 from ports import free_port
 from process import gateway
-from raw import KV, Raw, message, op_put, txn
+from raw import KV, Raw, fields, message, op_put, txn
 from sizes import size
 
 REFUSED_STREAM = 7
@@ -50,8 +50,9 @@ def await_sending_away(member):
 
 
 @contextlib.contextmanager
-def files_gone(cluster):
+def files_gone(cluster, before=lambda: None):
     cluster.start().make_leader(cluster[1])
+    before()
     own = f"{cluster[0].data}/member"
     os.rename(own, f"{cluster.folder}/away")
     until(lambda: "files_gone" in cluster[0].log(), "it steps aside")
@@ -107,7 +108,7 @@ def store_damaged(cluster):
 
 
 @contextlib.contextmanager
-def disk_full(cluster, before=lambda: None):
+def disk_full(cluster, before=lambda: None, *flags):
     with volume(cluster.folder, "tmpfs", 200) as path:
         cluster[0].data = path + "/data"
         cluster.start().make_leader(cluster[1])
@@ -115,7 +116,7 @@ def disk_full(cluster, before=lambda: None):
         fill_under(cluster[0], path)
 
         def has_fallen_behind():
-            cluster[1].insist("put", "k", input=MEGABYTE)
+            cluster[1].insist(*flags, "put", "k", input=MEGABYTE)
             fill(path)
             return "the reserve is spent" in cluster[0].log()
         until(has_fallen_behind, "it steps aside")
@@ -211,6 +212,42 @@ def frozen_data_decides_no_answer(folder):
                                       struct.pack(">BI", 0, len(request)) + request))
                 answers = (data for kind, _, _, data in frames if kind in (h2.HEADERS, h2.GOAWAY))
                 expect_in(bytes(8) + ASIDE[1].encode(), next(answers), f"a GOAWAY for {path}")
+
+
+def old_data_and_old_users_serve_nobody(folder, reason, mixed=False):
+    """A user is deleted after the member has stopped applying, and still has a token there."""
+    cluster = steady_cluster(folder)
+    aside, other, root = cluster[0], cluster[1], "--user=root:r"
+    for member in cluster.others(aside) if mixed else ():
+        member.program = upstream()
+    user = SimpleNamespace()
+
+    def log_in():
+        for command in ("put a old", "user add root:r", "user grant-role root root", "user add u:p",
+                        "user grant-role u root", "lease grant 3600", "auth enable"):
+            printed = other.insist(*command.split())
+            if command.startswith("lease"):
+                user.renewal = message((1, int(printed.split()[1], 16)))
+        with Raw(aside.endpoint) as raw:
+            login = raw.call("/etcdserverpb.Auth/Authenticate", message((1, "u"), (2, "p")))
+        user.token = dict(fields(login.messages[0]))[2].decode()
+
+    def status_of(method, request):
+        with Raw(aside.endpoint) as raw:
+            return raw.call(f"/etcdserverpb.{method}", request, token=user.token).status
+
+    with files_gone(cluster, log_in) if reason is files_gone else disk_full(cluster, log_in, root):
+        await_sending_away(aside)
+        other.insist(root, "user", "delete", "u")
+        read = message((1, "a"), (7, True))
+        for call in (("KV/Range", read), ("Lease/LeaseKeepAlive", user.renewal)):
+            until(lambda call=call: status_of(*call) == SENT_AWAY, f"{call[0]} is sent away")
+        expect(aside.http("/readyz/serializable_read")[0], 503)
+        backup = status_of("Maintenance/Snapshot", b"")
+        expect(backup, (0, "") if reason is files_gone else SENT_AWAY)
+        for member in cluster.others(aside):
+            member.kill()
+        until(lambda: status_of("KV/Range", read) == (0, ""), "the last copy is readable")
 
 
 def renewals_that_reach_no_leader_are_sent_away(folder):
@@ -335,6 +372,10 @@ def a_member_of_another_lineage(folder, first_wiped):
 def register(tap):
     tap.case("leaving: every front sends its clients away", every_front_sends_away)
     tap.case("leaving: frozen data decides no answer", frozen_data_decides_no_answer)
+    old = "leaving: old data and old users serve nobody"
+    tap.case(f"{old}, without files", old_data_and_old_users_serve_nobody, files_gone)
+    tap.long_case(f"{old}, on a full disk", old_data_and_old_users_serve_nobody, disk_full)
+    tap.long_case(f"{old}, among upstream", old_data_and_old_users_serve_nobody, disk_full, True)
     tap.long_case("leaving: renewals that reach no leader are sent away",
                   renewals_that_reach_no_leader_are_sent_away)
     tap.case("leaving: a sole member shows the keys of a lease",

@@ -24,12 +24,13 @@ def delete_files(member):
     until(is_deleted, "the directory is deleted")
 
 
-def expect_gone(member):
+def expect_gone(member, readable=200):
     until(lambda: metric(member, GONE) == 1, "the member steps aside")
     pages = ("/livez", "/health?serializable=true", "/readyz", "/health")
     expect([member.http(page)[0] for page in pages], [200, 200, 503, 503])
     checks = ("linearizable_read", "serializable_read", "data_corruption")
-    expect([member.http(f"/readyz/{check}")[0] for check in checks], [503, 200, 200])
+    until(lambda: [member.http(f"/readyz/{check}")[0] for check in checks] == [503, readable, 200],
+          "the checks of /readyz")
     until(lambda: "may hold the last copy" in member.log(), "its advice")
 
 
@@ -67,11 +68,11 @@ def a_leader_hands_over_and_leaves_a_restored_directory_alone(folder):
     restored = tree(f"{folder}/new/member")
     os.rename(f"{m.data}/member", f"{folder}/own")
     os.rename(f"{folder}/new/member", f"{m.data}/member")
-    expect_gone(m)
+    expect_gone(m, readable=503)
     cluster.leader(among=cluster.others(m)).insist("put", "b", "2")
     m.await_ticks(40)
     expect_saved(m, "a")
-    expect(m.ctl("get", "b", "--consistency=s"), "")
+    expect(utl("get", f"{m.folder}/last.db", "b").stdout, "")
     os.rename(f"{m.data}/member", f"{folder}/new/member")
     assert tree(f"{folder}/new/member") == restored
     os.rename(f"{folder}/own", f"{m.data}/member")
@@ -90,7 +91,8 @@ def a_password_still_gives_a_backup(folder, size=1, flags=(), spared=0):
     until(lambda: metric(m, GONE) == 1, "the member steps aside")
     for member in cluster.others(m)[:spared]:
         member.insist("--user=root:pw", "put", "b", "under another leader")
-    m.insist("--user=root:pw", "get", "a", "--consistency=s")
+    if not spared:
+        m.insist("--user=root:pw", "get", "a", "--consistency=s")
     expect_saved(m, "a", "--user=root:pw")
     refused = m.ctl("--user=root:wrong", "snapshot", "save", f"{folder}/no.db", check=False)
     expect_in("authentication failed", refused.stderr)
