@@ -211,10 +211,20 @@ static int check_fallback(const struct config *c, struct errmsg *em)
 
 static int check_compaction(const struct config *c, struct errmsg *em)
 {
-    enum maintenance_compaction_mode mode;
-    int64_t retention = 0;
-    return auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode,
-                              &retention, em);
+    struct auto_compact a;
+    return auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &a, em);
+}
+
+static int warn_compaction(struct config *c)
+{
+    struct auto_compact a;
+    const int rc =
+        auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &a, NULL);
+    if (rc < 0 || !a.mode_ignored) return rc;
+    return config__warn(c,
+                        "--auto-compaction-retention=%s is a duration, so compaction is periodic; "
+                        "remove --auto-compaction-mode=revision, or give a number of revisions",
+                        c->auto_compaction_retention);
 }
 
 /* A file may spell out the default of --initial-cluster beside discovery, as in upstream. */
@@ -462,6 +472,7 @@ int config__check(struct config *c, struct errmsg *em)
     if (rc == 0) rc = limit_sizes(c);
     if (rc == 0) rc = resolve_memory_limit(c);
     if (rc == 0) rc = resolve_quota_compaction(c);
+    if (rc == 0) rc = warn_compaction(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
     if (rc == 0) rc = default_cluster(c);

@@ -6,6 +6,9 @@
  * minutes, all but the newest N revisions are compacted. The times are upstream's, because clients
  * rely on what they can still read.
  *
+ * The schedule is saved every few seconds, and continues after a restart. Only the time in which
+ * the member has run counts, so no change of the wall clock can shorten the history.
+ *
  * Thread: one at a time. */
 #ifndef MAINTENANCE_COMPACTION_H
 #define MAINTENANCE_COMPACTION_H
@@ -26,8 +29,11 @@ struct maintenance_compaction {
     int64_t wait_ns;     /* from one compaction to the next */
     int64_t last_ns;     /* of the last compaction, or the start */
     int64_t last_rev;
+    int64_t noted_ns; /* of the last check, or the start */
+    int64_t saved_ns;
     struct buf revs; /* the noted revisions, an int64_t each; `first` is the oldest that counts */
     size_t first, keep;
+    struct buf saved; /* the result of maintenance_compaction_save() */
 };
 
 /* Begins at `now_ns`; `retention` is not 0. Borrows `alloc` until deinit. */
@@ -36,11 +42,26 @@ void maintenance_compaction_init(struct maintenance_compaction *a, const struct 
                                  int64_t now_ns);
 void maintenance_compaction_deinit(struct maintenance_compaction *a);
 
-/* Notes the current revision: at the start, and after each check. Errors: E_NOMEM. */
-int maintenance_compaction_note(struct maintenance_compaction *a, int64_t rev);
+/* Notes the current revision: at a start without a saved schedule, and after each check.
+ * Errors: E_NOMEM. */
+int maintenance_compaction_note(struct maintenance_compaction *a, int64_t rev, int64_t now_ns);
 /* Returns the revision to compact at now, or 0. The leader calls it once per interval. */
 int64_t maintenance_compaction_check(struct maintenance_compaction *a, int64_t rev, int64_t now_ns);
 /* Reports that compacting at `rev` has succeeded, or that it was compacted before. */
 void maintenance_compaction_done(struct maintenance_compaction *a, int64_t rev, int64_t now_ns);
+
+/* --- restarts --- */
+
+/* Returns the size of the longest schedule that `a` can save or resume. */
+size_t maintenance_compaction_saved_bytes_max(const struct maintenance_compaction *a);
+
+/* Returns true if it is time to save the schedule, and has then encoded it into `a->saved`. No
+ * other function touches that buffer, so another thread may read it until the next call. */
+bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t now_ns);
+
+/* Continues a saved schedule (borrowed), right after init, for a store at revision `rev`.
+ * Errors: E_INVAL it is torn, or belongs to other settings; E_NOMEM. */
+int maintenance_compaction_resume(struct maintenance_compaction *a, struct bytes saved, int64_t rev,
+                                  int64_t now_ns);
 
 #endif

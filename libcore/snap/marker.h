@@ -22,6 +22,7 @@ enum snap_marker {
     SNAP_MARKER_REJOIN,             /* storage/rejoin.h */
     SNAP_MARKER_DISK_ALARM,         /* server/upkeep/space.h */
     SNAP_MARKER_OTHERS_DISK_ALARMS, /* server/upkeep/space.h */
+    SNAP_MARKER_COMPACTION,         /* maintenance/compaction.h */
     SNAP_MARKER_SCRUB,              /* scrub/scrub.h */
     SNAP_MARKER_FORMAT_3,           /* server/upkeep/store_format.h */
     SNAP_MARKERS

@@ -10,7 +10,7 @@
 enum { FILE_MODE = 0600 };
 
 /* Losing a HINT only costs work, so it is not synced, and its reader must recognize a torn one.
- * It has a fixed size, so that it can be overwritten where the disk has no block for a new one. */
+ * It rarely grows, so that it can be overwritten where the disk has no block for a new one. */
 enum durability { HINT, DURABLE };
 
 /* A comment says when the marker's user removes it, beside the events. */
@@ -35,6 +35,7 @@ static const struct {
     /* For both, the alarm ends, or gets another cause. */
     [SNAP_MARKER_DISK_ALARM] = {"disk-alarm", DURABLE, SNAP_AT_CONVERSION},
     [SNAP_MARKER_OTHERS_DISK_ALARMS] = {"disk-alarm-of-others", DURABLE, SNAP_AT_CONVERSION},
+    [SNAP_MARKER_COMPACTION] = {"auto-compaction", HINT, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
     [SNAP_MARKER_SCRUB] = {"scrub", HINT, 0},
     /* The store has another format. */
     [SNAP_MARKER_FORMAT_3] = {"store-format-3", HINT, SNAP_AT_CONVERSION},

@@ -41,7 +41,7 @@ static void check_value(const char *text)
     struct config_cluster cluster;
     struct login_options login;
     struct log_rotation rotation;
-    enum maintenance_compaction_mode mode;
+    struct auto_compact compaction;
     int64_t number;
     arena_init(&arena, &os_heap, 1 << 24);
     (void)config_cluster_parse(text, "token", &arena, &cluster, &em);
@@ -50,7 +50,7 @@ static void check_value(const char *text)
     (void)client_endpoint_parse(&address, text, false, &em);
     (void)login_options_parse(text, &login, &em);
     (void)config_log_rotation(&(struct config){.log_rotation_config_json = text}, &rotation, &em);
-    (void)auto_compact_parse("periodic", text, &mode, &number, &em);
+    (void)auto_compact_parse("periodic", text, &compaction, &em);
     (void)text_parse_duration(bytes_str(text), &number, &em);
 }
 

@@ -9,6 +9,7 @@
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/upkeep/store_format.h"
+#include "snap/marker.h"
 
 static int64_t now_ns(const struct server *s)
 {
@@ -89,24 +90,63 @@ static void check_compaction(void *arg)
         if (at > 0) compact(s, at);
     }
     /* Without memory, the history is merely kept a little longer. */
-    (void)maintenance_compaction_note(&u->compaction, rev);
+    (void)maintenance_compaction_note(&u->compaction, rev, now_ns(s));
+}
+
+/* If this fails, a restart continues an older schedule, which keeps more history. */
+static void write_schedule(struct work *w)
+{
+    struct server *s = LIST_OBJECT(w, struct server, control.upkeep.save);
+    struct upkeep *u = &s->control.upkeep;
+    (void)snap_marker_write(s->disk, s->dir.member, SNAP_MARKER_COMPACTION,
+                            buf_bytes(&u->compaction.saved), NULL);
+    atomic_store(&u->saving, false);
+}
+
+/* A member without history to discard leaves its disk alone. */
+static void save_schedule(struct server *s)
+{
+    struct upkeep *u = &s->control.upkeep;
+    if (u->compaction.retention == 0 || atomic_load(&u->saving)) return;
+    if (mvcc_compacted(s->mvcc) == mvcc_revision(s->mvcc)) return;
+    if (!maintenance_compaction_save(&u->compaction, now_ns(s))) return;
+    atomic_store(&u->saving, true);
+    u->save.run = write_schedule;
+    workers_put(s->workers, &u->save);
+}
+
+/* Continues the saved schedule if there is a usable one, and otherwise begins a new one. */
+static int resume_schedule(struct server *s)
+{
+    struct maintenance_compaction *a = &s->control.upkeep.compaction;
+    const int64_t rev = mvcc_revision(s->mvcc);
+    const size_t cap = maintenance_compaction_saved_bytes_max(a);
+    uint8_t *saved = alloc_new(s->alloc, cap);
+    if (saved == NULL) return E_NOMEM;
+    int rc = snap_marker_read(s->disk, s->dir.member, SNAP_MARKER_COMPACTION, saved, cap, NULL);
+    if (rc >= 0) rc = maintenance_compaction_resume(a, bytes_of(saved, (size_t)rc), rev, now_ns(s));
+    alloc_free(s->alloc, saved, cap);
+    return rc < 0 ? maintenance_compaction_note(a, rev, now_ns(s)) : 0;
+}
+
+static uint64_t timer_ms(int64_t ns)
+{
+    return ns >= 1000000 ? (uint64_t)ns / 1000000 : 1;
 }
 
 static int start_compaction(struct server *s, struct errmsg *em)
 {
     struct maintenance_compaction *a = &s->control.upkeep.compaction;
-    enum maintenance_compaction_mode mode = MAINTENANCE_PERIODIC;
-    int64_t kept = 0;
     const struct config *c = s->config;
-    int rc =
-        auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &mode, &kept, em);
-    if (rc < 0 || kept == 0) return rc;
-    maintenance_compaction_init(a, s->alloc, mode, kept, now_ns(s));
+    struct auto_compact wanted;
+    int rc = auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &wanted, em);
+    if (rc < 0 || wanted.retention == 0) return rc;
+    maintenance_compaction_init(a, s->alloc, wanted.mode, wanted.retention, now_ns(s));
     rc = loop_timer_open(s->control.loop, check_compaction, s, &s->control.compact_timer);
-    if (rc == 0) rc = maintenance_compaction_note(a, mvcc_revision(s->mvcc));
+    if (rc == 0) rc = resume_schedule(s);
     if (rc < 0) return rc;
-    const uint64_t ms = (uint64_t)a->interval_ns / 1000000;
-    loop_timer_start(s->control.compact_timer, ms > 0 ? ms : 1, ms > 0 ? ms : 1);
+    loop_timer_start(s->control.compact_timer, timer_ms(a->interval_ns - (now_ns(s) - a->noted_ns)),
+                     timer_ms(a->interval_ns));
     return 0;
 }
 
@@ -282,6 +322,7 @@ void server__maintenance_tick(struct server *s)
     ASSERT(server__has_role(ROLE_CONTROL));
     struct upkeep *u = &s->control.upkeep;
     if (atomic_load(&s->phase) != SERVER_SERVING) return;
+    save_schedule(s);
     check_quota(s);
     const struct maintenance_facts f = observe(s);
     const enum maintenance_action action = maintenance_reclaim_step(&u->reclaim, &f);

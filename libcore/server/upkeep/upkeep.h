@@ -23,6 +23,7 @@
 #include "maintenance/quota.h"
 #include "maintenance/reclaim.h"
 #include "rpc/rpc.h"
+#include "server/worker.h"
 
 struct server;
 
@@ -31,6 +32,8 @@ struct upkeep {
     struct maintenance_compaction compaction;
     /* The revision and start time of the compaction in flight; 0 without a compaction. */
     int64_t compact_rev, compact_start_ns;
+    struct work save; /* writes `compaction.saved`; a worker's while `saving` */
+    atomic_bool saving;
     struct maintenance_reclaim reclaim;
     struct maintenance_quota quota; /* zeroed without --quota-compaction */
     int64_t quota_rev;              /* of its last proposal */

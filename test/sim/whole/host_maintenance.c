@@ -80,7 +80,7 @@ static void check_compaction(struct host *h)
     const int64_t at = atomic_load(&p->status.leader)
                            ? maintenance_compaction_check(&p->compaction, revision, host_now_ns(h))
                            : 0;
-    (void)maintenance_compaction_note(&p->compaction, revision);
+    (void)maintenance_compaction_note(&p->compaction, revision, host_now_ns(h));
     if (at == 0) return;
     p->compacting = true;
     compact(h, at, compacted);

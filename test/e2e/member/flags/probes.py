@@ -150,17 +150,15 @@ def elections(folder):
 
 @probe("auto-compaction-mode")
 def compaction_mode(folder):
-    """The same retention is a duration in one mode, and a number of revisions in the other."""
+    """A duration is periodic in either mode, so the other mode gets a warning."""
     retention = "--auto-compaction-retention=10ms"
     m = Member(folder, retention).start()
-    until(lambda: m.ctl("put", "a", "1") and "auto periodic compaction" in m.log(), "a compaction")
     m.stop()
+    expect("is a duration" in m.log(), False)
     m.flags = (retention, "--auto-compaction-mode=revision")
-    m.start().ctl("put", "a", "1")
-    ticks = metric(m, "etcd_server_tick_late_seconds_count")
-    until(lambda: metric(m, "etcd_server_tick_late_seconds_count") > ticks + 3, "300 ms of ticks",
-          pause_s=0.05)
-    expect("auto periodic compaction" in m.log(), False)
+    expect_in("is a duration, so compaction is periodic", m.start().log())
+    until(lambda: m.ctl("put", "a", "1") and m.ctl("get", "a", "--rev=1", check=False).returncode,
+          "a compaction")
 
 
 @probe("io-threads enable-v2")
