@@ -334,7 +334,7 @@ static bool begin_entry(struct node_apply *n)
     }
     const struct node__span *s = &n->spans[n->span_at.head];
     const struct raft_entry *e = &s->entries[s->at];
-    if (!node__admit_unsynced(n, e)) return false;
+    if (!node__admit_growth(n, e) || !node__admit_unsynced(n, e)) return false;
     if (e->type == RAFT_ENTRY_CONF_CHANGE && !node__admit_conf_change(n, e)) return false;
     if (s->at + 1 < s->count) prefetch_entry(e + 1);
     const struct apply_entry entry = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};

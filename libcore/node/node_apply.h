@@ -67,6 +67,9 @@ struct node_apply_opts {
     size_t client_url_count;
     struct node_ids *ids;
     struct node_status *status;
+    /* The store's bytes in use, which the driver updates before it reports a commit. Borrowed for
+     * life. NULL: no entry waits for the quota's sake (node_apply_quota.c). */
+    const _Atomic uint64_t *in_use_bytes;
     const struct node_apply_observer *observer; /* may be NULL; borrowed for life */
 };
 

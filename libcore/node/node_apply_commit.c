@@ -217,8 +217,9 @@ bool node__background_step(struct node_apply *n)
     if (n->compaction.state == NODE__COMPACTION_IDLE) return more;
     if (!n->stopping) hand_out_job(n);
     if (n->compaction.pruning) more |= prune(n);
-    if (n->compaction.state == NODE__COMPACTION_REMOVED && !n->compaction.pruning) end_job(n);
-    return more;
+    if (n->compaction.state != NODE__COMPACTION_REMOVED || n->compaction.pruning) return more;
+    end_job(n);
+    return more || n->compaction.holds_entries;
 }
 
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion)

@@ -42,6 +42,10 @@ struct node__compaction {
     struct mvcc_portion *portion; /* only when LISTED or COMMITTING */
     bool pruning; /* the index, from the listing of the last portion on, and beside its commit */
     int64_t prune_longest_ns;
+    /* For node_apply_quota.c. */
+    uint64_t bytes_max; /* in use and in the runs, until none is pending; 0: not decided */
+    int64_t idle_ns;    /* since when the next one has not begun; 0: it has */
+    bool holds_entries;
 };
 
 struct node__commit {
@@ -83,6 +87,10 @@ struct node__damage {
     bool tolerated;         /* only an entry or a commit that meets the damage halts the member */
     raft_index store_index; /* of the donor's store that is ready; 0: none */
 };
+
+/* Returns false while the committed entry `e` must wait for a commit or a compaction, lest the
+ * member exceed a quota that the others have kept. */
+bool node__admit_growth(struct node_apply *n, const struct raft_entry *e);
 
 void node__store_move(struct node_apply *n, enum node__store_phase to);
 void node__compaction_move(struct node_apply *n, enum node__compaction_state to);

@@ -115,6 +115,8 @@ struct member_world {
     size_t run_bytes_max;
     int64_t rare_commit_interval_ns;
     int64_t checkpoint_interval_ns; /* of leases */
+    int64_t quota_bytes;
+    _Atomic uint64_t in_use_bytes;
     bool plant_reply_before_sync;
     bool plant_store_ahead;
 
@@ -678,6 +680,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .apply = {.member_id = w->id,
                   .mvcc = w->mvcc,
                   .leases = w->leases,
+                  .quota_bytes = w->quota_bytes,
                   .learners_max = 1,
                   .alloc = &w->heap.alloc},
         .tick_ns = MEMBER_TICK_NS,
@@ -694,6 +697,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .client_url_count = 1,
         .ids = &w->ids,
         .status = &w->status,
+        .in_use_bytes = &w->in_use_bytes,
     };
     return node_apply_new(&ao, start, &w->apply, em);
 }

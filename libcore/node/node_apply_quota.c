@@ -1,0 +1,81 @@
+/* Keeps a member that catches up within the quota (doc/decisions/catch-up.md).
+ *
+ * The other members had time to commit and compact between the entries that this one gets all at
+ * once. If it applied them at full speed, its runs and the rows that it has yet to remove would
+ * exceed the quota, and it would raise NOSPACE for the whole cluster. So an entry waits while the
+ * runs, or the writes beside a compaction, have taken too much of what is left of the quota.
+ *
+ * The member need not know that it is behind. A member that keeps up reaches these bounds only if
+ * it is close to an alarm, which would stop its clients for longer. */
+#include "alarm/alarm.h"
+#include "node/node_apply_int.h"
+
+/* The parts of what is left of the quota that each may take. */
+enum { RUNS_SHARE = 2, COMPACTION_SHARE = 4 };
+
+static uint64_t quota_bytes(const struct node_apply *n)
+{
+    const int64_t quota = n->opts.apply.quota_bytes;
+    ASSERT(quota >= 0);
+    return (uint64_t)(quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota);
+}
+
+/* The quota counts the runs uncompressed, and as if the file had no free pages for them. */
+static bool awaits_commit(const struct node_apply *n, size_t entry_bytes)
+{
+    const uint64_t runs = mvcc_run_bytes(n->mvcc);
+    const uint64_t stored = apply_store_bytes(n->core) - runs;
+    const uint64_t quota = quota_bytes(n);
+    return runs > 0 && stored < quota && runs + entry_bytes > (quota - stored) / RUNS_SHARE;
+}
+
+/* A slow reader can keep a compaction from beginning for a minute, which entries must not wait. */
+static bool compaction_advances(struct node_apply *n)
+{
+    struct node__compaction *c = &n->compaction;
+    if (c->state == NODE__COMPACTION_STUCK || n->defrag.running != NULL) return false;
+    if (c->state != NODE__COMPACTION_IDLE) {
+        c->idle_ns = 0;
+        return true;
+    }
+    if (c->idle_ns == 0) c->idle_ns = n->now_ns;
+    return n->now_ns - c->idle_ns < node__election_ns(n);
+}
+
+/* The bound follows from the size at which the compaction was applied. Pages that the compaction
+ * frees let further entries pass before its end. */
+static bool awaits_compaction(struct node_apply *n, size_t entry_bytes)
+{
+    struct node__compaction *c = &n->compaction;
+    if (!mvcc_compact_pending(n->mvcc)) {
+        c->bytes_max = 0;
+        c->idle_ns = 0;
+        return false;
+    }
+    const uint64_t quota = quota_bytes(n);
+    const uint64_t bytes = atomic_load(n->opts.in_use_bytes) + mvcc_run_bytes(n->mvcc);
+    if (c->bytes_max == 0) {
+        const uint64_t from = bytes > quota / 2 ? bytes : quota / 2;
+        c->bytes_max = from < quota ? from + (quota - from) / COMPACTION_SHARE : quota;
+    }
+    return compaction_advances(n) && bytes + entry_bytes > c->bytes_max;
+}
+
+/* Under NOSPACE no entry grows the store, and on a low disk the store may not advance. */
+static bool may_wait(const struct node_apply *n)
+{
+    return n->space == NODE_SPACE_OK && !node__store_is_leaving(n) &&
+           !alarm_has(apply_alarms(n->core), ALARM_NOSPACE);
+}
+
+bool node__admit_growth(struct node_apply *n, const struct raft_entry *e)
+{
+    ASSERT(!node__in_entry(n));
+    if (n->opts.in_use_bytes == NULL || n->opts.apply.quota_bytes < 0) return true;
+    const size_t entry_bytes = rcbuf_bytes(e->data).len;
+    n->compaction.holds_entries = awaits_compaction(n, entry_bytes) && may_wait(n);
+    if (!n->compaction.holds_entries && !(awaits_commit(n, entry_bytes) && may_wait(n)))
+        return true;
+    n->commit.wanted |= !mvcc_active_is_trivial(n->mvcc);
+    return false;
+}
