@@ -134,9 +134,14 @@ int config_split(struct arena *arena, const char *text, struct config_list *out)
 }
 
 /* The rest is for the page cache that holds the store, and for the kernel's socket buffers. */
+uint64_t config_cgroup_memory_limit(void)
+{
+    return cgroup_memory_limit("/proc/self/cgroup", "/sys/fs/cgroup");
+}
+
 uint64_t config_auto_memory_limit(uint64_t bytes_min)
 {
-    const uint64_t share = cgroup_memory_limit("/proc/self/cgroup", "/sys/fs/cgroup") / 4 * 3;
+    const uint64_t share = config_cgroup_memory_limit() / 4 * 3;
     return share > 0 && share < bytes_min ? bytes_min : share;
 }
 

@@ -79,6 +79,7 @@ static int check_reserve(struct node_admit *a, const Etcdserverpb__TxnRequest *t
     if (fits_reserve(a, SHARE_LARGE, cost)) return 0;
     if (apply_store_bytes(o->apply) >= o->quota_bytes) return 0; /* NOSPACE is raised as usual */
     if (txn == NULL) return E_QUOTA;
+    if (node_admit_unsticks(a, cost)) return 0;
     int rc = apply_footprint(o->mvcc, txn, atomic_load(&a->clear_revision), o->alloc, &f);
     if (rc < 0) return rc;
     if (fits_reserve(a, share_of(txn, &f, cost), cost)) return 0;
@@ -172,4 +173,36 @@ void node_admit_done(struct node_admit *a, uint64_t cost)
 {
     const uint64_t before = atomic_fetch_sub(flight_of(a, cost), cost);
     ASSERT(before >= cost);
+}
+
+bool node_admit_unsticks(const struct node_admit *a, uint64_t cost)
+{
+    ASSERT(cost > 0);
+    return a != NULL && cost <= NODE_SMALL_BYTES &&
+           atomic_load(&a->stuck_revision) == mvcc_revision(a->opts.mvcc);
+}
+
+/* --- deletions -------------------------------------------------------------------------------- */
+
+/* About half of a deletion's memory is the pages of its commit. */
+bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
+{
+    const uint64_t limit = atomic_load(&a->cgroup_bytes);
+    if (limit == 0 || bytes <= NODE_SMALL_DELETION_BYTES) return true;
+    const uint64_t reusable = atomic_load(&a->reusable_bytes);
+    const uint64_t more = bytes - (reusable < bytes / 2 ? reusable : bytes / 2);
+    return atomic_load(&a->cgroup_used) + atomic_load(&a->deleting_bytes) + more <= limit;
+}
+
+bool node_admit_deletion(struct node_admit *a, uint64_t bytes)
+{
+    if (!node_admit_deletion_fits(a, bytes)) return false;
+    atomic_fetch_add(&a->deleting_bytes, bytes);
+    return true;
+}
+
+void node_admit_deletion_done(struct node_admit *a, uint64_t bytes)
+{
+    const uint64_t before = atomic_fetch_sub(&a->deleting_bytes, bytes);
+    ASSERT(before >= bytes);
 }

@@ -1,5 +1,6 @@
 /* Which writes a member refuses before it proposes them, so that an overload falls on the client
- * that causes it: --quota-reserve and --memory-limit (doc/decisions/overload.md).
+ * that causes it: --quota-reserve, --memory-limit, and the cgroup's limit for deletions
+ * (doc/decisions/overload.md).
  *
  * Thread: any. Two threads that ask at the same moment may both get the last of the room. */
 #ifndef NODE_NODE_ADMIT_H
@@ -22,6 +23,8 @@ enum {
     NODE_SMALL_BYTES = 16 * 1024 /* a pod or a node */
 };
 
+enum { NODE_SMALL_DELETION_BYTES = 1024 * 1024 }; /* some thousand keys */
+
 /* The pointers are borrowed for life. */
 struct node_admit_opts {
     uint64_t quota_bytes;
@@ -41,7 +44,22 @@ struct node_admit {
     _Atomic uint64_t unfinished_bytes;         /* of requests that are being received */
     _Atomic int64_t clear_revision;            /* the last one seen outside the reserve */
     _Atomic uint64_t reserve_refusals;
+    _Atomic int64_t stuck_revision; /* the driver's: only a later one lets the store shrink */
+    /* The driver's: the cgroup's limit (0: none), and what the process has taken of it. */
+    _Atomic uint64_t cgroup_bytes, cgroup_used;
+    _Atomic uint64_t reusable_bytes; /* of that, what LMDB keeps for its next commit */
+    _Atomic uint64_t deleting_bytes; /* of the large deletions in flight */
 };
+
+/* Returns true if node_admit_write() can refuse a write. */
+static inline bool node_admit_has_limits(const struct node_admit *a)
+{
+    return a != NULL && (a->opts.reserve_bytes > 0 || a->opts.memory_bytes > 0);
+}
+
+/* Returns true for a write that must pass a full quota, since nothing else would free the
+ * tombstones that fill it (maintenance/reclaim.h). `a` may be NULL. */
+bool node_admit_unsticks(const struct node_admit *a, uint64_t cost);
 
 /* Judges a write with a `cost` above 0, and counts it as in flight until node_admit_done(). A put
  * is given as a transaction of one operation, and its cost is apply_cost_with_kept_values().
@@ -50,6 +68,13 @@ struct node_admit {
 int node_admit_write(struct node_admit *a, const Etcdserverpb__TxnRequest *txn, uint64_t cost);
 /* Reports that an admitted write has been applied or has failed. */
 void node_admit_done(struct node_admit *a, uint64_t cost);
+
+/* Returns true if a deletion that needs `bytes` (apply/deletion.h) can be proposed. A small one
+ * always can, so that deleting in pieces works at any size. */
+bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes);
+/* Likewise, and on true counts it as in flight until node_admit_deletion_done(). */
+bool node_admit_deletion(struct node_admit *a, uint64_t bytes);
+void node_admit_deletion_done(struct node_admit *a, uint64_t bytes);
 
 /* Returns true for the write without which kube-apiserver does not compact. No limit that a
  * compaction would lift may refuse it. */

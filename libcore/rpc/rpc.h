@@ -163,7 +163,7 @@ struct rpc_member {
     uint64_t timeout_ms;         /* T: how long a probe waits for its read */
     struct rpc_slow_lines *slow_lines;
     struct rpc_health_counts *health;
-    struct node_admit *admit;      /* node/node_admit.h; NULL: no reserve and no memory limit */
+    struct node_admit *admit;      /* node/node_admit.h; NULL: it would refuse nothing */
     const _Atomic int *shed;       /* enum rpc_shed; NULL: nothing, ever */
     _Atomic uint64_t *sheds;       /* counts what is refused; where `shed` is */
     struct rpc_readers *readers;   /* rpc/send/reader.h; NULL: no response is copied */

@@ -62,6 +62,7 @@ struct rpc_call {
     struct rcbuf *parked;                    /* a request message that is handled later */
     struct node_lease_question *kept_leases; /* admit/kept_lease.c */
     struct rpc_write_probe *probe;           /* admit/write_probe.c */
+    struct rpc_deletion *deletion;           /* admit/deletion.c */
     atomic_bool deserted;                    /* its client has left, or may have */
     bool unparking;    /* keeps the struct alive while the parked message is handled */
     uint64_t admitted; /* the cost that node_admit_write() has counted */

@@ -40,7 +40,10 @@ void rpc__lease_revoke(struct rpc_call *c, struct bytes msg)
 {
     Etcdserverpb__LeaseRevokeRequest *q =
         rpc__unpack(c, &etcdserverpb__lease_revoke_request__descriptor, msg);
-    if (q != NULL) rpc__propose_pb(c, RPC_ASK_PROPOSE_REVOKE, RAFT_LEASE_REVOKE, &q->base);
+    if (q == NULL) return;
+    const int rc = rpc__check_revoke(c, msg, q->id);
+    if (rc < 0) rpc__fail(c, rc);
+    if (rc == 0) rpc__propose_pb(c, RPC_ASK_PROPOSE_REVOKE, RAFT_LEASE_REVOKE, &q->base);
 }
 
 /* --- keepalive -------------------------------------------------------------------------------------- */

@@ -57,6 +57,7 @@ static void release(struct rpc_call *c)
     rcbuf_unref(c->parked);
     rpc__kept_leases_free(c);
     rpc__write_probe_free(c);
+    rpc__deletion_free(c);
     buf_deinit(&c->id.name);
     grpc_pool_put(c->t->pool, c, sizeof *c + c->token.len);
 }

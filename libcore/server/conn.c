@@ -527,7 +527,7 @@ static size_t unfinished_http_bytes(const struct conn *c)
 /* Returns false if memory is too short for the connection's unfinished requests. */
 static bool count_unfinished(struct conn *c)
 {
-    if (c->set->member->admit == NULL) return true;
+    if (!node_admit_has_limits(c->set->member->admit)) return true;
     const size_t bytes = c->grpc != NULL ? grpc_conn_unfinished_bytes(c->grpc) : 0;
     return node_admit_unfinished(c->set->member->admit, &c->unfinished_bytes,
                                  bytes + unfinished_http_bytes(c));

@@ -95,13 +95,14 @@ struct node_admit *server__admit_init(struct server *s)
                                                       .mvcc = s->mvcc,
                                                       .status = &s->status,
                                                       .alloc = s->alloc};
+    s->pressure.admit.cgroup_bytes = config_cgroup_memory_limit();
     if (reserve > 0 && reserve < 4 * c->max_request_bytes) {
         LOG(s->log, LOG_WARN,
             "the quota's reserve holds fewer than four of the largest requests, which may be "
             "rejected before it begins; raise --quota-reserve or --quota-backend-bytes",
             LOGF_UINT("reserve-bytes", reserve));
     }
-    return reserve > 0 || memory_bytes > 0 ? &s->pressure.admit : NULL;
+    return &s->pressure.admit;
 }
 
 static void note_reserve(struct server *s, uint64_t now_ns)
@@ -149,6 +150,15 @@ int server__memory_used(const struct server *s, uint64_t *out)
     return 0;
 }
 
+static int counted_memory(const struct server *s, uint64_t *out)
+{
+    const int rc = server__memory_used(s, out);
+#if POISON_ON || defined(__SANITIZE_THREAD__)
+    *out = os_heap_used_bytes(); /* what the sanitizer keeps would exceed any small limit */
+#endif
+    return rc;
+}
+
 static void trim(struct work *w)
 {
     struct server *s =
@@ -158,6 +168,7 @@ static void trim(struct work *w)
     pool_trim(s->pool);
     /* Without a free descriptor the cgroup would seem to have no limit. */
     const int rc = proc_anonymous_bytes(&resident);
+    if (rc != E_IO) p->admit.cgroup_bytes = config_cgroup_memory_limit();
     if (rc != E_IO && s->config->memory_limit_follows)
         p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
     if (atomic_exchange(&p->store_closed, false) || p->urgent || rc < 0 ||
@@ -202,6 +213,15 @@ static void follow_cgroup(struct server *s)
     loop_timer_start(p->timer, 0, limit == 0 ? 0 : PRESSURE_LOOK_MS);
 }
 
+static void measure_for_deletions(struct server *s)
+{
+    struct node_admit *a = &s->pressure.admit;
+    uint64_t used = 0;
+    if (a->cgroup_bytes == 0 || counted_memory(s, &used) < 0) return;
+    a->cgroup_used = used;
+    a->reusable_bytes = atomic_load(&s->pressure.lmdb_bytes);
+}
+
 void server__pressure_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
@@ -209,6 +229,7 @@ void server__pressure_tick(struct server *s)
     uint64_t now = s->clock.mono_ns(s->clock.arg);
     note_reserve(s, now);
     follow_cgroup(s);
+    measure_for_deletions(s);
     pool_tick(s->pool, idle_bytes_max(p->limit));
     /* The heap comes a tick after the I/O threads, so that it has their blocks. */
     if (p->tidying) reclaim_soon(s, false);
@@ -222,10 +243,7 @@ static void look(void *arg)
 {
     struct server *s = arg;
     uint64_t used = 0;
-    if (server__memory_used(s, &used) < 0) return;
-#if POISON_ON || defined(__SANITIZE_THREAD__)
-    used = os_heap_used_bytes(); /* what the sanitizer keeps would exceed any small limit */
-#endif
+    if (counted_memory(s, &used) < 0) return;
     enum rpc_shed before = (enum rpc_shed)atomic_load(&s->pressure.shed);
     enum rpc_shed shed = pressure_shed(before, used, admitted_bytes(s->config, s->pressure.limit));
     const uint64_t refused = atomic_load(&s->pressure.refused);

@@ -4,7 +4,9 @@
  * way. Pages of files do not count, for the system takes them back. With --memory-limit it is looked at every
  * PRESSURE_LOOK_MS. At 90 % of the limit what is large or lasts is refused (new streams, watchers, long ranges), at the
  * limit also what grows the store, and large answers that nobody reads are ended; each ends 5 % further down, so that nothing flutters. What frees memory or tells
- * an operator what to do always goes on: deletes, compaction, revokes, keepalives, status, alarms, reads of single keys. */
+ * an operator what to do always goes on: deletes, compaction, revokes, keepalives, status, alarms, reads of single keys.
+ *
+ * Apart from that limit, a deletion must fit into the cgroup (rpc/admit/deletion.c). */
 #ifndef SERVER_PRESSURE_H
 #define SERVER_PRESSURE_H
 
@@ -55,7 +57,7 @@ unsigned pressure_warning(unsigned now, uint64_t used, uint64_t quota);
  * can gain only what it has grown by. `*least_slack` is the least since the last trim. Pure. */
 bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used);
 
-/* Sets `admit` up, once the node exists. Returns it, or NULL if it would never refuse a write. */
+/* Sets `admit` up, once the node exists. Returns it. */
 struct node_admit *server__admit_init(struct server *s);
 
 /* Reports the stage of the quota's reserve. Every few seconds it empties the pools, and returns

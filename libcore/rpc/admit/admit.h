@@ -14,8 +14,8 @@
  * repeat it there. Reads and backups then go there too, since the data here is old. failover.c does
  * the same for the calls and streams that are already waiting here.
  *
- * The other files are single checks: learner.h for what a learner serves, and write_probe.c and
- * kept_lease.c for two kinds of write that would end a process when they are applied.
+ * The other files are single checks: learner.h for what a learner serves, and deletion.c,
+ * write_probe.c and kept_lease.c for writes that would end a process when they are applied.
  *
  * Thread: the I/O thread of `t`, unless a comment says otherwise. */
 #ifndef RPC_ADMIT_ADMIT_H

@@ -89,7 +89,7 @@ static int check_limits(const struct rpc_write *w)
     struct rpc_call *c = w->c;
     const struct rpc_member *m = c->t->member;
     uint64_t cost = w->cost;
-    if (m->admit == NULL || cost == 0 || c->admitted > 0) return 0;
+    if (!node_admit_has_limits(m->admit) || cost == 0 || c->admitted > 0) return 0;
     if (w->invalid < 0 && w->field == RAFT_TXN && w->denial == 0) return 0;
     int rc = 0;
     if (w->may_keep && w->denial == 0)
@@ -219,6 +219,10 @@ int rpc__check_write(struct rpc_write *w)
     /* 11. Members of etcd 3.6 skip a txn's top-level ranges unless their own client waits for it.
      * They would apply a txn that the others refuse for a future or compacted revision. */
     if (rc == 0) rc = check_ranges_for_36(w);
+
+    /* 12. A committed deletion that exceeds the cgroup's memory would end every member, and again
+     * at each start. This waits for a worker if the keys are many. */
+    if (rc == 0 && w->denial == 0) rc = rpc__check_deletion(w);
 
     /* 13. A committed entry cannot be refused, so a damaged row would end a sole voter. This waits
      * for a worker if the rows are many or not cached. */

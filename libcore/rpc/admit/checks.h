@@ -5,9 +5,10 @@
  * call, or RPC_WAITS. No check ends a call itself.
  *
  * A check that waits parks the request, and the handler then runs again from its start. So every
- * check is made again after a wait, on the state of that moment, with four exceptions that the call
- * remembers: it is counted against the limits, its rows are probed, its leases are inspected and
- * the member catches up for it, each at most once. A write therefore waits at most three times.
+ * check is made again after a wait, on the state of that moment, with five exceptions that the call
+ * remembers: it is counted against the limits, its deletions are measured, its rows are probed, its
+ * leases are inspected and the member catches up for it, each at most once. A write therefore waits
+ * at most four times.
  *
  * Thread: the call's I/O thread. */
 #ifndef RPC_ADMIT_CHECKS_H
@@ -62,7 +63,12 @@ int rpc__check_grant(struct rpc_write *w);
 /* Acts on `rc`, the result of either: proposes the entry, fails the call, or lets it wait. */
 void rpc__propose_checked(const struct rpc_write *w, int rc);
 
-/* --- write_probe.c, kept_lease.c: checks that read the store --- */
+/* --- deletion.c, write_probe.c, kept_lease.c: checks that read the store --- */
+
+/* Check that the member has the memory to delete the keys of a write, or of a lease. A refusal
+ * comes after a wait, and has a text of its own. Errors: E_NOMEM, those of rpc__identify(). */
+int rpc__check_deletion(const struct rpc_write *w);
+int rpc__check_revoke(struct rpc_call *c, struct bytes msg, lease_id id);
 
 /* Reads the rows that the write will need, if this member could not be repaired.
  * Errors: E_CORRUPT, E_NOMEM. */
@@ -72,7 +78,8 @@ int rpc__check_rows(const struct rpc_write *w);
  * Errors: E_LEASE_NOT_FOUND, E_NOMEM, those of reading a row. */
 int rpc__check_kept_leases(const struct rpc_write *w, struct bytes keys);
 
-/* Free what the call has kept for these two. */
+/* Free what the call has kept for these checks. */
+void rpc__deletion_free(struct rpc_call *c);
 void rpc__write_probe_free(struct rpc_call *c);
 void rpc__kept_leases_free(struct rpc_call *c);
 

@@ -163,10 +163,10 @@ def auto_follows_a_resized_cgroup(folder):
 def a_compaction_ends_the_refusals(folder, announced):
     """The keys are deleted at the last revision, whose tombstones a compaction keeps."""
     m = with_a_large_index(folder)
-    resize(folder, 70 * MIB)
-    until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
     with Raw(m.endpoint) as raw:
         deleted = raw.delete("\0", "\0").header[3]
+        resize(folder, 70 * MIB)
+        until(lambda: m.metric("etcd_server_memory_shedding") == 2, "the limit", pause_s=0.2)
         expect(raw.put("a").status, EXCEEDED)
         if announced:
             write = raw.txn([message((3, "compact_rev_key"))], [op_put("compact_rev_key", "1")],
