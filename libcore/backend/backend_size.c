@@ -64,7 +64,6 @@ static int measure(struct backend_read *r, uint64_t last_page, struct backend_si
     uint64_t plain = tally_plain_bytes(&tally);
     out->total_bytes = (last_page + 1) * st.ms_psize;
     out->in_use_bytes = used * st.ms_psize;
-    out->rows_bytes = plain;
     out->plain_bytes = plain > out->in_use_bytes ? plain : out->in_use_bytes;
     return 0;
 }

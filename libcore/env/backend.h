@@ -35,7 +35,6 @@ struct backend_size {
     uint64_t total_bytes;  /* last used page x page size; what quotas and dbSize compare */
     uint64_t in_use_bytes; /* the same without free pages */
     uint64_t plain_bytes;  /* about what would be in use without compression; 0: not known */
-    uint64_t rows_bytes;   /* of the uncompressed rows alone; 0: not known */
 };
 
 /* A value of TABLE_KEY as far as it can be had without decompression. */

@@ -12,7 +12,6 @@
 enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
 enum { CYCLE_SHARE = 3 };         /* a halving leaves more than this part of the threshold in use */
 enum { OVERSHOOT_SHARE = 20 };    /* of the quota: written before a halving has freed pages */
-enum { LOOSE_SHARE = 8 };         /* pages that have lost less of their rows count as full */
 enum { MEMORY_GAIN_SHARE = 20 };  /* nor is a smaller part of the memory limit */
 
 /* The times, in seconds for a delay of 15 minutes. */
@@ -109,15 +108,28 @@ static bool is_pressed(const struct maintenance_facts *f, bool half_free)
     return (near_quota(f, f->counted) && (half_free || cures(f))) || relieves_reserve(f);
 }
 
-/* A page counts as in use while it has one row, so a compaction among small rows may free none.
- * Only a copy shows how many pages the rows need. After one, the next is worth making only when
- * the same rows would take clearly more pages. */
-static bool may_be_loose(struct maintenance_reclaim *r, const struct maintenance_facts *f)
+static void follow_copies(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
-    const double ratio = f->rows > 0 ? (double)f->store_in_use / (double)f->rows : 1;
-    if (f->copies != r->copies || ratio < r->packed_ratio) r->packed_ratio = ratio;
-    r->copies = f->copies;
-    return f->exhausted && ratio > r->packed_ratio + r->packed_ratio / LOOSE_SHARE;
+    if (f->busy) return;
+    if (f->copies != r->copies) {
+        r->copies = f->copies;
+        r->copied = r->uncopied;
+        r->copied_in_vain = f->store_in_use > f->threshold;
+    }
+    r->uncopied = (struct maintenance_content){f->now_ns, f->finished, f->keys};
+}
+
+/* A page counts as in use while it has one row, so a compaction among small rows may free none.
+ * Only a copy shows how many pages the rows need, and any later compaction outdates that. But live
+ * keys that fill the store must not be copied after each minute's compaction. So after a copy in
+ * vain, the next one needs an alarm, fewer keys, or a long pause. */
+static bool may_be_loose(const struct maintenance_reclaim *r, const struct maintenance_facts *f)
+{
+    if (!f->exhausted) return false;
+    if (r->copies == 0) return true;
+    if (f->finished == r->copied.finished) return false;
+    return !r->copied_in_vain || f->alarm || f->keys < r->copied.keys ||
+           f->now_ns - r->copied.at_ns >= scaled_ns(r, RETRY_S_MAX);
 }
 
 static bool frees_memory(const struct maintenance_facts *f)
@@ -173,10 +185,22 @@ void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now
 
 /* --- the alarm -------------------------------------------------------------------------------- */
 
+bool maintenance_needs_write(const struct maintenance_facts *f)
+{
+    return f->exhausted && f->finished == f->revision && f->keys > f->live_keys;
+}
+
+/* A copy that is still to come may end the alarm in the ordinary way. */
+static bool has_quota_left(const struct maintenance_reclaim *r, const struct maintenance_facts *f)
+{
+    if (!near_quota(f, f->counted)) return true;
+    return maintenance_needs_write(f) && !(r->opts.defragments && may_be_loose(r, f));
+}
+
 static bool must_disarm(struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
     const bool active = f->own_alarm && !r->disarming;
-    const bool relieved = active && r->opts.disarms && !near_quota(f, f->counted) && f->ample &&
+    const bool relieved = active && r->opts.disarms && has_quota_left(r, f) && f->ample &&
                           !f->aside;
     const int64_t disk_ns = held_ns(&r->disk_relieved_ns, active && f->disk_relieved, f->now_ns);
     return held_ns(&r->relieved_ns, relieved, f->now_ns) >= scaled_ns(r, DISARM_S) ||
@@ -194,6 +218,7 @@ enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,
                                                  const struct maintenance_facts *f)
 {
     ASSERT(f->now_ns >= 0);
+    follow_copies(r, f);
     const bool disarms = must_disarm(r, f);
     const enum maintenance_action action = r->opts.defragments ? defragment_step(r, f)
                                                                : MAINTENANCE_NOTHING;

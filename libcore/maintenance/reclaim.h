@@ -9,10 +9,11 @@
  *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
  *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it,
  *   - or, for one minute, the file has been near the quota, and its data below the threshold,
- *   - or, for one minute, no history has been left to compact, and the pages may be partly empty.
+ *   - or, for one minute, no history has been left, and a compaction has ended since the last copy.
  * That threshold is --quota-compaction's. With it, the first two need data below a third of it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
- * for 15 s, the store has not been near its quota and the disk has had ample space.
+ * for 15 s, the store has not been near its quota and the disk has had ample space. It is also
+ * cleared if only a write can shrink the store further; see maintenance_needs_write().
  *
  * Those times are for a `delay_ns` of 15 minutes, and change in proportion to it.
  *
@@ -50,7 +51,8 @@ struct maintenance_facts {
     int64_t threshold;           /* of --quota-compaction; 0: none */
     int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
-    int64_t rows;                /* uncompressed, and without their pages; 0: not known */
+    int64_t finished;            /* the revision of the last compaction that is done */
+    uint64_t keys, live_keys;    /* in the index; the first includes the deleted ones */
     unsigned copies;             /* defragmentations that have succeeded since the start */
     int64_t room;                /* node_space_store_room() */
     int64_t memory_limit;
@@ -78,7 +80,12 @@ struct maintenance_reclaim {
     int64_t sparse_ns, pressed_ns, kept_ns, idle_ns, due_ns, relieved_ns, disk_relieved_ns;
     int64_t revision;
     unsigned copies;
-    double packed_ratio; /* the fewest bytes in use per byte of rows since the last copy */
+    /* The store when no copy was last running, and when the last copy began. */
+    struct maintenance_content {
+        int64_t at_ns, finished;
+        uint64_t keys;
+    } uncopied, copied;
+    bool copied_in_vain; /* the last copy has left the store above the threshold */
     struct prng prng;
     int64_t wait_ns;  /* the random wait after `due_ns` */
     int64_t retry_ns; /* no defragmentation begins before this time */
@@ -98,6 +105,10 @@ enum maintenance_action maintenance_reclaim_step(struct maintenance_reclaim *r,
  * helped. If not, it is repeated, a defragmentation with growing pauses. */
 void maintenance_reclaim_defragmented(struct maintenance_reclaim *r, int64_t now_ns);
 void maintenance_reclaim_disarmed(struct maintenance_reclaim *r);
+
+/* Returns true if the history is exhausted, and tombstones of the last revision are left. Only
+ * a compaction at a later revision frees them, so a write must be accepted, whatever the quota. */
+bool maintenance_needs_write(const struct maintenance_facts *f);
 
 /* Returns the room that a defragmentation needs before it begins. */
 int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f);

@@ -229,8 +229,8 @@ static bool end(struct server *s, struct store_item *item, struct old_store *old
         server__old_store_drop(s, old);
     server__space_repay(s);
     uint64_t swap_ns = now_ns(s) - start_ns;
-    set_defragmenting(s, false, false);
     if (item->rc == 0) server__note_size(s, item);
+    set_defragmenting(s, false, false);
     say_end(s, item, rounds, swap_ns);
     if (must_end) server__fatal(s, &item->em);
     return !must_end;

@@ -118,7 +118,6 @@ struct backend_size server__store_measure(struct server *s)
     (void)s->store.backend.size(s->store.backend.arg, &size);
     atomic_store(&s->store.db_bytes, size.total_bytes);
     atomic_store(&s->store.db_in_use_bytes, size.in_use_bytes);
-    atomic_store(&s->store.rows_bytes, size.rows_bytes);
     atomic_store(&s->store.plain_bytes, size.plain_bytes);
     atomic_store(&s->store.format, backend_lmdb_format(s->store.lmdb));
     return size;

@@ -33,7 +33,6 @@ struct store_thread {
     bool locks_memory;       /* --memory-mlock under a limit: only the store is locked */
     uint64_t readers_due_ns; /* of the next check for stale readers */
     _Atomic uint64_t db_bytes, db_in_use_bytes;
-    _Atomic uint64_t rows_bytes;
     _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
     atomic_uint format;
     unsigned noted_format; /* that the marker is known to agree with, or 0 */

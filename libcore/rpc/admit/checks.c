@@ -125,7 +125,8 @@ static inline int check_space(struct rpc_write *w)
 {
     const struct rpc_member *m = w->c->t->member;
     if (w->cost == 0) return 0;
-    if (!apply_quota_has_room(m->apply, w->cost)) return raise_alarm(w->c, false);
+    if (!apply_quota_has_room(m->apply, w->cost) && !node_admit_unsticks(m->admit, w->cost))
+        return raise_alarm(w->c, false);
     const enum rpc_space space = m->space != NULL ? m->space(m->arg, w->cost) : RPC_SPACE_OK;
     w->alarmed = space == RPC_SPACE_ALARM;
     return space == RPC_SPACE_LOW ? raise_alarm(w->c, true) : 0;

@@ -246,6 +246,9 @@ static struct pb_alarm own_alarm(const struct server *s)
 /* Makes no system call, so a hung disk does not stop the ticks. */
 static struct maintenance_facts observe(struct server *s)
 {
+    /* These come first, so that the sizes belong to the copy that has ended. */
+    const bool busy = atomic_load(&s->counts.defragmenting) || atomic_load(&s->install.switching);
+    const unsigned copies = atomic_load(&s->space.readers.defragmentations);
     struct maintenance_facts f = {.now_ns = now_ns(s),
                                   .revision = mvcc_revision(s->mvcc),
                                   .store = (int64_t)atomic_load(&s->store.db_bytes),
@@ -256,8 +259,8 @@ static struct maintenance_facts observe(struct server *s)
                                   .room = atomic_load(&s->space.store_room),
                                   .ample = atomic_load(&s->space.ample),
                                   .alarm = atomic_load(&s->space.alarm),
-                                  .busy = atomic_load(&s->counts.defragmenting) ||
-                                          atomic_load(&s->install.switching),
+                                  .busy = busy,
+                                  .copies = copies,
                                   .aside = health_condition(&s->status.health).reasons != 0};
     const bool expands = server__store_expands(s);
     f.busy |= server__store_outgrows_quota(s, false);
@@ -265,8 +268,9 @@ static struct maintenance_facts observe(struct server *s)
     f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
     f.memory_kept = (int64_t)atomic_load(&s->pressure.lmdb_bytes);
     f.exhausted = atomic_load(&s->counts.history_exhausted);
-    f.copies = atomic_load(&s->space.readers.defragmentations);
-    f.rows = (int64_t)atomic_load(&s->store.rows_bytes);
+    f.finished = mvcc_compact_finished(s->mvcc);
+    f.keys = mvcc_key_count(s->mvcc);
+    f.live_keys = mvcc_live_count(s->mvcc);
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
     if (f.alarm) {
@@ -325,6 +329,7 @@ void server__maintenance_tick(struct server *s)
     save_schedule(s);
     check_quota(s);
     const struct maintenance_facts f = observe(s);
+    atomic_store(&s->pressure.admit.stuck_revision, maintenance_needs_write(&f) ? f.revision : 0);
     const enum maintenance_action action = maintenance_reclaim_step(&u->reclaim, &f);
     atomic_store(&s->counts.auto_defrag_blocked, u->reclaim.lacks_space);
     switch (action) {

@@ -332,20 +332,55 @@ static void copy_to(struct member *m, int64_t mib)
     maintenance_reclaim_defragmented(&m->r, m->f.now_ns);
 }
 
-static void pages_that_a_compaction_leaves_in_use_are_packed_once(void **state)
+/* Its history is exhausted, and a copy has not helped. */
+static struct member full_of_live_keys(struct member m)
 {
-    struct member m = busy_member(1500, 1500);
     m.f.threshold = 1400 * MIB;
-    m.f.rows = 1400 * MIB;
+    m.f.keys = m.f.live_keys = 1000;
+    m.f.revision = 100;
     expect_nothing(&m, DAY_S);
     m.f.exhausted = true;
     expect_defragment(&m, MINUTE_S);
-    copy_to(&m, 1490); /* live keys fill the store */
-    m.f.rows = 1300 * MIB;
-    resize(&m, 1490, 1400);
-    expect_nothing(&m, DAY_S);
-    m.f.rows = 900 * MIB; /* some keys of each page are deleted */
+    copy_to(&m, m.f.store_in_use / MIB);
+    expect_nothing(&m, 10 * MINUTE_S);
+    return m;
+}
+
+static void pages_that_a_compaction_leaves_in_use_are_packed_once(void **state)
+{
+    struct member m = full_of_live_keys(busy_member(1500, 1500));
+    for (int minutes = 0; minutes < 300; minutes++) {
+        m.f.finished++;
+        expect_nothing(&m, MINUTE_S);
+    }
+    m.f.keys = m.f.live_keys = 999;
     expect_defragment(&m, MINUTE_S);
+    copy_to(&m, 1500);
+    expect_nothing(&m, DAY_S); /* without a compaction */
+    m.f.finished++;
+    expect_defragment(&m, MINUTE_S);
+}
+
+static void under_an_alarm_each_compaction_is_followed_by_one_copy(void **state)
+{
+    struct member m = full_of_live_keys(alarmed_member(2000, 2000));
+    m.f.finished++;
+    expect_defragment(&m, MINUTE_S);
+    copy_to(&m, 1700);
+    expect_nothing(&m, DAY_S);
+}
+
+static void an_alarm_ends_if_only_a_write_can_free_the_tombstones(void **state)
+{
+    struct member m = full_of_live_keys(alarmed_member(2000, 2000));
+    m.f.live_keys = 0;
+    expect_nothing(&m, DAY_S);
+    assert_false(maintenance_needs_write(&m.f));
+    m.f.finished = m.f.revision;
+    expect_defragment(&m, MINUTE_S);
+    copy_to(&m, 2000);
+    assert_int_equal(until(&m, MAINTENANCE_DISARM, DAY_S), 15);
+    assert_true(maintenance_needs_write(&m.f));
 }
 
 int main(void)
@@ -363,6 +398,8 @@ int main(void)
         cmocka_unit_test(a_steady_cycle_of_writes_and_compaction_is_left_alone),
         cmocka_unit_test(pages_that_quota_compaction_uses_again_are_left_alone),
         cmocka_unit_test(a_file_that_has_outgrown_that_cycle_shrinks),
+        cmocka_unit_test(under_an_alarm_each_compaction_is_followed_by_one_copy),
+        cmocka_unit_test(an_alarm_ends_if_only_a_write_can_free_the_tombstones),
         cmocka_unit_test(members_wait_for_different_times),
         cmocka_unit_test(it_waits_for_disk_space_and_reports_that_once),
         cmocka_unit_test(it_waits_while_the_store_is_copied_or_the_member_is_aside),

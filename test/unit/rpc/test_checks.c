@@ -474,6 +474,20 @@ static void a_write_waits_once_for_each_thing_and_is_checked_again(void **state)
     }
 }
 
+static void a_full_quota_takes_the_one_write_that_frees_its_tombstones(void **state)
+{
+    for (enum fault full = RESERVE; full <= QUOTA; full++) {
+        begin(WITH(full));
+        w.admit.stuck_revision = mvcc_revision(w.f.member.mvcc);
+        call(PUT, false);
+        assert_string_equal(w.waits, "entry ");
+        call(PUT, false);
+        assert_string_equal(w.error, err_text(E_QUOTA));
+        assert_null(strstr(w.waits, "entry entry"));
+        end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -481,6 +495,7 @@ int main(void)
         cmocka_unit_test(each_pair_of_faults_of_a_delete_has_its_winner),
         cmocka_unit_test(each_pair_of_faults_of_a_txn_has_its_winner),
         cmocka_unit_test(a_write_waits_once_for_each_thing_and_is_checked_again),
+        cmocka_unit_test(a_full_quota_takes_the_one_write_that_frees_its_tombstones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,11 +4,12 @@ import itertools
 import json
 import os
 import time
+from pathlib import Path
 
 from cluster import Cluster, upstream
 from harness import PATIENCE, SERVER, Member, expect, expect_in, until
-from kit import EXHAUSTED, KIB, MIB, NO_SPACE, QUICK, QUOTA_COMPACTIONS
-from raw import Raw, message
+from kit import EXHAUSTED, IN_USE, KIB, MIB, NO_SPACE, QUICK, QUOTA_COMPACTIONS
+from raw import Raw, message, op_put
 
 QUOTA = f"--quota-backend-bytes={32 * MIB}"
 SETTING = {"ETCD_QUOTA_COMPACTION": "70"}
@@ -170,12 +171,70 @@ def live_keys_fill_the_store(folder):
     assert "`du`" not in doctors_line(m)
 
 
+def restarts_do_not_stop_compaction_by_age(folder):
+    """Each process is killed once it has saved its schedule, after a tenth of the retention."""
+    m = Cluster(folder, "--auto-compaction-retention=2s", size=1)[0]
+    schedule = Path(m.data, "member", "auto-compaction")
+
+    def compacts_in_a_short_life():
+        m.start().insist("put", "a", "1")
+        before = schedule.exists() and schedule.read_bytes()
+        until(lambda: schedule.exists() and schedule.read_bytes() != before, "a saved schedule")
+        compacted = m.metric(COMPACTED)
+        m.kill()
+        return compacted > 0
+    until(compacts_in_a_short_life, "a compaction")
+
+
+def fill_with_small_keys(member, key_bytes):
+    """Neighbours in the store belong to three directories. The keys do not compress."""
+    with Raw(member.endpoint) as raw:
+        for n in itertools.count(0, 100):
+            puts = [op_put(f"/s/{k % 3}/{k:07}".encode() + os.urandom(key_bytes - 12), "1")
+                    for k in range(n, n + 100)]
+            status = raw.txn(success=puts).status
+            if status == (8, NO_SPACE):
+                break
+    until(lambda: "NOSPACE" in member.insist("alarm", "list"), "the alarm")
+
+
+def all_keys_are_deleted_and_their_tombstones_go(folder, key_bytes):
+    """The longer the keys, the less the tombstones free."""
+    cluster = Cluster(folder, f"--quota-backend-bytes={8 * MIB}", *QUICK, env=SETTING).start()
+    fill_with_small_keys(cluster[0], key_bytes)
+    cluster[0].insist("del", "/s/", "--prefix")
+    await_writes(cluster, 8 * MINUTE_S)
+    until(lambda: all(m.metric(IN_USE) < MIB for m in cluster.members), "empty stores",
+          4 * MINUTE_S, pause_s=1)
+    cluster.expect_equal_hashes()
+
+
+def small_keys_are_deleted_beside_compressed_values(folder):
+    """The keys are deleted after a copy that has not helped."""
+    cluster = Cluster(folder, f"--quota-backend-bytes={8 * MIB}", *QUICK, size=1, env=SETTING)
+    m = cluster.start()[0]
+    with Raw(m.endpoint) as raw:
+        while m.metric(IN_USE) < 4 * MIB:
+            expect(raw.put(os.urandom(8), os.urandom(20 * KIB) + bytes(400 * KIB)).status, OK)
+    fill_with_small_keys(m, 70)
+    until(lambda: m.metric(EXHAUSTED) and m.metric("etcd_server_auto_defrags_total"), "a copy",
+          5 * MINUTE_S, pause_s=1)
+    m.ctl("del", "/s/0", "/s/2")
+    m.ctl("del", "/s/2/0000002", "--prefix")  # so that the first deletion leaves no tombstones
+    await_writes(cluster, 5 * MINUTE_S)
+
+
 def register(tap):
-    for case in (wrong_settings_are_named, it_implies_auto_disarm_unless_that_is_given):
+    for case in (wrong_settings_are_named, it_implies_auto_disarm_unless_that_is_given,
+                 restarts_do_not_stop_compaction_by_age):
         tap.case(f"history: {case.__name__.replace('_', ' ')}", case)
     for case in (a_burst_raises_an_alarm_that_ends_by_itself, small_values_leave_every_page_in_use,
-                 a_follower_compacts_under_an_upstream_leader, live_keys_fill_the_store):
+                 a_follower_compacts_under_an_upstream_leader, live_keys_fill_the_store,
+                 small_keys_are_deleted_beside_compressed_values):
         tap.long_case(f"history: {case.__name__.replace('_', ' ')}", case)
+    for key_bytes in (70, 1000):
+        tap.long_case(f"history: all keys of {key_bytes} bytes are deleted, and tombstones go",
+                      all_keys_are_deleted_and_their_tombstones_go, key_bytes)
     for size, before in ((1, "ours"), (3, "ours"), (3, "upstream")):
         tap.long_case(f"history: a stuck cluster of {size}, {before}, writes within four minutes",
                       a_stuck_cluster_accepts_writes_within_four_minutes, size, before)
