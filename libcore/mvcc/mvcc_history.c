@@ -5,11 +5,13 @@
 #include "mvcc/mvcc_int.h"
 
 enum { STAGE_BACKEND, STAGE_FROZEN, STAGE_ACTIVE, STAGE_END };
+enum { GAP = 1 }; /* a result of from_backend(): a row is missing */
 
 void mvcc_history_init(struct mvcc_history *h, struct mvcc_view *v, int64_t from, int64_t to)
 {
     ASSERT(to <= v->rev || v->rev < 0);
     *h = (struct mvcc_history){.v = v, .from = from < 0 ? 0 : from, .to = to};
+    h->last_main = h->from - 1;
 }
 
 void mvcc_history_deinit(struct mvcc_history *h)
@@ -99,7 +101,40 @@ static struct backend_brief brief_of(const struct mvcc_history *h, struct bytes 
     return h->brief != NULL ? *h->brief : backend_brief_of(kv);
 }
 
-/* The next one from the backend; E_NOTFOUND moves on to the runs. */
+/* Checks that nothing lies between the latest row and `row`. Returns 0, GAP or E_COMPACTED. A page
+ * that the disk returns in an outdated state has valid checksums, but revisions and their sub
+ * revisions are consecutive above the compaction. */
+static int check_sequence(const struct mvcc_history *h, struct mvcc_rev row)
+{
+    const struct mvcc *m = h->v->m;
+    const bool begun = h->last_main >= h->from;
+    if (h->from == 0 || h->v->pin_rev > h->from) return 0;
+    if (mvcc__rev_follows((struct mvcc_rev){h->last_main, h->last_sub}, row)) return 0;
+    if (begun && !mvcc__rev_less(h->last_main, h->last_sub, row.main, row.sub)) return GAP;
+    if (row.main == h->from && row.main <= atomic_load(&m->compacted)) return E_COMPACTED;
+    const int64_t last_incomplete = row.sub > 0 ? row.main : row.main - 1;
+    return last_incomplete >= m->gapless_from ? GAP : 0;
+}
+
+/* The same where the backend's part ends: before the first row of the runs, or after `to`. */
+static int check_end(const struct mvcc_history *h)
+{
+    struct mvcc_rev first;
+    if (runs_first(h->v->pair, &first) && first.main <= h->to) return check_sequence(h, first);
+    return h->last_main >= h->to ? 0 : check_sequence(h, (struct mvcc_rev){h->to + 1, 0});
+}
+
+/* `rc` is the result of the last move of the cursor. Returns as from_backend(). */
+static int leave_backend(struct mvcc_history *h, int rc, struct errmsg *em)
+{
+    rc = backend_finish(h, rc, em);
+    if (rc == 0) rc = check_end(h);
+    if (rc != 0) return rc;
+    backend_done(h);
+    return next_stage(h);
+}
+
+/* The next one from the backend; E_NOTFOUND moves on to the runs. Also returns GAP. */
 static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em)
 {
     struct mvcc_rev first = {0};
@@ -118,15 +153,41 @@ static int from_backend(struct mvcc_history *h, struct mvcc_change *out, struct 
     }
     bool over = rc == E_NOTFOUND || rev.main > h->to ||
                 (runs && !mvcc__rev_less(rev.main, rev.sub, first.main, first.sub));
-    if (over) {
-        rc = backend_finish(h, rc, em);
-        if (rc < 0) return rc;
-        backend_done(h);
-        return next_stage(h);
-    }
+    if (over) return leave_backend(h, rc, em);
+    rc = check_sequence(h, rev);
+    if (rc != 0) return rc;
+    h->last_main = rev.main;
+    h->last_sub = rev.sub;
     *out = (struct mvcc_change){.main = rev.main, .sub = rev.sub, .deletion = tomb, .kv = v};
     out->brief = brief_of(h, v);
     return 0;
+}
+
+/* Calling the store damaged halts the member, so a new transaction repeats the step first. Returns
+ * E_CORRUPT if that finds a gap too, and E_INTR if not. */
+static int confirm_gap(const struct mvcc_history *h, struct errmsg *em)
+{
+    const struct backend *b = h->v->m->backend;
+    struct mvcc_view fresh = *h->v;
+    struct mvcc_history again;
+    struct mvcc_change c = {0};
+    int rc = 0;
+    fresh.read = NULL;
+    mvcc_history_init(&again, &fresh, h->last_main < h->from ? h->from : h->last_main, h->to);
+    again.mode = MVCC_HISTORY_BRIEF;
+    while (rc == 0 && c.main <= h->last_main)
+        rc = from_backend(&again, &c, em);
+    mvcc_history_deinit(&again);
+    if (rc == GAP) {
+        struct errmsg what;
+        errmsg_set(&what, "table \"key\": rows after revision %lld are missing or outdated",
+                   (long long)h->last_main);
+        backend_read_damaged(b, fresh.read, what.text);
+        errmsg_set(em, "%s", what.text);
+        rc = E_CORRUPT;
+    }
+    if (fresh.read != NULL) b->read_end(fresh.read);
+    return rc == 0 || rc == E_NOTFOUND || rc == E_COMPACTED ? E_INTR : rc;
 }
 
 static int from_run(struct mvcc_history *h, const struct mvcc_run *run, struct mvcc_change *out)
@@ -155,6 +216,7 @@ int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct er
     while (rc == E_NOTFOUND && h->stage != STAGE_END) {
         if (h->stage == STAGE_BACKEND) {
             rc = from_backend(h, out, em);
+            if (rc == GAP) rc = confirm_gap(h, em);
         } else {
             const struct mvcc_pair *p = h->v->pair;
             rc = from_run(h, h->stage == STAGE_FROZEN ? p->frozen : p->active, out);

@@ -118,6 +118,9 @@ struct mvcc {
     uint64_t durable_seq; /* of the last retired run */
     struct mvcc_sums sums;
 
+    /* From this revision on, the store had no gap in its history when it was loaded. Earlier gaps
+     * come from a compaction, a rescue or a restore. Constant after the load. */
+    int64_t gapless_from;
     int64_t begun; /* the last compaction that may have removed rows; under the index lock */
     _Atomic int64_t finished; /* the last compaction that is done; -1 */
     struct mvcc_mark marks[MARKS_MAX];
@@ -187,6 +190,12 @@ int mvcc__view_deletion(struct mvcc_view *v, const struct mvcc_row *row, struct 
                         struct errmsg *em);
 /* Begins the view's read transaction if there is none. Errors: E_INTR the pin is broken; of the backend. */
 int mvcc__view_begin_read(struct mvcc_view *v, struct errmsg *em);
+/* Returns whether `row` is the next after `last` in a history without gaps. */
+static inline bool mvcc__rev_follows(struct mvcc_rev last, struct mvcc_rev row)
+{
+    if (row.main == last.main) return row.sub == last.sub + 1;
+    return row.sub == 0 && row.main - 1 == last.main;
+}
 /* mvcc_history_next() for a history that has been narrowed. */
 int mvcc__history_next_listed(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
 /* Opens a view for HashKV; 0 is the current revision, a negative one is taken as it is. Errors: as mvcc_hash_open(). */

@@ -256,7 +256,10 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
         return E_CORRUPT;
     }
     if (c->main < 1) return 0; /* no server writes these; upstream does not look at them either */
-    l->last = (struct mvcc_rev){.main = c->main, .sub = c->sub};
+    const struct mvcc_rev row = {.main = c->main, .sub = c->sub};
+    if (!mvcc__rev_follows(l->last, row))
+        m->gapless_from = c->main + (c->sub > 0 && c->main < INT64_MAX);
+    l->last = row;
     struct pending *p = &l->pending[l->pending_next];
     int rc = place_oldest(m);
     if (rc < 0) return rc;
@@ -401,6 +404,9 @@ int mvcc_load_end(struct mvcc *m, const struct mvcc_meta *meta, struct errmsg *e
     mvcc__sums_compact(m);
     atomic_store(&m->live_count, l->live);
     report_leases(l);
+    /* Neither revision 1 nor one that a restore has skipped to needs to have a row. */
+    const int64_t published = atomic_load(&m->published);
+    if (published > l->last.main) m->gapless_from = published + (published < INT64_MAX);
     mvcc__load_free(m);
     return 0;
 }

@@ -249,6 +249,8 @@ struct mvcc_history {
     int stage;
     size_t at;
     bool positioned;
+    int64_t last_main; /* of the latest row from the backend; before the first, `from` - 1 */
+    uint32_t last_sub;
     /* After mvcc_history_narrow(): its rows; `at` is the next. A deletion has version 0. */
     bool narrow;
     struct mvcc_row *rows;
@@ -263,7 +265,10 @@ void mvcc_history_init(struct mvcc_history *h, struct mvcc_view *v, int64_t from
  * before `from`, and at most MVCC_HISTORY_KEYS_MAX keys. */
 bool mvcc_history_narrow(struct mvcc_history *h, const struct map_bytes *keys);
 #define MVCC_HISTORY_KEYS_MAX 1024
-/* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. */
+/* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. If the view pins a
+ * revision up to `from`, and `from` is positive, no change is skipped: E_CORRUPT also if the store
+ * has lost a row since it was loaded; E_COMPACTED if a compaction at `from` has removed one of that
+ * revision, which happens to a put whose key a nested transaction has deleted again. */
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
 /* Writes the whole KeyValue of the latest change, whose `kv` is incomplete and now becomes invalid.
  * `to` has space for BACKEND_SLACK_BYTES more. Errors, which end the history: as mvcc_view_kv(). */

@@ -51,21 +51,22 @@ struct watch_stream {
     struct list asking;         /* in the shard's list while a progress request is open */
     struct watch_sweeps own[2]; /* by `prev_kv` */
     bool crowded; /* several of its watchers were parked at once, and not all are live again */
-    bool prev_kv_first; /* the kind of sweeps that woke first last time */
-    size_t watcher_count;
-    size_t behind_count; /* not live */
-    size_t future_count; /* live, but p is below their start */
-    int64_t asked_rev;   /* published when progress was asked for last */
-    uint32_t asked;      /* progress answers owed */
+    bool prev_kv_first;   /* the kind of sweeps that woke first last time */
+    size_t watcher_count; /* without those that have ended */
+    size_t behind_count;  /* not live */
+    size_t future_count;  /* live, but they start after p + 1 */
+    int64_t asked_rev;    /* published when progress was asked for last */
+    uint32_t asked;       /* progress answers owed */
 };
 
 enum watch_place {
     WATCH_NEW,
-    WATCH_PENDING,  /* to be given to a sweep */
-    WATCH_SWEEP,    /* in a sweep, or in a lane */
-    WATCH_LIVE,     /* up to date */
-    WATCH_PARKED,   /* its stream takes no more */
-    WATCH_OVERTAKEN /* by a compaction: it gets nothing any more */
+    WATCH_PENDING,   /* to be given to a sweep */
+    WATCH_SWEEP,     /* in a sweep, or in a lane */
+    WATCH_LIVE,      /* up to date */
+    WATCH_PARKED,    /* its stream takes no more */
+    WATCH_OVERTAKEN, /* by a compaction, or failed: it gets no more events */
+    WATCH_ENDED /* the sink has been told of the compaction; it no longer counts for its stream */
 };
 
 /* In the caller's storage; set the first part, then watch_add(). */
@@ -80,7 +81,6 @@ struct watch_watcher {
     bool leaving;
     bool heavy;    /* it has needed many previous values since it was last live */
     uint8_t place; /* enum watch_place */
-    int8_t told;   /* OVERTAKEN: the sink has been told */
     int leave_rc;  /* why it leaves its group: E_AGAIN, E_NOMEM, or what broke */
     int64_t next;  /* events below are not for it */
     struct watch_stream *stream;
@@ -221,14 +221,15 @@ void watch_stream_close(struct watch_stream *st);
 /* It takes responses again. */
 void watch_stream_wake(struct watch_stream *st);
 /* Asks for one progress answer, given when all watchers of the stream have everything up to a revision that is at least the one
- * published now and each start. Without any watcher nothing is answered. */
+ * published now, and the one before each start. Without a watcher that has not ended, nothing is
+ * answered. */
 void watch_stream_progress(struct watch_stream *st);
 
 /* Adds a watcher; `*current` is the published revision, behind which a watch from now starts. Errors: E_INVAL
  * the range is empty; E_NOMEM. */
 int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current);
 void watch_remove(struct watch_watcher *w);
-/* It has everything up to p, and p has reached its start: a progress notice may be sent to it. */
+/* It has everything up to p, and starts by p + 1: a progress notice may be sent to it. */
 bool watch_is_current(const struct watch_watcher *w);
 
 #endif

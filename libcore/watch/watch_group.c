@@ -117,7 +117,7 @@ void watch__requeue(struct watch_watcher *w, struct list *queue)
 
 static bool is_behind(enum watch_place place)
 {
-    return place != WATCH_LIVE && place != WATCH_NEW;
+    return place != WATCH_LIVE && place != WATCH_NEW && place != WATCH_ENDED;
 }
 
 void watch__set_place(struct watch_watcher *w, enum watch_place place)
@@ -138,16 +138,25 @@ void watch__set_place(struct watch_watcher *w, enum watch_place place)
     w->place = (uint8_t)place;
 }
 
+void watch__uncount(struct watch_stream *st)
+{
+    ASSERT(st->watcher_count > 0);
+    if (--st->watcher_count > 0) return;
+    list_remove(&st->asking); /* no watcher is left that the response would be about */
+    st->asked = 0;
+}
+
 void watch__tell_overtaken(struct watch_watcher *w)
 {
     struct watch_shard *s = w->stream->shard;
     const struct watch_sink *sink = &s->opts.sink;
-    ASSERT(w->place == WATCH_OVERTAKEN && w->told == 0);
-    int rc = sink->writable(sink->arg, w->stream)
-                 ? sink->overtaken(sink->arg, w, mvcc_compacted(s->mvcc))
-                 : E_AGAIN;
+    const int64_t compacted = mvcc_compacted(s->mvcc);
+    const int64_t first = compacted > w->next ? compacted : w->next;
+    ASSERT(w->place == WATCH_OVERTAKEN);
+    int rc = sink->writable(sink->arg, w->stream) ? sink->overtaken(sink->arg, w, first) : E_AGAIN;
     if (rc == 0) {
-        w->told = 1;
+        watch__set_place(w, WATCH_ENDED);
+        watch__uncount(w->stream);
     } else if (rc == E_AGAIN) {
         list_push_back(&w->stream->parked, &w->link);
     } else {
@@ -172,7 +181,6 @@ void watch__leave(struct watch_watcher *w)
         list_push_back(&s->pending, &w->link);
     } else {
         watch__set_place(w, WATCH_OVERTAKEN);
-        w->told = 1;
         sink->failed(sink->arg, w, w->leave_rc);
     }
 }

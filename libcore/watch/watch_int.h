@@ -224,6 +224,7 @@ void watch__group_drop(struct watch_watcher *w);
 void watch__requeue(struct watch_watcher *w, struct list *queue);
 /* Counts a watcher as behind, or no more. */
 void watch__set_place(struct watch_watcher *w, enum watch_place place);
+void watch__uncount(struct watch_stream *st); /* with its last watcher, progress requests lapse */
 /* Takes it out of its group and lets it wait for room or for a sweep, or ends it, as leave_rc says. */
 void watch__leave(struct watch_watcher *w);
 
@@ -255,7 +256,7 @@ int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until);
 void watch__sweep_step(struct watch_shard *s);
 /* One step of the next lane in turn. Returns false if none is ready. */
 bool watch__lane_step(struct watch_shard *s);
-/* Tells a watcher that a compaction has passed it, when its stream takes it. */
+/* Tells a watcher of the compaction, at `w->next` or later, when its stream takes it. */
 void watch__tell_overtaken(struct watch_watcher *w);
 
 /* --- watch_place.c --- */

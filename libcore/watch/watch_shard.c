@@ -89,7 +89,7 @@ static void pass_starts(struct watch_shard *s)
         struct heap_item *first = heap_first(&s->future);
         if (first == NULL) return;
         struct watch_watcher *w = LIST_OBJECT(first, struct watch_watcher, timer);
-        if (w->start >= s->live.pos) return;
+        if (w->start > s->live.pos) return;
         heap_remove(&s->future, first);
         w->stream->future_count--;
     }
@@ -252,7 +252,6 @@ static void reset(struct watch_watcher *w, struct watch_stream *st)
     w->leaving = false;
     list_init(&w->touched);
     w->place = WATCH_NEW;
-    w->told = 0;
     w->stream = st;
     w->group = NULL;
     w->timer.place = 0;
@@ -307,7 +306,7 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     } else if (w->next >= watch__live_from(s)) {
         rc = watch__group_add(&s->live, w);
         ASSERT(rc == 0);
-        if (w->start >= s->live.pos) {
+        if (w->start > s->live.pos) {
             rc = heap_push(&s->future, &w->timer);
             ASSERT(rc == 0);
             st->future_count++;
@@ -338,12 +337,9 @@ void watch_remove(struct watch_watcher *w)
         heap_remove(&s->future, &w->timer);
         st->future_count--;
     }
+    if (w->place != WATCH_ENDED) watch__uncount(st);
     watch__set_place(w, WATCH_NEW);
     if (--s->watcher_count == 0) mvcc_hold_close(&s->hold);
-    st->watcher_count--;
-    if (st->watcher_count > 0) return;
-    list_remove(&st->asking); /* nobody is left that the answer would be about */
-    st->asked = 0;
 }
 
 bool watch_is_current(const struct watch_watcher *w)

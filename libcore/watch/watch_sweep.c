@@ -22,6 +22,7 @@ static void overtake(struct watch_shard *s, struct watch_group *g, int64_t compa
         struct watch_watcher *w = LIST_OBJECT(at, struct watch_watcher, link);
         if (wants(g, w) >= compacted) continue;
         watch__group_drop(w);
+        w->next = compacted;
         watch__set_place(w, WATCH_OVERTAKEN);
         watch__tell_overtaken(w);
     }
@@ -39,13 +40,20 @@ static void fail_all(struct watch_group *g, int rc)
     }
 }
 
+/* The compacted revision itself may be the one that is incomplete (mvcc_history_next()). */
+static int64_t first_complete(const struct watch_shard *s, const struct watch_group *g)
+{
+    const int64_t compacted = mvcc_compacted(s->mvcc);
+    return compacted > g->pos ? compacted : g->pos + 1;
+}
+
 /* Memory and broken pins pass; what cannot be read at all ends the watchers. */
 static int refused(struct watch_shard *s, struct watch_group *g, int rc)
 {
     if (rc == E_NOMEM) {
         s->starved = true;
     } else if (rc == E_COMPACTED) {
-        overtake(s, g, mvcc_compacted(s->mvcc));
+        overtake(s, g, first_complete(s, g));
     } else if (rc != E_INTR && rc != E_BUSY) {
         fail_all(g, rc);
     }

@@ -109,7 +109,8 @@ static int on_progress(void *arg, struct watch_stream *stream, int64_t revision)
 {
     struct client *c = client_of(stream);
     for (size_t i = 0; i < CLIENT_WATCHES; i++) {
-        if (c->watches[i].added) take_progress(c, &c->watches[i], revision);
+        if (c->watches[i].added && !c->watches[i].canceled)
+            take_progress(c, &c->watches[i], revision);
     }
     return 0;
 }

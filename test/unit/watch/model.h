@@ -212,6 +212,7 @@ static int on_overtaken(void *arg, struct watch_watcher *watcher, int64_t compac
     int64_t wants = w->got >= w->wants ? w->got + 1 : w->wants;
     if (wants >= compacted) fault(m, "overtaken by nothing", wants, compacted);
     w->overtaken = true;
+    if (s->st.watcher_count == 1) s->owed = 0;
     m->overtaken++;
     return 0;
 }
@@ -226,10 +227,9 @@ static int on_progress(void *arg, struct watch_stream *st, int64_t rev)
     s->room--;
     for (size_t i = 0; i < WATCHERS; i++) {
         struct model_watcher *w = &m->watchers[i];
-        if (!w->used || w->w.stream != st) continue;
-        if (w->overtaken) fault(m, "progress beside one overtaken", rev, 0);
+        if (!w->used || w->w.stream != st || w->overtaken) continue;
         if (w->got > rev) fault(m, "progress behind events", rev, w->got);
-        if (w->w.start > rev) fault(m, "progress before a start", rev, w->w.start);
+        if (w->w.start > rev + 1) fault(m, "progress before a start", rev, w->w.start);
         const struct event *e = next_event(m, w, rev);
         if (e != NULL) fault(m, "progress ahead of events", rev, e->main);
     }

@@ -114,12 +114,13 @@ static void test_from_the_future(void **state)
     struct rig_watcher w = rig_watcher(1, "a", NULL, 6);
     rig_add(&r, &w);
     watch_stream_progress(&r.st);
-    (void)kit_put(&r.k, "a", "4");
     rig_expect(&r, "");
     assert_false(watch_is_current(&w.w));
-    (void)kit_put(&r.k, "a", "5");
-    rig_expect(&r, "1:r6 a; progress 6; ");
+    (void)kit_put(&r.k, "a", "4");
+    rig_expect(&r, "progress 5; ");
     assert_true(watch_is_current(&w.w));
+    (void)kit_put(&r.k, "a", "5");
+    rig_expect(&r, "1:r6 a; ");
     watch_remove(&w.w);
     rig_deinit(&r);
 }
@@ -233,12 +234,13 @@ static void test_compacted_start(void **state)
     rig_add(&r, &late);
     rig_add(&r, &just);
     watch_stream_progress(&r.st);
-    rig_expect(&r, "1:compacted 3; 2:r4 b c; ");
+    rig_expect(&r, "1:compacted 3; 2:r4 b c; progress 4; ");
     (void)kit_put(&r.k, "d", "4");
     rig_expect(&r, "2:r5 d; ");
-    watch_remove(&late.w); /* until now it has held the progress answer back */
-    rig_expect(&r, "progress 5; ");
     watch_remove(&just.w);
+    watch_stream_progress(&r.st);
+    rig_expect(&r, ""); /* the canceled watcher alone has made no progress */
+    watch_remove(&late.w);
     rig_deinit(&r);
 }
 
