@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "base/err.h"
 #include "pb/compare.h"
 #include "pb/pack.h"
@@ -31,6 +32,14 @@ int lock_claim_init(struct lock_claim *claim, struct bytes name, int64_t lease, 
     return 0;
 }
 
+bool lock_contends(const struct lock_claim *claim, const Mvccpb__KeyValue *kv)
+{
+    const size_t skipped = claim->prefix.len;
+    ASSERT(skipped > 0);
+    return kv->key.len >= skipped &&
+           memchr(kv->key.data + skipped, '/', kv->key.len - skipped) == NULL;
+}
+
 /* --- parts of requests ------------------------------------------------------------------------ */
 
 static ProtobufCBinaryData binary(struct bytes s)
@@ -46,17 +55,24 @@ static Etcdserverpb__RangeRequest own_key(const struct lock_claim *claim)
     return r;
 }
 
-/* The oldest contender, or with `newest` the youngest. */
-static Etcdserverpb__RangeRequest contender(const struct lock_claim *claim, bool newest)
+Etcdserverpb__RangeRequest lock_oldest(const struct lock_claim *claim)
 {
     Etcdserverpb__RangeRequest r = ETCDSERVERPB__RANGE_REQUEST__INIT;
     r.key = binary(claim->prefix);
     r.range_end = binary(claim->prefix_end);
     r.limit = 1;
     r.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
-    r.sort_order = newest ? ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND
-                          : ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
+    r.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
     return r;
+}
+
+Etcdserverpb__RangeRequest lock__youngest_before(const struct lock_claim *claim)
+{
+    Etcdserverpb__RangeRequest predecessor = lock_oldest(claim);
+    predecessor.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
+    predecessor.max_create_revision = claim->revision - 1;
+    predecessor.keys_only = true;
+    return predecessor;
 }
 
 static Etcdserverpb__PutRequest put_of(const struct lock_claim *claim, struct bytes value)
@@ -113,7 +129,6 @@ struct deletion {
     Etcdserverpb__DeleteRangeRequest del;
     Etcdserverpb__RequestOp op, *success;
     Etcdserverpb__TxnRequest txn;
-    Etcdserverpb__RequestOp nested; /* has `txn` */
 };
 
 static void deletion_init(struct deletion *d, Etcdserverpb__Compare condition)
@@ -123,13 +138,10 @@ static void deletion_init(struct deletion *d, Etcdserverpb__Compare condition)
                            .del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT,
                            .op = ETCDSERVERPB__REQUEST_OP__INIT,
                            .success = &d->op,
-                           .txn = txn_of(&d->compare, &d->success, 1),
-                           .nested = ETCDSERVERPB__REQUEST_OP__INIT};
+                           .txn = txn_of(&d->compare, &d->success, 1)};
     d->del.key = condition.key;
     d->op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
     d->op.request_delete_range = &d->del;
-    d->nested.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;
-    d->nested.request_txn = &d->txn;
 }
 
 static int put_watch(Etcdserverpb__WatchCreateRequest *create, int64_t revision, struct buf *out)
@@ -146,7 +158,7 @@ static int put_watch(Etcdserverpb__WatchCreateRequest *create, int64_t revision,
 int lock_put_enqueue(const struct lock_claim *claim, struct bytes value, struct buf *out)
 {
     Etcdserverpb__PutRequest put = put_of(claim, value);
-    Etcdserverpb__RangeRequest owner = contender(claim, false);
+    Etcdserverpb__RangeRequest owner = lock_oldest(claim);
     Etcdserverpb__RangeRequest own = own_key(claim);
     owner.keys_only = true;
     Etcdserverpb__RequestOp write = put_op(&put);
@@ -166,7 +178,7 @@ int lock_put_enqueue(const struct lock_claim *claim, struct bytes value, struct 
 int lock_put_adopt(const struct lock_claim *claim, const struct bytes *value, struct buf *out)
 {
     Etcdserverpb__PutRequest put = put_of(claim, value != NULL ? *value : BYTES_EMPTY);
-    Etcdserverpb__RangeRequest owner = contender(claim, false);
+    Etcdserverpb__RangeRequest owner = lock_oldest(claim);
     owner.keys_only = true;
     if (value == NULL) {
         put.lease = 0;
@@ -178,9 +190,7 @@ int lock_put_adopt(const struct lock_claim *claim, const struct bytes *value, st
 int lock_put_check(const struct lock_claim *claim, struct buf *out)
 {
     Etcdserverpb__RangeRequest own = own_key(claim);
-    Etcdserverpb__RangeRequest predecessor = contender(claim, true);
-    predecessor.max_create_revision = claim->revision - 1;
-    predecessor.keys_only = true;
+    Etcdserverpb__RangeRequest predecessor = lock__youngest_before(claim);
     return put_guarded(claim, range_op(&predecessor), &own, out);
 }
 
@@ -203,43 +213,17 @@ int lock_put_watch_all(const struct lock_claim *claim, int64_t revision, struct 
     return put_watch(&create, revision, out);
 }
 
-int lock_put_owner(const struct lock_claim *claim, struct buf *out)
-{
-    const Etcdserverpb__RangeRequest owner = contender(claim, false);
-    return pb_pack(&owner.base, out);
-}
-
 int lock_put_withdraw(const struct lock_claim *claim, struct buf *out)
 {
-    struct deletion at_head;
-    struct deletion in_queue;
-    deletion_init(&at_head, pb_modified_at(claim->key, claim->written));
-    deletion_init(&in_queue, pb_created_at(claim->key, claim->revision));
+    struct deletion d;
+    ASSERT(claim->written != 0);
+    deletion_init(&d, pb_modified_at(claim->key, claim->written));
     Etcdserverpb__RangeRequest own = own_key(claim);
     Etcdserverpb__RequestOp get_own = range_op(&own);
     Etcdserverpb__RequestOp *otherwise = &get_own;
-    at_head.txn.failure = &otherwise;
-    at_head.txn.n_failure = 1;
-
-    Etcdserverpb__Compare none_older = pb_created_at(claim->prefix, claim->revision - 1);
-    none_older.range_end = binary(claim->prefix_end);
-    none_older.result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__GREATER;
-    Etcdserverpb__Compare *compare = &none_older;
-    Etcdserverpb__RequestOp *success = &at_head.nested;
-    Etcdserverpb__RequestOp *failure = &in_queue.nested;
-    Etcdserverpb__TxnRequest txn = txn_of(&compare, &success, 1);
-    txn.failure = &failure;
-    txn.n_failure = 1;
-    return pb_pack(&txn.base, out);
-}
-
-int lock_put_older(const struct lock_claim *claim, int64_t revision, struct buf *out)
-{
-    Etcdserverpb__RangeRequest older = contender(claim, true);
-    older.max_create_revision = claim->revision - 1;
-    older.keys_only = true;
-    older.revision = revision;
-    return pb_pack(&older.base, out);
+    d.txn.failure = &otherwise;
+    d.txn.n_failure = 1;
+    return pb_pack(&d.txn.base, out);
 }
 
 int lock_put_resign(const struct lock_claim *claim, struct buf *out)
@@ -252,8 +236,8 @@ int lock_put_resign(const struct lock_claim *claim, struct buf *out)
 int lock_put_proclaim(const struct lock_claim *claim, struct bytes value, struct buf *out)
 {
     Etcdserverpb__PutRequest put = put_of(claim, value);
-    /* Revision 0 compares equal for an absent key, on which ignore_lease is an error. */
-    put.ignore_lease = claim->lease == 0 && claim->revision != 0;
+    ASSERT(claim->revision > 0); /* 0 would compare equal for an absent key */
+    put.ignore_lease = claim->lease == 0;
     return put_guarded(claim, put_op(&put), NULL, out);
 }
 
@@ -273,14 +257,21 @@ static const Mvccpb__KeyValue *key_at(const Etcdserverpb__TxnResponse *txn, size
     return range != NULL && range->n_kvs > 0 ? range->kvs[0] : NULL;
 }
 
+/* Returns the state of a claim that has just written its key, given the range's oldest key. */
+static int state_after_write(struct lock_claim *claim, const Mvccpb__KeyValue *oldest)
+{
+    claim->shared = false;
+    if (oldest->create_revision == claim->revision) return LOCK_OWNED;
+    return lock_contends(claim, oldest) ? LOCK_WAITING : LOCK_HIDDEN;
+}
+
 int lock_read_enqueue(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response)
 {
     const Mvccpb__KeyValue *found = key_at(response, response->succeeded ? 1 : 0);
     if (found == NULL) return E_PROTO;
     claim->written = response->succeeded ? response->header->revision : 0;
     claim->revision = response->succeeded ? claim->written : found->create_revision;
-    if (!response->succeeded) return LOCK_SHARED;
-    return found->create_revision == claim->revision ? LOCK_OWNED : LOCK_WAITING;
+    return response->succeeded ? state_after_write(claim, found) : LOCK_SHARED;
 }
 
 int lock_read_adopt(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response)
@@ -288,29 +279,35 @@ int lock_read_adopt(struct lock_claim *claim, const Etcdserverpb__TxnResponse *r
     if (!response->succeeded) return LOCK_EXPIRED;
     const Mvccpb__KeyValue *owner = key_at(response, 1);
     if (owner == NULL) return E_PROTO;
-    const bool owns = owner->create_revision == claim->revision;
-    claim->written = owns ? 0 : response->header->revision;
-    return owns ? LOCK_OWNED : LOCK_WAITING;
+    const int state = state_after_write(claim, owner);
+    claim->written = state == LOCK_HIDDEN ? -1 : 0;
+    if (state == LOCK_WAITING) claim->written = response->header->revision;
+    return state;
 }
 
-int lock_read_check(const struct lock_claim *claim, const Etcdserverpb__TxnResponse *response,
+int lock_read_check(struct lock_claim *claim, const Etcdserverpb__TxnResponse *response,
                     struct bytes *predecessor)
 {
     if (!response->succeeded) return LOCK_EXPIRED;
     const Etcdserverpb__RangeResponse *older = range_at(response, 0);
     const Mvccpb__KeyValue *own = key_at(response, 1);
     if (older == NULL || own == NULL) return E_PROTO;
-    if (older->n_kvs == 0) return own->mod_revision == claim->revision ? LOCK_OWNED : LOCK_SHARED;
+    claim->shared = own->mod_revision != claim->revision;
+    if (older->n_kvs == 0) return lock_read_search(claim, BYTES_EMPTY);
+    if (!lock_contends(claim, older->kvs[0])) return LOCK_HIDDEN;
     *predecessor = bytes_of(older->kvs[0]->key.data, older->kvs[0]->key.len);
     return LOCK_WAITING;
+}
+
+int lock_read_search(const struct lock_claim *claim, struct bytes predecessor)
+{
+    if (predecessor.len > 0) return LOCK_WAITING;
+    return claim->shared ? LOCK_SHARED : LOCK_OWNED;
 }
 
 int64_t lock_read_withdraw(const struct lock_claim *claim,
                            const Etcdserverpb__TxnResponse *response)
 {
-    if (response->n_responses == 0) return 0;
-    const Etcdserverpb__ResponseOp *op = response->responses[0];
-    if (op->response_case != ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN) return 0;
-    const Mvccpb__KeyValue *own = key_at(op->response_txn, 0);
+    const Mvccpb__KeyValue *own = key_at(response, 0);
     return own != NULL && own->create_revision == claim->revision ? own->mod_revision : 0;
 }

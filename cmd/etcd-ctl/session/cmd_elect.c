@@ -14,7 +14,7 @@ enum {
     MEMORY_BYTES_MAX = INT32_MAX
 };
 
-/* It reads and watches the election's keys: a proxy's namespace does not apply to Observe. */
+/* It reads and watches the election's keys: upstream's proxy applies no namespace to Observe. */
 struct observer {
     struct ctl *ctl;
     struct lock_claim claim; /* only its range is used */
@@ -28,10 +28,10 @@ static bool is_leader_key(const struct observer *o, const Mvccpb__KeyValue *kv)
 }
 
 /* Prints the leader's key whenever it has changed. */
-static int show(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *of_response,
-                Mvccpb__KeyValue *kv, struct errmsg *em)
+static int show(struct observer *o, enum follow_event event,
+                const Etcdserverpb__ResponseHeader *of_response, Mvccpb__KeyValue *kv,
+                struct errmsg *em)
 {
-    struct observer *o = arg;
     const bool vacant = o->leader_key.len == 0;
     if (kv == NULL) buf_reset(&o->leader_key);
     if (kv == NULL || (event != FOLLOW_LISTED && !vacant && !is_leader_key(o, kv))) return CLI_OK;
@@ -51,19 +51,33 @@ static int show(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader
     return status == CLI_OK && rc < 0 ? cli_fail_rc(em, rc) : status;
 }
 
+/* Passes on the keys of this election. If the oldest key is another's, it searches the leader. */
+static int take(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
+                Mvccpb__KeyValue *kv, struct errmsg *em)
+{
+    struct observer *o = arg;
+    if (kv == NULL || lock_contends(&o->claim, kv)) return show(o, event, header, kv, em);
+    if (event != FOLLOW_LISTED) return CLI_OK;
+    const Etcdserverpb__ResponseHeader listed = *header;
+    struct lock_search search;
+    bool compacted = false;
+    lock_search_init(&search, o->ctl->arena.alloc);
+    lock_search_owner(&search, &o->claim, listed.revision);
+    const Etcdserverpb__RangeResponse *r = contend_search(o->ctl, &search, &compacted, em);
+    const bool vacant = search.key.len == 0;
+    lock_search_deinit(&search);
+    if (r == NULL) return compacted ? FOLLOW_LIST_AGAIN : CLI_ERROR;
+    return show(o, event, &listed, vacant ? NULL : r->kvs[0], em);
+}
+
 /* A job: follows the leader, on another member if one fails. */
 static int observe(struct session *s, void *arg, struct errmsg *em)
 {
     struct observer *o = arg;
-    Etcdserverpb__RangeRequest oldest = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    oldest.key = cli_data(o->claim.prefix);
-    oldest.range_end = cli_data(o->claim.prefix_end);
-    oldest.limit = 1;
-    oldest.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
-    oldest.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
+    const Etcdserverpb__RangeRequest oldest = lock_oldest(&o->claim);
     int status = session_reach(s, em);
     if (status != CLI_OK) return status;
-    status = follow_keys(o->ctl, &oldest, NULL, show, o, em);
+    status = follow_keys(o->ctl, &oldest, NULL, take, o, em);
     if (o->ctl->out.rc == 0) errmsg_prefix(em, "elect: observer lost");
     return status;
 }

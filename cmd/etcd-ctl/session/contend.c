@@ -54,25 +54,72 @@ static bool await_deletion(struct ctl *ctl, struct contender *c, struct bytes pr
     return rc != E_INTR;
 }
 
+const Etcdserverpb__RangeResponse *contend_search(struct ctl *ctl, struct lock_search *search,
+                                                  bool *compacted, struct errmsg *em)
+{
+    for (;;) {
+        struct ctl_rpc rpc = *CTL_PERSISTENT;
+        const Etcdserverpb__RangeRequest request = lock_search_request(search);
+        const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
+        *compacted = rpc.rc == E_COMPACTED;
+        if (*compacted) ctl_forget_error(ctl, em);
+        if (r == NULL) return NULL;
+        const int rc = lock_search_read(search, r);
+        if (rc < 0) (void)cli_fail_rc(em, rc);
+        if (rc <= 0) return rc == 0 ? r : NULL;
+    }
+}
+
+/* Where a contender stood at a revision. */
+struct place {
+    int state;
+    int64_t revision;
+    struct bytes predecessor; /* may be unknown; valid until the next call */
+    struct lock_search search;
+};
+
+/* Sends the txn that the state calls for, and updates the place. Returns an exit code. */
+static int advance(struct ctl *ctl, struct contender *c, struct place *p, struct errmsg *em)
+{
+    const Etcdserverpb__TxnResponse *r = call(ctl, c, p->state, em);
+    if (r == NULL) return CLI_ERROR;
+    p->predecessor = BYTES_EMPTY;
+    p->state = p->state == UNQUEUED      ? lock_read_enqueue(&c->claim, r)
+               : p->state == LOCK_SHARED ? lock_read_adopt(&c->claim, r)
+                                         : lock_read_check(&c->claim, r, &p->predecessor);
+    if (p->state < 0) return cli_fail_rc(em, p->state);
+    if (p->state != LOCK_EXPIRED) p->revision = r->header->revision;
+    if (p->state != LOCK_HIDDEN) return CLI_OK;
+    bool compacted = false;
+    lock_search_predecessor(&p->search, &c->claim, p->revision);
+    if (contend_search(ctl, &p->search, &compacted, em) == NULL)
+        return compacted ? CLI_OK : CLI_ERROR; /* a check follows */
+    p->predecessor = buf_bytes(&p->search.key);
+    p->state = lock_read_search(&c->claim, p->predecessor);
+    return CLI_OK;
+}
+
 static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
 {
-    const Etcdserverpb__TxnResponse *r = call(s->ctl, c, UNQUEUED, em);
-    if (r == NULL) return CLI_ERROR;
-    int state = lock_read_enqueue(&c->claim, r);
-    while (state == LOCK_WAITING || state == LOCK_SHARED) {
-        struct bytes predecessor = BYTES_EMPTY;
-        if (state == LOCK_WAITING && c->only_tries)
-            return cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
-        r = call(s->ctl, c, state, em);
-        if (r == NULL) return CLI_ERROR;
-        state = state == LOCK_SHARED ? lock_read_adopt(&c->claim, r)
-                                     : lock_read_check(&c->claim, r, &predecessor);
-        if (predecessor.len > 0 && !await_deletion(s->ctl, c, predecessor, r->header->revision))
-            return cli_fail_rc(em, E_INTR);
+    struct place p = {.state = UNQUEUED};
+    int status = CLI_OK;
+    lock_search_init(&p.search, s->ctl->arena.alloc);
+    while (status == CLI_OK && p.state != LOCK_OWNED && p.state != LOCK_EXPIRED) {
+        if (p.state == LOCK_WAITING && c->only_tries) {
+            status = cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
+        } else if (p.predecessor.len > 0 && !await_deletion(s->ctl, c, p.predecessor, p.revision)) {
+            status = cli_fail_rc(em, E_INTR);
+        } else {
+            status = advance(s->ctl, c, &p, em);
+        }
     }
-    if (state == LOCK_EXPIRED) s->lost = true;
-    if (state != LOCK_OWNED) return cli_fail_rc(em, state < 0 ? state : E_LEASE_NOT_FOUND);
-    c->revision = r->header->revision;
+    lock_search_deinit(&p.search);
+    if (status != CLI_OK) return status;
+    if (p.state == LOCK_EXPIRED) {
+        s->lost = true;
+        return cli_fail_rc(em, E_LEASE_NOT_FOUND);
+    }
+    c->revision = p.revision;
     return CLI_OK;
 }
 

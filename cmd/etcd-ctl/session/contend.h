@@ -2,7 +2,7 @@
 #ifndef ETCD_CTL_SESSION_CONTEND_H
 #define ETCD_CTL_SESSION_CONTEND_H
 
-#include "lock/lock.h"
+#include "lock/search.h"
 #include "session.h"
 
 /* The exit code of --wait-timeout. */
@@ -21,6 +21,11 @@ struct contender {
     struct backoff pause;
     struct errmsg guard_error;
 };
+
+/* Runs a search that has begun, in a job. Returns its last response, until the next call, or NULL.
+ * Then `*compacted` tells whether its revision is gone, which is not an error in `em`. */
+const Etcdserverpb__RangeResponse *contend_search(struct ctl *ctl, struct lock_search *search,
+                                                  bool *compacted, struct errmsg *em);
 
 /* Grants the session's lease and waits until the contender owns the lock. Returns an exit code. */
 int contend_acquire(struct session *s, struct contender *c, struct errmsg *em);

@@ -29,6 +29,12 @@ leader_sequence(struct rpc_call *c, const V3electionpb__LeaderKey *leader, struc
         rpc__fail_text(c, GRPC_UNKNOWN, "\"leader\" field must be provided");
         return NULL;
     }
+    if (leader->rev <= 0) { /* it would match a key that is gone, and none that exists */
+        rpc__fail_text(
+            c, GRPC_INVALID_ARGUMENT,
+            "\"leader.rev\" field must be provided; pass the leader that Campaign returned");
+        return NULL;
+    }
     *claim = (struct lock_claim){.key = bytes_of(leader->key.data, leader->key.len),
                                  .lease = leader->lease,
                                  .revision = leader->rev};
@@ -92,15 +98,41 @@ static struct rpc_sequence *name_sequence(struct rpc_call *c, struct bytes msg)
     return r == NULL ? NULL : rpc__sequence_new(c, r->name, 0, RPC_NO_BYTES);
 }
 
+static void find_leader(struct rpc_sequence *seq, const struct rpc_step *step, int64_t revision)
+{
+    lock_search_owner(&seq->search, &seq->claim, revision);
+    rpc__sequence_search(seq, step);
+}
+
+static void on_leader_not_found(struct rpc_sequence *seq)
+{
+    if (!seq->compacted) {
+        rpc__sequence_fail(seq);
+        return;
+    }
+    seq->code = GRPC_OK;
+    find_leader(seq, seq->step, 0);
+}
+
+/* Returns as rpc__sequence_found(). `seq->header` then has the revision that was read. */
+static bool leader_is_found(struct rpc_sequence *seq, const Etcdserverpb__RangeResponse *r)
+{
+    if (!rpc__sequence_found(seq, r)) return false;
+    seq->header = *r->header;
+    seq->header.revision = seq->search.revision;
+    return true;
+}
+
 static void on_leader(struct rpc_sequence *seq, const void *response)
 {
     const Etcdserverpb__RangeResponse *r = response;
-    if (r->n_kvs == 0) {
+    if (!leader_is_found(seq, r)) return;
+    if (seq->search.key.len == 0) {
         refuse(seq, GRPC_UNKNOWN, "election: no leader");
         return;
     }
     V3electionpb__LeaderResponse out = V3ELECTIONPB__LEADER_RESPONSE__INIT;
-    out.header = r->header;
+    out.header = &seq->header;
     out.kv = r->kvs[0];
     rpc__sequence_reply(seq, &out.base);
 }
@@ -110,15 +142,16 @@ void rpc__election_leader(struct rpc_call *c, struct bytes msg)
     static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
                                          .method = "Range",
                                          .response = &etcdserverpb__range_response__descriptor,
-                                         .on_response = on_leader};
+                                         .on_response = on_leader,
+                                         .on_failure = on_leader_not_found};
     struct rpc_sequence *seq = name_sequence(c, msg);
-    if (seq != NULL)
-        rpc__sequence_start(seq, &STEP, lock_put_owner(&seq->claim, rpc__sequence_request(seq)));
+    if (seq != NULL) find_leader(seq, &STEP, 0);
 }
 
 /* --- Observe: read the leader, follow the changes until its key is deleted, and read again ---- */
 
-static void read_leader(struct rpc_sequence *seq);
+/* The successor is read at the revision of that deletion, so that none of its values is missed. */
+static void read_leader(struct rpc_sequence *seq, int64_t revision);
 
 static bool is_leader_key(const struct rpc_sequence *seq, const Mvccpb__KeyValue *kv)
 {
@@ -162,23 +195,24 @@ static void on_changes(struct rpc_sequence *seq, const void *response)
 {
     const Etcdserverpb__WatchResponse *r = response;
     int rc = 0;
-    bool deposed = false;
-    for (; seq->event_at < r->n_events && rc == 0 && !deposed; seq->event_at++) {
+    int64_t deposed_at = 0;
+    for (; seq->event_at < r->n_events && rc == 0 && deposed_at == 0; seq->event_at++) {
         const Mvccpb__Event *event = r->events[seq->event_at];
         bool vacant = seq->leader_key.len == 0;
-        if (!vacant && !is_leader_key(seq, event->kv)) continue;
+        if (vacant ? !lock_contends(&seq->claim, event->kv) : !is_leader_key(seq, event->kv))
+            continue;
         if (!has_buffer_space(seq)) return;
         Etcdserverpb__ResponseHeader header = *r->header;
         if (vacant) header.revision = event->kv->mod_revision;
-        deposed = event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-        if (!deposed) rc = report(seq, &header, event->kv);
+        if (event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE) deposed_at = event->kv->mod_revision;
+        if (deposed_at == 0) rc = report(seq, &header, event->kv);
     }
     seq->event_at = 0;
     if (rc < 0) {
         refuse(seq, err_grpc_code(rc), err_text(rc));
-    } else if (deposed || r->compact_revision != 0) {
+    } else if (deposed_at != 0 || r->compact_revision != 0) {
         seq->unshed = true;
-        read_leader(seq);
+        read_leader(seq, deposed_at);
     } else if (r->canceled) {
         refuse(seq, GRPC_CANCELED, r->cancel_reason);
     }
@@ -191,26 +225,28 @@ static void on_observed_leader(struct rpc_sequence *seq, const void *response)
                                           .response = &etcdserverpb__watch_response__descriptor,
                                           .on_response = on_changes};
     const Etcdserverpb__RangeResponse *r = response;
-    if (!has_buffer_space(seq)) return;
-    if (r->n_kvs == 0) buf_reset(&seq->leader_key);
-    int rc = r->n_kvs == 0 ? 0 : report(seq, r->header, r->kvs[0]);
+    if (!has_buffer_space(seq) || !leader_is_found(seq, r)) return;
+    const bool vacant = seq->search.key.len == 0;
+    if (vacant) buf_reset(&seq->leader_key);
+    int rc = vacant ? 0 : report(seq, &seq->header, r->kvs[0]);
     if (rc == 0)
-        rc = lock_put_watch_all(&seq->claim, r->header->revision, rpc__sequence_request(seq));
+        rc = lock_put_watch_all(&seq->claim, seq->header.revision, rpc__sequence_request(seq));
     rpc__sequence_start(seq, &WATCH, rc);
 }
 
-static void read_leader(struct rpc_sequence *seq)
+static void read_leader(struct rpc_sequence *seq, int64_t revision)
 {
     static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
                                          .method = "Range",
                                          .response = &etcdserverpb__range_response__descriptor,
                                          .on_response = on_observed_leader,
+                                         .on_failure = on_leader_not_found,
                                          .repeatable = true};
-    rpc__sequence_start(seq, &STEP, lock_put_owner(&seq->claim, rpc__sequence_request(seq)));
+    find_leader(seq, &STEP, revision);
 }
 
 void rpc__election_observe(struct rpc_call *c, struct bytes msg)
 {
     struct rpc_sequence *seq = name_sequence(c, msg);
-    if (seq != NULL) read_leader(seq);
+    if (seq != NULL) read_leader(seq, 0);
 }

@@ -3,15 +3,18 @@
  *   grant a lease (if none is given) -> enqueue -> [adopt] -> check <-> watch
  *                                                             check -> [adopt]
  *
+ * A search follows an enqueue, adoption or check that has met a key of another name. A lease that
+ * the call has granted is renewed during the wait, and before the reply.
+ *
  * Enqueue, adopt and check reply when the claim owns the lock. Once the call has written the key,
  * every failure and the departure of the client lead to its withdrawal. */
 #include "pb/pack.h"
+#include "rpc/lock/renewal.h"
 #include "rpc/lock/sequence.h"
 #include "v3electionpb.pb-c.h"
 #include "v3lockpb.pb-c.h"
 
 enum {
-    DEFAULT_TTL_S = 60,  /* of the lease for a request that names none, as upstream */
     WITHDRAWALS_MAX = 30 /* of three tries each, which outlast a partition of several minutes */
 };
 
@@ -42,28 +45,45 @@ static void on_not_withdrawn(struct rpc_sequence *seq)
 
 static void on_older(struct rpc_sequence *seq, const void *response)
 {
-    const Etcdserverpb__RangeResponse *r = response;
-    seq->claim.written = r->n_kvs > 0 ? seq->checked_revision : 0;
+    if (!rpc__sequence_found(seq, response)) return;
+    seq->claim.written = seq->search.key.len > 0 ? seq->kept_revision : 0;
     withdraw(seq);
 }
 
-/* A key has stayed if its turn has come and the latest write is another's. */
-static void on_withdrawn(struct rpc_sequence *seq, const void *response)
+static void find_older(struct rpc_sequence *seq, int64_t revision);
+
+/* A contender that is older now was also older at the time of the write. */
+static void on_no_older(struct rpc_sequence *seq)
+{
+    if (seq->compacted) {
+        find_older(seq, 0);
+    } else {
+        on_not_withdrawn(seq);
+    }
+}
+
+static void find_older(struct rpc_sequence *seq, int64_t revision)
 {
     static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
                                          .method = "Range",
                                          .response = &etcdserverpb__range_response__descriptor,
                                          .on_response = on_older,
-                                         .on_failure = on_not_withdrawn,
+                                         .on_failure = on_no_older,
                                          .completes = true,
                                          .repeatable = true};
-    seq->checked_revision = lock_read_withdraw(&seq->claim, response);
-    if (seq->checked_revision == 0) {
+    lock_search_predecessor(&seq->search, &seq->claim, revision);
+    rpc__sequence_search(seq, &STEP);
+}
+
+/* A key has stayed unless its latest write is known not to have won the lock. */
+static void on_withdrawn(struct rpc_sequence *seq, const void *response)
+{
+    seq->kept_revision = lock_read_withdraw(&seq->claim, response);
+    if (seq->kept_revision == 0) {
         rpc__sequence_fail(seq);
-        return;
+    } else {
+        find_older(seq, seq->kept_revision);
     }
-    int rc = lock_put_older(&seq->claim, seq->checked_revision, rpc__sequence_request(seq));
-    rpc__sequence_start(seq, &STEP, rc);
 }
 
 static void withdraw(struct rpc_sequence *seq)
@@ -108,21 +128,44 @@ static void reply_elected(struct rpc_sequence *seq)
     leader.key = rpc__binary(seq->claim.key);
     leader.rev = seq->claim.revision;
     leader.lease = seq->claim.lease;
-    response.header = &seq->header; /* that of the enqueue, as upstream */
+    response.header = &seq->header;
     response.leader = &leader;
     rpc__sequence_reply(seq, &response.base);
 }
 
-static void reply_owner(struct rpc_sequence *seq, Etcdserverpb__ResponseHeader *header)
+/* The header is that of the deciding read, so its revision has all writes of earlier owners. */
+static void reply_owner(struct rpc_sequence *seq)
 {
     if (seq->campaign) {
         reply_elected(seq);
         return;
     }
     V3lockpb__LockResponse response = V3LOCKPB__LOCK_RESPONSE__INIT;
-    response.header = header;
+    response.header = &seq->header;
     response.key = rpc__binary(seq->claim.key);
     rpc__sequence_reply(seq, &response.base);
+}
+
+static void on_renewed(struct rpc_sequence *seq, const void *response)
+{
+    const Etcdserverpb__LeaseKeepAliveResponse *r = response;
+    (r->ttl > 0 ? reply_owner : expire)(seq);
+}
+
+static void own(struct rpc_sequence *seq)
+{
+    static const struct rpc_step STEP = {
+        .service = "etcdserverpb.Lease",
+        .method = "LeaseKeepAlive",
+        .response = &etcdserverpb__lease_keep_alive_response__descriptor,
+        .on_response = on_renewed,
+        .on_failure = withdraw,
+        .repeatable = true};
+    if (seq->renewal == NULL || rpc__renewal_is_fresh(seq->renewal)) {
+        reply_owner(seq);
+        return;
+    }
+    rpc__sequence_start(seq, &STEP, rpc__renewal_put(seq->renewal, rpc__sequence_request(seq)));
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */
@@ -137,8 +180,8 @@ static void on_watched(struct rpc_sequence *seq, const void *response)
     } else if (r->created && !seq->watches_own_key) {
         /* A waiter whose lease ends learns it now, not when its turn would have come. */
         seq->watches_own_key = true;
-        int rc = lock_put_watch_delete(seq->claim.key, seq->checked_revision,
-                                       rpc__sequence_request(seq));
+        int rc =
+            lock_put_watch_delete(seq->claim.key, seq->header.revision, rpc__sequence_request(seq));
         if (rc < 0) {
             withdraw_because(seq, err_text(rc));
         } else if (rpc_local_sendable(seq->call)) {
@@ -158,24 +201,31 @@ static void on_not_watched(struct rpc_sequence *seq)
     check(seq);
 }
 
-static void on_checked(struct rpc_sequence *seq, const void *response)
+static void watch(struct rpc_sequence *seq, struct bytes predecessor)
 {
-    static const struct rpc_step WATCH = {.service = "etcdserverpb.Watch",
-                                          .method = "Watch",
-                                          .response = &etcdserverpb__watch_response__descriptor,
-                                          .on_response = on_watched,
-                                          .on_failure = on_not_watched};
-    const Etcdserverpb__TxnResponse *r = response;
-    struct bytes predecessor = BYTES_EMPTY;
-    int state = lock_read_check(&seq->claim, r, &predecessor);
+    static const struct rpc_step STEP = {.service = "etcdserverpb.Watch",
+                                         .method = "Watch",
+                                         .response = &etcdserverpb__watch_response__descriptor,
+                                         .on_response = on_watched,
+                                         .on_failure = on_not_watched};
+    seq->watches_own_key = false;
+    int rc = lock_put_watch_delete(predecessor, seq->header.revision, rpc__sequence_request(seq));
+    rpc__sequence_start(seq, &STEP, rc);
+}
+
+static void search(struct rpc_sequence *seq);
+
+/* Takes the step for the claim's state at `seq->header`. The `predecessor` may be unknown. */
+static void enter(struct rpc_sequence *seq, int state, struct bytes predecessor)
+{
     if (state == LOCK_OWNED) {
-        reply_owner(seq, r->header);
+        own(seq);
+    } else if (state == LOCK_WAITING && predecessor.len > 0) {
+        watch(seq, predecessor);
     } else if (state == LOCK_WAITING) {
-        seq->watches_own_key = false;
-        seq->checked_revision = r->header->revision;
-        int rc =
-            lock_put_watch_delete(predecessor, seq->checked_revision, rpc__sequence_request(seq));
-        rpc__sequence_start(seq, &WATCH, rc);
+        check(seq);
+    } else if (state == LOCK_HIDDEN) {
+        search(seq);
     } else if (state == LOCK_SHARED) {
         adopt(seq);
     } else if (state == LOCK_EXPIRED) {
@@ -183,6 +233,40 @@ static void on_checked(struct rpc_sequence *seq, const void *response)
     } else {
         withdraw_because(seq, err_text(state));
     }
+}
+
+static void on_searched(struct rpc_sequence *seq, const void *response)
+{
+    if (!rpc__sequence_found(seq, response)) return;
+    const struct bytes predecessor = buf_bytes(&seq->search.key);
+    enter(seq, lock_read_search(&seq->claim, predecessor), predecessor);
+}
+
+static void on_not_searched(struct rpc_sequence *seq)
+{
+    if (seq->compacted) seq->code = GRPC_OK;
+    (seq->compacted ? check : withdraw)(seq);
+}
+
+static void search(struct rpc_sequence *seq)
+{
+    static const struct rpc_step STEP = {.service = "etcdserverpb.KV",
+                                         .method = "Range",
+                                         .response = &etcdserverpb__range_response__descriptor,
+                                         .on_response = on_searched,
+                                         .on_failure = on_not_searched,
+                                         .repeatable = true};
+    lock_search_predecessor(&seq->search, &seq->claim, seq->header.revision);
+    rpc__sequence_search(seq, &STEP);
+}
+
+static void on_checked(struct rpc_sequence *seq, const void *response)
+{
+    const Etcdserverpb__TxnResponse *r = response;
+    struct bytes predecessor = BYTES_EMPTY;
+    const int state = lock_read_check(&seq->claim, r, &predecessor);
+    if (state >= 0) seq->header = *r->header;
+    enter(seq, state, predecessor);
 }
 
 static void check(struct rpc_sequence *seq)
@@ -206,16 +290,8 @@ static void proceed(struct rpc_sequence *seq, const Etcdserverpb__TxnResponse *r
         withdraw_because(seq, err_text(state < 0 ? state : E_CANCELED));
         return;
     }
-    if (state == LOCK_EXPIRED) {
-        key_is_gone(seq);
-        return;
-    }
     seq->header = *r->header;
-    if (state == LOCK_OWNED) {
-        reply_owner(seq, r->header);
-    } else {
-        (state == LOCK_SHARED ? adopt : check)(seq);
-    }
+    enter(seq, state, BYTES_EMPTY);
 }
 
 static void on_adopted(struct rpc_sequence *seq, const void *response)
@@ -296,8 +372,10 @@ void rpc__contend(struct rpc_sequence *seq)
         return;
     }
     Etcdserverpb__LeaseGrantRequest request = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    request.ttl = DEFAULT_TTL_S;
-    rpc__sequence_start(seq, &GRANT, pb_pack(&request.base, rpc__sequence_request(seq)));
+    request.ttl = RPC_LOCK_TTL_S;
+    int rc = rpc__renewal_new(seq, &seq->renewal);
+    if (rc == 0) rc = pb_pack(&request.base, rpc__sequence_request(seq));
+    rpc__sequence_start(seq, &GRANT, rc);
 }
 
 /* --- the handlers ----------------------------------------------------------------------------- */

@@ -2,7 +2,9 @@
 #include "rpc/lock/sequence.h"
 
 #include "base/assert.h"
+#include "pb/pack.h"
 #include "pb/unpack.h"
+#include "rpc/lock/renewal.h"
 #include "rpc/observe/trace.h"
 
 enum {
@@ -15,6 +17,8 @@ enum {
 static void sequence_free(struct rpc_sequence *seq)
 {
     rpc_local_close(seq->call);
+    rpc__renewal_free(seq->renewal);
+    lock_search_deinit(&seq->search);
     buf_deinit(&seq->request);
     buf_deinit(&seq->response);
     buf_deinit(&seq->leader_key);
@@ -53,6 +57,7 @@ struct rpc_sequence *rpc__sequence_new(struct rpc_call *c, ProtobufCBinaryData n
     buf_init(&seq->request, alloc, MEMORY_BYTES_MAX);
     buf_init(&seq->response, alloc, MEMORY_BYTES_MAX);
     buf_init(&seq->leader_key, alloc, MEMORY_BYTES_MAX);
+    lock_search_init(&seq->search, alloc);
     if (keep(seq, &seq->metadata.token) && keep(seq, &seq->metadata.traceparent) &&
         keep(seq, &seq->common_name) && keep(seq, &seq->name) && keep(seq, &seq->value) &&
         lock_claim_init(&seq->claim, seq->name, lease, &seq->arena) == 0) {
@@ -160,6 +165,7 @@ static void step_failed(struct rpc_sequence *seq, enum grpc_code code, struct by
     rpc__sequence_set_error(seq, code, text);
     seq->passing = is_passing(code);
     seq->denied = is_denial(code, text);
+    seq->compacted = bytes_eq(text, bytes_str(err_text(E_COMPACTED)));
     (seq->step->on_failure != NULL ? seq->step->on_failure : rpc__sequence_fail)(seq);
 }
 
@@ -168,23 +174,29 @@ static void step_failed_rc(struct rpc_sequence *seq, int rc)
     step_failed(seq, err_grpc_code(rc), bytes_str(err_text(rc)));
 }
 
-static void on_ready(void *arg);
+int rpc__sequence_call(const struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
+                       void *arg, struct rpc_local **out)
+{
+    const struct rpc_local_opts opts = {.method = method,
+                                        .metadata = seq->metadata,
+                                        .common_name = seq->common_name,
+                                        .address = bytes_str(seq->address),
+                                        .unshed = seq->unshed,
+                                        .on_ready = on_ready,
+                                        .arg = arg};
+    return rpc_local_open(seq->t, &opts, out);
+}
+
+static void on_step_ready(void *arg);
 
 static void send_request(struct rpc_sequence *seq)
 {
-    const struct rpc_local_opts opts = {
-        .method = rpc_method_find(seq->step->service, seq->step->method),
-        .metadata = seq->metadata,
-        .common_name = seq->common_name,
-        .address = bytes_str(seq->address),
-        .unshed = seq->unshed,
-        .on_ready = on_ready,
-        .arg = seq};
+    const size_t method = rpc_method_find(seq->step->service, seq->step->method);
     rpc_local_close(seq->call);
     seq->call = NULL;
     seq->tries++;
+    int rc = rpc__sequence_call(seq, method, on_step_ready, seq, &seq->call);
     seq->metadata.failover = GRPC_FAILOVER_NONE; /* this call may take effect */
-    int rc = rpc_local_open(seq->t, &opts, &seq->call);
     if (rc < 0) {
         step_failed_rc(seq, rc);
     } else {
@@ -215,7 +227,7 @@ static void call_ended(struct rpc_sequence *seq)
 }
 
 /* Handles one response and asks to be called again: the step may free the sequence. */
-static void on_ready(void *arg)
+static void on_step_ready(void *arg)
 {
     static const struct pb_unpack_opts UNPACK = {.bounds = &pb_bounds_own, .alias = true};
     struct rpc_sequence *seq = arg;
@@ -260,6 +272,20 @@ void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, 
     } else {
         send_request(seq);
     }
+}
+
+void rpc__sequence_search(struct rpc_sequence *seq, const struct rpc_step *step)
+{
+    const Etcdserverpb__RangeRequest request = lock_search_request(&seq->search);
+    rpc__sequence_start(seq, step, pb_pack(&request.base, rpc__sequence_request(seq)));
+}
+
+bool rpc__sequence_found(struct rpc_sequence *seq, const Etcdserverpb__RangeResponse *response)
+{
+    const int rc = lock_search_read(&seq->search, response);
+    if (rc < 0) step_failed_rc(seq, rc);
+    if (rc > 0) rpc__sequence_search(seq, seq->step);
+    return rc == 0;
 }
 
 void rpc__sequence_unpark(struct list *link)

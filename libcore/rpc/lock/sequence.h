@@ -26,7 +26,7 @@
 #define RPC_LOCK_SEQUENCE_H
 
 #include "base/errmsg.h"
-#include "lock/lock.h"
+#include "lock/search.h"
 #include "rpc/rpc_int.h"
 #include "rpc/transport/local.h"
 
@@ -66,9 +66,10 @@ struct rpc_sequence {
     struct arena decoded;
     enum grpc_code code; /* of the first failure */
     struct errmsg error;
-    bool passing; /* the latest failure was a timeout or Unavailable */
-    bool denied;  /* the latest failure concerned the client's token or permissions */
-    bool unshed;  /* it has a place in a queue or a watcher, which the memory limit must not take */
+    bool passing;   /* the latest failure was a timeout or Unavailable */
+    bool denied;    /* the latest failure concerned the client's token or permissions */
+    bool compacted; /* the latest failure was that of a read at a compacted revision */
+    bool unshed; /* it has a place in a queue or a watcher, which the memory limit must not take */
 
     /* The state of the Lock and Election services. */
     struct lock_claim claim;
@@ -77,8 +78,10 @@ struct rpc_sequence {
     bool contends; /* it is a Lock or Campaign, which a client may repeat */
     bool admitted; /* the member served when that call began */
     bool campaign;
-    Etcdserverpb__ResponseHeader header; /* of the enqueue */
-    int64_t checked_revision;            /* of the latest read of the queue */
+    struct lock_search search;
+    Etcdserverpb__ResponseHeader header; /* of the latest read of the queue */
+    int64_t kept_revision;               /* the mod revision of a key that a withdrawal has kept */
+    struct rpc_renewal *renewal;         /* NULL unless the sequence has granted the lease itself */
     bool watches_own_key;
     unsigned withdrawals;    /* the number of failed withdrawals */
     struct buf leader_key;   /* of an observer; empty without a leader */
@@ -101,6 +104,17 @@ struct buf *rpc__sequence_request(struct rpc_sequence *seq);
 /* Cancels the current call, and sends the request in a new call for `step`. `rc` is the result of
  * building the request; if negative, the step fails with that error. */
 void rpc__sequence_start(struct rpc_sequence *seq, const struct rpc_step *step, int rc);
+
+/* Starts `step`, a Range, with the next request of `seq->search`. */
+void rpc__sequence_search(struct rpc_sequence *seq, const struct rpc_step *step);
+
+/* Passes the response of such a step to the search, and returns true if the search has ended.
+ * Otherwise it has started the step again or failed it, which may have freed the sequence. */
+bool rpc__sequence_found(struct rpc_sequence *seq, const Etcdserverpb__RangeResponse *response);
+
+/* Gives a call of the sequence's client, beside its steps. Errors: as rpc_local_open(). */
+int rpc__sequence_call(const struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
+                       void *arg, struct rpc_local **out);
 
 /* Starts the failed step again once the member's outlook is no longer `outlook`. */
 void rpc__sequence_park(struct rpc_sequence *seq, enum rpc_outlook outlook);

@@ -37,6 +37,8 @@ static void respond(const struct apply_result *result, struct response *r)
         p->range.kvs = &p->kvs;
         p->range.n_kvs = op->row_count > 0;
         if (op->row_count == 0) continue;
+        /* Every key of the range is a contender's, and only its revisions matter. */
+        p->kv.key = (ProtobufCBinaryData){2, (uint8_t *)(uintptr_t) "c/"};
         p->kv.create_revision = op->rows[0].create;
         p->kv.mod_revision = op->rows[0].mod;
     }

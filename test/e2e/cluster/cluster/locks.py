@@ -203,6 +203,14 @@ def a_call_with_the_lease_of_a_command(q):
     until(lambda: q.near.metric(WATCHERS) == 0, "the end of the command's watch")
 
 
+def late_withdrawals_behind_another_name(q):
+    """The older key of that name must not pass for a contender that is still ahead."""
+    for story in (a_late_withdrawal, a_late_call_that_waits, a_repeat_that_has_waited):
+        q = Queue(q.cluster, q.route, f"{q.name}-")
+        q.call("kv/put", key=b64(f"{q.name}/other/1"))
+        story(q)
+
+
 def late_writes(folder):
     cluster = block_sender(folder)
     cluster.heal()
@@ -210,7 +218,7 @@ def late_writes(folder):
                   a_withdrawal_between_the_steps_of_the_repeat, a_withdrawal_while_the_repeat_waits,
                   a_repeat_whose_lease_ends, a_key_that_another_has_put,
                   a_key_that_another_has_put_gets_its_turn, a_repeat_that_has_waited,
-                  a_call_with_the_lease_of_a_command):
+                  a_call_with_the_lease_of_a_command, late_withdrawals_behind_another_name):
         for route in ROUTES:
             try:
                 story(Queue(cluster, route, story.__name__))
