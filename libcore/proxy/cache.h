@@ -24,6 +24,7 @@ struct cache_entry {
     struct bytes name; /* in the map */
     size_t bytes;
     uint64_t expires_ns; /* set by the caller; 0: never */
+    bool refreshing;     /* a read has been forwarded to replace it before it expires */
     bool anonymous;      /* a caller without a token has been allowed to read it */
 };
 

@@ -4,8 +4,8 @@
 enum { CHILD_FIELDS = 5 };
 
 static const struct layout {
-    uint8_t key; /* field numbers; 0: there is none */
-    uint8_t end;
+    uint8_t key;                    /* field numbers; 0: there is none */
+    uint8_t end;                    /* in a response, any second field that has the prefix */
     uint8_t children[CHILD_FIELDS]; /* the shapes of nested messages, by field number */
 } LAYOUTS[SHAPE_COUNT] = {
     [SHAPE_RANGE] = {KEY_FIELD, END_FIELD, {0}},
@@ -14,6 +14,10 @@ static const struct layout {
     [SHAPE_COMPARE] = {COMPARE_KEY, COMPARE_END, {0}},
     [SHAPE_OP] = {.children = {0, SHAPE_RANGE, SHAPE_PUT, SHAPE_DELETE, SHAPE_TXN}},
     [SHAPE_TXN] = {.children = {0, SHAPE_COMPARE, SHAPE_OP, SHAPE_OP}},
+    [SHAPE_NAMED] = {1, 0, {0}},
+    [SHAPE_UNLOCK] = {1, 0, {0}},
+    [SHAPE_LEADER_KEY] = {2, 0, {0}}, /* no server reads its name */
+    [SHAPE_OF_LEADER] = {.children = {[1] = SHAPE_LEADER_KEY}},
     [SHAPE_KV] = {KEY_FIELD, 0, {0}},
     [SHAPE_RANGE_RESPONSE] = {.children = {[RANGE_KVS] = SHAPE_KV}},
     [SHAPE_STREAM_RESPONSE] = {.children = {[1] = SHAPE_RANGE_RESPONSE}},
@@ -24,6 +28,10 @@ static const struct layout {
     [SHAPE_TXN_RESPONSE] = {.children = {[TXN_RESPONSES] = SHAPE_OP_RESPONSE}},
     [SHAPE_TTL_RESPONSE] = {LEASE_KEYS, 0, {0}},
     [SHAPE_EVENT] = {.children = {[EVENT_KV] = SHAPE_KV, [EVENT_PREV_KV] = SHAPE_KV}},
+    [SHAPE_LOCK_RESPONSE] = {2, 0, {0}},
+    [SHAPE_ELECTED] = {2, 1, {0}},
+    [SHAPE_CAMPAIGN_RESPONSE] = {.children = {[2] = SHAPE_ELECTED}},
+    [SHAPE_LEADER_RESPONSE] = {.children = {[2] = SHAPE_KV}},
 };
 
 struct level {
@@ -94,7 +102,7 @@ static void put_request_keys(struct pb_writer *w, enum shape shape, struct bytes
 {
     if (!has_request_keys(shape)) return;
     struct key_range range = range_of(shape, msg);
-    if (range.key.len > 0)
+    if (range.key.len > 0 || shape == SHAPE_NAMED)
         proxy__put_prefixed(w, prefix, range, LAYOUTS[shape].key, LAYOUTS[shape].end);
 }
 

@@ -17,7 +17,11 @@ enum shape {
     SHAPE_COMPARE,
     SHAPE_OP,
     SHAPE_TXN,
-    SHAPE_KV, /* from here on, parts of responses */
+    SHAPE_NAMED, /* a request for the lock or election of a name, which may be empty */
+    SHAPE_UNLOCK,
+    SHAPE_LEADER_KEY,
+    SHAPE_OF_LEADER, /* Proclaim and Resign */
+    SHAPE_KV,        /* from here on, parts of responses */
     SHAPE_RANGE_RESPONSE,
     SHAPE_STREAM_RESPONSE,
     SHAPE_PUT_RESPONSE,
@@ -27,6 +31,10 @@ enum shape {
     SHAPE_TTL_RESPONSE,
     SHAPE_EVENT,
     SHAPE_WATCH_RESPONSE,
+    SHAPE_LOCK_RESPONSE,
+    SHAPE_ELECTED, /* the LeaderKey of a response */
+    SHAPE_CAMPAIGN_RESPONSE,
+    SHAPE_LEADER_RESPONSE,
     SHAPE_COUNT
 };
 
@@ -40,7 +48,7 @@ void proxy__put_prefixed(struct pb_writer *w, struct bytes prefix, struct key_ra
 
 /* Appends `msg` with `prefix` added to the keys of a request, or removed from those of a response.
  * Keys of a response that lack the prefix are left out. A request with an empty key stays without
- * a key, whatever its range end, so that the server rejects it.
+ * a key, whatever its range end, so that the server rejects it. An empty name gets the prefix.
  * Errors, in `w->rc`: E_PROTO; E_TOOBIG nested deeper than KEYS_DEPTH_MAX; E_NOMEM. */
 void proxy__rewrite(struct pb_writer *w, enum shape shape, struct bytes msg, struct bytes prefix);
 

@@ -49,6 +49,13 @@ static const struct special {
     {"MemberList", &proxy__member_list_handler, SHAPE_NONE, SHAPE_NONE, true},
     {"Status", &RELAY, SHAPE_NONE, SHAPE_NONE, true},
     {"AuthEnable", &proxy__auth_handler, SHAPE_NONE, SHAPE_NONE, false},
+    {"Lock", &RELAY, SHAPE_NAMED, SHAPE_LOCK_RESPONSE, false},
+    {"Unlock", &RELAY, SHAPE_UNLOCK, SHAPE_NONE, false},
+    {"Campaign", &RELAY, SHAPE_NAMED, SHAPE_CAMPAIGN_RESPONSE, false},
+    {"Proclaim", &RELAY, SHAPE_OF_LEADER, SHAPE_NONE, false},
+    {"Resign", &RELAY, SHAPE_OF_LEADER, SHAPE_NONE, false},
+    {"Leader", &RELAY, SHAPE_NAMED, SHAPE_LEADER_RESPONSE, false},
+    {"Observe", &RELAY, SHAPE_NAMED, SHAPE_LEADER_RESPONSE, false},
 };
 
 static void specialize(struct method *m)
@@ -299,7 +306,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     buf_init(&c->request, p->alloc, UINT32_MAX);
     list_init(&c->turn);
     list_init(&c->check_link);
-    if (p->opts.log_calls) c->began_ns = proxy__now();
+    c->began_ns = proxy__now();
     m->started++;
     grpc_call_set_data(call, c);
     return m->kind;
@@ -368,7 +375,8 @@ void proxy__methods_init(struct proxy *p)
         const struct served *s = &SERVED[i];
         struct method *m = &p->methods[p->method_count++];
         *m = (struct method){s->service, s->name, s->path, s->kind, .handler = &RELAY};
-        if (strncmp(s->service, "etcdserverpb.", strlen("etcdserverpb.")) == 0) specialize(m);
+        if (strcmp(s->service, "grpc.health.v1.Health") != 0)
+            specialize(m); /* it has a Watch too */
         m->contends = strcmp(s->name, "Lock") == 0 || strcmp(s->name, "Campaign") == 0;
         ASSERT(m->handler != &RELAY || m->kind == GRPC_UNARY || m->kind == GRPC_SERVER_STREAM);
     }

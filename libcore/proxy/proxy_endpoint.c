@@ -17,9 +17,7 @@ static void on_up(void *arg, struct client_endpoint *e)
 {
     struct proxy *p = arg;
     if (e->failures > 0) forget_cluster(p);
-    /* The cluster may have been restored from a snapshot, but the member may also lag. */
-    if (p->cache.written_revision > 0) p->doubt_ns = proxy__now();
-    p->cache.written_revision = 0;
+    p->cache.written_revision = 0; /* the cluster may have been restored from a snapshot */
     LOG(p->opts.log, LOG_INFO, "connected to an endpoint", LOGF_STR("endpoint", e->address.place));
     proxy__forwards_wake(p);
 }

@@ -72,14 +72,13 @@ struct call {
     struct grpc_call *grpc;
     struct origin origin;
     struct forward *forward; /* cancelled when the call ends */
-    struct buf request;      /* of a KV call, with the namespace added */
+    struct buf request;      /* of a call with keys, with the namespace added */
     struct list turn;        /* in its connection's list, while it waits to be admitted */
     bool admitted;
     struct pipe *pipe;
     void *state; /* the handler's */
     size_t bytes;
     uint64_t began_ns;
-    bool decided;   /* of a write: the proxy knows whether it was executed */
     bool permitted; /* the cluster has confirmed that the caller may read the requested keys */
     int64_t permitted_revision; /* of the member that has confirmed it */
     struct list check_link;     /* in a list of proxy_anonymous.c, while it waits for a check */
@@ -139,7 +138,6 @@ struct proxy {
     size_t fetch_count;      /* requests for /metrics in flight */
 
     struct cache cache;
-    uint64_t doubt_ns; /* not 0: reads since then may lack a write that went through this proxy */
     _Atomic uint64_t resets_slowed;
     uint64_t cache_hits;
     uint64_t cache_misses;

@@ -1,5 +1,6 @@
 /* Lease keep-alives. All client streams with the same credentials share one stream to the cluster,
- * a keeper. A request for a lease that is being renewed gets the response of that renewal. */
+ * a keeper. Requests that arrive while their lease is being renewed share the next renewal: the
+ * response on its way may be older than a revocation, and its TTL began before they asked. */
 #include "proxy/proxy_int.h"
 
 #include "base/assert.h"
@@ -26,8 +27,9 @@ struct keeper {
 };
 
 struct renewal {
-    struct list link; /* in `unsent` or `sent` */
-    struct list waiters;
+    struct list link;    /* in `unsent` or `sent` */
+    struct list waiters; /* that arrived before it was last sent */
+    struct list later;   /* the others */
     int64_t lease;
 };
 
@@ -70,9 +72,22 @@ static void waiter_free(struct waiter *w)
 static void renewal_free(struct keeper *k, struct renewal *r)
 {
     ASSERT(list_empty(&r->waiters));
+    ASSERT(list_empty(&r->later));
     (void)map_u64_remove(&k->renewals, (uint64_t)r->lease);
     list_remove(&r->link);
     proxy__release(k->p, r, sizeof *r);
+}
+
+/* Frees a renewal whose waiters have their responses, unless later ones need it again. */
+static void renewal_end(struct keeper *k, struct renewal *r)
+{
+    if (list_empty(&r->later)) {
+        renewal_free(k, r);
+        return;
+    }
+    list_remove(&r->link);
+    list_push_back(&k->unsent, &r->link);
+    proxy__defer(k->p, &k->job);
 }
 
 /* --- the stream to the cluster ---------------------------------------------------------------- */
@@ -102,6 +117,7 @@ static void on_keeper_job(struct job *job)
            proxy__forward_writable(k->forward)) {
         struct renewal *r = first_of(&k->unsent);
         uint8_t request[1 + PB_VARINT_BYTES_MAX];
+        list_splice_back(&r->waiters, &r->later);
         if (list_empty(&r->waiters)) {
             renewal_free(k, r);
             continue;
@@ -133,7 +149,7 @@ static void on_renewed(void *arg, struct bytes msg)
         if (proxy__send(c->call, &(struct grpc_part){.bytes = msg}, 1) < 0) c->lost_response = true;
         proxy__defer(k->p, &c->job);
     }
-    renewal_free(k, r);
+    renewal_end(k, r);
     if (k->singly) proxy__defer(k->p, &k->job);
 }
 
@@ -151,7 +167,7 @@ static void fail_culprit(struct keeper *k, const struct outcome *o)
     if (r->link.next != &k->sent) return;
     while (!list_empty(&r->waiters))
         proxy__finish(first_waiter(r)->client->call, o->code, o->text);
-    renewal_free(k, r);
+    renewal_end(k, r);
 }
 
 static bool gives_up_on_leader(struct keeper *k, const struct outcome *o)
@@ -308,6 +324,7 @@ static struct renewal *renewal_for(struct keeper *k, int64_t lease)
     if (r == NULL) return NULL;
     r->lease = lease;
     list_init(&r->waiters);
+    list_init(&r->later);
     list_push_back(&k->unsent, &r->link);
     (void)map_u64_put(&k->renewals, (uint64_t)lease, r);
     proxy__defer(k->p, &k->job);
@@ -324,7 +341,7 @@ static void on_request(struct call *call, struct bytes msg)
         return;
     }
     w->client = c;
-    list_push_back(&r->waiters, &w->in_renewal);
+    list_push_back(&r->later, &w->in_renewal);
     list_push_back(&c->waiters, &w->in_client);
     c->pending++;
     if (!takes_requests(c)) grpc_call_hold(call->grpc);

@@ -6,7 +6,13 @@
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
-enum { DOUBTED_LIFE_MS_MIN = 1000 }; /* so that frequent cancellations do not turn the cache off */
+enum {
+    /* Of an entry for the current revision. The proxy is not told of writes that go past it, of
+     * expired leases, or of a write that takes effect after it was canceled. */
+    ENTRY_LIFE_MS = 1000,
+    /* So long before its end, one read replaces an entry, so that its readers do not all miss. */
+    REFRESH_MS = 100
+};
 
 static bool is_anonymous(const struct call *c)
 {
@@ -118,23 +124,6 @@ bool proxy__may_serve(struct call *c, struct key_range range, struct bytes respo
 
 /* --- reads ------------------------------------------------------------------------------------ */
 
-/* A write with an unknown outcome can be executed at any later time, and the proxy is not told. An
- * entry therefore lives only as long again as the doubt has lasted: if the write takes effect after
- * five seconds, it is seen after ten, and the misses become ever rarer. */
-static uint64_t expiry_ns(const struct proxy *p, const struct range_request *q)
-{
-    if (p->doubt_ns == 0 || (int64_t)q->numbers[RANGE_REVISION] > 0) return 0;
-    const uint64_t now = proxy__now();
-    const uint64_t least_ns = DOUBTED_LIFE_MS_MIN * PROXY_MS_NS;
-    return now + (now - p->doubt_ns > least_ns ? now - p->doubt_ns : least_ns);
-}
-
-/* An old response is better than none while the cluster is away. */
-static bool has_expired(const struct proxy *p, const struct cache_entry *e)
-{
-    return e->expires_ns != 0 && e->expires_ns <= proxy__now() && proxy__connected(p);
-}
-
 static void store(const struct call *c, struct bytes request, struct bytes response)
 {
     struct range_request q;
@@ -142,7 +131,8 @@ static void store(const struct call *c, struct bytes request, struct bytes respo
     struct cache_entry *e = proxy__cache_put(&c->p->cache, &q, response);
     if (e == NULL) return;
     e->anonymous = is_anonymous(c);
-    e->expires_ns = expiry_ns(c->p, &q);
+    if ((int64_t)q.numbers[RANGE_REVISION] <= 0)
+        e->expires_ns = c->began_ns + ENTRY_LIFE_MS * PROXY_MS_NS;
 }
 
 void proxy__range_done(void *call, const struct outcome *o)
@@ -166,12 +156,34 @@ void proxy__range_forward(struct call *c)
     proxy__forward_call(c, &opts);
 }
 
+/* Returns whether the entry has expired, or this read is to replace it before it does. */
+static bool is_due(const struct cache_entry *e)
+{
+    const uint64_t early_ns = e->refreshing ? 0 : REFRESH_MS * PROXY_MS_NS;
+    return e->expires_ns != 0 && e->expires_ns <= proxy__now() + early_ns;
+}
+
+/* An old response is better than none while the cluster is away. Only callers without a token can
+ * be served then, and their shared check shows whether it is away. */
+static enum verdict judge_due(struct call *c, const struct cache_entry *e)
+{
+    if (!e->anonymous || !is_anonymous(c)) return VERDICT_UNKNOWN;
+    const enum verdict v = proxy__judge_anonymous(c);
+    return c->checked && v == VERDICT_SERVE ? VERDICT_UNKNOWN : v;
+}
+
 static bool read_cache(struct call *c, const struct range_request *q)
 {
     struct proxy *p = c->p;
     struct cache_entry *e = proxy__cache_get(&p->cache, q);
-    if (e == NULL || has_expired(p, e) ||
-        (p->opts.ordering && proxy__revision(e->response) < p->highest_revision)) {
+    if (e != NULL && p->opts.ordering && proxy__revision(e->response) < p->highest_revision)
+        e = NULL;
+    const enum verdict v = e == NULL   ? VERDICT_UNKNOWN
+                           : is_due(e) ? judge_due(c, e)
+                                       : VERDICT_SERVE;
+    if (v == VERDICT_WAITS) return true;
+    if (v == VERDICT_UNKNOWN) {
+        if (e != NULL) e->refreshing = true;
         p->cache_misses++;
         return false;
     }
@@ -255,7 +267,6 @@ void proxy__write_done(void *call, const struct outcome *o)
     }
     int64_t revision = proxy__revision(o->response);
     if (revision > cache->written_revision) cache->written_revision = revision;
-    c->decided = !o->uncertain;
     proxy__complete(c, o);
 }
 
@@ -276,7 +287,7 @@ static void on_write(struct call *c, struct bytes msg)
 /* Reads that ran beside the write may have stored the old value, however the write ended. */
 static void on_write_drop(struct call *c)
 {
-    if (c->request.len > 0 && invalidate(c, false) && !c->decided) c->p->doubt_ns = proxy__now();
+    if (c->request.len > 0) (void)invalidate(c, false);
     proxy__leasing_write_drop(c);
 }
 

@@ -187,12 +187,24 @@ int64_t proxy__leasing_owned(const struct leasing *l, struct bytes key)
 
 /* --- reads ------------------------------------------------------------------------------------ */
 
-/* A key with a lease may vanish without a write, so its value is not stored. */
+/* Returns whether the key has the form NAME/LEASE, which a member's Lock or Campaign may create. */
+static bool may_contend(struct bytes key)
+{
+    static const char LEASE_TEXT[] = "-0123456789abcdef";
+    size_t at = key.len;
+    while (at > 0 && memchr(LEASE_TEXT, key.data[at - 1], sizeof LEASE_TEXT - 1) != NULL)
+        at--;
+    return at > 0 && at < key.len && key.data[at - 1] == '/';
+}
+
+/* A key with a lease may vanish without a write, so its value is not stored. Neither is the
+ * absence of a contender's key, since the Lock and Election services know nothing of leasing. */
 static void store_value(struct leased *k, struct bytes response)
 {
     struct leasing *l = k->leasing;
+    const struct bytes kv = proxy__field(response, RANGE_KVS);
     if (k->spoiled || k->revision == 0 || l->bytes + response.len > l->bytes_max ||
-        proxy__number(proxy__field(response, RANGE_KVS), KV_LEASE) != 0)
+        proxy__number(kv, KV_LEASE) != 0 || (kv.data == NULL && may_contend(k->key)))
         return;
     ASSERT(k->value.len == 0);
     if (buf_put_bytes(&k->value, response) == 0) l->bytes += response.len;

@@ -242,9 +242,9 @@ def both_listeners_serve_health_and_metrics(folder):
     (port,) = free_ports(1)
     _, proxy, _, through = setup(folder, f"--metrics-addr=http://127.0.0.1:{port}",
                                  "--enable-pprof")
-    through.put("k", "v")
+    at_revision = (4, through.put("k", "v").header[3])  # such an entry does not expire
     for _ in range(3):
-        cached(through, "k")
+        cached(through, "k", b"", at_revision)
     for at in (proxy.port, port):
         for path in ("/health", "/proxy/health"):
             until(lambda p=path, n=at: proxy.http(p, port=n)[::2]

@@ -35,7 +35,7 @@ def concurrent_keep_alives_of_a_lease_are_merged(folder):
         until(lambda: proxy.metric(RECEIVED) == 12, "the requests")
     for stream in streams:
         expect(sorted(stream.next() for _ in range(4)), [(1, 600), (1, 600), (2, 600), (404, 0)])
-    expect(metric(m, "etcd_debugging_lease_renewed_total"), 2)
+    expect(metric(m, "etcd_debugging_lease_renewed_total"), 4, "the first and the later requests")
     expect(metric(m, 'grpc_server_started_total{grpc_method="LeaseKeepAlive"'), 1)
 
 

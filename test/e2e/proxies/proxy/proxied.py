@@ -176,6 +176,13 @@ def cached(caller, key, end=b"", *more, **metadata):
     return caller.range(key, end, SERIALIZABLE, *more, **metadata)
 
 
+def hits_of(proxy, reads):
+    """Returns the cache hits during `reads`. A caller repeats them if an entry has expired."""
+    before = proxy.metric("etcd_grpc_proxy_cache_hits_total")
+    reads()
+    return proxy.metric("etcd_grpc_proxy_cache_hits_total") - before
+
+
 def revision(answer):
     return answer.header[3]
 

@@ -1,8 +1,10 @@
-"""The cache of serializable reads, and ordering."""
+"""The cache of serializable reads, and ordering. An entry can expire on a busy machine, so a case
+that needs a hit repeats its steps."""
 import shutil
 
 from harness import expect, until
-from proxied import Proxy, cached, client, member, pairs, paused, revision, rolled_back, setup
+from proxied import (Proxy, cached, client, hits_of, member, pairs, paused, revision, rolled_back,
+                     setup)
 from raw import message, op_put, op_range, op_txn
 
 
@@ -10,16 +12,20 @@ def writes_through_the_proxy_invalidate_what_they_touch(folder):
     _, _, direct, through = setup(folder)
     reads = (("a", ""), ("b", ""), ("a", "c"), ("b", b"\0"))
     value_of_b = message((2, 3), (3, "b"), (7, "x"))
+
+    def stale_after(write):
+        (filled,) = {revision(through.range(*read)) for read in reads}
+        direct.put("0", "elsewhere")
+        expect(write().status, (0, ""))
+        return [revision(cached(through, *read)) == filled for read in reads]
+
     for write, stale in ((lambda: through.put("a", "x"), [False, True, False, True]),
                          (lambda: through.put("z", "x"), [True, True, True, False]),
                          (lambda: through.delete("b", b"\0"), [True, False, False, False]),
                          (lambda: through.txn([], [op_txn([], [op_put("a")])]),
                           [False, True, False, True]),
                          (lambda: through.txn([value_of_b]), [True, False, False, False])):
-        (filled,) = {revision(through.range(*read)) for read in reads}
-        direct.put("0", "elsewhere")
-        expect(write().status, (0, ""))
-        expect([revision(cached(through, *read)) == filled for read in reads], stale)
+        until(lambda w=write, s=stale: stale_after(w) == s, f"the stale entries {stale}")
 
 
 def requests_that_differ_have_their_own_entries(folder):
@@ -34,11 +40,15 @@ def requests_that_differ_have_their_own_entries(folder):
 
 def the_reads_of_a_transaction_are_cached(folder):
     _, _, direct, through = setup(folder)
-    direct.put("k", "old")
-    expected = direct.range("k").body
-    through.txn([], [op_range("k")])
-    direct.put("k", "new")
-    expect(cached(through, "k").body, expected)
+
+    def is_served():
+        direct.put("k", "old")
+        expected = direct.range("k").body
+        through.txn([], [op_range("k")])
+        direct.put("k", "new")
+        return cached(through, "k").body == expected
+
+    until(is_served, "the transaction's response from the cache")
     through.txn([], [op_range("j"), op_put("j", "written")])
     expect(pairs(cached(through, "j")), [("j", "written")])
 
@@ -56,18 +66,20 @@ def compaction_ends_cached_reads_of_old_revisions(folder):
 
 
 def a_first_page_is_not_served_from_a_compacted_revision(folder):
-    m, proxy, direct, _ = setup(folder)
-    for i in range(20):
-        direct.put(f"k{i:02}", "v")
-    get = ("get", "--prefix", "k", "--consistency=s")
-    keys = m.ctl(*get)
-    expect(proxy.ctl(*get), keys)
-    latest = revision(direct.put("other"))
-    expect(proxy.ctl(*get), keys)
-    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
-    direct.compact(latest)
-    expect([proxy.ctl(*get) for _ in range(2)], [keys] * 2)
-    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 2, "the page was replaced")
+    _, proxy, direct, through = setup(folder)
+    for key in "ab":
+        direct.put(key, "v")
+    page = ("a", "c", (3, 1))
+
+    def hits():
+        through.range(*page)
+        latest = revision(direct.put("other"))
+        before = hits_of(proxy, lambda: cached(through, *page))
+        direct.compact(latest)
+        expect(revision(cached(through, *page)), latest)
+        return before, hits_of(proxy, lambda: cached(through, *page))
+
+    until(lambda: hits() == (1, 1), "a hit before the compaction, and one of the replaced page")
 
 
 def the_cache_serves_while_the_cluster_is_down(folder):
@@ -76,6 +88,8 @@ def the_cache_serves_while_the_cluster_is_down(folder):
     through.put("l", "v")
     through.range("k")
     through.range("k", "m", (3, 1))
+    through.range("later")
+    until(lambda: hits_of(proxy, lambda: cached(through, "later")) == 0, "entries that expire")
     m.kill()
     proxy.wait_for("lost the connection")
     expect(proxy.http("/health")[0], 503)

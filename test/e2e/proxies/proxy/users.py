@@ -31,8 +31,14 @@ def the_cache_checks_every_reader(folder):
         expect(cached(through, "secret", token=bob).status, DENIED)
         expect(cached(through, "secret", token="forged.1").status, BAD_TOKEN)
         expect(cached(through, "secret").status, no_user())
-    expect(pairs(cached(through, "secret", token=carol)), [("secret", "1")])
-    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 1)
+    expect(proxy.metric("etcd_grpc_proxy_cache_hits_total"), 0)
+
+    def read_after_alice():
+        through.range("secret", token=alice)
+        expect(pairs(cached(through, "secret", token=carol)), [("secret", "1")])
+        return proxy.metric("etcd_grpc_proxy_cache_hits_total")
+
+    until(read_after_alice, "a hit before the entry expires")
     revoke(root, "alice")
     expect(cached(through, "secret", token=alice).status, DENIED)
 

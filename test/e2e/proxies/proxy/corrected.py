@@ -1,0 +1,430 @@
+"""Faults of upstream in watches, locks, elections and the proxy. Each case judges by what the API
+promises. The long form also runs it with upstream's server and proxy, where it must fail."""
+import os
+import random
+import re
+import signal
+import struct
+import time
+from unittest import mock
+
+import cluster
+import harness
+from auth_api import OK
+from background import Background
+from departures import Barrier
+from harness import BIN, DEADLINE_S, PATIENCE, expect, until
+from keep_alives import RECEIVED, KeepAlive
+from proxied import (CLIENTS, Ended, Proxy, Stream, Watch, cached, client, member, pairs, plain,
+                     revision, watches_at)
+from raw import kvs, message, one, op_delete, op_put, op_txn, varint
+
+LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
+CTL = os.path.join(BIN, "etcd-ctl")
+INVALID_ARGUMENT = 3
+PAGE_BYTES = 4096
+SEARCH_PAGE_KEYS = 256
+BACKLOG_MIB = 24  # more than the buffers between a member and a client hold
+
+
+def alone(folder):
+    m = member(folder)
+    return m, client(m)
+
+
+def behind_proxy(folder, *flags):
+    """As proxied.setup(), but it waits for no log line that only our proxy has."""
+    m, direct = alone(folder)
+    proxy = Proxy(folder, [m], *flags).start()
+    until(lambda: proxy.ctl("get", "k", check=False).returncode == 0, "a proxy that serves")
+    return m, proxy, direct, client(proxy)
+
+
+# --- watches --------------------------------------------------------------------------------------
+
+
+def expect_progress(watch, direct):
+    """The stream watches "k". Two more requests and an event show that no response will come."""
+    now = revision(direct.range("k"))
+    watch.progress().request("other")
+    seen = [watch.next()]
+    while not seen[-1].created:
+        seen.append(watch.next())
+    direct.put("k")
+    while not seen[-1].events:
+        seen.append(watch.next())
+    expect([r.revision for r in seen if r.id == -1], [now], "the progress responses")
+
+
+def progress_is_reported_to_a_watcher_of_the_next_revision(folder):
+    m, direct = alone(folder)
+    expect_progress(Watch(m).create("k", start=revision(direct.put("k")) + 1), direct)
+
+
+def progress_is_reported_beside_a_compacted_watcher(folder):
+    m, direct = alone(folder)
+    direct.put("k")
+    compacted = revision(direct.put("k"))
+    direct.compact(compacted)
+    watch = Watch(m).create("k").create("k", start=1)
+    expect(watch.next().compacted, compacted)
+    expect_progress(watch, direct)
+
+
+def a_watch_at_the_compacted_revision_misses_no_event(folder):
+    m, proxy, direct, _ = behind_proxy(folder)
+    twice = revision(direct.txn([], [op_txn([], [op_put("k")]), op_txn([], [op_delete("k")])]))
+    direct.put("k", "next")
+    expect(len(Watch(m).create("k", start=twice).next().events), 3)
+    direct.compact(twice, physical=True)
+    for server in (m, proxy):
+        response = Watch(server).create("k", start=twice).next()
+        expect((response.events, response.compacted), ([], twice + 1))
+        expect(Watch(server).create("k", start=twice + 1).values(1), ["next"])
+
+
+def outdate_a_page(m):
+    """Takes the last record off a leaf in the middle of the history, as it was before a write."""
+    is_bbolt = m.program == os.environ.get("ETCD_PEER")
+    flags_at, length_at, record = (8, 10, 1) if is_bbolt else (10, 12, 2)
+    with open(os.path.join(m.data, "member/snap/db"), "r+b", buffering=0) as file:
+        data, leaves = file.read(), {}
+        for at in range(0, len(data), PAGE_BYTES):
+            keys = re.findall(rb"\0{6}(..)_\0{8}", data[at:at + PAGE_BYTES], re.DOTALL)
+            if struct.unpack_from("<H", data, at + flags_at) == (2,) and len(keys) > 1:
+                leaves[at] = keys
+        middle = sorted(set().union(*leaves.values()))
+        for at in (at for at, keys in leaves.items() if middle[len(middle) // 2] in keys):
+            length, = struct.unpack_from("<H", data, at + length_at)
+            file.seek(at + length_at)
+            file.write(struct.pack("<H", length - record))
+
+
+def a_watch_does_not_skip_an_outdated_page(folder):
+    m, direct = alone(folder)
+    values = random.Random(1)
+    last = max(revision(direct.put(f"k{i}", values.randbytes(150).hex())) for i in range(200))
+    m.stop()
+    outdate_a_page(m.start())
+    watch, seen = Watch(m).create("k", end="l", start=2), []
+    try:
+        while last not in seen:
+            seen += [event.revision for event in watch.next().events]
+    except Ended:
+        pass
+    expect(seen, list(range(2, 2 + len(seen))), "the events before the end")
+    expect("missing or outdated" in m.log(), True, m.log()[-2000:])
+
+
+# --- locks and elections --------------------------------------------------------------------------
+
+
+def grant(caller):
+    return one(caller.lease("Grant", (1, 3600)).body, 2)
+
+
+def campaign(caller, name, value=""):
+    """Returns the LeaderKey of a campaign that need not wait."""
+    request = message((1, name), (2, grant(caller)), (3, value))
+    return one(caller.call(ELECTION + "Campaign", request).body, 2)
+
+
+def resign(caller, leader):
+    return caller.call(ELECTION + "Resign", message((1, leader)))
+
+
+def begin(server, path, *fields):
+    call = Stream(server, path)
+    call.send(message(*fields))
+    call.child.stdin.close()
+    return call
+
+
+def command(server, *words, program=CTL):
+    return Background(server.folder, [program, f"--endpoints={server.endpoint}", *PATIENCE, *words])
+
+
+def await_waiter(m, begins):
+    """Returns the result of `begins`, once that contender watches its predecessor."""
+    until(lambda: watches_at(m) == 0, "the end of earlier watches")
+    waiter = begins()
+    until(lambda: watches_at(m) > 0, "a contender that waits")
+    return waiter
+
+
+def crowd(direct):
+    """Puts keys of other names around those of "svc", for several pages of a search."""
+    for names in ([f"svc/!{i}/1" for i in range(SEARCH_PAGE_KEYS + 9)],
+                  [f"svc/~/{i}" for i in range(SEARCH_PAGE_KEYS + 9)]):
+        for at in range(0, len(names), 128):
+            expect(direct.txn([], [op_put(key, "other") for key in names[at:at + 128]]).status, OK)
+
+
+def an_election_ignores_the_names_below_it(folder):
+    m, direct = alone(folder)
+    campaign(direct, "svc/shard1", "other")
+    crowd(direct)
+    expect(direct.call(ELECTION + "Leader", message((1, "svc"))).status, (2, "election: no leader"))
+    observer = begin(m, ELECTION + "Observe", (1, "svc"))
+    listener = command(m, "elect", "-l", "svc")
+    until(lambda: watches_at(m) == 2, "both observers")
+    campaign(direct, "svc/shard2", "other")
+    first = campaign(direct, "svc", "first")
+    expect(one(one(direct.call(ELECTION + "Leader", message((1, "svc"))).body, 2), 5), b"first")
+    expect(one(one(observer.receive(), 2), 5), b"first")
+    listener.wait_for("first")
+    second = command(m, "elect", "svc", "second")
+    until(lambda: watches_at(m) == 4, "the second candidate")
+    resign(direct, first)
+    second.wait_for("second")
+    expect(one(one(observer.receive(), 2), 5), b"second")
+    expect(listener.wait_for("second").split()[1::2], ["first", "second"])
+
+
+def a_lock_ignores_the_names_below_it(folder):
+    m, direct = alone(folder)
+    campaign(direct, "svc/shard1")
+    request = ((1, "svc"), (2, grant(direct)))
+    call = begin(m, LOCK + "Lock", *request)
+    until(lambda: watches_at(m) > 0 or call.child.poll() is not None, "a response or a wait")
+    expect(watches_at(m), 0, "the only contender waits")
+    key = one(call.receive(), 2)
+    expect(one(direct.call(LOCK + "Lock", message(*request)).body, 2), key, "a repeat")
+    expect(m.ctl("lock", "--try", "svc", "true", check=False).returncode, 9)
+    direct.delete(key)
+    m.ctl("lock", "--try", "svc", "true")
+
+
+def a_waiter_finds_the_holder_behind_another_name(folder):
+    """Not a fault of upstream, but one that ignoring those names could cause."""
+    m, direct = alone(folder)
+    holder = campaign(direct, "svc")
+    campaign(direct, "svc/shard1")
+    crowd(direct)
+    for path in (LOCK + "Lock", ELECTION + "Campaign"):
+        lease = grant(direct)
+        waiter = await_waiter(m, lambda p=path, n=lease: begin(m, p, (1, "svc"), (2, n)))
+        direct.put(f"svc/{lease:x}", "", (3, lease))  # so its withdrawal must find the holder too
+        direct.compact(revision(direct.put("later")))
+        waiter.close()
+        until(lambda n=lease: not pairs(direct.range(f"svc/{n:x}")), "the withdrawal")
+    waiter = await_waiter(m, lambda: command(m, "lock", "svc"))
+    expect(waiter.output(), "")
+    resign(direct, holder)
+    waiter.wait_for("svc/")
+
+
+def locks_exclude_upstreams_behind_another_name(folder):
+    """Upstream's etcdctl uses Go's Mutex. Each kind of contender waits for each kind of holder."""
+    group = cluster.Cluster(folder, size=2, programs=[harness.SERVER, cluster.upstream()]).start()
+    ours, theirs = group.members
+    direct, etcdctl = client(ours), cluster.upstream("ETCDCTL_PEER")
+    kinds = [lambda name, m=m: begin(m, LOCK + "Lock", (1, name), (2, grant(direct)))
+             for m in (ours, theirs)]
+    kinds += [lambda name: command(ours, "lock", name),
+              lambda name: command(ours, "lock", name, program=etcdctl)]
+
+    def watches():
+        return watches_at(ours) + watches_at(theirs)
+
+    def await_grant(contender):
+        return contender.receive() if isinstance(contender, Stream) else contender.wait_for("svc")
+
+    for n, (holds, waits) in enumerate((a, b) for a in kinds for b in kinds):
+        name = f"svc{n}"
+        await_grant(holder := holds(name))
+        other = campaign(direct, f"{name}/shard1")
+        waiter = waits(name)
+        until(lambda s=name: len(pairs(direct.range(f"{s}/", f"{s}0"))) == 3, "the waiter's key")
+        until(lambda: watches() > 0, "a watch")
+        resign(direct, other)
+        key = min(kvs(direct.range(f"{name}/", f"{name}0").body), key=lambda kv: kv[2])[0]
+        if isinstance(waiter, Background):
+            expect(name in waiter.output(), False, f"pair {n}")
+        released = revision(direct.delete(key))
+        granted = await_grant(waiter)
+        if isinstance(waiter, Stream):
+            expect(one(one(granted, 1), 3) >= released, True, f"pair {n}")
+        for contender in (holder, waiter):
+            (contender.close if isinstance(contender, Stream) else contender.kill)()
+        until(lambda: watches() == 0, "the end of their watches")
+
+
+def a_slow_observer_sees_every_value_of_a_successor(folder):
+    m, direct = alone(folder)
+    direct.put("e/1")
+    observer = begin(m, ELECTION + "Observe", (1, "e"))
+    observer.receive()
+    observer.child.send_signal(signal.SIGSTOP)
+    for _ in range(BACKLOG_MIB):
+        direct.put("e/1", bytes(1 << 20))
+    direct.put("e/2", "first")
+    direct.delete("e/1")
+    direct.put("e/2", "second")
+    observer.child.send_signal(signal.SIGCONT)
+    for _ in range(BACKLOG_MIB):
+        observer.receive()
+    for value in (b"first", b"second"):
+        expect(one(one(observer.receive(), 2), 5), value)
+
+
+def a_deposed_leader_cannot_proclaim_without_a_revision(folder):
+    _, direct = alone(folder)
+    leader = campaign(direct, "e")
+    resign(direct, leader)
+    for more in ((), ((4, one(leader, 4)),)):
+        request = message((1, message((1, "e"), (2, one(leader, 2)), *more)), (2, "again"))
+        expect(direct.call(ELECTION + "Proclaim", request).code, INVALID_ARGUMENT)
+    expect(pairs(direct.range("e/", "e0")), [])
+
+
+def resign_without_a_revision_is_refused(folder):
+    _, direct = alone(folder)
+    leader = campaign(direct, "e")
+    without = message((1, "e"), (2, one(leader, 2)), (4, one(leader, 4)))
+    expect(resign(direct, without).code, INVALID_ARGUMENT)
+
+
+def campaign_has_the_revision_of_the_election(folder):
+    m, direct = alone(folder)
+    leader = campaign(direct, "e")
+    waiter = await_waiter(m, lambda: begin(m, ELECTION + "Campaign", (1, "e"), (2, grant(direct))))
+    direct.put("state", "last")
+    resign(direct, leader)
+    elected = one(one(waiter.receive(), 1), 3)
+    expect(pairs(direct.range("state", b"", (4, elected))), [("state", "last")])
+
+
+def waiter_without_a_lease(m, direct):
+    """Returns the holder, the waiter, and a function for the TTL of the waiter's lease."""
+    holder = campaign(direct, "l")
+    waiter = await_waiter(m, lambda: begin(m, LOCK + "Lock", (1, "l")))
+    lease = max(kvs(direct.range("l/", "l0").body), key=lambda kv: kv[2])[5]
+    return holder, waiter, lambda: one(direct.lease("TimeToLive", (1, lease)).body, 3)
+
+
+def a_lock_without_a_lease_is_held_for_a_whole_ttl(folder):
+    m, direct = alone(folder)
+    holder, waiter, ttl = waiter_without_a_lease(m, direct)
+    until(lambda: ttl() <= 57, "two seconds of waiting", pause_s=0.1)
+    released = time.monotonic()
+    resign(direct, holder)
+    waiter.receive()
+    left = ttl()
+    expect(left + time.monotonic() - released >= 59, True, f"{left} s are left")
+
+
+def a_lock_without_a_lease_keeps_it_while_it_waits(folder):
+    m, direct = alone(folder)
+    _, _, ttl = waiter_without_a_lease(m, direct)
+    seen = [ttl()]
+    until(lambda: seen.append(ttl()) or not 30 < seen[-1] <= seen[-2], "a renewal", pause_s=0.5)
+    expect(seen[-1] > seen[-2], True, f"the remaining TTLs: {seen}")
+
+
+# --- the proxy ------------------------------------------------------------------------------------
+
+
+def locks_and_elections_stay_inside_the_namespace(folder):
+    _, proxy, direct, through = behind_proxy(folder, "--namespace=ns/")
+    for name in ("l", ""):
+        lease = grant(through)
+        key = one(through.call(LOCK + "Lock", message((1, name), (2, lease))).body, 2)
+        expect(key.decode(), f"{name}/{lease:x}")
+        expect(pairs(direct.range(b"\0", b"\0")), [(f"ns/{name}/{lease:x}", "")])
+        expect(proxy.ctl("lock", "--try", name, "true", check=False).returncode, 9)
+        expect(through.call(LOCK + "Unlock", message((1, key))).status, OK)
+    campaign(direct, "e", "outside")
+    leader = campaign(through, "e", "first")
+    expect((one(leader, 1), one(leader, 2).decode()), (b"e", f"e/{one(leader, 4):x}"))
+    observer = begin(proxy, ELECTION + "Observe", (1, "e"))
+    first = one(through.call(ELECTION + "Leader", message((1, "e"))).body, 2)
+    expect((one(first, 1), one(first, 5)), (one(leader, 2), b"first"))
+    expect(one(observer.receive(), 2), first)
+    expect(through.call(ELECTION + "Proclaim", message((1, leader), (2, "second"))).status, OK)
+    expect(one(one(observer.receive(), 2), 5), b"second")
+    resign(through, leader)
+    expect([value for _, value in pairs(direct.range(b"\0", b"\0"))], ["outside"])
+
+
+def a_leasing_proxy_sees_the_key_of_a_lock(folder):
+    _, _, direct, through = behind_proxy(folder, "--experimental-leasing-prefix=owner/")
+    lease = grant(direct)
+    key = f"l/{lease:x}"
+    until(lambda: not pairs(through.range(key)) and pairs(direct.range(f"owner/{key}")), "an owner")
+    through.call(LOCK + "Lock", message((1, "l"), (2, lease)))
+    expect(pairs(through.range(key)), [(key, "")])
+
+
+class ResponseBarrier(Barrier):
+    def copy(self, source, target, inspects):
+        super().copy(source, target, not inspects)
+
+
+def a_keep_alive_after_a_revocation_gets_no_earlier_response(folder):
+    m, direct = alone(folder)
+    lease = grant(direct)
+    barrier = ResponseBarrier(m, varint(lease))
+    proxy = Proxy(folder, [barrier]).start()
+    stream = KeepAlive(proxy).ask(lease)
+    expect(barrier.reached.wait(DEADLINE_S), True)
+    direct.lease("Revoke", (1, lease))
+    stream.ask(lease)
+    until(lambda: proxy.metric(RECEIVED) == 2, "the second request")
+    barrier.opened.set()
+    expect([stream.next()[1] for _ in range(2)], [3600, 0])
+
+
+def the_cache_shows_a_write_past_the_proxy_within_a_second(folder):
+    _, _, direct, through = behind_proxy(folder)
+    direct.put("k", "old")
+    cached(through, "k")
+    direct.put("k", "new")
+    written = time.monotonic()
+
+    def is_new():
+        asked = time.monotonic()
+        new = pairs(cached(through, "k")) == [("k", "new")]
+        expect(new or asked < written + 1, True, "the old value, in a read a second later")
+        return new
+
+    until(is_new, "the new value", pause_s=0.05)
+
+
+def fails_on_upstream(folder, case):
+    with mock.patch.object(harness, "SERVER", cluster.upstream()), CLIENTS:
+        with mock.patch("proxied.member_program", cluster.upstream):
+            try:
+                case(folder)
+            except AssertionError as error:
+                if str(error).startswith("not within"):  # no case shows its fault by a timeout
+                    raise
+                print(f"# upstream: {' '.join(str(error).split())[:200]}")
+                return
+    raise AssertionError("upstream no longer has this fault")
+
+
+SHORT = [progress_is_reported_to_a_watcher_of_the_next_revision,
+         progress_is_reported_beside_a_compacted_watcher,
+         a_watch_at_the_compacted_revision_misses_no_event, a_watch_does_not_skip_an_outdated_page,
+         an_election_ignores_the_names_below_it, a_lock_ignores_the_names_below_it,
+         a_deposed_leader_cannot_proclaim_without_a_revision, resign_without_a_revision_is_refused,
+         campaign_has_the_revision_of_the_election, a_lock_without_a_lease_is_held_for_a_whole_ttl,
+         locks_and_elections_stay_inside_the_namespace, a_leasing_proxy_sees_the_key_of_a_lock,
+         a_keep_alive_after_a_revocation_gets_no_earlier_response,
+         the_cache_shows_a_write_past_the_proxy_within_a_second]
+LONG = [a_lock_without_a_lease_keeps_it_while_it_waits,
+        a_slow_observer_sees_every_value_of_a_successor]
+
+
+def register(tap):
+    def title(case):
+        return f"corrected: {case.__name__.replace('_', ' ')}"
+
+    for case in (*SHORT, *LONG):
+        (tap.case if case in SHORT else tap.long_case)(title(case), plain, case)
+        tap.long_case(f"fails on upstream, {title(case)}", fails_on_upstream, case)
+    case = a_waiter_finds_the_holder_behind_another_name
+    tap.case(title(case), plain, case)
+    case = locks_exclude_upstreams_behind_another_name
+    tap.long_case(title(case), plain, case)
