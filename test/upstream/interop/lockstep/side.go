@@ -40,6 +40,7 @@ type side struct {
 	alive   pb.Lease_LeaseKeepAliveClient
 	streams map[int]*watchStream
 	seen    watchCounts
+	twice   sync.Map          // the revisions for which mayPutAndDelete holds
 	tokens  map[string]string // by user; nil in a run without users
 }
 
@@ -130,6 +131,9 @@ func (s *side) runSome(ops []*op) []*answer {
 func (s *side) note(m proto.Message) {
 	if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		s.revision = max(s.revision, h.GetHeader().GetRevision())
+	}
+	if r, ok := m.(*pb.TxnResponse); ok && mayPutAndDelete(r) {
+		s.twice.Store(r.GetHeader().GetRevision(), true)
 	}
 }
 

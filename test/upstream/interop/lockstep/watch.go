@@ -245,7 +245,7 @@ func (s *side) endStreams() *answer {
 // ---- requests ---------------------------------------------------------------------------------
 
 // watchCreate makes a watcher on a stream. One that starts below the compacted revision is waited for until it is
-// cancelled, and then cancelled by the client too, since until then the stream's progress is not told.
+// cancelled, and then cancelled by the client too, since until then upstream does not tell the stream's progress.
 type watchCreate struct {
 	slot int
 	req  *pb.WatchCreateRequest
@@ -255,6 +255,20 @@ func (c watchCreate) String() string {
 	return fmt.Sprintf("WatchCreate{stream %d, %s}", c.slot, show(c.req))
 }
 
+// mayPutAndDelete tells whether a nested txn has deleted keys after a put. A compaction at that revision removes the put of
+// such a key. Upstream's watch from there misses it, and ours is cancelled (doc/reference/differences.md).
+func mayPutAndDelete(r *pb.TxnResponse) bool {
+	put := false
+	var deletes func(r *pb.TxnResponse, nested bool) bool
+	deletes = func(r *pb.TxnResponse, nested bool) bool {
+		return slices.ContainsFunc(r.GetResponses(), func(o *pb.ResponseOp) bool {
+			put = put || nested && o.GetResponsePut() != nil
+			return put && nested && o.GetResponseDeleteRange().GetDeleted() > 0 || deletes(o.GetResponseTxn(), true)
+		})
+	}
+	return deletes(r, false)
+}
+
 func (c watchCreate) run(s *side) *answer {
 	a := &answer{}
 	w, err := s.watchStream(c.slot)
@@ -262,6 +276,9 @@ func (c watchCreate) run(s *side) *answer {
 		return a.fail(err)
 	}
 	req := s.resolve(c.req).(*pb.WatchCreateRequest)
+	if _, twice := s.twice.Load(req.StartRevision); twice && req.StartRevision == s.compacted {
+		req.StartRevision++
+	}
 	before := len(w.created)
 	err = w.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}})
 	if err == nil {
