@@ -105,13 +105,14 @@ static size_t leading_space(struct bytes text)
 }
 
 /* Logs input that is ignored without a word to the client, once per interval and io thread. */
-static void log_ignored(struct gateway_exchange *x, const char *message, const char *what)
+static void log_ignored(struct gateway_exchange *x, const char *what)
 {
     struct gateway *g = x->g;
     uint64_t now_ns = loop_now_ns(g->opts.loop);
     if (!log_limit_admit(&g->ignored, now_ns, IGNORED_LOG_INTERVAL_NS, 1)) return;
-    LOG(g->opts.log, LOG_WARN, message, LOGF_STR("request", x->route->request->short_name),
-        LOGF_STR("error", what), LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
+    LOG(g->opts.log, LOG_WARN, "ignored an unknown name in a JSON request",
+        LOGF_STR("request", x->route->request->short_name), LOGF_STR("error", what),
+        LOGF_UINT("suppressed", log_limit_take_suppressed(&g->ignored)));
 }
 
 static void send_request(struct gateway_exchange *x, struct bytes json)
@@ -121,15 +122,9 @@ static void send_request(struct gateway_exchange *x, struct bytes json)
     em.text[0] = '\0';
     buf_reset(&g->message);
     int rc = transcode_request(x->route->request, json, &g->message, &g->scratch, &em);
-    if (rc == 0 && em.text[0] != '\0')
-        log_ignored(x, "ignored an unknown name in a JSON request", em.text);
+    if (rc == 0 && em.text[0] != '\0') log_ignored(x, em.text);
     if (x->route->kind != GRPC_BIDI) x->requests_ended = true;
-    if (rc == E_INVAL && x->has_request) {
-        /* As upstream: the watchers that exist go on, whatever text follows their requests. */
-        log_ignored(x, "ignored the rest of a JSON stream after a malformed request", em.text);
-        x->requests_ended = true;
-        rpc_local_close_send(x->call);
-    } else if (rc == E_INVAL) {
+    if (rc == E_INVAL) {
         gateway__fail(x, GRPC_INVALID_ARGUMENT, bytes_str(em.text));
     } else if (rc < 0) {
         gateway__fail_rc(x, rc);
@@ -182,7 +177,7 @@ static struct bytes unread_input(const struct gateway_exchange *x)
 static bool send_next(struct gateway_exchange *x)
 {
     if (x->requests_ended || !rpc_local_sendable(x->call)) return false;
-    x->input_at += leading_space(unread_input(x));
+    x->input_at += (x->has_request ? transcode_stray : leading_space)(unread_input(x));
     struct bytes rest = unread_input(x);
     size_t len = transcode_split(&x->splitter, rest);
     if (len == 0 && x->input_ended) len = rest.len; /* truncated: the parser reports where */

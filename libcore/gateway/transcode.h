@@ -18,18 +18,23 @@ enum { TRANSCODE_DEPTH_MAX = 288 };
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-/* Appends the encoding of the JSON object at the start of `json` as a message of `type`; ignores
- * what follows the object. `scratch` is working memory of at least the size of `json`.
- * Unknown fields and enum names are ignored, and the last one is described in `em`.
+/* Appends the encoding of the JSON object at the start of `json` as a message of `type`. Only
+ * stray text may follow the object. `scratch` is working memory of at least the size of `json`.
+ * Names may have any letter case. Unknown fields are ignored, and the last is described in `em`.
  *
- * Errors: E_INVAL with line and column in `em`, also for nesting above TRANSCODE_DEPTH_MAX; those
- * of buf_put(). `out` then holds an incomplete message. */
+ * Errors: E_INVAL with line and column in `em`, also for an unknown enum name and for nesting above
+ * TRANSCODE_DEPTH_MAX; those of buf_put(). `out` then holds an incomplete message. */
 int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json, struct buf *out,
                       struct buf *scratch, struct errmsg *em);
 
 /* As transcode_request(), but a member that is not a field of its message is an error. */
 int transcode_request_strict(const ProtobufCMessageDescriptor *type, struct bytes json,
                              struct buf *out, struct buf *scratch, struct errmsg *em);
+
+/* Returns the length of the stray text at the start of `text`, which follows a request. Such text,
+ * as a surplus brace or a client's "ping", begins neither an object nor the value of a field, so
+ * nothing is lost if it is ignored. */
+size_t transcode_stray(struct bytes text);
 
 /* Finds the ends of JSON objects in a stream without parsing them. Starts zeroed. */
 struct transcode_splitter {

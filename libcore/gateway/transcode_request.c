@@ -146,26 +146,41 @@ static int put_varint(struct parser *p, const ProtobufCFieldDescriptor *field, u
     return value != 0 || keeps_zero(field) ? pb_put_uint(p->out, field->id, value) : 0;
 }
 
-/* Describes a name that `owner` lacks in `p->em`, and fails in strict mode. */
-static int note_unknown(const struct parser *p, const char *owner, const char *kind,
-                        struct bytes name)
+/* Describes a name that `owner` lacks in `p->em`. */
+static void note_unknown(const struct parser *p, const char *owner, const char *kind,
+                         struct bytes name)
 {
     errmsg_set(p->em, "%s has no %s \"%.*s\"", owner, kind,
                (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX),
                name.len == 0 ? "" : (const char *)name.data);
-    return p->strict ? refuse_token(p) : 0;
 }
 
-/* An unknown name is dropped, as an unknown field is. */
+static unsigned lower(unsigned c)
+{
+    return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;
+}
+
+/* Returns whether `text` is `name` in any letter case. With `camel`, `text` has no underscores. */
+static bool spells(struct bytes text, const char *name, bool camel)
+{
+    size_t at = 0;
+    for (; *name != '\0'; name++) {
+        if (camel && *name == '_') continue;
+        if (at == text.len || lower(text.data[at++]) != lower((uint8_t)*name)) return false;
+    }
+    return at == text.len;
+}
+
+/* An unknown name is refused: without it, the field would have the enum's first value. */
 static int put_enum_name(struct parser *p, const ProtobufCFieldDescriptor *field, struct bytes name)
 {
     const ProtobufCEnumDescriptor *type = field->descriptor;
     for (unsigned i = 0; i < type->n_values; i++) {
-        if (!bytes_eq(name, bytes_str(type->values[i].name))) continue;
+        if (!spells(name, type->values[i].name, false)) continue;
         return put_varint(p, field, (uint64_t)(int64_t)type->values[i].value);
     }
-    if (!p->strict) (void)note_unknown(p, type->short_name, "value", name);
-    return 0;
+    note_unknown(p, type->short_name, "value", name);
+    return E_NOTFOUND;
 }
 
 static int put_number(struct parser *p, const ProtobufCFieldDescriptor *field)
@@ -208,29 +223,18 @@ static int put_value(struct parser *p, const ProtobufCFieldDescriptor *field)
     } else {
         rc = put_number(p, field);
     }
+    if (rc == E_NOTFOUND) return refuse_token(p);
     return rc == E_INVAL ? refuse_field(p, field, "must be ", expected_value(field)) : rc;
 }
 
 /* --- members ---------------------------------------------------------------------------------- */
-
-/* Returns whether `key` is the lowerCamelCase form of `name`: rangeEnd for range_end. */
-static bool is_camel_case(struct bytes key, const char *name)
-{
-    size_t at = 0;
-    for (bool upper = false; *name != '\0'; name++) {
-        int c = upper && *name >= 'a' && *name <= 'z' ? *name - 'a' + 'A' : *name;
-        upper = c == '_';
-        if (!upper && (at == key.len || key.data[at++] != c)) return false;
-    }
-    return at == key.len;
-}
 
 static const ProtobufCFieldDescriptor *find_field(const ProtobufCMessageDescriptor *type,
                                                   struct bytes key)
 {
     for (unsigned i = 0; i < type->n_fields; i++) {
         const char *name = type->fields[i].name;
-        if (is_camel_case(key, name) || bytes_eq(key, bytes_str(name))) return &type->fields[i];
+        if (spells(key, name, false) || spells(key, name, true)) return &type->fields[i];
     }
     return NULL;
 }
@@ -263,8 +267,8 @@ static int put_member(struct parser *p, struct frame *f)
     if (rc < 0) return rc;
     const ProtobufCFieldDescriptor *field = find_field(f->type, key);
     if (field == NULL) {
-        rc = note_unknown(p, f->type->short_name, "field", key);
-        return rc < 0 ? rc : skip_value(p);
+        note_unknown(p, f->type->short_name, "field", key);
+        return p->strict ? refuse_token(p) : skip_value(p);
     }
     uint64_t bit = (uint64_t)1 << (field - f->type->fields);
     if ((f->named & bit) != 0) return refuse_field(p, field, "appears twice", "");
@@ -294,6 +298,23 @@ static int step(struct parser *p)
     return --p->depth == 0 ? 0 : pb_put_end(p->out, f->content_at);
 }
 
+size_t transcode_stray(struct bytes text)
+{
+    size_t len = 0;
+    while (len < text.len && text.data[len] != '{' && text.data[len] != ':')
+        len++;
+    return len;
+}
+
+static int check_rest(const struct parser *p)
+{
+    const size_t at = json_offset(&p->reader);
+    const size_t end = at + transcode_stray(bytes_of(p->json.data + at, p->json.len - at));
+    if (end == p->json.len) return 0;
+    errmsg_set(p->em, "text follows the JSON object; send one request at a time");
+    return refuse_at(p, end);
+}
+
 static int transcode(const ProtobufCMessageDescriptor *type, struct bytes json, bool strict,
                      struct buf *out, struct buf *scratch, struct errmsg *em)
 {
@@ -315,7 +336,7 @@ static int transcode(const ProtobufCMessageDescriptor *type, struct bytes json, 
     push_frame(&p, type);
     while (rc == 0 && p.depth > 0)
         rc = step(&p);
-    return rc;
+    return rc < 0 ? rc : check_rest(&p);
 }
 
 int transcode_request(const ProtobufCMessageDescriptor *type, struct bytes json, struct buf *out,

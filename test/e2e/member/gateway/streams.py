@@ -6,7 +6,7 @@ import json
 import threading
 
 from cluster import upstream
-from harness import Member, expect, expect_in, until
+from harness import Member, expect, expect_in
 from web import Stream, WebSocket, add_cases, await_watchers, b64, grant, post, put, text
 
 WATCH_K = {"create_request": {"key": b64("k")}}
@@ -84,7 +84,6 @@ def a_watch_outlasts_text_after_its_request(folder, program=None):
     streams = (socket, Stream(m, "watch", json.dumps(WATCH_K) + "}"))
     for stream in streams:
         expect(stream.next()["result"]["created"], True)
-    until(lambda: program or "after a malformed request" in m.log(), "the warning")
     put(m, "k", "v")
     for stream in streams:
         expect(text(stream.next()["result"]["events"][0]["kv"]["value"]), "v")

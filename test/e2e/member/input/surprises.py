@@ -65,8 +65,8 @@ def a_file_that_sets_a_password_logs_in(folder):
 
 def the_gateway_names_a_bom_and_logs_unknown_names(folder):
     for body, route, logged in (
-        ('{"ttl":600}', "lease/grant", 'LeaseGrantRequest has no field \\"ttl\\"'),
-        ('{"key":"YQ==","sort_order":"up"}', "kv/range", 'SortOrder has no value \\"up\\"'),
+        ('{"secs":600}', "lease/grant", 'LeaseGrantRequest has no field \\"secs\\"'),
+        ('{"key":"YQ==","order":"up"}', "kv/range", 'RangeRequest has no field \\"order\\"'),
     ):
         m = Member(folder, "--io-threads=1").start()
         for mark in (BOM + b"{}", "{}".encode("utf-16")):
