@@ -1,5 +1,6 @@
 /* A counter of request IDs, as upstream's idutil.Generator (doc/spec/disk-format.md, section 7).
- * The high bits name the member, so no two members draw the same ID. */
+ * The high bits are a prefix that no other member has (node_ids_avoid()), so no two members draw
+ * the same ID. */
 #ifndef BASE_IDS_H
 #define BASE_IDS_H
 
@@ -11,7 +12,7 @@
 enum { IDS_LOW_BITS = 48 };
 
 struct ids {
-    uint64_t high; /* the low 16 bits of the member's ID, shifted up by IDS_LOW_BITS */
+    _Atomic uint64_t high; /* the member's prefix, shifted up by IDS_LOW_BITS */
     _Atomic uint64_t low;
 };
 
@@ -20,8 +21,9 @@ static inline uint64_t ids_next(struct ids *ids)
 {
     const uint64_t mask = (UINT64_C(1) << IDS_LOW_BITS) - 1;
     const uint64_t low = (atomic_fetch_add_explicit(&ids->low, 1, memory_order_relaxed) + 1) & mask;
-    ASSERT((ids->high & mask) == 0);
-    return ids->high | low;
+    const uint64_t high = atomic_load_explicit(&ids->high, memory_order_relaxed);
+    ASSERT((high & mask) == 0);
+    return high | low;
 }
 
 #endif

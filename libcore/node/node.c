@@ -10,10 +10,41 @@
 void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms)
 {
     ASSERT(ids != NULL);
-    ids->counter.high = member_id << LOW_BITS;
+    atomic_init(&ids->counter.high, member_id << LOW_BITS);
     /* 40 bits of milliseconds above 8 bits of counter: a restart within a millisecond is needed for a clash. */
     ids->first_low = (start_ms & ((UINT64_C(1) << 40) - 1)) << 8;
     atomic_init(&ids->counter.low, ids->first_low);
+}
+
+enum { PREFIX_BITS = 15, PREFIX_MASK = (1 << PREFIX_BITS) - 1 };
+
+/* Returns how many members use `prefix` if they run upstream's server. */
+static size_t users_of(const struct membership *members, uint64_t prefix)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < membership_count(members); i++)
+        count += (membership_at(members, i)->id & PREFIX_MASK) == prefix;
+    return count;
+}
+
+/* Upstream never gives way, so each of ours that shares a prefix does. All of them compute the same
+ * assignment, in the order of their IDs. The search begins at the next bits of the ID, so that the
+ * result hardly ever changes when a third member comes or goes. */
+void node_ids_avoid(struct node_ids *ids, uint64_t self, const struct membership *members)
+{
+    uint8_t assigned[(PREFIX_MASK + 1) / 8] = {0};
+    uint64_t own = self;
+    ASSERT(membership_count(members) < PREFIX_MASK / 2);
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const uint64_t id = membership_at(members, i)->id;
+        if (users_of(members, id & PREFIX_MASK) == 1) continue;
+        uint64_t prefix = id >> (PREFIX_BITS + 1) & PREFIX_MASK;
+        while (users_of(members, prefix) > 0 || (assigned[prefix / 8] >> prefix % 8 & 1) != 0)
+            prefix = (prefix + 1) & PREFIX_MASK;
+        assigned[prefix / 8] |= (uint8_t)(1U << prefix % 8);
+        if (id == self) own = prefix;
+    }
+    atomic_store(&ids->counter.high, own << LOW_BITS);
 }
 
 uint64_t node_ids_next(struct node_ids *ids)
@@ -24,9 +55,10 @@ uint64_t node_ids_next(struct node_ids *ids)
 static bool was_counted(const struct node_ids *ids, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
-    ASSERT((ids->counter.high & mask) == 0);
+    const uint64_t high = atomic_load_explicit(&ids->counter.high, memory_order_relaxed);
+    ASSERT((high & mask) == 0);
     uint64_t count = atomic_load_explicit(&ids->counter.low, memory_order_relaxed) - ids->first_low;
-    return (id & ~mask) == ids->counter.high && ((id - ids->first_low - 1) & mask) < count;
+    return (id & ~mask) == high && ((id - ids->first_low - 1) & mask) < count;
 }
 
 /* The counter would take 17 years to get there. */
@@ -37,13 +69,12 @@ uint64_t node_ids_for_disk(uint64_t id)
 
 /* The ID comes from a run that began up to four years before or after this one. A wider window
  * would take in the ordinary IDs of a member whose clock began at 1970. */
-bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64_t id)
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id)
 {
     const uint64_t mask = (UINT64_C(1) << LOW_BITS) - 1;
     const uint64_t window = UINT64_C(1) << 45;
     const uint64_t low = atomic_load_explicit(&ids->counter.low, memory_order_relaxed);
-    return (id & ~mask) == member_id << LOW_BITS &&
-           ((node_ids_for_disk(id) - low + window) & mask) < 2 * window;
+    return ((node_ids_for_disk(id) - low + window) & mask) < 2 * window;
 }
 
 bool node_ids_gave(const struct node_ids *ids, uint64_t id)

@@ -52,6 +52,10 @@ struct node_ids {
 
 /* `start_ms`: Unix time at process start. */
 void node_ids_init(struct node_ids *ids, uint64_t member_id, uint64_t start_ms);
+/* Gives the IDs of `self` a prefix that none of the other `members` uses. It is the low 16 bits of
+ * `self`, as upstream's, unless another member's ID has the same low 15 bits: a lease ID has only
+ * those. Call it whenever the members change. Thread: the apply actor. */
+void node_ids_avoid(struct node_ids *ids, uint64_t self, const struct membership *members);
 /* Returns a new ID, which is never 0. Any thread. */
 uint64_t node_ids_next(struct node_ids *ids);
 /* Returns whether node_ids_next() has given `id` since node_ids_init(). Any thread. */
@@ -60,7 +64,7 @@ bool node_ids_gave(const struct node_ids *ids, uint64_t id);
  * no field for its cause, so each member reads the cause from the ID when it applies the entry. Any
  * thread. */
 uint64_t node_ids_for_disk(uint64_t id);
-bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t member_id, uint64_t id);
+bool node_ids_is_for_disk(const struct node_ids *ids, uint64_t id);
 
 /* --- waiters ---------------------------------------------------------------------------------- */
 

@@ -211,6 +211,7 @@ static void tell_versions(struct node_apply *n, const struct apply_output *out)
     ASSERT(n->core != NULL);
     struct node_apply_output o;
     if (out->members_changed) {
+        node_ids_avoid(n->opts.ids, n->opts.apply.member_id, apply_members(n->core));
         o = (struct node_apply_output){.kind = NODE_APPLY_MEMBERS};
         o.u.members = membership_ref(apply_members(n->core));
         node__apply_out(n, o);
@@ -562,6 +563,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
         node_apply_free(n);
         return rc;
     }
+    node_ids_avoid(opts->ids, opts->apply.member_id, start->members);
     /* The member may have stopped before the snapshot that a barrier asked for. The store of 3.4
      * has no term, so the snapshot is of a later entry. */
     const etcd_version version = node__cluster_version(n);

@@ -191,7 +191,7 @@ static void note_cause(struct node_apply *n, const struct apply_output *out, boo
     }
     if (out->nospace_of != 0 && (out->nospace_of == self) == own) {
         for_disk = (for_disk || (out->alarms_changed && active == 1)) &&
-                   node_ids_is_for_disk(n->opts.ids, out->nospace_of, out->request_id);
+                   node_ids_is_for_disk(n->opts.ids, out->request_id);
     }
     atomic_store(only_disk, for_disk && active > 0);
 }

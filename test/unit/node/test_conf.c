@@ -142,11 +142,11 @@ static void a_disk_alarm_is_known_from_a_member_of_another_age(void **state)
     for (uint64_t ms = now_ms - 4 * year_ms; ms <= now_ms + 4 * year_ms; ms += year_ms) {
         node_ids_init(&other, 2, ms);
         const uint64_t id = node_ids_next(&other);
-        assert_true(node_ids_is_for_disk(&own, 2, node_ids_for_disk(id)));
-        assert_false(node_ids_is_for_disk(&own, 2, id));
+        assert_true(node_ids_is_for_disk(&own, node_ids_for_disk(id)));
+        assert_false(node_ids_is_for_disk(&own, id));
     }
     node_ids_init(&other, 2, 0);
-    assert_false(node_ids_is_for_disk(&own, 2, node_ids_next(&other)));
+    assert_false(node_ids_is_for_disk(&own, node_ids_next(&other)));
 }
 
 int main(void)
