@@ -341,10 +341,11 @@ static void reset_remaining(struct node_apply *n, struct node_lease_question *q)
     if (count > 0) (void)propose_checkpoints(n, list, count);
 }
 
-/* A successor may have granted the lease, and a client gives its lease up when it hears that it is
- * gone. So this member must have led after `asked_ns`, and applied what it had committed. */
-static enum step report_unknown(struct node_apply *n, struct node_lease_question *q,
-                                int64_t asked_ns)
+/* Returns STEP_DONE without an error once the table is current: this member has led after
+ * `asked_ns`, and applied what it had committed. Until then a successor may have granted or revoked
+ * any lease, and a client gives its lease up when it hears that it is gone. */
+static enum step await_current(struct node_apply *n, struct node_lease_question *q,
+                               int64_t asked_ns)
 {
     ASSERT(asked_ns <= n->now_ns);
     if (n->confirmed_ns <= asked_ns && !atomic_load(&n->opts.status->reads_alone)) {
@@ -367,7 +368,7 @@ static enum step renew_one(struct node_apply *n, struct node_lease_question *q, 
     int rc = lease_renew(n->leases, r->id, n->now_ns, &r->ttl_s);
     if (rc == 0) return STEP_DONE;
     r->ttl_s = 0;
-    if (rc == E_LEASE_NOT_FOUND) return report_unknown(n, q, asked_ns);
+    if (rc == E_LEASE_NOT_FOUND) return await_current(n, q, asked_ns);
     ASSERT(rc == E_AGAIN || rc == E_BUSY);
     if (rc == E_BUSY) reset_remaining(n, q);
     return wait_or(n, q, n->timeout_ns, E_TIMEOUT);
@@ -423,7 +424,9 @@ static enum step tell_left(struct node_apply *n, struct node_lease_question *q)
         q->place.cursor = 0;
         return wait_for_leader(n, q);
     }
-    if (!caught_up(n, q)) return wait_or(n, q, APPLIED_WAIT_NS, E_TIMEOUT_WAIT_APPLIED_INDEX);
+    /* A listing has passed this check, and must not wait again with half of its keys. */
+    const enum step s = q->place.cursor > 0 ? STEP_DONE : await_current(n, q, q->place.asked_ns);
+    if (s != STEP_DONE || q->error < 0) return s;
     int rc = lease_time_to_live(n->leases, q->id, n->now_ns, &q->left_s);
     if (rc < 0) {
         ASSERT(rc == E_LEASE_NOT_FOUND);

@@ -30,7 +30,7 @@ struct node_apply;
 
 enum node_lease_ask {
     NODE_LEASE_RENEW,   /* `renewals`, one after the other */
-    NODE_LEASE_LEFT,    /* what is left of `id`, and with `keys` what hangs on it */
+    NODE_LEASE_LEFT,    /* what is left of `id`, and with `keys` what hangs on it; linearizable */
     NODE_LEASE_INSPECT, /* runs `inspect` on this member; needs no leader */
     NODE_LEASE_LIST     /* all leases of this member; needs no leader */
 };

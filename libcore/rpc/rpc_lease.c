@@ -300,10 +300,13 @@ static int put_left(struct rpc_call *c, struct buf *out)
 {
     const struct node_lease_question *q = c->state;
     struct rpc_header h = rpc__header(c->t, mvcc_revision(c->t->member->mvcc));
+    /* -1 means that the lease is gone. An overdue one still has its keys, and the next leader would
+     * extend it. */
+    const int64_t left_s = q->left_s < 0 && q->granted_s != 0 ? 0 : q->left_s;
     buf_reset(out);
     int rc = rpc__header_put(&h, out);
     if (rc == 0 && q->id != 0) rc = pb_put_uint(out, LEASE_FIELD_ID, (uint64_t)q->id);
-    if (rc == 0 && q->left_s != 0) rc = pb_put_uint(out, LEASE_FIELD_TTL, (uint64_t)q->left_s);
+    if (rc == 0 && left_s != 0) rc = pb_put_uint(out, LEASE_FIELD_TTL, (uint64_t)left_s);
     if (rc == 0 && q->granted_s != 0) {
         rc = pb_put_uint(out, LEASE_FIELD_GRANTED, (uint64_t)q->granted_s);
     }
@@ -412,12 +415,22 @@ static void list_permitted(struct rpc_call *c)
 }
 
 /* A user other than root needs the read right on the keys of all leases. */
-void rpc__lease_leases(struct rpc_call *c, struct bytes msg)
+static void list_current(struct rpc_call *c)
 {
-    if (rpc__unpack(c, &etcdserverpb__lease_leases_request__descriptor, msg) == NULL) return;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
     bool restricted = rpc__restricted(c) != 0;
     const struct node_lease_question what = {.ask = restricted ? NODE_LEASE_INSPECT
                                                                : NODE_LEASE_LIST,
                                              .inspect = rpc__inspect_all_leases};
     ask_question(c, &what, restricted ? list_permitted : listed);
+}
+
+void rpc__lease_leases(struct rpc_call *c, struct bytes msg)
+{
+    const struct rpc_member *m = c->t->member;
+    if (rpc__unpack(c, &etcdserverpb__lease_leases_request__descriptor, msg) == NULL) return;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), list_current);
 }

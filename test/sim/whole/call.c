@@ -343,9 +343,15 @@ void call_read(struct client *c, struct bytes txn, bool serializable, client_don
     host_post(h, LANE_IO, begin_read)->u.object = call;
 }
 
+static void step_ask(struct host *h, struct job *job);
+
 static void call_replied(struct host *h, const struct node_reply *reply)
 {
     struct call *call = (struct call *)reply->waiter;
+    if (call->question.ask == NODE_LEASE_LIST && reply->error == 0) {
+        host_post(h, LANE_APPLY, step_ask)->u.object = call;
+        return;
+    }
     if (call->txn != NULL && reply->error == 0) {
         host_post(h, LANE_IO, open_read)->u.object = call;
         return;
@@ -382,7 +388,10 @@ void call_list(struct client *c, int64_t lease)
     call->question = (struct node_lease_question){
         .ask = lease != 0 ? NODE_LEASE_LEFT : NODE_LEASE_LIST, .id = lease, .keys = true};
     world_note(&c->sim->world, "lists", c->host->id, call->id & UINT32_MAX, (uint64_t)lease);
-    host_post(c->host, LANE_APPLY, step_ask)->u.object = call;
+    if (lease != 0)
+        host_post(c->host, LANE_APPLY, step_ask)->u.object = call;
+    else
+        host_post(c->host, LANE_RAFT, step_read_index)->u.object = call;
 }
 
 /* The call moves to the leader, which responds to the client directly. */
@@ -435,13 +444,23 @@ static void end_renewal(struct host *h, struct call *call)
     call_end(h, call, error, NULL);
 }
 
-/* A list must show the model's state after one of the entries that were applied meanwhile. */
+static bool list_fits(const struct ref *ref, raft_index index, const struct node_lease_question *q)
+{
+    if (q->id != 0 && ref_lease_exists(ref, q->id, index) != (q->granted_s != 0)) return false;
+    return ref_list_is(ref, index, q->id, buf_bytes(&q->list));
+}
+
+/* A list must show the model's state after one of the entries that were applied meanwhile, and
+ * none older than a client had seen when the call began. */
 static void end_list(struct host *h, struct call *call)
 {
     struct node_lease_question *q = &call->question;
     bool fits = q->error < 0;
-    for (raft_index index = call->asked_at; !fits && index <= host_index(h); index++)
-        fits = ref_list_is(&h->sim->ref, index, q->id, buf_bytes(&q->list));
+    const raft_index first = call->asked_at > call->floor ? call->asked_at : call->floor;
+    for (raft_index index = first; !fits && index <= host_index(h); index++)
+        fits = list_fits(&h->sim->ref, index, q);
+    if (q->error == 0 && host_index(h) < call->floor)
+        check_read(&h->sim->check, number_of(call->client), host_index(h), call->floor);
     if (!fits)
         world_fail(&h->sim->world, "lease: member %" PRIu64 " gives a list that was never true",
                    h->id);

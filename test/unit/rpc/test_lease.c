@@ -327,6 +327,24 @@ static void what_is_left_is_told(void **state)
     end(&w);
 }
 
+static void only_a_lease_that_is_gone_has_a_negative_ttl(void **state)
+{
+    static const uint8_t OVERDUE[] = {0x10, 2, 0x20, 10};
+    struct world w;
+    begin(&w);
+    start(&w, &one, "LeaseTimeToLive", GRPC_UNARY);
+    send_id(&one, 2);
+    grpc_client_half_close(one.call);
+    exchange(&w);
+    question(&w, 0)->left_s = -1;
+    question(&w, 0)->granted_s = 10;
+    give_back(&w, 0, 0);
+    exchange(&w);
+    assert_in_range(one.last_len, sizeof OVERDUE, sizeof one.last);
+    assert_memory_equal(one.last + one.last_len - sizeof OVERDUE, OVERDUE, sizeof OVERDUE);
+    end(&w);
+}
+
 static void the_list_has_the_soonest_first(void **state)
 {
     (void)state;
@@ -336,6 +354,9 @@ static void the_list_has_the_soonest_first(void **state)
     start(&w, &one, "LeaseLeases", GRPC_UNARY);
     send_id(&one, 0);
     grpc_client_half_close(one.call);
+    exchange(&w);
+    assert_int_equal(w.asked[0]->ask, RPC_ASK_READ);
+    give_back(&w, 0, 0);
     exchange(&w);
     assert_int_equal(question(&w, 0)->ask, NODE_LEASE_LIST);
     assert_int_equal(buf_put(&question(&w, 0)->list, ITEMS, sizeof ITEMS), 0);
@@ -359,6 +380,7 @@ int main(void)
         cmocka_unit_test(many_ahead_are_held_back_and_all_answered),
         cmocka_unit_test(a_stop_ends_streams_after_their_answers),
         cmocka_unit_test(what_is_left_is_told),
+        cmocka_unit_test(only_a_lease_that_is_gone_has_a_negative_ttl),
         cmocka_unit_test(the_list_has_the_soonest_first),
     };
     return cmocka_run_group_tests_name("rpc/lease", tests, NULL, NULL);

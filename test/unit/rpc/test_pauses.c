@@ -253,6 +253,7 @@ static void ask(enum node_lease_ask what)
 
 static void the_keys_of_a_lease(void)
 {
+    atomic_store(&m.status.reads_alone, true); /* no raft half confirms the leader */
     ask(NODE_LEASE_LEFT);
 }
 
