@@ -323,13 +323,11 @@ static int entry_start(struct apply *a)
 
 /* ---- the end of an entry --------------------------------------------------------------------- */
 
-/* An entry over the quota takes effect all the same (it did elsewhere); only the caller hears of
- * it. */
+/* An entry over the quota takes effect, as it does on the other members, and so it succeeds. The
+ * alarm refuses those that follow. */
 static void judge_quota(struct apply *a)
 {
     if (!a->over_quota || a->answer < 0) return;
-    a->answer = E_QUOTA;
-    if (a->result != NULL) a->result->over_quota = true;
     a->out->raise_nospace = !alarm_has(a->alarms, ALARM_NOSPACE);
     if (a->out->raise_nospace) {
         LOG(a->config.log, LOG_WARN, "message exceeded backend quota; raising alarm",

@@ -75,7 +75,6 @@ struct apply_result {
     uint64_t request_id;
     int error;        /* 0, or the E_... to answer with; there are no ops then */
     int64_t revision; /* of the store behind the request: for the top header */
-    bool over_quota;  /* the error is E_QUOTA, but the request has taken effect */
 
     struct apply_op *ops;
     size_t op_count;           /* at least 1 without error */

@@ -11,14 +11,26 @@ bool node__waits(void *arg, uint64_t request_id)
     return map_u64_get(&n->waiters, request_id) != NULL;
 }
 
-/* Without memory the waiter is answered at once; its entry may still be applied. */
+/* An answer that is known goes out instead of `error`; one output must have room. */
+static void answer_held(struct node_apply *n, struct node_waiter *w, int error)
+{
+    ASSERT(w != NULL);
+    struct apply_result *held = w->held;
+    w->held = NULL;
+    if (held != NULL)
+        node__apply_reply(n, w, held->error, held);
+    else
+        node__apply_reply(n, w, error, NULL);
+}
+
+/* Without memory the waiter is answered at once, with an error that leaves the outcome open. */
 void node__register(struct node_apply *n, struct node_waiter *w)
 {
     ASSERT(!w->read);
     if (w->start_ns == 0) w->start_ns = n->now_ns; /* it came before the first tick */
     if (map_u64_put(&n->waiters, w->request_id, w) < 0) {
         node__void_proof(w);
-        node__apply_reply(n, w, E_NOMEM, NULL);
+        answer_held(n, w, E_TIMEOUT);
         return;
     }
     list_push_back(&n->limited, &w->link);
@@ -32,18 +44,6 @@ struct node_waiter *node__unregister(struct node_apply *n, uint64_t request_id)
     if (w != NULL) list_remove(&w->link);
     node__void_proof(w);
     return w;
-}
-
-/* An answer that is known goes out instead of `error`; one output must have room. */
-static void answer_held(struct node_apply *n, struct node_waiter *w, int error)
-{
-    ASSERT(w != NULL);
-    struct apply_result *held = w->held;
-    w->held = NULL;
-    if (held != NULL)
-        node__apply_reply(n, w, held->error, held);
-    else
-        node__apply_reply(n, w, error, NULL);
 }
 
 /* Indexes nearly always come in order, so the place is nearly always the end. */

@@ -44,15 +44,23 @@ static void refuse(struct rpc_call *c, int rc)
     rpc__fail(c, rc);
 }
 
+/* The change is in force, so the read's own error must not say that nothing has happened. */
+static void read_after_change(struct rpc_call *c)
+{
+    if (c->job.wait.rc < 0) c->job.wait.rc = E_TIMEOUT;
+    rpc__answer_members(c);
+}
+
 static void changed(struct rpc_call *c)
 {
     const struct rpc_wait *w = &c->job.wait;
+    c->applied = w->rc == 0;
     if (w->rc < 0) {
         refuse(c, w->rc);
     } else if (w->result == NULL) {
         /* The leader has made the change; this member may not have applied it yet. */
         rpc__ask(c, RPC_ASK_READ, NULL, c->t->member->next_request_id(c->t->member->arg),
-                 rpc__answer_members);
+                 read_after_change);
     } else {
         bool adds = c->method->handle == rpc__member_add;
         rpc__reply_members(c, w->result->members, adds ? w->member : 0);

@@ -66,6 +66,7 @@ struct rpc_call {
     atomic_bool deserted;                    /* its client has left, or may have */
     bool unparking;    /* keeps the struct alive while the parked message is handled */
     uint64_t admitted; /* the cost that node_admit_write() has counted */
+    bool applied;      /* its entry has taken effect, so no error may say that nothing has */
     bool unshed;       /* as in struct rpc_local_opts */
     bool heard_out;    /* a stream of many messages has had its last */
     bool wants_leader; /* metadata hasleader: a stream ends when there is none */

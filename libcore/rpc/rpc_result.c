@@ -347,6 +347,7 @@ static void send_large(struct rpc_call *c)
         rpc__fetch_yield(&a->place.fetch, c, send_large);
         return;
     }
+    if (rc == 0 && c->applied && a->e.body[0] > LARGE_BYTES_MAX) rc = E_TOOBIG;
     if (rc < 0) {
         rpc__fail(c, rc);
     } else if (a->e.body[0] > LARGE_BYTES_MAX) {

@@ -85,6 +85,12 @@ static void count_end(struct rpc_call *c)
     c->heard_out = true;
 }
 
+/* Returns whether `rc` is one of the errors of making a response. */
+static bool fails_response(int rc)
+{
+    return rc == E_NOMEM || rc == E_TOOBIG || rc == E_CORRUPT;
+}
+
 void rpc__finish(struct rpc_call *c, int rc)
 {
     /* The member is about to step aside, and another one has the row. A write may have taken
@@ -92,6 +98,7 @@ void rpc__finish(struct rpc_call *c, int rc)
     const struct node_status *node = c->t->member->node;
     if (rc == E_CORRUPT && node != NULL && node_repairs(node))
         rc = c->timed.entry != NULL ? E_TIMEOUT : E_STEPPED_ASIDE;
+    if (c->applied && fails_response(rc)) rc = E_RESPONSE_FAILED;
     if (rc != 0) count_unsent(c);
     if (rc != 0) rpc__log_denial(c, rc);
     rpc__timed_end(c, err_grpc_code(rc));

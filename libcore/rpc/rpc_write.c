@@ -28,6 +28,7 @@ static void applied(struct rpc_call *c)
         rpc__fail(c, w->rc);
         return;
     }
+    c->applied = w->result->error == 0;
     if (w->result->op_count > 0) {
         c->timed.succeeded = w->result->ops[0].succeeded;
         c->timed.count = w->result->ops[0].count;

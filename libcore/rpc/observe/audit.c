@@ -57,7 +57,6 @@ struct rpc_audit {
     bool asking;              /* a wait that may change something is out */
     bool acted;               /* such a wait has come back */
     bool applied;             /* with a result, so `wait_rc` is final */
-    bool over_quota;          /* as in that result */
     int wait_rc;              /* of that wait */
     enum grpc_code code;      /* with which the call ended */
     struct rpc_origin origin; /* `method` is NULL without one */
@@ -235,8 +234,7 @@ static void settle(struct rpc_audit *a)
                   a->wait_rc == E_LEADER_TRANSFER_TIMEOUT;
     if (a->code == GRPC_PERMISSION_DENIED) r->outcome = AUDIT_DENIED;
     if (a->code == GRPC_OK || r->outcome == AUDIT_DENIED) return;
-    r->outcome = (unsure && a->acted && !a->applied) || a->over_quota ? AUDIT_UNKNOWN
-                                                                      : AUDIT_FAILED;
+    r->outcome = unsure && a->acted && !a->applied ? AUDIT_UNKNOWN : AUDIT_FAILED;
 }
 
 /* --- the life of a call ----------------------------------------------------------------------- */
@@ -283,7 +281,6 @@ void rpc__audit_resume(struct rpc_call *c)
     a->asking = false;
     a->acted = true;
     a->applied = result != NULL;
-    a->over_quota = result != NULL && result->over_quota;
     a->wait_rc = c->job.wait.rc;
     a->record.member = c->job.wait.member;
     /* Its client may have gone, so that no response reports the denial. */

@@ -103,8 +103,6 @@ static void check_response(struct host *h, const struct ref_answer *expected, in
     struct sim *s = h->sim;
     if (is_denial(error)) error = E_PERMISSION_DENIED;
     s->counts[COUNT_DENIALS] += error == E_PERMISSION_DENIED;
-    /* A request over the member's quota takes effect and fails all the same. */
-    if (error == E_QUOTA && expected->error == 0 && h->was_over_quota) return;
     if (error < 0 && expected->error == E_INVAL) return;
     if (error == expected->error && (error < 0 || ref_digest(result) == expected->digest)) return;
     bool permission = error == E_PERMISSION_DENIED || expected->error == E_PERMISSION_DENIED;

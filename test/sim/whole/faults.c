@@ -84,7 +84,6 @@ static void full_disk(struct sim *s, struct host *h)
     h->wal_full = which & 1;
     h->store_full = which & 2;
     h->over_quota = which == 4;
-    h->was_over_quota |= h->over_quota;
     h->bloated |= h->over_quota && s->plan.maintenance_us != 0;
     after_a_while(s, recover, h);
 }

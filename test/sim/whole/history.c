@@ -65,7 +65,6 @@ void history_start(struct host *h)
         .seed = prng_next(&s->world.prng)};
     maintenance_quota_init(&h->p->history.policy, &o);
     h->p->history.started_us = s->world.now_us;
-    h->was_over_quota = true;
     history_measure(h, h->p->tables->store, false);
 }
 

@@ -188,7 +188,7 @@ struct host {
     bool was_marked;                 /* as diverged, on its disk */
     const struct backend_memory *damaged_store; /* NULL once it is replaced for good */
     bool lacks_reports;                         /* as upstream's members do */
-    bool wal_full, store_full, over_quota, was_over_quota;
+    bool wal_full, store_full, over_quota;
     bool bloated;       /* free pages fill its quota, until a defragmentation */
     int64_t file_bytes; /* of its store, under --quota-compaction; else 0 */
 };

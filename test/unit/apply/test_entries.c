@@ -391,7 +391,6 @@ static void test_what_nospace_refuses(void **state)
     assert_int_equal(feed_put(&w, put_of(&w.a, "k", "v")), APPLY_DONE);
     assert_int_equal(w.out.result->error, E_QUOTA);
     assert_false(w.out.raise_nospace);
-    assert_false(w.out.result->over_quota);
     grant(&w, 1, 10);
     assert_int_equal(w.out.result->error, E_QUOTA);
     assert_int_equal(txn_error(&w, op_put(&w.a, put_of(&w.a, "k", ""))), E_QUOTA);
@@ -437,14 +436,15 @@ static void test_over_the_quota_takes_effect_all_the_same(void **state)
     apply_set_store_bytes(w.apply, 9900);
     assert_false(apply_quota_has_room(w.apply, 258));
     assert_int_equal(feed_put(&w, put_of(&w.a, "k", "w")), APPLY_DONE);
-    assert_int_equal(w.out.result->error, E_QUOTA);
+    assert_int_equal(w.out.result->error, 0);
     assert_true(w.out.raise_nospace);
-    assert_true(w.out.result->over_quota);
     assert_int_equal(w.out.published_to, 3);
     grant(&w, 4, 10);
-    assert_int_equal(w.out.result->error, E_QUOTA);
+    assert_int_equal(w.out.result->error, 0);
+    assert_true(w.out.raise_nospace);
     assert_true(lease_find(w.leases, 4, NULL));
-    assert_int_equal(txn_error(&w, op_put(&w.a, put_of(&w.a, "l", ""))), E_QUOTA);
+    assert_int_equal(txn_error(&w, op_put(&w.a, put_of(&w.a, "l", ""))), 0);
+    assert_true(w.out.raise_nospace);
     assert_int_equal(w.out.published_to, 4);
     assert_int_equal(txn_error(&w, op_delete(&w.a, delete_of(&w.a, "l", ""))), 0);
     Etcdserverpb__PutRequest *p = put_of(&w.a, "none", "");

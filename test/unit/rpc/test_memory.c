@@ -182,6 +182,26 @@ static void an_answer_is_whole_or_an_error(void **state)
     }
 }
 
+static void a_write_that_was_applied_does_not_fail_as_if_refused(void **state)
+{
+    static const struct request DELETION =
+        REQUEST("/etcdserverpb.KV/DeleteRange", GRPC_UNARY, ALL_KEYS "\x18\x01");
+    static struct world w; /* large */
+    size_t reported = 0;
+    bool failed = true;
+    for (size_t n = 1; failed; n++) {
+        begin(&w, &DELETION);
+        w.heap.fail_at = w.heap.allocation_count + n;
+        ask(&w, &DELETION);
+        failed = w.heap.failure_count > 0;
+        if (mvcc_key_count(w.f.member.mvcc) == 0)
+            assert_int_not_equal(w.told.code, GRPC_RESOURCE_EXHAUSTED);
+        reported += w.told.code == GRPC_UNKNOWN;
+        end(&w);
+    }
+    assert_true(reported > 0);
+}
+
 /* Both calls open a watch of their own, which may be refused as a stream or as a watcher. A Lock
  * call has its place in the queue by then, and keeps it. */
 static void the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock(void **state)
@@ -212,6 +232,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_is_whole_or_an_error),
+        cmocka_unit_test(a_write_that_was_applied_does_not_fail_as_if_refused),
         cmocka_unit_test(the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock),
     };
     return cmocka_run_group_tests_name("rpc_memory", tests, NULL, NULL);
