@@ -26,10 +26,8 @@ int apply_check_range_stream(const Etcdserverpb__RangeRequest *r)
     int rc = apply_check_range(r);
     if (rc < 0) return rc;
     bool by_key = r->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
-    bool ascend = r->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
-    if (r->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE && !(by_key && ascend)) {
-        return E_RANGE_STREAM_SORT;
-    }
+    bool descends = r->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
+    if (!by_key || descends) return E_RANGE_STREAM_SORT;
     bool filtered = r->min_mod_revision != 0 || r->max_mod_revision != 0 ||
                     r->min_create_revision != 0 || r->max_create_revision != 0;
     return filtered ? E_RANGE_STREAM_FILTER : 0;
@@ -55,6 +53,21 @@ int apply_check_size(size_t bytes, size_t bytes_max)
 
 /* ---- txns: limits and single ops ------------------------------------------------------------- */
 
+/* Apply must treat an unknown result as true, and ignore the operand of another target, because
+ * upstream's members do. An operand of zero is accepted, since it means the same as none. */
+static int check_compare(const Etcdserverpb__Compare *c)
+{
+    if (c->key.len == 0) return E_EMPTY_KEY;
+    if ((unsigned)c->result > ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL ||
+        (unsigned)c->target > ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE)
+        return E_COMPARE_UNKNOWN;
+    /* The operands are numbered in the order of their targets, and the numbers share a union. */
+    const int operand = (int)c->target_union_case - ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
+    if (operand < 0 || operand == (int)c->target) return 0;
+    const bool is_value = c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+    return (is_value ? c->value.len > 0 : c->version != 0) ? E_COMPARE_OPERAND : 0;
+}
+
 /* Checks a txn when it is entered. Its first note is the limit left for the txns inside it. */
 static int txn_enter(struct apply__level *l, size_t ops_max)
 {
@@ -64,7 +77,8 @@ static int txn_enter(struct apply__level *l, size_t ops_max)
     if (n < txn->n_failure) n = txn->n_failure;
     if (n > ops_max) return E_TOO_MANY_OPS;
     for (size_t i = 0; i < txn->n_compare; i++) {
-        if (txn->compare[i]->key.len == 0) return E_EMPTY_KEY;
+        int rc = check_compare(txn->compare[i]);
+        if (rc < 0) return rc;
     }
     l->notes[0] = ops_max - n;
     return 0;
@@ -107,6 +121,21 @@ int apply_check_txn(const Etcdserverpb__TxnRequest *r, size_t ops_max, const str
     return rc;
 }
 
+int apply_txn_settle(Etcdserverpb__TxnRequest *r, const struct alloc *alloc)
+{
+    struct apply__walk w;
+    apply__walk_init(&w, r, alloc);
+    int rc;
+    while ((rc = apply__walk_next(&w)) > 0) {
+        if (rc == APPLY__OP &&
+            w.op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE &&
+            w.op->request_range->revision < 0)
+            w.op->request_range->revision = 0;
+    }
+    apply__walk_deinit(&w);
+    return rc;
+}
+
 /* ---- what a txn is --------------------------------------------------------------------------- */
 
 static bool all_ranges(Etcdserverpb__RequestOp *const *ops, size_t n, bool serializable)
@@ -126,6 +155,7 @@ bool apply_txn_is_readonly(const Etcdserverpb__TxnRequest *r)
 
 bool apply_txn_is_serializable(const Etcdserverpb__TxnRequest *r)
 {
+    if (r->n_success + r->n_failure == 0) return false;
     return all_ranges(r->success, r->n_success, true) && all_ranges(r->failure, r->n_failure, true);
 }
 

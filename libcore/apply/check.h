@@ -21,18 +21,21 @@ int apply_check_range_stream(const Etcdserverpb__RangeRequest *r);
 int apply_check_put(const Etcdserverpb__PutRequest *r);
 /* Errors: E_EMPTY_KEY. */
 int apply_check_delete_range(const Etcdserverpb__DeleteRangeRequest *r);
-/* Errors: E_TOO_MANY_OPS; those of the ops; E_KEY_NOT_FOUND an op without a oneof; E_DUPLICATE_KEY;
- * E_NOMEM from `alloc`. `ops_max` is --max-txn-ops.
+/* Errors: E_TOO_MANY_OPS; E_COMPARE_UNKNOWN, E_COMPARE_OPERAND; those of the ops; E_KEY_NOT_FOUND
+ * an op without a oneof; E_DUPLICATE_KEY; E_NOMEM from `alloc`. `ops_max` is --max-txn-ops.
  *
  * A from-key delete (range_end "\0") counts as what it is; upstream takes it for an empty range
  * there. */
 int apply_check_txn(const Etcdserverpb__TxnRequest *r, size_t ops_max, const struct alloc *alloc);
+/* Replaces each negative revision of a range by 0. Both mean the current revision, but apply must
+ * call the former compacted, as upstream's members do. Errors: E_NOMEM from `alloc`. */
+int apply_txn_settle(Etcdserverpb__TxnRequest *r, const struct alloc *alloc);
 /* The marshalled InternalRaftRequest against --max-request-bytes. Errors: E_REQUEST_TOO_LARGE. */
 int apply_check_size(size_t bytes, size_t bytes_max);
 
 /* Every op of both branches is a range: goes beside raft. A nested txn makes it a write. */
 bool apply_txn_is_readonly(const Etcdserverpb__TxnRequest *r);
-/* And every range is serializable: needs no read-index round. */
+/* It has a range, and every range is serializable: needs no read-index round. */
 bool apply_txn_is_serializable(const Etcdserverpb__TxnRequest *r);
 
 /* What a request may add to the store, as quotas count it; apply_quota_has_room() takes it. */

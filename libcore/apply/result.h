@@ -55,8 +55,7 @@ struct apply_op {
     enum apply_op_kind kind;
     bool succeeded;  /* TXN */
     bool more;       /* RANGE: the limit cut rows off */
-    bool keys_only;  /* RANGE: without values, and without leases too unless keep_lease */
-    bool keep_lease; /* (sorted by value) */
+    bool keys_only;  /* RANGE: without values */
     bool view_owned; /* private */
     int64_t
         revision;    /* of this op's header; 0 in a nested TXN, whose header is present but empty */

@@ -35,7 +35,7 @@ static int compare_sides(const Etcdserverpb__Compare *c, const struct mvcc_row *
         bool given = c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE;
         return compare_int64(kv->lease, given ? c->lease : 0);
     }
-    default: return 0; /* a target of the future: as upstream */
+    default: return 0; /* only in an entry that another program has proposed */
     }
 }
 
@@ -46,7 +46,7 @@ static bool compare_holds(const Etcdserverpb__Compare *c, int sides)
     case ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL: return sides != 0;
     case ETCDSERVERPB__COMPARE__COMPARE_RESULT__GREATER: return sides > 0;
     case ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS: return sides < 0;
-    default: return true; /* a result of the future: as upstream */
+    default: return true; /* only in an entry that another program has proposed */
     }
 }
 

@@ -238,7 +238,6 @@ static int range_start(struct apply_txn *x, const Etcdserverpb__RangeRequest *r)
     x->range_open = true;
     x->row_at = 0;
     op->keys_only = r->keys_only;
-    op->keep_lease = o.target == MVCC_SORT_VALUE;
     x->tally.ranges++;
     return 0;
 }

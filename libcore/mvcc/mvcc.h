@@ -36,6 +36,7 @@ struct mvcc_row {
     uint32_t
         kv_bytes;   /* of a row that is its key's newest: the length of its KeyValue; otherwise 0 */
     uint32_t moves; /* of a range's row: tells whether `key` is still there */
+    int64_t lease;  /* valid if `kv_bytes` is not 0 */
 };
 
 struct mvcc_opts {

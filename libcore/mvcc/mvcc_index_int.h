@@ -34,8 +34,9 @@ static inline bool mvcc__rev_less(int64_t main_a, uint32_t sub_a, int64_t main_b
 
 /* --- items: one key with what the index knows of it (mvcc_item.c) --- */
 
-#define SUB_MAX     (UINT32_MAX / 2)
-#define KEY_LEN_MAX ((1u << 30) - 1)
+#define SUB_MAX      (UINT32_MAX / 2)
+#define KEY_LEN_MAX  ((1u << 30) - 1)
+#define KV_BYTES_MAX (UINT32_MAX / 2)
 
 /* One stored revision of a key. */
 struct mvcc_ent {
@@ -50,6 +51,7 @@ struct mvcc_ent {
 struct mvcc_hist {
     int64_t create0;
     int64_t version0;
+    int64_t lease; /* of the newest row, if the item is `leased` */
     uint32_t count;
     uint32_t cap;
     struct mvcc_ent ents[];
@@ -58,7 +60,8 @@ struct mvcc_hist {
 /* The newest revision stands in the item itself, so that reads of the present touch nothing else. */
 struct mvcc_item {
     union {
-        struct mvcc_hist *hist; /* unless brief; NULL: there is one revision, this one */
+        struct mvcc_hist *hist; /* by default; NULL: there is one revision, this one */
+        int64_t lease;          /* when `has_lease`: there is one revision, with this lease */
         struct {
             uint32_t back; /* revisions before `mod` */
             uint32_t sub;
@@ -71,9 +74,10 @@ struct mvcc_item {
     uint32_t brief : 1; /* there are two revisions: `put`, and this one, its deletion */
     uint32_t key_len : 30;
     uint32_t tomb : 1;
-    uint32_t leased : 1; /* the newest row has a lease */
-    uint32_t crc;        /* of the newest row; 0 when tomb. Only the writer uses it. */
-    uint32_t kv_bytes;   /* the length of that row, unless tomb */
+    uint32_t leased : 1;    /* the newest row has a lease */
+    uint32_t crc;           /* of the newest row; 0 when tomb. Only the writer uses it. */
+    uint32_t kv_bytes : 31; /* the length of that row, unless tomb */
+    uint32_t has_lease : 1;
     uint8_t key[];
 };
 #define ITEM_HEAD_BYTES offsetof(struct mvcc_item, key)
@@ -83,6 +87,22 @@ static inline struct bytes mvcc__item_key(const struct mvcc_item *it)
 {
     return bytes_of(it->key, it->key_len);
 }
+
+/* Returns the lease of the newest row, or 0. */
+static inline int64_t mvcc__item_lease(const struct mvcc_item *it)
+{
+    return !it->leased ? 0 : it->has_lease ? it->lease : it->hist->lease;
+}
+
+/* Adds to `row`, which is the item's newest, what the index knows only of that one. */
+static inline void mvcc__item_describe(const struct mvcc_item *it, struct mvcc_row *row)
+{
+    row->kv_bytes = it->kv_bytes;
+    row->lease = mvcc__item_lease(it);
+}
+
+/* Sets the lease of the newest row, which mvcc__item_store() has left at 0. */
+void mvcc__item_set_lease(struct mvcc_item *it, int64_t lease);
 
 struct mvcc_item *mvcc__item_new(const struct alloc *a, struct bytes key);
 void mvcc__item_free(const struct alloc *a, struct mvcc_item *it);

@@ -18,7 +18,7 @@ static size_t hist_bytes(uint32_t cap)
 
 static struct mvcc_hist *hist_of(const struct mvcc_item *it)
 {
-    return it->brief ? NULL : it->hist;
+    return it->brief || it->has_lease ? NULL : it->hist;
 }
 
 static size_t item_bytes(size_t key_bytes)
@@ -201,7 +201,7 @@ static struct mvcc_hist *hist_grow(const struct alloc *a, const struct mvcc_item
 
 static bool becomes_brief(const struct mvcc_item *it, int64_t main, bool tomb)
 {
-    return tomb && it->mod > 0 && !it->tomb && it->hist == NULL && main - it->mod <= UINT32_MAX;
+    return tomb && it->mod > 0 && !it->tomb && hist_of(it) == NULL && main - it->mod <= UINT32_MAX;
 }
 
 int mvcc__item_prepare(const struct alloc *a, const struct mvcc_item *it, int64_t main, bool tomb,
@@ -227,18 +227,33 @@ static void hist_append(struct mvcc_hist *h, int64_t main, uint32_t sub, bool to
     h->count = i + 1;
 }
 
+/* The lease takes the place of an array that is not needed, so it costs most keys no memory. */
+void mvcc__item_set_lease(struct mvcc_item *it, int64_t lease)
+{
+    ASSERT(lease == 0 || !it->tomb);
+    if (it->has_lease) it->hist = NULL;
+    it->has_lease = false;
+    it->leased = lease != 0;
+    if (lease == 0) return;
+    it->has_lease = it->hist == NULL;
+    *(it->has_lease ? &it->lease : &it->hist->lease) = lease;
+}
+
 static void hist_replace(struct mvcc_item *it, struct mvcc_item_change *ch)
 {
+    const int64_t lease = mvcc__item_lease(it);
     ch->old = hist_of(it);
     if (it->brief) it->create = it->version = 0;
-    it->brief = false;
+    it->brief = it->has_lease = false;
     it->hist = ch->hist;
+    mvcc__item_set_lease(it, lease);
 }
 
 void mvcc__item_store(struct mvcc_item *it, struct mvcc_item_change *ch, int64_t main, uint32_t sub,
                       bool tomb)
 {
     ASSERT(sub <= SUB_MAX);
+    mvcc__item_set_lease(it, 0);
     if (ch->hist != NULL) hist_replace(it, ch);
     ASSERT(!it->brief);
     if (becomes_brief(it, main, tomb)) {
@@ -269,7 +284,7 @@ void mvcc__item_settle(const struct alloc *a, struct mvcc_item_change *ch)
 static uint32_t prune_count(const struct mvcc_item *it, int64_t rev)
 {
     if (it->brief) return it->mod < rev ? 2 : it->mod == rev;
-    if (it->hist == NULL) return it->tomb && it->mod < rev;
+    if (hist_of(it) == NULL) return it->tomb && it->mod < rev;
     uint32_t n = hist_upper(it->hist, rev);
     if (n == 0) return 0;
     const struct mvcc_ent *e = &it->hist->ents[n - 1];
@@ -299,7 +314,7 @@ int mvcc__item_prune_plan(const struct alloc *a, const struct mvcc_item *it, int
     *ch = (struct mvcc_item_change){0};
     uint32_t drop = prune_count(it, rev);
     if (drop == 0) return 0;
-    uint32_t count = it->brief ? 2 : it->hist == NULL ? 1 : it->hist->count;
+    uint32_t count = it->brief ? 2 : hist_of(it) == NULL ? 1 : it->hist->count;
     ASSERT(drop <= count);
     if (drop == count) return 2;
     ch->drop = drop;
@@ -311,6 +326,6 @@ int mvcc__item_prune_plan(const struct alloc *a, const struct mvcc_item *it, int
 void mvcc__item_prune_store(struct mvcc_item *it, struct mvcc_item_change *ch)
 {
     ASSERT(ch->drop > 0);
-    ASSERT(it->brief || it->hist != NULL);
+    ASSERT(it->brief || hist_of(it) != NULL);
     hist_replace(it, ch);
 }

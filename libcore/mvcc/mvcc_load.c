@@ -217,7 +217,7 @@ static int place_row(struct mvcc *m, struct pending *p)
     struct mvcc_item *it = place_item(m, p);
     if (it == NULL || mvcc__sums_reserve(m) < 0) return E_NOMEM;
     mvcc__sums_add(m, it, p->rev.main, p->crc, p->tomb);
-    it->kv_bytes = p->kv_bytes;
+    it->kv_bytes = p->kv_bytes & KV_BYTES_MAX;
     bool fresh = it->mod == 0;
     bool was_live = !fresh && !it->tomb;
     if (p->tomb && it->tomb) return 0;
@@ -232,7 +232,7 @@ static int place_row(struct mvcc *m, struct pending *p)
         it->create = p->create;
         it->version = p->version;
     }
-    it->leased = !p->tomb && p->lease != 0;
+    mvcc__item_set_lease(it, p->tomb ? 0 : p->lease);
     if (!it->leased) return 0;
     return note_lease(m->alloc, l, (struct leased){it, p->lease, p->rev.main, p->rev.sub});
 }

@@ -4,8 +4,8 @@
  * bytes). Everything but a sort by value is decided by what the index knows. Sorting is a bottom-up merge over
  * an array of places, resumable too, and stable: equal rows stay in key order, as they do upstream for short answers.
  *
- * The limit: with keys in ascending order, or with no order asked for, one row more than the limit is read, so that `more` is known; only
- * those are then sorted when a target other than the key is named (upstream's trap). With an explicit order or with a
+ * The limit: with keys in ascending order, one row more than the limit is read, so that `more` is
+ * known. A target other than the key implies ascending order. With any other order or with a
  * revision filter all rows are read, and the limit cuts at the end; whenever they are twice as many as it lets through, and some, they are
  * sorted and thinned to the best, so that the first of a million costs no more memory than the first of a thousand.
  *
@@ -22,15 +22,14 @@ static bool range_filters(const struct mvcc_range_opts *o)
 
 static bool range_default_order(const struct mvcc_range_opts *o)
 {
-    return o->order == MVCC_SORT_NONE ||
-           (o->order == MVCC_SORT_ASCEND && o->target == MVCC_SORT_KEY);
+    return o->target == MVCC_SORT_KEY && o->order != MVCC_SORT_DESCEND;
 }
 
 void mvcc_range_init(struct mvcc_range *r, struct mvcc_view *v, const struct mvcc_range_opts *o)
 {
     ASSERT(o->window == 0 || o->window >= MVCC_SLICE_KEYS);
     *r = (struct mvcc_range){.v = v, .o = *o, .state = MVCC_RANGE_WALK, .fetch_max = SIZE_MAX};
-    r->windowed = o->window > 0 && o->target == MVCC_SORT_KEY && o->order != MVCC_SORT_DESCEND;
+    r->windowed = o->window > 0 && range_default_order(o);
     bool cut_early = range_default_order(o) && (r->windowed || !range_filters(o));
     if (cut_early && o->limit > 0 && (uint64_t)o->limit < SIZE_MAX)
         r->fetch_max = (size_t)o->limit + 1;
@@ -132,7 +131,7 @@ static void walk_item(struct mvcc_range *r, const struct mvcc_item *it)
         row.key = it->key;
         row.key_len = it->key_len;
         row.moves = r->v->m->moves;
-        row.kv_bytes = it->mod <= r->v->rev ? it->kv_bytes : 0;
+        if (it->mod <= r->v->rev) mvcc__item_describe(it, &row);
         r->rows[r->fetched++ - r->base] = row;
     }
 }

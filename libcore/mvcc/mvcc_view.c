@@ -415,7 +415,7 @@ int mvcc_view_get(struct mvcc_view *v, struct bytes key, struct mvcc_row *out)
     bool broken = mvcc__pin_broken(v->pin);
     const struct mvcc_item *it = mvcc__tree_get(&m->tree, key);
     bool found = it != NULL && mvcc__item_at(it, v->rev, out);
-    if (found) out->kv_bytes = it->mod <= v->rev ? it->kv_bytes : 0;
+    if (found && it->mod <= v->rev) mvcc__item_describe(it, out);
     mvcc__read_unlock(m);
     if (broken) return E_INTR;
     return found ? 0 : E_NOTFOUND;

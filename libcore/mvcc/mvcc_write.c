@@ -129,8 +129,8 @@ static int put_known(struct mvcc *m, const struct mvcc_path *p, struct mvcc_item
     puts_lock(m);
     mvcc__tree_changed(&m->tree, p, m->main, !it->tomb, true);
     mvcc__item_store(it, &ch, m->main, m->sub, false);
-    it->leased = kv->lease != 0;
-    it->kv_bytes = (uint32_t)pb_kv_size(kv);
+    mvcc__item_set_lease(it, kv->lease);
+    it->kv_bytes = (uint32_t)pb_kv_size(kv) & KV_BYTES_MAX;
     put_stored(m);
     mvcc__item_settle(m->tree.alloc, &ch);
     return 0;
@@ -142,8 +142,8 @@ static int put_new(struct mvcc *m, struct mvcc_path *p, const struct pb_kv *kv)
     if (it == NULL) return E_NOMEM;
     struct mvcc_item_change none = {0};
     mvcc__item_store(it, &none, m->main, m->sub, false);
-    it->leased = kv->lease != 0;
-    it->kv_bytes = (uint32_t)pb_kv_size(kv);
+    mvcc__item_set_lease(it, kv->lease);
+    it->kv_bytes = (uint32_t)pb_kv_size(kv) & KV_BYTES_MAX;
     struct mvcc_spare spare;
     int rc = mvcc__tree_reserve(&m->tree, p, &spare);
     if (rc == 0) {
@@ -375,7 +375,6 @@ static void deletions_store(struct mvcc_delete *d, const struct mvcc_path *p, st
     for (uint32_t i = 0; i < all->count; i++) {
         struct deletion *one = &all->of[i];
         mvcc__item_store(one->item, &one->change, m->main, m->sub - all->count + i, true);
-        one->item->leased = false;
     }
     mvcc__write_unlock(m);
     live_add(m, -(int)all->count);

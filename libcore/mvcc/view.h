@@ -207,7 +207,7 @@ const struct mvcc_row *mvcc_range_row(const struct mvcc_range *r, size_t i);
 
 /* How many rows of the answer may be looked at. Without a window none before the end, then row_count. With one,
  * and the answer in ascending order of keys, the number grows from step to step and the next step may let go of
- * all that were ready: the caller looks at them in between. Other orders keep a row (48 bytes;
+ * all that were ready: the caller looks at them in between. Other orders keep a row (56 bytes;
  * sorting takes 8 more, by value at least 52) for each key in the range; with a limit, for twice as
  * many as it and a thousand more. */
 size_t mvcc_range_ready(const struct mvcc_range *r);

@@ -176,8 +176,7 @@ static struct rpc_rows rows_of(struct rpc_range *r)
                              .range = &r->range,
                              .end = mvcc_range_ready(&r->range),
                              .field = FIELD_KVS,
-                             .keys_only = r->keys_only,
-                             .keeps_lease = r->opts.target == MVCC_SORT_VALUE};
+                             .keys_only = r->keys_only};
 }
 
 /* One that keeps ever more rows, to sort them, is given up when memory is short. */

@@ -139,7 +139,7 @@ static void first_view(struct rpc_call *c)
     struct stream *s = c->state;
     s->header = s->r->view.current;
     FAILPOINT("beforeRangeStreamChunk");
-    if (s->r->revision == 0) s->r->revision = s->r->view.rev; /* a negative one is not pinned */
+    s->r->revision = s->r->view.rev;
     rpc__range_begin(s->r);
     measure(c);
 }

@@ -58,8 +58,7 @@ static struct rpc_rows rows_of(const struct apply_op *op)
                              .end = op->row_count,
                              .field = op->kind == APPLY_OP_DELETE_RANGE ? DELETE_PREV_KVS
                                                                         : RANGE_KVS,
-                             .keys_only = op->keys_only,
-                             .keeps_lease = op->keep_lease};
+                             .keys_only = op->keys_only};
 }
 
 static struct rpc_header header_of(const struct encoder *e, size_t i)

@@ -341,19 +341,21 @@ static void keep_request(struct rpc_call *c, struct bytes msg)
     c->state = x;
     ProtobufCMessage *copy = NULL;
     int rc = pb_unpack(&etcdserverpb__txn_request__descriptor, msg, &x->arena, &copy, NULL);
+    x->request = (Etcdserverpb__TxnRequest *)(void *)copy;
+    if (rc == 0) rc = apply_txn_settle(x->request, c->t->alloc);
     if (rc < 0) {
         rpc__fail(c, rc);
         return;
     }
-    x->request = (Etcdserverpb__TxnRequest *)(void *)copy;
     read_txn(c);
 }
 
-static void write_txn(struct rpc_call *c, struct bytes msg, const Etcdserverpb__TxnRequest *q)
+static void write_txn(struct rpc_call *c, struct bytes msg, Etcdserverpb__TxnRequest *q)
 {
     struct rpc_write w = {c, msg, &q->base, RAFT_TXN, .txn = q, .may_keep = true};
     w.invalid = apply_cost_txn(q, c->t->alloc, &w.cost);
     if (w.invalid == 0) w.invalid = apply_check_txn(q, c->t->member->txn_ops_max, c->t->alloc);
+    if (w.invalid == 0) w.invalid = apply_txn_settle(q, c->t->alloc);
     rpc__propose_checked(&w, rpc__check_write(&w));
 }
 

@@ -54,12 +54,13 @@ void rpc__place_deinit(struct rpc_place *p)
 /* Such a field is `prefix`, `head` and `tail`. */
 struct bare {
     struct bytes prefix, head, tail;
-    uint8_t prefix_room[2 * FIELD_BYTES_MAX], tail_room[3 * FIELD_BYTES_MAX];
+    uint8_t prefix_room[2 * FIELD_BYTES_MAX], tail_room[4 * FIELD_BYTES_MAX];
 };
 
-static bool from_index(const struct rpc_rows *rows)
+/* The index knows the lease only of a key's newest row. */
+static bool from_index(const struct rpc_rows *rows, size_t i)
 {
-    return rows->keys_only && !rows->keeps_lease;
+    return rows->keys_only && rpc__row_at(rows, i)->kv_bytes != 0;
 }
 
 /* Of its key, only the length may be used until mvcc_view_key() has replaced it. */
@@ -69,7 +70,8 @@ static struct pb_kv kv_of(const struct mvcc_row *row)
     return (struct pb_kv){.key = bytes_of(row->key, row->key_len),
                           .create_revision = row->create,
                           .mod_revision = row->mod,
-                          .version = row->version};
+                          .version = row->version,
+                          .lease = row->lease};
 }
 
 static int bare_from_index(const struct rpc_rows *rows, size_t i, struct bare *b)
@@ -89,7 +91,7 @@ static int bare_from_index(const struct rpc_rows *rows, size_t i, struct bare *b
 
 static int bare_read(const struct rpc_rows *rows, size_t i, struct bare *b)
 {
-    if (from_index(rows)) return bare_from_index(rows, i, b);
+    if (from_index(rows, i)) return bare_from_index(rows, i, b);
     struct backend_brief brief;
     int rc = mvcc_view_brief(rows->view, rpc__row_at(rows, i), BACKEND_NEED_FIELDS, &brief, NULL);
     if (rc == 0) rc = mvcc_kv_strip(brief.bytes, &b->head, &b->tail);
@@ -99,14 +101,23 @@ static int bare_read(const struct rpc_rows *rows, size_t i, struct bare *b)
     return 0;
 }
 
-static int lock_keys(const struct rpc_rows *rows)
+static void unlock_keys(const struct rpc_rows *rows, bool *locked)
 {
-    return from_index(rows) ? mvcc_view_lock_keys(rows->view) : 0;
+    if (*locked) mvcc_view_unlock_keys(rows->view);
+    *locked = false;
 }
 
-static void unlock_keys(const struct rpc_rows *rows)
+/* Holds the index lock if row `i` comes from the index. It is never held while a row is read. */
+static int lock_keys_for(const struct rpc_rows *rows, size_t i, bool *locked)
 {
-    if (from_index(rows)) mvcc_view_unlock_keys(rows->view);
+    if (from_index(rows, i) == *locked) return 0;
+    if (*locked) {
+        unlock_keys(rows, locked);
+        return 0;
+    }
+    const int rc = mvcc_view_lock_keys(rows->view);
+    *locked = rc == 0;
+    return rc;
 }
 
 /* --- lengths ---------------------------------------------------------------------------------- */
@@ -124,7 +135,7 @@ static bool trusts_index(const struct rpc_rows *rows, const struct mvcc_row *row
 static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t *len)
 {
     const struct mvcc_row *row = rpc__row_at(rows, p->at);
-    if (from_index(rows)) {
+    if (from_index(rows, p->at)) {
         const struct pb_kv kv = kv_of(row);
         *len = pb_kv_size(&kv);
         return 0;
@@ -146,7 +157,7 @@ static int measure_row(const struct rpc_rows *rows, struct rpc_place *p, size_t 
 int rpc__rows_measure(const struct rpc_rows *rows, struct rpc_place *p, size_t count,
                       uint64_t *bytes)
 {
-    const bool reads = rows->keys_only ? !from_index(rows) : rows->verifies;
+    const bool reads = rows->keys_only || rows->verifies;
     const uint64_t bytes_end = reads && count != SIZE_MAX ? *bytes + READ_BYTES_MAX : UINT64_MAX;
     for (; count > 0 && p->at < rows->end && *bytes < bytes_end; count--, p->at++) {
         const struct mvcc_row *row = rpc__row_at(rows, p->at);
@@ -177,13 +188,15 @@ static int put_row(const struct rpc_rows *rows, size_t i, struct buf *out)
 int rpc__rows_put(const struct rpc_rows *rows, struct rpc_place *p, struct buf *out)
 {
     if (p->at == rows->end) return 0;
-    int rc = lock_keys(rows);
-    if (rc < 0) return rc;
+    int rc = 0;
+    bool locked = false;
     const struct meter outer = meter_enter(METER_FRAME);
-    for (; rc == 0 && p->at < rows->end; p->at++)
-        rc = put_row(rows, p->at, out);
+    for (; rc == 0 && p->at < rows->end; p->at++) {
+        rc = lock_keys_for(rows, p->at, &locked);
+        if (rc == 0) rc = put_row(rows, p->at, out);
+    }
     meter_leave(outer);
-    unlock_keys(rows);
+    unlock_keys(rows, &locked);
     return rc;
 }
 
@@ -221,7 +234,7 @@ static int pull_whole_keys(const struct rpc_rows *rows, struct rpc_place *p, str
         const struct mvcc_row *row = rpc__row_at(rows, p->at);
         struct pb_kv kv = kv_of(row);
         const size_t len = pb_kv_size(&kv);
-        if (FIELD_BYTES_MAX + len > f->cap - f->len) return 0;
+        if (row->kv_bytes == 0 || FIELD_BYTES_MAX + len > f->cap - f->len) return 0;
         int rc = mvcc_view_key(rows->view, row, &kv.key);
         if (rc != 0) return rc;
         if (p->at + KEYS_AHEAD < rows->end)
@@ -234,7 +247,8 @@ static int pull_whole_keys(const struct rpc_rows *rows, struct rpc_place *p, str
 
 static int pull_bare(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
 {
-    if (!from_index(rows) && rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
+    const bool indexed = from_index(rows, p->at);
+    if (!indexed && rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
     struct bare b;
     int rc = bare_read(rows, p->at, &b);
     if (rc != 0 || !rpc__frame_take(f, b.prefix, &p->prefix_at)) return rc;
@@ -243,7 +257,7 @@ static int pull_bare(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     const bool ended = rpc__frame_take(f, b.tail, &tail_at);
     p->kv_at = b.head.len + tail_at;
     if (ended) next_row(p);
-    return ended && from_index(rows) ? pull_whole_keys(rows, p, f) : 0;
+    return ended && indexed ? pull_whole_keys(rows, p, f) : 0;
 }
 
 static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
@@ -273,10 +287,12 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
 int rpc__rows_pull(const struct rpc_rows *rows, struct rpc_place *p, struct rpc_frame *f)
 {
     ASSERT(p->fetch.t != NULL);
-    int rc = lock_keys(rows);
-    if (rc < 0) return rc;
-    while (rc == 0 && f->len < f->cap && p->at < rows->end)
-        rc = rows->keys_only ? pull_bare(rows, p, f) : pull_part(rows, p, f);
-    unlock_keys(rows);
+    int rc = 0;
+    bool locked = false;
+    while (rc == 0 && f->len < f->cap && p->at < rows->end) {
+        rc = lock_keys_for(rows, p->at, &locked);
+        if (rc == 0) rc = rows->keys_only ? pull_bare(rows, p, f) : pull_part(rows, p, f);
+    }
+    unlock_keys(rows, &locked);
     return rc;
 }

@@ -38,10 +38,9 @@ struct rpc_rows {
     size_t end; /* only rows below this index may be read */
     uint32_t field;
     bool keys_only;
-    bool keeps_lease; /* with keys_only: upstream drops the lease too, unless it sorts by value */
-    bool were_read;   /* a sort has read the rows, so measuring cannot find new damage */
-    bool may_repeat;  /* see rpc__source_may_repeat() */
-    bool verifies;    /* measuring verifies each row, so damage is found before any is sent */
+    bool were_read;  /* a sort has read the rows, so measuring cannot find new damage */
+    bool may_repeat; /* see rpc__source_may_repeat() */
+    bool verifies;   /* measuring verifies each row, so damage is found before any is sent */
 };
 
 /* Returns true if the store is known to be damaged, so that `verifies` is worth its cost. */

@@ -326,7 +326,7 @@ static struct bytes draw(struct client *c, const ProtobufCMessageDescriptor *des
     const ProtobufCMessage *m = draw_message(&d, desc);
     if (desc == &etcdserverpb__txn_request__descriptor) {
         int rc = apply_check_txn((const Etcdserverpb__TxnRequest *)m, DRAW_BYTES_MAX, alloc);
-        ASSERT(rc == 0);
+        ASSERT(rc == 0 || rc == E_COMPARE_OPERAND); /* upstream proposes those too */
     }
     const struct bytes encoded = client_encode(c, m);
     arena_deinit(&d.arena);

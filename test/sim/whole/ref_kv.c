@@ -109,10 +109,12 @@ static void append(struct ref *r, struct ref_key *k, struct ref_change c)
 
 /* --- digests ---------------------------------------------------------------------------------- */
 
-static uint64_t digest_kv(struct bytes encoded)
+/* `row` may be NULL. A response without values takes the lease from there, if the index knew it. */
+static uint64_t digest_kv(struct bytes encoded, const struct mvcc_row *row)
 {
     struct pb_kv kv;
     if (pb_kv_decode(encoded, &kv) < 0) return 0;
+    if (row != NULL && row->kv_bytes != 0 && row->lease != kv.lease) return 0;
     const struct ref_change c = {.revision = kv.mod_revision,
                                  .create = kv.create_revision,
                                  .version = kv.version,
@@ -123,13 +125,13 @@ static uint64_t digest_kv(struct bytes encoded)
 
 bool ref_change_is(const struct ref_change *c, struct bytes kv)
 {
-    return c->digest == digest_kv(kv);
+    return c->digest == digest_kv(kv, NULL);
 }
 
 /* An operation enters a digest after its rows. */
 static uint64_t digest_op(uint64_t h, const struct apply_op *op)
 {
-    h = world_mix(h, (uint64_t)op->keys_only << 1 | (op->keys_only && op->keep_lease));
+    h = world_mix(h, op->keys_only);
     h = world_mix(h, (uint64_t)op->kind << 2 | (uint64_t)op->succeeded << 1 | op->more);
     return world_mix(world_mix(h, (uint64_t)op->count), (uint64_t)op->revision);
 }
@@ -142,7 +144,7 @@ uint64_t ref_digest(const struct apply_result *result)
         for (size_t k = 0; k < op.row_count; k++) {
             struct bytes kv = BYTES_EMPTY;
             (void)mvcc_view_kv(op.view, &op.rows[k], &kv, NULL);
-            h = world_mix(h, digest_kv(kv));
+            h = world_mix(h, digest_kv(kv, &op.rows[k]));
         }
         if (op.kind == APPLY_OP_TXN) op.revision = 0; /* repeats the result's */
         h = digest_op(h, &op);
@@ -254,16 +256,10 @@ static bool is_within(int64_t revision, int64_t min, int64_t max)
     return revision >= min && (max == 0 || revision <= max);
 }
 
-/* Returns how many rows are left to sort. Without filters and without an order, upstream reads only
- * one row beyond the limit, whatever the sort target. */
+/* Returns how many rows are left to sort. */
 static size_t filter(const Etcdserverpb__RangeRequest *q, const struct ref_change **rows,
                      size_t count)
 {
-    const bool filters = (q->min_mod_revision | q->max_mod_revision | q->min_create_revision |
-                          q->max_create_revision) != 0;
-    const bool ordered = q->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
-    if (!filters && !ordered && q->limit > 0 && count > (size_t)q->limit)
-        count = (size_t)q->limit + 1;
     size_t kept = 0;
     for (size_t i = 0; i < count && !q->count_only; i++) {
         if (is_within(rows[i]->revision, q->min_mod_revision, q->max_mod_revision) &&
@@ -280,8 +276,6 @@ static void range(struct execution *x, const Etcdserverpb__RangeRequest *q)
                            q->revision > 0 ? q->revision : x->revision, rows);
     struct apply_op op = {.kind = APPLY_OP_RANGE,
                           .keys_only = q->keys_only,
-                          .keep_lease = q->sort_target ==
-                                        ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE,
                           .revision = x->revision,
                           .count = (int64_t)count};
     count = filter(q, rows, count);

@@ -237,15 +237,11 @@ static inline void model_range(struct model *m, const Etcdserverpb__RangeRequest
     struct shown_op *op = model_show(m, APPLY_OP_RANGE);
     op->revision = m->revision + m->changed;
     const struct model_state *s = q->revision > 0 ? &m->at[q->revision] : &m->now;
-    bool filters = q->min_mod_revision != 0 || q->max_mod_revision != 0 ||
-                   q->min_create_revision != 0 || q->max_create_revision != 0;
-    bool by_default = q->sort_order == 0 || (q->sort_order == 1 && q->sort_target == 0);
     size_t limit = q->limit > 0 ? (size_t)q->limit : SIZE_MAX - 1;
     for (unsigned k = 0; k < KEYS; k++) {
         if (!s->rows[k].live || !model_in(k, q->key, q->range_end)) continue;
         op->count++;
-        bool cut = by_default && !filters && op->row_count > limit;
-        if (!q->count_only && !cut && passes(&s->rows[k], q)) {
+        if (!q->count_only && passes(&s->rows[k], q)) {
             op->rows[op->row_count++] = (struct shown_row){k, s->rows[k]};
         }
     }

@@ -55,6 +55,8 @@ static void test_range_stream(void **state)
     r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD;
     assert_int_equal(apply_check_range_stream(r), E_RANGE_STREAM_SORT);
     r->sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
+    assert_int_equal(apply_check_range_stream(r), E_RANGE_STREAM_SORT);
+    r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
     assert_int_equal(apply_check_range_stream(r), 0);
     int64_t *filters[] = {&r->min_mod_revision, &r->max_mod_revision, &r->min_create_revision,
                           &r->max_create_revision};
@@ -338,7 +340,7 @@ static void test_readonly_and_serializable(void **state)
     bench_open(&b);
     txn_request *t = txn_new(&b.a);
     assert_true(apply_txn_is_readonly(t));
-    assert_true(apply_txn_is_serializable(t));
+    assert_false(apply_txn_is_serializable(t));
     Etcdserverpb__RangeRequest *r = range_of(&b.a, "k", "");
     txn_success(&b.a, t, op_range(&b.a, r));
     assert_true(apply_txn_is_readonly(t));

@@ -438,10 +438,6 @@ static void test_keys_only_says_what_to_leave_out(void **state)
     txn_success(&w.a, t, op_range(&w.a, r));
     assert_int_equal(feed_txn(&w, t), APPLY_DONE);
     assert_true(w.out.result->ops[1].keys_only);
-    assert_false(w.out.result->ops[1].keep_lease);
-    r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
-    assert_int_equal(feed_txn(&w, t), APPLY_DONE);
-    assert_true(w.out.result->ops[1].keep_lease);
     world_close(&w);
 }
 

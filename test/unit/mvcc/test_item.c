@@ -66,12 +66,41 @@ static void a_second_life_keeps_the_first(void **state)
     check_and_free(&h, it, 9);
 }
 
+static void the_newest_lease_survives_each_change_of_form(void **state)
+{
+    struct test_heap h;
+    struct mvcc_item_change ch;
+    test_heap_init(&h);
+    struct mvcc_item *it = mvcc__item_new(&h.alloc, S("a"));
+    for (int64_t main = 2; main < 10; main++) {
+        change(&h, it, main, 0, false);
+        assert_int_equal(mvcc__item_lease(it), 0);
+        mvcc__item_set_lease(it, -main);
+        assert_int_equal(mvcc__item_lease(it), -main);
+    }
+    for (int64_t rev = 5; rev < 10; rev += 4) {
+        assert_int_equal(mvcc__item_prune_plan(&h.alloc, it, rev, &ch), 1);
+        mvcc__item_prune_store(it, &ch);
+        mvcc__item_settle(&h.alloc, &ch);
+        struct mvcc_item *copy = mvcc__item_copy(&h.alloc, it);
+        assert_int_equal(mvcc__item_lease(copy), -9);
+        mvcc__item_free(&h.alloc, copy);
+    }
+    assert_int_equal(mvcc__item_prune_plan(&h.alloc, it, 10, &ch), 0);
+    change(&h, it, 11, 0, true);
+    assert_true(it->brief);
+    assert_int_equal(mvcc__item_lease(it), 0);
+    mvcc__item_free(&h.alloc, it);
+    test_heap_check_empty(&h);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(its_deletion_takes_no_memory),
         cmocka_unit_test(billions_of_revisions_may_lie_between),
         cmocka_unit_test(a_second_life_keeps_the_first),
+        cmocka_unit_test(the_newest_lease_survives_each_change_of_form),
     };
     return cmocka_run_group_tests_name("mvcc item", tests, NULL, NULL);
 }

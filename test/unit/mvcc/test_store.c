@@ -238,12 +238,11 @@ static void range_sorts(void **state)
     check_range(k, all(MVCC_SORT_DESCEND, MVCC_SORT_VERSION, 0), "a=0 b=2 c=1 ");
 }
 
-static void no_order_with_a_target_sorts_what_the_limit_left(void **state)
+static void a_target_without_an_order_sorts_before_the_limit(void **state)
 {
     struct kit *k = *state;
     fill_abc(k);
-    /* limit 1 reads a and b by key, sorts these two by create revision, and cuts. */
-    check_range(k, all(MVCC_SORT_NONE, MVCC_SORT_MOD, 1), "b=2 ");
+    check_range(k, all(MVCC_SORT_NONE, MVCC_SORT_MOD, 1), "c=1 ");
     check_range(k, all(MVCC_SORT_ASCEND, MVCC_SORT_MOD, 1), "c=1 ");
     check_range(k, all(MVCC_SORT_NONE, MVCC_SORT_MOD, 0), "c=1 b=2 a=0 ");
 }
@@ -599,7 +598,7 @@ int main(void)
         T(a_delete_names_leased_keys_and_old_rows),
         T(range_rules),
         T(range_sorts),
-        T(no_order_with_a_target_sorts_what_the_limit_left),
+        T(a_target_without_an_order_sorts_before_the_limit),
         T(filters_come_before_the_limit),
         T(counts_ignore_limit_and_filters),
         T(ten_thousand_rows_sort_in_slices),

@@ -7,7 +7,11 @@
 
 #define CASES ((int)form_pick(12, 24))
 
-enum { KEYS = 6000, WINDOW = 2 * MVCC_SLICE_KEYS, HELD_BYTES_MAX = 56 * WINDOW };
+enum {
+    KEYS = 6000,
+    WINDOW = 2 * MVCC_SLICE_KEYS,
+    HELD_BYTES_MAX = (sizeof(struct mvcc_row) + 8) * WINDOW
+};
 
 static uint64_t draw(uint64_t *rand, uint64_t below)
 {

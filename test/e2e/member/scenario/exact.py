@@ -46,8 +46,7 @@ def an_empty_store(raw):
     expect(raw.range("a", b"", (REVISION, -1)).status, OK, "negative is current")
     expect(raw.txn().body[-2:], b"\x10\x01", "an empty txn has succeeded")
     expect(dict(fields(one(raw.txn().body, 1)))[3], 1, "and changes nothing")
-    expect(raw.txn(success=[op_range("a", b"", (REVISION, -1))]).status, OK, "-1 passes while nothing was compacted")
-    expect(raw.txn(success=[op_range("a", b"", (REVISION, -2))]).status, COMPACTED)
+    expect(raw.txn(success=[op_range("a", b"", (REVISION, -1))]).status, OK, "also in a txn")
     hashed = dict(fields(raw.call(MAINTENANCE + "HashKV").body))
     expect(hashed[3], (1 << 64) - 1, "compact_revision -1: never")
     expect(raw.compact(0).status, OK, "the mark starts at -1")
@@ -222,7 +221,6 @@ def txns(raw):
     expect((a.header[3], one(a.body, 2)), (before + 1, 0))
     expect(one(raw.txn(compares=[message((2, 3), (3, "absent"), (7, ""))]).body, 2), 0, "a value of an absent key is false")
     expect(one(raw.txn(compares=[message((2, 0), (3, "absent"), (4, 0))]).body, 2), 1, "its version is 0")
-    expect(one(raw.txn(compares=[message((1, 9), (3, "tx/a"), (4, 5))]).body, 2), 1, "an unknown result is true")
 
 
 def streams(raw):
@@ -242,10 +240,6 @@ def streams(raw):
     expect(sizes_of(call((LIMIT, -1))), [30])
     counted = call((COUNT_ONLY, 1))
     expect((len(counted.messages), one(one(counted.messages[0], 1), 4)), (1, 30))
-    expect(raw.call("/etcdserverpb.Lease/LeaseGrant", message((1, 600), (2, 61))).code, 0)
-    raw.put("sk", "v", (LEASE, 61))
-    keys = lambda target: raw.call(KV + "RangeStream", message((1, "sk"), (KEYS_ONLY, 1), (TARGET, target)))
-    expect([kvs(one(keys(target).messages[0], 1))[0][5] for target in (0, 3, 4)], [0, 0, 61], "the lease stays beside a sort by value")
     empty = raw.call(KV + "RangeStream", message((1, "none/"), (2, "none0")))
     expect([n for n, _ in fields(one(empty.messages[0], 1))], [1])
     for i in range(50):
@@ -311,7 +305,6 @@ def compactions(raw):
     expect(raw.range("cp/a", b"", (REVISION, at + 2)).status, COMPACTED)
     expect(raw.range("cp/a", b"", (REVISION, at + 3)).status, OK, "at the mark")
     expect(raw.txn(success=[op_range("cp/a", b"", (REVISION, at + 2))]).status, COMPACTED)
-    expect(raw.txn(success=[op_range("cp/a", b"", (REVISION, -1))]).status, COMPACTED, "negative, in a txn")
     expect(raw.call(KV + "RangeStream", message((1, "cp/a"), (REVISION, at))).status, COMPACTED)
     expect(raw.call(MAINTENANCE + "HashKV", message((1, at))).status, COMPACTED)
     hashed = dict(fields(raw.call(MAINTENANCE + "HashKV", message((1, at + 4))).body))

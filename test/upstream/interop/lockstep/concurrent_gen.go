@@ -249,6 +249,9 @@ func (d *drawer) txn(changed *changes, depth int) *pb.TxnRequest {
 	for range d.IntN(3) {
 		q.Compare = append(q.Compare, d.compare())
 	}
+	if changed == nil && d.one(4) { // as a program checks that it holds a lock
+		return q
+	}
 	for _, branch := range []*[]*pb.RequestOp{&q.Success, &q.Failure} {
 		for range d.scale(16 >> depth) {
 			*branch = append(*branch, d.operation(changed, depth))

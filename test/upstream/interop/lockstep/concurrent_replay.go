@@ -86,7 +86,13 @@ func asCaller(ctx context.Context, user string, authRevision uint64) context.Con
 }
 
 func (o *oracle) ask(ctx context.Context, c *record) outcome {
-	return outcomeOf(o.link.invoke(asCaller(ctx, c.user, o.authRevision), c.path, c.request))
+	return outcomeOf(o.invoke(asCaller(ctx, c.user, o.authRevision), c.path, c.request))
+}
+
+func (o *oracle) invoke(ctx context.Context, path string, request proto.Message) (proto.Message, error) {
+	response, err := o.link.invoke(ctx, path, spelledOut(request))
+	dropValues(request, response)
+	return response, err
 }
 
 // drain receives the events up to the current revision.
@@ -115,7 +121,7 @@ func (o *oracle) apply(ctx context.Context, e *entry) (outcome, error) {
 	if grants && grant.TTL == shortTTL {
 		request = &pb.LeaseGrantRequest{ID: grant.ID, TTL: longTTL}
 	}
-	response, err := o.link.invoke(asCaller(ctx, user, authRevision), path, request)
+	response, err := o.invoke(asCaller(ctx, user, authRevision), path, request)
 	if grants && err == nil && grant.TTL == shortTTL {
 		response.(*pb.LeaseGrantResponse).TTL = shortTTL
 	}
@@ -172,8 +178,8 @@ func isLinearizable(request proto.Message) bool {
 	case *pb.RangeRequest:
 		return !q.Serializable
 	case *pb.TxnRequest:
-		return !allRanges(q, (*pb.RangeRequest).GetSerializable)
-	case *pb.LeaseTimeToLiveRequest:
+		return len(q.Success)+len(q.Failure) == 0 || !allRanges(q, (*pb.RangeRequest).GetSerializable)
+	case *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
 		return true
 	}
 	return false

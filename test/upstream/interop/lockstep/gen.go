@@ -238,7 +238,7 @@ func (g *gen) rangeOp() { g.read("Range", call{"/etcdserverpb.KV/Range", g.range
 func (g *gen) rangeStreamOp() {
 	r := g.rangeRequest()
 	if !g.one(6) {
-		r.SortOrder, r.SortTarget = pb.RangeRequest_NONE, pb.RangeRequest_SortTarget(g.r.IntN(5))
+		r.SortOrder, r.SortTarget = pb.RangeRequest_SortOrder(g.r.IntN(2)), pb.RangeRequest_KEY
 		r.MinModRevision, r.MaxModRevision, r.MinCreateRevision, r.MaxCreateRevision = 0, 0, 0, 0
 	}
 	g.read("RangeStream", rangeStream{r})

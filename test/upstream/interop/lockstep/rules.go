@@ -41,6 +41,8 @@ var rules = []rule{
 	{"deletion from a key on", "a txn that also puts inside is refused (doc/reference/differences.md)", applyFromKey},
 	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (doc/spec/deviations.md)", applyHashOfZero},
 	{"zero byte in a string", "refused as malformed (doc/reference/differences.md)", applyZeroByte},
+	{"invalid comparison", "refused; upstream gets it without a key (corrected.go)", applyInvalidCompare},
+	{"leases in a stream of keys", "upstream leaves them out (doc/reference/guarantees.md)", applyStreamedLeases},
 }
 
 func one[T proto.Message](a *answer) (m T, ok bool) {
@@ -218,35 +220,7 @@ func sortGroups(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	}
 }
 
-// alikeChunks does so for a stream. It reads on behind the last row of a chunk, whichever that is: when two chunks
-// of equal values end with another row, what follows them is not compared.
-func alikeChunks(r *pb.RangeRequest, ours, theirs *answer) {
-	last := func(m *pb.RangeResponse) []byte { return m.GetKvs()[len(m.GetKvs())-1].Key }
-	for i := range min(len(ours.msgs), len(theirs.msgs)) {
-		x := ours.msgs[i].(*pb.RangeStreamResponse).GetRangeResponse()
-		y := theirs.msgs[i].(*pb.RangeStreamResponse).GetRangeResponse()
-		if len(x.GetKvs()) == 0 || len(y.GetKvs()) == 0 {
-			return
-		}
-		lastX, lastY := last(x), last(y)
-		alikeSorted(r, x, y, i < len(ours.msgs)-1 || x.More && y.More)
-		if bytes.Equal(lastX, lastY) {
-			continue
-		}
-		if x.More && y.More { // what is behind that row is counted
-			x.Count, y.Count = 0, 0
-		}
-		if proto.Equal(x, y) {
-			ours.msgs, theirs.msgs = ours.msgs[:i+1], theirs.msgs[:i+1]
-			return
-		}
-	}
-}
-
 func applySortTies(o *op, ours, theirs *answer) {
-	if stream, is := o.act.(rangeStream); is {
-		alikeChunks(stream.req, ours, theirs)
-	}
 	c, is := o.act.(call)
 	if !is {
 		return

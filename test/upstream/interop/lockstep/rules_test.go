@@ -44,8 +44,6 @@ func rows(more bool, keysAndVersions ...any) *pb.RangeResponse {
 	return m
 }
 
-func counted(m *pb.RangeResponse, n int64) *pb.RangeResponse { m.Count = n; return m }
-
 func byVersion() *pb.RangeRequest {
 	return &pb.RangeRequest{SortOrder: pb.RangeRequest_ASCEND, SortTarget: pb.RangeRequest_VERSION}
 }
@@ -82,8 +80,16 @@ func pairsOfRules() map[string][]pair {
 		a.picked = map[int64]int64{k: id}
 		return a
 	}
-	chunk := func(m *pb.RangeResponse) proto.Message { return &pb.RangeStreamResponse{RangeResponse: m} }
-	stream := &op{act: rangeStream{byVersion()}}
+	leased := func(lease int64) *answer {
+		return said(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Lease: lease}}}})
+	}
+	stream := func(keysOnly bool) *op { return &op{act: rangeStream{&pb.RangeRequest{KeysOnly: keysOnly}}} }
+	comparing := func(version int64) *op {
+		c := &pb.Compare{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_Version{Version: version}}
+		return unary("", &pb.TxnRequest{Failure: []*pb.RequestOp{txnOp(&pb.TxnRequest{Compare: []*pb.Compare{c}})}})
+	}
+	operand := refused(codes.InvalidArgument, "etcdserver: comparison has the operand of another target")
+	noKey := refused(codes.InvalidArgument, "etcdserver: key is not provided")
 	alarms := func(ids ...uint64) *answer {
 		m := &pb.AlarmResponse{}
 		for _, id := range ids {
@@ -140,14 +146,6 @@ func pairsOfRules() map[string][]pair {
 				said(inTxn(rows(false, "a", 1, "b", 1))), said(inTxn(rows(false, "b", 1, "a", 1))), true},
 			{"in a nested txn that is not sorted", unary("", &pb.TxnRequest{Failure: []*pb.RequestOp{txnOp(&pb.TxnRequest{Success: []*pb.RequestOp{rangeOp(&pb.RangeRequest{})}})}}),
 				said(inTxn(rows(false, "a", 1, "b", 1))), said(inTxn(rows(false, "b", 1, "a", 1))), false},
-			{"a stream that goes on alike", stream, said(chunk(rows(false, "a", 1, "b", 1, "c", 2)), chunk(rows(false, "d", 1))),
-				said(chunk(rows(false, "b", 1, "a", 1, "c", 2)), chunk(rows(false, "d", 1))), true},
-			{"and then differs", stream, said(chunk(rows(false, "a", 1, "b", 1, "c", 2)), chunk(rows(false, "d", 1))),
-				said(chunk(rows(false, "b", 1, "a", 1, "c", 2)), chunk(rows(false, "d", 2))), false},
-			{"a limit that ends a stream at another row", stream, said(chunk(counted(rows(true, "a", 1, "b", 1), 9))), said(chunk(counted(rows(true, "b", 1, "a", 1), 8))), true},
-			{"at the same row, with another count", stream, said(chunk(counted(rows(true, "a", 1, "b", 1), 9))), said(chunk(counted(rows(true, "a", 1, "b", 1), 8))), false},
-			{"a stream that goes on behind another row", stream, said(chunk(rows(false, "a", 1, "b", 1)), chunk(rows(false, "c", 1))),
-				said(chunk(rows(false, "b", 1, "a", 1)), chunk(rows(false, "b", 1))), true},
 		},
 		"order of alarms": {
 			{"another order", none, alarms(1, 2), alarms(2, 1), true},
@@ -195,6 +193,17 @@ func pairsOfRules() map[string][]pair {
 			{"theirs is not", unary("", &pb.HashKVRequest{}), hash(1, 0, 9), hash(2, 0, 9), false},
 			{"at a revision", unary("", &pb.HashKVRequest{Revision: 9}), hash(1, 0, 9), hash(2, -1, 0), false},
 			{"ours is not of the present", unary("", &pb.HashKVRequest{}), hash(1, 0, 8), hash(2, -1, 0), false},
+		},
+		"invalid comparison": {
+			{"another target's operand", comparing(1), operand, noKey, true},
+			{"an operand of zero", comparing(0), operand, noKey, false},
+			{"taken by ours", comparing(1), said(&pb.TxnResponse{}), noKey, false},
+			{"refused earlier by theirs", comparing(1), operand, duplicate(), false},
+		},
+		"leases in a stream of keys": {
+			{"left out", stream(true), leased(7), leased(0), true},
+			{"another lease", stream(true), leased(7), leased(8), false},
+			{"with values", stream(false), leased(7), leased(0), false},
 		},
 		"zero byte in a string": {
 			{"a zero byte", check("a\x00b"), refused(codes.Internal, "x"), refused(codes.NotFound, "unknown service"), true},

@@ -173,13 +173,26 @@ func (s *side) invoke(path string, req proto.Message) *answer {
 	defer cancel()
 	a := &answer{asked: window{from: time.Now()}}
 	m := responses[path]()
-	err := s.conn.Invoke(ctx, path, s.resolve(req), m)
+	err := s.conn.Invoke(ctx, path, s.prepare(req), m)
 	a.asked.to = time.Now()
 	if err != nil {
 		return a.fail(err)
 	}
+	if s.isOracle() {
+		dropValues(req, m)
+	}
 	a.msgs = []proto.Message{m}
 	return a
+}
+
+func (s *side) isOracle() bool { return s.name == "theirs" }
+
+// prepare gives the request as this side sends it.
+func (s *side) prepare(req proto.Message) proto.Message {
+	if s.isOracle() {
+		return spelledOut(s.resolve(req))
+	}
+	return s.resolve(req)
 }
 
 func (c call) run(s *side) *answer { return s.invoke(c.path, c.req) }
@@ -193,7 +206,9 @@ func (r rangeStream) run(s *side) *answer {
 	ctx, cancel := context.WithTimeout(s.ctx, callLimit)
 	defer cancel()
 	a := &answer{}
-	stream, err := pb.NewKVClient(s.conn).RangeStream(ctx, s.resolve(r.req).(*pb.RangeRequest))
+	req := s.prepare(r.req).(*pb.RangeRequest)
+	req.KeysOnly = r.req.KeysOnly
+	stream, err := pb.NewKVClient(s.conn).RangeStream(ctx, req)
 	for err == nil {
 		var m *pb.RangeStreamResponse
 		if m, err = stream.Recv(); err == nil {
