@@ -11,6 +11,7 @@
 #include "base/secret.h"
 #include "base/text.h"
 #include "cli/env.h"
+#include "cli/strict.h"
 #include "client/endpoint.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
@@ -21,6 +22,7 @@
 #include "pb/pack.h"
 #include "pb/unpack.h"
 #include "settings/context.h"
+#include "settings/format.h"
 #include "tls/tls.h"
 
 enum { LINE_BYTES_MAX = 64 * 1024, PATH_BYTES_MAX = 96, GRACE_S = 2 };
@@ -82,6 +84,7 @@ static int apply_environment(struct ctl *ctl, struct cli_call *call, struct errm
                    name.text);
         return CLI_ERROR;
     }
+    if (rc == E_INVAL) return cli_fail(em, CLI_ERROR, "%s", name.text);
     return rc < 0 ? cli_fail_rc(em, rc) : CLI_OK;
 }
 
@@ -250,12 +253,14 @@ bool ctl_flag_given(struct cli_call *call, const char *name)
     return flag != NULL && cli_flag_changed(t, flag);
 }
 
-static int set_formats(struct ctl *ctl, struct errmsg *em)
+static int set_formats(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct ctl_globals *g = &ctl->globals;
     ctl->printer = (struct cli_printer){.out = &ctl->out, .hex = g->hex};
     if (cli_format_parse(g->write_out, &ctl->printer.format) < 0)
         return cli_fail(em, CLI_BAD_FEATURE, "unsupported output format");
+    if (!ctl_flag_given(call, "dry-run"))
+        ctl->printer.format = format_for(call, ctl->printer.format);
     ctl->out.hex_ids = bytes_eq(g->json_ids, bytes_str("hex"));
     if (!ctl->out.hex_ids && !bytes_eq(g->json_ids, bytes_str("decimal")))
         return cli_fail(em, CLI_BAD_FEATURE, "`--json-ids` must be decimal or hex");
@@ -270,7 +275,8 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     const struct ctl_globals *g = &ctl->globals;
     ctl->error->em = em;
     const bool has_context = ctl_flag_given(call, "context");
-    int status = apply_environment(ctl, call, em);
+    int status = cli_check_arguments(call, em);
+    if (status == CLI_OK) status = apply_environment(ctl, call, em);
     if (status == CLI_OK) status = context_apply(ctl, call, has_context, em);
     if (status != CLI_OK) return status;
     ctl->timeout_given = ctl_flag_given(call, "command-timeout");
@@ -279,7 +285,7 @@ int ctl_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
     status = ctl_resolve_endpoints(ctl, em);
     if (status == CLI_OK) status = check_tls_flags(g, call, em);
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
-    return status == CLI_OK ? set_formats(ctl, em) : status;
+    return status == CLI_OK ? set_formats(ctl, call, em) : status;
 }
 
 static uint64_t at_least_zero(int64_t v)

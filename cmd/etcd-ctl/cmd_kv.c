@@ -23,11 +23,12 @@ static bool compares(struct cli_call *call)
     return ctl_flag_given(call, "if-mod-rev") || ctl_flag_given(call, "if-value");
 }
 
-static int check_conditions(struct cli_call *call, const struct cli_if_values *v,
-                            const struct cli_bulk_values *bulk, struct errmsg *em)
+static int check_conditions(struct cli_call *call, const struct cli_bulk_values *bulk,
+                            struct errmsg *em)
 {
-    if (v->mod_revision < 0)
-        return cli_fail(em, CLI_BAD_ARGS, "`--if-mod-rev` must not be negative");
+    if (bulk->skip != 0 && !bulk_wanted(bulk))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--skip` needs keys from standard input, such as with `--jsonl`");
     if (bulk->if_unchanged && !bulk->jsonl && !bulk->base64)
         return cli_fail(em, CLI_BAD_ARGS,
                         "`--if-unchanged` needs `--jsonl`; for one key use `--if-mod-rev`");
@@ -125,18 +126,11 @@ static int read_value(struct buf *value, struct errmsg *em)
                     value->bytes_max / INPUT_MIB);
 }
 
-/* Upstream ignores further arguments without a word, and scripts may compare its output. */
-static void warn_of_extra_arguments(struct ctl *ctl, const struct cli_words *args)
-{
-    if (args->count <= 2 || isatty(STDERR_FILENO) != 1) return;
-    cli_warn(&ctl->err, "arguments after the value are ignored; quote a value with spaces");
-}
-
 static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct cli_put_values *v = call->values;
-    int status = check_conditions(call, &v->only_if, &v->bulk, em);
+    int status = check_conditions(call, &v->bulk, em);
     if (status == CLI_OK) status = check_ttl(call, v, em);
     if (status != CLI_OK) return status;
     if (bulk_wanted(&v->bulk)) return put_bulk(ctl, call, em);
@@ -145,7 +139,6 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
     Etcdserverpb__PutRequest request;
     buf_init(&input, &os_heap,
              allowed > INPUT_REQUEST_BYTES_MAX ? (size_t)allowed : INPUT_REQUEST_BYTES_MAX);
-    warn_of_extra_arguments(ctl, &call->args);
     status = cli_put_wants_input(v, &call->args) ? read_value(&input, em) : CLI_OK;
     if (status == CLI_OK) status = cli_put_request(v, &call->args, buf_bytes(&input), &request, em);
     if (status == CLI_OK) status = put_one(ctl, call, &request, em);
@@ -185,7 +178,7 @@ static int ctl_del(void *arg, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
     bool guarded = v->dry_run || ctl_flag_given(call, "expect");
-    int status = check_conditions(call, &v->only_if, &v->bulk, em);
+    int status = check_conditions(call, &v->bulk, em);
     if (status != CLI_OK) return status;
     if (compares(call) && (guarded || v->prefix || v->from_key || call->args.count > 1))
         return cli_fail(

@@ -1,7 +1,6 @@
 /* lease grant, revoke, timetolive, list, keep-alive. */
 
 #include "base/err.h"
-#include "base/text.h"
 #include "client/lease.h"
 #include "ctl.h"
 
@@ -9,13 +8,14 @@ struct ctl_lease_values {
     bool keys, once;
 };
 
-#define NS_PER_S UINT64_C(1000000000)
+#define NS_PER_S          UINT64_C(1000000000)
+#define FIRST_WAIT_NS_MAX (60 * NS_PER_S) /* of one try at the first renewal */
 
 static int one_id(const struct cli_call *call, const char *lacking, int64_t *id, struct errmsg *em)
 {
     struct errmsg cause = {""};
     if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "%s", lacking);
-    if (text_parse_int(call->args.items[0], 16, id, &cause) == 0) return CLI_OK;
+    if (cli_parse_lease(call->args.items[0], id, &cause) == 0) return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "bad lease ID arg (%s), expecting ID in Hex", cause.text);
 }
 
@@ -87,21 +87,36 @@ static int ctl_lease_list(void *arg, struct cli_call *call, struct errmsg *em)
 
 /* --- keep-alive ------------------------------------------------------------------------------------------- */
 
+/* Only the first response shows the TTL, so until then the lease may live for any time. */
+static int renew_first(struct ctl *ctl, struct client_keeper *k, struct client_status *st)
+{
+    const int64_t dial_ns = ctl->globals.dial_timeout_ns;
+    uint64_t wait_ns = ctl_min((uint64_t)(dial_ns > 0 ? dial_ns : 0) + NS_PER_S, FIRST_WAIT_NS_MAX);
+    for (;; wait_ns = ctl_min(2 * wait_ns, FIRST_WAIT_NS_MAX)) {
+        k->expiry_ns = ctl_now_ns() + wait_ns;
+        const int rc = client_keeper_renew(k, st);
+        if (rc != E_DEADLINE_EXCEEDED) return rc;
+        cli_warn(&ctl->err, "no member has renewed the lease yet; trying again");
+        (void)cli_out_flush(&ctl->err);
+    }
+}
+
 /* Ends when the server knows the lease no more, or when nothing was heard of it for its TTL. */
 static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errmsg *em)
 {
     struct cli_printer *p = &ctl->printer;
     struct client_status st = {GRPC_OK, ""};
-    int rc = 0;
-    while ((rc = client_keeper_renew(k, &st)) == 0) {
+    int rc = once ? client_keeper_renew(k, &st) : renew_first(ctl, k, &st);
+    for (; rc == 0; rc = client_keeper_renew(k, &st)) {
         int status = cli_print_keep_alive(p, k->response, em);
         if (once || status != CLI_OK || cli_out_flush(p->out) < 0) return status;
     }
-    if (once || (rc != E_LEASE_NOT_FOUND && rc != E_DEADLINE_EXCEEDED)) {
+    if (once || rc != E_LEASE_NOT_FOUND) {
         (void)ctl_fail(ctl, rc, &st, em);
+        if (!once && rc == E_DEADLINE_EXCEEDED)
+            errmsg_prefix(em, "the lease could not be renewed in time, and may have expired");
         return CLI_BAD_CONNECTION;
     }
-    if (rc == E_DEADLINE_EXCEEDED) cli_warn(&ctl->err, "the lease could not be renewed in time");
     if (p->format == CLI_SIMPLE) {
         cli_printf(p->out, "lease %016llx expired or revoked.\n", (unsigned long long)k->id);
     }
@@ -116,9 +131,7 @@ static int ctl_lease_keep_alive(void *arg, struct cli_call *call, struct errmsg 
     int status = one_id(call, "lease keep-alive command needs lease ID as argument", &k.id, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
-    uint64_t first_wait_ns = (uint64_t)ctl->globals.dial_timeout_ns + NS_PER_S; /* as upstream */
     k.client = ctl->client;
-    k.expiry_ns = v->once ? 0 : ctl_now_ns() + first_wait_ns;
     status = keep(ctl, &k, v->once, em);
     client_keeper_deinit(&k);
     return status;
@@ -148,6 +161,9 @@ static const struct cli_command LEASE_SUBS[] = {
      .usage = "[options] <leaseID>",
      .brief = "Renew a lease until interrupted",
      .details = "Renew a lease until interrupted.\n\n"
+                "The command waits for its first renewal without a limit. It exits with 0 if the "
+                "cluster reports that the lease is gone, and with 2 if no renewal succeeds within "
+                "the TTL.\n\n"
                 "Examples:\n"
                 "  etcd-ctl lease keep-alive 694d8c1f0a3b7e15",
      .rows = KEEP_ALIVE_ROWS,

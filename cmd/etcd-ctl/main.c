@@ -36,6 +36,7 @@ int main(int argc, char **argv)
                                   .rows = ctl_global_rows,
                                   .row_count = CTL_GLOBAL_ROWS,
                                   .values = &ctl.globals,
+                                  .strict = true,
                                   .groups_in_margin = true,
                                   .choices = context_choices,
                                   .complete_prefix = key_complete,

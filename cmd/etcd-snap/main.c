@@ -32,6 +32,7 @@ int main(int argc, char **argv)
                                   .rows = snap_global_rows,
                                   .row_count = SNAP_GLOBAL_ROWS,
                                   .values = &t.globals,
+                                  .strict = true,
                                   .arg = &t,
                                   .arena = &t.arena,
                                   .out = &t.out,

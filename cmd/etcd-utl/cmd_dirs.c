@@ -140,6 +140,7 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_defrag_how how;
     int status = utl_take_data_dir(call, 0, &values.data_dir) ? CLI_OK
                                                               : utl_required(call, needed, em);
+    if (status == CLI_OK) status = offline_wrong_count(call, 0, em);
     if (status == CLI_OK) status = defrag_how(v, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
@@ -430,6 +431,7 @@ static int check_migrate(struct utl_dir_values *v, struct cli_call *call, etcd_v
     int status = CLI_OK;
     bool has_dir = utl_take_data_dir(call, 0, &v->data_dir);
     if (!storage || !has_dir) status = utl_required(call, has_dir ? both + 1 : both, em);
+    if (status == CLI_OK) status = offline_wrong_count(call, 0, em);
     if (status == CLI_OK && version) status = parse_version(v->target, target, em);
     if (status != CLI_OK || !storage) return status;
     if (bytes_eq(v->storage, bytes_str("bbolt"))) return CLI_OK;

@@ -42,6 +42,7 @@ int main(int argc, char **argv)
                                   .rows = utl_global_rows,
                                   .row_count = UTL_GLOBAL_ROWS,
                                   .values = &utl.globals,
+                                  .strict = true,
                                   .says_twice = true,
                                   .arg = &utl,
                                   .arena = &utl.arena,

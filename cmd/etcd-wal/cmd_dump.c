@@ -89,6 +89,8 @@ int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
     if (v->start_index < 0 || v->end_index < 0)
         return cli_fail(em, CLI_BAD_ARGS, "an index cannot be negative");
     if (raw_conflict(v)) return cli_fail(em, CLI_BAD_ARGS, "%s", RAW_ALONE);
+    if (v->raw && given(call, "end-index"))
+        return cli_fail(em, CLI_BAD_ARGS, "--raw shows all later records, so omit --end-index");
     if (offline_dir_paths(os_disk(), dir, cli_text(tool->globals.wal_dir), &p, em) < 0)
         return CLI_ERROR;
     struct offline_wal_dump o = {

@@ -33,6 +33,7 @@ int main(int argc, char **argv)
                                   .rows = wal_global_rows,
                                   .row_count = WAL_GLOBAL_ROWS,
                                   .values = &tool.globals,
+                                  .strict = true,
                                   .arg = &tool,
                                   .arena = &tool.arena,
                                   .out = &tool.out,

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "cli/strict.h"
 #include "os/proc.h"
 
 /* Names that are this close to a mistyped one are suggested. */
@@ -261,7 +262,8 @@ static int run_call(struct cli_call *call, struct errmsg *em)
         cli_help(p, call->group, c, p->out);
         return CLI_OK;
     }
-    return c->run(p->arg, call, em);
+    const int status = p->strict ? cli_check_flags(&call->flags, em) : CLI_OK;
+    return status == CLI_OK ? c->run(p->arg, call, em) : status;
 }
 
 int cli_run(const struct cli_program *p, size_t count, char *const *argv)

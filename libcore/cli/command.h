@@ -19,7 +19,7 @@ struct cli_call;
 
 struct cli_command {
     const char *name;
-    const char *usage;           /* behind the name in the usage line; NULL: nothing */
+    const char *usage;           /* after the name in the usage line, or NULL; see strict.h */
     const char *brief;           /* one line */
     const char *details;         /* help text, ending in "\n\nExamples:\n  ..."; NULL: `brief` */
     unsigned group;              /* index into the program's `groups`; of top-level commands */
@@ -48,6 +48,7 @@ struct cli_program {
     void *values; /* the zeroed struct for them */
     bool
         says_twice; /* what is wrong with a command line is said before its usage and behind it, as etcdutl does */
+    bool strict;            /* every call must pass cli_check_flags() */
     bool groups_in_margin;  /* the index has its headings on the left of the commands */
     bool quiet;             /* errors are not printed: the caller reports `failure` */
     struct errmsg *failure; /* receives the text of the error that ends the run; may be NULL */

@@ -25,6 +25,16 @@ static const char *lookup(char *const *environ, const char *name)
     return NULL;
 }
 
+/* Returns whether a command reads and writes the same without `flag`, or else fails. */
+static bool is_harmless(const struct cli_flag *flag)
+{
+    static const char *const NAMES[] = {"debug", "hex", "max-recv-bytes", "max-request-bytes"};
+    for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
+        if (strcmp(flag->name, NAMES[i]) == 0) return true;
+    }
+    return false;
+}
+
 static int apply_one(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
                      const char *name, const char *value, struct errmsg *em)
 {
@@ -36,9 +46,12 @@ static int apply_one(struct cli_flags *f, struct cli_table *t, const struct cli_
     /* Scripts may set a duration without a unit, which released programs ignore. */
     int64_t ns;
     if (flag->kind == CLI_DURATION && cli_parse_duration(bytes_str(value), &ns, NULL) < 0) return 0;
-    struct errmsg ignored;
-    int rc = cli_flag_set(f, t, flag, bytes_str(value), &ignored);
-    return rc == E_NOMEM ? rc : 0;
+    struct errmsg why = {""};
+    const int rc = cli_flag_set(f, t, flag, bytes_str(value), &why);
+    if (rc != E_INVAL) return rc;
+    if (is_harmless(flag)) return 0;
+    errmsg_set(em, "%s is malformed (%s); correct or unset it", name, why.text);
+    return rc;
 }
 
 int cli_env_apply(struct cli_flags *f, size_t table, const char *prefix, char *const *environ,

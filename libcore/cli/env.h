@@ -5,8 +5,10 @@
 #include "base/errmsg.h"
 #include "cli/flag.h"
 
-/* Sets the flags of one table of `f` from `environ`. Empty variables and values that do not parse are passed over.
- * Errors: E_EXIST a flag was given and its variable is set as well: its name stands in `em`; E_NOMEM. */
+/* Sets the flags of one table of `f` from `environ`. Skips empty variables, and malformed ones that
+ * are only a timeout, a limit of size or a way to print.
+ * Errors: E_EXIST a flag and its variable are both set, and `em` has the variable's name; E_INVAL
+ *         any other variable is malformed; E_NOMEM. */
 int cli_env_apply(struct cli_flags *f, size_t table, const char *prefix, char *const *environ,
                   struct errmsg *em);
 

@@ -194,21 +194,34 @@ int cli_parse_duration(struct bytes text, int64_t *out_ns, struct errmsg *em)
     return 0;
 }
 
+/* Reads a number of seconds without a unit, such as 30 or 0.5. Errors: E_INVAL. */
+static int parse_seconds(struct bytes text, int64_t *out_ns)
+{
+    char with_unit[TEXT_DURATION_BYTES_MAX];
+    if (text.len >= sizeof with_unit) return E_INVAL;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] != '.' && (text.data[i] < '0' || text.data[i] > '9')) return E_INVAL;
+        with_unit[i] = (char)text.data[i];
+    }
+    if (text.len == 0 || memchr(text.data, '.', text.len) != memrchr(text.data, '.', text.len))
+        return E_INVAL;
+    with_unit[text.len] = 's';
+    return text_parse_duration(bytes_of(with_unit, text.len + 1), out_ns, NULL);
+}
+
 int cli_parse_ttl(struct bytes text, unsigned base, int64_t *out_s, struct errmsg *em)
 {
     int64_t ns = 0;
-    if (cli_parse_duration(text, &ns, NULL) < 0) return text_parse_int(text, base, out_s, em);
+    const bool has_fraction = text.len > 0 && memchr(text.data, '.', text.len) != NULL;
+    if (cli_parse_duration(text, &ns, NULL) < 0 && (!has_fraction || parse_seconds(text, &ns) < 0))
+        return text_parse_int(text, base, out_s, em);
     *out_s = ns / NS_PER_S + (ns % NS_PER_S > 0);
     return 0;
 }
 
 static int set_duration(struct bytes text, int64_t *out_ns, struct errmsg *em)
 {
-    uint64_t seconds = 0;
-    if (text_parse_uint(text, 10, &seconds, NULL) < 0 || seconds > INT64_MAX / NS_PER_S)
-        return cli_parse_duration(text, out_ns, em);
-    *out_ns = (int64_t)seconds * NS_PER_S;
-    return 0;
+    return parse_seconds(text, out_ns) == 0 ? 0 : cli_parse_duration(text, out_ns, em);
 }
 
 /* A text that does not even begin as a number gets only pflag's error. */
@@ -261,11 +274,35 @@ static const char *quoted(struct cli_flags *f, struct bytes text)
     return (const char *)b.data;
 }
 
+static bool has_same_value(enum cli_kind kind, const void *a, const void *b)
+{
+    if (kind == CLI_INT) return memcmp(a, b, sizeof(int64_t)) == 0;
+    return bytes_eq(*(const struct bytes *)a, *(const struct bytes *)b);
+}
+
+/* As cli_flag_set(), and notes if that overrides an earlier value. */
+static int set_from_word(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
+                         struct bytes text, struct errmsg *em)
+{
+    union {
+        int64_t number;
+        struct bytes text;
+    } earlier;
+    if (t != &f->tables[0] || !cli_flag_changed(t, flag) ||
+        (flag->kind != CLI_INT && flag->kind != CLI_STRING))
+        return cli_flag_set(f, t, flag, text, em);
+    memcpy(&earlier, value_at(t, flag),
+           flag->kind == CLI_INT ? sizeof earlier.number : sizeof earlier.text);
+    const int rc = cli_flag_set(f, t, flag, text, em);
+    if (!has_same_value(flag->kind, &earlier, value_at(t, flag))) f->overridden = flag;
+    return rc;
+}
+
 static int assign(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
                   struct bytes text, struct errmsg *em)
 {
     struct errmsg cause = {""};
-    int rc = cli_flag_set(f, t, flag, text, &cause);
+    int rc = set_from_word(f, t, flag, text, &cause);
     if (rc != E_INVAL) return rc;
     char letter[5] = "";
     if (flag->letter != '\0') snprintf(letter, sizeof letter, "-%c, ", flag->letter);

@@ -183,11 +183,11 @@ static int get_sort(const struct cli_get_values *v, Etcdserverpb__RangeRequest *
 static int get_revisions(const struct cli_get_values *v, Etcdserverpb__RangeRequest *out,
                          struct errmsg *em)
 {
-    out->revision = v->revision > 0 ? v->revision : 0;
-    out->min_create_revision = v->min_create > 0 ? v->min_create : 0;
-    out->max_create_revision = v->max_create > 0 ? v->max_create : 0;
-    out->min_mod_revision = v->min_mod > 0 ? v->min_mod : 0;
-    out->max_mod_revision = v->max_mod > 0 ? v->max_mod : 0;
+    out->revision = v->revision;
+    out->min_create_revision = v->min_create;
+    out->max_create_revision = v->max_create;
+    out->min_mod_revision = v->min_mod;
+    out->max_mod_revision = v->max_mod;
     if (v->max_create > 0 && v->min_create > v->max_create) {
         return cli_fail(em, CLI_BAD_FEATURE, "getMinCreateRev(=%lld) > getMaxCreateRev(=%lld)",
                         (long long)v->min_create, (long long)v->max_create);
@@ -197,6 +197,17 @@ static int get_revisions(const struct cli_get_values *v, Etcdserverpb__RangeRequ
                         (long long)v->min_mod, (long long)v->max_mod);
     }
     return CLI_OK;
+}
+
+/* A server counts the whole range, whatever else the request selects. */
+static int check_count(const struct cli_get_values *v, struct errmsg *em)
+{
+    const bool filters = v->min_create > 0 || v->max_create > 0 || v->min_mod > 0 || v->max_mod > 0;
+    if (!v->count_only || (!filters && v->limit <= 0)) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS,
+                    "`--count-only` counts the whole range, regardless of %s; to count the "
+                    "selected keys, pipe `get --keys-only -w jsonl` into `wc -l`",
+                    filters ? "the `--min` and `--max` flags" : "`--limit`");
 }
 
 int cli_get_request(const struct cli_get_values *v, const struct cli_words *args,
@@ -217,6 +228,7 @@ int cli_get_request(const struct cli_get_values *v, const struct cli_words *args
     if (args->count > 1 && (v->prefix || v->from_key)) return cli_fail(em, CLI_BAD_ARGS, TOO_MANY);
     status = get_sort(v, out, em);
     if (status == CLI_OK) status = get_revisions(v, out, em);
+    if (status == CLI_OK) status = check_count(v, em);
     if (status != CLI_OK) return status;
     struct bytes key = args->items[0];
     struct bytes end = args->count > 1 ? args->items[1] : BYTES_EMPTY;
@@ -237,10 +249,18 @@ bool cli_put_wants_input(const struct cli_put_values *v, const struct cli_words 
     return args->count == 1 && !v->ignore_value;
 }
 
+int cli_parse_lease(struct bytes text, int64_t *out, struct errmsg *em)
+{
+    uint64_t bits = 0;
+    if (text_parse_uint(text, 16, &bits, NULL) < 0) return text_parse_int(text, 16, out, em);
+    *out = (int64_t)bits;
+    return 0;
+}
+
 int cli_put_lease(const struct cli_put_values *v, int64_t *out, struct errmsg *em)
 {
     struct errmsg cause;
-    if (text_parse_int(v->lease, 16, out, &cause) == 0) return CLI_OK;
+    if (cli_parse_lease(v->lease, out, &cause) == 0) return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "bad lease ID (%s), expecting ID in Hex", cause.text);
 }
 

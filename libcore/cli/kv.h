@@ -64,6 +64,10 @@ extern const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS];
 int cli_get_request(const struct cli_get_values *v, const struct cli_words *args,
                     struct arena *arena, Etcdserverpb__RangeRequest *out, struct errmsg *em);
 
+/* Reads a lease's ID in hexadecimal. A negative ID may have a sign, as upstream prints it, or be
+ * its two's complement, as `lease list` does. Errors: as text_parse_int(). */
+int cli_parse_lease(struct bytes text, int64_t *out, struct errmsg *em);
+
 /* The lease of --lease. Returns an exit code. */
 int cli_put_lease(const struct cli_put_values *v, int64_t *out, struct errmsg *em);
 

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/text.h"
 #include "cli/kv.h"
+#include "cli/strict.h"
 
 enum { MESSAGE_BYTES_MAX = 64 * 1024 };
 
@@ -38,6 +39,7 @@ static int reserve_one(struct arena *arena, void *list_of_pointers, size_t count
 /* One line taken apart; what was not read is empty. */
 struct parts {
     struct bytes target, key, op, value;
+    struct bytes rest; /* after the value */
 };
 
 /* Returns whether there were any. */
@@ -49,7 +51,7 @@ static bool skip_blanks(struct bytes *text)
     return text->len < before;
 }
 
-/* KEY ")" blank OP blank VALUE; what follows does not matter. Errors: E_INVAL, with `p` as far as it went; E_NOMEM. */
+/* KEY ")" blank OP blank VALUE. Errors: E_INVAL, with `p` as far as it went; E_NOMEM. */
 static int split_compare(struct bytes rest, struct arena *arena, struct parts *p)
 {
     (void)skip_blanks(&rest);
@@ -64,7 +66,9 @@ static int split_compare(struct bytes rest, struct arena *arena, struct parts *p
     p->op = bytes_of(rest.data, n);
     rest = bytes_of(rest.data + n, rest.len - n);
     if (!skip_blanks(&rest)) return E_INVAL;
-    return cli_unquote(&rest, arena, &p->value);
+    rc = cli_unquote(&rest, arena, &p->value);
+    p->rest = text_trim(rest);
+    return rc;
 }
 
 static int malformed(struct cli_txn *t, struct bytes line, const struct parts *p, struct errmsg *em)
@@ -112,6 +116,13 @@ static const struct target *target_named(struct bytes name)
     return NULL;
 }
 
+static int parse_number(const struct target *target, struct bytes text, int64_t *out)
+{
+    if (target->base == 0) return 0;
+    return target->base == 16 ? cli_parse_lease(text, out, NULL)
+                              : text_parse_int(text, target->base, out, NULL);
+}
+
 static int set_result(struct bytes op, Etcdserverpb__Compare *c)
 {
     static const struct {
@@ -151,6 +162,11 @@ static int compare_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
     int rc = split_compare(bytes_of(open + 1, line.len - p.target.len - 1), t->arena, &p);
     if (rc == E_NOMEM) return cli_fail_rc(em, E_NOMEM);
     if (rc < 0) return malformed(t, line, &p, em);
+    if (p.rest.len > 0 && p.rest.data[0] != '#') {
+        return cli_fail(em, CLI_BAD_INPUT,
+                        "line %zu: text follows the comparison; write one comparison on each line",
+                        t->line);
+    }
     const struct target *target = target_named(p.target);
     if (target == NULL) {
         return cli_fail(em, CLI_BAD_INPUT, "malformed comparison: %s (unknown target %.*s)", text,
@@ -158,7 +174,7 @@ static int compare_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
     }
     Etcdserverpb__Compare c = ETCDSERVERPB__COMPARE__INIT;
     int64_t number = 0;
-    if (target->base != 0 && text_parse_int(p.value, target->base, &number, NULL) < 0)
+    if (parse_number(target, p.value, &number) < 0)
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn compare request: %s", text);
     if (set_result(p.op, &c) < 0) {
         return cli_fail(em, CLI_BAD_INPUT, "malformed comparison: %s (unknown operator %.*s)", text,
@@ -218,8 +234,8 @@ static const struct verb *verb_named(struct bytes word)
     return NULL;
 }
 
-/* Upstream drops a quote that is not closed, and arguments after the second. In a write, that would
- * store a part of the value or delete other keys, so only a comment may be dropped there. */
+/* Upstream drops a quote that is not closed, and arguments after the second. That would store a
+ * part of a value, or read or delete other keys, so only a comment may be dropped. */
 static int check_dropped(struct cli_txn *t, const struct verb *v, struct bytes line,
                          const struct cli_words *args, struct errmsg *em)
 {
@@ -228,18 +244,15 @@ static int check_dropped(struct cli_txn *t, const struct verb *v, struct bytes l
     const struct bytes rest = cli_skip_words(line, has_hash ? third : BYTES_EMPTY);
     if (rest.len > 0 && rest.data[0] == '#') {
         t->dropped = "the words from # on are ignored, except flags; quote a value that has them";
-    } else if (v->rows == cli_get_rows) {
-        if (rest.len > 0) t->dropped = "a quote is not closed, and is ignored";
-        if (args->count > 2) t->dropped = "arguments after the second are ignored";
     } else if (rest.len > 0) {
         return cli_fail(
             em, CLI_BAD_INPUT,
             "line %zu: a quote is not closed; write a newline inside a value as \"\\n\"", t->line);
-    } else if (args->count > 2 && v->rows == cli_put_rows) {
+    } else if (args->count > 2 && v->rows != cli_del_rows) {
         return cli_fail(em, CLI_BAD_INPUT,
-                        "line %zu: put has %zu arguments but takes at most 2; put quotes around a "
+                        "line %zu: %s has %zu arguments but takes at most 2; put quotes around a "
                         "key or value with spaces, as in put key '{\"a\": 1}'",
-                        t->line, args->count);
+                        t->line, v->name, args->count);
     }
     return CLI_OK;
 }
@@ -261,7 +274,8 @@ static int make_op(struct cli_txn *t, struct bytes line, struct cli_words words,
         t->usage_of = v->name;
         return cli_fail(em, CLI_BAD_INPUT, "invalid txn request: %s", cli_text(line));
     }
-    const int status = check_dropped(t, v, line, &args, em);
+    int status = check_dropped(t, v, line, &args, em);
+    if (status == CLI_OK) status = cli_check_flags(&flags, em);
     return status != CLI_OK ? status : make_request(t, v, values, &args, op, em);
 }
 

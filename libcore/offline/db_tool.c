@@ -426,6 +426,8 @@ static int check_get(const struct cli_call *call, const struct offline_get_value
     if (ends > 1) {
         return cli_fail(em, CLI_BAD_ARGS, "give only one of --prefix, --from-key and a range end");
     }
+    if (v->count_only && v->limit > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "--count-only counts the whole range, so omit --limit");
     if (ends == 0 && call->args.items[1].len == 0) {
         return cli_fail(em, CLI_BAD_ARGS,
                         "the key is empty: add --prefix or --from-key to get all keys");

@@ -62,8 +62,9 @@ static int choose_password(struct ctl *ctl, struct cli_call *call, struct auth_r
 {
     const char *colon = strchr(q->user, ':');
     const struct user_values *v = call->values;
-    if (ctl_flag_given(call, "new-password-file") &&
-        (v->no_password || v->new_password.len > 0 || colon != NULL)) {
+    if ((v->no_password && v->new_password.len > 0) ||
+        (ctl_flag_given(call, "new-password-file") &&
+         (v->no_password || v->new_password.len > 0 || colon != NULL))) {
         return cli_fail(em, CLI_BAD_ARGS,
                         "give only one of --new-password-file, "
                         "--new-user-password, --no-password and NAME:PASSWORD");

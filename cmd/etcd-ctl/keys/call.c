@@ -90,8 +90,6 @@ int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em)
 {
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    if (ctl->printer.format == CLI_TABLE)
-        return cli_fail(em, CLI_BAD_FEATURE, "table not supported as output format");
     if (w->put != NULL) {
         op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
         op.request_put = w->put;

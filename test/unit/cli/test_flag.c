@@ -232,14 +232,36 @@ static void variables_stand_for_flags(void **state)
     run_free(r);
 }
 
-static void variables_that_are_empty_wrong_or_others_are_passed_over(void **state)
+static void variables_that_are_empty_or_others_are_passed_over(void **state)
 {
     struct run *r = run_new();
-    assert_int_equal(apply(r, "TOOL_LIMIT=much", "TOOL_NAME="), 0);
+    assert_int_equal(apply(r, "TOOL_LIMIT=", "TOOL_NAME="), 0);
     assert_int_equal(r->v.limit, 0);
     assert_string_equal(cli_text(r->v.name), "nobody");
     assert_int_equal(apply(r, "OTHER_LIMIT=3", "TOOL_LIMITS=3"), 0);
     assert_int_equal(r->v.limit, 0);
+    run_free(r);
+}
+
+static void a_malformed_variable_is_an_error(void **state)
+{
+    struct run *r = run_new();
+    assert_int_equal(apply(r, "TOOL_LIMIT=much", NULL), E_INVAL);
+    assert_non_null(strstr(r->k->em.text, "TOOL_LIMIT is malformed"));
+    assert_int_equal(apply(r, "TOOL_HOSTS=\"a,b", NULL), E_INVAL);
+    run_free(r);
+}
+
+static void seconds_may_have_a_fraction(void **state)
+{
+    struct run *r = run_new();
+    int64_t ttl_s = 0;
+    assert_int_equal(parse(r, "--wait=0.5"), 0);
+    assert_int_equal(r->v.wait_ns, 500000000);
+    assert_int_equal(parse(r, "--wait=1.2.3"), E_INVAL);
+    assert_int_equal(parse(r, "--wait=."), E_INVAL);
+    assert_int_equal(cli_parse_ttl(bytes_str("1.5"), 10, &ttl_s, NULL), 0);
+    assert_int_equal(ttl_s, 2);
     run_free(r);
 }
 
@@ -310,8 +332,10 @@ int main(void)
         cmocka_unit_test(mistakes_are_told_in_pflags_words),
         cmocka_unit_test(the_nearest_table_has_a_name),
         cmocka_unit_test(variables_stand_for_flags),
-        cmocka_unit_test(variables_that_are_empty_wrong_or_others_are_passed_over),
+        cmocka_unit_test(variables_that_are_empty_or_others_are_passed_over),
         cmocka_unit_test(a_flag_and_its_variable_do_not_go_together),
+        cmocka_unit_test(a_malformed_variable_is_an_error),
+        cmocka_unit_test(seconds_may_have_a_fraction),
         cmocka_unit_test(a_variable_needs_the_unit_of_a_duration),
         cmocka_unit_test(names_of_variables),
         cmocka_unit_test(every_allocation_may_fail),

@@ -103,10 +103,8 @@ static void flags_of_get_reach_the_request(void **state)
     assert_int_equal(r->range.max_create_revision, 6);
     assert_int_equal(r->range.min_mod_revision, 7);
     assert_int_equal(r->range.max_mod_revision, 8);
-    assert_int_equal(get(r, "k --rev=-4 --min-mod-rev=-7 --max-mod-rev=-8"), CLI_OK);
-    assert_int_equal(r->range.revision, 0);
-    assert_int_equal(r->range.min_mod_revision, 0);
-    assert_int_equal(r->range.max_mod_revision, 0);
+    assert_int_equal(get(r, "k --count-only --min-mod-rev=7"), CLI_BAD_ARGS);
+    assert_int_equal(get(r, "k --count-only --limit=1"), CLI_BAD_ARGS);
     run_free(r);
 }
 

@@ -161,6 +161,8 @@ def mistakes_in_a_txn_are_named(folder):
         ('\nput j "open\n\n\n', "line 2", "quote is not closed"),
         ('\nput j "item # 1\n\n\n', "line 2", "quote is not closed"),
         ('\ndel "a z\n\n\n', "line 2", "quote is not closed"),
+        ('\nput k v\nget "k\n\n\n', "line 3", "quote is not closed"),
+        ("\nput k v\nget a b c\n\n\n", "line 3: get has 3 arguments"),
         ("\n\nput k v\n\n", "line 3 is a failure request", "remove the empty line 2"),
         ('ver("k") = "0"\n\n\nput k v\n\n#\nput k w\n\n', "line 7 follows the third empty line"),
         ('\nver("k") = "0"\n\nput k v\n\n\n', "line 2 is a comparison, so remove"),
@@ -179,8 +181,7 @@ def a_txn_warns_of_text_that_upstream_drops(folder):
     for text, value, warning in (
         (b"\nput k 1 # a comment\nget k\n\n\n# the end\n", b"1", "line 2: the words from # on"),
         (b"\nput k #2 #of the '90s\n\n\n", b"#2", "line 2: the words from # on"),
-        (b'\nput k "3 # 4"\nget "k\n\n\n', b"3 # 4", "line 3: a quote is not closed"),
-        (b"\nput k 5\nget a b c\n\n\n", b"5", "line 3: arguments after the second"),
+        (b'\nput k "3 # 4" # five\n\n\n', b"3 # 4", "line 2: the words from # on"),
     ):
         done = ctl(m, "txn", data=text)
         expect_in(b"SUCCESS", succeeds(done))

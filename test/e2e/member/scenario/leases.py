@@ -360,7 +360,7 @@ def a_keeper_gives_up_without_its_member(folder, signum):
             until(lambda: keeper.poll() is not None, "the keeper ends")
         finally:
             keeper.kill()
-        expect_in("expired or revoked", keeper.stdout.read())
+        expect((keeper.returncode, "expired or revoked" in keeper.stdout.read()), (2, False))
 
 
 def add(tap):

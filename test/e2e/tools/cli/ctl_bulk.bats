@@ -138,7 +138,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_failure 128
     run ctl put --stdin0 --lease=xyz </dev/null
     assert_failure 128
-    run ctl put --stdin0 -w table </dev/null
+    run ctl put --stdin0 -w protobuf </dev/null
     assert_failure 4
     run ctl put --stdin0 </dev/null
     assert_success
