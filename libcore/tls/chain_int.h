@@ -79,6 +79,8 @@ bool tls__policies_are_valid(X509 *const *path, int count);
 
 /* tls_revoked.c */
 
+/* Returns false if no list has the serial number of a presented certificate or of a root. */
+bool tls__may_be_revoked(const struct tls_chain_opts *o);
 /* Returns the revoked certificate among the presented ones and those of `path`, or NULL. */
 X509 *tls__find_revoked(const struct tls_chain_opts *o, X509 *const *path, int count);
 

@@ -1,9 +1,10 @@
 /* TLS settings and certificates, on OpenSSL.
  *
  * A context holds the rules for one side of one kind of connection, and the most recently loaded
- * files. A reload affects only new handshakes. Sessions are never resumed, so every connection is
- * verified against the current CA and CRL. Certificates are validated by the rules of Go's
- * crypto/x509, so that a certificate that works with upstream etcd works here. */
+ * files. Sessions are never resumed, so every new connection is verified against the current CA and
+ * CRL. A reloaded CRL also fails the next read or write of an open connection that it revokes.
+ * Certificates are validated by the rules of Go's crypto/x509, so that a certificate that works
+ * with upstream etcd works here. */
 #ifndef TLS_TLS_H
 #define TLS_TLS_H
 

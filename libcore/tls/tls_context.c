@@ -274,6 +274,7 @@ static struct tls_files *swap_files(struct tls_context *t, struct tls_files *f)
     mutex_lock(&t->mutex);
     struct tls_files *old = t->files;
     t->files = f;
+    f->serial = atomic_fetch_add(&t->serial, 1) + 1;
     mutex_unlock(&t->mutex);
     return old;
 }

@@ -19,6 +19,7 @@ enum tls_part { TLS_PART_IDENTITY, TLS_PART_TRUST, TLS_PART_CRLS, TLS_PART_COUNT
 /* The result of one load. Immutable; shared by the context and the sessions that began with it. */
 struct tls_files {
     atomic_uint refs;
+    uint64_t serial; /* counts the loads of its context */
     SSL_CTX *ssl;
     BIO_METHOD *transport;
     /* OpenSSL's default security callback. */
@@ -32,7 +33,8 @@ struct tls_files {
 
 struct tls_context {
     struct tls_opts opts;
-    struct mutex mutex; /* guards the rest */
+    _Atomic uint64_t serial; /* of `files` */
+    struct mutex mutex;      /* guards the rest */
     struct tls_files *files;
     struct list connected; /* of struct tls_client */
     struct tls_client_table recent;
@@ -53,6 +55,11 @@ struct tls_session {
     bool verified;              /* the other side's certificate was accepted */
     unsigned char *common_name; /* OpenSSL's memory, or NULL */
     size_t common_name_len;
+    /* With a CRL file, once `verified`: what it takes to verify again with later lists. */
+    STACK_OF(X509) * presented;
+    time_t verified_s;
+    uint64_t checked_serial; /* of the files whose lists do not revoke it */
+    bool revoked;
     struct tls_client client; /* of a server, once `verified` */
     bool arrived;             /* `client` is in the context */
 };
@@ -134,6 +141,9 @@ int tls__read_system_roots(STACK_OF(X509) * *out, struct errmsg *em);
 
 /* Verifies the other side's chain for the session `s`; returns whether it is accepted. */
 bool tls__verify(struct tls_session *s, X509_STORE_CTX *store);
+/* Verifies the session's certificate against the CRLs in force, unless that has been done.
+ * Errors: E_PROTO it is revoked, with the reason in `em`. */
+int tls__check_revoked(struct tls_session *s, struct errmsg *em);
 /* Fills in all but `file` and `index`. */
 void tls__describe(const X509 *cert, struct tls_certificate *out);
 

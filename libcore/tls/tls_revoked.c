@@ -29,6 +29,23 @@ static bool lists(X509_CRL *crl, const X509 *cert)
     return false;
 }
 
+static bool lists_any(X509_CRL *crl, const STACK_OF(X509) * certs)
+{
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        if (lists(crl, sk_X509_value(certs, i))) return true;
+    }
+    return false;
+}
+
+bool tls__may_be_revoked(const struct tls_chain_opts *o)
+{
+    for (int k = 0; k < sk_X509_CRL_num(o->crls); k++) {
+        X509_CRL *crl = sk_X509_CRL_value(o->crls, k);
+        if (lists_any(crl, o->presented) || lists_any(crl, o->roots)) return true;
+    }
+    return false;
+}
+
 static bool is_from(X509_CRL *crl, const X509 *ca)
 {
     return X509_NAME_cmp(X509_CRL_get_issuer(crl), X509_get_subject_name(ca)) == 0 &&

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/log.h"
 #include "tls/tls_int.h"
 
 int64_t tls__time_text(const ASN1_TIME *when, char *out, size_t cap)
@@ -38,19 +39,23 @@ void tls__describe(const X509 *cert, struct tls_certificate *out)
 
 /* --- the chain -------------------------------------------------------------------------------- */
 
-static void check_chain(const struct tls_files *f, const struct tls_opts *o,
-                        STACK_OF(X509) * presented, struct tls_verdict *out)
+static struct tls_chain_opts chain_opts(const struct tls_files *f, const struct tls_opts *o,
+                                        STACK_OF(X509) * presented, time_t now_s)
 {
-    const struct tls_chain_opts chain = {.presented = presented,
-                                         .roots = f->roots,
-                                         .roots_name = f->trusted != NULL ? o->ca_file
-                                                                          : "the system's CA store",
-                                         .crls = f->crls,
-                                         .crls_name = o->crl_file,
-                                         .of_client = o->server,
-                                         .now_s = time(NULL)};
+    return (struct tls_chain_opts){.presented = presented,
+                                   .roots = f->roots,
+                                   .roots_name = f->trusted != NULL ? o->ca_file
+                                                                    : "the system's CA store",
+                                   .crls = f->crls,
+                                   .crls_name = o->crl_file,
+                                   .of_client = o->server,
+                                   .now_s = now_s};
+}
+
+static void check_chain(const struct tls_chain_opts chain, struct tls_verdict *out)
+{
     char key[TLS_KEY_TEXT_BYTES];
-    X509 *leaf = sk_X509_value(presented, 0);
+    X509 *leaf = sk_X509_value(chain.presented, 0);
     /* Candidates that did not fit leave errors, which would be taken for the handshake's. */
     (void)ERR_set_mark();
     tls__verify_chain(&chain, out);
@@ -75,7 +80,7 @@ int tls_context_verify(struct tls_context *t, struct tls_context *other, struct 
     if (!t->opts.verify || !tls__is_set(other->opts.cert_file)) return 0;
     int rc = tls__files_get(t, &ours, em);
     if (rc == 0) rc = tls__files_get(other, &theirs, em);
-    if (rc == 0) check_chain(ours, &t->opts, theirs->chain, &verdict);
+    if (rc == 0) check_chain(chain_opts(ours, &t->opts, theirs->chain, time(NULL)), &verdict);
     if (verdict.error != X509_V_OK) {
         explain(verdict.reason.text, verdict.culprit, em);
         errmsg_prefix(em, "%s", other->opts.cert_file);
@@ -162,6 +167,13 @@ static int check_names(struct tls_session *s, const X509 *leaf)
     return error;
 }
 
+static int keep_presented(struct tls_session *s, STACK_OF(X509) * presented)
+{
+    if (!tls__is_set(s->opts->crl_file) || s->presented != NULL) return X509_V_OK;
+    s->presented = X509_chain_up_ref(presented);
+    return s->presented != NULL ? X509_V_OK : X509_V_ERR_OUT_OF_MEM;
+}
+
 bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
 {
     X509 *leaf = X509_STORE_CTX_get0_cert(store);
@@ -169,10 +181,13 @@ bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
     STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(store);
     struct tls_verdict verdict;
     ASSERT(sk_X509_value(presented, 0) == leaf);
-    check_chain(s->files, s->opts, presented, &verdict);
+    s->verified_s = time(NULL);
+    s->checked_serial = s->files->serial;
+    check_chain(chain_opts(s->files, s->opts, presented, s->verified_s), &verdict);
     if (verdict.error == X509_V_OK) {
         verdict.error = take_common_name(s, leaf);
         if (verdict.error == X509_V_OK) verdict.error = check_names(s, leaf);
+        if (verdict.error == X509_V_OK) verdict.error = keep_presented(s, presented);
         verdict.culprit = leaf;
         verdict.reason = *s->refusal;
     }
@@ -184,4 +199,37 @@ bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
         s->client.expires_s = verdict.expires_s;
     }
     return s->verified;
+}
+
+/* --- later revocations ------------------------------------------------------------------------ */
+
+/* The roots and the time are those of the handshake, so that a connection outlasts the expiry of
+ * its certificate and the replacement of its CA. */
+static void verify_again(struct tls_session *s, const struct tls_files *now)
+{
+    struct tls_chain_opts chain = chain_opts(s->files, s->opts, s->presented, s->verified_s);
+    struct tls_verdict verdict = {.error = X509_V_OK};
+    struct errmsg why;
+    chain.crls = now->crls;
+    if (tls__may_be_revoked(&chain)) check_chain(chain, &verdict);
+    s->checked_serial = now->serial;
+    s->revoked = verdict.error != X509_V_OK;
+    if (!s->revoked || s->opts->log == NULL) return;
+    explain(verdict.reason.text, verdict.culprit, &why);
+    LOG(s->opts->log, LOG_WARN, "closing a connection whose certificate has been revoked",
+        LOGF_STR("host", s->host), LOGF_STR("error", why.text));
+}
+
+int tls__check_revoked(struct tls_session *s, struct errmsg *em)
+{
+    if (s->presented == NULL) return 0;
+    if (!s->revoked && s->checked_serial != atomic_load(&s->context->serial)) {
+        struct tls_files *now = NULL;
+        const int rc = tls__files_get(s->context, &now, em);
+        ASSERT(rc == 0); /* the session's own files were loaded */
+        verify_again(s, now);
+        tls__files_unref(now);
+    }
+    if (s->revoked) errmsg_set(em, "tls: the other side's certificate has been revoked");
+    return s->revoked ? E_PROTO : 0;
 }
