@@ -40,9 +40,9 @@ static int change(struct apply *a, const struct auth_change *c)
     if (deletes && (c->user.len > AUTH_NAME_BYTES_MAX || c->role.len > AUTH_NAME_BYTES_MAX))
         a->out->force_snapshot = true;
     struct auth_live *live = a->config.auth_live;
-    if (live != NULL) auth_live_publish(live, next);
-    /* Also when the hash is the same as before. */
+    /* Also when the hash is the same as before, and before a thread can see the new version. */
     if (live != NULL && c->kind == AUTH_USER_CHANGE_PASSWORD) auth_live_drop_tokens(live, c->user);
+    if (live != NULL) auth_live_publish(live, next);
     return succeed(a);
 }
 
@@ -73,7 +73,8 @@ int apply__authenticate(struct apply *a, const void *msg)
     struct auth_live *live = a->config.auth_live;
     int rc = 0;
     if (live != NULL) {
-        rc = auth_live_add_token(live, index, pb_string(r->simple_token), u->name, a->now_ns);
+        rc = (a->result != NULL ? auth_live_add_token : auth_live_learn_token)(
+            live, index, pb_string(r->simple_token), u->name, a->now_ns);
     }
     return rc < 0 ? rc : succeed(a);
 }

@@ -16,11 +16,13 @@ static int list_set(const struct alloc *alloc, struct auth__list *l, struct auth
     return rc;
 }
 
-int auth__set_user(struct auth *a, struct bytes row)
+int auth__set_user(struct auth *a, struct bytes row, uint64_t password_revision)
 {
     struct auth__record *r = NULL;
     int rc = auth__user_new(a, row, &r);
-    return rc < 0 ? rc : list_set(a->alloc, &a->users, r);
+    if (rc < 0) return rc;
+    ((struct auth__user *)r)->shown.password_revision = password_revision;
+    return list_set(a->alloc, &a->users, r);
 }
 
 int auth__set_role(struct auth *a, struct bytes row)
@@ -49,6 +51,7 @@ struct auth *auth__copy(const struct auth *a)
     if (auth_new(a->alloc, &copy) < 0) return NULL;
     copy->enabled = a->enabled;
     copy->revision = a->revision;
+    copy->narrowed = a->narrowed;
     if (auth__list_copy(a->alloc, &a->users, &copy->users) < 0 ||
         auth__list_copy(a->alloc, &a->roles, &copy->roles) < 0) {
         auth_unref(copy);
@@ -79,6 +82,16 @@ bool auth_enabled(const struct auth *a)
 uint64_t auth_revision(const struct auth *a)
 {
     return a->revision;
+}
+
+uint64_t auth_stamp(const struct auth *a)
+{
+    return 2 * a->revision + a->enabled;
+}
+
+bool auth_narrowed_since(const struct auth *a, uint64_t stamp)
+{
+    return a->enabled && a->narrowed > stamp;
 }
 
 size_t auth_user_count(const struct auth *a)
@@ -136,7 +149,7 @@ static int load_setting(struct auth *a, struct bytes key, struct bytes value)
 static int load_row(struct auth *a, enum table t, struct bytes key, struct bytes value)
 {
     if (t == TABLE_AUTH) return load_setting(a, key, value);
-    return t == TABLE_AUTH_ROLES ? auth__set_role(a, value) : auth__set_user(a, value);
+    return t == TABLE_AUTH_ROLES ? auth__set_role(a, value) : auth__set_user(a, value, a->revision);
 }
 
 static int load_table(struct auth *a, const struct backend *be, struct backend_read *read,
@@ -172,6 +185,7 @@ int auth_load(const struct alloc *alloc, const struct backend *be, struct backen
         auth_unref(a);
         return rc;
     }
+    a->narrowed = auth_stamp(a);
     *out = a;
     return 0;
 }

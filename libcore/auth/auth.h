@@ -44,6 +44,9 @@ struct auth_user {
     bool has_options;          /* rows written before etcd 3.4 have none */
     const struct bytes *roles; /* sorted */
     size_t role_count;
+    /* A login at an earlier auth revision may have had another password. This is not stored, so
+     * after auth_load() it is the revision that was loaded. */
+    uint64_t password_revision;
 };
 
 struct auth_role {
@@ -77,6 +80,14 @@ void auth_unref(struct auth *a);
 
 bool auth_enabled(const struct auth *a);
 uint64_t auth_revision(const struct auth *a);
+
+/* Returns a positive number that grows with each change, on all members alike. Unlike the revision,
+ * it also grows when authentication is enabled. */
+uint64_t auth_stamp(const struct auth *a);
+
+/* Returns false if all that was permitted in the version with `stamp` is still permitted in `a`, to
+ * the same passwords. */
+bool auth_narrowed_since(const struct auth *a, uint64_t stamp);
 
 /* Users and roles are ordered by name. The find functions return NULL for an unknown name. */
 size_t auth_user_count(const struct auth *a);
@@ -135,6 +146,15 @@ struct auth_change {
 /* Gives the version after `c`, which is `a` itself when nothing changes. Does not check who asks.
  * Errors: E_NOMEM; any other error is upstream's response to the request. */
 int auth_change(struct auth *a, const struct auth_change *c, struct auth **out);
+
+/* What granting a permission would do. Like upstream, apply replaces only the first permission with
+ * the same key, and otherwise adds one, even if the role has that range already. */
+enum auth_grant {
+    AUTH_GRANT_EXACT,    /* the role would have the range once */
+    AUTH_GRANT_HELD,     /* it would have the range again, and has it with that type only */
+    AUTH_GRANT_CONFLICTS /* it would keep the range with another type */
+};
+enum auth_grant auth_grant_effect(const struct auth_role *r, const struct auth_perm *p);
 
 /* Calls `row` for each row that differs between two versions; `value` is NULL for a deleted row.
  * Returns the first error of `row`. */

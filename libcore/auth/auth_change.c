@@ -21,18 +21,19 @@ struct edit {
     struct arena arena;
     struct buf row;
     struct buf hash;
+    bool narrows; /* the change may take access away */
 };
 
 static int store_user(struct edit *e, const struct auth_user *u)
 {
     buf_reset(&e->row);
     int rc = auth__user_put(u, &e->row);
-    return rc < 0 ? rc : auth__set_user(e->next, buf_bytes(&e->row));
+    return rc < 0 ? rc : auth__set_user(e->next, buf_bytes(&e->row), u->password_revision);
 }
 
 static int renew_rights(void *next, const struct auth__record *user)
 {
-    return auth__set_user(next, user->row);
+    return auth__set_user(next, user->row, user->user->password_revision);
 }
 
 /* Stores the role and recomputes the rights of the users that hold it. */
@@ -74,6 +75,7 @@ static int store_with_password(struct edit *e, struct auth_user u)
     int rc = u.no_password ? 0 : text_get_base64(&e->hash, e->change->hash_base64);
     if (rc < 0) return rc == E_INVAL ? E_NO_PASSWORD_USER : rc;
     u.hash = buf_bytes(&e->hash);
+    u.password_revision = e->next->revision;
     return store_user(e, &u);
 }
 
@@ -179,6 +181,30 @@ static bool is_valid_range(const struct auth_perm *p)
            bytes_cmp(p->key, p->range_end) < 0;
 }
 
+/* Returns the position of the permission that a grant of `p` replaces, or the role's count. */
+static size_t replaced_by(const struct auth_role *r, const struct auth_perm *p)
+{
+    size_t first = 0;
+    while (first < r->perm_count && bytes_cmp(r->perms[first].key, p->key) < 0) {
+        first++;
+    }
+    return first < r->perm_count && same_range(&r->perms[first], p) ? first : r->perm_count;
+}
+
+enum auth_grant auth_grant_effect(const struct auth_role *r, const struct auth_perm *p)
+{
+    const size_t replaced = replaced_by(r, p);
+    bool stays = false;
+    bool differs = false;
+    for (size_t i = 0; i < r->perm_count; i++) {
+        if (!same_range(&r->perms[i], p)) continue;
+        stays = stays || i != replaced;
+        differs = differs || r->perms[i].type != p->type;
+    }
+    if (!stays) return AUTH_GRANT_EXACT;
+    return differs ? AUTH_GRANT_CONFLICTS : AUTH_GRANT_HELD;
+}
+
 /* Like upstream, this considers only the first permission with the same key for replacement, so a
  * role can hold one range twice. */
 static int role_grant(struct edit *e)
@@ -192,12 +218,10 @@ static int role_grant(struct edit *e)
     struct auth_perm *perms = arena_new(&e->arena, (count + 1) * sizeof *perms);
     if (perms == NULL) return E_NOMEM;
     memcpy(perms, r->perms, count * sizeof *perms);
-    size_t first = 0;
-    while (first < count && bytes_cmp(perms[first].key, p->key) < 0) {
-        first++;
-    }
-    if (first < count && same_range(&perms[first], p)) {
-        perms[first].type = p->type;
+    const size_t replaced = replaced_by(r, p);
+    if (replaced < count) {
+        e->narrows = perms[replaced].type != p->type && p->type != AUTH_READWRITE;
+        perms[replaced].type = p->type;
     } else {
         perms[count++] = *p;
         auth__sort_perms(perms, count);
@@ -222,19 +246,21 @@ static int role_revoke(struct edit *e)
 
 /* ---- any change ---- */
 
-/* Each returns 0, UNCHANGED or an error. */
-static int (*const STEPS[])(struct edit *e) = {
-    [AUTH_ENABLE] = enable,
-    [AUTH_DISABLE] = disable,
-    [AUTH_USER_ADD] = user_add,
-    [AUTH_USER_DELETE] = user_delete,
-    [AUTH_USER_CHANGE_PASSWORD] = user_change_password,
-    [AUTH_USER_GRANT_ROLE] = user_grant_role,
-    [AUTH_USER_REVOKE_ROLE] = user_revoke_role,
-    [AUTH_ROLE_ADD] = role_add,
-    [AUTH_ROLE_DELETE] = role_delete,
-    [AUTH_ROLE_GRANT] = role_grant,
-    [AUTH_ROLE_REVOKE] = role_revoke,
+static const struct {
+    int (*run)(struct edit *e); /* returns 0, UNCHANGED or an error */
+    bool narrows;               /* unless `run` decides otherwise */
+} STEPS[] = {
+    [AUTH_ENABLE] = {enable, true},
+    [AUTH_DISABLE] = {disable, false},
+    [AUTH_USER_ADD] = {user_add, false},
+    [AUTH_USER_DELETE] = {user_delete, true},
+    [AUTH_USER_CHANGE_PASSWORD] = {user_change_password, true},
+    [AUTH_USER_GRANT_ROLE] = {user_grant_role, false},
+    [AUTH_USER_REVOKE_ROLE] = {user_revoke_role, true},
+    [AUTH_ROLE_ADD] = {role_add, false},
+    [AUTH_ROLE_DELETE] = {role_delete, true},
+    [AUTH_ROLE_GRANT] = {role_grant, false},
+    [AUTH_ROLE_REVOKE] = {role_revoke, true},
 };
 
 int auth_change(struct auth *a, const struct auth_change *c, struct auth **out)
@@ -245,8 +271,10 @@ int auth_change(struct auth *a, const struct auth_change *c, struct auth **out)
     arena_init(&e.arena, a->alloc, ROW_BYTES_MAX);
     buf_init(&e.row, a->alloc, ROW_BYTES_MAX);
     buf_init(&e.hash, a->alloc, ROW_BYTES_MAX);
-    int rc = STEPS[c->kind](&e);
     if (c->kind != AUTH_ENABLE) e.next->revision++;
+    e.narrows = STEPS[c->kind].narrows;
+    int rc = STEPS[c->kind].run(&e);
+    if (e.narrows) e.next->narrowed = auth_stamp(e.next);
     if (rc >= 0) *out = auth_ref(rc == UNCHANGED ? a : e.next);
     buf_deinit(&e.hash);
     buf_deinit(&e.row);

@@ -72,6 +72,7 @@ struct auth {
     const struct alloc *alloc;
     bool enabled;
     uint64_t revision;
+    uint64_t narrowed; /* the stamp of the last version that may have taken access away */
     struct auth__list users;
     struct auth__list roles;
 };
@@ -82,7 +83,7 @@ struct auth {
 struct auth *auth__copy(const struct auth *a);
 /* Parses `row` and adds or replaces the record in a version that is not shared yet. A user's
  * rights come from the roles that `a` has at this moment. Errors: E_NOMEM, E_CORRUPT. */
-int auth__set_user(struct auth *a, struct bytes row);
+int auth__set_user(struct auth *a, struct bytes row, uint64_t password_revision);
 int auth__set_role(struct auth *a, struct bytes row);
 
 /* ---- auth_list.c ---- */

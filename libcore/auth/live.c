@@ -25,8 +25,9 @@ struct auth_live {
     struct auth_live_opts opts;
     struct auth *_Atomic version;
     struct map_u64 by_index;
-    struct list tokens;            /* in the order of the sweep */
-    _Atomic uint64_t last_ignored; /* see auth_live_ignore_logins() */
+    struct list tokens;         /* in the order of the sweep */
+    _Atomic int64_t current_ns; /* see auth_live_set_current() */
+    _Atomic uint64_t stamp;     /* of `version`, and set after it */
 };
 
 static struct bytes token_user(const struct token *t)
@@ -70,7 +71,8 @@ int auth_live_new(const struct auth_live_opts *opts, struct auth_live **out)
     }
     l->opts = *opts;
     atomic_init(&l->version, first);
-    atomic_init(&l->last_ignored, 0);
+    atomic_init(&l->current_ns, INT64_MAX);
+    atomic_init(&l->stamp, auth_stamp(first));
     map_u64_init(&l->by_index, opts->alloc, 0);
     list_init(&l->tokens);
     *out = l;
@@ -130,8 +132,14 @@ void auth_live_publish(struct auth_live *l, struct auth *a)
     if (!a->enabled) drop_where(l, NULL, NULL);
     if (sweep) drop_where(l, lost_password, &t);
     atomic_store(&l->version, auth_ref(a));
+    atomic_store(&l->stamp, auth_stamp(a));
     lock->write_done(lock->arg);
     auth_unref(before);
+}
+
+uint64_t auth_live_stamp(struct auth_live *l)
+{
+    return atomic_load(&l->stamp);
 }
 
 struct auth *auth_live_get(struct auth_live *l)
@@ -171,7 +179,6 @@ int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix
 {
     /* A member that issues JWTs proposes an empty prefix, which anyone could guess. */
     if (l->opts.token_ttl_ns == 0 || prefix.len == 0) return 0;
-    if (index < atomic_load(&l->last_ignored)) return 0; /* the login is the entry after `index` */
     ASSERT(user.len > 0);
     size_t bytes = sizeof(struct token) + prefix.len + user.len;
     struct token *t = alloc_new(l->opts.alloc, bytes);
@@ -191,6 +198,14 @@ int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix
     return rc;
 }
 
+int auth_live_learn_token(struct auth_live *l, uint64_t index, struct bytes prefix,
+                          struct bytes user, int64_t now_ns)
+{
+    const int64_t current_ns = atomic_load(&l->current_ns);
+    if (current_ns < now_ns - l->opts.token_ttl_ns) return 0;
+    return auth_live_add_token(l, index, prefix, user, current_ns < now_ns ? current_ns : now_ns);
+}
+
 static bool is_user(struct bytes user, const void *arg)
 {
     return bytes_eq(user, *(const struct bytes *)arg);
@@ -204,9 +219,9 @@ void auth_live_drop_tokens(struct auth_live *l, struct bytes user)
     lock->write_done(lock->arg);
 }
 
-void auth_live_ignore_logins(struct auth_live *l, uint64_t last)
+void auth_live_set_current(struct auth_live *l, int64_t ns)
 {
-    atomic_store(&l->last_ignored, last);
+    atomic_store(&l->current_ns, ns);
 }
 
 bool auth_token_split(struct bytes token, struct bytes *prefix, uint64_t *index)

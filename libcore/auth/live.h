@@ -5,6 +5,8 @@
  *
  * A simple token is "PREFIX.INDEX": a random secret and the index of the entry before its login.
  * Every member learns it by applying the login and forgets it when it was not used for the TTL.
+ * An entry has no time, and a member that lags applies a login of any age. So the TTL of another
+ * member's login counts from the last moment at which this member is known to have been current.
  * Tokens are found by their index, and the secret is compared in constant time. */
 #ifndef AUTH_LIVE_H
 #define AUTH_LIVE_H
@@ -46,18 +48,25 @@ void auth_live_publish(struct auth_live *l, struct auth *a);
 int auth_live_add_token(struct auth_live *l, uint64_t index, struct bytes prefix, struct bytes user,
                         int64_t now_ns);
 
+/* As auth_live_add_token(), for a login that this member does not answer. */
+int auth_live_learn_token(struct auth_live *l, uint64_t index, struct bytes prefix,
+                          struct bytes user, int64_t now_ns);
+
 /* Drops the tokens of a user. */
 void auth_live_drop_tokens(struct auth_live *l, struct bytes user);
-
-/* From now on, the logins in the entries up to `last` give no token; 0 ends that. Also before the
- * actor starts. */
-void auth_live_ignore_logins(struct auth_live *l, uint64_t last);
 
 /* Appends a salted hash of `password` in base64, which is slow.
  * Errors: E_UNSUPPORTED if no hash can be made of it; E_NOMEM. */
 int auth_live_hash(struct auth_live *l, struct bytes password, struct buf *hash_base64);
 
 /* ---- any thread ---- */
+
+/* Notes that every entry that was committed before `ns` has been applied; INT64_MIN if there is no
+ * such time. Until the first call, the member counts as always current. */
+void auth_live_set_current(struct auth_live *l, int64_t ns);
+
+/* Returns auth_stamp() of the newest version, without a lock. */
+uint64_t auth_live_stamp(struct auth_live *l);
 
 /* Gives a reference to the newest version. */
 struct auth *auth_live_get(struct auth_live *l);

@@ -122,14 +122,17 @@ int server__auth_start(struct server *s, struct errmsg *em)
     a->started = true;
     int rc = read_flags(s, em);
     if (rc == 0 && a->options.kind == LOGIN_TOKEN_JWT) rc = watch_keys(s, em);
+    a->token_ttl_ns = simple_ttl_ns(s);
+    a->start_ns = (int64_t)s->clock.mono_ns(s->clock.arg);
     const struct auth_live_opts live = {.alloc = s->alloc,
                                         .lock = &a->lock.face,
-                                        .token_ttl_ns = simple_ttl_ns(s),
+                                        .token_ttl_ns = a->token_ttl_ns,
                                         .compare = sodium_memcmp,
                                         .wipe = sodium_memzero,
                                         .hash = hash_as_34,
                                         .hash_arg = a};
     if (rc == 0) rc = auth_live_new(&live, &a->shared.live);
+    if (rc == 0) auth_live_set_current(a->shared.live, INT64_MIN);
     /* Logins never take more than half of the processors. */
     unsigned threads = proc_cpu_count() / 2;
     return rc < 0 ? rc : login_pool_new(s->alloc, threads > 0 ? threads : 1, &a->shared.pool);

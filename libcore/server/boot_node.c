@@ -133,8 +133,6 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
 {
     uint64_t start_ms = (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000);
     node_ids_init(&s->ids, s->member_id, start_ms);
-    /* The WAL's logins are applied again, and may be of any age. */
-    auth_live_ignore_logins(s->auth.shared.live, wal_last_index(st->files.wal));
     int rc = raft_new_half(s, st, em);
     const struct storage_loaded store = {.state = &st->store.state,
                                          .mvcc = s->mvcc,

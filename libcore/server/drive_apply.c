@@ -370,8 +370,7 @@ static bool give(struct server *s, struct node_apply_output *o, struct loop_batc
     case NODE_APPLY_ASK_VERSIONS: server__ask_versions(s, o->u.members); break;
     case NODE_APPLY_STORAGE_VERSION: give_storage_version(s, o->u.version); break;
     case NODE_APPLY_READY:
-        /* A leader may have replaced the end of the WAL, so new logins can have those indexes. */
-        auth_live_ignore_logins(s->auth.shared.live, 0);
+        server__auth_published(s);
         loop_post(s->control.loop, &s->control.ready_task);
         break;
     case NODE_APPLY_REMOVED: atomic_store(&s->peers.removed, true); break;

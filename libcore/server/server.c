@@ -114,6 +114,7 @@ static void on_tick(void *arg)
     server__maintenance_tick(s);
     server__purge_tick(s);
     server__pulse_tick(s);
+    server__auth_tick(s);
     server__pressure_tick(s);
     server__lone_post(s, &s->raft.tick, true, RAFT_IN_TICK, true);
     server__lone_post(s, &s->apply.tick, false, APPLY_IN_TICK, true);

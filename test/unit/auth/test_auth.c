@@ -239,21 +239,62 @@ static void test_tokens_live_from_their_last_use_and_are_swept(void **state)
     test_heap_check_empty(&heap);
 }
 
-static void test_ignored_logins_give_no_token(void **state)
+static void test_a_learned_token_lives_from_when_the_member_was_current(void **state)
 {
     struct test_heap heap;
     struct auth_live *l = NULL;
     test_heap_init(&heap);
     assert_int_equal(live_new(&heap, &l), 0);
-    auth_live_ignore_logins(l, 3);
-    assert_int_equal(auth_live_add_token(l, 2, S("secret"), S("u"), 0), 0);
-    assert_int_equal(auth_live_add_token(l, 3, S("secret"), S("u"), 0), 0);
-    auth_live_ignore_logins(l, 0);
-    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
-    assert_int_equal(use(&heap, l, 1, 0), 0);
-    assert_int_equal(use(&heap, l, 2, 0), E_INVALID_AUTH_TOKEN);
-    assert_int_equal(use(&heap, l, 3, 0), 0);
+    auth_live_set_current(l, INT64_MIN);
+    assert_int_equal(auth_live_learn_token(l, 1, S("secret"), S("u"), 100), 0);
+    assert_int_equal(auth_live_add_token(l, 2, S("secret"), S("u"), 100), 0);
+    auth_live_set_current(l, 95);
+    assert_int_equal(auth_live_learn_token(l, 3, S("secret"), S("u"), 100), 0);
+    assert_int_equal(auth_live_learn_token(l, 4, S("secret"), S("u"), 100), 0);
+    assert_int_equal(use(&heap, l, 1, 100), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(use(&heap, l, 2, 110), 0);
+    assert_int_equal(use(&heap, l, 3, 105), 0);
+    assert_int_equal(use(&heap, l, 4, 106), E_INVALID_AUTH_TOKEN);
     auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_only_a_loss_of_access_narrows(void **state)
+{
+    const struct auth_perm reads = {AUTH_READ, S("a"), S("b")};
+    const struct auth_perm both = {AUTH_READWRITE, S("a"), S("b")};
+    const struct {
+        struct auth_change change;
+        bool narrows, sets_password;
+    } steps[] = {
+        {{AUTH_USER_ADD, .user = S("v")}, false, false},
+        {{AUTH_ROLE_ADD, .role = S("r2")}, false, false},
+        {{AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("r2")}, false, false},
+        {{AUTH_ROLE_GRANT, .role = S("r2"), .perm = &reads}, false, false},
+        {{AUTH_ROLE_GRANT, .role = S("r2"), .perm = &both}, false, false},
+        {{AUTH_ROLE_GRANT, .role = S("r2"), .perm = &reads}, true, false},
+        {{AUTH_ROLE_REVOKE, .role = S("r2"), .perm = &reads}, true, false},
+        {{AUTH_USER_CHANGE_PASSWORD, .user = S("u"), .hash_base64 = S("aGFzaA==")}, true, true},
+        {{AUTH_USER_REVOKE_ROLE, .user = S("u"), .role = S("r1")}, true, false},
+        {{AUTH_ROLE_DELETE, .role = S("r2")}, true, false},
+        {{AUTH_USER_DELETE, .user = S("v")}, true, false},
+        {{.kind = AUTH_DISABLE}, false, false},
+        {{.kind = AUTH_ENABLE}, true, false},
+    };
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        const uint64_t stamp = auth_stamp(a);
+        const uint64_t before = auth_user_find(a, S("u"))->password_revision;
+        assert_int_equal(change(&a, steps[i].change), 0);
+        assert_true(auth_stamp(a) > stamp);
+        assert_int_equal(auth_narrowed_since(a, stamp), steps[i].narrows);
+        assert_int_equal(auth_user_find(a, S("u"))->password_revision,
+                         steps[i].sets_password ? auth_revision(a) : before);
+    }
+    auth_unref(a);
     test_heap_check_empty(&heap);
 }
 
@@ -418,7 +459,8 @@ int main(void)
         cmocka_unit_test(test_many_permissions_stay_sorted),
         cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
         cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
-        cmocka_unit_test(test_ignored_logins_give_no_token),
+        cmocka_unit_test(test_a_learned_token_lives_from_when_the_member_was_current),
+        cmocka_unit_test(test_only_a_loss_of_access_narrows),
         cmocka_unit_test(test_publishing_another_password_drops_tokens),
         cmocka_unit_test(test_many_users_stay_sorted),
         cmocka_unit_test(test_a_change_visits_one_chunk_of_users),
