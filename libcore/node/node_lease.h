@@ -77,6 +77,9 @@ struct node_lease_question {
      * `leader`, and the driver passes them on if it can; otherwise they are 0. */
     raft_id witness;
     raft_term witness_term;
+    /* auth_stamp() of the version that has permitted the caller, or 0. Only for the driver: if it
+     * forwards the question, and access has narrowed since, it answers E_AUTH_OLD_REVISION. */
+    uint64_t auth_stamp;
 
     /* RENEW: in order; comes back when the first of them, and those behind it that need no waiting,
      * are answered, or with an error of the first. What is behind `done` may be asked again. */

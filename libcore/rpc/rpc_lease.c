@@ -59,9 +59,10 @@ struct keepalive {
     size_t unchecked;         /* renewals after q.count whose permission is not checked yet */
     size_t sent;              /* of the q.done answers */
     bool asked;
-    bool held;   /* the client is not read from */
-    bool closed; /* it will send no more */
-    bool last;   /* the member stops: this batch ends the call */
+    bool caught_up; /* the member has, since the batch was made */
+    bool held;      /* the client is not read from */
+    bool closed;    /* it will send no more */
+    bool last;      /* the member stops: this batch ends the call */
 };
 
 static void send_answers(struct rpc_call *c);
@@ -97,9 +98,34 @@ static struct keepalive *keepalive_new(struct rpc_call *c)
     return k;
 }
 
+/* Returns false unless the leader knows of a loss of access that the caller's check did not. */
+static bool catches_up(struct rpc_call *c, void (*resume)(struct rpc_call *c))
+{
+    const struct rpc_member *m = c->t->member;
+    if (c->job.wait.rc != E_AUTH_OLD_REVISION) return false;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), resume);
+    return true;
+}
+
+static void ask(struct keepalive *k);
+
+static void renew_again(struct rpc_call *c)
+{
+    struct keepalive *k = c->state;
+    k->asked = false;
+    k->caught_up = true;
+    k->q.count += k->unchecked;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+    } else {
+        ask(k);
+    }
+}
+
 static void answered(struct rpc_call *c)
 {
     struct keepalive *k = c->state;
+    if (catches_up(c, renew_again)) return;
     k->asked = false;
     if (c->job.wait.rc < 0) {
         rpc__fail(c, c->job.wait.rc);
@@ -143,6 +169,7 @@ static void refused(struct rpc_call *c)
 static void ask(struct keepalive *k)
 {
     int restricted = rpc__restricted(k->c);
+    k->q.auth_stamp = k->caught_up ? 0 : rpc__auth_stamp(k->c->t);
     k->unchecked = 0;
     k->q.inspect = rpc__inspect_renewals;
     if (restricted < 0) {
@@ -164,6 +191,7 @@ static void ask_pending(struct keepalive *k)
     k->batch = k->pending;
     k->pending = used;
     buf_reset(&k->pending);
+    k->caught_up = false;
     k->header = rpc__header(t, mvcc_revision(t->member->mvcc));
     k->q.renewals = (struct node_renewal *)(void *)k->batch.data;
     k->q.count = k->batch.len / sizeof(struct node_renewal);
@@ -313,8 +341,23 @@ static int put_left(struct rpc_call *c, struct buf *out)
     return rc < 0 ? rc : buf_put_bytes(out, buf_bytes(&q->list));
 }
 
+static void answer_left(struct rpc_call *c);
+
+static void ask_left_again(struct rpc_call *c)
+{
+    struct node_lease_question *q = c->state;
+    if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
+        return;
+    }
+    q->auth_stamp = 0;
+    rpc__ask(c, RPC_ASK_LEASE, NULL, 0, answer_left);
+    c->job.wait.lease = q;
+}
+
 static void answer_left(struct rpc_call *c)
 {
+    if (catches_up(c, ask_left_again)) return;
     int rc = c->job.wait.rc;
     const struct node_lease_question *q = c->state;
     if (rc == 0) rc = rpc__permit_lease_keys(c, buf_bytes(&q->list));
@@ -335,7 +378,8 @@ void rpc__lease_time_to_live(struct rpc_call *c, struct bytes msg)
         rpc__fail(c, E_STEPPED_ASIDE);
         return;
     }
-    const struct node_lease_question what = {.ask = NODE_LEASE_LEFT, .id = q->id, .keys = q->keys};
+    const struct node_lease_question what = {
+        .ask = NODE_LEASE_LEFT, .id = q->id, .keys = q->keys, .auth_stamp = rpc__auth_stamp(c->t)};
     ask_question(c, &what, answer_left);
 }
 

@@ -249,6 +249,7 @@ static void planned_some(struct rpc_call *c)
         return;
     }
     s->planned = rc == 0;
+    if (rc == 0) rc = rpc__permit_root(c); /* the data may be newer than the gate's users */
     if (rc == 0) rc = watch_pace(c);
     if (rc < 0) {
         rpc__fail(c, rc);

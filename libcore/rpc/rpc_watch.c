@@ -3,6 +3,7 @@
  * Requests are answered at once, in the handler; events come from the thread's shard. The answer to a create is queued before
  * the shard can give that watcher anything, so it always comes first. */
 #include "base/assert.h"
+#include "pb/shared_watch.h"
 #include "rpc/rpc_watch_int.h"
 
 enum { INVALID_ID = -1, EARLY_CHANGES_MAX = 256 /* a larger revision counts as having an event */ };
@@ -66,6 +67,7 @@ void rpc__watch_drop(struct rpc_call *c)
     while (map_u64_next(&s->ids, &at, &key, &value))
         watcher_free(s, value);
     map_u64_deinit(&s->ids);
+    rcbuf_unref(s->access.user);
     rpc__watch_drop_rests(s);
     watch_stream_close(&s->stream);
     atomic_fetch_sub_explicit(&c->t->watch->counts.streams, 1, memory_order_relaxed);
@@ -207,7 +209,8 @@ static bool choose_id(struct watch_call *s, int64_t wanted, int64_t *id)
 static int add(struct watch_call *s, struct rpc_watcher *w)
 {
     struct rpc_watch *rw = s->c->t->watch;
-    int rc = map_u64_reserve(&s->ids, 1);
+    int rc = rpc__watch_note_access(s);
+    if (rc == 0) rc = map_u64_reserve(&s->ids, 1);
     if (rc < 0) return rc;
     /* Before the revision is read: what is published from here on is told to this thread. */
     atomic_store(&rw->active, true);
@@ -290,6 +293,11 @@ void rpc__watch(struct rpc_call *c, struct bytes msg)
         rpc__fail(c, E_NOMEM);
         return;
     }
+    if (!rpc__watch_has_access(s)) {
+        rpc__watch_end_access(s);
+        return;
+    }
+    if (rpc__is_marked(msg, PB_WATCH_SHARED)) s->access.shared = true;
     int rc = 0;
     c->t->watch->header = rpc__header(c->t, 0);
     switch (q->request_union_case) {

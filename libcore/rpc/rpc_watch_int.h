@@ -35,6 +35,7 @@ struct rpc_watch {
     _Atomic int64_t awaited;          /* every revision up to here wakes the thread */
     size_t quiet_events, quiet_bytes; /* fed since the last wake-up; the apply actor's */
     bool wake_due;                    /* likewise */
+    uint64_t woken_stamp;             /* likewise: auth_stamp() at the last wake-up */
 
     struct task step;
     bool step_posted;
@@ -48,6 +49,7 @@ struct rpc_watch {
     uint64_t page_waits, page_waits_ns;         /* for page_waits_grew() */
     struct list calls;                          /* of struct watch_call */
     struct list failing;                        /* of them, those that end after this step */
+    uint64_t checked_stamp;                     /* auth_stamp() at the last check of all streams */
     struct rpc_header header;                   /* of the present step */
     struct {
         _Atomic uint64_t streams, watchers, behind, events;
@@ -66,6 +68,15 @@ struct watch_rest {
     uint8_t head[WATCH_HEAD_BYTES_MAX];
 };
 
+/* By whose right a stream's watchers were created. Its token may have expired since. */
+struct watch_access {
+    uint64_t stamp;     /* auth_stamp() of the last check; 0: it has never had a watcher */
+    uint64_t revision;  /* of the auth state, at which the token was valid */
+    struct rcbuf *user; /* NULL: anonymous */
+    bool shared;        /* see PB_WATCH_SHARED */
+    bool lost;          /* it sends nothing more, and is about to end */
+};
+
 /* One stream. */
 struct watch_call {
     struct watch_stream stream; /* first */
@@ -75,6 +86,7 @@ struct watch_call {
     struct list link;
     struct list failing;
     int fail_rc;
+    struct watch_access access;
     struct list rests; /* of struct watch_rest */
     bool held;         /* the client is not read from, for it does not read */
     size_t progress_count;
@@ -110,6 +122,20 @@ struct watch_head {
     int64_t compact_revision;
     const char *reason; /* NULL: none */
 };
+
+/* --- rpc_watch_access.c ----------------------------------------------------------------------- */
+
+/* Notes that rpc__permit_read() has just admitted a new watcher. Errors: E_NOMEM. */
+int rpc__watch_note_access(struct watch_call *s);
+/* Returns whether the stream may be sent what has been read from the store so far. If not, the
+ * stream is in `failing`, and a step is due. */
+bool rpc__watch_has_access(struct watch_call *s);
+/* Checks every stream of the thread, if users or roles have changed. */
+void rpc__watch_check_access(struct rpc_watch *rw);
+/* Ends a stream that has lost its access. */
+void rpc__watch_end_access(struct watch_call *s);
+/* Returns whether users or roles have changed since the last call. Apply actor. */
+bool rpc__watch_access_changed(struct rpc_watch *rw);
 
 /* --- rpc_watch_send.c --------------------------------------------------------------------------- */
 

@@ -34,7 +34,7 @@ static void on_room(struct rpc_call *c)
 bool rpc__watch_room(struct watch_call *s)
 {
     struct rpc_call *c = s->c;
-    if (c->call == NULL) return false;
+    if (c->call == NULL || s->access.lost) return false;
     if (s->held) return false;
     if (rpc__writable(c) && list_empty(&s->rests)) return true;
     s->held = true;
@@ -84,6 +84,7 @@ int rpc__watch_say(struct watch_call *s, const struct watch_head *h)
     struct rpc_thread *t = s->c->t;
     int64_t start_ns = rpc__now(t);
     bool control = h->created || h->canceled;
+    if (!control && !rpc__watch_has_access(s)) return E_AGAIN;
     struct bytes msg = head_bytes(s, h, room);
     rpc__output(s->c);
     int rc = rpc__send(s->c, msg);
@@ -246,6 +247,7 @@ static int sink_events(void *arg, struct watch_watcher *watcher, const struct wa
     size_t max = (size_t)rw->t->member->request_bytes_max + GRPC_OVERHEAD_BYTES;
     int64_t start_ns = rpc__now(rw->t);
     int rc = 0;
+    if (!rpc__watch_has_access(s)) return E_AGAIN;
     /* E_NOMEM leaves the watcher behind, and has the shard try again soon. */
     if (FAILPOINT_DELAYS("beforeSendWatchResponse", start_ns, &s->pause_ns)) return E_NOMEM;
     rpc__output(s->c);

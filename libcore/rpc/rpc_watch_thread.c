@@ -50,13 +50,18 @@ void rpc__watch_await(struct rpc_watch *rw, int64_t rev)
 
 static void take_news(struct rpc_watch *rw, bool drop);
 
-/* The store could not be read for these: their streams end, outside of the shard. */
+/* Ends the streams that have lost access or could not read the store, outside of the shard. */
 static void end_failing(struct rpc_watch *rw)
 {
     struct list *at = NULL;
     while ((at = list_pop_front(&rw->failing)) != NULL) {
         struct watch_call *s = LIST_OBJECT(at, struct watch_call, failing);
-        if (s->c->call != NULL) rpc__fail(s->c, s->fail_rc);
+        if (s->c->call == NULL) continue;
+        if (s->access.lost) {
+            rpc__watch_end_access(s);
+        } else {
+            rpc__fail(s->c, s->fail_rc);
+        }
     }
 }
 
@@ -64,6 +69,7 @@ static void run_steps(struct rpc_watch *rw)
 {
     int rc = 1;
     take_news(rw, false);
+    rpc__watch_check_access(rw);
     rw->header = rpc__header(rw->t, 0);
     uint64_t end_ns = now_ns(rw) + TASK_NS;
     for (int i = 0; i < STEPS_PER_TASK && rc > 0; i++) {
@@ -192,7 +198,7 @@ void rpc__watch_feed(struct rpc_watch *rw, int64_t to, struct watch_batch *batch
 
 void rpc__watch_wake(struct rpc_watch *rw, struct loop_batch *tasks)
 {
-    if (!rw->wake_due) return;
+    if (!rpc__watch_access_changed(rw) && !rw->wake_due) return;
     rw->wake_due = false;
     rw->quiet_events = rw->quiet_bytes = 0;
     if (!atomic_exchange(&rw->posted, true)) loop_batch_add(tasks, rw->t->loop, &rw->arrive);

@@ -28,6 +28,8 @@ static bool may(struct v2_exchange *x, enum auth_right right, struct bytes key, 
     const struct auth *a = newest(x->v);
     const struct auth_caller who = {x->user, auth_revision(a)};
     if (x->user.len == 0) return !auth_enabled(a);
+    const struct auth_user *u = auth_user_find(a, x->user);
+    if (auth_enabled(a) && u != NULL && u->password_revision > x->auth_revision) return false;
     return auth_check_range(a, &who, right, key, end) == 0;
 }
 

@@ -100,7 +100,18 @@ static int rights_on(const struct buf *list, const struct auth_permission *range
     return rights;
 }
 
-/* A grant does not reliably replace a wider one, so narrowing revokes first. */
+static bool shares_key(const struct buf *list, const struct auth_permission *range)
+{
+    const struct auth_permission *p = (const void *)list->data;
+    size_t count = 0;
+    for (size_t i = 0; i < list->len / sizeof *p; i++) {
+        if (bytes_eq(p[i].key, range->key))
+            count += bytes_eq(p[i].range_end, range->range_end) ? 1 : 2;
+    }
+    return count > 1;
+}
+
+/* A grant reliably replaces only a permission that is alone at its key. */
 static int match_range(struct applying *a, const struct auth_line *l, const struct buf *held,
                        const struct auth_permission *range)
 {
@@ -111,7 +122,9 @@ static int match_range(struct applying *a, const struct auth_line *l, const stru
                              .type = -1,
                              .key = range->key,
                              .range_end = range->range_end};
-    int status = (has & ~wants) != 0 ? change(a, "role revoke-permission", &q) : CLI_OK;
+    const bool hidden = has != 0 && has != wants &&
+                        (shares_key(held, range) || shares_key(&l->permissions, range));
+    int status = (has & ~wants) != 0 || hidden ? change(a, "role revoke-permission", &q) : CLI_OK;
     if (status != CLI_OK || has == wants || wants == 0) return status;
     q.method = "RoleGrantPermission";
     q.type = wants - 1;

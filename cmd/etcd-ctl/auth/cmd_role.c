@@ -29,8 +29,7 @@ static int parse_range(struct ctl *ctl, const struct cli_call *call, size_t firs
     bool flagged = v->prefix || v->from_key;
     q->role = cli_text(call->args.items[0]);
     q->key = call->args.items[first];
-    bool has_end = call->args.count > first + 1 &&
-                   (q->key.len > 0 || call->args.items[first + 1].len > 0);
+    bool has_end = call->args.count > first + 1 && (q->key.len > 0 || !flagged);
     if (has_end && flagged) {
         return cli_fail(em, CLI_BAD_ARGS, "unexpected endkey argument with --%s flag",
                         v->prefix ? "prefix" : "from-key");

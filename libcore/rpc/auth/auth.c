@@ -166,7 +166,6 @@ PLAIN(user_list, RAFT_USER_LIST)
 PLAIN(user_grant_role, RAFT_USER_GRANT_ROLE)
 PLAIN(role_get, RAFT_ROLE_GET)
 PLAIN(role_list, RAFT_ROLE_LIST)
-PLAIN(role_grant_permission, RAFT_ROLE_GRANT_PERMISSION)
 
 /* A name is the key of a row. Upstream exits at one that bbolt cannot store, and no snapshot of
  * ours could hold it. On false, the call has failed. */
@@ -185,6 +184,73 @@ void rpc__auth_role_add(struct rpc_call *c, struct bytes msg)
         rpc__unpack(c, &etcdserverpb__auth_role_add_request__descriptor, msg);
     if (q != NULL && accepts_new_name(c, q->name))
         rpc__propose(c, RPC_ASK_PROPOSE, RAFT_ROLE_ADD, &q->base, applied);
+}
+
+/* ---- granting a permission ---- */
+
+static enum auth_grant grant_effect(const struct auth *a,
+                                    const Etcdserverpb__AuthRoleGrantPermissionRequest *q)
+{
+    const struct auth_role *role = auth_role_find(a, pb_string(q->name));
+    if (role == NULL || q->perm == NULL) return AUTH_GRANT_EXACT; /* apply refuses it */
+    const struct auth_perm perm = {(int32_t)q->perm->permtype,
+                                   bytes_of(q->perm->key.data, q->perm->key.len),
+                                   bytes_of(q->perm->range_end.data, q->perm->range_end.len)};
+    return auth_grant_effect(role, &perm);
+}
+
+#define REGRANT "revoke the permission on this range, and then grant it again"
+
+/* Another change of the role may have come between the check and the entry. */
+static void granted(struct rpc_call *c)
+{
+    const struct pb_field request = proposed(c);
+    const struct apply_result *r = c->job.wait.result;
+    if (c->job.wait.rc == 0 && r->error == 0) {
+        const void *q = rpc__unpack(
+            c, &etcdserverpb__auth_role_grant_permission_request__descriptor, request.data);
+        if (q == NULL) return;
+        if (grant_effect(r->auth, q) == AUTH_GRANT_CONFLICTS) {
+            log_change(c, &request);
+            rpc__fail_text(c, GRPC_ABORTED,
+                           "etcdserver: the permission was granted, but a concurrent change has "
+                           "left the role the same range with another type; " REGRANT);
+            return;
+        }
+    }
+    applied(c);
+}
+
+static void reply_held(struct rpc_call *c)
+{
+    const struct rpc_header header = rpc__header(c->t, mvcc_revision(c->t->member->mvcc));
+    buf_reset(&c->t->out);
+    end_response(c, rpc__header_put(&header, &c->t->out));
+}
+
+/* Apply must store what upstream's members store, so a grant that would leave the range twice is
+ * not proposed. Revoking it first would take a second entry, and the role's users would lack the
+ * permission between the two, or for good if the member failed. */
+void rpc__auth_role_grant_permission(struct rpc_call *c, struct bytes msg)
+{
+    const Etcdserverpb__AuthRoleGrantPermissionRequest *q =
+        rpc__unpack(c, &etcdserverpb__auth_role_grant_permission_request__descriptor, msg);
+    if (q == NULL) return;
+    const int rc = rpc__catch_up(c, msg);
+    if (rc < 0) rpc__fail(c, rc);
+    if (rc != 0) return;
+    const bool may_know = rpc__permit_root(c) == 0 && c->t->auth.version != NULL;
+    switch (may_know ? grant_effect(c->t->auth.version, q) : AUTH_GRANT_EXACT) {
+    case AUTH_GRANT_EXACT:
+        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_ROLE_GRANT_PERMISSION, &q->base, granted);
+        break;
+    case AUTH_GRANT_HELD: reply_held(c); break;
+    case AUTH_GRANT_CONFLICTS:
+        rpc__fail_text(c, GRPC_FAILED_PRECONDITION,
+                       "etcdserver: the role has this range with another type, which a grant "
+                       "would not replace; " REGRANT);
+        break;
+    }
 }
 
 /* ---- removals ---- */

@@ -31,6 +31,7 @@ struct rpc_identity {
     enum rpc_state admitted_in;
     bool gated;         /* the first message has passed the gate */
     bool caught_up;     /* the member has, since the call began */
+    bool for_watch;     /* a JWT is too old only if its user's password has changed */
     bool token_pending; /* the token is unknown, and its entry is not applied here yet */
 };
 
@@ -49,7 +50,8 @@ struct rpc_auth_thread {
 void rpc__auth_deinit(struct rpc_thread *t);
 
 /* Brings `c->id.who` and the thread's version up to date. A stream's token is verified again each
- * time, since it may have expired. Errors: E_INVALID_AUTH_TOKEN, E_NOMEM. */
+ * time, since it may have expired. Errors: E_INVALID_AUTH_TOKEN, E_NOMEM; E_AUTH_OLD_REVISION or
+ * E_USER_EMPTY for a JWT that may stand for an earlier password. */
 int rpc__identify(struct rpc_call *c);
 
 /* Returns the wall clock in nanoseconds. */
@@ -64,6 +66,12 @@ int rpc__gate(struct rpc_call *c, struct bytes msg);
 /* Returns 0 if the member has caught up since the call began. Otherwise parks `msg`, begins a
  * linearizable read and returns RPC_WAITS. Errors: E_NOMEM. */
 int rpc__catch_up(struct rpc_call *c, struct bytes msg);
+
+/* Returns whether `msg` begins with the bool field `number`, and that is true. */
+bool rpc__is_marked(struct bytes msg, uint32_t number);
+
+/* Returns auth_stamp() of the version that the thread's last check has used, or 0 without one. */
+uint64_t rpc__auth_stamp(const struct rpc_thread *t);
 
 /* These identify the caller and check one thing. Errors: those of rpc__identify() and auth.h. */
 int rpc__permit_root(struct rpc_call *c);

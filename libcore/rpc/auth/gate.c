@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "pb/shared_watch.h"
 #include "rpc/rpc_http.h"
 
 enum { DENIALS_PER_SECOND = 10, CHANGES_PER_SECOND = 100, LEASES_PER_SLICE = 256 };
@@ -15,11 +16,9 @@ static bool enabled(const struct rpc_call *c)
 
 /* ---- checks ---- */
 
-/* After the gate's wait, a token that is ahead is from before a restore, and no change
- * of a password would outdate it. */
-static bool is_ahead(const struct rpc_call *c)
+uint64_t rpc__auth_stamp(const struct rpc_thread *t)
 {
-    return enabled(c) && c->id.who.revision > auth_revision(c->t->auth.version);
+    return t->auth.version == NULL ? 0 : auth_stamp(t->auth.version);
 }
 
 int rpc__permit_root(struct rpc_call *c)
@@ -32,8 +31,7 @@ int rpc__permit_read(struct rpc_call *c, struct bytes key, struct bytes range_en
 {
     int rc = rpc__identify(c);
     if (rc < 0 || !enabled(c)) return rc;
-    rc = auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
-    return rc == 0 && is_ahead(c) ? E_AUTH_OLD_REVISION : rc;
+    return auth_check_range(c->t->auth.version, &c->id.who, AUTH_READ, key, range_end);
 }
 
 int rpc__permit_write_txn(struct rpc_call *c, const Etcdserverpb__TxnRequest *txn)
@@ -138,15 +136,70 @@ int rpc__catch_up(struct rpc_call *c, struct bytes msg)
     return RPC_WAITS;
 }
 
-static bool may_read_keys(const struct rpc_method *m)
+bool rpc__is_marked(struct bytes msg, uint32_t number)
 {
-    return m->rule == RPC_RULE_KEYS && m->handle != rpc__lease_keep_alive;
+    struct pb_reader r = pb_reader_of(msg);
+    struct pb_field f;
+    return pb_next(&r, &f) == 1 && f.number == number && f.wire == PB_WIRE_VARINT && f.value != 0;
+}
+
+/* Clients resume their watches when access changes, and Go's gives a watch up at the first refusal.
+ * So the next change, which often follows at once, must not outdate the JWT of that login. */
+static bool is_for_watch(const struct rpc_call *c, struct bytes msg)
+{
+    const struct rpc_auth *a = c->t->member->auth;
+    if (a == NULL || a->token_kind != LOGIN_TOKEN_JWT) return false;
+    return c->method->handle == rpc__watch ||
+           (c->method->handle == rpc__kv_txn && rpc__is_marked(msg, PB_TXN_FOR_WATCH));
+}
+
+/* A member that is cut off must still report its state to a user who has logged in elsewhere. */
+static bool awaits_jwt(const struct rpc_call *c)
+{
+    return enabled(c) && c->id.who.revision > auth_revision(c->t->auth.version) &&
+           c->method->handle != rpc__status && c->method->handle != rpc__member_list;
+}
+
+static bool changes_alarms(struct bytes request)
+{
+    enum { ALARM_ACTION = 1 };
+    struct pb_reader r = pb_reader_of(request);
+    struct pb_field f;
+    while (pb_next(&r, &f) == 1) {
+        if (f.number == ALARM_ACTION && f.wire == PB_WIRE_VARINT && f.value != 0) return true;
+    }
+    return false;
+}
+
+/* Returns whether apply would accept the request from a caller whose access has ended unknown to
+ * this member. It does not check who compacts or changes alarms, and takes the token of a root
+ * whatever its revision. Without the user root, authentication cannot be enabled. */
+static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
+{
+    const struct rpc_method *m = c->method;
+    const struct auth *version = c->t->auth.version;
+    if (version == NULL) return false;
+    if (m->handle == rpc__kv_compact || (m->handle == rpc__alarm && changes_alarms(msg)))
+        return auth_user_find(version, AUTH_ROOT) != NULL;
+    if (c->token.data == NULL || m->handle == rpc__kv_put || m->handle == rpc__kv_delete_range)
+        return false;
+    if (!enabled(c) || m->handle == rpc__auth_status) return false;
+    return m->rule == RPC_RULE_APPLY ||
+           (m->handle == rpc__lease_revoke && auth_check_root(version, &c->id.who) == 0);
+}
+
+static bool must_catch_up(const struct rpc_call *c, struct bytes msg)
+{
+    const struct node_status *node = c->t->member->node;
+    if (awaits_jwt(c)) return true;
+    return apply_trusts_caller(c, msg) && (node == NULL || !node_reads_alone(node));
 }
 
 int rpc__gate(struct rpc_call *c, struct bytes msg)
 {
     ASSERT(!c->id.gated);
     c->id.gated = true;
+    c->id.for_watch = is_for_watch(c, msg);
     if (c->id.refusal != 0) {
         (void)rpc__identify(c);
         return c->id.refusal;
@@ -155,8 +208,7 @@ int rpc__gate(struct rpc_call *c, struct bytes msg)
     bool may_lag = c->method->handle == rpc__watch && rpc__is_learner(c->t);
     /* A genuine token's entry is committed, so this member has applied it after a read-index round.
      * Upstream waits for the index itself, which for a made-up token never comes. */
-    const bool pending = rpc__identify(c) < 0 ? c->id.token_pending
-                                              : is_ahead(c) && may_read_keys(c->method);
+    const bool pending = rpc__identify(c) < 0 ? c->id.token_pending : must_catch_up(c, msg);
     return pending || may_lag ? rpc__catch_up(c, msg) : enforce(c);
 }
 

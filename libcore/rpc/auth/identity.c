@@ -64,6 +64,23 @@ static void remember(struct rpc_thread *t, struct cached_jwt **slot, const struc
     *slot = e;
 }
 
+/* Checks of keys refuse every JWT of an earlier revision, but checks of roles, here and in apply,
+ * ignore the revision. A JWT that is ahead of a member that has caught up is from before a restore,
+ * and no change of a password would outdate it. */
+static int check_revision(struct rpc_call *c)
+{
+    const struct auth *version = c->t->auth.version;
+    struct auth_caller *who = &c->id.who;
+    const uint64_t current = auth_revision(version);
+    if (who->revision >= current)
+        return who->revision > current && c->id.caught_up ? E_AUTH_OLD_REVISION : 0;
+    if (who->revision == 0) return E_USER_EMPTY;
+    const struct auth_user *u = auth_user_find(version, buf_bytes(&c->id.name));
+    if (u == NULL || who->revision < u->password_revision) return E_AUTH_OLD_REVISION;
+    if (c->id.for_watch) who->revision = current;
+    return 0;
+}
+
 static int resolve_jwt(struct rpc_call *c, struct bytes token)
 {
     struct rpc_thread *t = c->t;
@@ -85,7 +102,7 @@ static int resolve_jwt(struct rpc_call *c, struct bytes token)
     if (rc < 0) return rc;
     c->id.who.revision = found.claims.revision;
     int64_t now_s = rpc__wall_ns(t) / 1000000000;
-    return login_claims_hold(&found.claims, now_s) ? 0 : E_INVALID_AUTH_TOKEN;
+    return login_claims_hold(&found.claims, now_s) ? check_revision(c) : E_INVALID_AUTH_TOKEN;
 }
 
 static int resolve_simple(struct rpc_call *c, struct bytes token)
@@ -139,7 +156,8 @@ static int resolve(struct rpc_call *c)
     c->id.who.revision = c->id.checked_at != 0 ? c->id.checked_at : auth_revision(version);
     int rc = has_token ? resolve_token(c) : buf_put_bytes(&c->id.name, name);
     c->id.who.user = buf_bytes(&c->id.name);
-    if (rc < 0) c->id.who = (struct auth_caller){.revision = 0};
+    /* The log of denials names the user of a genuine token. */
+    if (rc < 0 && rc != E_AUTH_OLD_REVISION) c->id.who = (struct auth_caller){.revision = 0};
     return rc;
 }
 

@@ -35,6 +35,9 @@ enum {
 /* The witness of a question and its term, in hexadecimal. Upstream ignores them. */
 #define WITNESS_FIELD "X-Server-From"
 #define TERM_FIELD    "X-Raft-Term"
+/* The question's `auth_stamp`, likewise, and the status with which the leader refuses it. */
+#define AUTH_FIELD "X-Auth-Stamp"
+enum { STATUS_OUTDATED = 409 };
 
 /* Reads the last occurrence of a field; an absent one is zero and empty. Errors: E_PROTO. */
 static int field_of(struct bytes message, uint32_t number, struct pb_field *out)
@@ -62,6 +65,7 @@ struct forward {
     struct request {
         struct forward *forward;
         bool reached; /* the leader has responded, if only with an error */
+        bool outdated;
         bool answered;
         int64_t ttl_s;
     } requests[RENEWALS_MAX];
@@ -103,7 +107,9 @@ void server__recall_leases(struct server *s)
 static void answer(struct server *s, const struct forward *f, struct rpc_wait *w)
 {
     struct node_lease_question *q = w->lease;
-    if (!f->requests[0].answered) {
+    if (f->requests[0].outdated) {
+        server__answer(s, w, E_AUTH_OLD_REVISION, NULL);
+    } else if (!f->requests[0].answered) {
         if (!f->requests[0].reached) peer_url_failed(s->peers.transport, q->leader, f->url);
         node_apply_ask_again(s->apply.node, q);
     } else if (q->ask == NODE_LEASE_RENEW) {
@@ -141,6 +147,7 @@ static void on_renewed(void *arg, const struct peer_response *resp)
     struct request *r = arg;
     struct pb_field ttl = {.value = 0};
     r->reached = is_from_leader(resp);
+    r->outdated = r->reached && resp->status == STATUS_OUTDATED;
     r->answered = resp->rc == 0 &&
                   (resp->status == 404 ||
                    (resp->status == 200 && field_of(resp->body, RESPONSE_TTL, &ttl) == 0));
@@ -170,6 +177,7 @@ static void on_time_to_live(void *arg, const struct peer_response *resp)
     bool unknown = resp->rc == 0 && resp->status == 404;
     if (unknown) r->ttl_s = -1;
     r->reached = is_from_leader(resp);
+    r->outdated = r->reached && resp->status == STATUS_OUTDATED;
     r->answered = unknown || (resp->rc == 0 && resp->status == 200 &&
                               read_time_to_live(r->forward, resp->body) == 0);
     request_ended(r->forward);
@@ -192,11 +200,14 @@ static void send_request(struct forward *f, uint64_t timeout_ms, size_t i)
     const struct node_lease_question *q = f->wait->lease;
     char witness[HEX_BYTES_MAX];
     char term[HEX_BYTES_MAX];
+    char stamp[HEX_BYTES_MAX];
+    (void)snprintf(stamp, sizeof stamp, "%" PRIx64, q->auth_stamp);
     (void)snprintf(witness, sizeof witness, "%" PRIx64, q->witness);
     (void)snprintf(term, sizeof term, "%" PRIx64, q->witness_term);
     const struct http1_field fields[] = {{bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)},
                                          {bytes_str(WITNESS_FIELD), bytes_str(witness)},
-                                         {bytes_str(TERM_FIELD), bytes_str(term)}};
+                                         {bytes_str(TERM_FIELD), bytes_str(term)},
+                                         {bytes_str(AUTH_FIELD), bytes_str(stamp)}};
     bool renews = q->ask == NODE_LEASE_RENEW;
     uint64_t id = (uint64_t)(renews ? q->renewals[i].id : q->id);
     uint8_t body[MESSAGE_BYTES_MAX];
@@ -298,6 +309,16 @@ static uint64_t hex_field(const struct http1_request *req, const char *name)
     return text.len > 0 && text_parse_uint(text, 16, &value, NULL) == 0 ? value : 0;
 }
 
+/* The follower has checked the caller, but may not know yet that its access has ended. */
+static bool is_outdated(struct server *s, uint64_t stamp)
+{
+    if (stamp == 0 || stamp >= auth_live_stamp(s->auth.shared.live)) return false;
+    struct auth *version = auth_live_get(s->auth.shared.live);
+    const bool narrowed = auth_narrowed_since(version, stamp);
+    auth_unref(version);
+    return narrowed;
+}
+
 static void serve(struct server *s, struct peer_exchange *x, const struct http1_request *req,
                   enum node_lease_ask ask, struct bytes request)
 {
@@ -305,6 +326,10 @@ static void serve(struct server *s, struct peer_exchange *x, const struct http1_
     struct pb_field keys;
     if (field_of(request, REQUEST_ID, &id) < 0 || field_of(request, REQUEST_KEYS, &keys) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
+        return;
+    }
+    if (is_outdated(s, hex_field(req, AUTH_FIELD))) {
+        peer_exchange_fail(x, STATUS_OUTDATED, err_text(E_AUTH_OLD_REVISION), NULL);
         return;
     }
     struct served *r = server__need(s, sizeof *r);

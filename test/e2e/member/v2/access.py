@@ -136,19 +136,20 @@ def a_password_is_hashed_once_until_it_changes(folder):
 
 def a_stream_ends_when_its_right_is_gone(folder):
     everything = "read /_v2/keys/ --prefix"
-    member, root = with_users(folder, kept=everything, revoked=everything, deleted=everything)
+    names = ("kept", "revoked", "deleted", "changed")
+    member, root = with_users(folder, **dict.fromkeys(names, everything))
     member.ctl(ROOT, "auth", "disable")
     anonymous = Client(member).wait("/d/k", stream=True)
     member.ctl("auth", "enable")
-    kept, revoked, deleted = (
-        Client(member, f"{name}:pw").wait("/d", recursive=True, stream=True)
-        for name in ("kept", "revoked", "deleted")
+    kept, revoked, deleted, changed = (
+        Client(member, f"{name}:pw").wait("/d", recursive=True, stream=True) for name in names
     )
+    member.ctl(ROOT, "user", "passwd", "changed", "--interactive=false", input="new\n")
     member.ctl(ROOT, "role", "revoke-permission", "revoked", "/_v2/keys/", "--prefix")
     member.ctl(ROOT, "user", "delete", "deleted")
     root.put("/d/k", "secret")
     expect(kept.summary(), ("set", "/d/k"))
-    expect((anonymous.next(), revoked.next(), deleted.next()), (None, None, None))
+    expect([wait.next() for wait in (anonymous, revoked, deleted, changed)], [None] * 4)
 
 
 def cors_and_the_host_whitelist_apply(folder):

@@ -96,12 +96,13 @@ def a_token_from_before_a_restore_cannot_read(folder, program=None):
         expect(api.range("a").status, OLD_REVISION)
         expect(api.range("a", b"", (7, True)).status, OLD_REVISION, "serializable")
         expect(api.txn(success=[op_range("a")]).status, OLD_REVISION)
-        expect(api.range("c").status, DENIED)
-        expect(api.put("a").status, OK)
+        expect(api.range("c").status, DENIED if program else OLD_REVISION)
+        expect(api.put("a").status, OK if program else OLD_REVISION)
 
 
 def tokens_of_other_revisions_cannot_watch_and_are_audited(folder):
     with secured(folder, key_flag(folder, "HS256"), f"--audit-log={folder}/audit") as (member, api):
+        api.must("UserChangePassword", (1, "alice"), (2, "new"))
         revision = one(api.must("AuthStatus"), 3)
         for other in (revision - 1, revision + 1):
             api.token = signed({"username": "alice", "revision": other})

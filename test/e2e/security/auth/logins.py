@@ -206,14 +206,15 @@ def the_common_name_is_the_user(folder):
     expect_in(NO_USER[1], done.stderr)
 
 
-def a_watch_is_checked_at_creation_only(folder):
+def a_watch_ends_with_its_right(folder):
     with secured(folder) as (member, api):
         expect(api.put("a", "before").status, OK)
         with Background(member, "--user=alice:alice-secret", "watch", "a", "--rev=1") as watch:
             watch.wait_for("before")
             api.must("UserRevokeRole", (1, "alice"), (2, "alice"))
             expect(api.put("a", "after").status, OK)
-            watch.wait_for("after")
+            watch.wait_for(DENIED[1])
+            expect("after" in watch.output(), False)
 
 
 def renewals_need_the_keys(folder):
@@ -233,7 +234,7 @@ def register(tap):
     for case in (tokens_end_with_their_cause, an_unused_token_expires, passwords_at_the_edges,
                  both_kinds_of_hash_verify, bad_flags_are_refused, no_secret_is_shown,
                  denials_and_changes_are_logged, the_common_name_is_the_user,
-                 a_watch_is_checked_at_creation_only, renewals_need_the_keys,
+                 a_watch_ends_with_its_right, renewals_need_the_keys,
                  a_replayed_login_gives_no_token):
         tap.case("logins: " + case.__name__.replace("_", " "), case)
     tap.case("logins: a login overtakes wrong ones", a_login_overtakes_wrong_ones, 32)

@@ -76,6 +76,21 @@ func (l login) run(s *side) *answer {
 	return a
 }
 
+func isJWT(token string) bool { return strings.Count(token, ".") == 2 }
+
+// forgetJWT drops a JWT whose password may have ended. Ours refuses it for every request, and
+// upstream only for keys (doc/reference/differences.md).
+type forgetJWT struct{ user string }
+
+func (f forgetJWT) String() string { return fmt.Sprintf("forget the JWT of %q", f.user) }
+
+func (f forgetJWT) run(s *side) *answer {
+	if isJWT(s.tokens[f.user]) {
+		delete(s.tokens, f.user)
+	}
+	return &answer{}
+}
+
 // tryWatch creates a watch on a stream of its own and returns the first response.
 type tryWatch struct{ req *pb.WatchCreateRequest }
 
@@ -83,6 +98,11 @@ func (w tryWatch) String() string { return "Watch{" + show(w.req) + "}" }
 
 func (w tryWatch) run(s *side) *answer {
 	a := &answer{}
+	// Ours starts a watch with a JWT that is too old for a read (doc/spec/deviations.md).
+	_, err := pb.NewKVClient(s.conn).Range(s.ctx, &pb.RangeRequest{Key: []byte("-")})
+	if err != nil && strings.Contains(err.Error(), "revision of auth store is old") {
+		return a.fail(err)
+	}
 	stream, err := pb.NewWatchClient(s.conn).Watch(s.ctx)
 	if err == nil {
 		create := &pb.WatchRequest_CreateRequest{CreateRequest: w.req}

@@ -4,6 +4,7 @@ package main
 // each by a random caller whose token may be missing or out of date.
 
 import (
+	"bytes"
 	"encoding/base64"
 	"math/rand/v2"
 	"strings"
@@ -98,6 +99,7 @@ func (g *gen) userOp() {
 	switch g.r.IntN(16) {
 	case 0:
 		g.manage("UserDelete", &pb.AuthUserDeleteRequest{Name: user})
+		g.add("forget", forgetJWT{user})
 	case 1, 2:
 		r := &pb.AuthUserChangePasswordRequest{Name: user, Password: g.passwordOf(user)}
 		if user != "root" && g.one(4) {
@@ -105,6 +107,7 @@ func (g *gen) userOp() {
 			r.HashedPassword = choose(g, "not base64", base64.StdEncoding.EncodeToString([]byte("x")))
 		}
 		g.manage("UserChangePassword", r)
+		g.add("forget", forgetJWT{user})
 	case 3, 4, 5:
 		g.manage("UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: user, Role: g.role()})
 	case 6, 7, 8, 9:
@@ -135,7 +138,28 @@ func (g *gen) roleOp() {
 	default:
 		kind := choose[authpb.Permission_Type](g, 0, 0, 0, 1, 1, 1, 2, 2, 2, 7, -1)
 		perm := &authpb.Permission{PermType: kind, Key: key, RangeEnd: end}
+		g.avoidSecondCopy(role, key, end)
 		g.manage("RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: perm})
+	}
+}
+
+// avoidSecondCopy revokes a range that the role may have behind another one with the same key.
+// Upstream would add it once more, and ours would not (doc/reference/differences.md).
+func (g *gen) avoidSecondCopy(role string, key, end []byte) {
+	same, other := false, false
+	for _, o := range g.ops {
+		c, _ := o.act.(call)
+		r, is := c.req.(*pb.AuthRoleGrantPermissionRequest)
+		if is && r.Name == role && r.Perm != nil && bytes.Equal(r.Perm.Key, key) {
+			same = same || bytes.Equal(r.Perm.RangeEnd, end)
+			other = other || !bytes.Equal(r.Perm.RangeEnd, end)
+		}
+	}
+	if same && other {
+		g.asRoot()
+		g.add("RoleRevokePermission", call{authService + "RoleRevokePermission",
+			&pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}})
+		g.ops[len(g.ops)-1].user = "root"
 	}
 }
 
@@ -162,6 +186,7 @@ func (g *gen) authSwitchOp() {
 	g.manage("AuthDisable", &pb.AuthDisableRequest{})
 	if g.one(2) {
 		g.manage("UserDelete", &pb.AuthUserDeleteRequest{Name: "root"})
+		g.add("forget", forgetJWT{"root"})
 		g.manage("AuthEnable", &pb.AuthEnableRequest{})
 	}
 }

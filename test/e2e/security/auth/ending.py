@@ -1,0 +1,91 @@
+"""Tokens that must end: those of an earlier password, and expired ones at a member that lagged.
+The suite `proxy` has the matrix of watches and renewals."""
+from auth_api import BAD_TOKEN, CHEAP, OK, OLD_REVISION, Api, secured
+from cluster import Cluster, upstream
+from harness import expect, until
+from jwts import key_flag
+from lagging import sent_while_it_lags, with_follower
+from raw import KV, MAINTENANCE, message
+from replicated import UNAVAILABLE, Patient
+
+TAKE_BACK = ("/etcdserverpb.Auth/UserChangePassword", message((1, "root"), (2, "stolen")))
+REVOKE = ("/etcdserverpb.Lease/LeaseRevoke", message((1, 1)))
+COMPACT = (KV + "Compact", message((1, 2)))
+DISARM = (MAINTENANCE + "Alarm", message((1, 2), (2, 1), (3, 1)))
+
+
+def an_old_jwt_does_nothing(folder):
+    with secured(folder, key_flag(folder, "HS256")) as (member, api):
+        old, deleted = api.token, api.login("alice")
+        api.must("UserDelete", (1, "alice"))  # which leaves root's token valid for the next line
+        api.must("UserChangePassword", (1, "root"), (2, "new"))
+        new = api.login("root", "new")
+    for restarted in (False, True):
+        if restarted:
+            member.stop()
+            member.start()
+        with Api(member) as api:
+            for request in (TAKE_BACK, REVOKE, COMPACT, DISARM, (MAINTENANCE + "Snapshot",)):
+                expect(api.call(*request, token=old).status, OLD_REVISION, request[0])
+            expect(api.lease("Grant", (1, 60), token=deleted).status, OLD_REVISION)
+            expect(api.auth("UserList", token=new).status, OK)
+
+
+def a_lagging_member_refuses_an_old_root(folder, jwt):
+    with with_follower(folder, *([key_flag(folder, "HS256")] if jwt else [])) as \
+            (cluster, api, follower), Patient(follower) as thief, Api(follower) as once:
+        expect(api.lease("Grant", (1, 600), (2, 1)).status, OK)
+        expect(api.put("k", "v", (3, 1)).status, OK)
+
+        def change():
+            api.must("UserChangePassword", (1, "root"), (2, "root-secret"))
+            api.token = api.login("root")
+
+        def outcome(request):
+            once.token = thief.token = api.token
+            expect(thief.range("k").status, OK)
+            answer = sent_while_it_lags(cluster, follower, change, lambda _: once.call(*request))
+            return answer.code != UNAVAILABLE and answer.status
+        for request in (TAKE_BACK, REVOKE, COMPACT, DISARM):
+            expect(until(lambda r=request: outcome(r), "a response in time"),
+                   OLD_REVISION if jwt else BAD_TOKEN, request[0])
+
+
+def an_expired_token_stays_expired(folder, how):
+    cluster = Cluster(folder, CHEAP, "--auth-token-ttl=2").start()
+    leader, absent = cluster.leader(), cluster.followers()[0]
+    with Patient(leader) as api:
+        api.enable()
+        absent.insist("--user=root:root-secret", "get", "a")
+        (absent.pause if how == "paused" else absent.kill)()
+        token = api.login("root")
+        until(lambda: api.range("a", token=token).status == BAD_TOKEN, "its end", pause_s=2.1)
+        (absent.resume if how == "paused" else absent.start)()
+        with Patient(absent) as there:
+            expect(there.range("a", token=token).status, BAD_TOKEN)
+            until(lambda: there.range("a", token=api.login("root")).status == OK, "a new token")
+
+
+def upstreams_tokens_work(folder, jwt):
+    flags = [key_flag(folder, "HS256")] if jwt else []
+    cluster = Cluster(folder, CHEAP, *flags, programs=[upstream(), None, None]).start()
+    with Patient(cluster[0]) as theirs, Patient(cluster[1]) as ours:
+        old = theirs.enable().token
+        ours.token = old
+        ours.must("UserChangePassword", (1, "root"), (2, "new"))
+        expect(ours.call(*TAKE_BACK).status, OLD_REVISION if jwt else BAD_TOKEN)
+        ours.token = theirs.login("root", "new")
+        for role in "ab":
+            ours.must("RoleAdd", (1, role))
+
+
+def register(tap):
+    tap.case("ending: an old JWT does nothing", an_old_jwt_does_nothing)
+    for jwt, kind in ((False, "simple tokens"), (True, "JWTs")):
+        (tap.long_case if jwt else tap.case)(
+            f"ending: a lagging member refuses an old root, {kind}",
+            a_lagging_member_refuses_an_old_root, jwt)
+        tap.long_case(f"ending: upstream's {kind} work", upstreams_tokens_work, jwt)
+    for how in ("paused", "restarted"):
+        tap.long_case(f"ending: an expired token stays expired at a member that was {how}",
+                      an_expired_token_stays_expired, how)
