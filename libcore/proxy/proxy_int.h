@@ -213,6 +213,9 @@ extern const struct handler proxy__range_handler, proxy__write_handler, proxy__c
  * the member's revision. Fills in the rest of `opts`. Errors: as proxy__forward(). */
 int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
                  struct forward_opts *opts, struct forward **slot);
+/* The same for a watcher, whose JWT is outdated only by a change of its own password. */
+int proxy__probe_watch(struct proxy *p, struct key_range range, bool linearizable,
+                       struct forward_opts *opts, struct forward **slot);
 /* Asks that for a Range call, and then forwards the call or handles it again from the start. */
 void proxy__ask_permission(struct call *c, struct key_range range);
 /* Continues so after such a request. */

@@ -3,6 +3,7 @@
  * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response.
  * Callers without a token share their requests (proxy_anonymous.c), for responses that such a
  * caller has already been given. */
+#include "pb/shared_watch.h"
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
 
@@ -66,6 +67,15 @@ int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
                  struct forward_opts *opts, struct forward **slot)
 {
     struct pb_writer w = proxy__writer(p->alloc);
+    put_probe(&w, TXN_FAILURE, range, linearizable, 0);
+    return send_probe(p, &w, opts, slot);
+}
+
+int proxy__probe_watch(struct proxy *p, struct key_range range, bool linearizable,
+                       struct forward_opts *opts, struct forward **slot)
+{
+    struct pb_writer w = proxy__writer(p->alloc);
+    pb_add_number(&w, PB_TXN_FOR_WATCH, 1);
     put_probe(&w, TXN_FAILURE, range, linearizable, 0);
     return send_probe(p, &w, opts, slot);
 }

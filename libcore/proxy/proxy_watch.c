@@ -75,6 +75,9 @@ void proxy__watcher_fail(struct watcher *w, const struct outcome *o)
     } else if (w != s->creating && proxy__needs_login(o, s->call->origin.token.len > 0)) {
         proxy__stream_fail(s, bytes_str("grpc-proxy: the token of this stream is no longer valid; "
                                         "authenticate and watch again"));
+    } else if (w != s->creating && o->code == GRPC_PERMISSION_DENIED) {
+        proxy__stream_fail(s, bytes_str("grpc-proxy: access has changed; authenticate and watch "
+                                        "again"));
     } else {
         (void)snprintf(reason, sizeof reason, "rpc error: code = %s desc = %.*s",
                        client_code_name(o->code), (int)o->text.len,
@@ -134,19 +137,22 @@ static void on_revision(void *arg, const struct outcome *o)
         proxy__stream_fail(w->stream, bytes_str("grpc-proxy: the cluster's revision went back, as "
                                                 "after a restore; read the keys and watch again"));
     } else {
+        w->confirmed = w->confirming;
         proxy__watcher_place(w);
     }
 }
 
 /* A member that is behind the watcher either lags or was restored. Only in the second case is a
  * linearizable read behind too. The client must then reconnect, as it would without a proxy. */
-static void check_revision(struct watcher *w)
+void proxy__watcher_confirm(struct watcher *w)
 {
     static const struct forward_events EVENTS = {.end = on_revision};
     struct call *c = w->stream->call;
     struct forward_opts opts = {
         .origin = &c->origin, .impatient = true, .events = &EVENTS, .arg = w};
-    if (proxy__probe(c->p, w->group->range, true, &opts, &w->probe) < 0) proxy__watcher_break(w);
+    w->confirming = w->stream->hub->feeds_created;
+    if (proxy__probe_watch(c->p, w->group->range, true, &opts, &w->probe) < 0)
+        proxy__watcher_break(w);
 }
 
 static void on_probed(void *arg, const struct outcome *o)
@@ -167,7 +173,7 @@ static void on_probed(void *arg, const struct outcome *o)
     if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
     } else if (s->header.revision < w->reached) {
-        check_revision(w);
+        proxy__watcher_confirm(w);
     } else {
         proxy__watcher_place(w);
     }
@@ -179,7 +185,7 @@ static int probe(struct watcher *w)
     struct call *c = w->stream->call;
     struct forward_opts opts = {
         .origin = &c->origin, .impatient = true, .events = &EVENTS, .arg = w};
-    return proxy__probe(c->p, w->group->range, false, &opts, &w->probe);
+    return proxy__probe_watch(c->p, w->group->range, false, &opts, &w->probe);
 }
 
 static int create(struct stream *s, const struct watch_request *q)

@@ -300,6 +300,7 @@ static void feed_canceled(struct feed *f, int64_t compacted)
 
 void proxy__feed_created(struct feed *f, int64_t revision)
 {
+    f->serial = ++f->group->hub->feeds_created;
     if (f->start == 0) f->floor = f->next = revision < INT64_MAX ? revision + 1 : revision;
     defer_group(f->group);
 }
@@ -371,6 +372,14 @@ void proxy__feed_response(struct feed *f, struct bytes response)
 
 /* --- groups ----------------------------------------------------------------------------------- */
 
+/* The member checks the token of the feed. For any other token, a linearizable check covers the
+ * changes of access up to its start, and the feed breaks at each change after its creation. */
+static bool admits(const struct feed *f, const struct watcher *w)
+{
+    if (f->state == FEED_CREATED && w->confirmed >= f->serial) return true;
+    return bytes_eq(proxy__trunk_token(f->trunk), w->stream->call->origin.token);
+}
+
 /* A catch-up feed that is far behind the watcher would delay it, so it gets a new one then. */
 static struct feed *feed_for(struct group *g, const struct watcher *w)
 {
@@ -379,7 +388,8 @@ static struct feed *feed_for(struct group *g, const struct watcher *w)
     struct list *at = g->catch_ups.prev;
     for (int i = 0; i < FEEDS_TRIED_MAX && at != &g->catch_ups; i++, at = at->prev) {
         struct feed *f = LIST_OBJECT(at, struct feed, in_group);
-        if (w->next >= f->floor && w->next - f->next <= REVISIONS_BEHIND_MAX) return f;
+        if (w->next >= f->floor && w->next - f->next <= REVISIONS_BEHIND_MAX && admits(f, w))
+            return f;
     }
     return feed_new(g, w->next, &w->stream->call->origin);
 }
@@ -390,6 +400,11 @@ static void place_waiting(struct group *g)
         struct watcher *w = watcher_at(g->waiting.next);
         if (g->live == NULL) g->live = feed_new(g, 0, &w->stream->call->origin);
         if (g->live != NULL && g->live->state != FEED_CREATED) return;
+        if (g->live != NULL && !admits(g->live, w)) {
+            proxy__watcher_detach(w);
+            proxy__watcher_confirm(w);
+            continue;
+        }
         if (g->live != NULL) proxy__watcher_announce(w, g->live->next);
         struct feed *f = g->live != NULL ? feed_for(g, w) : NULL;
         if (f != NULL) {
@@ -488,7 +503,9 @@ static void put_name(struct pb_writer *name, const struct call *c, const struct 
         if ((q->filters >> type & 1) != 0) pb_add_number(name, CREATE_FILTERS, type);
     }
     if (q->prev_kv) pb_add_number(name, CREATE_PREV_KV, 1);
-    pb_add_raw(name, bytes_str(c->origin.needs_leader ? "L" : "-"));
+    /* Callers without a token share only with each other, and so need no linearizable check. */
+    const uint8_t kind = (uint8_t)(c->origin.needs_leader + 2 * (c->origin.token.len > 0));
+    pb_add_raw(name, bytes_of(&kind, 1));
 }
 
 int proxy__group_join(struct watcher *w, const struct watch_request *q)

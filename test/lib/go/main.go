@@ -315,6 +315,10 @@ func main() {
 		runSessions(os.Args[1])
 		return
 	}
+	if len(os.Args) > 2 && os.Args[2] == "access" {
+		runAccess(os.Args[1])
+		return
+	}
 	if len(os.Args) > 2 && os.Args[2] == "waits" {
 		runWaits(os.Args[1])
 		return

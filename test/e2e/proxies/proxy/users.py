@@ -139,7 +139,8 @@ def a_shared_watch_checks_every_watcher(folder):
     root.put("public", "3")
     expect([watch.values(1) for watch in (*allowed, denied)], [["2"], ["2"], ["3"]])
     revoke(root, "alice")
-    expect(allowed[0].request("secret").next().reason, REFUSED, "also the first watcher's token")
+    expect(Watch(proxy, token=alice).request("secret").next().reason, REFUSED,
+           "also the first watcher's token")
 
 
 def watchers_resume_each_with_its_own_permission(folder):
@@ -152,8 +153,7 @@ def watchers_resume_each_with_its_own_permission(folder):
     revoke(root, "alice")
     root.must("UserDelete", (1, "bob"))
     root.put("large", "v" * 2000)
-    response = revoked.next()
-    expect((response.id, response.canceled, response.reason), (0, True, REFUSED))
+    expect(revoked.end()[0], 14)
     expect(deleted.end()[0], 14, "a client gets a new token when its stream is Unavailable")
     root.put("secret", "2")
     expect(allowed.values(1), ["2"])

@@ -1,0 +1,217 @@
+"""Each way to take access away, against each kind of lasting access, at each place.
+
+A victim and a bystander hold the same accesses. After the change the victim gets no later data and
+renews nothing, while the bystander notices nothing. Its watch comes first, so that at a proxy the
+victim shares a feed that has the bystander's token."""
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import outside
+from auth_api import CHEAP, OK, READ, READWRITE, WRITE
+from cluster import Cluster
+from harness import Member, expect, until
+from keep_alives import KeepAlive, grant
+from proxied import Proxy, Stream, Watch, client, metric, plain
+from raw import message, one
+
+UNAVAILABLE = 14
+DENIALS = (3, 7, 16)  # InvalidArgument for an outdated JWT or no user, and the two proper codes
+RENEWED = "etcd_debugging_lease_renewed_total"
+
+
+def lower(kind):
+    return lambda root, user: root.must("RoleGrantPermission", (1, user),
+                                        (2, message((1, kind), (2, "k/"), (3, "k0"))))
+
+
+# The change, and whether reading and writing outlast it.
+WAYS = {
+    "delete the user": (lambda root, user: root.must("UserDelete", (1, user)), False, False),
+    "change the password":
+        (lambda root, user: root.must("UserChangePassword", (1, user), (2, "new")), False, False),
+    "revoke the role":
+        (lambda root, user: root.must("UserRevokeRole", (1, user), (2, user)), False, False),
+    "delete the role": (lambda root, user: root.must("RoleDelete", (1, user)), False, False),
+    "revoke the permission":
+        (lambda root, user: root.must("RoleRevokePermission", (1, user), (2, "k/"), (3, "k0")),
+         False, False),
+    "lower to write": (lower(WRITE), False, True),
+    "lower to read": (lower(READ), True, False),
+    "enable authentication": (lambda root, _: root.must("AuthEnable"), False, False),
+}
+
+
+class Place:
+    """Changes are made at `leader`, and users are served by `front`."""
+
+    def __init__(self, folder, where, flags):
+        self.cluster, self.lags = None, where == "a lagging follower"
+        if self.lags:
+            self.cluster = Cluster(folder, *flags, proxied=True)
+            self.leader, self.front, other = self.cluster.members
+            for follower in (self.front, other):
+                follower.flags += ("--election-timeout=40000",)
+            self.cluster.start().make_leader(self.leader)
+        else:
+            self.leader = self.front = Member(folder, *flags).start()
+        if where == "a proxy":
+            self.front = Proxy(folder, [self.leader]).start()
+
+    def lag(self):
+        if self.lags:
+            self.cluster.network.block([(self.leader, self.front)])
+
+    def catch_up_after(self, calls):
+        if self.lags:
+            until(lambda: self.calls() >= calls, "the calls at the follower")
+            self.cluster.heal()
+
+    def calls(self):
+        return metric(self.front, "grpc_server_msg_received_total") if self.lags else 0
+
+
+class Holder:
+    """The lasting accesses of one user, or of an anonymous caller."""
+
+    def __init__(self, place, user):
+        self.api = client(place.front)
+        self.api.token = user and self.api.login(user)
+        token = {"token": self.api.token} if user else {}
+        expect(self.api.range("k/a").status, OK)  # the member has caught up
+        self.watch = Watch(place.front, **token).create("k/", end="k0")
+        self.observe = Stream(place.front, "/v3electionpb.Election/Observe", **token)
+        self.observe.send(message((1, "k")))
+        self.observe.child.stdin.close()
+        self.observe.receive()
+        self.renewals = KeepAlive(place.front, **token)
+        expect(self.renewals.ask(1).next(), (1, 600))
+
+
+def one_way(place, root, name, user, jwt):
+    change, reads, writes = WAYS[name]
+    anonymous = name == "enable authentication"
+    if anonymous:
+        root.must("AuthDisable")
+    else:
+        root.add_user(user, (READWRITE, "k/", "k0"))
+    bystander = None if anonymous else Holder(place, "bystander")
+    victim = Holder(place, None if anonymous else user)
+    lister = client(place.front)
+    place.lag()
+    change(root, user)
+    root.token = root.login("root")
+    expect(root.put("k/a", user, (3, 1)).status, OK)
+    renewed, calls = metric(place.leader, RENEWED), place.calls()
+    with ThreadPoolExecutor() as pool:
+        victim.renewals.ask(1)
+        put = pool.submit(victim.api.put, "k/a", "stolen", (3, 1)) if not writes else None
+        listed = pool.submit(lister.lease, "TimeToLive", (1, 1), (2, True), token=victim.api.token)
+        place.catch_up_after(calls + 2 + (not writes))
+    expect(put is None or put.result().code in DENIALS, True, f"{name}: a put")
+    # Any change outdates a JWT for these two.
+    expect(listed.result().code == 0, reads and not jwt, f"{name}: the keys of a lease")
+    if writes and not jwt:
+        expect(victim.renewals.next(), (1, 600), name)
+    else:
+        expect(victim.renewals.end()[0] in DENIALS, True, f"{name}: a renewal")
+        expect(metric(place.leader, RENEWED), renewed, name)
+    for holder in filter(None, [bystander, reads and victim]):
+        expect(holder.watch.values(1), [user], name)
+        expect(one(one(holder.observe.receive(), 2), 5).decode(), user, name)
+    if not reads:
+        expect((victim.watch.end()[0], victim.observe.end()[0]), (UNAVAILABLE,) * 2, name)
+    if bystander and not jwt:
+        expect(bystander.renewals.ask(1).next(), (1, 600), name)
+
+
+def token_flags(folder, jwt):
+    if not jwt:
+        return [CHEAP]
+    with open(os.path.join(folder, "key"), "w") as key:
+        key.write("shared")
+    return [CHEAP, f"--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key={key.name}"]
+
+
+def cells(where, jwt, ways):
+    def case(folder):
+        place = Place(folder, where, token_flags(folder, jwt))
+        root = client(place.leader)
+        grant(root, 1)
+        root.put("k/a", "first", (3, 1))
+        root.add_user("bystander", (READWRITE, "k/", "k0"))
+        root.enable()
+        for number, name in enumerate(ways):
+            one_way(place, root, name, f"victim{number}", jwt)
+    return case
+
+
+def an_expired_token_keeps_its_watch(folder):
+    member = Member(folder, CHEAP, "--auth-token-ttl=1").start()
+    root, watches = client(member), []
+    root.add_user("alice", (READ, "k", ""))
+    root.add_user("bob")
+    root.enable()
+
+    def as_root(method, *fields):
+        until(lambda: root.call(method, message(*fields), token=root.login("root")).status == OK,
+              method)
+
+    def created():
+        watches[:] = [root.login("alice")]
+        watches.append(Watch(member, token=watches[0]))
+        return not watches[1].request("k").next().canceled
+    until(created, "a watch within the token's life")
+    token, watch = watches
+    until(lambda: root.range("k", token=token).code == 16, "the token expires", pause_s=1.1)
+    as_root("/etcdserverpb.Auth/UserDelete", (1, "bob"))
+    as_root("/etcdserverpb.KV/Put", (1, "k"), (2, "v"))
+    expect(watch.values(1), ["v"])
+
+
+def a_lagging_check_does_not_open_a_shared_feed(folder):
+    """The proxy's calls go to its endpoints in turn, so some checks reach the lagging follower."""
+    place = Place(folder, "a lagging follower", [CHEAP])
+    root = client(place.leader)
+    root.add_user("bystander", (READ, "k", ""))
+    root.add_user("victim", (READ, "k", ""))
+    bystander, victim = root.enable().login("bystander"), root.login("victim")
+    expect(client(place.front).range("k", token=victim).status, OK)
+    proxy = Proxy(folder, [place.leader, place.front]).start()
+    proxy.wait_for("connected to an endpoint", 2)
+    place.lag()
+    root.must("UserRevokeRole", (1, "victim"), (2, "victim"))
+    feed = Watch(proxy, token=bystander).create("k")
+    calls = place.calls()
+    watches = [Watch(proxy, token=victim).request("k") for _ in range(4)]
+    place.catch_up_after(calls + 1)
+    expect([watch.next().canceled for watch in watches], [True] * 4)
+    root.put("k", "v")
+    expect(feed.values(1), ["v"])
+
+
+def go_loses_no_event(where, jwt):
+    def case(folder):
+        place = Place(folder, where, token_flags(folder, jwt))
+        client(place.leader).enable()
+        done = subprocess.run([outside.go_client(), place.front.endpoint, "access"],
+                              capture_output=True, text=True, check=False)
+        expect(done.returncode, 0, done.stderr[-2000:])
+    return case
+
+
+SHORT = (("a leader", False, ["delete the user", "lower to read", "enable authentication"]),
+         ("a lagging follower", False, ["change the password"]),
+         ("a proxy", True, ["revoke the role", "change the password"]))
+
+
+def register(tap):
+    for where, jwt, ways in SHORT:
+        tap.case(f"revocations: some ways at {where}", plain, cells(where, jwt, ways))
+        for each, kind in ((False, "simple tokens"), (True, "JWTs")):
+            tap.long_case(f"revocations: every way at {where}, {kind}", plain,
+                          cells(where, each, WAYS))
+            tap.long_case(f"revocations: Go loses no event at {where}, {kind}", plain,
+                          go_loses_no_event(where, each))
+    for case in (an_expired_token_keeps_its_watch, a_lagging_check_does_not_open_a_shared_feed):
+        tap.long_case(f"revocations: {case.__name__.replace('_', ' ')}", plain, case)
