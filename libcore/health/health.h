@@ -199,7 +199,7 @@ void health_marks_saved(struct health *h, bool ok);
 /* Notes a contact that health_admits() has refused, or that health_heeds() asks for. Acts. */
 void health_hear_contact(struct health *h, const struct health_contact *contact);
 
-/* Returns a peer to ask whether this member's ID has run (health_id_has_run()), or 0. The peer may
+/* Returns a peer to ask whether this member's ID has run (health_answer_of()), or 0. The peer may
  * be missing from the list of members. health_hear_answer() must follow for each, and acts. */
 raft_id health_next_question(struct health *h);
 void health_hear_answer(struct health *h, raft_id from, enum health_answer answer);

@@ -21,6 +21,18 @@ bool health_id_has_run(const struct member *listed, size_t count, uint64_t id)
     return false;
 }
 
+/* A list can lag behind the log, as after a crash, and a restore leaves no client URLs. */
+enum health_answer health_answer_of(const struct member *listed, size_t count, bool has_log,
+                                    uint64_t id)
+{
+    if (health_id_has_run(listed, count, id)) return HEALTH_HAS_RUN;
+    if (has_log) return HEALTH_HAS_NOT_RUN;
+    for (size_t i = 0; i < count; i++) {
+        if (listed[i].client_url_count > 0) return HEALTH_HAS_NOT_RUN;
+    }
+    return HEALTH_NONE_HAS_RUN;
+}
+
 bool health_is_blank(const struct health *h)
 {
     return h->lineage.blank.is;
@@ -42,6 +54,7 @@ bool health_poll_blank(struct health *h)
     raft_status(h->raft, &st);
     if (st.applied + 1 < st.first || raft_term_of(h->raft, st.stable) <= 1) return false;
     h->lineage.blank = (struct health__blank){.is = false};
+    atomic_store(&h->opts.status->lineage.blank, false);
     health__judge(h, h->lineage.verdict.mark);
     return true;
 }
@@ -79,39 +92,58 @@ void health__blank_start(struct health *h, const struct health_lineage_start *st
     const bool founds = start->origin != 0 && !health_founds_alone(h);
     b->is = (founds || joins(h)) && !start->forced && st.floor == 0 &&
             raft_term_of(h->raft, st.last) <= 1;
+    atomic_store(&h->opts.status->lineage.blank, b->is);
     b->has_followed = st.hard_state.term > 1 && st.hard_state.vote == 0;
+    if (b->is && founds && start->awaits_founders) health__bootstrap_start(h, start->stored);
     for (size_t i = 0; b->is && start->joined != NULL && i < membership_count(start->joined); i++) {
         const raft_id id = membership_at(start->joined, i)->id;
         if (id != h->opts.id) (void)ask(b, id);
     }
 }
 
+bool health__is_asked(const struct health *h, raft_id id)
+{
+    const struct health__blank *b = &h->lineage.blank;
+    const size_t i = place_of(b, id);
+    return i < b->count && b->questions[i].state == HEALTH__ASKED;
+}
+
+/* An answer names only its peer, so a peer never has both a question and a poll in flight. */
 raft_id health_next_question(struct health *h)
 {
     struct health__blank *b = &h->lineage.blank;
+    if (!b->is || b->id_has_run) return 0;
     for (struct health__question *q = b->questions; q < b->questions + b->count; q++) {
-        if (q->state != HEALTH__TO_ASK || b->id_has_run) continue;
+        if (q->state != HEALTH__TO_ASK || health__bootstrap_polls(h, q->id)) continue;
         q->state = HEALTH__ASKED;
         return q->id;
     }
-    return 0;
+    return health__bootstrap_next_poll(h);
 }
 
-/* An answer that arrives after the first entry may describe this very process. The questions are
- * cleared by then, so such an answer is ignored. */
-void health_hear_answer(struct health *h, raft_id from, enum health_answer answer)
+static void end_question(struct health *h, struct health__question *q, enum health_answer answer)
 {
-    struct health__blank *b = &h->lineage.blank;
-    const size_t i = place_of(b, from);
-    if (i == b->count) return;
-    struct health__question *q = &b->questions[i];
     ASSERT(q->state == HEALTH__ASKED);
     const bool gives_up = answer == HEALTH_NO_ANSWER &&
-                          (joins(h) || raft_is_voter(h->raft, from)) &&
+                          (joins(h) || raft_is_voter(h->raft, q->id)) &&
                           ++q->failures >= FAILURES_MAX &&
                           (q->has_led || q->campaigns >= CAMPAIGNS_MAX);
     /* HEALTH_HAS_RUN clears the peer too, since the verdict then stops this member. */
     q->state = answer != HEALTH_NO_ANSWER || gives_up ? HEALTH__CLEARED : HEALTH__UNASKED;
+}
+
+/* An answer that arrives after the first entry may describe this very process, and is ignored. */
+void health_hear_answer(struct health *h, raft_id from, enum health_answer answer)
+{
+    struct health__blank *b = &h->lineage.blank;
+    if (health__bootstrap_polls(h, from)) {
+        health__bootstrap_end_poll(h, from);
+    } else if (health__is_asked(h, from)) {
+        end_question(h, &b->questions[place_of(b, from)], answer);
+    } else {
+        return;
+    }
+    if (answer == HEALTH_NONE_HAS_RUN) health__bootstrap_is_empty(h, from);
     b->id_has_run |= answer == HEALTH_HAS_RUN && !b->has_followed;
     health__judge(h, h->lineage.verdict.mark);
 }
@@ -142,7 +174,8 @@ static bool raises_term(const struct raft_status *st, const struct raft_message 
 }
 
 /* A candidate whose log ends in term 1 has seen no leader, and cannot know that an ID has run. The
- * same holds once this member's vote has elected it. So an ordinary founding asks no question. */
+ * same holds once this member's vote has elected it. So neither is asked, and such a request
+ * stands for the poll of a founder that cannot be dialed. */
 bool health_admits_message_if_blank(struct health *h, const struct raft_message *m)
 {
     struct raft_status st;
@@ -153,7 +186,10 @@ bool health_admits_message_if_blank(struct health *h, const struct raft_message 
     const bool campaigns = m->type == RAFT_MSG_VOTE || m->type == RAFT_MSG_PRE_VOTE;
     const bool leads = m->type == RAFT_MSG_APP || m->type == RAFT_MSG_HEARTBEAT ||
                        m->type == RAFT_MSG_SNAP || m->type == RAFT_MSG_TIMEOUT_NOW;
-    if (campaigns && m->log_term <= 1) return health_may(h, HEALTH_MAY_CAMPAIGN);
+    if (campaigns && m->log_term <= 1) {
+        health__bootstrap_is_empty(h, m->from);
+        return health_may(h, HEALTH_MAY_CAMPAIGN);
+    }
     raft_status(h->raft, &st);
     if (!campaigns && !leads) return !raises_term(&st, m);
     if (m->term == st.hard_state.term && m->from == st.hard_state.vote) return true;
@@ -169,4 +205,5 @@ void health__blank_facts(const struct health *h, struct health_facts *f)
     f->blank = health_is_blank(h);
     f->id_has_run = h->lineage.blank.id_has_run;
     f->heard_of_data = h->lineage.blank.heard_of_data;
+    health__bootstrap_facts(h, f);
 }

@@ -436,6 +436,7 @@ void health__lineage_tick(struct health *h)
     if (is_forgotten(h, l->stranger_ns, true)) l->stranger = (struct health_contact){.id = 0};
     l->tentative_ticks = l->verdict.tentative ? l->tentative_ticks + 1 : 0;
     health__founder_tick(h);
+    health__bootstrap_tick(h);
     if (is_damaged(h)) health_entries_skipped(h);
     mark_foreign(h);
     health__judge(h, l->verdict.mark);

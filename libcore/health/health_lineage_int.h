@@ -40,6 +40,20 @@ struct health__question {
     bool has_led;       /* the peer has sent a leader's message */
 };
 
+/* Another founder, which a blank founder polls until it shows that the cluster has not run. */
+struct health__awaited {
+    raft_id id;
+    bool due, polled; /* a poll is to be sent; one is in flight */
+    bool empty;       /* it has shown that */
+    char label[160];  /* for the log: NAME=URL as far as it fits, or else the ID */
+};
+
+struct health__bootstrap {
+    struct health__awaited founders[RAFT_MEMBERS_MAX];
+    size_t count;   /* 0: the member waits for nobody */
+    uint64_t ticks; /* since the start */
+};
+
 /* Used while the member's synced log has no entry of any leader, and all zero afterwards. */
 struct health__blank {
     bool is;
@@ -50,6 +64,7 @@ struct health__blank {
     bool has_followed;
     struct health__question questions[RAFT_MEMBERS_MAX];
     size_t count;
+    struct health__bootstrap bootstrap;
 };
 
 struct health__lineage {
@@ -143,8 +158,26 @@ void health__blank_start(struct health *h, const struct health_lineage_start *st
 void health__blank_contact(struct health *h, const struct health_contact *contact);
 /* Returns true if member `id` has had a leader, and no peer knows this blank member to have run. */
 bool health__is_cleared_by(const struct health *h, raft_id id);
+/* Returns true while a question to member `id` is in flight. */
+bool health__is_asked(const struct health *h, raft_id id);
 /* Fills in the facts about a blank member. */
 void health__blank_facts(const struct health *h, struct health_facts *f);
+
+/* --- health_bootstrap.c ----------------------------------------------------------------------- */
+
+/* Begins a blank founder's wait for the other founders. Borrows the store's members. */
+void health__bootstrap_start(struct health *h, const struct membership *stored);
+void health__bootstrap_tick(struct health *h);
+/* Returns a founder to poll, or 0. health__bootstrap_end_poll() must follow for each. */
+raft_id health__bootstrap_next_poll(struct health *h);
+/* Returns true while a poll of member `id` is in flight. */
+bool health__bootstrap_polls(const struct health *h, raft_id id);
+void health__bootstrap_end_poll(struct health *h, raft_id id);
+/* Notes that member `id` knows of no run of the cluster. The next verdict takes that in. */
+void health__bootstrap_is_empty(struct health *h, raft_id id);
+void health__bootstrap_facts(const struct health *h, struct health_facts *f);
+/* Returns the founders for which the member waits, for the log. */
+struct errmsg health__bootstrap_awaited(const struct health *h);
 
 /* --- health_verdict.c ------------------------------------------------------------------------- */
 

@@ -26,9 +26,12 @@ static void log_verdict(const struct health *h, bool news)
     const struct health_cause_text *text = health_cause_text(l->verdict.cause);
     const struct errmsg own = health_holding_text(health_holding(&h->opts.status->lineage.holding));
     const struct errmsg others = health_holding_text(l->other.holding);
+    const struct errmsg awaited = health__bootstrap_awaited(h);
+    const bool incomplete = l->verdict.cause == HEALTH_INCOMPLETE;
     struct log_field fields[LOG_FIELDS_MAX];
     size_t count = 0;
     fields[count++] = LOGF_STR("verdict", l->verdict.name);
+    if (incomplete) fields[count++] = LOGF_STR("waits-for", awaited.text);
     if (l->other.id != 0) {
         fields[count++] = LOGF_HEX("remote-peer-id", l->other.id);
         fields[count++] = LOGF_HEX("remote-peer-history-id", health_lineage_id(l->other.lineage));
@@ -42,7 +45,8 @@ static void log_verdict(const struct health *h, bool news)
     const int64_t left_ns = l->verdict.mark == HEALTH_DIVERGED_EMPTY ? health__stop_left_ns(h) : 0;
     if (left_ns > 0) fields[count++] = LOGF_INT("seconds-left", (left_ns + 999999999) / 1000000000);
     const enum log_level of_late = news ? LOG_INFO : LOG_WARN;
-    const enum log_level level = l->verdict.cause == HEALTH_LATE ? of_late : LOG_ERROR;
+    const enum log_level of_others = incomplete ? LOG_WARN : LOG_ERROR;
+    const enum log_level level = l->verdict.cause == HEALTH_LATE ? of_late : of_others;
     log_emit(h->opts.log,
              &(struct log_event){level, __FILE__, __LINE__, text->message, fields, count});
 }

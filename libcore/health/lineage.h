@@ -110,11 +110,23 @@ struct health_lineage_start {
     bool had_others;           /* the store lists another member, even a removed one */
     bool forced;               /* --force-new-cluster */
     bool listens;              /* a sole founder first waits for a leader that may know it */
+    bool awaits_founders;      /* a blank founder first waits for all other founders */
     int64_t wall_ms;
+    const struct membership *stored; /* the store's members; only for `awaits_founders` */
     const struct membership *joined; /* the list with which this start joins a cluster, or NULL */
 };
 
 /* A peer's answer to the question whether this member's ID has run before. */
-enum health_answer { HEALTH_NO_ANSWER, HEALTH_HAS_NOT_RUN, HEALTH_HAS_RUN };
+enum health_answer {
+    HEALTH_NO_ANSWER,
+    HEALTH_HAS_NOT_RUN,
+    HEALTH_HAS_RUN,
+    HEALTH_NONE_HAS_RUN /* neither this ID nor any other */
+};
+
+/* Returns the answer that a peer's borrowed list of members gives to member `id`. `has_log`: the
+ * peer has also reported that it is not blank, which upstream's members cannot. */
+enum health_answer health_answer_of(const struct member *listed, size_t count, bool has_log,
+                                    uint64_t id);
 
 #endif

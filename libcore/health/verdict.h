@@ -23,6 +23,7 @@ enum health_cause {
     HEALTH_EMPTIED,
     HEALTH_ADDED,
     HEALTH_LATE,
+    HEALTH_INCOMPLETE,
     HEALTH_CAUSES
 };
 
@@ -39,11 +40,13 @@ struct health_facts {
     bool alone;       /* founded empty as a cluster of one, and has never had a peer */
     bool young;       /* that founding was less than 60 election timeouts ago */
     bool listens;     /* that founding was less than two heartbeat intervals ago */
+    bool overdue;     /* the member has awaited other founders for an election timeout */
 
     /* What the peers have shown. */
     bool id_has_run;         /* a peer lists this member's ID with client URLs */
     bool was_added;          /* a peer lists this member's URLs under an unstarted ID */
     bool heard_of_data;      /* this member is blank, and a peer that is not foreign has data */
+    bool awaits_founders;    /* it is blank, and a founder has yet to show that none has run */
     bool added_has_data;     /* an unlisted peer has data; no founder or leader was heard */
     bool called;             /* an unlisted peer with this cluster ID has sent a request */
     bool claimed;            /* that request was a leader's heartbeat for this member */

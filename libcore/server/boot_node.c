@@ -129,6 +129,12 @@ static bool may_have_peers(const struct config *c)
     return urls->count != 1 || strcmp(urls->items[0], "http://localhost:2380") != 0;
 }
 
+/* A member that comes from the lobby has heard from all founders there. */
+static bool awaits_founders(const struct server *s, const struct start *st)
+{
+    return !s->config->bootstrap_with_majority && (st->wal_exists || !s->rejoin.may_ask);
+}
+
 int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
 {
     uint64_t start_ms = (uint64_t)(s->clock.wall_ns(s->clock.arg) / 1000000);
@@ -141,6 +147,7 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
                                          .new_wal = !st->wal_exists,
                                          .forced = s->rejoin.forces,
                                          .listens = may_have_peers(s->config),
+                                         .awaits_founders = awaits_founders(s, st),
                                          .wall_ms = (int64_t)start_ms,
                                          .joined = s->peers.joined};
     if (rc == 0) rc = storage_open_marks(&st->files.storage, &store, s->raft.node, em);

@@ -15,7 +15,7 @@ struct storage_loaded {
     bool fresh;   /* storage_is_fresh() */
     bool new_wal; /* this start has created the WAL */
     /* As in struct health_lineage_start. */
-    bool forced, listens;
+    bool forced, listens, awaits_founders;
     int64_t wall_ms;
     const struct membership *joined;
 };

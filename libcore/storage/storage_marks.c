@@ -83,7 +83,9 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
         .had_others = membership_count(members) + membership_removed_count(members) > 1,
         .forced = store->forced && !store->fresh, /* an empty directory has nothing to force */
         .listens = store->listens,
+        .awaits_founders = store->awaits_founders,
         .wall_ms = store->wall_ms > 0 ? store->wall_ms : 1,
+        .stored = members,
         .joined = store->joined};
     int rc = open_marks(s, store, raft, &start.marks, em);
     if (rc == 0 && node_raft_past(raft) == HEALTH_PAST_BEGINNING)

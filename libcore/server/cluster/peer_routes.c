@@ -26,18 +26,26 @@ void server__respond_error(struct server *s, struct peer_exchange *x, int status
     peer_exchange_fail(x, status, text, &field);
 }
 
-void server__respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
-                     struct bytes body)
+static void respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
+                    struct bytes body, bool has_log)
 {
     char id[MEMBER_ID_TEXT_BYTES];
     const struct http1_field fields[] = {{bytes_str("Content-Type"), bytes_str(type)},
-                                         server__cluster_field(s, id)};
+                                         server__cluster_field(s, id),
+                                         {bytes_str(PEERS_HAS_LOG_HEADER), bytes_str("true")}};
     if (rc < 0) {
         server__respond_error(s, x, 500, err_text(rc));
         return;
     }
-    peer_exchange_respond(x, &(struct http1_response){
-                                 .status = 200, .fields = fields, .field_count = 2, .body = body});
+    peer_exchange_respond(
+        x, &(struct http1_response){
+               .status = 200, .fields = fields, .field_count = has_log ? 3 : 2, .body = body});
+}
+
+void server__respond(struct server *s, struct peer_exchange *x, int rc, const char *type,
+                     struct bytes body)
+{
+    respond(s, x, rc, type, body, false);
 }
 
 /* --- /version and /members -------------------------------------------------------------------- */
@@ -54,7 +62,7 @@ static void serve_version(struct server *s, struct peer_exchange *x,
     peer_exchange_respond(x, &response);
 }
 
-void server__respond_members(struct server *s, struct peer_exchange *x)
+static void respond_members(struct server *s, struct peer_exchange *x, bool has_log)
 {
     struct membership *applied = s->face.member.members(s);
     /* A member that joins knows the present members before it has applied their additions. */
@@ -71,15 +79,22 @@ void server__respond_members(struct server *s, struct peer_exchange *x)
     json_end_array(&w);
     json_end_line(&w);
     membership_unref(applied);
-    server__respond(s, x, w.rc, JSON_TYPE, buf_bytes(&body));
+    respond(s, x, w.rc, JSON_TYPE, buf_bytes(&body), has_log);
     buf_deinit(&body);
 }
 
+void server__respond_members(struct server *s, struct peer_exchange *x)
+{
+    respond_members(s, x, false);
+}
+
+/* Only our own members name the addressee. */
 static void serve_members(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req)
 {
     if (health_lists_members(&s->status.health)) {
-        server__respond_members(s, x);
+        const bool from_ours = http1_request_get(req, PEER_TO_HEADER).len > 0;
+        respond_members(s, x, from_ours && !atomic_load(&s->status.health.lineage.blank));
     } else {
         server__respond_error(s, x, 503, "this member has lost its data");
     }

@@ -30,14 +30,14 @@ static void on_response(void *arg, const struct peer_response *resp)
     char id[MEMBER_ID_TEXT_BYTES];
     struct member listed[RAFT_MEMBERS_MAX];
     size_t count = 0;
+    const bool has_log = peer_response_get(resp, PEERS_HAS_LOG_HEADER).len > 0;
     struct arena arena;
     arena_init(&arena, s->alloc, ARENA_BYTES_MAX);
     if (resp->rc == 0 && resp->status == 200 &&
         bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"),
                  server__cluster_field(s, id).value) &&
         server__parse_members(resp->body, &arena, listed, &count) == 0)
-        q->answer = health_id_has_run(listed, count, s->member_id) ? HEALTH_HAS_RUN
-                                                                   : HEALTH_HAS_NOT_RUN;
+        q->answer = health_answer_of(listed, count, has_log, s->member_id);
     arena_deinit(&arena);
     /* A joiner that has restarted lists nobody, so no stream or probe finds a URL that works. */
     if (q->answer == HEALTH_NO_ANSWER) peer_url_failed(s->peers.transport, q->to, q->url);

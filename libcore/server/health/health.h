@@ -73,6 +73,20 @@ int server__removed_error(struct server *s, struct errmsg *em);
 bool server__awaits_promotion(struct server *s);
 /* After each tick of the raft half. Raft actor. */
 void server__rejoin_tick(struct server *s);
+/* Returns what the rules of a rejoin need to know. Gives a reference in `*members`, from which the
+ * result borrows. Raft actor. */
+struct health_rejoin_view server__rejoin_view(struct server *s, struct membership **members);
+
+/* --- blank_query.c --- */
+
+/* A member that is not blank adds this header to its response to a peer's GET /members. */
+#define PEERS_HAS_LOG_HEADER "X-Etcd-Has-Log"
+
+/* --- rejoin_answer.c --- */
+
+/* The header in which a lobby returns its nonce. */
+#define PEERS_NONCE_HEADER "X-Etcd-Rejoin-Nonce"
+
 /* Serve POST PEERS_REJOIN_PATH. Any thread. */
 void server__serve_rejoin(struct server *s, struct peer_exchange *x,
                           const struct http1_request *req);

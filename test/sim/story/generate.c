@@ -12,13 +12,15 @@ static const struct setup {
               {"found a b c", 3},
               {"grow a b c", 3},
               {"found a b; add c", 3},
+              {"found a b c +majority", 3},
               /* Only for drawn stories. */
               {"found a b c +no-pre-vote", 3},
               {"found a b c; add d", 4},
               {"found a b c d e", 5},
+              {"found a b c d e +majority", 5},
               {"found a b c; add d e", 5},
               {"found a b c d; announce e; stop b; start e", 5}};
-enum { ENUMERATED_SETUPS = 6, SETUP_COUNT = sizeof SETUPS / sizeof *SETUPS };
+enum { ENUMERATED_SETUPS = 7, SETUP_COUNT = sizeof SETUPS / sizeof *SETUPS };
 
 static const struct mishap {
     const char *verb, *option;

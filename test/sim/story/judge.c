@@ -107,6 +107,21 @@ static bool is_known(const struct machine *blank, const struct machine *leader)
     return false;
 }
 
+/* Returns a member on the leader's list that has wanted writes. A restored member cannot show them
+ * in its list of members, and an unmounted volume shows nothing. */
+static const struct machine *founder_with_data(const struct machine *leader)
+{
+    const struct story *s = leader->story;
+    for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
+        const struct volume *v = m->volume;
+        if (listed_id(machine_members(leader), machine_number(m)) == v->id &&
+            v->cluster_id == leader->volume->cluster_id && v->id != 0 && v->snapshot_index == 0 &&
+            (volume_writes(v) & s->wanted) != 0)
+            return m;
+    }
+    return NULL;
+}
+
 /* A leader of the same data that lacks writes overwrites them. No design prevents that if its
  * voters have forgotten them, and none knows that. */
 void judge_election(struct machine *leader)
@@ -121,6 +136,11 @@ void judge_election(struct machine *leader)
                        "lost: %c lacks a write, and is elected by %c, which is known to have run",
                        name_of(leader), name_of(m));
         }
+    }
+    const struct machine *holder = founder_with_data(leader);
+    if (!s->with_majority && has == 0 && leader->volume->snapshot_index == 0 && holder != NULL) {
+        story_fail(s, "empty: %c is elected without the data of the initial member %c",
+                   name_of(leader), name_of(holder));
     }
     if ((s->wanted & has) == 0) return;
     story_note(s, "nobody can know of the writes %" PRIx64, s->wanted & ~has);

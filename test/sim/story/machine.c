@@ -329,6 +329,7 @@ void machine_start(struct machine *m)
                                          .new_wal = new_wal,
                                          .forced = p->forced,
                                          .listens = true,
+                                         .awaits_founders = !s->with_majority,
                                          .wall_ms = wall_ms,
                                          .joined = joined};
     int rc = with_marks(m, &store, NULL);

@@ -127,6 +127,17 @@ static bool knows_to_have_run(const struct machine *m, raft_id id)
     return listed != NULL && health_id_has_run(listed, 1, id);
 }
 
+static enum health_answer answer_of(const struct machine *m, raft_id id)
+{
+    const struct membership *members = machine_members(m);
+    struct member listed[RAFT_MEMBERS_MAX];
+    const size_t count = membership_count(members);
+    for (size_t i = 0; i < count; i++)
+        listed[i] = *membership_at(members, i);
+    const bool has_log = !atomic_load(&m->p->status.health.lineage.blank);
+    return count > 0 ? health_answer_of(listed, count, has_log, id) : HEALTH_NO_ANSWER;
+}
+
 static bool ask_peers(struct machine *m)
 {
     bool any = false;
@@ -134,7 +145,7 @@ static bool ask_peers(struct machine *m)
         const struct machine *to = find(m, id);
         enum health_answer answer = HEALTH_NO_ANSWER;
         if (to != NULL && !to->blocked && health_lists_members(&to->p->status.health))
-            answer = knows_to_have_run(to, m->volume->id) ? HEALTH_HAS_RUN : HEALTH_HAS_NOT_RUN;
+            answer = answer_of(to, m->volume->id);
         node_raft_answer(m->p->raft, id, answer);
     }
     return any;

@@ -93,6 +93,7 @@ struct story {
     struct simdisk *disks[256];
     size_t disk_count;
     bool tracing, pre_vote;
+    bool with_majority; /* --bootstrap-with-majority */
     int64_t tick;
     raft_id last_id;
     unsigned starts;

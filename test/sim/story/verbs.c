@@ -431,6 +431,7 @@ struct story_outcome story_play(const char *text, uint64_t seed, bool tracing)
     prng_init(&s->prng, seed);
     s->tracing = tracing;
     s->pre_vote = strstr(text, "+no-pre-vote") == NULL;
+    s->with_majority = strstr(text, "+majority") != NULL;
     s->last_id = MACHINES;
     for (struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
         m->story = s;

@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, release, upstream
 from divergence import DIVERGED, backup, lineage, restore
 from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
 from harness import expect, expect_in, until
@@ -34,8 +34,11 @@ def expect_all_keys(member):
 
 
 def start_alone(member):
-    """Returns once it has found nobody to ask, has synced its first entries, and campaigns."""
-    expect_logged(member.spawn(), "is starting a new election")
+    """Returns once it has found nobody to ask, has synced its first entries, and waits or
+    campaigns."""
+    member.spawn()
+    until(lambda: '"verdict":"incomplete"' in member.log() or
+          "is starting a new election" in member.log(), f"{member} runs alone")
     return member
 
 
@@ -150,7 +153,8 @@ def the_record_outlasts_a_rollback(folder):
 def a_late_founder_votes(folder, others=lambda: None):
     """It crashes at first, and then the survivor needs its vote."""
     program = others()
-    a, b, c = Cluster(folder, *QUICK_ELECTIONS, programs=[program, program, None]).members
+    a, b, c = Cluster(folder, *QUICK_ELECTIONS, programs=[program, program, None],
+                      env=WITH_MAJORITY).members
     start_alone(c).kill()
     a.spawn()
     b.spawn()
@@ -163,7 +167,7 @@ def a_late_founder_votes(folder, others=lambda: None):
 
 def a_crash_in_the_first_run(folder):
     """It hears the leader, but loses power before it has synced any of that one's entries."""
-    a, b, c = Cluster(folder, *QUICK_ELECTIONS).members
+    a, b, c = Cluster(folder, *QUICK_ELECTIONS, env=WITH_MAJORITY).members
     disk = Disk(c, traced=True)
     start_alone(c)
     disk.slow(FOR_EVER_MS)
@@ -293,7 +297,8 @@ def a_joiner_is_upgraded_before_it_catches_up(folder, earlier):
 
 
 def a_late_founder_is_upgraded_before_it_catches_up(folder, earlier):
-    a, b, late = Cluster(folder, programs=[None, None, earlier()], proxied=True).members
+    a, b, late = Cluster(folder, programs=[None, None, earlier()], proxied=True,
+                         env=WITH_MAJORITY).members
     a.spawn()
     b.spawn()
     a.insist("put", "a", LARGE_VALUE)
@@ -303,6 +308,7 @@ def a_late_founder_is_upgraded_before_it_catches_up(folder, earlier):
 def a_refusal_is_no_sign_of_a_leader(folder):
     """b refuses the wiped member's requests for a vote, which then restarts."""
     _, b, c = one_copy_is_left(folder, others=upstream())  # it reports no data
+    c.env |= WITH_MAJORITY  # or it would not campaign
     start_alone(c)
     b.flags += ("--election-timeout=50000", "--initial-election-tick-advance=false")
     b.spawn()
@@ -317,7 +323,7 @@ def a_refusal_is_no_sign_of_a_leader(folder):
 
 def doctor_names_a_late_founder(folder):
     """It has opened its client port while it was stopped beside the added member."""
-    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS)
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, env=WITH_MAJORITY)
     a, b, late = cluster.members
     late.initial_cluster = cluster.initial_cluster()
     a.spawn()

@@ -6,7 +6,8 @@ import subprocess
 import time
 import urllib.request
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release_0_1, upstream
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
+                     release_0_1, upstream)
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from recovery import LAX, damage_a_value, put_many
@@ -411,7 +412,8 @@ def start_alone(member):
 
 
 def founders_start_apart(folder):
-    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, programs=[None, upstream(), None])
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, programs=[None, upstream(), None],
+                      env=WITH_MAJORITY)
     for member in cluster[:2]:
         start_alone(member)
     cluster[1].program = cluster[0].program

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, release, upstream
 from disks import utl
 from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, lineage, lineage_id,
                         mark, restore)
@@ -217,6 +217,7 @@ def two_return_empty(folder, way_out):
         member.stop()
     for member in empty:
         os.rename(member.data, f"{member.data}.volume")
+        member.env |= WITH_MAJORITY
         member.spawn()
     lineage_id(*empty)
     expect_aside(survivor.spawn(), "history")

@@ -7,7 +7,8 @@ import shutil
 import socket
 import subprocess
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
+                     upstream)
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
 
 LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
@@ -92,7 +93,7 @@ def election_ticks_are_advanced_unless_turned_off(folder):
 
 def a_wrong_token_harms_nobody(folder):
     """The member waits for 30 of its election timeouts before it gives up."""
-    cluster = Cluster(folder)
+    cluster = Cluster(folder, env=WITH_MAJORITY)
     wrong = cluster[2]
     wrong.flags = ("--initial-cluster-token=other", "--heartbeat-interval=10",
                    "--election-timeout=50")
@@ -110,7 +111,8 @@ def a_wrong_token_harms_nobody(folder):
 
 
 def the_other_of_two_outlasts_a_wrong_token(folder):
-    cluster = Cluster(folder, "--heartbeat-interval=10", "--election-timeout=50", size=2)
+    cluster = Cluster(folder, "--heartbeat-interval=10", "--election-timeout=50", size=2,
+                      env=WITH_MAJORITY)
     right, wrong = cluster.members
     wrong.flags += ("--initial-cluster-token=other",)
     for member in cluster.members:
@@ -122,7 +124,7 @@ def the_other_of_two_outlasts_a_wrong_token(folder):
 
 
 def data_of_another_cluster_is_refused(folder):
-    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    cluster = Cluster(folder, *QUICK_ELECTIONS, env=WITH_MAJORITY).start()
     for member in cluster.members:
         member.stop()
     for member in cluster[:2]:

@@ -55,7 +55,7 @@ def round_trips_are_smoothed(folder):
     with beside_a_fake_peer(folder, first_probe_s=1) as (m, _):
         m.flags += (f"--listen-metrics-urls=http://127.0.0.1:{port}",)
         m.spawn()
-        until(lambda: "is starting a new election" in m.log(), "a member that runs")
+        until(lambda: '"verdict":"incomplete"' in m.log(), "a member that runs")
         until(lambda: samples(r"\+Inf") >= 2, "two probes", pause_s=0.2)
         expect(samples("0.8192"), 0)
 

@@ -67,7 +67,7 @@ def founder_is_missing(folder):
 
 
 def version_and_hash_of_a_missing_member(folder):
-    cluster = pods(folder, 3, "--corrupt-check-time=1s")[:2]
+    cluster = pods(folder, 3, "--corrupt-check-time=1s", "--bootstrap-with-majority")[:2]
     resolve(0, 1, 1)
     await_cluster([m.spawn() for m in cluster])
     for failure in ("failed to get version", "failed hash kv request"):

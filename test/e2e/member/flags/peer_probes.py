@@ -21,7 +21,7 @@ def joining(folder):
 @probe("strict-reconfig-check")
 def reconfiguration(folder):
     """One of three members never starts, and a fourth would cost the quorum."""
-    cluster = Cluster(folder)
+    cluster = Cluster(folder, "--bootstrap-with-majority")
     strict, lenient, _ = cluster.members
     lenient.flags += ("--strict-reconfig-check=false",)
     for member in (strict.spawn(), lenient.spawn()):

@@ -143,6 +143,7 @@ def a_revoked_member_is_kept_out_both_ways(folder):
     outcast.peer_flags = file_flags(leaf, outcast.ca, "peer-")
     for member in cluster.others(outcast):
         member.peer_flags.append(f"--peer-crl-file={crl}")
+        member.flags += ("--bootstrap-with-majority",)
     for member in cluster.members:
         member.spawn()
     cluster[0].wait_ready().insist("put", "a", "b")
