@@ -148,17 +148,19 @@ void peer__refusal(struct peer_member *m, const struct peer_response *resp, int 
         .id = m->id,
         .lineage = peer__lineage_parse(peer_response_get(resp, PEER_LINEAGE_HEADER),
                                        peer_response_get(resp, PEER_DATA_HEADER))};
-    if (bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"), bytes_str(t->cluster_text)))
-        (void)peer__admits(t, &contact);
+    const bool of_cluster =
+        bytes_eq(peer_response_get(resp, "X-Etcd-Cluster-ID"), bytes_str(t->cluster_text));
+    if (of_cluster) (void)peer__admits(t, &contact);
     struct bytes text = resp->body.len == 0 ? bytes_str("") : resp->body;
     if (text.len > 0 && text.data[text.len - 1] == '\n') text.len--;
     errmsg_set(em, "status %d: %.*s", resp->status,
                (int)(text.len < REFUSAL_BYTES_MAX ? text.len : REFUSAL_BYTES_MAX),
                (const char *)text.data);
-    if (resp->status != gone_status || m->removal_reported) return;
-    /* Upstream also gives a 403 when the message has reached the wrong member. */
-    static const char MISMATCH[] = "to mismatch member";
-    if (memmem(text.data, text.len, MISMATCH, sizeof MISMATCH - 1) != NULL) return;
+    /* Any web server at a peer's address may respond with that status, and upstream also gives a
+     * 403 when the message has reached the wrong member. */
+    static const char REMOVED[] = "removed member";
+    if (resp->status != gone_status || !of_cluster || m->removal_reported) return;
+    if (memmem(text.data, text.len, REMOVED, sizeof REMOVED - 1) == NULL) return;
     m->removal_reported = true;
     t->opts.handler.on_removed(t->opts.handler.arg, m->id);
 }

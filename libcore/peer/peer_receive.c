@@ -265,7 +265,8 @@ static void log_refusal(struct peer_reader *r, const struct peer_response *resp,
         log_reader(r, LOG_WARN,
                    "request sent was ignored by remote peer due to server version incompatibility",
                    "incompatible version");
-    } else if (kind == 412 || kind == 505 || kind == E_PROTO || kind == E_NOTFOUND) {
+    } else if (kind == 403 || (kind == 410 && !r->member->removal_reported) || kind == 412 ||
+               kind == 505 || kind == E_PROTO || kind == E_NOTFOUND) {
         log_reader(r, LOG_WARN, "failed to open a stream with remote peer", why);
     }
 }
