@@ -47,9 +47,14 @@ static const struct health_lobby_reason REASONS[HEALTH_REJOIN_VERDICTS] = {
                                 "the cluster has no member with this name and peer URL: it was "
                                 "removed, or never added",
                                 "run `etcd-ctl member add` for it, and start it again", "replace"},
-    [HEALTH_REJOIN_FOREIGN] = {
-        "other_history", "its data is of another cluster or lineage, and may be the only copy",
-        "keep or discard the data directory, and start with an empty one", "keep,empty"}};
+    [HEALTH_REJOIN_FOREIGN] =
+        {"other_history", "its data is of another cluster or lineage, and may be the only copy",
+         "keep or discard the data directory, and start with an empty one", "keep,empty"},
+    [HEALTH_REJOIN_ELSEWHERE] = {
+        "elsewhere", "the leader does not reach this process at the member's peer URLs",
+        "if this process is a copy of that member, stop it; otherwise check --listen-peer-urls, "
+        "DNS and the firewall",
+        "wait"}};
 
 const struct health_lobby_reason *health_lobby_reason(enum health_rejoin_verdict reason)
 {

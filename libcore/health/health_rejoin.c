@@ -62,7 +62,9 @@ enum question_field {
     Q_CLUSTER_ID,
     Q_LINEAGE,
     Q_LOST,
-    Q_WHO /* the member as JSON */
+    Q_WHO, /* the member as JSON */
+    Q_NONCE,
+    Q_FIELDS
 };
 
 enum answer_field {
@@ -84,7 +86,7 @@ enum answer_field {
 _Static_assert(A_FIELDS * 11 <= HEALTH_REJOIN_ANSWER_BYTES_MAX,
                "a tag and a varint for each field");
 
-/* Reads the varints with numbers below `count`, and into `*text` the field `count`. */
+/* Reads the varints with numbers below `count`, and into `*text` the field Q_WHO. */
 static int read_fields(struct bytes wire, uint64_t *values, uint32_t count, struct bytes *text)
 {
     struct pb_reader r = pb_reader_of(wire);
@@ -92,7 +94,7 @@ static int read_fields(struct bytes wire, uint64_t *values, uint32_t count, stru
     int rc = 0;
     while ((rc = pb_next(&r, &f)) > 0) {
         if (f.number < count && f.wire == PB_WIRE_VARINT) values[f.number] = f.value;
-        if (f.number == count && f.wire == PB_WIRE_LEN) *text = f.data;
+        if (f.number == Q_WHO && f.wire == PB_WIRE_LEN) *text = f.data;
     }
     return rc;
 }
@@ -108,6 +110,7 @@ int health_rejoin_question_put(const struct health_rejoin_question *q, struct bu
     for (uint32_t field = Q_TICKET_ID; field < Q_WHO && rc == 0; field++)
         rc = pb_put_uint(out, field, values[field]);
     if (rc == 0) rc = pb_put_bytes(out, Q_WHO, buf_bytes(&json));
+    if (rc == 0) rc = pb_put_uint(out, Q_NONCE, q->nonce);
     buf_deinit(&json);
     return rc;
 }
@@ -132,10 +135,10 @@ static int read_member(struct bytes json, struct arena *arena, struct member *ou
 int health_rejoin_question_decode(struct bytes wire, struct arena *arena,
                                   struct health_rejoin_question *out)
 {
-    uint64_t values[Q_WHO] = {0};
+    uint64_t values[Q_FIELDS] = {0};
     struct bytes json = BYTES_EMPTY;
     struct member who;
-    int rc = read_fields(wire, values, Q_WHO, &json);
+    int rc = read_fields(wire, values, Q_FIELDS, &json);
     if (rc == 0) rc = read_member(json, arena, &who);
     if (rc != 0) return rc == E_NOMEM ? rc : E_PROTO;
     *out = (struct health_rejoin_question){
@@ -144,7 +147,9 @@ int health_rejoin_question_decode(struct bytes wire, struct arena *arena,
         .ran_id = values[Q_RAN_ID],
         .cluster_id = values[Q_CLUSTER_ID],
         .lineage = values[Q_LINEAGE],
-        .lost = values[Q_LOST] != 0};
+        .lost = values[Q_LOST] != 0,
+        .nonce = values[Q_NONCE],
+        .unconfirmed = true};
     return 0;
 }
 

@@ -331,8 +331,19 @@ static enum health_rejoin_verdict judge_unlisted(struct health *h,
         return has_majority(h, v, 0) ? HEALTH_REJOIN_UNLISTED : HEALTH_REJOIN_UNHEALTHY;
     enum health_rejoin_verdict verdict = check_addition(h, v, q->ticket, &q->who);
     if (verdict != HEALTH_REJOIN_TICKET) return verdict;
+    if (q->unconfirmed) return HEALTH_REJOIN_ELSEWHERE;
     propose(h, addition_entry(h, v, q->ticket, &q->who), q->ticket.id, addition_proposed);
     return HEALTH_REJOIN_WORKING;
+}
+
+/* The quorum may need a member that an operator has added, which has no name yet. */
+static enum health_rejoin_verdict judge_unstarted(struct health *h,
+                                                  const struct health_rejoin_view *v,
+                                                  const struct health_rejoin_question *q,
+                                                  const struct health_rejoin_answer *a)
+{
+    if (a->named && !has_majority(h, v, 0)) return HEALTH_REJOIN_UNHEALTHY;
+    return q->unconfirmed ? HEALTH_REJOIN_ELSEWHERE : HEALTH_REJOIN_JOIN;
 }
 
 static enum health_rejoin_verdict judge_listed(struct health *h, const struct health_rejoin_view *v,
@@ -340,9 +351,7 @@ static enum health_rejoin_verdict judge_listed(struct health *h, const struct he
                                                struct health_rejoin_answer *a)
 {
     const struct member *m = membership_find(v->members, a->listed.id);
-    if (!a->ran && !a->named) return HEALTH_REJOIN_JOIN; /* the quorum may need this new member */
-    if (!a->ran && m->is_learner)
-        return has_majority(h, v, 0) ? HEALTH_REJOIN_JOIN : HEALTH_REJOIN_UNHEALTHY;
+    if (!a->ran && (!a->named || m->is_learner)) return judge_unstarted(h, v, q, a);
     if (!is_silent(h, m->id)) return HEALTH_REJOIN_ALIVE;
     enum health_rejoin_verdict verdict = check_addition(h, v, a->listed, m);
     if (verdict != HEALTH_REJOIN_TICKET) return verdict;
@@ -353,6 +362,7 @@ static enum health_rejoin_verdict judge_listed(struct health *h, const struct he
         a->wait_ns = wait_ns;
         return HEALTH_REJOIN_BACKS_OFF;
     }
+    if (q->unconfirmed) return HEALTH_REJOIN_ELSEWHERE;
     if (q->ticket.id != m->id || q->ticket.voter != a->listed.voter) return HEALTH_REJOIN_TICKET;
     propose_removal(h, v, a->listed);
     return HEALTH_REJOIN_WORKING;

@@ -55,6 +55,7 @@ enum health_rejoin_verdict {
     HEALTH_REJOIN_BACKS_OFF,
     HEALTH_REJOIN_UNLISTED,
     HEALTH_REJOIN_FOREIGN,
+    HEALTH_REJOIN_ELSEWHERE,
     HEALTH_REJOIN_VERDICTS
 };
 
@@ -71,7 +72,11 @@ struct health_rejoin_question {
     /* Of the requester's old data, or 0 if that is missing or unreadable. Restored data whose
      * lineage has no branch yet gives its origin as `lineage`. */
     uint64_t cluster_id, lineage;
-    bool lost; /* as HEALTH_REJOIN_LOST */
+    bool lost;      /* as HEALTH_REJOIN_LOST */
+    uint64_t nonce; /* random for each lobby; 0 from earlier releases */
+    /* Not on the wire, and true after decoding. The receiver clears it once the process behind the
+     * listed peer URLs has returned `nonce`. Until then, ELSEWHERE replaces every step. */
+    bool unconfirmed;
 };
 
 struct health_rejoin_answer {

@@ -32,6 +32,7 @@ struct lobby {
     struct first_cluster first;
     struct contact contacts[RAFT_MEMBERS_MAX]; /* the peers, then the leader */
     size_t peer_count;
+    uint64_t nonce;
     bool has_files;                         /* old data, or a ticket */
     struct health_rejoin_question identity; /* of the old data, when the wait began */
     struct mutex mutex;                     /* for `node` */
@@ -57,6 +58,15 @@ static bool is_for_another(const struct lobby *l, const struct http1_request *re
            to != l->first.own_id;
 }
 
+/* The leader compares the nonce with that of a question (rejoin_answer.c). */
+static void refuse_as_no_member(const struct lobby *l, struct peer_exchange *x)
+{
+    char text[MEMBER_ID_TEXT_BYTES];
+    const struct http1_field nonce = {bytes_str(PEERS_NONCE_HEADER),
+                                      bytes_of(text, member_id_text(l->nonce, text))};
+    peer_exchange_fail(x, 503, PEER_NO_MEMBER_TEXT, &nonce);
+}
+
 static void on_request(void *arg, struct peer_exchange *x, const struct http1_request *req)
 {
     struct lobby *l = arg;
@@ -64,7 +74,7 @@ static void on_request(void *arg, struct peer_exchange *x, const struct http1_re
     struct health_rejoin_question q;
     arena_init(&arena, l->s->alloc, ARENA_BYTES_MAX);
     if (!bytes_eq(req->path, bytes_str(PEERS_REJOIN_PATH))) {
-        peer_exchange_fail(x, 503, PEER_NO_MEMBER_TEXT, NULL);
+        refuse_as_no_member(l, x);
     } else if (server__is_from_another_cluster(l->s, req)) {
         peer_exchange_fail(x, 412, "cluster ID mismatch", NULL);
     } else if (is_for_another(l, req)) {
@@ -405,6 +415,7 @@ static int prepare(struct lobby *l, struct errmsg *em)
         .cluster_id = l->first.cluster_id,
         .has_data = l->has_files,
         .removed = l->s->rejoin.removed};
+    q.nonce = l->nonce = os_seed() | 1;
     health_lobby_init(&l->node, &opts, &q);
     return 0;
 }

@@ -1,5 +1,5 @@
 /* --auto-rejoin in a member that starts or runs: the ways into the lobby (lobby.c), and the
- * questions of others (health/rejoin.h). */
+ * leader's ticks (health/rejoin.h). */
 #include "storage/rejoin.h"
 
 #include "base/err.h"
@@ -106,8 +106,7 @@ void server__rejoin_init(struct server *s, const struct server_end *last)
     s->rejoin.may_ask = c->auto_rejoin && !s->rejoin.forces && has_others_to_ask(s);
     if (c->force_new_cluster && !s->rejoin.forces) {
         LOG(s->log, LOG_WARN, "auto-rejoin: ignoring --force-new-cluster, since there is no data",
-            LOGF_STR("advice", "remove the setting before you add this member, or its next start "
-                               "makes a second cluster"));
+            LOGF_STR("advice", "remove the setting, or the next start of this member is refused"));
     }
     if (!c->auto_rejoin || s->rejoin.may_ask || s->rejoin.forces) return;
     LOG(s->log, LOG_WARN, "auto-rejoin: this member has nobody to ask if it loses its data",
@@ -246,8 +245,7 @@ bool server__awaits_promotion(struct server *s)
 
 /* --- the raft actor --------------------------------------------------------------------------- */
 
-/* The caller drops the reference to `*members`. */
-static struct health_rejoin_view view_of(struct server *s, struct membership **members)
+struct health_rejoin_view server__rejoin_view(struct server *s, struct membership **members)
 {
     int64_t learners_max = s->config->max_learners;
     *members = s->face.member.members(s);
@@ -265,56 +263,7 @@ void server__rejoin_tick(struct server *s)
     ASSERT(server__has_role(ROLE_RAFT));
     struct membership *members = NULL;
     if (!s->config->auto_rejoin) return;
-    const struct health_rejoin_view view = view_of(s, &members);
+    const struct health_rejoin_view view = server__rejoin_view(s, &members);
     node_raft_rejoin_tick(s->raft.node, &view);
     membership_unref(members);
-}
-
-void server__respond_rejoin(struct server *s, struct peer_exchange *x,
-                            const struct health_rejoin_answer *a)
-{
-    uint8_t body[HEALTH_REJOIN_ANSWER_BYTES_MAX];
-    server__respond(s, x, 0, "application/protobuf", health_rejoin_answer_encode(a, body));
-}
-
-struct question_item {
-    struct call_item call; /* first */
-    struct peer_exchange *x;
-    struct arena arena;
-    struct health_rejoin_question question;
-};
-
-static void item_free(struct server *s, struct question_item *item)
-{
-    arena_deinit(&item->arena);
-    alloc_free(s->alloc, item, sizeof *item);
-}
-
-static void on_question(struct server *s, struct call_item *call)
-{
-    struct question_item *item = (struct question_item *)(void *)call;
-    struct membership *members = NULL;
-    const struct health_rejoin_view view = view_of(s, &members);
-    const struct health_rejoin_answer a = node_raft_rejoin(s->raft.node, &view, &item->question);
-    membership_unref(members);
-    server__respond_rejoin(s, item->x, &a);
-    item_free(s, item);
-}
-
-void server__serve_rejoin(struct server *s, struct peer_exchange *x,
-                          const struct http1_request *req)
-{
-    if (!s->config->auto_rejoin) {
-        server__respond_error(s, x, 404, "this member lacks --auto-rejoin");
-        return;
-    }
-    struct question_item *item = server__need(s, sizeof *item);
-    item->x = x;
-    arena_init(&item->arena, s->alloc, ARENA_BYTES_MAX);
-    if (health_rejoin_question_decode(req->body, &item->arena, &item->question) == 0) {
-        server__raft_call(s, &item->call, on_question);
-    } else {
-        server__respond_error(s, x, 400, "error unmarshalling request");
-        item_free(s, item);
-    }
 }

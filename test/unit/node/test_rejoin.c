@@ -105,6 +105,23 @@ static void remove_old(void)
     assert_true(membership_is_removed(members_of(lead), a.listed.id));
 }
 
+static void no_step_is_taken_for_a_process_that_is_not_at_the_url(void **state)
+{
+    pass(SILENCE);
+    question.unconfirmed = true;
+    assert_int_equal(ask(), HEALTH_REJOIN_ELSEWHERE);
+    question.ticket = (struct health_ticket){lost->w.id, true};
+    assert_int_equal(ask(), HEALTH_REJOIN_ELSEWHERE);
+    assert_non_null(membership_find(members_of(lead), lost->w.id));
+    question.unconfirmed = false;
+    assert_int_equal(ask(), HEALTH_REJOIN_WORKING);
+    pass(2);
+    question = (struct health_rejoin_question){.who = question.who, .unconfirmed = true};
+    assert_int_equal(ask(), HEALTH_REJOIN_ELSEWHERE);
+    question.unconfirmed = false;
+    assert_int_equal(ask(), HEALTH_REJOIN_JOIN);
+}
+
 static void acknowledge(raft_id from, raft_index applied)
 {
     const struct raft_message m = {.type = RAFT_MSG_APP_RESP,
@@ -293,10 +310,12 @@ static void a_question_keeps_its_fields_and_needs_valid_urls(void **state)
     struct health_rejoin_question q;
     struct arena arena;
     arena_init(&arena, &lead->w.heap.alloc, 1 << 20);
-    question = (struct health_rejoin_question){question.who, {UINT64_MAX, true}, 2, 3, 4, true};
+    question =
+        (struct health_rejoin_question){question.who, {UINT64_MAX, true}, 2, 3, 4, true, 5, false};
     assert_int_equal(decode_with_url("http://a:1", &q, &arena), 0);
     assert_true(q.ticket.id == UINT64_MAX && q.ticket.voter && q.lost);
     assert_true(q.ran_id == 2 && q.cluster_id == 3 && q.lineage == 4);
+    assert_true(q.nonce == 5 && q.unconfirmed);
     assert_true(bytes_eq(q.who.name, question.who.name) && bytes_eq(q.who.peer_urls[0], url));
     assert_int_equal(decode_with_url("a:1", &q, &arena), E_PROTO);
     assert_int_equal(health_rejoin_question_decode(BYTES_EMPTY, &arena, &q), E_PROTO);
@@ -327,6 +346,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(a_voter_is_removed_added_and_promoted_once_it_has_applied),
         CASE(nothing_changes_before_the_silence_or_without_a_ticket),
+        CASE(no_step_is_taken_for_a_process_that_is_not_at_the_url),
         CASE(a_pause_of_the_leader_is_not_the_silence_of_a_member),
         CASE(the_other_voters_must_be_a_healthy_majority),
         CASE(a_leader_without_sound_data_promises_no_progress),
