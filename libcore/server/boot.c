@@ -77,8 +77,10 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
 
 static int boot(struct server *s, struct start *st, struct errmsg *em)
 {
+    int rc = server__boot_await_locks(s, em);
+    if (rc < 0) return rc;
     server__space_before_boot(s);
-    int rc = look(s, st, em);
+    rc = look(s, st, em);
     if (rc == 0 && st->wal_exists) server__boot_warn_of_backup(s);
     if (rc == 0 && st->wal_exists) rc = server__convert(s, em);
     if (rc < 0) return rc;

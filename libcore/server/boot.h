@@ -17,6 +17,10 @@ struct start {
     struct arena arena;
 };
 
+/* Blocks, and logs why, while another process holds the lock of the store or of the WAL.
+ * Errors: as datadir_check_restored(), if that process has left a restore unfinished. */
+int server__boot_await_locks(const struct server *s, struct errmsg *em);
+
 /* Creates the raft half and the apply half of the node from the opened files.
  * Errors: E_NOMEM, E_CONFIG, E_CORRUPT, and those of the WAL. */
 int server__boot_node(struct server *s, struct start *st, struct errmsg *em);
@@ -30,7 +34,7 @@ int server__boot_refuse_lone_store(struct server *s, struct errmsg *em);
 /* Logs a warning if the store is a copied backup. Must be called before the conversion, because a
  * backup is recognized by its original bytes. */
 void server__boot_warn_of_backup(const struct server *s);
-/* Warns that --force-new-cluster, if set, removes the other members at every start, and that the
+/* Warns that --force-new-cluster, if set, must not stay in the settings, and that the
  * old peer URLs remain if the settings name others. Called after a successful start. */
 void server__boot_warn_of_force(const struct server *s, const struct start *st);
 

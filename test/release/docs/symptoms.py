@@ -49,9 +49,12 @@ def mistakes_show_their_texts(folder):
     site = Site(folder)
     walks.start(site)
     shown("in use by another process",
-          site.attempt("etcd-server --data-dir /var/lib/etcd/default --listen-peer-urls "
-                       "http://127.0.0.1:1 --listen-client-urls http://127.0.0.1:2 "
-                       "--advertise-client-urls http://127.0.0.1:2", C).stderr)
+          site.attempt("log=$(mktemp); etcd-server --data-dir /var/lib/etcd/default "
+                       "--listen-peer-urls http://127.0.0.1:1 "
+                       "--listen-client-urls http://127.0.0.1:2 "
+                       "--advertise-client-urls http://127.0.0.1:2 2>$log & "
+                       "until grep -q 'waiting for it' $log || ! kill -0 $!; do sleep 0.1; done; "
+                       "kill $!; cat $log >&2", C).stderr)
     site.run("systemctl stop etcd", C)
     for command, text in STARTS:
         shown(text, site.attempt(command, C).stderr.splitlines()[-1])
