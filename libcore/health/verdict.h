@@ -24,6 +24,7 @@ enum health_cause {
     HEALTH_ADDED,
     HEALTH_LATE,
     HEALTH_INCOMPLETE,
+    HEALTH_FORCED_BEFORE,
     HEALTH_CAUSES
 };
 
@@ -41,6 +42,8 @@ struct health_facts {
     bool young;       /* that founding was less than 60 election timeouts ago */
     bool listens;     /* that founding was less than two heartbeat intervals ago */
     bool overdue;     /* the member has awaited other founders for an election timeout */
+    /* This start would remove members by force, and the last start may have had that flag too. */
+    bool forced_before;
 
     /* What the peers have shown. */
     bool id_has_run;         /* a peer lists this member's ID with client URLs */

@@ -9,6 +9,7 @@
 #include "server/boot.h"
 #include "server/convert_check.h"
 #include "server/role.h"
+#include "storage/force.h"
 #include "storage/rejoin.h"
 #include "wal/wal_fs.h"
 
@@ -90,6 +91,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     rc = server__boot_defragment(s, em);
     if (rc == 0) rc = server__store_lock(s, em);
     if (rc == 0) rc = server__boot_node(s, st, em);
+    if (rc == 0) rc = storage_note_start(&st->files.storage, s->config->force_new_cluster, em);
     if (rc == 0) rc = server__watch_files(s, em);
     if (rc == 0) server__space_start(s);
     return rc;

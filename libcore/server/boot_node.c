@@ -4,6 +4,7 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "health/verdict.h"
 #include "server/boot.h"
 #include "server/cluster/changes.h"
 #include "storage/marks.h"
@@ -69,11 +70,13 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .store_path = s->dir.db},
         .first = st->first.members,
         .first_count = st->first.count,
-        .force_new_cluster = s->rejoin.forces};
+        .force_new_cluster = s->rejoin.forces,
+        .checks_force = !c->allow_repeated_force};
     os_rand.fill(os_rand.arg, &o.node.seed, sizeof o.node.seed);
     rc = storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
     const bool forces_non_voter = rc == E_CONFIG && o.force_new_cluster;
     if (forces_non_voter) server__advise(s, "keep,force,restore");
+    if (rc == E_EXIST) server__advise(s, health_cause_text(HEALTH_FORCED_BEFORE)->code);
     return rc;
 }
 

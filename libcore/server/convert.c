@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/log_limit.h"
 #include "convert/publish.h"
+#include "health/verdict.h"
 #include "os/filelock.h"
 #include "os/parallel.h"
 #include "preflight/preflight.h"
@@ -20,6 +21,7 @@
 #include "server/convert_check.h"
 #include "server/server_int.h"
 #include "server/upkeep/store_format.h"
+#include "storage/force.h"
 #include "v2/legacy.h"
 #include "v2/takeover.h"
 #include "wal/wal_read.h"
@@ -185,6 +187,18 @@ static int check_peers(struct server *s, const struct membership *members, struc
     return rc;
 }
 
+/* The start checks again with the WAL's entries, which the store may lack. */
+static int check_force(struct server *s, const struct membership *members, uint64_t cluster_id,
+                       struct errmsg *em)
+{
+    const struct storage storage = server__storage(s);
+    const struct node_disk_state without_log = {.entry_count = 0};
+    if (s->config->allow_repeated_force || membership_count(members) <= 1) return 0;
+    const int rc = storage_check_force(&storage, cluster_id, members, &without_log, em);
+    if (rc < 0) server__advise(s, health_cause_text(HEALTH_FORCED_BEFORE)->code);
+    return rc;
+}
+
 /* The later steps of the start that could still refuse it, and the peers. Files that cannot be read
  * pass; the conversion reports those. */
 static int check_start(struct server *s, struct errmsg *em)
@@ -195,13 +209,15 @@ static int check_start(struct server *s, struct errmsg *em)
     struct pb_metadata own;
     struct errmsg ignored = {""};
     int rc = server__descriptors_start(s, em);
-    if (rc < 0 || s->config->force_new_cluster) return rc;
+    if (rc < 0) return rc;
     if (v2_correction_read(&c, &o, s->dir.db, &ignored) == 0) {
         c.index = UINT64_MAX; /* the store's own can be from before any peer was added */
         (void)v2_correct_by_wal(&c, &dir, &ignored);
     }
-    if (c.members != NULL && wal_read_owner(&s->wal.opts, s->dir.wal, &own) == 0)
-        rc = check_peers(s, c.members, own, em);
+    if (c.members != NULL && wal_read_owner(&s->wal.opts, s->dir.wal, &own) == 0) {
+        rc = s->config->force_new_cluster ? check_force(s, c.members, own.cluster_id, em)
+                                          : check_peers(s, c.members, own, em);
+    }
     v2_correction_deinit(&c);
     return rc;
 }

@@ -39,6 +39,7 @@ static const struct {
     [SNAP_MARKER_SCRUB] = {"scrub", HINT, 0},
     /* The store has another format. */
     [SNAP_MARKER_FORMAT_3] = {"store-format-3", HINT, SNAP_AT_CONVERSION},
+    [SNAP_MARKER_LAST_START] = {"last-start", DURABLE, SNAP_AT_CONVERSION},
 };
 
 const char *snap_marker_name(enum snap_marker m)

@@ -127,6 +127,7 @@ struct storage_raft_opts {
     const struct member *first; /* of a fresh member: those of its new cluster; none if it joins */
     size_t first_count;
     bool force_new_cluster;
+    bool checks_force; /* by storage_check_force(), before any member is removed */
 };
 
 /* Gives the raft half.

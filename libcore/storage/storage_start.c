@@ -1,4 +1,5 @@
 /* From the files of a member to its node (storage/start.h; doc/spec/walkthroughs.md, 1 and 3). */
+#include "storage/force.h"
 #include "storage/start.h"
 
 #include <inttypes.h>
@@ -293,13 +294,16 @@ static void log_removal(const struct log *log, const struct membership *members,
 
 /* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
 static int force_new_cluster(const struct storage_start *st, const struct membership *members,
-                             const struct node_disk_state *disk, struct raft_restored *restored,
-                             struct raft_entry **entries, struct errmsg *em)
+                             const struct node_disk_state *disk, bool checks,
+                             struct raft_restored *restored, struct raft_entry **entries,
+                             struct errmsg *em)
 {
     ASSERT(st->wal != NULL);
     const struct wal_opts *o = st->storage.opts;
     int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
     if (removed <= 0) return removed;
+    int rc = checks ? storage_check_force(&st->storage, st->cluster_id, members, disk, em) : 0;
+    if (rc < 0) return rc;
     LOG(o->log, LOG_WARN, "forcing restart member", LOGF_HEX("cluster-id", st->cluster_id),
         LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
         LOGF_UINT("commit-index", restored->hard_state.commit));
@@ -307,7 +311,7 @@ static int force_new_cluster(const struct storage_start *st, const struct member
     size_t kept = restored->entry_count - (size_t)removed;
     for (size_t i = kept; i < restored->entry_count; i++)
         log_removal(o->log, members, &(*entries)[i]);
-    int rc = wal_save(st->wal, &restored->hard_state, *entries + kept, (size_t)removed, em);
+    rc = wal_save(st->wal, &restored->hard_state, *entries + kept, (size_t)removed, em);
     return rc < 0 ? rc : wal_sync(st->wal, em);
 }
 
@@ -335,7 +339,8 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     node.barrier_index = barrier(st, state);
     node.sizes = &st->sendable.sizes;
     if (opts->force_new_cluster)
-        rc = force_new_cluster(st, state->members, &disk, &restored, &forced, em);
+        rc = force_new_cluster(st, state->members, &disk, opts->checks_force, &restored, &forced,
+                               em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
     if (rc == 0 && (st->awaits_repair || st->damaged_index != 0)) {
         /* Clients may have seen every committed entry. */

@@ -107,15 +107,14 @@ static bool is_known(const struct machine *blank, const struct machine *leader)
     return false;
 }
 
-/* Returns a member on the leader's list that has wanted writes. A restored member cannot show them
- * in its list of members, and an unmounted volume shows nothing. */
+/* Returns a member on the leader's list that has wanted writes. An unmounted volume shows nothing. */
 static const struct machine *founder_with_data(const struct machine *leader)
 {
     const struct story *s = leader->story;
     for (const struct machine *m = s->machines; m < s->machines + MACHINES; m++) {
         const struct volume *v = m->volume;
         if (listed_id(machine_members(leader), machine_number(m)) == v->id &&
-            v->cluster_id == leader->volume->cluster_id && v->id != 0 && v->snapshot_index == 0 &&
+            v->cluster_id == leader->volume->cluster_id && v->id != 0 &&
             (volume_writes(v) & s->wanted) != 0)
             return m;
     }
@@ -268,6 +267,11 @@ static bool take_step(struct machine *m, const char *step, bool drastic)
     }
     if (strcmp(step, "join") == 0 && !m->existing) {
         m->existing = true;
+        machine_start(m);
+        return true;
+    }
+    if (strcmp(step, "unforce") == 0 && m->keeps_force) {
+        m->keeps_force = false;
         machine_start(m);
         return true;
     }

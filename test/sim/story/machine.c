@@ -6,6 +6,7 @@
 #include "etcdserverpb.pb-c.h"
 #include "node/node_health.h"
 #include "pb/pack.h"
+#include "storage/force.h"
 #include "storage/marks.h"
 #include "story.h"
 
@@ -213,12 +214,41 @@ static void append(struct volume *v, const struct raft_entry *entries, size_t co
 
 /* --- the start -------------------------------------------------------------------------------- */
 
+/* The directory of a volume's markers. */
+struct marks_dir {
+    struct datadir dir;
+    struct wal_opts opts;
+};
+
+static struct storage storage_of(struct machine *m, struct marks_dir *d)
+{
+    d->opts =
+        (struct wal_opts){.disk = simdisk_face(m->volume->marks), .alloc = &m->story->region.alloc};
+    (void)datadir_init(&d->dir, "d", NULL);
+    return (struct storage){&d->dir, &d->opts};
+}
+
+static void exit_with(struct machine *m, const char *advice)
+{
+    m->p->exits = true;
+    (void)snprintf(m->advice, sizeof m->advice, "%s", advice);
+}
+
 static void force(struct machine *m, const struct node_disk_state *disk, struct raft_restored *r)
 {
+    struct marks_dir d;
+    const struct storage storage = storage_of(m, &d);
     struct raft_entry *entries = NULL;
     struct errmsg em = {""};
     if (node_force_new_cluster(&m->story->region.alloc, m->volume->id, disk, r, &entries, &em) <= 0)
         return;
+    const struct membership *members = m->p->tables->state.members;
+    if (!m->forces &&
+        storage_check_force(&storage, m->volume->cluster_id, members, disk, &em) < 0) {
+        exit_with(m, health_cause_text(HEALTH_FORCED_BEFORE)->code);
+        return;
+    }
+    if (!m->forces) story_fail(m->story, "split: a forgotten flag removes members");
     append(m->volume, entries, r->entry_count);
     m->volume->hard_state = r->hard_state;
 }
@@ -269,14 +299,12 @@ static bool new_raft(struct machine *m)
 static int with_marks(struct machine *m, const struct storage_loaded *store,
                       const struct health_marks *save)
 {
-    struct datadir dir;
+    struct marks_dir d;
+    const struct storage storage = storage_of(m, &d);
     struct errmsg em = {""};
-    const struct wal_opts opts = {.disk = simdisk_face(m->volume->marks),
-                                  .alloc = &m->story->region.alloc};
-    const struct storage storage = {&dir, &opts};
-    (void)datadir_init(&dir, "d", NULL);
-    return save != NULL ? storage_save_marks(&storage, *save, &em)
-                        : storage_open_marks(&storage, store, m->p->raft, &em);
+    if (save != NULL) return storage_save_marks(&storage, *save, &em);
+    const int rc = storage_open_marks(&storage, store, m->p->raft, &em);
+    return rc < 0 ? rc : storage_note_start(&storage, store->forced, &em);
 }
 
 static int new_apply(struct machine *m)
@@ -318,8 +346,7 @@ void machine_start(struct machine *m)
     if (joined != NULL || !m->existing || m->volume->hard_state.commit != 0) m->advice[0] = '\0';
     p->number = ++s->starts;
     p->joined = joined;
-    p->forced = m->forces;
-    m->forces = false;
+    p->forced = m->forces || m->keeps_force;
     p->tables = load_tables(s, m->volume->store);
     node_ids_init(&p->ids, m->volume->id, (uint64_t)wall_ms);
     const struct storage_loaded store = {.state = &p->tables->state,
@@ -332,6 +359,11 @@ void machine_start(struct machine *m)
                                          .awaits_founders = !s->with_majority,
                                          .wall_ms = wall_ms,
                                          .joined = joined};
+    m->forces = false;
+    if (p->exits) {
+        machine_kill(m);
+        return;
+    }
     int rc = with_marks(m, &store, NULL);
     if (rc == 0) rc = new_apply(m);
     ASSERT(rc == 0);
@@ -358,12 +390,6 @@ static void reply(const struct node_reply *r)
     struct request *request = (struct request *)r->waiter;
     request->done = true;
     request->error = r->error;
-}
-
-static void exit_with(struct machine *m, const char *advice)
-{
-    m->p->exits = true;
-    (void)snprintf(m->advice, sizeof m->advice, "%s", advice);
 }
 
 static void read_back(struct machine *m, const struct raft_load *load)

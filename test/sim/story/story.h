@@ -78,7 +78,9 @@ struct machine {
     /* Its settings. */
     unsigned initial_cluster;
     uint64_t token;
-    bool existing, forces;
+    bool existing;
+    bool forces;      /* the next start is forced on purpose, with --allow-repeated-force */
+    bool keeps_force; /* --force-new-cluster has stayed in the settings */
     /* Faults. */
     bool blocked; /* nobody can dial it */
     bool stalled; /* no write to its WAL returns */

@@ -220,6 +220,13 @@ static void force(struct machine *m)
     story_force(m);
 }
 
+/* The operator leaves --force-new-cluster in the settings. */
+static void force_and_forget(struct machine *m)
+{
+    m->keeps_force = volume_writes(m->volume) != 0;
+    force(m);
+}
+
 static bool is_majority(const struct story *s, unsigned machines)
 {
     return 2 * __builtin_popcount(machines & s->members) > __builtin_popcount(s->members);
@@ -343,17 +350,18 @@ static const struct verb {
     bool mishap;
     void (*each)(struct machine *m);
     void (*all)(struct story *s, struct step step);
-} VERBS[] = {{"found", false, NULL, found},       {"grow", false, NULL, grow},
-             {"plan", false, NULL, plan},         {"restore", false, NULL, restore},
-             {"rebuild", false, NULL, rebuild},   {"wait", false, NULL, wait},
-             {"idle", false, NULL, idle},         {"start", false, machine_start, NULL},
-             {"stop", false, stop, NULL},         {"stall", false, stall, NULL},
-             {"block", false, block, NULL},       {"add", false, add, NULL},
-             {"announce", false, announce, NULL}, {"remove", false, remove_, NULL},
-             {"mount", false, mount, NULL},       {"add-as-new", true, add_as_new, NULL},
-             {"wipe", true, wipe, NULL},          {"unmount", true, unmount, NULL},
-             {"rewind", true, rewind_, NULL},     {"corrupt", true, corrupt, NULL},
-             {"force", true, force, NULL}};
+} VERBS[] = {
+    {"found", false, NULL, found},       {"grow", false, NULL, grow},
+    {"plan", false, NULL, plan},         {"restore", false, NULL, restore},
+    {"rebuild", false, NULL, rebuild},   {"wait", false, NULL, wait},
+    {"idle", false, NULL, idle},         {"start", false, machine_start, NULL},
+    {"stop", false, stop, NULL},         {"stall", false, stall, NULL},
+    {"block", false, block, NULL},       {"add", false, add, NULL},
+    {"announce", false, announce, NULL}, {"remove", false, remove_, NULL},
+    {"mount", false, mount, NULL},       {"add-as-new", true, add_as_new, NULL},
+    {"wipe", true, wipe, NULL},          {"unmount", true, unmount, NULL},
+    {"rewind", true, rewind_, NULL},     {"corrupt", true, corrupt, NULL},
+    {"force", true, force, NULL},        {"force-and-forget", true, force_and_forget, NULL}};
 
 static const struct verb *parse(char *text, struct step *step)
 {

@@ -327,9 +327,10 @@ class Round:
 
 # The causes have ended by now, so every volume is mounted and every member is started. The flag
 # --auto-rejoin is always offered beside a replacement, which does the same. A member is added again
-# only when no other step is left (ending.py).
+# only when no other step is left (ending.py). No story leaves --force-new-cluster set.
 STEPS = {
     "keep": None, "mount": None, "start-peers": None, "rejoin": None, "add-again": None,
+    "unforce": None,
     "restart": Round.restart_once, "list-peers": Round.list_peers, "join": Round.join,
     "empty": Round.empty, "promote": Round.promote, "replace": Round.replace,
     "replace-peer": Round.replace_peers, "compact": Round.compact, "disarm": Round.disarm,

@@ -41,7 +41,9 @@ class Machine:
         if "names" in options:
             self.peer_url = f"{scheme}://{names.name_of(name)}:{FIRST_PORT + 1}"
             self.listen_peer_url = f"{scheme}://{names.address_of(name)}:{FIRST_PORT + 1}"
-        self.env = {"GOMAXPROCS": "1", **sanitizers.inherited()}
+        # The operator's forced starts are all meant. Other programs ignore the variable.
+        self.env = {"GOMAXPROCS": "1", "ETCD_ALLOW_REPEATED_FORCE": "true",
+                    **sanitizers.inherited()}
         self.volume = Volume(os.path.abspath(f"volumes/{name}"))
         self.data = self.volume.path + ("/data" if "wal-dir" in options else "")
         self.peers, self.state, self.token, self.forced = [self], "new", "drill", False

@@ -132,6 +132,7 @@ def force_new_cluster_warns_at_each_start(folder):
     first.insist("put", "a", "1")
     until(lambda: second.name in first.insist("member", "list"), "the new member's name")
     first.stop()
+    first.flags += ("--allow-repeated-force",)
     lines = [json.loads(line) for line in first.start().log().splitlines() if "--force" in line]
     removed = [(t["removed-member-id"], t["name"]) for t in lines if "removed-member-id" in t]
     expect(removed, [(second.hex_id, second.name)])

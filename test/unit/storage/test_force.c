@@ -1,0 +1,108 @@
+/* The check for a forgotten --force-new-cluster. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+/* cmocka needs those first. */
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "pb/raftpb.h"
+#include "simdisk.h"
+#include "storage/force.h"
+#include "test_heap.h"
+
+static struct test_heap heap;
+static struct simdisk *disk;
+static struct datadir dir;
+static struct wal_opts opts;
+static const struct storage storage = {&dir, &opts};
+static struct membership *members;
+static struct node_disk_state on_disk;
+static uint64_t cluster_id;
+
+static int begin(void **state)
+{
+    const struct member founders[] = {{.id = 1}, {.id = 2}};
+    const struct membership_content content = {.members = founders, .member_count = 2};
+    test_heap_init(&heap);
+    disk = simdisk_new();
+    simdisk_put_file(disk, "d/member/wal/0.wal", BYTES_EMPTY); /* makes the directories */
+    opts = (struct wal_opts){.disk = simdisk_face(disk), .alloc = &heap.alloc};
+    assert_int_equal(membership_new(&heap.alloc, &content, &members), 0);
+    cluster_id = membership_cluster_id(members);
+    on_disk = (struct node_disk_state){.consistent_term = 2};
+    return datadir_init(&dir, "d", NULL);
+}
+
+static int end(void **state)
+{
+    membership_unref(members);
+    simdisk_free(disk);
+    return 0;
+}
+
+static int check(void)
+{
+    struct errmsg em = {""};
+    return storage_check_force(&storage, cluster_id, members, &on_disk, &em);
+}
+
+static void note(bool forced)
+{
+    struct errmsg em = {""};
+    assert_int_equal(storage_note_start(&storage, forced, &em), 0);
+}
+
+static void only_the_last_start_counts(void **state)
+{
+    note(true);
+    assert_int_equal(check(), E_EXIST);
+    note(false);
+    assert_int_equal(check(), 0);
+    note(true);
+    assert_int_equal(check(), E_EXIST);
+}
+
+static void an_interrupted_forced_start_can_be_repeated(void **state)
+{
+    cluster_id++;
+    note(false);
+    assert_int_equal(check(), 0);
+    assert_int_equal(check(), 0);
+}
+
+static void without_a_record_the_stored_members_must_be_the_founders(void **state)
+{
+    assert_int_equal(check(), 0);
+    cluster_id++;
+    assert_int_equal(check(), E_EXIST);
+    on_disk.consistent_term = 1; /* the store has only a part of the founders so far */
+    assert_int_equal(check(), 0);
+}
+
+static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
+{
+    const struct pb_conf_change cc = {.type = PB_ADD_LEARNER_NODE, .node_id = 3};
+    struct raft_entry e = {.term = 1,
+                           .type = RAFT_ENTRY_CONF_CHANGE,
+                           .data = rcbuf_new(&heap.alloc, pb_conf_change_size(&cc))};
+    (void)pb_conf_change_write(&cc, e.data->data);
+    on_disk.entries = &e;
+    on_disk.entry_count = 1;
+    assert_int_equal(check(), 0);
+    e.term = 2;
+    assert_int_equal(check(), E_EXIST);
+    rcbuf_unref(e.data);
+}
+
+#define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(only_the_last_start_counts), CASE(an_interrupted_forced_start_can_be_repeated),
+        CASE(without_a_record_the_stored_members_must_be_the_founders),
+        CASE(without_a_record_an_addition_in_the_wal_counts_too)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
