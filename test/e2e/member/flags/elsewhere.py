@@ -48,6 +48,8 @@ CASES = (
     ("audit", "--audit-writes adds the writes that were made", "audit-log audit-writes"),
     ("auth", "logins: both kinds of hash verify", "auth-password-hash"),
     ("cluster", "rejoin: a wiped member becomes a voter again under a new ID", "auto-rejoin"),
+    ("cluster", "starts: a majority bootstraps with the flag", "bootstrap-with-majority"),
+    ("cluster", "starts: a supervisor forces again", "allow-repeated-force"),
     ("sandbox", "--sandbox=off binds nothing", "sandbox"),
     ("sandbox", "a crash leaves a core file only with --enable-core-dumps", "enable-core-dumps"),
     ("scenario", "memory: what needs more is refused, what frees it goes on", "memory-limit"),
