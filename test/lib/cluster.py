@@ -22,7 +22,7 @@ from ports import free_port
 READY = "ready to serve client requests"
 # For cases that go through many elections and do not mind additional ones.
 QUICK_ELECTIONS = ("--heartbeat-interval=30", "--election-timeout=300")
-# The environment in which a cluster bootstraps without all of its members. Other programs ignore it.
+# The environment in which a cluster bootstraps without some members. Other programs ignore it.
 WITH_MAJORITY = {"ETCD_BOOTSTRAP_WITH_MAJORITY": "true"}
 # A follower that misses this many entries needs a snapshot.
 SNAPSHOT_LAG = 120

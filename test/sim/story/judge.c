@@ -107,7 +107,7 @@ static bool is_known(const struct machine *blank, const struct machine *leader)
     return false;
 }
 
-/* Returns a member on the leader's list that has wanted writes. An unmounted volume shows nothing. */
+/* Returns a member on the leader's list whose mounted volume has wanted writes. */
 static const struct machine *founder_with_data(const struct machine *leader)
 {
     const struct story *s = leader->story;
