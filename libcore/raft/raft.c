@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "raft/raft_infer_int.h"
 #include "raft/raft_int.h"
 
 enum { LINE_BYTES_MAX = 2048 };
@@ -529,6 +530,7 @@ static int raft_init(struct raft *r, const struct raft_restored *in, struct errm
     r->handed_state.commit = in->hard_state.commit;
     r->handed_role = r->state;
     r->handed_lead = r->lead;
+    raft__infer_commit(r);
     log_birth(r);
     return 0;
 }

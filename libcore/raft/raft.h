@@ -38,7 +38,8 @@ struct raft_opts {
     bool disable_conf_change_checks;  /* scenario driver only */
     bool lease_based_reads;           /* needs check_quorum */
     bool upstream_votes;              /* scenario driver only: a candidate asks for votes before its
-                                          term and log are on disk, and is not told of a higher term */
+                                          term and log are on disk, and is not told of a higher
+                                          term; responses to messages of an earlier term count */
     bool tell_repeated_acks;      /* scenario driver only: a line when storage repeats an index */
     bool apply_unstable;          /* committed entries are handed out before they are stable here */
     size_t message_bytes_max;     /* entries in one append; 0: none but one entry each */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "raft/raft_infer_int.h"
 #include "raft/raft_int.h"
 
 struct reader {
@@ -101,6 +102,22 @@ static int read_v2(struct reader in, struct raft_conf_change *out)
         if (rc < 0) return rc;
     }
     return 0;
+}
+
+/* A request has an ID, by which its proposer finds the result. A ConfChangeV2 has no such field,
+ * and is always a proposal. */
+bool raft__change_was_proposed(const struct raft_entry *e)
+{
+    enum { ID = 1 };
+    ASSERT(e->type != RAFT_ENTRY_NORMAL);
+    if (e->type == RAFT_ENTRY_CONF_CHANGE_V2) return true;
+    if (e->data == NULL) return false;
+    struct reader in = {e->data->data, e->data->data + e->data->len};
+    struct field f;
+    while (in.at < in.end && read_field(&in, &f) == 0) {
+        if (f.number == ID) return f.value != 0;
+    }
+    return false;
 }
 
 int raft_conf_change_decode(const struct raft_entry *e, struct raft_conf_change *out)

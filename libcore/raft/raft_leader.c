@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "raft/raft_infer_int.h"
 #include "raft/raft_int.h"
 
 enum { REASON_BYTES_MAX = 128 };
@@ -82,9 +83,9 @@ static void check_conf_change(struct raft *r, struct raft_entry *e, raft_index i
     *e = (struct raft_entry){.type = RAFT_ENTRY_NORMAL};
 }
 
-static bool has_conf_change(const struct raft_message *m)
+bool raft__has_conf_change(const struct raft_message *m)
 {
-    ASSERT(m->entry_count > 0);
+    ASSERT(m->entries != NULL || m->entry_count == 0);
     for (size_t i = 0; i < m->entry_count; i++)
         if (m->entries[i].type != RAFT_ENTRY_NORMAL) return true;
     return false;
@@ -93,7 +94,7 @@ static bool has_conf_change(const struct raft_message *m)
 static int append_proposal(struct raft *r, const struct raft_message *m)
 {
     ASSERT(r->state == RAFT_LEADER);
-    if (!has_conf_change(m)) return raft__append_entries(r, m->entries, m->entry_count);
+    if (!raft__has_conf_change(m)) return raft__append_entries(r, m->entries, m->entry_count);
     struct raft_entry *copy;
     int rc = raft_entries_copy(r->alloc, m->entries, m->entry_count, &copy);
     if (rc < 0) return rc;
@@ -176,6 +177,9 @@ static void progress_answered(struct raft *r, struct raft__progress *pr,
 static void append_accepted(struct raft *r, struct raft__progress *pr, const struct raft_message *m)
 {
     ASSERT(!m->reject);
+    /* That only reports the term, to a message of an earlier one. As the end of a probe, it would
+     * have the whole log or a snapshot sent to a member that lacks nothing. */
+    if (m->index == 0 && !r->opts.upstream_votes) return;
     bool news = raft__progress_update(pr, m->index);
     /* An answer to a probe that brought no news still ends the probing. */
     if (!news && !(pr->match == m->index && pr->state == RAFT_PROBE)) return;

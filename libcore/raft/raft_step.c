@@ -3,6 +3,7 @@
  * A table per state has the handler of each message; an empty slot means that the state ignores it. */
 #include <inttypes.h>
 
+#include "raft/raft_infer_int.h"
 #include "raft/raft_int.h"
 
 typedef int (*step_fn)(struct raft *r, const struct raft_message *m);
@@ -256,6 +257,7 @@ static int handle_append(struct raft *r, const struct raft_message *m)
         raft__log_append(&r->log, first, m->entry_count - have);
     }
     raft__log_commit_to(&r->log, m->commit < last ? m->commit : last);
+    if (raft__has_conf_change(m)) raft__infer_commit(r);
     answer_append(r, m, last);
     return 0;
 }
@@ -436,6 +438,9 @@ static int candidate_vote_resp(struct raft *r, const struct raft_message *m)
                                                                  : RAFT_MSG_VOTE_RESP;
     ASSERT(r->state == RAFT_CANDIDATE || r->state == RAFT_PRE_CANDIDATE);
     if (m->type != mine) return 0; /* of our pre-candidacy in this term */
+    /* A grant names the term that was asked for, so this one is from before the current term. */
+    const bool stale = mine == RAFT_MSG_PRE_VOTE_RESP && !m->reject && m->term != r->term + 1;
+    if (stale && !r->opts.upstream_votes) return 0;
     raft__log_line(r, LOG_INFO, "%" PRIx64 " received %s%s from %" PRIx64 " at term %" PRIu64,
                    r->opts.id, raft_message_name(m->type), m->reject ? " rejection" : "", m->from,
                    r->term);
