@@ -553,7 +553,7 @@ int node_apply_new(const struct node_apply_opts *opts, const struct apply_start 
     n->storage_version = opts->storage_version;
     n->storage_version_due = true;
     n->snapshot_last = opts->snapshot_index;
-    n->published = opts->ready;
+    n->published = n->ready = opts->ready;
     n->damage.found = opts->damaged;
     init_lists(n);
     n->opts.apply.waits = node__waits;

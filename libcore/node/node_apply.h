@@ -183,7 +183,7 @@ enum node_apply_output_kind {
     NODE_APPLY_ASK_VERSIONS,      /* get /version from `members`; a reference is given */
     NODE_APPLY_ASK_LEARNER,       /* did the other members accept the learner `peer.id`? */
     NODE_APPLY_STORAGE_VERSION,   /* write `version` to the store, outside raft */
-    NODE_APPLY_READY,             /* the member is published: serve clients now */
+    NODE_APPLY_READY,             /* published, and its store has a commit: serve clients now */
     NODE_APPLY_STOPPED,           /* after NODE_STOPPING: nothing waits or is uncommitted */
     NODE_APPLY_REMOVED,           /* this member was removed from the cluster: stop */
     NODE_APPLY_FATAL              /* exit with this message */

@@ -154,7 +154,7 @@ struct node_apply {
     /* The member's own requests. */
     uint64_t publish_id;
     int64_t publish_due_ns;
-    bool published;
+    bool published, ready; /* its attributes are applied; READY was handed out */
     int64_t version_due_ns;
     bool versions_asked;
     etcd_version version_proposed; /* in this term; not again before `version_retry_ns` */

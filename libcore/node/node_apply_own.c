@@ -107,8 +107,26 @@ static void publish(struct node_apply *n)
 static void publish_step(struct node_apply *n)
 {
     ASSERT(n->timeout_ns > 0);
+    if (n->published && n->durable == 0 && !n->commit.open) n->commit.wanted = true;
     if (n->published) return;
     if (n->publish_id == 0 || (n->lead != 0 && n->now_ns >= n->publish_due_ns)) publish(n);
+}
+
+/* Until its first commit, the store looks like that of a member that has never run. If the WAL were
+ * lost then, the next start would bootstrap again, without the writes of clients.
+ *
+ * The commit waits up to a tick for the cluster's first version. With another commit for that, a
+ * new store would exceed a quota that upstream's fits. */
+static void ready_step(struct node_apply *n)
+{
+    ASSERT(n->published || !n->ready);
+    if (n->ready || !n->published) return;
+    if (n->durable == 0) {
+        n->commit.wanted |= !n->commit.open && membership_version(apply_members(n->core)).len > 0;
+    } else if (node__apply_reserve(n, 1) == 0) {
+        n->ready = true;
+        node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_READY});
+    }
 }
 
 /* --- alarms -------------------------------------------------------------------------------------- */
@@ -219,6 +237,7 @@ void node__own_start(struct node_apply *n)
 {
     ASSERT(n->opts.ids != NULL);
     if (n->publish_id == 0 && !n->published && !n->stopping) publish(n);
+    ready_step(n);
 }
 
 void node__own_tick(struct node_apply *n)
@@ -238,11 +257,8 @@ void node__own_tick(struct node_apply *n)
 void node__own_applied(struct node_apply *n, const struct apply_output *out)
 {
     ASSERT(out->index > 0);
-    if (out->request_id != 0 && out->request_id == n->publish_id && !n->published &&
-        node__apply_reserve(n, 1) == 0) {
-        n->published = true;
-        node__apply_out(n, (struct node_apply_output){.kind = NODE_APPLY_READY});
-    }
+    if (out->request_id != 0 && out->request_id == n->publish_id) n->published = true;
+    ready_step(n);
     /* A downgrade takes effect after one interval, so that a prompt cancel changes nothing. */
     if (out->members_changed) {
         bool downgrading = membership_downgrade(apply_members(n->core)).enabled;
