@@ -26,13 +26,18 @@ static uint64_t meta_number(const struct backend *b, struct backend_read *read, 
 }
 
 int storage_describe(const struct backend *b, struct backend_read *read, const struct alloc *alloc,
-                     struct raft_snapshot *snapshot, struct errmsg *em)
+                     struct raft_message *m, struct errmsg *em)
 {
+    struct raft_snapshot *snapshot = m->snapshot;
     raft_index index = meta_number(b, read, "consistent_index");
     /* This member was elected while it still installs a snapshot itself. */
     if (index < snapshot->meta.index) return E_AGAIN;
+    /* It has been deposed since. Upstream would take the snapshot, and have a log that ends in a
+     * later term than its own. */
+    const raft_term term = meta_number(b, read, "term");
+    if (term > m->term) return E_AGAIN;
     snapshot->meta.index = index;
-    snapshot->meta.term = meta_number(b, read, "term");
+    snapshot->meta.term = term;
     struct membership *members = NULL;
     struct buf json;
     buf_init(&json, alloc, SNAP_JSON_BYTES_MAX);

@@ -27,9 +27,10 @@ enum { STORAGE_PATH_BYTES_MAX = DATADIR_PATH_BYTES_MAX + 32 };
 
 /* Makes the snapshot of a SEND_SNAPSHOT describe the store as `read` sees it, which is what the
  * caller then sends. Any thread. Errors: E_AGAIN the store is older than the snapshot that raft
- * asks for; E_NOMEM, E_CORRUPT, E_TOOBIG, those of the backend. */
+ * asks for, or of a later term than the message; E_NOMEM, E_CORRUPT, E_TOOBIG, those of the
+ * backend. */
 int storage_describe(const struct backend *b, struct backend_read *read, const struct alloc *alloc,
-                     struct raft_snapshot *snapshot, struct errmsg *em);
+                     struct raft_message *m, struct errmsg *em);
 
 enum storage_incoming_step {
     STORAGE_INCOMING_IDLE,

@@ -63,14 +63,13 @@ static void report(void *arg, raft_id to, int rc)
 static int prepare(struct sender *x)
 {
     struct server *s = x->s;
-    struct raft_snapshot *snapshot = x->message.snapshot;
     int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
     if (rc == E_STEPPED_ASIDE)
         errmsg_set(&x->em, "this member has stepped aside; run `etcd-ctl doctor` for it");
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
     bbolt_writer_list_contents(x->image.writer);
-    rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, snapshot, &x->em);
+    rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, &x->message, &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         server__pace(s, &x->pace);
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;

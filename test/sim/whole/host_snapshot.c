@@ -205,7 +205,7 @@ static void send_store(struct host *h, struct job *job)
     const struct tables *t = h->p->tables;
     struct backend_read *read = NULL;
     int rc = t->backend.read_begin(t->backend.arg, &read, NULL);
-    if (rc == 0) rc = storage_describe(&t->backend, read, &h->region.alloc, m->snapshot, NULL);
+    if (rc == 0) rc = storage_describe(&t->backend, read, &h->region.alloc, m, NULL);
     t->backend.read_end(read);
     lasting_step(h->sim, LASTING_IN_TRANSFER);
     if (rc == 0 && !damage_is_met(h, 100)) {
