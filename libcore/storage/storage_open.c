@@ -43,7 +43,8 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     if (rc == 0) rc = wal_log_scan(&r, lacks_entries, &w, em);
     *whole = rc == 0 && r.log.received.index == 0;
     wal_log_close(&r);
-    return rc > 0 || rc == E_WAL_SEQUENCE || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
+    const bool has_gap = rc == E_WAL_SEQUENCE || rc == E_WAL_CRC;
+    return rc > 0 || has_gap || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
 }
 
 static int refuse_lost(struct storage_start *st, const char *why, struct errmsg *em)

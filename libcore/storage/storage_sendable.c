@@ -86,11 +86,19 @@ static void on_step(void *arg, const struct wal_step *s)
     if (s->record.type == WAL_SNAPSHOT) on_snapshot(h, s);
 }
 
+/* A segment before the gap may be readable, but a lost record may have replaced its entries. */
+static void on_restart(void *arg, raft_index first)
+{
+    struct storage_sendable *h = arg;
+    (void)storage_sendable_observer(h, h->alloc);
+    h->floor = first;
+}
+
 struct wal_observer storage_sendable_observer(struct storage_sendable *h, const struct alloc *alloc)
 {
     memset(h, 0, sizeof *h);
     h->alloc = alloc;
-    return (struct wal_observer){.step = on_step, .arg = h};
+    return (struct wal_observer){.step = on_step, .restart = on_restart, .arg = h};
 }
 
 raft_index storage_sendable_refusal(const struct storage_sendable *h,

@@ -185,6 +185,11 @@ int storage_open_wal(struct storage_start *st, raft_index consistent_index, stru
     if (rc < 0) return rc;
     if (st->survey.repaired)
         LOG(st->storage.opts->log, LOG_INFO, "repaired WAL", LOGF_STR("path", dir->wal));
+    if (st->survey.stray_segments > 0) {
+        LOG(st->storage.opts->log, LOG_WARN,
+            "ignoring old WAL segments before a gap; the later ones suffice",
+            LOGF_STR("path", dir->wal), LOGF_UINT("segments", st->survey.stray_segments));
+    }
     st->floor = st->snapshot.index;
     if (st->contents.skipped.index != 0) st->snapshot = st->contents.skipped;
     rc = read_ids(st, em);

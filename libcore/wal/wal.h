@@ -50,6 +50,8 @@ struct wal_step; /* wal/wal_log.h */
 /* Is shown what each record does to the raft log, in their order. */
 struct wal_observer {
     void (*step)(void *arg, const struct wal_step *step);
+    /* The earlier records do not count: the log begins at the segment with this first index. */
+    void (*restart)(void *arg, raft_index first);
     void *arg;
 };
 

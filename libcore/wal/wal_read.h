@@ -187,6 +187,7 @@ struct wal_survey {
     size_t snapshot_count;
     raft_index last_index; /* of the last entry, or of a later snapshot */
     bool repaired;         /* wal_survey_open() has cut off a torn end */
+    size_t stray_segments; /* before a gap; the log begins after them */
     /* private */
     struct wal_opts opts;
     const char *dir;
@@ -196,7 +197,12 @@ struct wal_survey {
 /* Reads the whole log and changes nothing. With a `guess` (may be NULL) of the snapshot that it will be opened at, the segments
  * from there on are locked, if they can be, and their entries kept.
  *
- * Owner:   borrows `dir` until wal_survey_deinit(), for which it gives `*out`.   Errors: of the reader; a torn end is none. */
+ * A purged segment can come back, whole or in part, as after a second rsync. So the log begins
+ * after the last gap between segments, if the later ones reach back to the newest snapshot.
+ *
+ * Owner:   borrows `dir` until wal_survey_deinit(), for which it gives `*out`.
+ * Errors:  of the reader; a torn end is none. If they do not reach back: E_WAL_SEQUENCE a segment
+ *          is missing; E_WAL_CRC a segment does not continue the one before. */
 int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snapshot *guess,
                struct wal_survey *out, struct errmsg *em);
 

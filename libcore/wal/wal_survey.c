@@ -143,6 +143,7 @@ static void tell_progress(const struct wal_survey *s, const struct wal_reader *r
         LOGF_UINT("segments", wal_reader_segment_count(r)), LOGF_UINT("index", s->last_index));
 }
 
+/* Reads from the reader's segment on. */
 static int scan(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l,
                 struct errmsg *em)
 {
@@ -163,6 +164,63 @@ static int scan(struct wal_survey *s, struct wal_reader *r, struct snapshot_list
     return snapshot_trim(l, commit, &s->snapshots, &s->snapshot_count);
 }
 
+/* --- gaps between segments -------------------------------------------------------------------- */
+
+/* Returns the first segment after the last missing one, or 0. */
+static size_t after_last_missing(const struct wal_reader *r)
+{
+    size_t i = wal_reader_segment_count(r) - 1;
+    while (i > 0 && wal_reader_segment(r, i).seq == wal_reader_segment(r, i - 1).seq + 1)
+        i--;
+    return i;
+}
+
+/* Returns true if the reader has stopped at the checksum with which a later segment begins. */
+static bool stopped_at_seam(const struct wal_survey *s, const struct wal_reader *r, int rc)
+{
+    return rc == E_WAL_CRC && wal_reader_at(r) > s->stray_segments && r->offset_before == 0;
+}
+
+static void begin_at(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l, size_t i)
+{
+    const struct wal_observer *observer = s->opts.observer;
+    ASSERT(i > s->stray_segments);
+    s->stray_segments = i;
+    s->last_index = l->count = 0;
+    wal_reader_seek(r, i, 0, 0);
+    if (observer != NULL) observer->restart(observer->arg, wal_reader_segment(r, i).first);
+}
+
+/* Checks that a start needs no segment before the gap. */
+static int check_gap(const struct wal_survey *s, const struct wal_reader *r, struct errmsg *em)
+{
+    ASSERT(s->stray_segments > 0);
+    const struct wal_segment_info before = wal_reader_segment(r, s->stray_segments - 1);
+    const struct wal_segment_info after = wal_reader_segment(r, s->stray_segments);
+    if (s->snapshot_count > 0 && s->snapshots[s->snapshot_count - 1].index >= after.first) return 0;
+    const bool missing = after.seq != before.seq + 1;
+    const int rc = missing ? E_WAL_SEQUENCE : E_WAL_CRC;
+    errmsg_set(em, "%s: %s between \"%s\" and \"%s\", and no snapshot follows that gap",
+               err_text(rc), missing ? "a segment is missing" : "records are missing", before.name,
+               after.name);
+    return rc;
+}
+
+static int scan_after_gaps(struct wal_survey *s, struct wal_reader *r, struct snapshot_list *l,
+                           struct errmsg *em)
+{
+    const size_t first = after_last_missing(r);
+    if (first > 0) begin_at(s, r, l, first);
+    int rc = scan(s, r, l, em);
+    while (stopped_at_seam(s, r, rc)) {
+        gathered_drop(s);
+        begin_at(s, r, l, wal_reader_at(r));
+        errmsg_set(em, "%s", "");
+        rc = scan(s, r, l, em);
+    }
+    return rc == 0 && s->stray_segments > 0 ? check_gap(s, r, em) : rc;
+}
+
 /* ---- the face ---------------------------------------------------------------------------------------------- */
 
 int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snapshot *guess,
@@ -173,7 +231,7 @@ int wal_survey(const struct wal_opts *o, const char *dir, const struct wal_snaps
     struct wal_reader *r = NULL;
     if (guess != NULL) gather_begin(&s, *guess);
     int rc = wal_reader_open_all(o, dir, &r, em);
-    if (rc == 0) rc = scan(&s, r, &l, em);
+    if (rc == 0) rc = scan_after_gaps(&s, r, &l, em);
     s.opts.observer = NULL;
     wal_reader_close(r);
     alloc_free(o->alloc, l.v, l.cap * sizeof *l.v);
