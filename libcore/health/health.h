@@ -161,6 +161,9 @@ void health_hear(struct health *h, const struct raft_message *m);
 /* Follows raft's step of an append or a heartbeat. Returns true, and acts, if the leader has
  * committed another entry than this member at the same index. */
 bool health_compare_logs(struct health *h, const struct raft_message *m);
+/* Notes that a leader has committed other entries than this member from `index` on. Acts. */
+void health_logs_differ(struct health *h, raft_id leader, raft_index index, raft_term term,
+                        raft_term remote_term);
 /* Notes a read index that raft has confirmed, which may answer a probe. */
 void health_read_answered(struct health *h, const struct raft_read *read);
 

@@ -190,16 +190,23 @@ bool health_compare_logs(struct health *h, const struct raft_message *m)
     if (m->from != st.lead || m->term != st.hard_state.term) return false;
     if (c->leader_term != m->term) *c = conflict_in(h, m, st.hard_state.commit);
     if (c->index == 0 || m->commit < c->index) return false;
+    health_logs_differ(h, m->from, c->index, c->term, c->remote_term);
+    return true;
+}
+
+void health_logs_differ(struct health *h, raft_id leader, raft_index index, raft_term term,
+                        raft_term remote_term)
+{
+    ASSERT(index > 0);
     LOG(h->opts.log, LOG_ERROR, "this member's data differs from that of a majority",
-        LOGF_HEX("remote-peer-id", m->from), LOGF_UINT("commit-index", c->index),
-        LOGF_UINT("term", c->term), LOGF_UINT("remote-peer-term", c->remote_term),
+        LOGF_HEX("remote-peer-id", leader), LOGF_UINT("commit-index", index),
+        LOGF_UINT("term", term), LOGF_UINT("remote-peer-term", remote_term),
         LOGF_STR("cause", "they have committed different entries, as after volumes were rolled "
                           "back"),
         LOGF_STR("advice", "stop it and run `etcd-utl snapshot save`, since it may have writes "
                            "that the others have lost; then replace it"),
         LOGF_STR("advice-code", "keep,replace"));
     health__judge(h, HEALTH_DIVERGED_DATA);
-    return true;
 }
 
 void health_log_replaced(struct health *h)

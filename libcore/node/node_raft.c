@@ -122,6 +122,7 @@ static void out_write(struct node_raft *n, struct node_persist write)
     n->unwritten = (struct raft_hard_state){0};
     n->rest_since_ns = 0;
     node__election_write(n, &write);
+    node__terms_write(n, &write);
     node__out(n, (struct node_raft_output){.kind = NODE_RAFT_PERSIST, .u.persist = write});
 }
 
@@ -182,6 +183,7 @@ static void on_apply(struct node_raft *n, struct raft_apply *a)
     n->handed_index = a->entries[a->entry_count - 1].index;
     n->synced_told = synced_index(n);
     health_entries_committed(n->health, a->entries, a->entry_count);
+    node__terms_committed(n, a->entries, a->entry_count);
     /* A leader's first entry is in force: rounds that could not begin before can now. */
     for (size_t i = 0; i < a->entry_count; i++)
         if (a->entries[i].type == RAFT_ENTRY_NORMAL && rcbuf_bytes(a->entries[i].data).len == 0)
@@ -214,6 +216,16 @@ static bool repeats_ack(struct node_raft *n, const struct raft_message *m)
     return m->term == last.term && m->index == last.index && st.hard_state.commit > last.commit;
 }
 
+/* Completes the message of a snapshot. Returns false if it is not to be sent now. */
+static bool snapshot_leaves(struct node_raft *n, struct raft_message *m)
+{
+    ASSERT(m->type == RAFT_MSG_SNAP);
+    if (!node__transfer_begins(n, m->to)) return false;
+    if (node__terms_attach(n, m) == 0) return true;
+    node__transfer_ended(n, m->to, false);
+    return false;
+}
+
 static void on_send(struct node_raft *n, struct raft_message *m)
 {
     ASSERT(m->to != n->opts.id);
@@ -222,7 +234,7 @@ static void on_send(struct node_raft *n, struct raft_message *m)
         return;
     }
     if (repeats_ack(n, m) || node__grant_is_stale(n, m)) return;
-    if (m->type == RAFT_MSG_SNAP && !node__transfer_begins(n, m->to)) {
+    if (m->type == RAFT_MSG_SNAP && !snapshot_leaves(n, m)) {
         raft_message_deinit(m, n->alloc);
         return;
     }
@@ -685,6 +697,7 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     list_init(&n->moves);
     list_init(&n->transfers.arrivals);
     node__log_init(n, restored);
+    node__terms_init(n, restored->hard_state.commit);
     int rc = make_core(n, restored, first, first_count, em);
     if (rc == 0) rc = node__health_new(n);
     if (rc < 0) {
@@ -735,6 +748,7 @@ void node_persist_deinit(struct node_persist *p, const struct alloc *alloc)
 {
     ASSERT(p != NULL);
     raft_entries_free(alloc, p->entries, p->entry_count);
+    rcbuf_unref(p->terms);
     if (p->snapshot != NULL) {
         rcbuf_unref(p->snapshot->data);
         alloc_free(alloc, p->snapshot, sizeof *p->snapshot);

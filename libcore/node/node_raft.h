@@ -12,6 +12,7 @@
 
 #include "node/node.h"
 #include "node/node_log_sizes.h"
+#include "node/node_terms.h"
 #include "node/node_transfer.h"
 
 struct node_raft;
@@ -29,6 +30,7 @@ struct node_raft_opts {
     raft_index floor_wanted;            /* as if a COMPACT_LOG had named it */
     raft_index barrier_index;           /* entries up to this index are never sent */
     const struct node_log_sizes *sizes; /* of the WAL's entries; copied; may be NULL */
+    const struct node_terms *terms;     /* likewise */
     uint64_t seed;
     struct node_ids *ids;       /* borrowed for life; shared */
     struct node_status *status; /* borrowed for life; both halves write it */
@@ -157,6 +159,7 @@ struct node_persist {
     size_t entry_count;
     struct raft_hard_state hard_state;
     struct raft_snapshot *snapshot; /* NULL: none */
+    struct rcbuf *terms; /* for the records of snapshots (node_terms.h); NULL: as before */
     bool must_sync;
 };
 

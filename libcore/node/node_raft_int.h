@@ -133,6 +133,8 @@ struct node_raft {
     raft_index offered_index; /* of the snapshot that raft knows of */
     int64_t catch_up_until_ns;
     struct node__transfers transfers;
+    struct node_terms terms; /* of the committed entries */
+    bool terms_unwritten;    /* the WAL's writer lacks a change of them */
     struct node__early early;
 
     /* Leadership (node_raft_lead.c). */
@@ -259,5 +261,16 @@ void node__reads_pump(struct node_raft *n);
 void node__reads_leader_changed(struct node_raft *n);
 void node__reads_answered(struct node_raft *n, const struct raft_read *read);
 void node__reads_fail_list(struct node_raft *n, struct list *head, int error);
+
+/* Terms. */
+void node__terms_init(struct node_raft *n, raft_index commit);
+void node__terms_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
+/* Gives the terms to a write that needs them, or to a snapshot's message. Errors: E_NOMEM. */
+void node__terms_write(struct node_raft *n, struct node_persist *write);
+int node__terms_attach(const struct node_raft *n, struct raft_message *m);
+/* Returns true, and steps aside, if the snapshot's sender has committed other entries. */
+bool node__terms_differ(struct node_raft *n, const struct raft_message *m);
+/* Takes the terms of a snapshot that has replaced the log. */
+void node__terms_adopt(struct node_raft *n, const struct raft_message *m);
 
 #endif

@@ -224,6 +224,7 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     raft_status(n->core, &before);
     if (health_abstains(n->health) || !health_admits_message_if_blank(n->health, m)) return false;
     if (n->stopping || n->disk_full) return false;
+    if (m->term >= before.hard_state.term && node__terms_differ(n, m)) return false;
     /* raft takes the sender of a snapshot for the leader, which a donor need not be. */
     bool of_leader = !m->reject || (m->from == before.lead && m->term == before.hard_state.term);
     if (of_leader && raft_step(n->core, m) < 0) return false;
@@ -232,6 +233,7 @@ bool node_raft_snapshot(struct node_raft *n, const struct raft_message *m)
     n->kept_index = n->transfers.installing = after.first - 1;
     n->kept_bytes = 0;
     node_log_sizes_reset(&n->sizes, n->kept_index);
+    node__terms_adopt(n, m);
     health_log_replaced(n->health);
     return true;
 }

@@ -109,13 +109,15 @@ int peer_snap_frame_put(const struct raft_message *m, struct buf *out)
                                   .index = m->snapshot->meta.index,
                                   .term = m->snapshot->meta.term};
     size_t snapshot_size = pb_snapshot_size(&s);
-    int rc = buf_reserve(out, 8 + SCALARS_BYTES_MAX + pb_len_size(FIELD_SNAPSHOT, snapshot_size));
+    const size_t size = peer_message_size(m) + pb_len_size(FIELD_SNAPSHOT, snapshot_size);
+    int rc = buf_reserve(out, 8 + size);
     if (rc < 0) return rc;
-    uint8_t *start = out->data + out->len;
-    uint8_t *at = start + 8 + write_scalars(m, start + 8);
-    at = pb_snapshot_write(&s, pb_write_len(at, FIELD_SNAPSHOT, snapshot_size));
-    endian_store_be64(start, (uint64_t)(at - start) - 8);
-    out->len += (size_t)(at - start);
+    const struct peer_sink sink = peer_sink_of_buf(out);
+    endian_store_be64(out->data + out->len, size);
+    out->len += 8;
+    peer_message_write(m, &sink);
+    uint8_t *at = pb_write_len(out->data + out->len, FIELD_SNAPSHOT, snapshot_size);
+    out->len = (size_t)(pb_snapshot_write(&s, at) - out->data);
     return 0;
 }
 

@@ -16,6 +16,7 @@
 #define STORAGE_SENDABLE_H
 
 #include "node/node_log_sizes.h"
+#include "node/node_terms.h"
 #include "storage/storage.h"
 #include "wal/wal_change.h"
 #include "wal/wal_read.h"
@@ -41,6 +42,8 @@ struct storage_sendable {
     struct storage_sendable_rows learners; /* the IDs of the learners that entries add */
     struct storage_sendable_rows hazards;  /* the version that upstream needs for each entry */
     struct node_log_sizes sizes;
+    struct node_terms terms;          /* of the log, with its uncommitted end */
+    struct node_terms received_terms; /* of the last snapshot from a leader */
 };
 
 /* Empties `h`, and returns the observer that fills `h` during wal_survey(). Borrows `alloc` until

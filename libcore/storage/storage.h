@@ -30,6 +30,9 @@ struct storage_writer {
     void *arg;
     raft_index received_index; /* of the last snapshot from a leader */
     bool sync_asked;           /* by a write of this batch */
+    /* Those of the last PERSIST that had any, for the records of snapshots. */
+    uint8_t terms[NODE_TERMS_BYTES_MAX];
+    size_t terms_len;
 };
 
 /* Adds a borrowed PERSIST to the batch.

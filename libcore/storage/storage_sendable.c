@@ -12,6 +12,7 @@
 #include "pb/raftpb.h"
 #include "snap/marker.h"
 #include "wal/wal_log.h"
+#include "wal/wal_terms.h"
 
 /* The file holds the index in decimal, padded so that a torn write shows, and a newline. */
 enum { FLOOR_DIGITS = 20 };
@@ -62,6 +63,8 @@ static void on_entry(struct storage_sendable *h, const struct pb_entry *e)
     note_hazard(h, e);
     h->has_request |= e->type == PB_ENTRY_NORMAL && e->data.len > 0;
     node_log_sizes_add(&h->sizes, e->index, e->data.len);
+    node_terms_add(&h->terms, e->index, e->term,
+                   e->type == PB_ENTRY_NORMAL ? e->data : BYTES_EMPTY);
 }
 
 /* A member's own snapshot is of an entry that its WAL has. A restored one is too, but comes before
@@ -73,6 +76,9 @@ static void on_snapshot(struct storage_sendable *h, const struct wal_step *s)
     h->snapshot = index;
     if (s->received || changed || s->known_term == 0 || !h->has_request) raise_floor(h, index);
     if (s->received) node_log_sizes_reset(&h->sizes, index);
+    struct node_terms terms;
+    node_terms_decode(wal_terms_of(s->record.data), s->received ? &h->received_terms : &terms);
+    if (!s->received) node_terms_merge(&h->terms, &terms);
 }
 
 static void on_step(void *arg, const struct wal_step *s)
@@ -81,7 +87,10 @@ static void on_step(void *arg, const struct wal_step *s)
     if (s->void_from != 0) {
         rows_cut(&h->learners, s->void_from);
         rows_cut(&h->hazards, s->void_from);
+        node_terms_cut(&h->terms, s->void_from);
     }
+    if (s->installs != 0) h->terms = h->received_terms;
+    if (s->hole) node_terms_cut(&h->terms, 0);
     if (s->record.type == WAL_ENTRY) on_entry(h, &s->entry);
     if (s->record.type == WAL_SNAPSHOT) on_snapshot(h, s);
 }

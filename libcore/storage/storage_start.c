@@ -343,6 +343,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     node.floor_wanted = st->floor;
     node.barrier_index = barrier(st, state);
     node.sizes = &st->sendable.sizes;
+    node.terms = &st->sendable.terms;
     if (opts->force_new_cluster)
         rc = force_new_cluster(st, state->members, &disk, opts->checks_force, &restored, &forced,
                                em);

@@ -6,6 +6,23 @@
 #include "base/err_kind.h"
 #include "env/failpoint.h"
 #include "snap/snap_v2.h"
+#include "wal/wal_terms.h"
+
+/* A leader's snapshot ends the earlier terms, even if it has none. */
+static void keep_terms(struct storage_writer *w, const struct node_persist *p)
+{
+    const struct bytes terms = rcbuf_bytes(p->terms);
+    ASSERT(terms.len <= sizeof w->terms);
+    if (p->terms == NULL && p->snapshot == NULL) return;
+    if (terms.len > 0) memcpy(w->terms, terms.data, terms.len);
+    w->terms_len = terms.len;
+}
+
+static int write_record(const struct storage_writer *w, struct wal_snapshot record,
+                        const struct raft_conf_state *conf, struct errmsg *em)
+{
+    return wal_save_terms(w->wal, record, conf, bytes_of(w->terms, w->terms_len), em);
+}
 
 /* The record only counts once a hard state commits its index. That state comes before any entry,
  * since a crash must not leave entries after a snapshot that does not count. */
@@ -23,13 +40,14 @@ static int write_received(struct storage_writer *w, const struct node_persist *p
     if (rc < 0) return err_kind(rc) == E_NOSPACE ? E_AGAIN : rc;
     FAILPOINT("raftBeforeWALSaveSnaphot");
     w->received_index = meta->index;
-    rc = wal_save_snapshot(w->wal, (struct wal_snapshot){meta->index, meta->term}, &meta->conf, em);
+    rc = write_record(w, (struct wal_snapshot){meta->index, meta->term}, &meta->conf, em);
     FAILPOINT("raftAfterSaveSnap");
     return rc < 0 ? rc : wal_save(w->wal, &state, NULL, 0, em);
 }
 
 int storage_write(struct storage_writer *w, const struct node_persist *p, struct errmsg *em)
 {
+    keep_terms(w, p);
     int rc = p->snapshot != NULL ? write_received(w, p, em) : 0;
     if (rc < 0) return rc;
     w->sync_asked |= p->must_sync;
@@ -60,7 +78,7 @@ int storage_write_snap_record(struct storage_writer *w, const struct storage_sna
     FAILPOINT("raftBeforeWALSaveSnaphot");
     const struct wal_snapshot record = {snap->index, snap->term};
     int rc = wal_save_commit(w->wal, snap->index, em);
-    return rc < 0 ? rc : wal_save_snapshot(w->wal, record, snap->conf, em);
+    return rc < 0 ? rc : write_record(w, record, snap->conf, em);
 }
 
 bool storage_sync_due(const struct storage_writer *w)

@@ -13,6 +13,7 @@
 #include "wal/wal_change.h"
 #include "wal/wal_conf.h"
 #include "wal/wal_int.h"
+#include "wal/wal_terms.h"
 
 /* The fields of an entry before its data bytes: type, term, index, tag and length. */
 enum { ENTRY_HEAD_BYTES_MAX = 4 * (1 + PB_VARINT_BYTES_MAX) };
@@ -276,7 +277,8 @@ int wal_save_commit(struct wal *w, raft_index commit, struct errmsg *em)
     return wal_save(w, &s, NULL, 0, em);
 }
 
-enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED = 1001 }; /* far from upstream's fields */
+/* Far from upstream's fields. */
+enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED = 1001, SNAPSHOT_TERMS = 1002 };
 
 struct wal_change wal_change_of(struct bytes record)
 {
@@ -291,14 +293,19 @@ struct wal_change wal_change_of(struct bytes record)
     return change;
 }
 
-int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
-                      struct errmsg *em)
+struct bytes wal_terms_of(struct bytes record)
 {
-    return wal_save_change(w, snap, conf, (struct wal_change){0, 0}, em);
+    struct pb_reader r = pb_reader_of(record);
+    struct pb_field f;
+    while (pb_next(&r, &f) == 1) {
+        if (f.wire == PB_WIRE_LEN && f.number == SNAPSHOT_TERMS) return f.data;
+    }
+    return BYTES_EMPTY;
 }
 
-int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
-                    struct wal_change change, struct errmsg *em)
+static int save_snapshot(struct wal *w, struct wal_snapshot snap,
+                         const struct raft_conf_state *conf, struct wal_change change,
+                         struct bytes terms, struct errmsg *em)
 {
     ASSERT(conf != NULL || snap.index == 0);
     int rc = usable(w, em);
@@ -313,12 +320,31 @@ int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_c
         rc = pb_put_uint(&data, SNAPSHOT_COMPACTED, (uint64_t)change.compacted);
     if (rc == 0 && change.imported > 0)
         rc = pb_put_uint(&data, SNAPSHOT_IMPORTED, (uint64_t)change.imported);
+    if (rc == 0 && terms.len > 0) rc = pb_put_bytes(&data, SNAPSHOT_TERMS, terms);
     if (rc == 0) rc = wal__put_record(w, WAL_SNAPSHOT, buf_bytes(&data), BYTES_EMPTY, em);
     buf_deinit(&data);
     if (rc < 0) return rc;
     if (snap.index > w->last_index) w->last_index = snap.index;
     w->sync_due = true;
     return 0;
+}
+
+int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
+                      struct errmsg *em)
+{
+    return save_snapshot(w, snap, conf, (struct wal_change){0, 0}, BYTES_EMPTY, em);
+}
+
+int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
+                    struct wal_change change, struct errmsg *em)
+{
+    return save_snapshot(w, snap, conf, change, BYTES_EMPTY, em);
+}
+
+int wal_save_terms(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
+                   struct bytes terms, struct errmsg *em)
+{
+    return save_snapshot(w, snap, conf, (struct wal_change){0, 0}, terms, em);
 }
 
 bool wal_sync_due(const struct wal *w)

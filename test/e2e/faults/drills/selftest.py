@@ -37,7 +37,7 @@ PLANTED = [
      "mkdir once 2>/dev/null || { rm -rf volumes/a/member; exit 1; }"),
     ("overwritten", "found a; unmount a; rewind a; mount a", "a",
      "mountpoint -q volumes/a && rm -rf volumes/a/member; exit 1"),
-    # Nor does a rollback of the others, unless a snapshot has come.
+    # Nor does a rollback of the others, even if a snapshot has come.
     ("overwritten", "found a b c; start a; stop a; rewind b c", "a",
      "rm -rf volumes/a/member; exit 1"),
     ("crash", "found a; stop a", "a", "kill -ABRT $$"),
