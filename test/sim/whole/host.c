@@ -1,5 +1,6 @@
 /* A host's lanes, its ticks and its end. */
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "mvcc/replace.h"
 #include "node/node_health.h"
@@ -221,6 +222,7 @@ void host_deinit(struct host *h)
 {
     region_reset(&h->region);
     simdisk_free(h->disk);
+    free(h->stray.content);
 }
 
 void host_fail(struct host *h, const char *what, int rc, const struct errmsg *em)

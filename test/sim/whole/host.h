@@ -22,6 +22,7 @@
 #include "simdisk.h"
 #include "storage/start.h"
 #include "storage/transfer.h"
+#include "stray.h"
 #include "watch/publish.h"
 #include "watch/watch.h"
 
@@ -170,6 +171,7 @@ struct host {
     struct map_u64 synced_entries; /* by index and term, also those that were replaced later */
     uint64_t lineage_id;           /* the last that it has had */
     raft_index synced_snapshot;    /* the newest one that was received */
+    struct stray stray;
 
     /* Faults. */
     int64_t tick_us;
@@ -235,6 +237,8 @@ void host_replied(struct host *h, const struct node_reply *reply);
 /* Takes the content of a message that has arrived. */
 void host_receive(struct host *h, struct raft_message *m);
 void host_send(struct host *h, const struct raft_message *m);
+/* Replaces the message's entries by copies that outlive its sender's memory. */
+void host_copy_entries(struct sim *s, struct raft_message *m);
 /* Reports a broken connection to `peer`; `refused` if a new one was refused too. */
 void host_lose_peer(struct host *h, raft_id peer, bool refused);
 struct node_peers host_peers(struct host *h);

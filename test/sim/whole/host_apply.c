@@ -1,4 +1,6 @@
 /* The apply actor of a host. */
+#include <inttypes.h>
+
 #include "alarm/alarm.h"
 #include "node/node_pause.h"
 #include "sim.h"
@@ -64,6 +66,15 @@ static void cancel_defragment(struct host *h)
     h->p->defragment_canceled = true;
 }
 
+/* Otherwise only the WAL would show that the member has had clients. */
+static void become_ready(struct host *h)
+{
+    h->p->ready = true;
+    if (node_apply_durable(h->p->apply) > 0) return;
+    world_fail(&h->sim->world, "durability: member %" PRIu64 " serves before its first commit",
+               h->id);
+}
+
 static void carry_out(struct host *h, struct node_apply_output *o)
 {
     switch (o->kind) {
@@ -82,7 +93,7 @@ static void carry_out(struct host *h, struct node_apply_output *o)
         break;
     case NODE_APPLY_MEMBERS: membership_unref(o->u.members); break;
     case NODE_APPLY_ALARMS: alarm_unref(o->u.alarms); break;
-    case NODE_APPLY_READY: h->p->ready = true; break;
+    case NODE_APPLY_READY: become_ready(h); break;
     case NODE_APPLY_STOPPED: close_files(h); break;
     case NODE_APPLY_FATAL: host_fail(h, "apply", E_CORRUPT, o->u.fatal); break;
     case NODE_APPLY_DEFRAGMENT:

@@ -25,25 +25,38 @@ static struct rcbuf *copy_data(const struct alloc *alloc, const struct rcbuf *da
     return data == NULL ? NULL : rcbuf_copy(alloc, rcbuf_bytes(data));
 }
 
-/* A message outlives its sender's memory. */
+void host_copy_entries(struct sim *s, struct raft_message *m)
+{
+    const struct alloc *alloc = &s->region.alloc;
+    const struct raft_entry *entries = m->entries;
+    m->entries = m->entry_count > 0 ? alloc_new(alloc, m->entry_count * sizeof *entries) : NULL;
+    for (size_t i = 0; i < m->entry_count; i++) {
+        m->entries[i] = entries[i];
+        m->entries[i].data = copy_data(alloc, entries[i].data);
+    }
+}
+
+/* Upstream's members neither name their commit index in an election, nor read another's. Some
+ * clusters need that hint to make progress, so they get it when the faults end. */
+static bool lacks_hint(const struct host *h, const struct raft_message *m)
+{
+    const bool elects = m->type == RAFT_MSG_VOTE || m->type == RAFT_MSG_VOTE_RESP ||
+                        m->type == RAFT_MSG_PRE_VOTE || m->type == RAFT_MSG_PRE_VOTE_RESP;
+    return elects && !h->sim->healing && (h->lacks_reports || h->sim->hosts[m->to].lacks_reports);
+}
+
 void host_send(struct host *h, const struct raft_message *m)
 {
     struct sim *s = h->sim;
-    const struct alloc *alloc = &s->region.alloc;
     struct raft_message copy = *m;
+    if (lacks_hint(h, m)) copy.commit = 0;
     /* As if the first entries had filled the message, and the next message were lost. */
     if (m->type == RAFT_MSG_APP && m->index == 0 && m->entry_count > 1 && !s->healing)
         copy.entry_count = (size_t)world_scale(&s->world, 1, (int64_t)m->entry_count);
     bool aimed = s->lasting.phase == LASTING_STRUCK && s->plan.lasting->passes != NULL;
     if (aimed && !s->plan.lasting->passes(s, &copy)) return;
     if (!host_stream_write(h, &copy)) return;
-    copy.entries = NULL;
-    if (copy.entry_count > 0)
-        copy.entries = alloc_new(alloc, copy.entry_count * sizeof *m->entries);
-    for (size_t i = 0; i < copy.entry_count; i++) {
-        copy.entries[i] = m->entries[i];
-        copy.entries[i].data = copy_data(alloc, m->entries[i].data);
-    }
+    host_copy_entries(s, &copy);
     net_send(&s->net, &copy);
 }
 

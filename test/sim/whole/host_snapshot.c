@@ -182,6 +182,7 @@ static struct transfer *dial(struct host *h, const struct raft_message *m, uint6
     t->to = &s->hosts[m->to];
     t->to_life = t->to->life;
     t->message = *m;
+    host_copy_entries(s, &t->message);
     t->message.snapshot = alloc_new(&s->region.alloc, sizeof *m->snapshot);
     *t->message.snapshot = *m->snapshot;
     t->message.snapshot->data = rcbuf_copy(&s->region.alloc, rcbuf_bytes(m->snapshot->data));

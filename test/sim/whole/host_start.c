@@ -180,6 +180,7 @@ static void come_up(struct host *h, const struct storage_start *st)
     node_peers_start(&peers, h->p->tables->state.members);
     world_note(&s->world, "starts", h->id, host_index(h), wal_last_index(st->wal));
     s->counts[COUNT_TORN_WALS] += st->survey.repaired;
+    s->counts[COUNT_STRAY_SEGMENTS] += st->survey.stray_segments > 0;
     s->counts[COUNT_RESUMED_COMPACTIONS] += mvcc_compact_pending(h->p->mvcc);
     bool durable = h->lost_power || !wal_sync_due(st->wal);
     if (durable && wal_last_index(st->wal) > h->synced) h->synced = wal_last_index(st->wal);
@@ -192,6 +193,7 @@ static void come_up(struct host *h, const struct storage_start *st)
     if (!st->awaits_repair) damage_repaired(h);
     if (!st->awaits_repair) audit_all(h);
     if (world_chance(&s->world, 50)) node_raft_advance(h->p->raft, s->plan.election_ticks - 2);
+    stray_copy(h);
     host_maintenance_start(h);
     host_begin_ticks(h);
     host_wake(h, LANE_RAFT);
@@ -209,6 +211,7 @@ void host_start(struct host *h)
         (void)datadir_init(&h->dir, "d", NULL);
     }
     if (h->sim->plan.rejoins && rejoin_holds_back(h)) return;
+    stray_return(h);
     host_crash_soon(h, 20, 24);
     process_new(h);
     struct storage_start st = {.storage = h->p->storage};

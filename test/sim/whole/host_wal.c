@@ -109,6 +109,29 @@ static bool spans_sectors(const struct node_persist *p)
     return p->entry_count > 0 && rcbuf_bytes(p->entries[0].data).len > SIMDISK_SECTOR_BYTES;
 }
 
+/* Returns after how many entries the process is to be killed in this write, or 0. */
+static size_t tear_after(struct host *h, const struct node_persist *p)
+{
+    struct sim *s = h->sim;
+    if (p->entry_count == 0 || p->snapshot != NULL) return 0;
+    const bool planned = (s->plan.faults & 1U << FAULT_CRASH_IN_IO) != 0 && !s->healing;
+    if (!planned || p->entry_count == 1 || !world_chance(&s->world, 2)) return missed_tear(h, p);
+    return 1 + world_below(&s->world, p->entry_count);
+}
+
+/* A large batch takes several calls, and its hard state comes last. Returns true after a kill. */
+static bool tears(struct host *h, const struct node_persist *p)
+{
+    const size_t count = tear_after(h, p);
+    if (count == 0) return false;
+    world_note(&h->sim->world, "tears a write", h->id, p->entries[count - 1].index, 0);
+    h->sim->counts[COUNT_TORN_BATCHES]++;
+    if (wal_save(h->p->writer.wal, NULL, p->entries, count, NULL) == 0)
+        (void)wal_sync(h->p->writer.wal, NULL);
+    h->dying = true;
+    return true;
+}
+
 static void write_batch(struct host *h)
 {
     struct process *p = h->p;
@@ -116,6 +139,7 @@ static void write_batch(struct host *h)
     while (!list_empty(&p->unwritten)) {
         struct job *job = (struct job *)p->unwritten.next;
         const struct storage_snapshot snap = snapshot_of(job);
+        if (!job->is_record && tears(h, &job->u.persist)) return;
         int rc = job->is_record ? storage_write_snap_record(&p->writer, &snap, &em)
                                 : storage_write(&p->writer, &job->u.persist, &em);
         if (rc == E_AGAIN) return;

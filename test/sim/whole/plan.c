@@ -197,7 +197,7 @@ void plan_draw(struct plan *p, struct world *w)
     static void (*const themes[])(struct plan *, struct world *) = {
         focus_on_resets,  focus_on_leases,  focus_on_leases, focus_on_snapshots, focus_on_snapshots,
         focus_on_birth,   focus_on_members, focus_on_reads,  rejoin_plan,        focus_on_damage,
-        focus_on_repeats, focus_on_repeats, focus_on_slices};
+        focus_on_repeats, focus_on_repeats, focus_on_slices, missed_plan};
     *p = (struct plan){.founders = sizes[world_below(w, sizeof sizes / sizeof *sizes)]};
     p->duration_us = world_chance(w, 2) ? world_between(w, 30 * WORLD_S, 120 * WORLD_S)
                                         : world_between(w, 5 * WORLD_S, 12 * WORLD_S);

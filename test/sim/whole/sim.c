@@ -181,6 +181,7 @@ static void begin(struct sim *s, const struct runner_seed *seed)
         host_start_in(&s->hosts[id], world_between(w, WORLD_MS, 200 * WORLD_MS));
     clients_begin(s);
     faults_begin(s);
+    missed_begin(s);
     if (s->plan.rejoins) rejoin_begin(s);
 }
 

@@ -8,6 +8,7 @@
 #include "health/isolation.h"
 #include "host.h"
 #include "lasting.h"
+#include "missed.h"
 #include "ref.h"
 #include "rejoin.h"
 #include "runner.h"
@@ -76,7 +77,8 @@ struct plan {
     int64_t think_us;    /* at most, between two steps of a writer */
     int64_t patience_us; /* after which a client may cancel its call */
     bool locks, auth, compacts, reconfigures;
-    bool damages; /* stores */
+    bool damages;    /* stores */
+    uint32_t misses; /* so many voters are added while one is down; see missed.h */
 
     /* Faults. */
     uint32_t faults;        /* a set of 1 << enum fault_kind */
@@ -108,6 +110,7 @@ struct sim {
     struct arena arena;
     struct lasting lasting;
     struct rejoins rejoins;
+    struct missed missed;
     int64_t last_lease;
     raft_id odd_one;       /* not 0: a fault has given it other data than the cluster's */
     raft_term steady_term; /* not 0: no leader of a later term may appear */
