@@ -46,6 +46,7 @@ def two_of_five_elect_no_leader(folder, program=None):
     cluster = Cluster(folder, LAX, "--max-learners=2", "--pre-vote=false",
                       programs=[None, program and program(), None]).start()
     first, behind, torn = cluster.members
+    granted = f"received MsgVoteResp from {behind.hex_id}"
     cluster.make_leader(first)
     learners = [cluster.add(learner=True).start() for _ in range(2)]
     cluster.expect_equal_hashes()
@@ -66,7 +67,6 @@ def two_of_five_elect_no_leader(folder, program=None):
     torn.flags += QUICK_ELECTIONS
     behind.spawn()
     torn.spawn()
-    granted = f"received MsgVoteResp from {behind.hex_id}"
     until(lambda: torn.log().count(granted) > 1 or "became leader" in torn.log(), "two elections")
     expect("became leader" in torn.log(), False, "two of five voters elect a leader")
     torn.kill()
