@@ -3,8 +3,8 @@ import contextlib
 import http.server
 import threading
 
-from cluster import QUICK_ELECTIONS, Cluster, ClusterMember, release, upstream
-from harness import expect, until
+from cluster import QUICK_ELECTIONS, READY, Cluster, ClusterMember, release, upstream
+from harness import expect, tree, until
 from rejoin import expect_back, expect_idle, listed, started, waits_for, wipe
 
 REQUESTS = 24
@@ -79,7 +79,8 @@ def a_copy_takes_no_place(folder, program=lambda: None):
     expect(listed(witness), before)
     old = wipe(real.start())  # the real member is still replaced, and the copy stays out
     expect_back(cluster, real.spawn(), old)
-    expect_idle(copy)
+    # It exits if it has asked between the removal and the addition.
+    expect((tree(copy.data), READY in copy.log()), ({}, False))
 
 
 def an_earlier_release_rejoins(folder):

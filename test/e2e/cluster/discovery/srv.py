@@ -90,6 +90,8 @@ def slow_founder(folder):
 def late_founder(folder):
     """The others list it under a number until it has started."""
     late, *others = rejoining_seekers(folder)
+    for m in others:
+        m.flags += ("--bootstrap-with-majority",)
     for m in [m.spawn() for m in others]:
         m.await_log(READY)
     for m in (*others, late):
