@@ -172,6 +172,7 @@ static void end_job(struct node_apply *n)
     n->compaction.job = NULL;
     node__compaction_move(n, NODE__COMPACTION_IDLE);
     node__answer_compacted(n);
+    if (!mvcc_compact_pending(n->mvcc)) n->compaction.bytes_max = 0;
 }
 
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to)

@@ -29,16 +29,18 @@ static bool awaits_commit(const struct node_apply *n, size_t entry_bytes)
     return runs > 0 && stored < quota && runs + entry_bytes > (quota - stored) / RUNS_SHARE;
 }
 
-/* A slow reader can keep a compaction from beginning for a minute, which entries must not wait. */
+/* A compaction begins once its entry is committed to the store, which may take long on a slow disk.
+ * After that only a slow reader delays it, but for up to a minute, which entries must not wait. */
 static bool compaction_advances(struct node_apply *n)
 {
     struct node__compaction *c = &n->compaction;
     if (c->state == NODE__COMPACTION_STUCK || n->defrag.running != NULL) return false;
     if (c->state != NODE__COMPACTION_IDLE) {
-        c->idle_ns = 0;
+        c->idle_index = 0;
         return true;
     }
-    if (c->idle_ns == 0) c->idle_ns = n->now_ns;
+    if (c->idle_index == 0 || n->durable < c->idle_index) c->idle_ns = n->now_ns;
+    if (c->idle_index == 0) c->idle_index = n->applied;
     return n->now_ns - c->idle_ns < node__election_ns(n);
 }
 
@@ -49,7 +51,7 @@ static bool awaits_compaction(struct node_apply *n, size_t entry_bytes)
     struct node__compaction *c = &n->compaction;
     if (!mvcc_compact_pending(n->mvcc)) {
         c->bytes_max = 0;
-        c->idle_ns = 0;
+        c->idle_index = 0;
         return false;
     }
     const uint64_t quota = quota_bytes(n);
@@ -76,6 +78,6 @@ bool node__admit_growth(struct node_apply *n, const struct raft_entry *e)
     n->compaction.holds_entries = awaits_compaction(n, entry_bytes) && may_wait(n);
     if (!n->compaction.holds_entries && !(awaits_commit(n, entry_bytes) && may_wait(n)))
         return true;
-    n->commit.wanted |= !mvcc_active_is_trivial(n->mvcc);
+    n->commit.wanted |= n->commit.entries > 0;
     return false;
 }

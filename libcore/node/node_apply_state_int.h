@@ -43,8 +43,9 @@ struct node__compaction {
     bool pruning; /* the index, from the listing of the last portion on, and beside its commit */
     int64_t prune_longest_ns;
     /* For node_apply_quota.c. */
-    uint64_t bytes_max; /* in use and in the runs, until none is pending; 0: not decided */
-    int64_t idle_ns;    /* since when the next one has not begun; 0: it has */
+    uint64_t bytes_max;    /* in use and in the runs, until none is pending; 0: not decided */
+    raft_index idle_index; /* applied when the next one had not begun; 0: it has */
+    int64_t idle_ns;       /* when the store last lacked that index */
     bool holds_entries;
 };
 

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "alarm/alarm.h"
 #include "base/assert.h"
 #include "sim.h"
 
@@ -51,6 +52,7 @@ void history_measure(struct host *h, struct backend_memory *store, bool copy)
     struct history *y = &h->p->history;
     if (y->policy.opts.threshold == 0) return;
     y->in_use_bytes = bytes_of_rows(h->sim, count_rows(store));
+    y->shown_bytes = (uint64_t)y->in_use_bytes;
     if (copy || y->in_use_bytes > h->file_bytes) h->file_bytes = y->in_use_bytes;
 }
 
@@ -175,6 +177,40 @@ int64_t history_step(struct host *h)
     if (action.report) check_report(h);
     if (action.compact_at != 0) check_proposal(h, &f, action.compact_at);
     return action.compact_at;
+}
+
+static bool excuses_growth(const struct host *h)
+{
+    const struct process *p = h->p;
+    return p->history.switching || p->defragmenting || atomic_load(&p->status.damaged) ||
+           h->wal_full || h->store_full || h->over_quota ||
+           alarm_has(apply_alarms(node_apply_core(p->apply)), ALARM_NOSPACE);
+}
+
+/* Beside a running compaction, the store may take half of what it had left of the quota. One entry
+ * may have begun before it has reached that bound. */
+void history_check_growth(struct host *h)
+{
+    struct history *y = &h->p->history;
+    struct history_growth *g = &y->growth;
+    if (y->policy.opts.threshold == 0) return;
+    if (!mvcc_compact_pending(h->p->tables->mvcc)) {
+        *g = (struct history_growth){0};
+        return;
+    }
+    const int64_t quota = APPLY_QUOTA_BYTES_DEFAULT;
+    const uint64_t entries = g->applied > 0 ? host_index(h) - g->applied : 0;
+    g->applied = host_index(h);
+    g->excused |= excuses_growth(h);
+    if (!g->settled && g->from_bytes < y->in_use_bytes) g->from_bytes = y->in_use_bytes;
+    g->settled |= entries > 0;
+    const int64_t from = g->from_bytes > quota / 2 ? g->from_bytes : quota / 2;
+    const bool beyond = g->running > 0 && g->running > mvcc_compact_finished(h->p->mvcc) &&
+                        !g->excused &&
+                        y->in_use_bytes > from + (from < quota ? (quota - from) / 2 : 0);
+    g->beyond = beyond ? g->beyond + entries : 0;
+    if (g->beyond > 1)
+        world_fail(&h->sim->world, "quota: member %" PRIu64 " outruns its compaction", h->id);
 }
 
 void history_done(struct host *h, int error)

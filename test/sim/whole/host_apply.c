@@ -120,6 +120,7 @@ void host_apply_flush(struct host *h)
     node_apply_space(apply, disk_space(h));
     if (node_apply_run(apply, host_now_ns(h), h->budget)) host_wake(h, LANE_APPLY);
     coverage_pauses(h->sim->counts, node_apply_pauses(apply));
+    history_check_growth(h);
     while (!h->dying && node_apply_take(apply, &o) > 0)
         carry_out(h, &o);
     watch_publish(&h->p->publisher);

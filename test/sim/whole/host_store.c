@@ -246,6 +246,7 @@ static void list_portion(struct host *h, struct job *job)
 
 void host_compact(struct host *h, struct mvcc_compact *job)
 {
+    h->p->history.growth.running = mvcc_compact_rev(job);
     host_post(h, LANE_WORKER, list_portion)->u.object = job;
 }
 

@@ -100,6 +100,18 @@ static void a_slow_reader_holds_entries_for_one_election_timeout(void **state)
     mvcc_view_close(&reader);
 }
 
+static void entries_wait_for_a_slow_commit_of_the_compactions_entry(void **state)
+{
+    w.in_use_bytes = QUOTA * 70 / 100;
+    (void)member_compaction(&w, mvcc_revision(w.mvcc));
+    assert_true(is_applied(member_put(&w, 1)));
+    w.in_use_bytes = QUOTA * 80 / 100;
+    const struct member_client *c = member_put(&w, 1);
+    assert_false(is_applied(c));
+    member_tick(&w, 20 * MEMBER_TICK_NS);
+    assert_false(is_applied(c));
+}
+
 static void no_entry_waits_on_a_low_disk(void **state)
 {
     const struct member_client *c = put_beside_a_compaction();
@@ -115,6 +127,7 @@ int main(void)
         T(entries_wait_for_the_end_of_a_compaction),
         T(entries_take_the_pages_that_it_frees),
         T(a_slow_reader_holds_entries_for_one_election_timeout),
+        T(entries_wait_for_a_slow_commit_of_the_compactions_entry),
         T(no_entry_waits_on_a_low_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
