@@ -16,6 +16,10 @@ import (
 
 const rootPassword = "root"
 
+// The only user that may be added without a password. Ours refuses to give it one, and refuses
+// invalid hashes too (doc/reference/differences.md).
+const passwordless = "di"
+
 var authKinds = []kind{
 	{200, (*gen).rangeOp}, {30, (*gen).rangeStreamOp}, {200, (*gen).putOp}, {60, (*gen).deleteOp},
 	{200, (*gen).txnOp}, {30, (*gen).grantOp}, {15, (*gen).revokeOp}, {30, (*gen).renewOp},
@@ -57,7 +61,7 @@ func (g *gen) user() string {
 	if g.one(30) {
 		return choose(g, "", "ünï", strings.Repeat("u", 600))
 	}
-	return choose(g, "root", "ann", "ann", "bob", "bob", "cy", "di")
+	return choose(g, "root", "ann", "ann", "bob", "bob", "cy", passwordless)
 }
 
 func (g *gen) role() string {
@@ -73,7 +77,7 @@ func (g *gen) passwordOf(user string) string {
 		return rootPassword
 	}
 	if g.one(12) {
-		return choose(g, "", "other", strings.Repeat("p", 72), strings.Repeat("p", 73))
+		return choose(g, "", "other", strings.Repeat("p", 72), strings.Repeat("q", 73))
 	}
 	return "usual"
 }
@@ -104,7 +108,10 @@ func (g *gen) userOp() {
 		r := &pb.AuthUserChangePasswordRequest{Name: user, Password: g.passwordOf(user)}
 		if user != "root" && g.one(4) {
 			r.Password = ""
-			r.HashedPassword = choose(g, "not base64", base64.StdEncoding.EncodeToString([]byte("x")))
+			r.HashedPassword = base64.StdEncoding.EncodeToString([]byte("$2a$04$" + strings.Repeat("a", 53)))
+		}
+		if user == passwordless {
+			r.Password, r.HashedPassword = "", ""
 		}
 		g.manage("UserChangePassword", r)
 		g.add("forget", forgetJWT{user})
@@ -113,7 +120,7 @@ func (g *gen) userOp() {
 	case 6, 7, 8, 9:
 		r := &pb.AuthUserAddRequest{Name: user, Password: g.passwordOf(user)}
 		if g.one(3) {
-			r.Options = &authpb.UserAddOptions{NoPassword: user != "root" && g.one(2)}
+			r.Options = &authpb.UserAddOptions{NoPassword: user == passwordless}
 		}
 		g.manage("UserAdd", r)
 	default:
