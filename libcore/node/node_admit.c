@@ -184,13 +184,17 @@ bool node_admit_unsticks(const struct node_admit *a, uint64_t cost)
 
 /* --- deletions -------------------------------------------------------------------------------- */
 
+/* Measured deletions have taken up to this part more than the cost of their keys. */
+enum { DELETION_MARGIN_SHARE = 6 };
+
 /* About half of a deletion's memory is the pages of its commit. */
 bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
 {
     const uint64_t limit = atomic_load(&a->cgroup_bytes);
     if (limit == 0 || bytes <= NODE_SMALL_DELETION_BYTES) return true;
     const uint64_t reusable = atomic_load(&a->reusable_bytes);
-    const uint64_t more = bytes - (reusable < bytes / 2 ? reusable : bytes / 2);
+    const uint64_t reused = reusable < bytes / 2 ? reusable : bytes / 2;
+    const uint64_t more = bytes + bytes / DELETION_MARGIN_SHARE - reused;
     return atomic_load(&a->cgroup_used) + atomic_load(&a->deleting_bytes) + more <= limit;
 }
 

@@ -118,13 +118,18 @@ static enum grpc_code call(const char *service, const char *name, const Protobuf
     return s.code;
 }
 
+static uint64_t with_margin(uint64_t bytes)
+{
+    return bytes + bytes / 6;
+}
+
 /* The request needs exactly the memory for `keys` keys. */
 static void expect_need(const char *service, const char *name, const ProtobufCMessage *request,
                         int keys)
 {
     char text[64];
     (void)snprintf(text, sizeof text, "deleting %d keys", keys);
-    const uint64_t bytes = (uint64_t)keys * KEY_COST;
+    const uint64_t bytes = with_margin((uint64_t)keys * KEY_COST);
     assert_int_equal(call(service, name, request, bytes - 1), GRPC_RESOURCE_EXHAUSTED);
     assert_non_null(strstr(w.error, text));
     assert_int_equal(mvcc_live_count(w.f.member.mvcc), KEYS);
@@ -176,19 +181,23 @@ static void a_piece_is_deleted_without_any_memory_left(void **state)
 
 static void nothing_is_counted_if_all_keys_would_fit(void **state)
 {
-    assert_int_equal(delete_range("0", "3", apply_deletion_bytes_max(w.f.member.mvcc)), GRPC_OK);
+    assert_int_equal(delete_range("0", "3", with_margin(apply_deletion_bytes_max(w.f.member.mvcc))),
+                     GRPC_OK);
     assert_int_equal(w.waits, 0);
 }
 
 static void other_deletions_and_the_pages_that_lmdb_keeps_count(void **state)
 {
     const uint64_t bytes = (uint64_t)KEYS * KEY_COST;
+    w.admit.cgroup_bytes = UINT64_C(2) * USED;
     assert_true(node_admit_deletion(&w.admit, bytes));
-    assert_int_equal(delete_range("0", "3", 2 * bytes - 1), GRPC_RESOURCE_EXHAUSTED);
+    assert_int_equal(delete_range("0", "3", bytes + with_margin(bytes) - 1),
+                     GRPC_RESOURCE_EXHAUSTED);
     node_admit_deletion_done(&w.admit, bytes);
     w.admit.reusable_bytes = bytes;
-    assert_int_equal(delete_range("0", "3", bytes / 2 - 1), GRPC_RESOURCE_EXHAUSTED);
-    assert_int_equal(delete_range("0", "3", bytes / 2), GRPC_OK);
+    assert_int_equal(delete_range("0", "3", with_margin(bytes) - bytes / 2 - 1),
+                     GRPC_RESOURCE_EXHAUSTED);
+    assert_int_equal(delete_range("0", "3", with_margin(bytes) - bytes / 2), GRPC_OK);
 }
 
 static void measuring_survives_each_failed_allocation(void **state)
