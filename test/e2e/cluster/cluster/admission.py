@@ -48,7 +48,8 @@ def expect_only_its_state(member):
 
 
 def a_late_founder_admits_nobody(folder):
-    cluster = Cluster(folder, LAX, CHEAP, "--enable-v2", *QUICK_ELECTIONS)
+    cluster = Cluster(folder, LAX, CHEAP, "--enable-v2", "--bootstrap-with-majority",
+                      *QUICK_ELECTIONS)
     a, b, late = cluster.members
     late.initial_cluster = cluster.initial_cluster()
     late.flags += ("--election-timeout=50000",)  # so that its wait does not count as long

@@ -182,6 +182,7 @@ def founded_again(folder):
         member.kill()
     for member in cluster[:2]:
         shutil.rmtree(member.data)
+        member.env |= WITH_MAJORITY
     start(*cluster[:2])
     lineage_id(*cluster[:2])
     cluster[0].insist("put", "b", "both sides have writes")

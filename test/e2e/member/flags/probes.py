@@ -144,7 +144,7 @@ def no_fsync(folder):
 def elections(folder):
     """With the default timeouts, a hundred elections take longer than the deadline."""
     m = beside(folder, f"http://127.0.0.1:{free_port()}", "--heartbeat-interval=1",
-               "--election-timeout=5", "--pre-vote=false").spawn()
+               "--election-timeout=5", "--pre-vote=false", "--bootstrap-with-majority").spawn()
     until(lambda: "became candidate at term 100" in m.log(), "elections that raise the term")
 
 
