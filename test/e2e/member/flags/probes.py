@@ -114,7 +114,8 @@ def commits(folder):
     m = Member(folder, "--backend-batch-interval=1h", "--backend-batch-limit=5").start()
     until(lambda: '"storage":"3.7.0"' in m.http("/version")[2], "the member has settled")
     before = metric(m, name)
-    m.ctl("txn", input="\n" + "".join(f"put k{i} v\n" for i in range(6)) + "\n\n")
+    for i in range(5):
+        m.ctl("put", f"k{i}", "v")
     until(lambda: metric(m, name) > before, "a commit by the limit")
     before = metric(m, name)
     m.ctl("put", "a", "1")
