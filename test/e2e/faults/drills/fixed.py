@@ -47,6 +47,8 @@ ADVISED = {
     # b applies the whole log of a on top of the backup, and so has its keys at other revisions.
     "found a b; stop b; copy a; restore b": "replace-peer",
     "found a b c +careful; add d; stop d; rewind a b c; start d": "replace",
+    # The starts give b and c the time to write so much that a is sent a snapshot.
+    "found a b c +snapshots; stop a; rewind b c; " + "start b c; " * 6 + "start a": "replace",
 }
 
 
