@@ -211,7 +211,8 @@ def register(tap):
         for each, kind in ((False, "simple tokens"), (True, "JWTs")):
             tap.long_case(f"revocations: every way at {where}, {kind}", plain,
                           cells(where, each, WAYS))
-            tap.long_case(f"revocations: Go loses no event at {where}, {kind}", plain,
+            steady = where.replace("lagging ", "")  # nothing holds the follower back here
+            tap.long_case(f"revocations: Go loses no event at {steady}, {kind}", plain,
                           go_loses_no_event(where, each))
     for case in (an_expired_token_keeps_its_watch, a_lagging_check_does_not_open_a_shared_feed):
         tap.long_case(f"revocations: {case.__name__.replace('_', ' ')}", plain, case)

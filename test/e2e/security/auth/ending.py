@@ -1,9 +1,9 @@
 """Tokens that must end: those of an earlier password, and expired ones at a member that lagged.
 The suite `proxy` has the matrix of watches and renewals."""
-from auth_api import BAD_TOKEN, CHEAP, OK, OLD_REVISION, Api, secured
+from auth_api import BAD_TOKEN, CHEAP, OK, OLD_REVISION, Api, Background, secured
 from cluster import Cluster, upstream
 from harness import expect, until
-from jwts import key_flag
+from jwts import key_flag, write
 from lagging import sent_while_it_lags, with_follower
 from raw import KV, MAINTENANCE, message
 from replicated import UNAVAILABLE, Patient
@@ -29,6 +29,20 @@ def an_old_jwt_does_nothing(folder):
                 expect(api.call(*request, token=old).status, OLD_REVISION, request[0])
             expect(api.lease("Grant", (1, 60), token=deleted).status, OLD_REVISION)
             expect(api.auth("UserList", token=new).status, OK)
+
+
+def a_watch_resumes_with_the_new_password(folder):
+    with secured(folder) as (member, api):
+        file = write(f"{folder}/password", b"alice-secret")
+        expect(api.put("a", "before").status, OK)
+        with Background(member, "--user=alice", f"--password-file={file}", "watch", "a",
+                        "--rev=1") as watch:
+            watch.wait_for("before")
+            write(file, b"new")
+            api.must("UserChangePassword", (1, "alice"), (2, "new"))
+            expect(api.put("a", "after").status, OK)
+            watch.wait_for("after")
+            expect(watch.output(), "PUT\na\nbefore\nPUT\na\nafter\n")
 
 
 def a_lagging_member_refuses_an_old_root(folder, jwt):
@@ -81,6 +95,7 @@ def upstreams_tokens_work(folder, jwt):
 
 def register(tap):
     tap.case("ending: an old JWT does nothing", an_old_jwt_does_nothing)
+    tap.case("ending: a watch resumes with the new password", a_watch_resumes_with_the_new_password)
     for jwt, kind in ((False, "simple tokens"), (True, "JWTs")):
         (tap.long_case if jwt else tap.case)(
             f"ending: a lagging member refuses an old root, {kind}",
