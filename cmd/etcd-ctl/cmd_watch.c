@@ -262,8 +262,9 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
     w->output.resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
     if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out))
-        cli_warn(&w->ctl->err, "--resume-file counts an event as handled once it is in the "
-                               "pipe; only `-- COMMAND` handles each event at least once");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--resume-file` cannot know which events the reader of a pipe has "
+                        "handled; handle each with `-- COMMAND`, or append the output to a file");
     return resume_load(&w->output.resume, &t->watcher, em);
 }
 
@@ -317,11 +318,11 @@ const struct cli_command ctl_watch_command = {
         "  ETCD_WATCH_KEY_RAW        the key as it is, unless it contains NUL\n"
         "  ETCD_WATCH_VALUE_RAW      the value as it is, unless it contains NUL\n"
         "  ETCD_WATCH_VALUE_FILE     the name of a file that always has the value\n"
-        "  ETCD_WATCH_MOD_REVISION   the revision of the event\n"
-        "  ETCD_WATCH_REVISION       the revision in the header of the response\n"
+        "  ETCD_WATCH_REVISION       the revision of the event\n"
+        "  ETCD_WATCH_MOD_REVISION   the same\n"
         "A variable that would exceed 128 KiB is not set.\n\n"
         "With --resume-file, the watch continues after a restart, and the command gets every event "
-        "at least once. A program that reads the output from a pipe can still miss events. If the "
+        "at least once. Without a command, the output must not be a pipe. If the "
         "file exists, it overrides --rev, and --count handles the rest of the last revision before "
         "it exits. The exit code is 8 if the file's revision has been compacted, or belongs to "
         "another cluster.\n\n"

@@ -30,7 +30,6 @@ int watch_target_of(struct ctl *ctl, const struct cli_flags *flags, const struct
                     struct watch_target *out, bool *range, struct errmsg *em);
 
 /* Runs the target's command for one event (watch_exec.c). Returns an exit code; what went wrong has been said. */
-int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision,
-              const Mvccpb__Event *event);
+int watch_run(struct ctl *ctl, const struct cli_words *command, const Mvccpb__Event *event);
 
 #endif

@@ -44,8 +44,8 @@ static void warn_if_unset(struct ctl *ctl, const char *text, int64_t revision, c
 }
 
 /* Starts the command with the event in its environment. Returns an exit code. */
-static int start(struct ctl *ctl, const struct cli_words *command, int64_t revision,
-                 const Mvccpb__Event *e, pid_t *pid, struct errmsg *em)
+static int start(struct ctl *ctl, const struct cli_words *command, const Mvccpb__Event *e,
+                 pid_t *pid, struct errmsg *em)
 {
     const Mvccpb__KeyValue *kv = e->kv;
     int fd = child_open_data(bytes_of(kv->value.data, kv->value.len));
@@ -53,11 +53,9 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
     char file[TEXT_BYTES_MAX];
     bool deletion = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
     char number[TEXT_BYTES_MAX];
-    char modified[TEXT_BYTES_MAX];
     struct arena arena;
     arena_init(&arena, ctl->arena.alloc, SIZE_MAX / 2);
-    snprintf(number, sizeof number, "%lld", (long long)revision);
-    snprintf(modified, sizeof modified, "%lld", (long long)kv->mod_revision);
+    snprintf(number, sizeof number, "%lld", (long long)kv->mod_revision);
     snprintf(file, sizeof file, "/dev/fd/%d", fd);
     char *key = variable(&arena, "ETCD_WATCH_KEY", bytes_of(kv->key.data, kv->key.len), true);
     char *value =
@@ -70,7 +68,7 @@ static int start(struct ctl *ctl, const struct cli_words *command, int64_t revis
         key,
         value,
         variable(&arena, "ETCD_WATCH_VALUE_FILE", bytes_str(file), false),
-        variable(&arena, "ETCD_WATCH_MOD_REVISION", bytes_str(modified), false),
+        variable(&arena, "ETCD_WATCH_MOD_REVISION", bytes_str(number), false),
         raw_variable(&arena, "ETCD_WATCH_KEY_RAW", kv->key),
         raw_variable(&arena, "ETCD_WATCH_VALUE_RAW", kv->value),
         NULL};
@@ -96,12 +94,11 @@ static int complain(struct ctl *ctl, const struct cli_words *command, const stru
     return CLI_ERROR;
 }
 
-int watch_run(struct ctl *ctl, const struct cli_words *command, int64_t revision,
-              const Mvccpb__Event *event)
+int watch_run(struct ctl *ctl, const struct cli_words *command, const Mvccpb__Event *event)
 {
     struct errmsg why = {""};
     pid_t pid = 0;
-    if (start(ctl, command, revision, event, &pid, &why) == CLI_OK) {
+    if (start(ctl, command, event, &pid, &why) == CLI_OK) {
         int status = child_wait(pid);
         if (status == 0) return CLI_OK;
         child_describe_end(status, &why);

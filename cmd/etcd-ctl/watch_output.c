@@ -2,15 +2,10 @@
  * `struct watch_delivery`, followed by the encoded response. */
 #include "watch_output.h"
 
-#include <poll.h>
-
 #include "cli/spool.h"
 #include "os/heap.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
-
-/* The resume file lags by no more than one response of history would make it. */
-enum { UNSAVED_REVISIONS_MAX = 1000, UNSAVED_BYTES_MAX = 256 * 1024 };
 
 static int64_t revision_of(const Mvccpb__Event *e)
 {
@@ -28,7 +23,7 @@ static int run_commands(struct watch_output *o, const struct watch_delivery *d,
     const struct cli_words *command = &d->target->command;
     int status = CLI_OK;
     for (size_t i = 0; command->count > 0 && i < r->n_events && status == CLI_OK; i++) {
-        status = watch_run(o->ctl, command, r->header->revision, r->events[i]);
+        status = watch_run(o->ctl, command, r->events[i]);
         if (status == CLI_OK && watch_ends_revision(r, i))
             status = resume_save(&o->resume, d->cluster_id, revision_of(r->events[i]), em);
     }
@@ -44,18 +39,8 @@ static int print_response(struct ctl *ctl, const Etcdserverpb__WatchResponse *r,
     return cli_out_flush(&ctl->out) < 0 ? CLI_ERROR : status;
 }
 
-/* Recording a position takes several syncs, so a backlog might never shrink if each one were
- * recorded. That costs nothing, however, while the output is full and waits for its reader. */
-static bool may_skip_position(const struct watch_output *o, int64_t position)
-{
-    struct pollfd output = {.fd = o->ctl->out.fd, .events = POLLOUT};
-    return position - o->resume.revision < UNSAVED_REVISIONS_MAX &&
-           o->unsaved_bytes < UNSAVED_BYTES_MAX && poll(&output, 1, 0) > 0 &&
-           output.revents == POLLOUT;
-}
-
 static int deliver(struct watch_output *o, const struct watch_delivery *d,
-                   const Etcdserverpb__WatchResponse *r, bool behind, struct errmsg *em)
+                   const Etcdserverpb__WatchResponse *r, struct errmsg *em)
 {
     int status = CLI_OK;
     /* Takes back a progress notice that has overtaken these events, as one of upstream 3.4 can. */
@@ -63,13 +48,10 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
         status = resume_save(&o->resume, d->cluster_id, revision_of(r->events[0]) - 1, em);
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
-    if (status != CLI_OK) return status;
-    if (behind && !r->created && may_skip_position(o, d->position)) return CLI_OK;
-    o->unsaved_bytes = 0;
-    return resume_save(&o->resume, d->cluster_id, d->position, em);
+    return status != CLI_OK ? status : resume_save(&o->resume, d->cluster_id, d->position, em);
 }
 
-static int deliver_record(void *arg, struct bytes record, bool behind)
+static int deliver_record(void *arg, struct bytes record)
 {
     const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
     struct watch_output *o = arg;
@@ -78,12 +60,10 @@ static int deliver_record(void *arg, struct bytes record, bool behind)
     ProtobufCMessage *r = NULL;
     memcpy(&d, record.data, sizeof d);
     record = bytes_of(record.data + sizeof d, record.len - sizeof d);
-    o->unsaved_bytes += record.len;
     arena_init(&arena, &os_heap, SIZE_MAX / 2);
     const int rc =
         pb_unpack_opts(&etcdserverpb__watch_response__descriptor, record, &opts, &arena, &r, NULL);
-    const int status = rc < 0 ? cli_fail_rc(&o->why, rc)
-                              : deliver(o, &d, (const void *)r, behind, &o->why);
+    const int status = rc < 0 ? cli_fail_rc(&o->why, rc) : deliver(o, &d, (const void *)r, &o->why);
     arena_deinit(&arena);
     if (status != CLI_OK) {
         o->failed = true;
@@ -92,12 +72,19 @@ static int deliver_record(void *arg, struct bytes record, bool behind)
     return status;
 }
 
+/* With a resume file, a terminal gets no spool: each response costs several syncs, and the server
+ * joins responses only while the watch waits. */
+static bool needs_spool(const struct watch_output *o, const struct watch_target *t)
+{
+    return t->command.count > 0 || (o->resume.path == NULL && cli_out_may_block(&o->ctl->out));
+}
+
 int watch_output_put(struct watch_output *o, const struct watch_delivery *d,
                      const Etcdserverpb__WatchResponse *r, struct errmsg *em)
 {
-    if (o->spool == NULL && (d->target->command.count > 0 || cli_out_may_block(&o->ctl->out)))
+    if (o->spool == NULL && needs_spool(o, d->target))
         o->spool = cli_spool_new(&os_heap, deliver_record, o);
-    if (o->spool == NULL) return deliver(o, d, r, false, em);
+    if (o->spool == NULL) return deliver(o, d, r, em);
     struct buf record;
     buf_init(&record, &os_heap, SIZE_MAX / 2);
     int rc = buf_put(&record, d, sizeof *d);

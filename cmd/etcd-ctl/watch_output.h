@@ -32,7 +32,6 @@ struct watch_output {
     /* private */
     struct cli_spool *spool; /* NULL: nothing is queued */
     struct errmsg why;       /* of that failure */
-    size_t unsaved_bytes;    /* of the responses since the position was recorded */
 };
 
 /* Delivers a response now or later. Borrows `d` and `r` for the call. Returns an exit code, which

@@ -152,7 +152,7 @@ void cli_out_hold(struct cli_out *o)
     o->holds = o->spools = true;
 }
 
-static int deliver_piece(void *arg, struct bytes piece, bool behind)
+static int deliver_piece(void *arg, struct bytes piece)
 {
     struct cli_out *sink = arg;
     sink->rc = buf_put_bytes(&sink->buf, piece);

@@ -65,24 +65,33 @@ static uint64_t least(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/* Passing RLIMIT_FSIZE is fatal. */
+/* Returns the free space beyond the margin, or UINT64_MAX if the file system reports none. */
+static uint64_t spare_bytes(int fd)
+{
+    struct statvfs disk;
+    if (fstatvfs(fd, &disk) < 0 || disk.f_blocks == 0) return UINT64_MAX;
+    const uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    return free_bytes - least(free_bytes, MARGIN_BYTES);
+}
+
+/* Passing RLIMIT_FSIZE is fatal. Btrfs counts a write as used space only much later, so the free
+ * space at the start is a limit too. */
 static bool ring_open(struct ring *r)
 {
     struct rlimit limit;
     if (getrlimit(RLIMIT_FSIZE, &limit) < 0) return false;
-    r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, limit.rlim_cur) / BLOCK_BYTES * BLOCK_BYTES;
-    return file_open_nameless(cli_temp_dir(), &r->fd, NULL) == 0;
+    if (file_open_nameless(cli_temp_dir(), &r->fd, NULL) < 0) return false;
+    const uint64_t most = least(limit.rlim_cur, spare_bytes(r->fd) / 2);
+    r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, most) / BLOCK_BYTES * BLOCK_BYTES;
+    return true;
 }
 
-/* The consumer may write to the same file system, so its free space is read each time. `shares`:
- * as much stays free as the file takes. */
-static bool ring_fits(const struct ring *r, uint64_t bytes, bool shares)
+/* As much stays free as the file takes. The consumer may write to the same file system, so its
+ * free space is read each time. */
+static bool ring_fits(const struct ring *r, uint64_t bytes)
 {
-    struct statvfs disk;
     const uint64_t taken = r->tail + bytes - r->freed;
-    if (taken > r->capacity) return false;
-    if (fstatvfs(r->fd, &disk) < 0 || disk.f_blocks == 0) return true;
-    return (uint64_t)disk.f_bavail * disk.f_frsize >= bytes + MARGIN_BYTES + (shares ? taken : 0);
+    return taken <= r->capacity && bytes + taken <= spare_bytes(r->fd);
 }
 
 /* If the file system cannot do this, the blocks count as taken until the file is empty. */
@@ -126,12 +135,12 @@ static int ring_read(struct ring *r, void *out, size_t bytes)
     return 0;
 }
 
-static bool ring_put(struct ring *r, struct bytes record, bool shares)
+static bool ring_put(struct ring *r, struct bytes record)
 {
     const struct bytes length = bytes_of(&record.len, sizeof record.len);
     if (r->fd < 0 && !ring_open(r)) return false;
     const uint64_t bytes = length.len + record.len;
-    const bool written = ring_fits(r, bytes, shares) && ring_write(r, r->tail, length) &&
+    const bool written = ring_fits(r, bytes) && ring_write(r, r->tail, length) &&
                          ring_write(r, r->tail + length.len, record);
     if (written) r->tail += bytes;
     if (r->head == r->tail) ring_close(r);
@@ -186,10 +195,9 @@ static void deliver_first(struct cli_spool *s)
     } else {
         memory_take(s, &record);
     }
-    const bool behind = s->file.fd >= 0;
     if (s->memory_bytes <= CLI_SPOOL_MEMORY_BYTES / 2) cond_signal(&s->emptied);
     mutex_unlock(&s->mutex);
-    if (rc == 0) rc = s->deliver(s->arg, buf_bytes(&record), behind);
+    if (rc == 0) rc = s->deliver(s->arg, buf_bytes(&record));
     buf_deinit(&record);
     mutex_lock(&s->mutex);
     if (rc != 0) s->error = rc;
@@ -240,7 +248,7 @@ static void enqueue(struct cli_spool *s, struct buf *record)
             memory_put(s, record);
             return;
         }
-        if (ring_put(&s->file, buf_bytes(record), true)) return;
+        if (ring_put(&s->file, buf_bytes(record))) return;
         cond_wait(&s->emptied, &s->mutex);
     }
 }
@@ -248,7 +256,7 @@ static void enqueue(struct cli_spool *s, struct buf *record)
 int cli_spool_put(struct cli_spool *s, struct buf *record)
 {
     if (!s->has_thread && !start_thread(s)) {
-        if (cli_spool_drain(s) == 0) s->error = s->deliver(s->arg, buf_bytes(record), false);
+        if (cli_spool_drain(s) == 0) s->error = s->deliver(s->arg, buf_bytes(record));
         buf_reset(record);
         return s->error;
     }
@@ -264,7 +272,7 @@ int cli_spool_put(struct cli_spool *s, struct buf *record)
 bool cli_spool_hold(struct cli_spool *s, struct bytes record)
 {
     ASSERT(!s->has_thread);
-    return ring_put(&s->file, record, false);
+    return ring_put(&s->file, record);
 }
 
 int cli_spool_drain(struct cli_spool *s)

@@ -1,11 +1,12 @@
 /* A thread that polls standard output for errors; see hangup.h. */
 #include "hangup.h"
 
-#include "cli/out.h"
 #include <errno.h>
+#include <linux/magic.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/eventfd.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 static void observe(void *arg)
@@ -19,10 +20,18 @@ static void observe(void *arg)
     client_interrupt(h->client);
 }
 
+/* A FIFO with a name can get another reader, as from a loop that opens it for each line. */
+static bool hangup_is_final(void)
+{
+    struct statfs fs;
+    return fstatfs(STDOUT_FILENO, &fs) == 0 &&
+           (fs.f_type == PIPEFS_MAGIC || fs.f_type == SOCKFS_MAGIC);
+}
+
 void hangup_start(struct hangup *h, struct client *client)
 {
     *h = (struct hangup){.client = client, .stop_fd = -1};
-    if (!cli_out_is_pipe(&(struct cli_out){.fd = STDOUT_FILENO})) return;
+    if (!hangup_is_final()) return;
     h->stop_fd = eventfd(0, EFD_CLOEXEC);
     if (h->stop_fd < 0 || thread_start(&h->thread, "hangup", observe, h, NULL) == 0) return;
     (void)close(h->stop_fd);

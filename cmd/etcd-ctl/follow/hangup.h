@@ -15,8 +15,9 @@ struct hangup {
     int stop_fd; /* -1: no thread runs */
 };
 
-/* If standard output is a pipe or socket, its closing sets `seen` and interrupts `client`, which is
- * borrowed until hangup_stop(). Without the resources for that, only the next write notices. */
+/* If standard output is a socket or a pipe without a name, its closing sets `seen` and interrupts
+ * `client`, which is borrowed until hangup_stop(). Otherwise, or without the resources for that,
+ * only the next write notices. */
 void hangup_start(struct hangup *h, struct client *client);
 
 /* Ends the observation. If the command has failed with `status` and the reader has gone, raises

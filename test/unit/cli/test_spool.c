@@ -8,6 +8,7 @@
 #include <semaphore.h>
 #include <stdio.h>
 #include <sys/resource.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/err.h"
@@ -18,10 +19,19 @@
 
 enum { RECORD_BYTES = 100003, RECORDS = 40, RING_RECORDS = 30 };
 
+enum { FREE_MIB = 17, MIB = 1024 * 1024 };
+
+/* Replaces the C library's function. As on btrfs, the free space does not show recent writes. */
+int fstatvfs(int fd, struct statvfs *out)
+{
+    *out = (struct statvfs){.f_frsize = MIB, .f_blocks = FREE_MIB, .f_bavail = FREE_MIB};
+    return 0;
+}
+
 /* Takes one record for each permit. */
 struct consumer {
     sem_t permits;
-    unsigned count, behind_count;
+    unsigned count;
     int result;
 };
 
@@ -32,12 +42,11 @@ static struct bytes record_of(unsigned number, uint8_t out[RECORD_BYTES])
     return bytes_of(out, RECORD_BYTES - number);
 }
 
-static int consume(void *arg, struct bytes record, bool behind)
+static int consume(void *arg, struct bytes record)
 {
     static uint8_t expected[RECORD_BYTES];
     struct consumer *c = arg;
     (void)sem_wait(&c->permits);
-    c->behind_count += behind;
     return bytes_eq(record, record_of(c->count++, expected)) ? c->result : E_CORRUPT;
 }
 
@@ -52,8 +61,8 @@ static int put(struct cli_spool *s, unsigned number)
     return rc;
 }
 
-/* The consumer stays `lag` records behind until all are put. Returns its `behind_count`. */
-static unsigned pass_records(unsigned lag, rlim_t file_bytes)
+/* The consumer stays `lag` records behind until all are put. */
+static void pass_records(unsigned lag, rlim_t file_bytes)
 {
     struct consumer c = {.count = 0};
     struct rlimit old;
@@ -70,22 +79,32 @@ static unsigned pass_records(unsigned lag, rlim_t file_bytes)
     assert_int_equal(rc, 0);
     assert_int_equal(c.count, 2 * RECORDS);
     cli_spool_free(s);
-    return c.behind_count;
 }
 
 static void a_blocked_consumer_does_not_block_the_receiver(void **state)
 {
-    assert_true(pass_records(2 * RECORDS, CLI_SPOOL_FILE_BYTES_MAX) > RECORDS);
+    pass_records(2 * RECORDS, CLI_SPOOL_FILE_BYTES_MAX);
 }
 
 static void the_limit_counts_only_what_waits(void **state)
 {
-    assert_true(pass_records(RING_RECORDS - 2, (rlim_t)RING_RECORDS * RECORD_BYTES) > RECORDS);
+    pass_records(RING_RECORDS - 2, (rlim_t)RING_RECORDS * RECORD_BYTES);
 }
 
 static void without_a_file_the_receiver_waits(void **state)
 {
-    assert_int_equal(pass_records(2, 0), 0);
+    pass_records(2, 0);
+}
+
+static void the_file_takes_half_of_the_space_at_its_start(void **state)
+{
+    static uint8_t data[RECORD_BYTES];
+    struct cli_spool *s = cli_spool_new(&os_heap, consume, NULL);
+    size_t held = 0;
+    while (cli_spool_hold(s, record_of(0, data)))
+        held += RECORD_BYTES;
+    cli_spool_free(s);
+    assert_in_range(held, (FREE_MIB / 2 - 1) * MIB, FREE_MIB * MIB / 2);
 }
 
 static void an_error_ends_the_deliveries(void **state)
@@ -130,6 +149,7 @@ int main(void)
         cmocka_unit_test(a_blocked_consumer_does_not_block_the_receiver),
         cmocka_unit_test(the_limit_counts_only_what_waits),
         cmocka_unit_test(without_a_file_the_receiver_waits),
+        cmocka_unit_test(the_file_takes_half_of_the_space_at_its_start),
         cmocka_unit_test(an_error_ends_the_deliveries),
         cmocka_unit_test(held_output_is_whole_or_reports_a_failed_allocation),
     };

@@ -201,7 +201,7 @@ def records_a_mirrors_checkpoint(folder, kind):
 
 def records_a_watchs_revision(folder, kind):
     scene = Scene(folder, kind)
-    command = "ctl watch watched --rev=1 --count=1 --resume-file=OUT --endpoints=SOURCE"
+    command = "ctl watch watched --rev=1 --count=1 --resume-file=OUT --endpoints=SOURCE -- true"
     with scene.crashing(command, lambda _: scene.expect_old_or_new(["out"])):
         scene.run("ctl put watched old --endpoints=SOURCE")
         scene.run(command)

@@ -218,12 +218,12 @@ load helper
 }
 
 @test "watch --resume-file: no event is lost while it is stopped or when its command fails" {
-    background etcd-ctl watch s/ --prefix --resume-file last
+    background etcd-ctl watch s/ --prefix --resume-file last >/dev/null
     eventually holds last "$(revision)"
     stop "$PID"
     fill s/1=a s/2=b
     fill s/3=c
-    next() { etcd-ctl watch s/ --prefix --resume-file last --count 1 -w jsonl | jq -r .key; }
+    next() { etcd-ctl watch s/ --prefix --resume-file last --count 1 -w jsonl -- true | jq -r .key; }
     run -1 etcd-ctl watch s/ --prefix --resume-file last -- sh -c '[ "$ETCD_WATCH_KEY_RAW" != s/2 ]'
     assert_equal "$(next)" $'s/1\ns/2'
     assert_equal "$(next)" s/3
@@ -248,10 +248,10 @@ load helper
     etcd-ctl compaction "$(revision)"
     for case in 1:8 999999:8 words:3; do
         echo "${case%:*}" >last
-        run "-${case#*:}" etcd-ctl watch c --resume-file last
+        run "-${case#*:}" etcd-ctl watch c --resume-file last -- true
         holds last "${case%:*}"
     done
-    run -1 etcd-ctl watch c --resume-file no/such/directory
+    run -1 etcd-ctl watch c --resume-file no/such/directory -- true
 }
 
 @test "defrag --min-free-percent: skips a member that has little to gain" {

@@ -411,14 +411,45 @@ def events_come_late(folder, column):
 
 
 def reader_is_a_pipe(folder, _column):
-    """For watch, whose position passes what the reader of a pipe has yet to handle."""
-    m = Member(folder).start()
+    """For watch, whose position would pass what the reader of a pipe has yet to handle."""
+    m, position = Member(folder).start(), Path(folder, "position")
     m.ctl("put", "key", "1")
     words = ("watch", "key", "--rev=1", "--count=1")
-    for more in ((), (f"--resume-file={folder}/first", "--", "true")):
-        expect(ctl(m.endpoint, *words, *more).stderr, "")
-    done = ctl(m.endpoint, *words, f"--resume-file={folder}/second")
-    expect_in("only `-- COMMAND`", done.stderr)
+    for more in ((), (f"--resume-file={folder}/other", "--", "true")):
+        expect(ctl(m.endpoint, *words, *more).stdout, "PUT\nkey\n1\n")
+    done = ctl(m.endpoint, *words, f"--resume-file={position}")
+    expect((done.stdout, saved_in(position)), ("", None))
+    expect_in("`-- COMMAND`", done.stderr)
+    return done
+
+
+def reader_reopens_a_fifo(folder, _column):
+    """For watch, as under `while read line <FIFO`. A pipe without a name gets no other reader, so
+    its closing ends the watch at once."""
+    m, fifo = Member(folder).start(), Path(folder, "fifo")
+    os.mkfifo(fifo)
+    words = ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "watch", "key"]
+    with subprocess.Popen(["sh", "-c", 'exec "$@" >fifo', "-", *words, "--count=1"],
+                          cwd=folder) as child:
+        fifo.open().close()
+        until(lambda: child.poll() or "watcher_total 1\n" in m.http("/metrics")[2], "the watcher")
+        expect(child.poll(), None)
+        with fifo.open() as reader:
+            m.ctl("put", "key", "1")
+            expect((reader.read(), child.wait(DEADLINE_S)), ("PUT\nkey\n1\n", 0))
+    with subprocess.Popen(words, stdout=subprocess.PIPE) as child:
+        child.stdout.close()
+        return subprocess.CompletedProcess(words, child.wait(DEADLINE_S), "", "")
+
+
+def command_reads_revision(folder, _column):
+    """For watch, whose events of several revisions come in one response."""
+    m = Member(folder).start()
+    for value in "abc":
+        m.ctl("put", "key", value)
+    done = ctl(m.endpoint, "watch", "key", "--rev=1", "--count=3", "--",
+               "sh", "-c", "echo $ETCD_WATCH_REVISION >&2")
+    expect(done.stderr, "2\n3\n4\n")
     return done
 
 
@@ -504,7 +535,7 @@ FORMS = {"get": "{}\n{}\n", "watch": "PUT\n{}\n{}\n"}
 def reader_is_slow(folder, column):
     """For those that print while they read. The first value is larger than the pipe."""
     position = Path(folder, "position")
-    flags = [f"--resume-file={position}"] if column == "watch" else []
+    flags = [f"--resume-file={position}", "--", "true"] if column == "watch" else []
     with unread(folder, column, *flags) as (m, child):
         compact_when_sent(m)
         expect(saved_in(position), None)
@@ -535,19 +566,6 @@ def command_is_slow(folder, column):
         expect((child.wait(DEADLINE_S), saved_in(position)), (1, 40))
 
 
-def backlog_is_cut_short(folder, column):
-    """For watch, which is stopped while its reader works off history. Only the events of the
-    present response may come again."""
-    position = Path(folder, "position")
-    with unread(folder, column, f"--resume-file={position}") as (m, child):
-        await_all_sent(m)
-        head = "".join(FORMS[column].format(*pair) for pair in list(LARGE.items())[:200])
-        expect(child.stdout.read(len(head)), head)
-        child.terminate()
-        child.wait(DEADLINE_S)
-    expect(150 < saved_in(position) <= 202, True, f"position {saved_in(position)}")
-
-
 def reader_shares_tmpdir(folder, column):
     """For those that spool. The reader copies 27 MB to the same 32 MiB, once the spool is full."""
     with volume(folder, "tmpfs", 32) as path:
@@ -567,4 +585,5 @@ HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refus
            source_is_the_copy, plain_copy_is_source, resumes_elsewhere, destination_is_lost,
            copy_is_lost_meanwhile, first_copy_is_lost, events_come_late, reader_is_a_pipe,
            identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key, reader_is_slow,
-           slow_reader_leaves, command_is_slow, backlog_is_cut_short, reader_shares_tmpdir)
+           slow_reader_leaves, command_is_slow,
+           reader_reopens_a_fifo, command_reads_revision, reader_shares_tmpdir)
