@@ -4,11 +4,13 @@
 #include <limits.h>
 
 #include "../change/plan.h"
+#include "export_strays.h"
 #include "os/heap.h"
 
 /* The pass that checks all names. */
 struct check {
     struct export_dir *d;
+    struct export_strays strays; /* with --sync */
     /* The last name that was checked. is_key[n]: its first n bytes are a key too. */
     uint8_t last[PATH_MAX];
     size_t last_len;
@@ -77,9 +79,38 @@ static int check_key(void *arg, struct bytes name, struct bytes value, struct er
     if (rc <= 0) return rc;
     struct export_entry *entry = map_bytes_get(&d->list.entries, name);
     if (entry != NULL) entry->seen = true;
+    (void)map_bytes_remove(&c->strays.names, name);
     d->key_count++;
     rc = check_parents(c, name, em);
     return rc < 0 ? rc : export_tree_check(&d->tree, name, d->job->v->sync, em);
+}
+
+/* A directory without a list may be a fresh clone, with the files of deleted keys. In one with a
+ * list, a new file must not stop the updates of a running service. Returns an exit code. */
+static int judge_strays(const struct check *c, struct errmsg *em)
+{
+    struct errmsg text;
+    if (c->strays.names.count == 0) return CLI_OK;
+    export_strays_describe(&c->strays, c->d->tree.path, &text);
+    if (!c->d->list.was_found)
+        return cli_fail(em, CLI_CONDITION_FALSE, "nothing was changed: %s", text.text);
+    if (strcmp(text.text, c->d->strays_warned.text) != 0)
+        cli_warn(&c->d->job->ctl->err, "%s", text.text);
+    c->d->strays_warned = text;
+    return CLI_OK;
+}
+
+static int check_all(struct export_dir *d, struct errmsg *em)
+{
+    const struct export_values *v = d->job->v;
+    struct check c = {.d = d};
+    export_strays_init(&c.strays);
+    const int rc = v->sync ? export_strays_find(&c.strays, d->tree.path, &d->list, &v->filter, em)
+                           : 0;
+    int status = rc < 0 ? CLI_ERROR : export_pass(d->job, em, check_key, &c);
+    if (status == CLI_OK) status = judge_strays(&c, em);
+    export_strays_deinit(&c.strays);
+    return status;
 }
 
 static int write_key(void *arg, struct bytes name, struct bytes value, struct errmsg *em)
@@ -142,7 +173,6 @@ static int change_files(struct export_dir *d, struct bytes extra, struct errmsg 
 
 int export_dir_compare(struct export_dir *d, struct errmsg *em)
 {
-    struct check c = {.d = d};
     struct buf extra;
     struct cli_bar bar = cli_bar_for(&d->job->ctl->err);
     /* The directory may have been replaced, or an error may have kept the list unwritten. */
@@ -153,7 +183,7 @@ int export_dir_compare(struct export_dir *d, struct errmsg *em)
     buf_init(&extra, &os_heap, EXPORT_LIST_BYTES_MAX);
     int status = cli_explain(export_tree_open(&d->tree, false, em), em);
     if (status != CLI_OK) d->is_whole = false;
-    if (status == CLI_OK) status = export_pass(d->job, em, check_key, &c);
+    if (status == CLI_OK) status = check_all(d, em);
     if (status == CLI_OK) status = plan_removals(d, &extra, em);
     if (status == CLI_OK) status = change_files(d, buf_bytes(&extra), em);
     d->job->keys.bar = NULL;

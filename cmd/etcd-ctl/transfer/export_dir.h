@@ -14,6 +14,7 @@ struct export_dir {
     size_t kept_count; /* listed files that it has left without a key: those of excluded names */
     bool is_whole;     /* the files are those of one revision */
     struct cli_out *git_warnings;
+    struct errmsg strays_warned; /* the last warning about files without a key, or empty */
 };
 
 /* The latest state of a key that has changed. */
@@ -27,7 +28,8 @@ void export_dir_init(struct export_dir *d, struct export_job *job);
 void export_dir_deinit(struct export_dir *d);
 
 /* Compares all keys with their files, and makes the changes durable. Returns an exit code, which is
- * CLI_NOT_FOUND if a prefix without keys was refused. */
+ * CLI_NOT_FOUND if a prefix without keys was refused, and CLI_CONDITION_FALSE if --sync has found
+ * files without a key in a directory without a list. */
 int export_dir_compare(struct export_dir *d, struct errmsg *em);
 
 /* Applies `changes`, a map from each name that has changed since the last call to its struct

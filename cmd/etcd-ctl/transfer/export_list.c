@@ -153,6 +153,7 @@ int export_list_load(struct export_list *l, int root, struct errmsg *em)
         return CLI_INVALID(em, "another export has locked this directory; let it end first");
     const int fd = openat(l->dir, EXPORT_LIST_NAME, O_RDONLY | OPEN_FLAGS);
     if (fd < 0) return errno == ENOENT ? 0 : explain(err_from_errno(errno), "read", em);
+    l->was_found = true;
     buf_init(&content, &os_heap, EXPORT_LIST_BYTES_MAX);
     int rc = explain(file_read_fd(fd, &content, NULL), "read", em);
     (void)close(fd);

@@ -32,6 +32,7 @@ struct export_list {
     struct map_bytes entries; /* name -> struct export_entry */
     size_t file_count;        /* entries that are not directories */
     bool due;
+    bool was_found; /* export_list_load() has read a file */
     /* private */
     struct bytes prefix;
     int dir;

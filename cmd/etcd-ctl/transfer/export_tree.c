@@ -344,7 +344,8 @@ static void sweep(struct export_tree *t)
 
 /* --- the directory itself --------------------------------------------------------------------- */
 
-/* Makes the missing directories of the path, and syncs the one above each. */
+/* Makes the missing directories of the path, and syncs the one above each. They are private, since
+ * values may be secrets. What is below follows the umask, so that one chmod can share it. */
 static int make_root(struct export_tree *t, struct errmsg *em)
 {
     const char *path = t->path;
@@ -357,7 +358,7 @@ static int make_root(struct export_tree *t, struct errmsg *em)
         len = slash != NULL ? (size_t)(slash - path) + 1 : 0;
         above[len] = '\0';
     }
-    int rc = file_mkdir_all(os_disk(), path, ACCESSPERMS, em);
+    int rc = file_mkdir_all(os_disk(), path, S_IRWXU, em);
     for (; rc == 0 && path[len] != '\0'; len++) {
         if (len > 0 && path[len - 1] != '/') continue;
         (void)snprintf(above, sizeof above, "%.*s.", (int)len, path);

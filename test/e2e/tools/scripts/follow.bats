@@ -17,17 +17,32 @@ txn() { printf '%s\n' '' "$@" '' '' | etcd-ctl txn >/dev/null; }
     mkdir -p out/theirs
     touch out/foreign
     fill own/{a,theirs/b,made/deep/c,mixed/d,replaced,stays,x.bak}=1
-    etcd-ctl export own/ --dir out --sync
+    etcd-ctl export own/ --dir out --sync --exclude foreign
     touch out/mixed/foreign
     ln -sf foreign out/replaced
     txn 'del own/'{a,theirs/b,made/deep/c,mixed/d,replaced,x.bak}
-    run -0 etcd-ctl export own/ --dir out --sync --exclude '*.bak' -w json
+    run -0 etcd-ctl export own/ --dir out --sync --exclude '*.bak,foreign' -w json
     assert_output "{\"written\":0,\"deleted\":4,\"revision\":$(revision)}"
     assert_equal "$(entries)" \
         ".etcd-export.list foreign mixed mixed/foreign replaced stays theirs x.bak"
     touch out/a
     etcd-ctl export own/ --dir out --sync
     [ -e out/a ]
+}
+
+@test "export --sync: a file without a key counts at any depth, unless it is git's or a link" {
+    mkdir -p clone/{.git,sub/deep}
+    touch clone/{.git/config,a,sub/deep/gone,sub/old}
+    ln -s a clone/link
+    ln -s clone via
+    fill clone/a=1
+    for path in clone clone// via "$PWD/clone/."; do
+        run -9 etcd-ctl export clone/ --dir "$path" --sync
+        assert_output --regexp 'has 2 file.*"sub/deep/gone"'
+    done
+    rm clone/sub/deep/gone clone/sub/old
+    run -0 etcd-ctl export clone/ --dir clone --sync
+    assert_output 1
 }
 
 @test "export --sync: a wrong or empty prefix deletes nothing" {

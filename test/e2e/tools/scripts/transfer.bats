@@ -43,6 +43,15 @@ load helper
     assert_equal "$(find top)" "$before"
 }
 
+@test "export --dir: a new directory is private, and an existing one keeps its mode" {
+    umask 022
+    mkdir shared
+    fill mode/sub/a=1
+    for path in made/out shared; do etcd-ctl export mode/ --dir "$path"; done
+    assert_equal "$(stat -c %a made made/out shared shared/sub shared/sub/a | xargs)" \
+        "700 700 755 755 644"
+}
+
 @test "import --dir: a missing directory, a link, a pipe or a huge file changes nothing" {
     fill /safe/old=1
     mkdir empty link pipe huge
