@@ -96,6 +96,7 @@ static int read_more(struct input *in)
     if (n < 0) return (int)n;
     in->ended = n == 0;
     in->have.len += (size_t)n;
+    in->read_bytes += (size_t)n;
     return 0;
 }
 
@@ -155,7 +156,8 @@ int input_line(struct input *in, struct bytes *out, struct errmsg *em)
     }
     if (found == 0 && len == 0) return 0;
     *out = bytes_of(in->have.data + in->at, len);
-    if (len > 0 && out->data[len - 1] == '\r') out->len--;
+    in->had_cr = len > 0 && out->data[len - 1] == '\r';
+    out->len -= in->had_cr;
     in->at += len + (size_t)found;
     in->unterminated = found == 0;
     return 1;

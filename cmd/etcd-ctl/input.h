@@ -20,6 +20,8 @@ struct input {
     bool ended;        /* end of file was seen */
     bool checked;      /* the encoding has been checked */
     bool unterminated; /* the last line returned had no newline */
+    bool had_cr;       /* it ended with CR, which was removed */
+    uint64_t read_bytes;
     /* Called before each read; false makes the caller fail with E_INTR. May be NULL. */
     bool (*wait)(void *arg);
     void *wait_arg;

@@ -86,12 +86,11 @@ static const uint8_t *last_closer(const struct cli_out *o, struct bytes rest, si
 /* Returns how many bytes of `rest` to write next: at most `most`, which is less than all. */
 static size_t unclosed_length(const struct cli_out *o, struct bytes rest, size_t most)
 {
-    const char closer = *o->closer;
     const uint8_t *last = last_closer(o, rest, most);
     if (last != NULL) return (size_t)(last - rest.data);
-    if (rest.len - most < CLI_CUT_BYTES || memchr(rest.data + most, closer, CLI_CUT_BYTES) != NULL)
-        most -= CLI_CUT_BYTES;
-    return most - most % CLI_CUT_BYTES;
+    /* A line of which too little would be written waits, with the last byte of the one before. */
+    const uint8_t *newline = memrchr(rest.data + most - CLI_CUT_BYTES, '\n', CLI_CUT_BYTES + 1);
+    return newline != NULL ? (size_t)(newline - rest.data) - 1 : most;
 }
 
 /* Returns the length of the whole lines in the first `most` bytes of `rest`, or else that of its
@@ -125,7 +124,10 @@ static void write_most(struct cli_out *o)
         const size_t len = o->closer != NULL ? unclosed_length(o, rest, most)
                                              : lines_length(rest, most);
         o->is_unclosed = true;
-        if (o->rc == 0) write_bytes(o, bytes_of(rest.data, len));
+        /* The start of a long line goes alone, so that a reader has enough to suspect a cut. */
+        const size_t start = len > most && !o->json_messages ? most : 0;
+        if (o->rc == 0 && start > 0) write_bytes(o, bytes_of(rest.data, start));
+        if (o->rc == 0) write_bytes(o, bytes_of(rest.data + start, len - start));
         rest = bytes_of(rest.data + len, rest.len - len);
     }
     buf_consume(&o->buf, o->buf.len - rest.len);

@@ -285,10 +285,11 @@ static int check_deletions(struct plan *p)
         return refuse(p, cli_fail(p->out.em, CLI_BAD_ARGS,
                                   "nothing was changed, since the key of the first line might be "
                                   "deleted; give the password with --password-file"));
-    if (p->may_be_cut && p->deletions > 0)
-        return refuse(p, cli_fail(p->out.em, CLI_BAD_INPUT,
-                                  "the input ends inside a long value, as if its producer was "
-                                  "killed; if it is complete, end it with a newline"));
+    if (p->unproven != NULL && text.len == 0 && p->deletions > 0)
+        return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
+                                  "nothing was changed: %" PRIu64 " of %" PRIu64
+                                  " key(s) would be deleted, but %s",
+                                  p->deletions, p->stored_count, p->unproven));
     if (delete_limit(text, p->stored_count, &limit) < 0 || p->deletions <= limit) return 0;
     return refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
                               "%" PRIu64 " of %" PRIu64 " key(s) would be deleted, which is "

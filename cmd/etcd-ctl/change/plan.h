@@ -71,8 +71,10 @@ struct plan {
     struct writer out;      /* only the fields that writer.h leaves to its caller */
     offline_diff_fn divert; /* gets each stored and wanted key in place of `out`; may be NULL */
     void *arg;
-    bool may_be_cut;     /* the source may lack its end, so a deletion refuses the held plan */
-    bool may_lack_start; /* the same if a password prompt may have taken its first line */
+    /* Why the source may lack keys, and how to continue. Unless this is NULL, any deletion needs
+     * `max_deletes`. Needs `holds` or `divert`. */
+    const char *unproven;
+    bool may_lack_start; /* a password prompt may have taken a line, so nothing may be deleted */
     /* Results: */
     uint64_t source_count;      /* set by a caller of plan_add() */
     uint64_t puts, deletions;   /* the numbers of planned changes */

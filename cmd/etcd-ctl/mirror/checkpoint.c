@@ -18,6 +18,7 @@ static int encode(const struct mirror *m, struct buf *out)
     json_begin_object(&w, NULL);
     json_put_int(&w, "revision", m->revision);
     json_put_bool(&w, "copying", m->copying);
+    if (m->source_went_back) json_put_bool(&w, "source_went_back", true);
     json_put_hex(&w, "cluster_id", m->source_id);
     json_put_hex(&w, "dest_cluster_id", m->dest_id);
     json_put_base64(&w, "prefix_b64", m->v->prefix);
@@ -41,10 +42,10 @@ int mirror_save(struct mirror *m)
     return rc;
 }
 
-/* Reads the first two members. */
+/* Reads the members before the cluster's ID. */
 static bool decode_position(struct mirror *m, struct bytes text)
 {
-    enum { REVISION = 2, COPYING = 4, TOKENS };
+    enum { REVISION = 2, COPYING = 4, WENT_BACK = 6, TOKENS };
     struct json_reader json;
     struct json_token t[TOKENS];
     uint64_t revision = 0;
@@ -57,6 +58,7 @@ static bool decode_position(struct mirror *m, struct bytes text)
         return false;
     m->revision = m->saved = (int64_t)revision;
     m->copying = t[COPYING].truth;
+    m->source_went_back = t[WENT_BACK].kind == JSON_BOOL;
     return true;
 }
 

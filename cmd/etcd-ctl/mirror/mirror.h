@@ -35,7 +35,10 @@ struct mirror {
     bool copying;          /* the destination has only a part of `revision` so far */
     int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
     bool dest_went_back;   /* since then, so it has lost writes */
-    int64_t saved;         /* the revision in the checkpoint file */
+    /* The source was restored or replaced, and --delete-extra has not copied it since. The
+     * checkpoint keeps that, since the source's revision may pass the mirror's again. */
+    bool source_went_back;
+    int64_t saved; /* the revision in the checkpoint file */
 
     struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
@@ -63,7 +66,8 @@ void mirror_print_count(struct mirror *m);
 
 /* Copies the source at `m->revision` (0: the latest, which is filled in). With `compare`, reads the
  * destination too, and writes only what differs, in batches. If that would exceed --max-deletes,
- * fails with E_INVAL, and changes neither the destination nor the checkpoint. */
+ * or delete any key without that flag although `source_went_back`, fails with E_INVAL, and changes
+ * neither the destination nor the checkpoint. */
 int mirror_copy(struct mirror *m, bool compare);
 /* Checks that the destination has the source's keys of `m->revision`. */
 int mirror_verify(struct mirror *m);
@@ -75,7 +79,8 @@ int mirror_verify(struct mirror *m);
  * `m->revision`. */
 int mirror_check_history(struct mirror *m, int64_t current);
 /* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
- * if it seems to have lost its data, since copying it would empty the only remaining copy.
+ * if it seems to have lost its data, since copying it would empty the only remaining copy. With
+ * --delete-extra, it first sets and saves `source_went_back`.
  * With --max-deletes, both checks pass, and that limit decides. */
 int mirror_check_loss(struct mirror *m, int64_t current);
 
@@ -87,8 +92,8 @@ int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- checkpoint.c; both do nothing without --checkpoint-file --- */
 
-/* Sets `revision`, `copying` and `saved` if the file exists. Errors: E_INVAL it is another
- * mirror's, or not a checkpoint. */
+/* Sets `revision`, `copying`, `source_went_back` and `saved` if the file exists. Errors: E_INVAL it
+ * is another mirror's, or not a checkpoint. */
 int mirror_load(struct mirror *m);
 /* Replaces the file, durably. */
 int mirror_save(struct mirror *m);

@@ -16,6 +16,10 @@
 
 #define REPORT_NS UINT64_C(30000000000)
 
+static const char SOURCE_IS_UNPROVEN[] =
+    "the source was restored or replaced, and may have lost its data; restore it first, or allow "
+    "the deletions with --max-deletes";
+
 void mirror_print_count(struct mirror *m)
 {
     struct cli_out *out = &m->ctl->out;
@@ -155,7 +159,8 @@ int mirror_copy(struct mirror *m, bool compare)
 {
     struct plan count = {.rules = {.compares = true, .max_deletes = m->v->max_deletes},
                          .divert = only_count};
-    int rc = m->v->max_deletes.len > 0 ? run_plan(m, &count) : 0;
+    if (m->source_went_back && m->v->delete_extra) count.unproven = SOURCE_IS_UNPROVEN;
+    int rc = m->v->max_deletes.len > 0 || count.unproven != NULL ? run_plan(m, &count) : 0;
     m->exceeds_limit = count.out.status == CLI_CONDITION_FALSE;
     if (rc < 0) return rc;
     struct plan copy = {.rules = {.compares = compare, .on_empty = PLAN_EMPTY_WARNS},
@@ -165,6 +170,7 @@ int mirror_copy(struct mirror *m, bool compare)
     if (rc < 0) return rc;
     m->unleased += copy.unleased.count;
     m->copying = false;
+    if (m->v->delete_extra) m->source_went_back = false;
     return mirror_save(m);
 }
 

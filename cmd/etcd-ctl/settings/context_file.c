@@ -127,7 +127,7 @@ static int take_setting(struct reading *r, const struct cli_pair *pair, struct e
 
 static int read_settings(struct reading *r, int fd, struct errmsg *em)
 {
-    const struct bulk_opts o = {.form = BULK_ENV, .file = r->path};
+    const struct bulk_opts o = {.form = BULK_ENV, .file = r->path, .trusts_end = true};
     struct cli_pair pair;
     int rc = 0;
     bulk_in_init(&r->in, &o, &r->ctl->err);

@@ -76,6 +76,11 @@ static bool is_assignment(struct bytes line)
     return at > start && at < line.len && line.data[at] == '=';
 }
 
+static bool reads_variables(struct cli_call *call)
+{
+    return ctl_flag_given(call, "env") || ctl_flag_given(call, "env-format");
+}
+
 /* Any line can be a key, but skipping one that does not exist changes nothing. */
 static bool is_record(struct ctl *ctl, struct bytes line, struct cli_call *call)
 {
@@ -87,7 +92,7 @@ static bool is_record(struct ctl *ctl, struct bytes line, struct cli_call *call)
     line = ctl_trim(line);
     if (key_has_prefix(line, bytes_str("\xef\xbb\xbf")))
         line = bytes_of(line.data + 3, line.len - 3);
-    if (ctl_flag_given(call, "env")) return is_assignment(line);
+    if (reads_variables(call)) return is_assignment(line);
     return key_has_prefix(line, bytes_str("{")) && line.data[line.len - 1] == '}' &&
            memchr(line.data, '"', line.len) != NULL && memchr(line.data, ':', line.len) != NULL;
 }
@@ -106,7 +111,7 @@ int ctl_refuse_piped_record(struct ctl *ctl, struct cli_call *call, struct errms
     if (ctl->piped_line.len == 0 || !reads || reads_files(call) ||
         !is_record(ctl, ctl->piped_line, call))
         return CLI_OK;
-    if (!ctl_flag_given(call, "env")) return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
+    if (!reads_variables(call)) return cli_fail(em, CLI_BAD_ARGS, "%s", NO_PASSWORD);
     /* Ordinary passwords have this form too, as base64 does. */
     ctl->doubts_piped_line = true;
     cli_warn(&ctl->err, "--user takes the first line of standard input for its password, although "

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "../keys/call.h"
+#include "offline/db_tool.h"
 
 enum { BATCH_KEYS_MAX = 100 * 1000 /* --batch; servers accept 128 unless told otherwise */ };
 
@@ -16,7 +17,12 @@ struct bulk {
     struct bulk_in in;
     struct plan plan;
     bool is_file; /* the input is the same when it is read again */
+    bool is_pipe; /* it ends in the same way whether its producer has succeeded or not */
 };
+
+static const char PIPE_IS_UNPROVEN[] =
+    "a pipe cannot prove that it is complete; import a file whose producer has succeeded, or allow "
+    "the deletions with --max-deletes";
 
 static bool streams(const struct plan_rules *r)
 {
@@ -59,7 +65,6 @@ static int read_records(struct bulk *b)
         if (rc < 0) return rc;
     }
     if (rc < 0) return fail_input(b, CLI_BAD_INPUT, rc, &why);
-    b->plan.may_be_cut = b->in.looks_cut && !b->is_file;
     if (!b->o->plan.compares || b->in.json.count <= (int64_t)count) return 0;
     errmsg_set(w->em,
                "the input is incomplete: it has %" PRIu64 " key(s), but its \"count\" is %" PRId64,
@@ -75,6 +80,7 @@ static int open_input(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     if (b->in.input.fd < 0)
         return cli_fail(em, CLI_ERROR, "%s: %s", path, err_text(err_from_errno(errno)));
     b->is_file = fstat(b->in.input.fd, &st) == 0 && S_ISREG(st.st_mode);
+    b->is_pipe = b->o->dir == NULL && (S_ISFIFO(st.st_mode) || S_ISSOCK(st.st_mode));
     if (path != NULL && S_ISDIR(st.st_mode))
         return cli_fail(em, CLI_BAD_ARGS, "%s is a directory; use `--dir` and `--prefix`", path);
     if (b->o->skip > 0 && !b->is_file)
@@ -203,6 +209,7 @@ static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     struct plan *p = &b->plan;
     p->rules = o->plan;
     p->rules.catches_signals = true;
+    if (b->is_pipe && !o->reports_drift) p->unproven = PIPE_IS_UNPROVEN;
     p->may_lack_start = ctl->doubts_piped_line;
     p->out = (struct writer){.ctl = ctl,
                              .client = ctl->client,
@@ -224,12 +231,20 @@ static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     return status;
 }
 
+/* Returns the exit code of `diff` for a dry run that has ended with `status`. */
+static int drift_status(const struct plan *p, int status)
+{
+    if (status != CLI_OK) return status == CLI_ERROR ? OFFLINE_EXIT_TROUBLE : status;
+    return p->puts + p->deletions > 0 ? OFFLINE_EXIT_DIFFERENT : CLI_OK;
+}
+
 int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, struct errmsg *em)
 {
     struct bulk b = {.o = o};
     bulk_in_init(&b.in, o, &ctl->err);
     int status = prepare(&b, ctl, call, em);
     if (status == CLI_OK) status = run(&b, ctl, em);
+    if (o->reports_drift) status = drift_status(&b.plan, status);
     (void)cli_out_flush(&ctl->err);
     if (o->file != NULL && b.in.input.fd >= 0) (void)close(b.in.input.fd);
     bulk_in_deinit(&b.in);

@@ -16,6 +16,14 @@ enum bulk_form {
     BULK_ENV      /* NAME=VALUE */
 };
 
+/* The reader whose rules BULK_ENV follows. */
+enum bulk_dialect {
+    BULK_DOTENV, /* our own grammar, which expands nothing */
+    BULK_SHELL,  /* the same, without the lines from which a shell would take another value */
+    BULK_SYSTEMD,
+    BULK_DOCKER
+};
+
 struct bulk_rule {
     struct bytes from, to; /* prefixes */
 };
@@ -25,17 +33,20 @@ struct bulk_opts {
     const char *dir;  /* that bulk_run() reads instead; may be NULL */
     bool keys_only;   /* there are no values; bulk_run() then deletes the keys */
     enum bulk_form form;
+    enum bulk_dialect dialect;
     bool base64;
     bool takes_new;                /* for PLAN_IF_UNCHANGED, a record without a revision has 0 */
     const struct bulk_rule *rules; /* of --prefix-map */
     size_t rule_count;
-    bool refuses_unmapped;
+    bool keeps_unmapped;
+    bool trusts_end; /* no command of ours writes this input, so it cannot have been cut */
     uint64_t skip;
     /* Every key must have its prefix, which is added to the names of BULK_ENV and of `dir`. */
     struct plan_rules plan;
     size_t batch;
     bool atomic;
     bool skips_present; /* with PLAN_IF_ABSENT, a key that exists is not a conflict */
+    bool reports_drift; /* the exit code of a dry run is that of `diff` */
 };
 
 /* --- input (bulk_in.c) ------------------------------------------------------------------------ */
@@ -52,8 +63,7 @@ struct bulk_in {
     uint64_t number;
     uint64_t continued; /* further lines of the last record */
     bool listing;       /* inside such a list */
-    bool looks_cut;     /* the input ends where `get` and `export` can be killed */
-    bool had_list, had_pair, warned, had_unmapped;
+    bool had_list, had_pair, warned;
     unsigned warning_count;
 };
 
@@ -81,9 +91,9 @@ void bulk_warn(struct bulk_in *in, const char *text);
 /* The same, but only the first call counts. */
 void bulk_warn_once(struct bulk_in *in, const char *text);
 
-/* Checks a line whose value runs from its first `closer` to its end. Scripts may omit the last
- * newline, so that gets a warning only if the run deletes keys, or the line `looks_cut`. */
-void bulk_check_end(struct bulk_in *in, struct bytes line, char closer);
+/* Fails with E_INVAL if the last line read, which ends a record of `record_bytes`, may be a part of
+ * what a killed command meant to print (cli/cut.h). Only for formats that cannot show that. */
+int bulk_check_end(const struct bulk_in *in, size_t record_bytes, struct errmsg *em);
 
 /* Sets the rules of `o` from the values of --prefix-map, in the run's arena. Returns an exit
  * code. */
@@ -93,6 +103,9 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
 /* Parses the assignment that begins with `line`, and reads its further lines (bulk_env.c). Returns
  * 1, or 0 for a blank line or a comment. Errors: as bulk_next(). */
 int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em);
+
+/* Sets the dialect that --env-format names (bulk_env.c). Returns an exit code. */
+int bulk_env_dialect(struct bytes name, enum bulk_dialect *out, struct errmsg *em);
 
 /* Gives the plan each file below `dir`, with the plan's prefix before its relative path
  * (import_dir.c). Errors, with the path in the plan's `em`: E_INVAL an entry is neither a file nor

@@ -1,6 +1,7 @@
-/* Reads the assignments of a .env file. There is no standard: this is what shells, Docker Compose
- * and the dotenv libraries have in common, without any expansion. Errors never quote the input,
- * which often holds secrets. */
+/* Reads the assignments of a .env file. There is no standard. BULK_DOTENV is what shells, Docker
+ * Compose and the dotenv libraries have in common, without any expansion. BULK_SHELL gives the same
+ * values, but refuses a line from which a shell would take another. The other two dialects are
+ * those of `export --env-format`. Errors never quote the input, which often holds secrets. */
 #include <ctype.h>
 
 #include "bulk.h"
@@ -11,10 +12,16 @@ struct parser {
     struct buf *out;   /* the key, and then the value */
     struct errmsg *em;
     size_t continued_bytes; /* of the lines after the first */
-    const char *doubt;      /* the first place that other readers take differently; NULL: none */
+    const char *doubt;      /* the first place that a shell takes differently; NULL: none */
+    bool is_command;        /* the line begins with "export NAME=", as only a shell's would */
 };
 
 enum { END = -1 };
+
+static bool is_in(const struct parser *p, enum bulk_dialect dialect)
+{
+    return p->in->o->dialect == dialect;
+}
 
 static int peek(const struct parser *p, size_t ahead)
 {
@@ -61,14 +68,17 @@ static struct bytes take_word(struct parser *p)
     while (isalnum(peek(p, len)) || is_one_of(peek(p, len), "_.-"))
         len++;
     const struct bytes word = take(p, len);
-    (void)skip_blanks(p);
+    if (!is_in(p, BULK_DOCKER)) (void)skip_blanks(p);
     return word;
 }
 
 static int take_name(struct parser *p)
 {
     struct bytes name = take_word(p);
-    if (bytes_eq(name, bytes_str("export")) && peek(p, 0) != '=') name = take_word(p);
+    if (bytes_eq(name, bytes_str("export")) && peek(p, 0) != '=' && !is_in(p, BULK_SYSTEMD)) {
+        name = take_word(p);
+        p->is_command = name.data + name.len == p->rest.data;
+    }
     if (name.len == 0 || peek(p, 0) != '=')
         return CLI_INVALID(p->em, "expected NAME=VALUE, with a name of letters, digits and _ . -");
     (void)take(p, 1);
@@ -81,6 +91,12 @@ static void note_doubt(struct parser *p, const char *text)
     if (p->doubt == NULL) p->doubt = text;
 }
 
+/* For what BULK_DOTENV defines, and so takes without a warning. */
+static void note_difference(struct parser *p, const char *text)
+{
+    if (is_in(p, BULK_SHELL)) note_doubt(p, text);
+}
+
 static bool begins_assignment(const struct parser *p)
 {
     size_t len = 0;
@@ -89,45 +105,71 @@ static bool begins_assignment(const struct parser *p)
     return len > 0 && !isdigit(peek(p, 0)) && peek(p, len) == '=';
 }
 
-/* Checks the next character of a value without quotes. C:\dir is common, and meant as it is. */
-static void check_bare(struct parser *p, bool after_blank)
+/* Returns how a shell would change the next character of a value without quotes, or NULL. `before`
+ * is the character before it, or END. A line that no shell could take for one assignment, such as
+ * A=two words or A=it's, has only one reading. */
+static const char *shell_reading(const struct parser *p, int before)
+{
+    const int c = peek(p, 0);
+    if (c == '\\') return "a shell would remove the \\; put the value in single quotes";
+    if (c == ';') return "a shell would end the value at the ;, so put it in quotes";
+    if (c == '~' && (before == END || before == ':') && !isdigit(peek(p, 1)))
+        return "a shell would expand the ~; write the path out, or put the value in quotes";
+    if (is_one_of(c, "'\"") && memchr(p->rest.data + 1, c, p->rest.len - 1) != NULL)
+        return "a shell would remove the quotes inside the value; put all of it in quotes";
+    if (p->is_command && (is_one_of(before, " \t") || is_one_of(c, "&|<>()")))
+        return "a shell would end the value at a blank or an operator; put it in quotes";
+    return NULL;
+}
+
+/* Checks the next character of a value without quotes. */
+static void check_bare(struct parser *p, int before)
 {
     if (peek(p, 0) == '\\' && peek(p, 1) == END) {
-        note_doubt(p, "the final \\ is stored, and does not continue the line; put the value in "
-                      "double quotes to join the lines, or in single quotes to keep the \\");
+        note_doubt(p, "the final \\ does not continue the line here; put the value in double "
+                      "quotes to join the lines, or in single quotes to keep the \\");
     } else if (peek(p, 0) == '\\' && is_one_of(peek(p, 1), " \t\\'\"`$#&;|<>()!*?")) {
-        note_doubt(p, "\\ is stored as it is, and escapes nothing; put the value in single quotes, "
-                      "without the \\ if it is not wanted");
-    } else if (after_blank && begins_assignment(p)) {
-        note_doubt(p, "a second NAME=VALUE is stored as part of the first value; give it a line of "
-                      "its own, or put the whole value in quotes");
+        note_doubt(p, "\\ escapes nothing here; put the value in single quotes, without the \\ if "
+                      "it is not wanted");
+    } else if (is_one_of(before, " \t") && begins_assignment(p)) {
+        note_doubt(p, "a second NAME=VALUE is part of the first value here; give it a line of its "
+                      "own, or put the whole value in quotes");
+    } else {
+        note_difference(p, shell_reading(p, before));
     }
 }
 
-/* Copies a character in a place where other readers would expand variables. */
-static int take_unexpanded(struct parser *p)
+/* Copies a character in a place where a shell would expand variables. */
+static int take_unexpanded(struct parser *p, bool is_quoted)
 {
-    if (peek(p, 0) == '$' && (is_one_of(peek(p, 1), "{(") || isupper(peek(p, 1))))
-        bulk_warn_once(
-            p->in,
-            "$ is stored as it is, not expanded; if you want that, put the value in single quotes");
+    static const char DOLLAR[] =
+        "$ is not expanded here; if you want it as it is, put the value in single quotes";
+    const int next = peek(p, 0) == '$' ? peek(p, 1) : END;
+    if (isalnum(next) || is_one_of(next, "{([_$?!#*@-") || (!is_quoted && is_one_of(next, "'\"")))
+        note_difference(p, DOLLAR);
+    if (is_in(p, BULK_DOTENV) && (is_one_of(next, "{(") || isupper(next)))
+        bulk_warn_once(p->in, DOLLAR);
     if (peek(p, 0) == '`')
-        note_doubt(p, "backticks are stored as they are, and neither quote nor run anything; if "
-                      "you want that, put the value in single quotes");
+        note_doubt(p, "backticks neither quote nor run anything here; if you want them as they "
+                      "are, put the value in single quotes");
     return buf_put_bytes(p->out, take(p, 1));
 }
 
-static int take_bare(struct parser *p)
+static int refuse_lone_cr(const struct parser *p)
+{
+    return CLI_INVALID(p->em, "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
+}
+
+static int take_bare(struct parser *p, int before)
 {
     int rc = 0;
     for (const uint8_t *from = p->rest.data; rc == 0 && !at_end(p); from = p->rest.data) {
         const size_t blanks = (size_t)(p->rest.data - from);
-        if (memchr(from, '\r', blanks) != NULL)
-            return CLI_INVALID(p->em,
-                               "a line ends with CR alone; convert it with `tr '\\r' '\\n'`");
-        check_bare(p, blanks > 0);
+        if (memchr(from, '\r', blanks) != NULL) return refuse_lone_cr(p);
+        check_bare(p, blanks > 0 ? ' ' : before);
+        before = peek(p, 0);
         rc = buf_put(p->out, from, blanks);
-        if (rc == 0) rc = take_unexpanded(p);
+        if (rc == 0) rc = take_unexpanded(p, false);
     }
     return rc;
 }
@@ -152,7 +194,13 @@ static int take_escaped(struct parser *p)
     static const char TO[] = "\n\r\t\"\\$`";
     const int next = peek(p, 1);
     if (peek(p, 0) == '\\' && next == END) return continue_line(p);
-    if (peek(p, 0) != '\\' || !is_one_of(next, FROM)) return take_unexpanded(p);
+    const bool escapes = peek(p, 0) == '\\' && is_one_of(next, FROM);
+    if (is_in(p, BULK_SYSTEMD) && (!escapes || isalpha(next)))
+        return buf_put_bytes(p->out, take(p, 1));
+    if (!escapes) return take_unexpanded(p, true);
+    if (isalpha(next))
+        note_difference(p, "a shell would not take \\n, \\r or \\t for an escape; to keep the \\, "
+                           "put the value in single quotes");
     (void)take(p, 2);
     return buf_put_u8(p->out, (uint8_t)TO[strchr(FROM, next) - FROM]);
 }
@@ -178,7 +226,7 @@ static int take_string(struct parser *p)
         } else if (peek(p, 0) != END) {
             rc = take_escaped(p);
         } else {
-            rc = buf_put_u8(p->out, '\n');
+            rc = buf_put_str(p->out, is_in(p, BULK_SYSTEMD) && p->in->input.had_cr ? "\r\n" : "\n");
             if (rc == 0) rc = continue_line(p);
         }
     }
@@ -195,7 +243,11 @@ static int take_quoted(struct parser *p)
             rc = take_string(p);
         } else if (peek(p, 0) == '\\' && peek(p, 1) == '\'') {
             rc = buf_put_u8(p->out, take(p, 2).data[1]);
-        } else if (at_end(p) || peek(p, 0) == '#') {
+        } else if (at_end(p)) {
+            break;
+        } else if (peek(p, 0) == '#') {
+            note_difference(p, "a shell would take the # after the quote for a part of the value; "
+                               "put a blank before a comment, or put the whole value in quotes");
             break;
         } else {
             rc = CLI_INVALID(p->em, "text follows the closing quote; quote the whole value");
@@ -204,30 +256,76 @@ static int take_quoted(struct parser *p)
     return rc;
 }
 
-static int take_value(struct parser *p, struct bytes line)
+/* Systemd has no comments after a value, and no quotes once it has begun without one. */
+static int take_for_systemd(struct parser *p)
 {
+    int rc = 0;
+    for ((void)skip_blanks(p); rc == 0 && is_one_of(peek(p, 0), "'\""); (void)skip_blanks(p))
+        rc = take_string(p);
+    size_t kept = p->out->len; /* without the final blanks */
+    while (rc == 0 && peek(p, 0) != END) {
+        if (peek(p, 0) == '\r') return refuse_lone_cr(p);
+        const bool is_blank = is_one_of(peek(p, 0), " \t");
+        (void)take(p, peek(p, 0) == '\\');
+        rc = peek(p, 0) == END ? continue_line(p) : buf_put_bytes(p->out, take(p, 1));
+        if (!is_blank) kept = p->out->len;
+    }
+    p->out->len = kept;
+    return rc;
+}
+
+static int take_value(struct parser *p)
+{
+    if (is_in(p, BULK_DOCKER)) return buf_put_bytes(p->out, p->rest);
+    if (is_in(p, BULK_SYSTEMD)) return take_for_systemd(p);
     const bool apart = is_one_of(peek(p, 0), " \t");
-    const bool empty = at_end(p);
-    if (is_one_of(peek(p, 0), "'\"")) return take_quoted(p);
-    bulk_check_end(p->in, line, '=');
-    if (empty) return 0;
-    check_bare(p, apart);
-    return take_bare(p);
+    if (at_end(p)) return 0;
+    return is_one_of(peek(p, 0), "'\"") ? take_quoted(p) : take_bare(p, apart ? ' ' : END);
+}
+
+static int report_doubt(const struct parser *p)
+{
+    if (p->doubt == NULL) return 0;
+    if (is_in(p, BULK_SHELL))
+        return CLI_INVALID(p->em,
+                           "it is ambiguous: %s; if the file is not for a shell, add --env-format "
+                           "dotenv, systemd or docker",
+                           p->doubt);
+    bulk_warn(p->in, p->doubt);
+    return 0;
 }
 
 int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     struct parser p = {.in = in, .rest = line, .out = &in->json.scratch, .em = em};
     int rc = check_line(&p);
-    if (rc < 0 || at_end(&p) || peek(&p, 0) == '#') return rc;
+    if (rc < 0 || at_end(&p) || is_one_of(peek(&p, 0), is_in(&p, BULK_SYSTEMD) ? "#;" : "#"))
+        return rc;
     buf_reset(p.out);
     rc = take_name(&p);
     const size_t key_len = p.out->len;
-    if (rc == 0) rc = take_value(&p, line);
+    /* Export continues after a closing single quote, but never after a first double one. */
+    const bool shows_end = peek(&p, 0) == '"' && !is_in(&p, BULK_DOCKER);
+    if (rc == 0) rc = take_value(&p);
+    if (rc == 0 && !shows_end) rc = bulk_check_end(in, line.len + p.continued_bytes, em);
+    if (rc == 0) rc = report_doubt(&p);
     if (rc < 0) return rc;
-    if (p.doubt != NULL) bulk_warn(in, p.doubt);
     *out = (struct cli_pair){.key = bytes_of(p.out->data, key_len),
                              .value = bytes_of(p.out->data + key_len, p.out->len - key_len),
                              .has_value = true};
     return 1;
+}
+
+int bulk_env_dialect(struct bytes name, enum bulk_dialect *out, struct errmsg *em)
+{
+    static const char *const NAMES[] = {[BULK_DOTENV] = "dotenv",
+                                        [BULK_SHELL] = "shell",
+                                        [BULK_SYSTEMD] = "systemd",
+                                        [BULK_DOCKER] = "docker"};
+    for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
+        if (!bytes_eq(name, bytes_str(NAMES[i]))) continue;
+        *out = (enum bulk_dialect)i;
+        return CLI_OK;
+    }
+    return cli_fail(em, CLI_BAD_FEATURE, "`--env-format` must be shell, dotenv, systemd or docker");
 }

@@ -111,13 +111,13 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
     return 1;
 }
 
-void bulk_check_end(struct bulk_in *in, struct bytes line, char closer)
+int bulk_check_end(const struct bulk_in *in, size_t record_bytes, struct errmsg *em)
 {
-    const uint8_t *at = in->input.unterminated ? memchr(line.data, closer, line.len) : NULL;
-    if (at == NULL || in->o->keys_only) return;
-    in->looks_cut = (size_t)(line.data + line.len - at) % CLI_CUT_BYTES == 0;
-    if (in->looks_cut || in->o->plan.deletes)
-        bulk_warn(in, "no newline ends the input, so it may be incomplete");
+    if (!in->input.unterminated || in->o->trusts_end ||
+        !cli_may_be_cut(record_bytes + in->input.had_cr, in->input.read_bytes))
+        return 0;
+    return CLI_INVALID(em, "the input ends inside this line, as if its producer was killed; if it "
+                           "is complete, end it with a newline");
 }
 
 static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
@@ -125,9 +125,9 @@ static int take_line(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (in->o->form == BULK_JSONL) return take_json(in, line, out, em);
     if (line.len == 0 || may_skip(in, line)) return 0;
     if (in->o->form == BULK_ENV) return bulk_env_take(in, line, out, em);
+    if (bulk_check_end(in, line.len, em) < 0) return E_INVAL;
     if (in->o->form == BULK_LINES) return take_key(in, line, out, em);
     int rc = cli_escaped_pair(line, &in->json.scratch, out, em);
-    if (rc == 0) bulk_check_end(in, line, '\t');
     if (rc == 0 && !out->has_value && !in->o->keys_only)
         return CLI_INVALID(em, "no tab between key and value");
     return rc < 0 ? rc : 1;
@@ -190,26 +190,15 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
         if (signs == 0)
             rules[i] =
                 (struct bulk_rule){bytes_of(text, (size_t)(sign - text)), bytes_str(sign + 1)};
-        if (signs <= 1) continue;
-        cli_warn(&ctl->err,
-                 "--prefix-map \"%s\" is split at its first =, after \"%.*s\"; "
-                 "write \\= for one that is part of a prefix",
-                 text, (int)rules[i].from.len, copy);
+        if (signs > 1)
+            return cli_fail(em, CLI_BAD_ARGS,
+                            "`--prefix-map` \"%s\" has more than one =; write \\= for one that is "
+                            "part of a prefix",
+                            text);
     }
     o->rules = rules;
     o->rule_count = map->count;
     return CLI_OK;
-}
-
-static int note_unmapped(struct bulk_in *in, struct bytes key, struct errmsg *em)
-{
-    struct errmsg why = {"no --prefix-map matches it"};
-    key_blame(&why, key);
-    if (in->o->refuses_unmapped) return CLI_INVALID(em, "%s", why.text);
-    in->had_unmapped = true;
-    cli_warn(in->warnings, "%s; such keys keep their names, unless --refuse-unmapped is given",
-             why.text);
-    return 0;
 }
 
 /* Applies the first rule of --prefix-map that matches `*key`. */
@@ -226,7 +215,11 @@ static int map_prefix(struct bulk_in *in, struct bytes *key, struct errmsg *em)
         *key = buf_bytes(&in->mapped);
         return rc;
     }
-    return in->o->rule_count == 0 || in->had_unmapped ? 0 : note_unmapped(in, *key, em);
+    if (in->o->rule_count == 0 || in->o->keeps_unmapped) return 0;
+    errmsg_set(em, "no --prefix-map matches it; correct the map, or add --keep-unmapped to write "
+                   "such keys under their old names");
+    key_blame(em, *key);
+    return E_INVAL;
 }
 
 int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)

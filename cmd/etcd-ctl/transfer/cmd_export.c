@@ -119,7 +119,9 @@ static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
     if (problem == NULL) problem = check_sync(&v, *prefix);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     v.get.prefix = true;
-    int status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
+    int status = names_check_filter(&v.filter, em);
+    if (status == CLI_OK)
+        status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
     if (status != CLI_OK) return status;
     if (!v.env && v.dir.len == 0) return export_stream(ctl, call, &v.get, &request, em);
     job.keys.revision = request.revision;
@@ -148,7 +150,7 @@ static const struct cli_flag ROWS[] = {
     {"escape", CLI_BOOL, 0, AT(get.escape), NULL, "print KEY<tab>VALUE lines, as get --escape does",
      NULL},
     {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
-     "neither write nor delete names that match, such as .git or '*.bak'", NULL},
+     "neither write nor delete names that match, such as .git, '*.bak' or 'tls/**/*.key'", NULL},
     {"follow", CLI_BOOL, 0, AT(follow), NULL,
      "keep running, and update --dir whenever the keys change", NULL},
     {"keys-only", CLI_BOOL, 0, AT(get.keys_only), NULL, "omit the values", NULL},

@@ -5,9 +5,9 @@
 struct import_values {
     struct cli_bulk_values bulk;
     struct plan_rules plan;
-    struct bytes dir;
+    struct bytes dir, env_format;
     struct cli_words prefix_map;
-    bool refuse_unmapped, env, sync, atomic, allow_empty, allow_root;
+    bool refuse_unmapped, keep_unmapped, env, sync, atomic, allow_empty, allow_root, exit_code;
 };
 
 /* Returns whether the input has names, which the prefix turns into keys. */
@@ -31,10 +31,17 @@ static const char *check_input(const struct import_values *v, struct cli_call *c
         return "the input has one format: choose `--dir`, `--env` or another";
     if (call->args.count > (v->dir.len > 0 ? 0U : 1U))
         return "import takes one file or `--dir D`; a prefix goes into `--prefix P`";
+    return NULL;
+}
+
+static const char *check_map(const struct import_values *v)
+{
     if (has_names(v) && v->prefix_map.count > 0)
         return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
-    if (v->refuse_unmapped && v->prefix_map.count == 0)
-        return "`--refuse-unmapped` needs `--prefix-map`";
+    if ((v->refuse_unmapped || v->keep_unmapped) && v->prefix_map.count == 0)
+        return "`--refuse-unmapped` and `--keep-unmapped` need `--prefix-map`";
+    if (v->refuse_unmapped && v->keep_unmapped)
+        return "`--refuse-unmapped` cannot be combined with `--keep-unmapped`";
     return NULL;
 }
 
@@ -54,6 +61,8 @@ static const char *check_guards(const struct import_values *v, struct cli_call *
         return "`--max-deletes` and `--keep-leased` need `--sync`";
     if (ctl_flag_given(call, "rev") && (v->plan.revision <= 0 || !v->sync || !v->bulk.if_unchanged))
         return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
+    if (v->exit_code && (!v->sync || !v->plan.dry_run))
+        return "`--exit-code` needs `--sync` and `--dry-run`";
     return limited ? plan_check_limit(v->plan.max_deletes) : NULL;
 }
 
@@ -83,6 +92,7 @@ static const char *check_mode(const struct import_values *v)
 static const char *check_flags(const struct import_values *v, struct cli_call *call)
 {
     const char *problem = check_input(v, call);
+    if (problem == NULL) problem = check_map(v);
     if (problem == NULL) problem = check_mode(v);
     if (problem == NULL) problem = check_filter(v);
     if (problem == NULL) problem = check_guards(v, call);
@@ -92,13 +102,16 @@ static const char *check_flags(const struct import_values *v, struct cli_call *c
 static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const struct import_values *v = call->values;
+    struct import_values values = *(const struct import_values *)call->values;
+    const struct import_values *v = &values;
+    values.env |= ctl_flag_given(call, "env-format");
     struct bulk_opts o = {.dir = v->dir.len > 0 ? cli_text(v->dir) : NULL,
                           .takes_new = true,
-                          .refuses_unmapped = v->refuse_unmapped,
+                          .keeps_unmapped = v->keep_unmapped,
                           .plan = v->plan,
                           .atomic = v->atomic,
-                          .skips_present = v->bulk.if_absent};
+                          .skips_present = v->bulk.if_absent,
+                          .reports_drift = v->exit_code};
     o.plan.holds = reads_whole(v);
     o.plan.compares = o.plan.deletes = v->sync;
     o.plan.on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT;
@@ -107,6 +120,8 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
     if (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")))
         o.file = cli_text(call->args.items[0]);
     int status = bulk_opts_of(&v->bulk, &(struct cli_words){NULL, 0}, "import", false, &o, em);
+    if (status == CLI_OK) status = names_check_filter(&v->plan.filter, em);
+    if (status == CLI_OK) status = bulk_env_dialect(v->env_format, &o.dialect, em);
     if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
     if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.plan.prefix, em);
     if (v->env) o.form = BULK_ENV;
@@ -128,10 +143,16 @@ static const struct cli_flag ROWS[] = {
      "check the input and its leases, and list what would change", NULL},
     {"env", CLI_BOOL, 0, AT(env), NULL, "read the NAME=VALUE lines of a .env file instead of JSON",
      NULL},
+    {"env-format", CLI_STRING, 0, AT(env_format), "shell",
+     "read the lines of --env by the rules of: shell, dotenv, systemd or docker",
+     "shell dotenv systemd docker"},
     {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
      "read the output of get --escape instead of JSON", NULL},
     {"exclude", CLI_LIST, 0, AT(plan.filter.excluded), NULL,
-     "neither write nor delete names that match, such as .git or '*.bak'", NULL},
+     "neither write nor delete names that match, such as .git, '*.bak' or 'tls/**/*.key'", NULL},
+    {"exit-code", CLI_BOOL, 0, AT(exit_code), NULL,
+     "with --sync --dry-run: exit with 1 if anything would change, and with 2 if a request fails",
+     NULL},
     {"if-absent", CLI_BOOL, 0, AT(bulk.if_absent), NULL,
      "write only the keys that do not exist; if a key appears twice, its first value is used",
      NULL},
@@ -142,6 +163,8 @@ static const struct cli_flag ROWS[] = {
      NULL},
     {"keep-leased", CLI_BOOL, 0, AT(plan.keep_leased), NULL,
      "with --sync: do not delete keys that have a lease, and keep their leases", NULL},
+    {"keep-unmapped", CLI_BOOL, 0, AT(keep_unmapped), NULL,
+     "write the keys that no --prefix-map matches under their old names", NULL},
     {"max-deletes", CLI_STRING, 0, AT(plan.max_deletes), NULL,
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL,
@@ -157,7 +180,7 @@ static const struct cli_flag ROWS[] = {
      "\\= for a literal =",
      NULL},
     {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
-     "fail at a key that no --prefix-map matches", NULL},
+     "fail at a key that no --prefix-map matches (the default)", NULL},
     {"rev", CLI_INT, 0, AT(plan.revision), NULL,
      "with --sync --if-unchanged: the revision of the export; newer keys are not deleted", NULL},
     {"skip", CLI_INT, 0, AT(bulk.skip), NULL,
@@ -181,11 +204,12 @@ const struct cli_command ctl_import_command = {
         "some of them. --dir, --env, --sync and --atomic read all input first, and --atomic writes "
         "all keys or none.\n\n"
         "--sync makes the keys below --prefix equal to the input: it also deletes the keys that "
-        "the input lacks. Try it with --dry-run first. A key that another client writes during the "
+        "the input lacks. Try it with --dry-run first. A pipe cannot prove that it is complete, so "
+        "deletions from one need --max-deletes. A key that another client writes during the "
         "import is not deleted, and the exit code is then 9.\n\n"
         "Examples:\n"
         "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
-        "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/ --refuse-unmapped",
+        "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -184,8 +184,7 @@ static int take_variable(void *arg, struct bytes name, struct bytes value, struc
 static int print_variables(struct variables *v, int status, struct errmsg *em)
 {
     struct cli_out *out = v->out = &v->job->ctl->out;
-    out->closer =
-        "="; /* import rejects a line without it and an open quote; see bulk_check_end() */
+    out->closer = "="; /* import rejects a line without it */
     export_hold_output(v->job->ctl);
     if (status == CLI_OK) status = export_pass(v->job, em, take_variable, v);
     if (status == CLI_OK) return CLI_OK;

@@ -1,9 +1,7 @@
-/* Which names can be files, and which are excluded; see names.h. */
+/* Which names can be files; see names.h. */
 #include "names.h"
 
-#include <fnmatch.h>
 #include <limits.h>
-#include <stdio.h>
 #include <strings.h>
 
 struct bytes names_part(struct bytes path, size_t at)
@@ -39,34 +37,6 @@ int names_check_path(struct bytes name, struct errmsg *em)
         at += part.len + 1;
     }
     return 0;
-}
-
-static bool matches(struct bytes given, const char *path)
-{
-    char text[PATH_MAX];
-    while (given.len > 0 && given.data[given.len - 1] == '/')
-        given.len--;
-    if (given.len == 0) return false;
-    (void)snprintf(text, sizeof text, "%.*s", (int)given.len, (const char *)given.data);
-    const bool from_top = strchr(text, '/') != NULL;
-    const char *pattern = text + (strncmp(text, "./", 2) == 0 ? 2 : text[0] == '/');
-    while (fnmatch(pattern, path, FNM_PATHNAME | FNM_LEADING_DIR) != 0) {
-        path = strchr(path, '/');
-        if (from_top || path == NULL) return false;
-        path++;
-    }
-    return true;
-}
-
-bool names_excluded(const struct name_filter *filter, struct bytes name)
-{
-    if (filter->excluded.count == 0 || name.len == 0) return false;
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%.*s", (int)name.len, (const char *)name.data);
-    for (size_t i = 0; i < filter->excluded.count; i++) {
-        if (matches(filter->excluded.items[i], path)) return true;
-    }
-    return false;
 }
 
 void names_warn_of_git(struct cli_out **warnings, struct bytes path)

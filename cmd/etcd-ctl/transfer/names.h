@@ -37,8 +37,13 @@ bool names_is_reserved(struct bytes part);
  * which may be NULL. */
 int names_check_path(struct bytes name, struct errmsg *em);
 
+/* Refuses the patterns whose syntax names_excluded() would take for ordinary characters. Returns
+ * an exit code (names_exclude.c). */
+int names_check_filter(const struct name_filter *filter, struct errmsg *em);
+
 /* Returns whether a pattern matches `name` or a directory above it. A pattern with a slash before
- * its end is matched against the path from the top, and any other against each part. */
+ * its end is matched against the path from the top, and any other against each part. As in git, a
+ * part that is two asterisks stands for any number of directories (names_exclude.c). */
 bool names_excluded(const struct name_filter *filter, struct bytes name);
 
 /* If a part of `path` is .git, prints a warning and sets `*warnings` to NULL, which silences it. */

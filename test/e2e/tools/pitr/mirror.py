@@ -163,7 +163,7 @@ def delete_extra_keeps_its_own_lock(folder):
 
 
 def a_restored_source_is_noticed(folder):
-    """The mirror fails, or with --delete-extra copies again."""
+    """The mirror fails, or with --delete-extra and a limit copies again."""
     p = Pair(folder)
     put(p.source, "old")
     p.source.stop()
@@ -185,7 +185,9 @@ def a_restored_source_is_noticed(folder):
     status, errors = restore_under().wait()
     expect(status, 1)
     expect_in("the source went back to 2", errors)
-    mirror = restore_under("--delete-extra")
+    status, errors = restore_under("--delete-extra").wait()
+    expect((status, values(p.dest)), (9, {"old": "v", "lost": "last"}), errors)
+    mirror = restore_under("--delete-extra", "--max-deletes=1")
     p.wait_for({"old": "v"})
     put(p.source, "new")
     p.wait_for({"old": "v", "new": "v"})

@@ -86,8 +86,9 @@ class Job:
         def has_copied():
             if self.column == "files":
                 return out.read_text() or "Warning" in err.read_text()
-            return self.checkpoint.exists() and self.checkpoint.read_text() != before and not (
-                json.loads(self.checkpoint.read_text())["copying"])
+            text = self.checkpoint.exists() and self.checkpoint.read_text()
+            saved = json.loads(text) if text and text != before else {"copying": True}
+            return not saved["copying"] and "source_went_back" not in saved
         before = self.checkpoint.exists() and self.checkpoint.read_text()
         with out.open("w") as stdout, err.open("w") as stderr, subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr) as child:

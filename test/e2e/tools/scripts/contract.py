@@ -22,7 +22,7 @@ VALUES = "012"
 NUMBERS = ("create_revision", "mod_revision", "version")
 ABSENT = {"value": None, **dict.fromkeys(NUMBERS, 0)}
 GUARD = b"\x10\x02\x1a"  # the start of a comparison of mod_revision
-SYNC = ("import", "--prefix=d/", "--sync")
+SYNC = ("import", "--prefix=d/", "--sync", "--max-deletes=100%")
 COMMANDS = (("put", "--jsonl"), SYNC, ("import", "--batch=2"), (*SYNC, "--batch=1"),
             ("del", "--jsonl"), SYNC, (*SYNC, "--atomic"))
 

@@ -176,7 +176,7 @@ load helper
     printf '{"key":"%s","value":"v"}\n' old/1 old/2 other/1 m/kept >input
     fill m/new/1=mine
     before=$(revision)
-    map=(--prefix-map old/=m/new/ --prefix-map o=m/o)
+    map=(--prefix-map old/=m/new/ --prefix-map o=m/o --keep-unmapped)
     run -0 --separate-stderr etcd-ctl import "${map[@]}" --dry-run --if-absent <input
     assert_output $'m/new/2\nm/other/1\nm/kept'
     assert_equal "${stderr_lines[-1]}" "3 key(s) would be written"

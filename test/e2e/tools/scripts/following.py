@@ -55,7 +55,7 @@ def a_plain_watch_continues_in_another_cluster(folder):
 def delete_extra_follows_into_another_cluster(folder):
     f = Following(folder, "mirror")
     f.command.kill()
-    f.start("--delete-extra")
+    f.start("--delete-extra", "--max-deletes=3")
     f.source.ctl("put", "p/c", "old")
     f.await_source()
     other = another_cluster(folder, 5)

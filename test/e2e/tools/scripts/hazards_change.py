@@ -53,6 +53,44 @@ def too_many_deletions(folder, column):
     return ends_at(STORED, Job(folder, column, WANTED, STORED), "--max-deletes=0")
 
 
+def filter_drops_a_line(folder, column):
+    """For the commands that delete what their input lacks. Nothing marks the pipe as incomplete."""
+    job = Job(folder, column, WANTED, STORED)
+    text = job.input.read_text()
+    done = ends_at(STORED, job, input=text)
+    for part in ("1 of 3 key(s) would be deleted", "import a file", "--max-deletes"):
+        expect_in(part, done.stderr)
+    expect(ends_at(STORED, job, "--dry-run", input=text).returncode, 9)
+    expect(ends_at(STORED, job, "/dev/stdin", input=text).returncode, 9)
+    expect(ends_at(STORED, job, "--allow-empty", input="").returncode, 9)
+    expect(succeeds(job, "--max-deletes=1", input=text).returncode, 0)
+    job.fill({"changed": "old"})
+    expect(succeeds(job, input=text).returncode, 0, "nothing is to be deleted")
+    return done
+
+
+def key_is_unmapped(folder, column):
+    """A mistyped --prefix-map would write the old names. For the commands with that flag."""
+    job = Job(folder, column, WANTED, STORED)
+    done = ends_at(STORED, job, "--prefix-map=typo/=d/copy/")
+    expect_in('key "d/added": no --prefix-map matches it', done.stderr)
+    expect(succeeds(job, "--prefix-map=typo/=d/copy/", "--keep-unmapped").stderr, "")
+    return done
+
+
+def directory_is_a_clone(folder, column):
+    """It has no list, and the file of a deleted key. For the commands that remove files."""
+    job = Job(folder, column, WANTED, STORED)
+    (job.directory / ".etcd-export.list").unlink()
+    for _ in range(2):
+        done = ends_at(STORED, job)
+        expect_in('1 file(s) without a key that export has not written there, such as "extra"',
+                  done.stderr)
+    expect(ends_at({**WANTED, "extra": "old"}, job, "--exclude=extra").stderr, "")
+    expect_in(f"Warning: {job.directory} has 1 file(s)", job.run().stderr)
+    return done
+
+
 # --- leases and locks -----------------------------------------------------------------------------
 
 def lease(job, key, value):
@@ -304,10 +342,19 @@ def lost_source_catches_up(folder, column):
 
 
 def lost_source_gets_a_key(folder, column):
-    """As above, but a client has written a key of the prefix, so only the limit keeps the copy."""
+    """As above, but a client has written a key of the prefix. Deletions then need a limit, also
+    once the source has passed the checkpoint."""
     job, source = with_a_lost_source(folder, column)
     source.ctl("put", "s/same", "registered")
-    return ends_at(WANTED, job, "--max-deletes=50%", endpoint=source.endpoint)
+    expect(ends_at(WANTED, job, "--max-deletes=50%", endpoint=source.endpoint).returncode, 9)
+    expect_in("2 of 3 key(s)", ends_at(WANTED, job, endpoint=source.endpoint).stderr)
+    source.ctl("import", "--batch=1", input=lines_of(WANTED, "other/"))
+    done = ends_at(WANTED, job, endpoint=source.endpoint)
+    ends_at({"same": "registered"}, job, "--max-deletes=2", endpoint=source.endpoint)
+    source.ctl("put", "s/later", "v")
+    source.ctl("del", "s/same")
+    ends_at({"later": "v"}, job, endpoint=source.endpoint)
+    return done
 
 
 def only_key_is_a_stray(folder, column):
@@ -369,9 +416,9 @@ def escaped_input_is_cut(folder, column):
     return ends_at(STORED, escaped(Job(folder, column, WANTED, STORED), "d/same\\"))
 
 
-def cut_at_each_write(job, *flags):
-    """Yields what an export has printed before each of its writes but the first."""
-    command = ["etcd-ctl", f"--endpoints={job.member.endpoint}", *PATIENCE, "export", "d/", *flags]
+def cut_at_each_write(job, *words):
+    """Yields what a command has printed before each of its writes but the first."""
+    command = ["etcd-ctl", f"--endpoints={job.member.endpoint}", *PATIENCE, *words]
     reader, writer = os.pipe2(os.O_DIRECT)  # each read returns one write
     with subprocess.Popen(command, stdout=writer), open(reader, "rb", buffering=0) as pipe:
         os.close(writer)
@@ -380,55 +427,70 @@ def cut_at_each_write(job, *flags):
 
 
 def with_each_cut(job, cuts):
-    """--sync refuses each that would cause a deletion. The others are refused or get a warning.
-    Returns the result of the second, which is inside the first value."""
-    results = []
+    """Each is refused, from a pipe and from a file. Returns the last result."""
     for cut in cuts:
-        done = job.run(input=cut)
-        results.append(done)
-        deletes = "--sync" in job.words and len(cut.splitlines()) < len(job.stored)
-        if deletes or "Warning" not in done.stderr:
+        job.input.write_text(cut)
+        for done in (job.run(input=cut), job.run()):
             expect((done.returncode, job.result()), (3, job.stored), f"a cut at {len(cut)} bytes")
-        else:
-            job.fill(job.stored)
-    return results[1]
+    return done
 
 
 def long_value_is_cut(folder, column):
     """`export --escape` is killed. The value of b ends where a write of PIPE_BUF would. For the
-    commands that read that format."""
-    stored = {"a": "v" * 5000, "b": "v" * 4094, "c": "v" * 4092, "d": "v" * 4200}
+    commands that write that format's values."""
+    job = Job(folder, column, {}, {"a": "v" * 5000, "b": "v" * 4094, "c": "v" * 4092})
+    return with_each_cut(escaped(job, ""), cut_at_each_write(job, "export", "d/", "--escape"))
+
+
+def long_key_is_cut(folder, column):
+    """For the command that reads keys alone. A cut may leave whole keys, but no part of one."""
+    stored = {"a": "v" * 4090, "b" * 5000: "v" * 2040, "c" * 9000: "v"}
     job = Job(folder, column, {}, stored)
-    cuts = list(cut_at_each_write(job, "--escape"))
-    if column == "del":  # a line that ends before its tab has a whole key
-        expect({line.split("\t")[0][2:] for cut in cuts for line in cut.split("\n")}, set(stored))
-        return escaped(job, cuts[1]).run()
-    return with_each_cut(escaped(job, ""), cuts)
+    job.words = ["del", "--dry-run"]
+    for form, producer in (("--escape", ["export", "d/", "--escape"]), ("--lines", ["ls", "d/"]),
+                           ("--lines", ["get", "d/", "--prefix", "--keys-only"])):
+        for cut in cut_at_each_write(job, *producer):
+            done = job.run(form, input=cut)
+            last = cut.rpartition("\n")[2].partition("\t")[0]
+            expect(done.returncode == 3 or last[2:] in ("", *stored), True,
+                   f"{producer}: a cut at {len(cut)} bytes")
+    return job.run("--lines", input="d/" + "c" * 4094)
 
 
 def env_value_is_cut(folder, column):
-    """The same for a format without quotes, whose values may contain "=". For import."""
-    stored = {"A": "v" * 5000, "B": "v=" * 3500, "C": "v" * 4093 + "=", "D": "v=v", "E": "v" * 4200}
+    """The same for a format without quotes, whose values may contain "=", and for one whose quotes
+    close inside a value. For import."""
+    stored = {"A": "v" * 5000, "B": "v=" * 3500, "C": "v" * 4093 + "=", "D": "v=v",
+              "E": "v" * 4093 + "'v", "F": "v" * 4093, "G": "v"}
     job = Job(folder, column, {}, stored)
-    job.words += ["--env", "--prefix=d/"]
-    return with_each_cut(job, cut_at_each_write(job, "--env", "--env-format=docker"))
+    words = job.words
+    for form in ("--env-format=shell", "--env-format=systemd", "--env-format=docker"):
+        job.words = [*words, form, "--prefix=d/"]
+        done = with_each_cut(job, cut_at_each_write(job, "export", "d/", form))
+    return done
+
+
+def file_is_cut_at_a_page(folder, column):
+    """As by a kill during a write, or by a full disk. For the commands with --escape."""
+    job = escaped(Job(folder, column, {}, {"k": "value"}), "")
+    return with_each_cut(job, [("\n" * 4090 + "d/k\tvalue\n")[:4096]])
 
 
 def whole_value_looks_cut(folder, column):
-    """A whole file ends with the length of a cut value. For the commands with --escape."""
-    job = escaped(Job(folder, column, {"extra": "v" * 2047}, STORED), "d/extra\t" + "v" * 2047)
-    if column == "del":
-        return ends_at({"changed": "old", "same": "old"}, job)
-    return succeeds(job)
+    """A long last line needs its newline. For the commands that write with --escape."""
+    job = escaped(Job(folder, column, {"k": "v" * 2043}, {}), "d/k\t" + "v" * 2043)
+    expect(succeeds(job).returncode, 0)
+    done = succeeds(job, input="d/k\t" + "w" * 2044)
+    expect_in("end it with a newline", done.stderr)
+    return done
 
 
 def whole_env_looks_cut(folder, column):
-    """The same for import --env. Even a pipe passes if nothing is to be deleted."""
-    job = Job(folder, column, {"A": "v" * 2047}, STORED)
+    """The same for import --env, unless double quotes show where the value ends."""
+    job = Job(folder, column, {"A": "v" * 3000}, {})
     job.words += ["--env", "--prefix=d/"]
-    job.input.write_text("A=" + "w" * 2047)
-    expect(job.run(str(job.input), input="").returncode, 0)
-    return succeeds(job, input="A=" + "v" * 2047)
+    expect(ends_at({}, job, input="A=" + "v" * 3000).returncode, 3)
+    return succeeds(job, input=f'A="{"v" * 3000}"')
 
 
 def env_flag_is_missing(folder, column):
@@ -441,7 +503,7 @@ def env_flag_is_missing(folder, column):
 
 
 def last_newline_is_absent(folder, column):
-    """As from printf, but also from a connection that broke. For those too."""
+    """As from printf. For the commands with --escape."""
     job = Job(folder, column, WANTED, STORED)
     pairs = {"extra": ""} if column == "del" else WANTED
     return succeeds(escaped(job, "\n".join(f"d/{name}\t{value}" for name, value in pairs.items())))
@@ -843,7 +905,9 @@ def power_is_lost(folder, column):
     return subprocess.CompletedProcess([], status, "", "")
 
 
-HAZARDS = (no_hazard, dry_run, too_many_deletions, own_lock, leased_key_is_extra, stored_lease,
+HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_unmapped,
+           directory_is_a_clone, long_key_is_cut, file_is_cut_at_a_page, own_lock,
+           leased_key_is_extra, stored_lease,
            keep_leased, input_moves_a_lease, lease_has_ended, lock_was_released, lease_is_unknown,
            locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
            renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,

@@ -15,6 +15,11 @@ PROMPTS = "--user=root"
 FUTURE = 'grpc_server_handled_total{grpc_code="OutOfRange"'
 
 
+def bound(job):
+    """Returns the flag with which a pipe may delete the extra key."""
+    return ["--max-deletes=1"] * (job.column in ("sync", "atomic"))
+
+
 def prompt_meets_output(folder, column):
     """For the commands whose output is not upstream's. The password is the first line."""
     if column in READERS:
@@ -24,7 +29,7 @@ def prompt_meets_output(folder, column):
         expect(done.stdout, m.ctl(*READERS[column]))
     else:
         job = Job(folder, column, WANTED, STORED)
-        done = succeeds(job, PROMPTS, input="secret\n" + job.input.read_text())
+        done = succeeds(job, PROMPTS, *bound(job), input="secret\n" + job.input.read_text())
     expect(("Password" in done.stdout, done.stderr), (False, "Password: \n"))
     return done
 
@@ -50,7 +55,7 @@ def password_is_base64(folder, column):
     """It ends with =, and authentication is off. For the commands with --env."""
     job = Job(folder, column, WANTED, STORED)
     text = "c2VjcmV0cw==\n" + "".join(f"{name}={value}\n" for name, value in WANTED.items())
-    flags = (PROMPTS, "--env", "--prefix=d/")
+    flags = (PROMPTS, "--env" if column == "import" else "--env-format=docker", "--prefix=d/")
     if "--sync" in job.words:
         refused = ends_at(STORED, job, *flags, input=text)
         expect((refused.returncode, "might be deleted" in refused.stderr), (128, True))
@@ -63,7 +68,7 @@ def password_is_base64(folder, column):
 def password_has_braces(folder, column):
     """That does not make it a record. For the commands that read JSON."""
     job = Job(folder, column, WANTED, STORED)
-    return succeeds(job, PROMPTS, input="{secret}\n" + job.input.read_text())
+    return succeeds(job, PROMPTS, *bound(job), input="{secret}\n" + job.input.read_text())
 
 
 def password_is_rotated(folder, column):

@@ -85,8 +85,8 @@ a.b-c=#fff
 END
     { printf '\357\273\277'; sed 's/$/\r/' unix | head -c -2; } >windows
     for file in unix windows; do
-        run -0 etcd-ctl import --env --prefix "$file/" <"$file"
-        assert_line --partial 'line 13: $ is stored as it is'
+        run -0 etcd-ctl import --env-format dotenv --prefix "$file/" <"$file"
+        assert_line --partial 'line 13: $ is not expanded'
         diff <(etcd-ctl get "$file/" --prefix --escape | cut -d/ -f2- | tr '\t' =) - <<'END'
 A=two words
 B=tab\t"quoted" $ \\d # kept
@@ -160,13 +160,26 @@ END
     assert_equal "$(pairs s)" s0=1
 }
 
+@test "--exit-code: a dry run tells drift from equality, and both from a failure" {
+    fill drift/{a,b}=1
+    drift=(import --env --prefix drift/ --sync --dry-run --exit-code)
+    run -0 etcd-ctl "${drift[@]}" <<<$'a=1\nb=1'
+    for pair in 'a=1:- drift/b' $'a=1\nb=2:! drift/b' $'a=1\nb=1\nc=1:+ drift/c'; do
+        run -1 --separate-stderr etcd-ctl "${drift[@]}" <<<"${pair%:*}"
+        assert_output "${pair#*:}"
+    done
+    run -2 unreachable "${drift[@]}" <<<a=1
+    for flag in --sync=false --dry-run=false; do run -128 etcd-ctl "${drift[@]}" "$flag" <<<a=2; done
+    assert_equal "$(pairs drift/)" "drift/a=1 drift/b=1"
+}
+
 @test "--sync: input that is bad, incomplete or for another prefix changes nothing" {
     fill app/old=1 apple=1
     good='{"key":"app/new","value":"1"}'
     for bad in '{"key":' '{"key":"other","value":""}' '{"revision":5,"count":2}'; do
         run -3 etcd-ctl import --prefix app/ --sync <<<"$good"$'\n'"$bad"
     done
-    run -1 etcd-ctl import --prefix app/ --sync <<<'{"key":"app/new","value":"","lease":"1"}'
+    run -1 etcd-ctl import --prefix app/ --sync --max-deletes 1 <<<'{"key":"app/new","value":"","lease":"1"}'
     assert_output --partial 'key "app/new": etcdserver: requested lease not found'
     run -1 etcd-ctl import --prefix app --sync <<<"$good"
     assert_output --partial 'key "apple"'
@@ -179,7 +192,7 @@ END
 
 @test "--sync: the prefix / works with --allow-root" {
     fill /old=1
-    etcd-ctl import --env --prefix / --sync --allow-root <<<NEW=1
+    etcd-ctl import --env --prefix / --sync --allow-root --max-deletes 100% <<<NEW=1
     assert_equal "$(pairs /)" /NEW=1
 }
 
@@ -191,9 +204,10 @@ input_around() {
 
 @test "--sync: keeps the keys that are written meanwhile" {
     fill m/stale=1 m/busy=1
-    run -9 etcd-ctl import --env --prefix m/ --sync --atomic < <(input_around fill m/busy=2)
+    run -9 etcd-ctl import --env --prefix m/ --sync --max-deletes 9 --atomic < <(input_around fill m/busy=2)
     assert_equal "$(pairs m/)" "m/busy=2 m/stale=1"
-    run -9 etcd-ctl import --env --prefix m/ --sync < <(input_around fill m/busy=3 m/late=1)
+    run -9 etcd-ctl import --env --prefix m/ --sync --max-deletes 9 \
+        < <(input_around fill m/busy=3 m/late=1)
     assert_line "conflict: m/busy"
     assert_equal "$(pairs m/)" "m/NEW=1 m/busy=3 m/late=1"
 }
@@ -201,9 +215,11 @@ input_around() {
 @test "--atomic: one revision, or none" {
     fill one/old=1
     before=$(revision)
-    run -1 etcd-ctl import --env --prefix one/ --sync --atomic < <(printf 'K%d=1\n' {1..128})
+    printf 'K%d=1\n' {1..128} >input
+    run -1 etcd-ctl import --env --prefix one/ --sync --atomic input
     assert_output --partial "--max-txn-ops"
-    run -0 etcd-ctl import --env --prefix one/ --sync --atomic < <(printf 'K%d=1\n' {1..127})
+    sed -i 1d input
+    run -0 etcd-ctl import --env --prefix one/ --sync --atomic input
     assert_equal "$output $(revision)" "128 $((before + 1))"
 }
 
@@ -284,9 +300,9 @@ set -e
 etcd-ctl put l/lock/db 1
 etcd-ctl put "l/lock/$(printf %x "0x$1")" '' --lease "$1"
 etcd-ctl export l/lock/ | etcd-ctl import --prefix l/lock/ --sync --no-leases
-etcd-ctl import --env --prefix l/ --sync --keep-leased <<<A=1 2>&1
+etcd-ctl import --env --prefix l/ --sync --max-deletes 9 --keep-leased <<<A=1 2>&1
 etcd-ctl get l/service --must-exist
-etcd-ctl import --env --prefix l/ --sync <<<A=1 2>warning
+etcd-ctl import --env --prefix l/ --sync --max-deletes 9 <<<A=1 2>warning
 etcd-ctl get l/lock/ --prefix --format %l >leases
 END
     run -0 etcd-ctl lock l/lock -- bash job "$lease"
@@ -310,6 +326,32 @@ END
     assert_equal "$(find out -type f | LC_ALL=C sort | xargs)" "out/.gitignore out/a out/top/x"
     run -0 etcd-ctl export ex/ --dir out
     assert_output --partial "--exclude .git"
+}
+
+@test "--exclude: ** stands for any number of directories" {
+    mkdir -p in/a/b/a/c
+    touch in/{,a/,a/b/,a/b/a/c/}x.key in/a/text
+    left() { etcd-ctl import --dir in --prefix p/ --dry-run --exclude "$1" 2>/dev/null | xargs; }
+    assert_equal "$(left '**/*.key')" p/a/text
+    assert_equal "$(left 'a/**/x.key')" "p/a/text p/x.key"
+    assert_equal "$(left './a/**')" p/x.key
+    assert_equal "$(left '**/a/c/')" "p/a/b/x.key p/a/text p/a/x.key p/x.key"
+    assert_equal "$(left '/**/b/**/[w-x].key')" "p/a/text p/a/x.key p/x.key"
+    fill deep/{top.key,a/b/c/kept.key,gone}=1
+    etcd-ctl import --dir in --prefix deep/ --sync --exclude '**/*.key'
+    assert_equal "$(pairs deep/)" "deep/a/b/c/kept.key=1 deep/a/text= deep/top.key=1"
+}
+
+@test "--exclude: the syntax of other tools is refused, unless it is escaped" {
+    mkdir in
+    touch in/{'!a','{b}',c}
+    for pattern in '!a' '*.{key,pem}' '@(a|b)' '*(a)' 'a/**.key' '[a,b]' 'sub\file' "a\\" '^a' \
+        '.*\.key$' 'a, b'; do
+        run -128 etcd-ctl import --dir in --prefix refused/ --exclude "$pattern"
+    done
+    run -128 etcd-ctl export refused/ --dir out --exclude '!a'
+    etcd-ctl import --dir in --prefix refused/ --exclude '\!a,\{b\},[]{]'
+    assert_equal "$(pairs refused/)" refused/c=
 }
 
 @test "import --dir: a mounted ConfigMap gives its files, and no other link is followed" {
@@ -344,14 +386,66 @@ END
     assert_output "export NAME='y'"
 }
 
-@test "import --env: each line that a shell would read differently gets a warning" {
+@test "--env-format dotenv: a line that other readers take differently gets a warning" {
     printf '%s\n' "A=one \\" 'B=`id`' 'export C=1 D=2' 'E=my\ file' 'F="`id`"' 'G= H=2' \
         "OK='\`a\` b=1 \\'" 'DIR=C:\dir' 'OPTS=-Da=1 -Db=2' 'Q="a b=1 \`"' >input
-    run -0 etcd-ctl import --env --prefix doubt/ <input
+    run -0 etcd-ctl import --env-format dotenv --prefix doubt/ <input
     assert_equal "$(grep -o '^Warning: line [0-9]*.*quotes' <<<"$output" | cut -d' ' -f3 | xargs)" \
         "1: 2: 3: 4: 5: 6:"
     assert_equal "$(for name in A B C E; do field "doubt/$name" v; done)" \
         $'one \\\n`id`\n1 D=2\nmy\\ file'
+}
+
+@test "import --env: a line from which a shell would take another value is refused" {
+    while IFS= read -r line; do
+        run -3 etcd-ctl import --env --prefix shell/ <<<"OK=1"$'\n'"$line"
+        assert_output --regexp 'line 2: it is ambiguous.*--env-format dotenv'
+    done <<'END'
+A="C:\new"
+A=C:\dir
+A=~/data
+A=/bin:~/bin
+A="x"#y
+A=pa$$word
+A="$home"
+A=$'a'
+A=`id`
+A={"k":"v"}
+A=1; export A
+A=1 B=2
+export A=two words
+END
+    assert_equal "$(pairs shell/)" ""
+    cat >input <<'END'
+A="C:\dir \\ \$x 5$" # comment
+B='C:\new ~ $x'
+C=a~b#c$
+export D=~1.2
+END
+    run -0 etcd-ctl import --env --prefix shell/ input
+    assert_output 4
+    assert_equal "$(etcd-ctl get shell/ --prefix --format %v)" \
+        "$(sh -c '. ./input; printf "%s\n" "$A" "$B" "$C" "$D"')"
+    etcd-ctl import --env --prefix plain/ <<<$'A = two words\nB=it\'s\nC=http://h/?a=1&b=2'
+    assert_equal "$(pairs plain/)" "plain/A=two words plain/B=it's plain/C=http://h/?a=1&b=2"
+}
+
+@test "import --env-format: reads back what export prints in that format" {
+    etcd-ctl put formats/A $' "a\r b" \'$c\' # `d` \\n \\'
+    etcd-ctl put formats/B '/x:~/x #y'
+    for format in docker systemd shell; do
+        etcd-ctl export formats/ --env-format "$format" >vars
+        run -0 etcd-ctl import --env-format "$format" --prefix formats/ --sync vars
+        assert_output 0
+        etcd-ctl put formats/TEXT $'a\r\nb\\\n'
+    done
+    printf '%s\n' '; comment' 'A = a\ "b" # c\' ' d  ' 'B="\n" '"'e'" >vars
+    etcd-ctl import --env-format systemd --prefix unit/ vars
+    assert_equal "$(pairs unit/)" 'unit/A=a "b" # c d unit/B=\ne'
+    for format in docker systemd; do
+        run -3 etcd-ctl import --env-format "$format" --prefix unit/ <<<'export A=1'
+    done
+    run -4 etcd-ctl import --env-format yaml --prefix unit/ vars
 }
 
 @test "import: the advice for an export of Consul decodes its values" {

@@ -3,13 +3,15 @@
 # shellcheck disable=SC2016,SC2154  # quoted commands are for another shell; `run` sets stderr
 load helper
 
-@test "--prefix-map: warns of an unmapped key and of a second =, which can be escaped" {
+@test "--prefix-map: refuses an unmapped key and a second =, which can be escaped" {
     echo '{"key":"/env=prod/k","value":"v"}' >input
-    run -0 etcd-ctl import --dry-run --prefix-map prod/=test/ <input
-    assert_line --partial 'Warning: key "/env=prod/k": no --prefix-map matches'
-    run -0 etcd-ctl import --dry-run --prefix-map /env=prod/=/env=test/ <input
-    assert_line --partial 'is split at its first =, after "/env"'
+    run -3 etcd-ctl import --dry-run --prefix-map prod/=test/ <input
+    assert_line --partial 'key "/env=prod/k": no --prefix-map matches'
+    run -128 etcd-ctl import --prefix-map /env=prod/=/env=test/ <input
+    assert_line --partial 'has more than one ='
     run -3 etcd-ctl import --prefix-map prod/=test/ --refuse-unmapped <input
+    run -128 etcd-ctl import --prefix-map prod/=test/ --refuse-unmapped --keep-unmapped <input
+    run -128 etcd-ctl import --keep-unmapped <input
     run -0 etcd-ctl import --prefix-map '/env\=prod/=/env\=test/' --refuse-unmapped <input
     assert_output 1
     assert_equal "$(pairs /env)" /env=test/k=v
