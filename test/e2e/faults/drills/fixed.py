@@ -20,6 +20,7 @@ LONG = [
     "found a b c +rejoin +existing; unmount a b; mount a b +live",
     "found a b c +rejoin; unmount a; unmount b; mount a b",
     "found a b c d e +rejoin; unmount a; unmount b; unmount c; mount a b c +live",
+    "found a b c; stop c; unmount a b; mount a b",
     "found a b c; restore a b c +killed",
     "grow a b c; kill b c; force a; add b c",
     "found a b c; restore a b c; damage a b c +overwritten",

@@ -37,8 +37,8 @@ def start(fleet, machines):
     def check():
         for machine in (m for m in empty if fleet.clients[m].empty_at > began):
             holders = [m for m in machine.peers if has_data(m) and not m.removed]
-            if "rejoin" in fleet.options and holders and all(m.ours for m in machine.peers):
-                raise Violation("empty", f"{machine} serves an empty store with --auto-rejoin, "
+            if holders and all(m.ours for m in machine.peers):
+                raise Violation("empty", f"{machine} serves an empty store, "
                                 f"although {holders} in its --initial-cluster have the data")
             if machine.peer_url in listed and fleet.clients[witness].served_at > began \
                     and term and witness.api().term() == term \
