@@ -224,6 +224,8 @@ static bool awaits_election(const struct health *h)
 static const char *cause(const struct health *h)
 {
     if (raft_is_sole_voter(h->raft) || awaits_election(h)) return NULL;
+    /* That verdict explains the lack of a leader, and an empty member must not advise forcing. */
+    if (h->lineage.verdict.cause == HEALTH_INCOMPLETE) return NULL;
     if (leader_is_silent(h, ISOLATED_AFTER)) return "it hears no leader";
     if (!h->isolation.late) return NULL;
     if (h->isolation.yielded) return "its links were too slow to lead";

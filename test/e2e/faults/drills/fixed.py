@@ -38,6 +38,7 @@ ADVISED = {
     "found a b c +existing; wipe b c": "force",
     "found a b c +existing; wipe a b c": "found",
     "grow a b +listed; wipe a b": "found",
+    "found a b c; remove c; wipe a b": "found",
     "found a b +rejoin; remove a; wipe b": "restore",
     "found a; restore a; damage a": "compact",
     "found a; restore a; damage a +wide": "rescue",
