@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "v2/old_txn.h"
 
 bool v2_takeover_is_old(const char *storage_version, struct bytes cluster_version)
 {
@@ -32,6 +33,17 @@ int v2_takeover_members(const struct convert_dir_opts *o, const char *path,
     return E_UNSUPPORTED;
 }
 
+int v2_takeover_check_txns(const struct convert_dir_opts *o, const char *path, struct errmsg *em)
+{
+    const struct v2_legacy_dir dir = {o->base.disk, o->base.alloc, o->dir};
+    struct convert_peek peek;
+    struct errmsg ignored = {""};
+    if (convert_peek(&o->base, path, &peek, &ignored) < 0 ||
+        !v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version)))
+        return 0;
+    return v2_check_old_txns(&dir, peek.consistent_index, peek.auth_enabled, em);
+}
+
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,
                 struct errmsg *doubt, struct errmsg *em)
 {
@@ -43,6 +55,7 @@ int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_
     int rc = convert_dir_takes_leftover(o, em);
     (void)snprintf(path, sizeof path, "%s%s", o->dir->db, rc > 0 ? ".upstream" : "");
     if (rc >= 0) rc = convert_kind(o->base.disk, path, &kind, em);
+    if (rc == 0 && kind == CONVERT_BBOLT && !o->force) rc = v2_takeover_check_txns(o, path, em);
     if (rc == 0 && kind == CONVERT_BBOLT) rc = v2_takeover_members(o, path, &c, doubt, em);
     corrected.base = v2_corrected(&c, o->base);
     if (rc == 0) rc = convert_dir_to_lmdb(&corrected, changed, result, em);

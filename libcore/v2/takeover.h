@@ -21,7 +21,12 @@ bool v2_takeover_is_old(const char *storage_version, struct bytes cluster_versio
 int v2_takeover_members(const struct convert_dir_opts *o, const char *path,
                         struct v2_correction *out, struct errmsg *doubt, struct errmsg *em);
 
-/* As convert_dir_to_lmdb(), with the members, the doubt and the errors of v2_takeover_members().
+/* Checks that the entries after `path`, a store of upstream's in the directory, can be applied as
+ * its server did. A store that cannot be read passes. Errors: those of v2_check_old_txns(). */
+int v2_takeover_check_txns(const struct convert_dir_opts *o, const char *path, struct errmsg *em);
+
+/* As convert_dir_to_lmdb(), with the members, the doubt and the errors of v2_takeover_members(),
+ * and unless `o->force` those of v2_takeover_check_txns().
  * `o` has no overlay. */
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,
                 struct errmsg *doubt, struct errmsg *em);

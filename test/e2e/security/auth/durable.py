@@ -10,6 +10,7 @@ from foreign import debians_etcd
 from handover import alone, go_on
 from harness import LONG, Member, expect, unpack_golden, until
 from raw import kvs, op_put
+from tool_runs import refused
 
 
 def state_of(member):
@@ -140,7 +141,33 @@ def a_rebuild_reports_what_only_34_permitted(folder):
     expect(member.log().count("denied an entry that an older etcd may have permitted"), 1)
 
 
+def a_txn_that_only_the_wal_of_34_has_stops_the_conversion(folder):
+    with secured(folder, program=debians_etcd()) as (member, api):
+        api.lease("Grant", (1, 3600), (2, 1))
+        api.put("z", "", (3, 1))
+    member.stop()
+    store = os.path.join(member.data, "member/snap/db")
+    shutil.copy(store, f"{folder}/before")
+    with Api(member.start()) as api:
+        api.token = api.login("alice")
+        expect(api.txn([], [op_put("b", "leased", (3, 1))]).status, OK)
+    member.kill()
+    shutil.copy(f"{folder}/before", store)  # the kill has come before the commit
+    convert = ("etcd-utl", "migrate", member.data, "--to-storage=lmdb")
+    refused(1, "put any key as root", *convert)
+    refused(1, "put any key as root", "etcd-utl", "export", member.data)
+    with Api(member.start()) as api:
+        api.token = api.login("root")
+        api.put("any", "")
+    member.stop()
+    run(*convert)
+    member.program = Member(folder).program
+    expect(member.start().ctl(ROOT, "get", "b"), "b\nleased\n")
+
+
 def register(tap):
+    tap.long_case("durable: a txn that only the WAL of 3.4 has stops the conversion",
+                  a_txn_that_only_the_wal_of_34_has_stops_the_conversion)
     tap.long_case("durable: a rebuild reports what only 3.4 permitted",
                   a_rebuild_reports_what_only_34_permitted)
     tap.long_case("durable: the passwords in a WAL of 3.4 are kept",

@@ -1,0 +1,83 @@
+/* Finding the transactions that older releases check less; see old_txn.h. */
+#include "v2/old_txn.h"
+
+#include <inttypes.h>
+
+#include "base/err.h"
+#include "pb/raftpb.h"
+#include "pb/wire.h"
+#include "wal/wal_read.h"
+
+/* Field numbers of InternalRaftRequest, RequestHeader, TxnRequest, RequestOp and PutRequest. */
+enum { REQUEST_TXN = 6, REQUEST_HEADER = 100, REQUEST_AUTH_ENABLE = 1000 };
+enum { HEADER_USER = 2 };
+enum { TXN_SUCCESS = 2, TXN_FAILURE = 3 };
+enum { OP_PUT = 2, OP_TXN = 4 };
+enum { PUT_LEASE = 3, PUT_PREV_KV = 4 };
+
+/* Returns a field with the number 0 if `message` lacks it. */
+static struct pb_field field_of(struct bytes message, uint32_t number)
+{
+    struct pb_field f;
+    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
+        if (f.number == number) return f;
+    }
+    return (struct pb_field){.number = 0};
+}
+
+static struct bytes data_of(struct bytes message, uint32_t number)
+{
+    const struct pb_field f = field_of(message, number);
+    return f.number != 0 && f.wire == PB_WIRE_LEN ? f.data : BYTES_EMPTY;
+}
+
+static bool is_checked_less(struct bytes op)
+{
+    const struct bytes put = data_of(op, OP_PUT);
+    return data_of(op, OP_TXN).len > 0 || field_of(put, PUT_LEASE).number != 0 ||
+           field_of(put, PUT_PREV_KV).number != 0;
+}
+
+bool v2_is_old_txn(struct bytes entry)
+{
+    const struct bytes user = data_of(data_of(entry, REQUEST_HEADER), HEADER_USER);
+    struct pb_reader r = pb_reader_of(data_of(entry, REQUEST_TXN));
+    struct pb_field f;
+    if (user.len == 0 || bytes_eq(user, bytes_str("root"))) return false;
+    while (pb_next(&r, &f) > 0) {
+        const bool is_op = f.number == TXN_SUCCESS || f.number == TXN_FAILURE;
+        if (is_op && f.wire == PB_WIRE_LEN && is_checked_less(f.data)) return true;
+    }
+    return false;
+}
+
+/* Returns the index of the first such txn, or 0. */
+static raft_index find(struct wal_reader *r, raft_index applied, bool auth_enabled)
+{
+    struct wal_view v;
+    struct pb_entry e;
+    while (wal_reader_next(r, &v, NULL) == 0) {
+        if (v.type != WAL_ENTRY || pb_entry_decode(v.data, &e) < 0) continue;
+        if (e.type != PB_ENTRY_NORMAL || e.index <= applied) continue;
+        auth_enabled |= field_of(e.data, REQUEST_AUTH_ENABLE).number != 0;
+        if (auth_enabled && v2_is_old_txn(e.data)) return e.index;
+    }
+    return 0;
+}
+
+int v2_check_old_txns(const struct v2_legacy_dir *d, raft_index applied, bool auth_enabled,
+                      struct errmsg *em)
+{
+    const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
+    struct wal_reader *r = NULL;
+    if (wal_reader_open(&o, d->dir->wal, applied, &r, NULL) < 0) return 0;
+    const raft_index index = find(r, applied, auth_enabled);
+    wal_reader_close(r);
+    if (index == 0) return 0;
+    errmsg_set(em,
+               "entry %" PRIu64 " is only in the WAL, and is a txn that etcd 3.5 or older may have "
+               "permitted, but that this release may deny; stop the clients, start the same "
+               "release of upstream on %s, put any key as root, and stop it with SIGTERM",
+               index, d->dir->root);
+    return E_UNSUPPORTED;
+}
