@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/dir.h"
 #include "os/disk.h"
 #include "os/heap.h"
@@ -157,7 +158,7 @@ int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em)
     int status = offline_format(&t->tool, CLI_ROW_FORMATS, &l.rows.format, em);
     const struct backup_dir dir = {os_disk(), &os_heap, cli_text(call->args.items[0])};
     struct backup_catalog backups;
-    int rc = status == CLI_OK ? backup_dir_check_unmixed(&dir, em) : 0;
+    int rc = status == CLI_OK ? offline_check_unmixed(&t->tool.opts, dir.path, em) : 0;
     snap_find_backups(&dir, &backups);
     if (status == CLI_OK && backups.count > 0) {
         rc = snap_list_backups(t, &backups, &l.rows);

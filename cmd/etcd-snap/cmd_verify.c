@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "offline/archive/verify.h"
 #include "offline/check.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/current.h"
 #include "offline/dir/paths.h"
 #include "os/disk.h"
@@ -126,8 +127,19 @@ static int verify_backup(struct verifier *v, const struct backup_dir *dir,
     return put_verdict(v, path.text, "backup", rc, snap_words(path.text, why.text));
 }
 
-/* Verifies the backups of the directory, or only the one in the file `only`. Returns their number.
- */
+/* A manifest is valid if its backup is the file that it describes. */
+static int verify_manifest(struct verifier *v, const struct backup_dir *dir,
+                           const struct backup_entry *e, struct errmsg *em)
+{
+    struct errmsg why = {""};
+    struct wal_path path;
+    const int rc = wal_fs_join(dir->path, e->name.text, &path, em);
+    if (rc < 0) return rc;
+    return put_verdict(v, path.text, "manifest", backup_file_check(dir, e, &why), why.text);
+}
+
+/* Verifies the backups of the directory, or only the backup or manifest in the file `only`. Returns
+ * their number. */
 static int verify_backups(struct verifier *v, const char *given, const char *only,
                           struct errmsg *em)
 {
@@ -137,8 +149,9 @@ static int verify_backups(struct verifier *v, const char *given, const char *onl
     int rc = 0;
     snap_find_backups(&dir, &c);
     for (size_t i = 0; i < c.count && rc == 0; i++) {
-        if (only != NULL && strcmp(c.v[i].manifest.file, only) != 0) continue;
-        rc = verify_backup(v, &dir, &c.v[i], em);
+        const bool is_manifest = only != NULL && strcmp(c.v[i].name.text, only) == 0;
+        if (only != NULL && !is_manifest && strcmp(c.v[i].manifest.file, only) != 0) continue;
+        rc = (is_manifest ? verify_manifest : verify_backup)(v, &dir, &c.v[i], em);
         count++;
     }
     backup_catalog_deinit(&c);
@@ -213,7 +226,9 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     struct disk_stat st;
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
-    int rc = backup_dir_check_unmixed(&(struct backup_dir){d, &os_heap, given}, em);
+    if (backup_is_archive(&(struct backup_dir){d, &os_heap, given}))
+        return verify_archive(v, given, NULL);
+    int rc = offline_check_unmixed(&v->t->tool.opts, given, em);
     if (rc == 0) rc = verify_backups(v, given, NULL, em);
     bool has_backups = rc > 0;
     bool any = has_backups;
@@ -247,7 +262,8 @@ static int verify(struct verifier *v, struct bytes file, struct errmsg *em)
     const char *slash = strrchr(path, '/');
     int count = 0;
     /* Only its manifest can vouch for a filtered file. */
-    if (wal_fs_has_suffix(path, ".filtered") && wal_fs_parent(path, &parent, NULL) == 0)
+    if ((wal_fs_has_suffix(path, ".filtered") || wal_fs_has_suffix(path, ".json")) &&
+        wal_fs_parent(path, &parent, NULL) == 0)
         count = verify_backups(v, parent.text, slash == NULL ? path : slash + 1, em);
     if (count != 0) return count < 0 ? count : 0;
     offline_warn_of_wal(&v->t->tool.opts, path, false);

@@ -244,6 +244,7 @@ const struct cli_command snap_root = {
     .name = "",
     .brief = "inspect etcd snapshots without a server",
     .details = "Inspect .snap files, files from `snapshot save`, and stores. A <file> argument can "
-               "also be zstd-compressed, a data directory, or - for standard input.",
+               "also be zstd-compressed, a data directory, a directory of `etcd-ctl backup`, or - "
+               "for standard input.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};

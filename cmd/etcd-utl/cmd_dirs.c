@@ -304,6 +304,7 @@ int utl_save(void *arg, struct cli_call *call, struct errmsg *em)
     offline_use_source(&u->tool, &v->source);
     u->tool.opts.skips_damaged = v->skip_damaged;
     u->tool.opts.lists_members = true;
+    u->tool.opts.names_member = true;
     if (strcmp(to, "-") == 0) return save_to_pipe(u, call, cli_text(v->data_dir), em);
     utl_begin_job(u, call);
     int rc = offline_save(&u->tool.opts, cli_text(v->data_dir), to, &r, em);

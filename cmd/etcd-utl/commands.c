@@ -50,8 +50,8 @@ static const char INSTALL_DETAILS[] =
     "the member's own directories with --data-dir and --wal-dir, or let --env-file or "
     "--config-file supply them.\n\n"
     "Nothing is deleted: the old store and WAL are set aside, in directories whose names end in "
-    ".replaced.N. The command lists all data that is set aside, and prints the --undo command that "
-    "brings back the data that served last.\n\n"
+    ".replaced.N. The command lists all data that is set aside, with its revision, its "
+    "date and the --undo command that brings it back.\n\n"
     "The command refuses if the member is running, has another name, or has already run on this "
     "restore. If the command is interrupted, run it again.\n\n"
     "Examples:\n"
@@ -103,8 +103,8 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
      .details = "Verify a snapshot or store and print a summary.\n\n"
                 "The simple format prints these fields, separated by commas: hash, revision, "
                 "number of keys, size, storage version.\n\n"
-                "A wrong SHA-256 gives only a warning. To verify a backup in a script, use "
-                "`etcd-utl check`, which fails in that case.\n\n"
+                "The command fails if the file ends with a wrong SHA-256. Of a directory of "
+                "backups, it judges the newest. `etcd-utl check` verifies more.\n\n"
                 "Examples:\n"
                 "  etcd-utl snapshot status backup.db -w table",
      .rows = offline_status_rows,
@@ -149,7 +149,7 @@ static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
     "pages, rows, key history, leases, every WAL record, the .snap files, and that the server "
     "would start. It also reports a fault if the member has recorded that its data differs from "
-    "the cluster's.\n\n"
+    "the cluster's. Of a directory of backups, it judges the newest.\n\n"
     "Each finding is an info, a warning or a fault. The exit status is 3 if there is a fault, and "
     "0 otherwise.\n\n"
     "Examples:\n"
@@ -158,7 +158,8 @@ static const char CHECK_DETAILS[] =
 static const char COMPACT_DETAILS[] =
     "Discard the key history before a revision, in a snapshot or in the data directory of a "
     "stopped single-member cluster. A member of a larger cluster is rejected, because its store "
-    "would differ from the others. Writes that only the WAL holds are applied first.\n\n"
+    "would differ from the others. Writes that only the WAL holds are applied first. A file "
+    "that is not a snapshot is rejected too, unless its path shows its data directory.\n\n"
     "Prints these fields, separated by commas: revision, rows, rows dropped, bytes before, bytes "
     "after.\n\n"
     "Examples:\n"
@@ -332,6 +333,7 @@ static const struct cli_command COMMANDS[] = {
 const struct cli_command utl_root = {
     .name = "",
     .brief = "work on etcd stores and snapshots without a server",
-    .details = "Work on etcd stores and snapshots without a server.",
+    .details = "Work on etcd stores and snapshots without a server. A command that reads a <file> "
+               "also takes a data directory, or a directory of `etcd-ctl backup`.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};

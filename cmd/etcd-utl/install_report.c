@@ -1,12 +1,12 @@
 /* Prints the result of `snapshot install`; see install_report.h.
  *
  * Each installation sets the member's old files aside as a numbered generation. The report lists
- * the generations, and prints the undo command for the newest one that has served clients, since a
- * later one may be only a failed attempt at a restore. The command has the data's name
- * (offline/install/data_name.h) if that selects this generation, and otherwise its number.
+ * the generations, each with its undo command; only the user knows which of them clients have used.
+ * The command has the data's name (offline/install/data_name.h) if that selects this generation,
+ * and otherwise its number.
  *
- * Warnings follow if an earlier restore that has served is replaced, if the revision falls, or if
- * the server's settings have other peer URLs or --force-new-cluster. */
+ * Warnings follow if the revision falls, or if the server's settings have other peer URLs or
+ * --force-new-cluster. */
 #include "install_report.h"
 
 #include <inttypes.h>
@@ -20,15 +20,6 @@
 
 /* --- standard output -------------------------------------------------------------------------- */
 
-/* An undo is itself undone only by the files that it has set aside. */
-static const struct offline_generation *last_served(const struct install_report *r)
-{
-    for (size_t i = 0; i < r->done->generation_count && (i == 0 || !r->job->undoes); i++) {
-        if (r->done->generations[i].has_served) return &r->done->generations[i];
-    }
-    return NULL;
-}
-
 static void print_generation(const struct install_report *r, const struct offline_generation *g)
 {
     const struct offline_swap *s = &r->done->swap;
@@ -37,7 +28,7 @@ static void print_generation(const struct install_report *r, const struct offlin
     if (g->cluster_id != 0) cli_printf(out, "cluster %" PRIx64 ", ", g->cluster_id);
     if (g->revision != 0) cli_printf(out, "revision %" PRId64 ", ", g->revision);
     cli_printf(out, "last written at %s", backup_time_text(g->written_ms).text);
-    if (!g->has_served) cli_put(out, g->had_leader ? ", no client's write" : ", never served");
+    if (!g->had_leader) cli_put(out, ", never served");
     cli_put(out, "\n");
     for (enum offline_place p = OFFLINE_MEMBER; p <= s->wal; p++) {
         const struct wal_path dir = offline_swap_path(s, p, g->number);
@@ -52,9 +43,9 @@ static void print_undo(const struct install_report *r, const struct offline_gene
     unsigned named = 0;
     const bool by_name = offline_generation_named(r->done, g->name.text, &named) == 0 &&
                          named == g->number;
-    cli_printf(out, "To go back to the last data that has served, stop the member and run%s:\n",
+    cli_printf(out, "  To bring it back, stop the member and run%s:\n",
                by_name ? "" : ", on this machine only");
-    cli_printf(out, "  %s snapshot install --undo ", r->program);
+    cli_printf(out, "    %s snapshot install --undo ", r->program);
     if (by_name) {
         cli_put(out, g->name.text);
     } else {
@@ -70,17 +61,6 @@ static void print_undo(const struct install_report *r, const struct offline_gene
 }
 
 /* --- warnings --------------------------------------------------------------------------------- */
-
-static void warn_of_served_restore(const struct install_report *r,
-                                   const struct offline_generation *g)
-{
-    if (!g->is_restore) return;
-    cli_printf(&r->u->err,
-               "warning: this replaces an earlier restore that has served, as cluster %" PRIx64
-               " until %s; its writes are set aside as %u, and are lost unless your backup has "
-               "them; if you meant to keep them, run the printed undo on every member\n",
-               g->cluster_id, backup_time_text(g->written_ms).text, g->number);
-}
 
 static void put_initial_cluster(const struct install_report *r)
 {
@@ -174,7 +154,6 @@ static void warn_of_forced_start(const struct install_report *r)
 void install_report_print(const struct install_report *r)
 {
     const struct offline_installed *done = r->done;
-    const struct offline_generation *served = last_served(r);
     const struct member *m = NULL;
     struct cli_out *out = &r->u->out;
     if (r->job->source != NULL) {
@@ -187,13 +166,13 @@ void install_report_print(const struct install_report *r)
     } else {
         cli_printf_visible(out, "The member in %s is now empty\n", r->job->data_dir);
     }
-    for (size_t i = done->generation_count; i-- > 0;)
+    for (size_t i = done->generation_count; i-- > 0;) {
         print_generation(r, &done->generations[i]);
-    if (served != NULL) print_undo(r, served);
+        print_undo(r, &done->generations[i]);
+    }
     (void)cli_out_flush(out);
     if (r->job->undoes && done->revision != 0) warn_of_falling_revision(r);
     if (m == NULL) return;
-    if (served != NULL) warn_of_served_restore(r, served);
     warn_of_falling_revision(r);
     warn_of_other_urls(r, m);
     warn_of_forced_start(r);

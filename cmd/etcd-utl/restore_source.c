@@ -11,7 +11,7 @@
 #include "backup/lineage.h"
 #include "base/err.h"
 #include "offline/archive/archive.h"
-#include "offline/dir/paths.h"
+#include "offline/dir/backups.h"
 
 static struct backup_dir dir_of(const struct utl *u, const char *path)
 {
@@ -23,6 +23,13 @@ static void print(void *source, bool expected, const char *text)
     const struct restore_source *s = source;
     cli_printf_visible(&s->u->err, "%s: %s\n", expected ? "note" : "warning", text);
     (void)cli_out_flush(&s->u->err);
+}
+
+/* A replay to an early point skips every later backup, which --quiet need not list. */
+static void print_skipped(void *source, bool expected, const char *text)
+{
+    const struct restore_source *s = source;
+    if (!expected || !s->u->globals.quiet) print(source, expected, text);
 }
 
 /* /tmp is often small, or in memory, while the target must have room for a store anyway. */
@@ -222,26 +229,12 @@ static int check_index(struct restore_source *s, const struct offline_restore_re
 
 /* --- the source ------------------------------------------------------------------------------- */
 
-/* A directory such as member.replaced.N counts too, unless it also holds backups. */
-static bool is_data_dir(const struct backup_dir *d)
-{
-    struct backup_catalog backups;
-    struct datadir paths;
-    if (backup_dir_is_member(d)) return true;
-    if (offline_dir_paths(d->disk, d->path, NULL, &paths, NULL) < 0 ||
-        strcmp(paths.member, paths.root) != 0)
-        return false;
-    const bool has_backups = backup_catalog_read(d, &backups, NULL) == 0 && backups.count > 0;
-    backup_catalog_deinit(&backups);
-    return !has_backups;
-}
-
 static void classify(struct restore_source *s)
 {
     const struct backup_dir *d = &s->given;
     struct disk_stat st;
     if (d->disk->stat(d->disk->arg, d->path, &st) < 0 || !st.is_dir) return;
-    s->is_member = is_data_dir(d);
+    s->is_member = offline_is_data_dir(&s->u->tool.opts, d->path);
     s->is_dir = !s->is_member;
     if (s->is_member)
         print(s, true,
@@ -253,12 +246,12 @@ int restore_source_find(struct restore_source *s, const char *target, struct off
                         struct errmsg *em)
 {
     struct offline_tool *tool = &s->u->tool;
-    struct backup_wish wish = {.skipped = print, .offer = restore_offer, .arg = s};
+    struct backup_wish wish = {.skipped = print_skipped, .offer = restore_offer, .arg = s};
     struct offline_opts spooling = tool->opts;
     s->given = dir_of(s->u, r->snapshot);
     r->spool_dir = spooling.temp_dir = spool_dir(&spooling, target, &s->spool_dir);
     const bool is_stdin = strcmp(r->snapshot, "-") == 0;
-    int rc = is_stdin ? 0 : backup_dir_check_unmixed(&s->given, em);
+    int rc = is_stdin ? 0 : offline_check_unmixed(&tool->opts, s->given.path, em);
     if (rc < 0) return rc;
     if (!is_stdin) classify(s);
     r->is_member = s->is_member;

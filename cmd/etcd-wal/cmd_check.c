@@ -183,6 +183,11 @@ static int check(struct wal_tool *tool, struct cli_call *call, bool figures, str
     const struct wal_opts o = {.disk = os_disk(), .alloc = &os_heap};
     int rc =
         offline_wal_check(&o, dir.text, committed, figures ? on_segment : NULL, &l, &report, em);
+    /* A pruned archive begins at a backup, which need not be at a raft snapshot. */
+    if (rc == 0 && report.fault == OFFLINE_WAL_START && wal_is_archive(dir.text)) {
+        report.fault = OFFLINE_WAL_SOUND;
+        report.words[0] = report.file[0] = '\0';
+    }
     if (rc == 0) show(&l, &report);
     buf_deinit(&l.cells);
     if (rc == E_CLOSED) return CLI_OK;

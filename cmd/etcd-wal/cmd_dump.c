@@ -74,6 +74,24 @@ static bool given(const struct cli_call *call, const char *name)
     return flag != NULL && cli_flag_changed(t, flag);
 }
 
+/* Has `o` read `dir`, or its archive, if that holds segments outside a data directory. Any other
+ * path is left to the dump, whose errors upstream has worded. Returns an exit code. */
+static int use_bare_wal(struct wal_tool *tool, const char *dir, struct wal_path *wal,
+                        struct offline_wal_dump *o, struct errmsg *em)
+{
+    struct errmsg ignored = {""};
+    struct disk_stat st;
+    if (o->disk->stat(o->disk->arg, o->snap_dir, &st) == 0 ||
+        wal_dir_of(tool, dir, wal, NULL, &ignored) != CLI_OK)
+        return CLI_OK;
+    if (strcmp(wal->text, o->wal_dir) == 0 && !wal_is_archive(wal->text)) return CLI_OK;
+    if (o->start_snap != NULL)
+        return cli_fail(em, CLI_BAD_ARGS, "%s has no .snap files; give --start-index", dir);
+    o->wal_dir = wal->text;
+    o->from_index = o->from_first = true;
+    return CLI_OK;
+}
+
 int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct wal_tool *tool = arg;
@@ -109,6 +127,9 @@ int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
         .line_end = wal_line_end(tool),
         .say = say_plain,
         .say_arg = tool};
+    struct wal_path bare;
+    status = use_bare_wal(tool, dir, &bare, &o, em);
+    if (status != CLI_OK) return status;
     return run(tool, &o, format == WAL_JSON ? "" : cli_text(v->decoder), em);
 }
 

@@ -1,6 +1,7 @@
 /* The table of commands. */
 #include <string.h>
 
+#include "backup/archive.h"
 #include "base/err.h"
 #include "offline/dir/dir.h"
 #include "offline/wal_dump.h"
@@ -210,7 +211,8 @@ const struct cli_command wal_root = {
     .name = "",
     .brief = "inspect and repair etcd's write-ahead log",
     .details =
-        "Show, verify, repair, follow and archive the write-ahead log (WAL) of an etcd member.",
+        "Show, verify, repair, follow and archive the write-ahead log (WAL) of an etcd member. "
+        "A <data-dir> can also be an archive, or a directory of backups with an archive in wal.",
     .subs = COMMANDS,
     .sub_count = sizeof COMMANDS / sizeof *COMMANDS};
 
@@ -292,6 +294,11 @@ static void look_at_store(struct wal_tool *tool, const char *beside, const char 
     }
 }
 
+bool wal_is_archive(const char *dir)
+{
+    return backup_is_archive(&(struct backup_dir){os_disk(), &os_heap, dir});
+}
+
 int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
                struct storage_state *store, struct errmsg *em)
 {
@@ -312,11 +319,16 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
     }
     if (apart[0] != '\0') return trouble(em, "no such directory:", out->text, "");
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
+    if (!here && backup_archive_beside(&(struct backup_dir){d, &os_heap, dir}, out)) {
+        cli_printf_visible(&tool->err, "note: reading the archive %s\n", out->text);
+        return CLI_OK;
+    }
     if (!here)
         return trouble(em, "no WAL found in", dir,
                        " or in its member/wal; give --wal-dir if the member has it");
     if (wal_fs_join(dir, "../snap/db", out, em) < 0) return WAL_EXIT_TROUBLE;
-    if (store != NULL) look_at_store(tool, out->text, dir, store);
+    if (store != NULL && (!wal_is_archive(dir) || tool->globals.store.len > 0))
+        look_at_store(tool, out->text, dir, store);
     memcpy(out->text, dir, len + 1);
     return CLI_OK;
 }

@@ -74,7 +74,11 @@ char wal_line_end(const struct wal_tool *tool);
 
 struct storage_state;
 
-/* Finds the WAL that `dir` means: --wal-dir, its member/wal, or itself if it holds segments.
+/* Returns whether `dir` is the destination of `etcd-wal archive`. */
+bool wal_is_archive(const char *dir);
+
+/* Finds the WAL that `dir` means: --wal-dir, its member/wal, itself if it holds segments, or the
+ * archive beside its backups.
  * Unless `store` is NULL, it also reads the member's store, as offline_dir_read_state() does; one
  * that cannot be read is reported on standard error. Returns an exit code. */
 int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,

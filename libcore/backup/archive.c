@@ -85,6 +85,11 @@ static bool has_times(const struct disk *d, const char *dir)
            d->stat(d->arg, times.text, &st) == 0;
 }
 
+bool backup_is_archive(const struct backup_dir *d)
+{
+    return has_times(d->disk, d->path);
+}
+
 bool backup_archive_beside(const struct backup_dir *backups, struct wal_path *out)
 {
     const struct wal_opts o = wal_of(backups);

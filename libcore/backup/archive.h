@@ -16,6 +16,9 @@ bool backup_archive_holds(const struct backup_dir *archive, const struct backup_
 /* Finds the archive's last index, as far as it can be read. Errors: as wal_reader_open(). */
 int backup_archive_end(const struct backup_dir *archive, int64_t *index, struct errmsg *em);
 
+/* Returns whether `etcd-wal archive` has written to the directory. */
+bool backup_is_archive(const struct backup_dir *d);
+
 /* Returns whether a directory of backups has an archive where the units keep it, in the
  * subdirectory wal, and names that in `out`. */
 bool backup_archive_beside(const struct backup_dir *backups, struct wal_path *out);

@@ -167,17 +167,3 @@ int backup_file_check(const struct backup_dir *d, const struct backup_entry *e, 
     errmsg_set(em, "the file's SHA-256 differs from the manifest's");
     return E_CORRUPT;
 }
-
-int backup_dir_check_unmixed(const struct backup_dir *d, struct errmsg *em)
-{
-    struct backup_catalog c;
-    if (!backup_dir_is_member(d)) return 0;
-    const bool mixed = backup_catalog_read(d, &c, NULL) == 0 && c.count > 0;
-    backup_catalog_deinit(&c);
-    if (!mixed) return 0;
-    errmsg_set(em,
-               "%s has both backups and a member's data; for the backups, move %s/member elsewhere "
-               "or name a backup's file; for the member's data, name %s/member",
-               d->path, d->path, d->path);
-    return E_INVAL;
-}

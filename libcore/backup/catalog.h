@@ -46,10 +46,6 @@ void backup_catalog_deinit(struct backup_catalog *c);
 /* Returns whether `d` has a subdirectory `member`, which makes it a data directory. */
 bool backup_dir_is_member(const struct backup_dir *d);
 
-/* Checks that a user's path cannot mean both a data directory and a directory of backups.
- * Errors: E_INVAL, and `em` says how to name either. */
-int backup_dir_check_unmixed(const struct backup_dir *d, struct errmsg *em);
-
 /* Reads the manifest in the file `name`. Errors: those of backup_manifest_parse() and the disk. */
 int backup_manifest_read(const struct backup_dir *d, const char *name, struct backup_manifest *out,
                          struct errmsg *em);

@@ -220,19 +220,22 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
     return 0;
 }
 
+static bool lacks_manifest(const struct backup_dir *d, const char *name)
+{
+    struct backup_manifest m;
+    const char *suffix = backup_name_suffix(name, &m.sequence);
+    return suffix != NULL && wal_fs_has_prefix(suffix, ".db") &&
+           !wal_fs_has_suffix(suffix, ".part") && backup_manifest_of(d, name, &m) == E_NOENT;
+}
+
 static int report_files_without_manifest(const struct choice *c, const struct backup_entry *chosen,
                                          struct errmsg *em)
 {
     struct wal_fs_names names = {0};
     int rc = wal_fs_list(c->dir->disk, c->dir->alloc, c->dir->path, &names, em);
     for (size_t i = 0; i < names.count; i++) {
-        struct backup_manifest m;
         struct errmsg text;
-        const char *suffix = backup_name_suffix(names.v[i], &m.sequence);
-        if (suffix == NULL || !wal_fs_has_prefix(suffix, ".db") ||
-            wal_fs_has_suffix(suffix, ".part") || !has_later_name(names.v[i], chosen) ||
-            backup_manifest_of(c->dir, names.v[i], &m) != E_NOENT)
-            continue;
+        if (!lacks_manifest(c->dir, names.v[i]) || !has_later_name(names.v[i], chosen)) continue;
         errmsg_set(&text, "skipping %s: it has no manifest; to restore it, name the file",
                    names.v[i]);
         c->wish->skipped(c->wish->arg, false, text.text);
@@ -278,12 +281,17 @@ static int refuse_open_cut(const struct choice *c)
     return E_INVAL;
 }
 
+static int refuse_for_empty(const struct backup_dir *d, struct errmsg *em)
+{
+    errmsg_set(em, "open %s: is a directory without backups of `etcd-ctl backup`; name a file",
+               d->path);
+    return E_NOTFOUND;
+}
+
 static int refuse_for_none(const struct choice *c, struct errmsg *em)
 {
-    if (c->catalog.count == 0) {
-        errmsg_set(em, "open %s: is a directory without backups of `etcd-ctl backup`; name a file",
-                   c->dir->path);
-    } else if (c->wish->archive == NULL) {
+    if (c->catalog.count == 0) return refuse_for_empty(c->dir, em);
+    if (c->wish->archive == NULL) {
         errmsg_set(em, "%s has no intact backup; `etcd-snap list` shows what it has", c->dir->path);
     } else {
         errmsg_set(em,
@@ -361,4 +369,62 @@ int backup_choose(const struct backup_dir *d, const struct backup_wish *wish,
     if (rc == 0) rc = choose(&c, out, em);
     backup_catalog_deinit(&c.catalog);
     return rc;
+}
+
+/* --- the newest ------------------------------------------------------------------------------- */
+
+/* The raft index orders the backups of a lineage, whatever the clock did. */
+static bool is_newer(const struct backup_entry *e, const struct backup_entry *other)
+{
+    if (e->lineage == 0 || other->lineage == 0)
+        return e->lineage == 0 ? has_later_name(e->name.text, other)
+                               : !has_later_name(other->name.text, e);
+    if (e->lineage == other->lineage) return e > other;
+    return e->manifest.taken.time_ms > other->manifest.taken.time_ms;
+}
+
+/* Returns 1 if a file without a manifest is later than `newest`, which may be NULL. */
+static int name_later_file(const struct backup_dir *d, const struct backup_entry *newest,
+                           struct backup_name *out, struct errmsg *em)
+{
+    struct wal_fs_names names = {0};
+    int rc = wal_fs_list(d->disk, d->alloc, d->path, &names, em);
+    for (size_t i = 0; i < names.count; i++) {
+        const char *name = names.v[i];
+        if (!lacks_manifest(d, name) || !has_later_name(name, newest) ||
+            (rc > 0 && strcmp(name, out->text) < 0))
+            continue;
+        (void)snprintf(out->text, sizeof out->text, "%s", name);
+        rc = 1;
+    }
+    wal_fs_names_deinit(&names);
+    return rc;
+}
+
+static int name_checked(const struct backup_dir *d, const struct backup_entry *e,
+                        struct backup_name *out, struct errmsg *em)
+{
+    int rc = backup_file_check(d, e, em);
+    if (rc == 0 && e->manifest.filtered) {
+        errmsg_set(em, "it is filtered; undo the filter, and pipe the result into `etcd-snap "
+                       "verify -`");
+        rc = E_UNSUPPORTED;
+    }
+    if (rc < 0) errmsg_prefix(em, "the newest backup, %s/%s", d->path, name_of(e));
+    if (rc == 0) memcpy(out->text, e->manifest.file, sizeof out->text);
+    return rc == E_NOENT ? E_CORRUPT : rc;
+}
+
+int backup_newest(const struct backup_dir *d, struct backup_name *out, struct errmsg *em)
+{
+    const struct backup_entry *newest = NULL;
+    struct backup_catalog c;
+    int rc = backup_catalog_read(d, &c, em);
+    for (size_t i = 0; i < c.count; i++) {
+        if (newest == NULL || is_newer(&c.v[i], newest)) newest = &c.v[i];
+    }
+    if (rc == 0) rc = name_later_file(d, newest, out, em);
+    if (rc == 0) rc = newest != NULL ? name_checked(d, newest, out, em) : refuse_for_empty(d, em);
+    backup_catalog_deinit(&c);
+    return rc < 0 ? rc : 0;
 }

@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "offline/check_int.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/current.h"
 #include "offline/dir/dir_int.h"
 #include "offline/dir/paths.h"
@@ -119,12 +120,43 @@ static void say_of_wal(void *check, const char *text)
 static int check_file(struct offline__check *c, struct errmsg *em)
 {
     struct offline_opts o = *c->c->opts;
-    o.wal_dir = c->c->wal_dir;
     o.warn = say_of_wal;
     o.warn_arg = c;
     c->checks_version = true;
-    const int rc = offline__check_db(c, c->c->path, em);
+    int rc = offline_check_no_wal_dir(c->c->path, c->c->wal_dir, em);
+    if (rc == 0) rc = offline__check_db(c, c->c->path, em);
     if (rc == 0) offline_warn_of_wal(&o, c->c->path, false);
+    return rc;
+}
+
+static void say_of_backup(void *check, const char *text)
+{
+    offline__check_say(check, OFFLINE_SOUND, "backup", "%s", text);
+}
+
+/* A newest backup that its manifest disowns is a fault. */
+static int check_any_dir(struct offline__check *c, struct offline_check *job, struct errmsg *em)
+{
+    struct offline_opts o = *job->opts;
+    struct errmsg why = {""};
+    struct wal_path backup;
+    o.takes_newest = true;
+    o.note = say_of_backup;
+    o.warn_arg = c;
+    int rc = offline_find_backup(&o, job->path, &backup, &why);
+    if (rc == 0) return check_dir(c, em);
+    if (rc == E_CORRUPT) {
+        offline__check_say(c, OFFLINE_FAULT, "backup", "%s", why.text);
+        return 0;
+    }
+    if (rc < 0) {
+        *em = why;
+        return rc;
+    }
+    const char *dir = job->path;
+    job->path = backup.text;
+    rc = check_file(c, em);
+    job->path = dir;
     return rc;
 }
 
@@ -142,7 +174,7 @@ int offline_check(const struct offline_check *given, unsigned *faults, struct er
         errmsg_set(em, "stat %s: %s", o->path, err_text(rc));
         return rc;
     }
-    rc = st.is_dir ? check_dir(&c, em) : check_file(&c, em);
+    rc = st.is_dir ? check_any_dir(&c, &job, em) : check_file(&c, em);
     *faults = c.faults + c.flaws;
     return rc;
 }

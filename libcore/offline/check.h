@@ -24,7 +24,7 @@ typedef void (*offline_finding_fn)(void *arg, enum offline_finding kind, const c
 
 struct offline_check {
     const struct offline_opts *opts;
-    const char *path;    /* a data directory, or a file */
+    const char *path;    /* a data directory, a file, or backups, of which the newest counts */
     const char *wal_dir; /* NULL or "": member/wal of the directory */
     offline_finding_fn finding;
     void *arg;

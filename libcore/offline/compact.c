@@ -9,6 +9,7 @@
 
 #include "base/err.h"
 #include "offline/db_rows.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/dir.h"
 #include "v2/legacy.h"
 #include "v2/takeover.h"
@@ -181,14 +182,17 @@ static int run(struct offline__target *t, struct compact *c, bool dry_run,
     return dry_run ? 0 : write_compacted(t, c, &out->after_bytes, em);
 }
 
-/* Without its WAL and its markers, a change would not reach the members that join. */
+/* Without its WAL and its markers, a change would not reach the members that join. Nothing in or
+ * beside a store shows whether a link in a data directory leads to it. */
 static int check_copy(const struct offline__target *t, struct errmsg *em)
 {
-    if (!offline_is_members_store(offline_db_opts(t->db)->disk, t->path)) return 0;
+    if (offline_db_info(t->db)->has_trailer &&
+        !offline_is_members_store(offline_db_opts(t->db)->disk, t->path))
+        return 0;
     errmsg_set(em,
-               "%s is a member's store, as the files beside it show; name its data directory, or "
-               "compact a copy in another directory",
-               t->path);
+               "%s may be a member's store; name its data directory, or if it is a copy, run "
+               "`etcd-utl snapshot save NEW %s` and compact NEW",
+               t->path, t->path);
     return E_UNSUPPORTED;
 }
 
@@ -197,6 +201,7 @@ static int compact_file(const struct offline_opts *o, const char *file, struct c
 {
     struct offline__target t;
     int rc = offline__target_open(o, file, &t, c->em);
+    if (rc == 0) rc = offline_check_no_wal_dir(file, o->wal_dir, c->em);
     if (rc == 0) rc = check_file(&t, c->em);
     if (rc == 0) rc = check_copy(&t, c->em);
     if (rc == 0) rc = run(&t, c, dry_run, out, c->em);
@@ -230,8 +235,10 @@ int offline_compact(const struct offline_opts *o, const char *file, int64_t revi
     struct compact c = {.revision = revision, .em = em};
     struct offline_compact_result r;
     char root[DATADIR_PATH_BYTES_MAX];
-    int rc = offline_dir_of(o->disk, file, root) ? compact_dir(o, root, &c, dry_run, &r)
-                                                 : compact_file(o, file, &c, dry_run, &r);
+    int rc = offline_check_unmixed(o, file, em);
+    if (rc < 0) return rc;
+    rc = offline_dir_of(o->disk, file, root) ? compact_dir(o, root, &c, dry_run, &r)
+                                             : compact_file(o, file, &c, dry_run, &r);
     alloc_free(o->alloc, c.drop, c.drop_bytes);
     if (rc == 0) *out = r;
     return rc;

@@ -42,7 +42,10 @@ struct offline_opts {
     bool store_only;     /* the WAL is not read */
     bool keeps_kind;     /* a copy with the WAL's entries has the store's kind and format */
     bool lists_members;  /* the caller prints or copies the rows of members */
+    bool names_member;   /* the user has called the path a data directory */
+    bool takes_newest;   /* of a directory of backups, even if an older backup is better */
     void (*warn)(void *arg, const char *text); /* may be NULL */
+    void (*note)(void *arg, const char *text); /* gets `warn_arg` too; may be NULL */
     void *warn_arg;
 };
 

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/current.h"
 #include "offline/keys/diff.h"
 #include "print/print.h"
@@ -34,11 +35,19 @@ static void put_warning(void *arg, const char *text)
     cli_put(arg, "\n");
 }
 
+static void put_note(void *arg, const char *text)
+{
+    cli_put(arg, "note: ");
+    cli_put_visible(arg, bytes_str(text));
+    cli_put(arg, "\n");
+}
+
 void offline_use_source(struct offline_tool *t, const struct offline_source *source)
 {
     t->opts.wal_dir = cli_text(source->wal_dir);
     t->opts.store_only = source->store_only;
     t->opts.warn = put_warning;
+    t->opts.note = put_note;
     t->opts.warn_arg = t->err;
 }
 
@@ -46,6 +55,7 @@ void offline_use_data_dir(struct offline_tool *t, struct cli_call *call,
                           const struct offline_source *source)
 {
     if (source->data_dir.len == 0 || call->args.count >= OFFLINE_WORDS_MAX) return;
+    t->opts.names_member = true;
     t->words[0] = source->data_dir;
     for (size_t i = 0; i < call->args.count; i++)
         t->words[i + 1] = call->args.items[i];
@@ -57,7 +67,8 @@ static int open_any(struct offline_tool *t, struct bytes file, struct offline_db
 {
     if (!bytes_eq(file, bytes_str("-")))
         return offline_db_open_current(&t->opts, cli_text(file), out, em);
-    int rc = offline_spool_stdin(&t->opts, &t->input, em);
+    int rc = offline_check_no_wal_dir("standard input", t->opts.wal_dir, em);
+    if (rc == 0) rc = offline_spool_stdin(&t->opts, &t->input, em);
     return rc < 0 ? rc : offline_db_open_as(&t->opts, t->input.path, "standard input", out, em);
 }
 
@@ -90,19 +101,6 @@ int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_
     if (rc < 0) offline_db_close(db);
     if (rc == 0) *out = db;
     return rc;
-}
-
-/* Upstream computes its sums for a file with a wrong SHA-256 too, so that is only a warning.
- * Returns an exit code. */
-static int open_to_sum(struct offline_tool *t, struct bytes file,
-                       const struct offline_source *source, struct offline_db **out,
-                       struct errmsg *em)
-{
-    struct errmsg why = {""};
-    offline_use_source(t, source);
-    if (open_any(t, file, out, em) < 0) return CLI_ERROR;
-    if (check_digest(file, *out, &why) == E_CORRUPT) put_warning(t->err, why.text);
-    return CLI_OK;
 }
 
 /* Opens FILE, or `-`. Returns an exit code. */
@@ -236,10 +234,13 @@ int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
     t->opts.unnamed = true;
-    if (status == CLI_OK) status = open_to_sum(t, call->args.items[0], call->values, &db, em);
+    t->opts.takes_newest = true;
+    offline_use_source(t, call->values);
     if (status != CLI_OK) return status;
+    if (open_any(t, call->args.items[0], &db, em) < 0) return CLI_ERROR;
     int rc = offline_db_outcome(db, offline_db_status(db, &s, em), em);
     if (rc == 0) print_status(t->out, format, &s);
+    if (rc == 0 && check_digest(call->args.items[0], db, em) < 0) status = CLI_ERROR;
     if (rc < 0) {
         struct errmsg first = *em;
         status = rc == E_CORRUPT ? say_faults(t, db, em) : CLI_ERROR;
@@ -311,7 +312,7 @@ int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
     int status = offline_wrong_count(call, 1, em);
     if (status == CLI_OK) status = check_file(t, call->args.items[0], em);
     if (status == CLI_OK) status = offline_format(t, SUM_FORMATS, &format, em);
-    if (status == CLI_OK) status = open_to_sum(t, call->args.items[0], &v->source, &db, em);
+    if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
     int rc = offline_db_outcome(db, offline_db_hashkv(db, v->revision, &h, em), em);
     if (rc == 0) print_hashkv(t->out, format, &h);

@@ -106,7 +106,8 @@ static int on_step(void *arg, const struct wal_step *step, struct errmsg *em)
  * only one that has an end. */
 static int survey(struct survey *s, struct offline__dump *d, struct errmsg *em)
 {
-    int rc = wal_log_open(&s->reader, &d->wal, d->o->wal_dir, s->start.index, em);
+    int rc = (d->o->from_first ? wal_log_open_partial : wal_log_open)(
+        &s->reader, &d->wal, d->o->wal_dir, s->start.index, em);
     if (rc < 0) {
         if (rc == E_WAL_FILE_NOT_FOUND || rc == E_WAL_SEQUENCE)
             errmsg_prefix(em, "[openAtIndex] selectWALFiles failed");
@@ -485,16 +486,27 @@ static int find_start(struct offline__dump *d, struct wal_snapshot *start, struc
     return rc;
 }
 
+/* Returns the index at which a dump from an index begins. */
+static uint64_t first_index(const struct offline__dump *d)
+{
+    struct wal_reader *r = NULL;
+    uint64_t first = 0;
+    if (d->o->from_first && wal_reader_open_all(&d->wal, d->o->wal_dir, &r, NULL) == 0)
+        first = wal_reader_segment(r, 0).first;
+    wal_reader_close(r);
+    return first > d->o->start_index ? first : d->o->start_index;
+}
+
 static int dump_entries(struct offline__dump *d, struct errmsg *em)
 {
     struct survey s = {.from_index = d->o->from_index};
     int rc = 0;
     if (d->o->from_index) {
+        const uint64_t first = first_index(d);
         if (!d->o->json)
-            cli_printf(d->out, "Start dumping log entries from index %" PRIu64 ".\n",
-                       d->o->start_index);
-        bool with_it = !d->o->as_upstream && d->o->start_index > 0;
-        s.start.index = d->o->start_index - with_it;
+            cli_printf(d->out, "Start dumping log entries from index %" PRIu64 ".\n", first);
+        bool with_it = !d->o->as_upstream && first > 0;
+        s.start.index = first - with_it;
     } else {
         rc = find_start(d, &s.start, em);
     }

@@ -24,6 +24,7 @@ struct offline_wal_dump {
     const char *start_snap; /* NULL: the newest one that a start could use */
     bool from_index; /* start at `start_index` instead of a snapshot; entries below are left out */
     uint64_t start_index; /* inclusive */
+    bool from_first;      /* start at the first segment, if `start_index` is before it */
     /* As 3.6 does it: the entry at `start_index` is left out but when raw, and a raw dump that a broken record ends is no
      * error. */
     bool as_upstream;

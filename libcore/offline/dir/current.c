@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "offline/dir/backups.h"
 #include "offline/dir/dir.h"
 #include "offline/dir/paths.h"
 #include "v2/takeover.h"
@@ -50,18 +51,27 @@ static int catch_up(struct offline_dir *d, struct errmsg *em)
     return rc;
 }
 
+static int open_file(const struct offline_opts *o, const char *file, struct offline_db **out,
+                     struct errmsg *em)
+{
+    int rc = o->store_only ? 0 : offline_check_no_wal_dir(file, o->wal_dir, em);
+    if (rc == 0) rc = offline_db_open(o, file, out, em);
+    if (rc == 0 && !o->store_only) offline_warn_of_wal(o, file, false);
+    return rc;
+}
+
 int offline_db_open_current(const struct offline_opts *o, const char *path, struct offline_db **out,
                             struct errmsg *em)
 {
     struct offline_dir d;
     struct disk_stat st;
     char root[DATADIR_PATH_BYTES_MAX];
+    struct wal_path backup;
+    const int found = offline_find_backup(o, path, &backup, em);
+    if (found != 0) return found < 0 ? found : open_file(o, backup.text, out, em);
     if (!o->store_only) path = offline_generation_or_file(path, o->wal_dir, root);
-    if (o->disk->stat(o->disk->arg, path, &st) < 0 || !st.is_dir) {
-        const int opened = offline_db_open(o, path, out, em);
-        if (opened == 0 && !o->store_only) offline_warn_of_wal(o, path, false);
-        return opened;
-    }
+    if (o->disk->stat(o->disk->arg, path, &st) < 0) return offline_db_open(o, path, out, em);
+    if (!st.is_dir) return open_file(o, path, out, em);
     const enum offline_dir_use use = o->store_only ? OFFLINE_DIR_STORE : OFFLINE_DIR_READ;
     int rc = offline_dir_open(&d, o, path, o->wal_dir, use, em);
     if (rc == 0 && !o->store_only) rc = catch_up(&d, em);
@@ -128,9 +138,6 @@ void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool ex
     struct offline_dir d;
     struct errmsg ignored = {""};
     if (o->warn == NULL) return;
-    if (o->wal_dir != NULL && o->wal_dir[0] != '\0' && offline_is_members_store(o->disk, file))
-        o->warn(o->warn_arg,
-                "--wal-dir is ignored for a file; name the data directory to include its WAL");
     if (!offline_dir_of(o->disk, file, root)) return;
     if (offline_dir_open(&d, &plain, root, o->wal_dir, OFFLINE_DIR_READ, &ignored) == 0)
         compare_with_wal(&d, file, expects_wal);

@@ -15,10 +15,11 @@
 /* Opens FILE as offline_db_open() does. For a data directory, unless `o->store_only`, the result
  * includes the committed tail of the WAL in `o->wal_dir` or member/wal (dir.h). These are reported
  * to `o->warn`: a missing member/wal, entries that are not known to be committed, a member that has
- * diverged, and a directory that the server refuses.
+ * diverged, and a directory that the server refuses. A directory of backups stands for one of them
+ * (backups.h).
  *
  * Owner:   borrows `o` until offline_db_close(); gives `*out`.
- * Errors:  those of offline_dir_open() and offline_dir_catch_up(). */
+ * Errors:  those of backups.h, offline_dir_open() and offline_dir_catch_up(). */
 int offline_db_open_current(const struct offline_opts *o, const char *path, struct offline_db **out,
                             struct errmsg *em);
 

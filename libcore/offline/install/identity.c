@@ -5,19 +5,12 @@
 
 #include "backup/archive.h"
 #include "backup/clock.h"
-#include "backup/revision.h"
 #include "base/assert.h"
 #include "offline/db_rows.h"
 #include "offline/dir/dir.h"
 #include "offline/install/data_name.h"
-#include "offline/replay/evidence.h"
 #include "offline/restore_int.h"
 #include "wal/wal_log.h"
-
-enum { UNWRITTEN_ENTRIES_MAX = 10000 /* a longer WAL is not searched for a client's write */ };
-
-/* No cluster gets this far without a restore: it is the revision that the clock gave in 2001. */
-#define RAISED_REVISION (BACKUP_REVISIONS_PER_MS * INT64_C(1000000000000))
 
 /* Takes the members at the end of the WAL. Damaged files must stay replaceable, so the store's rows
  * count if the WAL cannot be read. */
@@ -112,7 +105,6 @@ bool offline__can_undo(const struct offline_swap *s, unsigned generation)
            offline_swap_has_files(s, generation);
 }
 
-/* Only a restore writes a raft snapshot in term 1. A member deletes it after five later ones. */
 static void note_files(const struct offline_swap *s, enum offline_place place,
                        struct offline_generation *g)
 {
@@ -122,7 +114,6 @@ static void note_files(const struct offline_swap *s, enum offline_place place,
     for (size_t i = 0; i < names.count; i++) {
         const char *name = names.v[i];
         struct wal_path path;
-        if (place == OFFLINE_SNAP) g->is_restore |= wal_fs_has_prefix(name, "0000000000000001-");
         if (strcmp(name, "db") != 0 && !wal_fs_has_suffix(name, ".wal")) continue;
         if (wal_fs_join(dir.text, name, &path, NULL) < 0) continue;
         const int64_t written_ms = backup_time_modified_ms(path.text);
@@ -138,14 +129,6 @@ static bool had_leader(const struct offline__identity *id)
            id->wal_end > (int64_t)id->member_count;
 }
 
-static bool is_unwritten_restore(const struct offline_swap *s, const struct offline_generation *g,
-                                 const struct offline__identity *id)
-{
-    const struct wal_opts o = {.disk = s->disk, .alloc = s->alloc};
-    return g->is_restore && id->has_store && id->wal_end <= UNWRITTEN_ENTRIES_MAX &&
-           offline_wal_has_no_write(&o, offline_swap_path(s, s->wal, g->number).text, id->applied);
-}
-
 void offline__name_in_place(struct offline_installed *out, const struct offline__identity *id)
 {
     const uint64_t cluster_id = had_leader(id) ? id->ids.cluster_id : 0;
@@ -158,7 +141,6 @@ int offline__list_generations(const struct offline_opts *o, struct offline_insta
     const struct offline_swap *s = &out->swap;
     unsigned last = 0;
     const int rc = offline_swap_last(s, &last, em);
-    struct offline_generation *first_led = NULL;
     out->generation_count = 0;
     for (unsigned n = last; n > 0 && last - n < OFFLINE_GENERATIONS_MAX; n--) {
         if (!offline__can_undo(s, n)) continue;
@@ -170,16 +152,11 @@ int offline__list_generations(const struct offline_opts *o, struct offline_insta
                                          .term = id.applied_term,
                                          .last_index = id.wal_end,
                                          .revision = id.revision,
-                                         .had_leader = had_leader(&id),
-                                         .is_restore = id.revision >= RAISED_REVISION};
+                                         .had_leader = had_leader(&id)};
         g->name =
             offline_data_name(s->disk, g->cluster_id, offline_swap_path(s, OFFLINE_MEMBER, n).text);
         note_files(s, OFFLINE_SNAP, g);
         note_files(s, s->wal, g);
-        g->has_served = g->had_leader && !is_unwritten_restore(s, g, &id);
-        if (g->had_leader) first_led = g;
     }
-    /* A cluster may begin with a restore, and only ever be read. */
-    if (first_led != NULL) first_led->has_served = true;
     return rc;
 }

@@ -4,10 +4,6 @@
  * The IDs and the last index come from the WAL, and the name, the members and the revisions from
  * the store. A file that cannot be read is not an error, since damaged data must stay replaceable.
  *
- * An undo should bring back data that has served clients. A generation had a leader if it has more
- * entries than its founding or restore wrote. It then counts as having served, unless it is a
- * restore without a client's write and an older generation had a leader too.
- *
  * Thread: one at a time. */
 #ifndef OFFLINE_INSTALL_IDENTITY_H
 #define OFFLINE_INSTALL_IDENTITY_H

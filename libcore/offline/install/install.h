@@ -44,10 +44,6 @@ struct offline_generation {
     int64_t written_ms; /* when the store or the WAL was last modified */
     /* The member has entries from after its founding or restore, or its store is unreadable. */
     bool had_leader;
-    /* Clients may have used these files. That is `had_leader`, except for a restore that no client
-     * has written to, and that has replaced an earlier generation with a leader. */
-    bool has_served;
-    bool is_restore; /* the cluster is known to have begun with a restore */
 };
 
 struct offline_installed {

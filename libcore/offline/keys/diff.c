@@ -124,5 +124,6 @@ struct offline_source offline_diff_source(const struct disk *d, const struct cli
     struct disk_stat st;
     bool first_is_dir = d->stat(d->arg, cli_text(call->args.items[0]), &st) == 0 && st.is_dir;
     if (side == 1 && (first_is_dir || v->wal_dir_b.len > 0)) source.wal_dir = v->wal_dir_b;
+    if (side == 0 && !first_is_dir && v->wal_dir_b.len == 0) source.wal_dir = v->wal_dir_b;
     return source;
 }

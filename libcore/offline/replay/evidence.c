@@ -12,8 +12,6 @@
 /* Field numbers of InternalRaftRequest, TxnRequest, RequestOp, PutRequest and RangeRequest. */
 enum { REQUEST_ID = 1, HEADER = 100, CLUSTER_VERSION = 1300, MEMBER_ATTRIBUTES = 1301 };
 enum { PUT = 4, DELETE = 5, TXN = 6, GRANT = 8, REVOKE = 9, CHECKPOINT = 11, LOGIN = 1012 };
-enum { RANGE = 3, COMPACTION = 7, ALARM = 10, AUTH_STATUS = 1013 };
-enum { USER_GET = 1102, USER_LIST = 1106, ROLE_LIST = 1107, ROLE_GET = 1202 };
 enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
 enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
 enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5, PUT_IGNORE_LEASE = 6 };
@@ -55,40 +53,6 @@ bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index f
                          rl.gap.text[0] != '\0';
     offline__replay_log_close(&rl);
     return has_gap;
-}
-
-/* Health checks, logins and the members' own timers make entries too. */
-static bool may_write(const struct pb_entry *e)
-{
-    switch (request_of(e->type, e->data).number) {
-    case 0:
-    case RANGE:
-    case COMPACTION:
-    case ALARM:
-    case CHECKPOINT:
-    case LOGIN:
-    case AUTH_STATUS:
-    case USER_GET:
-    case USER_LIST:
-    case ROLE_LIST:
-    case ROLE_GET: return false;
-    default: return true;
-    }
-}
-
-bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied)
-{
-    struct offline__replay_log rl;
-    struct pb_entry e = {.index = 0};
-    struct errmsg ignored = {""};
-    bool none = offline__replay_log_open(&rl, o, dir, 0, &ignored) == 0 && rl.gap.text[0] == '\0' &&
-                rl.reader.log.first == 1 && rl.last >= applied &&
-                offline__replay_log_changes(&rl, rl.last).imported == 0;
-    if (none) wal_log_rewind(&rl.reader, 0);
-    while (none && e.index < rl.last)
-        none = wal_log_next(&rl.reader, &e, NULL, NULL) == 0 && !may_write(&e);
-    offline__replay_log_close(&rl);
-    return none;
 }
 
 /* --- whether a transaction depends on the keys ------------------------------------------------ */

@@ -16,10 +16,6 @@ bool offline_wal_is_quiet(const struct wal_opts *o, const char *dir, raft_index 
 /* Returns true if a replay from `from` on meets a gap, damage, or an archive's cut. */
 bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index from);
 
-/* Returns true if the WAL in `dir` is whole from index 1 to at least `applied`, and none of its
- * entries, committed or not, may change a key, a lease, a user or a role. */
-bool offline_wal_has_no_write(const struct wal_opts *o, const char *dir, raft_index applied);
-
 /* Returns true if the entry is a transaction whose branch, or whose success as a whole, may depend
  * on the keys or the revision of the store. */
 bool offline_wal_is_conditional(int64_t type, struct bytes data);

@@ -244,7 +244,8 @@ def restore_on_each_machine(site, operator):
 
 
 def backup(site, page):
-    on_one_server(site, page.section("Undoing a `del --prefix`"))
+    on_one_server(site, page.section("Undoing a `del --prefix`") +
+                  page.section("Who deleted this key?"))
     start(site)
     operator = Operator(site, page)
     operator.take("Taking a backup", 0, 1)

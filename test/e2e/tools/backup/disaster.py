@@ -126,7 +126,10 @@ class Disaster:
     # --- the advice ---
 
     def undo(self, server):
-        run(*shlex.split(self.printed[server].stdout.splitlines()[-1]))
+        """The operator takes the newest data that is not listed as never having served."""
+        listed = self.printed[server].stdout.split("Set aside as ")[1:]
+        served = [text for text in listed if "never served" not in text]
+        run(*shlex.split(served[-1].splitlines()[-1]))
 
     def update(self, name):
         """The command is the one that `install` has printed on that machine."""
@@ -179,7 +182,8 @@ class Disaster:
         self.prepare()
         self.install_all()
         for server in self.cluster.members:
-            expect("--undo" in self.printed[server].stdout, server in stores)
+            listed = self.printed[server].stdout
+            expect(listed.count("--undo") > listed.count("never served"), server in stores)
         for server, inode in stores.items():
             self.undo(server)
             expect(os.stat(f"{server.data}/member/snap/db").st_ino, inode, "the store that served")
@@ -199,7 +203,6 @@ class Disaster:
         self.prepare()
         self.install_all()
         for each in self.cluster.members:
-            expect_in("run the printed undo on every member", self.printed[each].stderr)
             self.undo(each)
         self.out = first
         self.cluster.start()

@@ -54,8 +54,10 @@ def keys(server):
     return found
 
 
-def undo(printed):
-    run(*shlex.split(printed.splitlines()[-1]))
+def undo(printed, number=None):
+    """Runs the command that is listed for a generation, by default the newest."""
+    listed = printed if number is None else printed.split(f"Set aside as {number + 1}:")[0]
+    run(*shlex.split(listed.splitlines()[-1]))
 
 
 def a_cluster_is_restored_and_confirmed(folder):
@@ -263,7 +265,7 @@ def the_backup_is_described(folder):
                 f"Voters:   1, default=http://127.0.0.1:{server.peer_port}"])
 
 
-def the_undo_skips_an_attempt_that_never_served(folder):
+def each_generation_is_listed_with_its_undo(folder):
     server, source = saved_and_stopped(folder)
     flags = ("--data-dir", server.data)
     os.utime(f"{server.data}/member/snap/db", (0, 0))
@@ -276,38 +278,10 @@ def the_undo_skips_an_attempt_that_never_served(folder):
                 "last written at 1970-01-02T00:00:00.000Z")
     expect_in(f"2: cluster {first['cluster_id']}, revision {first['revision']}, ", attempt)
     expect((attempt.endswith("never served"), done.stderr), (True, ""))
-    undo(done.stdout)
+    undo(done.stdout, 2)
+    expect(keys(server), ["saved"])
+    undo(done.stdout, 1)
     expect(keys(server), ["later", "saved"])
-
-
-def the_undo_skips_an_attempt_without_a_write(folder):
-    server, source = saved_and_stopped(folder)
-    flags = ("--data-dir", server.data)
-    run(*INSTALL, source, *flags)
-
-    def replace(name):
-        """Returns the number of the undo's data, and whether a served restore is mentioned."""
-        prepare(f"{folder}/backups", f"{folder}/{name}")
-        done = run(*INSTALL, f"{folder}/{name}/default", *flags)
-        cluster_id = re.search(r"--undo cluster-(\w+)", done.stdout)[1]
-        number = re.search(rf"as (\d+): cluster {cluster_id},", done.stdout)[1]
-        return int(number), "has served" in done.stderr
-    confirm(f"{folder}/out", server.start())
-    for command in ("get saved", "endpoint health", "alarm list", "auth status", "user list"):
-        server.ctl(*command.split())
-    server.kill()
-    expect(replace("read"), (1, False))
-    for number, write in enumerate(("put key value", "lease grant 600", "role add app"), 3):
-        server.start().ctl(*write.split())
-        server.kill()  # so that only the WAL may have the write
-        expect(replace(f"written{number}"), (number, True), write)
-    keys(server)
-    flip(segments(server.data)[0], 100)
-    expect(replace("damaged"), (6, True))
-    keys(server)
-    for aside in glob.glob(f"{server.data}/*.replaced.*"):
-        shutil.rmtree(aside)
-    expect(replace("alone"), (1, True))
 
 
 def expect_unreached(cluster, out, finding):
@@ -569,8 +543,7 @@ def add(tap):
                a_member_that_starts_during_the_copy_keeps_its_data,
                writes_that_are_set_aside_are_not_forgotten, an_earlier_output_gets_a_warning,
                a_wal_dir_inside_the_member_stays, the_backup_is_described,
-               the_undo_skips_an_attempt_that_never_served,
-               the_undo_skips_an_attempt_without_a_write,
+               each_generation_is_listed_with_its_undo,
                moved_members_are_found_by_their_peers,
                a_member_with_a_wal_dir_is_checked_and_set_aside,
                a_missing_member_is_not_reported_as_set_aside,

@@ -205,7 +205,7 @@ def the_printed_undo_is_right_on_every_machine(folder):
     original, = install(100)
     cluster.start()
     write_and_stop("restored")
-    _, name = install(200)
+    *_, name = install(200)
     expect([value_after_undo(name, server) for server in (old, new)], ["restored"] * 2)
     refused(1, "nothing is set aside as", *INSTALL, "--undo", original, "--data-dir", new.data)
     expect(value_after_undo(original, old), "original")

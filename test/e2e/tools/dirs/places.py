@@ -35,7 +35,14 @@ def a_store_behind_a_link_is_still_a_members(folder):
     shutil.copy(db(member), f"{folder}/elsewhere/monday.snap")
     for copy in (f"{folder}/elsewhere/db", f"{folder}/volume/copy"):
         shutil.copy(db(member), copy)
-        utl("compact", copy, "--rev=5")
+        refused(1, "snapshot save NEW", "etcd-utl", "compact", copy, "--rev=5")
+        utl("snapshot", "save", f"{copy}.db", copy)
+        utl("compact", f"{copy}.db", "--rev=5")
+    utl("migrate", member.data, "--to-storage=lmdb")
+    shutil.move(db(member), f"{folder}/elsewhere/store")  # nothing beside it shows its member
+    os.symlink(f"{folder}/elsewhere/store", db(member))
+    refused(1, "name its data directory", "etcd-utl", "compact", f"{folder}/elsewhere/store",
+            "--rev=5")
 
 
 def a_wal_without_its_store_gets_advice(folder):
@@ -78,8 +85,7 @@ def replaced_data_opens_like_a_directory(folder, linked=None, wal_dir=False):
     if wal_dir:
         expect(keys(f"{old}/snap/db", *flags), ["last", "old"])
         expect_in("together", utl("check", f"{old}/snap/db", *flags).stdout)
-        said = utl("export", db(member), *flags).stderr
-        expect_in("--wal-dir is ignored for a file", said)
+        refused(1, "--wal-dir needs a data directory", "etcd-utl", "export", db(member), *flags)
         shutil.move(f"{folder}/wal/wal.replaced.1", folder)
         expect(keys(old, f"--wal-dir={folder}/wal.replaced.1"), ["last", "old"])
         missing = f"no WAL found in {folder}/wal/wal.replaced.1"

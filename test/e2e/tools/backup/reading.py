@@ -1,0 +1,127 @@
+"""Every offline reader takes a directory of backups, and etcd-wal takes an archive."""
+import glob
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from harness import BIN, ROOT, expect, expect_in
+from kit import add_cases, backup, flip, newest_file
+from tool_runs import Wal, member, put, refused, run, segments
+
+STATUS = ("etcd-utl", "snapshot", "status")
+
+
+def two_backups(folder):
+    """Returns a stopped member, its backups with an archive, and the files of both backups."""
+    server, backups, files = member(folder), f"{folder}/backups", []
+    for value in ("older", "newer"):
+        put(server, "key", value)
+        backup(server, backups)
+        files.append(newest_file(backups))
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    server.stop()
+    return server, backups, files
+
+
+def each_reader_names_the_backup_that_it_takes(folder):
+    _, backups, (older, newer) = two_backups(folder)
+    for command, rest in ((STATUS, ()), (("etcd-utl", "get"), ("key",)),
+                          (("etcd-utl", "export"), ()), (("etcd-utl", "du"), ()),
+                          (("etcd-utl", "hashkv"), ()), (("etcd-utl", "diff"), (newer,)),
+                          (("etcd-ctl", "diff"), (newer,))):
+        done = run(*command, backups, *rest)
+        expect_in(f"reading the backup {newer}", done.stderr)
+        expect(done.stdout, run(*command, newer, *rest).stdout, command)
+    for command in (("dump",), ("extract", "-o", f"{folder}/db")):
+        expect_in(newer, run("etcd-snap", *command, backups).stderr)
+    expect_in(newer, run("etcd-utl", "check", backups).stdout)
+    refused(1, "--wal-dir needs a data directory", "etcd-utl", "export", backups,
+            f"--wal-dir={backups}/wal")
+    refused(1, "is a WAL archive", "etcd-utl", "check", f"{backups}/wal")
+    listed = run("etcd-snap", "verify", *sorted(glob.glob(f"{backups}/*"))).stdout
+    expect(listed.count(": ok"), 5, listed)
+    restore = ("etcd-utl", "snapshot", "restore", backups, f"--replay={backups}/wal", "--dry-run",
+               "--to-revision=2", f"--data-dir={folder}/restored")
+    expect_in("after the target", run(*restore).stderr)
+    expect("after the target" in run(*restore, "--quiet").stderr, False)
+
+    flip(newer)
+    done = run("etcd-utl", "get", backups, "key")
+    expect((done.stdout, older in done.stderr), ("key\nolder\n", True))
+    expect_in("skipping", done.stderr)
+    manifest = newer.replace(".db.zst", ".json")
+    expect_in("corrupt", run("etcd-snap", "verify", manifest, status=3).stdout)
+    for _ in ("damaged", "missing"):
+        refused(1, newer, *STATUS, backups)
+        expect_in(newer, run("etcd-utl", "check", backups, status=3).stdout)
+        if os.path.exists(newer):
+            os.unlink(newer)
+
+
+def a_member_among_backups_is_refused(folder):
+    server, backups, _ = two_backups(folder)
+    plain = f"{folder}/plain"
+    os.mkdir(plain)
+    run("etcd-utl", "snapshot", "save", f"{plain}/monday", server.data)
+    refused(1, "name a file", *STATUS, plain)
+    for mixed in (backups, plain):
+        shutil.copytree(f"{server.data}/member", f"{mixed}/member")
+        for command in (STATUS, ("etcd-utl", "check"), ("etcd-utl", "export"),
+                        ("etcd-utl", "compact", "--rev=2"), ("etcd-utl", "snapshot", "restore")):
+            refused(1, f"name {mixed}/member", *command, mixed)
+        run(*STATUS, f"{mixed}/member")
+        run(*STATUS, "--data-dir", mixed)
+
+
+def status_fails_for_a_wrong_checksum(folder):
+    server, saved = member(folder), f"{folder}/saved.db"
+    server.ctl("snapshot", "save", saved)
+    flip(saved, -1)
+    refused(1, "checksum mismatch", *STATUS, saved)
+    refused(1, "checksum mismatch", "etcd-utl", "hashkv", saved)
+    os.truncate(saved, os.path.getsize(saved) - 32)
+    run(*STATUS, saved)
+
+
+def etcd_wal_reads_a_pruned_archive(folder):
+    wal, archive = Wal(f"{folder}/wal", 1), f"{folder}/backups/wal"
+    wal.snapshot(0, 0).put(1, 1, "a").put(2, 1, "b").commit(2, 1)
+    wal.rotate(3).commit(2, 1).put(3, 1, "c").put(4, 1, "d").commit(4, 1)
+    run("etcd-wal", "archive", wal.folder, archive)
+    os.unlink(segments(archive)[0])
+    for path in (archive, f"{folder}/backups"):
+        for command in ("verify", "stat", "tail"):
+            expect("store" in run("etcd-wal", command, path).stderr, False, command)
+        _, *entries = map(json.loads, run("etcd-wal", "dump", "-w=json", path).stdout.splitlines())
+        expect([entry["index"] for entry in entries], [3, 4])
+
+
+def the_recipe_names_who_deleted_a_key(folder):
+    server = member(folder, "default", "--bcrypt-cost=4")
+    for name in ("root", "alice"):
+        server.ctl("user", "add", f"{name}:secret")
+        server.ctl("user", "grant-role", name, "root")
+    server.ctl("auth", "enable")
+    lease = server.ctl("--user=root:secret", "lease", "grant", "600").split()[1]
+    for user, line in (("root", f"put /jobs/7 v --lease={lease}"), ("root", "del /jobs/70"),
+                       ("root", "del /jobs/ /jobs/7 --range"), ("alice", f"lease revoke {lease}"),
+                       ("root", "put /jobs/7 v --if-absent"), ("alice", "del /jobs/ --from-key")):
+        server.ctl(f"--user={user}:secret", *line.split())
+    os.symlink(server.data, f"{folder}/demo.etcd")
+    script = re.search(r"```sh\n(etcd-wal archive [^`]*--arg key[^`]*)```",
+                       Path(ROOT, "doc/backup.md").read_text())[1]
+    printed = subprocess.check_output(["bash", "-c", f'PATH="{BIN}:$PATH"\n{script}'], cwd=folder,
+                                      text=True)
+    expect([line.split(" ", 1)[1] for line in printed.splitlines()],
+           ["root put: put", f"alice lease_revoke: end of lease {lease.lstrip('0')}",
+            "root txn: put", 'alice delete_range: delete ["/jobs/","\\u0000"]'])
+
+
+def add(tap):
+    add_cases(tap, "reading",
+              [each_reader_names_the_backup_that_it_takes, a_member_among_backups_is_refused,
+               status_fails_for_a_wrong_checksum, etcd_wal_reads_a_pruned_archive,
+               the_recipe_names_who_deleted_a_key])
