@@ -255,6 +255,9 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (v->interactive && (v->count != 0 || resumes))
         return cli_fail(em, CLI_BAD_ARGS,
                         "`--interactive` takes neither `--count` nor `--resume-file`");
+    if (v->interactive && (call->args.count > 0 || v->prefix || v->revision != 0))
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "`--interactive` reads keys, `--prefix` and `--rev` from its lines only");
     if (v->count < 0) return cli_fail(em, CLI_BAD_ARGS, "`--count` must not be negative");
     w->events_max = (uint64_t)v->count;
     if (!resumes) return CLI_OK;

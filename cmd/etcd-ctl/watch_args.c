@@ -32,6 +32,9 @@ static int set_range(struct ctl *ctl, const struct ctl_watch_values *v,
                      const struct cli_words *words, struct watch_target *out, struct errmsg *em)
 {
     out->watcher.key = words->items[0];
+    if (words->count > 2)
+        return cli_fail(em, CLI_BAD_ARGS, "watch takes at most 2 arguments, but has %zu",
+                        words->count);
     if (words->count == 2) {
         if (v->prefix)
             return cli_fail(em, CLI_BAD_ARGS, "`range_end` and `--prefix` are mutually exclusive");

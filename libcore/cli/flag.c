@@ -274,35 +274,22 @@ static const char *quoted(struct cli_flags *f, struct bytes text)
     return (const char *)b.data;
 }
 
-static bool has_same_value(enum cli_kind kind, const void *a, const void *b)
+/* A second number or choice can only be meant to override the first, but a second prefix, path or
+ * list may be meant in addition. */
+static bool may_add_up(const struct cli_flag *flag)
 {
-    if (kind == CLI_INT) return memcmp(a, b, sizeof(int64_t)) == 0;
-    return bytes_eq(*(const struct bytes *)a, *(const struct bytes *)b);
-}
-
-/* As cli_flag_set(), and notes if that overrides an earlier value. */
-static int set_from_word(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
-                         struct bytes text, struct errmsg *em)
-{
-    union {
-        int64_t number;
-        struct bytes text;
-    } earlier;
-    if (t != &f->tables[0] || !cli_flag_changed(t, flag) ||
-        (flag->kind != CLI_INT && flag->kind != CLI_STRING))
-        return cli_flag_set(f, t, flag, text, em);
-    memcpy(&earlier, value_at(t, flag),
-           flag->kind == CLI_INT ? sizeof earlier.number : sizeof earlier.text);
-    const int rc = cli_flag_set(f, t, flag, text, em);
-    if (!has_same_value(flag->kind, &earlier, value_at(t, flag))) f->overridden = flag;
-    return rc;
+    return flag->kind == CLI_STRING &&
+           (flag->choices == NULL || (flag->def != NULL && strchr(flag->def, ',') != NULL));
 }
 
 static int assign(struct cli_flags *f, struct cli_table *t, const struct cli_flag *flag,
                   struct bytes text, struct errmsg *em)
 {
     struct errmsg cause = {""};
-    int rc = set_from_word(f, t, flag, text, &cause);
+    if (t == &f->tables[0] && may_add_up(flag) && cli_flag_changed(t, flag) &&
+        !bytes_eq(*(const struct bytes *)value_at(t, flag), text))
+        f->overridden = flag;
+    int rc = cli_flag_set(f, t, flag, text, &cause);
     if (rc != E_INVAL) return rc;
     char letter[5] = "";
     if (flag->letter != '\0') snprintf(letter, sizeof letter, "-%c, ", flag->letter);

@@ -46,7 +46,7 @@ struct cli_flags {
     struct arena *arena; /* what lists and defaults live in */
     bool dashed;         /* after cli_flags_parse(): the words held "--" ... */
     size_t before_dash;  /* ... and so many arguments stood before it */
-    /* A text or number of the first table that the words gave two values; NULL: none. */
+    /* A free text of the first table that the words gave two values; NULL: none. */
     const struct cli_flag *overridden;
 };
 

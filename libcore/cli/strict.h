@@ -5,9 +5,9 @@
 
 #include "cli/command.h"
 
-/* Checks the command's own flags, which are the first table of `f`: a text or number may have only
- * one value, and a revision may not be negative. Global flags are exempt, since wrappers set them
- * for every command and let their callers override them. */
+/* Checks the command's own flags, which are the first table of `f`: a free text may have only one
+ * value, and a revision may not be negative. A number, a choice or a global flag may be repeated,
+ * since wrappers set those and let their callers override them. */
 int cli_check_flags(const struct cli_flags *f, struct errmsg *em);
 
 /* Checks that the call has no more arguments than the usage line of its command shows. Further

@@ -17,7 +17,7 @@ struct offline_compact_result {
  * A data directory, or the store in one, first gets the committed entries of its WAL (dir/dir.h).
  * The store of a member of a larger cluster is refused, since it would differ from the others' from then on.
  * Errors: E_COMPACTED, E_FUTURE_REV, E_INVAL a revision below 1; E_UNSUPPORTED more members than
- * one, or a member's store whose directory is unknown;
+ * one, or a store whose directory is unknown, since it may be a member's;
  * those of offline_defrag() and offline_dir_prepare(). */
 int offline_compact(const struct offline_opts *o, const char *file, int64_t revision, bool dry_run,
                     struct offline_compact_result *out, struct errmsg *em);

@@ -18,7 +18,8 @@ enum { SAY_BYTES_MAX = 2048 };
 struct survey {
     struct wal_log_reader reader;
     struct wal_snapshot start;
-    bool from_index; /* `start` has no term */
+    uint64_t first_segment; /* the index in its name, with `from_first` */
+    bool from_index;        /* `start` has no term */
     struct pb_metadata metadata;
     bool has_metadata;
     struct raft_hard_state state;
@@ -106,8 +107,8 @@ static int on_step(void *arg, const struct wal_step *step, struct errmsg *em)
  * only one that has an end. */
 static int survey(struct survey *s, struct offline__dump *d, struct errmsg *em)
 {
-    int rc = (d->o->from_first ? wal_log_open_partial : wal_log_open)(
-        &s->reader, &d->wal, d->o->wal_dir, s->start.index, em);
+    const uint64_t from = s->start.index > s->first_segment ? s->start.index : s->first_segment;
+    int rc = wal_log_open(&s->reader, &d->wal, d->o->wal_dir, from, em);
     if (rc < 0) {
         if (rc == E_WAL_FILE_NOT_FOUND || rc == E_WAL_SEQUENCE)
             errmsg_prefix(em, "[openAtIndex] selectWALFiles failed");
@@ -486,15 +487,14 @@ static int find_start(struct offline__dump *d, struct wal_snapshot *start, struc
     return rc;
 }
 
-/* Returns the index at which a dump from an index begins. */
-static uint64_t first_index(const struct offline__dump *d)
+static uint64_t first_segment(const struct offline__dump *d)
 {
     struct wal_reader *r = NULL;
     uint64_t first = 0;
     if (d->o->from_first && wal_reader_open_all(&d->wal, d->o->wal_dir, &r, NULL) == 0)
         first = wal_reader_segment(r, 0).first;
     wal_reader_close(r);
-    return first > d->o->start_index ? first : d->o->start_index;
+    return first;
 }
 
 static int dump_entries(struct offline__dump *d, struct errmsg *em)
@@ -502,7 +502,9 @@ static int dump_entries(struct offline__dump *d, struct errmsg *em)
     struct survey s = {.from_index = d->o->from_index};
     int rc = 0;
     if (d->o->from_index) {
-        const uint64_t first = first_index(d);
+        s.first_segment = first_segment(d);
+        const uint64_t first = s.first_segment > d->o->start_index ? s.first_segment
+                                                                   : d->o->start_index;
         if (!d->o->json)
             cli_printf(d->out, "Start dumping log entries from index %" PRIu64 ".\n", first);
         bool with_it = !d->o->as_upstream && first > 0;

@@ -11,7 +11,7 @@ static int check(const char *usage, const char *line)
     const struct cli_command command = {.name = "c",
                                         .usage = usage,
                                         .rows = cli_get_rows,
-                                        .row_count = CLI_GET_ROWS,
+                                        .row_count = CLI_GET_ALL_ROWS,
                                         .values_bytes = sizeof(struct cli_get_values)};
     struct cli_call call;
     assert_int_equal(cli_call_init(&call, &program, NULL, &command), 0);
@@ -48,11 +48,11 @@ static void some_usage_lines_have_no_bound(void **state)
     assert_int_equal(check("<name> [options] [--] [command]", "a b c d"), CLI_OK);
 }
 
-static void a_flag_has_one_value(void **state)
+static void a_free_text_has_one_value(void **state)
 {
-    assert_int_equal(check(NULL, "--rev=5 --rev=6"), CLI_BAD_ARGS);
-    assert_int_equal(check(NULL, "--order=ASCEND --order=DESCEND"), CLI_BAD_ARGS);
-    assert_int_equal(check(NULL, "--rev=5 --rev=0x5 --order=a --order=a"), CLI_OK);
+    assert_int_equal(check(NULL, "--format=a --format=b"), CLI_BAD_ARGS);
+    assert_int_equal(check(NULL, "--format=a --format=a"), CLI_OK);
+    assert_int_equal(check(NULL, "--rev=5 --rev=6 --order=ASCEND --order=DESCEND"), CLI_OK);
     assert_int_equal(check(NULL, "--prefix --prefix=false"), CLI_OK);
 }
 
@@ -77,7 +77,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(the_usage_line_bounds_the_arguments),
                                        cmocka_unit_test(some_usage_lines_have_no_bound),
-                                       cmocka_unit_test(a_flag_has_one_value),
+                                       cmocka_unit_test(a_free_text_has_one_value),
                                        cmocka_unit_test(a_revision_is_not_negative),
                                        cmocka_unit_test(a_negative_lease_has_two_spellings)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -15,6 +15,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/prng.h"
+#include "convert/convert.h"
 #include "form.h"
 #include "mvcc/compact.h"
 #include "offline/check.h"
@@ -387,17 +388,22 @@ static void compaction_keeps_later_views(void **state)
     random_history(w, 30);
     for (int64_t rev = 3; rev <= w->last; rev += (int64_t)form_pick(24, 8)) {
         write_stores(w, 0);
+        const char *store = w->path[0];
+        const char *snapshot = w->path[1];
+        struct offline_compact_result r;
+        assert_int_equal(offline_compact(&w->opts, store, rev, false, &r, &w->em), E_UNSUPPORTED);
+        assert_int_equal(offline_compact(&w->opts, snapshot, rev, true, &r, &w->em), 0);
+        uint64_t would = r.dropped_rows;
+        assert_int_equal(offline_compact(&w->opts, snapshot, rev, false, &r, &w->em), 0);
+        assert_int_equal(r.dropped_rows, would);
+        assert_int_equal(r.rows, w->count);
+        assert_int_equal(offline_compact(&w->opts, snapshot, rev, false, &r, &w->em), E_COMPACTED);
+        const struct convert_opts o = {.disk = w->opts.disk, .alloc = w->opts.alloc};
+        assert_int_equal(unlink(store), 0);
+        assert_int_equal(convert_to_lmdb(&o, snapshot, store, NULL, &w->em), 0);
         for (unsigned kind = 0; kind < 2; kind++) {
-            struct offline_compact_result r;
-            assert_int_equal(offline_compact(&w->opts, w->path[kind], rev, true, &r, &w->em), 0);
-            uint64_t would = r.dropped_rows;
-            assert_int_equal(offline_compact(&w->opts, w->path[kind], rev, false, &r, &w->em), 0);
-            assert_int_equal(r.dropped_rows, would);
-            assert_int_equal(r.rows, w->count);
             expect_views(w, w->path[kind], rev);
             assert_int_equal(check(w, w->path[kind]), 0);
-            assert_int_equal(offline_compact(&w->opts, w->path[kind], rev, false, &r, &w->em),
-                             E_COMPACTED);
         }
         hashes_are_the_servers(w);
     }

@@ -12,6 +12,7 @@ REFUSED = (
     ("put k two words", "at most 2 arguments"),
     ("get a b c", "at most 2 arguments"),
     ("watch a b c --count=1 --rev=1", "at most 2 arguments"),
+    ("watch k --interactive", "from its lines only"),
     ("role grant-permission r read a b c", "at most 4 arguments"),
     ("role revoke-permission r a b c", "at most 3 arguments"),
     *((f"{command} other:2379", "takes no arguments") for command in (

@@ -231,7 +231,7 @@ def a_damaged_snapshot_is_not_read_in_silence(folder):
         with open(bad, "rb") as file:
             advice = refused(1, "head -c", "etcd-snap", "export", "-", stdin=file).stderr
         for words in (("snapshot", "status"), ("hashkv",)):
-            expect_in("SHA-256", utl(*words, bad).stderr)
+            refused(1, "SHA-256", "etcd-utl", *words, bad)
             expect(utl(*words, good).stderr, "")
         os.truncate(bad, int(advice.split("head -c ")[1].split("`")[0]))
         expect(keys(bad), ["key", "old"])
@@ -295,8 +295,8 @@ def a_wal_dir_beside_a_store_is_not_ignored_in_silence(folder):
     member = single(folder)
     member.kill()
     words = (db(member), "--wal-dir", f"{member.data}/member/wal")
-    expect_in("--wal-dir is ignored", utl("export", *words).stderr)
-    expect_in("--wal-dir is ignored", utl("check", *words).stdout)
+    for command in ("export", "check"):
+        refused(1, "--wal-dir needs a data directory", "etcd-utl", command, *words)
     expect("--wal-dir" in utl("export", db(member)).stderr, False)
 
 
