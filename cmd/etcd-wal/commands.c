@@ -299,25 +299,14 @@ bool wal_is_archive(const char *dir)
     return backup_is_archive(&(struct backup_dir){os_disk(), &os_heap, dir});
 }
 
-int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
-               struct storage_state *store, struct errmsg *em)
+/* As wal_dir_of(), for a directory without member/wal. */
+static int bare_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
+                       struct storage_state *store, struct errmsg *em)
 {
     const struct disk *d = os_disk();
     const struct wal_opts o = {.disk = d, .alloc = &os_heap};
-    const char *apart = cli_text(tool->globals.wal_dir);
-    struct disk_stat st;
+    const size_t len = strlen(dir);
     bool here = false;
-    size_t len = strlen(dir);
-    if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such directory:", dir, "");
-    if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
-    struct datadir paths;
-    if (offline_dir_paths(d, dir, apart, &paths, em) < 0) return WAL_EXIT_TROUBLE;
-    memcpy(out->text, paths.wal, sizeof paths.wal);
-    if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
-        if (store != NULL) look_at_store(tool, dir, out->text, store);
-        return CLI_OK;
-    }
-    if (apart[0] != '\0') return trouble(em, "no such directory:", out->text, "");
     if (wal_exists(&o, dir, &here, em) < 0) return WAL_EXIT_TROUBLE;
     if (!here && backup_archive_beside(&(struct backup_dir){d, &os_heap, dir}, out)) {
         cli_printf_visible(&tool->err, "note: reading the archive %s\n", out->text);
@@ -331,6 +320,25 @@ int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
         look_at_store(tool, out->text, dir, store);
     memcpy(out->text, dir, len + 1);
     return CLI_OK;
+}
+
+int wal_dir_of(struct wal_tool *tool, const char *dir, struct wal_path *out,
+               struct storage_state *store, struct errmsg *em)
+{
+    const struct disk *d = os_disk();
+    const char *apart = cli_text(tool->globals.wal_dir);
+    struct disk_stat st;
+    if (d->stat(d->arg, dir, &st) < 0) return trouble(em, "no such directory:", dir, "");
+    if (!st.is_dir) return trouble(em, "not a directory:", dir, "");
+    struct datadir paths;
+    if (offline_dir_paths(d, dir, apart, &paths, em) < 0) return WAL_EXIT_TROUBLE;
+    memcpy(out->text, paths.wal, sizeof paths.wal);
+    if (d->stat(d->arg, out->text, &st) == 0 && st.is_dir) {
+        if (store != NULL) look_at_store(tool, dir, out->text, store);
+        return CLI_OK;
+    }
+    if (apart[0] != '\0') return trouble(em, "no such directory:", out->text, "");
+    return bare_dir_of(tool, dir, out, store, em);
 }
 
 int wal_one_argument(struct cli_call *call, const char **out, struct errmsg *em)

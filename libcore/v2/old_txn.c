@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "pb/raftpb.h"
 #include "pb/wire.h"
-#include "wal/wal_read.h"
+#include "wal/wal_log.h"
 
 /* Field numbers of InternalRaftRequest, RequestHeader, TxnRequest, RequestOp and PutRequest. */
 enum { REQUEST_TXN = 6, REQUEST_HEADER = 100, REQUEST_AUTH_ENABLE = 1000 };
@@ -51,33 +51,38 @@ bool v2_is_old_txn(struct bytes entry)
     return false;
 }
 
-/* Returns the index of the first such txn, or 0. */
-static raft_index find(struct wal_reader *r, raft_index applied, bool auth_enabled)
+struct search {
+    raft_index applied, found;
+    bool auth_enabled;
+};
+
+/* Ends the scan at the first such txn. */
+static int find(void *arg, const struct wal_step *step, struct errmsg *em)
 {
-    struct wal_view v;
-    struct pb_entry e;
-    while (wal_reader_next(r, &v, NULL) == 0) {
-        if (v.type != WAL_ENTRY || pb_entry_decode(v.data, &e) < 0) continue;
-        if (e.type != PB_ENTRY_NORMAL || e.index <= applied) continue;
-        auth_enabled |= field_of(e.data, REQUEST_AUTH_ENABLE).number != 0;
-        if (auth_enabled && v2_is_old_txn(e.data)) return e.index;
-    }
-    return 0;
+    struct search *s = arg;
+    const struct pb_entry *e = &step->entry;
+    if (step->record.type != WAL_ENTRY || e->type != PB_ENTRY_NORMAL || e->index <= s->applied)
+        return 0;
+    s->auth_enabled |= field_of(e->data, REQUEST_AUTH_ENABLE).number != 0;
+    if (s->auth_enabled && v2_is_old_txn(e->data)) s->found = e->index;
+    return s->found != 0;
 }
 
 int v2_check_old_txns(const struct v2_legacy_dir *d, raft_index applied, bool auth_enabled,
                       struct errmsg *em)
 {
     const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
-    struct wal_reader *r = NULL;
-    if (wal_reader_open(&o, d->dir->wal, applied, &r, NULL) < 0) return 0;
-    const raft_index index = find(r, applied, auth_enabled);
-    wal_reader_close(r);
-    if (index == 0) return 0;
+    struct search s = {.applied = applied, .auth_enabled = auth_enabled};
+    struct wal_log_reader log;
+    struct errmsg ignored = {""};
+    if (wal_log_open(&log, &o, d->dir->wal, applied, &ignored) == 0)
+        (void)wal_log_scan(&log, find, &s, &ignored);
+    wal_log_close(&log);
+    if (s.found == 0) return 0;
     errmsg_set(em,
                "entry %" PRIu64 " is only in the WAL, and is a txn that etcd 3.5 or older may have "
                "permitted, but that this release may deny; stop the clients, start the same "
                "release of upstream on %s, put any key as root, and stop it with SIGTERM",
-               index, d->dir->root);
+               s.found, d->dir->root);
     return E_UNSUPPORTED;
 }

@@ -78,7 +78,8 @@ def gets():
 
 def puts():
     out = formats("put", "w", "1", writes=True) + formats("put", "w", "2", "--prev-kv", writes=True)
-    for words in (["x"], ["x", "y"], [], ["x", ""], ["", "x"], ["x", "--ignore-value"], ["x", "y", "--ignore-value"],
+    for words in (["x"], ["x", "y"], [], ["x", ""], ["", "x"],
+                  ["x", "--ignore-value"], ["x", "y", "--ignore-value"],
                   ["x", "y", "--ignore-lease"], ["new", "--ignore-value"], ["new", "v", "--ignore-lease"], ["x", "y", "--lease=zz"],
                   ["x", "y", "--lease=7fffffff"], ["x", "y", "--lease", "-1"], ["x", "y", "--lease=0x1"], ["x", "-v"], ["x", "--", "-v"],
                   ["--", "-k", "-v"], ["x", "y", "--lease=99999999999999999"]):
@@ -362,7 +363,7 @@ def cleaned(line, server, out, err):
 def on_purpose(line, ours, theirs):
     """Whether the difference is a documented one: get has tables and counts, an
     unknown subcommand fails, a watch's command has more variables, and RaftTerm is printed once.
-    A duration needs no unit. What upstream drops is refused, and a change never fails by its format.
+    A duration needs no unit. What upstream drops is refused, and no change fails by its format.
     """
     if re.search(rb"takes (no|at most \d) arguments|must not be negative", ours[2]):
         return ours[0] == 128 and theirs[0] in (0, 4)
