@@ -35,7 +35,6 @@ static int show(struct observer *o, enum follow_event event,
     const bool vacant = o->leader_key.len == 0;
     if (kv == NULL) buf_reset(&o->leader_key);
     if (kv == NULL || (event != FOLLOW_LISTED && !vacant && !is_leader_key(o, kv))) return CLI_OK;
-    if (event == FOLLOW_DELETED) return FOLLOW_LIST_AGAIN;
     if (is_leader_key(o, kv) && kv->mod_revision == o->leader_revision) return CLI_OK;
     Etcdserverpb__ResponseHeader header = *of_response;
     Etcdserverpb__RangeResponse range = ETCDSERVERPB__RANGE_RESPONSE__INIT;
@@ -51,23 +50,33 @@ static int show(struct observer *o, enum follow_event event,
     return status == CLI_OK && rc < 0 ? cli_fail_rc(em, rc) : status;
 }
 
-/* Passes on the keys of this election. If the oldest key is another's, it searches the leader. */
-static int take(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
-                Mvccpb__KeyValue *kv, struct errmsg *em)
+/* Finds and prints the leader at the header's revision. */
+static int show_leader_at(struct observer *o, Etcdserverpb__ResponseHeader header,
+                          struct errmsg *em)
 {
-    struct observer *o = arg;
-    if (kv == NULL || lock_contends(&o->claim, kv)) return show(o, event, header, kv, em);
-    if (event != FOLLOW_LISTED) return CLI_OK;
-    const Etcdserverpb__ResponseHeader listed = *header;
     struct lock_search search;
     bool compacted = false;
     lock_search_init(&search, o->ctl->arena.alloc);
-    lock_search_owner(&search, &o->claim, listed.revision);
+    lock_search_owner(&search, &o->claim, header.revision);
     const Etcdserverpb__RangeResponse *r = contend_search(o->ctl, &search, &compacted, em);
     const bool vacant = search.key.len == 0;
     lock_search_deinit(&search);
     if (r == NULL) return compacted ? FOLLOW_LIST_AGAIN : CLI_ERROR;
-    return show(o, event, &listed, vacant ? NULL : r->kvs[0], em);
+    return show(o, FOLLOW_LISTED, &header, vacant ? NULL : r->kvs[0], em);
+}
+
+/* The successor is read at the revision of the deletion, so that none of its values is missed. */
+static int take(void *arg, enum follow_event event, Etcdserverpb__ResponseHeader *header,
+                Mvccpb__KeyValue *kv, struct errmsg *em)
+{
+    struct observer *o = arg;
+    if (event == FOLLOW_DELETED) {
+        Etcdserverpb__ResponseHeader deposed = *header;
+        deposed.revision = kv->mod_revision;
+        return is_leader_key(o, kv) ? show_leader_at(o, deposed, em) : CLI_OK;
+    }
+    if (kv == NULL || lock_contends(&o->claim, kv)) return show(o, event, header, kv, em);
+    return event == FOLLOW_LISTED ? show_leader_at(o, *header, em) : CLI_OK;
 }
 
 /* A job: follows the leader, on another member if one fails. */

@@ -61,7 +61,7 @@ const Etcdserverpb__RangeResponse *contend_search(struct ctl *ctl, struct lock_s
         struct ctl_rpc rpc = *CTL_PERSISTENT;
         const Etcdserverpb__RangeRequest request = lock_search_request(search);
         const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
-        *compacted = rpc.rc == E_COMPACTED;
+        *compacted = rpc.rc == E_COMPACTED || rpc.rc == E_FUTURE_REV; /* as after a restore */
         if (*compacted) ctl_forget_error(ctl, em);
         if (r == NULL) return NULL;
         const int rc = lock_search_read(search, r);

@@ -1,5 +1,5 @@
 """Faults of upstream in watches, locks, elections and the proxy. Each case judges by what the API
-promises. The long form also runs it with upstream's server and proxy, where it must fail."""
+promises. The long form also runs it with upstream's programs, where it must fail."""
 import os
 import random
 import re
@@ -15,12 +15,12 @@ from background import Background
 from departures import Barrier
 from harness import BIN, DEADLINE_S, PATIENCE, expect, until
 from keep_alives import RECEIVED, KeepAlive
-from proxied import (CLIENTS, Ended, Proxy, Stream, Watch, cached, client, member, pairs, plain,
-                     revision, watches_at)
+from proxied import (CLIENTS, Ended, Proxy, Stream, Watch, cached, client, member, pairs, paused,
+                     plain, revision, watches_at)
 from raw import kvs, message, one, op_delete, op_put, op_txn, varint
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
-CTL = os.path.join(BIN, "etcd-ctl")
+SETTINGS = {"ctl": os.path.join(BIN, "etcd-ctl")}
 INVALID_ARGUMENT = 3
 PAGE_BYTES = 4096
 SEARCH_PAGE_KEYS = 256
@@ -140,7 +140,8 @@ def begin(server, path, *fields):
     return call
 
 
-def command(server, *words, program=CTL):
+def command(server, *words, program=None):
+    program = program or SETTINGS["ctl"]
     return Background(server.folder, [program, f"--endpoints={server.endpoint}", *PATIENCE, *words])
 
 
@@ -268,6 +269,18 @@ def a_slow_observer_sees_every_value_of_a_successor(folder):
         expect(one(one(observer.receive(), 2), 5), value)
 
 
+def a_listener_prints_every_value_of_a_successor(folder):
+    m, direct = alone(folder)
+    direct.put("e/1", "old")
+    listener = command(m, "elect", "-l", "e")
+    listener.wait_for("old")
+    with paused(listener):
+        direct.put("e/2", "first")
+        direct.delete("e/1")
+        direct.put("e/2", "second")
+    expect(listener.wait_for("second").split()[-5::2], ["old", "first", "second"])
+
+
 def a_deposed_leader_cannot_proclaim_without_a_revision(folder):
     _, direct = alone(folder)
     leader = campaign(direct, "e")
@@ -393,7 +406,8 @@ def the_cache_shows_a_write_past_the_proxy_within_a_second(folder):
 
 def fails_on_upstream(folder, case):
     with mock.patch.object(harness, "SERVER", cluster.upstream()), CLIENTS:
-        with mock.patch("proxied.member_program", cluster.upstream):
+        ctl = mock.patch.dict(SETTINGS, ctl=cluster.upstream("ETCDCTL_PEER"))
+        with mock.patch("proxied.member_program", cluster.upstream), ctl:
             try:
                 case(folder)
             except AssertionError as error:
@@ -408,6 +422,7 @@ SHORT = [progress_is_reported_to_a_watcher_of_the_next_revision,
          progress_is_reported_beside_a_compacted_watcher,
          a_watch_at_the_compacted_revision_misses_no_event, a_watch_does_not_skip_an_outdated_page,
          an_election_ignores_the_names_below_it, a_lock_ignores_the_names_below_it,
+         a_listener_prints_every_value_of_a_successor,
          a_deposed_leader_cannot_proclaim_without_a_revision, resign_without_a_revision_is_refused,
          campaign_has_the_revision_of_the_election, a_lock_without_a_lease_is_held_for_a_whole_ttl,
          locks_and_elections_stay_inside_the_namespace, a_leasing_proxy_sees_the_key_of_a_lock,
