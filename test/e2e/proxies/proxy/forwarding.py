@@ -291,7 +291,7 @@ def wrong_flags_are_refused(folder):
 
 def a_revocation_list_without_a_ca_is_reported(folder):
     proxy = Proxy(folder, [f"127.0.0.1:{free_ports(1)[0]}"], "--client-crl-file=ca.crl").start()
-    expect_in("--client-crl-file has no effect without --trusted-ca-file", proxy.log())
+    expect_in("--client-crl-file has no effect without TLS towards clients", proxy.log())
 
 
 def frame(kind, payload=b"", flags=0, stream=0):
