@@ -319,9 +319,9 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
                      const Etcdserverpb__RangeRequest *request, struct get_show *show,
                      struct errmsg *em)
 {
-    /* RangeStream refuses the order that --sort-by and --limit imply. */
+    /* RangeStream refuses the order that --sort-by implies, or sorts each chunk by itself. */
     const bool implied = v->order.len == 0 &&
-                         request->sort_order != ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__NONE;
+                         request->sort_target != ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
     const Etcdserverpb__RangeResponse *r =
         v->stream && !implied
             ? read_joined(ctl, request, show, em)

@@ -43,6 +43,8 @@ load helper
     for stream in false true; do
         run -0 etcd-ctl get q/ --prefix --sort-by CREATE --limit 1 --stream=$stream
         assert_output $'q/z\noldest'
+        run -0 etcd-ctl get q/ --prefix --sort-by CREATE --stream=$stream
+        assert_line --index 0 q/z
     done
     assert_equal "$(etcd-ctl get q/ --prefix --count-only)" 3
 }
