@@ -146,14 +146,14 @@ def kept_leases_are_checked_in_short_steps(folder):
 
 
 def long_keys_are_measured_in_short_steps(folder):
-    """A sort by value reads the rows even for `keys_only`, since it shows their leases."""
+    """Even `keys_only` reads the rows of an old revision, since it shows their leases."""
     m = Member(folder).start()
     with Raw(m.endpoint) as raw:
-        for n in range(40):
-            raw.put(f"k/{n}" + "x" * 200000, "v")
+        for n in range(80):
+            raw.put(f"k/{n % 40}" + "x" * 200000, "v")
     m.stop()
     with Raw(m.start().endpoint) as raw:
-        answer = raw.range("k/", "k0", (5, 1), (6, 4), KEYS_ONLY)
+        answer = raw.range("k/", "k0", (4, 41), KEYS_ONLY)
         expect((answer.code, one(answer.body, 4)), (0, 40))
 
 
