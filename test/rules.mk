@@ -37,8 +37,8 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ## make lockstep-concurrent  many clients at once, replayed on ETCD_PEER: [DURATION=30s MEMBERS=3 VIA=grpc]
 
-# Our releases, from 0.1.0 to 0.6.0.
-RELEASE_COMMITS := 623b98f 47a04028 46d90b4c 57ca01e8 d34a94c2 962d8632
+# Our releases, from 0.1.0 to 0.7.0.
+RELEASE_COMMITS := 623b98f 47a04028 46d90b4c 57ca01e8 d34a94c2 962d8632 6efc7589
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert clang-format clang-tidy \
     python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
