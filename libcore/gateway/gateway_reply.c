@@ -121,7 +121,8 @@ void gateway__reply_piece(struct gateway_exchange *x, const struct rpc_piece *pi
     if (rc == 0 && piece->last) rc = transcode_response_end(&x->response, &x->writer);
     if (rc == 0 && piece->last) rc = end_message(x);
     if (rc == 0) rc = write_step(x, piece->last);
-    if (rc < 0) gateway__fail_rc(x, rc);
+    /* The call has succeeded, and the error's own code would report a write as refused. */
+    if (rc < 0) gateway__fail(x, GRPC_INTERNAL, bytes_str(err_text(rc)));
 }
 
 void gateway__reply_error(struct gateway_exchange *x)

@@ -225,7 +225,7 @@ static void send_away(struct rpc_call *c)
 
 static struct bytes interrupted_text(void)
 {
-    return bytes_str("etcdserver: the response could not be completed; send the request again");
+    return bytes_str("etcdserver: the response could not be completed");
 }
 
 /* Responses that were queued before stay readable: unlike a stream of HTTP/2, the status that
