@@ -185,6 +185,36 @@ static void the_whole_member_survives_every_failure(void **state)
     assert_true(n > 250);
 }
 
+/* The table of waiters must grow for these puts, which raft has already taken by then. */
+static void a_put_that_takes_effect_is_not_refused_for_lack_of_memory(void **state)
+{
+    size_t unknown = 0;
+    bool failed = true;
+    for (size_t n = 1; failed; n++) {
+        struct errmsg em = {""};
+        member_world_init(&world, 3);
+        assert_int_equal(member_up(&world, &em), 0);
+        member_recover(&world);
+        const int64_t before = mvcc_revision(world.mvcc);
+        for (unsigned i = 0; i < MEMBER_CLIENTS_MAX / 4; i++)
+            (void)member_put(&world, 0);
+        world.heap.fail_at = world.heap.allocation_count + n;
+        member_work(&world);
+        failed = world.heap.failure_count > 0;
+        world.heap.fail_at = 0;
+        if (!member_starved(&world)) member_settle(&world);
+        int64_t refused = 0;
+        for (unsigned i = 0; i < MEMBER_CLIENTS_MAX; i++) {
+            refused += world.clients[i].error == E_NOMEM;
+            unknown += world.clients[i].error == E_TIMEOUT;
+        }
+        assert_true(mvcc_revision(world.mvcc) - before + refused <= MEMBER_CLIENTS_MAX / 4);
+        member_crash(&world, SIZE_MAX);
+        member_world_deinit(&world);
+    }
+    assert_true(unknown > 0);
+}
+
 /* Takes all outputs, which must be messages; returns their number. */
 static size_t take_messages(struct member_world *w)
 {
@@ -230,6 +260,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_raft_half_survives_every_failure),
         cmocka_unit_test(the_whole_member_survives_every_failure),
+        cmocka_unit_test(a_put_that_takes_effect_is_not_refused_for_lack_of_memory),
         cmocka_unit_test(responses_that_need_no_write_are_sent_when_memory_returns),
     };
     return cmocka_run_group_tests_name("node memory", tests, NULL, NULL);

@@ -54,6 +54,7 @@ struct world {
     struct clock clock;
     struct rpc_fixture f;
     unsigned readings_to_limit; /* of the clock, until the memory limit is reached; 0: never */
+    bool promoted;
     struct wire wire;
     struct told told;
 };
@@ -202,6 +203,34 @@ static void a_write_that_was_applied_does_not_fail_as_if_refused(void **state)
     assert_true(reported > 0);
 }
 
+/* The leader makes the change for this member, whose next read then fails. */
+static void submit_to_the_leader(void *arg, struct rpc_wait *chain)
+{
+    struct world *w = LIST_OBJECT(arg, struct world, f);
+    for (struct rpc_wait *next = NULL; chain != NULL; chain = next) {
+        next = chain->next;
+        chain->rc = w->promoted ? E_NOMEM : 0;
+        if (chain->ask == RPC_ASK_PROMOTE) {
+            rcbuf_unref(chain->entry);
+            w->promoted = true;
+        }
+        loop_post(chain->loop, &chain->task);
+    }
+}
+
+static void a_promotion_that_was_made_does_not_fail_as_if_refused(void **state)
+{
+    static const struct request PROMOTION =
+        REQUEST("/etcdserverpb.Cluster/MemberPromote", GRPC_UNARY, "\x08\x03");
+    static struct world w; /* large */
+    begin(&w, &PROMOTION);
+    w.f.member.submit = submit_to_the_leader;
+    ask(&w, &PROMOTION);
+    assert_true(w.promoted);
+    assert_int_equal(w.told.code, GRPC_UNAVAILABLE);
+    end(&w);
+}
+
 /* Both calls open a watch of their own, which may be refused as a stream or as a watcher. A Lock
  * call has its place in the queue by then, and keeps it. */
 static void the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock(void **state)
@@ -233,6 +262,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_answer_is_whole_or_an_error),
         cmocka_unit_test(a_write_that_was_applied_does_not_fail_as_if_refused),
+        cmocka_unit_test(a_promotion_that_was_made_does_not_fail_as_if_refused),
         cmocka_unit_test(the_memory_limit_refuses_the_watch_of_observe_but_not_of_a_lock),
     };
     return cmocka_run_group_tests_name("rpc_memory", tests, NULL, NULL);
