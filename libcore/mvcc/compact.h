@@ -88,7 +88,8 @@ struct mvcc_hash {
     bool cached;
 };
 
-/* `rev` <= 0 is the current revision (a negative one is echoed as hash_rev). Any thread; worker best. Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
+/* `rev` <= 0 is the current revision. Any thread; worker best.
+ * Errors: E_COMPACTED, E_FUTURE_REV, E_NOMEM. */
 int mvcc_hash_open(struct mvcc *m, int64_t rev, struct mvcc_hash *out);
 /* Reads on, about `rows_max` rows, of which a long one counts as several. Returns 1 while there is
  * more, 0 when `answer` is complete. Errors: E_INTR, E_NOMEM, E_CORRUPT, of the backend. */

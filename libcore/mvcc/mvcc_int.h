@@ -198,7 +198,7 @@ static inline bool mvcc__rev_follows(struct mvcc_rev last, struct mvcc_rev row)
 }
 /* mvcc_history_next() for a history that has been narrowed. */
 int mvcc__history_next_listed(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
-/* Opens a view for HashKV; 0 is the current revision, a negative one is taken as it is. Errors: as mvcc_hash_open(). */
+/* Opens a view for HashKV; 0 or below is the current revision. Errors: as mvcc_hash_open(). */
 int mvcc__view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out);
 
 /* --- batches of rows, for hashes and the lister (mvcc_hash.c) --- */

@@ -140,7 +140,7 @@ static int view_open_hash(struct mvcc *m, int64_t rev, struct mvcc_view *out)
         v.pin_rev = v.compacted;
         mvcc__pin_move(v.pin, v.pin_rev);
     }
-    v.rev = rev == 0 ? v.current : rev;
+    v.rev = rev <= 0 ? v.current : rev;
     if (rc == 0)
         rc = rev > v.current ? E_FUTURE_REV : rev > 0 && rev < v.compacted ? E_COMPACTED : 0;
     if (rc < 0) {

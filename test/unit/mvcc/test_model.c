@@ -113,7 +113,7 @@ static void check_hashes(struct world *w)
     assert_int_equal(kit_hash(&w->k, 0, &a), 0);
     assert_int_equal(a.hash, model_hash(&w->now, w->now.current, w->now.compacted, false));
     assert_int_equal(kit_hash(&w->k, -5, &a), 0);
-    assert_int_equal(a.hash, crc32c(bytes_str("key")));
+    assert_int_equal(a.hash, model_hash(&w->now, w->now.current, w->now.compacted, false));
 }
 
 static void check_all(struct world *w)

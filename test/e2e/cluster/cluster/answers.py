@@ -16,7 +16,8 @@ from harness import DEADLINE_S, expect, told, until
 from raw import KV, MAINTENANCE, Raw, all_of, kvs, message, one, op_put, op_range, op_txn, txn
 
 LEASE = "/etcdserverpb.Lease/"
-OK, INVALID_ARGUMENT, UNIMPLEMENTED = 0, 3, 12
+OK, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, UNIMPLEMENTED = 0, 3, 8, 12
+RESPONSE_FAILED = (2, "etcdserver: the request was applied, but its response failed")
 NO_SPACE = (8, "etcdserver: mvcc: database space exceeded")
 LIMIT, REVISION, SORT_TARGET, KEYS_ONLY = 3, 4, 6, 8  # fields of RangeRequest
 BY_CREATION = (SORT_TARGET, 2)
@@ -186,6 +187,17 @@ def a_put_that_lacks_space_is_not_stored(folder, program):
     until(lambda: all_of(insist(member, MAINTENANCE + "Alarm"), 2), "the alarm")
 
 
+def a_write_with_a_response_above_2_gib_is_reported_as_applied(folder, program):
+    """Upstream would build that response in memory, so this case does not run there."""
+    with Raw(alone(folder, program).endpoint) as raw:
+        for number in range(18):
+            expect(raw.put(f"large/{number}", bytes(1 << 20)).code, OK)
+        reads = [op_range("large/", "large0")] * 127
+        expect(raw.txn(success=reads).code, RESOURCE_EXHAUSTED)
+        expect(raw.txn(success=[op_put("k"), *reads]).status, RESPONSE_FAILED)
+        expect(keys(raw.range("k").body), ["k"])
+
+
 def members_with_similar_ids_draw_from_different_ranges(folder, program):
     """A lease ID that the member picks is one of its request IDs. Members whose IDs have the same
     prefix are told apart only by when they started and how many requests they have had."""
@@ -246,6 +258,14 @@ def a_negative_revision_in_a_transaction_is_the_current_one(folder, program):
             answer = raw.txn(success=ops)
             judge(answer.status, (OK, ""), "the status")
             expect(keys(first_range(answer.body)), ["k"])
+
+
+def the_hash_at_a_negative_revision_is_the_current_one(folder, program):
+    with Raw(alone(folder, program).endpoint) as raw:
+        raw.put("k")
+        current, negative = (raw.call(MAINTENANCE + "HashKV", message((1, revision))).body
+                             for revision in (0, -1))
+        judge(negative, current, "the response")
 
 
 def keys_only_reports_leases(folder, program):
@@ -333,7 +353,8 @@ CASES = (a_comparison_without_operations_is_current, time_to_live_is_current,
          members_with_similar_ids_draw_from_different_ranges,
          an_implied_order_comes_before_the_limit, a_stream_refuses_an_implied_order,
          a_malformed_comparison_is_refused, a_negative_revision_in_a_transaction_is_the_current_one,
-         keys_only_reports_leases, json_names_may_have_any_letter_case,
+         the_hash_at_a_negative_revision_is_the_current_one, keys_only_reports_leases,
+         json_names_may_have_any_letter_case,
          an_unknown_enum_name_is_refused, a_second_json_object_is_refused,
          a_json_stream_drops_no_request)
 # These have a unit test too, and take seconds.
@@ -351,6 +372,8 @@ def upstream_fails(folder, case):
 
 
 def register(tap):
+    tap.case("answers: a write with a response above 2 GiB is reported as applied",
+             a_write_with_a_response_above_2_gib_is_reported_as_applied, None)
     for case in CASES:
         name = case.__name__.replace("_", " ")
         (tap.long_case if case in SLOW else tap.case)(f"answers: {name}", case, None)

@@ -25,6 +25,10 @@ func spelledOut(request proto.Message) proto.Message {
 		q = proto.CloneOf(q)
 		spellTxn(q)
 		return q
+	case *pb.HashKVRequest:
+		q = proto.CloneOf(q)
+		q.Revision = max(q.Revision, 0)
+		return q
 	}
 	return request
 }

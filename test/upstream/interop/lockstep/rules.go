@@ -371,7 +371,7 @@ func applyHashOfZero(o *op, ours, theirs *answer) {
 		return
 	}
 	_, maybe := inZone(r.Revision, zoneGone) // which is 0 then
-	if (r.Revision == 0 || maybe) && y.HashRevision == 0 && y.CompactRevision == -1 && x.HashRevision == x.Header.GetRevision() {
+	if (r.Revision <= 0 || maybe) && y.HashRevision == 0 && y.CompactRevision == -1 && x.HashRevision == x.Header.GetRevision() {
 		x.Hash, x.HashRevision, x.CompactRevision = y.Hash, y.HashRevision, y.CompactRevision
 	}
 }
