@@ -697,7 +697,7 @@ int node_raft_new(const struct node_raft_opts *opts, const struct raft_restored 
     list_init(&n->moves);
     list_init(&n->transfers.arrivals);
     node__log_init(n, restored);
-    node__terms_init(n, restored->hard_state.commit);
+    node__terms_init(n, restored);
     int rc = make_core(n, restored, first, first_count, em);
     if (rc == 0) rc = node__health_new(n);
     if (rc < 0) {

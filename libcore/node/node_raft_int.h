@@ -263,7 +263,7 @@ void node__reads_answered(struct node_raft *n, const struct raft_read *read);
 void node__reads_fail_list(struct node_raft *n, struct list *head, int error);
 
 /* Terms. */
-void node__terms_init(struct node_raft *n, raft_index commit);
+void node__terms_init(struct node_raft *n, const struct raft_restored *restored);
 void node__terms_committed(struct node_raft *n, const struct raft_entry *entries, size_t count);
 /* Gives the terms to a write that needs them, or to a snapshot's message. Errors: E_NOMEM. */
 void node__terms_write(struct node_raft *n, struct node_persist *write);

@@ -4,12 +4,25 @@
  * server ignores entries there. */
 #include "node/node_raft_int.h"
 
-void node__terms_init(struct node_raft *n, raft_index commit)
+static void add_entry(struct node_terms *t, const struct raft_entry *e)
+{
+    ASSERT(e->index > 0);
+    const bool normal = e->type == RAFT_ENTRY_NORMAL;
+    node_terms_add(t, e->index, e->term, normal ? rcbuf_bytes(e->data) : BYTES_EMPTY);
+}
+
+/* After the snapshot, only the restored entries count. The WAL's terms include its uncommitted end,
+ * which a forced start replaces with committed entries of another term. */
+void node__terms_init(struct node_raft *n, const struct raft_restored *restored)
 {
     ASSERT(n->terms.count == 0);
     if (n->opts.terms != NULL) n->terms = *n->opts.terms;
     n->opts.terms = NULL;
-    node_terms_cut(&n->terms, commit + 1);
+    node_terms_cut(&n->terms, restored->snapshot.index + 1);
+    for (size_t i = 0; i < restored->entry_count; i++) {
+        const struct raft_entry *e = &restored->entries[i];
+        if (e->index <= restored->hard_state.commit) add_entry(&n->terms, e);
+    }
     n->terms_unwritten = n->terms.count > 0;
 }
 
@@ -23,10 +36,8 @@ void node__terms_committed(struct node_raft *n, const struct raft_entry *entries
 {
     ASSERT(count > 0);
     const struct node_term before = newest(&n->terms);
-    for (const struct raft_entry *e = entries; e < entries + count; e++) {
-        const bool normal = e->type == RAFT_ENTRY_NORMAL;
-        node_terms_add(&n->terms, e->index, e->term, normal ? rcbuf_bytes(e->data) : BYTES_EMPTY);
-    }
+    for (const struct raft_entry *e = entries; e < entries + count; e++)
+        add_entry(&n->terms, e);
     /* How far the newest term reaches shows in the WAL's entries. */
     const struct node_term after = newest(&n->terms);
     n->terms_unwritten |= after.term != before.term || after.request != before.request;

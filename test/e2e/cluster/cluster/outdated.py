@@ -10,6 +10,7 @@ import urllib.request
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, last_release, upstream
 from divergence import expect_aside, mark, start
 from harness import DEADLINE_S, expect, expect_in, until
+from ports import free_port
 from recovery import LAX
 
 
@@ -165,7 +166,40 @@ def snapshots_pass_between_programs(folder, program):
         expect(mark(receiver), None)
 
 
+def a_forced_start_forgets_what_it_replaces(folder: str) -> None:
+    """The removal, of a later term, replaces a change whose commit the survivor has not written."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS, "--pre-vote=false",
+                      size=2).start()
+    survivor, lost = cluster.members
+    survivor.stop()
+    store, saved = os.path.join(survivor.data, "member/snap"), os.path.join(folder, "snap")
+    shutil.copytree(store, saved)
+    url = f"http://127.0.0.1:{free_port()}"
+    survivor.start().insist("member", "update", lost.hex_id, f"--peer-urls={lost.peer_url},{url}")
+    lost.kill()
+    survivor.kill()
+    shutil.rmtree(store)
+    shutil.copytree(saved, store)
+    end_wal_after_last(survivor, url.encode())
+    survivor.spawn()
+    until(lambda: survivor.log().count("became candidate") > 1, "two elections")
+    survivor.stop()
+    cluster.members.remove(lost)
+    survivor.flags += ("--force-new-cluster",)
+    survivor.start()
+    joiner = cluster.add(learner=True).start()
+    cluster.expect_equal_hashes()
+    joiner.stop()
+    put_keys(survivor, "new", SNAPSHOT_LAG)
+    joiner.spawn()
+    until(lambda: mark(joiner) or "applied snapshot" in joiner.log(), "the snapshot's outcome")
+    expect(mark(joiner), None, "a healthy follower has stepped aside")
+    cluster.expect_equal_hashes()
+
+
 def register(tap):
+    tap.case("outdated: a forced start forgets what it replaces",
+             a_forced_start_forgets_what_it_replaces)
     tap.long_case("outdated: two of five voters elect no leader", two_of_five_elect_no_leader)
     tap.long_case("outdated: two of five, of which one is upstream's", two_of_five_elect_no_leader,
                   upstream)
