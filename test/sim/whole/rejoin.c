@@ -16,7 +16,7 @@ void rejoin_plan(struct plan *p, struct world *w)
     p->snapshot_count += p->founders; /* one of the first entries alone looks like a restore */
     p->tick_us = 100 * WORLD_MS;
     p->election_ticks = 5;
-    p->duration_us = world_between(w, 8 * WORLD_S, 16 * WORLD_S);
+    p->duration_us = world_between(w, 14 * WORLD_S, 22 * WORLD_S);
     p->writers = 1;
     p->think_us = 200 * WORLD_MS;
     p->watchers = p->lessees = 0;
@@ -142,12 +142,21 @@ static void strike(void *arg, uint64_t life, void *payload)
     hit(pick_victim(s), 0, NULL);
 }
 
+/* A hit has no effect until the others have applied the addition, so it is repeated. */
+static void hit_learner(void *arg, uint64_t life, void *payload)
+{
+    struct machine *m = arg;
+    hit(m, 0, NULL);
+    if (m->sim->healing || m->lost || m->doomed || is_voter(m)) return;
+    world_at(&m->sim->world, 10 * WORLD_MS, (struct world_event){.fn = hit_learner, .arg = m});
+}
+
 void rejoin_aim(struct machine *m)
 {
     struct world *w = &m->sim->world;
-    if (!world_chance(w, 60)) return;
-    world_at(w, world_scale(w, WORLD_MS, 200 * WORLD_MS),
-             (struct world_event){.fn = hit, .arg = m});
+    if (!world_chance(w, 80)) return;
+    world_at(w, world_scale(w, WORLD_MS, 100 * WORLD_MS),
+             (struct world_event){.fn = hit_learner, .arg = m});
 }
 
 void rejoin_begin(struct sim *s)
