@@ -6,8 +6,10 @@
 #include "apply/apply_int.h"
 #include "apply/walk.h"
 
-/* For each key, as measured. The key itself is in its run and in a page of the commit. */
-enum { KEY_BYTES = 55, KEY_COPIES = 2, PREV_KV_BYTES = sizeof(struct mvcc_row) };
+/* A tombstone is in its run and in a page of the commit. Beside the key, it takes this much in
+ * each, as measured. */
+enum { RUN_BYTES = 15, ROW_BYTES = 40, PREV_KV_BYTES = sizeof(struct mvcc_row) };
+enum { PAGE_BYTES = 4096, PAGE_HEADER_BYTES = 16, PAGE_CAPACITY = PAGE_BYTES - PAGE_HEADER_BYTES };
 
 #define RANGES_BYTES_MAX (SIZE_MAX / 2) /* the size of the request bounds them */
 
@@ -15,16 +17,25 @@ struct range {
     struct bytes key, end;
 };
 
+/* A page holds only whole rows, so a long key can take twice its size. */
+static uint64_t share_of_pages(uint64_t row_bytes)
+{
+    ASSERT(row_bytes > 0);
+    if (row_bytes <= PAGE_CAPACITY) return PAGE_BYTES / (PAGE_CAPACITY / row_bytes);
+    return (PAGE_HEADER_BYTES + row_bytes + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
+}
+
 void apply_deletion_add(struct apply_deletion_cost *cost, size_t key_bytes, bool prev_kv)
 {
     cost->keys++;
-    cost->bytes += KEY_BYTES + KEY_COPIES * (uint64_t)key_bytes + (prev_kv ? PREV_KV_BYTES : 0);
+    cost->bytes += RUN_BYTES + key_bytes + share_of_pages(ROW_BYTES + (uint64_t)key_bytes) +
+                   (prev_kv ? PREV_KV_BYTES : 0);
 }
 
 uint64_t apply_deletion_bytes_max(const struct mvcc *m)
 {
-    return mvcc_live_count(m) * (KEY_BYTES + PREV_KV_BYTES) +
-           KEY_COPIES * (uint64_t)mvcc_index_bytes(m);
+    const uint64_t beside_key = RUN_BYTES + 2 * (ROW_BYTES + PAGE_HEADER_BYTES) + PREV_KV_BYTES;
+    return mvcc_live_count(m) * beside_key + 3 * (uint64_t)mvcc_index_bytes(m);
 }
 
 /* --- the ranges ------------------------------------------------------------------------------- */

@@ -187,6 +187,10 @@ bool node_admit_unsticks(const struct node_admit *a, uint64_t cost)
 /* Measured deletions have taken up to this part more than the cost of their keys. */
 enum { DELETION_MARGIN_SHARE = 6 };
 
+/* The last measurement may have seen neither an uncommitted run nor its pages, which take up to
+ * twice as much. Deletions that follow each other would otherwise each get the same memory. */
+enum { RUN_COPIES = 3 };
+
 /* About half of a deletion's memory is the pages of its commit. */
 bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
 {
@@ -195,7 +199,9 @@ bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
     const uint64_t reusable = atomic_load(&a->reusable_bytes);
     const uint64_t reused = reusable < bytes / 2 ? reusable : bytes / 2;
     const uint64_t more = bytes + bytes / DELETION_MARGIN_SHARE - reused;
-    return atomic_load(&a->cgroup_used) + atomic_load(&a->deleting_bytes) + more <= limit;
+    const uint64_t in_flight = atomic_load(&a->deleting_bytes);
+    const uint64_t uncommitted = RUN_COPIES * (uint64_t)mvcc_run_bytes(a->opts.mvcc);
+    return atomic_load(&a->cgroup_used) + in_flight + uncommitted + more <= limit;
 }
 
 bool node_admit_deletion(struct node_admit *a, uint64_t bytes)

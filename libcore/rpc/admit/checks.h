@@ -8,7 +8,7 @@
  * check is made again after a wait, on the state of that moment, with five exceptions that the call
  * remembers: it is counted against the limits, its deletions are measured, its rows are probed, its
  * leases are inspected and the member catches up for it, each at most once. A write therefore waits
- * at most four times.
+ * at most five times.
  *
  * Thread: the call's I/O thread. */
 #ifndef RPC_ADMIT_CHECKS_H

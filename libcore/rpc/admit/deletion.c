@@ -3,7 +3,8 @@
  * A committed entry must be applied, so such a deletion would have every member killed, and again
  * at each start. Usually even the deletion of all keys would fit, and nothing is counted. Otherwise
  * the I/O thread counts a few keys itself. For more, the request is parked while a worker counts
- * them, or for a lease the apply actor, and is then handled again. */
+ * them, or for a lease the apply actor, and is then handled again. Before a refusal, the store
+ * commits, which frees the memory of earlier deletions. */
 #include "apply/deletion.h"
 
 #include <inttypes.h>
@@ -43,7 +44,7 @@ static void refuse(struct rpc_call *c)
     rpc__fail_text(c, GRPC_RESOURCE_EXHAUSTED, text);
 }
 
-static void measured(struct rpc_call *c)
+static void decide(struct rpc_call *c)
 {
     struct rpc_deletion *d = c->deletion;
     d->admitted = c->job.wait.rc == 0 && node_admit_deletion(c->t->member->admit, d->cost.bytes);
@@ -51,6 +52,16 @@ static void measured(struct rpc_call *c)
         rpc__call_unpark(c);
     } else {
         refuse(c);
+    }
+}
+
+static void measured(struct rpc_call *c)
+{
+    const uint64_t bytes = c->deletion->cost.bytes;
+    if (c->job.wait.rc < 0 || node_admit_deletion_fits(c->t->member->admit, bytes)) {
+        decide(c);
+    } else {
+        rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, decide);
     }
 }
 

@@ -9,7 +9,7 @@
 #include "test_heap.h"
 
 /* The keys begin with the numbers 0000 to 2999, and hang on lease 1. */
-enum { KEYS = 3000, KEY_BYTES = 500, KEY_COST = 55 + 2 * KEY_BYTES, USED = 1 << 24 };
+enum { KEYS = 3000, KEY_BYTES = 500, KEY_COST = 15 + KEY_BYTES + 4096 / 7, USED = 1 << 24 };
 
 static struct {
     struct rpc_fixture f;
@@ -32,8 +32,22 @@ static void apply(uint32_t field, const ProtobufCMessage *request)
     apply_result_free(rpc_fixture_apply(&w.f, bytes_of(entry, (size_t)(end - entry))));
 }
 
+static void commit(void)
+{
+    const struct backend *b = &w.f.store.face;
+    struct backend_tx *tx = NULL;
+    struct mvcc_run *run = NULL;
+    assert_int_equal(mvcc_run_swap(w.f.member.mvcc, &run), 0);
+    if (run == NULL) return;
+    assert_int_equal(b->begin(b->arg, &tx, NULL), 0);
+    assert_int_equal(mvcc_run_write(run, b, tx, NULL), 0);
+    assert_int_equal(b->commit(tx, NULL), 0);
+    mvcc_run_retire(w.f.member.mvcc, run);
+}
+
 static void submit(void *arg, struct rpc_wait *wait)
 {
+    if (wait->ask == RPC_ASK_COMMIT) commit();
     if (wait->ask != RPC_ASK_LEASE) {
         rpc_fixture_submit(arg, wait);
         return;
@@ -79,6 +93,7 @@ static int begin(void **state)
     m->submit = submit;
     m->work = work;
     fill();
+    commit();
     assert_int_equal(loop_new(&w.heap.alloc, &w.loop, NULL), 0);
     return rpc_thread_new(m, w.loop, &w.heap.alloc, NULL, NULL, &w.thread);
 }
@@ -179,6 +194,21 @@ static void a_piece_is_deleted_without_any_memory_left(void **state)
     assert_int_equal(delete_range("01", "10", 0), GRPC_OK);
 }
 
+/* The peaks of a member's anonymous memory, divided by the number of keys that it deleted. */
+static void the_cost_covers_the_measured_memory(void **state)
+{
+    static const struct {
+        size_t key_bytes;
+        uint64_t peak_bytes;
+    } MEASURED[] = {{100, 276},   {300, 715},   {1000, 2541},
+                    {1400, 3679}, {2100, 6551}, {4200, 13026}};
+    for (size_t i = 0; i < sizeof MEASURED / sizeof *MEASURED; i++) {
+        struct apply_deletion_cost cost = {0};
+        apply_deletion_add(&cost, MEASURED[i].key_bytes, false);
+        assert_in_range(MEASURED[i].peak_bytes, cost.bytes, with_margin(cost.bytes));
+    }
+}
+
 static void nothing_is_counted_if_all_keys_would_fit(void **state)
 {
     assert_int_equal(delete_range("0", "3", with_margin(apply_deletion_bytes_max(w.f.member.mvcc))),
@@ -198,6 +228,14 @@ static void other_deletions_and_the_pages_that_lmdb_keeps_count(void **state)
     assert_int_equal(delete_range("0", "3", with_margin(bytes) - bytes / 2 - 1),
                      GRPC_RESOURCE_EXHAUSTED);
     assert_int_equal(delete_range("0", "3", with_margin(bytes) - bytes / 2), GRPC_OK);
+}
+
+static void a_deletion_waits_for_the_commit_of_the_previous_one(void **state)
+{
+    const uint64_t spare = with_margin(UINT64_C(1500) * KEY_COST);
+    assert_int_equal(delete_range("0", "15", spare), GRPC_OK);
+    assert_false(node_admit_deletion_fits(&w.admit, UINT64_C(1500) * KEY_COST));
+    assert_int_equal(delete_range("15", "3", spare), GRPC_OK);
 }
 
 static void measuring_survives_each_failed_allocation(void **state)
@@ -227,8 +265,10 @@ int main(void)
         T(a_txn_counts_each_key_of_any_branch_once),
         T(a_revocation_counts_the_keys_of_its_lease),
         T(a_piece_is_deleted_without_any_memory_left),
+        cmocka_unit_test(the_cost_covers_the_measured_memory),
         T(nothing_is_counted_if_all_keys_would_fit),
         T(other_deletions_and_the_pages_that_lmdb_keeps_count),
+        T(a_deletion_waits_for_the_commit_of_the_previous_one),
         T(measuring_survives_each_failed_allocation),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

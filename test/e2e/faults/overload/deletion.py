@@ -8,7 +8,7 @@ from memory import in_cgroup, resize
 from raw import Raw, message, op_delete, op_put, op_txn
 
 KEYS, KEY_BYTES, LEASE = 3000, 1000, 7
-REFUSAL = f"deleting {KEYS} keys at once needs 6 MiB, more than the member's cgroup has left"
+REFUSAL = f"deleting {KEYS} keys at once needs 7 MiB, more than the member's cgroup has left"
 
 
 def a_deletion_that_cannot_fit_is_refused(folder, mixed=False):
