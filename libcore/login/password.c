@@ -47,14 +47,14 @@ int login_hash(const struct login_hash_opts *opts, struct bytes password,
                                        crypto_pwhash_ALG_ARGON2ID13);
         return rc == 0 ? 0 : E_NOMEM;
     }
-    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) return E_LONG_PASSWORD;
+    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX && !opts->truncates) return E_LONG_PASSWORD;
     char salt[BCRYPT_SALT_BYTES];
     char setting[CRYPT_GENSALT_OUTPUT_SIZE];
     randombytes_buf(salt, sizeof salt);
     const char *made =
         crypt_gensalt_rn("$2a$", opts->bcrypt_cost, salt, sizeof salt, setting, sizeof setting);
     ASSERT(made != NULL);
-    if (password.len == LOGIN_BCRYPT_PASSWORD_MAX)
+    if (password.len == LOGIN_BCRYPT_PASSWORD_MAX && !opts->truncates)
         memcpy(setting + BCRYPT_SALT_AT, FULL_LENGTH_MARK, MARK_BYTES);
     return bcrypt(password, setting, out) == 0 ? 0 : E_NOMEM;
 }

@@ -21,6 +21,7 @@ enum {
 struct login_hash_opts {
     bool argon2id;
     unsigned bcrypt_cost;
+    bool truncates; /* bcrypt takes the first 72 bytes of a longer password, here and at a login */
 };
 
 /* Writes a salted hash of `password`, which contains no NUL, as a C string.

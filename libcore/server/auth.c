@@ -107,7 +107,8 @@ static int read_flags(struct server *s, struct errmsg *em)
 static int hash_as_34(void *arg, struct bytes password, struct buf *hash_base64)
 {
     const struct server_auth *a = arg;
-    const struct login_hash_opts opts = {.bcrypt_cost = a->shared.hash.bcrypt_cost};
+    const struct login_hash_opts opts = {.bcrypt_cost = a->shared.hash.bcrypt_cost,
+                                         .truncates = true};
     char hash[LOGIN_HASH_BYTES_MAX];
     if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) password.len = LOGIN_BCRYPT_PASSWORD_MAX;
     if (memchr(password.data, 0, password.len) != NULL) return E_UNSUPPORTED;
