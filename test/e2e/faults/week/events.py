@@ -12,10 +12,11 @@ import random
 import ssl
 import subprocess
 import time
+from collections.abc import Iterator
 
 from cluster import upstream
 from disks import fill
-from example import ADDRESSES, DATA_DIR, MEMBERS, PROGRAM, block, host, reset_connections
+from example import ADDRESSES, DATA_DIR, MEMBERS, PROGRAM, Example, block, host, reset_connections
 from harness import DEADLINE_S, expect, expect_in, until
 from manual import restore_steps
 
@@ -133,6 +134,31 @@ def rotated_certificates(cluster, _leader):
     yield
 
 
+def for_each_application(cluster: Example, commands: str) -> None:
+    """Runs the commands with each user of the applications in $user."""
+    cluster.paste("for user in $(etcd-ctl user list | grep -E '^(app|jetcd|pg[0-9]+)$'); do\n"
+                  f"{commands}\ndone")
+
+
+def changed_roles(cluster: Example, _leader: str) -> Iterator[None]:
+    """The users move to another role with the same permissions, and back."""
+    cluster.paste("etcd-ctl role add interim\n" + "".join(
+        f"etcd-ctl role grant-permission interim readwrite {prefix} --prefix\n"
+        for prefix in ("/app/", "/service/")))
+    for_each_application(cluster, "etcd-ctl user grant-role $user interim\n"
+                                  "etcd-ctl user revoke-role $user app")
+    for_each_application(cluster, "etcd-ctl user grant-role $user app")
+    cluster.paste("etcd-ctl role delete interim")
+    yield
+
+
+def rotated_passwords(cluster: Example, _leader: str) -> Iterator[None]:
+    """Each password is set again, which ends tokens and watches as a new one would. That stands for
+    an application that gets its new password at the same moment."""
+    for_each_application(cluster, "etcd-ctl user passwd $user --interactive=false <<<$user")
+    yield
+
+
 def steps_for_a_full_quota():
     """Returns the compaction, the defragmentation and the end of the alarm."""
     return "".join(block("doc/troubleshooting.md", "The quota is full", n) for n in (1, 2, 3))
@@ -210,8 +236,8 @@ def name_of(event):
 
 
 EVENTS = (the_move_from_upstream, a_killed_leader, a_cut_off_leader, a_full_disk, a_hung_disk,
-          a_repaired_store, a_wiped_member, rotated_certificates, a_defragmentation,
-          the_memory_limit, a_full_stop, a_restore, the_way_back)
+          a_repaired_store, a_wiped_member, rotated_certificates, changed_roles, rotated_passwords,
+          a_defragmentation, the_memory_limit, a_full_stop, a_restore, the_way_back)
 ONLY_CONVERGENCE = (a_full_stop, a_restore)
 
 
