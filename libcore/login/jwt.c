@@ -111,6 +111,7 @@ static int put_unsigned(const struct login_jwt *j, struct bytes user, const stru
                         c->revision);
     }
     if (rc == 0) rc = text_put_json(&json, user);
+    if (rc == 0 && c->lineage != 0) rc = buf_printf(&json, ",\"history\":%" PRIu64, c->lineage);
     if (rc == 0) rc = buf_put_u8(&json, '}');
     if (rc == 0) rc = put_part(out, ".", buf_bytes(&json));
     buf_deinit(&json);
@@ -138,8 +139,9 @@ int login_jwt_sign(struct login_jwt *j, struct bytes user, const struct login_cl
 /* ---- verifying: below, any error but E_NOMEM means an invalid token ---- */
 
 /* The members of a JSON object that matter; one that is absent has the kind JSON_END. */
-enum member { ALG, USERNAME, REVISION, EXP, NBF, MEMBERS };
-static const char *const MEMBER_NAMES[MEMBERS] = {"alg", "username", "revision", "exp", "nbf"};
+enum member { ALG, USERNAME, REVISION, EXP, NBF, HISTORY, MEMBERS };
+static const char *const MEMBER_NAMES[MEMBERS] = {"alg", "username", "revision",
+                                                  "exp", "nbf",      "history"};
 
 struct decoder {
     struct buf json; /* the part being read */
@@ -210,13 +212,16 @@ static int read_number(const struct json_token *t, int64_t *out)
 static int read_claims(struct decoder *d, struct bytes part, struct login_claims *out)
 {
     int64_t revision = -1;
+    int64_t lineage = 0;
     *out = (struct login_claims){.not_before_s = INT64_MIN, .expires_s = INT64_MAX};
     int rc = read_object(d, part);
     if (rc == 0) rc = read_number(&d->found[REVISION], &revision);
     if (rc == 0) rc = read_number(&d->found[EXP], &out->expires_s);
     if (rc == 0) rc = read_number(&d->found[NBF], &out->not_before_s);
     if (rc == 0) rc = unquote(d, &d->found[USERNAME], JSON_STRING);
+    if (rc == 0) (void)read_number(&d->found[HISTORY], &lineage); /* else another issuer's claim */
     out->revision = (uint64_t)revision;
+    out->lineage = (uint64_t)lineage;
     return rc == 0 && revision < 0 ? E_INVAL : rc;
 }
 

@@ -1,4 +1,5 @@
-/* JSON Web Tokens (RFC 7519) with upstream's claims: username, revision and exp.
+/* JSON Web Tokens (RFC 7519) with upstream's claims: username, revision and exp. Ours also have
+ * the claim history, which upstream ignores.
  *
  * One algorithm is configured, and only that one is used: the signature is verified with it before
  * any JSON is parsed, and the token's own "alg" must then agree. Any thread may sign and verify. */
@@ -15,6 +16,7 @@ enum { LOGIN_JWT_BYTES_MAX = 64 * 1024 };
 
 struct login_claims {
     uint64_t revision;
+    uint64_t lineage;     /* the claim history, below 2^53; 0 if the token has none */
     int64_t not_before_s; /* Unix time; INT64_MIN if the token has none */
     int64_t expires_s;    /* Unix time; INT64_MAX if the token has none */
 };

@@ -1,14 +1,14 @@
-/* The fields that our proxy adds to requests for watches that several users share. Upstream ignores
- * them. See doc/decisions/proxy-and-auth.md. */
+/* The fields with which our proxy checks a watcher before it shares a watch. Upstream ignores them.
+ * See doc/decisions/proxy-and-auth.md. */
 #ifndef PB_SHARED_WATCH_H
 #define PB_SHARED_WATCH_H
 
 enum {
-    /* A bool, and the first field of a WatchRequest that creates a watcher: end the stream when any
-     * user may have lost access, and not only its own. */
-    PB_WATCH_SHARED = 2000,
     /* A bool, and the first field of a TxnRequest: check the token as that of a watch. */
-    PB_TXN_FOR_WATCH = 2000
+    PB_TXN_FOR_WATCH = 2000,
+    /* Opaque bytes in the response to such a request with a token. They are equal only for tokens
+     * of the same user and password, and empty if the member knows no user. */
+    PB_TXN_LOGIN = 2000
 };
 
 #endif

@@ -137,20 +137,18 @@ static void on_revision(void *arg, const struct outcome *o)
         proxy__stream_fail(w->stream, bytes_str("grpc-proxy: the cluster's revision went back, as "
                                                 "after a restore; read the keys and watch again"));
     } else {
-        w->confirmed = w->confirming;
         proxy__watcher_place(w);
     }
 }
 
 /* A member that is behind the watcher either lags or was restored. Only in the second case is a
  * linearizable read behind too. The client must then reconnect, as it would without a proxy. */
-void proxy__watcher_confirm(struct watcher *w)
+static void check_revision(struct watcher *w)
 {
     static const struct forward_events EVENTS = {.end = on_revision};
     struct call *c = w->stream->call;
     struct forward_opts opts = {
         .origin = &c->origin, .impatient = true, .events = &EVENTS, .arg = w};
-    w->confirming = w->stream->hub->feeds_created;
     if (proxy__probe_watch(c->p, w->group->range, true, &opts, &w->probe) < 0)
         proxy__watcher_break(w);
 }
@@ -172,8 +170,10 @@ static void on_probed(void *arg, const struct outcome *o)
     const char *reason = w == s->creating ? objection(w) : NULL;
     if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
+    } else if (proxy__group_sort(w, o->response) < 0) {
+        proxy__stream_fail(s, bytes_str(PROXY_SHORT_OF_MEMORY));
     } else if (s->header.revision < w->reached) {
-        proxy__watcher_confirm(w);
+        check_revision(w);
     } else {
         proxy__watcher_place(w);
     }

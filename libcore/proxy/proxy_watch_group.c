@@ -2,6 +2,7 @@
 #include "proxy/watch_int.h"
 
 #include "base/assert.h"
+#include "pb/shared_watch.h"
 
 enum { RESPONSE_BYTES = 64 * 1024 }; /* up to which batches are joined for a watcher that lags */
 enum { PART_REVISIONS = 1000 };      /* in one response of upstream */
@@ -300,7 +301,6 @@ static void feed_canceled(struct feed *f, int64_t compacted)
 
 void proxy__feed_created(struct feed *f, int64_t revision)
 {
-    f->serial = ++f->group->hub->feeds_created;
     if (f->start == 0) f->floor = f->next = revision < INT64_MAX ? revision + 1 : revision;
     defer_group(f->group);
 }
@@ -372,14 +372,6 @@ void proxy__feed_response(struct feed *f, struct bytes response)
 
 /* --- groups ----------------------------------------------------------------------------------- */
 
-/* The member checks the token of the feed. For any other token, a linearizable check covers the
- * changes of access up to its start, and the feed breaks at each change after its creation. */
-static bool admits(const struct feed *f, const struct watcher *w)
-{
-    if (f->state == FEED_CREATED && w->confirmed >= f->serial) return true;
-    return bytes_eq(proxy__trunk_token(f->trunk), w->stream->call->origin.token);
-}
-
 /* A catch-up feed that is far behind the watcher would delay it, so it gets a new one then. */
 static struct feed *feed_for(struct group *g, const struct watcher *w)
 {
@@ -388,8 +380,7 @@ static struct feed *feed_for(struct group *g, const struct watcher *w)
     struct list *at = g->catch_ups.prev;
     for (int i = 0; i < FEEDS_TRIED_MAX && at != &g->catch_ups; i++, at = at->prev) {
         struct feed *f = LIST_OBJECT(at, struct feed, in_group);
-        if (w->next >= f->floor && w->next - f->next <= REVISIONS_BEHIND_MAX && admits(f, w))
-            return f;
+        if (w->next >= f->floor && w->next - f->next <= REVISIONS_BEHIND_MAX) return f;
     }
     return feed_new(g, w->next, &w->stream->call->origin);
 }
@@ -400,11 +391,6 @@ static void place_waiting(struct group *g)
         struct watcher *w = watcher_at(g->waiting.next);
         if (g->live == NULL) g->live = feed_new(g, 0, &w->stream->call->origin);
         if (g->live != NULL && g->live->state != FEED_CREATED) return;
-        if (g->live != NULL && !admits(g->live, w)) {
-            proxy__watcher_detach(w);
-            proxy__watcher_confirm(w);
-            continue;
-        }
         if (g->live != NULL) proxy__watcher_announce(w, g->live->next);
         struct feed *f = g->live != NULL ? feed_for(g, w) : NULL;
         if (f != NULL) {
@@ -473,7 +459,7 @@ static void on_group_job(struct job *job)
     if (g->live != NULL && !needed && list_empty(&g->live->behind)) drop_history(g->live);
 }
 
-static struct group *group_new(struct watches *hub, struct bytes name)
+static struct group *group_new(struct watches *hub, struct bytes name, size_t request_len)
 {
     size_t bytes = sizeof(struct group) + name.len;
     struct group *g =
@@ -482,9 +468,9 @@ static struct group *group_new(struct watches *hub, struct bytes name)
     g->hub = hub;
     g->bytes = bytes;
     g->name = bytes_of(memcpy(g + 1, name.data, name.len), name.len);
-    struct bytes request = bytes_of(g->name.data, name.len - 1);
-    g->range.key = proxy__field(request, KEY_FIELD);
-    g->range.end = proxy__field(request, END_FIELD);
+    g->request = bytes_of(g->name.data, request_len);
+    g->range.key = proxy__field(g->request, KEY_FIELD);
+    g->range.end = proxy__field(g->request, END_FIELD);
     list_init(&g->waiting);
     list_init(&g->catch_ups);
     proxy__job_init(&g->job, on_group_job);
@@ -493,7 +479,7 @@ static struct group *group_new(struct watches *hub, struct bytes name)
 }
 
 /* The cluster applies filters and adds previous values, so events need no decoding per watcher. */
-static void put_name(struct pb_writer *name, const struct call *c, const struct watch_request *q)
+static void put_request(struct pb_writer *name, const struct call *c, const struct watch_request *q)
 {
     struct bytes prefix = c->p->opts.key_prefix;
     struct key_range range = q->range;
@@ -503,23 +489,43 @@ static void put_name(struct pb_writer *name, const struct call *c, const struct 
         if ((q->filters >> type & 1) != 0) pb_add_number(name, CREATE_FILTERS, type);
     }
     if (q->prev_kv) pb_add_number(name, CREATE_PREV_KV, 1);
-    /* Callers without a token share only with each other, and so need no linearizable check. */
-    const uint8_t kind = (uint8_t)(c->origin.needs_leader + 2 * (c->origin.token.len > 0));
-    pb_add_raw(name, bytes_of(&kind, 1));
+}
+
+/* Takes `name`, which is only a request so far, and moves the watcher to the group for it. */
+static int enter(struct watcher *w, struct pb_writer *name, struct bytes checked)
+{
+    enum { NEEDS_LEADER = 1000, HAS_TOKEN, LOGIN, TOKEN }; /* not fields of a request */
+    struct watches *hub = w->stream->hub;
+    const struct origin *origin = &w->stream->call->origin;
+    const struct bytes login = proxy__field(checked, PB_TXN_LOGIN);
+    const size_t request_len = name->buf.len;
+    pb_add_number(name, NEEDS_LEADER, origin->needs_leader);
+    pb_add_number(name, HAS_TOKEN, origin->token.len > 0);
+    /* Upstream's members name no login, and end no watch either. */
+    if (login.data != NULL)
+        pb_add_bytes(name, login.len > 0 ? LOGIN : TOKEN, login.len > 0 ? login : origin->token);
+    struct group *g = name->rc == 0 ? map_bytes_get(&hub->groups, buf_bytes(&name->buf)) : NULL;
+    if (g == NULL && name->rc == 0) g = group_new(hub, buf_bytes(&name->buf), request_len);
+    buf_deinit(&name->buf);
+    if (g == NULL) return E_BUSY;
+    g->watcher_count++;
+    if (w->group != NULL) proxy__group_leave(w);
+    w->group = g;
+    return 0;
 }
 
 int proxy__group_join(struct watcher *w, const struct watch_request *q)
 {
-    struct watches *hub = w->stream->hub;
-    struct pb_writer name = proxy__writer(hub->p->alloc);
-    put_name(&name, w->stream->call, q);
-    struct group *g = name.rc == 0 ? map_bytes_get(&hub->groups, buf_bytes(&name.buf)) : NULL;
-    if (g == NULL && name.rc == 0) g = group_new(hub, buf_bytes(&name.buf));
-    buf_deinit(&name.buf);
-    if (g == NULL) return E_BUSY;
-    g->watcher_count++;
-    w->group = g;
-    return 0;
+    struct pb_writer name = proxy__writer(w->stream->hub->p->alloc);
+    put_request(&name, w->stream->call, q);
+    return enter(w, &name, BYTES_EMPTY);
+}
+
+int proxy__group_sort(struct watcher *w, struct bytes checked)
+{
+    struct pb_writer name = proxy__writer(w->stream->hub->p->alloc);
+    pb_add_raw(&name, w->group->request);
+    return enter(w, &name, checked);
 }
 
 void proxy__group_leave(struct watcher *w)

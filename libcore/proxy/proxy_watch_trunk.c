@@ -7,7 +7,6 @@
 #include "proxy/watch_int.h"
 
 #include "base/assert.h"
-#include "pb/shared_watch.h"
 
 struct trunk {
     struct watches *hub;
@@ -64,9 +63,8 @@ static void trunk_free(struct trunk *t)
 
 static void put_create(struct pb_writer *w, const struct feed *f)
 {
-    if (f->trunk->token.len > 0) pb_add_number(w, PB_WATCH_SHARED, 1);
     size_t mark = pb_begin(w, WATCH_CREATE);
-    pb_add_raw(w, bytes_of(f->group->name.data, f->group->name.len - 1));
+    pb_add_raw(w, f->group->request);
     pb_add_number(w, CREATE_START, f->start);
     pb_add_number(w, CREATE_PROGRESS, 1);
     pb_add_number(w, CREATE_ID, f->id);
@@ -279,11 +277,6 @@ void proxy__trunk_ask(struct trunk *t, bool again)
 uint64_t proxy__trunk_answered(const struct trunk *t)
 {
     return t->hasty ? UINT64_MAX : t->answered_serial;
-}
-
-struct bytes proxy__trunk_token(const struct trunk *t)
-{
-    return t->token;
 }
 
 void proxy__trunk_hold(struct trunk *t, bool held)

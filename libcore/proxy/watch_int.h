@@ -1,7 +1,7 @@
 /* Shared watches.
  *
  *   stream    a client's Watch call, with its watchers
- *   group     all watchers of one range that ask for the same events
+ *   group     all watchers of one range and one login that ask for the same events
  *   feed      one watch at the cluster. A group has one live feed, created at the current revision,
  *             and catch-up feeds for watchers that need older events until they reach the live one.
  *   trunk     a Watch call to the cluster. Live feeds share one per set of credentials. A catch-up
@@ -10,8 +10,8 @@
  *
  * A watcher has no queue, only its next revision. A feed keeps events while a watcher is behind;
  * one that falls too far behind gets a catch-up feed. Before a watcher joins a feed, and again
- * after its feed broke, the cluster checks its own token. A member ends a trunk as soon as any user
- * may have lost access (doc/decisions/proxy-and-auth.md). */
+ * after its feed broke, the cluster checks its own token. The member's later checks of the feed's
+ * token hold for all watchers of that login (doc/decisions/proxy-and-auth.md). */
 #ifndef PROXY_WATCH_INT_H
 #define PROXY_WATCH_INT_H
 
@@ -46,7 +46,6 @@ struct watches {
     uint64_t resume_ns;    /* the end of the last such pause */
     uint64_t armed_ns;
     uint64_t progress_serial; /* counts the clients' progress requests */
-    uint64_t feeds_created;
     uint64_t events_shared;
 };
 
@@ -78,9 +77,6 @@ struct watcher {
     int64_t next;    /* all events before this revision are sent or unwanted */
     int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
     uint64_t election_ns; /* for proxy__awaits_election() */
-    /* The hub's `feeds_created` when its last linearizable check began, and the same for the last
-     * one that has succeeded. */
-    uint64_t confirming, confirmed;
     bool from_now;
     bool progress;
     bool fragment;
@@ -88,7 +84,8 @@ struct watcher {
 
 struct group {
     struct watches *hub;
-    struct bytes name; /* a WatchCreateRequest, then one byte for the kind of its callers */
+    struct bytes name;    /* `request`, then what its callers have in common */
+    struct bytes request; /* a WatchCreateRequest */
     struct key_range range;
     struct list waiting; /* watchers that are permitted and need a feed */
     struct feed *live;
@@ -117,7 +114,6 @@ struct feed {
     struct list in_group; /* catch-up feeds only */
     struct list in_hub;   /* likewise */
     enum feed_state state;
-    uint64_t serial; /* the hub's `feeds_created`, once that counts this one */
     int64_t id;
     int64_t start; /* of a catch-up feed; 0 for a live one */
     int64_t floor; /* it can deliver all events from this revision on */
@@ -140,8 +136,6 @@ void proxy__watcher_announce(struct watcher *w, int64_t live_next);
 void proxy__watcher_refuse(struct watcher *w, struct bytes reason);
 void proxy__watcher_compacted(struct watcher *w, int64_t revision);
 void proxy__watcher_fail(struct watcher *w, const struct outcome *o);
-/* Checks a detached watcher with a linearizable read, and then places it. */
-void proxy__watcher_confirm(struct watcher *w);
 /* Takes the watcher off its feed; it resumes at the next tick. */
 void proxy__watcher_break(struct watcher *w);
 bool proxy__stream_writable(struct stream *s);
@@ -170,6 +164,9 @@ void proxy__watcher_send(struct watcher *w, struct batch *const *batches, size_t
 
 /* Adds the watcher to the group for the request. Errors: E_NOMEM, E_BUSY. */
 int proxy__group_join(struct watcher *w, const struct watch_request *q);
+/* Moves a detached watcher to the group of the login that the response to its check names.
+ * Errors: E_BUSY. */
+int proxy__group_sort(struct watcher *w, struct bytes checked);
 void proxy__group_leave(struct watcher *w);
 /* Takes the watcher off its feed and out of all lists. */
 void proxy__watcher_detach(struct watcher *w);
@@ -197,8 +194,6 @@ void proxy__trunk_ask(struct trunk *t, bool again);
 /* Returns the hub's `progress_serial` at the time of the last request that was answered, or the
  * highest number if the server cannot report progress. */
 uint64_t proxy__trunk_answered(const struct trunk *t);
-/* Returns the token of the trunk's call, which lives as long as the trunk. */
-struct bytes proxy__trunk_token(const struct trunk *t);
 void proxy__trunk_hold(struct trunk *t, bool held);
 
 #endif

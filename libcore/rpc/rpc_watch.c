@@ -3,7 +3,6 @@
  * Requests are answered at once, in the handler; events come from the thread's shard. The answer to a create is queued before
  * the shard can give that watcher anything, so it always comes first. */
 #include "base/assert.h"
-#include "pb/shared_watch.h"
 #include "rpc/rpc_watch_int.h"
 
 enum { INVALID_ID = -1, EARLY_CHANGES_MAX = 256 /* a larger revision counts as having an event */ };
@@ -297,7 +296,6 @@ void rpc__watch(struct rpc_call *c, struct bytes msg)
         rpc__watch_end_access(s);
         return;
     }
-    if (rpc__is_marked(msg, PB_WATCH_SHARED)) s->access.shared = true;
     int rc = 0;
     c->t->watch->header = rpc__header(c->t, 0);
     switch (q->request_union_case) {

@@ -26,7 +26,7 @@ int rpc__watch_note_access(struct watch_call *s)
 static bool is_permitted(const struct watch_call *s, const struct auth *version)
 {
     const struct watch_access *a = &s->access;
-    if (a->shared || a->user == NULL) return false;
+    if (a->user == NULL) return false;
     const struct auth_caller who = {rcbuf_bytes(a->user), auth_revision(version)};
     const struct auth_user *u = auth_user_find(version, who.user);
     if (u == NULL || (s->c->token.data != NULL && u->password_revision > a->revision)) return false;

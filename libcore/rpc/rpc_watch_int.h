@@ -73,7 +73,6 @@ struct watch_access {
     uint64_t stamp;     /* auth_stamp() of the last check; 0: it has never had a watcher */
     uint64_t revision;  /* of the auth state, at which the token was valid */
     struct rcbuf *user; /* NULL: anonymous */
-    bool shared;        /* see PB_WATCH_SHARED */
     bool lost;          /* it sends nothing more, and is about to end */
 };
 

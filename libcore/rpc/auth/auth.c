@@ -520,6 +520,7 @@ static int put_token(struct rpc_call *c, const struct auth *version, uint64_t in
     if (a->token_kind == LOGIN_TOKEN_JWT) {
         const struct login_claims claims = {
             .revision = auth_revision(version),
+            .lineage = rpc__jwt_lineage(c->t->member),
             .expires_s = (rpc__wall_ns(c->t) / 1000 + a->jwt_ttl_ns / 1000) / 1000000};
         const int rc = login_jwt_sign(a->jwt, j->user->name, &claims, token);
         if (rc < 0 || (index & RPC_LOCAL_TOKEN_BIT) == 0) return rc;

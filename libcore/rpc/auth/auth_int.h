@@ -51,7 +51,7 @@ void rpc__auth_deinit(struct rpc_thread *t);
 
 /* Brings `c->id.who` and the thread's version up to date. A stream's token is verified again each
  * time, since it may have expired. Errors: E_INVALID_AUTH_TOKEN, E_NOMEM; E_AUTH_OLD_REVISION or
- * E_USER_EMPTY for a JWT that may stand for an earlier password. */
+ * E_USER_EMPTY for a JWT that may stand for another password. */
 int rpc__identify(struct rpc_call *c);
 
 /* Returns the wall clock in nanoseconds. */
@@ -67,8 +67,15 @@ int rpc__gate(struct rpc_call *c, struct bytes msg);
  * linearizable read and returns RPC_WAITS. Errors: E_NOMEM. */
 int rpc__catch_up(struct rpc_call *c, struct bytes msg);
 
-/* Returns whether `msg` begins with the bool field `number`, and that is true. */
-bool rpc__is_marked(struct bytes msg, uint32_t number);
+/* Appends PB_TXN_LOGIN for the caller to a TxnResponse. Errors: those of the buffer. */
+int rpc__put_login(struct rpc_call *c, struct buf *out);
+
+/* Returns whether the call is for the status or the member list, which a member reports even to the
+ * holder of a JWT that is ahead of it or of another lineage. */
+bool rpc__only_reports(const struct rpc_call *c);
+
+/* Returns the claim `history` for the JWTs that this member issues, or 0 if it has no lineage. */
+uint64_t rpc__jwt_lineage(const struct rpc_member *m);
 
 /* Returns auth_stamp() of the version that the thread's last check has used, or 0 without one. */
 uint64_t rpc__auth_stamp(const struct rpc_thread *t);

@@ -121,6 +121,11 @@ static int enforce(struct rpc_call *c)
 
 static void caught_up(struct rpc_call *c)
 {
+    const struct rpc_member *m = c->t->member;
+    if (c->job.wait.rc == E_LEADER_CHANGED) { /* a proposal would have outlasted the election too */
+        rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
+        return;
+    }
     c->id.version = 0;
     c->id.caught_up = true;
     if (c->job.wait.rc == 0) c->job.wait.rc = enforce(c);
@@ -136,7 +141,7 @@ int rpc__catch_up(struct rpc_call *c, struct bytes msg)
     return RPC_WAITS;
 }
 
-bool rpc__is_marked(struct bytes msg, uint32_t number)
+static bool is_marked(struct bytes msg, uint32_t number)
 {
     struct pb_reader r = pb_reader_of(msg);
     struct pb_field f;
@@ -147,17 +152,27 @@ bool rpc__is_marked(struct bytes msg, uint32_t number)
  * So the next change, which often follows at once, must not outdate the JWT of that login. */
 static bool is_for_watch(const struct rpc_call *c, struct bytes msg)
 {
-    const struct rpc_auth *a = c->t->member->auth;
-    if (a == NULL || a->token_kind != LOGIN_TOKEN_JWT) return false;
+    if (c->t->member->auth == NULL || c->token.data == NULL) return false;
     return c->method->handle == rpc__watch ||
-           (c->method->handle == rpc__kv_txn && rpc__is_marked(msg, PB_TXN_FOR_WATCH));
+           (c->method->handle == rpc__kv_txn && is_marked(msg, PB_TXN_FOR_WATCH));
+}
+
+int rpc__put_login(struct rpc_call *c, struct buf *out)
+{
+    const bool known = rpc__identify(c) == 0 && enabled(c);
+    const struct auth_user *u = known ? auth_user_find(c->t->auth.version, c->id.who.user) : NULL;
+    if (u == NULL) return pb_put_len(out, PB_TXN_LOGIN, 0);
+    const uint64_t revision = u->password_revision;
+    int rc = pb_put_len(out, PB_TXN_LOGIN, pb_uint_size(1, revision) + pb_len_size(2, u->name.len));
+    if (rc == 0) rc = pb_put_uint(out, 1, revision);
+    return rc < 0 ? rc : pb_put_bytes(out, 2, u->name);
 }
 
 /* A member that is cut off must still report its state to a user who has logged in elsewhere. */
 static bool awaits_jwt(const struct rpc_call *c)
 {
     return enabled(c) && c->id.who.revision > auth_revision(c->t->auth.version) &&
-           c->method->handle != rpc__status && c->method->handle != rpc__member_list;
+           !rpc__only_reports(c);
 }
 
 static bool changes_alarms(struct bytes request)
@@ -172,8 +187,9 @@ static bool changes_alarms(struct bytes request)
 }
 
 /* Returns whether apply would accept the request from a caller whose access has ended unknown to
- * this member. It does not check who compacts or changes alarms, and takes the token of a root
- * whatever its revision. Without the user root, authentication cannot be enabled. */
+ * this member. It does not check who compacts, changes alarms, or grants or revokes a lease without
+ * keys, and takes the token of a root whatever its revision. Without the user root, authentication
+ * cannot be enabled. */
 static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_method *m = c->method;
@@ -181,11 +197,11 @@ static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
     if (version == NULL) return false;
     if (m->handle == rpc__kv_compact || (m->handle == rpc__alarm && changes_alarms(msg)))
         return auth_user_find(version, AUTH_ROOT) != NULL;
+    if (m->handle == rpc__lease_grant || m->handle == rpc__lease_revoke)
+        return enabled(c) ? c->token.data != NULL : auth_user_find(version, AUTH_ROOT) != NULL;
     if (c->token.data == NULL || m->handle == rpc__kv_put || m->handle == rpc__kv_delete_range)
         return false;
-    if (!enabled(c) || m->handle == rpc__auth_status) return false;
-    return m->rule == RPC_RULE_APPLY ||
-           (m->handle == rpc__lease_revoke && auth_check_root(version, &c->id.who) == 0);
+    return enabled(c) && m->rule == RPC_RULE_APPLY && m->handle != rpc__auth_status;
 }
 
 static bool must_catch_up(const struct rpc_call *c, struct bytes msg)

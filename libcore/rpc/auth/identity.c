@@ -7,6 +7,7 @@
 #include <sodium.h>
 
 #include "base/map.h"
+#include "health/lineage.h"
 #include "rpc/rpc_http.h"
 
 enum {
@@ -64,6 +65,26 @@ static void remember(struct rpc_thread *t, struct cached_jwt **slot, const struc
     *slot = e;
 }
 
+uint64_t rpc__jwt_lineage(const struct rpc_member *m)
+{
+    enum { DROPPED_BITS = 11 }; /* a number in JSON is exact up to 53 bits */
+    return m->node == NULL ? 0
+                           : health_lineage_id(health_lineage(&m->node->health)) >> DROPPED_BITS;
+}
+
+bool rpc__only_reports(const struct rpc_call *c)
+{
+    return c->method->handle == rpc__status || c->method->handle == rpc__member_list;
+}
+
+/* After a restore, the auth revisions repeat with other users and passwords. Such a token counts as
+ * invalid, not as old, because some clients log in again only at that error. */
+static bool is_of_other_lineage(const struct rpc_call *c, const struct login_claims *claims)
+{
+    const uint64_t own = rpc__jwt_lineage(c->t->member);
+    return claims->lineage != 0 && own != 0 && claims->lineage != own && !rpc__only_reports(c);
+}
+
 /* Checks of keys refuse every JWT of an earlier revision, but checks of roles, here and in apply,
  * ignore the revision. A JWT that is ahead of a member that has caught up is from before a restore,
  * and no change of a password would outdate it. */
@@ -102,7 +123,9 @@ static int resolve_jwt(struct rpc_call *c, struct bytes token)
     if (rc < 0) return rc;
     c->id.who.revision = found.claims.revision;
     int64_t now_s = rpc__wall_ns(t) / 1000000000;
-    return login_claims_hold(&found.claims, now_s) ? check_revision(c) : E_INVALID_AUTH_TOKEN;
+    const bool valid = login_claims_hold(&found.claims, now_s) &&
+                       !is_of_other_lineage(c, &found.claims);
+    return valid ? check_revision(c) : E_INVALID_AUTH_TOKEN;
 }
 
 static int resolve_simple(struct rpc_call *c, struct bytes token)

@@ -1,10 +1,12 @@
 """Each way to take access away, against each kind of lasting access, at each place.
 
 A victim and a bystander hold the same accesses. After the change the victim gets no later data and
-renews nothing, while the bystander notices nothing. Its watch comes first, so that at a proxy the
-victim shares a feed that has the bystander's token."""
+renews nothing, while the bystander notices nothing."""
+import functools
 import os
+import shutil
 import subprocess
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import outside
@@ -146,48 +148,60 @@ def cells(where, jwt, ways):
     return case
 
 
-def an_expired_token_keeps_its_watch(folder):
-    member = Member(folder, CHEAP, "--auth-token-ttl=1").start()
-    root, watches = client(member), []
-    root.add_user("alice", (READ, "k", ""))
-    root.add_user("bob")
+def an_expired_token_keeps_its_watch(folder: str, proxied: bool) -> None:
+    """Two clients of alice outlast the deletion of bob, who was the first to watch the key."""
+    member = Member(folder, CHEAP, "--auth-token-ttl=2").start()
+    front = Proxy(folder, [member]).start() if proxied else member
+    root, watches, tokens = client(member), [], []
+    for user in ("alice", "bob"):
+        root.add_user(user, (READ, "k", ""))
     root.enable()
 
     def as_root(method, *fields):
         until(lambda: root.call(method, message(*fields), token=root.login("root")).status == OK,
               method)
 
-    def created():
-        watches[:] = [root.login("alice")]
-        watches.append(Watch(member, token=watches[0]))
-        return not watches[1].request("k").next().canceled
-    until(created, "a watch within the token's life")
-    token, watch = watches
-    until(lambda: root.range("k", token=token).code == 16, "the token expires", pause_s=1.1)
+    def created(user):
+        tokens.append(root.login(user))
+        watch = Watch(front, token=tokens[-1])
+        return not watch.request("k").next().canceled and watch
+    for user in ("bob", "alice", "alice"):
+        watches.append(until(lambda user=user: created(user), "a watch within the token's life"))
+    until(lambda: all([root.range("k", token=token).code == 16 for token in tokens]),
+          "the tokens expire", pause_s=2.1)
     as_root("/etcdserverpb.Auth/UserDelete", (1, "bob"))
     as_root("/etcdserverpb.KV/Put", (1, "k"), (2, "v"))
-    expect(watch.values(1), ["v"])
+    expect([watches[0].end()[0], *(watch.values(1) for watch in watches[1:])],
+           [UNAVAILABLE, ["v"], ["v"]])
 
 
 def a_lagging_check_does_not_open_a_shared_feed(folder):
-    """The proxy's calls go to its endpoints in turn, so some checks reach the lagging follower."""
-    place = Place(folder, "a lagging follower", [CHEAP])
-    root = client(place.leader)
-    root.add_user("bystander", (READ, "k", ""))
-    root.add_user("victim", (READ, "k", ""))
-    bystander, victim = root.enable().login("bystander"), root.login("victim")
-    expect(client(place.front).range("k", token=victim).status, OK)
-    proxy = Proxy(folder, [place.leader, place.front]).start()
+    """The proxy's calls go to its endpoints in turn. A copy of the member, which accepts every JWT
+    from before the copying, stands for one that lags behind a change of the password."""
+    flags = token_flags(folder, True)
+    current, lagging = (Member(tempfile.mkdtemp(dir=folder), *flags) for _ in range(2))
+    current.start()
+    root = client(current)
+    root.add_user("alice", (READ, "k", ""))
+    old = root.enable().login("alice")
+    current.stop()
+    shutil.copytree(current.data, lagging.data)
+    root = client(current.start())
+    root.token = root.login("root")
+    root.must("UserChangePassword", (1, "alice"), (2, "new"))
+    root.token, new = root.login("root"), root.login("alice", "new")
+    proxy = Proxy(folder, [current, lagging]).start()
+    feed = Watch(proxy, token=new).create("k")
+    lagging.start()
     proxy.wait_for("connected to an endpoint", 2)
-    place.lag()
-    root.must("UserRevokeRole", (1, "victim"), (2, "victim"))
-    feed = Watch(proxy, token=bystander).create("k")
-    calls = place.calls()
-    watches = [Watch(proxy, token=victim).request("k") for _ in range(4)]
-    place.catch_up_after(calls + 1)
-    expect([watch.next().canceled for watch in watches], [True] * 4)
-    root.put("k", "v")
-    expect(feed.values(1), ["v"])
+    watches = (Watch(proxy, token=old) for _ in range(4))
+    admitted = [watch for watch in watches if not watch.request("k").next().canceled]
+    expect(metric(lagging, 'grpc_server_handled_total{grpc_code="OK",grpc_method="Txn"') > 0, True)
+    root.put("k", "later")
+    expect(feed.values(1), ["later"])
+    lagging.ctl("--user=root:root-secret", "put", "k", "its own")
+    for watch in admitted:
+        expect(watch.values(1), ["its own"])
 
 
 def go_loses_no_event(where, jwt):
@@ -214,5 +228,8 @@ def register(tap):
             steady = where.replace("lagging ", "")  # nothing holds the follower back here
             tap.long_case(f"revocations: Go loses no event at {steady}, {kind}", plain,
                           go_loses_no_event(where, each))
-    for case in (an_expired_token_keeps_its_watch, a_lagging_check_does_not_open_a_shared_feed):
-        tap.long_case(f"revocations: {case.__name__.replace('_', ' ')}", plain, case)
+    for where, proxied in (("a member", False), ("a proxy", True)):
+        tap.long_case(f"revocations: an expired token keeps its watch at {where}", plain,
+                      functools.partial(an_expired_token_keeps_its_watch, proxied=proxied))
+    tap.case("revocations: a lagging check does not open a shared feed", plain,
+             a_lagging_check_does_not_open_a_shared_feed)

@@ -125,9 +125,10 @@ def a_member_that_hangs_neither_blocks_nor_opens_the_cache(folder):
 
 
 def a_shared_watch_checks_every_watcher(folder):
-    m, proxy, root, _, (alice, bob, carol) = with_users(folder)
-    allowed = [Watch(proxy, token=token).create("secret") for token in (alice, carol)]
-    expect(watches_at(m), 1, "users share a watch")
+    m, proxy, root, through, (alice, bob, carol) = with_users(folder)
+    allowed = [Watch(proxy, token=token).create("secret")
+               for token in (alice, through.login("alice"), carol)]
+    expect(watches_at(m), 2, "the clients of one user share a watch")
     denied = Watch(proxy, token=bob)
     for options in ({}, {"start": 1}):
         refusal = denied.request("secret", **options).next()
@@ -137,7 +138,7 @@ def a_shared_watch_checks_every_watcher(folder):
     denied.create("public")
     root.put("secret", "2")
     root.put("public", "3")
-    expect([watch.values(1) for watch in (*allowed, denied)], [["2"], ["2"], ["3"]])
+    expect([watch.values(1) for watch in (*allowed, denied)], [["2"], ["2"], ["2"], ["3"]])
     revoke(root, "alice")
     expect(Watch(proxy, token=alice).request("secret").next().reason, REFUSED,
            "also the first watcher's token")

@@ -1,14 +1,21 @@
 """Tokens that must end: those of an earlier password, and expired ones at a member that lagged.
 The suite `proxy` has the matrix of watches and renewals."""
-from auth_api import BAD_TOKEN, CHEAP, OK, OLD_REVISION, Api, Background, secured
+import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from auth_api import (BAD_TOKEN, CHEAP, NO_USER, OK, OLD_REVISION, ROOT, Api, Background, run,
+                      secured)
 from cluster import Cluster, upstream
 from harness import expect, until
 from jwts import key_flag, write
-from lagging import sent_while_it_lags, with_follower
-from raw import KV, MAINTENANCE, message
+from lagging import sent_while_it_lags, started_calls, with_follower
+from raw import CLUSTER, KV, MAINTENANCE, message
 from replicated import UNAVAILABLE, Patient
 
 TAKE_BACK = ("/etcdserverpb.Auth/UserChangePassword", message((1, "root"), (2, "stolen")))
+GRANT = ("/etcdserverpb.Lease/LeaseGrant", message((1, 600)))
 REVOKE = ("/etcdserverpb.Lease/LeaseRevoke", message((1, 1)))
 COMPACT = (KV + "Compact", message((1, 2)))
 DISARM = (MAINTENANCE + "Alarm", message((1, 2), (2, 1), (3, 1)))
@@ -65,6 +72,63 @@ def a_lagging_member_refuses_an_old_root(folder, jwt):
                    OLD_REVISION if jwt else BAD_TOKEN, request[0])
 
 
+def a_lagging_member_changes_no_lease(folder: str) -> None:
+    """Apply checks nothing about a lease without keys."""
+    with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
+            Api(follower) as once:
+        api.add_user("bob")
+        expect(api.lease("Grant", (1, 600), (2, 1)).status, OK)
+
+        def outcome(request, anonymous):
+            if anonymous:
+                api.token = api.login("root")
+                api.must("AuthDisable")
+            once.token = patient.token = None if anonymous else api.login("bob")
+            until(lambda: patient.lease("Leases").status == OK, "the follower has caught up")
+            change = ("AuthEnable",) if anonymous else \
+                ("UserChangePassword", (1, "bob"), (2, "bob-secret"))
+            answer = sent_while_it_lags(cluster, follower, lambda: api.must(*change),
+                                        lambda _: once.call(*request))
+            return answer.code != UNAVAILABLE and answer.status
+        for anonymous, denial in ((False, BAD_TOKEN), (True, NO_USER)):
+            for request in (GRANT, REVOKE):
+                expect(until(partial(outcome, request, anonymous), "a response in time"), denial,
+                       request[0])
+
+
+def a_waiting_grant_outlasts_an_election(folder: str) -> None:
+    with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
+            Api(follower) as once, ThreadPoolExecutor() as pool:
+        expect(patient.range("k", token=api.token).status, OK)
+        status = json.loads(cluster[2].insist(ROOT, "get", "k", "-w", "json"))
+        cluster.network.block([(cluster[0], follower)])
+        before = started_calls(follower)
+        answer = pool.submit(once.call, *GRANT, token=api.token)
+        until(lambda: started_calls(follower) > before, "the call")
+        cluster[0].insist(ROOT, "move-leader", f"{status['header']['member_id']:x}")
+        expect(answer.result().status, OK)
+
+
+def a_jwt_ends_with_a_restore(folder: str) -> None:
+    """The restored cluster changes the password at a revision that is below the token's."""
+    with secured(folder, key_flag(folder, "HS256")) as (member, api):
+        member.ctl(ROOT, "snapshot", "save", f"{folder}/backup.db")
+        for role in "ab":
+            api.must("RoleAdd", (1, role))
+        old = api.login("root")
+    member.stop()
+    shutil.rmtree(member.data)
+    run("etcd-utl", "snapshot", "restore", f"{folder}/backup.db", f"--data-dir={member.data}")
+    with Api(member.start()) as api:
+        api.token = api.login("root")
+        api.must("UserChangePassword", (1, "root"), (2, "new"))
+        api.token = api.login("root", "new")
+        api.must("RoleAdd", (1, "a"))
+        expect([api.range("a", token=old).status, api.call(*TAKE_BACK, token=old).status,
+                api.call(CLUSTER + "MemberList", token=old).status],
+               [BAD_TOKEN, BAD_TOKEN, OK])
+
+
 def an_expired_token_stays_expired(folder, how):
     cluster = Cluster(folder, CHEAP, "--auth-token-ttl=2").start()
     leader, absent = cluster.leader(), cluster.followers()[0]
@@ -96,6 +160,9 @@ def upstreams_tokens_work(folder, jwt):
 def register(tap):
     tap.case("ending: an old JWT does nothing", an_old_jwt_does_nothing)
     tap.case("ending: a watch resumes with the new password", a_watch_resumes_with_the_new_password)
+    tap.case("ending: a JWT ends with a restore", a_jwt_ends_with_a_restore)
+    tap.case("ending: a lagging member changes no lease", a_lagging_member_changes_no_lease)
+    tap.case("ending: a waiting grant outlasts an election", a_waiting_grant_outlasts_an_election)
     for jwt, kind in ((False, "simple tokens"), (True, "JWTs")):
         (tap.long_case if jwt else tap.case)(
             f"ending: a lagging member refuses an old root, {kind}",
