@@ -179,8 +179,8 @@ static void judge_lag(struct health *h, const struct raft_status *st)
     struct health__condition *c = &h->condition;
     c->behind = h->seen.now_ns - c->mark_ns > health__election_ns(h) && c->mark_index != 0;
     if (st->applied < c->mark_index) return;
-    c->mark_index = c->leader_commit > st->hard_state.commit ? c->leader_commit
-                                                             : st->hard_state.commit;
+    const raft_index leader_commit = atomic_load(&h->opts.status->leader_commit);
+    c->mark_index = leader_commit > st->hard_state.commit ? leader_commit : st->hard_state.commit;
     if (c->mark_index <= st->applied) c->mark_index = 0;
     c->mark_ns = h->seen.now_ns;
 }
@@ -223,7 +223,7 @@ void health_hear(struct health *h, const struct raft_message *m)
     if (m->term < h->seen.term) return;
     h->condition.silent_ticks = 0;
     /* The commit index of a heartbeat is capped at this member's log, so it shows no lag. */
-    if (m->type == RAFT_MSG_APP) h->condition.leader_commit = m->commit;
+    if (m->type == RAFT_MSG_APP) atomic_store(&h->opts.status->leader_commit, m->commit);
 }
 
 bool health_holds_back(const struct health *h)

@@ -56,7 +56,6 @@ struct health__condition {
     int64_t raised_ns;
 
     /* The lag of apply: `mark_index` was committed in the cluster at `mark_ns`. */
-    raft_index leader_commit;
     raft_index mark_index;
     int64_t mark_ns;
     bool behind; /* apply has not reached `mark_index` within an election timeout */

@@ -214,7 +214,6 @@ void health_report_sent(struct health *h, raft_id to, enum health_report_outcome
 
 void health_hear_report(struct health *h, const struct health_report *report)
 {
-    struct health__condition *c = &h->condition;
     struct health__reporter *r = health__reporter_of(h, report->from);
     ASSERT(report->from != 0);
     if (r == NULL || report->to != h->opts.id) return;
@@ -232,5 +231,5 @@ void health_hear_report(struct health *h, const struct health_report *report)
     r->heard = *report;
     r->heard_ns = h->seen.now_ns;
     health__yield_hear(h, report->yield);
-    if (report->from == h->seen.lead) c->leader_commit = report->commit;
+    if (report->from == h->seen.lead) atomic_store(&h->opts.status->leader_commit, report->commit);
 }

@@ -53,6 +53,7 @@ struct health_status {
     _Atomic uint32_t other_members;   /* their number, learners included */
     _Atomic int64_t others_compacted; /* see health_watcher_may_move() */
     _Atomic bool quick_voters;        /* no other voter is upstream's, or has reported a reason */
+    _Atomic uint64_t leader_commit;   /* the commit index that a leader has last reported */
     /* As in struct health_opts. The empty store has no users, so no permission can be checked. */
     _Atomic bool stand_in;
     /* This member's NOSPACE alarm is active, and was raised only because of its disk. The apply

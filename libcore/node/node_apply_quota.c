@@ -5,8 +5,8 @@
  * exceed the quota, and it would raise NOSPACE for the whole cluster. So an entry waits while the
  * runs, or the writes beside a compaction, have taken too much of what is left of the quota.
  *
- * The member need not know that it is behind. A member that keeps up reaches these bounds only if
- * it is close to an alarm, which would stop its clients for longer. */
+ * A compaction can take minutes, so only a backlog waits for it: entries that were all committed
+ * before the first of them was applied. A member that keeps up has only the writes in flight. */
 #include "alarm/alarm.h"
 #include "node/node_apply_int.h"
 
@@ -44,9 +44,17 @@ static bool compaction_advances(struct node_apply *n)
     return n->now_ns - c->idle_ns < node__election_ns(n);
 }
 
-/* The bound follows from the size at which the compaction was applied. Pages that the compaction
- * frees let further entries pass before its end. */
-static bool awaits_compaction(struct node_apply *n, size_t entry_bytes)
+static raft_index known_commit(const struct node_apply *n)
+{
+    const raft_index own = atomic_load(&n->opts.status->commit);
+    const raft_index leaders = atomic_load(&n->opts.status->health.leader_commit);
+    return own > leaders ? own : leaders;
+}
+
+/* The bound follows from the size at which the compaction or the backlog began. Pages that the
+ * compaction frees let further entries pass before its end. A store that is already beyond the
+ * quota gains nothing by waiting. */
+static bool awaits_compaction(struct node_apply *n, raft_index index, size_t entry_bytes)
 {
     struct node__compaction *c = &n->compaction;
     if (!mvcc_compact_pending(n->mvcc)) {
@@ -56,11 +64,13 @@ static bool awaits_compaction(struct node_apply *n, size_t entry_bytes)
     }
     const uint64_t quota = quota_bytes(n);
     const uint64_t bytes = atomic_load(n->opts.in_use_bytes) + mvcc_run_bytes(n->mvcc);
-    if (c->bytes_max == 0) {
+    if (c->bytes_max == 0 || index > c->backlog_index) {
         const uint64_t from = bytes > quota / 2 ? bytes : quota / 2;
-        c->bytes_max = from < quota ? from + (quota - from) / COMPACTION_SHARE : quota;
+        c->bytes_max = from < quota ? from + (quota - from) / COMPACTION_SHARE : UINT64_MAX;
+        c->backlog_index = known_commit(n);
     }
-    return compaction_advances(n) && bytes + entry_bytes > c->bytes_max;
+    const bool exceeds = index < c->backlog_index && bytes + entry_bytes > c->bytes_max;
+    return compaction_advances(n) && exceeds;
 }
 
 /* Under NOSPACE no entry grows the store, and on a low disk the store may not advance. */
@@ -75,7 +85,7 @@ bool node__admit_growth(struct node_apply *n, const struct raft_entry *e)
     ASSERT(!node__in_entry(n));
     if (n->opts.in_use_bytes == NULL || n->opts.apply.quota_bytes < 0) return true;
     const size_t entry_bytes = rcbuf_bytes(e->data).len;
-    n->compaction.holds_entries = awaits_compaction(n, entry_bytes) && may_wait(n);
+    n->compaction.holds_entries = awaits_compaction(n, e->index, entry_bytes) && may_wait(n);
     if (!n->compaction.holds_entries && !(awaits_commit(n, entry_bytes) && may_wait(n)))
         return true;
     n->commit.wanted |= n->commit.entries > 0;

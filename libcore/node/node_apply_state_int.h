@@ -43,9 +43,10 @@ struct node__compaction {
     bool pruning; /* the index, from the listing of the last portion on, and beside its commit */
     int64_t prune_longest_ns;
     /* For node_apply_quota.c. */
-    uint64_t bytes_max;    /* in use and in the runs, until none is pending; 0: not decided */
-    raft_index idle_index; /* applied when the next one had not begun; 0: it has */
-    int64_t idle_ns;       /* when the store last lacked that index */
+    uint64_t bytes_max;       /* in use and in the runs, up to `backlog_index`; 0: not decided */
+    raft_index backlog_index; /* committed in the cluster when that bound was set */
+    raft_index idle_index;    /* applied when the next one had not begun; 0: it has */
+    int64_t idle_ns;          /* when the store last lacked that index */
     bool holds_entries;
 };
 

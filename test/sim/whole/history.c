@@ -187,8 +187,8 @@ static bool excuses_growth(const struct host *h)
            alarm_has(apply_alarms(node_apply_core(p->apply)), ALARM_NOSPACE);
 }
 
-/* Beside a running compaction, the store may take half of what it had left of the quota. One entry
- * may have begun before it has reached that bound. */
+/* Beside a running compaction, a backlog may take half of what the store had left of the quota.
+ * One entry may have begun before it has reached that bound. */
 void history_check_growth(struct host *h)
 {
     struct history *y = &h->p->history;
@@ -200,8 +200,11 @@ void history_check_growth(struct host *h)
     }
     const int64_t quota = APPLY_QUOTA_BYTES_DEFAULT;
     const uint64_t entries = g->applied > 0 ? host_index(h) - g->applied : 0;
+    const uint64_t own = atomic_load(&h->p->status.commit);
+    const uint64_t leaders = atomic_load(&h->p->status.health.leader_commit);
+    if (g->applied == 0) g->backlog = own > leaders ? own : leaders;
     g->applied = host_index(h);
-    g->excused |= excuses_growth(h);
+    g->excused |= excuses_growth(h) || g->applied >= g->backlog || g->from_bytes >= quota;
     if (!g->settled && g->from_bytes < y->in_use_bytes) g->from_bytes = y->in_use_bytes;
     g->settled |= entries > 0;
     const int64_t from = g->from_bytes > quota / 2 ? g->from_bytes : quota / 2;

@@ -31,6 +31,7 @@ struct history {
         bool settled;       /* that entry is applied */
         bool excused;       /* something has held the compaction up */
         int64_t running;    /* the revision of the last job that was handed out */
+        uint64_t backlog;   /* the index that it then knew to be committed */
         uint64_t applied;   /* as of the last check; 0: there was none */
         uint64_t beyond;    /* entries in a row that were applied beyond the bound */
     } growth;

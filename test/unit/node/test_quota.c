@@ -59,17 +59,43 @@ static void the_runs_never_fill_the_quota(void **state)
     assert_false(alarm_has(apply_alarms(node_apply_core(w.apply)), ALARM_NOSPACE));
 }
 
-/* The compaction is applied with 70 % in use, and the puts beside it bring that to 80 %. */
-static struct member_client *put_beside_a_compaction(void)
+static void fall_behind(void)
 {
-    w.in_use_bytes = QUOTA * 70 / 100;
+    w.status.health.leader_commit = w.status.commit + 100;
+}
+
+/* The compaction is applied with `from` percent in use, and the puts beside it add ten. */
+static struct member_client *grow_beside_a_compaction(unsigned from)
+{
+    w.in_use_bytes = QUOTA * from / 100;
     (void)member_compaction(&w, mvcc_revision(w.mvcc));
     assert_true(is_applied(member_put(&w, 1)));
     member_commit(&w);
-    w.in_use_bytes = QUOTA * 80 / 100;
-    struct member_client *c = member_put(&w, 1);
+    w.in_use_bytes = QUOTA * (from + 10) / 100;
+    return member_put(&w, 1);
+}
+
+static struct member_client *put_beside_a_compaction(void)
+{
+    fall_behind();
+    struct member_client *c = grow_beside_a_compaction(70);
     assert_false(is_applied(c));
     return c;
+}
+
+static void a_member_that_keeps_up_waits_for_no_compaction(void **state)
+{
+    (void)grow_beside_a_compaction(70);
+    assert_true(is_applied(member_put(&w, 1)));
+    w.in_use_bytes = QUOTA - 1;
+    assert_true(is_applied(member_put(&w, 1)));
+    assert_true(mvcc_compact_pending(w.mvcc));
+}
+
+static void a_store_beyond_the_quota_waits_for_no_compaction(void **state)
+{
+    fall_behind();
+    assert_true(is_applied(grow_beside_a_compaction(100)));
 }
 
 static void entries_wait_for_the_end_of_a_compaction(void **state)
@@ -102,6 +128,7 @@ static void a_slow_reader_holds_entries_for_one_election_timeout(void **state)
 
 static void entries_wait_for_a_slow_commit_of_the_compactions_entry(void **state)
 {
+    fall_behind();
     w.in_use_bytes = QUOTA * 70 / 100;
     (void)member_compaction(&w, mvcc_revision(w.mvcc));
     assert_true(is_applied(member_put(&w, 1)));
@@ -124,6 +151,8 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, begin, end)
     const struct CMUnitTest tests[] = {
         T(the_runs_never_fill_the_quota),
+        T(a_member_that_keeps_up_waits_for_no_compaction),
+        T(a_store_beyond_the_quota_waits_for_no_compaction),
         T(entries_wait_for_the_end_of_a_compaction),
         T(entries_take_the_pages_that_it_frees),
         T(a_slow_reader_holds_entries_for_one_election_timeout),

@@ -47,7 +47,24 @@ def a_returning_member_raises_no_alarm(folder, quota, mixed=False):
     cluster.expect_equal_hashes()
 
 
+def a_member_that_keeps_up_does_not_wait(folder: str) -> None:
+    """The compaction never ends, and the store grows from half of the quota to three quarters."""
+    quota = 8 * MIB
+    cluster = Cluster(folder, f"--quota-backend-bytes={quota}", "--unsafe-no-fsync",
+                      "--compaction-batch-limit=1", "--compaction-sleep-interval=1h").start()
+    keys = itertools.count()
+    with Raw(cluster.followers()[0].endpoint) as raw:
+        for share in (2, 4):
+            for key in itertools.islice(keys, quota // share // (64 * KIB)):
+                done = raw.txn(success=[op_put(f"k{key}", os.urandom(60 * KIB)), op_put("hot", "")])
+                expect(done.status, (0, ""))
+            expect(raw.compact(done.header[3], False).status, (0, ""))
+    cluster.kill()
+
+
 def register(tap):
+    tap.case("returning: a member that keeps up does not wait",
+             a_member_that_keeps_up_does_not_wait)
     name = "returning: a member raises no alarm"
     tap.case(f"{name} at 16 MiB", a_returning_member_raises_no_alarm, 16 * MIB)
     tap.long_case(f"{name} at 256 MiB", a_returning_member_raises_no_alarm, 256 * MIB)
