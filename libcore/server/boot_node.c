@@ -71,7 +71,8 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
         .first = st->first.members,
         .first_count = st->first.count,
         .force_new_cluster = s->rejoin.forces,
-        .checks_force = !c->allow_repeated_force};
+        .checks_force = !c->allow_repeated_force,
+        .token = bytes_str(c->initial_cluster_token)};
     os_rand.fill(os_rand.arg, &o.node.seed, sizeof o.node.seed);
     rc = storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
     const bool forces_non_voter = rc == E_CONFIG && o.force_new_cluster;

@@ -188,13 +188,15 @@ static int check_peers(struct server *s, const struct membership *members, struc
 }
 
 /* The start checks again with the WAL's entries, which the store may lack. */
-static int check_force(struct server *s, const struct membership *members, uint64_t cluster_id,
+static int check_force(struct server *s, const struct membership *members, struct pb_metadata own,
                        struct errmsg *em)
 {
+    const struct storage_identity self = {own.cluster_id, own.node_id,
+                                          bytes_str(s->config->initial_cluster_token)};
     const struct storage storage = server__storage(s);
     const struct node_disk_state without_log = {.entry_count = 0};
     if (s->config->allow_repeated_force || membership_count(members) <= 1) return 0;
-    const int rc = storage_check_force(&storage, cluster_id, members, &without_log, em);
+    const int rc = storage_check_force(&storage, self, members, &without_log, em);
     if (rc < 0) server__advise(s, health_cause_text(HEALTH_FORCED_BEFORE)->code);
     return rc;
 }
@@ -215,7 +217,7 @@ static int check_start(struct server *s, struct errmsg *em)
         (void)v2_correct_by_wal(&c, &dir, &ignored);
     }
     if (c.members != NULL && wal_read_owner(&s->wal.opts, s->dir.wal, &own) == 0) {
-        rc = s->config->force_new_cluster ? check_force(s, c.members, own.cluster_id, em)
+        rc = s->config->force_new_cluster ? check_force(s, c.members, own, em)
                                           : check_peers(s, c.members, own, em);
     }
     v2_correction_deinit(&c);

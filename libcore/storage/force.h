@@ -11,10 +11,15 @@
 #include "node/node.h"
 #include "storage/storage.h"
 
+struct storage_identity {
+    uint64_t cluster_id, member_id;
+    struct bytes token; /* --initial-cluster-token */
+};
+
 /* Checks a forced start that would remove other members. `members` are those of the store, and
  * `disk` has its consistent term and the WAL's entries. Writes nothing.
  * Errors: E_EXIST the flag may be left over, with the remedies in `em`. */
-int storage_check_force(const struct storage *s, uint64_t cluster_id,
+int storage_check_force(const struct storage *s, struct storage_identity self,
                         const struct membership *members, const struct node_disk_state *disk,
                         struct errmsg *em);
 

@@ -127,7 +127,8 @@ struct storage_raft_opts {
     const struct member *first; /* of a fresh member: those of its new cluster; none if it joins */
     size_t first_count;
     bool force_new_cluster;
-    bool checks_force; /* by storage_check_force(), before any member is removed */
+    bool checks_force;  /* by storage_check_force(), before any member is removed */
+    struct bytes token; /* for that check */
 };
 
 /* Gives the raft half.

@@ -16,15 +16,20 @@ static enum last_start read_last_start(const struct storage *s)
     return len == 0 ? LAST_PLAIN : LAST_FORCED;
 }
 
-/* A cluster's ID is the hash of its founders' IDs, and only their entries have term 1. */
+/* Returns true if the entry is a change of members after the bootstrap, whose entries have term 1. */
+static bool is_later_change(const struct raft_entry *e, struct pb_conf_change *cc)
+{
+    return e->term > 1 && e->type == RAFT_ENTRY_CONF_CHANGE &&
+           pb_conf_change_decode(rcbuf_bytes(e->data), cc) == 0;
+}
+
+/* A cluster's ID is the hash of its founders' IDs. */
 static bool has_only_founders(uint64_t cluster_id, const struct membership *members,
                               const struct node_disk_state *disk)
 {
     for (size_t i = 0; i < disk->entry_count; i++) {
-        const struct raft_entry *e = &disk->entries[i];
         struct pb_conf_change cc;
-        if (e->term > 1 && e->type == RAFT_ENTRY_CONF_CHANGE &&
-            pb_conf_change_decode(rcbuf_bytes(e->data), &cc) == 0 &&
+        if (is_later_change(&disk->entries[i], &cc) &&
             (cc.type == PB_ADD_NODE || cc.type == PB_ADD_LEARNER_NODE))
             return false;
     }
@@ -32,16 +37,41 @@ static bool has_only_founders(uint64_t cluster_id, const struct membership *memb
            membership_cluster_id(members) == cluster_id;
 }
 
-/* A forced start of a sole member leaves no trace in the log. So without the file, any cluster
- * whose members have changed may have grown under the flag. */
-int storage_check_force(const struct storage *s, uint64_t cluster_id,
+static bool log_removes(const struct node_disk_state *disk, uint64_t id)
+{
+    for (size_t i = 0; i < disk->entry_count; i++) {
+        struct pb_conf_change cc;
+        if (is_later_change(&disk->entries[i], &cc) && cc.type == PB_REMOVE_NODE &&
+            cc.node_id == id)
+            return true;
+    }
+    return false;
+}
+
+/* Only a founder's ID is the hash of its peer URLs and the token, without a time. */
+static bool keeps_other_founder(struct storage_identity self, const struct membership *members,
+                                const struct node_disk_state *disk)
+{
+    for (size_t i = 0; i < membership_count(members); i++) {
+        const struct member *m = membership_at(members, i);
+        if (m->id != self.member_id && !log_removes(disk, m->id) &&
+            m->id == member_id(m->peer_urls, m->peer_url_count, self.token, -1))
+            return true;
+    }
+    return false;
+}
+
+/* A forced start of a sole member leaves no trace in the log. So without the file, the only proof
+ * that this member was never forced is another founder, which such a start would have removed. */
+int storage_check_force(const struct storage *s, struct storage_identity self,
                         const struct membership *members, const struct node_disk_state *disk,
                         struct errmsg *em)
 {
     const enum last_start last = read_last_start(s);
-    const struct health_facts facts = {
-        .forced_before = last == LAST_FORCED ||
-                         (last == LAST_UNKNOWN && !has_only_founders(cluster_id, members, disk))};
+    const bool never_forced = has_only_founders(self.cluster_id, members, disk) ||
+                              keeps_other_founder(self, members, disk);
+    const struct health_facts facts = {.forced_before = last == LAST_FORCED ||
+                                                        (last == LAST_UNKNOWN && !never_forced)};
     const struct health_verdict verdict = health_judge(&facts);
     if (health_permits(verdict, HEALTH_MAY_SERVE)) return 0;
     const struct health_cause_text *text = health_cause_text(verdict.cause);

@@ -299,15 +299,16 @@ static void log_removal(const struct log *log, const struct membership *members,
 
 /* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
 static int force_new_cluster(const struct storage_start *st, const struct membership *members,
-                             const struct node_disk_state *disk, bool checks,
-                             struct raft_restored *restored, struct raft_entry **entries,
-                             struct errmsg *em)
+                             const struct node_disk_state *disk,
+                             const struct storage_raft_opts *opts, struct raft_restored *restored,
+                             struct raft_entry **entries, struct errmsg *em)
 {
     ASSERT(st->wal != NULL);
     const struct wal_opts *o = st->storage.opts;
     int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
     if (removed <= 0) return removed;
-    int rc = checks ? storage_check_force(&st->storage, st->cluster_id, members, disk, em) : 0;
+    const struct storage_identity self = {st->cluster_id, st->member_id, opts->token};
+    int rc = opts->checks_force ? storage_check_force(&st->storage, self, members, disk, em) : 0;
     if (rc < 0) return rc;
     LOG(o->log, LOG_WARN, "forcing restart member", LOGF_HEX("cluster-id", st->cluster_id),
         LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
@@ -345,8 +346,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     node.sizes = &st->sendable.sizes;
     node.terms = &st->sendable.terms;
     if (opts->force_new_cluster)
-        rc = force_new_cluster(st, state->members, &disk, opts->checks_force, &restored, &forced,
-                               em);
+        rc = force_new_cluster(st, state->members, &disk, opts, &restored, &forced, em);
     if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
     if (rc == 0 && (st->awaits_repair || st->damaged_index != 0)) {
         /* Clients may have seen every committed entry. */

@@ -243,8 +243,8 @@ static void force(struct machine *m, const struct node_disk_state *disk, struct 
     if (node_force_new_cluster(&m->story->region.alloc, m->volume->id, disk, r, &entries, &em) <= 0)
         return;
     const struct membership *members = m->p->tables->state.members;
-    if (!m->forces &&
-        storage_check_force(&storage, m->volume->cluster_id, members, disk, &em) < 0) {
+    const struct storage_identity self = {m->volume->cluster_id, m->volume->id, BYTES_EMPTY};
+    if (!m->forces && storage_check_force(&storage, self, members, disk, &em) < 0) {
         exit_with(m, health_cause_text(HEALTH_FORCED_BEFORE)->code);
         return;
     }

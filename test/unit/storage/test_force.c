@@ -19,11 +19,17 @@ static struct wal_opts opts;
 static const struct storage storage = {&dir, &opts};
 static struct membership *members;
 static struct node_disk_state on_disk;
-static uint64_t cluster_id;
+static uint64_t cluster_id, own_id, other_id;
+static const char *token;
 
 static int begin(void **state)
 {
-    const struct member founders[] = {{.id = 1}, {.id = 2}};
+    const struct bytes url = bytes_str("http://b:2380");
+    own_id = 1;
+    other_id = member_id(&url, 1, bytes_str("right"), -1);
+    token = "wrong";
+    const struct member founders[] = {{.id = own_id},
+                                      {.id = other_id, .peer_urls = &url, .peer_url_count = 1}};
     const struct membership_content content = {.members = founders, .member_count = 2};
     test_heap_init(&heap);
     disk = simdisk_new();
@@ -45,7 +51,8 @@ static int end(void **state)
 static int check(void)
 {
     struct errmsg em = {""};
-    return storage_check_force(&storage, cluster_id, members, &on_disk, &em);
+    const struct storage_identity self = {cluster_id, own_id, bytes_str(token)};
+    return storage_check_force(&storage, self, members, &on_disk, &em);
 }
 
 static void note(bool forced)
@@ -81,13 +88,40 @@ static void without_a_record_the_stored_members_must_be_the_founders(void **stat
     assert_int_equal(check(), 0);
 }
 
+static struct raft_entry change(raft_term term, struct pb_conf_change cc)
+{
+    const struct raft_entry e = {.term = term,
+                                 .type = RAFT_ENTRY_CONF_CHANGE,
+                                 .data = rcbuf_new(&heap.alloc, pb_conf_change_size(&cc))};
+    (void)pb_conf_change_write(&cc, e.data->data);
+    return e;
+}
+
+static void without_a_record_one_other_founder_suffices(void **state)
+{
+    cluster_id++;
+    token = "right";
+    assert_int_equal(check(), 0);
+    own_id = other_id;
+    assert_int_equal(check(), E_EXIST);
+}
+
+static void a_founder_that_the_wal_removes_does_not_count(void **state)
+{
+    const struct raft_entry e =
+        change(2, (struct pb_conf_change){.type = PB_REMOVE_NODE, .node_id = other_id});
+    cluster_id++;
+    token = "right";
+    on_disk.entries = &e;
+    on_disk.entry_count = 1;
+    assert_int_equal(check(), E_EXIST);
+    rcbuf_unref(e.data);
+}
+
 static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
 {
-    const struct pb_conf_change cc = {.type = PB_ADD_LEARNER_NODE, .node_id = 3};
-    struct raft_entry e = {.term = 1,
-                           .type = RAFT_ENTRY_CONF_CHANGE,
-                           .data = rcbuf_new(&heap.alloc, pb_conf_change_size(&cc))};
-    (void)pb_conf_change_write(&cc, e.data->data);
+    struct raft_entry e =
+        change(1, (struct pb_conf_change){.type = PB_ADD_LEARNER_NODE, .node_id = 3});
     on_disk.entries = &e;
     on_disk.entry_count = 1;
     assert_int_equal(check(), 0);
@@ -101,8 +135,11 @@ static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CASE(only_the_last_start_counts), CASE(an_interrupted_forced_start_can_be_repeated),
+        CASE(only_the_last_start_counts),
+        CASE(an_interrupted_forced_start_can_be_repeated),
         CASE(without_a_record_the_stored_members_must_be_the_founders),
+        CASE(without_a_record_one_other_founder_suffices),
+        CASE(a_founder_that_the_wal_removes_does_not_count),
         CASE(without_a_record_an_addition_in_the_wal_counts_too)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -133,9 +133,14 @@ def a_supervisor_forces_again(folder):
 
 
 def an_earlier_cluster_is_forced(folder, earlier):
-    """Its members have never changed, so no flag can be left over from a regrowth."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[earlier()] * 3).start()
-    survivor = cluster[0]
+    """A member was replaced, but a forced start would also have removed the second founder."""
+    cluster = Cluster(folder, LAX, "--initial-cluster-token=own", *QUICK_ELECTIONS,
+                      programs=[earlier()] * 3).start()
+    survivor, _, replaced = cluster.members
+    survivor.insist("member", "remove", replaced.hex_id)
+    replaced.kill()
+    cluster.members.remove(replaced)
+    cluster.add(program=earlier()).start()
     survivor.insist("put", "a", "kept")
     for member in cluster.members:
         member.kill()
