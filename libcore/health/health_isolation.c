@@ -224,8 +224,6 @@ static bool awaits_election(const struct health *h)
 static const char *cause(const struct health *h)
 {
     if (raft_is_sole_voter(h->raft) || awaits_election(h)) return NULL;
-    /* That verdict explains the lack of a leader, and an empty member must not advise forcing. */
-    if (h->lineage.verdict.cause == HEALTH_INCOMPLETE) return NULL;
     if (leader_is_silent(h, ISOLATED_AFTER)) return "it hears no leader";
     if (!h->isolation.late) return NULL;
     if (h->isolation.yielded) return "its links were too slow to lead";
@@ -244,11 +242,13 @@ static void set_isolated(struct health *h, const char *why)
         LOG(h->opts.log, LOG_INFO, "this member is no longer isolated");
         return;
     }
+    /* A blank member has nothing to continue from, and its verdict has the further steps. */
+    const char *code = health_is_blank(h) ? "start-peers,add-again" : "start-peers,add-again,force";
     LOG(h->opts.log, LOG_WARN, "this member is isolated", LOGF_STR("cause", why),
         LOGF_STR("advice", "check that the other members run, and the links to them for loss, "
                            "bandwidth and MTU; if they no longer list this member, stop it; see "
                            "\"A member is isolated\" in troubleshooting.md"),
-        LOGF_STR("advice-code", "start-peers,add-again,force"));
+        LOGF_STR("advice-code", code));
 }
 
 static void judge(struct health *h)

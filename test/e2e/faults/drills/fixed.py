@@ -38,7 +38,8 @@ ADVISED = {
     "found a b c +existing; wipe b c": "force",
     "found a b c +existing; wipe a b c": "found",
     "grow a b +listed; wipe a b": "found",
-    "found a b c; remove c; wipe a b": "found",
+    # Between its exits, c may tell the others that they have run.
+    "found a b c; remove c; wipe a b": "found or restore",
     "found a b +rejoin; remove a; wipe b": "restore",
     "found a; restore a; damage a": "compact",
     "found a; restore a; damage a +wide": "rescue",
@@ -62,7 +63,8 @@ def ends_well(folder, text, advice=""):
             raise Skip(f"{programs.VARIABLES[option]} does not name the program for +{option}")
     verdict = judge(steps, f"{folder}/story", unadvised=not advice, patience_s=FIXED_PATIENCE_S)
     expect(verdict.failed, "", "\n".join([verdict.summary, *verdict.members]))
-    expect(verdict.summary, f"all serve after the advice {advice}" if advice else "all serve")
+    endings = [f"all serve after the advice {code}" for code in advice.split(" or ") if code]
+    expect(verdict.summary in (endings or ["all serve"]), True, verdict.summary)
 
 
 def add(tap):
