@@ -16,7 +16,7 @@ static enum last_start read_last_start(const struct storage *s)
     return len == 0 ? LAST_PLAIN : LAST_FORCED;
 }
 
-/* Returns true if the entry is a change of members after the bootstrap, whose entries have term 1. */
+/* Returns true for a change of members after the bootstrap, whose entries have term 1. */
 static bool is_later_change(const struct raft_entry *e, struct pb_conf_change *cc)
 {
     return e->term > 1 && e->type == RAFT_ENTRY_CONF_CHANGE &&
