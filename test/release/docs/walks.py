@@ -150,6 +150,7 @@ def leave_one(site, page):
     expect(site.run("etcd-utl get survivor.db greeting", A), "greeting\nhello\n")
     expect(re.findall(r"started, (\w)", operator.take(heading, 5)), ["a"])
     expect("FORCE" in site.run("cat /etc/default/etcd", A), False, "the flag has stayed")
+    expect(site.run("cat /var/lib/etcd/default/member/last-start", A), "", "it can be forced again")
 
 
 def replace_without_files(site):
