@@ -111,7 +111,8 @@ static int check_sequence(const struct mvcc_history *h, struct mvcc_rev row)
     if (h->from == 0 || h->v->pin_rev > h->from) return 0;
     if (mvcc__rev_follows((struct mvcc_rev){h->last_main, h->last_sub}, row)) return 0;
     if (begun && !mvcc__rev_less(h->last_main, h->last_sub, row.main, row.sub)) return GAP;
-    if (row.main == h->from && row.main <= atomic_load(&m->compacted)) return E_COMPACTED;
+    const bool from_is_incomplete = row.main == h->from || (!begun && h->from > 1);
+    if (from_is_incomplete && h->from <= atomic_load(&m->compacted)) return E_COMPACTED;
     const int64_t last_incomplete = row.sub > 0 ? row.main : row.main - 1;
     return last_incomplete >= m->gapless_from ? GAP : 0;
 }

@@ -268,7 +268,8 @@ bool mvcc_history_narrow(struct mvcc_history *h, const struct map_bytes *keys);
 /* Errors: E_NOTFOUND behind the last; E_INTR; E_CORRUPT; those of the backend. If the view pins a
  * revision up to `from`, and `from` is positive, no change is skipped: E_CORRUPT also if the store
  * has lost a row since it was loaded; E_COMPACTED if a compaction at `from` has removed one of that
- * revision, which happens to a put whose key a nested transaction has deleted again. */
+ * revision: a put whose key a nested transaction has deleted again, or in a store of an older
+ * release of upstream, a deletion. */
 int mvcc_history_next(struct mvcc_history *h, struct mvcc_change *out, struct errmsg *em);
 /* Writes the whole KeyValue of the latest change, whose `kv` is incomplete and now becomes invalid.
  * `to` has space for BACKEND_SLACK_BYTES more. Errors, which end the history: as mvcc_view_kv(). */

@@ -111,6 +111,24 @@ static void test_an_incomplete_compacted_revision_counts_as_compacted(void **sta
     rig_deinit(&r);
 }
 
+/* Older releases of upstream also remove a deletion at the compacted revision. */
+static void test_a_compacted_revision_without_rows_counts_as_compacted(void **state)
+{
+    struct rig r;
+    (void)state;
+    start(&r);
+    assert_int_equal(kit_compact(&r.k, 1), 0);
+    kit_commit(&r.k);
+    expect_from(&r, 1, "1:r5 a b c d e f; "); /* revision 1 never has a row */
+    assert_int_equal(kit_compact(&r.k, 4), 0);
+    kit_commit(&r.k);
+    lose(&r, 4, 0);
+    restart(&r);
+    expect_from(&r, 4, "1:compacted 5; ");
+    expect_from(&r, 5, "1:r5 f; ");
+    rig_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -118,6 +136,7 @@ int main(void)
         cmocka_unit_test(test_a_row_lost_just_before_the_runs_fails_the_watcher),
         cmocka_unit_test(test_gaps_that_the_store_was_loaded_with_are_not_damage),
         cmocka_unit_test(test_an_incomplete_compacted_revision_counts_as_compacted),
+        cmocka_unit_test(test_a_compacted_revision_without_rows_counts_as_compacted),
     };
     return cmocka_run_group_tests_name("watch with missing rows", tests, NULL, NULL);
 }
