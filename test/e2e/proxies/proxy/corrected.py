@@ -3,6 +3,7 @@ promises. The long form also runs it with upstream's programs, where it must fai
 import os
 import random
 import re
+import shutil
 import signal
 import struct
 import time
@@ -10,18 +11,22 @@ from unittest import mock
 
 import cluster
 import harness
-from auth_api import OK
+from auth_api import OK, run
 from background import Background
 from departures import Barrier
 from harness import BIN, DEADLINE_S, PATIENCE, expect, until
 from keep_alives import RECEIVED, KeepAlive
+from leasing import FLAG as LEASING
+from leasing import own
 from proxied import (CLIENTS, Ended, Proxy, Stream, Watch, cached, client, member, pairs, paused,
                      plain, revision, watches_at)
-from raw import kvs, message, one, op_delete, op_put, op_txn, varint
+from raw import kvs, message, one, op_delete, op_put, op_range, op_txn, varint
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
 SETTINGS = {"ctl": os.path.join(BIN, "etcd-ctl")}
 INVALID_ARGUMENT = 3
+EXPIRED = (2, "mutex: session is expired")
+IGNORE_VALUE = (5, True)
 PAGE_BYTES = 4096
 SEARCH_PAGE_KEYS = 256
 BACKLOG_MIB = 24  # more than the buffers between a member and a client hold
@@ -83,6 +88,19 @@ def a_watch_at_the_compacted_revision_misses_no_event(folder):
         expect(Watch(server).create("k", start=twice + 1).values(1), ["next"])
 
 
+def a_reused_watch_id_gets_no_event_of_the_canceled_watcher(folder):
+    m, direct = alone(folder)
+    watch = Watch(m).create("old", id=1)
+    with paused(watch):
+        for _ in range(BACKLOG_MIB):
+            direct.put("old", bytes(1 << 20))
+        watch.cancel(1)
+        watch.request("new", id=1, start=revision(direct.put("new")))
+    while not watch.next().created:
+        pass
+    expect([event.key for event in watch.next().events], ["new"])
+
+
 def outdate_a_page(m):
     """Takes the last record off a leaf in the middle of the history, as it was before a write."""
     is_bbolt = m.program == os.environ.get("ETCD_PEER")
@@ -114,6 +132,23 @@ def a_watch_does_not_skip_an_outdated_page(folder):
         pass
     expect(seen, list(range(2, 2 + len(seen))), "the events before the end")
     expect("missing or outdated" in m.log(), True, m.log()[-2000:])
+
+
+def the_revisions_that_a_restore_skips_are_not_damage(folder):
+    """Not a fault of upstream, but one that the check for missing revisions could cause."""
+    m, direct = alone(folder)
+    backup, peer = os.path.join(folder, "backup.db"), f"http://127.0.0.1:{m.peer_port}"
+    direct.put("k", "saved")
+    m.ctl("snapshot", "save", backup)
+    m.kill()
+    shutil.rmtree(m.data)
+    run("etcd-utl", "snapshot", "restore", backup, f"--data-dir={m.data}",
+        f"--initial-cluster={m.name}={peer}", f"--initial-advertise-peer-urls={peer}")
+    raised = revision(client(m.start()).put("k", "next")) - 1
+    expect(raised > 2, True, "a raised revision")
+    for step in (lambda: None, lambda: m.ctl("defrag"), lambda: (m.stop(), m.start())):
+        step()
+        expect(Watch(m).create("k", end="l", start=raised).values(1), ["next"])
 
 
 # --- locks and elections --------------------------------------------------------------------------
@@ -308,6 +343,26 @@ def campaign_has_the_revision_of_the_election(folder):
     expect(pairs(direct.range("state", b"", (4, elected))), [("state", "last")])
 
 
+def a_candidate_whose_lease_has_ended_is_not_elected(folder):
+    m, direct = alone(folder)
+    leader, lease = campaign(direct, "e"), grant(direct)
+    waiter = await_waiter(m, lambda: begin(m, ELECTION + "Campaign", (1, "e"), (2, lease)))
+    direct.lease("Revoke", (1, lease))
+    resign(direct, leader)
+    expect(waiter.end(), EXPIRED)
+
+
+def a_waiter_whose_key_was_created_again_does_not_get_the_lock(folder):
+    m, direct = alone(folder)
+    holder, lease = campaign(direct, "l"), grant(direct)
+    waiter = await_waiter(m, lambda: begin(m, LOCK + "Lock", (1, "l"), (2, lease)))
+    direct.delete(f"l/{lease:x}")
+    direct.put("l/1", "the next holder")
+    direct.put(f"l/{lease:x}", "", (3, lease))  # as a second call with that lease does
+    resign(direct, holder)
+    expect(waiter.end(), EXPIRED)
+
+
 def waiter_without_a_lease(m, direct):
     """Returns the holder, the waiter, and a function for the TTL of the waiter's lease."""
     holder = campaign(direct, "l")
@@ -360,8 +415,30 @@ def locks_and_elections_stay_inside_the_namespace(folder):
     expect([value for _, value in pairs(direct.range(b"\0", b"\0"))], ["outside"])
 
 
+def a_leasing_proxy_executes_a_write_once(folder):
+    _, _, direct, through = behind_proxy(folder, LEASING)
+    through.put("a")
+    expect([kv[4] for kv in kvs(direct.range("a").body)], [1], "the versions")
+    expect(one(through.delete("a").body, 2), 1, "the number of deleted keys")
+
+
+def a_leasing_proxy_compares_an_absent_key_as_a_member_does(folder):
+    _, _, direct, through = behind_proxy(folder, LEASING)
+    own(through, direct, "a")
+    has_version_3 = message((3, "a"), (4, 3))
+    expect(one(through.txn([has_version_3], [op_range("a")]).body, 2), 0, "succeeded")
+
+
+def a_leasing_proxy_keeps_the_value_that_a_put_ignores(folder):
+    _, _, direct, through = behind_proxy(folder, LEASING)
+    direct.put("a", "kept")
+    own(through, direct, "a")
+    expect(through.put("a", "", IGNORE_VALUE).status, OK)
+    expect(pairs(through.range("a")), [("a", "kept")])
+
+
 def a_leasing_proxy_sees_the_key_of_a_lock(folder):
-    _, _, direct, through = behind_proxy(folder, "--experimental-leasing-prefix=owner/")
+    _, _, direct, through = behind_proxy(folder, LEASING)
     lease = grant(direct)
     key = f"l/{lease:x}"
     until(lambda: not pairs(through.range(key)) and pairs(direct.range(f"owner/{key}")), "an owner")
@@ -404,6 +481,13 @@ def the_cache_shows_a_write_past_the_proxy_within_a_second(folder):
     until(is_new, "the new value", pause_s=0.05)
 
 
+def a_put_ends_the_cached_read_of_an_open_range(folder):
+    _, _, _, through = behind_proxy(folder)
+    cached(through, "a", b"\0")
+    through.put("k", "new")
+    expect(pairs(cached(through, "a", b"\0")), [("k", "new")])
+
+
 def fails_on_upstream(folder, case):
     with mock.patch.object(harness, "SERVER", cluster.upstream()), CLIENTS:
         ctl = mock.patch.dict(SETTINGS, ctl=cluster.upstream("ETCDCTL_PEER"))
@@ -427,9 +511,16 @@ SHORT = [progress_is_reported_to_a_watcher_of_the_next_revision,
          campaign_has_the_revision_of_the_election, a_lock_without_a_lease_is_held_for_a_whole_ttl,
          locks_and_elections_stay_inside_the_namespace, a_leasing_proxy_sees_the_key_of_a_lock,
          a_keep_alive_after_a_revocation_gets_no_earlier_response,
-         the_cache_shows_a_write_past_the_proxy_within_a_second]
+         the_cache_shows_a_write_past_the_proxy_within_a_second,
+         a_put_ends_the_cached_read_of_an_open_range,
+         a_candidate_whose_lease_has_ended_is_not_elected,
+         a_waiter_whose_key_was_created_again_does_not_get_the_lock,
+         a_leasing_proxy_executes_a_write_once,
+         a_leasing_proxy_compares_an_absent_key_as_a_member_does,
+         a_leasing_proxy_keeps_the_value_that_a_put_ignores]
 LONG = [a_lock_without_a_lease_keeps_it_while_it_waits,
-        a_slow_observer_sees_every_value_of_a_successor]
+        a_slow_observer_sees_every_value_of_a_successor,
+        a_reused_watch_id_gets_no_event_of_the_canceled_watcher]
 
 
 def register(tap):
@@ -439,7 +530,8 @@ def register(tap):
     for case in (*SHORT, *LONG):
         (tap.case if case in SHORT else tap.long_case)(title(case), plain, case)
         tap.long_case(f"fails on upstream, {title(case)}", fails_on_upstream, case)
-    case = a_waiter_finds_the_holder_behind_another_name
-    tap.case(title(case), plain, case)
+    for case in (a_waiter_finds_the_holder_behind_another_name,
+                 the_revisions_that_a_restore_skips_are_not_damage):
+        tap.case(title(case), plain, case)
     case = locks_exclude_upstreams_behind_another_name
     tap.long_case(title(case), plain, case)
