@@ -176,9 +176,9 @@ class Following:
         self.await_source()
         self.reached = saved_in(self.position)
 
-    def start(self, *flags):
+    def start(self, *flags, resumes=True):
         words = {"mirror": ["make-mirror", self.dest and self.dest.endpoint, "--prefix=p/",
-                            "--no-dest-prefix", "--checkpoint-file=position"],
+                            "--no-dest-prefix", *["--checkpoint-file=position"] * resumes],
                  "follow": ["export", "p/", "--dir=out", "--sync", "--follow"],
                  "watch": ["watch", "p/", "--prefix", "--resume-file=position"],
                  "plain watch": ["watch", "p/", "--prefix"],
@@ -329,7 +329,7 @@ def plain_copy_is_source(folder, column):
     f = Following(folder, column)
     f.command.kill()
     await_watchers(f.source, 0)
-    f.start("--checkpoint-file=")
+    f.start(resumes=False)
     await_watchers(f.source, 1)
     f.source.ctl("put", "p/c", "new")
     until(lambda: f.dest.ctl("get", "c"), "the event")
