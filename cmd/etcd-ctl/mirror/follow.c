@@ -128,10 +128,9 @@ int mirror_check_history(struct mirror *m, int64_t current)
 
 int mirror_check_loss(struct mirror *m, int64_t current)
 {
-    if (m->v->max_deletes.len > 0) return 0;
-    m->source_went_back |= m->v->delete_extra;
-    const int rc = m->v->delete_extra ? mirror_save(m) : 0;
-    if (rc < 0) return rc;
+    m->source_went_back = true;
+    const int rc = mirror_save(m);
+    if (rc < 0 || m->v->max_deletes.len > 0) return rc;
     if (current > 1 || m->revision <= 1) return check_keys(m, 0);
     return CLI_INVALID(m->em,
                        "the mirror is at revision %" PRId64

@@ -79,8 +79,8 @@ int mirror_verify(struct mirror *m);
  * `m->revision`. */
 int mirror_check_history(struct mirror *m, int64_t current);
 /* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
- * if it seems to have lost its data, since copying it would empty the only remaining copy. With
- * --delete-extra, it first sets and saves `source_went_back`.
+ * if it seems to have lost its data, since copying it would empty the only remaining copy. It first
+ * sets and saves `source_went_back`, since a later run may have other flags.
  * With --max-deletes, both checks pass, and that limit decides. */
 int mirror_check_loss(struct mirror *m, int64_t current);
 

@@ -357,6 +357,16 @@ def lost_source_gets_a_key(folder, column):
     return done
 
 
+def loss_precedes_the_flag(folder, column):
+    """As above, but only a run without --delete-extra has seen the source behind."""
+    job, source = with_a_lost_source(folder, column)
+    source.ctl("put", "s/same", "registered")
+    expect_in("--delete-extra copies it again",
+              ends_at(WANTED, job, "--delete-extra=false", endpoint=source.endpoint).stderr)
+    source.ctl("import", "--batch=1", input=lines_of(WANTED, "other/"))
+    return ends_at(WANTED, job, endpoint=source.endpoint)
+
+
 def only_key_is_a_stray(folder, column):
     """For mirrors. A healthy source without keys looks like a lost one."""
     job = Job(folder, column, {}, {})
@@ -912,7 +922,8 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_u
            locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
            renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
            source_lost_its_data, lost_source_is_written, lost_source_catches_up,
-           lost_source_gets_a_key, only_key_is_a_stray, source_is_emptied, producer_has_failed,
+           lost_source_gets_a_key, loss_precedes_the_flag, only_key_is_a_stray, source_is_emptied,
+           producer_has_failed,
            producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
            whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
            first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
