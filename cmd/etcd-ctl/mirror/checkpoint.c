@@ -42,36 +42,64 @@ int mirror_save(struct mirror *m)
     return rc;
 }
 
-/* Reads the members before the cluster's ID. */
-static bool decode_position(struct mirror *m, struct bytes text)
+/* The members from CLUSTER on are strings, and identify the mirror. */
+enum { REVISION, COPYING, WENT_BACK, CLUSTER, DEST_CLUSTER, PREFIX, DEST_PREFIX, MEMBERS };
+
+/* Reads the members in any layout and order, since people edit the file with tools such as jq.
+ * Returns false for any other text. */
+static bool read_members(struct bytes text, struct json_token out[MEMBERS])
 {
-    enum { REVISION = 2, COPYING = 4, WENT_BACK = 6, TOKENS };
+    static const char *const NAMES[MEMBERS] = {
+        "revision",        "copying",    "source_went_back", "cluster_id",
+        "dest_cluster_id", "prefix_b64", "dest_prefix_b64"};
     struct json_reader json;
-    struct json_token t[TOKENS];
-    uint64_t revision = 0;
-    json_init(&json, text);
-    for (size_t i = 0; i < TOKENS; i++) {
-        if (json_next(&json, &t[i]) < 0) return false;
+    struct json_token t;
+    json_init(&json, text_trim(text));
+    if (json_next(&json, &t) < 0 || t.kind != JSON_OBJECT) return false;
+    while (json_next(&json, &t) == 0 && t.kind == JSON_KEY) {
+        size_t i = 0;
+        while (i < MEMBERS && !bytes_eq(t.text, bytes_str(NAMES[i])))
+            i++;
+        if (i == MEMBERS || json_next(&json, &out[i]) < 0) return false;
+        if (out[i].kind != (i == REVISION ? JSON_NUMBER : i < CLUSTER ? JSON_BOOL : JSON_STRING))
+            return false;
     }
+    return t.kind == JSON_OBJECT_END && json_next(&json, &t) == 0;
+}
+
+static bool decode_position(struct mirror *m, const struct json_token t[MEMBERS])
+{
+    uint64_t revision = 0;
     if (t[REVISION].kind != JSON_NUMBER || t[COPYING].kind != JSON_BOOL) return false;
     if (json_uint(&t[REVISION], &revision) < 0 || revision == 0 || revision >= INT64_MAX)
         return false;
     m->revision = m->saved = (int64_t)revision;
     m->copying = t[COPYING].truth;
-    m->source_went_back = t[WENT_BACK].kind == JSON_BOOL;
+    m->source_went_back = t[WENT_BACK].truth;
     return true;
+}
+
+/* Returns whether the members `t` identify the same mirror as the checkpoint `own`. */
+static bool is_same_mirror(const struct json_token t[MEMBERS], struct bytes own)
+{
+    struct json_token wanted[MEMBERS] = {0};
+    bool same = read_members(own, wanted);
+    for (size_t i = CLUSTER; i < MEMBERS; i++)
+        same = same && t[i].kind == JSON_STRING && bytes_eq(t[i].text, wanted[i].text);
+    return same;
 }
 
 static int decode(struct mirror *m, struct bytes text)
 {
     const char *cause = NULL;
+    struct json_token t[MEMBERS] = {0};
     struct buf own;
     buf_init(&own, &os_heap, FILE_BYTES_MAX);
-    bool parsed = decode_position(m, text);
+    bool parsed = read_members(text, t) && decode_position(m, t);
     int rc = encode(m, &own);
     if (!parsed) {
         cause = "is not a checkpoint of make-mirror";
-    } else if (rc == 0 && !bytes_eq(text_trim(text), text_trim(buf_bytes(&own)))) {
+    } else if (rc == 0 && !is_same_mirror(t, buf_bytes(&own))) {
         cause = "is the checkpoint of other clusters or prefixes";
     }
     buf_deinit(&own);

@@ -38,7 +38,7 @@ class Pair:
             return json.load(text)
 
     def edit_checkpoint(self, **members):
-        text = json.dumps({**self.saved(), **members}, separators=(",", ":"))
+        text = json.dumps({**self.saved(), **members}, indent=2, sort_keys=True)
         with open(self.file, "w") as file:
             file.write(text)
 
@@ -223,11 +223,11 @@ def a_limit_stops_a_running_mirror(folder):
     p.wait_for({"a": "v", "b": "v"})
     p.source.ctl("del", "b")
     until(lambda: p.saved().get("revision") == 3, "the mirror follows")
-    before = p.saved()
+    marked = {**p.saved(), "source_went_back": True}
     p.source.kill()
     shutil.rmtree(p.source.data)
     put(p.source.start(), "registered")
-    expect((mirror.wait()[0], values(p.dest), p.saved()), (9, {"a": "v"}, before))
+    expect((mirror.wait()[0], values(p.dest), p.saved()), (9, {"a": "v"}, marked))
 
 
 def a_revision_may_have_a_key_twice(folder, program):
