@@ -105,6 +105,16 @@ static bool begins_assignment(const struct parser *p)
     return len > 0 && !isdigit(peek(p, 0)) && peek(p, len) == '=';
 }
 
+/* Returns whether the next character is a > that a shell could act on. It could not without a word
+ * after it, or after a <, as in A=<b>x. */
+static bool redirects(const struct parser *p)
+{
+    struct parser after = *p;
+    if (peek(p, 0) != '>' || memchr(p->out->data, '<', p->out->len) != NULL) return false;
+    (void)take(&after, 1);
+    return !at_end(&after);
+}
+
 /* Returns how a shell would change the next character of a value without quotes, or NULL. `before`
  * is the character before it, or END. A line that no shell could take for one assignment, such as
  * A=two words or A=it's, has only one reading. */
@@ -113,6 +123,7 @@ static const char *shell_reading(const struct parser *p, int before)
     const int c = peek(p, 0);
     if (c == '\\') return "a shell would remove the \\; put the value in single quotes";
     if (c == ';') return "a shell would end the value at the ;, so put it in quotes";
+    if (redirects(p)) return "a shell would end the value at the >, so put it in quotes";
     if (c == '~' && (before == END || before == ':') && !isdigit(peek(p, 1)))
         return "a shell would expand the ~; write the path out, or put the value in quotes";
     if (is_one_of(c, "'\"") && memchr(p->rest.data + 1, c, p->rest.len - 1) != NULL)

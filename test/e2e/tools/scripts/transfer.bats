@@ -412,6 +412,7 @@ A=$'a'
 A=`id`
 A={"k":"v"}
 A=1; export A
+A=>=1.2
 A=1 B=2
 export A=two words
 END
@@ -428,6 +429,8 @@ END
         "$(sh -c '. ./input; printf "%s\n" "$A" "$B" "$C" "$D"')"
     etcd-ctl import --env --prefix plain/ <<<$'A = two words\nB=it\'s\nC=http://h/?a=1&b=2'
     assert_equal "$(pairs plain/)" "plain/A=two words plain/B=it's plain/C=http://h/?a=1&b=2"
+    etcd-ctl import --env --prefix angle/ <<<$'A=<b>x</b>\nB=-> # arrow'
+    assert_equal "$(pairs angle/)" "angle/A=<b>x</b> angle/B=->"
 }
 
 @test "import --env-format: reads back what export prints in that format" {
