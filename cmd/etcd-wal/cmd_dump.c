@@ -92,6 +92,24 @@ static int use_bare_wal(struct wal_tool *tool, const char *dir, struct wal_path 
     return CLI_OK;
 }
 
+/* Returns an exit code. */
+static int check_flags(const struct wal_dump_values *v, const struct cli_call *call,
+                       struct errmsg *em)
+{
+    if (given(call, "start-index") && v->start_snap.len > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "%s", SNAP_OR_INDEX);
+    if (v->start_index < 0 || v->end_index < 0)
+        return cli_fail(em, CLI_BAD_ARGS, "an index cannot be negative");
+    if (raw_conflict(v)) return cli_fail(em, CLI_BAD_ARGS, "%s", RAW_ALONE);
+    const struct bytes unknown = offline_wal_unknown_type(cli_text(v->entry_type));
+    if (unknown.len > 0)
+        return cli_fail(em, CLI_BAD_ARGS, "\"%.*s\" is not an entry type; --help lists the types",
+                        (int)unknown.len, (const char *)unknown.data);
+    if (v->raw && given(call, "end-index"))
+        return cli_fail(em, CLI_BAD_ARGS, "--raw shows all later records, so omit --end-index");
+    return CLI_OK;
+}
+
 int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct wal_tool *tool = arg;
@@ -101,14 +119,9 @@ int wal_dump(void *arg, struct cli_call *call, struct errmsg *em)
     struct datadir p;
     int status = wal_format_get(tool, 1u << WAL_SIMPLE | 1u << WAL_JSON, &format, em);
     if (status == CLI_OK) status = wal_one_argument(call, &dir, em);
+    if (status == CLI_OK) status = check_flags(v, call, em);
     if (status != CLI_OK) return status;
     bool from_index = given(call, "start-index");
-    if (from_index && v->start_snap.len > 0) return cli_fail(em, CLI_BAD_ARGS, "%s", SNAP_OR_INDEX);
-    if (v->start_index < 0 || v->end_index < 0)
-        return cli_fail(em, CLI_BAD_ARGS, "an index cannot be negative");
-    if (raw_conflict(v)) return cli_fail(em, CLI_BAD_ARGS, "%s", RAW_ALONE);
-    if (v->raw && given(call, "end-index"))
-        return cli_fail(em, CLI_BAD_ARGS, "--raw shows all later records, so omit --end-index");
     if (offline_dir_paths(os_disk(), dir, cli_text(tool->globals.wal_dir), &p, em) < 0)
         return CLI_ERROR;
     struct offline_wal_dump o = {

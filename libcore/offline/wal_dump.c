@@ -168,10 +168,26 @@ static const struct {
     {"IRRLeaseCheckpoint", FILTER_LEASE_CHECKPOINT},
 };
 
-static unsigned filter_named(const struct offline__dump *d, struct bytes name)
+static unsigned filter_bit(struct bytes name)
 {
     for (size_t i = 0; i < sizeof FILTERS / sizeof *FILTERS; i++)
         if (bytes_eq(name, bytes_str(FILTERS[i].name))) return FILTERS[i].bit;
+    return 0;
+}
+
+struct bytes offline_wal_unknown_type(const char *list)
+{
+    for (size_t n = 0; *list != '\0'; list += n + (list[n] == ',')) {
+        n = strcspn(list, ",");
+        if (n > 0 && filter_bit(bytes_of(list, n)) == 0) return bytes_of(list, n);
+    }
+    return BYTES_EMPTY;
+}
+
+static unsigned filter_named(const struct offline__dump *d, struct bytes name)
+{
+    const unsigned bit = filter_bit(name);
+    if (bit != 0) return bit;
     offline__dump_say(d,
                       "[%.*s] is not a valid entry-type, ignored.\n"
                       "Please set entry-type to one or more of the following:\n"

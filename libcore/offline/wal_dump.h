@@ -42,6 +42,10 @@ struct offline_wal_dump {
     void *say_arg;
 };
 
+/* Returns the first name in a list for `entry_types` that a dump would ignore, as a part of `list`,
+ * or an empty text. Thread: any. */
+struct bytes offline_wal_unknown_type(const char *list);
+
 /* Prints to `out`. Stops early, without an error, when nobody reads `out` any more.
  *
  * Errors: what the log and the disk say, with upstream's words in `em` ("Failed opening WAL: ..."). What was printed

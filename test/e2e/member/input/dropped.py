@@ -44,6 +44,7 @@ def a_line_that_would_be_cut_changes_nothing(folder):
     fails(run("etcd-utl", "export", m.data, "--prefix=a", "--prefix=k"), 128, "given twice")
     fails(run("etcd-snap", "get", m.data, "k", "--count-only", "--limit=1"), 128, "--limit")
     fails(run("etcd-wal", "dump", m.data, "--raw", "--end-index=2"), 128, "--end-index")
+    fails(run("etcd-wal", "dump", m.data, "--entry-type=IRRPut,IRRDelete"), 128, '"IRRDelete"')
 
 
 def a_change_prints_plainly_under_a_table_variable(folder):
