@@ -165,7 +165,7 @@ def two_members_found_another_cluster(folder):
         member.kill()
     for member in wiped:
         shutil.rmtree(member.data)
-        member.flags = flags
+        member.flags = (*flags, "--bootstrap-with-majority")
         member.spawn()
     asked = wiped[0].wait_ready().endpoint
     wiped[1].wait_ready()
