@@ -4,7 +4,8 @@
  * way. Pages of files do not count, for the system takes them back. With --memory-limit it is looked at every
  * PRESSURE_LOOK_MS. At 90 % of the limit what is large or lasts is refused (new streams, watchers, long ranges), at the
  * limit also what grows the store, and large answers that nobody reads are ended; each ends 5 % further down, so that nothing flutters. What frees memory or tells
- * an operator what to do always goes on: deletes, compaction, revokes, keepalives, status, alarms, reads of single keys.
+ * an operator what to do always goes on: deletes, compaction, revokes, keepalives, status, alarms,
+ * reads of single keys.
  *
  * Apart from that limit, a deletion must fit into the cgroup (rpc/admit/deletion.c). */
 #ifndef SERVER_PRESSURE_H

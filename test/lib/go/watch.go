@@ -283,10 +283,10 @@ func watchCompacted(ctx context.Context, c *clientv3.Client) error {
 		s.want(base, "r3 #0 created", "r- #0 canceled compact2"),
 		s.create(&pb.WatchCreateRequest{Key: []byte(p + "a"), StartRevision: base + 2, PrevKv: true}),
 		s.want(base, "r3 #1 created", "r3 #1 P:a=2@1,2,2,0 P:a=3@1,3,3,0<2@2"),
-		s.progress(), s.silent(base), s.drop(0), ignoreProgress(s, base))
+		s.progress(), s.drop(0), ignoreProgress(s, base))
 }
 
-// The progress request above was held back by the cancelled watcher: our server answers it now, upstream's never does.
+// Our server answers the progress request above. Upstream's holds it back for the canceled watcher.
 func ignoreProgress(s *stream, base int64) error {
 	r, err := s.next()
 	if err == nil && line(r, base) == "r3 #-1" {

@@ -110,7 +110,7 @@ def each_command_rewrites_a_lone_branch(folder):
             (copy, "defrag --data-dir {0}/copy"),
             (f"{folder}/saved", "snapshot save {0}/saved --data-dir {0}/copy"),
             (f"{folder}/new/member/snap/db", "snapshot restore {0}/copy/member/snap/db "
-             "--skip-hash-check --to-storage bbolt --data-dir {0}/new")):
+             "--skip-hash-check --bump-revision 0 --to-storage bbolt --data-dir {0}/new")):
         copy_tree(member.data, f"{folder}/copy")
         if result == received:
             shutil.copy(old, received)
