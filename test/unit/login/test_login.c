@@ -19,7 +19,7 @@
 static void test_hashes_are_salted_and_verify(void **state)
 {
     for (int argon2id = 0; argon2id < 2; argon2id++) {
-        const struct login_hash_opts opts = {argon2id, LOGIN_BCRYPT_COST_MIN};
+        const struct login_hash_opts opts = {argon2id, LOGIN_BCRYPT_COST_MIN, false};
         char first[LOGIN_HASH_BYTES_MAX];
         char second[LOGIN_HASH_BYTES_MAX];
         assert_int_equal(login_hash(&opts, S("pw"), first), 0);
@@ -29,6 +29,16 @@ static void test_hashes_are_salted_and_verify(void **state)
         assert_int_equal(login_verify(S(first), S("pw")), 0);
         assert_int_equal(login_verify(S(first), S("pW")), E_AUTH_FAILED);
     }
+}
+
+static void test_a_truncated_password_verifies_whole(void **state)
+{
+    const struct login_hash_opts opts = {.bcrypt_cost = LOGIN_BCRYPT_COST_MIN, .truncates = true};
+    char password[LOGIN_BCRYPT_PASSWORD_MAX + 8];
+    char hash[LOGIN_HASH_BYTES_MAX];
+    memset(password, 'p', sizeof password);
+    assert_int_equal(login_hash(&opts, bytes_of(password, LOGIN_BCRYPT_PASSWORD_MAX), hash), 0);
+    assert_int_equal(login_verify(S(hash), bytes_of(password, sizeof password)), 0);
 }
 
 static void test_only_bcrypt_and_affordable_argon2id_verify(void **state)
@@ -143,6 +153,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hashes_are_salted_and_verify),
+        cmocka_unit_test(test_a_truncated_password_verifies_whole),
         cmocka_unit_test(test_only_bcrypt_and_affordable_argon2id_verify),
         cmocka_unit_test(test_bcrypt_hashes_are_read_as_go_reads_them),
         cmocka_unit_test(test_a_flood_neither_delays_nor_displaces_another_source),

@@ -2,8 +2,8 @@
 from auth_api import BAD_TOKEN, DENIED, NO_USER, READ, READWRITE
 from harness import expect, until
 from keep_alives import RECEIVED, KeepAlive, grant
-from proxied import (Proxy, Watch, cached, client, member, metric, no_user, pairs, paused, setup,
-                     watches_at)
+from proxied import (SETTINGS, Proxy, Watch, cached, client, member, metric, no_user, pairs, paused,
+                     setup, watches_at)
 from raw import KV, op_range, txn
 
 REFUSED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
@@ -128,7 +128,8 @@ def a_shared_watch_checks_every_watcher(folder):
     m, proxy, root, through, (alice, bob, carol) = with_users(folder)
     allowed = [Watch(proxy, token=token).create("secret")
                for token in (alice, through.login("alice"), carol)]
-    expect(watches_at(m), 2, "the clients of one user share a watch")
+    expect(watches_at(m), 1 if SETTINGS["member"] else 2,
+           "one watch for each user, unless the member is upstream's and names none")
     denied = Watch(proxy, token=bob)
     for options in ({}, {"start": 1}):
         refusal = denied.request("secret", **options).next()
