@@ -115,6 +115,19 @@ static bool redirects(const struct parser *p)
     return !at_end(&after);
 }
 
+/* Returns whether bash would take a list from the next character on: an array, or alternatives in
+ * braces, which it expands only in the arguments of a command. */
+static bool begins_list(const struct parser *p, int before)
+{
+    const bool is_array = peek(p, 0) == '(' && before == END;
+    if (!is_array && (peek(p, 0) != '{' || !p->is_command)) return false;
+    const uint8_t *end = memchr(p->rest.data, is_array ? ')' : '}', p->rest.len);
+    if (end == NULL) return false;
+    const size_t len = (size_t)(end - p->rest.data);
+    if (is_array) return memchr(p->rest.data, '|', len) == NULL;
+    return memchr(p->rest.data, ',', len) != NULL || memmem(p->rest.data, len, "..", 2) != NULL;
+}
+
 /* Returns how a shell would change the next character of a value without quotes, or NULL. `before`
  * is the character before it, or END. A line that no shell could take for one assignment, such as
  * A=two words or A=it's, has only one reading. */
@@ -124,6 +137,7 @@ static const char *shell_reading(const struct parser *p, int before)
     if (c == '\\') return "a shell would remove the \\; put the value in single quotes";
     if (c == ';') return "a shell would end the value at the ;, so put it in quotes";
     if (redirects(p)) return "a shell would end the value at the >, so put it in quotes";
+    if (begins_list(p, before)) return "bash would take the value for a list; put it in quotes";
     if (c == '~' && (before == END || before == ':') && !isdigit(peek(p, 1)))
         return "a shell would expand the ~; write the path out, or put the value in quotes";
     if (is_one_of(c, "'\"") && memchr(p->rest.data + 1, c, p->rest.len - 1) != NULL)

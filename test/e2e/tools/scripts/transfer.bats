@@ -413,6 +413,9 @@ A=`id`
 A={"k":"v"}
 A=1; export A
 A=>=1.2
+A=(a b)
+export A={a,b}
+export A=v{1..3}
 A=1 B=2
 export A=two words
 END
@@ -431,6 +434,8 @@ END
     assert_equal "$(pairs plain/)" "plain/A=two words plain/B=it's plain/C=http://h/?a=1&b=2"
     etcd-ctl import --env --prefix angle/ <<<$'A=<b>x</b>\nB=-> # arrow'
     assert_equal "$(pairs angle/)" "angle/A=<b>x</b> angle/B=->"
+    etcd-ctl import --env --prefix list/ <<<$'A=(a|b)\nB={a,b}'
+    assert_equal "$(pairs list/)" "list/A=(a|b) list/B={a,b}"
 }
 
 @test "import --env-format: reads back what export prints in that format" {
