@@ -4,24 +4,30 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import v2_api
-from auth_api import BAD_TOKEN, CHEAP, DENIED, OK, Api
+from auth_api import BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, Api
 from cluster import Cluster
 from harness import expect, until
 from jwts import key_flag
-from raw import CLUSTER, message
+from raw import CLUSTER, KV, MAINTENANCE, message
 from replicated import UNAVAILABLE, Patient
 
 
-@contextlib.contextmanager
-def with_follower(folder, *flags):
-    """Gives the cluster, root's Api at its leader, and a follower that seeks no election."""
+def calm_cluster(folder, *flags):
+    """Returns a cluster that its first member leads, and whose followers seek no election."""
     cluster = Cluster(folder, CHEAP, "--io-threads=1", *flags, proxied=True)
     leader, *followers = cluster.members
     for member in followers:
         member.flags += ("--election-timeout=40000",)
     cluster.start().make_leader(leader)
-    with Api(leader) as api:
-        yield cluster, api.enable(), followers[0]
+    return cluster
+
+
+@contextlib.contextmanager
+def with_follower(folder, *flags):
+    """Gives the cluster, root's Api at its leader, and a follower that seeks no election."""
+    cluster = calm_cluster(folder, *flags)
+    with Api(cluster[0]) as api:
+        yield cluster, api.enable(), cluster[1]
 
 
 def started_calls(member):
@@ -78,6 +84,23 @@ def a_former_root_cannot_change_the_cluster(folder):
             expect(until(outcome, "a response in time"), DENIED, request[0])
 
 
+def a_member_without_users_lets_no_stranger_compact(folder):
+    cluster = calm_cluster(folder)
+    with Api(cluster[0]) as api, Patient(cluster[1]) as patient, Api(cluster[1]) as stranger:
+        cluster[0].insist("put", "a", "1")
+        for request in ((KV + "Compact", message((1, 2))),
+                        (MAINTENANCE + "Alarm", message((1, 2), (2, 1), (3, 1)))):
+            def outcome(request=request):
+                until(lambda: patient.range("a").status == OK, "the follower has caught up")
+                status = sent_while_it_lags(cluster, cluster[1], api.enable,
+                                            lambda _: stranger.call(*request)).status
+                api.must("AuthDisable")
+                api.token = None
+                api.must("UserDelete", (1, "root"))
+                return status[0] != UNAVAILABLE and status
+            expect(until(outcome, "a response in time"), NO_USER, request[0])
+
+
 def a_fresh_jwt_reads(folder):
     with with_follower(folder, key_flag(folder, "HS256")) as (cluster, api, follower):
         def change():
@@ -113,4 +136,6 @@ def register(tap):
     tap.case("lagging: v2 refuses the old password", v2_refuses_the_old_password)
     tap.case("lagging: a former root cannot change the cluster",
              a_former_root_cannot_change_the_cluster)
+    tap.case("lagging: a member without users lets no stranger compact",
+             a_member_without_users_lets_no_stranger_compact)
     tap.case("lagging: a fresh JWT reads", a_fresh_jwt_reads)
