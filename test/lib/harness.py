@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 import traceback
+import types
 import urllib.error
 import urllib.request
 
@@ -96,6 +97,9 @@ class Tap:
         self.cases.append((name, run, arguments))
         callers = traceback.walk_stack(sys._getframe())
         self.added_by[name].update(frame.f_code.co_filename for frame, _ in callers)
+        for each in (run, *arguments):  # the first case of a function that corrections.py marks
+            if type(each) is types.FunctionType and (second := vars(each).pop("on_upstream", None)):
+                self.long_case(f"fails on upstream, {name}", second, run, arguments)
 
     def long_case(self, name, run, *arguments):
         """A case of the long runs only: it is slow, or needs root or upstream's programs."""

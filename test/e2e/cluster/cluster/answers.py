@@ -1,7 +1,4 @@
-"""Answers that upstream gets wrong (doc/reference/guarantees.md).
-
-Each case takes the server to run. The long form also runs it on upstream's, where it must raise
-Wrong: any other failure would not show that the case sees the fault."""
+"""Answers that upstream gets wrong (doc/reference/guarantees.md)."""
 import base64
 import hashlib
 import itertools
@@ -11,9 +8,11 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import QUICK_ELECTIONS, Cluster, upstream
-from harness import DEADLINE_S, expect, told, until
-from raw import KV, MAINTENANCE, Raw, all_of, kvs, message, one, op_put, op_range, op_txn, txn
+from cluster import QUICK_ELECTIONS, Cluster
+from corrections import corrects, judge
+from harness import DEADLINE_S, Member, expect, until
+from raw import (KV, MAINTENANCE, Raw, all_of, kvs, message, one, op_delete, op_put, op_range,
+                 op_txn, txn)
 
 LEASE = "/etcdserverpb.Lease/"
 OK, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, UNIMPLEMENTED = 0, 3, 8, 12
@@ -24,20 +23,12 @@ BY_CREATION = (SORT_TARGET, 2)
 RESULT, TARGET, KEY, VERSION, CREATE_REVISION, MOD_REVISION, VALUE = range(1, 8)  # of Compare
 TARGET_MOD, TARGET_VALUE = (TARGET, 2), (TARGET, 3)
 GONE = (1 << 64) - 1  # a TTL of -1
+IGNORE_VALUE = (5, True)
 CLIENTS = 12
 
 
-class Wrong(AssertionError):
-    """The server has the fault."""
-
-
-def judge(seen, expected, about):
-    if seen != expected:
-        raise Wrong(f"{about}\nexpected: {told(expected)}\nseen:     {told(seen)}")
-
-
-def alone(folder, program, *flags):
-    return Cluster(folder, *flags, programs=[program]).start()[0]
+def alone(folder, *flags):
+    return Cluster(folder, *flags, size=1).start()[0]
 
 
 def insist(member, path, *fields):
@@ -67,10 +58,10 @@ def first_range(body):
 # --- a read is current ----------------------------------------------------------------------------
 
 
-def deposed_leader(folder, program, before):
+def deposed_leader(folder, before):
     """Returns the cluster, a member that still believes that it leads, and its successor.
     `before(member)` runs while it does lead."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program] * 3, proxied=True)
+    cluster = Cluster(folder, *QUICK_ELECTIONS, proxied=True)
     old = cluster[0]
     old.flags += ("--election-timeout=30000",)
     cluster.start().make_leader(old)
@@ -91,17 +82,18 @@ def judge_reads(cluster, old, reads):
         judge(seen(insist(old, path, *fields)), expected, f"{path} after the partition")
 
 
-def a_comparison_without_operations_is_current(folder, program):
-    cluster, old, new = deposed_leader(folder, program, lambda m: m.insist("put", "owner", "a"))
+@corrects("A transaction with only comparisons")
+def a_comparison_without_operations_is_current(folder):
+    cluster, old, new = deposed_leader(folder, lambda m: m.insist("put", "owner", "a"))
     new.insist("put", "owner", "b")
     owner_is_a = (1, message(TARGET_VALUE, (KEY, "owner"), (VALUE, "a")))
     judge_reads(cluster, old, [(KV + "Txn", [owner_is_a], lambda body: one(body, 2), 0)])
 
 
-def after_one_lease_replaced_another(folder, program):
+def after_one_lease_replaced_another(folder):
     """Returns the cluster, the deposed leader, and the IDs of a revoked and of a new lease."""
     leases = []
-    cluster, old, new = deposed_leader(folder, program, lambda m: leases.append(grant(m)))
+    cluster, old, new = deposed_leader(folder, lambda m: leases.append(grant(m)))
 
     def revoked():
         with Raw(new.endpoint) as raw:
@@ -111,24 +103,27 @@ def after_one_lease_replaced_another(folder, program):
     return cluster, old, leases[0], grant(new)
 
 
-def time_to_live_is_current(folder, program):
-    cluster, old, revoked, granted = after_one_lease_replaced_another(folder, program)
+@corrects("A deposed leader reports a live lease as gone")
+def time_to_live_is_current(folder):
+    cluster, old, revoked, granted = after_one_lease_replaced_another(folder)
     judge_reads(cluster, old, [
         (LEASE + "LeaseTimeToLive", [(1, lease)], lambda body: one(body, 3) == GONE, gone)
         for lease, gone in ((granted, False), (revoked, True))])
 
 
-def the_list_of_leases_is_current(folder, program):
-    cluster, old, revoked, granted = after_one_lease_replaced_another(folder, program)
+@corrects("The list of leases")
+def the_list_of_leases_is_current(folder):
+    cluster, old, revoked, granted = after_one_lease_replaced_another(folder)
 
     def listed(body):
         return {one(lease, 1) for lease in all_of(body, 2)} & {revoked, granted}
     judge_reads(cluster, old, [(LEASE + "LeaseLeases", [], listed, {granted})])
 
 
-def an_overdue_lease_is_not_reported_as_gone(folder, program):
+@corrects("An overdue lease")
+def an_overdue_lease_is_not_reported_as_gone(folder):
     """The alarm CORRUPT keeps leases from being revoked. A longer lease serves as the clock."""
-    member = alone(folder, program, *QUICK_ELECTIONS)
+    member = alone(folder, *QUICK_ELECTIONS)
 
     def left(lease):
         return insist(member, LEASE + "LeaseTimeToLive", (1, lease))
@@ -143,8 +138,9 @@ def an_overdue_lease_is_not_reported_as_gone(folder, program):
     judge(one(left(overdue), 3), 0, "the TTL")
 
 
-def a_stream_at_a_negative_revision_shows_one_state(folder, program):
-    member = alone(folder, program, "--unsafe-no-fsync")
+@corrects("A RangeStream at a negative revision")
+def a_stream_at_a_negative_revision_shows_one_state(folder):
+    member = alone(folder, "--unsafe-no-fsync")
     done = threading.Event()
 
     def write():
@@ -169,8 +165,9 @@ def a_stream_at_a_negative_revision_shows_one_state(folder, program):
 # --- an error means that nothing happened ---------------------------------------------------------
 
 
-def a_put_that_lacks_space_is_not_stored(folder, program):
-    member = alone(folder, program, "--quota-backend-bytes=2000000", "--backend-batch-limit=1")
+@corrects("A put that fails with `database space exceeded`")
+def a_put_that_lacks_space_is_not_stored(folder):
+    member = alone(folder, "--quota-backend-bytes=2000000", "--backend-batch-limit=1")
 
     def fill(client):
         with Raw(member.endpoint) as raw:
@@ -187,9 +184,9 @@ def a_put_that_lacks_space_is_not_stored(folder, program):
     until(lambda: all_of(insist(member, MAINTENANCE + "Alarm"), 2), "the alarm")
 
 
-def a_write_with_a_response_above_2_gib_is_reported_as_applied(folder, program):
+def a_write_with_a_response_above_2_gib_is_reported_as_applied(folder):
     """Upstream would build that response in memory, so this case does not run there."""
-    with Raw(alone(folder, program).endpoint) as raw:
+    with Raw(alone(folder).endpoint) as raw:
         for number in range(18):
             expect(raw.put(f"large/{number}", bytes(1 << 20)).code, OK)
         reads = [op_range("large/", "large0")] * 127
@@ -198,10 +195,11 @@ def a_write_with_a_response_above_2_gib_is_reported_as_applied(folder, program):
         expect(keys(raw.range("k").body), ["k"])
 
 
-def members_with_similar_ids_draw_from_different_ranges(folder, program):
+@corrects("Members whose IDs end in the same 16 bits")
+def members_with_similar_ids_draw_from_different_ranges(folder):
     """A lease ID that the member picks is one of its request IDs. Members whose IDs have the same
     prefix are told apart only by when they started and how many requests they have had."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[program] * 2)
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2)
 
     def low_bits(member, token):
         return hashlib.sha1(f"{member.peer_url}{token}".encode()).digest()[6:8]
@@ -220,8 +218,9 @@ def members_with_similar_ids_draw_from_different_ranges(folder, program):
 # --- a request means what it says -----------------------------------------------------------------
 
 
-def an_implied_order_comes_before_the_limit(folder, program):
-    with Raw(alone(folder, program).endpoint) as raw:
+@corrects("With a sort target and no order")
+def an_implied_order_comes_before_the_limit(folder):
+    with Raw(alone(folder).endpoint) as raw:
         for key in "cba":
             raw.put(key)
         oldest = ("a", "z", BY_CREATION, (LIMIT, 1))
@@ -230,14 +229,16 @@ def an_implied_order_comes_before_the_limit(folder, program):
             judge(keys(first_range(raw.txn(success=[op]).body)), ["c"], "a transaction")
 
 
-def a_stream_refuses_an_implied_order(folder, program):
-    with Raw(alone(folder, program).endpoint) as raw:
+@corrects("A RangeStream with a sort target")
+def a_stream_refuses_an_implied_order(folder):
+    with Raw(alone(folder).endpoint) as raw:
         judge(raw.call(KV + "RangeStream", message((1, "a"), (2, "z"), BY_CREATION)).code,
               UNIMPLEMENTED, "the status")
 
 
-def a_malformed_comparison_is_refused(folder, program):
-    with Raw(alone(folder, program).endpoint) as raw:
+@corrects("A comparison with an unknown result")
+def a_malformed_comparison_is_refused(folder):
+    with Raw(alone(folder).endpoint) as raw:
         for fields in ([(RESULT, 4), (VERSION, 7)], [(RESULT, -1)], [(TARGET, 5)], [(VALUE, "v")],
                        [(MOD_REVISION, 7)], [TARGET_MOD, (CREATE_REVISION, -7)]):
             compare = message((KEY, "absent"), *fields)
@@ -249,8 +250,9 @@ def a_malformed_comparison_is_refused(folder, program):
             expect(one(raw.txn([message((KEY, "absent"), TARGET_MOD, zero)]).body, 2), 1)
 
 
-def a_negative_revision_in_a_transaction_is_the_current_one(folder, program):
-    with Raw(alone(folder, program).endpoint) as raw:
+@corrects("A range at a negative revision")
+def a_negative_revision_in_a_transaction_is_the_current_one(folder):
+    with Raw(alone(folder).endpoint) as raw:
         raw.put("k")
         expect(raw.compact(2).code, OK)
         read = op_range("k", b"", (REVISION, -1))
@@ -260,17 +262,47 @@ def a_negative_revision_in_a_transaction_is_the_current_one(folder, program):
             expect(keys(first_range(answer.body)), ["k"])
 
 
-def the_hash_at_a_negative_revision_is_the_current_one(folder, program):
-    with Raw(alone(folder, program).endpoint) as raw:
+@corrects("HashKV at a negative revision")
+def the_hash_at_a_negative_revision_is_the_current_one(folder):
+    with Raw(alone(folder).endpoint) as raw:
         raw.put("k")
         current, negative = (raw.call(MAINTENANCE + "HashKV", message((1, revision))).body
                              for revision in (0, -1))
         judge(negative, current, "the response")
 
 
-def keys_only_reports_leases(folder, program):
+@corrects("After a compaction at revision 0")
+def the_hash_stays_current_after_a_compaction_at_0(folder: str) -> None:
+    member = alone(folder)
+    insist(member, KV + "Compact", (1, 0), (2, True))
+    insist(member, KV + "Put", (1, "k"))
+    judge(*(insist(member, MAINTENANCE + "HashKV", (1, revision)) for revision in (0, 2)))
+
+
+def judge_survival(member: Member, path: str, request: bytes) -> None:
+    with Raw(member.endpoint) as raw:
+        code = raw.call(path, request).code
+    until(lambda: code == INVALID_ARGUMENT or member.child.poll() is not None, f"status {code}")
+    judge(member.child.poll(), None, "the member's exit status")
+
+
+@corrects("A transaction that deletes from a key onwards")
+def a_put_of_a_deleted_value_is_refused(folder: str) -> None:
+    member = alone(folder)
+    insist(member, KV + "Put", (1, "k"))
+    judge_survival(member, KV + "Txn",
+                   txn(success=[op_delete("a", b"\0"), op_put("k", "", IGNORE_VALUE)]))
+
+
+@corrects("A name of a user or role above 32,768 bytes")
+def a_long_name_is_refused(folder: str) -> None:
+    judge_survival(alone(folder), "/etcdserverpb.Auth/RoleAdd", message((1, "r" * 32769)))
+
+
+@corrects("A range with `keys_only`")
+def keys_only_reports_leases(folder):
     """The list is too long for one piece. Old revisions mix rows of the index and of the store."""
-    member = alone(folder, program)
+    member = alone(folder)
     leases = [0, grant(member), grant(member)]
 
     def judge_lists(raw):
@@ -314,8 +346,9 @@ def b64(text):
     return base64.b64encode(text.encode()).decode()
 
 
-def json_names_may_have_any_letter_case(folder, program):
-    member = alone(folder, program)
+@corrects("In JSON, names in another letter case")
+def json_names_may_have_any_letter_case(folder):
+    member = alone(folder)
     judge(post(member, "lease/grant", {"ttl": 600, "unknown": 1})[1][0]["TTL"], "600", "the TTL")
     post(member, "auth/role/add", {"name": "r"})
     post(member, "auth/role/grant", {"name": "r", "perm": {"permType": "write", "key": b64("k")}})
@@ -323,15 +356,17 @@ def json_names_may_have_any_letter_case(folder, program):
           "the permission")
 
 
-def an_unknown_enum_name_is_refused(folder, program):
-    status, _ = post(alone(folder, program), "kv/txn", {
+@corrects("In JSON, an unknown enum name")
+def an_unknown_enum_name_is_refused(folder):
+    status, _ = post(alone(folder), "kv/txn", {
         "compare": [{"key": b64("k"), "result": "NOTEQUAL"}],
         "success": [{"request_put": {"key": b64("k")}}]})
     judge(status, 400, "the status")
 
 
-def a_second_json_object_is_refused(folder, program):
-    member = alone(folder, program)
+@corrects("A second JSON object")
+def a_second_json_object_is_refused(folder):
+    member = alone(folder)
     put = json.dumps({"key": b64("k")})
     for rest in (put, ',"lease":7}'):
         judge(post(member, "kv/put", put + rest)[0], 400, rest)
@@ -339,8 +374,9 @@ def a_second_json_object_is_refused(folder, program):
     expect(post(member, "kv/put", put + "}\n")[0], 200)
 
 
-def a_json_stream_drops_no_request(folder, program):
-    member = alone(folder, program)
+@corrects("A JSON stream drops")
+def a_json_stream_drops_no_request(folder):
+    member = alone(folder)
     renewal = json.dumps({"ID": grant(member)})
     judge(len(post(member, "lease/keepalive", f"{renewal},{renewal}")[1]), 2, "the responses")
     last = post(member, "lease/keepalive", renewal + '{"ID":"seven"}')[1][-1]
@@ -354,27 +390,17 @@ CASES = (a_comparison_without_operations_is_current, time_to_live_is_current,
          an_implied_order_comes_before_the_limit, a_stream_refuses_an_implied_order,
          a_malformed_comparison_is_refused, a_negative_revision_in_a_transaction_is_the_current_one,
          the_hash_at_a_negative_revision_is_the_current_one, keys_only_reports_leases,
-         json_names_may_have_any_letter_case,
+         the_hash_stays_current_after_a_compaction_at_0, a_put_of_a_deleted_value_is_refused,
+         a_long_name_is_refused, json_names_may_have_any_letter_case,
          an_unknown_enum_name_is_refused, a_second_json_object_is_refused,
          a_json_stream_drops_no_request)
 # These have a unit test too, and take seconds.
 SLOW = (the_list_of_leases_is_current, an_overdue_lease_is_not_reported_as_gone)
 
 
-def upstream_fails(folder, case):
-    """Two of the faults need a race, so a case gets several tries."""
-    for attempt in range(5):
-        try:
-            case(f"{folder}/{attempt}", upstream())
-        except Wrong:
-            return
-    raise AssertionError("upstream has passed")
-
-
 def register(tap):
     tap.case("answers: a write with a response above 2 GiB is reported as applied",
-             a_write_with_a_response_above_2_gib_is_reported_as_applied, None)
+             a_write_with_a_response_above_2_gib_is_reported_as_applied)
     for case in CASES:
         name = case.__name__.replace("_", " ")
-        (tap.long_case if case in SLOW else tap.case)(f"answers: {name}", case, None)
-        tap.long_case(f"answers: upstream fails: {name}", upstream_fails, case)
+        (tap.long_case if case in SLOW else tap.case)(f"answers: {name}", case)

@@ -8,8 +8,9 @@ import struct
 import urllib.request
 
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, last_release, upstream
+from corrections import corrects, judge
 from divergence import expect_aside, mark, start
-from harness import DEADLINE_S, expect, expect_in, until
+from harness import DEADLINE_S, SERVER, expect, expect_in, until
 from ports import free_port
 from recovery import LAX
 
@@ -42,14 +43,15 @@ def end_wal_after_last(member, text):
         segment.write(bytes(offset - end))
 
 
+@corrects("A minority can elect a leader")
 def two_of_five_elect_no_leader(folder, program=None):
     """`torn` has two promotions in its WAL, but not their commit. `behind` lacks a later put."""
     cluster = Cluster(folder, LAX, "--max-learners=2", "--pre-vote=false",
-                      programs=[None, program and program(), None]).start()
+                      programs=[SERVER, program() if program else SERVER, None]).start()
     first, behind, torn = cluster.members
     granted = f"received MsgVoteResp from {behind.hex_id}"
     cluster.make_leader(first)
-    learners = [cluster.add(learner=True).start() for _ in range(2)]
+    learners = [cluster.add(learner=True, program=SERVER).start() for _ in range(2)]
     cluster.expect_equal_hashes()
     torn.stop()
     store, saved = os.path.join(torn.data, "member/snap"), os.path.join(folder, "snap")
@@ -69,7 +71,7 @@ def two_of_five_elect_no_leader(folder, program=None):
     behind.spawn()
     torn.spawn()
     until(lambda: torn.log().count(granted) > 1 or "became leader" in torn.log(), "two elections")
-    expect("became leader" in torn.log(), False, "two of five voters elect a leader")
+    judge("became leader" in torn.log(), False, "two of five voters elect a leader")
     torn.kill()
     torn.flags = torn.flags[:-len(QUICK_ELECTIONS)]
     behind.kill()
@@ -80,6 +82,7 @@ def two_of_five_elect_no_leader(folder, program=None):
     cluster.expect_equal_hashes()
 
 
+@corrects("A new member that loses its WAL")
 def a_new_member_does_not_forget_that_it_served(folder):
     member = Cluster(folder, "--backend-batch-interval=1h", size=1).start()[0]
     member.insist("put", "a", "1")
@@ -87,9 +90,12 @@ def a_new_member_does_not_forget_that_it_served(folder):
     shutil.rmtree(os.path.join(member.data, "member/wal"))
     member.spawn()
     until(lambda: not member.running or "ready to serve" in member.log(), "the start's outcome")
+    if member.running:
+        judge(member.insist("get", "a"), "a\n1\n", "the key")
     expect_in("If the WAL is lost", member.log())
 
 
+@corrects("A purged WAL segment")
 def purged_segments_come_back(folder):
     """The segment gets the name of a later one, which saves writing those in between."""
     member = Cluster(folder, size=1).start()[0]
@@ -101,10 +107,15 @@ def purged_segments_come_back(folder):
     member.start().insist("put", "a", "1")
     member.kill()
     os.rename(segment, os.path.join(wal, f"{5:016x}-{0:016x}.wal"))
+    member.start().kill()
     for number in (2, 4):
         with open(os.path.join(wal, f"{number:016x}-{0:016x}.wal"), "wb") as stray:
             stray.write(early)
-        expect(member.start().insist("get", "a", "--print-value-only"), "1\n")
+        member.spawn()
+        until(lambda: not member.running or "ready to serve" in member.log(), "the start's outcome")
+        judge(not member.running and "crc mismatch" in member.log(), False, "a refused start")
+        expect(member.running, True, member.log())
+        expect(member.insist("get", "a", "--print-value-only"), "1\n")
         expect_in("ignoring old WAL segments before a gap", member.log())
         member.kill()
 
@@ -120,6 +131,7 @@ def copy_used(source, target):
         new.write(old.read(4 << 20))
 
 
+@corrects("After most volumes are rolled back")
 def a_snapshot_spares_the_last_copy(folder, restarted):
     """If the cluster was `restarted` after the copy, both branches begin a term at one index."""
     cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS).start()
@@ -142,7 +154,7 @@ def a_snapshot_spares_the_last_copy(folder, restarted):
     put_keys(rewound[0], "new", SNAPSHOT_LAG)
     ahead.spawn()
     until(lambda: mark(ahead) or "applied snapshot" in ahead.log(), "the snapshot's outcome")
-    expect("applied snapshot" in ahead.log(), False, "the snapshot has replaced the store")
+    judge("applied snapshot" in ahead.log(), False, "the snapshot has replaced the store")
     expect_aside(ahead, "data")
     expect_in("they have committed different entries", ahead.log())
     rewound[0].insist("put", "still", "serving")

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
+from corrections import corrects, judge
 from divergence import backup, restore
 from empty import FORCE, cover, expect_end_for_the_volume, expect_logged, wipe
 from harness import SERVER, expect, expect_in, tree, until
@@ -18,11 +19,14 @@ def ours():
 
 
 def expect_waiting(member, absent):
+    until(lambda: INCOMPLETE in member.log() or READY in member.log(), f"the decision of {member}")
+    judge(READY in member.log(), False, f"whether {member} serves an empty store")
     expect_logged(member, f'{INCOMPLETE},"waits-for":"{absent}={absent.peer_url}"')
     expect_in("set --bootstrap-with-majority", member.log())
     expect((READY in member.log(), "starting a new election" in member.log()), (False, False))
 
 
+@corrects("A majority that starts without its volumes")
 def two_start_without_their_volumes(folder, third=ours):
     cluster = Cluster(folder, *QUICK_ELECTIONS, programs=[None, None, third()]).start()
     *empty, keeper = cluster.members
@@ -97,7 +101,8 @@ def regrown(folder, program=None):
     for _ in range(2):
         cluster.add(program=program).start()
     first.stop()
-    first.program = SERVER
+    if program:
+        first.program = SERVER
     cluster[1].insist("put", "a", "new")
     return cluster, first
 
@@ -106,10 +111,15 @@ def member_count(member):
     return len(member.insist("member", "list").splitlines())
 
 
+@corrects("A forgotten `--force-new-cluster`")
 def the_flag_is_forgotten(folder, earlier=ours):
     cluster, first = regrown(folder, earlier())
     before = tree(f"{first.data}/member/wal")
     store = Path(first.data, "member/snap/db").read_bytes()
+    first.spawn()
+    until(lambda: not first.running or READY in first.log(), "the start's outcome")
+    if first.running:
+        judge(first.insist("get", "a"), "a\nnew\n", "the key at the forced member")
     for _ in range(2):
         line = refusal(first)
         for text in (LEFT_OVER, "remove --force-new-cluster", "--allow-repeated-force"):

@@ -4,6 +4,7 @@ import http.server
 import threading
 
 from cluster import QUICK_ELECTIONS, READY, Cluster, ClusterMember, release, upstream
+from corrections import corrects, judge
 from harness import expect, tree, until
 from rejoin import expect_back, expect_idle, listed, started, waits_for, wipe
 
@@ -36,6 +37,7 @@ def web_server(port, status):
             server.shutdown()
 
 
+@corrects("A web server that responds with 403")
 def a_web_server_removes_nobody(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     *healthy, down = cluster.members
@@ -46,7 +48,8 @@ def a_web_server_removes_nobody(folder):
                   sum((path != "/raft") == (r != "/raft") for path in paths) >= REQUESTS,
                   f"requests that get {status}")
         for member in healthy:
-            expect("permanently removed" in member.log(), False, f"{member} after {status}")
+            judge("permanently removed" in member.log(), False, f"{member} after {status}")
+        for member in healthy:
             member.insist("put", "a", str(status))
     expect(down.start().insist("get", "a"), "a\n410\n")
 

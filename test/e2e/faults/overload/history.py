@@ -6,7 +6,8 @@ import os
 import time
 from pathlib import Path
 
-from cluster import Cluster, upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
+from corrections import corrects, judge
 from harness import PATIENCE, SERVER, Member, expect, expect_in, until
 from kit import EXHAUSTED, IN_USE, KIB, MIB, NO_SPACE, QUICK, QUOTA_COMPACTIONS
 from raw import Raw, message, op_put
@@ -186,6 +187,31 @@ def restarts_do_not_stop_compaction_by_age(folder):
     until(compacts_in_a_short_life, "a compaction")
 
 
+def compacts_during_a_lease(member: Member, ttl_s: int) -> bool:
+    """The lease serves as a clock that upstream has too."""
+    lease = member.insist("lease", "grant", str(ttl_s)).split()[1]
+    member.insist("put", "a", "1")
+    until(lambda: member.metric(COMPACTED) > 0
+          or "expired" in member.insist("lease", "timetolive", lease), "its end", pause_s=0.2)
+    return member.metric(COMPACTED) > 0
+
+
+@corrects("A member that restarts more often than its retention")
+def short_lives_add_up_to_the_retention(folder: str) -> None:
+    m = Cluster(folder, "--auto-compaction-retention=8s", *QUICK_ELECTIONS, size=1)[0]
+    for _ in range(16):
+        if compacted := compacts_during_a_lease(m.start(), 1):
+            break
+        m.kill()
+    judge(compacted, True, "whether the member has compacted")
+
+
+@corrects("A duration as the retention")
+def a_duration_compacts_in_revision_mode(folder: str) -> None:
+    m = Cluster(folder, "--auto-compaction-mode=revision", "--auto-compaction-retention=1s", size=1)
+    judge(compacts_during_a_lease(m.start()[0], 10), True, "whether the member has compacted")
+
+
 def fill_with_small_keys(member, key_bytes):
     """Neighbours in the store belong to three directories. The keys do not compress."""
     with Raw(member.endpoint) as raw:
@@ -230,7 +256,8 @@ def register(tap):
         tap.case(f"history: {case.__name__.replace('_', ' ')}", case)
     for case in (a_burst_raises_an_alarm_that_ends_by_itself, small_values_leave_every_page_in_use,
                  a_follower_compacts_under_an_upstream_leader, live_keys_fill_the_store,
-                 small_keys_are_deleted_beside_compressed_values):
+                 small_keys_are_deleted_beside_compressed_values,
+                 short_lives_add_up_to_the_retention, a_duration_compacts_in_revision_mode):
         tap.long_case(f"history: {case.__name__.replace('_', ' ')}", case)
     for key_bytes in (70, 1000):
         tap.long_case(f"history: all keys of {key_bytes} bytes are deleted, and tombstones go",

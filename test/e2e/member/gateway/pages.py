@@ -10,6 +10,7 @@ import subprocess
 import threading
 
 import foreign
+from corrections import corrects, judge
 from harness import DEADLINE_S, Member, Skip, expect, expect_in, until
 from web import add_cases, b64, call, put, raw, send
 
@@ -57,11 +58,12 @@ def upgrade(member, host, origin):
         return int(stream.readline().split()[1])
 
 
+@corrects("Any web page")
 def a_foreign_page_is_refused_by_default(folder):
-    m = Member(folder, "--enable-v2").start()
+    m = Member(folder, env={"ETCD_ENABLE_V2": "true"}).start()
     put(m, "k", "v")
     status, body = try_to_delete(m, EVIL)
-    expect((status, has_key(m)), (403, True))
+    judge((status, has_key(m)), (403, True))
     expect_in("--cors", body)
     expect(upgrade(m, m.endpoint, EVIL["Origin"]), 403)
     expect(upgrade(m, "any.example:1", "http://any.example:1"), 101)
@@ -73,12 +75,13 @@ def a_foreign_page_is_refused_by_default(folder):
     expect(m.http("/members", port=m.peer_port, headers=EVIL)[0], 403)
 
 
+@corrects("A web page can reach a member by DNS rebinding")
 def a_browser_must_use_a_known_name(folder):
     m = Member(folder, "--advertise-client-urls=http://etcd.example:1").start()
     put(m, "k", "v")
     rebound = {**BROWSER, "Host": "evil.example:2379", "Origin": "http://evil.example:2379"}
     status, body = try_to_delete(m, rebound)
-    expect((status, has_key(m)), (421, True))
+    judge((status, has_key(m)), (421, True))
     expect_in('--host-whitelist "evil.example"', body)
     expect(m.http("/raft", method="POST", port=m.peer_port, headers=rebound)[0], 403)
     for path in ("/health", "/livez", "/readyz", "/metrics"):

@@ -1,5 +1,5 @@
 """Faults of upstream in watches, locks, elections and the proxy. Each case judges by what the API
-promises. The long form also runs it with upstream's programs, where it must fail."""
+promises."""
 import os
 import random
 import re
@@ -7,23 +7,22 @@ import shutil
 import signal
 import struct
 import time
-from unittest import mock
 
 import cluster
 import harness
 from auth_api import OK, run
 from background import Background
+from corrections import corrects, judge, program
 from departures import Barrier
-from harness import BIN, DEADLINE_S, PATIENCE, expect, until
+from harness import DEADLINE_S, PATIENCE, expect, until
 from keep_alives import RECEIVED, KeepAlive
 from leasing import FLAG as LEASING
 from leasing import own
-from proxied import (CLIENTS, Ended, Proxy, Stream, Watch, cached, client, member, pairs, paused,
-                     plain, revision, watches_at)
+from proxied import (Ended, Proxy, Stream, Watch, cached, client, member, pairs, paused, plain,
+                     revision, watches_at)
 from raw import kvs, message, one, op_delete, op_put, op_range, op_txn, varint
 
 LOCK, ELECTION = "/v3lockpb.Lock/", "/v3electionpb.Election/"
-SETTINGS = {"ctl": os.path.join(BIN, "etcd-ctl")}
 INVALID_ARGUMENT = 3
 EXPIRED = (2, "mutex: session is expired")
 IGNORE_VALUE = (5, True)
@@ -58,14 +57,16 @@ def expect_progress(watch, direct):
     direct.put("k")
     while not seen[-1].events:
         seen.append(watch.next())
-    expect([r.revision for r in seen if r.id == -1], [now], "the progress responses")
+    judge([r.revision for r in seen if r.id == -1], [now], "the progress responses")
 
 
+@corrects("A progress request gets no response if")
 def progress_is_reported_to_a_watcher_of_the_next_revision(folder):
     m, direct = alone(folder)
     expect_progress(Watch(m).create("k", start=revision(direct.put("k")) + 1), direct)
 
 
+@corrects("A progress request gets no response beside")
 def progress_is_reported_beside_a_compacted_watcher(folder):
     m, direct = alone(folder)
     direct.put("k")
@@ -76,6 +77,7 @@ def progress_is_reported_beside_a_compacted_watcher(folder):
     expect_progress(watch, direct)
 
 
+@corrects("A watch at the compacted revision")
 def a_watch_at_the_compacted_revision_misses_no_event(folder):
     m, proxy, direct, _ = behind_proxy(folder)
     twice = revision(direct.txn([], [op_txn([], [op_put("k")]), op_txn([], [op_delete("k")])]))
@@ -84,10 +86,11 @@ def a_watch_at_the_compacted_revision_misses_no_event(folder):
     direct.compact(twice, physical=True)
     for server in (m, proxy):
         response = Watch(server).create("k", start=twice).next()
-        expect((response.events, response.compacted), ([], twice + 1))
+        judge((response.events, response.compacted), ([], twice + 1))
         expect(Watch(server).create("k", start=twice + 1).values(1), ["next"])
 
 
+@corrects("A watcher that reuses the ID")
 def a_reused_watch_id_gets_no_event_of_the_canceled_watcher(folder):
     m, direct = alone(folder)
     watch = Watch(m).create("old", id=1)
@@ -98,7 +101,7 @@ def a_reused_watch_id_gets_no_event_of_the_canceled_watcher(folder):
         watch.request("new", id=1, start=revision(direct.put("new")))
     while not watch.next().created:
         pass
-    expect([event.key for event in watch.next().events], ["new"])
+    judge([event.key for event in watch.next().events], ["new"])
 
 
 def outdate_a_page(m):
@@ -118,6 +121,7 @@ def outdate_a_page(m):
             file.write(struct.pack("<H", length - record))
 
 
+@corrects("A watch skips the events of a page")
 def a_watch_does_not_skip_an_outdated_page(folder):
     m, direct = alone(folder)
     values = random.Random(1)
@@ -130,7 +134,7 @@ def a_watch_does_not_skip_an_outdated_page(folder):
             seen += [event.revision for event in watch.next().events]
     except Ended:
         pass
-    expect(seen, list(range(2, 2 + len(seen))), "the events before the end")
+    judge(seen, list(range(2, 2 + len(seen))), "the events before the end")
     expect("missing or outdated" in m.log(), True, m.log()[-2000:])
 
 
@@ -175,9 +179,9 @@ def begin(server, path, *fields):
     return call
 
 
-def command(server, *words, program=None):
-    program = program or SETTINGS["ctl"]
-    return Background(server.folder, [program, f"--endpoints={server.endpoint}", *PATIENCE, *words])
+def command(server, *words, ctl=None):
+    ctl = ctl or program("etcd-ctl")
+    return Background(server.folder, [ctl, f"--endpoints={server.endpoint}", *PATIENCE, *words])
 
 
 def await_waiter(m, begins):
@@ -196,11 +200,12 @@ def crowd(direct):
             expect(direct.txn([], [op_put(key, "other") for key in names[at:at + 128]]).status, OK)
 
 
+@corrects("Leader and Observe of `svc`")
 def an_election_ignores_the_names_below_it(folder):
     m, direct = alone(folder)
     campaign(direct, "svc/shard1", "other")
     crowd(direct)
-    expect(direct.call(ELECTION + "Leader", message((1, "svc"))).status, (2, "election: no leader"))
+    judge(direct.call(ELECTION + "Leader", message((1, "svc"))).status, (2, "election: no leader"))
     observer = begin(m, ELECTION + "Observe", (1, "svc"))
     listener = command(m, "elect", "-l", "svc")
     until(lambda: watches_at(m) == 2, "both observers")
@@ -217,13 +222,14 @@ def an_election_ignores_the_names_below_it(folder):
     expect(listener.wait_for("second").split()[1::2], ["first", "second"])
 
 
+@corrects("The only contender for `svc`")
 def a_lock_ignores_the_names_below_it(folder):
     m, direct = alone(folder)
     campaign(direct, "svc/shard1")
     request = ((1, "svc"), (2, grant(direct)))
     call = begin(m, LOCK + "Lock", *request)
     until(lambda: watches_at(m) > 0 or call.child.poll() is not None, "a response or a wait")
-    expect(watches_at(m), 0, "the only contender waits")
+    judge(watches_at(m), 0, "the only contender waits")
     key = one(call.receive(), 2)
     expect(one(direct.call(LOCK + "Lock", message(*request)).body, 2), key, "a repeat")
     expect(m.ctl("lock", "--try", "svc", "true", check=False).returncode, 9)
@@ -258,7 +264,7 @@ def locks_exclude_upstreams_behind_another_name(folder):
     kinds = [lambda name, m=m: begin(m, LOCK + "Lock", (1, name), (2, grant(direct)))
              for m in (ours, theirs)]
     kinds += [lambda name: command(ours, "lock", name),
-              lambda name: command(ours, "lock", name, program=etcdctl)]
+              lambda name: command(ours, "lock", name, ctl=etcdctl)]
 
     def watches():
         return watches_at(ours) + watches_at(theirs)
@@ -286,6 +292,7 @@ def locks_exclude_upstreams_behind_another_name(folder):
         until(lambda: watches() == 0, "the end of their watches")
 
 
+@corrects("Observe and `elect --listen` skip")
 def a_slow_observer_sees_every_value_of_a_successor(folder):
     m, direct = alone(folder)
     direct.put("e/1")
@@ -301,9 +308,10 @@ def a_slow_observer_sees_every_value_of_a_successor(folder):
     for _ in range(BACKLOG_MIB):
         observer.receive()
     for value in (b"first", b"second"):
-        expect(one(one(observer.receive(), 2), 5), value)
+        judge(one(one(observer.receive(), 2), 5), value)
 
 
+@corrects("Observe and `elect --listen` skip")
 def a_listener_prints_every_value_of_a_successor(folder):
     m, direct = alone(folder)
     direct.put("e/1", "old")
@@ -313,26 +321,29 @@ def a_listener_prints_every_value_of_a_successor(folder):
         direct.put("e/2", "first")
         direct.delete("e/1")
         direct.put("e/2", "second")
-    expect(listener.wait_for("second").split()[-5::2], ["old", "first", "second"])
+    judge(listener.wait_for("second").split()[-5::2], ["old", "first", "second"])
 
 
+@corrects("Proclaim without a revision")
 def a_deposed_leader_cannot_proclaim_without_a_revision(folder):
     _, direct = alone(folder)
     leader = campaign(direct, "e")
     resign(direct, leader)
     for more in ((), ((4, one(leader, 4)),)):
         request = message((1, message((1, "e"), (2, one(leader, 2)), *more)), (2, "again"))
-        expect(direct.call(ELECTION + "Proclaim", request).code, INVALID_ARGUMENT)
+        judge(direct.call(ELECTION + "Proclaim", request).code, INVALID_ARGUMENT)
     expect(pairs(direct.range("e/", "e0")), [])
 
 
+@corrects("Resign without a revision")
 def resign_without_a_revision_is_refused(folder):
     _, direct = alone(folder)
     leader = campaign(direct, "e")
     without = message((1, "e"), (2, one(leader, 2)), (4, one(leader, 4)))
-    expect(resign(direct, without).code, INVALID_ARGUMENT)
+    judge(resign(direct, without).code, INVALID_ARGUMENT)
 
 
+@corrects("A read at the revision of Campaign's response")
 def campaign_has_the_revision_of_the_election(folder):
     m, direct = alone(folder)
     leader = campaign(direct, "e")
@@ -340,18 +351,27 @@ def campaign_has_the_revision_of_the_election(folder):
     direct.put("state", "last")
     resign(direct, leader)
     elected = one(one(waiter.receive(), 1), 3)
-    expect(pairs(direct.range("state", b"", (4, elected))), [("state", "last")])
+    judge(pairs(direct.range("state", b"", (4, elected))), [("state", "last")])
 
 
+def judge_expired(waiter: Stream) -> None:
+    try:
+        judge(waiter.receive(), None, "a grant")
+    except Ended as ended:
+        expect(ended.args, EXPIRED)
+
+
+@corrects("A candidate whose lease has ended")
 def a_candidate_whose_lease_has_ended_is_not_elected(folder):
     m, direct = alone(folder)
     leader, lease = campaign(direct, "e"), grant(direct)
     waiter = await_waiter(m, lambda: begin(m, ELECTION + "Campaign", (1, "e"), (2, lease)))
     direct.lease("Revoke", (1, lease))
     resign(direct, leader)
-    expect(waiter.end(), EXPIRED)
+    judge_expired(waiter)
 
 
+@corrects("A waiter whose key was deleted")
 def a_waiter_whose_key_was_created_again_does_not_get_the_lock(folder):
     m, direct = alone(folder)
     holder, lease = campaign(direct, "l"), grant(direct)
@@ -360,7 +380,7 @@ def a_waiter_whose_key_was_created_again_does_not_get_the_lock(folder):
     direct.put("l/1", "the next holder")
     direct.put(f"l/{lease:x}", "", (3, lease))  # as a second call with that lease does
     resign(direct, holder)
-    expect(waiter.end(), EXPIRED)
+    judge_expired(waiter)
 
 
 def waiter_without_a_lease(m, direct):
@@ -371,6 +391,7 @@ def waiter_without_a_lease(m, direct):
     return holder, waiter, lambda: one(direct.lease("TimeToLive", (1, lease)).body, 3)
 
 
+@corrects("The lease of a Lock without a lease")
 def a_lock_without_a_lease_is_held_for_a_whole_ttl(folder):
     m, direct = alone(folder)
     holder, waiter, ttl = waiter_without_a_lease(m, direct)
@@ -379,27 +400,29 @@ def a_lock_without_a_lease_is_held_for_a_whole_ttl(folder):
     resign(direct, holder)
     waiter.receive()
     left = ttl()
-    expect(left + time.monotonic() - released >= 59, True, f"{left} s are left")
+    judge(left + time.monotonic() - released >= 59, True, f"{left} s are left")
 
 
+@corrects("The lease of a Lock without a lease")
 def a_lock_without_a_lease_keeps_it_while_it_waits(folder):
     m, direct = alone(folder)
     _, _, ttl = waiter_without_a_lease(m, direct)
     seen = [ttl()]
     until(lambda: seen.append(ttl()) or not 30 < seen[-1] <= seen[-2], "a renewal", pause_s=0.5)
-    expect(seen[-1] > seen[-2], True, f"the remaining TTLs: {seen}")
+    judge(seen[-1] > seen[-2], True, f"the remaining TTLs: {seen}")
 
 
 # --- the proxy ------------------------------------------------------------------------------------
 
 
+@corrects("The proxy applies no namespace")
 def locks_and_elections_stay_inside_the_namespace(folder):
     _, proxy, direct, through = behind_proxy(folder, "--namespace=ns/")
     for name in ("l", ""):
         lease = grant(through)
         key = one(through.call(LOCK + "Lock", message((1, name), (2, lease))).body, 2)
         expect(key.decode(), f"{name}/{lease:x}")
-        expect(pairs(direct.range(b"\0", b"\0")), [(f"ns/{name}/{lease:x}", "")])
+        judge(pairs(direct.range(b"\0", b"\0")), [(f"ns/{name}/{lease:x}", "")])
         expect(proxy.ctl("lock", "--try", name, "true", check=False).returncode, 9)
         expect(through.call(LOCK + "Unlock", message((1, key))).status, OK)
     campaign(direct, "e", "outside")
@@ -415,35 +438,39 @@ def locks_and_elections_stay_inside_the_namespace(folder):
     expect([value for _, value in pairs(direct.range(b"\0", b"\0"))], ["outside"])
 
 
+@corrects("A leasing proxy executes")
 def a_leasing_proxy_executes_a_write_once(folder):
     _, _, direct, through = behind_proxy(folder, LEASING)
     through.put("a")
-    expect([kv[4] for kv in kvs(direct.range("a").body)], [1], "the versions")
+    judge([kv[4] for kv in kvs(direct.range("a").body)], [1], "the versions")
     expect(one(through.delete("a").body, 2), 1, "the number of deleted keys")
 
 
+@corrects("A leasing proxy compares")
 def a_leasing_proxy_compares_an_absent_key_as_a_member_does(folder):
     _, _, direct, through = behind_proxy(folder, LEASING)
     own(through, direct, "a")
     has_version_3 = message((3, "a"), (4, 3))
-    expect(one(through.txn([has_version_3], [op_range("a")]).body, 2), 0, "succeeded")
+    judge(one(through.txn([has_version_3], [op_range("a")]).body, 2), 0, "succeeded")
 
 
+@corrects("A leasing proxy serves")
 def a_leasing_proxy_keeps_the_value_that_a_put_ignores(folder):
     _, _, direct, through = behind_proxy(folder, LEASING)
     direct.put("a", "kept")
     own(through, direct, "a")
     expect(through.put("a", "", IGNORE_VALUE).status, OK)
-    expect(pairs(through.range("a")), [("a", "kept")])
+    judge(pairs(through.range("a")), [("a", "kept")])
 
 
+@corrects("A leasing proxy reports")
 def a_leasing_proxy_sees_the_key_of_a_lock(folder):
     _, _, direct, through = behind_proxy(folder, LEASING)
     lease = grant(direct)
     key = f"l/{lease:x}"
     until(lambda: not pairs(through.range(key)) and pairs(direct.range(f"owner/{key}")), "an owner")
     through.call(LOCK + "Lock", message((1, "l"), (2, lease)))
-    expect(pairs(through.range(key)), [(key, "")])
+    judge(pairs(through.range(key)), [(key, "")])
 
 
 class ResponseBarrier(Barrier):
@@ -451,6 +478,7 @@ class ResponseBarrier(Barrier):
         super().copy(source, target, not inspects)
 
 
+@corrects("A keep-alive after a revocation")
 def a_keep_alive_after_a_revocation_gets_no_earlier_response(folder):
     m, direct = alone(folder)
     lease = grant(direct)
@@ -462,9 +490,10 @@ def a_keep_alive_after_a_revocation_gets_no_earlier_response(folder):
     stream.ask(lease)
     until(lambda: proxy.metric(RECEIVED) == 2, "the second request")
     barrier.opened.set()
-    expect([stream.next()[1] for _ in range(2)], [3600, 0])
+    judge([stream.next()[1] for _ in range(2)], [3600, 0])
 
 
+@corrects("The cache serves an old value")
 def the_cache_shows_a_write_past_the_proxy_within_a_second(folder):
     _, _, direct, through = behind_proxy(folder)
     direct.put("k", "old")
@@ -475,31 +504,18 @@ def the_cache_shows_a_write_past_the_proxy_within_a_second(folder):
     def is_new():
         asked = time.monotonic()
         new = pairs(cached(through, "k")) == [("k", "new")]
-        expect(new or asked < written + 1, True, "the old value, in a read a second later")
+        judge(new or asked < written + 1, True, "the old value, in a read a second later")
         return new
 
     until(is_new, "the new value", pause_s=0.05)
 
 
+@corrects("A put through the proxy")
 def a_put_ends_the_cached_read_of_an_open_range(folder):
     _, _, _, through = behind_proxy(folder)
     cached(through, "a", b"\0")
     through.put("k", "new")
-    expect(pairs(cached(through, "a", b"\0")), [("k", "new")])
-
-
-def fails_on_upstream(folder, case):
-    with mock.patch.object(harness, "SERVER", cluster.upstream()), CLIENTS:
-        ctl = mock.patch.dict(SETTINGS, ctl=cluster.upstream("ETCDCTL_PEER"))
-        with mock.patch("proxied.member_program", cluster.upstream), ctl:
-            try:
-                case(folder)
-            except AssertionError as error:
-                if str(error).startswith("not within"):  # no case shows its fault by a timeout
-                    raise
-                print(f"# upstream: {' '.join(str(error).split())[:200]}")
-                return
-    raise AssertionError("upstream no longer has this fault")
+    judge(pairs(cached(through, "a", b"\0")), [("k", "new")])
 
 
 SHORT = [progress_is_reported_to_a_watcher_of_the_next_revision,
@@ -529,7 +545,6 @@ def register(tap):
 
     for case in (*SHORT, *LONG):
         (tap.case if case in SHORT else tap.long_case)(title(case), plain, case)
-        tap.long_case(f"fails on upstream, {title(case)}", fails_on_upstream, case)
     for case in (a_waiter_finds_the_holder_behind_another_name,
                  the_revisions_that_a_restore_skips_are_not_damage):
         tap.case(title(case), plain, case)

@@ -11,6 +11,7 @@ from unittest import mock
 import auth_api as api
 import cluster
 import harness
+from corrections import program
 from harness import BIN, DEADLINE_S, HELPERS, Member, expect, until
 from pki import Authority
 from ports import free_port
@@ -126,7 +127,7 @@ class Proxy(Member):
 
 
 def member_program():
-    return SETTINGS["member"] or os.path.join(HELPERS, "etcd-server")
+    return SETTINGS["member"] or program("etcd-server", HELPERS)
 
 
 def member(folder, *flags, name="default"):

@@ -8,6 +8,7 @@ from functools import partial
 from auth_api import (BAD_TOKEN, CHEAP, NO_USER, OK, OLD_REVISION, ROOT, Api, Background, run,
                       secured)
 from cluster import Cluster, upstream
+from corrections import corrects, judge
 from harness import expect, until
 from jwts import key_flag, write
 from lagging import sent_while_it_lags, started_calls, with_follower
@@ -21,6 +22,7 @@ COMPACT = (KV + "Compact", message((1, 2)))
 DISARM = (MAINTENANCE + "Alarm", message((1, 2), (2, 1), (3, 1)))
 
 
+@corrects("An old JWT of root")
 def an_old_jwt_does_nothing(folder):
     with secured(folder, key_flag(folder, "HS256")) as (member, api):
         old, deleted = api.token, api.login("alice")
@@ -33,7 +35,7 @@ def an_old_jwt_does_nothing(folder):
             member.start()
         with Api(member) as api:
             for request in (TAKE_BACK, REVOKE, COMPACT, DISARM, (MAINTENANCE + "Snapshot",)):
-                expect(api.call(*request, token=old).status, OLD_REVISION, request[0])
+                judge(api.call(*request, token=old).status, OLD_REVISION, request[0])
             expect(api.lease("Grant", (1, 60), token=deleted).status, OLD_REVISION)
             expect(api.auth("UserList", token=new).status, OK)
 
@@ -50,6 +52,18 @@ def a_watch_resumes_with_the_new_password(folder):
             expect(api.put("a", "after").status, OK)
             watch.wait_for("after")
             expect(watch.output(), "PUT\na\nbefore\nPUT\na\nafter\n")
+
+
+@corrects("A watch gets new data after its user has been deleted")
+def a_watch_ends_with_its_user(folder: str) -> None:
+    with secured(folder) as (member, api):
+        expect(api.put("a", "before").status, OK)
+        with Background(member, "--user=alice:alice-secret", "watch", "a", "--rev=1") as watch:
+            watch.wait_for("before")
+            api.must("UserDelete", (1, "alice"))
+            expect(api.put("a", "after").status, OK)
+            until(lambda: watch.child.poll() is not None or "after" in watch.output(), "its end")
+            judge("a\nafter" in watch.output(), False, watch.output())
 
 
 def a_lagging_member_refuses_an_old_root(folder, jwt):
@@ -72,6 +86,7 @@ def a_lagging_member_refuses_an_old_root(folder, jwt):
                    OLD_REVISION if jwt else BAD_TOKEN, request[0])
 
 
+@corrects("A lagging member grants a lease")
 def a_lagging_member_changes_no_lease(folder: str) -> None:
     """Apply checks nothing about a lease without keys."""
     with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
@@ -92,8 +107,8 @@ def a_lagging_member_changes_no_lease(folder: str) -> None:
             return answer.code != UNAVAILABLE and answer.status
         for anonymous, denial in ((False, BAD_TOKEN), (True, NO_USER)):
             for request in (GRANT, REVOKE):
-                expect(until(partial(outcome, request, anonymous), "a response in time"), denial,
-                       request[0])
+                judge(until(partial(outcome, request, anonymous), "a response in time"), denial,
+                      request[0])
 
 
 def a_waiting_grant_outlasts_an_election(folder: str) -> None:
@@ -129,6 +144,7 @@ def a_jwt_ends_with_a_restore(folder: str) -> None:
                [BAD_TOKEN, BAD_TOKEN, OK])
 
 
+@corrects("An expired simple token")
 def an_expired_token_stays_expired(folder, how):
     cluster = Cluster(folder, CHEAP, "--auth-token-ttl=2").start()
     leader, absent = cluster.leader(), cluster.followers()[0]
@@ -140,7 +156,7 @@ def an_expired_token_stays_expired(folder, how):
         until(lambda: api.range("a", token=token).status == BAD_TOKEN, "its end", pause_s=2.1)
         (absent.resume if how == "paused" else absent.start)()
         with Patient(absent) as there:
-            expect(there.range("a", token=token).status, BAD_TOKEN)
+            judge(there.range("a", token=token).status, BAD_TOKEN)
             until(lambda: there.range("a", token=api.login("root")).status == OK, "a new token")
 
 
@@ -160,6 +176,7 @@ def upstreams_tokens_work(folder, jwt):
 def register(tap):
     tap.case("ending: an old JWT does nothing", an_old_jwt_does_nothing)
     tap.case("ending: a watch resumes with the new password", a_watch_resumes_with_the_new_password)
+    tap.long_case("ending: a watch ends with its user", a_watch_ends_with_its_user)
     tap.case("ending: a JWT ends with a restore", a_jwt_ends_with_a_restore)
     tap.case("ending: a lagging member changes no lease", a_lagging_member_changes_no_lease)
     tap.case("ending: a waiting grant outlasts an election", a_waiting_grant_outlasts_an_election)
@@ -168,6 +185,6 @@ def register(tap):
             f"ending: a lagging member refuses an old root, {kind}",
             a_lagging_member_refuses_an_old_root, jwt)
         tap.long_case(f"ending: upstream's {kind} work", upstreams_tokens_work, jwt)
-    for how in ("paused", "restarted"):
+    for how in ("restarted", "paused"):
         tap.long_case(f"ending: an expired token stays expired at a member that was {how}",
                       an_expired_token_stays_expired, how)

@@ -2,7 +2,9 @@
 import json
 
 from auth_api import DENIED, OK, READ, READWRITE, ROOT, secured
-from harness import expect, expect_in
+from builds import call
+from corrections import corrects, judge, program
+from harness import PATIENCE, expect, expect_in
 from raw import all_of, message, one
 
 
@@ -11,6 +13,7 @@ def permissions(api):
             for p in all_of(api.must("RoleGet", (1, "app")), 2)]
 
 
+@corrects("A grant that lowers a permission")
 def a_grant_that_would_not_replace_is_refused(folder):
     with secured(folder) as (member, api):
         def grant(kind, **metadata):
@@ -22,7 +25,7 @@ def a_grant_that_would_not_replace_is_refused(folder):
         expect(grant(READWRITE).status, OK, "a repeated grant")
         expect(grant(READWRITE, token=app).status, DENIED)
         expect(grant(READ, token=app).status, DENIED)
-        expect(grant(READ).code, 9)
+        judge(grant(READ).code, 9, permissions(api))
         expect_in("revoke the permission on this range, and then grant it again", grant(READ).text)
         expect(permissions(api), before)
         api.must("RoleRevokePermission", (1, "app"), (2, "/app/"), (3, "/app0"))
@@ -36,11 +39,13 @@ def a_grant_that_would_not_replace_is_refused(folder):
         expect(permissions(api), before, "auth apply widens such a range")
 
 
+@corrects("`role grant-permission`")
 def a_range_from_the_empty_key_keeps_its_end(folder):
     with secured(folder) as (member, api):
         api.must("RoleAdd", (1, "app"))
-        member.ctl(ROOT, "role", "grant-permission", "app", "read", "", "z")
-        expect(permissions(api), [(READ, b"\0", b"z")])
+        call(program("etcd-ctl"), f"--endpoints={member.endpoint}", *PATIENCE, ROOT, "role",
+             "grant-permission", "app", "read", "", "z")
+        judge(permissions(api), [(READ, b"\0", b"z")])
         member.ctl(ROOT, "role", "revoke-permission", "app", "", "z")
         expect(permissions(api), [])
 

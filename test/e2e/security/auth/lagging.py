@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import v2_api
 from auth_api import BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, Api
 from cluster import Cluster
+from corrections import corrects, judge
 from harness import expect, until
 from jwts import key_flag
 from raw import CLUSTER, KV, MAINTENANCE, message
@@ -14,7 +15,7 @@ from replicated import UNAVAILABLE, Patient
 
 def calm_cluster(folder, *flags):
     """Returns a cluster that its first member leads, and whose followers seek no election."""
-    cluster = Cluster(folder, CHEAP, "--io-threads=1", *flags, proxied=True)
+    cluster = Cluster(folder, CHEAP, *flags, env={"ETCD_IO_THREADS": "1"}, proxied=True)
     leader, *followers = cluster.members
     for member in followers:
         member.flags += ("--election-timeout=40000",)
@@ -113,6 +114,16 @@ def a_fresh_jwt_reads(folder):
         expect(answer.status, OK)
 
 
+@corrects("A lagging member refuses a new simple token")
+def a_fresh_simple_token_reads(folder: str) -> None:
+    with with_follower(folder) as (cluster, api, follower), Api(follower) as reader:
+        follower.insist("--user=root:root-secret", "get", "a")
+        answer = sent_while_it_lags(cluster, follower, lambda: api.login("root"),
+                                    lambda new: reader.range("a", b"", (7, True), token=new))
+        judge(answer.status == BAD_TOKEN, False, answer.status)
+        expect(answer.status, OK)
+
+
 def a_leader_names_the_token_that_it_has_forgotten(folder):
     cluster = Cluster(folder, CHEAP).start()
     follower, restarted = cluster.followers()
@@ -138,4 +149,5 @@ def register(tap):
              a_former_root_cannot_change_the_cluster)
     tap.case("lagging: a member without users lets no stranger compact",
              a_member_without_users_lets_no_stranger_compact)
+    tap.long_case("lagging: a fresh simple token reads", a_fresh_simple_token_reads)
     tap.case("lagging: a fresh JWT reads", a_fresh_jwt_reads)

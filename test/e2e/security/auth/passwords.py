@@ -2,7 +2,9 @@
 import base64
 
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, secured
-from harness import Member, expect, expect_in
+from builds import call
+from corrections import corrects, judge, program
+from harness import PATIENCE, Member, expect, expect_in
 from raw import message
 from tool import KNOWN_HASH
 
@@ -17,9 +19,11 @@ def encoded(text):
     return base64.b64encode(text.encode())
 
 
+@corrects("UserAdd ignores `hashedPassword`")
 def a_given_hash_is_stored_or_refused(folder):
     with secured(folder) as (_, api):
         api.must("UserAdd", (1, "bob"), (4, encoded(KNOWN_HASH)))
+        judge(api.try_login("bob", "").status, WRONG_PASSWORD, "a login without the password")
         api.must("UserAdd", (1, "dave"), (4, encoded(ARGON2_HASH)))
         bad = (encoded("secret"), KNOWN_HASH, encoded(KNOWN_HASH[:-1]), encoded(ARGON2_HASH[:30]),
                encoded(KNOWN_HASH.replace("05", "99")), encoded(KNOWN_HASH.replace(".", "!")))
@@ -32,23 +36,25 @@ def a_given_hash_is_stored_or_refused(folder):
                [OK, *[WRONG_PASSWORD] * 3])
 
 
+@corrects("A login with 72 right bytes")
 def a_longer_password_is_wrong_unless_it_may_have_been_stored(folder):
     with secured(folder) as (_, api):
         api.must("UserAdd", (1, "new"), (2, FULL))
         api.must("UserAdd", (1, "old"), (4, encoded(TRUNCATED_HASH)))
         longer = FULL + "chars after 72 are ignored"
-        expect([api.try_login(*login).status for login in (("new", FULL), ("new", longer),
-                                                           ("old", longer))],
-               [OK, WRONG_PASSWORD, OK])
+        expect(api.try_login("new", FULL).status, OK)
+        judge(api.try_login("new", longer).status, WRONG_PASSWORD)
+        expect(api.try_login("old", longer).status, OK)
 
 
+@corrects("`user passwd` reports success")
 def a_user_without_a_password_gets_none(folder):
     with secured(folder) as (member, api):
         api.must("UserAdd", (1, "cert"), (3, message((1, True))))
         before = member.ctl(ROOT, "auth", "status")
         done = member.ctl(ROOT, "user", "passwd", "cert", "--interactive=false", input="new\n",
                           check=False)
-        expect((done.returncode, done.stdout), (1, ""))
+        judge((done.returncode, done.stdout), (1, ""))
         expect_in("delete the user and add it again", done.stderr)
         status = api.auth("UserChangePassword", (1, "cert"), (3, encoded(KNOWN_HASH))).status
         expect((status[0], member.ctl(ROOT, "auth", "status")), (FAILED_PRECONDITION, before))
@@ -56,9 +62,14 @@ def a_user_without_a_password_gets_none(folder):
                         token=api.login("alice")).status, DENIED)
 
 
+@corrects("`user add --interactive=false`")
 def the_tool_stores_a_whole_line_or_nothing(folder):
     member = Member(folder, CHEAP).start()
-    member.ctl("user", "add", "bob", "--interactive=false", input="a long pass phrase\r\n")
+    call(program("etcd-ctl"), f"--endpoints={member.endpoint}", *PATIENCE, "user", "add", "bob",
+         "--interactive=false", input="a long pass phrase\r\n")
+    with Api(member) as api:
+        judge(api.enable().try_login("bob", "a").status, WRONG_PASSWORD, "the first word")
+        api.must("AuthDisable")
     rows = [(("add", "carol:"), "", "empty password")]
     for words in (("add", "carol"), ("passwd", "bob")):
         for flag in ("--interactive=false", "--interactive=true"):
@@ -69,10 +80,10 @@ def the_tool_stores_a_whole_line_or_nothing(folder):
         done = member.ctl("user", *words, input=lines, check=False)
         expect(done.returncode, 128, words)
         expect_in(error, done.stderr)
-    expect(member.ctl("user", "list"), "bob\n")
+    expect(member.ctl("user", "list"), "bob\nroot\n")
     with Api(member) as api:
-        expect([api.enable().try_login("bob", "a long pass phrase").status,
-                api.try_login("bob", "a").status], [OK, WRONG_PASSWORD])
+        api.must("AuthEnable")
+        expect(api.try_login("bob", "a long pass phrase").status, OK)
 
 
 def register(tap):

@@ -4,9 +4,10 @@ import json
 import signal
 import ssl
 
+from corrections import corrects, judge
 from harness import DEADLINE_S, expect, expect_in, until
 from pki import Authority, read, write
-from tls_members import LOOPBACK, TlsMember, client_context
+from tls_members import LOOPBACK, TlsMember, authority, client_context
 
 KEY = "aw=="
 
@@ -58,6 +59,23 @@ def open_connections_end(folder, of_intermediate):
     expect(len(m.logged("closing a connection whose certificate has been revoked")), 2)
 
 
+@corrects("A connection keeps writing after its certificate has been revoked")
+def no_put_follows_a_refused_handshake(folder: str) -> None:
+    """Without SIGHUP, which ends upstream's server."""
+    root = Authority(folder, "root")
+    thief = root.issue("thief")
+    crl = write(f"{folder}/crl", read(root.crl()))
+    # Upstream's JSON gateway connects to its own member, with the member's certificate.
+    trusted = write(f"{folder}/trusted", read(root.cert) + read(authority().cert))
+    m = TlsMember(folder, f"--trusted-ca-file={trusted}", f"--client-crl-file={crl}").start()
+    revoked = Holder(m, thief)
+    root.revoke(thief)
+    write(crl, read(root.crl()))
+    until(lambda: not outcome(lambda: Holder(m, thief)), "a refused connection", pause_s=0.2)
+    judge(revoked.put(), b"")
+
+
 def register(tap):
     tap.case("revoking: open connections end", open_connections_end, False)
+    tap.long_case("revoking: no put follows a refusal", no_put_follows_a_refused_handshake)
     tap.long_case("revoking: open connections end with their CA", open_connections_end, True)
