@@ -17,6 +17,7 @@ COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|k
 OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--now", "--config"}
 OTHERS_TEXTS = {"Bearer, TOKEN",
                 "address already in use",  # from strerror()
+                "Watcher canceled",  # of Node's etcd3
                 "parent must have at least 2 children"}  # a panic of upstream's
 DELETES = re.compile(r"\b(rm|mv|del|compaction|member remove|FORCE_NEW_CLUSTER)\b")
 
@@ -128,7 +129,20 @@ def deletions_stop_at_an_error(_folder):
     expect(stops_at_an_error("etcd-ctl member remove c\nrm -r data\n"), False)
 
 
+def corrected_faults_have_cases(_folder: str) -> None:
+    """See test/lib/corrections.py. A function that its file names only once is not registered."""
+    rows = re.findall(r"^\| (?!\*\*|upstream's fault )(.*?) \|",
+                      text_of("reference/corrected-faults"), re.M)
+    marks = {mark for source in map(Path.read_text, Path(ROOT, "test/e2e").rglob("*.py"))
+             for mark, function in re.findall(r'^@corrects\("(.*)"\)\ndef (\w+)', source, re.M)
+             if source.count(function) > 1}
+    expect([row for row in rows if not row.startswith(tuple(marks))], [], "rows without a case")
+    expect([mark for mark in sorted(marks) if sum(row.startswith(mark) for row in rows) != 1], [],
+           "marks that do not begin exactly one row")
+
+
 def add(tap):
+    tap.case("each corrected fault of upstream has a case", corrected_faults_have_cases)
     tap.case("quoted error texts, flags and metrics exist", quotations_exist)
     tap.case("the programs have the sample log lines", log_lines_exist)
     tap.case("the manual lists every metric (if not, run doc/gen/metrics)", metrics_are_listed)
