@@ -4,7 +4,10 @@
  * second holds those only, already in order, and knows how many they are.
  *
  * A record is the key with its end marked (a zero byte becomes 00 FF, the end 00 00, which keeps the order), then main and
- * sub revision and whether it is a deletion. */
+ * sub revision and whether it is a deletion. A payload and its length follow, and sort nothing.
+ *
+ * Rows are in no useful order in the file, so fetching one reads and checks a page. A short row is
+ * therefore carried through the sorts as the payload. */
 #include "offline/db_keys.h"
 
 #include "base/assert.h"
@@ -12,7 +15,10 @@
 #include "base/err.h"
 #include "offline/db_rows.h"
 
-enum { REV_TAIL_BYTES = 17, KEY_BYTES_MAX = 64 << 20 };
+enum { REV_TAIL_BYTES = 17, LENGTH_BYTES = 2, KEY_BYTES_MAX = 64 << 20 };
+
+/* Of one carried row, and of all, which the temporary files hold. Other rows are fetched. */
+enum { CARRIED_ROW_BYTES_MAX = 512, CARRIED_BYTES_MAX = 512 << 20 };
 
 struct offline_keys {
     struct offline_db *db;
@@ -27,6 +33,7 @@ struct offline_keys {
 struct pick {
     const struct offline_keys_opts *o;
     int64_t wanted, last;
+    size_t carried_bytes;
     struct offline_sort *all;
     struct buf record;
     struct errmsg *em;
@@ -48,26 +55,38 @@ static int put_key(struct buf *b, struct bytes key)
     return rc == 0 ? buf_put(b, "\0\0", 2) : rc;
 }
 
-static int make_record(struct buf *b, struct bytes key, const struct offline__rev *rev)
+static int make_record(struct buf *b, struct bytes key, const struct offline__rev *rev,
+                       struct bytes payload)
 {
-    uint8_t tail[REV_TAIL_BYTES];
+    uint8_t tail[REV_TAIL_BYTES], length[LENGTH_BYTES];
     endian_store_be64(tail, (uint64_t)rev->main);
     endian_store_be64(tail + 8, rev->sub);
     tail[16] = rev->tomb;
+    endian_store_le16(length, (uint16_t)payload.len);
     buf_reset(b);
     int rc = put_key(b, key);
-    return rc == 0 ? buf_put(b, tail, sizeof tail) : rc;
+    if (rc == 0) rc = buf_put(b, tail, sizeof tail);
+    if (rc == 0) rc = buf_put_bytes(b, payload);
+    return rc == 0 ? buf_put(b, length, sizeof length) : rc;
+}
+
+static struct bytes payload_part(struct bytes record)
+{
+    const uint8_t *end = record.data + record.len - LENGTH_BYTES;
+    const size_t len = endian_load_le16(end);
+    ASSERT(record.len >= REV_TAIL_BYTES + len + LENGTH_BYTES);
+    return bytes_of(end - len, len);
 }
 
 static struct bytes key_part(struct bytes record)
 {
-    ASSERT(record.len >= REV_TAIL_BYTES);
-    return bytes_of(record.data, record.len - REV_TAIL_BYTES);
+    return bytes_of(record.data,
+                    (size_t)(payload_part(record).data - record.data) - REV_TAIL_BYTES);
 }
 
 static struct offline__rev rev_part(struct bytes record)
 {
-    const uint8_t *tail = record.data + record.len - REV_TAIL_BYTES;
+    const uint8_t *tail = payload_part(record).data - REV_TAIL_BYTES;
     return (struct offline__rev){(int64_t)endian_load_be64(tail), endian_load_be64(tail + 8),
                                  tail[16] != 0};
 }
@@ -94,7 +113,10 @@ static int pick_row(void *arg, enum table t, struct bytes key, struct bytes valu
     if (rc < 0) return rc;
     p->last = rev.main;
     if (rev.main > p->wanted || !in_range(p->o, kv.key)) return 0;
-    rc = make_record(&p->record, kv.key, &rev);
+    if (rev.tomb || value.len > CARRIED_ROW_BYTES_MAX || p->carried_bytes > CARRIED_BYTES_MAX)
+        value = BYTES_EMPTY;
+    p->carried_bytes += value.len;
+    rc = make_record(&p->record, kv.key, &rev, value);
     return rc == 0 ? offline_sort_put(p->all, buf_bytes(&p->record), p->em) : rc;
 }
 
@@ -200,16 +222,23 @@ uint64_t offline_keys_count(const struct offline_keys *k)
     return k->count;
 }
 
+static int fetch_row(struct offline_keys *k, const struct offline__rev *rev, struct bytes *value)
+{
+    uint8_t key[OFFLINE_REV_TOMB_BYTES];
+    struct bytes found;
+    const struct bytes wanted = offline__rev_key(rev, key);
+    const int rc = offline_db_face(k->db)->seek(k->cursor, wanted, &found, value);
+    return rc == 0 && !bytes_eq(found, wanted) ? E_NOTFOUND : rc;
+}
+
 int offline_keys_next(struct offline_keys *k, struct pb_kv *out, struct errmsg *em)
 {
-    struct bytes r, wanted, found, value;
-    uint8_t key[OFFLINE_REV_TOMB_BYTES];
+    struct bytes r;
     int rc = offline_sort_next(k->newest, &r, em);
     if (rc < 0) return rc;
     struct offline__rev rev = rev_part(r);
-    wanted = offline__rev_key(&rev, key);
-    rc = offline_db_face(k->db)->seek(k->cursor, wanted, &found, &value);
-    if (rc == 0 && !bytes_eq(found, wanted)) rc = E_NOTFOUND;
+    struct bytes value = payload_part(r);
+    if (value.len == 0) rc = fetch_row(k, &rev, &value);
     if (rc == 0) rc = pb_kv_decode(value, out);
     if (rc == 0) return 0;
     errmsg_set(em, "table key: the row of revision %lld/%llu: %s", (long long)rev.main,
@@ -219,7 +248,7 @@ int offline_keys_next(struct offline_keys *k, struct pb_kv *out, struct errmsg *
 
 /* --- sizes ------------------------------------------------------------------------------------ */
 
-/* These records end with the size of their row, which follows the revision and so sorts nothing. */
+/* The payload of these records is the size of their row. */
 enum { SIZE_BYTES = 8 };
 
 static int pick_sized_row(void *arg, enum table t, struct bytes key, struct bytes value)
@@ -233,8 +262,7 @@ static int pick_sized_row(void *arg, enum table t, struct bytes key, struct byte
     p->last = rev.main;
     if (!in_range(p->o, kv.key)) return 0;
     endian_store_be64(size, kv.key.len + kv.value.len);
-    rc = make_record(&p->record, kv.key, &rev);
-    if (rc == 0) rc = buf_put(&p->record, size, sizeof size);
+    rc = make_record(&p->record, kv.key, &rev, bytes_of(size, sizeof size));
     return rc == 0 ? offline_sort_put(p->all, buf_bytes(&p->record), p->em) : rc;
 }
 
@@ -252,12 +280,11 @@ static struct bytes unescape(uint8_t *data, size_t len)
 static int report_row(struct pick *p, struct bytes next, int64_t current, offline_row_fn each,
                       void *arg)
 {
-    const struct bytes held = bytes_of(p->record.data, p->record.len - SIZE_BYTES);
+    const struct bytes held = buf_bytes(&p->record);
     const struct offline__rev rev = rev_part(held);
-    bool newest = next.len == 0 ||
-                  !bytes_eq(key_part(held), key_part(bytes_of(next.data, next.len - SIZE_BYTES)));
+    bool newest = next.len == 0 || !bytes_eq(key_part(held), key_part(next));
     if (newest && rev.tomb && rev.main == current) return 0;
-    uint64_t size = endian_load_be64(held.data + held.len);
+    uint64_t size = endian_load_be64(payload_part(held).data);
     return each(arg, unescape(p->record.data, key_part(held).len), size, !newest || rev.tomb);
 }
 

@@ -1,8 +1,8 @@
 /* The keys of a store as they were at a revision, in key order, straight from the file.
  *
  * A file has rows in the order of revisions only, so the newest row of every wanted key is picked out in one pass and put in
- * order (db_sort.h: on disk where memory does not hold it); values are fetched when their turn comes. A single key needs the
- * pass only. */
+ * order (db_sort.h: on disk where memory does not hold it); long values are fetched when their turn
+ * comes. A single key needs the pass only. */
 #ifndef OFFLINE_DB_KEYS_H
 #define OFFLINE_DB_KEYS_H
 

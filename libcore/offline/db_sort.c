@@ -18,6 +18,8 @@ enum {
     INSERT_MAX = 4,
     BUCKET_BITS = 12,
     AHEAD = 16,
+    TIED_MIN = 16,  /* fewer places with equal heads are sorted by their records */
+    LEVELS_MAX = 8, /* and so are any that are left after this many heads */
     PATH_BYTES_MAX = 4096
 };
 
@@ -54,6 +56,7 @@ struct offline_sort {
     struct buf current; /* the record given last, which its run's window may lose */
     uint64_t count;
     bool ended;
+    bool by_heads; /* places with equal heads count as equal */
 };
 
 /* --- the block ----------------------------------------------------------------------------------------- */
@@ -117,16 +120,16 @@ static uint64_t head_of(struct bytes record, size_t skip)
 
 static bool comes_before(const struct offline_sort *s, const struct place *a, const struct place *b)
 {
-    if (a->head != b->head) return a->head < b->head;
+    if (s->by_heads || a->head != b->head) return a->head < b->head;
     return bytes_cmp(record_at(s, a->at), record_at(s, b->at)) < 0;
 }
 
 /* How many bytes all records begin with alike. */
-static size_t common_front(const struct offline_sort *s, const struct place *p)
+static size_t common_front(const struct offline_sort *s, const struct place *p, size_t count)
 {
     struct bytes first = record_at(s, p[0].at);
     size_t common = first.len;
-    for (size_t i = 1; i < s->place_count && common > 0; i++) {
+    for (size_t i = 1; i < count && common > 0; i++) {
         struct bytes r = record_at(s, p[i].at);
         size_t n = 0;
         while (n < common && n < r.len && r.data[n] == first.data[n])
@@ -196,22 +199,65 @@ static void bucket_sort(const struct offline_sort *s, struct place *p, size_t n,
         merge_sort(s, p + from, next[b] - from, scratch);
 }
 
+static void sort_by_heads(struct offline_sort *s, struct place *p, size_t n, struct place *scratch)
+{
+    const size_t common = common_front(s, p, n);
+    for (size_t i = 0; i < n; i++)
+        p[i].head = head_of(record_at(s, p[i].at), common);
+    s->by_heads = true;
+    (n < (1 << BUCKET_BITS) ? merge_sort : bucket_sort)(s, p, n, scratch);
+    s->by_heads = false;
+}
+
+/* Places with equal heads are sorted again by their next bytes.
+ * `ends` holds the end of the places of each level, which are in the order of their heads. */
+static void sort_by_levels(struct offline_sort *s, struct place *p, size_t n, struct place *scratch)
+{
+    size_t ends[LEVELS_MAX] = {n}, level = 0;
+    sort_by_heads(s, p, n, scratch);
+    for (size_t at = 0; at < n;) {
+        while (at == ends[level])
+            level--;
+        size_t tied = 1;
+        while (at + tied < ends[level] && p[at + tied].head == p[at].head)
+            tied++;
+        if (tied >= TIED_MIN && level + 1 < LEVELS_MAX) {
+            sort_by_heads(s, p + at, tied, scratch);
+            ends[++level] = at + tied;
+            continue;
+        }
+        if (tied > 1) merge_sort(s, p + at, tied, scratch);
+        at += tied;
+    }
+}
+
+/* Puts the places into the order of their arrival, and returns true, if that is sorted. */
+static bool take_as_sorted(const struct offline_sort *s, struct place *p, size_t n)
+{
+    for (size_t i = 1; i < n; i++) {
+        if (bytes_cmp(record_at(s, p[i].at), record_at(s, p[i - 1].at)) > 0) return false;
+    }
+    for (size_t i = 0; i < n / 2; i++) {
+        const struct place swap = p[i];
+        p[i] = p[n - 1 - i];
+        p[n - 1 - i] = swap;
+    }
+    return true;
+}
+
 static int sort_places(struct offline_sort *s, struct errmsg *em)
 {
     size_t n = s->place_count;
     struct place *p =
         (struct place *)(void *)(s->block + s->block_bytes - n * sizeof(struct place));
     s->order = p;
-    if (n < 2) return 0;
+    if (take_as_sorted(s, p, n)) return 0;
     struct place *scratch = alloc_new(s->o->alloc, n * sizeof *scratch);
     if (scratch == NULL) {
         errmsg_set(em, "%s", err_text(E_NOMEM));
         return E_NOMEM;
     }
-    size_t common = common_front(s, p);
-    for (size_t i = 0; i < n; i++)
-        p[i].head = head_of(record_at(s, p[i].at), common);
-    bucket_sort(s, p, n, scratch);
+    sort_by_levels(s, p, n, scratch);
     alloc_free(s->o->alloc, scratch, n * sizeof *scratch);
     return 0;
 }

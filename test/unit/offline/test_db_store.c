@@ -62,6 +62,14 @@ static struct bytes key_of(unsigned n, char out[16])
     return bytes_of(out, lens[n % 3] + 1);
 }
 
+/* Some rows are too long to be carried through the sorts. */
+enum { VALUE_BYTES_MAX = 1024 };
+static struct bytes value_of(const struct row *r, char out[VALUE_BYTES_MAX])
+{
+    const int width = r->value % 3 == 0 ? (int)r->value : 1;
+    return bytes_of(out, (size_t)snprintf(out, VALUE_BYTES_MAX, "v%*u", width, r->value));
+}
+
 static void random_history(struct world *w, uint64_t seed)
 {
     struct prng g;
@@ -93,17 +101,16 @@ static void random_history(struct world *w, uint64_t seed)
 
 static void put_row(struct world *w, struct backend_build *b, const struct row *r)
 {
-    char key[16], value[16];
+    char key[16], value[VALUE_BYTES_MAX];
     uint8_t rev[18];
     struct buf kv;
     struct pb_kv m = {.key = key_of(r->key, key)};
-    int n = snprintf(value, sizeof value, "v%u", r->value);
     endian_store_be64(rev, (uint64_t)r->main);
     rev[8] = '_';
     endian_store_be64(rev + 9, r->sub);
     rev[17] = 't';
     if (!r->tomb) {
-        m.value = bytes_of(value, (size_t)n);
+        m.value = value_of(r, value);
         m.create_revision = r->create;
         m.mod_revision = r->main;
         m.version = r->version;
@@ -261,7 +268,7 @@ static void expect_keys(struct world *w, struct offline_db *db, int64_t rev, str
     assert_int_equal(offline_keys_revision(k), rev);
     uint64_t count = 0;
     for (unsigned i = 0; i < KEYS; i++) {
-        char key[16], value[16];
+        char key[16], value[VALUE_BYTES_MAX];
         struct bytes name = key_of(order[i], key);
         const struct row *r = newest(w, order[i], rev);
         bool in = to.len == 0 ? bytes_eq(name, from)
@@ -269,10 +276,9 @@ static void expect_keys(struct world *w, struct offline_db *db, int64_t rev, str
                                     ((to.len == 1 && to.data[0] == 0) || bytes_cmp(name, to) < 0);
         if (r == NULL || !in) continue;
         count++;
-        int n = snprintf(value, sizeof value, "v%u", r->value);
         assert_int_equal(offline_keys_next(k, &kv, &w->em), 0);
         assert_true(bytes_eq(kv.key, name));
-        assert_true(bytes_eq(kv.value, bytes_of(value, (size_t)n)));
+        assert_true(bytes_eq(kv.value, value_of(r, value)));
         assert_int_equal(kv.mod_revision, r->main);
         assert_int_equal(kv.create_revision, r->create);
         assert_int_equal(kv.version, r->version);
