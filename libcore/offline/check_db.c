@@ -133,7 +133,9 @@ static void check_lease_of(struct db_check *d, const struct offline__history_row
 {
     uint8_t id[8];
     struct bytes v;
-    if (newest->tomb || newest->lease == 0) return;
+    if (newest->tomb || newest->lease == 0 || storage_trial_has_lease(&d->trial, newest->lease))
+        return;
+    /* A row that could not be loaded has been reported already. */
     endian_store_be64(id, (uint64_t)newest->lease);
     const struct backend *b = offline_db_face(d->db);
     if (b->get(d->read, TABLE_LEASE, bytes_of(id, sizeof id), &v) != E_NOTFOUND) return;

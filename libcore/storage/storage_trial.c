@@ -45,6 +45,12 @@ int storage_trial_row(struct storage_trial *t, enum table table, struct bytes ke
     return verdict(rc, em);
 }
 
+bool storage_trial_has_lease(const struct storage_trial *t, int64_t id)
+{
+    struct lease_info info;
+    return lease_find(t->load.leases, id, &info);
+}
+
 int storage_trial_end(struct storage_trial *t, const struct backend *face, struct errmsg *em)
 {
     em->text[0] = '\0';

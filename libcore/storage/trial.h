@@ -27,6 +27,9 @@ void storage_trial_deinit(struct storage_trial *t);
 int storage_trial_row(struct storage_trial *t, enum table table, struct bytes key,
                       struct bytes value, struct errmsg *em);
 
+/* Returns whether one of the rows so far has loaded the lease `id`. */
+bool storage_trial_has_lease(const struct storage_trial *t, int64_t id);
+
 /* After the last row, reads the small tables through `face`. Errors: the same, and the disk's. */
 int storage_trial_end(struct storage_trial *t, const struct backend *face, struct errmsg *em);
 
