@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/secret.h"
 #include "base/text.h"
+#include "base/unzeroed.h"
 #include "cli/cut.h"
 #include "cli/spool.h"
 #include "os/file_util.h"
@@ -335,55 +336,58 @@ void cli_put_json(struct cli_out *o, struct bytes s)
     note(o, (o->is_terminal ? text_put_json_visible : text_put_json)(&o->buf, s));
 }
 
-static void put_hex_byte(struct cli_out *o, uint8_t byte)
+/* Escapes are gathered in pieces, since an append for each byte would take most of the time. */
+enum { ESCAPE_BYTES = 4, ESCAPED_PIECE_BYTES = 1024, RUNE_BYTES_MAX = 4 };
+
+static uint8_t *write_escaped(uint8_t *at, struct bytes s)
 {
-    static const char DIGITS[] = "0123456789abcdef";
-    const uint8_t four[4] = {'\\', 'x', (uint8_t)DIGITS[byte >> 4], (uint8_t)DIGITS[byte & 15]};
-    cli_put_bytes(o, bytes_of(four, sizeof four));
+    static const uint8_t DIGITS[] = "0123456789abcdef";
+    for (size_t i = 0; i < s.len; i++, at += ESCAPE_BYTES) {
+        const uint8_t four[] = {'\\', 'x', DIGITS[s.data[i] >> 4], DIGITS[s.data[i] & 15]};
+        memcpy(at, four, ESCAPE_BYTES);
+    }
+    return at;
 }
 
 void cli_put_escaped(struct cli_out *o, struct bytes s)
 {
-    for (size_t i = 0; i < s.len; i++)
-        put_hex_byte(o, s.data[i]);
-}
-
-/* Bytes at the start of `s` that need no escape. */
-static size_t plain_run(struct bytes s)
-{
-    size_t n = 0;
-    while (n < s.len && s.data[n] >= ' ' && s.data[n] < 0x7f && s.data[n] != '\\')
-        n++;
-    return n;
-}
-
-static void put_special(struct cli_out *o, struct bytes s, size_t *used)
-{
-    static const char FROM[] = "\n\r\t\\";
-    static const char *const TO[] = {"\\n", "\\r", "\\t", "\\\\"};
-    const char *at = memchr(FROM, s.data[0], sizeof FROM - 1);
-    const uint32_t rune = text_rune(s, used);
-    if (at != NULL) {
-        cli_put(o, TO[at - FROM]);
-    } else if (rune < 0xA0 || *used == 1 || rune == 0xFEFF ||
-               (o->is_terminal && text_rune_is_control(rune))) {
-        /* C0, DEL, C1, not UTF-8, or a byte order mark, which readers drop from the first key. */
-        cli_put_escaped(o, bytes_of(s.data, *used));
-    } else {
-        cli_put_bytes(o, bytes_of(s.data, *used));
+    uint8_t piece[ESCAPE_BYTES * ESCAPED_PIECE_BYTES] UNZEROED;
+    for (size_t done = 0, n = 0; done < s.len; done += n) {
+        n = s.len - done < ESCAPED_PIECE_BYTES ? s.len - done : ESCAPED_PIECE_BYTES;
+        (void)write_escaped(piece, bytes_of(s.data + done, n));
+        cli_put_bytes(o, bytes_of(piece, ESCAPE_BYTES * n));
     }
+}
+
+/* Writes the first rune of `s`, whose length is given as `*used`, and returns the end. */
+static uint8_t *write_special(const struct cli_out *o, uint8_t *at, struct bytes s, size_t *used)
+{
+    static const uint8_t LETTERS[UINT8_MAX + 1] = {
+        ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't', ['\\'] = '\\'};
+    const uint32_t rune = text_rune(s, used);
+    if (LETTERS[s.data[0]] != 0) return mempcpy(at, (const uint8_t[]){'\\', LETTERS[s.data[0]]}, 2);
+    /* C0, DEL, C1, not UTF-8, or a byte order mark, which readers drop from the first key. */
+    if (rune < 0xA0 || *used == 1 || rune == 0xFEFF ||
+        (o->is_terminal && text_rune_is_control(rune)))
+        return write_escaped(at, bytes_of(s.data, *used));
+    return mempcpy(at, s.data, *used);
 }
 
 void cli_put_plain(struct cli_out *o, struct bytes s)
 {
+    uint8_t piece[ESCAPED_PIECE_BYTES + ESCAPE_BYTES * RUNE_BYTES_MAX] UNZEROED;
     while (s.len > 0) {
-        size_t n = plain_run(s);
-        if (n > 0) {
-            cli_put_bytes(o, bytes_of(s.data, n));
-        } else {
-            put_special(o, s, &n);
+        uint8_t *at = piece;
+        while (s.len > 0 && at < piece + ESCAPED_PIECE_BYTES) {
+            size_t n = 1;
+            if (s.data[0] >= ' ' && s.data[0] < 0x7f && s.data[0] != '\\') {
+                *at++ = s.data[0];
+            } else {
+                at = write_special(o, at, s, &n);
+            }
+            s = bytes_of(s.data + n, s.len - n);
         }
-        s = bytes_of(s.data + n, s.len - n);
+        cli_put_bytes(o, bytes_of(piece, (size_t)(at - piece)));
     }
 }
 
