@@ -9,6 +9,7 @@
 #include "base/json_write.h"
 #include "base/limits.h"
 #include "base/text.h"
+#include "base/unzeroed.h"
 #include "pb/wire.h"
 
 /* ---- the walk --------------------------------------------------------------------------------------- */
@@ -24,6 +25,7 @@ enum event { WALK_END, WALK_VALUE, WALK_OPEN, WALK_CLOSE };
 struct walk {
     struct frame stack[PB_DEPTH_MAX];
     size_t depth;
+    unsigned header; /* the position of the outermost message's field that is shown first */
     /* of the last event: */
     const ProtobufCFieldDescriptor *field;
     const void *value;
@@ -73,6 +75,7 @@ static bool is_set(const ProtobufCFieldDescriptor *f, const void *value)
         const char *text = *(char *const *)value;
         return text != NULL && *text != '\0';
     }
+    if (f->type == PROTOBUF_C_TYPE_MESSAGE) return *(void *const *)value != NULL;
     if (f->type == PROTOBUF_C_TYPE_BYTES) return ((const ProtobufCBinaryData *)value)->len > 0;
     return memcmp(value, ZERO, value_bytes(f->type)) != 0;
 }
@@ -105,16 +108,21 @@ static const void *field_value(const ProtobufCMessage *m, const ProtobufCFieldDe
     return *(uint8_t *const *)value + element * value_bytes(f->type);
 }
 
+static void walk_init(struct walk *w, const ProtobufCMessage *m)
+{
+    const ProtobufCFieldDescriptor *header =
+        protobuf_c_message_descriptor_get_field_by_name(m->descriptor, "header");
+    w->stack[0] = (struct frame){.m = m};
+    w->depth = 1;
+    w->header = header == NULL ? 0 : (unsigned)(header - m->descriptor->fields);
+}
+
 /* The field that comes `order`-th: by number, "header" of the outermost message first. */
 static const ProtobufCFieldDescriptor *field_at(const struct walk *w, unsigned order)
 {
     const ProtobufCMessageDescriptor *d = w->stack[w->depth - 1].m->descriptor;
-    if (w->depth > 1) return &d->fields[order];
-    unsigned header = d->n_fields;
-    for (unsigned i = 0; i < d->n_fields; i++)
-        if (strcmp(d->fields[i].name, "header") == 0) header = i;
-    if (header == d->n_fields || order > header) return &d->fields[order];
-    return &d->fields[order == 0 ? header : order - 1];
+    if (w->depth > 1 || order > w->header) return &d->fields[order];
+    return &d->fields[order == 0 ? w->header : order - 1];
 }
 
 static void step(struct frame *top, size_t count)
@@ -267,8 +275,8 @@ static int text_value(const struct walk *w, struct buf *out)
 
 int offline_message_text(const ProtobufCMessage *m, struct buf *out)
 {
-    struct walk w = {.depth = 1};
-    w.stack[0] = (struct frame){.m = m};
+    struct walk w UNZEROED;
+    walk_init(&w, m);
     int rc = 0;
     while (rc == 0) {
         switch (walk_next(&w)) {
@@ -345,9 +353,9 @@ static void json_value(const struct walk *w, struct json_writer *j)
 
 int offline_message_json(const ProtobufCMessage *m, struct buf *out)
 {
-    struct walk w = {.depth = 1};
+    struct walk w UNZEROED;
     struct json_writer j = json_writer_of(out, JSON_ESCAPE_VISIBLE);
-    w.stack[0] = (struct frame){.m = m};
+    walk_init(&w, m);
     json_begin_object(&j, NULL);
     while (j.rc == 0 && w.depth > 0) {
         switch (walk_next(&w)) {

@@ -51,9 +51,9 @@ const char *offline_request_name(const Etcdserverpb__InternalRaftRequest *r)
     const ProtobufCMessageDescriptor *d = r->base.descriptor;
     for (unsigned i = 0; i < d->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &d->fields[i];
-        if (f->type != PROTOBUF_C_TYPE_MESSAGE || strcmp(f->name, "header") == 0) continue;
-        const void *at = (const uint8_t *)r + f->offset;
-        if (*(void *const *)at != NULL) return f->name;
+        if (f->type != PROTOBUF_C_TYPE_MESSAGE) continue;
+        const void *message = *(void *const *)(const void *)((const uint8_t *)r + f->offset);
+        if (message != NULL && message != r->header) return f->name;
     }
     return "";
 }
