@@ -252,10 +252,14 @@ int auth_perm_put(const struct auth_perm *p, uint32_t number, struct buf *out)
     size_t size = type == 0 ? 0 : pb_uint_size(PERM_TYPE, type);
     if (p->key.len > 0) size += pb_len_size(PERM_KEY, p->key.len);
     if (p->range_end.len > 0) size += pb_len_size(PERM_RANGE_END, p->range_end.len);
-    int rc = pb_put_len(out, number, size);
-    if (rc == 0 && type != 0) rc = pb_put_uint(out, PERM_TYPE, type);
-    if (rc == 0) rc = put_unless_empty(out, PERM_KEY, p->key);
-    return rc < 0 ? rc : put_unless_empty(out, PERM_RANGE_END, p->range_end);
+    const int rc = buf_reserve(out, pb_len_size(number, size));
+    if (rc < 0) return rc;
+    uint8_t *at = pb_write_len(out->data + out->len, number, size);
+    if (type != 0) at = pb_write_uint(at, PERM_TYPE, type);
+    if (p->key.len > 0) at = pb_write_bytes(at, PERM_KEY, p->key);
+    if (p->range_end.len > 0) at = pb_write_bytes(at, PERM_RANGE_END, p->range_end);
+    out->len = (size_t)(at - out->data);
+    return 0;
 }
 
 int auth__role_put(const struct auth_role *r, struct buf *out)
