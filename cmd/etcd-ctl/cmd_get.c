@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/err.h"
+#include "keys/batch.h"
 #include "keys/call.h"
 #include "keys/get_show.h"
 #include "keys/pager.h"
@@ -23,6 +24,7 @@ enum {
     FIELD_RESPONSE = 1, /* of RangeStreamResponse */
     FIELD_KVS = 2,      /* of RangeResponse */
     FIELD_MORE = 3,
+    FIELD_COUNT = 4,
     FIRST_ROWS = 16,
     PAGE_ROWS = 1000, /* of the first page; then as many as fill PAGE_BYTES */
     PAGE_ROWS_MAX = 100 * 1000,
@@ -42,6 +44,13 @@ struct reading {
     bool done;
     struct buf *joined; /* gets the chunks, which are then not printed; may be NULL */
     struct client_status st;
+};
+
+/* What a RangeResponse says about the rest. The keys point into it. */
+struct page {
+    struct bytes first, last;
+    int64_t count;
+    bool more;
 };
 
 /* Which formats two of the flags go with is looked at after the answer, as upstream does. */
@@ -96,9 +105,15 @@ static int take_pair(struct reading *r, const struct pb_kv *kv, struct errmsg *e
     return get_show_pair(r->show, &r->pair, em);
 }
 
+static void note_number(struct page *page, const struct pb_field *f)
+{
+    if (f->number == FIELD_MORE) page->more = f->value != 0;
+    if (f->number == FIELD_COUNT) page->count = (int64_t)f->value;
+}
+
 /* The pairs of a RangeResponse are printed from where they lie in it: to unpack a million of them first takes longer than
- * all else here. `*more`: the answer says that there are more. */
-static int take_pairs(struct reading *r, struct bytes range, bool *more, struct errmsg *em)
+ * all else here. */
+static int take_pairs(struct reading *r, struct bytes range, struct page *page, struct errmsg *em)
 {
     struct pb_reader reader = pb_reader_of(range);
     struct pb_field f;
@@ -106,13 +121,14 @@ static int take_pairs(struct reading *r, struct bytes range, bool *more, struct 
     size_t count = 0;
     int rc, status = CLI_OK;
     while (status == CLI_OK && (rc = pb_next(&reader, &f)) != 0) {
-        if (rc > 0 && f.number == FIELD_MORE && f.wire == PB_WIRE_VARINT) *more = f.value != 0;
+        if (rc > 0 && f.wire == PB_WIRE_VARINT) note_number(page, &f);
         if (rc > 0 && (f.number != FIELD_KVS || f.wire != PB_WIRE_LEN)) continue;
         if (rc > 0) rc = pb_kv_decode(f.data, &kv);
         if (rc < 0) return cli_fail(em, CLI_ERROR, "etcdserverpb.RangeResponse: %s", err_text(rc));
         status = take_pair(r, &kv, em);
-        count++;
+        if (count++ == 0) page->first = kv.key;
     }
+    page->last = kv.key;
     return status == CLI_OK && count > 0 ? go_on_behind(r, kv.key, count, em) : status;
 }
 
@@ -121,13 +137,13 @@ static int take_chunk(struct reading *r, struct bytes chunk, struct errmsg *em)
 {
     struct pb_reader reader = pb_reader_of(chunk);
     struct pb_field f;
-    bool more = false;
+    struct page page = {.more = false};
     int rc, status = CLI_OK;
     while (status == CLI_OK && (rc = pb_next(&reader, &f)) != 0) {
         if (rc < 0)
             return cli_fail(em, CLI_ERROR, "etcdserverpb.RangeStreamResponse: %s", err_text(rc));
         if (f.number == FIELD_RESPONSE && f.wire == PB_WIRE_LEN)
-            status = take_pairs(r, f.data, &more, em);
+            status = take_pairs(r, f.data, &page, em);
     }
     return status;
 }
@@ -204,11 +220,32 @@ static int read_stream(struct reading *r, bool *paged, struct errmsg *em)
 
 /* --- the rest page by page ------------------------------------------------------------------------------------ */
 
-static int read_page(struct reading *r, struct errmsg *em)
+/* Prepares the request that follows `page`, which is in `r->in`. */
+static int turn_page(struct reading *r, struct client_window *w, const struct page *page,
+                     struct errmsg *em)
+{
+    if (r->in.len > (size_t)2 * PAGE_BYTES && r->rows > 1) r->rows /= 2;
+    if (page->more) {
+        if (r->in.len < PAGE_BYTES / 2 && r->rows < PAGE_ROWS_MAX) r->rows *= 2;
+        client_window_note_page(w, page->first, page->last, page->count);
+        return CLI_OK;
+    }
+    if (!client_window_has_next(w)) r->done = true;
+    if (r->done) return CLI_OK;
+    const int rc = client_window_advance(w, &r->next);
+    r->request.key = cli_data(buf_bytes(&r->next));
+    return cli_explain(rc, em);
+}
+
+static int read_page(struct reading *r, struct client_window *w, struct errmsg *em)
 {
     const int64_t rows = r->rows;
     struct buf body;
-    bool more = false;
+    struct bytes end;
+    struct page page = {.more = false};
+    if (client_window_place(w, bytes_of(r->request.key.data, r->request.key.len), &end) < 0)
+        return cli_fail_rc(em, E_NOMEM);
+    r->request.range_end = cli_data(end);
     int64_t limit = r->request.limit;
     r->request.limit = limit > 0 && limit < rows ? limit : rows;
     int status = pack(r, &body, em);
@@ -227,18 +264,18 @@ static int read_page(struct reading *r, struct errmsg *em)
         return CLI_OK;
     }
     if (rc < 0) return ctl_fail(r->ctl, rc, &r->st, em);
-    if (status == CLI_OK) status = take_pairs(r, buf_bytes(&r->in), &more, em);
-    if (!more) r->done = true;
-    if (r->in.len < PAGE_BYTES / 2 && rows < PAGE_ROWS_MAX) r->rows *= 2;
-    if (r->in.len > (size_t)2 * PAGE_BYTES && rows > 1) r->rows /= 2;
-    return status;
+    if (status == CLI_OK) status = take_pairs(r, buf_bytes(&r->in), &page, em);
+    return status == CLI_OK ? turn_page(r, w, &page, em) : status;
 }
 
 static int read_pages(struct reading *r, struct errmsg *em)
 {
+    struct client_window w;
     int status = CLI_OK;
+    client_window_init(&w, &os_heap, bytes_of(r->request.range_end.data, r->request.range_end.len));
     while (status == CLI_OK && !r->done)
-        status = read_page(r, em);
+        status = read_page(r, &w, em);
+    client_window_deinit(&w);
     return status;
 }
 
@@ -315,18 +352,11 @@ static const void *read_joined(struct ctl *ctl, const Etcdserverpb__RangeRequest
     return m == NULL ? NULL : ((Etcdserverpb__RangeStreamResponse *)m)->range_response;
 }
 
-static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
-                     const Etcdserverpb__RangeRequest *request, struct get_show *show,
-                     struct errmsg *em)
+static int show_whole(struct ctl *ctl, const struct cli_get_values *v,
+                      const Etcdserverpb__RangeResponse *r, struct get_show *show,
+                      struct errmsg *em)
 {
-    /* RangeStream refuses the order that --sort-by implies, or sorts each chunk by itself. */
-    const bool implied = v->order.len == 0 &&
-                         request->sort_target != ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
-    const Etcdserverpb__RangeResponse *r =
-        v->stream && !implied
-            ? read_joined(ctl, request, show, em)
-            : ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &request->base, em);
-    int status = r == NULL ? CLI_ERROR : check_format(ctl, v, em);
+    int status = check_format(ctl, v, em);
     if (status != CLI_OK) return status;
     if (v->count_only) show->count = (uint64_t)r->count;
     if (v->count_only && ctl->printer.format == CLI_SIMPLE) {
@@ -341,6 +371,20 @@ static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
     for (size_t i = 0; i < r->n_kvs && status == CLI_OK; i++)
         status = get_show_pair(show, r->kvs[i], em);
     return status == CLI_OK ? get_show_end(show, r->more, r->count, em) : status;
+}
+
+static int get_whole(struct ctl *ctl, const struct cli_get_values *v,
+                     const Etcdserverpb__RangeRequest *request, struct get_show *show,
+                     struct errmsg *em)
+{
+    /* RangeStream refuses the order that --sort-by implies, or sorts each chunk by itself. */
+    const bool implied = v->order.len == 0 &&
+                         request->sort_target != ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__KEY;
+    const Etcdserverpb__RangeResponse *r =
+        v->stream && !implied
+            ? read_joined(ctl, request, show, em)
+            : ctl_call(ctl, &(struct ctl_rpc){.transient = true}, &request->base, em);
+    return r == NULL ? CLI_ERROR : show_whole(ctl, v, r, show, em);
 }
 
 /* The flags that are ours. */
@@ -383,25 +427,35 @@ static const char *closer_of(const struct cli_printer *p)
     return p->style == CLI_NULS ? "" : p->style == CLI_ESCAPED ? "\t" : NULL;
 }
 
-int ctl_print_range(struct ctl *ctl, const struct cli_get_values *v,
-                    const Etcdserverpb__RangeRequest *request, uint64_t *count, struct errmsg *em)
+/* As ctl_print_range(). `known` is the response if the caller has it already, or else NULL. */
+static int print_range(struct ctl *ctl, const struct cli_get_values *v,
+                       const Etcdserverpb__RangeRequest *request,
+                       const Etcdserverpb__RangeResponse *known, uint64_t *count, struct errmsg *em)
 {
     struct get_show show;
     ctl->out.closer = closer_of(&ctl->printer);
     get_show_init(&show, &ctl->printer, v->format);
-    int status = in_parts(request) ? get_in_parts(ctl, v, request, &show, em)
-                                   : get_whole(ctl, v, request, &show, em);
+    int status = known != NULL       ? show_whole(ctl, v, known, &show, em)
+                 : in_parts(request) ? get_in_parts(ctl, v, request, &show, em)
+                                     : get_whole(ctl, v, request, &show, em);
     if (status != CLI_OK && !ctl->printer.keys_only) cli_out_break_off(&ctl->out);
     *count = show.count;
     get_show_deinit(&show);
     return status;
 }
 
+int ctl_print_range(struct ctl *ctl, const struct cli_get_values *v,
+                    const Etcdserverpb__RangeRequest *request, uint64_t *count, struct errmsg *em)
+{
+    return print_range(ctl, v, request, NULL, count, em);
+}
+
 static int get(struct ctl *ctl, const struct cli_get_values *v,
-               const Etcdserverpb__RangeRequest *request, struct errmsg *em)
+               const Etcdserverpb__RangeRequest *request, const Etcdserverpb__RangeResponse *known,
+               struct errmsg *em)
 {
     uint64_t count = 0;
-    int status = ctl_print_range(ctl, v, request, &count, em);
+    int status = print_range(ctl, v, request, known, &count, em);
     /* Nobody reads on, which is no error: the rest was not even asked for. */
     if (ctl->out.rc == E_CLOSED) return CLI_OK;
     if (status != CLI_OK && count > 0) cli_put(&ctl->out, get_show_failure(&ctl->printer, true));
@@ -409,43 +463,95 @@ static int get(struct ctl *ctl, const struct cli_get_values *v,
     return cli_fail(em, CLI_NOT_FOUND, "key not found");
 }
 
-/* Of struct input: shows the results so far before it waits for more keys. */
-static bool flush_before_waiting(void *arg)
+/* --- one get for each line -------------------------------------------------------------------- */
+
+/* The lines that have been read, and not yet answered. */
+struct lines {
+    struct ctl *ctl;
+    const struct cli_get_values *v;
+    struct key_batch batch;
+    uint64_t numbers[KEY_BATCH_MAX];
+    struct cli_out warnings; /* about the last line, which are due only if that is reached */
+    int status;
+    struct errmsg *em;
+};
+
+static bool goes_on(const struct lines *l)
 {
-    if (!input_ready(STDIN_FILENO, 0)) (void)cli_out_flush(arg);
+    return l->status == CLI_OK && l->ctl->out.rc == 0;
+}
+
+static void blame_line(struct lines *l, uint64_t number)
+{
+    if (l->status != CLI_OK && l->em->text[0] != '\0')
+        errmsg_prefix(l->em, "line %llu", (unsigned long long)number);
+}
+
+static void answer_lines(struct lines *l)
+{
+    struct key_batch *b = &l->batch;
+    if (goes_on(l) && !l->v->stream) key_batch_read(b, l->ctl);
+    for (size_t i = 0; i < b->count && goes_on(l); i++) {
+        l->status = get(l->ctl, l->v, &b->requests[i], b->responses[i], l->em);
+        blame_line(l, l->numbers[i]);
+    }
+    key_batch_reset(b);
+}
+
+/* Of struct input: shows the results of all lines so far before it waits for more. */
+static bool answer_before_waiting(void *arg)
+{
+    struct lines *l = arg;
+    if (input_ready(STDIN_FILENO, 0)) return true;
+    answer_lines(l);
+    if (!goes_on(l)) return false;
+    (void)cli_out_flush(&l->ctl->out);
     return true;
 }
 
-static int get_key(struct ctl *ctl, const struct cli_get_values *v, struct bytes key,
-                   struct errmsg *em)
+static void add_line(struct lines *l, struct bytes key, uint64_t number)
 {
-    Etcdserverpb__RangeRequest request;
-    struct arena arena;
-    arena_init(&arena, &os_heap, SIZE_MAX / 2);
-    int status = cli_get_request(v, &(struct cli_words){&key, 1}, &arena, &request, em);
-    if (status == CLI_OK) status = get(ctl, v, &request, em);
-    arena_deinit(&arena);
-    return status;
+    struct key_batch *b = &l->batch;
+    if (l->warnings.buf.len > 0) {
+        answer_lines(l);
+        if (!goes_on(l)) return;
+        CLI_SAY(&l->ctl->err, "%.*s", (int)l->warnings.buf.len, l->warnings.buf.data);
+        buf_reset(&l->warnings.buf);
+    }
+    key = arena_copy(&b->keys, key);
+    l->status = key.data == NULL ? cli_fail_rc(l->em, E_NOMEM)
+                                 : cli_get_request(l->v, &(struct cli_words){&key, 1}, &b->keys,
+                                                   &b->requests[b->count], l->em);
+    blame_line(l, number);
+    if (l->status != CLI_OK) return;
+    l->numbers[b->count] = number;
+    if (key_batch_add(b)) answer_lines(l);
 }
 
-/* Runs one get for each line of standard input. */
 static int get_lines(struct ctl *ctl, const struct cli_get_values *v, struct errmsg *em)
 {
     const struct bulk_opts o = {.keys_only = true, .form = BULK_LINES};
+    struct lines l = {.ctl = ctl, .v = v, .em = em};
+    struct errmsg why = {""};
     struct bulk_in in;
     struct cli_pair pair;
-    int status = CLI_OK;
-    bulk_in_init(&in, &o, &ctl->err);
-    in.input.wait = flush_before_waiting;
-    in.input.wait_arg = &ctl->out;
-    for (int rc = 1; rc > 0 && status == CLI_OK && ctl->out.rc == 0;) {
-        rc = bulk_next(&in, &pair, em);
-        status = rc < 0 ? CLI_BAD_INPUT : rc > 0 ? get_key(ctl, v, pair.key, em) : CLI_OK;
+    int rc = 0;
+    key_batch_init(&l.batch);
+    cli_out_init(&l.warnings, &os_heap, -1);
+    bulk_in_init(&in, &o, &l.warnings);
+    in.input.wait = answer_before_waiting;
+    in.input.wait_arg = &l;
+    while (goes_on(&l) && (rc = bulk_next(&in, &pair, &why)) > 0)
+        add_line(&l, pair.key, in.number);
+    answer_lines(&l);
+    if (rc < 0 && goes_on(&l)) {
+        l.status = cli_fail(em, CLI_BAD_INPUT, "%s", why.text);
+        blame_line(&l, in.number);
     }
-    if (status != CLI_OK && em->text[0] != '\0')
-        errmsg_prefix(em, "line %llu", (unsigned long long)in.number);
     bulk_in_deinit(&in);
-    return status;
+    cli_out_deinit(&l.warnings);
+    key_batch_deinit(&l.batch);
+    return l.status;
 }
 
 static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
@@ -465,7 +571,7 @@ static int ctl_get(void *arg, struct cli_call *call, struct errmsg *em)
     cli_out_spool(&ctl->out);
     struct cli_get_values strict = *v;
     strict.must_exist |= ctl->globals.strict_exit && !v->count_only;
-    return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, em);
+    return v->lines ? get_lines(ctl, &strict, em) : get(ctl, &strict, &request, NULL, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

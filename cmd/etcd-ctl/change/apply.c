@@ -84,6 +84,7 @@ static int end_dry_run(struct plan *p)
 {
     const struct plan_rules *r = &p->rules;
     struct ctl *ctl = p->out.ctl;
+    plan__settle_leases(p);
     cli_bar_end(&p->out.bar);
     if (r->lists || cli_out_flush(&ctl->out) < 0) return 0;
     if (p->unknown.count > 0) {

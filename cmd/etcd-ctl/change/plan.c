@@ -384,6 +384,7 @@ static int check_held(struct plan *p)
         plan_compare(p, (struct offline_key_stream){key_sort_next, &p->source}, p->source.count);
     key_sort_deinit(&p->source);
     if (rc < 0) return rc;
+    plan__settle_leases(p);
     warn(p);
     if (p->rules.dry_run) (void)plan__spares_all(p);
     return 0;
@@ -446,4 +447,5 @@ void plan_deinit(struct plan *p)
     map_u64_deinit(&p->spared);
     buf_deinit(&p->largest);
     buf_deinit(&p->grants);
+    plan__end_check(p);
 }

@@ -29,8 +29,11 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count);
 
 /* Returns 1 if the lease has not ended or is 0; otherwise 0 or an error. */
 int plan__lease_lives(struct plan *p, int64_t id);
-/* For a dry run: counts `put` in `p->unknown` if the cluster lacks its lease. */
+/* For a dry run: counts `put` in `p->unknown` if the cluster lacks its lease. The count is
+ * complete after plan__settle_leases(). plan__end_check() frees what the check holds. */
 void plan__check_lease(struct plan *p, const struct pb_kv *put);
+void plan__settle_leases(struct plan *p);
+void plan__end_check(struct plan *p);
 /* Fails with E_INVAL if some user could not renew the lease of `old_key` once `key` has it too. */
 int plan__check_rename(struct plan *p, struct bytes old_key, struct bytes key);
 

@@ -8,11 +8,6 @@
 /* A Range is limited by rows, so their number follows the size of the last page. */
 enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
 
-/* Upstream visits every key of a range to count it, whatever the limit. A pager that skips
- * directories makes many requests, so it narrows a range with more keys than this by one byte, and
- * widens it again at its end. */
-enum { COUNTED_KEYS_MAX = 1024 };
-
 int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
                   struct client **out, struct errmsg *em)
 {
@@ -31,11 +26,19 @@ int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *a
     return ctl_dial(&named, &endpoints, out, em, NULL);
 }
 
+static int out_of_memory(struct errmsg *em)
+{
+    errmsg_set(em, "%s", err_text(E_NOMEM));
+    return E_NOMEM;
+}
+
 static int request_page(struct key_pager *p, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct bytes end;
+    if (client_window_place(&p->window, buf_bytes(&p->from), &end) < 0) return out_of_memory(em);
     request.key = cli_data(buf_bytes(&p->from));
-    request.range_end = cli_data(p->depth > 0 ? buf_bytes(&p->until) : p->end);
+    request.range_end = cli_data(end);
     request.revision = p->revision;
     request.limit = p->rows;
     request.keys_only = p->keys_only;
@@ -67,23 +70,17 @@ static int fetch(struct key_pager *p, struct errmsg *em)
     return request_page(p, em);
 }
 
-static int out_of_memory(struct errmsg *em)
-{
-    errmsg_set(em, "%s", err_text(E_NOMEM));
-    return E_NOMEM;
-}
-
 int key_pager_open(struct key_pager *p, struct errmsg *em)
 {
-    struct bytes key = p->prefix;
+    struct bytes key = p->prefix, end = BYTES_EMPTY;
     p->rows = FIRST_ROWS;
+    p->fetched = 0;
     arena_init(&p->arena, &os_heap, SIZE_MAX / 2);
     buf_init(&p->from, &os_heap, INT32_MAX);
-    buf_init(&p->until, &os_heap, INT32_MAX);
-    if (cli_widen(&key, true, false, &p->ctl->arena, &p->end) < 0 ||
-        buf_put_bytes(&p->from, key) < 0)
-        return out_of_memory(em);
-    int rc = fetch(p, em);
+    int rc = cli_widen(&key, true, false, &p->ctl->arena, &end);
+    client_window_init(&p->window, &os_heap, end);
+    if (rc < 0 || buf_put_bytes(&p->from, key) < 0) return out_of_memory(em);
+    rc = fetch(p, em);
     if (rc < 0) return rc;
     p->cluster_id = p->page->header->cluster_id;
     p->total = p->page->count;
@@ -97,7 +94,7 @@ void key_pager_close(struct key_pager *p)
     if (p->bar != NULL) cli_bar_end(p->bar);
     arena_deinit(&p->arena);
     buf_deinit(&p->from);
-    buf_deinit(&p->until);
+    client_window_deinit(&p->window);
 }
 
 int key_pager_peek(struct key_pager *p, struct errmsg *em)
@@ -108,25 +105,9 @@ int key_pager_peek(struct key_pager *p, struct errmsg *em)
     return rc;
 }
 
-/* Fetches the keys that share up to `depth` bytes with `from`. */
-static int fetch_narrow(struct key_pager *p, size_t depth, struct errmsg *em)
+static int next_window(struct key_pager *p, struct errmsg *em)
 {
-    size_t len = p->prefix.len + depth;
-    while (len > p->prefix.len && (len > p->from.len || p->from.data[len - 1] == UINT8_MAX))
-        len--;
-    p->depth = len - p->prefix.len;
-    if (p->depth == 0) return fetch(p, em);
-    buf_reset(&p->until);
-    if (buf_put(&p->until, p->from.data, len) < 0) return out_of_memory(em);
-    p->until.data[len - 1]++;
-    return fetch(p, em);
-}
-
-static int widen(struct key_pager *p, struct errmsg *em)
-{
-    buf_reset(&p->from);
-    if (buf_put_bytes(&p->from, buf_bytes(&p->until)) < 0) return out_of_memory(em);
-    return fetch_narrow(p, p->depth - 1, em);
+    return client_window_advance(&p->window, &p->from) < 0 ? out_of_memory(em) : fetch(p, em);
 }
 
 static int turn_page(struct key_pager *p, struct errmsg *em)
@@ -140,23 +121,31 @@ static int turn_page(struct key_pager *p, struct errmsg *em)
         p->rows /= 2;
     /* Skipped rows are fetched in vain. */
     if (p->rows > FIRST_ROWS * p->returned) p->rows = FIRST_ROWS * p->returned;
-    if (p->bar != NULL && page->count <= p->total)
-        cli_bar_tell(p->bar, (uint64_t)(p->total - page->count), (uint64_t)p->total);
+    if (p->bar != NULL && p->fetched <= p->total)
+        cli_bar_tell(p->bar, (uint64_t)p->fetched, (uint64_t)p->total);
     buf_reset(&p->from);
     struct bytes last = key_pair(page->kvs[page->n_kvs - 1]).key;
-    if (p->skipped_len > 0) last.len = p->skipped_len - 1;
+    if (p->skipped_len > 0) {
+        last.len = p->skipped_len - 1;
+        client_window_note_skip(&p->window, p->prefix.len, page->count);
+    } else {
+        client_window_note_page(&p->window, key_pair(page->kvs[0]).key, last, page->count);
+    }
     if (buf_put_bytes(&p->from, last) < 0 ||
         buf_put_u8(&p->from, p->skipped_len > 0 ? '/' + 1 : 0) < 0)
         return out_of_memory(em);
-    return fetch_narrow(p, p->depth + (p->skipped_len > 0 && page->count > COUNTED_KEYS_MAX), em);
+    return fetch(p, em);
 }
 
 int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
 {
     struct key_pager *p = arg;
     int rc = 0;
-    while (rc == 0 && p->at == p->page->n_kvs && (p->page->more || p->depth > 0))
-        rc = p->page->more ? turn_page(p, em) : widen(p, em);
+    while (rc == 0 && p->at == p->page->n_kvs &&
+           (p->page->more || client_window_has_next(&p->window))) {
+        p->fetched += (int64_t)p->page->n_kvs;
+        rc = p->page->more ? turn_page(p, em) : next_window(p, em);
+    }
     if (rc < 0) return rc;
     if (p->at == p->page->n_kvs) return E_NOTFOUND;
     *out = key_pair(p->page->kvs[p->at++]);

@@ -4,6 +4,7 @@
 
 #include "../ctl.h"
 #include "cli/bar.h"
+#include "client/window.h"
 #include "pb/kv.h"
 
 /* Servers limit a page by rows, so one that meets large values after small ones can have any size.
@@ -23,10 +24,9 @@ struct key_pager {
     uint64_t cluster_id;
     int64_t total; /* keys */
     /* private */
-    struct bytes end;
     struct buf from;
-    size_t depth;       /* bytes of `from` after the prefix that the keys of a request share */
-    struct buf until;   /* the end of those keys, unless `depth` is 0 */
+    struct client_window window;
+    int64_t fetched;    /* keys of all pages */
     struct arena arena; /* of `page` */
     const Etcdserverpb__RangeResponse *page;
     size_t at;
