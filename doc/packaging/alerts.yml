@@ -9,7 +9,7 @@ groups:
       - alert: EtcdMemberDown
         expr: |
           up == 0 and on (job, instance) last_over_time(etcd_server_has_leader[1d])
-          or max by (job, Remote) (etcd_network_known_peers) == 1
+          or max by (namespace, job, Remote) (etcd_network_known_peers) == 1
             unless on (job, Remote) etcd_network_active_peers == 1
             unless on (job, Remote) label_replace(
               etcd_server_id or last_over_time(etcd_server_id[1d]) and on (job, instance) up == 0,
@@ -24,7 +24,7 @@ groups:
       # Once the metrics are a day old, the job is recognized by this alert itself.
       - alert: EtcdAllMembersDown
         expr: >-
-          max by (job) (up) == 0 and on (job) (last_over_time(etcd_server_has_leader[1d])
+          max by (namespace, job) (up) == 0 and on (job) (last_over_time(etcd_server_has_leader[1d])
           or last_over_time(ALERTS{alertname="EtcdAllMembersDown"}[1d]))
         for: 1m
         labels: {severity: critical}
@@ -34,7 +34,7 @@ groups:
           runbook: troubleshooting.md#all-members-are-down
 
       - alert: EtcdTargetsVanished
-        expr: count by (job) (last_over_time(etcd_server_has_leader[1d])) unless on (job) up
+        expr: count by (namespace, job) (last_over_time(etcd_server_has_leader[1d])) unless on (job) up
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -52,7 +52,7 @@ groups:
           runbook: troubleshooting.md#there-is-no-leader
 
       - alert: EtcdFrequentElections
-        expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 4
+        expr: max by (namespace, job) (increase(etcd_server_leader_changes_seen_total[15m])) > 4
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -98,7 +98,7 @@ groups:
 
       - alert: EtcdDataDiffers
         expr: >-
-          max by (job) (etcd_server_data_differs) == 1
+          max by (namespace, job) (etcd_server_data_differs) == 1
           unless on (job) etcd_server_condition{reason="diverged"} == 1
         for: 2m
         labels: {severity: critical}
@@ -109,7 +109,7 @@ groups:
 
       - alert: EtcdTwoHistories
         expr: >-
-          max by (job) (etcd_server_other_history_peers) > 0
+          max by (namespace, job) (etcd_server_other_history_peers) > 0
           unless on (job) etcd_server_condition{reason="diverged"} == 1
         for: 1m
         labels: {severity: critical}
@@ -121,7 +121,7 @@ groups:
       # The metric of a removed member keeps its last value.
       - alert: EtcdTwoClusters
         expr: >-
-          max by (job, To) (etcd_network_peer_cluster_id_mismatch == 1 and on (job, instance, To)
+          max by (namespace, job, To) (etcd_network_peer_cluster_id_mismatch == 1 and on (job, instance, To)
           label_replace(etcd_network_known_peers == 1, "To", "$1", "Remote", "(.+)"))
         for: 1m
         labels: {severity: critical}
@@ -191,15 +191,20 @@ groups:
           description: Writes since that backup may not be recoverable. Check the archiver and its member.
           runbook: troubleshooting.md#the-archive-is-behind
 
-      # For cronjob.yaml, from kube-state-metrics.
+      # For cronjob.yaml, from kube-state-metrics. The limit is an hour above twice the longest gap
+      # in the last week's schedule. A suspended CronJob has no schedule, and gets 13 hours.
       - alert: EtcdBackupJobOverdue
         expr: >-
           time() - (kube_cronjob_status_last_successful_time{cronjob="etcd-backup"}
-          or kube_cronjob_created{cronjob="etcd-backup"}) > 13 * 3600
+          or kube_cronjob_created{cronjob="etcd-backup"}) > 3600 + 2 * (
+          max_over_time((kube_cronjob_next_schedule_time{cronjob="etcd-backup"}
+          - (kube_cronjob_status_last_schedule_time{cronjob="etcd-backup"}
+          or kube_cronjob_created{cronjob="etcd-backup"}))[8d:10m])
+          or 0 * kube_cronjob_created{cronjob="etcd-backup"} + 6 * 3600)
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has not succeeded for 13 hours."
+          summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has missed two backups."
           description: Check that it is not suspended, and read the log of its last pod.
           runbook: troubleshooting.md#a-backup-is-overdue
 
@@ -221,7 +226,7 @@ groups:
           runbook: troubleshooting.md#the-quota-is-full
 
       - alert: EtcdAlarm
-        expr: max by (job, alarm_type) (etcd_debugging_server_alarms) == 1
+        expr: max by (namespace, job, alarm_type) (etcd_debugging_server_alarms) == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} rejects writes because of a {{ $labels.alarm_type }} alarm."

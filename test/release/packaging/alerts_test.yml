@@ -193,3 +193,26 @@ tests:
         eval_time: 26h
         exp_samples:
           - {labels: '{alertname="EtcdAllMembersDown", job="dead"}', value: 1}
+
+  # Alerts are routed by their namespace, and the limit for backups follows the schedule.
+  - interval: 1m
+    input_series:
+      - {series: 'up{namespace="n", job="dead"}', values: 1 0x30}
+      - {series: 'etcd_server_has_leader{namespace="n", job="dead"}', values: 1 stale}
+      - {series: 'etcd_debugging_server_alarms{namespace="n", job="full", alarm_type="NOSPACE"}', values: 1x30}
+      - {series: 'kube_cronjob_created{job="daily", cronjob="etcd-backup"}', values: -900000x30}
+      - {series: 'kube_cronjob_status_last_schedule_time{job="daily", cronjob="etcd-backup"}', values: 0x30}
+      - {series: 'kube_cronjob_next_schedule_time{job="daily", cronjob="etcd-backup"}', values: 86400x30}
+      - {series: 'kube_cronjob_status_last_successful_time{job="daily", cronjob="etcd-backup"}', values: -86400x30}
+      - {series: 'kube_cronjob_created{job="hourly", cronjob="etcd-backup"}', values: -900000x30}
+      - {series: 'kube_cronjob_status_last_schedule_time{job="hourly", cronjob="etcd-backup"}', values: 0x30}
+      - {series: 'kube_cronjob_next_schedule_time{job="hourly", cronjob="etcd-backup"}', values: 3600x30}
+      - {series: 'kube_cronjob_status_last_successful_time{job="hourly", cronjob="etcd-backup"}', values: -14400x30}
+    promql_expr_test:
+      - expr: count by (alertname, namespace, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="EtcdAllMembersDown", namespace="n", job="dead"}', value: 1}
+          - {labels: '{alertname="EtcdAlarm", namespace="n", job="full"}', value: 1}
+          - {labels: '{alertname="EtcdBackupJobOverdue", job="hourly"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown", namespace="n", job="dead"}', value: 1}
