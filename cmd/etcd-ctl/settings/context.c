@@ -28,6 +28,8 @@ static const struct {
                      {"password-file", PASSWORD},
                      {"password-fd", PASSWORD}};
 
+static const char DEFAULT_VARIABLE[] = CTL_ENV_PREFIX "_DEFAULT_CONTEXT";
+
 enum { CLUSTER_FLAG_COUNT = sizeof CLUSTER_FLAGS / sizeof *CLUSTER_FLAGS };
 
 /* The global flags as a context sets them. It must not move. */
@@ -69,6 +71,7 @@ void context_unset_credentials(void)
         if (CLUSTER_FLAGS[i].kind & (CERTIFICATE | USER | PASSWORD)) (void)unsetenv(name);
     }
     (void)unsetenv(CTL_ENV_PREFIX "_CONTEXT");
+    (void)unsetenv(DEFAULT_VARIABLE);
 }
 
 /* Without a name, gives the defaults. */
@@ -163,25 +166,50 @@ static unsigned replaced_kinds(const struct cli_table *t)
     return (kinds & (PLACE | USER | PASSWORD)) | (kinds & USER ? PASSWORD : 0);
 }
 
+static void take_over(struct ctl *ctl, struct cli_call *call, struct context *c)
+{
+    struct cli_table *t = &call->flags.tables[CLI_OF_PROGRAM];
+    check_places(ctl, call, &c->values);
+    const unsigned replaced = replaced_kinds(t);
+    if ((replaced & PLACE) == 0) check_blank(ctl, c, ctl->globals.context);
+    for (size_t i = 0; i < t->count; i++) {
+        const struct cli_flag *row = &t->rows[i];
+        if (!cli_flag_changed(&c->flags.tables[0], row) || cli_flag_changed(t, row) ||
+            (kind_of(row) & replaced) != 0)
+            continue;
+        copy_value(&ctl->globals, c, row);
+        t->changed |= UINT64_C(1) << i;
+    }
+}
+
+static struct bytes default_name(void)
+{
+    const char *name = getenv(DEFAULT_VARIABLE);
+    return name != NULL ? bytes_str(name) : BYTES_EMPTY;
+}
+
+/* A default context stands for one cluster, so it says nothing to a command for another. */
+static bool is_for_another(struct ctl *ctl, struct cli_call *call, const struct context *c)
+{
+    const struct cli_words *given = &ctl->globals.endpoints;
+    for (size_t i = 0; i < given->count && ctl_flag_given(call, "endpoints"); i++) {
+        if (!is_among(&c->values.endpoints, given->items[i])) return true;
+    }
+    return ctl->globals.discovery_srv.len > 0;
+}
+
 int context_apply(struct ctl *ctl, struct cli_call *call, bool by_flag, struct errmsg *em)
 {
     struct cli_table *t = &call->flags.tables[CLI_OF_PROGRAM];
     struct context c;
-    if (!by_flag && ctl->globals.context.len == 0) return CLI_OK;
-    int status = by_flag ? CLI_OK : refuse_mixture(t, em);
-    if (status == CLI_OK) status = load(ctl, &ctl->globals.context, &c, em);
-    if (status != CLI_OK) return status;
-    check_places(ctl, call, &c.values);
-    const unsigned replaced = replaced_kinds(t);
-    if ((replaced & PLACE) == 0) check_blank(ctl, &c, ctl->globals.context);
-    for (size_t i = 0; i < t->count; i++) {
-        const struct cli_flag *row = &t->rows[i];
-        if (!cli_flag_changed(&c.flags.tables[0], row) || cli_flag_changed(t, row) ||
-            (kind_of(row) & replaced) != 0)
-            continue;
-        copy_value(&ctl->globals, &c, row);
-        t->changed |= UINT64_C(1) << i;
-    }
+    const bool by_default = !by_flag && ctl->globals.context.len == 0;
+    const struct bytes name = by_default ? default_name() : ctl->globals.context;
+    if (by_default && name.len == 0) return CLI_OK;
+    int status = by_flag || by_default ? CLI_OK : refuse_mixture(t, em);
+    if (status == CLI_OK) status = load(ctl, &name, &c, em);
+    if (status != CLI_OK || (by_default && is_for_another(ctl, call, &c))) return status;
+    ctl->globals.context = name;
+    take_over(ctl, call, &c);
     return CLI_OK;
 }
 

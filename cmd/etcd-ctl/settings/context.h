@@ -8,9 +8,9 @@
 /* Returns whether --context makes us ignore `variable`, a NAME=VALUE of the environment. */
 bool context_hides(const char *variable);
 
-/* Completes the global flags from the context that --context or ETCDCTL_CONTEXT names, if any. Call
- * it after the environment has been applied. `by_flag`: --context was given. Returns an exit
- * code. */
+/* Completes the global flags from the context that --context, ETCDCTL_CONTEXT or
+ * ETCDCTL_DEFAULT_CONTEXT names, if any. Call it after the environment has been applied.
+ * `by_flag`: --context was given. Returns an exit code. */
 int context_apply(struct ctl *ctl, struct cli_call *call, bool by_flag, struct errmsg *em);
 
 /* Returns whether an argument that stands for a cluster is @CONTEXT. */
