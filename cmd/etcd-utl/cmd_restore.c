@@ -42,6 +42,10 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
      "mark all earlier revisions as compacted; required if --bump-revision is a number", NULL},
     {"all", CLI_BOOL, 0, AT(all), NULL,
      "restore every member of --initial-cluster into OUTPUT-DIR/NAME", NULL},
+    {"only", CLI_BOOL, 0, AT(only), NULL,
+     "with --bump-revision auto: restore only the member --name; the others must start empty with "
+     "--auto-rejoin, and copy its data",
+     NULL},
     {"output-dir", CLI_STRING, 0, AT(output_dir), NULL,
      "with --all: parent directory for the members", NULL},
     {"replay", CLI_STRING, 0, AT(replay), NULL,
@@ -98,6 +102,13 @@ static int parse_bump(const struct utl_restore_values *v, struct cli_call *call,
                   cli_text(v->bump_revision));
     call->show_usage = true;
     return CLI_ERROR;
+}
+
+static int check_only(const struct utl_restore_values *v, const struct cli_call *call,
+                      struct errmsg *em)
+{
+    if (!v->only || (is_auto(v) && utl_given(call, "name"))) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS, "--only needs --bump-revision auto and --name");
 }
 
 static int check_flags(const struct utl_restore_values *v, const struct cli_call *call,
@@ -279,7 +290,7 @@ static int plan(struct job *j, struct errmsg *em)
                                   &j->cluster, em);
     if (rc == 0) rc = config_cluster_check_new(c, em);
     if (rc < 0 || v->all) return rc < 0 ? rc : targets_all(u, v, c, j->targets, &j->count);
-    if (is_auto(v) && c->count > 1) {
+    if (is_auto(v) && c->count > 1 && !v->only) {
         errmsg_set(em,
                    "--bump-revision auto would give each of the %zu members another revision; "
                    "restore them in one run with --all, or give a number",
@@ -436,6 +447,7 @@ int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
     int64_t bump = 0;
     int status = parse_bump(v, call, &bump, em);
     if (status == CLI_OK) status = check_flags(v, call, bump, em);
+    if (status == CLI_OK) status = check_only(v, call, em);
     if (status == CLI_OK && j.source.by_time)
         status = restore_time_parse(v->to_time, &j.source.time_ms, em);
     if (status != CLI_OK) return status;

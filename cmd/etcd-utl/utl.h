@@ -105,7 +105,7 @@ struct utl_restore_values {
     struct bytes data_dir, wal_dir, initial_cluster, token, name, output_dir, replay, to_time;
     struct bytes storage, bump_revision;
     struct cli_words peer_urls;
-    bool skip_hash_check, mark_compacted, all, dry_run;
+    bool skip_hash_check, mark_compacted, all, only, dry_run;
     int64_t map_bytes, to_revision, to_index;
 };
 
@@ -140,7 +140,7 @@ struct utl_du_values {
 
 enum {
     UTL_DU_ROWS = 6,
-    UTL_RESTORE_ROWS = 18,
+    UTL_RESTORE_ROWS = 19,
     UTL_DEFRAG_ROWS = 6,
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 4,
