@@ -22,6 +22,7 @@
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
+#include "pod/pod.h"
 #include "print_line.h"
 #include "server/failpoint_http.h"
 #include "subcommands.h"
@@ -120,6 +121,9 @@ static int run_arguments(int argc, char **argv, char **shown)
         status = show_version();
     } else if (result == CONFIG_CHECK) {
         status = check_config(&c, environ);
+    } else if (pod_prepare(&c, &em) < 0) {
+        print_error("etcd-server: ", &em, E_IO);
+        status = 1;
     } else {
         status = run(&c);
     }

@@ -10,6 +10,7 @@
 #include "os/log.h"
 #include "os/rand.h"
 #include "os/signal.h"
+#include "pod/pod.h"
 
 enum { ARENA_BYTES_MAX = 64 * 1024 * 1024 }; /* far above any command line */
 
@@ -21,7 +22,7 @@ static const struct cli_command MANUAL = {
 
 /* A row here gives a subcommand its help, its part of the man page and its completion. */
 static const struct cli_command *const COMMANDS[] = {&gateway_command, &grpc_proxy_command,
-                                                     &COMPLETE, &MANUAL};
+                                                     &pod_command, &COMPLETE, &MANUAL};
 enum { COMMAND_COUNT = sizeof COMMANDS / sizeof COMMANDS[0] };
 
 bool subcommand_exists(const char *word)

@@ -50,6 +50,8 @@ CASES = (
     ("cluster", "rejoin: a wiped member becomes a voter again under a new ID", "auto-rejoin"),
     ("cluster", "starts: a majority bootstraps with the flag", "bootstrap-with-majority"),
     ("cluster", "starts: a supervisor forces again", "allow-repeated-force"),
+    ("cluster", "pods: empty volumes wait for the backup", "pod-dir"),
+    ("cluster", "pods: no client precedes the password", "root-password-file"),
     ("sandbox", "--sandbox=off binds nothing", "sandbox"),
     ("sandbox", "a crash leaves a core file only with --enable-core-dumps", "enable-core-dumps"),
     ("scenario", "memory: what needs more is refused, what frees it goes on", "memory-limit"),

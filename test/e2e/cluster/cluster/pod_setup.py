@@ -1,0 +1,116 @@
+"""The chart's setup job, against a stand-in for Kubernetes' API on loopback."""
+import base64
+import http.server
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import threading
+from pathlib import Path
+
+from harness import BIN, Tap, expect, expect_in
+from pki import Authority
+
+SECRETS, PODS = "/api/v1/namespaces/ns/secrets", "/api/v1/namespaces/ns/pods"
+STATEFULSET = "/apis/apps/v1/namespaces/ns/statefulsets/etcd"
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def respond(self) -> None:
+        objects, path = self.server.objects, self.path
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
+        if self.command == "POST":
+            path += f"/{body['metadata']['name']}"
+        status = 200 if (path in objects) != (self.command == "POST") else 404
+        if self.headers["Authorization"] != "Bearer token" or path in self.server.refused:
+            status = 403 if self.command != "GET" else status
+        if status == 200 and body:
+            objects[path] = body
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(json.dumps(objects[path] if status == 200 else {"message": "no"}).encode())
+        if status == 200 and self.command == "DELETE":
+            del objects[path]
+
+    do_GET = do_POST = do_PUT = do_DELETE = respond
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+class Api(http.server.HTTPServer):
+    def __init__(self, folder: str) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.folder, self.refused = folder, set()
+        self.objects = {STATEFULSET: {"metadata": {"generation": 2}, "status": {
+            "observedGeneration": 2, "updateRevision": "new"}}}
+        ca = Authority(folder, "api")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*ca.issue("server", names=["127.0.0.1"])[:2])
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+        shutil.copy(ca.cert, f"{folder}/ca.crt")
+        Path(folder, "token").write_text("token")
+        Path(folder, "namespace").write_text("ns")
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def set_up(self, hosts: str = "", status: int = 0) -> str:
+        done = subprocess.run(
+            [f"{BIN}/etcd-server", "pod", "setup", "--name=etcd", "--members=3",
+             "--common-name=member", f"--hosts={hosts}", f"--account-dir={self.folder}"],
+            env={**os.environ, "KUBERNETES_SERVICE_HOST": "127.0.0.1",
+                 "KUBERNETES_SERVICE_PORT": str(self.server_port)},
+            capture_output=True, text=True, check=False)
+        expect(done.returncode, status, done.stderr)
+        return done.stdout + done.stderr
+
+    def file(self, secret: str, key: str) -> Path:
+        path = Path(self.folder, f"{secret}-{key}")
+        path.write_bytes(base64.b64decode(self.objects[f"{SECRETS}/etcd-{secret}"]["data"][key]))
+        return path
+
+    def verify(self, secret: str, key: str, *flags: str) -> None:
+        subprocess.run(["openssl", "verify", "-x509_strict", "-CAfile", self.file("ca", "ca.crt"),
+                        *flags, self.file(secret, key)], check=True, capture_output=True)
+
+
+def certificates_are_made_once(folder: str) -> None:
+    api = Api(folder)
+    api.refused = {f"{SECRETS}/etcd-tls"}
+    expect_in("Kubernetes has refused POST", api.set_up("*.a.test,a.test", status=1))
+    authority = api.file("ca", "ca.key").read_text()
+    api.refused = set()
+    api.set_up("*.a.test,a.test")
+    api.verify("tls", "etcd.crt", "-verify_hostname", "etcd-0.a.test", "-purpose", "sslserver")
+    api.verify("client", "client.crt", "-purpose", "sslclient")
+    before = dict(api.objects)
+    api.set_up("*.a.test,a.test")
+    expect(api.objects, before, "after a repeat")
+
+    api.set_up("*.b.test,b.test")
+    api.verify("tls", "etcd.crt", "-verify_hostname", "etcd-0.b.test", "-purpose", "sslclient")
+    expect(api.file("ca", "ca.key").read_text(), authority)
+
+    del api.objects[f"{SECRETS}/etcd-ca"]
+    before = dict(api.objects)
+    api.set_up("c.test")
+    expect(api.objects, before, "without the CA")
+
+
+def only_a_stuck_roll_loses_pods(folder: str) -> None:
+    api = Api(folder)
+    api.objects |= {f"{PODS}/etcd-{n}": {"metadata": {"labels": {"controller-revision-hash": made}}}
+                    for n, made in enumerate(("old", "old", "new"))}
+    for change, status, left in (({"observedGeneration": 1}, 1, 3),
+                                 ({"observedGeneration": 2, "readyReplicas": 1}, 0, 3),
+                                 ({"readyReplicas": 0}, 0, 1)):
+        api.objects[STATEFULSET]["status"] |= change
+        api.set_up(status=status)
+        expect(sum(path.startswith(PODS) for path in api.objects), left, f"pods after {change}")
+    expect_in(f"{PODS}/etcd-2", api.objects)
+
+
+def register(tap: Tap) -> None:
+    tap.case("pods: the setup job makes the certificates once", certificates_are_made_once)
+    tap.case("pods: the setup job replaces only the pods of a stuck roll",
+             only_a_stuck_roll_loses_pods)
