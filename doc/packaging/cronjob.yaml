@@ -26,7 +26,7 @@ spec:
       podFailurePolicy:
         rules:
           - action: FailJob
-            onExitCodes: {operator: In, values: [9]}
+            onExitCodes: {containerName: backup, operator: In, values: [9]}
       template:
         spec:
           restartPolicy: Never
@@ -58,6 +58,10 @@ spec:
                 - --cacert=/etc/etcd/ca.crt
                 - --cert=/etc/etcd/etcd.crt
                 - --key=/etc/etcd/etcd.key
+              # A ResourceQuota refuses a pod without these.
+              resources:
+                requests: {cpu: 10m, memory: 64Mi}
+                limits: {memory: 2Gi}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

@@ -97,13 +97,16 @@ spec:
           startupProbe:
             httpGet: {path: /livez, port: 2381}
             periodSeconds: 5
-            failureThreshold: 120
+            failureThreshold: 720
           # A hung disk fails only the readiness probe, since a restart would not cure it.
           livenessProbe:
             httpGet: {path: /livez, port: 2381}
             timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: 2381}
+            # Spaces the restarts of a roll by the 30 s for which CoreDNS caches a pod's old address.
+            # Before Kubernetes 1.34, minReadySeconds has no effect on parallel pods.
+            initialDelaySeconds: 30
             timeoutSeconds: 10
           securityContext:
             allowPrivilegeEscalation: false

@@ -2,6 +2,7 @@
 import functools
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 
@@ -14,7 +15,13 @@ from manifests import documents
 CHART = f"{ROOT}/doc/packaging/chart"
 NEEDED = "--set=image.repository=registry.example.org/etcd-c/etcd,tls.existingSecret=etcd-tls"
 EVERYTHING = ("--set=backup.enabled=true,monitoring.podMonitor=true,monitoring.rules=true,"
-              "monitoring.dashboard=true,nodeSelector.disk=ssd,priorityClassName=high")
+              "monitoring.dashboard=true,nodeSelector.disk=ssd,priorityClassName=high,"
+              "service.enabled=true,networkPolicy.enabled=true,serviceAccount.create=true,"
+              "auth.existingSecret=auth,auth.jwt.existingSecret=auth,backup.upload.image=up,"
+              "restore.number=202701031210,restore.fetch.image=down,podLabels.team=a,"
+              "jobs.podAnnotations.mesh=none")
+NEW_VALUES = ("useGlobal", "auth", "podLabels", "extraVolumes", "extraVolumeMounts", "service",
+              "securityContext", "serviceAccount", "networkPolicy", "jobs", "restore")
 HELM = "4.2.0"
 DOWNLOAD_S = 600
 # Debian packages neither Helm nor a client of conda-forge. PyPI has the conda project's own.
@@ -55,10 +62,30 @@ def helm(*words):
     return subprocess.run([program, *words], capture_output=True, text=True)
 
 
-def rendered(*values, chart=CHART):
+def all_objects(*values: str, chart: str = CHART) -> list[dict]:
     done = helm("template", "etcd", chart, "--namespace=default", NEEDED, *values)
     expect(done.returncode, 0, done.stderr)
-    return {each["kind"]: each for each in yaml.safe_load_all(done.stdout) if each}
+    return [each for each in yaml.safe_load_all(done.stdout) if each]
+
+
+def rendered(*values, chart=CHART):
+    """Returns one object of each kind: that with the shortest name."""
+    found = sorted(all_objects(*values, chart=chart), key=lambda o: -len(o["metadata"]["name"]))
+    return {each["kind"]: each for each in found if each["metadata"]["name"] != "etcd-pod"}
+
+
+def pods_of(objects: list[dict]) -> list[dict]:
+    specs = [each["spec"].get("jobTemplate", each)["spec"] for each in objects if "spec" in each]
+    return ([spec["template"] for spec in specs if "template" in spec]
+            + [each for each in objects if each["kind"] == "Pod"])
+
+
+def containers_of(pod: dict) -> list[dict]:
+    return pod["spec"].get("initContainers", []) + pod["spec"]["containers"]
+
+
+def member(*values: str) -> dict:
+    return rendered(*values)["StatefulSet"]["spec"]["template"]
 
 
 def the_tags_are_the_releases(_folder):
@@ -78,14 +105,17 @@ def the_package_lints_and_renders(folder):
     expect([*objects["ConfigMap"]["data"].values()], [read(f"{ROOT}/doc/packaging/dashboard.json")])
     pod = objects["StatefulSet"]["spec"]["template"]
     monitor = objects["PodMonitor"]["spec"]
-    expect(monitor["selector"]["matchLabels"], pod["metadata"]["labels"])
+    expect(monitor["selector"]["matchLabels"] | {"team": "a"}, pod["metadata"]["labels"])
     expect_in({"name": monitor["podMetricsEndpoints"][0]["port"], "containerPort": 2381},
               pod["spec"]["containers"][0]["ports"])
     expect("Secret" in objects, False)
 
 
 def wrong_values_are_refused(_folder):
-    for value, text in (("tls.existingSecret=", "a new CA"), ("members=2", "members"),
+    for value, text in (("tls.existingSecret=,jobs.omitSetup=true", "set tls.existingSecret"),
+                        ("members=2", "members"), ("restore.number=1", "set restore.file"),
+                        ("restore.number=1,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
+                        ("tls.clients=plain", "clients"), ("backup.upload.name=a", "upload"),
                         ("image.repository=", "set image.repository"), ("replicas=3", "replicas"),
                         ("settings.ETCD_FORCE_NEW_CLUSTER=yes", "ETCD_FORCE_NEW_CLUSTER")):
         done = helm("template", "etcd", CHART, NEEDED, f"--set={value}")
@@ -93,11 +123,86 @@ def wrong_values_are_refused(_folder):
         expect_in(text, done.stderr)
 
 
+def every_object_suits_a_reconciler(_folder: str) -> None:
+    objects = all_objects(EVERYTHING, "--set=tls.existingSecret=")
+    expect(objects, all_objects(EVERYTHING, "--set=tls.existingSecret="), "a second rendering")
+    expect({each["metadata"].get("namespace") for each in objects}, {"default"})
+    (claim,) = (each for each in objects if each["kind"] == "PersistentVolumeClaim")
+    expect_in("Prune=false", claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"])
+    pods = pods_of(objects)
+    expect(len(pods), 6, "members, setup, bind, backup, restore and test")
+    for pod in pods:
+        labels, annotations = pod["metadata"]["labels"], pod["metadata"].get("annotations", {})
+        is_job = labels["app.kubernetes.io/component"] != "member"
+        expect((labels["team"], "mesh" in annotations), ("a", is_job))
+        for container in containers_of(pod):
+            expect(sorted(container["resources"]), ["limits", "requests"], container["name"])
+    expect(member(EVERYTHING), member(EVERYTHING, "--set=restore.number=0"), "a restore's roll")
+    expect_in("202701031210", [each.get("data", {}).get("restore") for each in objects])
+
+
+def values_reach_the_pods(_folder: str) -> None:
+    for pod in pods_of(all_objects(EVERYTHING, "--set=securityContext.omitIDs=true")):
+        expect({"runAsUser", "runAsGroup", "fsGroup"} & set(pod["spec"]["securityContext"]), set())
+    pod = member(EVERYTHING, "--set=securityContext.user=1000700000,extraVolumes[0].name=more,"
+                 "extraVolumeMounts[0].name=more")["spec"]
+    expect((pod["securityContext"]["runAsUser"], pod["serviceAccountName"], pod["volumes"][-1],
+            pod["containers"][0]["volumeMounts"][-1]),
+           (1000700000, "etcd", {"name": "more"}, {"name": "more"}))
+    for use, image, kind in (("false", "registry.example.org/etcd-c/", None),
+                             ("true", "mirror.example.org/etcd-c/", "fast")):
+        spec = rendered("--set=global.imageRegistry=mirror.example.org,global.storageClass=fast,"
+                        f"useGlobal.imageRegistry={use},useGlobal.storageClass={use}"
+                        )["StatefulSet"]["spec"]
+        expect_in(image, spec["template"]["spec"]["containers"][0]["image"])
+        expect(spec["volumeClaimTemplates"][0]["spec"].get("storageClassName"), kind)
+    policy = rendered(EVERYTHING, "--set=networkPolicy.clients[0].podSelector.matchLabels.app=a")
+    expect([([port["port"] for port in rule["ports"]], "from" in rule)
+            for rule in policy["NetworkPolicy"]["spec"]["ingress"]],
+           [([2379, 2380, 2382], True), ([2379], True), ([2381], False)])
+
+
+def clients_get_what_was_chosen(_folder: str) -> None:
+    checks = {"ETCD_CERT_FILE", "ETCD_TRUSTED_CA_FILE", "ETCD_CLIENT_CERT_AUTH"}
+    for value, expected in (("tls.clients=mutual", checks), ("tls.clients=none", set()),
+                            ("tls.clients=server", {"ETCD_CERT_FILE"}),
+                            ("auth.existingSecret=a", checks - {"ETCD_CLIENT_CERT_AUTH"})):
+        found = settings(member(f"--set={value}"))
+        expect(checks & set(found), expected, value)
+        expect((found["ETCD_LISTEN_CLIENT_URLS"].startswith("https"),
+                "ETCD_PEER_TRUSTED_CA_FILE" in found), (bool(expected), True), value)
+
+
+def no_setting_collides_with_a_flag(_folder: str) -> None:
+    """The server refuses a flag beside its variable."""
+    flags = {word.split("=")[0] for values in ((), (EVERYTHING,))
+             for word in member(*values)["spec"]["containers"][0]["command"][1:]}
+    for flag in flags:
+        setting = f"--set-string=settings.ETCD_{flag[2:].upper().replace('-', '_')}=false"
+        for values in ((), (EVERYTHING,)):
+            done = helm("template", "etcd", CHART, NEEDED, setting, *values)
+            expect(re.findall(rf"- {flag}(?:=.*)?$", done.stdout, re.M), [], setting)
+    name = "ETCD_AUTO_COMPACTION_RETENTION"
+    for value in ("", "null"):
+        expect(name in settings(member(f"--set=settings.{name}={value}")), False)
+
+
+def the_last_releases_values_suffice(folder: str) -> None:
+    """`helm upgrade --reuse-values` puts them in the place of the chart's defaults."""
+    shutil.copytree(CHART, f"{folder}/chart")
+    with open(f"{folder}/chart/values.yaml", "w") as file:
+        kept = yaml.safe_load(read(f"{CHART}/values.yaml"))
+        del kept["tls"]["clients"], kept["backup"]["upload"], kept["backup"]["extraVolumes"]
+        yaml.dump({key: value for key, value in kept.items() if key not in NEW_VALUES}, file)
+    expect(*(pods_of(all_objects("--set=backup.enabled=true", chart=chart))
+             for chart in (f"{folder}/chart", CHART)))
+
+
 def settings(pod):
     """Returns a pod's settings, whether they are flags or variables, and what else must agree."""
     (container,) = pod["spec"]["containers"]
     found = {each["name"]: each["value"] for each in container.get("env", [])
-             if each["name"].startswith("ETCD_")}
+             if each["name"].startswith("ETCD_") and each["name"] != "ETCD_POD_DIR"}
     for word in container["command"]:
         name, _, value = word.replace("$(DOMAIN)", "etcd.default.svc.cluster.local").partition("=")
         found[re.sub("^__", "ETCD_", name.upper().replace("-", "_"))] = value
@@ -119,4 +224,9 @@ def add(tap):
     tap.case("the manual and the manifests have this release's tag", the_tags_are_the_releases)
     tap.case("chart: its package lints and renders", the_package_lints_and_renders)
     tap.case("chart: wrong values are refused", wrong_values_are_refused)
+    tap.case("chart: every object suits a reconciler", every_object_suits_a_reconciler)
+    tap.case("chart: values reach the pods", values_reach_the_pods)
+    tap.case("chart: clients get what was chosen", clients_get_what_was_chosen)
+    tap.case("chart: no setting collides with a flag", no_setting_collides_with_a_flag)
+    tap.case("chart: the last release's values suffice", the_last_releases_values_suffice)
     tap.case("chart: the plain files have its settings", the_plain_files_have_the_charts_settings)

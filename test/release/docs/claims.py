@@ -14,8 +14,9 @@ from references import anchors
 COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|kubectl|ulimit|kill|"
                       r"helm|prepare|configure|df|du|member|endpoint|snapshot|auth|user|alarm|"
                       r"compaction|defrag|get|del|watch|txn|import|rollback|lease|lock|-\S+|\.) ")
-OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--now", "--config"}
-OTHERS_TEXTS = {"Bearer, TOKEN",
+OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--now", "--config",
+                "--skip-tests", "--reset-then-reuse-values"}
+OTHERS_TEXTS = {"Bearer, TOKEN", "privateKey.rotationPolicy: Never",
                 "address already in use",  # from strerror()
                 "Watcher canceled",  # of Node's etcd3
                 "parent must have at least 2 children"}  # a panic of upstream's

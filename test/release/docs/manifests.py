@@ -1,6 +1,7 @@
 """Runs the command lines of the Compose file, each member on a host of its own under the name that
 Compose would give it. There is no container engine."""
 import json
+import os
 import shlex
 import subprocess
 from pathlib import Path
@@ -9,6 +10,8 @@ import yaml
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import BIN, ROOT, expect, expect_in, until
 from manual import Page
+from pki import Authority
+from ports import free_port
 from sites import A, B, C, Site
 
 HOSTS = {"etcd-0": A, "etcd-1": B, "etcd-2": C}
@@ -105,13 +108,14 @@ def the_objects_allow_a_bootstrap(_folder):
 
 
 def a_cluster_with_a_leader_is_not_forced(folder):
-    """The stand-in for kubectl runs etcd-ctl, reports the number of ready pods, and exits with 42
-    at any other request."""
+    """The stand-in for kubectl runs etcd-ctl, fetches the metrics, reports the number of ready
+    pods, and exits with 42 at any other request."""
     block = Page("kubernetes").block("Two volumes are lost")
 
-    def goes_on(member, ready=0):
+    def goes_on(member, ready=0, flags="", url=None):
         kubectl = f"""kubectl() {{ case "$*" in
-            exec*) shift 6; {BIN}/etcd-ctl --endpoints {member.endpoint} "$@" ;;
+            exec*) shift 6; {BIN}/etcd-ctl --endpoints {url or member.endpoint} {flags} "$@" ;;
+            "get --raw"*) curl -s http://{member.endpoint}/metrics ;;
             "get statefulset"*) jq -n '.status.availableReplicas = {ready}' ;;
             *) exit 42 ;;
         esac; }}\n"""
@@ -133,6 +137,35 @@ def a_cluster_with_a_leader_is_not_forced(folder):
     voter.kill()
     expect(goes_on(voter), False, "while the survivor is down")
 
+    ca = Authority(folder, "ca")
+    own, url = ca.issue("root", names=["127.0.0.1"]), f"https://127.0.0.1:{free_port()}"
+    os.mkdir(f"{folder}/auth")
+    cluster = Cluster(f"{folder}/auth", *QUICK_ELECTIONS, "--strict-reconfig-check=false",
+                      f"--cert-file={own.cert}", f"--key-file={own.key}", "--client-cert-auth",
+                      f"--trusted-ca-file={ca.cert}", size=1)
+    voter = cluster[0]
+    voter.flags += (f"--listen-client-urls=http://{voter.endpoint},{url}",)
+    cluster.start()
+    for words in ("user add root:pw", "auth enable",
+                  f"--user root:pw member add lost --peer-urls http://127.0.0.1:{free_port()}"):
+        voter.ctl(*words.split())
+    until(lambda: voter.metric("etcd_server_has_leader") == 0, "the loss of the quorum")
+    for identity, expected in ((own, True), (ca.issue("etcd"), False)):
+        flags = f"--cacert {ca.cert} --cert {identity.cert} --key {identity.key}"
+        expect(goes_on(voter, flags=flags, url=url), expected, identity.cert)
+
+
+def kubeadms_functions_find_the_loopback_address(folder: str) -> None:
+    (block, *_) = (piece[3] for pieces in Page("kubeadm").blocks.values() for piece in pieces
+                   if "cat >/etc/kubernetes/etcd.env" in piece[3])
+    os.mkdir(f"{folder}/manifests")
+    for host in ("127.0.0.1", "[::1]"):
+        Path(folder, "manifests/etcd.yaml").write_text(
+            f"    - --listen-client-urls=https://{host}:2379,https://node:2379\n")
+        script = f'{block}. /etc/kubernetes/etcd.env; echo "$ETCDCTL_ENDPOINTS"'
+        seen = subprocess.check_output(["bash", "-c", script.replace("/etc/kubernetes", folder)])
+        expect(seen.decode(), f"https://{host}:2379\n")
+
 
 def the_compose_file(folder):
     services = documents("compose.yaml")[0]["services"]
@@ -147,4 +180,6 @@ def add(tap):
     tap.case("manifests: the objects allow a bootstrap", the_objects_allow_a_bootstrap)
     tap.case("manifests: a cluster with a leader is not forced",
              a_cluster_with_a_leader_is_not_forced)
+    tap.case("manifests: kubeadm's functions find the loopback address",
+             kubeadms_functions_find_the_loopback_address)
     tap.long_case("manifests: the Compose file bootstraps, rejoins and refuses", the_compose_file)

@@ -11,7 +11,9 @@ from sites import A
 PLAIN, CHART, RENEW = "A StatefulSet", "The Helm chart", "Renewing the certificates"
 TWO, NOW, FETCH = "Two volumes are lost", "Taking a backup now", "Fetching a backup"
 RESTORE, RESIZE = "Restoring the StatefulSet", "Changing the number of members"
-UPGRADE = "Upgrading and uninstalling"
+UPGRADE, BY_VALUES, GROW = "Upgrading and uninstalling", "Restoring a backup", "Growing the volumes"
+PASSWORDS = "Passwords, and clients without certificates"
+LAST_RELEASE = "6efc7589"
 HELM_UPGRADE = "helm upgrade etcd doc/packaging/chart --reuse-values"
 SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
 
@@ -117,11 +119,24 @@ def run_the_schedule(members, name):
     return ended == "Complete\n", members.run(f"kubectl logs job/{name}")
 
 
-def back_up_and_restore(members):
+def back_up(members: Members) -> str:
+    """Returns the name of the new backup."""
+    return re.search(r"saved at /backups/etcd/(\S+)", members.follow(members.page.block(NOW)))[1]
+
+
+def restore_by_hand(members: Members, _file: str) -> None:
+    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
+
+
+def restore_by_values(members: Members, file: str) -> None:
+    members.follow(f"file={file}", members.page.block(BY_VALUES))
+    members.run("helm rollback etcd")
+
+
+def back_up_and_restore(members, restore=restore_by_hand):
     """The cluster grows after the backup, so the restored one looks wiped."""
     members.saved, acknowledged = members.pause(), members.acknowledged()
-    file = re.search(r"Backup saved at /backups/etcd/(\S+)",
-                     members.follow(members.page.block(NOW)))[1]
+    file = back_up(members)
     members.write()
     members.run("seq 9999 | jq -c '{key: \"more/\\(.)\", value: \"v\"}' | "
                 f"{members.ctl()} import --command-timeout 1m")
@@ -129,7 +144,7 @@ def back_up_and_restore(members):
     expect_in(file, members.follow(members.page.block(FETCH)))
     members.follow(f"file={file}", members.page.block(FETCH, 1))
     members.pause()
-    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
+    restore(members, file)
     members.run("cat >acknowledged <<END\n" + "\n".join(acknowledged) + "\nEND")
     expect(members.check(), members.saved, "the restored keys")
     members.write()
@@ -140,24 +155,47 @@ def back_up_and_restore(members):
     expect(run_the_schedule(members, "accepted")[0], True)
 
 
-def install_the_chart(members):
-    """Begins with the last release's image."""
-    block = members.page.block(CHART).replace(" &&", f" --set image.tag={PLAIN_TAG} &&", 1)
-    notes = members.rig.paste(A, block)
-    expect_shown(members.page.block(CHART), notes)
-    (by_hand,) = (line for line in notes.split("helm uninstall")[0].splitlines()
-                  if line.startswith("  kubectl"))
-    expect(members.run(by_hand).count(", started, "), 3)
+def back_up_and_restore_by_values(members: Members) -> None:
+    back_up_and_restore(members, restore_by_values)
+
+
+def install_the_last_release(members):
+    """Its chart asks for this release's tag until the version is raised."""
+    call("sh", "-c", f"git archive {LAST_RELEASE} doc/packaging | tar -xC {members.rig.folder}")
+    members.rig.run(f"helm install etcd {members.rig.folder}/doc/packaging/chart --set "
+                    f"image.repository={OURS},image.tag={PLAIN_TAG},backup.enabled=true", A)
     members.take_certificate("etcd-client", "client")
     members.write()
+    members.check()
+
+
+def upgrade_with_the_same_values(members: Members) -> None:
+    block = members.page.block(UPGRADE)
+    expect_shown(block, expect_rolled(members, block, PLAIN_TAG))
 
 
 def upgrade_the_chart(members):
-    block = members.page.block(UPGRADE)
-    script = block.replace("-values", "-values --set image.tag=")
-    expect_shown(block, expect_rolled(members, script, release_tag()))
+    retention = "settings.ETCD_AUTO_COMPACTION_RETENTION"
+    expect_rolled(members, f"{HELM_UPGRADE} --set image.tag=,{retention}=720h", release_tag())
     for value in ("members=5", "members=1", "fullnameOverride=other", "clusterDomain=other"):
         expect_refusal(members, f"{HELM_UPGRADE} --set {value}", RESIZE)
+    reset = HELM_UPGRADE.replace("--reuse", "--reset-then-reuse") + " --dry-run=server"
+    expect_refusal(members, f"{reset} --set {retention}=null", "would discard history")
+    members.rig.run(f"{reset} --set {retention}=1h; {reset} --set {retention}=", A)
+    for flags in ("", f"--endpoints {members.url('etcd-1')} --cacert /etc/etcd/ca.crt"):
+        seen = members.run(f"kubectl exec etcd-0 -- etcdctl member list {flags}")
+        expect(seen.count(", started, "), 3)
+
+
+def grow_the_volumes(members: Members) -> None:
+    """A claim that is replaced afterwards must get the new size too."""
+    processes = members.processes()
+    members.rig.paste(A, members.page.block(GROW))
+    members.check()
+    expect(members.processes(), processes)
+    lose_a_volume(members)
+    expect([members.rig.get("pvc", f"data-{pod}")["spec"]["resources"]["requests"]["storage"]
+            for pod in members.pods], ["16Gi"] * 3)
 
 
 def roll_back_across_a_renewal(members):
@@ -165,6 +203,7 @@ def roll_back_across_a_renewal(members):
     renewed = served_certificates(members)
     expect_rolled(members, "helm rollback etcd 1", PLAIN_TAG)
     expect(served_certificates(members), renewed)
+    expect_rolled(members, "helm rollback etcd 3", release_tag())
 
 
 def share_the_namespace(members):
@@ -178,12 +217,6 @@ def share_the_namespace(members):
             --set monitoring.dashboard=true""")
     other.write()
     expect(other.pause() & members.check(), set(), "keys in both clusters")
-    saved = other.check()
-    other.run(f"{other.ctl()} snapshot save ~/backup.db; {other.ctl()} put written/x written/x")
-    blocks = other.blocks(other.page.block(RESTORE), other.page.block(RESTORE, 1))
-    done = other.rig.try_blocks(A, *blocks)  # the page shows the output for three members
-    expect(done.returncode, 0, done.stdout)
-    expect(other.check(), saved, "the keys of a restored single member")
     other.run("helm test other; helm uninstall other --wait")
     members.await_a_write()
 
@@ -195,13 +228,7 @@ def renew_with_other_values(members):
                f"{SMALL} --set clusterDomain=example.org,tls.commonName=member")
     third.run("kubectl create secret generic third-etcd-client")
     expect_refusal(third, install, "the chart would replace it")
-    third.run("""kubectl delete secret third-etcd-client
-        kubectl get pvc data-etcd-0 -o json | jq '.metadata = {name: "data-third-etcd-0"} |
-            del(.spec.volumeName)' | kubectl create -f -""")
-    expect_refusal(third, install, "was not made by this chart")
-    third.rig.run(f"""kubectl annotate pvc data-third-etcd-0 etcd-c/owner=user
-        {install} --set tls.existingSecret=mine --dry-run=server
-        kubectl delete pvc data-third-etcd-0; {install}""", A)
+    third.rig.run(f"kubectl delete secret third-etcd-client; {install}", A)
     names = ("kubectl get secret third-etcd-tls -o jsonpath='{.data.etcd\\.crt}' | base64 -d | "
              "openssl x509 -noout -serial -subject -ext subjectAltName")
     before = third.run(names).splitlines()
@@ -209,7 +236,18 @@ def renew_with_other_values(members):
     expect(done.returncode, 0, done.stdout)
     after = third.run(names).splitlines()
     expect((after[0] == before[0], after[1:]), (False, before[1:]), "the renewed certificate")
-    third.run("helm uninstall third")
+    third.rig.run("helm uninstall third --wait; kubectl delete pvc data-third-etcd-0\n"
+                  f"{install} --set clusterDomain=cluster.local\n"
+                  "helm test third --timeout 10m; helm uninstall third", A)
+
+
+def correct_a_typo(members: Members) -> None:
+    """The first installation waits for its claims, and the second for all corrected pods."""
+    chart = f"typo doc/packaging/chart --set image.repository={OURS},backup.enabled=true {SMALL}"
+    members.rig.run(f"""helm install {chart} --set settings.ETCD_MEMORY_LIMIT=atuo
+        kubectl wait pvc typo-etcd-backups --for 'jsonpath={{.status.phase}}=Bound' --timeout 10m
+        helm upgrade {chart} --wait --timeout 10m
+        helm uninstall typo""", A)
 
 
 def reinstall(members):
@@ -221,7 +259,10 @@ def reinstall(members):
     members.run("kubectl get secret etcd-tls -o json >kept.json; kubectl delete secret etcd-tls")
     expect_refusal(members, install.split(" &&")[0], "a new CA would lock all clients out")
     members.run("jq 'del(.metadata.resourceVersion)' kept.json | kubectl create -f -")
-    members.rig.paste(A, install)
+    notes = members.rig.paste(A, install)
+    (by_hand,) = (line for line in notes.split("helm uninstall")[0].splitlines()
+                  if line.startswith("  kubectl"))
+    expect(members.run(by_hand).count(", started, "), 3)
     members.await_a_write()
     members.check()
     expect(members.voters(), voters)
@@ -232,15 +273,14 @@ def reinstall(members):
 def change_the_size(members):
     """Keeps Helm's history, so that a rollback can try to bring the three members back."""
     members.pause()
+    file = f"file={back_up(members)}"
     block = members.page.block(RESIZE).replace("--wait", "--wait --keep-history")
-    for wrong, text in ((block.replace("count=5", "count=4"), "members"),
-                        (block, "backup.db: cannot overwrite existing file")):
-        done = members.rig.try_blocks(A, *members.blocks(wrong))
-        expect((done.returncode, text in done.stdout), (1, True), done.stdout)
-    seen = members.follow("rm backup.db", f"{block.rstrip()} --replace {SMALL}")
+    for wrong in ((file, block.replace("count=5", "count=4")), ("file=other", block)):
+        done = members.rig.try_blocks(A, *members.blocks(*wrong))
+        expect((done.returncode, "uninstalled" in done.stdout), (1, False), done.stdout)
+    seen = members.follow(file, block.replace("$changes &&", f"$changes --replace {SMALL} &&"))
     expect_shown(members.page.block(RESIZE), seen)
     members.count = 5
-    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
     members.write()
     members.check()
     voters = members.voters()
@@ -258,10 +298,12 @@ def plain(folder):
 
 def chart(folder):
     with Page("kubernetes") as page:
-        page.steps(PLAIN)  # the other case runs these
-        follow(Members(one_node(folder), page), install_the_chart, upgrade_the_chart,
-               guard_the_ports, roll_back_across_a_renewal, share_the_namespace,
-               renew_with_other_values, lose_a_volume, lose_two_volumes, back_up_and_restore,
+        for heading in (PLAIN, RESTORE, PASSWORDS):
+            page.steps(heading)  # the other cases run these
+        follow(Members(one_node(folder), page), install_the_last_release,
+               upgrade_with_the_same_values, upgrade_the_chart, guard_the_ports,
+               roll_back_across_a_renewal, share_the_namespace, renew_with_other_values,
+               correct_a_typo, grow_the_volumes, lose_two_volumes, back_up_and_restore_by_values,
                reinstall, change_the_size)
 
 

@@ -38,6 +38,9 @@ EOF""", A)
 class Members:
     """The writer has a directory of the StatefulSet's name, with its certificate and record."""
 
+    namespace = "default"
+    credentials = "--cert own.crt --key own.key"
+
     def __init__(self, rig, page, name="etcd", count=3):
         self.rig, self.page, self.name, self.count = rig, page, name, count
         self.saved = None  # the writes that backup.db has
@@ -47,10 +50,10 @@ class Members:
         return [f"{self.name}-{n}" for n in range(self.count)]
 
     def url(self, pod, port=2379):
-        return f"https://{pod}.{self.name}.default.svc.cluster.local:{port}"
+        return f"https://{pod}.{self.name}.{self.namespace}.svc.cluster.local:{port}"
 
     def ctl(self, *pods):
-        return ("etcd-ctl --cacert ca.crt --cert own.crt --key own.key --endpoints "
+        return (f"etcd-ctl --cacert ca.crt {self.credentials} --endpoints "
                 + ",".join(map(self.url, pods or self.pods)))
 
     def at_home(self, script):
@@ -115,5 +118,7 @@ class Members:
         claims = " ".join(f"data-{pod}" for pod in pods)
         names = "|".join(pods)
         self.run(f"""kubectl delete pvc {claims} --wait=false
-                 for pid in $(pgrep -f '^etcd --name=({names}) '); do kill -STOP $pid; done
+                 for pid in $(pgrep -f '^etcd --name=({names}) .*[.]{self.namespace}[.]svc'); do
+                     kill -STOP $pid
+                 done
                  kubectl delete pod {" ".join(pods)} --grace-period 1""")

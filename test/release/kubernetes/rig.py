@@ -25,6 +25,7 @@ PROGRAMS = ("kubeadm", "kubelet", "kubectl", "coredns", "helm", *CONTROL_PLANE)
 CONTROLLERS = ("cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids",
                "systemd")
 PATIENCE_S = 600
+API_SERVICE = "10.96.0.1"
 OURS = "registry.example.org/etcd-c/etcd"
 # The tag that every release has. In the rig, it names the image of the last release.
 PLAIN_TAG = "3.7.1"
@@ -203,6 +204,7 @@ class Rig(Site):
 
     def serve_images(self):
         images, wanted = Images(f"{self.folder}/images"), kubeadms_images()
+        self.images = images
         busybox = next(Path(self.debian).glob("**/bin/busybox"))
         for name in ("pause", "coredns/coredns"):
             images.add(wanted[name], busybox, "pause")
@@ -260,11 +262,13 @@ class Rig(Site):
         self.run(unlabel, A)
 
     def serve_applications(self, volume_count):
-        """Gives the cluster DNS, and node1 volumes in /var/lib/volumes."""
+        """Gives the cluster DNS, and node1 volumes in /var/lib/volumes. A forwarder stands in for
+        kube-proxy at the address of the API's Service."""
         self.ignore_anti_affinity()
         self.write(A, "Corefile", COREFILE)
         objects = [{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
                     "provisioner": "kubernetes.io/no-provisioner",
+                    "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": True,
                     "metadata": {"name": "local", "annotations": {
                         "storageclass.kubernetes.io/is-default-class": "true"}}}]
         on_node = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}
@@ -276,6 +280,9 @@ class Rig(Site):
                     for n in range(volume_count)]
         self.write(A, "volumes.json", "\n".join(map(json.dumps, objects)))
         self.run(f"""setsid coredns </dev/null >/var/log/coredns.log 2>&1 &
+                 ip address add {API_SERVICE}/32 dev lo
+                 setsid etcd-server gateway start --listen-addr {API_SERVICE}:443 \\
+                     --endpoints {A}:6443 </dev/null >/var/log/gateway.log 2>&1 &
                  mkdir -p /var/lib/volumes/v{{0..{volume_count - 1}}}/lost+found
                  kubectl create -f volumes.json""", A)
 

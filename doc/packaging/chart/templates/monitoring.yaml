@@ -6,6 +6,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{ toJson $labels }}
 spec:
   selector:
@@ -22,6 +23,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{ toJson $labels }}
 spec:
   {{- .Files.Get "files/alerts.yml" | replace "cronjob=\"etcd-backup\"" (printf "cronjob=\"%s-backup\"" $name) | nindent 2 }}
@@ -32,9 +34,10 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "etcd.labels" . | nindent 4 }}
     grafana_dashboard: "1"
 data:
-  etcd-c.json: {{ .Files.Get "files/dashboard.json" | toJson }}
+  etcd-c.json: {{ .Files.Get "files/dashboard.json" | replace ".*etcd.*-backup" (contains "etcd" $name | ternary ".*etcd.*-backup" (printf ".*etcd.*-backup|%s-backup" $name)) | toJson }}
 {{- end }}

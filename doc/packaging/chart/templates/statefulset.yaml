@@ -9,18 +9,48 @@ server refuses to change a claim template.
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
 {{- $recorded := dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
 {{- $owner := dig "annotations" "etcd-c/owner" "" .metadata }}
-{{- if and (not $owner) (regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name) }}
-{{- fail (printf "the claim %s was not made by this chart, and the members could start empty beside its data; see \"Coming from another chart\" in kubernetes.md, or if the claim is empty, annotate it with etcd-c/owner=user and set tls.existingSecret" .metadata.name) }}
-{{- end }}
 {{- if and (eq $owner (printf "%s/%s" $.Release.Name $.Chart.Name)) (ne $recorded $cluster) }}
 {{- fail (printf "the claim %s belongs to the members %s; keep the values members, nameOverride, fullnameOverride and clusterDomain, or see \"Changing the number of members\" in kubernetes.md" .metadata.name $recorded) }}
 {{- end }}
 {{- end }}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- $retention := "ETCD_AUTO_COMPACTION_RETENTION" }}
+{{- if eq (get $settings $retention | toString) "default" }}
+{{- $_ := set $settings $retention "1h" }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $running := "" }}
+{{- range (first .spec.template.spec.containers).env }}
+{{- if eq .name $retention }}{{ $running = .value }}{{ end }}
+{{- end }}
+{{- if not (regexMatch "^(1h?|([1-5]?[1-9]|[1-6]0)m|[1-9][0-9]{0,2}s)$" $running) }}
+{{- fail (printf "the members run with %s=%q, and the chart's default of 1h would discard history; set settings.%s to the retention that you want, or to \"\" to keep all history" $retention $running $retention) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $clients := include "etcd.clientTLS" . }}
+{{- $scheme := include "etcd.scheme" . }}
+{{- $auth := .Values.auth | default dict }}
+{{- $jwt := $auth.jwt | default dict }}
+{{- if and $jwt.existingSecret (get $settings "ETCD_AUTH_TOKEN") }}
+{{- fail "set only one of auth.jwt.existingSecret and settings.ETCD_AUTH_TOKEN" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "etcd.metadata" (list . "-pod") | nindent 2 }}
+# The running pods follow these files, so a restore needs no roll.
+data:
+  restore: {{ (.Values.restore).number | int64 | quote }}
+  members: {{ $cluster | replace ":2380" ":2382" }}
+  source: https://{{ $name }}-restore.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2382
+  etcdctl.env: |
+    {{- range include "etcd.clientFlags" . | fromYamlArray }}
+    {{- $flag := trimPrefix "--" . | splitn "=" 2 }}
+    ETCDCTL_{{ $flag._0 | upper | replace "-" "_" }}={{ $flag._1 }}
+    {{- end }}
+---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}
-  labels: {{- include "etcd.labels" . | nindent 4 }}
+metadata: {{- include "etcd.metadata" (list . "") | nindent 2 }}
 spec:
   clusterIP: None
   # No member is ready before it has found the others.
@@ -32,9 +62,7 @@ spec:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- include "etcd.labels" . | nindent 4 }}
+metadata: {{- include "etcd.metadata" (list . "") | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
@@ -42,9 +70,7 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  labels: {{- include "etcd.labels" . | nindent 4 }}
+metadata: {{- include "etcd.metadata" (list . "") | nindent 2 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.members }}
@@ -52,11 +78,7 @@ spec:
   selector:
     matchLabels: {{- include "etcd.memberLabels" . | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "etcd.memberLabels" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{ toJson . }}
-      {{- end }}
+    metadata: {{- include "etcd.podMetadata" (list . "member") | nindent 6 }}
     spec:
       {{- include "etcd.pod" . | nindent 6 }}
       {{- range $key := list "priorityClassName" "topologySpreadConstraints" }}
@@ -86,7 +108,10 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- range $variable, $value := .Values.settings }}
+            # Not flags, so that an earlier release starts too.
+            - {name: ETCD_POD_DIR, value: /etc/etcd-pod}
+            - {name: ETCDCTL_DEFAULT_CONTEXT, value: /etc/etcd-pod/etcdctl.env}
+            {{- range $variable, $value := $settings }}
             {{- if $value }}
             - {name: {{ $variable }}, value: {{ quote $value }}}
             {{- end }}
@@ -96,12 +121,25 @@ spec:
             - --name=$(POD)
             - --data-dir=/var/lib/etcd/default
             - --initial-cluster={{ $cluster }}
-            - --listen-client-urls=https://0.0.0.0:2379
-            - --advertise-client-urls=https://$(POD).{{ $domain }}:2379
+            - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+            - --advertise-client-urls={{ $scheme }}://$(POD).{{ $domain }}:2379
+            {{- if ne $clients "none" }}
             - --cert-file=/etc/etcd/etcd.crt
             - --key-file=/etc/etcd/etcd.key
+            {{- end }}
+            {{- if eq $clients "mutual" }}
             - --trusted-ca-file=/etc/etcd/ca.crt
+            {{- /* It makes the CommonName the user, and so locks out a JSON client with a password. */}}
+            {{- if not (or $auth.existingSecret (hasKey $settings "ETCD_CLIENT_CERT_AUTH")) }}
             - --client-cert-auth
+            {{- end }}
+            {{- end }}
+            {{- if $auth.existingSecret }}
+            - --root-password-file=/etc/etcd-auth/password
+            {{- end }}
+            {{- if $jwt.existingSecret }}
+            - --auth-token=jwt,priv-key=/etc/etcd-jwt/jwt.key,sign-method={{ $jwt.signMethod | default "RS256" }},ttl={{ $jwt.ttl | default "10m" }}
+            {{- end }}
             - --listen-peer-urls=https://0.0.0.0:2380
             - --initial-advertise-peer-urls=https://$(POD).{{ $domain }}:2380
             - --peer-cert-file=/etc/etcd/etcd.crt
@@ -111,31 +149,52 @@ spec:
             - --peer-cert-allowed-cn={{ .Values.tls.commonName }}
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --auto-rejoin
+            {{- if not (hasKey $settings "ETCD_AUTO_DISARM") }}
             - --auto-disarm
+            {{- end }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+            - {name: restore, containerPort: 2382}
           resources: {{ toJson .Values.resources }}
-          # A member that waits for the others answers no probe; restarting it does no harm.
+          # A member that waits for the others or restores a backup answers no probe.
           startupProbe:
             httpGet: {path: /livez, port: 2381}
             periodSeconds: 5
-            failureThreshold: 120
+            failureThreshold: 720
           # A hung disk fails only the readiness probe, since a restart would not cure it.
           livenessProbe:
             httpGet: {path: /livez, port: 2381}
             timeoutSeconds: 10
           readinessProbe:
             httpGet: {path: /readyz, port: 2381}
+            # Spaces the restarts of a roll by the 30 s for which CoreDNS caches a pod's old address.
+            # Before Kubernetes 1.34, minReadySeconds has no effect on parallel pods.
+            initialDelaySeconds: 30
             timeoutSeconds: 10
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
-            - {name: tls, mountPath: /etc/etcd, readOnly: true}
             - {name: tmp, mountPath: /tmp}
+            {{- include "etcd.clientMounts" . | nindent 12 }}
+            {{- if $jwt.existingSecret }}
+            - {name: jwt, mountPath: /etc/etcd-jwt, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
-        {{- include "etcd.tlsVolume" . | nindent 8 }}
         - {name: tmp, emptyDir: {}}
+        {{- include "etcd.clientVolumes" . | nindent 8 }}
+        {{- with $jwt.existingSecret }}
+        - name: jwt
+          secret:
+            secretName: {{ quote . }}
+            items: [{key: {{ $jwt.key | default "jwt.key" | quote }}, path: jwt.key}]
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -144,8 +203,6 @@ spec:
           etcd-c/initial-cluster: {{ $cluster }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
-        {{- end }}
+        {{- include "etcd.storageClass" (list . .Values.persistence.storageClass) | nindent 8 }}
         resources:
           requests: {storage: {{ .Values.persistence.size }}}

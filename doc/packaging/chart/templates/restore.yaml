@@ -1,0 +1,79 @@
+{{- /*
+This pod fetches and verifies the backup, and offers it to the members. They stop only once it does.
+doc/decisions/chart.md has the design.
+*/}}
+{{- if (.Values.restore).number }}
+{{- $name := include "etcd.fullname" . }}
+{{- $restore := .Values.restore }}
+{{- if include "etcd.hasOldImage" . }}
+{{- fail "restore.number needs the image of release 0.8.0 or later; remove image.tag" }}
+{{- end }}
+{{- $file := printf "/restore/%s" ($restore.file | default "backup.db") }}
+{{- if not $restore.fetch }}
+{{- $file = printf "/restore/etcd/%s" (required "set restore.file to the name of a backup, or restore.fetch" $restore.file) }}
+{{- end }}
+apiVersion: v1
+kind: Service
+metadata: {{- include "etcd.metadata" (list . "-restore") | nindent 2 }}
+spec:
+  clusterIP: None
+  selector:
+    {{- include "etcd.releaseLabels" . | nindent 4 }}
+    app.kubernetes.io/component: restore
+  ports:
+    - {name: restore, port: 2382}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{- include "etcd.metadata" (list . "-restore") | nindent 2 }}
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "etcd.releaseLabels" . | nindent 6 }}
+      app.kubernetes.io/component: restore
+  template:
+    metadata: {{- include "etcd.podMetadata" (list . "restore") | nindent 6 }}
+    spec:
+      {{- include "etcd.pod" . | nindent 6 }}
+      initContainers:
+        {{- if $restore.fetch }}
+        - {{ include "etcd.usersContainer" (list . $restore.fetch "fetch" (dict "name" "source" "mountPath" "/restore")) }}
+        {{- end }}
+        - name: verify
+          {{- include "etcd.jobContainer" . | nindent 10 }}
+          command: [etcd-utl, snapshot, restore, {{ quote $file }}, --dry-run, --data-dir=/tmp/unused]
+          volumeMounts:
+            - {name: source, mountPath: /restore, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      containers:
+        - name: source
+          {{- include "etcd.jobContainer" . | nindent 10 }}
+          command:
+            - etcd
+            - pod
+            - source
+            - --number={{ int64 $restore.number }}
+            - {{ printf "--file=%s" $file | quote }}
+            - --listen-url=https://0.0.0.0:2382
+            - --cert-file=/etc/etcd/etcd.crt
+            - --key-file=/etc/etcd/etcd.key
+            - --trusted-ca-file=/etc/etcd/ca.crt
+            - --common-name={{ .Values.tls.commonName }}
+          volumeMounts:
+            - {name: tls, mountPath: /etc/etcd, readOnly: true}
+            - {name: source, mountPath: /restore, readOnly: true}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- if $restore.fetch }}
+        - {name: source, emptyDir: {}}
+        {{- else }}
+        - name: source
+          persistentVolumeClaim: {claimName: {{ $name }}-backups}
+        {{- end }}
+        {{- include "etcd.tlsVolume" . | nindent 8 }}
+        {{- range $restore.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+{{- end }}
