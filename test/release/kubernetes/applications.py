@@ -214,7 +214,7 @@ def share_the_namespace(members):
         kubectl create secret generic mine --from-file={{ca.crt,tls.crt,tls.key}}
         helm install other ~/doc/packaging/chart --set image.repository={OURS},members=1 {SMALL} \\
             --set tls.existingSecret=mine,tls.layout=cert-manager,tls.commonName=tls \\
-            --set monitoring.dashboard=true""")
+            --set monitoring.dashboard=true,backup.enabled=true --wait --timeout 10m""")
     other.write()
     expect(other.pause() & members.check(), set(), "keys in both clusters")
     other.run("helm test other; helm uninstall other --wait")
@@ -242,11 +242,11 @@ def renew_with_other_values(members):
 
 
 def correct_a_typo(members: Members) -> None:
-    """The first installation waits for its claims, and the second for all corrected pods."""
-    chart = f"typo doc/packaging/chart --set image.repository={OURS},backup.enabled=true {SMALL}"
-    members.rig.run(f"""helm install {chart} --set settings.ETCD_MEMORY_LIMIT=atuo
-        kubectl wait pvc typo-etcd-backups --for 'jsonpath={{.status.phase}}=Bound' --timeout 10m
-        helm upgrade {chart} --wait --timeout 10m
+    chart = f"typo doc/packaging/chart --set image.repository={OURS} {SMALL}"
+    members.rig.run(f"helm install {chart} --set settings.ETCD_MEMORY_LIMIT=atuo", A)
+    members.eventually("kubectl logs typo-etcd-0 | grep atuo")
+    members.rig.run(f"""helm upgrade {chart}
+        kubectl rollout status statefulset typo-etcd --timeout 10m
         helm uninstall typo""", A)
 
 
