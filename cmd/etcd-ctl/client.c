@@ -370,6 +370,7 @@ int ctl_dial(const struct ctl *ctl, const struct cli_words *endpoints, struct cl
                             .recv_bytes_max = size_limit(g->max_recv_bytes),
                             .alloc = &os_heap,
                             .tls = ctl_tls_settings(g, &tls),
+                            .shares_tls = ctl->shares_tls ? ctl->client : NULL,
                             .on_failure = ctl->quiet_connects ? NULL : log_connect_failure};
     struct client_status st = {GRPC_OK, ""};
     int rc = client_new(&o, out, em);

@@ -53,6 +53,7 @@ int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
         ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL) != CLI_OK)
         status = CLI_ERROR;
     if (status != CLI_OK) return status;
+    ctl->shares_tls = true;
     const Etcdserverpb__MemberListResponse *members = ctl_members(ctl, NULL, false, em);
     if (members != NULL) return from_members(ctl, members, out, em);
     errmsg_prefix(em, "failed to fetch endpoints from etcd cluster member list");

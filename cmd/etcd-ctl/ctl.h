@@ -64,6 +64,7 @@ struct ctl {
     bool doubts_piped_line;     /* it may have been a line of a .env file instead */
     bool prompts_aside;         /* on standard error; set by ctl_settings() */
     struct client *client;      /* of ctl_connect(); NULL before */
+    bool shares_tls;            /* further clients use the TLS context of that one */
     bool quiet_connects;        /* the command reports failures to connect itself */
     bool never_prompts;         /* a missing password is an error */
     /* The reason of a failure that the command has printed itself, for ctl_finish(). */
@@ -181,8 +182,7 @@ int ctl_credentials(struct ctl *ctl, struct errmsg *em);
 int ctl_login_of(struct ctl *ctl, struct bytes user, struct bytes password, const char *prompt,
                  struct ctl_login *out, struct errmsg *em);
 
-/* Returns whether the command prints data in a form that upstream lacks. Upstream's prompt on
- * standard output would become a part of that. */
+/* Returns whether the command prints data in a form that upstream lacks, which a prompt spoils. */
 bool ctl_has_own_output(const struct ctl *ctl, struct cli_call *call);
 
 /* Fails if the prompt has taken the first record of the command's input for the password. If

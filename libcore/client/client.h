@@ -57,6 +57,9 @@ struct client_opts {
     /* Files and rules for TLS; copied, but their texts are borrowed for life. An endpoint without a
      * scheme follows the first endpoint's, and otherwise uses TLS if this is not NULL. */
     const struct tls_opts *tls;
+    /* A client with the same `tls`, which outlives this one and may be of another thread. If it has
+     * a TLS context, that is used, and the files are not read again. Optional. */
+    const struct client *shares_tls;
     /* Reports why an endpoint cannot be reached, once per reason: at once for TLS, otherwise when a
      * call has waited in vain for any endpoint. Optional. */
     void (*on_failure)(const char *endpoint, const char *why);

@@ -61,6 +61,8 @@ static int open_tls(struct client *c, struct errmsg *em)
     if (!o->prefers_tls && !c->channel.secure) return 0;
     opts.http2 = true;
     o->reloads_tls = opts.cert_file != NULL || opts.ca_file != NULL;
+    o->tls = c->opts.shares_tls != NULL ? c->opts.shares_tls->channel.opts.tls : NULL;
+    if (o->tls != NULL) return 0;
     int rc = tls_context_new(&opts, &c->tls, em);
     if (rc == 0 && o->reloads_tls) rc = tls_context_load(c->tls, em);
     o->tls = c->tls;
@@ -143,7 +145,7 @@ static const struct client_endpoint *first(const struct client *c)
 
 void client_first_endpoint(const struct client *c, struct net_dial_opts *out)
 {
-    *out = (struct net_dial_opts){.address = &first(c)->address, .tls = c->tls};
+    *out = (struct net_dial_opts){.address = &first(c)->address, .tls = c->channel.opts.tls};
 }
 
 const char *client_connect_failure(const struct client *c)

@@ -16,7 +16,7 @@ struct client {
     struct client_channel channel;
     struct client_user user;
     struct net *net;
-    struct tls_context *tls; /* NULL if neither the options nor an endpoint ask for TLS */
+    struct tls_context *tls; /* NULL without TLS, or if the channel has that of `shares_tls` */
     uint8_t *pull_buffer;    /* GRPC_PULL_BYTES, lent to the connection being written */
     struct loop_timer *wait_timer;
     struct list pending; /* of struct pending: started, not ended */

@@ -81,6 +81,15 @@ def variables_and_the_system_store_work(folder):
     expect_in("is healthy", m.ctl("endpoint", "health", "--cluster", check=True))
 
 
+def a_cluster_shares_one_tls_context(folder: str) -> None:
+    """The key is in a pipe, which can be read only once."""
+    m, who = TlsMember(folder).start(), identity()
+    done = run(["bash", "-c", 'exec "$@" --key <(cat "$0")', who.key, os.path.join(BIN, "etcd-ctl"),
+                f"--endpoints={m.url}", *PATIENCE, f"--cacert={authority().cert}",
+                f"--cert={who.cert}", "endpoint", "health", "--cluster"])
+    expect(done.returncode, 0, done.stderr)
+
+
 def http_drops_tls(folder):
     m = Member(folder).start()
     done = ctl(f"--endpoints=http://{m.endpoint}", *ctl_flags(identity()), "put", "a", "b")
@@ -135,6 +144,7 @@ def register(tap):
     tap.case("ctl: the wrong scheme is explained on both sides", the_wrong_scheme_is_explained)
     tap.case("ctl: the peer port is explained", the_peer_port_is_explained)
     tap.case("ctl: variables and the system's CA store work", variables_and_the_system_store_work)
+    tap.case("ctl: --cluster shares one TLS context", a_cluster_shares_one_tls_context)
     tap.case("ctl: http:// drops TLS", http_drops_tls)
     tap.case("ctl: a password prefers an advertised https URL",
              a_password_prefers_an_advertised_https_url)
