@@ -230,7 +230,7 @@ static int build_row(struct backend_defrag *d, struct bytes key, struct bytes va
                      struct errmsg *em)
 {
     const struct row_cursor *rows = file__cursor_rows(d->cursor);
-    if (value.len < rows->row.value.whole_bytes)
+    if (row_is_packed(&rows->row))
         return backend_build_put_packed(d->build, &rows->row, &rows->reader.head, em);
     return backend_build_put(d->build, (enum table)d->table, key, value, em);
 }

@@ -665,6 +665,14 @@ static int end_file(struct backend_build *b)
     return rc < 0 ? rc : b->disk->datasync(b->disk->arg, b->file);
 }
 
+int backend_build_tally(struct backend_build *b, const struct tally **out, struct errmsg *em)
+{
+    const int rc = end_table(b);
+    if (rc < 0) return wrong(em, rc, err_text(rc));
+    *out = &b->tally;
+    return 0;
+}
+
 int backend_build_end(struct backend_build *b, struct errmsg *em)
 {
     int rc = end_file(b);

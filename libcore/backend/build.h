@@ -20,6 +20,7 @@
 struct backend_build;
 struct row;
 struct row_head;
+struct tally;
 
 /* Starts. `file` is open for writing and empty. The format "auto" is that of a new store.
  *
@@ -51,6 +52,10 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
  * (row.h). The file must have a format with that codec. */
 int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em);
+
+/* Ends the last table, and points `*out` at the tally of all rows, which lives as long as `b`. No
+ * row may follow. Errors: as backend_build_put(). */
+int backend_build_tally(struct backend_build *b, const struct tally **out, struct errmsg *em);
 
 /* Ends the file; it is durable when this returns 0. Errors: as backend_build_put(). */
 int backend_build_end(struct backend_build *b, struct errmsg *em);

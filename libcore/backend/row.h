@@ -54,6 +54,12 @@ struct row {
     uint32_t sum; /* format 2: the checksum that it has, or would have, as a ROW_WHOLE record */
 };
 
+/* Returns true if a row that was read with ROW_WANT_PACKED has its body in place of its value. */
+static inline bool row_is_packed(const struct row *row)
+{
+    return row->value.bytes.len < row->value.whole_bytes;
+}
+
 /* --- tally.c: what a table must add up to ----------------------------------------------------- */
 
 /* The key of the tally in LMDB's main table. A store without it has format 1. */
@@ -110,8 +116,18 @@ static inline bool row_is_piece(enum table t, struct bytes key)
 struct bytes row_piece_key(const uint8_t *revision, uint32_t offset,
                            uint8_t out[ROW_PIECE_KEY_BYTES]);
 
+uint8_t row_tag(enum table t, enum row_kind kind);
+
+/* Returns the checksum of a record that is not a piece, from the CRC-32C of its payload. */
+uint32_t row_checksum(uint32_t payload_crc, uint8_t tag, struct bytes key);
+
 /* Returns the sum of a row whose value has the CRC-32C `value_crc`. */
 uint32_t row_sum(enum table t, struct bytes key, uint32_t value_crc);
+
+/* Returns a revision as ROW_WANT_BODY gives it. It borrows both spans. */
+struct row row_of_body(struct bytes revision, const struct row_head *head, struct bytes body);
+
+void row_write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES]);
 
 /* Returns the bytes that a record takes in its leaf, with its offset. */
 size_t row_leaf_bytes(struct record r);
@@ -235,6 +251,9 @@ void row_reader_trim(struct row_reader *r);
  * Errors: E_CORRUPT, `em` names table and row, but not the file; E_NOMEM. */
 int row_read(struct row_reader *r, struct record rec, struct row *out, struct errmsg *em);
 
+/* Reads the head at the start of `payload`. Returns NULL, or what is wrong with it. */
+const char *row_read_head(unsigned format, struct bytes payload, struct row_head *h);
+
 /* Verifies that `rec` is the piece of the last row with a head that starts `body_at` bytes into its
  * body. Returns NULL and sets `*payload`, which lies in `rec`, or returns what is wrong. */
 const char *row_verify_piece(const struct row_reader *r, struct record rec, size_t body_at,
@@ -258,6 +277,8 @@ size_t row_decompress_start(struct row_reader *r, struct bytes packed, void *to,
 
 /* Reports that the table has no further record. Errors: E_CORRUPT a row is incomplete. */
 int row_read_end(struct row_reader *r, struct errmsg *em);
+
+#define ROW_UNREADABLE "the value does not decompress"
 
 /* Describes damage to the row of `rec` in table `t`, and returns E_CORRUPT. */
 int row_damaged(enum table t, struct record rec, const char *why, struct errmsg *em);

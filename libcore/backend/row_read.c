@@ -146,7 +146,7 @@ static const char *verify(const struct row_reader *r, struct record rec, uint32_
     return NULL;
 }
 
-static const char *read_head(unsigned format, struct bytes payload, struct row_head *h)
+const char *row_read_head(unsigned format, struct bytes payload, struct row_head *h)
 {
     if (payload.len < ROW_HEAD_BYTES) return "the row's head is incomplete";
     const uint8_t *p = payload.data;
@@ -254,7 +254,7 @@ static int finish(struct row_reader *r, struct bytes body, struct row *out, stru
     const bool expands = r->want == ROW_WANT_VALUE || (r->want == ROW_WANT_PACKED &&
                                                        (r->kept_codecs & 1U << r->head.codec) == 0);
     int rc = expands ? row_expand_body(r, body, &value) : 0;
-    if (rc == E_CORRUPT) return open_damaged(r, body, "the value does not decompress", em);
+    if (rc == E_CORRUPT) return open_damaged(r, body, ROW_UNREADABLE, em);
     if (rc < 0) return rc;
     out->key = bytes_of(r->key, sizeof r->key);
     out->value = (struct backend_brief){
@@ -310,7 +310,7 @@ static int begin_row(struct row_reader *r, struct record rec, const struct verif
                      struct row *out, struct errmsg *em)
 {
     bool allowed = v->kind == ROW_FIRST && row_is_revision(r->table, rec.key);
-    const char *why = allowed ? read_head(r->format, v->payload, &r->head)
+    const char *why = allowed ? row_read_head(r->format, v->payload, &r->head)
                               : "a record has a wrong tag";
     if (why != NULL) return row_damaged(r->table, rec, why, em);
     memcpy(r->key, rec.key.data, sizeof r->key);

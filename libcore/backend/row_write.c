@@ -49,16 +49,28 @@ struct bytes row_piece_key(const uint8_t *revision, uint32_t offset,
     return bytes_of(out, ROW_PIECE_KEY_BYTES);
 }
 
-static uint8_t tag_of(enum table t, enum row_kind kind)
+uint8_t row_tag(enum table t, enum row_kind kind)
 {
     ASSERT((unsigned)t < TABLE_COUNT);
     return (uint8_t)((unsigned)t << 4 | kind);
 }
 
+uint32_t row_checksum(uint32_t payload_crc, uint8_t tag, struct bytes key)
+{
+    return crc32c_update(crc32c_update(payload_crc, &tag, 1), key.data, key.len);
+}
+
 uint32_t row_sum(enum table t, struct bytes key, uint32_t value_crc)
 {
-    const uint8_t tag = tag_of(t, ROW_WHOLE);
-    return crc32c_update(crc32c_update(value_crc, &tag, 1), key.data, key.len);
+    return row_checksum(value_crc, row_tag(t, ROW_WHOLE), key);
+}
+
+struct row row_of_body(struct bytes revision, const struct row_head *head, struct bytes body)
+{
+    return (struct row){
+        .key = revision,
+        .value = {.bytes = body, .whole_bytes = head->value_bytes, .whole_crc = head->value_crc},
+        .sum = row_sum(TABLE_KEY, revision, head->value_crc)};
 }
 
 size_t row_leaf_bytes(struct record r)
@@ -97,7 +109,7 @@ static int write_whole(struct row_writer *w, enum table t, struct record row,
     int rc = buf_reserve(&w->record, row.bytes.len + ROW_TRAILER_BYTES);
     if (rc == 0) rc = buf_put_bytes(&w->record, row.bytes);
     *sum = 0;
-    return rc < 0 ? rc : emit(w, row.key, tag_of(t, ROW_WHOLE), sum, sink);
+    return rc < 0 ? rc : emit(w, row.key, row_tag(t, ROW_WHOLE), sum, sink);
 }
 
 /* Returns how many of the `left` bytes go into the next record. */
@@ -141,7 +153,7 @@ static int write_pieces(struct row_writer *w, struct bytes revision, const struc
         rc = buf_reserve(&w->record, ROW_PAGE_ROOM);
         if (rc < 0) break;
         take(parts, n, &w->record);
-        rc = emit(w, key, tag_of(TABLE_KEY, at == 0 ? ROW_FIRST : ROW_PIECE), &checksum, sink);
+        rc = emit(w, key, row_tag(TABLE_KEY, at == 0 ? ROW_FIRST : ROW_PIECE), &checksum, sink);
         if (at == 0) first = checksum;
         at += n;
     }
@@ -170,7 +182,7 @@ static struct bytes middle_of(struct bytes kv)
     }
 }
 
-static void write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])
+void row_write_head(const struct row_head *h, uint8_t out[ROW_HEAD_BYTES])
 {
     out[0] = h->codec;
     endian_store_le32(out + 1, h->value_bytes);
@@ -185,7 +197,7 @@ int row_write_body(struct row_writer *w, struct bytes revision, const struct row
 {
     ASSERT(body.len == head->body_bytes);
     uint8_t raw[ROW_HEAD_BYTES];
-    write_head(head, raw);
+    row_write_head(head, raw);
     struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw), body};
     return write_pieces(w, revision, head, parts, sink);
 }
@@ -240,7 +252,7 @@ static int write_revision(struct row_writer *w, struct record row, const struct 
     uint8_t raw[ROW_HEAD_BYTES];
     struct bytes parts[PART_COUNT] = {bytes_of(raw, sizeof raw)};
     const struct row_head head = lay_out(w, kv, middle, parts + 1);
-    write_head(&head, raw);
+    row_write_head(&head, raw);
     *sum = row_sum(TABLE_KEY, row.key, head.value_crc);
     return write_pieces(w, row.key, &head, parts, sink);
 }

@@ -35,7 +35,7 @@ struct convert_intent {
 struct convert_opts {
     const struct disk *disk;
     const struct alloc *alloc;
-    const struct parallel *parallel; /* compresses a bbolt file's rows; may be NULL */
+    const struct parallel *parallel; /* compresses and verifies rows; may be NULL */
     /* Bytes done and in all; a negative E_... ends the work with that value, and nothing is changed. May be NULL. */
     int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes);
     void *arg;

@@ -1,16 +1,18 @@
-/* A bbolt file that is arriving becomes a store (convert/convert_stream.h). */
+/* A bbolt file or a row stream that is arriving becomes a store (convert/convert_stream.h). */
 #include "convert/convert_stream.h"
 
 #include "backend/build.h"
 #include "base/err.h"
 #include "convert/convert_int.h"
+#include "convert/ring.h"
 #include "wal/wal_fs.h"
 
 enum { FILE_MODE = 0600 };
 
 struct target {
     struct backend_build *build;
-    const struct bbolt_stream *stream;
+    const struct bbolt_stream *stream; /* of a bbolt file */
+    struct convert__ring *verifier;    /* of a row stream */
     const struct convert_opts *o;
     struct errmsg why;
 };
@@ -23,8 +25,9 @@ static int put_row(void *arg, enum table t, struct bytes key, struct bytes value
     return backend_build_put(target->build, t, key, value, &target->why);
 }
 
-static int fill(const struct convert_opts *o, struct target *target, convert_piece_fn next)
+static int fill_from_bbolt(struct target *target, convert_piece_fn next)
 {
+    const struct convert_opts *o = target->o;
     struct bbolt_stream *stream = NULL;
     struct bytes piece;
     int rc = bbolt_stream_new(o->alloc, &stream, put_row, target);
@@ -36,11 +39,48 @@ static int fill(const struct convert_opts *o, struct target *target, convert_pie
     }
     if (rc == 0) rc = bbolt_stream_end(stream, &target->why);
     bbolt_stream_free(stream);
-    return rc < 0 ? rc : backend_build_end(target->build, &target->why);
+    return rc;
 }
 
-int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
-                           convert_piece_fn next)
+static int put_stored_row(void *arg, enum table t, const struct row *row,
+                          const struct row_head *head)
+{
+    struct target *target = arg;
+    const struct record rec = {row->key, row->value.bytes};
+    if (head == NULL) return backend_build_put(target->build, t, rec.key, rec.bytes, &target->why);
+    const int rc = backend_build_put_packed(target->build, row, head, &target->why);
+    return rc < 0 ? rc : convert__ring_put(target->verifier, rec, head, true, &target->why);
+}
+
+static int fill_from_rows(struct target *target, convert_piece_fn next)
+{
+    const struct convert_opts *o = target->o;
+    struct convert__ring verifier = {.parallel = o->parallel, .work = convert__verify_batch};
+    struct row_stream_reader reader;
+    const struct tally *built = NULL;
+    struct bytes piece;
+    int rc = 0;
+    convert__ring_init(&verifier, o->alloc);
+    row_stream_reader_init(&reader, o->alloc, put_stored_row, target);
+    target->verifier = &verifier;
+    while (rc == 0) {
+        rc = next(o->arg, reader.held.len, &piece);
+        if (rc < 0 || piece.len == 0) break;
+        rc = row_stream_read(&reader, piece, &target->why);
+    }
+    if (rc == 0) rc = convert__ring_flush(&verifier, &target->why);
+    if (rc == 0) rc = backend_build_tally(target->build, &built, &target->why);
+    if (rc == 0) rc = row_stream_read_end(&reader, built, &target->why);
+    if (rc == E_CORRUPT || rc == E_PROTO)
+        errmsg_prefix(&target->why, "the received store is damaged");
+    target->verifier = NULL;
+    row_stream_reader_deinit(&reader);
+    convert__ring_deinit(&verifier);
+    return rc;
+}
+
+static int build_file(const struct convert_opts *o, const char *to, struct errmsg *em,
+                      convert_piece_fn next, int (*fill)(struct target *, convert_piece_fn))
 {
     const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_STREAM |
                            (o->paced ? DISK_PACED : 0);
@@ -49,10 +89,25 @@ int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct 
     int rc = o->disk->open(o->disk->arg, to, flags, FILE_MODE, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", to);
     rc = backend_build_new(o->alloc, o->disk, file, o->encoding, &target.build);
-    if (rc == 0) rc = fill(o, &target, next);
+    if (rc == 0) rc = fill(&target, next);
+    if (rc == 0) rc = backend_build_end(target.build, &target.why);
     backend_build_free(target.build);
     o->disk->close(o->disk->arg, file);
     if (rc < 0)
         errmsg_set(em, "%s: %s", to, target.why.text[0] != '\0' ? target.why.text : err_text(rc));
     return rc;
+}
+
+int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
+                           convert_piece_fn next)
+{
+    return build_file(o, to, em, next, fill_from_bbolt);
+}
+
+int convert_rows_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
+                         convert_piece_fn next)
+{
+    struct convert_opts as_they_are = *o;
+    as_they_are.encoding = (struct backend_encoding){ROW_STREAM_FORMAT, BACKEND_COMPRESSION_NONE};
+    return build_file(&as_they_are, to, em, next, fill_from_rows);
 }

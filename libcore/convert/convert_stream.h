@@ -1,9 +1,10 @@
-/* Converts a bbolt file into a store while it arrives, so that only the store is written.
+/* Makes a store of a bbolt file or a row stream while it arrives, and writes nothing else.
  *
  * Thread: any that may block. */
 #ifndef CONVERT_CONVERT_STREAM_H
 #define CONVERT_CONVERT_STREAM_H
 
+#include "backend/row_stream.h"
 #include "bbolt/bbolt_stream.h"
 #include "convert/convert.h"
 
@@ -17,5 +18,11 @@ typedef int (*convert_piece_fn)(void *arg, uint64_t unwritten_bytes, struct byte
  * Errors: E_CORRUPT; those of `next`, of backend_build_put() and of the disk. */
 int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
                            convert_piece_fn next);
+
+/* The same from a row stream. Nothing is compressed, and every compressed row is decompressed to
+ * verify it. The file becomes a store only if all rows pass, and add up to the sender's tally.
+ * Errors: as above, but E_PROTO for damage on the way, and E_CORRUPT for that at the sender. */
+int convert_rows_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
+                         convert_piece_fn next);
 
 #endif

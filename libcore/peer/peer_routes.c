@@ -42,7 +42,8 @@ static bool strip_prefix(struct bytes *s, const char *prefix)
 static const struct peer_route *route_of(struct bytes path)
 {
     if (bytes_eq(path, bytes_str("/raft"))) return &PIPELINE;
-    if (bytes_eq(path, bytes_str("/raft/snapshot"))) return &SNAPSHOT;
+    if (bytes_eq(path, bytes_str(PEER_SNAPSHOT_PATH))) return &SNAPSHOT;
+    if (bytes_eq(path, bytes_str(PEER_OWN_SNAPSHOT_PATH))) return &SNAPSHOT;
     if (bytes_eq(path, bytes_str("/raft/probing"))) return &PROBE;
     return strip_prefix(&path, STREAM_PREFIX) ? &STREAM : &OTHER;
 }

@@ -8,6 +8,7 @@ struct peer_snapshot_out {
     struct peer_window window;
     raft_id to;
     raft_index index;
+    const char *path;
     peer_snapshot_done_fn done;
     void *arg;
     /* The peer thread's, once the transfer is posted. */
@@ -129,7 +130,7 @@ static int begin(struct peer_snapshot_out *s, struct errmsg *em)
     struct http1_field fields[PEER_FIELDS_MAX];
     const struct http1_request_head head = {
         .method = "POST",
-        .target = "/raft/snapshot",
+        .target = s->path,
         .fields = fields,
         .field_count = peer__fields(t, "Content-Type", "application/octet-stream", fields),
         .body_bytes = HTTP1_CHUNKED};
@@ -187,7 +188,7 @@ static void on_cancel(struct task *task)
 
 /* --- the owner's side ------------------------------------------------------------------------- */
 
-int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m,
+int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m, const char *path,
                        struct peer_snapshot_out **out, peer_snapshot_done_fn done, void *arg)
 {
     static const struct peer_window_ops OPS = {.woken = on_woken, .free = on_free};
@@ -195,7 +196,7 @@ int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m,
     struct peer_snapshot_out *s = alloc_new(t->opts.alloc, sizeof *s);
     if (s == NULL) return E_NOMEM;
     *s = (struct peer_snapshot_out){
-        .to = m->to, .index = m->snapshot->meta.index, .done = done, .arg = arg};
+        .to = m->to, .index = m->snapshot->meta.index, .path = path, .done = done, .arg = arg};
     struct peer_window *w = &s->window;
     peer__window_init(w, t, &OPS);
     list_init(&s->link);

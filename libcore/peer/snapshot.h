@@ -18,6 +18,10 @@ enum {
     PEER_SNAPSHOTS_IN_MAX = 4 /* at once; further ones get status 500 */
 };
 
+/* Only our members serve the second path, so a body that others cannot read never reaches them. */
+#define PEER_SNAPSHOT_PATH     "/raft/snapshot"
+#define PEER_OWN_SNAPSHOT_PATH "/etcd-c/snapshot"
+
 /* --- sending ---------------------------------------------------------------------------------- */
 
 struct peer_snapshot_out;
@@ -25,10 +29,11 @@ struct peer_snapshot_out;
 /* Reports the outcome, on the peer thread: 0 if the receiver answered 204. */
 typedef void (*peer_snapshot_done_fn)(void *arg, raft_id to, int rc);
 
-/* Starts sending the MsgSnap `m`, which is borrowed for the call. Gives a transfer, which
- * peer_snapshot_out_finish() releases. On success `done` is called exactly once, possibly before
- * that release; on an error it is never called. Any thread. Errors: E_NOMEM, E_CLOSED. */
-int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m,
+/* Starts sending the MsgSnap `m`, which is borrowed for the call, to one of the paths above. Gives
+ * a transfer, which peer_snapshot_out_finish() releases. On success `done` is called exactly once,
+ * possibly before that release; on an error it is never called. Any thread.
+ * Errors: E_NOMEM, E_CLOSED. */
+int peer_snapshot_send(struct peer_transport *t, const struct raft_message *m, const char *path,
                        struct peer_snapshot_out **out, peer_snapshot_done_fn done, void *arg);
 
 /* Copies the next bytes of the file; blocks while the window is full. Not on the peer thread.

@@ -20,6 +20,7 @@ struct install {
     struct storage_incoming files;
     struct store_start store; /* the new store; belongs to the thread of the current step */
     atomic_bool switching;    /* true during steps 5 and 6 */
+    atomic_bool refuses_rows; /* from a sender's damaged row until a store has been received */
     atomic_uint unreleased;   /* the number of old stores between step 5 and the end of step 7 */
 };
 

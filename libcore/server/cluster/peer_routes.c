@@ -245,6 +245,7 @@ static const struct route {
               {"/members/promote/", "POST", true, server__serve_promotion},
               {"/downgrade/enabled", "GET", true, serve_downgrade},
               {PEERS_REJOIN_PATH, "POST", true, server__serve_rejoin},
+              {PEERS_ROWS_PATH, "POST", true, server__serve_rows},
               {PEERS_CONDITION_PATH, "POST", true, server__serve_report}};
 
 static const struct route *route_of(struct bytes path)

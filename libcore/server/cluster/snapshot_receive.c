@@ -2,11 +2,12 @@
  * fail is done before raft sees the message. The raft actor owns the transfer, and lends it to the
  * job thread.
  *
- * A body that lists its contents, as ours do, becomes the store while it arrives. Any other is
- * saved first, since its pages come in no order. */
+ * A row stream, or a bbolt file that lists its contents as ours do, becomes the store while it
+ * arrives. Any other body is saved first, since its pages come in no order. */
 #include "base/err.h"
 #include "convert/convert_stream.h"
 #include "os/disk.h"
+#include "os/parallel.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/upkeep/store_format.h"
@@ -92,6 +93,37 @@ static int convert_saved(struct receiver *r, const struct convert_opts *o)
     return rc;
 }
 
+static bool takes_rows(struct server *s, struct bytes head)
+{
+    return !atomic_load(&s->install.refuses_rows) &&
+           row_stream_suits(head, server__row_settings(s));
+}
+
+void server__serve_rows(struct server *s, struct peer_exchange *x, const struct http1_request *req)
+{
+    if (takes_rows(s, req->body)) {
+        server__respond(s, x, 0, "text/plain", bytes_str(PEERS_ROWS_ACCEPTED));
+    } else {
+        server__respond_error(s, x, 409, "send a bbolt file");
+    }
+}
+
+/* The sender does not decompress these rows, and so may not know that one is damaged. It finds that
+ * out when it next has to write a bbolt file, and then has its own store repaired. Damage on the
+ * way is no reason for that form, whose values have no checksums. */
+static int convert_rows(struct receiver *r, struct convert_opts o)
+{
+    struct install *install = &r->s->install;
+    if (!takes_rows(r->s, buf_bytes(&r->head))) {
+        errmsg_set(&r->em, "this member needs a bbolt file");
+        return E_UNSUPPORTED;
+    }
+    o.parallel = &os_parallel;
+    const int rc = convert_rows_to_lmdb(&o, install->files.store, &r->em, next_piece);
+    if (rc == E_CORRUPT) atomic_store(&install->refuses_rows, true);
+    return rc;
+}
+
 static int build_store(struct receiver *r)
 {
     struct server *s = r->s;
@@ -103,9 +135,11 @@ static int build_store(struct receiver *r)
                                    .encoding = server__store_encoding(s),
                                    .dense_bytes = server__dense_bytes(s)};
     struct storage_incoming *files = &s->install.files;
-    const bool streams = bbolt_lists_contents(buf_bytes(&r->head));
-    int rc = streams ? convert_stream_to_lmdb(&o, files->store, &r->em, next_piece)
-                     : storage_incoming_save(files, next_piece, r, &r->em);
+    const bool rows = row_stream_begins(buf_bytes(&r->head));
+    const bool streams = rows || bbolt_lists_contents(buf_bytes(&r->head));
+    int rc = rows      ? convert_rows(r, o)
+             : streams ? convert_stream_to_lmdb(&o, files->store, &r->em, next_piece)
+                       : storage_incoming_save(files, next_piece, r, &r->em);
     if (rc < 0) return rc;
     histogram_add(&s->counts.snap_db_fsync, &HISTOGRAM_1MS_14, now_ns(s) - r->written_ns);
     return streams ? 0 : convert_saved(r, &o);
@@ -191,6 +225,7 @@ static void receive(void *arg)
     if (r->rc == 0) r->rc = load_store(r);
     server__job_end(&job);
     if (r->rc == 0) {
+        atomic_store(&s->install.refuses_rows, false);
         histogram_add(&s->counts.snap_db_save, &HISTOGRAM_100MS_10, now_ns(s) - start_ns);
         LOG(s->log, LOG_INFO, "saved database snapshot to disk",
             LOGF_STR("path", s->install.files.store));

@@ -1,9 +1,14 @@
 /* Sending a snapshot to a follower, on a job thread. raft only asks for one; its index, term and
- * members are read from the same transaction as the rows. The outcome always reaches raft. */
+ * members are read from the same transaction as the rows. The outcome always reaches raft.
+ *
+ * The body is a row stream if the follower accepts one, and otherwise a bbolt file. */
+#include "backend/row_stream.h"
 #include "base/err.h"
 #include "rpc/store_image.h"
+#include "server/cluster/peer_call.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/upkeep/store_format.h"
 
 enum { PLAN_ROWS = 16384, PIECE_BYTES = 128 * 1024 };
 
@@ -11,6 +16,7 @@ struct sender {
     struct server *s;
     struct raft_message message;
     struct store_image image;
+    struct row_stream_writer *rows; /* NULL: the image is sent */
     struct node_pace pace;
     struct errmsg em;
     uint8_t piece[PIECE_BYTES];
@@ -60,9 +66,40 @@ static void report(void *arg, raft_id to, int rc)
     server__raft_call(s, &o->call, step_outcome);
 }
 
+struct row_stream_settings server__row_settings(const struct server *s)
+{
+    return (struct row_stream_settings){server__store_encoding(s), server__dense_bytes(s)};
+}
+
+/* Asks before each transfer, since the member may have restarted as another program. */
+static bool accepts_rows(struct server *s, raft_id id)
+{
+    char url[PEERS_URL_BYTES_MAX];
+    char cluster[MEMBER_ID_TEXT_BYTES];
+    uint8_t head[ROW_STREAM_HEAD_BYTES];
+    if (atomic_load(&s->store.format) != ROW_STREAM_FORMAT ||
+        !peer_url_of(s->peers.transport, id, url, sizeof url))
+        return false;
+    const struct bytes urls[] = {bytes_str(url)};
+    const struct member to = {.id = id, .peer_urls = urls, .peer_url_count = 1};
+    const struct http1_field field = server__cluster_field(s, cluster);
+    const struct peer_request offer = {.method = "POST",
+                                       .path = PEERS_ROWS_PATH,
+                                       .fields = &field,
+                                       .field_count = 1,
+                                       .body = row_stream_head(server__row_settings(s), head),
+                                       .timeout_ms = 1000 + 2 * s->config->election_timeout};
+    struct peer_reply reply = server__peer_call(s, &to, offer);
+    const bool accepts = reply.status == 200 &&
+                         bytes_eq(buf_bytes(&reply.body), bytes_str(PEERS_ROWS_ACCEPTED));
+    buf_deinit(&reply.body);
+    return accepts;
+}
+
 static int prepare(struct sender *x)
 {
     struct server *s = x->s;
+    const bool as_rows = accepts_rows(s, x->message.to);
     int rc = server__await(s, RPC_ASK_COMMIT, NULL, 0);
     if (rc == E_STEPPED_ASIDE)
         errmsg_set(&x->em, "this member has stepped aside; run `etcd-ctl doctor` for it");
@@ -70,6 +107,9 @@ static int prepare(struct sender *x)
     if (rc < 0) return rc;
     bbolt_writer_list_contents(x->image.writer);
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, &x->message, &x->em);
+    if (rc == 0 && as_rows)
+        return row_stream_writer_new(s->alloc, x->image.read, server__row_settings(s), &x->rows,
+                                     &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         server__pace(s, &x->pace);
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;
@@ -79,14 +119,21 @@ static int prepare(struct sender *x)
     return rc;
 }
 
+static int next_piece(struct sender *x, struct bytes *piece)
+{
+    if (x->rows != NULL) return row_stream_write(x->rows, piece, &x->em);
+    *piece = bytes_of(x->piece, 0);
+    return bbolt_writer_read(store_image_writer(&x->image), x->piece, sizeof x->piece, &piece->len,
+                             &x->em);
+}
+
 static int write_file(struct sender *x, struct peer_snapshot_out *out)
 {
     for (;;) {
-        size_t got = 0;
-        int rc = bbolt_writer_read(store_image_writer(&x->image), x->piece, sizeof x->piece, &got,
-                                   &x->em);
-        if (rc < 0 || got == 0) return rc;
-        rc = peer_snapshot_write(out, bytes_of(x->piece, got));
+        struct bytes piece;
+        int rc = next_piece(x, &piece);
+        if (rc < 0 || piece.len == 0) return rc;
+        rc = peer_snapshot_write(out, piece);
         if (rc < 0) return rc;
         server__pace(x->s, &x->pace);
     }
@@ -101,6 +148,7 @@ static void sender_end(struct sender *x, int rc)
             LOGF_HEX("remote-peer-id", x->message.to),
             LOGF_STR("error", x->em.text[0] != '\0' ? x->em.text : err_text(rc)));
     }
+    row_stream_writer_free(x->rows);
     store_image_close(&x->image);
     raft_message_deinit(&x->message, s->alloc);
     alloc_free(s->alloc, x, sizeof *x);
@@ -115,7 +163,8 @@ static void send_snapshot(void *arg)
     server__pace_init(s, &x->pace);
     server__job_begin(s, &job, NULL);
     int rc = prepare(x);
-    if (rc == 0) rc = peer_snapshot_send(s->peers.transport, &x->message, &out, report, s);
+    const char *path = x->rows != NULL ? PEER_OWN_SNAPSHOT_PATH : PEER_SNAPSHOT_PATH;
+    if (rc == 0) rc = peer_snapshot_send(s->peers.transport, &x->message, path, &out, report, s);
     if (rc < 0) {
         report(s, x->message.to, rc);
     } else {

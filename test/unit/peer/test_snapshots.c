@@ -45,7 +45,7 @@ static void sender_start(struct sender *s, struct member *from, raft_id to)
     struct raft_snapshot snapshot = {.meta = {.index = 42, .term = 3}};
     const struct raft_message m = {
         .type = RAFT_MSG_SNAP, .from = from->id, .to = to, .term = 3, .snapshot = &snapshot};
-    assert_int_equal(peer_snapshot_send(from->t, &m, &s->out, on_done, s), 0);
+    assert_int_equal(peer_snapshot_send(from->t, &m, PEER_SNAPSHOT_PATH, &s->out, on_done, s), 0);
     assert_int_equal(thread_start(&s->thread, "sender", write_file, s, NULL), 0);
 }
 

@@ -59,6 +59,7 @@ def files_of_a_transfer(folder, listed):
     calls = pathlib.Path(folder, "calls")
     behind = cluster.others(cluster.leader())[0]
     if not listed:  # as from upstream
+        behind.flags += ("--store-compression=none",)
         cluster.network.replacements[behind] = (b"etcd-c/1", bytes(8))
     behind.kill()
     outrun(cluster.others(behind))

@@ -1,0 +1,83 @@
+/* The row stream, in which one of our members sends its store to another. Rows stay compressed as
+ * they are stored. doc/formats/rows.md has the layout.
+ *
+ * Neither end decompresses here, so the receiver must still do that to verify a compressed value,
+ * and must compare the sender's tally with its own. Thread: one at a time per object. */
+#ifndef BACKEND_ROW_STREAM_H
+#define BACKEND_ROW_STREAM_H
+
+#include "backend/row.h"
+
+enum {
+    ROW_STREAM_FORMAT = 3, /* of the stores at both ends */
+    ROW_STREAM_HEAD_BYTES = 22,
+    ROW_STREAM_FRAME_BYTES = 13, /* before a frame's key */
+    ROW_STREAM_END_TAG = 0xff
+};
+
+/* All that decides how a member compresses its rows. */
+struct row_stream_settings {
+    struct backend_encoding encoding; /* with a definite format */
+    uint64_t dense_bytes;             /* half the member's quota */
+};
+
+/* --- the head --------------------------------------------------------------------------------- */
+
+/* Returns, in `out`, the head of a stream from a member with these settings. */
+struct bytes row_stream_head(struct row_stream_settings sender, uint8_t out[ROW_STREAM_HEAD_BYTES]);
+
+/* Returns true if `start` begins with an intact head. */
+bool row_stream_begins(struct bytes start);
+
+/* Returns true if a member with the settings `own` takes the stream that begins with `start`. It
+ * does not if it would compress the rows in another way, or more densely. */
+bool row_stream_suits(struct bytes start, struct row_stream_settings own);
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+struct row_stream_writer;
+
+/* Gives a writer of all that `read` sees, a transaction of backend/backend.h. Borrows `alloc` and
+ * `read` until the free.
+ * Errors: E_NOMEM; E_CORRUPT; E_UNSUPPORTED the store does not have ROW_STREAM_FORMAT. */
+int row_stream_writer_new(const struct alloc *alloc, struct backend_read *read,
+                          struct row_stream_settings sender, struct row_stream_writer **out,
+                          struct errmsg *em);
+void row_stream_writer_free(struct row_stream_writer *w); /* NULL is allowed */
+
+/* Points `*piece` at the next bytes of the stream, until the next call. It is empty at the end.
+ * Every record is verified, and each table is compared with its tally.
+ * Errors, after which only the free is left: those of a cursor (env/backend.h); E_TOOBIG. */
+int row_stream_write(struct row_stream_writer *w, struct bytes *piece, struct errmsg *em);
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+/* Borrows a row that has passed its checksum; an error ends the reading. `head` is NULL unless the
+ * row is compressed, as backend_build_put_packed() takes it. The order is not checked. */
+typedef int (*row_stream_row_fn)(void *arg, enum table t, const struct row *row,
+                                 const struct row_head *head);
+
+struct row_stream_reader {
+    row_stream_row_fn row;
+    void *arg;
+    enum { ROW_STREAM_AT_HEAD, ROW_STREAM_AT_FRAME, ROW_STREAM_AT_END } at;
+    struct buf held;    /* a frame that was cut by the end of a piece */
+    struct tally tally; /* at the end: what the sender has committed */
+};
+
+/* Borrows `alloc` and `arg` until the deinit. */
+void row_stream_reader_init(struct row_stream_reader *r, const struct alloc *alloc,
+                            row_stream_row_fn row, void *arg);
+void row_stream_reader_deinit(struct row_stream_reader *r);
+
+/* Borrows the next bytes of the stream, cut anywhere.
+ * Errors, after which only the deinit is left: E_PROTO these are not the bytes that were sent;
+ * E_CORRUPT the sender has sent an invalid row; E_NOMEM; those of `row`. */
+int row_stream_read(struct row_stream_reader *r, struct bytes piece, struct errmsg *em);
+
+/* Reports that no byte follows. `built` is the tally of what the caller has made of the rows.
+ * Errors: E_PROTO the stream is incomplete; E_CORRUPT the sender has committed other rows. */
+int row_stream_read_end(const struct row_stream_reader *r, const struct tally *built,
+                        struct errmsg *em);
+
+#endif
