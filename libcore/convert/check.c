@@ -11,6 +11,7 @@
 #include "base/unzeroed.h"
 #include "bbolt/bbolt.h"
 #include "convert/convert_int.h"
+#include "convert/ring.h"
 
 enum { PIECE_BYTES = 1 << 18 };
 
@@ -86,15 +87,20 @@ static int note(struct convert__exam *e, enum convert__part part, int rc, const 
     return 0;
 }
 
-int convert__exam_row(void *arg, enum table t, struct bytes key, struct bytes value)
+static int try_row(struct convert__exam *e, enum table t, struct bytes key, struct bytes value)
 {
-    struct convert__exam *e = arg;
     struct errmsg why UNZEROED;
     why.text[0] = '\0';
-    count_row(&e->seen, t, key, value);
     const int rc = storage_trial_row(&e->trial, t, key, value, &why);
     if (t == TABLE_KEY) return note(e, CONVERT__REVISIONS, rc, &why);
     return note(e, t == TABLE_LEASE ? CONVERT__LEASES : CONVERT__OTHER_TABLES, rc, &why);
+}
+
+int convert__exam_row(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    struct convert__exam *e = arg;
+    count_row(&e->seen, t, key, value);
+    return try_row(e, t, key, value);
 }
 
 int convert__exam_end(struct convert__exam *e, const struct backend *face, struct errmsg *em)
@@ -110,13 +116,45 @@ void convert__exam_deinit(struct convert__exam *e)
     storage_trial_deinit(&e->trial);
 }
 
-static int examine(struct convert_source *s, struct convert__exam *e, struct errmsg *em)
+struct examiner {
+    struct convert__exam *exam;
+    struct convert__ring verifier;
+    struct errmsg *em;
+};
+
+static int on_plain(void *arg, enum table t, struct bytes key, struct bytes value)
 {
+    return convert__exam_row(((struct examiner *)arg)->exam, t, key, value);
+}
+
+/* The verifier proves that the value has the row's sum. A start reads only front and back. */
+static int on_packed(void *arg, const struct row *row, const struct row_head *head)
+{
+    struct examiner *s = arg;
+    const struct record rec = {row->key, row->value.bytes};
+    const struct bytes brief =
+        bytes_of(rec.bytes.data, (size_t)head->front_bytes + head->back_bytes);
+    tally_add(&s->exam->seen.table[TABLE_KEY], row);
+    const int rc = try_row(s->exam, TABLE_KEY, row->key, brief);
+    return rc < 0 ? rc : convert__ring_put(&s->verifier, rec, head, true, s->em);
+}
+
+static int examine(struct convert_source *from, struct convert__exam *e, struct errmsg *em)
+{
+    struct examiner s = {e, {.parallel = from->o->parallel, .work = convert__verify_batch}, em};
     const struct convert_scan scan = {
-        .row = convert__exam_row, .arg = e, .tables = CONVERT_ALL_TABLES, .for_copy = true};
-    int rc = convert__exam_begin(e, s->o->alloc);
-    if (rc == 0) rc = convert_scan(s, &scan, em);
-    return rc < 0 ? rc : convert__exam_end(e, &s->face, em);
+        .row = on_plain,
+        .packed = on_packed,
+        .kept_codecs = row_kept_codecs((struct backend_encoding){.format = BACKEND_FORMAT_MAX}),
+        .arg = &s,
+        .tables = CONVERT_ALL_TABLES,
+        .for_copy = true};
+    convert__ring_init(&s.verifier, from->o->alloc);
+    int rc = convert__exam_begin(e, from->o->alloc);
+    if (rc == 0) rc = convert_scan(from, &scan, em);
+    if (rc == 0) rc = convert__ring_flush(&s.verifier, em);
+    convert__ring_deinit(&s.verifier);
+    return rc < 0 ? rc : convert__exam_end(e, &from->face, em);
 }
 
 /* --- comparing: E_CORRUPT is a fault of the result -------------------------------------------- */
@@ -255,7 +293,7 @@ int convert__check(const struct convert_opts *o, const char *path,
                    struct errmsg *em)
 {
     ASSERT(before != NULL || x->copy->from != NULL);
-    const struct convert_opts quiet = {.disk = o->disk, .alloc = o->alloc};
+    const struct convert_opts quiet = {.disk = o->disk, .alloc = o->alloc, .parallel = o->parallel};
     struct convert_source result = {.o = &quiet, .path = path};
     struct errmsg why = {""};
     int rc = convert_source_open(&result, &why);

@@ -20,7 +20,8 @@ struct pusher {
     bool filling;
     enum table table;
     size_t overlay_at;
-    uint64_t key_rows; /* that the source has given */
+    uint64_t key_rows;   /* that the source has given */
+    uint64_t rest_bytes; /* of a bbolt file, while it is compressed densely; else 0 */
 };
 
 static int put(struct pusher *p, struct bytes key, struct bytes value)
@@ -81,13 +82,35 @@ static int reach(struct pusher *p, enum table t, struct bytes key)
     return rc < 0 ? rc : !hidden;
 }
 
+static bool needs_dense(const struct pusher *p)
+{
+    const uint64_t bytes = backend_build_bytes(p->build) + p->rest_bytes;
+    return convert__effort(p->c->from->o, bytes) == BACKEND_DENSE;
+}
+
+/* Ends dense compression once the store and the rest of the source are together as small as a
+ * source that needs none. The store then fits the quota whatever follows. */
+static int relax(struct pusher *p, size_t row_bytes)
+{
+    if (p->rest_bytes <= row_bytes) return 0;
+    p->rest_bytes -= row_bytes;
+    if (needs_dense(p)) return 0;
+    const int rc = p->packer != NULL ? convert__packer_flush(p->packer, p->em) : 0;
+    if (rc < 0 || needs_dense(p)) return rc;
+    p->rest_bytes = 0;
+    backend_build_set_effort(p->build, BACKEND_TIGHT);
+    if (p->packer != NULL) convert__packer_set_effort(p->packer, BACKEND_TIGHT);
+    return 0;
+}
+
 static int push(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct pusher *p = arg;
     convert__expect(p->expected, t, key, value);
     int rc = p->c->observe != NULL ? p->c->observe(p->c->observe_arg, t, key, value) : 0;
     if (rc == 0) rc = reach(p, t, key);
-    return rc <= 0 ? rc : put(p, key, value);
+    if (rc > 0) rc = put(p, key, value);
+    return rc < 0 ? rc : relax(p, key.len + value.len);
 }
 
 static int push_packed(void *arg, const struct row *row, const struct row_head *head)
@@ -129,6 +152,7 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
     if (rc < 0) return rc;
     backend_build_set_effort(p->build, effort);
+    if (effort == BACKEND_DENSE && !p->c->densely && from->bbolt != NULL) p->rest_bytes = bytes;
     if (keeps_rows)
         backend_build_set_retried(p->build,
                                   row_retried_codecs(from->format, encoding, p->c->densely));

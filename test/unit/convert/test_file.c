@@ -2,7 +2,11 @@
 #include "base/endian.h"
 #include "fixture.h"
 
+#include "backend/build.h"
+#include "backend/dictionary.h"
+#include "backend/row.h"
 #include "bbolt/bbolt_write.h"
+#include "convert/publish.h"
 #include "form.h"
 
 static void all_golden(const char *under, void (*each)(struct world *w, const char *path))
@@ -313,6 +317,73 @@ static void a_store_is_dense_unless_it_is_known_to_fit(void **state)
     world_deinit(&w);
 }
 
+/* Writes "b" with values that the dictionary suits, and that zstd makes smaller than LZ4 does. */
+static void put_compressible(struct world *w)
+{
+    enum { ROWS = 700, VALUE_BYTES = 8003 };
+    static uint8_t keys[ROWS][17], value[VALUE_BYTES] = {5 << 3 | 2, 0x80 | 8000 % 128, 8000 / 128};
+    static struct bbolt_overlay rows[ROWS];
+    memcpy(value + 3, backend__dictionary().data, 7000);
+    for (size_t i = 7003; i < VALUE_BYTES; i++)
+        value[i] = (uint8_t)(i * i * i / 77 % 251 % 4);
+    for (size_t i = 0; i < ROWS; i++) {
+        endian_store_be64(keys[i], i + 2);
+        keys[i][8] = '_';
+        rows[i] = (struct bbolt_overlay){TABLE_KEY, bytes_of(keys[i], sizeof keys[i]),
+                                         bytes_of(value, VALUE_BYTES)};
+    }
+    put_empty(w);
+    with_overlay(w, rows, ROWS);
+    assert_int_equal(convert_to_bbolt(&w->o, "from", "b", NULL, &w->em), 0);
+    with_overlay(w, NULL, 0);
+}
+
+static void dense_compression_ends_once_the_rest_is_sure_to_fit(void **state)
+{
+    struct world w;
+    size_t plain_bytes = 0, dense_bytes = 0, bytes = 0;
+    world_init(&w);
+    const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
+    put_compressible(&w);
+    free(simdisk_get_file(w.disk, "b", &plain_bytes));
+    w.o.dense_bytes = 1;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "dense", NULL, &w.em), 0);
+    free(simdisk_get_file(w.disk, "dense", &dense_bytes));
+    w.o.dense_bytes = (plain_bytes + dense_bytes) / 2;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "mixed", NULL, &w.em), 0);
+    free(simdisk_get_file(w.disk, "mixed", &bytes));
+    assert_in_range(bytes, dense_bytes + 1, w.o.dense_bytes);
+    w.o.parallel = &parallel;
+    assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
+    expect_same_file(&w, "mixed", "together");
+    world_deinit(&w);
+}
+
+/* The copy takes the row as it is, so only the read-back can find it. */
+static void the_read_back_decompresses_every_row(void **state)
+{
+    static const uint8_t key[ROW_REVISION_BYTES] = {[7] = 2, [8] = '_'}, body[20];
+    const struct row_head head = {ROW_CODEC_LZ4, .value_bytes = 999, .body_bytes = sizeof body};
+    const struct row row = row_of_body(bytes_of(key, sizeof key), &head, bytes_of(body, 20));
+    struct world w;
+    struct disk_file *file = NULL;
+    struct backend_build *build = NULL;
+    world_init(&w);
+    const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
+    assert_int_equal(w.o.disk->open(w.o.disk->arg, "a", DISK_WRITE | DISK_CREATE, 0600, &file), 0);
+    assert_int_equal(backend_build_new(w.o.alloc, w.o.disk, file, w.o.encoding, &build), 0);
+    assert_int_equal(backend_build_put_packed(build, &row, &head, NULL), 0);
+    assert_int_equal(backend_build_end(build, NULL), 0);
+    backend_build_free(build);
+    w.o.disk->close(w.o.disk->arg, file);
+    for (int threads = 0; threads < 2; threads++) {
+        w.o.parallel = threads ? &parallel : NULL;
+        assert_int_equal(convert_stage_lmdb(&w.o, "a", "b", &w.em), E_IO);
+        assert_non_null(strstr(w.em.text, ROW_UNREADABLE));
+    }
+    world_deinit(&w);
+}
+
 /* Rows laid over: some replace, some are new, some take away; both ways give what the model gives. */
 static void rows_laid_over_replace_add_and_remove(void **state)
 {
@@ -472,6 +543,8 @@ int main(void)
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
         cmocka_unit_test(parallel_threads_write_the_same_store),
         cmocka_unit_test(a_store_is_dense_unless_it_is_known_to_fit),
+        cmocka_unit_test(dense_compression_ends_once_the_rest_is_sure_to_fit),
+        cmocka_unit_test(the_read_back_decompresses_every_row),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
         cmocka_unit_test(who_watches_may_stop_it),
