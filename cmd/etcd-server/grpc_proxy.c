@@ -375,7 +375,7 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
         LOG(opts.log, LOG_WARN,
             "--insecure-skip-tls-verify is set, so any server can pose as the cluster");
     }
-    if (f->client_crl_file.len > 0 && f->trusted_ca_file.len == 0)
+    if (f->client_crl_file.len > 0 && f->cert_file.len == 0 && !f->auto_tls)
         LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without TLS towards clients");
     int rc = complete_opts(f, arena, &opts, em);
     if (rc == 0) rc = loop_new(&os_heap, &loop, em);
