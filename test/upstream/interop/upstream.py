@@ -23,6 +23,8 @@ STARTS_MAX = 3
 KEEP_WRITING = ('{ while sleep 0.5; do "$BINARIES/etcdctl" --endpoints=127.0.0.1:20000 put k v; '
                 "done >/dev/null 2>&1 & }")
 SETUP = {
+    **dict.fromkeys(("TestEtcdPeerCNAuth", "TestEtcdPeerMultiCNAuth", "TestEtcdPeerNameAuth"),
+                    "export ETCD_BOOTSTRAP_WITH_MAJORITY=true"),
     # Once the test has paused the follower, break the streams that the leader writes to.
     "TestIssue20271": "{ until ps -eo state | grep -q T; do sleep 0.02; done && "
                       "ss -K state established sport = :20001 & }",

@@ -35,6 +35,13 @@ FAILURES = (
          r'is not greater than or equal to "0.25"'),
     Rule(BLOCKING, r"TestHTTP(Health|LivezReadyz)Handler/(raft_loop_deadlock|slow_buffer_.*)",
          r"actual  : 200"),
+    Rule("sets an empty password",
+         r"TestCtlV3AuthCertCN(AndUsername)?|TestUserAdd_Simple/\w+/no_password_without_\w+",
+         r"Error: empty password"),
+    Rule("gives the proxy a revocation list that it would not check",
+         r".*ClientAutoTLS.*|TestClusterOf3UsingV3Discovery_\w+|"
+         r"TestNoErrorLogsDuringNormalOperations/\w+_auto_tls_\((all|client)\)",
+         r"--client-crl-file cannot keep strangers out", "upstream-proxy"),
     Rule("fails through upstream's proxy too", r"TestV3Metrics(Secure|Insecure)",
          r'expected "grpc_server_handled_total\{grpc_code=\\"Canceled', "upstream-proxy"),
 )
