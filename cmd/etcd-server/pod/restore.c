@@ -1,14 +1,15 @@
 /* Decides when a pod's member may run, and restores the cluster (doc/decisions/chart.md).
  *
- * A restore is a commit in two phases, which the first pod leads. --pod-dir has three files:
+ * A restore is a commit in two phases, which the first pod of --initial-cluster leads. Each pod
+ * reports two ports above its peer port. --pod-dir has two files:
  *
- *   members   NAME=URL of each pod's port for reports, separated by commas; the first pod first
  *   source    the URL of the pod that has the backup
  *   restore   the number of the wanted restore, or 0; it changes while the pod runs */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/text.h"
 #include "base/url.h"
 #include "os/disk.h"
 #include "os/file_util.h"
@@ -17,7 +18,7 @@
 #include "os/thread.h"
 #include "pod_int.h"
 
-enum { ARENA_BYTES_MAX = 1024 * 1024, ROUNDS_PER_REMINDER = 60, STARTS = 1 };
+enum { ARENA_BYTES_MAX = 1024 * 1024, ROUNDS_PER_REMINDER = 60, PORT_OFFSET = 2, STARTS = 1 };
 
 struct pod {
     const struct config *c;
@@ -53,26 +54,38 @@ static int read_setting(struct pod *p, const char *name, const char **out, struc
     return rc;
 }
 
+static int add_member(struct pod *p, const char *item, struct errmsg *em)
+{
+    const size_t len = strcspn(item, "=");
+    struct url peer;
+    struct wal_path url;
+    uint64_t port = 0;
+    int rc = url_parse(&peer, bytes_str(item + len + (item[len] == '=')), em);
+    if (rc == 0) rc = text_parse_uint(peer.port, 10, &port, NULL);
+    if (rc < 0) return rc;
+    (void)snprintf(url.text, sizeof url.text, "https://%.*s%" PRIu64,
+                   (int)(peer.authority.len - peer.port.len), (const char *)peer.authority.data,
+                   port + PORT_OFFSET);
+    p->names[p->count] = (const char *)arena_copy(&p->arena, bytes_of(item, len)).data;
+    p->urls[p->count] = (const char *)arena_copy(&p->arena, bytes_str(url.text)).data;
+    if (p->names[p->count] == NULL || p->urls[p->count] == NULL) return E_NOMEM;
+    if (strcmp(p->names[p->count], p->c->name) == 0) p->own = p->count;
+    p->count++;
+    return 0;
+}
+
+/* The list is not in the ConfigMap, which Kubernetes updates even when it refuses the same change
+ * of members in the StatefulSet. */
 static int read_members(struct pod *p, struct errmsg *em)
 {
-    const char *text = NULL;
     struct config_list list = {NULL, 0};
-    int rc = read_setting(p, "members", &text, em);
-    if (rc == 0) rc = config_split(&p->arena, text, &list);
-    if (rc < 0) return rc;
+    int rc = config_split(&p->arena, p->c->initial_cluster, &list);
     p->own = POD_MEMBERS_MAX;
-    for (; p->count < list.count && p->count < POD_MEMBERS_MAX; p->count++) {
-        const char *item = list.items[p->count];
-        const size_t len = strcspn(item, "=");
-        if (item[len] == '\0') break;
-        p->names[p->count] = (const char *)arena_copy(&p->arena, bytes_of(item, len)).data;
-        p->urls[p->count] = item + len + 1;
-        if (p->names[p->count] == NULL) return E_NOMEM;
-        if (strcmp(p->names[p->count], p->c->name) == 0) p->own = p->count;
-    }
-    if (p->count == list.count && p->own < p->count) return 0;
-    errmsg_set(em, "%s/members must list NAME=URL for %s, and for at most %d members",
-               p->c->pod_dir, p->c->name, POD_MEMBERS_MAX);
+    for (size_t i = 0; rc == 0 && i < list.count && i < POD_MEMBERS_MAX; i++)
+        rc = add_member(p, list.items[i], em);
+    if (rc < 0 || (p->count == list.count && p->own < p->count)) return rc;
+    errmsg_set(em, "with --pod-dir, --initial-cluster must list %s, and at most %d members",
+               p->c->name, POD_MEMBERS_MAX);
     return E_CONFIG;
 }
 

@@ -40,7 +40,6 @@ metadata: {{- include "etcd.metadata" (list . "-pod") | nindent 2 }}
 # The running pods follow these files, so a restore needs no roll.
 data:
   restore: {{ (.Values.restore).number | int64 | quote }}
-  members: {{ $cluster | replace ":2380" ":2382" }}
   source: https://{{ $name }}-restore.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2382
   etcdctl.env: |
     {{- range include "etcd.clientFlags" . | fromYamlArray }}

@@ -15,7 +15,7 @@ from builds import Background
 from cluster import QUICK_ELECTIONS
 from harness import BIN, Member, Tap, expect, expect_in, until
 from pki import Authority
-from ports import free_port
+from ports import free_port, free_ports
 
 PASSWORD = "open sesame"
 PATIENCE_S = harness.DEADLINE_S
@@ -25,12 +25,20 @@ def wait(condition: Callable[[], object], about: str) -> None:
     until(condition, about, PATIENCE_S, pause_s=0.1)
 
 
+def peer_port() -> int:
+    """A pod also reports, two ports above this one."""
+    while True:
+        first, _, last = free_ports(3)
+        if last == first + 2:
+            return first
+
+
 class Pod:
     """Starts its member again whenever that ends, as the kubelet does."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self.name, self.volume, self.log_path = name, folder / name, folder / f"{name}.log"
-        self.client, self.peer, self.reports = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        self.client, self.peer = f"127.0.0.1:{free_port()}", f"127.0.0.1:{peer_port()}"
         self.command: list[str] = []
         self.stopping, self.lock = threading.Event(), threading.Lock()
         self.volume.mkdir()
@@ -93,8 +101,6 @@ class Release:
         self.source_url, self.source = f"https://127.0.0.1:{free_port()}", None
         self.settings.mkdir()
         (self.settings / "source").write_text(self.source_url)
-        (self.settings / "members").write_text(
-            ",".join(f"{pod.name}=https://{pod.reports}" for pod in self.pods))
         self.want(0)
         self.configure(*flags)
 
