@@ -122,9 +122,9 @@ backup:
 restore:
   # Raising this number replaces the cluster's data; see "Restoring a backup" in kubernetes.md.
   number: 0
-  # The name of a backup on the backups' volume. With `fetch`, it is in /restore, and backup.db by default.
+  # The name of a backup on the backups' volume.
   file: ""
-  # A container that writes the backup into /restore.
+  # Or a container that writes /restore/backup.db. An image of "" turns it off.
   fetch: {}
   # Further volumes for that container.
   extraVolumes: []

@@ -115,6 +115,7 @@ def wrong_values_are_refused(_folder):
     for value, text in (("tls.existingSecret=,jobs.omitSetup=true", "set tls.existingSecret"),
                         ("members=2", "members"), ("restore.number=1", "set restore.file"),
                         ("restore.number=1,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
+                        ("restore.number=1,restore.file=a,restore.fetch.image=b", "not both"),
                         ("tls.clients=plain", "clients"), ("backup.upload.name=a", "upload"),
                         ("image.repository=", "set image.repository"), ("replicas=3", "replicas"),
                         ("settings.ETCD_FORCE_NEW_CLUSTER=yes", "ETCD_FORCE_NEW_CLUSTER")):
@@ -139,6 +140,22 @@ def every_object_suits_a_reconciler(_folder: str) -> None:
             expect(sorted(container["resources"]), ["limits", "requests"], container["name"])
     expect(member(EVERYTHING), member(EVERYTHING, "--set=restore.number=0"), "a restore's roll")
     expect_in("202701031210", [each.get("data", {}).get("restore") for each in objects])
+
+
+def an_earlier_fetch_can_be_removed(_folder: str) -> None:
+    """With `--reuse-values`, null would bring the old container back."""
+    pod = rendered(EVERYTHING, "--set=restore.file=a,restore.fetch.image=")["Deployment"]
+    (verify,) = pod["spec"]["template"]["spec"]["initContainers"]
+    expect_in("/restore/etcd/a", verify["command"])
+
+
+def a_refused_change_reaches_no_member(_folder: str) -> None:
+    """Kubernetes refuses other members in the StatefulSet, but updates the ConfigMap."""
+    def members_files(count: int) -> dict:
+        (found,) = (each["data"] for each in all_objects(f"--set=members={count}")
+                    if each["kind"] == "ConfigMap")
+        return found | {"etcdctl.env": None}
+    expect(members_files(1), members_files(3))
 
 
 def values_reach_the_pods(_folder: str) -> None:
@@ -225,6 +242,8 @@ def add(tap):
     tap.case("chart: its package lints and renders", the_package_lints_and_renders)
     tap.case("chart: wrong values are refused", wrong_values_are_refused)
     tap.case("chart: every object suits a reconciler", every_object_suits_a_reconciler)
+    tap.case("chart: an earlier fetch can be removed", an_earlier_fetch_can_be_removed)
+    tap.case("chart: a refused change reaches no member", a_refused_change_reaches_no_member)
     tap.case("chart: values reach the pods", values_reach_the_pods)
     tap.case("chart: clients get what was chosen", clients_get_what_was_chosen)
     tap.case("chart: no setting collides with a flag", no_setting_collides_with_a_flag)

@@ -228,7 +228,7 @@ resources: {{ (.Values.jobs).resources | default $default | toJson }}
 
 {{/* Not empty if the pod of a restore has the backups' volume. */}}
 {{- define "etcd.restoresFromClaim" -}}
-{{ if and (.Values.restore).number (not .Values.restore.fetch) }}true{{ end }}
+{{ if and (.Values.restore).number (not (.Values.restore.fetch).image) }}true{{ end }}
 {{- end }}
 
 {{/*

@@ -8,10 +8,11 @@ doc/decisions/chart.md has the design.
 {{- if include "etcd.hasOldImage" . }}
 {{- fail "restore.number needs the image of release 0.8.0 or later; remove image.tag" }}
 {{- end }}
-{{- $file := printf "/restore/%s" ($restore.file | default "backup.db") }}
-{{- if not $restore.fetch }}
-{{- $file = printf "/restore/etcd/%s" (required "set restore.file to the name of a backup, or restore.fetch" $restore.file) }}
+{{- $fetches := ($restore.fetch).image }}
+{{- if eq (empty $fetches) (empty $restore.file) }}
+{{- fail "set restore.file to the name of a backup, or restore.fetch, but not both; \"\" in restore.file or restore.fetch.image removes that of an earlier restore" }}
 {{- end }}
+{{- $file := empty $fetches | ternary (printf "/restore/etcd/%s" $restore.file) "/restore/backup.db" }}
 apiVersion: v1
 kind: Service
 metadata: {{- include "etcd.metadata" (list . "-restore") | nindent 2 }}
@@ -38,7 +39,7 @@ spec:
     spec:
       {{- include "etcd.pod" . | nindent 6 }}
       initContainers:
-        {{- if $restore.fetch }}
+        {{- if $fetches }}
         - {{ include "etcd.usersContainer" (list . $restore.fetch "fetch" (dict "name" "source" "mountPath" "/restore")) }}
         {{- end }}
         - name: verify
@@ -66,7 +67,7 @@ spec:
             - {name: source, mountPath: /restore, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}
-        {{- if $restore.fetch }}
+        {{- if $fetches }}
         - {name: source, emptyDir: {}}
         {{- else }}
         - name: source
