@@ -170,6 +170,7 @@ def install_the_last_release(members):
 
 
 def upgrade_with_the_same_values(members: Members) -> None:
+    members.rig.run(f"{HELM_UPGRADE} --dry-run=server", A)
     block = members.page.block(UPGRADE)
     expect_shown(block, expect_rolled(members, block, PLAIN_TAG))
 

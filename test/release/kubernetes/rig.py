@@ -158,6 +158,7 @@ class Cgroups:
         self.add("")
         # Otherwise all nodes together would get the share of one process.
         (self.tops[CONTROLLERS.index("cpu")] / "cpu.shares").write_text("4096")
+        (self.tops[CONTROLLERS.index("memory")] / "memory.limit_in_bytes").write_text("7G")
 
     def add(self, name):
         """Returns the commands with which a shell enters the new cgroups."""
