@@ -361,6 +361,16 @@ static void on_signal(void *arg, int signum)
     proxy_stop(r->proxy);
 }
 
+static void warn_of_skipped_checks(const struct flags *f, const struct log *log)
+{
+    if (f->skip_verify) {
+        LOG(log, LOG_WARN,
+            "--insecure-skip-tls-verify is set, so any server can pose as the cluster");
+    }
+    if (f->client_crl_file.len > 0 && f->cert_file.len == 0 && !f->auto_tls)
+        LOG(log, LOG_WARN, "--client-crl-file has no effect without TLS towards clients");
+}
+
 static int serve(struct subcommand *command, const struct flags *f, struct arena *arena,
                  struct errmsg *em)
 {
@@ -371,12 +381,7 @@ static int serve(struct subcommand *command, const struct flags *f, struct arena
     opts.log = subcommand_open_log(command, f->debug ? LOG_DEBUG : LOG_INFO);
     if (opts.log == NULL || opts.endpoints == NULL || opts.listen_tls.cipher_suites.items == NULL)
         return E_NOMEM;
-    if (f->skip_verify) {
-        LOG(opts.log, LOG_WARN,
-            "--insecure-skip-tls-verify is set, so any server can pose as the cluster");
-    }
-    if (f->client_crl_file.len > 0 && f->cert_file.len == 0 && !f->auto_tls)
-        LOG(opts.log, LOG_WARN, "--client-crl-file has no effect without TLS towards clients");
+    warn_of_skipped_checks(f, opts.log);
     int rc = complete_opts(f, arena, &opts, em);
     if (rc == 0) rc = loop_new(&os_heap, &loop, em);
     if (rc == 0) rc = signals_open(loop, on_signal, &r, &signals, em);
