@@ -154,7 +154,7 @@ def check_accepts_a_revoked_lease(folder):
     expect("refers to lease" in done.stdout + done.stderr, False, done.stdout)
     number = int(lease, 16)
     varint = bytes(number >> shift & 127 | 128 for shift in range(0, 28, 7))
-    flip(db(m), varint)
+    flip(db(m), b"\x30" + varint, 1)  # in the key's row, and not in the lease's
     done = tool("etcd-utl", "check", m.data)
     expect((done.stdout + done.stderr).count("refers to lease"), 1, done.stdout)
 

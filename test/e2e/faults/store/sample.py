@@ -101,12 +101,12 @@ def patch(path, at, data):
         file.write(data)
 
 
-def flip(path, part):
-    """Flips a bit in every copy of `part` in the file."""
+def flip(path, part, offset=0):
+    """Flips a bit at `offset` in every copy of `part` in the file."""
     content = read(path)
     at = content.index(part)
     while at >= 0:
-        patch(path, at, bytes([part[0] ^ 1]))
+        patch(path, at + offset, bytes([part[offset] ^ 1]))
         at = content.find(part, at + 1)
 
 
