@@ -103,6 +103,12 @@ static bool in_range(const struct offline_keys_opts *o, struct bytes key)
     return to_last || bytes_cmp(key, o->end) < 0;
 }
 
+static bool carries(const struct pick *p, struct bytes row)
+{
+    return row.len <= CARRIED_ROW_BYTES_MAX && p->carried_bytes <= CARRIED_BYTES_MAX &&
+           !offline_sort_overflows(p->all);
+}
+
 static int pick_row(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct pick *p = arg;
@@ -113,8 +119,7 @@ static int pick_row(void *arg, enum table t, struct bytes key, struct bytes valu
     if (rc < 0) return rc;
     p->last = rev.main;
     if (rev.main > p->wanted || !in_range(p->o, kv.key)) return 0;
-    if (rev.tomb || value.len > CARRIED_ROW_BYTES_MAX || p->carried_bytes > CARRIED_BYTES_MAX)
-        value = BYTES_EMPTY;
+    if (rev.tomb || !carries(p, value)) value = BYTES_EMPTY;
     p->carried_bytes += value.len;
     rc = make_record(&p->record, kv.key, &rev, value);
     return rc == 0 ? offline_sort_put(p->all, buf_bytes(&p->record), p->em) : rc;

@@ -496,3 +496,8 @@ size_t offline_sort_runs(const struct offline_sort *s)
 {
     return s->run_count;
 }
+
+bool offline_sort_overflows(const struct offline_sort *s)
+{
+    return s->overflow.len > 0;
+}

@@ -40,4 +40,7 @@ int offline_sort_next(struct offline_sort *s, struct bytes *record, struct errms
 uint64_t offline_sort_count(const struct offline_sort *s); /* of all that were put */
 size_t offline_sort_runs(const struct offline_sort *s);    /* on disk */
 
+/* Returns true once the temporary file has failed, after which every record stays in memory. */
+bool offline_sort_overflows(const struct offline_sort *s);
+
 #endif

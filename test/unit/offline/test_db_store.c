@@ -315,6 +315,56 @@ static void keys_are_those_of_the_model(void **state)
     }
 }
 
+enum { MANY_ROWS = 140 * 1000, SHORT_VALUE_BYTES = 480 };
+
+static void write_short_rows(struct world *w)
+{
+    static const uint8_t value[SHORT_VALUE_BYTES];
+    const struct disk *d = os_disk();
+    struct disk_file *f = NULL;
+    struct backend_build *b = NULL;
+    uint8_t rev[17] = {[8] = '_'};
+    struct buf kv;
+    const struct pb_kv m = {.key = bytes_of(rev, 8), .value = bytes_of(value, sizeof value)};
+    buf_init(&kv, &w->heap.alloc, 4096);
+    assert_int_equal(d->open(d->arg, w->path[0], DISK_WRITE | DISK_CREATE, 0600, &f), 0);
+    assert_int_equal(
+        backend_build_new(&w->heap.alloc, d, f, (struct backend_encoding){.format = 3}, &b), 0);
+    for (uint64_t i = 0; i < MANY_ROWS; i++) {
+        endian_store_be64(rev, i + 2);
+        buf_reset(&kv);
+        assert_int_equal(pb_kv_put(&m, &kv), 0);
+        assert_int_equal(backend_build_put(b, TABLE_KEY, bytes_of(rev, 17), buf_bytes(&kv), NULL),
+                         0);
+    }
+    assert_int_equal(backend_build_end(b, NULL), 0);
+    backend_build_free(b);
+    d->close(d->arg, f);
+    buf_deinit(&kv);
+}
+
+/* As in a container whose root is read-only. */
+static void values_do_not_fill_the_memory_without_a_temporary_file(void **state)
+{
+    struct world *w = *state;
+    struct offline_db *db = NULL;
+    struct offline_keys *k = NULL;
+    const struct offline_keys_opts all = {.end = bytes_of("", 1)};
+    struct pb_kv kv;
+    write_short_rows(w);
+    w->opts.temp_dir = w->path[1];
+    assert_int_equal(offline_db_open(&w->opts, w->path[0], &db, &w->em), 0);
+    assert_int_equal(offline_keys_open(db, &all, &k, &w->em), 0);
+    assert_in_range(w->heap.live_bytes, 1, MANY_ROWS * SHORT_VALUE_BYTES);
+    for (uint64_t i = 0; i < MANY_ROWS; i++) {
+        assert_int_equal(offline_keys_next(k, &kv, &w->em), 0);
+        assert_int_equal(endian_load_be64(kv.key.data), i + 2);
+        assert_int_equal(kv.value.len, SHORT_VALUE_BYTES);
+    }
+    offline_keys_close(k);
+    offline_db_close(db);
+}
+
 static void revisions_out_of_reach_are_refused(void **state)
 {
     struct world *w = *state;
@@ -513,10 +563,15 @@ static int tear_down(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        CASE(keys_are_those_of_the_model),      CASE(revisions_out_of_reach_are_refused),
-        CASE(hashes_are_those_of_the_server),   CASE(status_is_that_of_the_model),
-        CASE(compaction_keeps_later_views),     CASE(compaction_of_the_future_changes_nothing),
-        CASE(check_finds_what_does_not_follow), CASE(running_out_of_memory_is_an_answer),
+        CASE(keys_are_those_of_the_model),
+        CASE(revisions_out_of_reach_are_refused),
+        CASE(hashes_are_those_of_the_server),
+        CASE(status_is_that_of_the_model),
+        CASE(compaction_keeps_later_views),
+        CASE(compaction_of_the_future_changes_nothing),
+        CASE(check_finds_what_does_not_follow),
+        CASE(running_out_of_memory_is_an_answer),
+        CASE(values_do_not_fill_the_memory_without_a_temporary_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
