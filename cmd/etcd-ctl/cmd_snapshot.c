@@ -13,6 +13,7 @@
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/parallel.h"
 #include "os/part_file.h"
 #include "os/sha256.h"
 #include "pb/wire.h"
@@ -23,7 +24,7 @@ struct ctl_snapshot_values {
 
 enum {
     PIECE_BYTES_MAX = INT32_MAX,
-    WRITE_BYTES = 256 * 1024,
+    WRITE_BYTES = 1024 * 1024,
     SECTOR_BYTES = 512,
     VERSION_BYTES = 64
 };
@@ -39,6 +40,9 @@ struct saving {
     struct ctl_download *download; /* may be NULL */
     struct sha256 *sum;            /* of what has been written */
     struct buf unwritten;          /* large writes cost the system less */
+    struct buf written;            /* the last of those, which `hasher` adds to `sum` */
+    void *hasher;                  /* a thread of os_parallel, or NULL */
+    bool has_cores;
     uint64_t bytes, remaining;
     char version[VERSION_BYTES];
     struct cli_bar bar;
@@ -46,18 +50,42 @@ struct saving {
 
 /* --- the pieces ------------------------------------------------------------------------------------ */
 
-/* Writes all but the last `kept` bytes. */
-static int write_out(struct saving *s, size_t kept, struct errmsg *em)
+static int write_out(struct saving *s, struct bytes data, struct errmsg *em)
 {
-    const struct bytes data = bytes_of(s->unwritten.data, s->unwritten.len - kept);
     int fd = s->download != NULL ? s->download->fd : STDOUT_FILENO;
     int rc = s->file == NULL ? file_write_fd(fd, data) : part_file_append(s->file, data);
-    if (kept > 0) sha256_put(s->sum, data);
-    buf_consume(&s->unwritten, data.len);
     if (rc == 0) return CLI_OK;
     if (s->download != NULL) s->download->write_failed = true;
     return cli_fail(em, CLI_INTERRUPTED, "could not write snapshot: write %s: %s",
                     s->part == NULL ? "/dev/stdout" : s->part, err_text(rc));
+}
+
+static void hash_written(void *arg)
+{
+    const struct saving *s = arg;
+    sha256_put(s->sum, buf_bytes(&s->written));
+}
+
+static void await_hash(struct saving *s)
+{
+    if (s->hasher != NULL) os_parallel.join(s->hasher);
+    s->hasher = NULL;
+}
+
+/* Writes and hashes all but the last bytes, which may be the digest. */
+static int write_content(struct saving *s, struct errmsg *em)
+{
+    await_hash(s);
+    const struct buf full = s->unwritten;
+    s->unwritten = s->written;
+    s->written = full;
+    s->written.len -= SHA256_BYTES;
+    buf_reset(&s->unwritten);
+    const int rc = buf_put(&s->unwritten, full.data + s->written.len, SHA256_BYTES);
+    if (rc < 0) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc));
+    if (s->has_cores) s->hasher = os_parallel.start(hash_written, s);
+    if (s->hasher == NULL) hash_written(s);
+    return write_out(s, buf_bytes(&s->written), em);
 }
 
 static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
@@ -65,7 +93,7 @@ static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
     int rc = buf_put_bytes(&s->unwritten, data);
     if (rc < 0) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc));
     s->bytes += data.len;
-    return s->unwritten.len < WRITE_BYTES ? CLI_OK : write_out(s, SHA256_BYTES, em);
+    return s->unwritten.len < WRITE_BYTES ? CLI_OK : write_content(s, em);
 }
 
 static int take_piece(struct saving *s, struct bytes message, struct errmsg *em)
@@ -138,10 +166,12 @@ static int check_sum(struct saving *s, struct errmsg *em)
         return cli_fail(em, CLI_INTERRUPTED, "sha256 checksum not found [bytes: %llu]",
                         (unsigned long long)s->bytes);
     }
-    const int status = write_out(s, SHA256_BYTES, em); /* which leaves the digest */
+    const int status = write_content(s, em);
     if (status != CLI_OK) return status;
+    await_hash(s);
     sha256_end(s->sum, sum);
-    if (bytes_eq(bytes_of(sum, sizeof sum), buf_bytes(&s->unwritten))) return write_out(s, 0, em);
+    const struct bytes digest = buf_bytes(&s->unwritten);
+    if (bytes_eq(bytes_of(sum, sizeof sum), digest)) return write_out(s, digest, em);
     return cli_fail(em, CLI_INTERRUPTED,
                     "sha256 checksum mismatch: the snapshot was damaged in transit, save it again");
 }
@@ -152,9 +182,13 @@ static int receive(struct saving *s, uint64_t stall_ns, struct errmsg *em)
     s->sum = sha256_new();
     if (s->sum == NULL) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(E_NOMEM));
     buf_init(&s->unwritten, &os_heap, PIECE_BYTES_MAX);
+    buf_init(&s->written, &os_heap, PIECE_BYTES_MAX);
+    s->has_cores = os_parallel.cores() > 1;
     int status = fetch(s, stall_ns, em);
     if (status == CLI_OK) status = check_sum(s, em);
     cli_bar_end(&s->bar);
+    await_hash(s);
+    buf_deinit(&s->written);
     buf_deinit(&s->unwritten);
     sha256_free(s->sum);
     return status;

@@ -46,7 +46,7 @@ class HeldSave:
 
 
 def half_saved(server, path):
-    save = HeldSave(server, path, 700_000)
+    save = HeldSave(server, path, 1_150_000)
     until(lambda: os.path.getsize(f"{path}.part"), "a part is written")
     return save
 
