@@ -6,10 +6,13 @@
  * failed run does not delete a key whose replacement is missing. With --atomic, the puts and the
  * deletions form one transaction. */
 #include <inttypes.h>
+#include <unistd.h>
 
+#include "../keys/batch.h"
 #include "../keys/call.h"
 #include "../keys/get_show.h"
 #include "cli/kv.h"
+#include "os/heap.h"
 #include "pb/wire.h"
 #include "plan_int.h"
 #include "signals.h"
@@ -62,22 +65,79 @@ void plan__list_applied(void *plan, struct bytes ops, size_t count)
     (void)cli_out_flush(&p->out.ctl->out);
 }
 
-/* Lists a change of a dry run that compares nothing, if the real run would make it. */
-static int rehearse(struct plan *p, const struct op *op, const struct pb_kv *kv)
+/* --- a dry run that compares nothing ---------------------------------------------------------- */
+
+/* The changes that wait for their keys to be read. They have no values. */
+struct plan_rehearsal {
+    struct key_batch batch;
+    struct op ops[KEY_BATCH_MAX];
+    bool is_typed; /* each line is answered before the next is read */
+};
+
+/* Lists a change if the real run would make it. `stored` is its key's mod_revision, or 0. */
+static void list_if_made(struct plan *p, const struct op *op, int64_t stored)
 {
-    struct pb_kv stored = {.mod_revision = 0};
-    const bool guarded = op->guard != OP_ALWAYS;
-    const int rc = guarded || op->deletes ? key_read(p->out.ctl, kv->key, 0, &stored, p->out.em)
-                                          : 0;
-    if (rc < 0) return rc;
-    if (guarded && stored.mod_revision != op->revision) {
-        if (!p->out.skips_unmet) writer_conflict(&p->out, kv->key);
+    const struct pb_kv kv = {.key = op->key, .lease = op->lease};
+    if (op->guard != OP_ALWAYS && stored != op->revision) {
+        if (!p->out.skips_unmet) writer_conflict(&p->out, op->key);
     } else if (!op->deletes) {
-        list(p, NULL, kv);
-    } else if (stored.mod_revision != 0) {
-        list(p, kv, NULL);
+        list(p, NULL, &kv);
+    } else if (stored != 0) {
+        list(p, &kv, NULL);
     }
+}
+
+int plan__settle_rehearsal(struct plan *p, struct errmsg *em)
+{
+    if (p->rehearsal == NULL) return 0;
+    struct key_batch *b = &p->rehearsal->batch;
+    int rc = 0;
+    key_batch_read(b, p->out.ctl);
+    for (size_t i = 0; i < b->count && rc == 0; i++) {
+        const struct op *op = &p->rehearsal->ops[i];
+        const Etcdserverpb__RangeResponse *r = b->responses[i];
+        struct pb_kv stored = {.mod_revision = 0};
+        if (r == NULL) rc = key_read(p->out.ctl, op->key, 0, &stored, em);
+        if (r != NULL && r->n_kvs > 0) stored = key_pair(r->kvs[0]);
+        if (rc == 0) list_if_made(p, op, stored.mod_revision);
+    }
+    key_batch_reset(b);
+    return rc;
+}
+
+void plan__end_rehearsal(struct plan *p)
+{
+    if (p->rehearsal == NULL) return;
+    key_batch_deinit(&p->rehearsal->batch);
+    alloc_free(&os_heap, p->rehearsal, sizeof *p->rehearsal);
+}
+
+static int begin_rehearsal(struct plan *p)
+{
+    p->rehearsal = alloc_new(&os_heap, sizeof *p->rehearsal);
+    if (p->rehearsal == NULL) return E_NOMEM;
+    key_batch_init(&p->rehearsal->batch);
+    p->rehearsal->is_typed = isatty(STDIN_FILENO) == 1 && p->shares_terminal;
     return 0;
+}
+
+/* All changes of one run have the same guard, and either all or none delete. */
+static int rehearse(struct plan *p, struct op op)
+{
+    if (op.guard == OP_ALWAYS && !op.deletes) {
+        list_if_made(p, &op, 0);
+        return 0;
+    }
+    if (p->rehearsal == NULL && begin_rehearsal(p) < 0) return E_NOMEM;
+    struct key_batch *b = &p->rehearsal->batch;
+    op.key = arena_copy(&b->keys, op.key);
+    op.value = BYTES_EMPTY;
+    if (op.key.data == NULL) return E_NOMEM;
+    p->rehearsal->ops[b->count] = op;
+    b->requests[b->count] = (Etcdserverpb__RangeRequest)ETCDSERVERPB__RANGE_REQUEST__INIT;
+    b->requests[b->count].key = cli_data(op.key);
+    b->requests[b->count].keys_only = true;
+    return key_batch_add(b) || p->rehearsal->is_typed ? plan__settle_rehearsal(p, p->out.em) : 0;
 }
 
 static int end_dry_run(struct plan *p)
@@ -113,7 +173,7 @@ static int send(struct plan *p, const struct pb_kv *kv, bool deletes)
                     .guard = r->guard == PLAN_UNGUARDED ? OP_ALWAYS : OP_IF_AT,
                     .deletes = deletes,
                     .keeps_lease = r->leases == PLAN_LEASES_STORED};
-    if (r->dry_run) return rehearse(p, &op, kv);
+    if (r->dry_run) return rehearse(p, op);
     if (map_u64_get(&p->spared, (uint64_t)op.revision) != NULL) {
         writer_conflict(&p->out, op.key);
         return 0;
@@ -210,7 +270,8 @@ int plan__apply(struct plan *p)
     struct writer *w = &p->out;
     if (p->divert != NULL) return 0;
     if (r->dry_run) {
-        const int rc = send_held(p, false);
+        int rc = send_held(p, false);
+        if (rc == 0) rc = plan__settle_rehearsal(p, w->em);
         return rc < 0 ? rc : end_dry_run(p);
     }
     if (r->holds) w->total = p->puts + p->deletions;

@@ -390,9 +390,18 @@ static int check_held(struct plan *p)
     return 0;
 }
 
+/* A dry run lists the changes before a failure too, which stays the one that is reported. */
+static int settle(struct plan *p, int rc)
+{
+    struct errmsg later = {""};
+    const int settled = plan__settle_rehearsal(p, rc == 0 ? p->out.em : &later);
+    return rc == 0 ? settled : rc;
+}
+
 int plan_finish(struct plan *p, int rc)
 {
     const bool checks_first = p->rules.holds && p->rules.compares;
+    rc = settle(p, rc);
     if (rc == 0 && checks_first) rc = check_held(p);
     if (rc == 0 && p->out.conflicts > 0 && (p->out.mode == WRITER_ATOMIC || p->rules.dry_run))
         rc = refuse(p, cli_fail(p->out.em, CLI_CONDITION_FALSE,
@@ -448,4 +457,5 @@ void plan_deinit(struct plan *p)
     buf_deinit(&p->largest);
     buf_deinit(&p->grants);
     plan__end_check(p);
+    plan__end_rehearsal(p);
 }

@@ -97,7 +97,8 @@ struct plan {
     int64_t last_lease; /* the lease that was looked up last */
     bool last_lease_lives;
     bool cannot_check_leases;
-    struct plan_leases_check *check; /* see lease.c; NULL before the first lease of a dry run */
+    struct plan_leases_check *check;  /* see lease.c; NULL before the first lease of a dry run */
+    struct plan_rehearsal *rehearsal; /* see apply.c; NULL until a dry run reads a key */
     bool has_grants;
     struct buf grants; /* see lease.c */
 };

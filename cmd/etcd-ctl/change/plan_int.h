@@ -20,6 +20,11 @@ int plan__submit(struct plan *p, const struct pb_kv *stored, const struct pb_kv 
 int plan__apply(struct plan *p);
 /* The writer's `on_applied` for `lists`. */
 void plan__list_applied(void *plan, struct bytes ops, size_t count);
+/* A dry run that compares nothing reads its keys in batches. This lists the changes that still wait
+ * for that, and counts their conflicts. Errors: those of a request, with their text in `em`. */
+int plan__settle_rehearsal(struct plan *p, struct errmsg *em);
+/* Frees what those batches hold. */
+void plan__end_rehearsal(struct plan *p);
 
 /* --- lease.c --- */
 

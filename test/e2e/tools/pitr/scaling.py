@@ -128,6 +128,23 @@ def a_dry_run_requests_each_lease_once(folder: str) -> None:
     expect(calls(server, "LeaseTimeToLive") <= 13, True, "the first one is requested twice")
 
 
+def a_dry_run_reads_its_keys_together(folder: str) -> None:
+    server = member(folder)
+    fill(server, {b"k%d" % n: "v" for n in range(0, 2000, 2)})
+    stored, absent = ([f"k{n}" for n in range(first, 2000, 2)] for first in (0, 1))
+    lines = "".join(f"k{n}\n" for n in range(2000))
+    pairs = "".join(json.dumps({"key": key, "value": ""}) + "\n" for key in lines.split())
+    before = calls(server, "Range", "Txn")
+    for text, command, status, listed in (
+            (lines, ("del", "--lines"), 0, stored),
+            (lines + "nul\0\n", ("del", "--lines"), 3, stored),
+            (pairs, ("import", "--if-absent"), 0, absent)):
+        seen = from_file(server, text, *command, "--dry-run")
+        expect((seen[0], seen[1].split()), (status, listed), seen[2])
+    made = calls(server, "Range", "Txn") - before
+    expect(made < 90, True, f"{made} requests")
+
+
 def pages_of_a_large_range_are_windows(folder: str) -> None:
     """`get` reads pages when the chunks of a stream are too large. The member logs each request."""
     def windows() -> int:
@@ -148,6 +165,7 @@ def add(tap: Tap) -> None:
     for case in (export_reads_no_page_for_a_short_row, lines_share_requests,
                  lines_print_as_single_gets, lines_end_at_the_first_failure,
                  a_line_does_not_wait_for_the_next, a_dry_run_requests_each_lease_once,
+                 a_dry_run_reads_its_keys_together,
                  pages_of_a_large_range_are_windows, check_reads_no_page_for_a_lease):
         tap.case("scaling: " + case.__name__.replace("_", " "), case)
     tap.case("scaling: lines print as single gets where transactions are short",
