@@ -190,6 +190,9 @@ void row_compress_deinit(struct row_writer *w);
 /* Returns the codecs, as bits, whose rows a copy in `to` can take as they are. */
 unsigned row_kept_codecs(struct backend_encoding to);
 
+/* Returns true if BACKEND_DENSE and BACKEND_TIGHT differ in this encoding. */
+bool row_effort_matters(struct backend_encoding e);
+
 /* Returns those of them that the copy should try to compress better: all if the format changes,
  * and with `densely` those that BACKEND_DENSE may make smaller. */
 unsigned row_retried_codecs(unsigned from_format, struct backend_encoding to, bool densely);

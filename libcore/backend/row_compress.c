@@ -218,6 +218,12 @@ static int compress_densely(struct row_writer *w, struct bytes middle)
     return rc < 0 ? rc : try_zstd(w, ROW_CODEC_ZSTD_DICTIONARY, middle);
 }
 
+bool row_effort_matters(struct backend_encoding e)
+{
+    return backend_encoding_compresses(e) &&
+           wants_zstd_dictionary(e, true) != wants_zstd_dictionary(e, false);
+}
+
 int row_compress(struct row_writer *w, struct bytes middle)
 {
     ASSERT(w->encoding.format != BACKEND_FORMAT_AUTO);

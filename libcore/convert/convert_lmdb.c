@@ -1,4 +1,7 @@
-/* Fills a new LMDB file in the pass that validates the source. */
+/* Fills a new LMDB file in the pass that validates the source.
+ *
+ * A large bbolt file may need dense compression, which takes three times as long. It is first tried
+ * without, and that attempt ends as soon as its result is likely to exceed half the quota. */
 #include "apply/apply.h"
 #include "backend/build.h"
 #include "backend/quota.h"
@@ -7,6 +10,8 @@
 #include "convert/check.h"
 #include "convert/convert_int.h"
 #include "convert/packer.h"
+
+enum { SAMPLE_PART = 32 }; /* of the source, before the size of the result is estimated */
 
 /* Rows on their way into the new file, and those laid over them. */
 struct pusher {
@@ -20,8 +25,11 @@ struct pusher {
     bool filling;
     enum table table;
     size_t overlay_at;
-    uint64_t key_rows;   /* that the source has given */
-    uint64_t rest_bytes; /* of a bbolt file, while it is compressed densely; else 0 */
+    uint64_t key_rows;        /* that the source has given */
+    uint64_t rows, row_bytes; /* the same, of all tables */
+    uint64_t observed_rows;   /* by an earlier attempt */
+    enum backend_effort effort;
+    bool tentative, outgrown; /* the effort may be too small; it has proved to be */
 };
 
 static int put(struct pusher *p, struct bytes key, struct bytes value)
@@ -82,35 +90,31 @@ static int reach(struct pusher *p, enum table t, struct bytes key)
     return rc < 0 ? rc : !hidden;
 }
 
-static bool needs_dense(const struct pusher *p)
+/* Ends a tentative attempt if a store of `bytes` would need dense compression. */
+static int check_size(struct pusher *p, uint64_t bytes)
 {
-    const uint64_t bytes = backend_build_bytes(p->build) + p->rest_bytes;
-    return convert__effort(p->c->from->o, bytes) == BACKEND_DENSE;
+    p->outgrown = p->tentative && convert__effort(p->c->from->o, bytes) == BACKEND_DENSE;
+    return p->outgrown ? E_CANCELED : 0;
 }
 
-/* Ends dense compression once the store and the rest of the source are together as small as a
- * source that needs none. The store then fits the quota whatever follows. */
-static int relax(struct pusher *p, size_t row_bytes)
+static int check_estimate(struct pusher *p)
 {
-    if (p->rest_bytes <= row_bytes) return 0;
-    p->rest_bytes -= row_bytes;
-    if (needs_dense(p)) return 0;
-    const int rc = p->packer != NULL ? convert__packer_flush(p->packer, p->em) : 0;
-    if (rc < 0 || needs_dense(p)) return rc;
-    p->rest_bytes = 0;
-    backend_build_set_effort(p->build, BACKEND_TIGHT);
-    if (p->packer != NULL) convert__packer_set_effort(p->packer, BACKEND_TIGHT);
-    return 0;
+    const uint64_t total = p->c->from->total_bytes;
+    if (!p->tentative || p->row_bytes <= total / SAMPLE_PART) return 0;
+    const double ratio = (double)backend_build_bytes(p->build) / (double)p->row_bytes;
+    return check_size(p, (uint64_t)(ratio * (double)total));
 }
 
 static int push(void *arg, enum table t, struct bytes key, struct bytes value)
 {
     struct pusher *p = arg;
     convert__expect(p->expected, t, key, value);
-    int rc = p->c->observe != NULL ? p->c->observe(p->c->observe_arg, t, key, value) : 0;
+    p->row_bytes += key.len + value.len;
+    const bool observes = ++p->rows > p->observed_rows && p->c->observe != NULL;
+    int rc = observes ? p->c->observe(p->c->observe_arg, t, key, value) : 0;
     if (rc == 0) rc = reach(p, t, key);
     if (rc > 0) rc = put(p, key, value);
-    return rc < 0 ? rc : relax(p, key.len + value.len);
+    return rc < 0 ? rc : check_estimate(p);
 }
 
 static int push_packed(void *arg, const struct row *row, const struct row_head *head)
@@ -147,12 +151,10 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     const struct convert_opts *o = from->o;
     const bool packs = o->parallel != NULL && backend_encoding_compresses(encoding) && !keeps_rows;
     const struct backend_encoding plain = {encoding.format, BACKEND_COMPRESSION_NONE};
-    const uint64_t bytes = from->format >= 2 ? from->plain_bytes : from->total_bytes;
-    const enum backend_effort effort = p->c->densely ? BACKEND_DENSE : convert__effort(o, bytes);
+    const enum backend_effort effort = p->tentative ? BACKEND_TIGHT : p->effort;
     const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
     if (rc < 0) return rc;
     backend_build_set_effort(p->build, effort);
-    if (effort == BACKEND_DENSE && !p->c->densely && from->bbolt != NULL) p->rest_bytes = bytes;
     if (keeps_rows)
         backend_build_set_retried(p->build,
                                   row_retried_codecs(from->format, encoding, p->c->densely));
@@ -166,31 +168,53 @@ static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errm
     return backend_quota_check(&quota, now, bytes, em);
 }
 
+static int fill(struct pusher *p, struct disk_file *file, struct backend_encoding encoding)
+{
+    const struct convert_copy *c = p->c;
+    const unsigned kept = c->keeps_codecs && c->from->format >= 2 ? row_kept_codecs(encoding) : 0;
+    const struct convert_scan scan = {.row = push,
+                                      .packed = push_packed,
+                                      .kept_codecs = kept,
+                                      .arg = p,
+                                      .tables = CONVERT_ALL_TABLES,
+                                      .for_copy = true};
+    int rc = begin_build(p, file, encoding, kept != 0);
+    if (rc == 0) rc = convert_scan(c->from, &scan, p->source_em);
+    if (rc == 0) rc = push_rest(p);
+    if (rc == 0 && p->packer != NULL) rc = convert__packer_flush(p->packer, p->em);
+    convert__packer_free(p->packer);
+    if (rc == 0) rc = check_size(p, backend_build_bytes(p->build));
+    if (rc == 0) rc = backend_build_end(p->build, p->em);
+    if (rc == 0) p->result->bytes = backend_build_bytes(p->build);
+    if (rc == 0) rc = check_quota(c, p->result->bytes, p->source_em);
+    backend_build_free(p->build);
+    return rc;
+}
+
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert__expected *expected, struct convert_result *result,
                        struct convert__faults *why)
 {
-    const struct backend_encoding encoding = backend_encoding_after(c->from->format, c->encoding);
-    const unsigned kept = c->keeps_codecs && c->from->format >= 2 ? row_kept_codecs(encoding) : 0;
+    const struct convert_source *from = c->from;
+    const struct disk *d = from->o->disk;
+    const struct backend_encoding encoding = backend_encoding_after(from->format, c->encoding);
+    const uint64_t bytes = from->format >= 2 ? from->plain_bytes : from->total_bytes;
     struct pusher p = {.c = c,
                        .expected = expected,
                        .result = result,
                        .em = &why->target,
-                       .source_em = &why->source};
-    const struct convert_scan scan = {.row = push,
-                                      .packed = push_packed,
-                                      .kept_codecs = kept,
-                                      .arg = &p,
-                                      .tables = CONVERT_ALL_TABLES,
-                                      .for_copy = true};
-    int rc = begin_build(&p, file, encoding, kept != 0);
-    if (rc == 0) rc = convert_scan(c->from, &scan, &why->source);
-    if (rc == 0) rc = push_rest(&p);
-    if (rc == 0 && p.packer != NULL) rc = convert__packer_flush(p.packer, p.em);
-    convert__packer_free(p.packer);
-    if (rc == 0) rc = backend_build_end(p.build, p.em);
-    if (rc == 0) result->bytes = backend_build_bytes(p.build);
-    if (rc == 0) rc = check_quota(c, result->bytes, &why->source);
-    backend_build_free(p.build);
-    return rc;
+                       .source_em = &why->source,
+                       .effort = c->densely ? BACKEND_DENSE : convert__effort(from->o, bytes)};
+    struct pusher first = p;
+    first.tentative = p.effort == BACKEND_DENSE && !c->densely && from->bbolt != NULL &&
+                      row_effort_matters(encoding);
+    int rc = fill(&first, file, encoding);
+    if (!first.outgrown) return rc;
+    for (enum table t = 0; t < TABLE_COUNT; t++) {
+        convert__expect_again(expected, t);
+        result->row_count[t] = 0;
+    }
+    p.observed_rows = first.rows;
+    rc = d->truncate(d->arg, file, 0);
+    return rc < 0 ? rc : fill(&p, file, encoding);
 }

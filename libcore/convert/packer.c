@@ -1,7 +1,6 @@
 /* Compresses rows in a ring of batches, and builds from the oldest (convert/packer.h). */
 #include "convert/packer.h"
 
-#include "base/assert.h"
 #include "base/err.h"
 #include "convert/ring.h"
 
@@ -55,13 +54,6 @@ int convert__packer_put(struct convert__packer *p, enum table t, struct bytes ke
     return convert__ring_put(&p->ring, row, &(struct row_head){0}, shrinks, em);
 }
 
-void convert__packer_set_effort(struct convert__packer *p, enum backend_effort effort)
-{
-    ASSERT(!p->ring.waiting);
-    for (size_t i = 0; i < p->ring.count; i++)
-        p->ring.batch[i].writer.effort = effort;
-}
-
 int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
                         struct backend_encoding encoding, enum backend_effort effort,
                         struct convert__packer **out)
@@ -74,9 +66,10 @@ int convert__packer_new(const struct parallel *parallel, struct backend_build *b
     p->ring.collect = build_batch;
     p->ring.arg = p;
     convert__ring_init(&p->ring, NULL);
-    for (size_t i = 0; i < p->ring.count; i++)
+    for (size_t i = 0; i < p->ring.count; i++) {
         p->ring.batch[i].writer.encoding = encoding;
-    convert__packer_set_effort(p, effort);
+        p->ring.batch[i].writer.effort = effort;
+    }
     *out = p;
     return 0;
 }

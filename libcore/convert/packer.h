@@ -17,9 +17,6 @@ int convert__packer_new(const struct parallel *parallel, struct backend_build *b
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */
 void convert__packer_free(struct convert__packer *p);
 
-/* Chooses how later rows are compressed. No row may be waiting. */
-void convert__packer_set_effort(struct convert__packer *p, enum backend_effort effort);
-
 /* As backend_build_put(), but the row may wait, and an error may be that of an earlier row. */
 int convert__packer_put(struct convert__packer *p, enum table t, struct bytes key,
                         struct bytes value, struct errmsg *em);

@@ -247,6 +247,7 @@ static int disk_truncate(void *arg, struct disk_file *f, uint64_t size_bytes)
     while (ftruncate(f->fd, (off_t)size_bytes) != 0) {
         if (errno != EINTR) return err_from_errno(errno);
     }
+    if (f->stream && size_bytes == 0) f->sent_bytes = f->end_bytes = 0; /* it begins again */
     return 0;
 }
 

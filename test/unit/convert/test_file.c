@@ -338,24 +338,59 @@ static void put_compressible(struct world *w)
     with_overlay(w, NULL, 0);
 }
 
-static void dense_compression_ends_once_the_rest_is_sure_to_fit(void **state)
+static size_t convert_within(struct world *w, uint64_t dense_bytes, const char *to)
+{
+    size_t bytes = 0;
+    w->o.dense_bytes = dense_bytes;
+    assert_int_equal(convert_stage_lmdb(&w->o, "b", to, &w->em), 0);
+    free(simdisk_get_file(w->disk, to, &bytes));
+    return bytes;
+}
+
+static void a_store_is_dense_only_if_it_would_exceed_half_the_quota(void **state)
 {
     struct world w;
-    size_t plain_bytes = 0, dense_bytes = 0, bytes = 0;
+    size_t plain_bytes = 0;
     world_init(&w);
     const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
     put_compressible(&w);
     free(simdisk_get_file(w.disk, "b", &plain_bytes));
+    const size_t dense_bytes = convert_within(&w, 1, "dense");
+    const size_t tight_bytes = convert_within(&w, plain_bytes - 1, "tight");
+    assert_in_range(tight_bytes, dense_bytes + 1, plain_bytes / 2);
+    convert_within(&w, tight_bytes / 10 * 9, "again");
+    expect_same_file(&w, "dense", "again");
+    w.o.parallel = &parallel; /* its rows wait, so it learns the size only at the end */
+    convert_within(&w, tight_bytes / 10 * 9, "late");
+    expect_same_file(&w, "dense", "late");
+    convert_within(&w, plain_bytes - 1, "together");
+    expect_same_file(&w, "tight", "together");
+    world_deinit(&w);
+}
+
+static int count_row(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    ++*(uint64_t *)arg;
+    return 0;
+}
+
+static void a_second_attempt_shows_and_counts_each_row_once(void **state)
+{
+    struct world w;
+    struct convert_source from = {.o = &w.o, .path = "b"};
+    struct convert_result result;
+    uint64_t shown = 0, counted = 0;
+    world_init(&w);
+    put_compressible(&w);
     w.o.dense_bytes = 1;
-    assert_int_equal(convert_to_lmdb(&w.o, "b", "dense", NULL, &w.em), 0);
-    free(simdisk_get_file(w.disk, "dense", &dense_bytes));
-    w.o.dense_bytes = (plain_bytes + dense_bytes) / 2;
-    assert_int_equal(convert_to_lmdb(&w.o, "b", "mixed", NULL, &w.em), 0);
-    free(simdisk_get_file(w.disk, "mixed", &bytes));
-    assert_in_range(bytes, dense_bytes + 1, w.o.dense_bytes);
-    w.o.parallel = &parallel;
-    assert_int_equal(convert_to_lmdb(&w.o, "b", "together", NULL, &w.em), 0);
-    expect_same_file(&w, "mixed", "together");
+    assert_int_equal(convert_source_open(&from, &w.em), 0);
+    const struct convert_copy copy = {.from = &from, .observe = count_row, .observe_arg = &shown};
+    assert_int_equal(convert_stage(&copy, "a", &result, &w.em), 0);
+    convert_source_close(&from);
+    for (enum table t = 0; t < TABLE_COUNT; t++)
+        counted += result.row_count[t];
+    assert_int_equal(shown, counted);
+    assert_int_equal(result.row_count[TABLE_KEY], 700);
     world_deinit(&w);
 }
 
@@ -543,7 +578,8 @@ int main(void)
         cmocka_unit_test(both_kinds_have_one_hash_with_long_keys),
         cmocka_unit_test(parallel_threads_write_the_same_store),
         cmocka_unit_test(a_store_is_dense_unless_it_is_known_to_fit),
-        cmocka_unit_test(dense_compression_ends_once_the_rest_is_sure_to_fit),
+        cmocka_unit_test(a_store_is_dense_only_if_it_would_exceed_half_the_quota),
+        cmocka_unit_test(a_second_attempt_shows_and_counts_each_row_once),
         cmocka_unit_test(the_read_back_decompresses_every_row),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
