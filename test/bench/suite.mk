@@ -14,6 +14,7 @@
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
 ## make bench-files  the file tools beside those of the etcd that ETCD_PEER names
 ## make bench-moves  a new member, a backup and a restore beside ETCD_PEER, for three kinds of store
+## make bench-commands      the CPU time of each command of the four tools, at two sizes
 ## make bench-costs  the memory that a key, a lease, a watcher and a connection take
 ## make bench-store  the size of the store with pods, a fragmented free list, a conversion, a scrub, a repair
 ## make bench-codec  an aged store of pods: its size, a restore, and lists; CODEC_PODS names the pods
@@ -37,7 +38,7 @@ bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store codec \
     kubernetes kubernetes-rate kubernetes-large kubernetes-apiserver memory-soak \
-    moves pairs h2load shapes bystanders volumes report
+    commands moves pairs h2load shapes bystanders volumes report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

@@ -1,8 +1,10 @@
 """The tables of performance.md: the benchmarks behind each, and its rows, the head first."""
 import re
 import statistics
+from collections.abc import Iterator
 
 from lib import kube_jobs
+from lib.figures import Figures
 from lib.server import ENV
 from lib.shape_report import ratios
 
@@ -116,13 +118,25 @@ def faults(f):
 
 def files(f):
     yield "job", "small keys, s", "ratio", "pods, s", "ratio"
-    for job in ("snapshot save", "snapshot status", "snapshot restore", "defrag"):
+    for job in ("snapshot status", "defrag"):
         yield (f"`{job}`", *with_ratio(f, f"keys: {job}", "seconds"),
                *with_ratio(f, f"pods: {job}", "seconds"))
     for label, row in (("Conversion at the first start", "conversion at start"),
                        ("`cp` and `fsync` of the snapshot", "cp and fsync of our snapshot")):
         keys, pods = (f.middle(f"{store}: {row}", "seconds", "ours") for store in ("keys", "pods"))
         yield label, rounded(keys), "", rounded(pods), ""
+
+
+def moves(f: Figures) -> Iterator[tuple[str, ...]]:
+    yield "", "pods", "ratio", "encrypted pods", "ratio", "small keys", "ratio"
+    for label, job, figure in (("A new member serves, s", "new member", "seconds"),
+                               ("Bytes sent to it, per byte of the store", "new member",
+                                "sent_by_store"),
+                               ("`snapshot save`, s", "snapshot save", "seconds"),
+                               ("`snapshot restore`, s", "snapshot restore", "seconds"),
+                               ("Its CPU time, s", "snapshot restore", "cpu_s")):
+        yield label, *(cell for store in ("pods", "encrypted", "keys")
+                       for cell in with_ratio(f, f"{store}: {job}", figure))
 
 
 VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three members",
@@ -186,5 +200,6 @@ TABLES = {
     "shapes": ({"shapes": {}}, shapes),
     "bystanders": ({"bystanders": {}}, bystanders),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
+    "moves": ({"moves": {}}, moves),
     "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
 }
