@@ -353,11 +353,3 @@ int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
     if (rc == 0) rc = row_part_read(&r->getter[TABLE_KEY]->rows, offset, part);
     return doubt_end(r, (struct reading){TABLE_KEY, key, NULL}, rc);
 }
-
-/* LMDB returns the address of a record on a page of its own without touching that page. */
-void backend__ask(struct backend_read *r, struct bytes key)
-{
-    MDB_val k = backend__val(key);
-    MDB_val v = {0, NULL};
-    if (mdb_get(r->txn, r->store->dbi[TABLE_KEY], &k, &v) == 0) read_ahead_page(v.mv_data);
-}

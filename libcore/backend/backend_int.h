@@ -188,7 +188,11 @@ int backend__get_brief(struct backend_read *r, struct bytes key, enum backend_ne
                        struct backend_brief *out);
 int backend__get_part(struct backend_read *r, struct bytes key, size_t offset,
                       struct backend_part *part);
-void backend__ask(struct backend_read *r, struct bytes key);
+
+/* --- backend_pages.c --- */
+
+void backend__ask(struct backend_read *r, struct bytes key, enum backend_ask what);
+bool backend__is_cached(struct backend_read *r, struct bytes key);
 const char *backend__fault(struct backend_read *r);
 /* Notes damage in the transaction, and reports it to the store's owner. */
 void backend__read_damaged(struct backend_read *r, const char *what);

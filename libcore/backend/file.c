@@ -125,24 +125,6 @@ void file__tree_deinit(struct file_tree *t)
     alloc_free(t->f->alloc, t->leaf, t->f->meta.page_bytes);
 }
 
-/* Nodes of `page` with a key below `key`; with `or_equal` also one that is equal. The first of a branch stands for
- * everything in front. */
-static unsigned count_below(const uint8_t *page, uint16_t kind, struct bytes key, bool or_equal)
-{
-    unsigned from = kind == WALK_PAGE_BRANCH ? 1 : 0, to = walk__node_count(page);
-    while (from < to) {
-        unsigned mid = from + (to - from) / 2;
-        struct walk_node n;
-        walk__node(page, mid, kind, &n);
-        int order = bytes_cmp(n.key, key);
-        if (order < 0 || (or_equal && order == 0))
-            from = mid + 1;
-        else
-            to = mid;
-    }
-    return from;
-}
-
 /* Goes down from the page of level `depth` to a leaf: where `key` is, or (NULL) to the first row. */
 static int go_down(struct file_tree *t, unsigned depth, uint64_t number, const struct bytes *key)
 {
@@ -155,11 +137,11 @@ static int go_down(struct file_tree *t, unsigned depth, uint64_t number, const s
         struct file_level *l = &t->level[d];
         *l = (struct file_level){.page = number, .count = walk__node_count(page)};
         if (leaf) {
-            if (key != NULL) l->at = count_below(page, kind, *key, false);
+            if (key != NULL) l->at = walk__count_below(page, kind, *key, false);
             memcpy(t->leaf, page, t->f->meta.page_bytes);
             return 0;
         }
-        if (key != NULL) l->at = count_below(page, kind, *key, true) - 1;
+        if (key != NULL) l->at = walk__count_below(page, kind, *key, true) - 1;
         struct walk_node n;
         walk__node(page, l->at, kind, &n);
         number = n.child;

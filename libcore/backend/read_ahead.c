@@ -1,8 +1,6 @@
 /* Read-ahead for a cursor of the store; see read_ahead.h. */
 #include "backend/read_ahead.h"
 
-#include <unistd.h>
-
 #include "backend/extents.h"
 #include "base/assert.h"
 
@@ -44,11 +42,4 @@ void read_ahead_whole(const void *record, size_t bytes)
     const uintptr_t first = (uintptr_t)record / READ_AHEAD_BLOCK_BYTES;
     const uintptr_t last = ((uintptr_t)record + bytes - 1) / READ_AHEAD_BLOCK_BYTES;
     extents_ask_map(first * READ_AHEAD_BLOCK_BYTES, (last - first + 1) * READ_AHEAD_BLOCK_BYTES);
-}
-
-void read_ahead_page(const void *address)
-{
-    const uintptr_t bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
-    ASSERT(address != NULL);
-    extents_ask_map((uintptr_t)address / bytes * bytes, bytes);
 }

@@ -33,9 +33,6 @@ void read_ahead_ask(const struct read_ahead *a, unsigned count, uintptr_t end);
 /* Starts the reads for one long record in the map, as format 1 has them. */
 void read_ahead_whole(const void *record, size_t bytes);
 
-/* Starts the read of the page of the map that has `address`. */
-void read_ahead_page(const void *address);
-
 /* To be called for each record, with an address in the map. Returns as read_ahead_move(). */
 static inline unsigned read_ahead_note(struct read_ahead *a, const void *record)
 {

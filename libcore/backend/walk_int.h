@@ -65,6 +65,9 @@ const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t 
 /* Of a page that walk__page_fault() passed. */
 unsigned walk__node_count(const uint8_t *page);
 void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node *out);
+/* Counts the nodes with a key below `key`, and with `or_equal` also one that is equal. The first
+ * node of a branch always counts. */
+unsigned walk__count_below(const uint8_t *page, uint16_t kind, struct bytes key, bool or_equal);
 
 /* --- walk_meta.c: the start of the file --------------------------------------------------------------- */
 

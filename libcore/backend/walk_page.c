@@ -101,3 +101,19 @@ void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node
     out->child = 0;
     if (kind == WALK_PAGE_BRANCH) out->child = (uint64_t)out->flags << 32 | out->value_bytes;
 }
+
+unsigned walk__count_below(const uint8_t *page, uint16_t kind, struct bytes key, bool or_equal)
+{
+    unsigned from = kind == WALK_PAGE_BRANCH ? 1 : 0, to = walk__node_count(page);
+    while (from < to) {
+        unsigned mid = from + (to - from) / 2;
+        struct walk_node n;
+        walk__node(page, mid, kind, &n);
+        int order = bytes_cmp(n.key, key);
+        if (order < 0 || (or_equal && order == 0))
+            from = mid + 1;
+        else
+            to = mid;
+    }
+    return from;
+}

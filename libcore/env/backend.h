@@ -52,6 +52,9 @@ enum backend_need {
     BACKEND_NEED_LENGTH
 };
 
+/* Only a row's leaves tell where its other pages are, so asking for those waits for the leaves. */
+enum backend_ask { BACKEND_ASK_LEAVES, BACKEND_ASK_OVERFLOW };
+
 /* A long value of TABLE_KEY is read in parts of about this size. One that was compressed as a
  * single frame is a single part. */
 enum { BACKEND_PART_BYTES = 64 * 1024 };
@@ -125,8 +128,10 @@ struct backend {
                      struct backend_brief *out);
     int (*get_part)(struct backend_read *r, struct bytes key, size_t offset,
                     struct backend_part *part);
-    /* Starts to read the beginning of a row of TABLE_KEY from the disk, without waiting for it. */
-    void (*ask)(struct backend_read *r, struct bytes key);
+    /* Starts to read pages of a row of TABLE_KEY from the disk, without waiting for those pages. */
+    void (*ask)(struct backend_read *r, struct bytes key, enum backend_ask what);
+    /* Returns true if the beginning of such a row can be read without the disk. Never waits. */
+    bool (*is_cached)(struct backend_read *r, struct bytes key);
     void (*cursor_brief)(struct backend_cursor *c, enum backend_need need,
                          const struct backend_brief **current);
     /* Writes all of the incomplete value that a brief cursor gave last to `to`, which has space for

@@ -379,10 +379,29 @@ static size_t fetch_row(const struct backend *b, struct backend_read *r, const s
     return brief.whole_bytes;
 }
 
-static void ask_for_row(const struct backend *b, struct backend_read *r, const struct mvcc_row *row)
+/* Asks for those pages of the rows from `*asked` up to `end`. */
+static void ask_for_rows(const struct backend *b, struct backend_read *r, enum backend_ask what,
+                         const struct mvcc_row **asked, const struct mvcc_row *end)
 {
     uint8_t room[REV_KEY_TOMB_BYTES];
-    if (b->ask != NULL) b->ask(r, mvcc__rev_key(row->mod, row->sub, false, room));
+    for (; b->ask != NULL && *asked < end; ++*asked)
+        b->ask(r, mvcc__rev_key((*asked)->mod, (*asked)->sub, false, room), what);
+}
+
+/* The leaves of a row are asked for `ahead` rows early, and its other pages half as early. */
+static size_t fetch_rows(const struct backend *b, struct backend_read *r,
+                         const struct mvcc_row *rows, size_t count, size_t bytes_max, size_t ahead)
+{
+    const struct mvcc_row *asked[] = {[BACKEND_ASK_LEAVES] = rows, [BACKEND_ASK_OVERFLOW] = rows};
+    size_t done = 0;
+    for (size_t bytes = 0; done < count && bytes < bytes_max; done++) {
+        for (enum backend_ask what = 0; ahead > 0 && what <= BACKEND_ASK_OVERFLOW; what++) {
+            const size_t end = done + 1 + (what == BACKEND_ASK_LEAVES ? ahead : ahead / 2);
+            ask_for_rows(b, r, what, &asked[what], rows + (end < count ? end : count));
+        }
+        bytes += fetch_row(b, r, &rows[done]);
+    }
+    return done;
 }
 
 size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max,
@@ -394,17 +413,22 @@ size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count
     size_t done = count;
     if (mvcc_hold_open(m, &hold) < 0) return done;
     if (hold.backend->read_begin(hold.backend->arg, &r, NULL) == 0) {
-        size_t bytes = 0;
-        size_t asked = 0;
-        for (done = 0; done < count && bytes < bytes_max; done++) {
-            for (; ahead > 0 && asked < count && asked <= done + ahead; asked++)
-                ask_for_row(hold.backend, r, &rows[asked]);
-            bytes += fetch_row(hold.backend, r, &rows[done]);
-        }
+        done = fetch_rows(hold.backend, r, rows, count, bytes_max, ahead);
         hold.backend->read_end(r);
     }
     mvcc_hold_close(&hold);
     return done;
+}
+
+bool mvcc_view_is_cached(struct mvcc_view *v, const struct mvcc_row *row)
+{
+    ASSERT(!v->suspended);
+    uint8_t room[REV_KEY_TOMB_BYTES];
+    struct bytes kv = BYTES_EMPTY;
+    const struct backend *b = v->m->backend;
+    if (b->is_cached == NULL || mvcc__pair_find(v->pair, row->mod, row->sub, &kv)) return true;
+    return mvcc__view_begin_read(v, NULL) < 0 ||
+           b->is_cached(v->read, mvcc__rev_key(row->mod, row->sub, false, room));
 }
 
 int mvcc_view_get(struct mvcc_view *v, struct bytes key, struct mvcc_row *out)

@@ -121,6 +121,10 @@ int mvcc_view_key(struct mvcc_view *v, const struct mvcc_row *row, struct bytes 
 size_t mvcc_fetch_rows(struct mvcc *m, const struct mvcc_row *rows, size_t count, size_t bytes_max,
                        size_t ahead);
 
+/* Returns false if reading the row would wait for the disk. It costs a few system calls. Errors are
+ * left to the real read. */
+bool mvcc_view_is_cached(struct mvcc_view *v, const struct mvcc_row *row);
+
 /* Splits a KeyValue for keys_only: `*head` is all before the value, `*lease` the field behind it (may be empty).
  * Errors: E_CORRUPT. */
 int mvcc_kv_strip(struct bytes kv, struct bytes *head, struct bytes *lease);

@@ -104,11 +104,12 @@ struct rpc_thread {
     struct rpc_spools spools;
     struct {
         uint64_t count, counted_ns;
-        unsigned cold_gets; /* that have yet to find their rows cached */
-    } page_waits;           /* send/fetch.c */
-    struct buf out;         /* of one answer being made */
-    atomic_size_t pending;  /* waits that are out; counted by this thread only */
-    struct rpc_wait *chain; /* asked for, not yet submitted */
+        unsigned cold_gets;  /* that have yet to find their rows cached */
+        unsigned cold_prevs; /* likewise, previous values of watchers */
+    } page_waits;            /* send/fetch.c */
+    struct buf out;          /* of one answer being made */
+    atomic_size_t pending;   /* waits that are out; counted by this thread only */
+    struct rpc_wait *chain;  /* asked for, not yet submitted */
     struct rpc_wait **chain_end;
     struct rpc_wait *yielded; /* in turn, by `next`; yield_task is posted while there is one */
     struct rpc_wait **yielded_end;

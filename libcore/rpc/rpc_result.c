@@ -261,6 +261,8 @@ static struct rpc_answer *answer_new(struct rpc_thread *t, const struct apply_re
     *a = (struct rpc_answer){
         .e = {.result = r, .top = rpc__header(t, r->revision)}, .t = t, .op = r->op_count};
     a->place.fetch.t = t;
+    for (const struct apply_op *op = r->ops; op < r->ops + r->op_count; op++)
+        a->place.fetch.of_prevs |= op->kind != APPLY_OP_RANGE && op->row_count > 0;
     (void)rpc__fetch_first(&a->place.fetch);
     a->e.body = alloc_new(t->alloc, r->op_count * sizeof *a->e.body);
     if (a->e.body != NULL) return a;

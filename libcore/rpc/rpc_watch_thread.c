@@ -120,8 +120,16 @@ static void on_prev_fetched(struct rpc_thread *t, void *arg)
 static bool has_waited(void *arg)
 {
     struct rpc_watch *rw = arg;
-    return page_waits_grew(rw->t->member->page_waits, &rw->page_waits, &rw->page_waits_ns,
-                           now_ns(rw));
+    const bool waited =
+        page_waits_grew(rw->t->member->page_waits, &rw->page_waits, &rw->page_waits_ns, now_ns(rw));
+    if (waited) rpc__fetch_note_prev_wait(rw->t);
+    return waited;
+}
+
+static bool is_cold(void *arg)
+{
+    const struct rpc_watch *rw = arg;
+    return rpc__fetch_tests_prev(rw->t);
 }
 
 static void on_admit(void *arg)
@@ -316,6 +324,7 @@ static int open_all(struct rpc_watch *rw)
         .sleeping_bytes_max = rpc_thread_budget(t->member, WATCH_SLEEPING_BYTES_MAX),
         .gathers = true,
         .has_waited = t->member->page_waits != NULL ? has_waited : NULL,
+        .is_cold = is_cold,
         .large = rpc__hub_large(t->member->hub),
         .deletion_bytes_max = rpc_thread_budget(t->member, DELETION_BYTES_MAX),
         .sink = rpc__watch_sink(rw),
@@ -337,7 +346,7 @@ int rpc__watch_init(struct rpc_thread *t)
     rw->step.run = on_step;
     rw->fetch = (struct rpc_fetch){.t = t, .wake = on_fetched, .wake_arg = rw};
     for (struct rpc_fetch *f = rw->fetch_prev; f < rw->fetch_prev + WATCH_READERS; f++)
-        *f = (struct rpc_fetch){.t = t, .wake = on_prev_fetched, .wake_arg = f};
+        *f = (struct rpc_fetch){.t = t, .of_prevs = true, .wake = on_prev_fetched, .wake_arg = f};
     mpsc_init(&rw->news);
     heap_init(&rw->timers, t->alloc, due_before);
     list_init(&rw->calls);

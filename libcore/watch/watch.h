@@ -142,6 +142,9 @@ struct watch_opts {
     /* Returns whether the thread has waited for the disk since the last call. It gets the sink's
      * `arg`. If it is set, the caller must answer watch_shard_wants_prev(). */
     bool (*has_waited)(void *arg);
+    /* Returns whether the next previous value is likely enough to be uncached to test that before
+     * it is read. It gets the same `arg`, and may be NULL. */
+    bool (*is_cold)(void *arg);
 
     struct watch_large_set *large; /* outlives the shard; NULL: it shares nothing */
     size_t deletion_bytes_max;     /* of a deletion that it encodes for itself */
@@ -191,7 +194,7 @@ void watch_shard_hold(struct watch_shard *s, bool held);
  * may list the rows that will be read next, allow none until it has fetched them, and then allow as
  * many as it has fetched. Or it allows WATCH_PREV_ANY, as at the beginning. After a call with 0, a
  * group that waits for previous values does not count as work. Each reader has its own allowance,
- * so that none waits for the rows of another. */
+ * so that none waits for the rows of another. The list continues with later revisions. */
 #define WATCH_PREV_ANY SIZE_MAX
 enum { WATCH_LIVE_LANES = 8, WATCH_LANES = WATCH_LIVE_LANES + 4 }; /* the rest are for sweeps */
 enum watch_reader {

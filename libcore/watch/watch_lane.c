@@ -1,7 +1,7 @@
 /* Lanes: where watchers go while their previous values are slow to read.
  *
  * A group gives its revisions in order, and sweeps run one at a time, so all other watchers would
- * wait. A watcher therefore leaves its group as soon as one of its previous values has come from
+ * wait. A watcher therefore leaves its group as soon as one of its previous values needs
  * the disk, or if one revision has very many (watch_prev.c decides). It takes along the watchers
  * that asked for the same events, because they share its responses. They form a lane: a group that
  * continues with the same batch, and whose rows are fetched independently of all other groups.

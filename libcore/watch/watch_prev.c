@@ -2,17 +2,18 @@
  *
  * The values lie anywhere in the store, and one revision may need any number of them. So the group
  * pauses when a step has read its share, and continues with the same watcher in the next step.
- * It also pauses when a value has come from the disk, so that the owner can fetch the next ones.
+ * It also pauses when a value has come from the disk, or would have to, so that the owner can fetch
+ * the next ones together.
  *
- * Other watchers must not wait long for that. So the watcher moves to a lane (watch_lane.c) after
- * such a read, or if one revision has too many previous values, or too many bytes of them. */
+ * Other watchers must not wait long for that. So the watcher moves to a lane (watch_lane.c) at
+ * such a value, or if one revision has too many previous values, or too many bytes of them. */
 #include "watch/watch_int.h"
 
 #include "pb/wire.h"
 
 enum {
     FIELD_PREV_KV = 3,
-    LISTED_VISITS_MAX = 512 /* events and watchers that watch_shard_prev_rows() looks at */
+    LISTED_VISITS_MAX = 1024 /* events and watchers that watch_shard_prev_rows() looks at */
 };
 
 /* --- finding previous values ------------------------------------------------------------------ */
@@ -26,7 +27,8 @@ static void view_close(struct watch__prev_view *v)
 /* Finds the key's row as of the revision before. Returns E_NOTFOUND if there is none, or if a
  * compaction has taken it. For live watchers the shard's pin has kept it. */
 static int find_row(const struct watch_shard *s, const struct watch_group *g,
-                    struct watch__prev_view *v, const struct watch_event *e, struct mvcc_row *out)
+                    struct watch__prev_view *v, const struct watch_batch *b,
+                    const struct watch_event *e, struct mvcc_row *out)
 {
     const int64_t rev = e->main - 1;
     int rc = 0;
@@ -39,7 +41,7 @@ static int find_row(const struct watch_shard *s, const struct watch_group *g,
         v->rev = rev;
     }
     if (v->view.suspended) rc = mvcc_view_resume(&v->view);
-    return rc < 0 ? rc : mvcc_view_get(&v->view, watch_event_key(g->batch, e), out);
+    return rc < 0 ? rc : mvcc_view_get(&v->view, watch_event_key(b, e), out);
 }
 
 static bool may_read(const struct watch_shard *s, const struct watch_group *g)
@@ -48,15 +50,28 @@ static bool may_read(const struct watch_shard *s, const struct watch_group *g)
            s->prev.allowed[g->reader] > 0;
 }
 
+/* A row that has been fetched is not tested, so the group gets past one that stays uncached. */
+static bool would_wait(const struct watch_shard *s, struct watch_group *g,
+                       const struct mvcc_row *row)
+{
+    return s->prev.allowed[g->reader] == WATCH_PREV_ANY && s->opts.is_cold != NULL &&
+           s->opts.is_cold(s->opts.sink.arg) && !mvcc_view_is_cached(&g->prev_view.view, row);
+}
+
+/* Errors: E_AGAIN the row has to be fetched first; those of find_row() and of the store. */
 static int read_prev(struct watch_shard *s, struct watch_group *g, const struct watch_event *e,
                      struct bytes *kv)
 {
     struct mvcc_row row;
-    int rc = find_row(s, g, &g->prev_view, e, &row);
+    int rc = find_row(s, g, &g->prev_view, g->batch, e, &row);
     s->prev.rows += !e->creation;
     if (rc < 0) return rc;
     size_t *allowed = &s->prev.allowed[g->reader];
     ASSERT(*allowed > 0);
+    if (would_wait(s, g, &row)) {
+        *allowed = 0;
+        return E_AGAIN;
+    }
     if (*allowed != WATCH_PREV_ANY) (*allowed)--;
     rc = mvcc_view_kv(&g->prev_view.view, &row, kv, NULL);
     if (rc == 0) s->prev.bytes += kv->len;
@@ -189,8 +204,9 @@ static int encode_one(struct watch_shard *s, struct watch_group *g)
     }
     if (!e->creation && !may_read(s, g)) return E_AGAIN;
     const int rc = append_paired(s, g, e);
-    if (rc < 0) return rc;
+    if (rc < 0 && rc != E_AGAIN) return rc;
     if (s->prev.allowed[g->reader] == 0 && watch__lane_take_or_queue(s, g)) return E_AGAIN;
+    if (rc < 0) return rc;
     job->at = spot_after(g, job->at);
     return job->at.hit == 0;
 }
@@ -348,14 +364,59 @@ struct listing {
     size_t visits;
 };
 
+static bool has_room(struct listing *l)
+{
+    return l->count < l->count_max && ++l->visits <= LISTED_VISITS_MAX;
+}
+
+static void list_row(const struct watch_shard *s, const struct watch_group *g,
+                     const struct watch_batch *b, size_t event, struct listing *l)
+{
+    l->count += find_row(s, g, &l->view, b, &b->events[event], &l->rows[l->count]) == 0;
+}
+
 static bool list_rows(const struct watch_shard *s, const struct watch_group *g,
                       struct watch__spot at, struct listing *l)
 {
     for (; at.hit != 0; at = spot_after(g, at)) {
-        if (l->count == l->count_max || ++l->visits > LISTED_VISITS_MAX) return false;
-        l->count += find_row(s, g, &l->view, &g->batch->events[at.event], &l->rows[l->count]) == 0;
+        if (!has_room(l)) return false;
+        list_row(s, g, g->batch, at.event, l);
     }
     return true;
+}
+
+static bool is_wanted(const struct watch_group *g, const struct watch_batch *b, size_t event,
+                      struct listing *l)
+{
+    const struct watch_event *e = &b->events[event];
+    struct watch__cover c;
+    const struct watch_watcher *first = watch__cover_first(&g->index, watch_event_key(b, e), &c);
+    for (; first != NULL; first = watch__cover_next(&g->index, &c)) {
+        for (const struct watch_watcher *w = first; w != NULL; w = w->same_next) {
+            if (!has_room(l)) return false;
+            if (w->prev_kv && e->main >= w->next && !(e->deletion ? w->no_delete : w->no_put))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A live group gathers one revision at a time, which mostly has one previous value. So this lists
+ * those of the events that it has yet to match, in its batch and in the ring. */
+static void list_later_rows(const struct watch_shard *s, const struct watch_group *g,
+                            struct listing *l)
+{
+    const struct watch_batch *b = g->batch;
+    for (size_t at = g->at; b != NULL && has_room(l);) {
+        if (at < b->count) {
+            if (is_wanted(g, b, at, l)) list_row(s, g, b, at, l);
+            at++;
+        } else {
+            const int64_t next = b->to + 1;
+            b = watch__ring_find(s, next);
+            at = b != NULL ? watch_batch_find(b, next) : 0;
+        }
+    }
 }
 
 size_t watch_shard_prev_rows(const struct watch_shard *s, enum watch_reader reader,
@@ -376,6 +437,7 @@ size_t watch_shard_prev_rows(const struct watch_shard *s, enum watch_reader read
             more = list_rows(s, g, first_spot(g, w), &l);
         before = run;
     }
+    if (more && g->live) list_later_rows(s, g, &l);
     view_close(&l.view);
     return l.count;
 }

@@ -11,8 +11,9 @@ enum {
     JOB_BYTES_MAX = 1024 * 1024,
     CACHED_JOBS = 4,         /* in a row end the fetching */
     CACHED_GETS = 32,        /* likewise */
+    CACHED_PREVS = 1024,     /* likewise; a test of one costs a thousandth of a wait */
     HISTORY_ROW_BYTES = 512, /* are added for each row, which bounds their number */
-    /* Other watchers wait for previous values. More reads at once would delay the WAL's writes. */
+    /* More reads at once would delay the WAL's writes. */
     PREV_ROWS_AHEAD = 8,
     ROWS_PER_CLOCK = 4 /* between two looks at the thread's waits */
 };
@@ -24,7 +25,7 @@ struct rpc_fetch_job {
     size_t first, count;
     bool of_history;  /* those are revisions */
     size_t row_count; /* 0: a scan of the history */
-    size_t ahead;     /* as for mvcc_fetch_rows() */
+    bool of_prevs;    /* as the owner's */
     bool waited;
     struct mvcc_row rows[JOB_ROWS_MAX];
 };
@@ -56,9 +57,10 @@ static void work(struct rpc_job *job)
     const struct rpc_member *m = j->t->member;
     if (atomic_load(&job->unwanted)) return;
     const uint64_t before = m->page_waits();
+    const size_t ahead = j->of_prevs ? PREV_ROWS_AHEAD : 0;
     j->count = j->row_count == 0
                    ? fetch_history(m->mvcc, (int64_t)j->first)
-                   : mvcc_fetch_rows(m->mvcc, j->rows, j->row_count, JOB_BYTES_MAX, j->ahead);
+                   : mvcc_fetch_rows(m->mvcc, j->rows, j->row_count, JOB_BYTES_MAX, ahead);
     if (j->of_history && j->row_count > 0) j->count = 1; /* they were one step's */
     j->waited = m->page_waits() != before;
 }
@@ -75,6 +77,7 @@ static void tell_owner(struct rpc_fetch *f, const struct rpc_fetch_job *j)
     f->job = NULL;
     f->until = j->first + j->count;
     f->jobs_left = j->waited ? CACHED_JOBS : f->jobs_left - 1;
+    if (j->of_prevs && j->waited) rpc__fetch_note_prev_wait(f->t);
     if (f->is_get) rpc__fetch_note(f->t, j->waited);
     f->is_get = false;
     if (f->wake != NULL) {
@@ -136,6 +139,7 @@ static struct rpc_fetch_job *job_new(struct rpc_fetch *f, size_t first)
         (struct rpc_fetch_job){.job = {.wait = {.task.run = worked, .loop = t->loop}, .work = work},
                                .t = t,
                                .owner = f,
+                               .of_prevs = f->of_prevs,
                                .first = first};
     return j;
 }
@@ -176,20 +180,34 @@ bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads)
     return true;
 }
 
+void rpc__fetch_note_prev_wait(struct rpc_thread *t)
+{
+    t->page_waits.cold_prevs = CACHED_PREVS;
+}
+
+bool rpc__fetch_tests_prev(struct rpc_thread *t)
+{
+    unsigned *cold = &t->page_waits.cold_prevs;
+    *cold -= *cold > 0;
+    return *cold > 0;
+}
+
+/* Fetched rows count as tested ones, until the job reports that it has waited. */
 void rpc__fetch_prev(struct rpc_fetch *f, struct watch_shard *shard, enum watch_reader reader)
 {
     ASSERT(f->job == NULL);
-    f->asked = 0; /* a step has many rows */
-    struct rpc_fetch_job *j = rpc__fetch_is_due(f) ? job_new(f, 0) : NULL;
+    unsigned *cold = &f->t->page_waits.cold_prevs;
+    struct rpc_fetch_job *j = *cold > 0 ? job_new(f, 0) : NULL;
     if (j != NULL) j->row_count = watch_shard_prev_rows(shard, reader, j->rows, JOB_ROWS_MAX);
-    const bool fetches = j != NULL && j->row_count > 0;
-    watch_shard_allow_prev(shard, reader, fetches ? 0 : WATCH_PREV_ANY);
-    if (fetches) {
-        j->ahead = PREV_ROWS_AHEAD;
-        job_start(f, j);
-    } else {
+    if (j == NULL || j->row_count == 0) {
+        watch_shard_allow_prev(shard, reader, *cold > 0 ? 1 : WATCH_PREV_ANY);
         alloc_free(f->t->alloc, j, sizeof *j);
+        return;
     }
+    *cold -= *cold < j->row_count ? *cold : (unsigned)j->row_count;
+    watch_shard_allow_prev(shard, reader, 0);
+    f->jobs_left = 1;
+    job_start(f, j);
 }
 
 void rpc__fetch_yield(struct rpc_fetch *f, struct rpc_call *c, void (*resume)(struct rpc_call *c))

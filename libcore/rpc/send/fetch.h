@@ -9,6 +9,9 @@
  * A get of one key has no next rows. Instead, a fault marks the thread as cold, and the following
  * gets of that thread use a worker. Watchers that are catching up are treated like a list.
  *
+ * For watchers' previous values, a fault starts a period in which each row is tested before it is
+ * read. An uncached one goes to a worker, together with the rows of the events that follow.
+ *
  * Thread: the response's I/O thread. */
 #ifndef RPC_SEND_FETCH_H
 #define RPC_SEND_FETCH_H
@@ -27,8 +30,9 @@ struct rpc_fetch {
     size_t until;              /* rows below this index have been fetched */
     unsigned jobs_left;        /* fetching ends after this many jobs without a fault */
     unsigned asked;
-    size_t from; /* for a sweep: the revisions [from, until) have been fetched */
-    bool is_get; /* the next job's result updates whether the thread is cold */
+    size_t from;   /* for a sweep: the revisions [from, until) have been fetched */
+    bool is_get;   /* the next job's result updates whether the thread is cold */
+    bool of_prevs; /* the disk gets the requests for several rows at once */
     /* The waiter that a finished job continues: `wake` if set, otherwise `call` with `resume`. */
     struct rpc_call *call;
     void (*resume)(struct rpc_call *c);
@@ -52,6 +56,12 @@ bool rpc__fetch_first(struct rpc_fetch *f);
 
 /* Must be called before each step of a sweep. Returns true if the step has to wait for `wake`. */
 bool rpc__fetch_history_waits(struct rpc_fetch *f, struct watch_reads reads);
+
+/* Records that the thread has waited for the disk while it read a watcher's previous value. */
+void rpc__fetch_note_prev_wait(struct rpc_thread *t);
+
+/* Returns true if the next previous value has to be tested, because such a wait is recent. */
+bool rpc__fetch_tests_prev(struct rpc_thread *t);
 
 /* Must be called when `shard` needs previous values. Either allows the shard to read them now, or
  * starts a job and holds the shard. When the job calls `wake`, `until` is the number of fetched

@@ -78,11 +78,32 @@ static int read_counted(void *arg, struct disk_file *f, uint64_t at, void *data,
     return realdisk()->read(arg, f, at, data, len, got);
 }
 
+/* The addresses of pages, each once. */
+static struct pages {
+    uintptr_t at[16];
+    size_t count;
+} asked_pages;
+
+static bool has_page(const struct pages *p, uintptr_t page)
+{
+    for (size_t i = 0; i < p->count; i++) {
+        if (p->at[i] == page) return true;
+    }
+    return false;
+}
+
+static void add_page(struct pages *p, const void *address)
+{
+    const uintptr_t page = (uintptr_t)address & ~((uintptr_t)sysconf(_SC_PAGESIZE) - 1);
+    if (!has_page(p, page) && p->count < sizeof p->at / sizeof *p->at) p->at[p->count++] = page;
+}
+
 /* Takes the place of the C library's. */
 int madvise(void *addr, size_t len, int advice)
 {
     if (advice != MADV_WILLNEED) return 0;
     prefetch(NULL, NULL, (uintptr_t)addr, len);
+    add_page(&asked_pages, addr);
     asked_bytes += len;
     if (len > most_bytes) most_bytes = len;
     return 0;
@@ -120,11 +141,13 @@ static void a_job_reads_ahead_in_steps_for_as_long_as_it_yields(void **state)
 }
 
 static struct bytes resident;
+static uintptr_t evicted; /* one page of those */
 
 int mincore(void *start, size_t len, unsigned char *vec)
 {
     const uintptr_t first = (uintptr_t)resident.data;
-    vec[0] = (uintptr_t)start >= first && (uintptr_t)start + len <= first + resident.len;
+    vec[0] = (uintptr_t)start >= first && (uintptr_t)start + len <= first + resident.len &&
+             (uintptr_t)start != evicted;
     return 0;
 }
 
@@ -172,20 +195,62 @@ static void a_long_record_is_asked_for_at_once(void **state)
     store_deinit(&s);
 }
 
-static void a_row_is_asked_for_by_its_page(void **state)
+/* Finds the pages of a row through LMDB, by enum backend_ask. */
+static void find_pages(struct backend_read *r, struct bytes key, struct pages pages[2])
 {
-    (void)state;
+    MDB_cursor *c = NULL;
+    MDB_val k = backend__val(key);
+    MDB_val v;
+    assert_int_equal(mdb_cursor_open(r->txn, r->store->dbi[TABLE_KEY], &c), 0);
+    int rc = mdb_cursor_get(c, &k, &v, MDB_SET_KEY);
+    resident = backend__map_around(r->store->env, k.mv_data);
+    for (; rc == 0 && memcmp(k.mv_data, key.data, key.len) == 0;
+         rc = mdb_cursor_get(c, &k, &v, MDB_NEXT)) {
+        add_page(&pages[BACKEND_ASK_LEAVES], k.mv_data);
+        if (v.mv_data != (uint8_t *)k.mv_data + k.mv_size)
+            add_page(&pages[BACKEND_ASK_OVERFLOW], v.mv_data);
+    }
+    mdb_cursor_close(c);
+}
+
+static void expect_pages(struct store *s, struct backend_read *r, struct bytes key,
+                         enum backend_ask what, const struct pages *pages)
+{
+    asked_pages.count = 0;
+    s->face.ask(r, key, what);
+    assert_int_equal(asked_pages.count, pages->count);
+    for (size_t i = 0; i < pages->count; i++) {
+        assert_true(has_page(&asked_pages, pages->at[i]));
+        evicted = pages->at[i];
+        assert_false(s->face.is_cached(r, key));
+    }
+    evicted = 0;
+    assert_true(s->face.is_cached(r, key));
+}
+
+static void exactly_the_pages_of_a_row_are_asked_for_and_tested(void **state)
+{
+    enum { COUNT = 1500 }; /* for two levels of branch pages */
     struct store s;
     uint8_t key[17];
+    size_t most[2] = {0, 0};
     store_init_as(&s, FORMAT_3);
-    put_one(&s, TABLE_KEY, revision(key, 1, 0), key_value(1, 3000, NOISE));
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t rev = 1; rev <= COUNT; rev++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, rev, 0),
+               key_value(rev, rev * 997 % 14000, rev % 3 == 0 ? NOISE : TEXT));
+    tx_commit(&s, tx);
     struct backend_read *r = read_begin(&s);
-    asked_bytes = 0;
-    s.face.ask(r, revision(key, 2, 0));
-    assert_int_equal(asked_bytes, 0);
-    s.face.ask(r, revision(key, 1, 0));
-    assert_int_equal(asked_bytes, sysconf(_SC_PAGESIZE));
-    expect_row(&s, r, TABLE_KEY, revision(key, 1, 0), key_value(1, 3000, NOISE));
+    for (uint64_t rev = 1; rev <= COUNT; rev++) {
+        struct pages pages[2] = {{.count = 0}, {.count = 0}};
+        find_pages(r, revision(key, rev, 0), pages);
+        for (enum backend_ask what = 0; what <= BACKEND_ASK_OVERFLOW; what++) {
+            expect_pages(&s, r, revision(key, rev, 0), what, &pages[what]);
+            if (pages[what].count > most[what]) most[what] = pages[what].count;
+        }
+    }
+    assert_true(most[BACKEND_ASK_LEAVES] > 1 && most[BACKEND_ASK_OVERFLOW] > 1);
+    resident = BYTES_EMPTY;
     s.face.read_end(r);
     store_deinit(&s);
 }
@@ -277,7 +342,7 @@ int main(void)
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
         cmocka_unit_test(a_scan_of_cached_pages_asks_for_nothing),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
-        cmocka_unit_test(a_row_is_asked_for_by_its_page),
+        cmocka_unit_test(exactly_the_pages_of_a_row_are_asked_for_and_tested),
     };
     extents_use_mincore();
     return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);

@@ -125,14 +125,13 @@ static void values_are_read_in_the_order_of_the_store(void **state)
 }
 
 enum { AHEAD = 3 };
-static size_t asks;
+static size_t asks[2];
 
-static void ask(struct backend_read *r, struct bytes key)
+static void ask(struct backend_read *r, struct bytes key, enum backend_ask what)
 {
-    (void)r;
-    (void)key;
-    assert_int_equal(reads, asks > AHEAD ? asks - AHEAD : 0);
-    asks++;
+    const size_t ahead = what == BACKEND_ASK_LEAVES ? AHEAD : AHEAD / 2;
+    assert_int_equal(reads, asks[what] > ahead ? asks[what] - ahead : 0);
+    asks[what]++;
 }
 
 static void a_fetch_asks_for_a_few_rows_ahead(void **state)
@@ -150,7 +149,8 @@ static void a_fetch_asks_for_a_few_rows_ahead(void **state)
     for (size_t ahead = 0; ahead <= AHEAD; ahead += AHEAD) {
         reads = 0;
         assert_int_equal(mvcc_fetch_rows(k.m, rows, COUNT, SIZE_MAX, ahead), COUNT);
-        assert_int_equal(asks, ahead > 0 ? COUNT : 0);
+        assert_int_equal(asks[BACKEND_ASK_LEAVES], ahead > 0 ? COUNT : 0);
+        assert_int_equal(asks[BACKEND_ASK_OVERFLOW], ahead > 0 ? COUNT : 0);
     }
     kit_deinit(&k);
 }

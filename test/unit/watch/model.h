@@ -346,6 +346,16 @@ static bool on_has_waited(void *arg)
     return pick(arg, 6) == 0;
 }
 
+static bool on_is_cold(void *arg)
+{
+    return pick(arg, 6) == 0;
+}
+
+static bool is_never_cached(struct backend_read *r, struct bytes key)
+{
+    return false;
+}
+
 /* Starts the fetches that a shard wants, and ends others. Returns whether any is in flight. */
 static bool fetch(struct model *m, size_t shard)
 {
@@ -514,6 +524,7 @@ static void model_init(struct model *m, uint64_t seed)
 {
     *m = (struct model){.cold = seed % 5 >= 3};
     kit_init(&m->k);
+    m->k.backend.face.is_cached = is_never_cached;
     prng_init(&m->prng, seed);
     struct watch_opts o = {.mvcc = m->k.m,
                            .alloc = &m->k.alloc,
@@ -523,6 +534,7 @@ static void model_init(struct model *m, uint64_t seed)
                            .prev_rows_max = seed % 3,
                            .live_prev_rows_max = seed % 4,
                            .has_waited = m->cold ? on_has_waited : NULL,
+                           .is_cold = m->cold ? on_is_cold : NULL,
                            .seed = seed,
                            .sink = {.arg = m,
                                     .writable = on_writable,

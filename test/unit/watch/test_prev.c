@@ -330,6 +330,56 @@ static void test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces(voi
     expect_that_only_two_watchers_wait();
 }
 
+static bool is_cold(void *arg)
+{
+    return true;
+}
+
+static bool only_the_first_key_is_cached(struct backend_read *read, struct bytes key)
+{
+    return key.data[key.len - 1] == 0 && key.data[key.len - 2] == 0;
+}
+
+static void test_uncached_values_of_many_revisions_are_fetched_together(void **state)
+{
+    enum { FETCHED = 50 };
+    struct mvcc_row rows[FETCHED];
+    watch("k", names[2 * FETCHED + 1], 0, true);
+    watch("k", "l", 0, false);
+    (void)erase_uncached_keys();
+    allow_lanes(WATCH_PREV_ANY);
+    r.shard->opts.has_waited = NULL;
+    r.shard->opts.is_cold = is_cold;
+    r.k.backend.face.is_cached = only_the_first_key_is_cached;
+    for (size_t fetched = 0; fetched < 2 * FETCHED; fetched += FETCHED) {
+        while (!watch_shard_wants_prev(r.shard, WATCH_READER_LANE) ||
+               r.shard->prev.allowed[WATCH_READER_LANE] > 0)
+            assert_int_equal(short_step(), 1);
+        assert_int_equal(reads, 1 + fetched);
+        assert_int_equal(watch_shard_prev_rows(r.shard, WATCH_READER_LANE, rows, FETCHED), FETCHED);
+        for (size_t i = 0; i < FETCHED; i++)
+            assert_int_equal(rows[i].sub, 1 + fetched + i);
+        watch_shard_allow_prev(r.shard, WATCH_READER_LANE, FETCHED);
+    }
+    finish();
+    assert_int_equal(r.events, KEYS + 1 + 2 * FETCHED);
+}
+
+static void test_only_the_values_that_a_lane_needs_are_listed(void **state)
+{
+    struct mvcc_row rows[KEYS];
+    watch(names[5], names[10], 0, true);
+    watch("k", "l", 0, false);
+    (void)erase_uncached_keys();
+    finish();
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE, WATCH_PREV_ANY);
+    r.shard->prev.allowed[WATCH_READER_LANE] = 0;
+    while (!watch_shard_wants_prev(r.shard, WATCH_READER_LANE))
+        assert_int_equal(short_step(), 1);
+    assert_int_equal(watch_shard_prev_rows(r.shard, WATCH_READER_LANE, rows, KEYS), 5);
+    expect_events_once_cached(KEYS + 5);
+}
+
 static void test_a_lane_does_not_wait_for_another(void **state)
 {
     watch("k", "l", 0, true);
@@ -478,6 +528,8 @@ int main(void)
         CASE(test_a_sweep_does_not_wait_for_the_large_deletion_of_another),
         CASE(test_live_watchers_do_not_wait_for_a_deletion_in_pieces),
         CASE(test_watchers_from_the_past_do_not_wait_for_a_deletion_in_pieces),
+        CASE(test_uncached_values_of_many_revisions_are_fetched_together),
+        CASE(test_only_the_values_that_a_lane_needs_are_listed),
         CASE(test_a_lane_does_not_wait_for_another),
         CASE(test_live_watchers_do_not_wait_when_all_lanes_are_taken),
         CASE(test_watchers_from_the_past_do_not_wait_when_all_lanes_are_taken),

@@ -1,7 +1,9 @@
 """A transaction that waits for pages of the store holds up no client that does not need them."""
 import concurrent.futures
 import contextlib
+import glob
 import signal
+from pathlib import Path
 
 import h2
 from cluster import Cluster
@@ -13,7 +15,7 @@ from sample import db, flip, noise
 
 KEYS, KEYS_PER_TXN, VALUE_BYTES = 2000, 100, 8000
 CRAWLING = Profile(20, 1e6, 50)
-READS_TO_NOTICE = 40
+READS_TO_NOTICE, READS_TOGETHER = 40, 4
 NO_VALUE_IS_X = message((1, 3), (2, 3), (3, "k/"), (7, "x"), (64, "k0"))
 SERIALIZABLE, KEYS_ONLY = (7, True), (8, True)  # the latter needs no page of the store
 WRITES = message((2, message((1, "mark"))))
@@ -109,6 +111,50 @@ def a_watcher_does_not_wait_for_the_previous_values_of_another(folder):
         expect([next(streams), next(streams)], [3, 1], "the order of the responses")
 
 
+@contextlib.contextmanager
+def with_scattered_rows(folder):
+    """No two neighbouring keys share a page, and each row lies in a leaf. Only reads and rare
+    commits reach the volume."""
+    with Volume(folder) as volume:
+        m = Cluster(folder, "--io-threads=1", f"--wal-dir={folder}/wal", size=1)[0]
+        m.data = f"{volume.path}/data"
+        with Raw(m.start().endpoint) as raw:
+            for first in range(0, KEYS, KEYS_PER_TXN):
+                expect(raw.txn(success=[op_put(f"k/{n * 331 % KEYS:04}", noise(900, n))
+                                        for n in range(first, first + KEYS_PER_TXN)]).code, 0)
+        m.stop()
+        yield m.start(), volume
+
+
+def waits_of_io_threads(m):
+    stats = (Path(task, "stat").read_text() for task in glob.glob(f"/proc/{m.child.pid}/task/*"))
+    return sum(int(stat.split()[11]) for stat in stats if stat.split()[1] == "(io)")
+
+
+def await_reads_together(volume):
+    until(lambda: volume.counts().waiting >= READS_TOGETHER, "several reads at once")
+
+
+def previous_values_of_events_are_read_together_and_aside(folder):
+    """Each event is a revision of its own."""
+    create, count = message((1, message((1, "k/"), (2, "k0"), (6, True)))), 300
+    with (with_scattered_rows(folder) as (m, volume), Raw(m.endpoint) as raw,
+          h2.ask(m, "Watch/Watch", create, ends=False)):
+        until(lambda: m.metric("etcd_debugging_mvcc_watcher_total"), "the watcher")
+        before = waits_of_io_threads(m)
+        with stalled_in(m, volume, lambda: [raw.put(f"k/{n:04}", "") for n in range(count)]):
+            await_reads_together(volume)
+        until(lambda: m.metric("etcd_debugging_mvcc_events_total") == count, "all events")
+        expect(waits_of_io_threads(m) - before < count / 20, True, "few waits of the I/O thread")
+
+
+def previous_values_of_a_deletion_are_read_together(folder):
+    request = message((1, "k/"), (2, "k/0300"), (3, True))
+    with with_scattered_rows(folder) as (m, volume):
+        with stalled_in(m, volume, lambda: h2.ask(m, "KV/DeleteRange", request)) as link, link:
+            await_reads_together(volume)
+
+
 def a_probe_finds_a_damaged_row_on_a_worker(folder):
     m = Member(folder, "--store-compression=none").start()
     with Raw(m.endpoint) as raw:
@@ -176,3 +222,7 @@ def register(tap):
                   a_watcher_does_not_wait_for_the_previous_values_of_another)
     tap.long_case("uncached: a watcher leaves while previous values are read",
                   a_watcher_leaves_while_previous_values_are_read)
+    tap.long_case("uncached: the previous values of events are read together, and aside",
+                  previous_values_of_events_are_read_together_and_aside)
+    tap.long_case("uncached: the previous values of a deletion are read together",
+                  previous_values_of_a_deletion_are_read_together)
