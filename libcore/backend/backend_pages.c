@@ -2,7 +2,8 @@
  *
  * A compressed row mostly lies in one or two leaves, and every look-up of LMDB touches the leaf. So
  * this file follows the branch pages in the map itself. What it finds is only a hint: it stops at
- * a page that is not valid, and leaves the damage to the real read. */
+ * a page whose head is not valid, and leaves the damage to the real read. It trusts a page's nodes,
+ * as LMDB does in that read. */
 #include <unistd.h>
 
 #include "backend/backend_int.h"
@@ -23,18 +24,29 @@ struct search {
     unsigned overflow_pages;
 };
 
-/* Asks for a page, or tests it. Returns the page if the search has to look into it, else NULL. */
-static const uint8_t *meet(struct search *s, uint64_t number, uint16_t kind)
+static const uint8_t *page_at(const struct search *s, uint64_t number)
 {
-    if (s->missed || number >= s->map.len / s->page_bytes) return NULL;
-    const uint8_t *page = s->map.data + number * s->page_bytes;
+    return number < s->map.len / s->page_bytes ? s->map.data + number * s->page_bytes : NULL;
+}
+
+/* Returns the branch or leaf page, or NULL if it is not valid. */
+static const uint8_t *enter(const struct search *s, uint64_t number, uint16_t kind)
+{
+    const uint8_t *page = page_at(s, number);
+    return page != NULL && walk__head_fault(page, s->page_bytes, number, kind) == NULL ? page : NULL;
+}
+
+/* Asks for a page, or tests it. Returns true if the search may look into it. */
+static bool meet(struct search *s, uint64_t number, uint16_t kind)
+{
+    const uint8_t *page = page_at(s, number);
+    if (s->missed || page == NULL) return false;
     const size_t system_bytes = (size_t)sysconf(_SC_PAGESIZE);
     const size_t bytes = system_bytes > s->page_bytes ? system_bytes : s->page_bytes;
     const uintptr_t start = (uintptr_t)page / system_bytes * system_bytes;
     if (kind == s->asked_kind) extents_ask_map(start, bytes);
     if (s->asked_kind == 0) s->missed = !extents_are_cached(start, bytes);
-    if (s->missed || kind == s->asked_kind || kind == WALK_PAGE_OVERFLOW) return NULL;
-    return walk__page_fault(page, s->page_bytes, number, kind) == NULL ? page : NULL;
+    return !s->missed && kind != s->asked_kind;
 }
 
 /* The keys of a row's pieces begin with its own. */
@@ -62,7 +74,9 @@ static struct bytes meet_leaf(struct search *s, struct bytes key)
     struct bytes next = BYTES_EMPTY;
     uint64_t number = s->table.root;
     for (unsigned level = 1; level < s->table.depth; level++) {
-        const uint8_t *branch = meet(s, number, WALK_PAGE_BRANCH);
+        /* The higher levels have few pages, which all reads keep in memory. */
+        if (level + 1 == s->table.depth && !meet(s, number, WALK_PAGE_BRANCH)) return BYTES_EMPTY;
+        const uint8_t *branch = enter(s, number, WALK_PAGE_BRANCH);
         if (branch == NULL) return BYTES_EMPTY;
         const unsigned after = walk__count_below(branch, WALK_PAGE_BRANCH, key, true);
         struct walk_node n;
@@ -73,7 +87,7 @@ static struct bytes meet_leaf(struct search *s, struct bytes key)
         walk__node(branch, after - 1, WALK_PAGE_BRANCH, &n);
         number = n.child;
     }
-    const uint8_t *leaf = meet(s, number, WALK_PAGE_LEAF);
+    const uint8_t *leaf = meet(s, number, WALK_PAGE_LEAF) ? enter(s, number, WALK_PAGE_LEAF) : NULL;
     if (leaf != NULL) meet_overflow_pages(s, leaf);
     return next;
 }

@@ -62,6 +62,10 @@ struct walk_node {
 const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
                              uint16_t kind);
 
+/* The same for only the page's head. */
+const char *walk__head_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
+                             uint16_t kind);
+
 /* Of a page that walk__page_fault() passed. */
 unsigned walk__node_count(const uint8_t *page);
 void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node *out);

@@ -65,7 +65,7 @@ static const char *nodes_fault(const uint8_t *page, uint32_t page_bytes, unsigne
     return at == page_bytes ? NULL : "nodes do not end at the end of the page";
 }
 
-const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
+const char *walk__head_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
                              uint16_t kind)
 {
     ASSERT(kind == WALK_PAGE_BRANCH || kind == WALK_PAGE_LEAF);
@@ -79,9 +79,15 @@ const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t 
     if (lower < WALK_HEAD_BYTES || lower % 2 != 0 || lower > upper || upper > page_bytes) {
         return "invalid page bounds";
     }
-    unsigned count = (lower - WALK_HEAD_BYTES) / 2;
-    if (count == 0) return "page is empty";
-    return nodes_fault(page, page_bytes, upper, count, kind);
+    return walk__node_count(page) == 0 ? "page is empty" : NULL;
+}
+
+const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
+                             uint16_t kind)
+{
+    const char *fault = walk__head_fault(page, page_bytes, number, kind);
+    if (fault != NULL) return fault;
+    return nodes_fault(page, page_bytes, endian_load_le16(page + 14), walk__node_count(page), kind);
 }
 
 unsigned walk__node_count(const uint8_t *page)

@@ -11,7 +11,7 @@ enum {
     JOB_BYTES_MAX = 1024 * 1024,
     CACHED_JOBS = 4,         /* in a row end the fetching */
     CACHED_GETS = 32,        /* likewise */
-    CACHED_PREVS = 1024,     /* likewise; a test of one costs a thousandth of a wait */
+    CACHED_PREVS = 256,      /* likewise; so many tests take about as long as one wait */
     HISTORY_ROW_BYTES = 512, /* are added for each row, which bounds their number */
     /* More reads at once would delay the WAL's writes. */
     PREV_ROWS_AHEAD = 8,
