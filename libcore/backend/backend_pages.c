@@ -13,6 +13,8 @@
 
 /* Of one row. The cursor that reads a longer row asks for the rest (backend/read_ahead.h). */
 enum { LEAVES_MAX = 3, OVERFLOW_PAGES_MAX = 8 };
+/* About twice as many as a compaction reads between two calls. */
+enum { FOLLOWING_LEAVES = 48 };
 
 struct search {
     struct bytes key;
@@ -33,7 +35,21 @@ static const uint8_t *page_at(const struct search *s, uint64_t number)
 static const uint8_t *enter(const struct search *s, uint64_t number, uint16_t kind)
 {
     const uint8_t *page = page_at(s, number);
-    return page != NULL && walk__head_fault(page, s->page_bytes, number, kind) == NULL ? page : NULL;
+    return page != NULL && walk__head_fault(page, s->page_bytes, number, kind) == NULL ? page
+                                                                                       : NULL;
+}
+
+/* The system's pages may be larger than the store's. */
+static struct extents_span span_of(const struct search *s, const uint8_t *page)
+{
+    const size_t bytes = (size_t)sysconf(_SC_PAGESIZE);
+    return (struct extents_span){(uintptr_t)page / bytes * bytes,
+                                 bytes > s->page_bytes ? bytes : s->page_bytes};
+}
+
+static bool span_is_cached(struct extents_span span)
+{
+    return extents_are_cached(span.from, span.bytes);
 }
 
 /* Asks for a page, or tests it. Returns true if the search may look into it. */
@@ -41,11 +57,9 @@ static bool meet(struct search *s, uint64_t number, uint16_t kind)
 {
     const uint8_t *page = page_at(s, number);
     if (s->missed || page == NULL) return false;
-    const size_t system_bytes = (size_t)sysconf(_SC_PAGESIZE);
-    const size_t bytes = system_bytes > s->page_bytes ? system_bytes : s->page_bytes;
-    const uintptr_t start = (uintptr_t)page / system_bytes * system_bytes;
-    if (kind == s->asked_kind) extents_ask_map(start, bytes);
-    if (s->asked_kind == 0) s->missed = !extents_are_cached(start, bytes);
+    const struct extents_span span = span_of(s, page);
+    if (kind == s->asked_kind) extents_ask_map(span.from, span.bytes);
+    if (s->asked_kind == 0) s->missed = !span_is_cached(span);
     return !s->missed && kind != s->asked_kind;
 }
 
@@ -68,28 +82,34 @@ static void meet_overflow_pages(struct search *s, const uint8_t *leaf)
     }
 }
 
-/* Goes down to the leaf for `key`. Returns the key at which the next leaf begins, or nothing. */
-static struct bytes meet_leaf(struct search *s, struct bytes key)
+/* A leaf, and where it stands in the lowest level of branch pages. */
+struct place {
+    uint64_t leaf;
+    const uint8_t *branch; /* NULL: the leaf is the root */
+    unsigned at;
+    struct bytes next_leaf, next_branch; /* the keys at which those begin; empty: there is none */
+};
+
+static bool find_leaf(struct search *s, struct bytes key, struct place *out)
 {
-    struct bytes next = BYTES_EMPTY;
-    uint64_t number = s->table.root;
+    struct place p = {.leaf = s->table.root};
     for (unsigned level = 1; level < s->table.depth; level++) {
         /* The higher levels have few pages, which all reads keep in memory. */
-        if (level + 1 == s->table.depth && !meet(s, number, WALK_PAGE_BRANCH)) return BYTES_EMPTY;
-        const uint8_t *branch = enter(s, number, WALK_PAGE_BRANCH);
-        if (branch == NULL) return BYTES_EMPTY;
-        const unsigned after = walk__count_below(branch, WALK_PAGE_BRANCH, key, true);
+        if (level + 1 == s->table.depth && !meet(s, p.leaf, WALK_PAGE_BRANCH)) return false;
+        p.branch = enter(s, p.leaf, WALK_PAGE_BRANCH);
+        if (p.branch == NULL) return false;
+        p.at = walk__count_below(p.branch, WALK_PAGE_BRANCH, key, true) - 1;
+        p.next_branch = p.next_leaf;
         struct walk_node n;
-        if (after < walk__node_count(branch)) {
-            walk__node(branch, after, WALK_PAGE_BRANCH, &n);
-            next = n.key;
+        if (p.at + 1 < walk__node_count(p.branch)) {
+            walk__node(p.branch, p.at + 1, WALK_PAGE_BRANCH, &n);
+            p.next_leaf = n.key;
         }
-        walk__node(branch, after - 1, WALK_PAGE_BRANCH, &n);
-        number = n.child;
+        walk__node(p.branch, p.at, WALK_PAGE_BRANCH, &n);
+        p.leaf = n.child;
     }
-    const uint8_t *leaf = meet(s, number, WALK_PAGE_LEAF) ? enter(s, number, WALK_PAGE_LEAF) : NULL;
-    if (leaf != NULL) meet_overflow_pages(s, leaf);
-    return next;
+    *out = p;
+    return true;
 }
 
 /* The main table has the root of each other table. Every commit writes it, so it is in memory. */
@@ -110,17 +130,49 @@ static bool open_table(struct search *s, const struct backend_read *r)
 
 static void search_row(struct search *s, const struct backend_read *r)
 {
-    struct bytes from = s->key;
+    struct place p = {.next_leaf = s->key};
     if (!open_table(s, r)) return;
-    for (unsigned leaves = 0; leaves < LEAVES_MAX && is_of_row(s, from); leaves++)
-        from = meet_leaf(s, from);
+    for (unsigned leaves = 0; leaves < LEAVES_MAX && is_of_row(s, p.next_leaf); leaves++) {
+        if (!find_leaf(s, p.next_leaf, &p)) return;
+        const uint8_t *leaf = meet(s, p.leaf, WALK_PAGE_LEAF) ? enter(s, p.leaf, WALK_PAGE_LEAF)
+                                                              : NULL;
+        if (leaf != NULL) meet_overflow_pages(s, leaf);
+    }
+}
+
+/* Lists the leaves from that of the key on. Returns their number. */
+static size_t list_leaves(struct search *s, struct extents_span spans[FOLLOWING_LEAVES])
+{
+    struct place p = {.next_branch = s->key};
+    size_t count = 0;
+    while (count < FOLLOWING_LEAVES && p.next_branch.len > 0 && find_leaf(s, p.next_branch, &p) &&
+           p.branch != NULL) {
+        for (; count < FOLLOWING_LEAVES && p.at < walk__node_count(p.branch); p.at++) {
+            struct walk_node n;
+            walk__node(p.branch, p.at, WALK_PAGE_BRANCH, &n);
+            if (page_at(s, n.child) == NULL) return count;
+            spans[count++] = span_of(s, page_at(s, n.child));
+        }
+    }
+    return count;
+}
+
+/* The nearer leaves were asked for by the last call, so two of the farthest stand for all. */
+static void ask_following(struct search *s, const struct backend_read *r)
+{
+    struct extents_span spans[FOLLOWING_LEAVES];
+    const size_t count = open_table(s, r) ? list_leaves(s, spans) : 0;
+    if (count == 0 || (span_is_cached(spans[count - 1]) && span_is_cached(spans[count * 3 / 4])))
+        return;
+    extents_ask_spans(spans, count);
 }
 
 void backend__ask(struct backend_read *r, struct bytes key, enum backend_ask what)
 {
-    struct search s = {
-        .key = key, .asked_kind = what == BACKEND_ASK_LEAVES ? WALK_PAGE_LEAF : WALK_PAGE_OVERFLOW};
-    search_row(&s, r);
+    struct search s = {.key = key,
+                       .asked_kind = what == BACKEND_ASK_OVERFLOW ? WALK_PAGE_OVERFLOW
+                                                                  : WALK_PAGE_LEAF};
+    (what == BACKEND_ASK_FOLLOWING ? ask_following : search_row)(&s, r);
 }
 
 bool backend__is_cached(struct backend_read *r, struct bytes key)

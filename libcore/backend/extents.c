@@ -1,6 +1,7 @@
 /* Read-ahead for a scan of a whole store; see extents.h. */
 #include "backend/extents.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
@@ -100,6 +101,51 @@ void extents_ask_map(uintptr_t from, size_t bytes)
 {
     const uint64_t until = from + bytes;
     advise(NULL, NULL, read_in_steps(NULL, NULL, from, until), until, CALL_BYTES_MIN);
+}
+
+static int compare_spans(const void *a, const void *b)
+{
+    const struct extents_span *x = a;
+    const struct extents_span *y = b;
+    return (x->from > y->from) - (x->from < y->from);
+}
+
+/* Leaves only uncached spans, each of one unit at most. Returns their number. */
+static size_t join_spans(struct extents_span *spans, size_t count)
+{
+    enum { GAP_BYTES_MAX = 16 * 1024 };
+    size_t joined = 0;
+    qsort(spans, count, sizeof *spans, compare_spans);
+    for (size_t i = 0; i < count; i++) {
+        if (extents_are_cached(spans[i].from, spans[i].bytes)) continue;
+        struct extents_span *last = &spans[joined - (joined > 0)];
+        const size_t both = spans[i].from + spans[i].bytes - last->from;
+        if (joined > 0 && both <= PACE_UNIT_BYTES &&
+            both <= last->bytes + GAP_BYTES_MAX + spans[i].bytes) {
+            last->bytes = both;
+        } else {
+            spans[joined++] = spans[i];
+        }
+    }
+    return joined;
+}
+
+void extents_ask_spans(struct extents_span *spans, size_t count)
+{
+    const struct pace_steps *steps = own_steps;
+    const struct extents_span *end = spans + join_spans(spans, count);
+    while (spans < end) {
+        const size_t units = steps != NULL ? steps->units(steps->arg, PACE_READS) : 0;
+        const size_t left = (size_t)(end - spans);
+        const struct extents_span *stop = units == 0 || units > left ? end : spans + units;
+        if (units > 0) steps->begin(steps->arg);
+        for (const struct extents_span *s = spans; s < stop; s++)
+            advise(NULL, NULL, s->from, s->from + s->bytes, CALL_BYTES_MIN);
+        for (; spans < stop; spans++) {
+            if (units > 0) await(NULL, NULL, spans->from, spans->from + spans->bytes);
+        }
+        if (units > 0) steps->end(steps->arg, PACE_READS);
+    }
 }
 
 static void ask(const struct disk *disk, struct disk_file *file, uint64_t from)

@@ -41,6 +41,16 @@ void extents_follow(const struct pace_steps *steps);
 /* Starts the reads for these whole pages of a map, which may exceed it. Waits as the two above. */
 void extents_ask_map(uintptr_t from, size_t bytes);
 
+/* Whole pages of a map. */
+struct extents_span {
+    uintptr_t from;
+    size_t bytes;
+};
+
+/* The same for those of several short spans that are not cached. Spans that lie close together
+ * become one request. It overwrites `spans`. */
+void extents_ask_spans(struct extents_span *spans, size_t count);
+
 /* Returns true if these whole pages of a map, at most EXTENT_BYTES, are all in memory. That is far
  * cheaper than asking for pages that are there. Returns false outside the map. */
 bool extents_are_cached(uintptr_t from, size_t bytes);

@@ -52,8 +52,11 @@ enum backend_need {
     BACKEND_NEED_LENGTH
 };
 
-/* Only a row's leaves tell where its other pages are, so asking for those waits for the leaves. */
-enum backend_ask { BACKEND_ASK_LEAVES, BACKEND_ASK_OVERFLOW };
+enum backend_ask {
+    BACKEND_ASK_LEAVES,
+    BACKEND_ASK_OVERFLOW, /* waits for the row's leaves, which tell where those pages are */
+    BACKEND_ASK_FOLLOWING /* a few dozen leaves from the row on; may wait as a job's reads do */
+};
 
 /* A long value of TABLE_KEY is read in parts of about this size. One that was compressed as a
  * single frame is a single part. */

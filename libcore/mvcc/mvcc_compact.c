@@ -66,6 +66,7 @@ struct mvcc_compact {
     uint32_t whole_crc; /* of all rows, until a key is found to stay */
     bool key_stays;
     uint32_t damaged_count; /* of rows, which `crc` lacks */
+    bool reads_on;          /* the last batch was not followed by a stretch that is skipped */
     bool listed;
     /* the apply actor's */
     uint8_t *key; /* where pruning continues, and before that the lister's marking */
@@ -295,9 +296,24 @@ static int seek_next(const struct mvcc_compact *c, struct backend_cursor *cur, s
     return c->m->backend->seek(cur, mvcc__rev_key(c->next.main, c->next.sub, false, key), k, v);
 }
 
+static int skip_after_batch(struct mvcc_compact *c, struct backend_cursor *cur, struct bytes *k,
+                            struct bytes *v)
+{
+    c->reads_on = !skip_known(c);
+    return c->reads_on ? 0 : seek_next(c, cur, k, v);
+}
+
+/* Once pages have been reused, the next leaves lie anywhere in the file, where the cursor's own
+ * read-ahead does not find them. */
+static void ask_ahead(const struct mvcc_compact *c, struct backend_read *r, struct bytes key)
+{
+    const struct backend *b = c->m->backend;
+    if (c->reads_on && b->ask != NULL) b->ask(r, key, BACKEND_ASK_FOLLOWING);
+}
+
 /* Decompresses nothing: a compressed row brings the checksum of its bytes along. */
-static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct mvcc_batch *b,
-                     size_t rows_max, struct errmsg *em)
+static int list_rows(struct mvcc_compact *c, struct backend_read *r, struct backend_cursor *cur,
+                     struct mvcc_batch *b, size_t rows_max, struct errmsg *em)
 {
     const struct backend_brief *brief = backend_cursor_brief(c->m->backend, cur);
     struct bytes k, v;
@@ -306,6 +322,7 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct 
     size_t done = 0;
     while (rc == 0 && done < rows_max && c->charged < portion_max(c)) {
         size_t room = portion_room(c);
+        ask_ahead(c, r, k);
         mvcc__batch_reset(b);
         while (rc == 0 && batch_takes(c, b, room)) {
             const struct backend_brief kv = brief != NULL ? *brief : backend_brief_of(v);
@@ -316,7 +333,7 @@ static int list_rows(struct mvcc_compact *c, struct backend_cursor *cur, struct 
         mvcc__batch_look_up(c->m, b, c->rev, c->rev);
         list_batch(c, b);
         done += b->count;
-        if (rc == 0 && skip_known(c)) rc = seek_next(c, cur, &k, &v);
+        if (rc == 0) rc = skip_after_batch(c, cur, &k, &v);
     }
     /* As upstream, the last portion is the first one that is not full. */
     if (rc == E_NOTFOUND) return c->charged == portion_max(c);
@@ -393,7 +410,7 @@ static int list_through(struct mvcc_compact *c, size_t rows_max, struct errmsg *
         struct mvcc_batch batch;
         struct errmsg why = {""}; /* of a row that does not parse */
         mvcc__batch_init(&batch, c->m->alloc);
-        rc = list_rows(c, cur, &batch, rows_max, &why);
+        rc = list_rows(c, r, cur, &batch, rows_max, &why);
         mvcc__batch_deinit(&batch);
         b->cursor_close(cur);
         if (rc == E_CORRUPT && why.text[0] == '\0') rc = list_damaged(c, r);

@@ -13,17 +13,17 @@ static void a_scan_asks_for_each_block_once_and_in_time(void **state)
 {
     (void)state;
     struct read_ahead a = {0};
-    unsigned asked = 0;
+    unsigned blocks = 0;
     unsigned calls = 0;
     for (uintptr_t block = FIRST; block < FIRST + STEPS; block++) {
         if (block > FIRST + 4) assert_true(a.until > block);
         const unsigned count = read_ahead_move(&a, block);
         assert_true(a.until <= block + READ_AHEAD_BLOCKS_MAX);
         assert_int_equal(read_ahead_move(&a, block - 3), 0); /* its leaf */
-        asked += count;
+        blocks += count;
         calls += count > 0;
     }
-    assert_int_equal(asked, a.until - (FIRST + 2));
+    assert_int_equal(blocks, a.until - (FIRST + 2));
     assert_true(calls < STEPS / 8);
 }
 
@@ -98,12 +98,17 @@ static void add_page(struct pages *p, const void *address)
     if (!has_page(p, page) && p->count < sizeof p->at / sizeof *p->at) p->at[p->count++] = page;
 }
 
+enum { ASKED_MAX = 64 };
+static struct bytes asked[ASKED_MAX];
+static size_t asked_count;
+
 /* Takes the place of the C library's. */
 int madvise(void *addr, size_t len, int advice)
 {
     if (advice != MADV_WILLNEED) return 0;
     prefetch(NULL, NULL, (uintptr_t)addr, len);
     add_page(&asked_pages, addr);
+    if (asked_count < ASKED_MAX) asked[asked_count++] = bytes_of(addr, len);
     asked_bytes += len;
     if (len > most_bytes) most_bytes = len;
     return 0;
@@ -309,6 +314,63 @@ static void every_scan_of_scattered_pages_asks_for_each_extent_once(void **state
     store_deinit(&s);
 }
 
+static bool was_asked_for(const void *address)
+{
+    for (size_t i = 0; i < asked_count; i++) {
+        if ((uintptr_t)address - (uintptr_t)asked[i].data < asked[i].len) return true;
+    }
+    return false;
+}
+
+/* Two rows fill a leaf, so the starts cross the ends of several branch pages. */
+static void the_following_leaves_are_asked_for_wherever_they_lie(void **state)
+{
+    enum { FOLLOWING_ROWS = 40 };
+    struct store s;
+    uint8_t key[17];
+    struct bytes found = BYTES_EMPTY;
+    store_init_as(&s, UNCOMPRESSED);
+    const struct bytes kv = key_value(1, 1900, NOISE);
+    struct backend_tx *tx = tx_begin(&s);
+    for (uint64_t i = 0; i < SCATTERED_ROWS; i++)
+        tx_put(&s, tx, TABLE_KEY, revision(key, 1 + i * 1237 % SCATTERED_ROWS, 0), kv);
+    tx_commit(&s, tx);
+    struct backend_read *r = read_begin(&s);
+    for (uint64_t first = 1; first < 1000; first += 7) {
+        asked_count = 0;
+        s.face.ask(r, revision(key, first, 0), BACKEND_ASK_FOLLOWING);
+        for (uint64_t rev = first; rev < first + FOLLOWING_ROWS; rev++) {
+            assert_int_equal(s.face.get(r, TABLE_KEY, revision(key, rev, 0), &found), 0);
+            assert_true(was_asked_for(found.data));
+        }
+    }
+    resident = backend__map_around(s.lmdb->env, found.data);
+    asked_count = 0;
+    s.face.ask(r, revision(key, 1, 0), BACKEND_ASK_FOLLOWING);
+    assert_int_equal(asked_count, 0);
+    resident = BYTES_EMPTY;
+    s.face.read_end(r);
+    store_deinit(&s);
+}
+
+static void close_spans_are_one_request_and_a_job_makes_them_in_steps(void **state)
+{
+    enum { PAGE = 4096, FAR = 1024 * 1024 };
+    const struct pace_steps steps = {units_of_step, begin_step, end_step, NULL};
+    struct extents_span spans[] = {
+        {3 * FAR, PAGE}, {FAR + 2 * PAGE, PAGE}, {2 * FAR, PAGE}, {FAR, PAGE}, {4 * FAR, PAGE}};
+    resident = bytes_of((const void *)(4 * FAR), PAGE);
+    step_units = 2;
+    step_count = asked_count = 0;
+    extents_follow(&steps);
+    extents_ask_spans(spans, sizeof spans / sizeof *spans);
+    extents_follow(NULL);
+    assert_int_equal(asked_count, 3);
+    assert_int_equal(asked[0].len, 3 * PAGE);
+    assert_int_equal(step_count, 2);
+    resident = BYTES_EMPTY;
+}
+
 static void a_scan_of_cached_pages_asks_for_nothing(void **state)
 {
     struct store s;
@@ -341,6 +403,8 @@ int main(void)
         cmocka_unit_test(the_map_is_random_and_a_cursor_reads_ahead),
         cmocka_unit_test(every_scan_of_scattered_pages_asks_for_each_extent_once),
         cmocka_unit_test(a_scan_of_cached_pages_asks_for_nothing),
+        cmocka_unit_test(the_following_leaves_are_asked_for_wherever_they_lie),
+        cmocka_unit_test(close_spans_are_one_request_and_a_job_makes_them_in_steps),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
         cmocka_unit_test(exactly_the_pages_of_a_row_are_asked_for_and_tested),
     };

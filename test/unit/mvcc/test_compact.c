@@ -37,6 +37,34 @@ static void compaction_waits_for_its_mark(void **state)
     assert_int_equal(fake_backend_count(&k->backend, TABLE_KEY), 1);
 }
 
+static size_t asks;
+
+static void ask(struct backend_read *r, struct bytes key, enum backend_ask what)
+{
+    assert_int_equal(what, BACKEND_ASK_FOLLOWING);
+    asks++;
+}
+
+static void compaction_asks_for_leaves_ahead_unless_it_skips(void **state)
+{
+    enum { KEYS = 1000 };
+    struct kit *k = *state;
+    char name[8];
+    k->backend.face.ask = ask;
+    for (unsigned i = 0; i < KEYS; i++) {
+        (void)snprintf(name, sizeof name, "k%u", i);
+        kit_put(k, name, "v");
+    }
+    for (unsigned round = 0; round < 2; round++) {
+        asks = 0;
+        kit_put(k, "k500", "new");
+        assert_int_equal(kit_compact(k, mvcc_revision(k->m)), 0);
+        kit_commit(k);
+        assert_true(kit_work(k));
+        assert_in_range(asks, round == 0 ? KEYS / 100 : 0, round == 0 ? KEYS : 2);
+    }
+}
+
 /* Members compact at their own pace, and compare their hashes meanwhile. */
 static void the_hash_of_an_empty_store_ignores_the_progress_of_a_compaction(void **state)
 {
@@ -413,6 +441,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(compaction_answers),
         T(compaction_waits_for_its_mark),
+        T(compaction_asks_for_leaves_ahead_unless_it_skips),
         T(the_hash_of_an_empty_store_ignores_the_progress_of_a_compaction),
         T(compaction_keeps_a_tombstone_at_its_revision_only),
         T(a_put_behind_a_delete_of_the_same_txn_survives),
