@@ -61,7 +61,8 @@ def rate(f):
     for mix, name in (("usual", "the usual mix"), ("leases", "the mix of node leases")):
         yield f"Writes per second with {name}, in short runs", *cells("search", mix, "rate")
         if any(held := list(cells("hold", mix, "rate"))):
-            yield "The same, held with Kubernetes' interval of compaction", *held
+            yield "The same, held through two compactions", *held
+            yield "Seconds between those", *cells("hold", mix, "interval_s", False)
         for label, figure in (("CPU per write, µs", "cpu_us"),
                               ("Of that, the leader's store thread", "leader_store_us"),
                               ("Its WAL thread", "leader_wal_us"),
@@ -141,7 +142,7 @@ def moves(f: Figures) -> Iterator[tuple[str, ...]]:
 
 VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three members",
                  "gp3 1": "3,000 IOPS, one member", "gp3 3": "3,000 IOPS, three members"}
-VOLUMES_SHOWN = r"^(?!growth|megabytes)\w+ (P10|gp3) \d$|^compaction.*uncached"
+VOLUMES_SHOWN = r"^(?!growth|megabytes)\w+ (P10|gp3) \d$|^compaction.*uncached|^quiet gp3.*uncached"
 VOLUME_ROWS = [
     ("Median write, ms", "quiet", "p50_ms"),
     ("The same during a compaction", "compaction", "p50_ms"),
@@ -153,6 +154,8 @@ VOLUME_ROWS = [
     ("During a backup", "backup", "p99_ms"),
     ("While a new member gets the store", "learner", "p99_ms"),
     ("Beside a put of 1 MB every 3 s", "large", "p99_ms"),
+    ("p99 of events, half of the store uncached, ms", "quiet uncached", "event_p99_ms"),
+    ("The same during a compaction", "compaction uncached", "event_p99_ms"),
     ("Duration of the compaction, s", "compaction", "seconds"),
     ("Duration of the defragmentation, s", "defrag", "seconds"),
     ("Device requests per write, of one member", "quiet", "requests_per_write"),

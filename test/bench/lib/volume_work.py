@@ -150,7 +150,7 @@ def beside_writes(stack, program, row, flags):
         seconds, used = time.monotonic() - began, site.volumes[0].counts() - before
         time.sleep(WARM_S)
         result = writes.finish()
-    seen |= {name: result[name] for name in ("failed", "overloaded")}
+    seen |= {name: result[name] for name in ("failed", "overloaded", "event_p99_ms")}
     everything = latencies(trace, began)
     during = sorted(ms for due, ms in everything if 0 <= due <= seconds + AFTER_S)
     if not during:
