@@ -113,10 +113,11 @@ def a_watcher_does_not_wait_for_the_previous_values_of_another(folder):
 
 @contextlib.contextmanager
 def with_scattered_rows(folder):
-    """No two neighbouring keys share a page, and each row lies in a leaf. Only reads and rare
-    commits reach the volume."""
+    """No two neighbouring keys share a page, and each row lies in a leaf. The volume gets no
+    writes, because the WAL is elsewhere and the store does not commit."""
     with Volume(folder) as volume:
-        m = Cluster(folder, "--io-threads=1", f"--wal-dir={folder}/wal", size=1)[0]
+        m = Cluster(folder, "--io-threads=1", f"--wal-dir={folder}/wal",
+                    "--backend-batch-interval=1h", size=1)[0]
         m.data = f"{volume.path}/data"
         with Raw(m.start().endpoint) as raw:
             for first in range(0, KEYS, KEYS_PER_TXN):
