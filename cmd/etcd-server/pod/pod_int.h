@@ -130,13 +130,14 @@ struct pod_setup {
     const char *account_dir; /* has the files token, ca.crt and namespace */
     const char *name;        /* of the StatefulSet */
     const char *common_name;
-    struct tls_list hosts; /* of the members' certificate; empty: make no Secrets */
+    struct tls_list hosts; /* of the members' certificate, *.DOMAIN first; empty: no Secrets */
     int64_t members;
     const struct log *log;
 };
 
 /* Makes the Secrets that are missing, and replaces the outdated pods of a StatefulSet that has no
- * ready one. Errors: E_IO the API has refused a request; as pod__call(), tls_issue(). */
+ * ready one. Errors: E_IO the API has refused a request; E_CONFIG the Secrets or the StatefulSet
+ * contradict `s`; E_AGAIN the StatefulSet has no status yet; as pod__call(), tls_issue(). */
 int pod__set_up(const struct pod_setup *s, struct arena *arena, struct errmsg *em);
 
 #endif

@@ -29,6 +29,8 @@ struct object {
     const char *group, *kind, *suffix; /* its name is the StatefulSet's with `suffix` */
 };
 
+static const struct object STATEFULSET = {"apis/apps", "statefulsets", ""};
+
 static struct buf new_buf(const struct api *a)
 {
     struct buf b;
@@ -121,6 +123,24 @@ static int write_secret(const struct api *a, struct secret *s, const struct tls_
     return rc < 0 ? rc : 0;
 }
 
+/* Kubernetes refuses another clusterDomain in a StatefulSet, but still runs the job for it. The
+ * members then need their old certificate. */
+static int check_domain(const struct api *a, struct errmsg *em)
+{
+    const char *wildcard = a->s->hosts.items[0];
+    struct wal_path peer;
+    struct bytes json;
+    const int rc = request(a, "GET", STATEFULSET, BYTES_EMPTY, &json, em);
+    if (rc < 0) return rc;
+    (void)snprintf(peer.text, sizeof peer.text, "%s:2380", wildcard + strspn(wildcard, "*"));
+    if (rc == FOUND && memmem(json.data, json.len, peer.text, strlen(peer.text)) != NULL) return 0;
+    errmsg_set(em,
+               "the StatefulSet %s has no members under %s, so their certificate is kept; "
+               "clusterDomain cannot change while the volumes exist",
+               a->s->name, wildcard);
+    return E_CONFIG;
+}
+
 /* The CA comes first, so that a repeat signs with the same one. Certificates without their CA are
  * the user's, and a new CA would lock their holders out. */
 static int make_secrets(const struct api *a, struct errmsg *em)
@@ -146,7 +166,8 @@ static int make_secrets(const struct api *a, struct errmsg *em)
     o.common_name = a->s->common_name;
     o.hosts = a->s->hosts;
     if (rc < 0 || tls_names_all(buf_bytes(&member.pair.cert), o.hosts)) return rc;
-    return write_secret(a, &member, &o, em);
+    if (member.exists) rc = check_domain(a, em);
+    return rc < 0 ? rc : write_secret(a, &member, &o, em);
 }
 
 /* --- pods ------------------------------------------------------------------------------------- */
@@ -172,8 +193,7 @@ static int replace_if_outdated(const struct api *a, int64_t ordinal, struct byte
 static int end_stuck_roll(const struct api *a, struct errmsg *em)
 {
     struct bytes json;
-    int rc =
-        request(a, "GET", (struct object){"apis/apps", "statefulsets", ""}, BYTES_EMPTY, &json, em);
+    int rc = request(a, "GET", STATEFULSET, BYTES_EMPTY, &json, em);
     if (rc < 0) return rc;
     const struct bytes revision = POD_JSON_AT(json, "status", "updateRevision");
     const struct bytes ready = POD_JSON_AT(json, "status", "readyReplicas");

@@ -87,6 +87,11 @@ def certificates_are_made_once(folder: str) -> None:
     api.set_up("*.a.test,a.test")
     expect(api.objects, before, "after a repeat")
 
+    api.objects[STATEFULSET]["spec"] = {"peer": "etcd-0.a.test:2380"}
+    expect_in("has no members under *.b.test", api.set_up("*.b.test,b.test", status=1))
+    expect(api.objects, before, "after a change that the StatefulSet has not taken")
+
+    api.objects[STATEFULSET]["spec"] = {"peer": "etcd-0.b.test:2380"}
     api.set_up("*.b.test,b.test")
     api.verify("tls", "etcd.crt", "-verify_hostname", "etcd-0.b.test", "-purpose", "sslclient")
     expect(api.file("ca", "ca.key").read_text(), authority)
