@@ -125,6 +125,39 @@ static void sorts_with_any_memory(void **state)
     assert_int_equal(d->list(d->arg, place.folder, nothing_there, NULL), 0);
 }
 
+enum { PATH_LEVELS = 13, PATHS = 1 << PATH_LEVELS, NAME_BYTES = 9 };
+
+/* Each bit of `n` is a name that is longer than a head, so heads are equal at every level. */
+static struct bytes path_of(size_t n, uint8_t out[PATH_LEVELS * NAME_BYTES])
+{
+    for (size_t i = 0; i < PATH_LEVELS; i++)
+        memset(out + i * NAME_BYTES, (int)(n >> (PATH_LEVELS - 1 - i) & 1), NAME_BYTES);
+    return bytes_of(out, (size_t)PATH_LEVELS * NAME_BYTES);
+}
+
+static void deep_paths_are_sorted_from_any_order(void **state)
+{
+    static const size_t steps[] = {1, PATHS - 1, 2741}; /* each is odd, and so meets every path */
+    struct test_heap heap;
+    uint8_t path[PATH_LEVELS * NAME_BYTES];
+    struct bytes got;
+    test_heap_init(&heap);
+    const struct offline_opts o = {.disk = os_disk(), .alloc = &heap.alloc};
+    for (size_t k = 0; k < sizeof steps / sizeof *steps; k++) {
+        struct offline_sort *s = NULL;
+        assert_int_equal(offline_sort_new(&o, 0, &s, NULL), 0);
+        for (size_t i = 0; i < PATHS; i++)
+            assert_int_equal(offline_sort_put(s, path_of(i * steps[k] % PATHS, path), NULL), 0);
+        assert_int_equal(offline_sort_end(s, NULL), 0);
+        for (size_t i = 0; i < PATHS; i++) {
+            assert_int_equal(offline_sort_next(s, &got, NULL), 0);
+            assert_true(bytes_eq(got, path_of(i, path)));
+        }
+        offline_sort_free(s);
+    }
+    test_heap_check_empty(&heap);
+}
+
 static void nothing_is_nothing(void **state)
 {
     (void)state;
@@ -224,6 +257,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sorts_with_any_memory),
+        cmocka_unit_test(deep_paths_are_sorted_from_any_order),
         cmocka_unit_test(nothing_is_nothing),
         cmocka_unit_test(a_record_that_never_fits_is_refused),
         cmocka_unit_test(memory_takes_what_the_disk_does_not),
