@@ -81,6 +81,7 @@ void backend__switch_to(struct backend_lmdb *b, MDB_env *env, struct disk_file *
     backend__unlock_memory(b);
     *retired = b->env;
     b->env = env;
+    backend__map_locate(b);
     b->disk->close(b->disk->arg, b->file);
     b->file = file;
     b->length_bytes = 0;

@@ -112,12 +112,12 @@ struct backend_lmdb {
     uint64_t dense_bytes, roomy_bytes;
     bool map_fixed;
     bool lengthens;
-    uint64_t length_bytes; /* of `file`, as last synced; 0: unknown, or a write has failed */
-    uint64_t used_bytes;   /* after the last commit */
-    bool map_full;         /* the last write transaction has met the end of the map */
-    unsigned short_writes; /* in a row, that a full disk could not be proved to have caused */
-    const uint8_t *locked; /* the start of the map, when `locked_bytes` of it are in memory */
-    uint64_t locked_bytes;
+    uint64_t length_bytes;      /* of `file`, as last synced; 0: unknown, or a write has failed */
+    uint64_t used_bytes;        /* after the last commit */
+    bool map_full;              /* the last write transaction has met the end of the map */
+    unsigned short_writes;      /* in a row, that a full disk could not be proved to have caused */
+    const uint8_t *_Atomic map; /* the start of that of `env`; NULL: unknown */
+    uint64_t locked_bytes;      /* of `map`, in memory */
 
     unsigned reader_count;
     struct backend_read *readers;
@@ -243,6 +243,9 @@ int backend__map_full(const struct backend_lmdb *b, struct errmsg *em);
 /* Returns the used pages of the map, given a key that a read transaction has found in it. Damage to
  * the header of that key's page makes the address wrong. */
 struct bytes backend__map_around(MDB_env *env, const void *key);
+/* Sets `map` after it has moved, while its main table is freshly verified or written. The writer
+ * only. */
+void backend__map_locate(struct backend_lmdb *b);
 void backend__unlock_memory(struct backend_lmdb *b);
 
 /* --- backend_compact.c ---------------------------------------------------------------------------- */

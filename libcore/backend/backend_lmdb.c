@@ -254,6 +254,7 @@ static int open_env(struct backend_lmdb *b, const struct backend_lmdb_opts *o, s
     b->env = env;
     rc = backend__tables_open(env, b->dbi, o->path, em);
     if (rc < 0) return rc;
+    backend__map_locate(b);
     rc = backend__readers_init(b, readers);
     if (rc < 0) errmsg_set(em, "%s: %s", o->path, err_text(rc));
     return rc;

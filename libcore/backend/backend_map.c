@@ -96,6 +96,7 @@ static int grow_if_due(struct backend_lmdb *b, struct errmsg *em)
     if (more == 0) return 0;
     bytes += more;
     int rc = backend__without_readers(b, full ? FULL_WAIT_MS : HALF_WAIT_MS, remap, &bytes);
+    if (rc == 0) backend__map_locate(b);
     if (rc == E_IO) errmsg_set(em, "cannot map %" PRIu64 " bytes for %s", bytes, b->path);
     return rc;
 }
@@ -134,32 +135,27 @@ struct bytes backend__map_around(MDB_env *env, const void *key)
     return bytes_of((const void *)start, used_bytes_of(env, &map_bytes));
 }
 
-/* --- locking ---------------------------------------------------------------------------------- */
-
-static int find_map(struct backend_lmdb *b, const uint8_t **out)
+/* It uses the reader slot that is kept for the writer. */
+void backend__map_locate(struct backend_lmdb *b)
 {
-    struct backend_read *r = NULL;
-    MDB_cursor *cursor = NULL;
-    MDB_val key;
-    MDB_val value;
-    int rc = backend__read_begin(b, &r, NULL);
-    if (rc < 0) return rc;
-    rc = mdb_cursor_open(r->txn, BACKEND_MAIN_DBI, &cursor);
-    if (rc == 0) rc = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
-    if (rc == 0) *out = backend__map_around(b->env, key.mv_data).data;
-    if (cursor != NULL) mdb_cursor_close(cursor);
-    backend__read_end(r);
-    return backend__error(rc, b->path, NULL);
+    MDB_txn *txn = NULL;
+    MDB_val key = backend__val(bytes_str(table_name(TABLE_KEY)));
+    MDB_val value = {0, NULL};
+    const bool found = mdb_txn_begin(b->env, NULL, MDB_RDONLY, &txn) == 0 &&
+                       mdb_get(txn, BACKEND_MAIN_DBI, &key, &value) == 0;
+    b->map = found ? backend__map_around(b->env, value.mv_data).data : NULL;
+    if (txn != NULL) mdb_txn_abort(txn);
 }
+
+/* --- locking ---------------------------------------------------------------------------------- */
 
 int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em)
 {
     uint64_t map_bytes = 0;
     uint64_t used = used_bytes_of(b->env, &map_bytes);
     if (used <= b->locked_bytes) return 0;
-    int rc = b->locked == NULL ? find_map(b, &b->locked) : 0;
-    if (rc == 0 &&
-        mlock2(b->locked + b->locked_bytes, used - b->locked_bytes, MLOCK_ONFAULT) == 0) {
+    if (b->map != NULL &&
+        mlock2(b->map + b->locked_bytes, used - b->locked_bytes, MLOCK_ONFAULT) == 0) {
         b->locked_bytes = used;
         return 0;
     }
@@ -172,7 +168,6 @@ int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em)
 
 void backend__unlock_memory(struct backend_lmdb *b)
 {
-    if (b->locked_bytes > 0) (void)munlock(b->locked, b->locked_bytes);
-    b->locked = NULL;
+    if (b->locked_bytes > 0) (void)munlock(b->map, b->locked_bytes);
     b->locked_bytes = 0;
 }

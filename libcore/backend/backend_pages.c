@@ -2,8 +2,8 @@
  *
  * A compressed row mostly lies in one or two leaves, and every look-up of LMDB touches the leaf. So
  * this file follows the branch pages in the map itself. What it finds is only a hint: it stops at
- * a page whose head is not valid, and leaves the damage to the real read. It trusts a page's nodes,
- * as LMDB does in that read. */
+ * a head that is not valid or a node that exceeds its page, and leaves the damage to the real read.
+ * Checking whole pages would cost more than the search. */
 #include <unistd.h>
 
 #include "backend/backend_int.h"
@@ -39,6 +39,15 @@ static const uint8_t *enter(const struct search *s, uint64_t number, uint16_t ki
                                                                                        : NULL;
 }
 
+/* Returns false if the page has no such node, or if that is damaged. */
+static bool get_node(const struct search *s, const uint8_t *page, unsigned i, uint16_t kind,
+                     struct walk_node *out)
+{
+    if (i >= walk__node_count(page) || !walk__node_fits(page, s->page_bytes, i, kind)) return false;
+    walk__node(page, i, kind, out);
+    return true;
+}
+
 /* The system's pages may be larger than the store's. */
 static struct extents_span span_of(const struct search *s, const uint8_t *page)
 {
@@ -71,11 +80,10 @@ static bool is_of_row(const struct search *s, struct bytes key)
 
 static void meet_overflow_pages(struct search *s, const uint8_t *leaf)
 {
-    unsigned i = walk__count_below(leaf, WALK_PAGE_LEAF, s->key, false);
-    for (; i < walk__node_count(leaf) && s->overflow_pages < OVERFLOW_PAGES_MAX; i++) {
+    unsigned i = walk__count_below(leaf, s->page_bytes, WALK_PAGE_LEAF, s->key, false);
+    for (; s->overflow_pages < OVERFLOW_PAGES_MAX; i++) {
         struct walk_node n;
-        walk__node(leaf, i, WALK_PAGE_LEAF, &n);
-        if (!is_of_row(s, n.key)) return;
+        if (!get_node(s, leaf, i, WALK_PAGE_LEAF, &n) || !is_of_row(s, n.key)) return;
         if (n.flags != WALK_NODE_BIG) continue;
         s->overflow_pages++;
         (void)meet(s, endian_load_le64(n.value), WALK_PAGE_OVERFLOW);
@@ -98,21 +106,19 @@ static bool find_leaf(struct search *s, struct bytes key, struct place *out)
         if (level + 1 == s->table.depth && !meet(s, p.leaf, WALK_PAGE_BRANCH)) return false;
         p.branch = enter(s, p.leaf, WALK_PAGE_BRANCH);
         if (p.branch == NULL) return false;
-        p.at = walk__count_below(p.branch, WALK_PAGE_BRANCH, key, true) - 1;
+        p.at = walk__count_below(p.branch, s->page_bytes, WALK_PAGE_BRANCH, key, true) - 1;
         p.next_branch = p.next_leaf;
         struct walk_node n;
-        if (p.at + 1 < walk__node_count(p.branch)) {
-            walk__node(p.branch, p.at + 1, WALK_PAGE_BRANCH, &n);
-            p.next_leaf = n.key;
-        }
-        walk__node(p.branch, p.at, WALK_PAGE_BRANCH, &n);
+        if (get_node(s, p.branch, p.at + 1, WALK_PAGE_BRANCH, &n)) p.next_leaf = n.key;
+        if (!get_node(s, p.branch, p.at, WALK_PAGE_BRANCH, &n)) return false;
         p.leaf = n.child;
     }
     *out = p;
     return true;
 }
 
-/* The main table has the root of each other table. Every commit writes it, so it is in memory. */
+/* The main table has the root of each other table. Every commit writes it, so it is in memory.
+ * It leads to another map if its page's number is damaged, or the file has been replaced. */
 static bool open_table(struct search *s, const struct backend_read *r)
 {
     MDB_val k = backend__val(bytes_str(table_name(TABLE_KEY)));
@@ -125,7 +131,7 @@ static bool open_table(struct search *s, const struct backend_read *r)
     walk__record(v.mv_data, &s->table);
     s->map = backend__map_around(env, v.mv_data);
     s->page_bytes = stat.ms_psize;
-    return s->table.depth <= WALK_DEPTH_MAX;
+    return s->table.depth <= WALK_DEPTH_MAX && s->map.data == r->store->map;
 }
 
 static void search_row(struct search *s, const struct backend_read *r)
@@ -147,9 +153,9 @@ static size_t list_leaves(struct search *s, struct extents_span spans[FOLLOWING_
     size_t count = 0;
     while (count < FOLLOWING_LEAVES && p.next_branch.len > 0 && find_leaf(s, p.next_branch, &p) &&
            p.branch != NULL) {
-        for (; count < FOLLOWING_LEAVES && p.at < walk__node_count(p.branch); p.at++) {
-            struct walk_node n;
-            walk__node(p.branch, p.at, WALK_PAGE_BRANCH, &n);
+        struct walk_node n;
+        for (; count < FOLLOWING_LEAVES && get_node(s, p.branch, p.at, WALK_PAGE_BRANCH, &n);
+             p.at++) {
             if (page_at(s, n.child) == NULL) return count;
             spans[count++] = span_of(s, page_at(s, n.child));
         }
@@ -157,11 +163,12 @@ static size_t list_leaves(struct search *s, struct extents_span spans[FOLLOWING_
     return count;
 }
 
-/* The nearer leaves were asked for by the last call, so two of the farthest stand for all. */
+/* The nearer leaves were asked for by the last call, so two of the farthest stand for all. Without
+ * mincore, every call would ask for all of them again. */
 static void ask_following(struct search *s, const struct backend_read *r)
 {
     struct extents_span spans[FOLLOWING_LEAVES];
-    const size_t count = open_table(s, r) ? list_leaves(s, spans) : 0;
+    const size_t count = extents_uses_mincore() && open_table(s, r) ? list_leaves(s, spans) : 0;
     if (count == 0 || (span_is_cached(spans[count - 1]) && span_is_cached(spans[count * 3 / 4])))
         return;
     extents_ask_spans(spans, count);

@@ -20,6 +20,11 @@ void extents_use_mincore(void)
     uses_mincore = true;
 }
 
+bool extents_uses_mincore(void)
+{
+    return uses_mincore;
+}
+
 bool extents_are_cached(uintptr_t from, size_t bytes)
 {
     enum { PAGE_BYTES_MIN = 4096 };

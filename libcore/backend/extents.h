@@ -58,5 +58,6 @@ bool extents_are_cached(uintptr_t from, size_t bytes);
 /* Until this is called, no page counts as cached, because a service manager's filter may kill the
  * process for asking. Call it before the first thread starts. */
 void extents_use_mincore(void);
+bool extents_uses_mincore(void);
 
 #endif

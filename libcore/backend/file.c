@@ -137,11 +137,13 @@ static int go_down(struct file_tree *t, unsigned depth, uint64_t number, const s
         struct file_level *l = &t->level[d];
         *l = (struct file_level){.page = number, .count = walk__node_count(page)};
         if (leaf) {
-            if (key != NULL) l->at = walk__count_below(page, kind, *key, false);
+            if (key != NULL)
+                l->at = walk__count_below(page, t->f->meta.page_bytes, kind, *key, false);
             memcpy(t->leaf, page, t->f->meta.page_bytes);
             return 0;
         }
-        if (key != NULL) l->at = walk__count_below(page, kind, *key, true) - 1;
+        if (key != NULL)
+            l->at = walk__count_below(page, t->f->meta.page_bytes, kind, *key, true) - 1;
         struct walk_node n;
         walk__node(page, l->at, kind, &n);
         number = n.child;

@@ -66,12 +66,15 @@ const char *walk__page_fault(const uint8_t *page, uint32_t page_bytes, uint64_t 
 const char *walk__head_fault(const uint8_t *page, uint32_t page_bytes, uint64_t number,
                              uint16_t kind);
 
-/* Of a page that walk__page_fault() passed. */
+/* Of a page that walk__head_fault() passed. */
 unsigned walk__node_count(const uint8_t *page);
+bool walk__node_fits(const uint8_t *page, uint32_t page_bytes, unsigned i, uint16_t kind);
+/* The node must fit, as all of a page that walk__page_fault() passed do. */
 void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node *out);
 /* Counts the nodes with a key below `key`, and with `or_equal` also one that is equal. The first
- * node of a branch always counts. */
-unsigned walk__count_below(const uint8_t *page, uint16_t kind, struct bytes key, bool or_equal);
+ * node of a branch always counts. It stops at a node that does not fit. */
+unsigned walk__count_below(const uint8_t *page, uint32_t page_bytes, uint16_t kind,
+                           struct bytes key, bool or_equal);
 
 /* --- walk_meta.c: the start of the file --------------------------------------------------------------- */
 

@@ -95,6 +95,12 @@ unsigned walk__node_count(const uint8_t *page)
     return (endian_load_le16(page + 12) - (unsigned)WALK_HEAD_BYTES) / 2;
 }
 
+bool walk__node_fits(const uint8_t *page, uint32_t page_bytes, unsigned i, uint16_t kind)
+{
+    const unsigned at = endian_load_le16(page + WALK_HEAD_BYTES + 2 * i);
+    return at >= WALK_HEAD_BYTES && at + node_bytes(page, page_bytes, at, kind) <= page_bytes;
+}
+
 void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node *out)
 {
     ASSERT(i < walk__node_count(page));
@@ -108,12 +114,14 @@ void walk__node(const uint8_t *page, unsigned i, uint16_t kind, struct walk_node
     if (kind == WALK_PAGE_BRANCH) out->child = (uint64_t)out->flags << 32 | out->value_bytes;
 }
 
-unsigned walk__count_below(const uint8_t *page, uint16_t kind, struct bytes key, bool or_equal)
+unsigned walk__count_below(const uint8_t *page, uint32_t page_bytes, uint16_t kind,
+                           struct bytes key, bool or_equal)
 {
     unsigned from = kind == WALK_PAGE_BRANCH ? 1 : 0, to = walk__node_count(page);
     while (from < to) {
         unsigned mid = from + (to - from) / 2;
         struct walk_node n;
+        if (!walk__node_fits(page, page_bytes, mid, kind)) break;
         walk__node(page, mid, kind, &n);
         int order = bytes_cmp(n.key, key);
         if (order < 0 || (or_equal && order == 0))

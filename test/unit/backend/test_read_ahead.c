@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "backend/backend_int.h"
+#include "backend/walk_int.h"
 
 enum { FIRST = 1000, STEPS = 200, ROWS = 300, ROW_BYTES = 5000 };
 
@@ -353,6 +354,137 @@ static void the_following_leaves_are_asked_for_wherever_they_lie(void **state)
     store_deinit(&s);
 }
 
+static void ask_for_everything(struct store *s, uint64_t rows)
+{
+    uint8_t key[17];
+    struct backend_read *r = read_begin(s);
+    for (uint64_t rev = 1; rev <= rows; rev += rev + 13 < rows ? 13 : 1) {
+        for (enum backend_ask what = 0; what <= BACKEND_ASK_FOLLOWING; what++)
+            s->face.ask(r, revision(key, rev, 0), what);
+        (void)s->face.is_cached(r, revision(key, rev, 0));
+    }
+    s->face.read_end(r);
+}
+
+/* The map shows the damage at once. A read beyond the file ends the test with a signal. */
+static void ask_with_damage(struct store *s, uint64_t rows, const uint8_t *file, size_t at)
+{
+    static const uint8_t values[][2] = {{0xfe, 0xff}, {0, 0}, {0xfe, 0x0f}};
+    for (size_t i = 0; i < sizeof values / sizeof *values; i++) {
+        file_patch(s->path, at, bytes_of(values[i], 2));
+        ask_for_everything(s, rows);
+    }
+    file_patch(s->path, at, bytes_of(file + at, 2));
+}
+
+static struct walk_record table_record(struct store *s, size_t *offset)
+{
+    struct walk_record table;
+    struct backend_read *r = read_begin(s);
+    MDB_val k = backend__val(bytes_str(table_name(TABLE_KEY)));
+    MDB_val v;
+    assert_int_equal(mdb_get(r->txn, BACKEND_MAIN_DBI, &k, &v), 0);
+    walk__record(v.mv_data, &table);
+    resident = backend__map_around(s->lmdb->env, v.mv_data);
+    *offset = (size_t)((const uint8_t *)v.mv_data - resident.data);
+    s->face.read_end(r);
+    return table;
+}
+
+static void fill_with_noise(struct store *s, uint64_t rows)
+{
+    uint8_t key[17];
+    store_init_as(s, FORMAT_3);
+    struct backend_tx *tx = tx_begin(s);
+    for (uint64_t rev = 1; rev <= rows; rev++)
+        tx_put(s, tx, TABLE_KEY, revision(key, rev, 0), key_value(rev, rev % 3 * 2500, NOISE));
+    tx_commit(s, tx);
+}
+
+static void a_damaged_branch_or_leaf_leads_nowhere_outside_the_store(void **state)
+{
+    enum { COUNT = 30, PAGE = 4096 };
+    struct store s;
+    struct walk_node last;
+    size_t len = 0;
+    size_t record = 0;
+    fill_with_noise(&s, COUNT);
+    const struct walk_record table = table_record(&s, &record);
+    uint8_t *file = file_bytes(s.path, &len);
+    const uint8_t *root = file + table.root * PAGE;
+    assert_int_equal(table.depth, 2);
+    walk__node(root, walk__node_count(root) - 1, WALK_PAGE_BRANCH, &last);
+    for (size_t at = 0; at < PAGE; at += 2) {
+        ask_with_damage(&s, COUNT, file, table.root * PAGE + at);
+        ask_with_damage(&s, COUNT, file, last.child * PAGE + at);
+    }
+    for (size_t at = 0; at < WALK_RECORD_BYTES; at += 2)
+        ask_with_damage(&s, COUNT, file, record + at);
+    resident = BYTES_EMPTY;
+    free(file);
+    store_deinit(&s);
+}
+
+/* LMDB itself does not look at that number. */
+static void a_wrong_number_in_the_main_table_does_not_move_the_map(void **state)
+{
+    enum { COUNT = 30, PAGE = 4096 };
+    struct store s;
+    size_t len = 0;
+    size_t record = 0;
+    fill_with_noise(&s, COUNT);
+    (void)table_record(&s, &record);
+    uint8_t *file = file_bytes(s.path, &len);
+    for (size_t at = 0; at < sizeof(uint64_t); at += 2)
+        ask_with_damage(&s, COUNT, file, record / PAGE * PAGE + at);
+    resident = BYTES_EMPTY;
+    free(file);
+    store_deinit(&s);
+}
+
+static void expect_leaves_of_first_row(struct store *s)
+{
+    uint8_t key[17];
+    struct pages pages[2] = {{.count = 0}, {.count = 0}};
+    struct backend_read *r = read_begin(s);
+    find_pages(r, revision(key, 1, 0), pages);
+    expect_pages(s, r, revision(key, 1, 0), BACKEND_ASK_LEAVES, &pages[BACKEND_ASK_LEAVES]);
+    s->face.read_end(r);
+}
+
+static void pages_are_found_after_the_map_has_moved(void **state)
+{
+    struct store s;
+    uint8_t key[17];
+    bool must_end = false;
+    fill_with_noise(&s, ROWS);
+    struct backend_read *old = read_begin(&s);
+    assert_int_equal(backend_lmdb_compact(s.lmdb, &must_end, &s.em), 0);
+    s.face.ask(old, revision(key, 1, 0), BACKEND_ASK_OVERFLOW);
+    s.face.read_end(old);
+    expect_leaves_of_first_row(&s);
+    s.lmdb->map_fixed = false;
+    s.lmdb->map_full = true;
+    put_one(&s, TABLE_META, bytes_str("grows"), bytes_str("the map"));
+    expect_leaves_of_first_row(&s);
+    resident = BYTES_EMPTY;
+    store_deinit(&s);
+}
+
+/* Each batch of a compaction would ask for all of them again, even in a cached store. */
+static void without_mincore_no_following_leaves_are_asked_for(void **state)
+{
+    struct store s;
+    uint8_t key[17];
+    fill_with_noise(&s, ROWS);
+    struct backend_read *r = read_begin(&s);
+    asked_count = 0;
+    s.face.ask(r, revision(key, 1, 0), BACKEND_ASK_FOLLOWING);
+    assert_int_equal(asked_count, 0);
+    s.face.read_end(r);
+    store_deinit(&s);
+}
+
 static void close_spans_are_one_request_and_a_job_makes_them_in_steps(void **state)
 {
     enum { PAGE = 4096, FAR = 1024 * 1024 };
@@ -407,7 +539,14 @@ int main(void)
         cmocka_unit_test(close_spans_are_one_request_and_a_job_makes_them_in_steps),
         cmocka_unit_test(a_long_record_is_asked_for_at_once),
         cmocka_unit_test(exactly_the_pages_of_a_row_are_asked_for_and_tested),
+        cmocka_unit_test(a_damaged_branch_or_leaf_leads_nowhere_outside_the_store),
+        cmocka_unit_test(a_wrong_number_in_the_main_table_does_not_move_the_map),
+        cmocka_unit_test(pages_are_found_after_the_map_has_moved),
     };
+    const struct CMUnitTest filtered[] = {
+        cmocka_unit_test(without_mincore_no_following_leaves_are_asked_for),
+    };
+    const int failed = cmocka_run_group_tests_name("backend/read_ahead", filtered, NULL, NULL);
     extents_use_mincore();
-    return cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);
+    return failed + cmocka_run_group_tests_name("backend/read_ahead", tests, NULL, NULL);
 }
