@@ -46,8 +46,9 @@ struct model {
     struct watch_large_set large;
     struct rwlock large_lock;
     struct watch_shard *stepping; /* the other shard may run when this one unlocks */
-    size_t waits;
+    size_t waits, cold_tests;
     bool cold;                              /* some previous values come from the disk */
+    uint64_t cold_one_in;                   /* are tested, and are missing; with 1, all */
     size_t fetching[SHARDS][WATCH_READERS]; /* rows */
     struct model_stream streams[STREAMS];
     struct model_watcher watchers[WATCHERS];
@@ -348,7 +349,10 @@ static bool on_has_waited(void *arg)
 
 static bool on_is_cold(void *arg)
 {
-    return pick(arg, 6) == 0;
+    struct model *m = arg;
+    const bool cold = pick(m, m->cold_one_in) == 0;
+    m->cold_tests += cold;
+    return cold;
 }
 
 static bool is_never_cached(struct backend_read *r, struct bytes key)
@@ -522,7 +526,7 @@ static void check_all(struct model *m)
 
 static void model_init(struct model *m, uint64_t seed)
 {
-    *m = (struct model){.cold = seed % 5 >= 3};
+    *m = (struct model){.cold = seed % 5 >= 3, .cold_one_in = seed % 7 < 2 ? 1 : 6};
     kit_init(&m->k);
     m->k.backend.face.is_cached = is_never_cached;
     prng_init(&m->prng, seed);

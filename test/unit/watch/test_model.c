@@ -20,6 +20,7 @@ static void test_random_runs(void **state)
     size_t blocked = 0;
     size_t prevs = 0;
     size_t waits = 0;
+    size_t cold_tests = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         model_init(&m, seed);
         model_run(&m, events_wanted() / SEEDS);
@@ -31,6 +32,7 @@ static void test_random_runs(void **state)
         blocked += m.blocked;
         prevs += m.prevs;
         waits += m.waits;
+        cold_tests += m.cold_tests;
         model_deinit(&m);
     }
     print_message(
@@ -38,7 +40,7 @@ static void test_random_runs(void **state)
         overtaken, progress, blocked, prevs, waits);
     const size_t often = form_pick(20, 100); /* in proportion to the events */
     assert_true(sent > events_wanted() && overtaken > often && progress > often &&
-                blocked > often && prevs > 1000 && waits > often);
+                blocked > often && prevs > 1000 && waits > often && cold_tests > often);
 }
 
 int main(void)

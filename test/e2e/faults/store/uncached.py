@@ -1,14 +1,18 @@
 """A transaction that waits for pages of the store holds up no client that does not need them."""
+import base64
 import concurrent.futures
 import contextlib
 import glob
+import json
+import random
 import signal
+import subprocess
 from pathlib import Path
 
 import h2
 from cluster import Cluster
 from emulated import Profile, Volume
-from harness import DEADLINE_S, Member, expect, expect_in, until
+from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from page_cache import drop_store
 from raw import Raw, message, one, op_delete, op_put, op_txn, txn
 from sample import db, flip, noise
@@ -156,6 +160,56 @@ def previous_values_of_a_deletion_are_read_together(folder):
             await_reads_together(volume)
 
 
+@contextlib.contextmanager
+def previous_values(m, prefix):
+    """Gives (revision, key, previous value) of each event, which the client prints on demand."""
+    def events():
+        for line in child.stdout:
+            for e in json.loads(line)["Events"] or ():
+                key, value = e["kv"]["key"], e.get("prev_kv", {}).get("value", "")
+                yield e["kv"]["mod_revision"], base64.b64decode(key), base64.b64decode(value)
+    with subprocess.Popen([f"{BIN}/etcd-ctl", "--endpoints", m.endpoint, "watch", "--prefix",
+                           prefix, "--prev-kv", "-w", "json"], stdout=subprocess.PIPE) as child:
+        try:
+            yield events()
+        finally:
+            child.kill()
+
+
+def change_keys(raw, pick, values, count):
+    """Yields the events of so many revisions, as previous_values() does."""
+    for _ in range(count):
+        keys = [b"k/%04d" % n for n in pick.sample(range(KEYS), pick.choice((1, 1, 1, 20)))]
+        new = {key: b"" if key in values and pick.randrange(8) == 0 else
+               pick.randbytes(pick.choice((10, 900, 5000))) for key in keys}
+        answer = raw.txn(success=[op_put(k, v) if v else op_delete(k) for k, v in new.items()])
+        for key, value in new.items():
+            yield answer.header[3], key, values.pop(key, b"")
+            if value:
+                values[key] = value
+
+
+def previous_values_are_right_while_the_store_changes(folder):
+    """More ranges than there are lanes. Each client reads nothing until a round has ended."""
+    prefixes = ["k/", "k/", "k/0", "k/1", *(f"k/0{n}" for n in range(8))]
+    m, pick, values = Cluster(folder, "--io-threads=1", size=1)[0].start(), random.Random(1), {}
+    with Raw(m.endpoint) as raw, contextlib.ExitStack() as stack:
+        seen = list(change_keys(raw, pick, values, 600))[-1][0]
+        watchers = [stack.enter_context(previous_values(m, prefix)) for prefix in prefixes]
+        until(lambda: m.metric("etcd_debugging_mvcc_watcher_total") == len(prefixes), "watchers")
+        for turn in range(6):
+            if turn % 2:
+                m.ctl("defrag")
+            drop_store(m)
+            expect(raw.compact(seen).code, 0)
+            events = list(change_keys(raw, pick, values, 200))
+            drop_store(m)
+            for prefix, watcher in zip(prefixes, watchers, strict=True):
+                for event in (e for e in events if e[1].startswith(prefix.encode())):
+                    expect(next(watcher), event)
+            seen = events[-1][0]
+
+
 def a_probe_finds_a_damaged_row_on_a_worker(folder):
     m = Member(folder, "--store-compression=none").start()
     with Raw(m.endpoint) as raw:
@@ -227,3 +281,5 @@ def register(tap):
                   previous_values_of_events_are_read_together_and_aside)
     tap.long_case("uncached: the previous values of a deletion are read together",
                   previous_values_of_a_deletion_are_read_together)
+    tap.long_case("uncached: previous values are right beside compactions and slow readers",
+                  previous_values_are_right_while_the_store_changes)
