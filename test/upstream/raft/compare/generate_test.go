@@ -35,6 +35,8 @@ type script struct {
 	done  []directive
 	async bool
 	wild  bool
+	// All nodes validate changes, or none: a follower infers commits from the leader's validation.
+	unvalidated bool
 	// An entry that replaces a refused change is two bytes longer than upstream's format says, so limits in bytes and
 	// changes are not mixed.
 	changes, byteLimit bool
@@ -172,7 +174,9 @@ func (s *script) options() string {
 	} else {
 		add(10, "max-committed-size-per-ready=1")
 	}
-	add(15, "disable-conf-change-validation=true")
+	if s.unvalidated {
+		add(100, "disable-conf-change-validation=true")
+	}
 	add(30, "step-down-on-removal=true")
 	return strings.Join(o, " ")
 }
@@ -369,6 +373,7 @@ func TestGenerate(t *testing.T) {
 	for seed := first; seed < first+number("COUNT", 300); seed++ {
 		r := rand.New(rand.NewSource(int64(seed)))
 		s := &script{t: t, r: r, env: newEnv(), async: r.Intn(2) == 0, wild: r.Intn(2) == 0}
+		s.unvalidated = s.chance(15)
 		s.begin()
 		for i := range 60 + r.Intn(60) {
 			s.step(i)
