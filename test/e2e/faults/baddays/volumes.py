@@ -94,7 +94,7 @@ def files_that_root_creates_get_the_owner(folder):
     os.mkdir(data)
     os.chown(data, NOBODY, NOBODY)
     for command in (
-        ("snapshot", "restore", backup, *places),
+        ("snapshot", "restore", backup, *places, "--bump-revision=0"),
         ("migrate", *places, "--target-version", "3.6"),
         ("migrate", *places, "--to-storage", "bbolt", "--target-version", "3.6"),
         ("migrate", *places, "--to-storage", "lmdb"),
