@@ -28,6 +28,8 @@ OPTIONS = {
 PERTURB = {"MALLOC_PERTURB_": "165"}
 # A panic of upstream's programs has the same words as UBSan.
 REPORT = re.compile(rb"ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|(?<!panic): runtime error: ")
+# LeakSanitizer's tracer says this if a case kills a process during the check at its exit.
+INTERRUPTED = re.compile(rb"(?m)^==\d+==Unable to get registers from thread \d+\.\n")
 SERVER = re.compile(r"-(address|thread)[\w-]*/bin/etcd-server$")
 TOLD_BYTES = 8000
 STOP_S = 60
@@ -80,7 +82,7 @@ def inherited():
 
 def reports_in(reports):
     text = b"".join(path.read_bytes() for path in sorted(Path(reports).iterdir()))
-    return text[:TOLD_BYTES].decode(errors="replace")
+    return INTERRUPTED.sub(b"", text)[:TOLD_BYTES].decode(errors="replace")
 
 
 def report_in_logs(folder):
