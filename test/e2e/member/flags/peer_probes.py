@@ -39,7 +39,8 @@ def unanswered(stack, folder, request, *flags):
     port = free_port()
     peer = stack.enter_context(socket.create_server(("127.0.0.1", port)))
     peer.settimeout(DEADLINE_S)
-    beside(folder, f"http://127.0.0.1:{port}", f"--data-dir={folder}/{port}", *flags).spawn()
+    beside(folder, f"http://127.0.0.1:{port}", f"--data-dir={folder}/{port}",
+           "--bootstrap-with-majority", *flags).spawn()
 
     def accept():
         connection = stack.enter_context(peer.accept()[0])
